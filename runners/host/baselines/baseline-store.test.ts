@@ -199,11 +199,13 @@ describe.skipIf(lacking !== null)('baselines', () => {
 
     for (const [owner, count] of [['h2', 3], ['h1', 0], [null, 0]] as const) {
       const again = await keepOne();
-      const entry = owner === null ? null : { owner: hostName(owner) as HostName };
+      const entry = owner === null ? null : { owner: hostName(owner) as HostName, phase: 'owned' as const };
       await again.forgetUseless(host, () => Promise.resolve(entry));
       expect(await again.list()).toHaveLength(count);
     }
     const cleared = await keepOne();
+    await cleared.forgetUseless(host, () => Promise.resolve({ owner: host, phase: 'unsettled' }));
+    expect(await cleared.list(), 'it may go back, and come once more').toHaveLength(3);
     expect(await cleared.clear(vm)).toBeGreaterThan(3 * mib - kib);
     expect(await cleared.list()).toEqual([]);
   });

@@ -239,15 +239,17 @@ export class BaselineStore {
   }
 
   /**
-   * Deletes what is of no use any more: of VMs that are deleted, or here again. `entryOf` fails
-   * while the ledger is away; nothing is concluded from that.
+   * Deletes what is of no use any more: of VMs that are deleted, or here again for good. One that
+   * is unsettled may yet go back and come once more. `entryOf` fails while the ledger is away;
+   * nothing is concluded from that.
    */
   async forgetUseless(
-    host: HostName, entryOf: (vm: VmName) => Promise<Pick<VmEntry, 'owner'> | null>,
+    host: HostName, entryOf: (vm: VmName) => Promise<Pick<VmEntry, 'owner' | 'phase'> | null>,
   ): Promise<void> {
     for (const vm of new Set((await this.list()).map((file) => file.vm))) {
       const entry = await entryOf(vm);
-      if (entry === null || entry.owner === host) await this.clear(vm);
+      const isHere = entry?.owner === host && entry.phase !== 'unsettled';
+      if (entry === null || isHere) await this.clear(vm);
     }
   }
 
