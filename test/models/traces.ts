@@ -5,6 +5,7 @@
  */
 import type { HostName, VmName } from '../../contracts/identity.ts';
 import type { LedgerEventKind, VmEntry } from '../../contracts/ownership.ts';
+import { outlivesItsHost } from '../../contracts/runner.ts';
 import { loadLiveLog } from '../../runners/group/ledger-log/durable-log.ts';
 import type { LogStorage } from '../../runners/group/ledger-log/log-storage.ts';
 import { tlc } from './tlc.ts';
@@ -68,7 +69,10 @@ function lineOf(kind: LedgerEventKind, entry: VmEntry, { names, before }: Open):
 
 const variablesOf = ({ kind: _kind, ...variables }: TraceLine): string => JSON.stringify(variables);
 
-/** Traces of all VMs whose creation the log still holds. Reads only. */
+/**
+ * Traces of all VMs whose creation the log still holds. That of a VM on shared volumes ends where
+ * it fails over to another host, which VmLedgerLocal does not know. Reads only.
+ */
 export async function tracesOf(storage: LogStorage): Promise<Trace[]> {
   const traces: Trace[] = [];
   const open = new Map<VmName, Open>();
@@ -80,7 +84,9 @@ export async function tracesOf(storage: LogStorage): Promise<Trace[]> {
       open.set(entry.vm, fresh);
       traces.push({ vm: entry.vm, lines: fresh.lines });
     }
-    if (entry.phase === 'absent' || entry.owner === null) open.delete(entry.vm);
+    const isBeyond = event.kind === 'failover' && outlivesItsHost(entry.spec)
+      && entry.owner !== entry.diskHolder;
+    if (entry.phase === 'absent' || entry.owner === null || isBeyond) open.delete(entry.vm);
     const known = open.get(entry.vm);
     if (known === undefined) return;
     const line = lineOf(event.kind, entry, known);

@@ -6,6 +6,7 @@
 import { siteEpochOf } from '../../../contracts/epoch.ts';
 import type { HostName } from '../../../contracts/identity.ts';
 import type { VmEntry } from '../../../contracts/ownership.ts';
+import { outlivesItsHost } from '../../../contracts/runner.ts';
 
 /** Actions of the specification that change the ledger, and steps that it does not see. */
 export type ModelAction =
@@ -64,8 +65,9 @@ const actions: Readonly<Record<
     }),
   Settle: ({ b, a }) =>
     b.st === 'unsettled' && b.started === b.ep && equal(a, { ...b, st: 'owned' }),
-  Failover: ({ b, a }) =>
-    b.st !== 'absent' && (a.own === b.hold
+  // With shared volumes alone it is the action of VmLedger.tla, to any host.
+  Failover: ({ b, a, before }) =>
+    b.st !== 'absent' && (a.own === b.hold || outlivesItsHost(before.spec)
       || (b.st === 'unsettled' && b.started < b.ep && a.own === b.prev))
     && (equal(a, { ...b, st: 'owned', own: a.own, prev: b.own, ep: b.ep + 1 })
       // Restart is a failover of the owner to itself, with its reaped VMM as evidence.
