@@ -9,6 +9,7 @@ import { vmName } from '../../contracts/identity.ts';
 import type { HostName, VmName } from '../../contracts/identity.ts';
 import type { Ledger, LedgerEvent } from '../../contracts/ownership.ts';
 import { mib } from '../../contracts/units.ts';
+import { bareFacts } from '../bare-facts.ts';
 import type { LedgerProcesses } from './ledger-processes.ts';
 import { Workload } from './workload.ts';
 import type { Operation } from './workload.ts';
@@ -101,11 +102,8 @@ export async function joinHost(ledger: Ledger, name: HostName): Promise<void> {
   const publicKeyPem = generateKeyPairSync('ed25519').publicKey
     .export({ type: 'spki', format: 'pem' }).toString();
   await untilAnswered(ledger);
-  const [verdict] = await ledger.propose([{ kind: 'join-host', publicKeyPem, facts: {
-    version: 1, name, migrationAddress: '198.18.2.11', peerPort: 1, lanePort: 1, segments: [],
-    accelerator: 'tcg', qemuVersion: '7.2.0', machineTypes: [], kernelRelease: '6.12',
-    memoryBytes: 2 ** 40, diskFreeBytes: 2 ** 40, cpuFlags: [], features: [],
-  } }]);
+  const [verdict] = await ledger.propose([
+    { kind: 'join-host', publicKeyPem, facts: bareFacts(name) }]);
   if (verdict?.accepted !== true) throw new CodedError('internal', JSON.stringify(verdict));
 }
 

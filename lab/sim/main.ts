@@ -14,12 +14,13 @@ import { summarise } from './campaign.ts';
 import type { RunResult, Summary } from './campaign.ts';
 import { GossipRun } from './gossip-run.ts';
 import type { GossipResult } from './gossip-run.ts';
+import { LedgerRun } from './ledger/run.ts';
 import { PbftRun } from './pbft-run.ts';
 import { RaftRun } from './raft-run.ts';
 import type { Step } from './world.ts';
 
 interface Flags {
-  readonly engine: 'pbft' | 'raft' | 'gossip';
+  readonly engine: 'pbft' | 'raft' | 'ledger' | 'gossip';
   readonly seed: number;
   readonly seeds: number;
   readonly steps: number;
@@ -73,10 +74,11 @@ const textOfSummary = (summary: Summary): string => [
 /** The run of one seed, before it begins. */
 function runOf(
   { engine, steps, members, liars }: Flags, seed: number, onStep: (step: Step) => void,
-): { readonly run: () => RunResult } {
-  if (engine === 'raft') {
+): { readonly run: () => RunResult | Promise<RunResult> } {
+  if (engine === 'raft' || engine === 'ledger') {
     if (liars !== undefined) throw new CodedError('input/invalid', 'members of Raft do not lie');
-    return new RaftRun({ seed, steps, memberCount: members ?? 5, onStep });
+    return engine === 'raft' ? new RaftRun({ seed, steps, memberCount: members ?? 5, onStep })
+      : new LedgerRun({ seed, steps, memberCount: members ?? 3, onStep });
   }
   const memberCount = members ?? 4;
   if (!(pbftLimits.memberCounts as readonly number[]).includes(memberCount)) {
@@ -96,7 +98,7 @@ async function simulate(flags: Flags): Promise<void> {
     if (trace) say(json ? JSON.stringify(step) : textOfStep(step));
   };
   for (let at = seed; at < seed + seeds; at += 1) {
-    const run = runOf(flags, at, onStep).run();
+    const run = await runOf(flags, at, onStep).run();
     runs.push(run);
     say(json ? JSON.stringify({ kind: 'run', ...run }) : textOfRun(run));
     // What a run held outside of the heap is given back between two turns only.
@@ -132,15 +134,15 @@ async function simulateGossip({ seed, seeds, members, loss, json }: Flags): Prom
 const program = new Command('sim')
   .description('Runs the production engines of a group in a simulated world: lost, repeated and '
     + 'late messages, cuts, crashes that lose writes, wrong clocks; checks after each step.')
-  .option('--engine <name>', 'pbft; raft or gossip, which need the addon',
-    oneOf(['pbft', 'raft', 'gossip']), 'pbft')
+  .option('--engine <name>', 'pbft, raft, gossip, or ledger: the ownership of VMs on a Raft group',
+    oneOf(['pbft', 'raft', 'ledger', 'gossip']), 'pbft')
   .option('--seed <n>', 'first seed; equal seeds give equal runs', seedOf, 1)
   .option('--seeds <n>', 'so many seeds, one run each', countOf, 1)
   .option('--steps <n>', 'events delivered to engines in each run, before the healing', countOf,
     50_000)
   .option('--members <n>', `members of the group: ${pbftLimits.memberCounts.join(', ')}, 4 by `
-    + 'default; of Raft any number, 5 by default, some of which join later; of gossip 1,000',
-  countOf)
+    + 'default; of Raft any number, 5 by default, some of which join later; of a ledger 3; '
+    + 'of gossip 1,000', countOf)
   .option('--liars <n>', 'of PBFT: members that lie; the default is f, as many as must do no harm, '
     + 'and more than f together break the group', countFromZero)
   .option('--loss <share>', 'of gossip: datagrams that get lost', shareOf, 0.05)

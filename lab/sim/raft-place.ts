@@ -21,6 +21,10 @@ export interface RaftPlaceOptions {
   readonly pass: (commands: RaftCommand[]) => RaftCommand[];
 }
 
+/** Commands of an engine, with messages addressed as the world knows its members. */
+export const toPlaces = (commands: readonly RaftCommand[]): RaftCommand[] => commands.map(
+  (command) => (command.kind === 'send' ? { ...command, to: command.to - 1 } : command));
+
 export class RaftPlace implements SimulatedEngine<RaftMessage, Buffer, RaftReport> {
   readonly base: number;
   applied: number;
@@ -47,8 +51,7 @@ export class RaftPlace implements SimulatedEngine<RaftMessage, Buffer, RaftRepor
   }
 
   private turn(commands: RaftCommand[]): RaftCommand[] {
-    return this.options.pass(commands).map((command) =>
-      (command.kind === 'send' ? { ...command, to: command.to - 1 } : command));
+    return toPlaces(this.options.pass(commands));
   }
 
   get state(): string {

@@ -23,6 +23,8 @@ export interface Weather {
   readonly everyMs: Readonly<Record<'one-way' | 'partial' | 'split' | 'crash' | 'clock', number>>;
   /** Mean length of a cut or of a member's absence. */
   readonly lastsMs: number;
+  /** Clocks run up to so many times too fast or too slow; default 2. */
+  readonly clockRateMax?: number;
 }
 
 export function drawWeather(random: Random): Weather {

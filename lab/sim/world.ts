@@ -32,6 +32,14 @@ export interface Step {
   readonly what: string;
 }
 
+/** For an engine that also acts between the events that it is given, until it crashes. */
+export interface Life<Message, Entry, Report> {
+  /** The clock of its machine, which goes on after a crash. */
+  readonly nowMs: () => number;
+  /** One step of its own; nothing after the crash. */
+  readonly give: (what: string, event: () => readonly Command<Message, Entry, Report>[]) => void;
+}
+
 export interface WorldOptions<
   Message extends { readonly kind: string }, Entry, Report,
   Engine extends SimulatedEngine<Message, Entry, Report>,
@@ -42,7 +50,9 @@ export interface WorldOptions<
   readonly random: Random;
   readonly weather: Weather;
   /** Makes the engine of a member from what its disk holds; called again after each crash. */
-  readonly start: (member: MemberId, entries: readonly Entry[]) => Engine;
+  readonly start: (
+    member: MemberId, entries: readonly Entry[], life: Life<Message, Entry, Report>,
+  ) => Engine;
   readonly onReport: (member: MemberId, report: Report) => void;
   /** After each step. */
   readonly onStep: (step: Step) => void;
@@ -56,6 +66,7 @@ interface Place<Message, Entry, Report, Engine> {
   clock: { readonly rate: number; readonly localMs: number; readonly sinceMs: number };
   /** It falls as soon as it has begun its next write. */
   isDoomed: boolean;
+  stalledUntilMs: number;
   running: { readonly engine: Engine; readonly turns: Turns<Message, Entry, Report> } | null;
 }
 
@@ -80,7 +91,7 @@ export class World<
     this.network = new Network({ memberCount, random, timeline, onHit }, this.weather);
     this.places = Array.from({ length: memberCount }, (_, member) => ({
       member, disk: new SimulatedDisk<Entry>(random, timeline), running: null,
-      isDoomed: false,
+      isDoomed: false, stalledUntilMs: 0,
       clock: { rate: 1, localMs: random.between(0, 10_000), sinceMs: 0 },
     }));
     for (const place of this.places) {
@@ -121,14 +132,31 @@ export class World<
         }, this.weather.writeMs);
         if (place.isDoomed) this.timeline.in(0, () => this.crash(place, this.absenceMs()));
       },
-      send: (to, message) => {
-        this.network.carry(member, to, () => {
-          this.give(to, message.kind, (engine, nowMs) => engine.receive(message, nowMs, member));
-        });
-      },
+      send: (to, message) =>
+        this.network.carry(member, to, () => this.deliver(message, { from: member, to })),
       report: (report) => this.options.onReport(member, report),
     });
-    place.running = { engine: this.options.start(member, disk.read()), turns };
+    const engine = this.options.start(member, disk.read(), {
+      nowMs: () => this.localMs(place),
+      give: (what, event) => {
+        if (isAlive()) this.give(member, what, event);
+      },
+    });
+    place.running = { engine, turns };
+  }
+
+  private deliver(message: Message, way: Readonly<Record<'from' | 'to', MemberId>>): void {
+    const stalledMs = this.place(way.to).stalledUntilMs - this.timeline.nowMs;
+    if (stalledMs > 0) {
+      this.timeline.in(stalledMs + this.options.random.share(), () => this.deliver(message, way));
+    } else {
+      this.give(way.to, message.kind, (engine, nowMs) => engine.receive(message, nowMs, way.from));
+    }
+  }
+
+  /** As SIGSTOP does: it hears of no time, and afterwards of all messages, in any order. */
+  stall(member: MemberId, { lastsMs }: { readonly lastsMs: number }): void {
+    this.place(member).stalledUntilMs = this.timeline.nowMs + lastsMs;
   }
 
   /**
@@ -161,7 +189,9 @@ export class World<
   }
 
   private tick(place: Place<Message, Entry, Report, Engine>): void {
-    this.give(place.member, 'tick', (engine, nowMs) => engine.tick(nowMs));
+    if (place.stalledUntilMs <= this.timeline.nowMs) {
+      this.give(place.member, 'tick', (engine, nowMs) => engine.tick(nowMs));
+    }
     this.timeline.in(tickEveryMs / place.clock.rate, () => this.tick(place));
   }
 
@@ -194,7 +224,7 @@ export class World<
   private bendClock(place: Place<Message, Entry, Report, Engine>): void {
     this.hit('clock');
     place.clock = {
-      rate: 2 ** this.options.random.between(-1, 1),
+      rate: (this.weather.clockRateMax ?? 2) ** this.options.random.between(-1, 1),
       localMs: this.localMs(place), sinceMs: this.timeline.nowMs,
     };
   }
@@ -212,17 +242,16 @@ export class World<
 
   /** Ends all faults and goes on until it is over; false when that takes longer than it may. */
   healUntil(isOver: () => boolean): boolean {
-    this.heal();
-    const untilMs = this.timeline.nowMs + healedMsMax;
+    const isLate = this.heal();
     while (!isOver()) {
-      if (this.timeline.nowMs > untilMs) return false;
+      if (isLate()) return false;
       this.timeline.next();
     }
     return true;
   }
 
-  /** Ends all faults, and starts who is down. */
-  private heal(): void {
+  /** Ends all faults, and starts who is down. Answers what tells that recovery takes too long. */
+  heal(): () => boolean {
     this.weather = calmWeather(this.weather);
     this.network.weather = this.weather;
     this.network.heal();
@@ -230,5 +259,7 @@ export class World<
       place.isDoomed = false;
       if (place.running === null) this.start(place);
     }
+    const untilMs = this.timeline.nowMs + healedMsMax;
+    return () => this.timeline.nowMs > untilMs;
   }
 }

@@ -37,7 +37,7 @@ export interface KnownMember {
 }
 
 export interface LedgerGroupOptions {
-  readonly loop: RaftLoop;
+  readonly loop: Pick<RaftLoop, 'join'>;
   readonly id: number;
   readonly group: number;
   /** Who may ever be a member; the group itself knows who is. */

@@ -5,11 +5,11 @@ import { closeSync, fdatasyncSync, openSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { hostName } from '../../../contracts/identity.ts';
-import type { HostFacts } from '../../../contracts/runner.ts';
 import { issueCertificate } from '../../../payloads/certificates.ts';
 import type { TlsMaterial } from '../../../payloads/certificates.ts';
 import { openRevocationList } from '../../../payloads/revocation.ts';
 import { connectTls } from '../../../payloads/tls.ts';
+import { bareFacts } from '../../bare-facts.ts';
 import { LedgerProcesses } from '../../histories/ledger-processes.ts';
 import { EtcdCluster } from './etcd-cluster.ts';
 import type { Commit } from './load.ts';
@@ -28,12 +28,6 @@ export interface Contender {
 }
 
 const memberIds = [1, 2, 3];
-
-const facts: HostFacts = {
-  version: 1, name: '', migrationAddress: '127.0.0.1', peerPort: 1, lanePort: 1, segments: [],
-  accelerator: 'tcg', qemuVersion: '7.2.0', machineTypes: [], kernelRelease: '6.12',
-  memoryBytes: 1, diskFreeBytes: 1, cpuFlags: [], features: [],
-};
 
 /**
  * Members as `runners/ledger` runs them. A client is a host that tells its facts again and again,
@@ -54,7 +48,7 @@ async function raft(ledgers: LedgerProcesses): Promise<Contender> {
         count += 1;
         const features = [String(count).padStart(bytes, '0')];
         const [verdict] = await ledger.propose([
-          { kind: 'join-host', facts: { ...facts, name, features }, publicKeyPem }]);
+          { kind: 'join-host', facts: { ...bareFacts(name), features }, publicKeyPem }]);
         if (verdict?.accepted !== true || !verdict.changed) {
           throw new Error(`the ledger has committed nothing: ${JSON.stringify(verdict)}`);
         }
