@@ -78,6 +78,7 @@ interface MigrateFlags extends LinkFlags {
   readonly downtimeBudget: number;
   readonly exactness: ExactnessMode;
   readonly lanes: number;
+  readonly ledgerMembers: number;
   readonly qemu: string;
   readonly guest: string;
   readonly json: boolean;
@@ -107,7 +108,7 @@ async function benchMigrate(flags: MigrateFlags): Promise<void> {
     const plant = flags.engines.includes('direct') ? await raisePlant(surroundings, {
       postCopy: flags.postCopy, downtimeBudgetMs: flags.downtimeBudget,
       exactness: flags.exactness, laneCount: flags.lanes,
-    }) : null;
+    }, { ledgerCount: flags.ledgerMembers }) : null;
     try {
       const link = await shapeLink(surroundings.lab, flags);
       if (!flags.json) surroundings.tell(runHeader);
@@ -154,6 +155,7 @@ export function addMigrateCommand(program: Command): void {
     .option('--exactness <when>', 'direct: before-resume, after-resume or off',
       oneOf(exactnessModes), defaultExactness)
     .option('--lanes <n>', 'direct: lanes for memory', count, defaultPolicy.laneCount)
+    .option('--ledger-members <n>', 'direct: of the group that keeps the ledger', count, 1)
     .option('--keep', 'add the series to docs/measurements/moves.md', false)))
     .addHelpText('after', figuresExplained)
     .action(async (flags: MigrateFlags) => await benchMigrate(flags));

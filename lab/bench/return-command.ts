@@ -135,8 +135,8 @@ async function thereAndBack(
 async function benchReturn(flags: ReturnFlags): Promise<void> {
   const output = openOutput(flags);
   await inLab(flags, async (surroundings) => {
-    const plant = await raisePlant(
-      surroundings, { postCopy: 'when-needed', downtimeBudgetMs: 100 }, flags.baselines);
+    const plant = await raisePlant(surroundings,
+      { postCopy: 'when-needed', downtimeBudgetMs: 100 }, { baselines: flags.baselines });
     try {
       await shapeLink(surroundings.lab, flags);
       if (!flags.json) surroundings.tell(runHeader);

@@ -92,8 +92,9 @@ export async function inLab(
 
 /** Composes the product in the lab; its hosts keep nothing of VMs that left unless asked to. */
 export async function raisePlant(
-  surroundings: Surroundings, policy: DirectPlantOptions['policy'], baselines = false,
+  surroundings: Surroundings, policy: DirectPlantOptions['policy'],
+  more: Pick<DirectPlantOptions, 'baselines' | 'ledgerCount'> = {},
 ): Promise<DirectPlant> {
   surroundings.tell('composing the product: Temporal, ledger, control worker, two host runners');
-  return await DirectPlant.raise({ ...surroundings, policy, baselines });
+  return await DirectPlant.raise({ ...surroundings, policy, ...more });
 }

@@ -51,6 +51,8 @@ export interface DirectPlantOptions {
   readonly policy: Pick<MigrationPolicy, 'postCopy' | 'downtimeBudgetMs' | 'exactness'>
     & Partial<Pick<MigrationPolicy, 'laneCount'>>;
   readonly baselines?: boolean;
+  /** Members that keep the ledger; default 1. */
+  readonly ledgerCount?: number;
 }
 
 /** The product's spec of a guest that the benchmark orders. Pure. */
