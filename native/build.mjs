@@ -7,6 +7,7 @@ import { spawnSync } from 'node:child_process';
 import { copyFileSync, mkdirSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { packageWords } from './release.mjs';
 
 const native = dirname(fileURLToPath(import.meta.url));
 const root = dirname(native);
@@ -26,7 +27,7 @@ try {
       '--package-json-path', join(native, 'node/package.json'),
       '--target-dir', process.env['CARGO_TARGET_DIR'] ?? join(native, 'target'),
       '--output-dir', output, '--js', 'index.js', '--dts', 'index.d.ts', '--no-const-enum', '--esm',
-      ...(jobs ? ['--', '-j', jobs] : []),
+      '--', ...packageWords, ...(jobs ? ['-j', jobs] : []),
     ],
     { cwd: join(native, 'node'), stdio: 'inherit' },
   );

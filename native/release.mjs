@@ -12,6 +12,15 @@ const target = join(import.meta.dirname ?? new URL('.', import.meta.url).pathnam
 /** Words for cargo that build into the shared folder. */
 export const releaseWords = ['--release', '--target', 'host-tuple'];
 
+/** What the workspace has beside the addon and the guest's witness. */
+export const programs = ['guard', 'volume', 'relay', 'wan', 'probe', 'image-digest', 'lab-clock'];
+
+/**
+ * Programs and addon are always asked for together: apart, cargo would give the crates that they
+ * share other features, and compile those twice.
+ */
+export const packageWords = ['node', ...programs].flatMap((name) => ['-p', `novacron-${name}`]);
+
 /** As cargo calls this machine, for example x86_64-unknown-linux-gnu. */
 export const hostTriple = () => {
   const said = execFileSync('rustc', ['-vV'], { encoding: 'utf8' });

@@ -5,7 +5,9 @@ import {
   chmodSync, existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync,
 } from 'node:fs';
 import { join } from 'node:path';
-import { hostTriple, placeRelease, releaseWords } from '../../native/release.mjs';
+import {
+  hostTriple, packageWords, placeRelease, programs, releaseWords,
+} from '../../native/release.mjs';
 import { buildZstd, ensureNode, installNodePackages } from './node-packages.mjs';
 import { SetupError, findProgram, runProgram } from './process.mjs';
 import { checkKernel, checkTools, isAtLeast, parseVersion } from './requirements.mjs';
@@ -20,8 +22,13 @@ const clusterFolder = '.cache/temporal-server';
 /** Oldest server with the updates and search attributes that the workflows use. */
 const temporalServerLeast = [1, 28];
 
-/** What the workspace has beside the addon and the witness, whichever are there. */
-const nativePrograms = ['guard', 'volume', 'relay', 'wan', 'probe', 'image-digest', 'lab-clock'];
+/**
+ * Builds a program from its Go module. Compiling is most of a first set-up: there are no tables for
+ * debuggers (stack traces stay), and the compiler collects its garbage less often.
+ */
+const goInstall = (module, folder, { env, log, onLine }) => runProgram('go', [
+  'install', '-v', '-trimpath', '-gcflags=all=-dwarf=false', '-ldflags=-s -w', module,
+], { log, onLine, env: { ...env, GOBIN: folder, GOGC: '800', GOMEMLIMIT: '1500MiB' } });
 
 /** A CLI built from its Go module calls itself 0.0.0-DEV; the server inside has its version. */
 const temporalWorks = async (program) => {
@@ -35,18 +42,15 @@ const ensureTemporal = async ({ cache, env, log, onLine }) => {
   if (onPath && await temporalWorks(onPath)) return `found ${onPath}`;
   const built = join(cache, 'bin/temporal');
   if (existsSync(built) && await temporalWorks(built)) return 'cached';
-  await runProgram('go', ['install', temporalModule], {
-    log, onLine, env: { ...env, GOBIN: join(cache, 'bin'), GOFLAGS: '-trimpath' },
-  });
+  await goInstall(temporalModule, join(cache, 'bin'), { env, log, onLine });
   return 'done';
 };
 
 /** Minutes on two cores, once. */
 const buildCluster = async ({ root, log, onLine, env }) => {
   for (const path of Object.values(clusterPrograms)) {
-    await runProgram('go', ['install', `${clusterModule}/${path}@${clusterVersion}`], {
-      log, onLine, env: { ...env, GOBIN: join(root, clusterFolder) },
-    });
+    await goInstall(`${clusterModule}/${path}@${clusterVersion}`, join(root, clusterFolder), {
+      env, log, onLine });
   }
   return 'done';
 };
@@ -91,15 +95,11 @@ const tlcStep = {
 };
 
 const buildPrograms = async ({ root, log, onLine, env }) => {
-  const present = nativePrograms.filter(
-    (name) => existsSync(join(root, 'native', name, 'Cargo.toml')));
-  if (present.length === 0) return 'nothing to build yet';
-  const asked = present.flatMap((name) => ['-p', `novacron-${name}`]);
   const triple = hostTriple();
-  await runProgram('cargo', ['build', ...releaseWords, ...asked], {
+  await runProgram('cargo', ['build', ...releaseWords, ...packageWords], {
     cwd: join(root, 'native'), env, log, onLine,
   });
-  for (const name of present) {
+  for (const name of programs) {
     const library = `libnovacron_${name.replaceAll('-', '_')}.so`;
     if (!placeRelease(triple, `novacron-${name}`) && !placeRelease(triple, library)) {
       throw new SetupError(`cargo has built neither novacron-${name} nor ${library}`);
@@ -110,7 +110,6 @@ const buildPrograms = async ({ root, log, onLine, env }) => {
 
 const buildAddon = async ({ root, env, log, onLine }) => {
   const script = join(root, 'native/build.mjs');
-  if (!existsSync(script)) return 'nothing to build yet';
   await runProgram(join(root, 'node_modules/.bin/node'), [script], { cwd: root, env, log, onLine });
   return 'done';
 };
@@ -176,7 +175,7 @@ const addonSteps = [
 /** Of the purposes that need only a part of the steps. */
 const stepsOfPart = {
   sim: (words) =>
-    words.includes('raft') || words.includes('gossip') ? addonSteps : scriptSteps,
+    (words.some((word) => /\b(raft|ledger|gossip)$/.test(word)) ? addonSteps : scriptSteps),
   attack: () => scriptSteps,
   histories: () => addonSteps,
 };
