@@ -17,6 +17,7 @@ import { connectLedger } from '../payloads/ledger-client.ts';
 import { openRevocationList } from '../payloads/revocation.ts';
 import type { RevocationList } from '../payloads/revocation.ts';
 import { connectTemporal, temporalTarget } from '../payloads/temporal-connection.ts';
+import type { HostConfig } from '../runners/config.ts';
 import { freePort } from '../runners/free-port.ts';
 import { loopback, openDoors } from './doors.ts';
 import type { Endpoint } from './doors.ts';
@@ -86,8 +87,8 @@ export interface ComposeOptions {
   readonly holdDirectory?: string;
   /** Hosts keep baselines of VMs that left. Default: none, so that every move is a first one. */
   readonly baselines?: boolean;
-  /** Hosts let moves write memory past the lanes over any network. Default: they don't. */
-  readonly rdma?: boolean;
+  /** Of every host's configuration, in the place of the lab's own. */
+  readonly hostSettings?: Partial<HostConfig>;
   /** Members that keep the ledger together. Default: one, which is alone. */
   readonly ledgerCount?: number;
   /** Length of leases, ms; default that of the product. Tests of what happens at their end wait. */
@@ -223,9 +224,9 @@ async function startHost(
     metrics: listenAt(host.managementAddress, labPorts.metrics),
     holdDirectory: options.holdDirectory ?? null,
     baselines: options.baselines === true ? {} : { memoryBytesMax: 0, diskBytesMax: 0 },
-    rdma: options.rdma === true ? 'tcp' : null,
     gossip: true,
     faultSocket: profile === 'lab' ? faultSocketOf(lab, `host-${host.name}`) : null,
+    ...options.hostSettings,
   });
   await lab.start({
     name: `host-${host.name}`, namespace: host.namespace, ready: 'line',

@@ -27,6 +27,9 @@ const listener = z.strictObject({ address: ipAddress, port });
 const ledger = endpoint.extend({ others: z.array(endpoint).max(6).default([]) });
 const siteName = z.string().refine(
   isSiteName, "1 to 30 of a-z, 0-9 and '-', starting with a letter");
+const bridge = z.string()
+  .regex(/^[a-z][a-z0-9._-]{0,14}$/, 'a bridge name of at most 15 characters');
+const segment = z.string().regex(/^[a-z][a-z0-9-]{0,19}$/);
 const tlsMaterial = z.strictObject({ certPath: path, keyPath: path, caPath: path });
 
 const temporal = temporalTarget.extend({
@@ -68,9 +71,14 @@ export const hostConfig = z.strictObject({
   /** Byte lanes of moves. */
   lanes: listener,
   /** Bridge that VM network cards are plugged into; null for hosts without VM traffic. */
-  vmBridge: z.string().regex(/^[a-z][a-z0-9._-]{0,14}$/, 'a bridge name of at most 15 characters')
-    .nullable(),
-  segments: z.array(z.string().regex(/^[a-z][a-z0-9-]{0,19}$/)).max(64),
+  vmBridge: bridge.nullable(),
+  segments: z.array(segment).max(64),
+  /**
+   * One more segment, whose addresses follow their VMs by routes in a kernel table of their own
+   * (docs/guides/addresses.md). Tables from 253 on are the system's.
+   */
+  routed: z.strictObject({ segment, bridge, table: z.int().min(1).max(252) })
+    .nullable().default(null),
   qemu: z.strictObject({
     command: z.array(z.string().min(1)).min(1).max(64),
     environment: z.record(z.string().regex(/^[A-Z_][A-Z0-9_]*$/), z.string()),

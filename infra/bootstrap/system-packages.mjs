@@ -16,8 +16,10 @@ const base = [
 const forTests = ['maven', 'default-jre-headless', 'redis-server', 'postgresql', 'libfabric1'];
 /** TLC is a Java program, and Maven fetches it. */
 const forModels = ['maven', 'default-jre-headless'];
+/** Writes by libfabric, and a routing daemon for addresses that follow their VMs. */
+const forLong = ['libfabric1', 'bird2'];
 const forPurpose = {
-  test: forTests, ready: forTests, cluster: ['postgresql'], models: forModels,
+  test: forTests, ready: forTests, long: forLong, cluster: ['postgresql'], models: forModels,
 };
 const supported = { debian: ['12', '13'], ubuntu: ['24.04'] };
 

@@ -72,7 +72,7 @@ export async function gatherFacts(options: {
     migrationAddress: config.lanes.address,
     peerPort: options.peerPort,
     lanePort: options.lanePort,
-    segments: [...config.segments],
+    segments: [...config.segments, ...config.routed === null ? [] : [config.routed.segment]],
     accelerator: config.accelerator,
     qemuVersion: qemu.version,
     machineTypes: [...machineTypes],

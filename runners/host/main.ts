@@ -30,6 +30,7 @@ import { configPathOf, hostConfig, loadConfig, type HostConfig } from '../config
 import { openMemoryEngine } from '../data-plane/memory-engine.ts';
 import { FaultPoints } from '../fault-points.ts';
 import { openFaultPoints } from '../fault-points-server.ts';
+import { AddressRoutes } from '../gates/address-routes.ts';
 import { NicGate } from '../gates/nic-gate.ts';
 import { volumeRaiser } from '../gates/volume-gate.ts';
 import { signDeclined, signTransferRecord } from '../group/ownership/signing.ts';
@@ -112,7 +113,7 @@ async function openStores(config: HostConfig): Promise<Stores> {
 
 /** Leases and gates know of each other: a renewed lease keeps cards open. */
 async function openGates(
-  parts: Pick<HostGatesOptions, 'epochPath' | 'log' | 'raiseVolume'>
+  parts: Pick<HostGatesOptions, 'epochPath' | 'log' | 'raiseVolume' | 'routes'>
     & Pick<HostContext, 'ledger' | 'hypervisor'>,
 ): Promise<{ readonly leases: LeaseKeeper; readonly gates: HostGates }> {
   const leases = new LeaseKeeper({
@@ -129,6 +130,11 @@ async function openGates(
 /** With what VMMs are led to shared volumes; null where no VM has any. */
 const volumeLinksOf = ({ volumePath, tls, revokedPath }: HostConfig): VolumeLinkConfig | null =>
   volumePath === null ? null : { command: [volumePath], tls: { ...tls, revokedPath } };
+
+const bridgesOf = ({ vmBridge, segments, routed }: HostConfig): Record<string, string> => ({
+  ...Object.fromEntries(vmBridge === null ? [] : segments.map((name) => [name, vmBridge])),
+  ...(routed === null ? {} : { [routed.segment]: routed.bridge }),
+});
 
 const vmsDirectoryOf = ({ stateDir }: HostConfig): string => join(stateDir, 'vms');
 
@@ -156,9 +162,7 @@ async function openHypervisor(
     accelerator: config.accelerator,
     uids: { first: config.uidBase, count: uidCount },
     imageDirectories: config.imageDirectories,
-    bridges: Object.fromEntries(
-      config.vmBridge === null ? [] : config.segments.map((name) => [name, config.vmBridge ?? '']),
-    ),
+    bridges: bridgesOf(config),
     firmware: config.firmware,
   });
   await hypervisor.open();
@@ -195,6 +199,7 @@ async function openContext(
   const { leases, gates } = await openGates({
     ledger, hypervisor, log, epochPath: stores.gatePath,
     raiseVolume: volumeRaiser({ material: config.tls, revoked }),
+    routes: config.routed === null ? null : new AddressRoutes({ ...config.routed, log }),
   });
   const engine = openMemoryEngine();
   const lanes = engine.openListener({

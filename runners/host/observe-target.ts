@@ -86,9 +86,9 @@ export async function observeTarget(
   const look = await hypervisor.look(running.name);
   const isOurs = entry?.owner === host;
   const addressesAnswered: string[] = [];
-  for (const { address, macAddress } of running.nics) {
+  for (const { address, macAddress, segment } of running.nics) {
     const plain = plainAddress(address);
-    if (config.vmBridge === null || plain === null) continue;
+    if (config.vmBridge === null || plain === null || segment === config.routed?.segment) continue;
     const probe = { bridge: config.vmBridge, address: plain, mac: macAddress };
     if (await isAnswered(probe)) addressesAnswered.push(plain);
   }

@@ -9,8 +9,9 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { CodedError } from '../../contracts/failures.ts';
 import type { VmName } from '../../contracts/identity.ts';
 import { sharedDisks, type SharedVolume } from '../../contracts/runner.ts';
+import type { AddressRoutes, RoutedNic } from '../gates/address-routes.ts';
 import { EpochGate } from '../gates/epoch-gate.ts';
-import type { NicGate } from '../gates/nic-gate.ts';
+import type { GatedNic, NicGate } from '../gates/nic-gate.ts';
 import type { Hypervisor } from '../hypervisor/hypervisor.ts';
 import { keepVolumeEpoch } from '../hypervisor/volume-links.ts';
 import type { LeaseKeeper } from './lease-keeper.ts';
@@ -18,6 +19,8 @@ import type { FencedDisks, VmGates } from './move/ports.ts';
 
 export interface HostGatesOptions {
   readonly nicGate: Pick<NicGate, 'admit' | 'shut'>;
+  /** Null on a host without a routed segment. */
+  readonly routes: AddressRoutes | null;
   readonly hypervisor: Pick<Hypervisor, 'spec' | 'tapName' | 'paths'>;
   readonly leases: Pick<LeaseKeeper, 'bind' | 'leftMs'>;
   readonly epochPath: (vm: VmName) => string;
@@ -30,10 +33,7 @@ export interface HostGatesOptions {
 const raiseAttemptsMax = 20;
 const raiseRetryMs = 300;
 
-interface Card {
-  readonly macAddress: string;
-  readonly tapName: string;
-}
+type Card = GatedNic & RoutedNic;
 
 export class HostGates {
   readonly #options: HostGatesOptions;
@@ -48,7 +48,7 @@ export class HostGates {
 
   /** The gates of one VM, whose files are here. Failures: vm/unknown, internal (damaged epoch). */
   readonly of = async (vm: VmName): Promise<VmGates> => {
-    const { leases, nicGate } = this.#options;
+    const { leases } = this.#options;
     const gate = await this.#epochGate(vm);
     // Read now: opening the network is in the way of the first frame after a switchover.
     const { cards, isLeased, volumes } = await this.#ofSpec(vm);
@@ -66,11 +66,11 @@ export class HostGates {
         // Without a lease that is known here the next renewal opens them.
         if (leaseMs === 0) return;
         await Promise.all(cards.map((card) =>
-          nicGate.admit(card, leaseMs === null ? {} : { leaseMs: Math.max(1, leaseMs) })));
+          this.#pass(card, leaseMs === null ? {} : { leaseMs: Math.max(1, leaseMs) })));
       },
       closeNics: async () => {
         this.#open.delete(vm);
-        await Promise.all(cards.map((card) => nicGate.shut(card)));
+        await Promise.all(cards.map((card) => this.#shut(card)));
       },
     };
   };
@@ -79,7 +79,7 @@ export class HostGates {
   readonly admit = async (vm: VmName, leaseMs: number): Promise<void> => {
     for (const card of this.#open.get(vm) ?? []) {
       // Asked for each: a card that is being shut must not be opened again behind it.
-      if (this.#open.has(vm)) await this.#options.nicGate.admit(card, { leaseMs });
+      if (this.#open.has(vm)) await this.#pass(card, { leaseMs });
     }
   };
 
@@ -87,8 +87,18 @@ export class HostGates {
   readonly forget = async (vm: VmName): Promise<void> => {
     this.#open.delete(vm);
     const network = await this.#ofSpec(vm).catch(() => null);
-    for (const card of network?.cards ?? []) await this.#options.nicGate.shut(card);
+    for (const card of network?.cards ?? []) await this.#shut(card);
   };
+
+  async #pass(card: Card, lease: { readonly leaseMs?: number }): Promise<void> {
+    const { nicGate, routes } = this.#options;
+    await Promise.all([nicGate.admit(card, lease), routes?.announce(card, lease)]);
+  }
+
+  async #shut(card: Card): Promise<void> {
+    const { nicGate, routes } = this.#options;
+    await Promise.all([nicGate.shut(card), routes?.withdraw(card)]);
+  }
 
   #epochGate(vm: VmName): Promise<EpochGate> {
     const known = this.#epochGates.get(vm);
@@ -156,9 +166,7 @@ export class HostGates {
     return {
       isLeased: failover === 'automatic',
       volumes: sharedDisks(spec).map(({ volume }) => volume),
-      cards: nics.map(({ macAddress, name }) => ({
-        macAddress, tapName: hypervisor.tapName(vm, name),
-      })),
+      cards: nics.map((nic) => ({ ...nic, tapName: hypervisor.tapName(vm, nic.name) })),
     };
   }
 }

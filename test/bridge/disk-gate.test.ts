@@ -79,7 +79,7 @@ describe.skipIf(lacking.length > 0)('a raised gate', () => {
 
   /** Gates as the runner of `host` has them; their epoch survives in the directory. */
   const gatesOf = (host: string) => new HostGates({
-    raiseVolume: () => Promise.resolve(),
+    raiseVolume: () => Promise.resolve(), routes: null,
     nicGate: { admit: () => Promise.resolve(), shut: () => Promise.resolve() },
     hypervisor: {
       spec: () => Promise.resolve({ nics: [], disks: [], failover: 'none' }),

@@ -114,7 +114,7 @@ export interface StageWish
   extends Pick<
     ComposeOptions,
     'volumes' | 'controlCount' | 'leaseTtlMs' | 'profile' | 'startTemporal' | 'programOf'
-    | 'holdDirectory' | 'baselines' | 'ledgerCount' | 'rdma'
+    | 'holdDirectory' | 'baselines' | 'ledgerCount' | 'hostSettings'
   > {
   readonly hostCount: number;
   /** Done before the first process of the product is started. */
