@@ -31,15 +31,16 @@ describe('a move that will not end', () => {
     expect(advice?.remedies.map(({ command }) => command)).toEqual([
       'novacron migration set migrate/db/r1 --bandwidth none',
       'novacron migration set migrate/db/r1 --downtime-budget 2540ms',
+      'novacron migration cancel migrate/db/r1 && novacron migrate db --to h2 --throttle 99',
       'novacron migration cancel migrate/db/r1 && novacron migrate db --to h2 '
         + '--post-copy when-needed',
     ]);
   });
   it('offers no budget that the command would refuse, no bandwidth where none is capped', () => {
     const advice = outlookAdvice({ migration, status: statusOf({ estimatedDowntimeMs: 90_000 }) });
-    expect(advice?.remedies).toHaveLength(1);
+    expect(advice?.remedies).toHaveLength(2);
     expect(outlookAdvice({ migration, status: statusOf({ estimatedDowntimeMs: null }) })?.remedies)
-      .toHaveLength(1);
+      .toHaveLength(2);
   });
   it.each(['unknown', 'ends', 'ends-by-post-copy', undefined] as const)(
     'is silent about a move that is %s', (outlook) => {

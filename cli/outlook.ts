@@ -2,6 +2,7 @@
  * What an operator is told of a move that will not end by itself, and which commands would end it.
  * Pure, from the status; whether it ends is foreseen by the engine (native/core).
  */
+import { limits } from '../contracts/limits.ts';
 import type { MigrationStatus } from '../contracts/migration.ts';
 import { formatBytes } from '../contracts/units.ts';
 import { formatMillis } from './progress.ts';
@@ -47,6 +48,10 @@ export function outlookAdvice(
         ...(budgetMs <= downtimeBudgetMsMax ? [{
           command: `novacron migration set ${migration} --downtime-budget ${budgetMs}ms`,
           effect: `the VM then stands for about ${formatMillis(budgetMs)}`,
+        }] : []),
+        ...((policy.throttlePercentMax ?? 0) < limits.throttlePercentMax ? [{
+          command: again(`--throttle ${limits.throttlePercentMax}`),
+          effect: 'the guest is slowed, step by step, until the copy catches up',
         }] : []),
         {
           command: again('--post-copy when-needed'),

@@ -36,6 +36,7 @@ export interface ProgressView {
   /** Null before there are lanes, and from older runners. */
   readonly path: PathReport | null;
   readonly rdma: RdmaReport | null;
+  readonly throttlePercent: number;
   readonly waitsFor: string | null;
   readonly check: CheckProgress | null;
   /** Hand-overs before this one. */
@@ -125,6 +126,7 @@ export function nextView(
     connections: progress?.connections ?? null,
     path: progress?.path ?? null,
     rdma: progress?.rdma ?? null,
+    throttlePercent: progress?.throttlePercent ?? 0,
     waitsFor: status.waitingFor?.what ?? null,
     check: status.phase === 'verify' ? check : null,
     torn,
@@ -187,6 +189,7 @@ export function progressLine(view: ProgressView, columns: number | null): string
       ...(view.path === null ? []
         : [`${view.path.mode} ${formatMillis(view.path.roundTripMs)}`]),
       ...(view.rdma === null || view.rdma.bytes === 0 ? [] : ['by RDMA, NOT encrypted']),
+      ...(view.throttlePercent > 0 ? [`guest slowed by ${view.throttlePercent} %`] : []),
       ...(view.mirrorMode === 'write-blocking' ? ['disk writes wait for the target'] : []),
     ] : view.check !== null ? checkTexts(view.check)
       : view.waitsFor === null ? [] : [`waits for ${view.waitsFor}`]),

@@ -66,7 +66,7 @@ function figuresOf(outcome: MigrationOutcome): {
 } {
   if (outcome.kind !== 'completed') return { fields: {}, lines: [] };
   const { figures, epochBefore, epochAfter, digest, exactness } = outcome;
-  const { connections, encoding, path, rdma } = figures;
+  const { connections, encoding, path, rdma, throttlePercent } = figures;
   const parts = downtimeParts({
     downtimeMs: figures.downtimeMs,
     parts: figures.downtimeParts as unknown as Readonly<Record<string, number>>,
@@ -83,6 +83,7 @@ function figuresOf(outcome: MigrationOutcome): {
       ...(encoding === undefined ? {} : { encoding }), ...(path === undefined ? {} : { path }),
       ...(connections === undefined ? {} : { connections }),
       ...(rdma === undefined ? {} : { rdma }),
+      ...(throttlePercent === undefined ? {} : { throttlePercent }),
       ...(figures.predicted === undefined ? {} : { predicted: figures.predicted }),
     },
     lines: [
@@ -92,6 +93,8 @@ function figuresOf(outcome: MigrationOutcome): {
       ...(connections === undefined ? [] : [`  link       ${formatConnections(connections)}`]),
       ...(path === undefined ? [] : [`  path       ${formatPath(path)}`]),
       ...(rdma === undefined ? [] : [`  rdma       ${formatRdma(rdma)}`]),
+      ...(throttlePercent === undefined ? []
+        : [`  throttle   the guest lost up to ${throttlePercent} % of its CPU time`]),
       ...(figures.bytesHeld === undefined || figures.bytesHeld === 0 ? []
         : [`  not sent   ${formatBytes(figures.bytesHeld)}, which ${outcome.target} held already`]),
       `  downtime   ${formatMillis(figures.downtimeMs)}`,

@@ -25,6 +25,8 @@ export const limits = {
   missingRunsMax: 16_384,
   /** Lanes of one migration in this version: cores, not links, are the bound on one machine. */
   laneCountMax: 16,
+  /** Of a guest's CPU time that a move may take: with none left it would be a blackout. */
+  throttlePercentMax: 99,
   /** Page tables, the VMM's own heap and the digest table: kept beside a guest's memory. */
   vmmOverheadBytes: 192 * mib,
   /** A target's disk may never be filled to its last byte by a copy. */

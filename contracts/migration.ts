@@ -35,6 +35,8 @@ export interface MigrationPolicy {
   readonly pathMode?: PathMode;
   /** Memory may go by one-sided writes, which are NOT encrypted; absent: it may not. */
   readonly rdma?: boolean;
+  /** Most of its CPU time that a guest may lose where rounds lead nowhere; absent: none. */
+  readonly throttlePercentMax?: number;
 }
 export const defaultPolicy: MigrationPolicy = {
   downtimeBudgetMs: 100,
@@ -111,6 +113,8 @@ export interface TransferFigures extends CarriageReport {
   /** Compared, not sent: the target held them. Absent in what older runners report. */
   readonly bytesHeld?: number;
   readonly postCopyFaults: number;
+  /** The most of its CPU time that the guest has lost; absent: none. */
+  readonly throttlePercent?: number;
   readonly convergence: string;
   /** As it was foreseen at the start; absent in what older runners report. */
   readonly predicted?: MovePrediction;
@@ -193,6 +197,8 @@ export interface SessionProgress extends CarriageReport {
   /** Of the switchover that is foreseen; the least that would be needed where none is. */
   readonly estimatedDowntimeMs: number | null;
   readonly convergence: string;
+  /** Of its CPU time that the guest loses now; absent: none. */
+  readonly throttlePercent?: number;
   readonly mirrorMode: 'none' | 'background' | 'write-blocking';
 }
 /** Sizes that the move has to carry; the disk's part of the percent is its part of the bytes. */

@@ -31,6 +31,7 @@ export interface PolicyOptions {
   readonly exactness?: ExactnessMode;
   readonly mode?: PathMode;
   readonly rdma?: boolean;
+  readonly throttle?: string;
 }
 export interface MigrateOptions extends PolicyOptions {
   readonly to: string;
@@ -66,6 +67,9 @@ export function policyOf(options: PolicyOptions): MigrationPolicy {
     exactness: exactness ?? defaultExactness,
     ...(mode === undefined ? {} : { pathMode: mode }),
     ...(rdma === true ? { rdma } : {}),
+    ...(options.throttle === undefined ? {} : { throttlePercentMax: readCount({
+      text: options.throttle.replace(/%$/, ''), option: '--throttle', min: 0,
+      max: limits.throttlePercentMax }) }),
   };
 }
 
@@ -155,6 +159,8 @@ export const withPolicyOptions = (command: Command): Command => command
   .addOption(new Option('--post-copy <consent>',
     'may memory be fetched after the switchover, at the risk of a cold boot if a host dies')
     .choices(['never', 'when-needed']))
+  .option('--throttle <percent>',
+    'most of its CPU time that a guest may lose if it writes faster than the link')
   .option('--deadline <time>', 'give up (the source goes on) when not in the blackout by then')
   .option('--lanes <count>', `parallel lanes, 1 to ${limits.laneCountMax}`)
   .addOption(new Option('--exactness <when>',

@@ -24,7 +24,7 @@ const ends: Readonly<Record<MoveOutlook, string>> = {
   'ends': 'pre-copy converges',
   'ends-by-post-copy': 'by post-copy: rounds would not get short enough for the budget',
   'not-converging': 'it would be given up: rounds never get short enough for the budget; allow '
-    + '--post-copy when-needed, or a longer --downtime-budget',
+    + '--post-copy when-needed, --throttle, or a longer --downtime-budget',
   'past-deadline': 'it would be given up at its deadline',
 };
 

@@ -17,6 +17,7 @@ import { runningLocalDisks } from '../../contracts/runner.ts';
 import { bytes, bytesPerSecond, millis } from '../../contracts/units.ts';
 import type { OperationCall } from '../../activities/host-operations.ts';
 import { DiskImages } from '../hypervisor/disk-images.ts';
+import { releaseVcpus, throttleVcpus } from '../hypervisor/vcpu-throttle.ts';
 import { epochBetweenSites } from './far-steps.ts';
 import { untilHandedOver } from './finish.ts';
 import { FrozenImages } from './frozen-images.ts';
@@ -26,6 +27,7 @@ import { MirrorSet } from './move/mirror-set.ts';
 import { barredSource } from './move/barred-ports.ts';
 import { openPeerLink } from './move/peer-link.ts';
 import { SourceMove } from './move/source-move.ts';
+import { Throttle, throttleLimit } from './move/throttle.ts';
 import { GuestGauges } from './plan/guest-gauges.ts';
 import { plantedFault } from './planted-faults.ts';
 import type { Turns } from './turns.ts';
@@ -296,6 +298,7 @@ export class SourceMoves {
       throw new CodedError(
         'ownership/refused', `the image is stamped ${identity.imageStamp}, the epoch is ${epoch}`);
     }
+    const percentMax = throttleLimit(policy.throttlePercentMax);
     await monitor.prepareMigration();
     const sockets = hypervisor.paths(vm).runDirectory;
     const deviceStateSocket = join(sockets, 'device-out.sock');
@@ -334,6 +337,11 @@ export class SourceMoves {
         bandwidthBytesPerSecond: policy.bandwidthBytesPerSecond,
       },
       target: input.target,
+      throttle: new Throttle({
+        percentMax, look: () => session.snapshot(), log: moveLog,
+        apply: (percent) =>
+          (percent === 0 ? releaseVcpus(running.vmmPid) : throttleVcpus(running, percent)),
+      }),
       ...barredSource(this.#context.points, vm, {
         world, gates,
         vmm: sourceVmm({

@@ -21,6 +21,7 @@ import type { HypervisorConfig } from './hypervisor-config.ts';
 import { describeRunning, readFacts, specOfRunning } from './inspection.ts';
 import { MonitorConnections } from './monitor-connections.ts';
 import { removeTap, tapName } from './tap.ts';
+import { releaseVcpus } from './vcpu-throttle.ts';
 import { VmCreation } from './vm-creation.ts';
 import {
   makeMemoryFile, makeTaps, removeMemory, removeSockets, startVmm, type VmGround,
@@ -385,8 +386,9 @@ export class Hypervisor {
   async adopt(): Promise<Adoption> {
     const adoption = await adoptVms(this.#config, (vm) => this.look(vm));
     const { running, stopped, orphans } = adoption;
-    // The runner may have died between raising a VMM for its blackout and calming it again.
-    await Promise.all(running.map(async ({ vmmPid }) => vmmPid !== null && calmVmm(vmmPid)));
+    // The runner may have died while a VMM was raised for its blackout, or its guest was slowed.
+    await Promise.allSettled(running.flatMap(({ vmmPid }) =>
+      (vmmPid === null ? [] : [calmVmm(vmmPid), releaseVcpus(vmmPid)])));
     this.#log.info({ running: running.length, stopped: stopped.length, orphans }, 'vms adopted');
     return adoption;
   }

@@ -23,13 +23,15 @@ export interface HandOverFacts {
   readonly targetMarks: TargetMarks | null;
   readonly snapshot: SourceSnapshot;
   readonly convergence: string;
+  /** The most that the guest was slowed by. */
+  readonly throttlePercent?: number;
   /** What was foreseen at the start; null when it was over before. */
   readonly predicted: MovePrediction | null;
 }
 
 /** Downtime and its parts on the source's clock, counters as they stand at the start. */
 export function transferFigures(facts: HandOverFacts): TransferFigures {
-  const { targetMarks, snapshot, stopEventMs, stoppedMs } = facts;
+  const { targetMarks, snapshot, stopEventMs, stoppedMs, throttlePercent = 0 } = facts;
   const here = (mark: number | undefined): number =>
     mark === undefined ? facts.nowMs : mark - facts.clockOffsetMs;
   const resumeEventMs = here(targetMarks?.resumeEventMs);
@@ -56,6 +58,7 @@ export function transferFigures(facts: HandOverFacts): TransferFigures {
     bytesHeld: snapshot.bytesHeld,
     postCopyFaults: snapshot.postCopyFaults,
     convergence: facts.convergence,
+    ...(throttlePercent > 0 ? { throttlePercent } : {}),
     ...carriageOf(snapshot),
     ...(facts.predicted === null ? {} : { predicted: facts.predicted }),
   };

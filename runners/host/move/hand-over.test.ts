@@ -346,6 +346,7 @@ function stage(faults: Faults = {}) {
   });
   targetMove.attach(pair.b);
   const sourceMove = new SourceMove({
+    throttle: { percent: 0, peakPercent: 0, hasRoom: false, end: () => Promise.resolve() },
     ...common, target: h2, policy: { ...defaultPolicy, exactness }, frozenDisks: images(h1),
     world: world(h1), vmm: sourceVmm,
     gates: gates(h1), session: sourceSession, openLink: () => Promise.resolve(pair.a),

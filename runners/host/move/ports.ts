@@ -13,6 +13,7 @@ import type { RightBlock } from '../../data-plane/comparisons.ts';
 import type { DiskEndpoint, SourceSession } from '../../data-plane/sessions.ts';
 import type { UnsignedTransferRecord } from '../../group/ownership/signing.ts';
 import type { PeerFeature, PeerMessage } from './peer-messages.ts';
+import type { Throttle } from './throttle.ts';
 
 /** A moment that QEMU stamped, on this host's wall clock, ms since the epoch. */
 export interface Stamped {
@@ -225,6 +226,7 @@ export interface SourceMoveOptions {
   readonly frozenDisks: FrozenDisks | null;
   readonly gates: VmGates;
   readonly session: SourceSession;
+  readonly throttle: Pick<Throttle, 'percent' | 'peakPercent' | 'hasRoom' | 'end'>;
   readonly openLink: () => Promise<PeerConversation>;
   readonly lanes: MoveLanes;
   /** A session before this one, perhaps of a runner that died, has begun the same move. */

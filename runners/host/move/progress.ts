@@ -5,6 +5,7 @@ import type { PathReport } from '../../../contracts/path-mode.ts';
 import type { PathRules, SourceSnapshot } from '../../data-plane/sessions.ts';
 import { etaOf, nextDiskPace, type DiskPace } from './eta.ts';
 import type { MirrorProgress } from './ports.ts';
+import type { Throttle } from './throttle.ts';
 
 /** Disk and memory together: percent and ETA must not start over when memory follows the disk. */
 export function sessionProgress(look: {
@@ -13,8 +14,9 @@ export function sessionProgress(look: {
   readonly memory: SourceSnapshot;
   readonly disks: MirrorProgress;
   readonly pace: DiskPace | null;
+  readonly throttle?: Pick<Throttle, 'percent' | 'hasRoom'>;
 }): SessionProgress {
-  const { memory, disks, phase } = look;
+  const { memory, disks, phase, throttle = { percent: 0, hasRoom: false } } = look;
   return {
     version: 1,
     phase,
@@ -29,7 +31,8 @@ export function sessionProgress(look: {
     dirtyBytesPerSecond: memory.dirtyBytesPerSecond,
     sendBytesPerSecond: memory.sendBytesPerSecond,
     etaMs: etaOf(look, look.pace),
-    outlook: memory.outlook,
+    outlook: memory.outlook === 'not-converging' && throttle.hasRoom ? 'unknown' : memory.outlook,
+    ...(throttle.percent > 0 ? { throttlePercent: throttle.percent } : {}),
     estimatedDowntimeMs: memory.estimatedDowntimeMs,
     convergence: [disks.said, memory.convergence].filter((text) => text !== '').join('; '),
     mirrorMode: disks.mode,

@@ -84,10 +84,10 @@ export class SourceMove {
   attend(): void { this.#attendedAtMs = this.#options.world.nowMs(); }
 
   progress(): SessionProgress {
-    const { session, disks, world } = this.#options;
+    const { session, disks, world, throttle } = this.#options;
     const [memory, nowMs] = [session.snapshot(), world.nowMs()];
     return this.#looks.next({
-      phase: this.#phase, paused: this.#paused, memory, disks: disks.progress(), nowMs });
+      phase: this.#phase, paused: this.#paused, memory, disks: disks.progress(), nowMs, throttle });
   }
 
   /** Link, lanes, disks in sync. Failures: link/*, disk/mirror, migration/cancelled. */
@@ -131,7 +131,7 @@ export class SourceMove {
     this.#phase = 'ended';
     this.#closed = true;
     this.#link?.close();
-    await this.#options.session.close();
+    await Promise.all([this.#options.throttle.end(), this.#options.session.close()]);
     this.#pass.leave();
   }
 
@@ -372,7 +372,7 @@ export class SourceMove {
       stoppedMs: facts.stoppedMs,
       targetMarks: message?.marks ?? null,
       snapshot: session.snapshot(),
-      predicted: this.#predicted,
+      predicted: this.#predicted, throttlePercent: this.#options.throttle.peakPercent,
       convergence: [disks.progress().said, facts.decision.reason]
         .filter((text) => text !== '').join('; '),
     });
