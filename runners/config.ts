@@ -111,6 +111,11 @@ export const hostConfig = z.strictObject({
    * null: over none (docs/guides/rdma.md).
    */
   rdma: z.enum(rdmaNetworks).nullable().default(null),
+  /**
+   * Kill switches: what moves from this host do without (docs/guides/real-hosts.md). Each costs
+   * time or bytes; what keeps a move exact has none.
+   */
+  switchedOff: z.array(z.enum(['encoding', 'packed-disks', 'short-lists', 'filler'])).default([]),
   /** Whether this host and others tell each other who is there: by UDP at the port of `peer`. */
   gossip: z.boolean().default(false),
   /** First uid for QEMU processes, one per VM; below 1000 are system users. */

@@ -328,7 +328,7 @@ export class SourceMoves {
       exactness: policy.exactness ?? defaultExactness, pathMode: policy.pathMode ?? null,
       planted: await plantedFault(config.holdDirectory, vm, 'source'),
     });
-    session.setEncoding('auto');
+    session.setEncoding(config.switchedOff.includes('encoding') ? 'none' : 'auto');
     const moveLog = log.child({ vm, migration });
     return new SourceMove({
       migration, vm, epoch, policy, session, deviceStateSocket, diskSockets, isSuccessor,
@@ -359,7 +359,7 @@ export class SourceMoves {
       openLink: () => openPeerLink(
         { address: endpoint.peerAddress, port: endpoint.peerPort, host: input.target },
         { material: config.tls, revoked },
-        { version: 1, kind: 'hello', migration, epoch: between },
+        { version: 1, kind: 'hello', migration, epoch: between }, config.switchedOff,
       ),
       log: moveLog.child({ host }),
     });

@@ -64,6 +64,14 @@ afterAll(async () => {
 });
 
 describe('the peer link', () => {
+  test('leaves out at both ends what its source has switched off', async () => {
+    const link = await openPeerLink(target(), await tlsOf('host', 'h1'), hello, ['filler']);
+    for (const end of [link, links.at(-1)]) {
+      expect([end?.knows('filler'), end?.knows('short-lists')]).toEqual([false, true]);
+    }
+    link.close();
+  });
+
   test('welcomes the named source, compares clocks, loses no early message', async () => {
     const link = await openPeerLink(target(), await tlsOf('host', 'h1'), hello);
     const { offsetMs, errorMs } = await link.compareClocks();

@@ -178,18 +178,20 @@ export interface PeerTls {
 
 /**
  * Opens the link to a target. Failures: link/refused, certificate/revoked, host/unreachable,
- * link/lost (also from a runner that was started anew and knows nothing of the move).
+ * link/lost (also from a runner that was started anew and knows nothing of the move). Features
+ * that are `switchedOff` are left out, as by a version that never knew them.
  */
 export async function openPeerLink(
-  peer: PeerAddress, tls: PeerTls, hello: Hello,
+  peer: PeerAddress, tls: PeerTls, hello: Hello, switchedOff: readonly string[] = [],
 ): Promise<PeerLink> {
   const where = `${peer.host} at ${peer.address}:${peer.port}`;
-  const whole = await sayHello(peer, tls, { ...hello, features: [...peerFeatures] });
+  const isOn = (feature: string): boolean => !switchedOff.includes(feature);
+  const whole = await sayHello(peer, tls, { ...hello, features: peerFeatures.filter(isOn) });
   // One that closes without a word may not know the word: it is greeted as the first version did.
   const { link, answer } = whole.answer instanceof Error
     ? await sayHello(peer, tls, hello) : whole;
   if (!(answer instanceof Error) && answer.kind === 'welcome') {
-    link.agree(answer.features ?? []);
+    link.agree(answer.features?.filter(isOn) ?? []);
     return link;
   }
   link.close();
