@@ -265,7 +265,7 @@ function migrationSteps({ ledger, isWorkflowRunning }: ControlDependencies): Con
           steps.entry(step.vm), ledger.migrationEnd(step.migration),
         ]);
         const since = sinceStart(now, step, end);
-        return since === null ? {} : { since };
+        return since === null ? {} : { since, ...await failoverIn(ledger, step) };
       }
       // verifyTarget, which comes before this step, answers only once no page is missing.
       const verdict = await steps.decideOne({

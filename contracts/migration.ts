@@ -320,11 +320,10 @@ export interface ControlActivities {
     readonly since?: SinceStart;
     readonly failedOverTo?: HostName;
   }>;
-  /**
-   * Ledger event Settle. Failure: ownership/refused while pages are missing. Nothing is what older
-   * workers answered.
-   */
-  settleMigration(input: StepInput): Promise<{ readonly since?: SinceStart } | undefined>;
+  /** Ledger event Settle; older workers answer nothing. ownership/refused: pages are missing. */
+  settleMigration(input: StepInput): Promise<{
+    readonly since?: SinceStart; readonly failedOverTo?: HostName;
+  } | undefined>;
 }
 
 /**

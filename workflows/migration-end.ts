@@ -98,12 +98,13 @@ export async function verifyAndSettle(
   enterSettle();
   const settled = await decidingSteps.settleMigration(step);
   const known = settled?.since ?? since;
-  return known === undefined ? verified : { ...verified, since: known };
+  return known === undefined ? verified : { ...verified, ...settled, since: known };
 }
 
 /** What a look at the target behind Settle found. */
 interface LastLook {
   readonly since?: SinceStart;
+  readonly failedOverTo?: HostName;
   /** Lost, and nothing has started it again. */
   readonly isDown?: boolean;
   readonly warnings: readonly FailureReport[];
@@ -115,17 +116,21 @@ interface LastLook {
  * is no part of the move. A target that does not answer is a warning, unless the ledger knows more.
  */
 async function lookBehindSettle(step: StepInput): Promise<LastLook> {
-  const found = (since: SinceStart | undefined, warnings: LastLook['warnings']): LastLook =>
-    since?.code === 'vm/memory-lost' ? { since, warnings: [] } : { warnings };
+  const askLedger = async (warnings: LastLook['warnings']): Promise<LastLook> => {
+    const known = await decidingSteps.settleMigration(step);
+    return known?.since?.code === 'vm/memory-lost' ? { ...known, warnings: [] } : { warnings };
+  };
   try {
-    return found((await hostSteps(seatOfTarget(step)).verifyTarget(step)).since, []);
+    const { since } = await hostSteps(seatOfTarget(step)).verifyTarget(step);
+    const isGivenAway = since?.code === 'migration/taken-back' && patched(patches.asksBehindSettle);
+    if (isGivenAway) return await askLedger([]);
+    return since?.code === 'vm/memory-lost' ? { since, warnings: [] } : { warnings: [] };
   } catch (error) {
     const failure = failureOf(error);
     if (failure.code === 'migration/not-here') {
       return { since: failureReport('vm/memory-lost', failure.detail), isDown: true, warnings: [] };
     }
-    const known = await decidingSteps.settleMigration(step);
-    return found(known?.since, failure.code === 'host/unreachable' ? [failure] : []);
+    return askLedger(failure.code === 'host/unreachable' ? [failure] : []);
   }
 }
 
@@ -174,7 +179,8 @@ export async function goForward(
       failedOverTo === source ? { late: null, refused: [] } : releasedBy(step),
       isAsked ? lookBehindSettle(step) : nothing,
     ]);
-    const warnings = [...refused, ...look.warnings];
+    failedOverTo ??= look.failedOverTo;
+    const warnings = [...(failedOverTo === source ? [] : refused), ...look.warnings];
     const since = known ?? look.since;
     if (since !== undefined && since.code !== 'vm/stopped-itself') {
       const runsOn = look.isDown === true ? null : failedOverTo ?? target;

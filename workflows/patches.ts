@@ -23,4 +23,6 @@ export const patches = {
   asksBehindSilence: 'asks-behind-silence',
   /** Once a move is undone the ledger is asked whether a failover has given its VM away. */
   asksBehindUndoing: 'asks-behind-undoing',
+  /** So it is of a target that says behind Settle that the VM is no longer its own. */
+  asksBehindSettle: 'asks-behind-settle',
 } as const;

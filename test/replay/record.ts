@@ -243,6 +243,15 @@ const scenes: Readonly<Record<string, Scene>> = {
     centre.faults.set('started', ({ vm }) => centre.failOver(vm, hostName('host-c')));
     return move(centre);
   },
+  'move-failed-over-behind-settle': async (centre) => {
+    Object.assign(centre, { disks: 1, shared: true });
+    centre.faults.set('verifyTarget', async ({ vm }) => {
+      if ((await centre.entry(vm))?.phase !== 'owned') return;
+      await centre.failOver(vm, hostName('host-c'));
+      centre.since = 'migration/taken-back';
+    });
+    return move(centre);
+  },
   'move-silent-target': async (centre) => {
     centre.faults.set('verifyTarget', () => {
       centre.faults.clear();

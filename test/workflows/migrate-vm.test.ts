@@ -483,6 +483,20 @@ describe.skipIf(bench.env === null)('migrateVm', () => {
       expect(centre.calls.includes(`${hostA} releaseSource`)).toBe(to === hostC);
     });
 
+    it.each([[1, hostA], [2, hostA], [2, hostC]])(
+      'says so of a target that is lost while it is asked for time %i: now on %s', async (lostAt, to) => {
+        let looks = 0;
+        centre.faults.set('verifyTarget', async () => {
+          looks += 1;
+          if (looks !== lostAt) return;
+          await centre.failOver(vm, to);
+          // Its first answer was on the way; the one behind Settle comes when it is back.
+          if (looks === 2) centre.since = 'migration/taken-back';
+        });
+        expect(await move('r1').finally(() => { centre.since = null; })).toMatchObject({
+          kind: 'failed', failure: { code: 'vm/memory-lost' }, runsOn: to, compensationFailures: [] });
+      });
+
     it('does not wait for a silent target whose VM runs elsewhere', async () => {
       await workers.stop();
       workers = new Running();
