@@ -5,7 +5,8 @@ const figure = (median: number): object => ({ median, min: median / 2, max: medi
 const series = (command: string, totalMs: number): string => JSON.stringify({
   command, date: '2026-01-02', commit: 'abc', machine: '2 cores', engines: [
     { engine: 'direct', runs: 3, completed: 3, linkLate: 0, figures: {
-      totalMs: figure(totalMs), wireBytes: figure(2_000_000) } },
+      // A summary has more figures than are kept.
+      totalMs: figure(totalMs), wireBytes: figure(2_000_000), rounds: figure(4) } },
     { engine: 'qemu', runs: 3, completed: 0, linkLate: 1, figures: {} },
   ],
 });

@@ -19,8 +19,10 @@ const keptSeries = z.object({
   command: z.string(), date: z.iso.date(), commit: z.string(), machine: z.string(),
   engines: z.array(z.object({
     engine: z.string(), runs: z.number(), completed: z.number(), linkLate: z.number(),
-    figures: z.partialRecord(
-      z.enum(['totalMs', 'downtimeMs', 'outsideGapMsMax', 'wireBytes', 'cpuSeconds']), figure),
+    figures: z.object({
+      totalMs: figure, downtimeMs: figure, outsideGapMsMax: figure, wireBytes: figure,
+      cpuSeconds: figure,
+    }).partial(),
   })),
 });
 type KeptSeries = z.infer<typeof keptSeries>;
