@@ -1,6 +1,6 @@
 /**
  * `unit` runs beside itself, and so does `workflows`, against Temporal's test servers and no VM;
- * `e2e` runs alone, because it measures and owns the machine; `cluster` is the production profile
+ * `e2e` has real guests, in a lab of its own for each file; `cluster` is the production profile
  * (`npm run test:cluster`), `long` what takes minutes (`npm run test:long`), `models` TLC over
  * docs/models (`npm run models`).
  */
@@ -33,7 +33,8 @@ export default defineConfig({
       {
         test: {
           name: 'e2e', include: ['test/e2e/**/*.test.ts'], exclude,
-          fileParallelism: false,
+          // Half of a file's time is waiting; with more labs than two, guests starve each other.
+          maxWorkers: 2, sequence: { groupOrder: 1 },
           // A guest boots in 3 s here and in a minute on a busy machine; a move may take as long.
           testTimeout: 240_000, hookTimeout: 300_000,
         },

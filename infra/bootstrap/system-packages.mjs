@@ -11,9 +11,10 @@ const base = [
 ];
 /**
  * Only for tests: Temporal's time-skipping server, the production profile, Redis' tools, writes by
- * libfabric.
+ * libfabric, completion in other shells.
  */
-const forTests = ['maven', 'default-jre-headless', 'redis-server', 'postgresql', 'libfabric1'];
+const forTests = [
+  'maven', 'default-jre-headless', 'redis-server', 'postgresql', 'libfabric1', 'zsh', 'fish'];
 /** TLC is a Java program, and Maven fetches it. */
 const forModels = ['maven', 'default-jre-headless'];
 /** Writes by libfabric, and a routing daemon for addresses that follow their VMs. */

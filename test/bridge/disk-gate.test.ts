@@ -8,7 +8,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { pino } from 'pino';
-import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { afterAll, beforeAll, expect, test } from 'vitest';
 import { hostName, vmName } from '../../contracts/identity.ts';
 import { mib } from '../../contracts/units.ts';
 import { projectRoot } from '../../lab/guest-image.ts';
@@ -18,7 +18,7 @@ import type {
   LaneListener, LaneTls, SourceSession, TargetSession,
 } from '../../runners/data-plane/sessions.ts';
 import { HostGates } from '../../runners/host/vm-gates.ts';
-import { tellSkipped } from '../support/lab-needs.ts';
+import { describeWith } from '../support/lab-needs.ts';
 
 const lacking = [
   ...(existsSync(join(projectRoot, 'native/generated/novacron.linux-x64-gnu.node'))
@@ -40,7 +40,7 @@ async function until(what: string, isSo: () => boolean): Promise<void> {
   throw new Error(`it did not come to pass: ${what}`);
 }
 
-describe.skipIf(lacking.length > 0)('a raised gate', () => {
+describeWith('a raised gate', lacking, () => {
   const dir = mkdtempSync(join(tmpdir(), 'nc-gate-'));
   const image = join(dir, 'disk.img');
   const nbdSocket = join(dir, 'nbd.sock');
@@ -182,8 +182,4 @@ describe.skipIf(lacking.length > 0)('a raised gate', () => {
     await source.close();
     await target.close();
   }, 120_000);
-});
-
-describe.runIf(lacking.length > 0)('a raised gate', () => {
-  test('is not tried here', () => tellSkipped('the gate in front of disks', lacking));
 });

@@ -7,7 +7,7 @@ import type { ChildProcess } from 'node:child_process';
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, expect, it } from 'vitest';
 import { vmName } from '../../contracts/identity.ts';
 import type { SharedVolume } from '../../contracts/runner.ts';
 import { storageCommand, volumeProgram } from '../../lab/volumes.ts';
@@ -15,6 +15,7 @@ import { createAuthority, issueCertificate } from '../../payloads/certificates.t
 import type { TlsMaterial } from '../../payloads/certificates.ts';
 import { createRevocationList, openRevocationList } from '../../payloads/revocation.ts';
 import { askVolumeGate } from '../../runners/gates/volume-gate.ts';
+import { describeWith } from '../support/lab-needs.ts';
 
 const missing = [
   ...(existsSync(volumeProgram) ? [] : ['novacron-volume is not built']),
@@ -62,7 +63,7 @@ class Client {
   }
 }
 
-describe.runIf(missing.length === 0)('the gate of a shared volume', () => {
+describeWith('the gate of a shared volume', missing, () => {
   const folder = mkdtempSync(join(tmpdir(), 'volume-gate-'));
   const image = join(folder, 'data.img');
   const children: ChildProcess[] = [];
@@ -186,8 +187,4 @@ describe.runIf(missing.length === 0)('the gate of a shared volume', () => {
     expect(foreign.status).not.toBe(0);
     expect(await ask('look', 0)).toBe(2);
   }, 60_000);
-});
-
-describe.runIf(missing.length > 0)('the gate of a shared volume', () => {
-  it('is not tried here', () => { console.warn(`skipped: ${missing.join(', ')}`); });
 });

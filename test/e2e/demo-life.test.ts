@@ -6,14 +6,13 @@ import { spawn } from 'node:child_process';
 import type { ChildProcess } from 'node:child_process';
 import { existsSync, readFileSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterEach, describe, expect, it } from 'vitest';
+import { afterEach, expect, it } from 'vitest';
 import { projectRoot } from '../../lab/guest-image.ts';
 import { Lab, labDirectories } from '../../lab/lab.ts';
 import { processesOfLab } from '../../lab/processes.ts';
 import { listLabs, readLabState } from '../../lab/state.ts';
-import { missingForLab, tellSkipped } from '../support/lab-needs.ts';
+import { describeInLab } from '../support/lab-needs.ts';
 
-const missing = missingForLab();
 /** Not the demo of whoever runs the tests. */
 const demo = `test-${process.pid}`;
 const operatorDirectory = join(projectRoot, '.novacron', demo);
@@ -73,7 +72,7 @@ async function down(): Promise<string> {
   return said;
 }
 
-describe.runIf(missing.length === 0)('the demo', () => {
+describeInLab('the demo', () => {
   afterEach(async () => {
     for (const child of running.splice(0)) child.kill('SIGKILL');
     await down();
@@ -120,8 +119,4 @@ describe.runIf(missing.length === 0)('the demo', () => {
     expect(await again.ends).toMatchObject({ code: null });
     expect(remainsOf(id)).toEqual([]);
   }, testMsMax);
-});
-
-describe.runIf(missing.length > 0)('the demo', () => {
-  it('is not tried here', () => tellSkipped('the demo', missing));
 });

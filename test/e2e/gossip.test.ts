@@ -1,10 +1,9 @@
 /** Real runners hear of each other, and `host list` says so: also that one of them is gone. */
-import { afterAll, beforeAll, describe, it } from 'vitest';
-import { missingForLab, tellSkipped } from '../support/lab-needs.ts';
+import { afterAll, beforeAll, it } from 'vitest';
+import { describeInLab } from '../support/lab-needs.ts';
 import { MoveStage, stageMsMax, until } from '../support/move-stage.ts';
 import { askOperator } from '../support/operator.ts';
 
-const missing = missingForLab();
 const patienceMs = 90_000;
 /** News come every second. */
 const newsMsMax = 10_000;
@@ -15,7 +14,7 @@ interface Row {
   readonly memoryFreeBytes: number | null;
 }
 
-describe.runIf(missing.length === 0)('hosts that hear of each other', () => {
+describeInLab('hosts that hear of each other', () => {
   let stage: MoveStage;
   beforeAll(async () => { stage = await MoveStage.raise({ hostCount: 3 }); }, stageMsMax);
   afterAll(() => stage.lower(), stageMsMax);
@@ -38,8 +37,4 @@ describe.runIf(missing.length === 0)('hosts that hear of each other', () => {
     await stage.lab.start(runner.spec);
     await untilHeard('all are heard again', (list) => list.every(isFresh));
   });
-});
-
-describe.runIf(missing.length > 0)('hosts that hear of each other', () => {
-  it('is not tried here', () => tellSkipped('hosts that hear of each other', missing));
 });

@@ -2,20 +2,19 @@
  * A host that goes down with its VMs: everybody who asks is told what is waited for, and when it is
  * back, its runner starts them again there, under a new epoch, because the ledger still says so.
  */
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, expect, it } from 'vitest';
 import { meetGuest } from '../../lab/bench/measure.ts';
 import { runLifecycle } from '../../payloads/lifecycle-client.ts';
 import { isVmmAlive } from '../../runners/hypervisor/guard-process.ts';
 import { GuardView } from '../support/guard-view.ts';
-import { missingForLab, tellSkipped } from '../support/lab-needs.ts';
+import { describeInLab } from '../support/lab-needs.ts';
 import { MoveStage, stageMsMax, until } from '../support/move-stage.ts';
 import type { StageGuest } from '../support/move-stage.ts';
 import { askOperator } from '../support/operator.ts';
 
-const missing = missingForLab();
 const patienceMs = 120_000;
 
-describe.runIf(missing.length === 0)('a host that is gone', () => {
+describeInLab('a host that is gone', () => {
   let stage: MoveStage;
   let wanted: StageGuest;
   let unwanted: StageGuest;
@@ -84,8 +83,4 @@ describe.runIf(missing.length === 0)('a host that is gone', () => {
     const left = new GuardView({ lab: stage.lab, host, vm: unwanted.vm });
     expect(await isVmmAlive(await left.processes())).toBe(false);
   });
-});
-
-describe.runIf(missing.length > 0)('a host that is gone', () => {
-  it('is not tried here', () => tellSkipped('a host that is gone', missing));
 });

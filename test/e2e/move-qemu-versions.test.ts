@@ -6,7 +6,7 @@
 import { spawnSync } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, expect, it } from 'vitest';
 import { mib } from '../../contracts/units.ts';
 import { runCommand } from '../../lab/command.ts';
 import { hostStateDirectory } from '../../lab/compose.ts';
@@ -16,7 +16,7 @@ import {
 import type { LabHost } from '../../lab/network/plan.ts';
 import { runLifecycle } from '../../payloads/lifecycle-client.ts';
 import { diskPath, vmPaths } from '../../runners/hypervisor/vm-directory.ts';
-import { missingForLab, tellSkipped } from '../support/lab-needs.ts';
+import { describeWith, missingForLab } from '../support/lab-needs.ts';
 import { lightLoad, MoveStage, stageMsMax } from '../support/move-stage.ts';
 import type { StageGuest } from '../support/move-stage.ts';
 
@@ -30,7 +30,7 @@ const missing = [
 ];
 const load = { ...lightLoad, diskBytesPerSecond: 4_000_000 };
 
-describe.runIf(missing.length === 0)('between an older QEMU and QEMU 10', () => {
+describeWith('between an older QEMU and QEMU 10', missing, () => {
   let stage: MoveStage;
   const versionOf = async (host: LabHost): Promise<string> => {
     const facts = (await stage.ledger.listHosts()).find(({ facts: { name } }) => name === host.name);
@@ -100,8 +100,4 @@ describe.runIf(missing.length === 0)('between an older QEMU and QEMU 10', () => 
       .toEqual([0, 0, 0]);
     await guest.discard();
   });
-});
-
-describe.runIf(missing.length > 0)('between an older QEMU and QEMU 10', () => {
-  it('is not tried here', () => tellSkipped('between an older QEMU and QEMU 10', missing));
 });

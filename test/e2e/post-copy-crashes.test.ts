@@ -2,15 +2,13 @@
  * Runners that are killed while the guest runs at the target without all of its pages: whoever
  * comes after them goes on, the guest answers again, and nothing of it is stale or lost.
  */
-import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
-import { missingForLab, tellSkipped } from '../support/lab-needs.ts';
+import { afterAll, afterEach, beforeAll, expect, it } from 'vitest';
+import { describeInLab } from '../support/lab-needs.ts';
 import { completed, MoveStage, stageMsMax } from '../support/move-stage.ts';
 import type { StageGuest } from '../support/move-stage.ts';
 import { moveToPostCopy } from '../support/post-copy-move.ts';
 
-const missing = missingForLab();
-
-describe.runIf(missing.length === 0)('kill -9 in post-copy', () => {
+describeInLab('kill -9 in post-copy', () => {
   let stage: MoveStage;
   let guest: StageGuest;
 
@@ -38,8 +36,4 @@ describe.runIf(missing.length === 0)('kill -9 in post-copy', () => {
         expect(stage.process(`host-${hosts[side].name}`).log()).toMatch(wanted);
       }
     });
-});
-
-describe.runIf(missing.length > 0)('kill -9 in post-copy', () => {
-  it('is not tried here', () => tellSkipped('kill -9 in post-copy', missing));
 });

@@ -6,10 +6,10 @@ import { spawnSync } from 'node:child_process';
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterAll, describe, expect, test } from 'vitest';
+import { afterAll, expect, test } from 'vitest';
 import { projectRoot } from '../../lab/guest-image.ts';
 import { unitEnvironment } from '../../lab/unit-environment.ts';
-import { tellSkipped } from '../support/lab-needs.ts';
+import { describeWith } from '../support/lab-needs.ts';
 
 const folder = join(projectRoot, 'infra/host');
 const units = readdirSync(folder).filter((name) => name.endsWith('.service'));
@@ -47,7 +47,7 @@ test('a lab gives its runners the environment that they have as services', () =>
   }
 });
 
-describe.skipIf(lacking.length > 0)('systemd-analyze verify', () => {
+describeWith('systemd-analyze verify', lacking, () => {
   const directory = mkdtempSync(join(tmpdir(), 'novacron-units-'));
   afterAll(() => rmSync(directory, { recursive: true, force: true }));
 
@@ -60,8 +60,4 @@ describe.skipIf(lacking.length > 0)('systemd-analyze verify', () => {
     expect(complaints(directory, 'broken.service', text.replace('[Service]', '[Service]\nRestrat=no')))
       .toContain('Restrat');
   });
-});
-
-test.runIf(lacking.length > 0)('systemd-analyze verify is not tried here', () => {
-  tellSkipped('systemd-analyze verify', lacking);
 });
