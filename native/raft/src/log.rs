@@ -9,6 +9,10 @@ use raft::{GetEntriesContext, RaftState, Storage, StorageError};
 use crate::coding::Malformed;
 use crate::record::{Place, Record, decode, encode_base, encode_turn};
 
+/// Of the entries that stay below a log snapshot. They are written again with it, and nothing is
+/// decided meanwhile; under load one entry holds hundreds of proposals.
+const KEPT_BYTES_MAX: usize = 1 << 20;
+
 #[derive(Default)]
 pub(crate) struct Log {
     pub(crate) vote: HardState,
@@ -100,12 +104,22 @@ impl Log {
         snapshot.mut_metadata().term = self.term_at(index).unwrap_or_default();
         snapshot.mut_metadata().set_conf_state(self.members[0].1.clone());
         self.snapshot = snapshot;
-        let start = index.saturating_sub(kept_entries);
+        let start = index - kept_entries.min(self.count_that_fits(index));
         if let Some(term) = self.term_at(start).filter(|_| start > self.start.index) {
             self.entries.drain(..(start - self.start.index) as usize);
             self.start = Place { index: start, term };
         }
         true
+    }
+
+    /// How many of the entries up to `index` fit into `KEPT_BYTES_MAX`, from the newest back.
+    fn count_that_fits(&self, index: u64) -> u64 {
+        let newest_first = self.entries.iter().rev().skip_while(|entry| entry.index > index);
+        let fitting = newest_first.scan(KEPT_BYTES_MAX, |room, entry| {
+            *room = room.checked_sub(entry.data.len())?;
+            Some(())
+        });
+        fitting.count() as u64
     }
 
     pub(crate) fn set_members(&mut self, index: u64, state: ConfState) {
@@ -185,5 +199,22 @@ impl Storage for Log {
         }
         self.wants_state.set(true);
         Err(StorageError::SnapshotTemporarilyUnavailable.into())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_stays_below_a_log_snapshot_is_bounded_in_entries_and_in_bytes() {
+        for (entry_bytes, kept) in [(100, 10), (KEPT_BYTES_MAX / 3, 3), (KEPT_BYTES_MAX + 1, 0)] {
+            let mut log = Log::load(&[1], []).expect("no records");
+            let data = Bytes::from(vec![1; entry_bytes]);
+            let entry = |index| Entry { index, term: 1, data: data.clone(), ..Entry::default() };
+            log.append((2..=30).map(entry).collect()).expect("they follow each other");
+            assert!(log.compact(25, b"state", 10));
+            assert_eq!((log.start.index, log.last_place().index), (25 - kept, 30));
+        }
     }
 }

@@ -38,7 +38,7 @@ pub struct Settings {
     /// Spreads the moments at which members campaign.
     pub seed: u64,
     /// Entries that stay below a log snapshot: a member that lags by less gets those instead of
-    /// the whole state.
+    /// the whole state. Fewer stay where they would be more than 1 MiB.
     pub kept_entries: u64,
 }
 
