@@ -28,7 +28,10 @@ function hostWith(entry: VmEntry, stage: MoveNote['stage']) {
     hypervisor: {
       look: async () => ({ vm, runState }),
       identity: async () => ({ incarnation: ran, imageStamp: 4 }),
-      monitor: async () => ({ cont: async () => { trace.push('cont'); runState = 'running'; } }),
+      monitor: async () => ({
+        cont: async () => { trace.push('cont'); runState = 'running'; },
+        announceSelf: () => Promise.resolve(),
+      }),
       inspect: async () => { throw new Error('a session is begun'); },
     },
     gatesOf: async () => ({

@@ -35,7 +35,7 @@ test('a VM that ran elsewhere boots here at once, whatever is left of it and ans
       // Its lease has stopped the image from which it had left.
       look: () => new Promise(() => undefined), identity: async () => ({ incarnation: ours, imageStamp: 1 }),
       killVm: note('kill'), spec: async () => ({ memoryBytes: 1 }), stampImage: note('stamp'),
-      startCold: async () => ({ cont: note('cont') }),
+      startCold: async () => ({ cont: note('cont'), announceSelf: () => Promise.resolve() }),
     },
     world: { ledger: { propose: async () => [{ accepted: true }] } },
   } as unknown as HostContext, new Turns());

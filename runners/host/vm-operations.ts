@@ -199,6 +199,10 @@ export class VmOperations {
     await gates.bindLease(epoch);
     await monitor.cont();
     await gates.openNics();
+    // Switches may know it at another host, and a guest that only answers would not tell them.
+    await monitor.announceSelf().catch((error: unknown) => {
+      this.#context.log.warn({ vm, error: String(error) }, 'the VM could not be announced');
+    });
     await this.#context.noteEnded(vm, false);
     this.#context.log.info({ vm, epoch, incarnation: running }, 'the VM runs here');
     return { runState: 'running', incarnation: running, epoch };

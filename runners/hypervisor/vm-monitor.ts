@@ -159,7 +159,7 @@ export class VmMonitor {
     await this.qmp.execute('migrate_cancel');
   }
 
-  /** Target, after RESUME: tells the switches where the VM's addresses are now. */
+  /** After RESUME: tells the switches where the VM's addresses are now. */
   async announceSelf(): Promise<void> {
     await this.qmp.execute('announce-self', {
       arguments: { initial: 50, max: 550, rounds: 5, step: 100 },

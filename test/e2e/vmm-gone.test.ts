@@ -7,6 +7,8 @@ import { rename } from 'node:fs/promises';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { observerSocketOf } from '../../lab/bench/engines/direct.ts';
 import { meetGuest } from '../../lab/bench/measure.ts';
+import { runCommand } from '../../lab/command.ts';
+import { hostName } from '../../contracts/identity.ts';
 import { mib } from '../../contracts/units.ts';
 import type { VmEntry } from '../../contracts/ownership.ts';
 import { runLifecycle } from '../../payloads/lifecycle-client.ts';
@@ -131,5 +133,18 @@ describeInLab('a VMM that dies alone', () => {
       step: 'start', input: { version: 1, vm: guest.vm, request: stage.freshRequest() } });
     expect(outcome).toMatchObject({ kind: 'completed', epoch: before.epoch + 1 });
     await expectAnswer();
+  });
+
+  it('is found at once by clients that knew its address at another host', async () => {
+    const other = await guest.otherHost();
+    const spec = stage.spec({ name: 'again', octet: 175 });
+    await guest.discard();
+    await runLifecycle(stage.client, { step: 'create', input: {
+      version: 1, spec, host: hostName(other.name), request: stage.freshRequest(), start: true } });
+    // Nobody asks the guest, and it says nothing by itself.
+    await until('the switch has learnt its port', async () => {
+      const ports = await runCommand(['bridge', '-n', stage.lab.plan.switchNamespace, 'fdb']);
+      return ports.includes(`${spec.nics[0]?.macAddress} dev ${other.name}-v`) || null;
+    }, 5_000);
   });
 });
