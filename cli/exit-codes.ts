@@ -76,6 +76,7 @@ export function exitCodeOfOutcome(outcome: MigrationOutcome): ExitCode {
     case 'failed': {
       const code = exitCodeOfFailure(outcome.failure.code);
       if (code === exitCodes.refused || code === exitCodes.usage) return code;
+      if (outcome.source === null) return code;
       return outcome.runsOn === null ? exitCodes.vmDown : exitCodes.moveFailed;
     }
   }

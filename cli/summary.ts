@@ -8,6 +8,7 @@ import { formatPath } from '../contracts/path-mode.ts';
 import { formatRdma } from '../contracts/rdma.ts';
 import { tornSentence } from '../contracts/torn-hand-over.ts';
 import { formatBytes } from '../contracts/units.ts';
+import { whereItRuns } from '../contracts/whereabouts.ts';
 import { exitCodeOfOutcome } from './exit-codes.ts';
 import type { CommandResult } from './output.ts';
 import { formatMillis } from './progress.ts';
@@ -127,7 +128,7 @@ function headline(outcome: MigrationOutcome): string[] {
         `the move of ${outcome.vm} failed: ${message} (${code})`,
         `  where: ${detail}`,
         `  what to do: ${remedy}`,
-        outcome.runsOn === null ? '  the VM runs nowhere' : `  the VM runs on ${outcome.runsOn}`,
+        `  the VM ${whereItRuns(outcome)}`,
       ];
     }
   }

@@ -163,7 +163,7 @@ export interface MigrationCancelled extends OutcomeCommon {
 export interface MigrationFailed extends OutcomeCommon {
   readonly kind: 'failed';
   readonly failure: FailureReport;
-  /** Where the VM runs now, null when it runs nowhere (the guest stopped itself). */
+  /** Where the VM runs now, null when it runs nowhere, or when `source` is not known. */
   readonly runsOn: HostName | null;
   readonly compensationFailures: readonly FailureReport[];
 }

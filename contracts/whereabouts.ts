@@ -29,3 +29,9 @@ export interface VmWhereabouts {
   /** Open migration of that VM under another id, null when none. */
   readonly other: OpenMigration | null;
 }
+
+/** What a failed move says of its VM. One that never found its source knows nothing of it. */
+export const whereItRuns = (
+  { source, runsOn }: Readonly<Record<'source' | 'runsOn', HostName | null>>,
+): string => (runsOn !== null ? `runs on ${runsOn}`
+  : source === null ? 'was not touched' : 'runs nowhere');

@@ -123,6 +123,15 @@ describe('migrate', () => {
     expect(run.last).toMatchObject({ ok: false, exitCode: expected, outcome: 'failed', runsOn,
       failure: { code, detail: 'h2: 1 GiB free' } });
   });
+  it.each([['host/unknown', 3], ['ownership/unreachable', 6]] as const)(
+    'does not call a VM down that the move never found: %s', async (code, expected) => {
+      const on = scene({ outcome: { version: 1, kind: 'failed', migration, vm: spec.name as never,
+        source: null, target: 'h2' as HostName, runsOn: null,
+        failure: failureReport(code, 'h2'), compensationFailures: [] } });
+      const run = await novacron(on, 'migrate', 'db', '--to', 'h2', '--watch');
+      expect(run.code).toBe(expected);
+      expect(run.stdout).toContain('the VM was not touched');
+    });
   it('exits with 5 when cancelled, 130 when looked away from', async () => {
     const cancelled = scene({ outcome: { version: 1, kind: 'cancelled', migration, by: 'ada',
       vm: spec.name as never, source: 'h1' as HostName, target: 'h2' as HostName,

@@ -4,6 +4,7 @@ import type {
 } from '../../contracts/migration.ts';
 import { tornSentence } from '../../contracts/torn-hand-over.ts';
 import { formatBytes } from '../../contracts/units.ts';
+import { whereItRuns } from '../../contracts/whereabouts.ts';
 
 const milliseconds = (value: number): string =>
   value >= 10_000 ? `${Math.round(value / 1000)} s` : `${Math.round(value)} ms`;
@@ -26,7 +27,7 @@ function outcomeText(outcome: MigrationOutcome): string {
     case 'failed':
       return `**failed**: ${outcome.failure.message} (\`${outcome.failure.code}\`): `
         + `${outcome.failure.detail}. ${outcome.failure.remedy} `
-        + (outcome.runsOn === null ? 'The VM runs nowhere.' : `The VM runs on ${outcome.runsOn}.`);
+        + `The VM ${whereItRuns(outcome)}.`;
   }
 }
 
