@@ -53,12 +53,13 @@ describeInLab('a move and kill -9', () => {
   });
 
   it('of the source runner: memory that has arrived is not sent again', async () => {
-    const whole = (await bare.moveAndExpect()).figures.bytesOnWire;
+    // Under the same limit, or only one of the two moves would be encoded.
+    const whole = (await bare.moveAndExpect({ policy: brisk })).figures.bytesOnWire;
     const before = await bare.begin();
     const [source, target] = [await bare.host(), await bare.otherHost()];
     const { migration, outcome } = await stage.move({
       vm: bare.vm, target: target.name, policy: brisk });
-    await stage.untilSent(migration, 80 * mib);
+    await stage.untilSent(migration, 0.4 * whole);
     // What it has sent stands still, and is then known exactly.
     await stage.command(migration, { kind: 'pause' });
     await sleep(2 * timing.heartbeatEveryMs + 500);

@@ -90,6 +90,8 @@ describeInLab('a VMM that dies alone', () => {
     expect([leasePaused, leaseEndsAtBoottimeMs !== null]).toEqual([false, true]);
     expect(await askOperator(stage, 'why', guest.vm))
       .toMatch(/waits for nothing[^]*cold, after restart .* its VMM was ended by signal 9/);
+    // The starts that failed have used up a part of those that one runner tries in ten minutes.
+    await stage.killAndRestart(`host-${before.owner}`);
   });
 
   it('in mid-move: the move ends by its rules, then it is started again', async () => {
