@@ -13,7 +13,7 @@ const shared = ['node_modules', 'native'];
 /** What the first version did not know, or refused: text of this one, and what stands for it. */
 const edits: readonly (readonly [file: string, now: string, then: string])[] = [
   // It named no features,
-  ['runners/host/move/peer-link.ts', '{ ...hello, features: [...peerFeatures] }', 'hello'],
+  ['runners/host/move/peer-link.ts', '{ ...hello, features: peerFeatures.filter(isOn) }', 'hello'],
   // closed on a hello that has any,
   ['runners/host/move/peer-messages.ts', "z.object({\n    version, kind: z.literal('hello')",
     "z.strictObject({\n    version, kind: z.literal('hello')"],
