@@ -9,6 +9,7 @@ import { describeProgram } from '../../cli/program.ts';
 import { cliPreface, failuresPage, programPage } from '../../cli/reference.ts';
 import { seriesPages } from '../../lab/bench/kept-series.ts';
 import { coveragePage } from '../../lab/faults/coverage-page.ts';
+import { linkPage } from '../../lab/faults/link/results.ts';
 import { sitesPage } from '../../lab/faults/sites/results.ts';
 import { hostProgram } from '../../runners/host/local-cli.ts';
 
@@ -20,6 +21,7 @@ const pages = {
   'docs/measurements/faults.md': coverage('faults', 'What the fault campaign has covered'),
   'docs/measurements/faults-group.md':
     coverage('faults-group', 'What the fault campaign has covered with a ledger of three members'),
+  'docs/measurements/faults-link.md': linkPage(resultsOf('faults-link')),
   'docs/measurements/faults-sites.md': sitesPage(resultsOf('faults-sites')),
   ...seriesPages(resultsOf('moves')),
   'docs/api/cli.md': programPage(

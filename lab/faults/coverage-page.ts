@@ -14,7 +14,7 @@ const openListedMax = 60;
 const impossibleListedMax = 12;
 
 export const seconds = (ms: number): string => `${(ms / 1000).toFixed(1)} s`;
-const megabytes = (bytes: number): string => `${(bytes / 1e6).toFixed(1)} MB`;
+export const megabytes = (bytes: number): string => `${(bytes / 1e6).toFixed(1)} MB`;
 
 const percent = (share: number): string => `${(share * 100).toFixed(1)} %`;
 

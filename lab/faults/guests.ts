@@ -36,13 +36,15 @@ export interface CampaignGuest {
 }
 
 /** What a guest is made of, and where it answers. `volume`: its disk; null: a local one. Pure. */
-export function guestOf({ name, octet, image, volume, failover }: {
+export function guestOf({ name, octet, image, volume, failover, diskAreaBytes = 0 }: {
   readonly name: string;
   /** Last one of its address; unique in the lab. */
   readonly octet: number;
   readonly image: GuestImage;
   readonly volume: string | null;
   readonly failover: GuestKind['failover'];
+  /** Of its disk, which a load may write and check. */
+  readonly diskAreaBytes?: number | undefined;
 }): Omit<CampaignGuest, 'outside'> & { readonly spec: VmSpec } {
   const vm = vmName(name);
   const address = `198.18.1.${octet}`;
@@ -52,7 +54,8 @@ export function guestOf({ name, octet, image, volume, failover }: {
     guest: {
       vcpuCount: 1, memoryBytes: guestMemoryBytes, address: `${address}/24`, macAddress,
       commandLine: `${image.kernelCommandLine} novacron.ip=${address}/24 `
-        + `novacron.pattern=${guestPatternText} novacron.stamps=/data/stamp`,
+        + `novacron.pattern=${guestPatternText} novacron.stamps=/data/stamp `
+        + `novacron.disk=${diskAreaBytes}`,
       diskBytes: guestDiskBytes,
     },
   });
@@ -62,9 +65,10 @@ export function guestOf({ name, octet, image, volume, failover }: {
 }
 
 /** A client outside, once the guest answers it. Failure: host/unreachable. */
-export const greet = (lab: Lab, address: string): Promise<OutsideClient> =>
+export const greet = (lab: Lab, address: string, askEveryMs?: number): Promise<OutsideClient> =>
   OutsideClient.whenGuestAnswers({
-    labId: lab.id, namespace: lab.plan.clientNamespace, address, writeEveryMs: 20, echoEveryMs: 50,
+    labId: lab.id, namespace: lab.plan.clientNamespace, address,
+    writeEveryMs: askEveryMs ?? 20, echoEveryMs: askEveryMs ?? 50,
   }, bootMsMax);
 
 /** The guest lives, and every round converges. */

@@ -15,6 +15,7 @@ import {
 } from './cells.ts';
 import type { Cell, Fault, Victim } from './cells.ts';
 import { inBreadth } from './coverage.ts';
+import { addLinkCommand } from './link/command.ts';
 import {
   coveredBy, isCell, lineOf, resultLine, Results, settledOn, summarise, wasTried,
 } from './results.ts';
@@ -159,6 +160,7 @@ const program = new Command('faults')
 // Options of the same names belong to the command that they follow.
 program.enablePositionalOptions();
 addSitesCommand(program);
+addLinkCommand(program);
 await runCommandLine(program, { kind: 'failed' });
 // Calls to a Temporal that is gone are repeated by its client for a minute: nobody waits for them.
 process.exit();

@@ -23,6 +23,8 @@ import type { GuestImage } from '../guest-image.ts';
 import { Lab } from '../lab.ts';
 import { ledgerNames } from '../ledger.ts';
 import type { LabHost } from '../network/plan.ts';
+import { startWan } from '../network/wan.ts';
+import type { WanLink } from '../network/wan.ts';
 import { volumeProcesses } from '../volumes.ts';
 import type { LabVolume } from '../volumes.ts';
 import { holderOf } from './cells.ts';
@@ -48,6 +50,8 @@ export interface PlantNeeds {
   readonly sharedVolumes?: boolean;
   /** Members that keep the ledger. */
   readonly ledgerCount?: number;
+  /** Between the two hosts; absent: a cable. */
+  readonly wan?: WanLink;
 }
 
 /** Processes of the lab by victim that are the same whichever way a guest moves. */
@@ -103,12 +107,13 @@ export class Plant {
    */
   static async raise(
     onLab: (lab: Lab) => void,
-    { smallDisks = false, ownClocks = false, sharedVolumes = false, ledgerCount = 1 }: PlantNeeds
-      = {},
+    { smallDisks = false, ownClocks = false, sharedVolumes = false, ledgerCount = 1, wan }:
+      PlantNeeds = {},
   ): Promise<Plant> {
     const lab = await Lab.raise({ hostCount: 2 });
     onLab(lab);
     try {
+      if (wan !== undefined) await startWan(lab, wan);
       if (smallDisks) await mountSmallDisks(lab, ledgerCount);
       const volumes = sharedVolumes ? volumesOf(sharedGuestsMax) : [];
       const image = placeGuestImage(imageDirectory(lab));
@@ -166,14 +171,17 @@ export class Plant {
   }
 
   /** A new guest on the source that answers. Failure: internal without a volume for it. */
-  async boot({ failover, disk }: GuestKind): Promise<CampaignGuest> {
+  async boot(
+    { failover, disk }: GuestKind,
+    { diskAreaBytes, askEveryMs }: { diskAreaBytes?: number; askEveryMs?: number } = {},
+  ): Promise<CampaignGuest> {
     const request = this.freshRequest();
     const octet = 10 + this.#requests % 200;
     const volume = disk === 'local' ? null : this.#volumes.shift();
     if (volume === undefined) throw new CodedError('internal', 'no volume is left in this lab');
     const { spec, ...guest } = guestOf({
       name: volume?.vm ?? `faulted-${this.#requests}`, octet, image: this.#image, failover,
-      volume: volume?.name ?? null,
+      volume: volume?.name ?? null, diskAreaBytes,
     });
     const { outcome } = await runLifecycle(this.client, {
       step: 'create',
@@ -184,7 +192,7 @@ export class Plant {
     if (outcome.kind !== 'completed') {
       throw new CodedError('vm/start-failed', JSON.stringify(outcome).slice(0, 400));
     }
-    return { ...guest, outside: await greet(this.lab, guest.address) };
+    return { ...guest, outside: await greet(this.lab, guest.address, askEveryMs) };
   }
 
   /** The same guest after another boot: connections and what was acknowledged before are gone. */

@@ -1,11 +1,9 @@
 /** Waits that end: every one has a limit, and says by null that it was reached. */
 import { setTimeout as sleep } from 'node:timers/promises';
 
-const lookEveryMs = 100;
-
-/** What `look` sees first, asked every 100 ms; null after `msMax`. */
+/** What `look` sees first; null after `msMax`. */
 export async function until<T>(
-  look: () => Promise<T | null> | T | null, msMax: number,
+  look: () => Promise<T | null> | T | null, msMax: number, lookEveryMs = 100,
 ): Promise<T | null> {
   for (const end = performance.now() + msMax; ;) {
     const seen = await look();

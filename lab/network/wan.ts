@@ -3,7 +3,7 @@
  * addresses move from the cable to its device, so that everything that was told an address keeps
  * it. Rate alone needs no emulator (limitRate); delay and loss do, the kernel here has no netem.
  */
-import { existsSync } from 'node:fs';
+import { existsSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { CodedError } from '../../contracts/failures.ts';
 import { runCommand } from '../command.ts';
@@ -14,31 +14,44 @@ import { wanCounters } from './wan-trust.ts';
 import type { WanCounters } from './wan-trust.ts';
 
 /** What a wide-area link is like. */
-export interface WanLink {
+export interface WanShape {
   /** Null: no limit of its own; what is honest says wan-trust.ts. */
   readonly rateBytesPerSecond: number | null;
   readonly rttMs: number;
   readonly lossShare: number;
-  readonly seed: number;
+  /** Mean length of a burst of losses; absent: they are independent. */
+  readonly burstPackets?: number;
   /** File with what it carries over time (`novacron-wan --help`); the rate is its mean then. */
   readonly trace?: string;
+}
+
+/** The same, with the seed of its losses. */
+export interface WanLink extends WanShape {
+  readonly seed: number;
 }
 
 /** Name of the emulator's device in both hosts; its counters are the wire then. */
 export const wanDevice = 'wan0';
 const program = join(projectRoot, 'native/target/release/novacron-wan');
 
-/** Arguments of the emulator. The queue: one bandwidth-delay product, at least 256 KiB. Pure. */
-export function wanArguments(lab: Pick<Lab, 'host'>, link: WanLink): string[] {
-  const [a, b] = [lab.host(1), lab.host(2)];
+/** The queue: one bandwidth-delay product, at least 256 KiB. */
+function shapeArguments(link: WanShape): string[] {
   const product = ((link.rateBytesPerSecond ?? 62_500_000) * link.rttMs) / 1000;
   return [
-    `ns_a=${a.namespace}`, `ns_b=${b.namespace}`, `dev=${wanDevice}`,
-    `ip_a=${a.migrationAddress}`, `ip_b=${b.migrationAddress}`,
     link.trace === undefined
       ? `rate=${((link.rateBytesPerSecond ?? 0) * 8) / 1e6}` : `trace=${link.trace}`,
     `delay=${link.rttMs / 2}`,
     `loss=${link.lossShare}`, `queue=${Math.max(262_144, Math.round(product))}`,
+    ...(link.burstPackets === undefined ? [] : [`burst=${link.burstPackets}`]),
+  ];
+}
+
+/** Arguments of the emulator. Pure. */
+export function wanArguments(lab: Pick<Lab, 'host'>, link: WanLink): string[] {
+  const [a, b] = [lab.host(1), lab.host(2)];
+  return [
+    `ns_a=${a.namespace}`, `ns_b=${b.namespace}`, `dev=${wanDevice}`,
+    `ip_a=${a.migrationAddress}`, `ip_b=${b.migrationAddress}`, ...shapeArguments(link),
     `seed=${link.seed}`, 'rt=10', 'slack=250',
   ];
 }
@@ -78,10 +91,20 @@ export async function startEmulator(
   return emulator;
 }
 
+const changeFile = (lab: Lab): string => join(lab.directories.runtime, 'wan-change');
+
 /** Puts the emulator between the migration interfaces of host 1 and host 2. */
 export async function startWan(lab: Lab, link: WanLink): Promise<LabProcess> {
   for (const host of [lab.host(1), lab.host(2)]) {
     await runCommand(['ip', '-n', host.namespace, 'addr', 'flush', 'dev', host.migrationInterface]);
   }
-  return await startEmulator(lab, 'wan', wanArguments(lab, link));
+  return await startEmulator(lab, 'wan', [...wanArguments(lab, link), `change=${changeFile(lab)}`]);
+}
+
+/** The link of `startWan` is like this from now on; packets on their way keep their times. */
+export function changeWan(lab: Lab, shape: WanShape): void {
+  // The emulator may still be reading the last change.
+  writeFileSync(`${changeFile(lab)}.next`, shapeArguments(shape).join(' '));
+  renameSync(`${changeFile(lab)}.next`, changeFile(lab));
+  lab.started('wan').signal('SIGHUP');
 }
