@@ -185,9 +185,9 @@ export function progressLine(view: ProgressView, columns: number | null): string
       `${formatBytes(view.bytesOnWire)} on wire`,
       ...(view.encoding === null || view.encoding.codec === 'none'
         ? [] : [`${view.encoding.codec} ${view.encoding.ratio.toFixed(1)}x`]),
-      ...(view.connections?.reason === 'no-bbr' ? [formatConnections(view.connections)] : []),
-      ...(view.path === null ? []
-        : [`${view.path.mode} ${formatMillis(view.path.roundTripMs)}`]),
+      ...(view.connections?.reason === 'no-bbr' || view.connections?.reason === 'flow-limit'
+        ? [formatConnections(view.connections)] : []),
+      ...(view.path === null ? [] : pathWords(view.path)),
       ...(view.rdma === null || view.rdma.bytes === 0 ? [] : ['by RDMA, NOT encrypted']),
       ...(view.throttlePercent > 0 ? [`guest slowed by ${view.throttlePercent} %`] : []),
       ...(view.mirrorMode === 'write-blocking' ? ['disk writes wait for the target'] : []),
@@ -198,4 +198,16 @@ export function progressLine(view: ProgressView, columns: number | null): string
   const line = parts.join('  ');
   return columns !== null && line.length >= columns
     ? line.slice(0, Math.max(0, columns - 1)) : line;
+}
+
+/** The mode and its round trip; jitter, loss and share where there are any to speak of. */
+function pathWords(path: PathReport): string[] {
+  const { mode, roundTripMs, jitterMs = 0, lostPart, shareBytesPerSecond: share = null } = path;
+  return [
+    `${mode} ${formatMillis(roundTripMs)}`,
+    ...(jitterMs < 1 ? [] : [`jitter ${formatMillis(jitterMs)}`]),
+    // The line has one percentage: how far the move is.
+    ...(lostPart === 0 ? [] : [`loss 1/${Math.round(1 / lostPart)}`]),
+    ...(share === null ? [] : [`share ${formatBytes(share)}/s`]),
+  ];
 }

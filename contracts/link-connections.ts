@@ -3,7 +3,11 @@
 export interface LinkConnections {
   /** Those that carry memory and disks. */
   readonly count: number;
-  /** short-path and bbr: one fills the path; no-bbr: lost packets hold each back on a long path. */
+  /**
+   * short-path and bbr: one fills the path; no-bbr: lost packets hold each back on a long path;
+   * flow-limit: the path limits each; cubic-faster and bbr-faster: one does with that congestion
+   * control; trial: another setting is being tried.
+   */
   readonly reason: string;
 }
 

@@ -6,7 +6,7 @@ import type { FailureReport } from './failures.ts';
 import type { FarTarget } from './far-target.ts';
 import type { HostName, Incarnation, MigrationId, RequestId, VmName } from './identity.ts';
 import type { TransferRecord } from './ownership.ts';
-import type { PathMode } from './path-mode.ts';
+import type { PathPolicy } from './path-mode.ts';
 import type { MoveOutlook, MovePrediction } from './prediction.ts';
 import type { RunningVm, VmRunState } from './runner.ts';
 import type { CarriedMove, TornHandOvers } from './torn-hand-over.ts';
@@ -18,7 +18,7 @@ export const migrateVmType = 'migrateVm';
 
 // ---- 2. input and outcome -------------------------------------------------------------------
 /** Consent and budgets of one move; every default is the safe choice. */
-export interface MigrationPolicy {
+export interface MigrationPolicy extends PathPolicy {
   /** Longest blackout to aim at, ms. */
   readonly downtimeBudgetMs: number;
   /** Cap for what memory and disks send together until the VM is about to stop; 0 = none. */
@@ -31,8 +31,6 @@ export interface MigrationPolicy {
   readonly laneCount: number;
   /** Absent in what older clients ask: the default. */
   readonly exactness?: ExactnessMode;
-  /** Absent: by what is measured of the path. */
-  readonly pathMode?: PathMode;
   /** Memory may go by one-sided writes, which are NOT encrypted; absent: it may not. */
   readonly rdma?: boolean;
   /** Most of its CPU time that a guest may lose where rounds lead nowhere; absent: none. */

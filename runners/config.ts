@@ -115,7 +115,9 @@ export const hostConfig = z.strictObject({
    * Kill switches: what moves from this host do without (docs/guides/real-hosts.md). Each costs
    * time or bytes; what keeps a move exact has none.
    */
-  switchedOff: z.array(z.enum(['encoding', 'packed-disks', 'short-lists', 'filler'])).default([]),
+  switchedOff: z.array(z.enum([
+    'encoding', 'packed-disks', 'short-lists', 'filler', 'bundles',
+  ])).default([]),
   /** Whether this host and others tell each other who is there: by UDP at the port of `peer`. */
   gossip: z.boolean().default(false),
   /** First uid for QEMU processes, one per VM; below 1000 are system users. */

@@ -30,6 +30,7 @@ export interface PolicyOptions {
   readonly lanes?: string;
   readonly exactness?: ExactnessMode;
   readonly mode?: PathMode;
+  readonly share?: string;
   readonly rdma?: boolean;
   readonly throttle?: string;
 }
@@ -66,6 +67,8 @@ export function policyOf(options: PolicyOptions): MigrationPolicy {
       : readCount({ text: lanes, option: '--lanes', min: 1, max: limits.laneCountMax }),
     exactness: exactness ?? defaultExactness,
     ...(mode === undefined ? {} : { pathMode: mode }),
+    ...(options.share === undefined ? {} : { sharePercent: readCount({
+      text: options.share.replace(/%$/, ''), option: '--share', min: 1, max: 99 }) }),
     ...(rdma === true ? { rdma } : {}),
     ...(options.throttle === undefined ? {} : { throttlePercentMax: readCount({
       text: options.throttle.replace(/%$/, ''), option: '--throttle', min: 0,
@@ -161,6 +164,9 @@ export const withPolicyOptions = (command: Command): Command => command
     .choices(['never', 'when-needed']))
   .option('--throttle <percent>',
     'most of its CPU time that a guest may lose if it writes faster than the link')
+  .addOption(new Option('--share <percent>',
+    'most of what the path carries that a move may take; the rest is left to other traffic')
+    .conflicts('rdma'))
   .option('--deadline <time>', 'give up (the source goes on) when not in the blackout by then')
   .option('--lanes <count>', `parallel lanes, 1 to ${limits.laneCountMax}`)
   .addOption(new Option('--exactness <when>',

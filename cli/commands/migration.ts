@@ -48,6 +48,7 @@ function statusLines(
     `  ${progressLine(view, null)}`,
     `  budget ${policy.downtimeBudgetMs} ms, post-copy ${policy.postCopy}, bandwidth `
       + `${cap === 0 ? 'unlimited' : `${cap} B/s`}`
+      + (policy.sharePercent === undefined ? '' : `, share ${policy.sharePercent} %`)
       + `, ${policy.laneCount} lanes`,
     ...(status.pointOfNoReturnPassed ? ['  past the point of no return'] : []),
     ...(advice === null ? [] : adviceLines(advice).map((line) => `  ${line}`)),

@@ -7,6 +7,7 @@ import { dirname } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { describeProgram } from '../../cli/program.ts';
 import { cliPreface, failuresPage, programPage } from '../../cli/reference.ts';
+import { linkPages } from '../../lab/bench/kept-links.ts';
 import { seriesPages } from '../../lab/bench/kept-series.ts';
 import { coveragePage } from '../../lab/faults/coverage-page.ts';
 import { linkPage } from '../../lab/faults/link/results.ts';
@@ -23,6 +24,7 @@ const pages = {
     coverage('faults-group', 'What the fault campaign has covered with a ledger of three members'),
   'docs/measurements/faults-link.md': linkPage(resultsOf('faults-link')),
   'docs/measurements/faults-sites.md': sitesPage(resultsOf('faults-sites')),
+  ...linkPages(resultsOf('links')),
   ...seriesPages(resultsOf('moves')),
   'docs/api/cli.md': programPage(
     { program: describeProgram(), source: 'cli/', preface: cliPreface }),

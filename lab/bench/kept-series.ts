@@ -1,7 +1,7 @@
 /**
  * Series of `npm run bench -- migrate … --keep`: a line each in docs/measurements/moves.jsonl;
  * `node infra/docs/generate.mjs` makes the page and its charts of them. Of a command the last one
- * counts. All but `keepSeries` is pure.
+ * counts. All but `keepSeries` and `originOf` is pure.
  */
 import { appendFileSync } from 'node:fs';
 import { cpus, release } from 'node:os';
@@ -15,8 +15,11 @@ import type { Panel } from './bar-chart.ts';
 import type { BenchSummary } from './summary.ts';
 
 const figure = z.object({ median: z.number(), min: z.number(), max: z.number() });
-const keptSeries = z.object({
+/** Where a kept series comes from. */
+export const origin = z.object({
   command: z.string(), date: z.iso.date(), commit: z.string(), machine: z.string(),
+});
+const keptSeries = origin.extend({
   engines: z.array(z.object({
     engine: z.string(), runs: z.number(), completed: z.number(), linkLate: z.number(),
     figures: z.object({
@@ -36,13 +39,22 @@ export const commandOf = (words: readonly string[]): string =>
   words.filter((word, index) => !['--json', '--keep', '--out'].includes(word)
     && words[index - 1] !== '--out').join(' ');
 
+/** Of a series that these words ask for here and now. */
+export const originOf = (words: readonly string[]): z.infer<typeof origin> => ({
+  command: commandOf(words), date: new Date().toISOString().slice(0, 10), commit: commitOf(),
+  machine: `${cpus().length} cores (${cpus()[0]?.model ?? 'unknown'}), Linux ${release()}`,
+});
+
+/** The last series of each command in a file of them. */
+export function latestOf<T extends { command: string }>(text: string, shape: z.ZodType<T>): T[] {
+  const series = text.split('\n').filter((line) => line !== '')
+    .map((line) => shape.parse(JSON.parse(line)));
+  return [...new Map(series.map((one) => [one.command, one])).values()];
+}
+
 /** Adds a series to the kept ones. */
 export function keepSeries(words: readonly string[], { engines }: BenchSummary): void {
-  const [core] = cpus();
-  const kept: KeptSeries = keptSeries.parse({
-    command: commandOf(words), date: new Date().toISOString().slice(0, 10), commit: commitOf(),
-    machine: `${cpus().length} cores (${core?.model ?? 'unknown'}), Linux ${release()}`, engines,
-  });
+  const kept: KeptSeries = keptSeries.parse({ ...originOf(words), engines });
   appendFileSync(join(projectRoot, keptFile), `${JSON.stringify(kept)}\n`);
 }
 
@@ -71,9 +83,7 @@ const panelsOf = ({ engines }: KeptSeries): Panel[] =>
 
 /** The page and its charts, by their paths. */
 export function seriesPages(text: string): Record<string, string> {
-  const series = text.split('\n').filter((line) => line !== '')
-    .map((line) => keptSeries.parse(JSON.parse(line)));
-  const latest = [...new Map(series.map((one) => [one.command, one])).values()];
+  const latest = latestOf(text, keptSeries);
   const chartOf = (index: number): string => `moves-${index + 1}.svg`;
   const sections = latest.flatMap((one, index) => [
     `## \`npm run bench -- ${one.command}\``, '',

@@ -4,7 +4,7 @@ import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import { CodedError } from '../../contracts/failures.ts';
 import type { Lab } from '../lab.ts';
-import { limitRate, withoutBbr } from '../network/network.ts';
+import { limitFlows, limitRate, withoutBbr } from '../network/network.ts';
 import { requireHonestRate } from '../network/wan-trust.ts';
 import { startWan, wanDevice } from '../network/wan.ts';
 import { LinkWatch } from './link-watch.ts';
@@ -14,6 +14,8 @@ import { finiteOrNull, milliseconds, rate, share } from './options.ts';
 export interface LinkFlags {
   /** Bytes a second. */
   readonly rate?: number;
+  /** The same, of each connection. */
+  readonly flowRate?: number;
   /** Round trip, ms. */
   readonly rtt?: number;
   /** Share of packets lost. */
@@ -44,7 +46,7 @@ export function rateOfTrace(text: string): number {
 }
 
 /** What the link carries, bytes a second; null: no limit. */
-function rateOf({ rate: limit, trace }: LinkFlags): number | null {
+export function rateOf({ rate: limit, trace }: LinkFlags): number | null {
   if (trace === undefined) return finiteOrNull(limit);
   if (limit !== undefined) throw new CodedError('input/invalid', 'either --rate or --trace');
   try {
@@ -58,25 +60,33 @@ function rateOf({ rate: limit, trace }: LinkFlags): number | null {
 /** Adds the options; a link that can't be emulated honestly is refused before the lab is up. */
 export const withLink = (command: Command): Command => command
   .option('--rate <rate>', 'limit of the migration link, e.g. 125MB/s', rate)
+  .option('--flow-rate <rate>', 'limit of each connection on it, beside --rate', rate)
   .option('--rtt <ms>', 'its round trip (packet-level emulator, --rate ≤ 62.5MB/s)', milliseconds)
   .option('--loss <share>', 'packets lost on it, e.g. 0.1% (same emulator)', share)
   .option('--trace <file>', 'what it carries over time, instead of --rate: mahimahi\'s format')
   .option('--no-bbr', 'as if the kernels had none: CUBIC for every connection on it')
   .hook('preAction', (asked) => {
     const flags = asked.opts<LinkFlags>();
+    if (flags.flowRate !== undefined && (isEmulated(flags) || rateOf(flags) === null)) {
+      throw new CodedError('input/invalid',
+        '--flow-rate needs --rate, and does not go with --rtt, --loss or --trace');
+    }
     if (isEmulated(flags)) requireHonestRate(rateOf(flags));
   });
 
 /** Makes the link as slow as asked for; answers how an emulated one is watched. */
 export async function shapeLink(lab: Lab, flags: LinkFlags): Promise<LinkWatch | null> {
   const limit = rateOf(flags);
+  const each = finiteOrNull(flags.flowRate);
   const hosts = [lab.host(1), lab.host(2)];
   const emulator = !isEmulated(flags) ? null : await startWan(lab, {
     rateBytesPerSecond: limit, rttMs: flags.rtt ?? 0, lossShare: flags.loss ?? 0, seed: 1,
     ...(flags.trace === undefined ? {} : { trace: resolve(flags.trace) }),
   });
   for (const host of hosts) {
-    if (emulator === null && limit !== null) await limitRate(host, limit);
+    if (emulator === null && limit !== null) {
+      await (each === null ? limitRate(host, limit) : limitFlows(host, { each, all: limit }));
+    }
     if (flags.bbr === false) {
       await withoutBbr(host, emulator === null ? host.migrationInterface : wanDevice);
     }

@@ -23,27 +23,29 @@ const pidOf = ({ pid }: ChildProcess): number => pid ?? 0;
 
 /** What arrived in the time that is counted. Failure: internal when a program ends early. */
 export async function fillByOpenssl(
-  lab: Lab, { lanes, seconds, warmupSeconds }:
-  { readonly lanes: number; readonly seconds: number; readonly warmupSeconds: number },
+  lab: Lab, { near, far, address, lanes, seconds, warmupSeconds }: {
+    readonly near: string; readonly far: string; readonly address: string;
+    readonly lanes: number; readonly seconds: number; readonly warmupSeconds: number;
+  },
 ): Promise<{ bytes: number; seconds: number; cpuSeconds: number }> {
-  const [near, far] = [lab.host(1), lab.host(2)];
   const key = join(lab.directories.data, 'openssl.key');
   const cert = join(lab.directories.data, 'openssl.crt');
   execFileSync('openssl', ['req', '-x509', '-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:P-256',
     '-nodes', '-subj', '/CN=bench', '-keyout', key, '-out', cert], { stdio: 'ignore' });
   const zeros = openSync('/dev/zero', 'r');
-  const run = (namespace: string, ...words: string[]): ChildProcess =>
+  // Both send what they read: the server gets a pipe that stays empty.
+  const run = (namespace: string, input: number | 'pipe', ...words: string[]): ChildProcess =>
     spawn('ip', ['netns', 'exec', namespace, 'openssl', ...words, '-tls1_3', '-quiet',
-      '-ciphersuites', cipher], { stdio: [zeros, 'ignore', 'ignore'] });
+      '-ciphersuites', cipher], { stdio: [input, 'ignore', 'ignore'] });
   const ports = Array.from({ length: lanes }, (_, index) => firstPort + index);
-  const servers = ports.map((port) => run(far.namespace, 's_server', '-accept', String(port),
+  const servers = ports.map((port) => run(far, 'pipe', 's_server', '-accept', String(port),
     '-naccept', '1', '-cert', cert, '-key', key));
   const clients: ChildProcess[] = [];
   try {
     // They say nothing when they listen.
     await sleep(500);
     clients.push(...ports.map((port) =>
-      run(near.namespace, 's_client', '-connect', `${far.migrationAddress}:${port}`)));
+      run(near, zeros, 's_client', '-connect', `${address}:${port}`)));
     const all = [...servers, ...clients];
     const look = (): { bytes: number; cpu: number; at: number } => {
       if (all.some(({ exitCode }) => exitCode !== null)) {

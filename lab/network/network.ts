@@ -92,6 +92,39 @@ export async function limitRate(
   ]);
 }
 
+/** Connections are told apart by ten bits of their port; a few share a limit by chance. */
+const flowClassCount = 1024;
+
+/**
+ * Caps each TCP connection that a host opens on the migration network, as clouds do, and all of
+ * them together; both in bytes a second. `limitRate` lifts it.
+ */
+export async function limitFlows(
+  host: LabHost, { each, all }: { readonly each: number; readonly all: number },
+): Promise<void> {
+  const device = `dev ${host.migrationInterface}`;
+  const ceiling = (rate: number): string =>
+    `ceil ${Math.round(rate)}bps cburst ${Math.round(rate / 100)} quantum 65536`;
+  const filter = `filter add ${device} parent 1: prio 1 protocol ip`;
+  const flows = Array.from({ length: flowClassCount }, (_, flow) => {
+    const [id, bucket] = [(flow + 2).toString(16), (flow % 256).toString(16)];
+    return [
+      `class add ${device} parent 1:1 classid 1:${id} htb rate 1000bps ${ceiling(each)}`,
+      // The kernel gives even ports to those who connect.
+      `${filter} u32 ht 2:${bucket}: match ip sport ${flow * 2} 0x7fe flowid 1:${id}`,
+    ];
+  });
+  await limitRate(host, null);
+  await runCommand(['tc', '-n', host.namespace, '-batch', '-'], { input: [
+    `qdisc add ${device} root handle 1: htb`,
+    `class add ${device} parent 1: classid 1:1 htb rate ${Math.round(all)}bps `
+      + `burst ${Math.round(all / 100)} ${ceiling(all)}`,
+    `${filter} handle 2: u32 divisor 256`,
+    `${filter} u32 match ip protocol 6 0xff hashkey mask 0x01fe0000 at 20 link 2:`,
+    ...flows.flat(), '',
+  ].join('\n') });
+}
+
 /** What the kernels of most systems take by themselves. */
 const commonControl = 'cubic';
 

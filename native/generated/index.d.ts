@@ -73,6 +73,7 @@ export declare class NativeSource {
   /** As in sessions.ts. */
   raiseDisks(epoch: number, timeoutMs: number): Promise<void>
   setBandwidth(bytesPerSecond: number): void
+  setShare(percent: number): void
   setDisksFree(free: boolean): void
   setDowntimeBudget(budgetMs: number): void
   /** `auto`, or the name of a codec; `none` is what every target understands. */
@@ -278,8 +279,10 @@ export interface NativePath {
   mode: string
   isFixed: boolean
   roundTripMs: number
+  jitterMs: number
   lostPart: number
   bytesPerSecond: number | null
+  shareBytesPerSecond: number | null
   changeCount: number
   ledgerAnswerMsMax: number
 }
@@ -383,6 +386,7 @@ export interface NativeSourceOptions {
   port: number
   identity: string
   laneCount: number
+  bundles: boolean
   tls: NativeTls
   memoryPath: string
   memoryBytes: number

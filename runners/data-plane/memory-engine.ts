@@ -83,6 +83,10 @@ class NativeSourceSession implements SourceSession {
     guarded(() => this.#native.setBandwidth(checked(() => bytesPerSecond(value))));
   }
 
+  setShare(percent: number): void {
+    guarded(() => this.#native.setShare(percent));
+  }
+
   setDisksFree(free: boolean): void {
     guarded(() => this.#native.setDisksFree(free));
   }
@@ -257,6 +261,7 @@ function nativeSourceOptions(options: SourceOptions): Addon.NativeSourceOptions 
     port: options.target.port,
     identity: options.target.identity,
     laneCount: options.laneCount,
+    bundles: options.bundles ?? true,
     tls: nativeTls(options.tls),
     memoryPath: options.memoryPath,
     memoryBytes: checked(() => bytes(options.memoryBytes)),

@@ -185,6 +185,8 @@ export interface SourceOptions {
   };
   /** 1 to limits.laneCountMax. */
   readonly laneCount: number;
+  /** False: each lane keeps to one connection, and tries nothing. */
+  readonly bundles?: boolean;
   readonly tls: LaneTls;
   readonly memoryPath: string;
   readonly memoryBytes: Bytes;
@@ -265,6 +267,8 @@ export interface SourceSession {
    */
   checkDisks(images: readonly DiskEndpoint[]): Promise<void>;
   setBandwidth(bandwidthBytesPerSecond: BytesPerSecond): void;
+  /** Takes only 1-99 % of what the path carries until the VM stands. Failure: input/invalid. */
+  setShare(percent: number): void;
   /**
    * Whether the disks' writes pass without waiting for the limit, and without counting. At first
    * they are bound by it, together with memory; a pause is for memory alone.

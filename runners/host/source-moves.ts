@@ -311,7 +311,7 @@ export class SourceMoves {
         address: endpoint.laneAddress, port: endpoint.lanePort,
         identity: identityUri({ role: 'host', name: input.target }),
       },
-      laneCount: policy.laneCount,
+      laneCount: policy.laneCount, bundles: !config.switchedOff.includes('bundles'),
       tls: { ...config.tls, revokedSerials: revoked.revokedSerials() },
       memoryPath: identity.memoryPath,
       memoryBytes: bytes(running.memoryBytes),
@@ -329,6 +329,7 @@ export class SourceMoves {
       planted: await plantedFault(config.holdDirectory, vm, 'source'),
     });
     session.setEncoding(config.switchedOff.includes('encoding') ? 'none' : 'auto');
+    if (policy.sharePercent !== undefined) session.setShare(policy.sharePercent);
     const moveLog = log.child({ vm, migration });
     return new SourceMove({
       migration, vm, epoch, policy, session, deviceStateSocket, diskSockets, isSuccessor,

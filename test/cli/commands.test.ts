@@ -74,10 +74,10 @@ describe('migrate', () => {
     const on = scene({ statuses: [statusOf({ phase: 'preflight' })] });
     await novacron(on, 'migrate', 'db', '--to', 'h2', '--request', 'r1', '--bandwidth', '125MB/s',
       '--downtime-budget', '50', '--post-copy', 'never', '--deadline', '10m', '--lanes', '4',
-      '--mode', 'internet');
+      '--mode', 'internet', '--share', '40%');
     expect(on.started[0]).toMatchObject({ request: 'r1', policy: { downtimeBudgetMs: 50,
       bandwidthBytesPerSecond: 125_000_000, postCopy: 'never', deadlineMs: 600_000,
-        laneCount: 4, pathMode: 'internet' } });
+        laneCount: 4, pathMode: 'internet', sharePercent: 40 } });
   });
   it('watches to the end: parts of the downtime sum to it', async () => {
     const on = scene({ outcome: completedOf(), statuses: [
@@ -318,12 +318,13 @@ describe('migration', () => {
   });
   it('sums up the path and its mode', async () => {
     const path = { mode: 'internet', isFixed: false, roundTripMs: 100.4, lostPart: 0.0011,
-      bytesPerSecond: 12_000_000, changeCount: 0 } as const;
+      bytesPerSecond: 12_000_000, changeCount: 0, jitterMs: 2.14, shareBytesPerSecond: 6e6 } as const;
     const { figures } = completedOf() as MigrationCompleted;
     const outcome = completedOf({ figures: { ...figures, path } });
     const ended = (): ReturnType<typeof scene> => scene({ statuses: [statusOf({ outcome })] });
     const { stdout } = await novacron(ended(), 'migration', 'show', migration);
-    expect(stdout).toMatch(/path {7}mode internet: 100 ms, 0\.1 % loss, 11\.4 MiB\/s/);
+    expect(stdout).toMatch(
+      /path {7}mode internet: 100 ms, 2\.1 ms jitter, 0\.1 % loss, 11\.4 MiB\/s, share 5\.7/);
     const { last } = await novacron(ended(), 'migration', 'show', migration, '--json');
     expect(last).toMatchObject({ path });
   });

@@ -15,6 +15,7 @@ pub mod path_mode;
 pub mod progress;
 pub mod prospect;
 pub mod push_limit;
+pub mod share_limit;
 
 /// Bytes of a guest page. Both sides track 4 KiB pages, whatever backs them.
 pub const PAGE_BYTES: usize = 4096;

@@ -29,8 +29,11 @@ pub enum PathMode {
 /// What a mode sets; everything else follows what is measured of the path itself.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Rules {
-    /// Lanes that are open send by the rate that arrives (BBR) and not by what is lost. Each has
-    /// chosen when it was opened, by the path as it was then.
+    /// TCP connections of all busy lanes together; they take as many as carry more. On a path that
+    /// is shared with strangers more would only crowd those out.
+    pub connections_max: usize,
+    /// Lanes are paced by the rate that arrives (BBR) and not by what is lost. Else they try BBR
+    /// and CUBIC, and keep the faster one.
     pub by_rate: bool,
     /// Rounds that have to be flat before post-copy, where that is allowed. Over a long path each
     /// page that a vCPU misses costs it a round trip: there a quieter moment is waited for longer.
@@ -50,7 +53,12 @@ impl PathMode {
             Self::Hybrid => (true, 2, 500.0),
             Self::Internet => (true, 4, 1_000.0),
         };
-        Rules { by_rate, post_copy_after_rounds, ledger_answer_ms_max }
+        let connections_max = match self {
+            Self::Datacenter => 512,
+            Self::Hybrid => 64,
+            Self::Internet => 16,
+        };
+        Rules { connections_max, by_rate, post_copy_after_rounds, ledger_answer_ms_max }
     }
 
     /// Stable name for records and users.
@@ -104,9 +112,13 @@ pub struct PathView {
     /// The mode was asked for.
     pub is_fixed: bool,
     pub round_trip_ms: f64,
+    /// Mean difference between the round trips of successive samples.
+    pub jitter_ms: f64,
     pub lost_part: f64,
     /// What it carries; `None` while it was never full.
     pub bytes_per_second: Option<f64>,
+    /// What a share limit comes to (`share_limit`); `None` without one, and during its probes.
+    pub share_bytes_per_second: Option<u64>,
     /// How often the mode has changed.
     pub changes: u32,
 }
@@ -201,8 +213,18 @@ impl PathModes {
     pub fn view(&self) -> Option<PathView> {
         let mode = self.mode.filter(|_| !self.samples.is_empty())?;
         let Known { round_trip_ms, lost_part, bytes_per_second } = self.mean();
-        let (is_fixed, changes) = (self.fixed.is_some(), self.changes);
-        Some(PathView { mode, is_fixed, round_trip_ms, lost_part, bytes_per_second, changes })
+        let pairs = self.samples.iter().zip(self.samples.iter().skip(1));
+        let steps = pairs.map(|(one, next)| (next.round_trip_ms - one.round_trip_ms).abs());
+        Some(PathView {
+            mode,
+            is_fixed: self.fixed.is_some(),
+            round_trip_ms,
+            jitter_ms: steps.fold(0.0, |sum, ms| sum + ms) / (self.samples.len() - 1).max(1) as f64,
+            lost_part,
+            bytes_per_second,
+            share_bytes_per_second: None,
+            changes: self.changes,
+        })
     }
 }
 

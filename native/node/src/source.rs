@@ -31,6 +31,7 @@ pub struct NativeSourceOptions {
     pub port: f64,
     pub identity: String,
     pub lane_count: f64,
+    pub bundles: bool,
     pub tls: NativeTls,
     pub memory_path: String,
     pub memory_bytes: f64,
@@ -110,8 +111,10 @@ pub struct NativePath {
     pub mode: String,
     pub is_fixed: bool,
     pub round_trip_ms: f64,
+    pub jitter_ms: f64,
     pub lost_part: f64,
     pub bytes_per_second: Option<f64>,
+    pub share_bytes_per_second: Option<f64>,
     pub change_count: f64,
     pub ledger_answer_ms_max: f64,
 }
@@ -122,8 +125,10 @@ impl From<PathView> for NativePath {
             mode: path.mode.name().into(),
             is_fixed: path.is_fixed,
             round_trip_ms: path.round_trip_ms,
+            jitter_ms: path.jitter_ms,
             lost_part: path.lost_part,
             bytes_per_second: path.bytes_per_second.map(f64::round),
+            share_bytes_per_second: path.share_bytes_per_second.map(|rate| rate as f64),
             change_count: f64::from(path.changes),
             ledger_answer_ms_max: path.mode.rules().ledger_answer_ms_max,
         }
@@ -402,6 +407,15 @@ impl NativeSource {
     }
 
     #[napi]
+    pub fn set_share(&self, percent: f64) -> Result<()> {
+        if !(1.0..100.0).contains(&percent) {
+            return Err(invalid("sharePercent is 1 to 99"));
+        }
+        self.session()?.set_share(percent / 100.0);
+        Ok(())
+    }
+
+    #[napi]
     pub fn set_disks_free(&self, free: bool) -> Result<()> {
         self.session()?.set_disks_free(free);
         Ok(())
@@ -474,7 +488,9 @@ fn to_options(options: NativeSourceOptions) -> Result<SourceOptions> {
     let identity: PeerIdentity =
         options.identity.parse().map_err(|()| invalid("the target's identity is malformed"))?;
     let credentials = credentials(&options.tls)?;
-    let link = Connector::new(address, &credentials, &identity, SocketOptions::default())
+    let connections = (!options.bundles).then_some(1);
+    let socket = SocketOptions { connections, ..SocketOptions::default() };
+    let link = Connector::new(address, &credentials, &identity, socket)
         .map_err(|error| invalid(&error.to_string()))?;
     let socket_uid = options.socket_uid.map(|uid| small(uid, "socketUid")).transpose()?;
     Ok(SourceOptions {

@@ -1,4 +1,4 @@
-//! The bandwidth limit and the pause of a session, shared by its lanes and its disks.
+//! The bandwidth limit, the share and the pause of a session, shared by its lanes and its disks.
 
 use std::sync::{Condvar, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -35,8 +35,21 @@ pub(crate) struct Pacer {
     changed: Condvar,
 }
 
+/// What the session's share of its path comes to.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Share {
+    Free,
+    BytesPerSecond(u64),
+    /// The guest waits for what is still to be sent.
+    Ended,
+}
+
 struct State {
+    /// At the lower of `limit` and `share`.
     bucket: TokenBucket,
+    /// Bytes a second that were asked for; 0 = no limit.
+    limit: u64,
+    share: Share,
     /// How many ask, by flow.
     asking: [usize; 2],
     /// Bytes that disks have had beyond those of memory while both asked; at most one grant.
@@ -52,6 +65,8 @@ impl State {
     fn new(bytes_per_second: u64) -> Self {
         Self {
             bucket: TokenBucket::new(bytes_per_second, 0),
+            limit: bytes_per_second,
+            share: Share::Free,
             asking: [0; 2],
             disks_ahead: 0,
             paused: false,
@@ -59,6 +74,18 @@ impl State {
             disks_free: false,
             ended: false,
         }
+    }
+
+    fn set_limits(&mut self, limit: u64, share: Share, now_nanos: u64) {
+        self.limit = limit;
+        if self.share != Share::Ended {
+            self.share = share;
+        }
+        let rate = match self.share {
+            Share::BytesPerSecond(share) if limit == 0 || share < limit => share,
+            _ => limit,
+        };
+        self.bucket.set_rate(rate, now_nanos);
     }
 
     /// Takes the bytes, or says how long to nap before the next try. A pause is for memory alone:
@@ -118,7 +145,18 @@ impl Pacer {
 
     pub(crate) fn set_rate(&self, bytes_per_second: u64) {
         let now = self.nanos();
-        self.change(|state| state.bucket.set_rate(bytes_per_second, now));
+        self.change(|state| state.set_limits(bytes_per_second, state.share, now));
+    }
+
+    /// A second limit, beside that of `set_rate`: the lower one holds.
+    pub(crate) fn set_share(&self, bytes_per_second: Option<u64>) {
+        let share = bytes_per_second.map_or(Share::Free, Share::BytesPerSecond);
+        self.change(|state| state.set_limits(state.limit, share, self.nanos()));
+    }
+
+    /// Lifts that second limit for good.
+    pub(crate) fn end_share(&self) {
+        self.change(|state| state.set_limits(state.limit, Share::Ended, self.nanos()));
     }
 
     pub(crate) fn set_paused(&self, paused: bool) {
@@ -187,6 +225,20 @@ mod tests {
         let (memory, disks) = in_a_second(&mut State::new(RATE));
         assert!(memory.abs_diff(disks) <= SLICE, "{memory} and {disks}");
         assert!((memory + disks).abs_diff(RATE) <= 3 * SLICE, "{memory} and {disks}");
+    }
+
+    #[test]
+    fn the_lower_of_limit_and_share_holds_until_the_share_is_ended() {
+        let pacer = Pacer::new(0);
+        let rate = || lock(&pacer.state).bucket.rate();
+        pacer.set_share(Some(500));
+        for (limit, expected) in [(0, 500), (300, 300), (900, 500)] {
+            pacer.set_rate(limit);
+            assert_eq!(rate(), expected);
+        }
+        pacer.end_share();
+        pacer.set_share(Some(500));
+        assert_eq!(rate(), 900);
     }
 
     #[test]

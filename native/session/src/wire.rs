@@ -1,9 +1,8 @@
 //! Every lane of a session: their bytes at the socket, and one hand to end them all.
 
-use std::collections::HashMap;
 use std::sync::Mutex;
 
-use novacron_transport::{LaneControl, PathCounters, PathKind};
+use novacron_transport::{LaneControl, PathKind};
 
 use crate::completion::lock;
 
@@ -76,15 +75,9 @@ impl Wire {
         state.connections
     }
 
-    /// What each open lane knows of its path, by ticket.
-    pub(crate) fn paths(&self) -> HashMap<u64, PathCounters> {
-        let state = lock(&self.state);
-        state.open.iter().filter_map(|(ticket, lane)| Some((*ticket, lane.path()?))).collect()
-    }
-
-    /// Lets every open lane send by the rate that arrives.
-    pub(crate) fn go_by_rate(&self) {
-        lock(&self.state).open.iter().for_each(|(_, lane)| lane.go_by_rate());
+    /// The open lanes, by ticket.
+    pub(crate) fn lanes(&self) -> Vec<(u64, LaneControl)> {
+        lock(&self.state).open.clone()
     }
 
     /// Bytes at the sockets in both directions.

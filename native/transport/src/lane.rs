@@ -5,6 +5,7 @@
 //! bounded: a writer waits for the link, nothing queues without end.
 
 use crate::{LaneError, LinkError, PeerIdentity};
+use novacron_core::path_mode::Rules;
 use std::io::{self, Read, Write};
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -98,6 +99,13 @@ pub trait WriteHalf: Send {
 pub enum PathKind {
     /// One connection fills it.
     Short,
+    /// Other settings are being tried for a moment.
+    Trial,
+    /// Measured: the path limits each connection, and several carry more.
+    FlowLimited,
+    /// Measured: it carries more with another congestion control than the lane began with.
+    FasterWithCubic,
+    FasterWithBbr,
     /// One fills it as well: the kernel sends as fast as bytes arrive, whatever is lost.
     LongWithBbr,
     /// Each lost packet halves what a connection sends, for long: several lose less.
@@ -108,6 +116,10 @@ impl PathKind {
     pub fn name(self) -> &'static str {
         match self {
             Self::Short => "short-path",
+            Self::Trial => "trial",
+            Self::FlowLimited => "flow-limit",
+            Self::FasterWithCubic => "cubic-faster",
+            Self::FasterWithBbr => "bbr-faster",
             Self::LongWithBbr => "bbr",
             Self::LongWithoutBbr => "no-bbr",
         }
@@ -149,8 +161,10 @@ pub trait WireControl: Send + Sync {
     fn path(&self) -> Option<PathCounters> {
         None
     }
-    /// Sends by the rate that arrives from now on, where it can, and not by what is lost.
-    fn go_by_rate(&self) {}
+    /// Keeps to what the mode of its path sets from now on, as far as it can.
+    fn follow(&self, _rules: Rules) {}
+    /// Lets no more than so many bytes wait in the operating system beyond what is on its way.
+    fn limit_backlog(&self, _bytes: u32) {}
     /// The address of this host that the peer reaches; `None` where there is none, or several.
     fn local_address(&self) -> Option<IpAddr> {
         None
@@ -289,9 +303,14 @@ impl LaneControl {
         self.0.path()
     }
 
-    /// See [`WireControl::go_by_rate`].
-    pub fn go_by_rate(&self) {
-        self.0.go_by_rate();
+    /// See [`WireControl::follow`].
+    pub fn follow(&self, rules: Rules) {
+        self.0.follow(rules);
+    }
+
+    /// See [`WireControl::limit_backlog`].
+    pub fn limit_backlog(&self, bytes: u32) {
+        self.0.limit_backlog(bytes);
     }
 
     /// See [`WireControl::local_address`].

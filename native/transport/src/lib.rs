@@ -16,6 +16,7 @@ mod error;
 mod identity;
 mod lane;
 pub mod memory;
+mod path_watch;
 pub mod tls;
 
 pub use error::{LaneError, LinkError};
@@ -24,3 +25,10 @@ pub use lane::{
     HELLO_BYTES_MAX, Incoming, Lane, LaneControl, LaneReader, LaneWriter, Link, Listener,
     PathCounters, PathKind, ReadHalf, WireControl, WriteHalf,
 };
+pub use path_watch::PathWatch;
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -39,5 +39,7 @@ const LANE_PROTOCOL: &[u8] = b"novacron-lane/1";
 /// The same, of a connection that shares its lane with others: a peer that does not know it takes
 /// the other one, and the lane has one connection.
 const BUNDLE_PROTOCOL: &[u8] = b"novacron-bundle/1";
+/// The same, of a bundle that does without blocks while one connection carries it.
+const ELASTIC_PROTOCOL: &[u8] = b"novacron-bundle/2";
 /// Answer of the listening side once it has taken certificate and hello.
 const HELLO_TAKEN: u8 = 1;

@@ -2,13 +2,14 @@
 
 mod support;
 
+use novacron_core::path_mode::{PathMode, Rules};
 use novacron_transport::tls::{Acceptor, AcceptorOptions, Connector, SocketOptions};
 use novacron_transport::{Lane, LaneError, Link, Listener, PeerIdentity};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::mpsc::{Receiver, channel};
 use std::thread;
 use std::time::{Duration, Instant};
-use support::{Authority, Bytes, TIMEOUT, Wanted};
+use support::{Authority, Bytes, TIMEOUT, Wanted, seed};
 
 const CONNECTIONS: usize = 4;
 
@@ -72,6 +73,45 @@ fn what_is_known_of_its_path_is_of_all_connections() {
         }
         reader.read_exact(&mut vec![0; SENT_BYTES]).expect("read");
     });
+}
+
+#[test]
+fn bytes_keep_their_order_while_a_lane_widens_and_narrows() {
+    let mut random = Bytes(seed());
+    for last_width in [1, CONNECTIONS] {
+        let (mut sent, mut dice) = (vec![0; 16 << 20], [0; 1024]);
+        random.fill(&mut sent);
+        random.fill(&mut dice);
+        // From nothing to four blocks, small ones as often as large ones.
+        let lengths = || dice.iter().cycle().map(|&one| usize::from(one) << (one % 2 * 10));
+        let (mut near, mut far, _hands, _acceptor) = breakable();
+        let mut write = |width, bytes: &[u8]| {
+            near.control.follow(Rules { connections_max: width, ..PathMode::Datacenter.rules() });
+            assert_eq!(near.control.connections(), width);
+            near.writer.write_all(bytes).expect("written");
+        };
+        let lengths_read: Vec<_> = lengths().take(999).collect();
+        let reading = thread::spawn(move || {
+            let (mut received, mut piece) = (Vec::new(), vec![0; 1 << 18]);
+            for &length in lengths_read.iter().rev().cycle() {
+                far.reader.set_deadline(Some(Instant::now() + TIMEOUT));
+                match far.reader.read(&mut piece[..=length]).expect("read") {
+                    0 => break,
+                    count => received.extend_from_slice(&piece[..count]),
+                }
+            }
+            (received, far)
+        });
+        let mut rest = &sent[..];
+        for (length, &die) in lengths().zip(dice.iter().rev()) {
+            let Some((piece, after)) = rest.split_at_checked(length) else { break };
+            write([1, 1, 2, CONNECTIONS][usize::from(die % 4)], piece);
+            rest = after;
+        }
+        write(last_width, rest);
+        near.writer.finish().expect("finished");
+        assert!(reading.join().expect("no panic").0 == sent, "other bytes have arrived");
+    }
 }
 
 #[test]

@@ -47,6 +47,15 @@ fn tls_over_tcp_conforms() {
 }
 
 #[test]
+fn a_lane_that_is_no_bundle_conforms() {
+    run_suite(&|| {
+        let options = SocketOptions { connections: Some(1), ..SocketOptions::default() };
+        let (link, listener) = tls_pair(AcceptorOptions::default(), options);
+        (Arc::new(link), Arc::new(listener))
+    });
+}
+
+#[test]
 fn a_lane_over_several_connections_conforms() {
     run_suite(&|| {
         let options = SocketOptions { connections: Some(3), ..SocketOptions::default() };

@@ -98,7 +98,7 @@ export class MoveSurveys {
   /** What a move away from here has reached says what the path carries. */
   noteMove({ target, policy }: { readonly target: HostName; readonly policy: MigrationPolicy },
     outcome: SessionOutcome): void {
-    const isLimited = policy.bandwidthBytesPerSecond > 0;
+    const isLimited = policy.bandwidthBytesPerSecond > 0 || policy.sharePercent !== undefined;
     this.#rates.noteMove({ target, outcome, isLimited, nowMs: this.#context.world.nowMs() });
   }
 

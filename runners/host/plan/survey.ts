@@ -62,12 +62,12 @@ const policyInPlay = (
 /** `foresee` is the engine's player. */
 export function surveyOf(facts: SurveyFacts, foresee: Gauges['foresee']): MoveSurvey {
   const { policy, reading, diskBytes, link, gaps } = facts;
-  const limit = policy.bandwidthBytesPerSecond;
-  const isLimited = link !== null && limit > 0 && limit < link.bytesPerSecond;
-  const rate = isLimited ? limit : link?.bytesPerSecond ?? null;
+  const { bandwidthBytesPerSecond: limit, sharePercent = 100 } = policy;
+  const rate = link === null ? null
+    : Math.min(link.bytesPerSecond, limit > 0 ? limit : Infinity) * (sharePercent / 100);
   const memory: Foresight | null = reading === null || link === null || rate === null ? null
     : foresee(reading, policyInPlay(
-      policy, { bytesPerSecond: rate, holdsUp: isLimited || link.holdsUp }));
+      policy, { bytesPerSecond: rate, holdsUp: rate < link.bytesPerSecond || link.holdsUp }));
   const diskMs = rate === null || diskBytes === null ? null : disksMs(diskBytes, rate);
   return {
     memoryBytes: reading?.dataBytes ?? null, diskBytes,

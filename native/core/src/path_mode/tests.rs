@@ -172,3 +172,18 @@ fn names_are_inverse() {
         assert_eq!(PathMode::from_name(mode.name()), Some(mode));
     }
 }
+
+#[test]
+fn jitter_is_how_much_successive_round_trips_differ() {
+    let mut modes = PathModes::new(None);
+    let mut jitter_after = |round_trips: &[f64]| {
+        for &round_trip_ms in round_trips {
+            let (bytes_per_second, lost_part) = (1e6, 0.0);
+            modes.add(&PathSample { round_trip_ms, bytes_per_second, is_full: true, lost_part });
+        }
+        modes.view().expect("samples").jitter_ms
+    };
+    assert!(jitter_after(&[100.0]) < 1e-9);
+    assert!((jitter_after(&[104.0, 100.0, 107.0]) - 5.0).abs() < 1e-9);
+    assert!(jitter_after(&[30.0; SAMPLES]) < 1e-9, "old samples are forgotten");
+}

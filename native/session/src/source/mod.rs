@@ -448,6 +448,7 @@ impl SourceSession {
             return Err(Failure::new(FailureCode::Internal, "pre-copy was not started"));
         }
         self.shared.pacer.set_paused(false);
+        self.shared.pacer.end_share();
         let asked = self.shared.orders.request_finish(mode);
         if !asked && !self.shared.ended() {
             return Err(Failure::new(FailureCode::Internal, "the last pass was asked for before"));

@@ -116,8 +116,8 @@ fn read_list(mut frames: FrameReader) -> Option<HeldBlocks> {
 impl Shared {
     /// The tunnel looks only now and then whether it is asked: not where nothing is to be done.
     pub(super) fn ask_to_open_up(&self) {
-        let paths = self.wire.paths();
-        let is_short = paths.values().all(|path| path.shortest_round_trip < LONG_PATH_MIN);
+        let mut paths = self.wire.lanes().into_iter().filter_map(|(_, lane)| lane.path());
+        let is_short = paths.all(|path| path.shortest_round_trip < LONG_PATH_MIN);
         if is_short && self.encoding.codec() == Codec::None {
             self.opened_up.give(Ok(()));
         } else {

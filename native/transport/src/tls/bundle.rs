@@ -1,10 +1,10 @@
 //! A lane over several connections, for paths on which one does not fill the link.
 //!
 //! Without BBR every lost packet halves what a connection sends, and on a long path it takes long
-//! to come back from that: many connections beside each other lose little. There the dialling side
-//! cuts its bytes into numbered blocks, each of which goes by whatever connection has room, and
-//! the other side puts them in order again. What comes back is little and keeps to the first
-//! connection.
+//! to come back from that: many connections beside each other lose little. Other paths limit
+//! each connection, as clouds and bonded links do. There the dialling side cuts its bytes into
+//! numbered blocks, each of which goes by whatever connection has room, and the other side puts
+//! them in order again. What comes back is little and keeps to the first connection.
 //!
 //! ```text
 //!   source                                       target
@@ -13,44 +13,62 @@
 //!                    └─► …
 //!     read ◄──────────── connection 0 ◄═══════════ write
 //! ```
-//! How many there are is found out while they carry (`width`). A connection that breaks ends its
+//! How many there are is found out while they carry (`tuner`). A connection that breaks ends its
 //! lane, as if there were no others. Both sides say in the handshake that they know this
 //! (`BUNDLE_PROTOCOL`); the first hello names the bundle, and the others join it by that name.
+//!
+//! Blocks cost a copy and a thread at each end. So under `ELASTIC_PROTOCOL` a lane does without
+//! them while one connection carries it, and says on that connection where they begin and end:
+//!
+//! ```text
+//!   connection 0:  bytes … │ mark │ block 0 │ block 2 │ head 3, UNFRAMED │ bytes …
+//!   connection 1:                 │ block 1 │
+//! ```
 
 mod inbox;
 mod outbox;
 mod spread;
-mod width;
+mod tuner;
+mod writer;
 
 pub(super) use inbox::Bundles;
 pub(super) use outbox::open;
 pub(super) use spread::Spread;
 
 use super::socket::{Meter, Socket};
-use super::tcp_info::TcpFigures;
 use crate::lane::PathCounters;
+use crate::lock;
+use novacron_core::path_mode::PathMode;
 use std::net::Shutdown;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 
-/// Connections of all busy lanes of a connector together; more would only crowd out others.
-pub(super) const CONNECTIONS_MAX: usize = 16;
+/// Connections of one lane: what the most generous mode allows.
+const CONNECTIONS_MAX: usize = PathMode::Datacenter.rules().connections_max;
 /// Number and length of a block, before its bytes.
 const HEAD_BYTES: usize = 12;
 /// Short enough that a slow connection holds up little, and four records with its head.
 const BLOCK_BYTES_MAX: usize = 4 * 16 * 1024 - HEAD_BYTES;
+/// In place of a length: the bytes of the lane follow on this connection, without blocks.
+const UNFRAMED: u32 = u32::MAX;
 
 /// What a hello begins with in a bundle.
 pub(super) const GREETING_BYTES: usize = 1 + TOKEN_BYTES;
 const TOKEN_BYTES: usize = 16;
 const BEGINS: u8 = 0;
 const JOINS: u8 = 1;
+const BEGINS_UNFRAMED: u8 = 2;
 
 /// Names a bundle at its target; nobody else can guess it.
 type Token = [u8; TOKEN_BYTES];
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+/// When the bytes of a lane are cut into blocks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Framing {
+    /// Its path is known to need several connections, or its peer knows no other way.
+    Always,
+    /// While several connections carry it.
+    OnDemand,
 }
 
 /// The sockets of one bundle.
@@ -71,6 +89,11 @@ impl Wires {
             socket.shutdown();
         }
         sockets.all.push((Arc::clone(&socket.meter), Arc::downgrade(socket)));
+    }
+
+    /// The one that the lane began with.
+    fn first(&self) -> Option<Arc<Socket>> {
+        lock(&self.0).all.first()?.1.upgrade()
     }
 
     fn each(&self, act: impl FnMut(Arc<Socket>)) {
@@ -119,12 +142,5 @@ impl Wires {
                 ..sum
             })
         })
-    }
-
-    /// What the kernel knows of each that is open.
-    fn figures(&self) -> Vec<TcpFigures> {
-        let mut figures = Vec::new();
-        self.each(|socket| figures.extend(TcpFigures::of(socket.fd())));
-        figures
     }
 }

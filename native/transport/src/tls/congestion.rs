@@ -2,7 +2,8 @@
 //!
 //! Most systems ship with CUBIC, which takes every lost packet for a full link: at 100 ms and 0.1 %
 //! of loss one connection carries some 7 Mbit/s, whatever the link could. BBR goes by the rate that
-//! arrives and fills it. Inside a datacenter both do, and the system's choice stays.
+//! arrives and fills it. Inside a datacenter a lane begins with the system's choice, and tries the
+//! other one when the path holds it up (`bundle/tuner.rs`).
 
 use super::tcp_info::TcpFigures;
 use crate::PathKind;
@@ -13,13 +14,39 @@ use std::time::Duration;
 
 /// Paths from this round trip on are long: there CUBIC pays for loss with most of the link.
 pub(super) const LONG_PATH_MIN: Duration = Duration::from_millis(1);
-const LONG_PATH_CONTROL: &[u8] = b"bbr";
+
+/// The two that lanes choose between.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Control {
+    Bbr,
+    Cubic,
+}
+
+impl Control {
+    fn name(self) -> &'static [u8] {
+        match self {
+            Self::Bbr => b"bbr",
+            Self::Cubic => b"cubic",
+        }
+    }
+
+    /// `None` for any other, such as DCTCP: whoever set that knows the network.
+    pub(super) fn of(stream: &TcpStream) -> Option<Self> {
+        let name = SockRef::from(stream).tcp_congestion().ok()?;
+        [Self::Bbr, Self::Cubic].into_iter().find(|control| name.starts_with(control.name()))
+    }
+
+    /// Also in the middle of a connection. A kernel that lacks it, or denies it, keeps what it has.
+    pub(super) fn apply(self, stream: &TcpStream) {
+        let _ = SockRef::from(stream).set_tcp_congestion(self.name());
+    }
+}
 
 /// Takes BBR on a long path.
 pub(super) fn choose(stream: &TcpStream) {
     let figures = TcpFigures::of(stream.as_raw_fd());
     if figures.is_ok_and(|found| found.round_trip >= LONG_PATH_MIN) {
-        go_by_rate(stream);
+        Control::Bbr.apply(stream);
     }
 }
 
@@ -29,15 +56,8 @@ pub(super) fn path_kind(stream: &TcpStream) -> PathKind {
     if !figures.is_ok_and(|found| found.round_trip >= LONG_PATH_MIN) {
         return PathKind::Short;
     }
-    let control = SockRef::from(stream).tcp_congestion();
-    let has_bbr = control.is_ok_and(|name| name.starts_with(LONG_PATH_CONTROL));
+    let has_bbr = Control::of(stream) == Some(Control::Bbr);
     if has_bbr { PathKind::LongWithBbr } else { PathKind::LongWithoutBbr }
-}
-
-/// Takes BBR, also in the middle of a connection. A kernel that has none, or denies it, keeps its
-/// default.
-pub(super) fn go_by_rate(stream: &TcpStream) {
-    let _ = SockRef::from(stream).set_tcp_congestion(LONG_PATH_CONTROL);
 }
 
 #[cfg(test)]

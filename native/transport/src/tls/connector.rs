@@ -1,7 +1,7 @@
 //! The dialling side: connect, shake hands, say hello, wait for the answer.
 
-use super::bundle::{self, Spread};
-use super::{BUNDLE_PROTOCOL, HELLO_TAKEN, congestion};
+use super::bundle::{self, Framing, Spread};
+use super::{BUNDLE_PROTOCOL, ELASTIC_PROTOCOL, HELLO_TAKEN, congestion};
 use super::credentials::Credentials;
 use super::handshake::{Handshake, Progress};
 use super::socket::{Socket, SocketOptions, connect};
@@ -20,6 +20,8 @@ use std::time::{Duration, Instant};
 pub struct Connector {
     address: SocketAddr,
     config: Arc<ClientConfig>,
+    /// For a lane that begins with one connection, and may take more.
+    elastic: Arc<ClientConfig>,
     /// For connections that share a lane.
     bundled: Arc<ClientConfig>,
     options: SocketOptions,
@@ -35,18 +37,28 @@ impl Connector {
         options: SocketOptions,
     ) -> Result<Self, LinkError> {
         let config = credentials.client_config(expected.clone())?;
-        let mut bundled = ClientConfig::clone(&config);
-        bundled.alpn_protocols.insert(0, BUNDLE_PROTOCOL.to_vec());
-        Ok(Self { address, config, bundled: Arc::new(bundled), options, spread: Arc::default() })
+        let offering = |protocols: &[&[u8]]| {
+            let mut config = ClientConfig::clone(&config);
+            config.alpn_protocols.splice(..0, protocols.iter().map(|name| name.to_vec()));
+            Arc::new(config)
+        };
+        let elastic = offering(&[ELASTIC_PROTOCOL]);
+        let bundled = offering(&[ELASTIC_PROTOCOL, BUNDLE_PROTOCOL]);
+        Ok(Self { address, config, elastic, bundled, options, spread: Arc::default() })
     }
 
-    pub(super) fn spread(&self) -> &Spread {
+    pub(super) fn spread(&self) -> &Arc<Spread> {
         &self.spread
     }
 
     /// How many a lane is to have from the beginning.
     pub(super) fn fixed_connections(&self) -> Option<usize> {
         self.options.connections
+    }
+
+    /// Whether a congestion control was asked for.
+    pub(super) fn has_fixed_control(&self) -> bool {
+        self.options.congestion_control.is_some()
     }
 
     pub(super) fn random<const BYTES: usize>(&self) -> Result<[u8; BYTES], LinkError> {
@@ -58,7 +70,7 @@ impl Connector {
 
     /// A further connection of a lane; the peer has said on the first one that it knows such.
     pub(super) fn connect_bundled(&self, deadline: Instant) -> Result<TlsStream, LinkError> {
-        let handshake = self.shake_hands(deadline, |_| true)?;
+        let handshake = self.shake_hands(deadline, |_| Arc::clone(&self.bundled))?;
         if !handshake.is_bundled() {
             return Err(LinkError::Refused("the peer has forgotten bundles".to_owned()));
         }
@@ -68,7 +80,7 @@ impl Connector {
     fn shake_hands(
         &self,
         deadline: Instant,
-        is_bundled: impl FnOnce(&TcpStream) -> bool,
+        config_for: impl FnOnce(&TcpStream) -> Arc<ClientConfig>,
     ) -> Result<Handshake, LinkError> {
         let left = deadline.saturating_duration_since(Instant::now());
         if left.is_zero() {
@@ -81,11 +93,11 @@ impl Connector {
                 LinkError::Unreachable(cause)
             }
         })?;
-        let config = if is_bundled(&stream) { &self.bundled } else { &self.config };
+        let config = config_for(&stream);
         let socket = Socket::new(stream).map_err(LinkError::Unreachable)?;
         // Never sent: there is no SNI, and the verifier looks at the SAN URI instead.
         let name = ServerName::IpAddress(self.address.ip().into());
-        let connection = UnbufferedClientConnection::new(Arc::clone(config), name)
+        let connection = UnbufferedClientConnection::new(config, name)
             .map_err(|e| LinkError::Credentials(e.to_string()))?;
         let mut handshake = Handshake::client(socket, connection);
         loop {
@@ -104,14 +116,25 @@ impl Connector {
             return Err(LinkError::HelloTooLong(hello.len()));
         }
         let deadline = Instant::now() + timeout;
-        let handshake = self.shake_hands(deadline, |stream| match self.options.connections {
-            None => congestion::path_kind(stream) == PathKind::LongWithoutBbr,
-            Some(count) => count > 1,
+        let mut framing = Framing::OnDemand;
+        let handshake = self.shake_hands(deadline, |stream| {
+            Arc::clone(match self.options.connections {
+                Some(0 | 1) => &self.config,
+                Some(_) => &self.bundled,
+                None if congestion::path_kind(stream) == PathKind::LongWithoutBbr => {
+                    framing = Framing::Always;
+                    &self.bundled
+                }
+                None => &self.elastic,
+            })
         })?;
+        if !handshake.speaks(ELASTIC_PROTOCOL) {
+            framing = Framing::Always;
+        }
         let (key_agreement, is_bundled) = (handshake.key_agreement(), handshake.is_bundled());
         let mut stream = TlsStream::new(handshake.establish()?).map_err(LinkError::from_lane)?;
         if is_bundled {
-            return Ok((bundle::open(self, stream, hello, deadline)?, key_agreement));
+            return Ok((bundle::open(self, stream, framing, hello, deadline)?, key_agreement));
         }
         greet(&mut stream, hello, deadline).map_err(LinkError::from_lane)?;
         Ok((stream.into_lane(), key_agreement))

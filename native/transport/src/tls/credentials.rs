@@ -1,6 +1,6 @@
 //! What a process brings to a handshake: its CA, certificate, key, and the list of revoked serials.
 
-use super::{BUNDLE_PROTOCOL, LANE_PROTOCOL};
+use super::{BUNDLE_PROTOCOL, ELASTIC_PROTOCOL, LANE_PROTOCOL};
 use super::verify::{Expected, PeerVerifier, identity_of};
 use crate::{LinkError, PeerIdentity};
 use rustls::client::Resumption;
@@ -187,7 +187,8 @@ impl Credentials {
             .with_client_cert_verifier(self.verifier(Expected::Roles(roles))?)
             .with_single_cert(self.chain.clone(), self.key.clone_key())
             .map_err(|e| unusable(&e))?;
-        config.alpn_protocols = vec![BUNDLE_PROTOCOL.to_vec(), LANE_PROTOCOL.to_vec()];
+        config.alpn_protocols =
+            vec![ELASTIC_PROTOCOL.to_vec(), BUNDLE_PROTOCOL.to_vec(), LANE_PROTOCOL.to_vec()];
         // A resumed session would skip the look at dates and revocation.
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;

@@ -4,7 +4,7 @@
 //! the traffic keys out for `stream`. The caller waits between the steps, alone (`connector`) or
 //! for many at once (`acceptor`).
 
-use super::BUNDLE_PROTOCOL;
+use super::{BUNDLE_PROTOCOL, ELASTIC_PROTOCOL};
 use super::socket::Socket;
 use super::stream::{Established, KeySchedule};
 use crate::{LaneError, LinkError, PeerIdentity};
@@ -173,11 +173,16 @@ impl Handshake {
 
     /// Whether both sides know lanes of several connections, and this is to be one of such a lane.
     pub(super) fn is_bundled(&self) -> bool {
+        self.speaks(BUNDLE_PROTOCOL) || self.speaks(ELASTIC_PROTOCOL)
+    }
+
+    /// Whether both sides have agreed on this protocol.
+    pub(super) fn speaks(&self, name: &[u8]) -> bool {
         let protocol = match &self.machine {
             Machine::Client(connection) => connection.alpn_protocol(),
             Machine::Server(connection) => connection.alpn_protocol(),
         };
-        protocol == Some(BUNDLE_PROTOCOL)
+        protocol == Some(name)
     }
 
     /// Name of the key agreement that was used, for the tests and the log.

@@ -1,6 +1,6 @@
 //! The socket below a lane: options, waiting with a deadline, counting, ending it from anywhere.
 
-use super::congestion::{self, LONG_PATH_MIN};
+use super::congestion::{self, Control, LONG_PATH_MIN};
 use super::tcp_info::TcpFigures;
 use crate::{LaneError, PathCounters, PathKind};
 use socket2::{Domain, Protocol, SockRef, Socket as RawSocket, TcpKeepalive, Type};
@@ -24,8 +24,8 @@ pub struct SocketOptions {
     pub user_timeout: Option<Duration>,
     /// Congestion control by name (bbr, cubic); `None` leaves it to the path (congestion.rs).
     pub congestion_control: Option<String>,
-    /// Connections of each lane that is opened, 1 to 16; `None`: one, or on a long path without BBR
-    /// as many as carry more (bundle.rs).
+    /// Connections of each lane that is opened, 1 to 512; `None`: as many as carry more
+    /// (bundle.rs).
     pub connections: Option<usize>,
 }
 
@@ -239,11 +239,19 @@ impl Socket {
         })
     }
 
-    /// See [`crate::lane::WireControl::go_by_rate`]. What began on a long path has chosen then.
+    /// Takes BBR. What began on a long path has chosen then.
     pub(crate) fn go_by_rate(&self) {
         if TcpFigures::of(self.fd()).is_ok_and(|found| found.round_trip < LONG_PATH_MIN) {
-            congestion::go_by_rate(&self.stream);
+            self.set_control(Control::Bbr);
         }
+    }
+
+    pub(super) fn control(&self) -> Option<Control> {
+        Control::of(&self.stream)
+    }
+
+    pub(super) fn set_control(&self, control: Control) {
+        control.apply(&self.stream);
     }
 
     pub(crate) fn local_address(&self) -> Option<IpAddr> {
@@ -273,7 +281,7 @@ impl Socket {
     }
 
     /// Takes no more than this beyond what is on its way: the kernel would take what the connection
-    /// carries in seconds, and others have room.
+    /// carries in seconds, and others have room. 0 lifts the limit.
     pub(crate) fn limit_unsent(&self, bytes: u32) {
         // Without it everything arrives just so, only later.
         let _ = SockRef::from(&self.stream).set_tcp_notsent_lowat(bytes);

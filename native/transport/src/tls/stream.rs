@@ -11,6 +11,7 @@ use super::record::{
 use super::socket::{Meter, Socket};
 use crate::lane::{Lane, ReadHalf, WireControl, WriteHalf};
 use crate::{LaneError, PathCounters, PathKind};
+use novacron_core::path_mode::Rules;
 use rustls::client::ClientConnectionData;
 use rustls::kernel::KernelConnection;
 use rustls::server::ServerConnectionData;
@@ -104,6 +105,7 @@ impl TlsStream {
             staged_at: 0,
             deadline: None,
             ended: false,
+            mark: Mark::Ignored,
         };
         let writer = TlsWriter {
             socket,
@@ -156,9 +158,15 @@ impl WireControl for TlsControl {
         self.socket.upgrade()?.path()
     }
 
-    fn go_by_rate(&self) {
-        if let Some(socket) = self.socket.upgrade() {
+    fn follow(&self, rules: Rules) {
+        if rules.by_rate && let Some(socket) = self.socket.upgrade() {
             socket.go_by_rate();
+        }
+    }
+
+    fn limit_backlog(&self, bytes: u32) {
+        if let Some(socket) = self.socket.upgrade() {
+            socket.limit_unsent(bytes);
         }
     }
 
@@ -169,6 +177,14 @@ impl WireControl for TlsControl {
     fn is_over(&self) -> bool {
         self.socket.upgrade().is_none_or(|socket| socket.is_over())
     }
+}
+
+/// An empty record (RFC 8446, 5.1) marks a place in the stream without being among its bytes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Mark {
+    Ignored,
+    Awaited,
+    Reached,
 }
 
 /// Reading half.
@@ -186,11 +202,32 @@ pub(super) struct TlsReader {
     deadline: Option<Instant>,
     /// The peer said goodbye.
     ended: bool,
+    mark: Mark,
 }
 
 impl TlsReader {
     pub(super) fn socket(&self) -> &Arc<Socket> {
         &self.socket
+    }
+
+    /// Reads end at the peer's next mark, as they do at its goodbye.
+    pub(super) fn await_mark(&mut self) {
+        self.mark = Mark::Awaited;
+    }
+
+    /// After reads have ended: whether that was at a mark. They go on behind it then.
+    pub(super) fn pass_mark(&mut self) -> bool {
+        std::mem::replace(&mut self.mark, Mark::Ignored) == Mark::Reached
+    }
+
+    fn is_at_end(&self) -> bool {
+        self.ended || self.mark == Mark::Reached
+    }
+
+    fn note_empty_record(&mut self) {
+        if self.mark == Mark::Awaited {
+            self.mark = Mark::Reached;
+        }
     }
 
     /// As `read`, but `None` instead of waiting.
@@ -210,7 +247,7 @@ impl TlsReader {
             if self.staged_at < self.staged.len() {
                 continue;
             }
-            if self.ended {
+            if self.is_at_end() {
                 return Ok(Some(0));
             }
             if !self.receive()? {
@@ -231,7 +268,7 @@ impl TlsReader {
     /// `staged` when not even the first fits.
     fn open_complete(&mut self, buffer: &mut [u8]) -> Result<usize, LaneError> {
         let mut filled = 0;
-        while !self.ended {
+        while !self.is_at_end() {
             let Some(length) = record_length(&self.inbox[self.start..self.end])? else { break };
             if self.end - self.start < length {
                 break;
@@ -244,6 +281,9 @@ impl TlsReader {
                 self.start += length;
                 if content == ContentType::ApplicationData {
                     filled += count;
+                    if count == 0 {
+                        self.note_empty_record();
+                    }
                 } else {
                     self.ended =
                         handle_other(&mut self.opener, &self.keys, content, &plain[..count])?;
@@ -261,6 +301,8 @@ impl TlsReader {
                     self.ended = handle_other(&mut self.opener, &self.keys, content, &self.staged)?;
                 } else if count > 0 {
                     break;
+                } else {
+                    self.note_empty_record();
                 }
             }
         }
@@ -353,6 +395,11 @@ pub(super) struct TlsWriter {
 }
 
 impl TlsWriter {
+    /// Flushes, and marks this place: see [`TlsReader::await_mark`].
+    pub(super) fn mark(&mut self) -> Result<(), LaneError> {
+        self.guarded(|writer| writer.send_last(ContentType::ApplicationData, &[]))
+    }
+
     fn seal(&mut self, content: ContentType, plain: &[u8]) -> Result<(), LaneError> {
         let used_up = self.sealer.record_count() >= self.records_per_key_max;
         if self.keys.update_wanted.swap(false, Ordering::SeqCst) || used_up {
@@ -413,11 +460,12 @@ impl TlsWriter {
         self.send()
     }
 
-    fn say_goodbye(&mut self) -> Result<(), LaneError> {
+    /// Sends what was gathered, and one more record behind it.
+    fn send_last(&mut self, content: ContentType, plain: &[u8]) -> Result<(), LaneError> {
         if !self.plain.is_empty() {
             self.seal_gathered()?;
         }
-        self.seal(ContentType::Alert, &[ALERT_WARNING, CLOSE_NOTIFY])?;
+        self.seal(content, plain)?;
         self.send()
     }
 
@@ -445,7 +493,8 @@ impl WriteHalf for TlsWriter {
     }
 
     fn finish(&mut self) -> Result<(), LaneError> {
-        self.guarded(Self::say_goodbye)?;
+        let goodbye = [ALERT_WARNING, CLOSE_NOTIFY];
+        self.guarded(|writer| writer.send_last(ContentType::Alert, &goodbye))?;
         self.usable = false;
         self.socket.end_sending();
         Ok(())

@@ -1,15 +1,15 @@
 //! The accepting side of a bundle: blocks are put in order again.
 
 use super::{
-    BEGINS, BLOCK_BYTES_MAX, CONNECTIONS_MAX, GREETING_BYTES, HEAD_BYTES, JOINS, TOKEN_BYTES, Token,
-    Wires, lock,
+    BEGINS, BEGINS_UNFRAMED, BLOCK_BYTES_MAX, CONNECTIONS_MAX, GREETING_BYTES, HEAD_BYTES, JOINS,
+    TOKEN_BYTES, Token, UNFRAMED, Wires, lock,
 };
-use crate::lane::{Incoming, Lane, ReadHalf, WireControl};
+use crate::lane::{Incoming, Lane, PathCounters, ReadHalf, WireControl};
 use crate::tls::acceptor::answer;
-use crate::tls::stream::{TlsReader, TlsStream};
+use crate::tls::stream::{TlsReader, TlsStream, TlsWriter};
 use crate::{LaneError, PeerIdentity};
 use std::collections::{BTreeMap, HashMap};
-use std::net::Shutdown;
+use std::net::{IpAddr, Shutdown};
 use std::sync::{Arc, Condvar, Mutex, PoisonError, Weak};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -20,12 +20,26 @@ const WAITING_BYTES_MAX: usize = 16 << 20;
 const GRACE: Duration = Duration::from_secs(1);
 const LOOK_AROUND: Duration = Duration::from_millis(200);
 
-#[derive(Debug, Default)]
+/// What stands under one number.
+enum Block {
+    Bytes(Vec<u8>),
+    /// The lane goes on without blocks, on this connection.
+    Unframed(Box<TlsReader>),
+}
+
+impl Block {
+    /// Memory that it takes while it waits: an empty one takes some, too.
+    fn cost(&self) -> usize {
+        2 * size_of::<(u64, Self)>() + if let Self::Bytes(bytes) = self { bytes.len() } else { 0 }
+    }
+}
+
+#[derive(Default)]
 struct Arrived {
-    blocks: BTreeMap<u64, Vec<u8>>,
+    blocks: BTreeMap<u64, Block>,
     bytes: usize,
     next: u64,
-    /// Connections that may bring something.
+    /// Connections that may bring blocks.
     open: usize,
     broken_at: Option<Instant>,
     error: Option<LaneError>,
@@ -33,7 +47,6 @@ struct Arrived {
     is_left: bool,
 }
 
-#[derive(Debug)]
 pub(super) struct Inbox {
     identity: PeerIdentity,
     arrived: Mutex<Arrived>,
@@ -60,7 +73,7 @@ impl Bundles {
         token.copy_from_slice(&greeting[1..]);
         let known = self.0.get(&token).and_then(Weak::upgrade);
         match (greeting[0], known) {
-            (BEGINS, None) => {
+            (kind @ (BEGINS | BEGINS_UNFRAMED), None) => {
                 self.0.retain(|_, inbox| inbox.strong_count() > 0);
                 let inbox = Arc::new(Inbox {
                     identity: identity.clone(),
@@ -69,16 +82,21 @@ impl Bundles {
                     wires: Wires::default(),
                 });
                 self.0.insert(token, Arc::downgrade(&inbox));
-                let TlsStream { reader, writer } = inbox.welcome(stream)?;
-                inbox.listen(reader, ())?;
-                let reader = BundleReader::new(Arc::clone(&inbox));
+                let TlsStream { reader: first, writer } = inbox.welcome(stream)?;
+                let mut reader = BundleReader::new(Arc::clone(&inbox));
+                if kind == BEGINS {
+                    inbox.listen(first, None)?;
+                } else {
+                    inbox.leave(Ok(()));
+                    reader.read_unframed(first);
+                }
                 let lane = Lane::new(Box::new(reader), Box::new(writer), inbox);
                 Ok(Some(Incoming { lane, identity, hello: hello.to_vec() }))
             }
             (JOINS, Some(inbox)) if inbox.identity == identity && inbox.has_room() => {
                 let TlsStream { reader, writer } = inbox.welcome(stream)?;
                 // The source may not see half a connection.
-                inbox.listen(reader, writer)?;
+                inbox.listen(reader, Some(writer))?;
                 Ok(None)
             }
             _ => Err("no such bundle"),
@@ -88,7 +106,7 @@ impl Bundles {
 
 impl Inbox {
     fn has_room(&self) -> bool {
-        lock(&self.arrived).open < CONNECTIONS_MAX
+        self.wires.count() < CONNECTIONS_MAX && !lock(&self.arrived).is_left
     }
 
     /// Answers a connection once it belongs to the bundle: from then on it may be the one that
@@ -103,25 +121,15 @@ impl Inbox {
         Ok(stream)
     }
 
-    /// Takes blocks from a connection until it ends, and keeps `held` as long.
+    /// Takes blocks from a connection in a thread. `joined`: the other half of any but the first.
     fn listen(
         self: &Arc<Self>,
-        mut reader: TlsReader,
-        held: impl Send + 'static,
+        reader: TlsReader,
+        joined: Option<TlsWriter>,
     ) -> Result<(), &'static str> {
         let inbox = Arc::clone(self);
         let begun = thread::Builder::new().name("lane-in".to_owned()).spawn(move || {
-            let ended = loop {
-                match read_block(&mut reader) {
-                    Ok(Some((number, block))) => if let Err(error) = inbox.put(number, block) {
-                        break Err(error);
-                    },
-                    Ok(None) => break Ok(()),
-                    Err(error) => break Err(error),
-                }
-            };
-            inbox.leave(ended);
-            drop(held);
+            inbox.leave(inbox.gather(reader, joined.is_none()));
         });
         begun.map(drop).map_err(|error| {
             self.leave(Err(LaneError::Io(error)));
@@ -129,7 +137,18 @@ impl Inbox {
         })
     }
 
-    fn put(&self, number: u64, block: Vec<u8>) -> Result<(), LaneError> {
+    /// Until the connection ends, or goes on without blocks.
+    fn gather(&self, mut reader: TlsReader, is_first: bool) -> Result<(), LaneError> {
+        while let Some((number, length)) = read_head(&mut reader)? {
+            if is_first && length == UNFRAMED {
+                return self.put(number, Block::Unframed(Box::new(reader)));
+            }
+            self.put(number, read_block(&mut reader, length as usize)?)?;
+        }
+        Ok(())
+    }
+
+    fn put(&self, number: u64, block: Block) -> Result<(), LaneError> {
         let mut arrived = lock(&self.arrived);
         // The next one always has room: everything else waits for it.
         while arrived.bytes >= WAITING_BYTES_MAX && number != arrived.next && !arrived.is_left {
@@ -138,14 +157,14 @@ impl Inbox {
         if arrived.is_left {
             return Err(LaneError::Closed);
         }
-        arrived.bytes += block.len();
+        arrived.bytes += block.cost();
         let is_new = number >= arrived.next && arrived.blocks.insert(number, block).is_none();
         drop(arrived);
         self.changed.notify_all();
         if is_new { Ok(()) } else { Err(LaneError::Protocol("a block came twice")) }
     }
 
-    /// A connection is over.
+    /// A connection brings no more blocks.
     fn leave(&self, ended: Result<(), LaneError>) {
         let mut arrived = lock(&self.arrived);
         arrived.open -= 1;
@@ -158,7 +177,7 @@ impl Inbox {
     }
 
     /// Waits for the next block.
-    fn take(&self, deadline: Option<Instant>) -> Result<Vec<u8>, LaneError> {
+    fn take(&self, deadline: Option<Instant>) -> Result<Block, LaneError> {
         let mut arrived = lock(&self.arrived);
         loop {
             if self.wires.is_closed() {
@@ -167,7 +186,7 @@ impl Inbox {
             let next = arrived.next;
             if let Some(block) = arrived.blocks.remove(&next) {
                 arrived.next += 1;
-                arrived.bytes -= block.len();
+                arrived.bytes -= block.cost();
                 drop(arrived);
                 self.changed.notify_all();
                 return Ok(block);
@@ -204,10 +223,22 @@ impl WireControl for Inbox {
     fn connections(&self) -> usize {
         self.wires.count()
     }
+
+    fn path(&self) -> Option<PathCounters> {
+        self.wires.first()?.path()
+    }
+
+    fn local_address(&self) -> Option<IpAddr> {
+        self.wires.first()?.local_address()
+    }
+
+    fn is_over(&self) -> bool {
+        self.wires.first().is_none_or(|socket| socket.is_over())
+    }
 }
 
-/// Number and bytes of the next block; `None` after the peer's goodbye.
-fn read_block(reader: &mut TlsReader) -> Result<Option<(u64, Vec<u8>)>, LaneError> {
+/// Number and length of the next block; `None` after the peer's goodbye.
+fn read_head(reader: &mut TlsReader) -> Result<Option<(u64, u32)>, LaneError> {
     let mut head = [0; HEAD_BYTES];
     match fill(reader, &mut head)? {
         0 => return Ok(None),
@@ -217,7 +248,10 @@ fn read_block(reader: &mut TlsReader) -> Result<Option<(u64, Vec<u8>)>, LaneErro
     let (mut number, mut length) = ([0; 8], [0; 4]);
     number.copy_from_slice(&head[..8]);
     length.copy_from_slice(&head[8..]);
-    let length = u32::from_le_bytes(length) as usize;
+    Ok(Some((u64::from_le_bytes(number), u32::from_le_bytes(length))))
+}
+
+fn read_block(reader: &mut TlsReader, length: usize) -> Result<Block, LaneError> {
     if length > BLOCK_BYTES_MAX {
         return Err(LaneError::Protocol("a block that is too long"));
     }
@@ -225,7 +259,7 @@ fn read_block(reader: &mut TlsReader) -> Result<Option<(u64, Vec<u8>)>, LaneErro
     if fill(reader, &mut block)? < length {
         return Err(LaneError::Truncated);
     }
-    Ok(Some((u64::from_le_bytes(number), block)))
+    Ok(Block::Bytes(block))
 }
 
 /// Reads until the buffer is full or the peer's bytes end; answers how much that was.
@@ -243,6 +277,8 @@ fn fill(reader: &mut TlsReader, buffer: &mut [u8]) -> Result<usize, LaneError> {
 /// Reading half of a bundle.
 struct BundleReader {
     inbox: Arc<Inbox>,
+    /// The first connection, while it brings the bytes without blocks.
+    unframed: Option<TlsReader>,
     /// From `at` on not read yet.
     block: Vec<u8>,
     at: usize,
@@ -252,7 +288,23 @@ struct BundleReader {
 
 impl BundleReader {
     fn new(inbox: Arc<Inbox>) -> Self {
-        Self { inbox, block: Vec::new(), at: 0, deadline: None, ended: false }
+        Self { inbox, unframed: None, block: Vec::new(), at: 0, deadline: None, ended: false }
+    }
+
+    fn read_unframed(&mut self, mut first: TlsReader) {
+        first.await_mark();
+        self.unframed = Some(first);
+    }
+
+    /// The bytes without blocks are over: blocks follow, or that was the peer's goodbye.
+    fn end_unframed(&mut self) -> Result<(), LaneError> {
+        let Some(mut first) = self.unframed.take_if(TlsReader::pass_mark) else {
+            self.ended = true;
+            return Ok(());
+        };
+        first.set_deadline(None);
+        lock(&self.inbox.arrived).open += 1;
+        self.inbox.listen(first, None).map_err(|why| LaneError::Io(std::io::Error::other(why)))
     }
 }
 
@@ -261,11 +313,23 @@ impl ReadHalf for BundleReader {
         if self.inbox.wires.is_closed() {
             return Err(LaneError::Closed);
         }
-        if self.at == self.block.len() && !self.ended && !buffer.is_empty() {
-            self.block = self.inbox.take(self.deadline)?;
-            self.at = 0;
-            // An empty block is the goodbye.
-            self.ended = self.block.is_empty();
+        while self.at == self.block.len() && !self.ended && !buffer.is_empty() {
+            if let Some(first) = &mut self.unframed {
+                first.set_deadline(self.deadline);
+                match first.read(buffer)? {
+                    0 => self.end_unframed()?,
+                    count => return Ok(count),
+                }
+                continue;
+            }
+            match self.inbox.take(self.deadline)? {
+                Block::Unframed(first) => self.read_unframed(*first),
+                Block::Bytes(bytes) => {
+                    // An empty block is the goodbye.
+                    self.ended = bytes.is_empty();
+                    (self.block, self.at) = (bytes, 0);
+                }
+            }
         }
         let rest = &self.block[self.at..];
         let count = rest.len().min(buffer.len());
@@ -282,8 +346,14 @@ impl ReadHalf for BundleReader {
 impl Drop for BundleReader {
     /// Lets the threads of the connections go; what is written back goes on.
     fn drop(&mut self) {
-        lock(&self.inbox.arrived).is_left = true;
+        let mut arrived = lock(&self.inbox.arrived);
+        arrived.is_left = true;
+        arrived.blocks.clear();
+        let has_threads = arrived.open > 0;
+        drop(arrived);
         self.inbox.changed.notify_all();
-        self.inbox.wires.sever(Shutdown::Read);
+        if has_threads {
+            self.inbox.wires.sever(Shutdown::Read);
+        }
     }
 }

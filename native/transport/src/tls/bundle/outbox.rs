@@ -1,16 +1,20 @@
 //! The dialling side of a bundle: blocks wait here for a connection that has room.
 
+use super::writer::BundleWriter;
 use super::{
-    BEGINS, BLOCK_BYTES_MAX, CONNECTIONS_MAX, GREETING_BYTES, HEAD_BYTES, JOINS, Token, Wires, lock,
+    BEGINS, BEGINS_UNFRAMED, CONNECTIONS_MAX, Framing, GREETING_BYTES, JOINS, Token, Wires, lock,
 };
 use crate::lane::{Lane, PathCounters, WireControl, WriteHalf};
+use crate::path_watch::PEER_PART_MAX;
+use crate::tls::congestion::Control;
 use crate::tls::connector::{Connector, greet};
-use crate::tls::socket::Socket;
 use crate::tls::stream::{TlsReader, TlsStream, TlsWriter};
 use crate::{LaneError, LinkError, PathKind};
+use novacron_core::path_mode::Rules;
 use std::collections::VecDeque;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Condvar, Mutex, PoisonError, Weak};
+use std::io;
+use std::net::IpAddr;
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -18,19 +22,26 @@ use std::time::{Duration, Instant};
 const JOIN_WAIT_MAX: Duration = Duration::from_secs(5);
 /// What waits in a connection: enough for its next turn, and soon gone if it is slow, for all that
 /// comes after it waits at the target.
-const UNSENT_BYTES_MAX: u32 = 32 * 1024;
+const UNSENT_SECONDS: f64 = 0.01;
+const UNSENT_BYTES_MIN: u32 = 32 * 1024;
+const UNSENT_BYTES_MAX: u32 = 4 << 20;
+/// Round trips that are so much longer than the shortest have waited in a queue.
+const QUEUED_FACTOR_MIN: f64 = 1.1;
+/// A lane that carries less between two looks is there for a few words.
+const BUSY_BYTES_MIN: u64 = 32 * 1024;
 /// Whoever waits looks around at least this often.
 const LOOK_AROUND: Duration = Duration::from_secs(1);
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum End {
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum End {
+    #[default]
     Open,
     /// No goodbye: the peer is to read `Truncated`.
     Dropped,
     Finished,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Queue {
     blocks: VecDeque<Vec<u8>>,
     /// Blocks that a connection is writing.
@@ -39,82 +50,85 @@ struct Queue {
     width: usize,
     /// Connections that were begun.
     begun: usize,
-    /// The lane has more to send than the link takes, now and ever.
-    is_waiting: bool,
+    /// The lane has more to send than the link takes, or once had.
     has_waited: bool,
+    /// Limit of what waits in each connection; `None` while the lane does without blocks.
+    unsent_bytes: Option<u32>,
+    /// As of the last look.
+    counters: PathCounters,
+    /// What was measured of the path.
+    finding: Option<PathKind>,
     end: End,
     is_broken: bool,
     error: Option<LaneError>,
 }
 
+/// What a lane has done since the last look.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Progress {
+    pub(super) arrived_bytes: u64,
+    /// It has more to send than the path takes, and the peer would take more.
+    pub(super) is_waiting: bool,
+    /// Its packets wait on the path.
+    pub(super) has_queue: bool,
+    pub(super) round_trip: Duration,
+}
+
 #[derive(Debug)]
 pub(super) struct Outbox {
+    connector: Connector,
     token: Token,
+    pub(super) framing: Framing,
+    /// What the lane began with; `None` where it is not ours to change.
+    pub(super) control: Option<Control>,
     queue: Mutex<Queue>,
-    changed: Condvar,
+    /// For the writer, for connections that carry, and for those that rest: with one for all,
+    /// every block would wake hundreds of threads.
+    taken: Condvar,
+    queued: Condvar,
+    widened: Condvar,
     pub(super) wires: Wires,
-    /// As of the last look.
-    arrived_bytes: AtomicU64,
 }
 
 /// Makes a lane of its first connection, and says hello on it.
 pub(in crate::tls) fn open(
     connector: &Connector,
     mut first: TlsStream,
+    framing: Framing,
     hello: &[u8],
     deadline: Instant,
 ) -> Result<Lane, LinkError> {
+    let width = connector.fixed_connections().unwrap_or(1).min(CONNECTIONS_MAX);
+    let may_choose = framing == Framing::OnDemand && !connector.has_fixed_control();
     let outbox = Arc::new(Outbox {
+        connector: connector.clone(),
         token: connector.random()?,
-        queue: Mutex::new(Queue {
-            blocks: VecDeque::new(),
-            in_hand: 0,
-            width: 1,
-            begun: 1,
-            is_waiting: false,
-            has_waited: false,
-            end: End::Open,
-            is_broken: false,
-            error: None,
-        }),
-        changed: Condvar::new(),
+        framing,
+        control: first.reader.socket().control().filter(|_| may_choose),
+        queue: Mutex::new(Queue { width, begun: width, ..Queue::default() }),
+        taken: Condvar::new(),
+        queued: Condvar::new(),
+        widened: Condvar::new(),
         wires: Wires::default(),
-        arrived_bytes: AtomicU64::new(0),
     });
-    greet(&mut first, &outbox.greeting(BEGINS, hello), deadline).map_err(LinkError::from_lane)?;
-    let socket = Arc::clone(first.reader.socket());
-    outbox.take(&socket);
+    let kind = if outbox.wants_blocks() { BEGINS } else { BEGINS_UNFRAMED };
+    greet(&mut first, &outbox.greeting(kind, hello), deadline).map_err(LinkError::from_lane)?;
+    outbox.wires.add(first.reader.socket());
     let TlsStream { reader, writer } = first;
-    start("lane-0", {
-        let outbox = Arc::clone(&outbox);
-        move || outbox.carry(0, writer)
-    })?;
-    if let Some(count) = connector.fixed_connections() {
-        lock(&outbox.queue).width = count;
-        for index in 1..count.min(CONNECTIONS_MAX) {
-            let joined = outbox.join(connector, deadline)?;
-            lock(&outbox.queue).begun += 1;
-            let outbox = Arc::clone(&outbox);
-            start("lane-n", move || outbox.carry_joined(index, joined))?;
-        }
-    } else {
-        connector.spread().add(connector, &outbox);
+    let writer = BundleWriter::new(Arc::clone(&outbox), writer).map_err(LinkError::Unreachable)?;
+    for index in 1..width {
+        let (joined, outbox) = (outbox.join(deadline)?, Arc::clone(&outbox));
+        start("lane-n", move || outbox.carry_joined(index, joined))
+            .map_err(LinkError::Unreachable)?;
     }
-    let writer = BundleWriter {
-        outbox: Arc::clone(&outbox),
-        first: Arc::downgrade(&socket),
-        block: vec![0; HEAD_BYTES],
-        sequence: 0,
-        deadline: None,
-        waited: Duration::ZERO,
-        usable: true,
-    };
+    if connector.fixed_connections().is_none() {
+        connector.spread().add(&outbox);
+    }
     Ok(Lane::new(Box::new(reader), Box::new(writer), outbox))
 }
 
-fn start(name: &str, body: impl FnOnce() + Send + 'static) -> Result<(), LinkError> {
-    let begun = thread::Builder::new().name(name.to_owned()).spawn(body);
-    begun.map(drop).map_err(LinkError::Unreachable)
+pub(super) fn start(name: &str, body: impl FnOnce() + Send + 'static) -> io::Result<()> {
+    thread::Builder::new().name(name.to_owned()).spawn(body).map(drop)
 }
 
 impl Outbox {
@@ -126,16 +140,26 @@ impl Outbox {
         words
     }
 
-    fn join(&self, connector: &Connector, deadline: Instant) -> Result<TlsStream, LinkError> {
-        let mut stream = connector.connect_bundled(deadline)?;
+    fn join(&self, deadline: Instant) -> Result<TlsStream, LinkError> {
+        let mut stream = self.connector.connect_bundled(deadline)?;
         greet(&mut stream, &self.greeting(JOINS, b""), deadline).map_err(LinkError::from_lane)?;
-        self.take(stream.reader.socket());
+        stream.reader.socket().limit_unsent(UNSENT_BYTES_MIN);
+        self.wires.add(stream.reader.socket());
         Ok(stream)
     }
 
-    fn take(&self, socket: &Arc<Socket>) {
-        socket.limit_unsent(UNSENT_BYTES_MAX);
-        self.wires.add(socket);
+    pub(super) fn wants_blocks(&self) -> bool {
+        self.framing == Framing::Always || lock(&self.queue).width > 1
+    }
+
+    /// The writer has begun to cut blocks, or has ceased to.
+    pub(super) fn set_framed(&self, is_framed: bool) {
+        self.limit_unsent(&mut lock(&self.queue), is_framed.then_some(UNSENT_BYTES_MIN));
+    }
+
+    fn limit_unsent(&self, queue: &mut Queue, bytes: Option<u32>) {
+        queue.unsent_bytes = bytes;
+        self.wires.each(|socket| socket.limit_unsent(bytes.unwrap_or(0)));
     }
 
     /// Whether there is still something to come.
@@ -144,74 +168,104 @@ impl Outbox {
         queue.end == End::Open && !queue.is_broken
     }
 
-    pub(super) fn is_waiting(&self) -> bool {
-        lock(&self.queue).is_waiting
-    }
-
     pub(super) fn has_waited(&self) -> bool {
         lock(&self.queue).has_waited
     }
 
-    /// Bytes that the peer's kernel has acknowledged since the last call.
-    pub(super) fn newly_arrived(&self) -> u64 {
-        let arrived = self.wires.figures().iter().map(|figures| figures.arrived_bytes).sum();
-        arrived - self.arrived_bytes.swap(arrived, Ordering::Relaxed).min(arrived)
-    }
-
-    pub(super) fn round_trip(&self) -> Duration {
-        let figures = self.wires.figures();
-        figures.iter().map(|figures| figures.round_trip).min().unwrap_or_default()
-    }
-
-    /// Lets so many connections carry, at most twice as many as now: until the next look other
-    /// lanes may have shown that they need some. One that can't be opened is done without.
-    pub(super) fn set_width(self: &Arc<Self>, connector: &Connector, width: usize) {
-        let missing = {
-            let mut queue = lock(&self.queue);
-            let width = width.min(queue.width * 2);
-            queue.width = width;
-            let missing = queue.begun..width.max(queue.begun);
-            queue.begun = missing.end;
-            missing
+    /// Looks at the last `period`, and sizes what waits in each connection to its rate.
+    pub(super) fn look(&self, period: Duration) -> Progress {
+        let Some(now) = self.wires.path() else { return Progress::default() };
+        let mut queue = lock(&self.queue);
+        let before = std::mem::replace(&mut queue.counters, now);
+        let arrived_bytes = now.arrived_bytes.saturating_sub(before.arrived_bytes);
+        let is_behind = if queue.unsent_bytes.is_some() {
+            let rate = arrived_bytes as f64 / period.as_secs_f64() / queue.width as f64;
+            let bytes = ((rate * UNSENT_SECONDS) as u32).clamp(UNSENT_BYTES_MIN, UNSENT_BYTES_MAX);
+            self.limit_unsent(&mut queue, Some(bytes));
+            !queue.blocks.is_empty()
+        } else {
+            now.is_behind && arrived_bytes >= BUSY_BYTES_MIN
         };
-        self.changed.notify_all();
+        let for_peer = now.peer_was_full.saturating_sub(before.peer_was_full);
+        let is_waiting = is_behind && for_peer < period.mul_f64(PEER_PART_MAX);
+        queue.has_waited |= is_waiting;
+        let round_trip = now.shortest_round_trip;
+        let has_queue = now.round_trip > round_trip.mul_f64(QUEUED_FACTOR_MIN);
+        Progress { arrived_bytes, is_waiting, has_queue, round_trip }
+    }
+
+    /// Gives all connections this congestion control; answers whether the kernel has taken it.
+    pub(super) fn set_control(&self, control: Control) -> bool {
+        self.wires.each(|socket| socket.set_control(control));
+        self.wires.first().and_then(|socket| socket.control()) == Some(control)
+    }
+
+    pub(super) fn set_finding(&self, finding: Option<PathKind>) {
+        lock(&self.queue).finding = finding;
+    }
+
+    /// Lets so many connections carry, but at most `step` more, and twice as many as now: until the
+    /// next look other lanes may have shown that they need some. Answers whether that is all of
+    /// them. One that can't be opened is done without.
+    pub(super) fn set_width(self: &Arc<Self>, wanted: usize, step: usize) -> bool {
+        let mut queue = lock(&self.queue);
+        let width = wanted.min(queue.width + step.min(queue.width));
+        self.resize(&mut queue, width);
+        let missing = queue.begun..width.max(queue.begun);
+        queue.begun = missing.end;
+        drop(queue);
         for index in missing {
-            let (outbox, connector) = (Arc::clone(self), connector.clone());
+            let outbox = Arc::clone(self);
             let _ = start("lane-n", move || {
-                if let Ok(joined) = outbox.join(&connector, Instant::now() + JOIN_WAIT_MAX) {
+                if let Ok(joined) = outbox.join(Instant::now() + JOIN_WAIT_MAX) {
                     outbox.carry_joined(index, joined);
                 }
             });
+        }
+        width == wanted
+    }
+
+    fn resize(&self, queue: &mut Queue, width: usize) {
+        if std::mem::replace(&mut queue.width, width) != width {
+            self.wake_all();
+        }
+    }
+
+    fn wake_all(&self) {
+        for waiters in [&self.taken, &self.queued, &self.widened] {
+            waiters.notify_all();
         }
     }
 
     /// Its reader hears nothing, but has to live as long: the peer may not see half a connection.
     fn carry_joined(&self, index: usize, joined: TlsStream) {
         let TlsStream { reader, writer } = joined;
-        self.carry(index, writer);
+        self.carry(index, &Mutex::new(writer));
         drop::<TlsReader>(reader);
     }
 
     /// Writes blocks to one connection until nothing comes any more.
-    fn carry(&self, index: usize, mut writer: TlsWriter) {
+    pub(super) fn carry(&self, index: usize, writer: &Mutex<TlsWriter>) {
         while let Some(block) = self.next(index) {
+            let mut writer = lock(writer);
             let written = writer.write_all(&block).and_then(|()| writer.flush());
+            drop(writer);
             let mut queue = lock(&self.queue);
             queue.in_hand -= 1;
             if let Err(error) = written {
                 queue.is_broken = true;
                 queue.error.get_or_insert(error);
                 drop(queue);
-                self.changed.notify_all();
+                self.wake_all();
                 self.wires.sever(std::net::Shutdown::Both);
                 return;
             }
             drop(queue);
-            self.changed.notify_all();
+            self.taken.notify_one();
         }
         if lock(&self.queue).end == End::Finished {
             // The last block has said so already.
-            let _ = writer.finish();
+            let _ = lock(writer).finish();
         }
     }
 
@@ -221,13 +275,41 @@ impl Outbox {
             if queue.is_broken || (queue.end != End::Open && queue.blocks.is_empty()) {
                 return None;
             }
-            if index < queue.width && let Some(block) = queue.blocks.pop_front() {
+            if index < queue.width
+                && let Some(block) = queue.blocks.pop_front()
+            {
                 queue.in_hand += 1;
-                self.changed.notify_all();
+                self.taken.notify_one();
+                if queue.end != End::Open && queue.blocks.is_empty() {
+                    self.wake_all();
+                }
                 return Some(block);
             }
-            queue = self.changed.wait(queue).unwrap_or_else(PoisonError::into_inner);
+            let turn = if index < queue.width { &self.queued } else { &self.widened };
+            queue = turn.wait(queue).unwrap_or_else(PoisonError::into_inner);
         }
+    }
+
+    /// Queues a block when there is room; adds how long that took to `waited`.
+    pub(super) fn put(
+        &self,
+        block: Vec<u8>,
+        deadline: Option<Instant>,
+        waited: &mut Duration,
+    ) -> Result<(), LaneError> {
+        let has_room = |queue: &Queue| queue.blocks.len() <= queue.width;
+        self.wait(deadline, waited, has_room)?.blocks.push_back(block);
+        self.queued.notify_one();
+        Ok(())
+    }
+
+    /// Waits until the kernel has every block.
+    pub(super) fn drain(
+        &self,
+        deadline: Option<Instant>,
+        waited: &mut Duration,
+    ) -> Result<(), LaneError> {
+        self.wait(deadline, waited, |queue| queue.blocks.is_empty() && queue.in_hand == 0).map(drop)
     }
 
     /// Waits until `is_ready`, until the deadline at most.
@@ -236,42 +318,35 @@ impl Outbox {
         deadline: Option<Instant>,
         waited: &mut Duration,
         is_ready: impl Fn(&Queue) -> bool,
-        then: impl FnOnce(&mut Queue),
-    ) -> Result<(), LaneError> {
-        let began = Instant::now();
+    ) -> Result<MutexGuard<'_, Queue>, LaneError> {
         let mut queue = lock(&self.queue);
-        let outcome = loop {
+        loop {
             if queue.is_broken {
-                break Err(queue.error.take().unwrap_or(LaneError::Closed));
+                return Err(queue.error.take().unwrap_or(LaneError::Closed));
             }
             if is_ready(&queue) {
-                then(&mut queue);
-                break Ok(());
+                return Ok(queue);
             }
-            let left = deadline.map(|at| at.saturating_duration_since(Instant::now()));
+            let began = Instant::now();
+            let left = deadline.map(|at| at.saturating_duration_since(began));
             if left.is_some_and(|left| left.is_zero()) {
-                break Err(LaneError::Deadline);
+                return Err(LaneError::Deadline);
             }
-            (queue.is_waiting, queue.has_waited) = (true, true);
+            queue.has_waited = true;
             let patience = left.unwrap_or(LOOK_AROUND).min(LOOK_AROUND);
-            let woken = self.changed.wait_timeout(queue, patience);
+            let woken = self.taken.wait_timeout(queue, patience);
             queue = woken.unwrap_or_else(PoisonError::into_inner).0;
-        };
-        if std::mem::take(&mut queue.is_waiting) {
             *waited += began.elapsed();
         }
-        drop(queue);
-        self.changed.notify_all();
-        outcome
     }
 
-    fn end(&self, end: End) {
+    pub(super) fn end(&self, end: End) {
         let mut queue = lock(&self.queue);
         if queue.end == End::Open {
             queue.end = end;
         }
         drop(queue);
-        self.changed.notify_all();
+        self.wake_all();
     }
 }
 
@@ -282,7 +357,7 @@ impl WireControl for Outbox {
         queue.is_broken = true;
         queue.error = None;
         drop(queue);
-        self.changed.notify_all();
+        self.wake_all();
     }
 
     fn wire_bytes_sent(&self) -> u64 {
@@ -298,114 +373,47 @@ impl WireControl for Outbox {
     }
 
     fn path_kind(&self) -> PathKind {
-        PathKind::LongWithoutBbr
+        if self.framing == Framing::Always {
+            return PathKind::LongWithoutBbr;
+        }
+        let finding = lock(&self.queue).finding;
+        finding.or_else(|| Some(self.wires.first()?.path_kind())).unwrap_or(PathKind::Short)
     }
 
     fn path(&self) -> Option<PathCounters> {
-        // A slow connection is behind while others have room.
-        let is_behind = !lock(&self.queue).blocks.is_empty();
-        Some(PathCounters { is_behind, ..self.wires.path()? })
-    }
-
-    /// They are many because each goes by what is lost: so many by rate would crowd out each other.
-    fn go_by_rate(&self) {}
-}
-
-/// Writing half of a bundle.
-struct BundleWriter {
-    outbox: Arc<Outbox>,
-    /// Always among those that carry: it stands for the others.
-    first: Weak<Socket>,
-    /// Room for the head, then what does not fill a block yet.
-    block: Vec<u8>,
-    sequence: u64,
-    deadline: Option<Instant>,
-    waited: Duration,
-    usable: bool,
-}
-
-impl BundleWriter {
-    /// Gives the block away, also an empty one: that is the end.
-    fn push(&mut self) -> Result<(), LaneError> {
-        let length = (self.block.len() - HEAD_BYTES) as u32;
-        self.block[..8].copy_from_slice(&self.sequence.to_le_bytes());
-        self.block[8..HEAD_BYTES].copy_from_slice(&length.to_le_bytes());
-        self.sequence += 1;
-        let mut next = Vec::with_capacity(HEAD_BYTES + BLOCK_BYTES_MAX);
-        next.resize(HEAD_BYTES, 0);
-        let block = std::mem::replace(&mut self.block, next);
-        let has_room = |queue: &Queue| queue.blocks.len() <= queue.width;
-        let put = |queue: &mut Queue| queue.blocks.push_back(block);
-        self.outbox.wait(self.deadline, &mut self.waited, has_room, put)
-    }
-
-    fn push_gathered(&mut self) -> Result<(), LaneError> {
-        if self.block.len() > HEAD_BYTES { self.push() } else { Ok(()) }
-    }
-
-    /// Runs one step; after its failure nothing can be written any more.
-    fn guarded(
-        &mut self,
-        step: impl FnOnce(&mut Self) -> Result<(), LaneError>,
-    ) -> Result<(), LaneError> {
-        if !self.usable || self.outbox.wires.is_closed() {
-            return Err(LaneError::Closed);
+        let mut counters = self.wires.path()?;
+        let queue = lock(&self.queue);
+        if queue.unsent_bytes.is_some() {
+            // A slow connection is behind while others have room.
+            counters.is_behind = !queue.blocks.is_empty();
         }
-        let done = step(self);
-        self.usable = done.is_ok();
-        done
-    }
-}
-
-impl WriteHalf for BundleWriter {
-    fn write_all(&mut self, bytes: &[u8]) -> Result<(), LaneError> {
-        self.guarded(|writer| {
-            let mut rest = bytes;
-            while !rest.is_empty() {
-                let room = HEAD_BYTES + BLOCK_BYTES_MAX - writer.block.len();
-                let (head, after) = rest.split_at(room.min(rest.len()));
-                writer.block.extend_from_slice(head);
-                rest = after;
-                if writer.block.len() == HEAD_BYTES + BLOCK_BYTES_MAX {
-                    writer.push()?;
-                }
-            }
-            Ok(())
-        })
+        Some(counters)
     }
 
-    /// The bytes are on their way to a connection that has room.
-    fn flush(&mut self) -> Result<(), LaneError> {
-        self.guarded(Self::push_gathered)
+    fn follow(&self, rules: Rules) {
+        if rules.by_rate && self.framing == Framing::OnDemand {
+            self.wires.each(|socket| socket.go_by_rate());
+        }
+        match self.connector.fixed_connections() {
+            Some(count) => self.resize(&mut lock(&self.queue), count.min(rules.connections_max)),
+            None => self.connector.spread().follow(rules),
+        }
     }
 
-    fn finish(&mut self) -> Result<(), LaneError> {
-        self.guarded(|writer| {
-            writer.push_gathered()?;
-            writer.push()?;
-            writer.outbox.end(End::Finished);
-            let is_out = |queue: &Queue| queue.blocks.is_empty() && queue.in_hand == 0;
-            writer.outbox.wait(writer.deadline, &mut writer.waited, is_out, |_| {})
-        })?;
-        self.usable = false;
-        Ok(())
+    /// Blocks have a lower limit already.
+    fn limit_backlog(&self, bytes: u32) {
+        if lock(&self.queue).unsent_bytes.is_none()
+            && let Some(socket) = self.wires.first()
+        {
+            socket.limit_unsent(bytes);
+        }
     }
 
-    fn set_deadline(&mut self, deadline: Option<Instant>) {
-        self.deadline = deadline;
+    fn local_address(&self) -> Option<IpAddr> {
+        self.wires.first()?.local_address()
     }
 
-    fn waited(&self) -> Duration {
-        self.waited
-    }
-
-    fn link_was_busy(&self) -> Option<Duration> {
-        self.first.upgrade()?.link_was_busy()
-    }
-}
-
-impl Drop for BundleWriter {
-    fn drop(&mut self) {
-        self.outbox.end(End::Dropped);
+    fn is_over(&self) -> bool {
+        self.wires.first().is_none_or(|socket| socket.is_over())
     }
 }

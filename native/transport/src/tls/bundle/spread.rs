@@ -1,14 +1,20 @@
-//! Watches the bundles of one connector, and gives all of them the same width: they share a link.
+//! Watches the bundles of one connector, and gives all of them the same setting: they share a link.
 
-use super::outbox::Outbox;
-use super::width::{Look, Width};
-use super::{CONNECTIONS_MAX, lock};
-use crate::tls::connector::Connector;
+use super::outbox::{Outbox, start};
+use super::tuner::{Look, Start, Tuner};
+use super::{Framing, lock};
+use crate::PathKind;
+use crate::tls::congestion::Control;
+use novacron_core::path_mode::{PathMode, Rules};
 use std::sync::{Arc, Mutex, Weak};
 use std::thread;
 use std::time::{Duration, Instant};
 
 const LOOK_EVERY: Duration = Duration::from_millis(200);
+/// Connections that are opened at one look: half of what a listener takes at once.
+const JOINS_MAX: usize = 64;
+/// For lanes that begin with all connections that they may have, whether those are needed or not.
+const CAUTIOUS_RULES: Rules = PathMode::Internet.rules();
 
 /// What a connector remembers of its bundles.
 #[derive(Debug, Default)]
@@ -17,46 +23,93 @@ pub(in crate::tls) struct Spread(Mutex<Watched>);
 #[derive(Debug, Default)]
 struct Watched {
     lanes: Vec<Weak<Outbox>>,
+    rules: Option<Rules>,
     /// A thread looks after them.
     is_watched: bool,
 }
 
+impl Watched {
+    fn forget_closed(&mut self) {
+        self.lanes.retain(|lane| lane.upgrade().is_some_and(|lane| lane.is_open()));
+    }
+}
+
 impl Spread {
-    /// A lane without a watch stays as narrow as it is.
-    pub(super) fn add(&self, connector: &Connector, outbox: &Arc<Outbox>) {
+    /// A lane whose path is not known to need more keeps its one connection until `follow`.
+    pub(super) fn add(self: &Arc<Self>, outbox: &Arc<Outbox>) {
         let mut watched = lock(&self.0);
+        watched.forget_closed();
         watched.lanes.push(Arc::downgrade(outbox));
-        if !watched.is_watched {
-            let connector = connector.clone();
-            let begun = thread::Builder::new().name("lane-width".to_owned());
-            watched.is_watched = begun.spawn(move || watch(&connector)).is_ok();
+        if outbox.framing == Framing::Always {
+            self.begin_watch(&mut watched);
+        }
+    }
+
+    /// Lets the lanes find their setting within these rules.
+    pub(super) fn follow(self: &Arc<Self>, rules: Rules) {
+        let mut watched = lock(&self.0);
+        watched.rules = Some(rules);
+        self.begin_watch(&mut watched);
+    }
+
+    /// Without a thread the lanes stay as they are.
+    fn begin_watch(self: &Arc<Self>, watched: &mut Watched) {
+        if !watched.is_watched && !watched.lanes.is_empty() {
+            let spread = Arc::clone(self);
+            watched.is_watched = start("lane-tuner", move || spread.watch()).is_ok();
         }
     }
 
     /// Those that still send; `None` ends the watch when there are none.
     fn lanes(&self) -> Option<Vec<Arc<Outbox>>> {
         let mut watched = lock(&self.0);
-        let is_open = |lane: &Weak<Outbox>| lane.upgrade().is_some_and(|lane| lane.is_open());
-        watched.lanes.retain(is_open);
+        watched.forget_closed();
         watched.is_watched = !watched.lanes.is_empty();
         watched.is_watched.then(|| watched.lanes.iter().filter_map(Weak::upgrade).collect())
     }
+
+    fn watch(&self) {
+        let (began, mut tuner) = (Instant::now(), Tuner::new(Start::Narrow));
+        let mut look = Look::default();
+        while let Some(mut lanes) = self.lanes() {
+            let is_wide = lanes.iter().any(|lane| lane.framing == Framing::Always);
+            let start = if is_wide { Start::Wide } else { Start::Narrow };
+            if tuner.start != start {
+                tuner = Tuner::new(start);
+            }
+            let rules = lock(&self.0).rules.filter(|_| !is_wide).unwrap_or(CAUTIOUS_RULES);
+            let progress: Vec<_> = lanes.iter().map(|lane| lane.look(LOOK_EVERY)).collect();
+            // One that never has more to send than one connection takes needs no others.
+            lanes.retain(|lane| lane.has_waited());
+            let part_of = |all: usize| (all / lanes.len().max(1)).max(1);
+            look.at = began.elapsed();
+            look.arrived_bytes += progress.iter().map(|lane| lane.arrived_bytes).sum::<u64>();
+            look.is_waiting = progress.iter().any(|lane| lane.is_waiting);
+            look.has_queue = progress.iter().any(|lane| lane.is_waiting && lane.has_queue);
+            look.round_trip = progress.iter().map(|lane| lane.round_trip).max().unwrap_or_default();
+            look.width_max = part_of(rules.connections_max);
+            look.may_swap = !rules.by_rate && lanes.iter().all(|lane| lane.control.is_some());
+            tuner.look(look);
+            for lane in &lanes {
+                if !lane.set_width(tuner.width(look.width_max), part_of(JOINS_MAX)) {
+                    tuner.settle_from(look.at);
+                }
+                let faster = choose_control(lane, tuner.is_swapped(), rules);
+                lane.set_finding(tuner.finding().or(faster));
+            }
+            drop(lanes);
+            thread::sleep(LOOK_EVERY);
+        }
+    }
 }
 
-fn watch(connector: &Connector) {
-    let (began, mut width) = (Instant::now(), Width::default());
-    let mut look = Look::default();
-    while let Some(lanes) = connector.spread().lanes() {
-        look.at = began.elapsed();
-        look.arrived_bytes += lanes.iter().map(|lane| lane.newly_arrived()).sum::<u64>();
-        look.is_waiting = lanes.iter().any(|lane| lane.is_waiting());
-        look.round_trip = lanes.iter().map(|lane| lane.round_trip()).max().unwrap_or_default();
-        // One that never has more to send than one connection takes needs no others.
-        let busy = || lanes.iter().filter(|lane| lane.has_waited());
-        let most = CONNECTIONS_MAX / busy().count().max(1);
-        width.look(look, most);
-        busy().for_each(|lane| lane.set_width(connector, width.of(most)));
-        drop(lanes);
-        thread::sleep(LOOK_EVERY);
-    }
+/// Sets the congestion control of a lane; answers it if it was measured to be the faster one.
+fn choose_control(lane: &Outbox, is_swapped: bool, rules: Rules) -> Option<PathKind> {
+    let (control, finding) = match lane.control? {
+        _ if rules.by_rate => (Control::Bbr, None),
+        first if !is_swapped => (first, None),
+        Control::Bbr => (Control::Cubic, Some(PathKind::FasterWithCubic)),
+        Control::Cubic => (Control::Bbr, Some(PathKind::FasterWithBbr)),
+    };
+    if lane.set_control(control) { finding } else { None }
 }
