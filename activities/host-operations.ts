@@ -21,9 +21,10 @@
 import type { CheckProgress } from '../contracts/exactness.ts';
 import type { HeardHost } from '../contracts/host-room.ts';
 import type {
-  HostActivities, SessionCommand, SessionOutcome, SessionProgress, StepInput, TargetEndpoint,
+  HostActivities, SessionCommand, SessionOutcome, SessionProgress, StepInput,
   MigrationPolicy,
 } from '../contracts/migration.ts';
+import type { TargetEndpoint } from '../contracts/transport.ts';
 import type { PlanHostActivities } from '../contracts/move-plan.ts';
 import type { LifecycleHostActivities } from '../contracts/vm-lifecycle.ts';
 

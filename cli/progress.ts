@@ -11,6 +11,7 @@ import type { PageEncoding } from '../contracts/page-encoding.ts';
 import type { PathReport } from '../contracts/path-mode.ts';
 import type { MoveOutlook } from '../contracts/prediction.ts';
 import type { RdmaReport } from '../contracts/rdma.ts';
+import type { TransportReport } from '../contracts/transport.ts';
 import type { TornHandOvers } from '../contracts/torn-hand-over.ts';
 import { formatBytes } from '../contracts/units.ts';
 
@@ -36,6 +37,7 @@ export interface ProgressView {
   /** Null before there are lanes, and from older runners. */
   readonly path: PathReport | null;
   readonly rdma: RdmaReport | null;
+  readonly transport: TransportReport | null;
   readonly throttlePercent: number;
   readonly waitsFor: string | null;
   readonly check: CheckProgress | null;
@@ -126,6 +128,7 @@ export function nextView(
     connections: progress?.connections ?? null,
     path: progress?.path ?? null,
     rdma: progress?.rdma ?? null,
+    transport: progress?.transport ?? null,
     throttlePercent: progress?.throttlePercent ?? 0,
     waitsFor: status.waitingFor?.what ?? null,
     check: status.phase === 'verify' ? check : null,
@@ -185,6 +188,7 @@ export function progressLine(view: ProgressView, columns: number | null): string
       `${formatBytes(view.bytesOnWire)} on wire`,
       ...(view.encoding === null || view.encoding.codec === 'none'
         ? [] : [`${view.encoding.codec} ${view.encoding.ratio.toFixed(1)}x`]),
+      ...(view.transport?.name === 'quic' ? [`QUIC (${view.transport.reason})`] : []),
       ...(view.connections?.reason === 'no-bbr' || view.connections?.reason === 'flow-limit'
         ? [formatConnections(view.connections)] : []),
       ...(view.path === null ? [] : pathWords(view.path)),

@@ -6,6 +6,7 @@ import type { MigrationOutcome, TransferFigures } from '../contracts/migration.t
 import { formatEncoding } from '../contracts/page-encoding.ts';
 import { formatPath } from '../contracts/path-mode.ts';
 import { formatRdma } from '../contracts/rdma.ts';
+import { formatTransport } from '../contracts/transport.ts';
 import { tornSentence } from '../contracts/torn-hand-over.ts';
 import { formatBytes } from '../contracts/units.ts';
 import { whereItRuns } from '../contracts/whereabouts.ts';
@@ -67,7 +68,7 @@ function figuresOf(outcome: MigrationOutcome): {
 } {
   if (outcome.kind !== 'completed') return { fields: {}, lines: [] };
   const { figures, epochBefore, epochAfter, digest, exactness } = outcome;
-  const { connections, encoding, path, rdma, throttlePercent } = figures;
+  const { connections, encoding, path, rdma, throttlePercent, transport } = figures;
   const parts = downtimeParts({
     downtimeMs: figures.downtimeMs,
     parts: figures.downtimeParts as unknown as Readonly<Record<string, number>>,
@@ -83,6 +84,7 @@ function figuresOf(outcome: MigrationOutcome): {
       digest, epochBefore, epochAfter, ...(exactness === undefined ? {} : { exactness }),
       ...(encoding === undefined ? {} : { encoding }), ...(path === undefined ? {} : { path }),
       ...(connections === undefined ? {} : { connections }),
+      ...(transport === undefined ? {} : { transport }),
       ...(rdma === undefined ? {} : { rdma }),
       ...(throttlePercent === undefined ? {} : { throttlePercent }),
       ...(figures.predicted === undefined ? {} : { predicted: figures.predicted }),
@@ -91,6 +93,7 @@ function figuresOf(outcome: MigrationOutcome): {
       `  total      ${formatMillis(figures.totalMs)}, ${figures.rounds} rounds, `
         + `${formatBytes(figures.bytesOnWire)} on the wire (${figures.convergence})`,
       ...(encoding === undefined ? [] : [`  encoding   ${formatEncoding(encoding)}`]),
+      ...(transport === undefined ? [] : [`  transport  ${formatTransport(transport)}`]),
       ...(connections === undefined ? [] : [`  link       ${formatConnections(connections)}`]),
       ...(path === undefined ? [] : [`  path       ${formatPath(path)}`]),
       ...(rdma === undefined ? [] : [`  rdma       ${formatRdma(rdma)}`]),

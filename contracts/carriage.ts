@@ -3,10 +3,12 @@ import type { LinkConnections } from './link-connections.ts';
 import type { PageEncoding } from './page-encoding.ts';
 import type { PathReport } from './path-mode.ts';
 import type { RdmaReport } from './rdma.ts';
+import type { TransportReport } from './transport.ts';
 
 /** Each is absent before the first bytes, and in what older runners report. */
 export interface CarriageReport {
   readonly encoding?: PageEncoding;
+  readonly transport?: TransportReport;
   readonly connections?: LinkConnections;
   readonly path?: PathReport;
   /** Absent where it was not asked for, too. */

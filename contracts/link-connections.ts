@@ -1,4 +1,4 @@
-/** Over how many TCP connections a move goes, and why so many. */
+/** Over how many connections a move goes, and why so many. */
 
 export interface LinkConnections {
   /** Those that carry memory and disks. */

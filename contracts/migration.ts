@@ -10,6 +10,7 @@ import type { PathPolicy } from './path-mode.ts';
 import type { MoveOutlook, MovePrediction } from './prediction.ts';
 import type { RunningVm, VmRunState } from './runner.ts';
 import type { CarriedMove, TornHandOvers } from './torn-hand-over.ts';
+import type { TargetEndpoint, Transport } from './transport.ts';
 import type { OpenMigration, VmWhereabouts } from './whereabouts.ts';
 
 // ---- 1. names -------------------------------------------------------------------------------
@@ -31,6 +32,8 @@ export interface MigrationPolicy extends PathPolicy {
   readonly laneCount: number;
   /** Absent in what older clients ask: the default. */
   readonly exactness?: ExactnessMode;
+  /** Absent: TCP, unless only QUIC gets through or that is measured to be faster. */
+  readonly transport?: Transport;
   /** Memory may go by one-sided writes, which are NOT encrypted; absent: it may not. */
   readonly rdma?: boolean;
   /** Most of its CPU time that a guest may lose where rounds lead nowhere; absent: none. */
@@ -260,17 +263,6 @@ export interface StepInput {
   readonly epoch: number;
   /** The source's queue has the steps of such a target, too. */
   readonly far?: FarTarget;
-}
-/**
- * Where the target's runner listens for this move; the secret is exchanged peer to peer, not here.
- */
-export interface TargetEndpoint {
-  readonly peerAddress: string;
-  readonly peerPort: number;
-  readonly laneAddress: string;
-  readonly lanePort: number;
-  /** Names what was prepared: another one is for another attempt, with a session of its own. */
-  readonly session?: string;
 }
 /** How the session ended. `handed-over`: Started is in the ledger and the target runs. */
 export type SessionOutcome =

@@ -7,6 +7,7 @@
  */
 import { X509Certificate } from 'node:crypto';
 import { readFileSync } from 'node:fs';
+import type { Duplex } from 'node:stream';
 import { connect, createSecureContext } from 'node:tls';
 import type { ConnectionOptions, SecureContextOptions, Server, TLSSocket,
   TlsOptions } from 'node:tls';
@@ -164,12 +165,14 @@ function checkOwn(material: TlsMaterial, revoked: RevocationList): void {
  * TLS 1.3 the peer judges our certificate afterwards: its refusal is the end of the connection.
  */
 export async function connectTls({ host, port, material, expected, revoked, localAddress, protocol,
-  timeoutMs = handshakeTimeoutMs }: {
+  tunnel, timeoutMs = handshakeTimeoutMs }: {
   readonly host: string; readonly port: number; readonly material: TlsMaterial;
   readonly expected: readonly ExpectedPeer[]; readonly revoked: RevocationList;
   readonly localAddress?: string; readonly timeoutMs?: number;
   /** Protocol name in the handshake (ALPN), where the server asks for one. */
   readonly protocol?: string;
+  /** Opens what leads there in place of TCP. */
+  readonly tunnel?: (() => Promise<Duplex>) | undefined;
 }): Promise<TLSSocket> {
   checkOwn(material, revoked);
   const { promise, resolve, reject } = Promise.withResolvers<TLSSocket>();
@@ -177,6 +180,7 @@ export async function connectTls({ host, port, material, expected, revoked, loca
     host, port, ...clientTlsOptions({ material, expected, revoked }),
     ...(localAddress === undefined ? {} : { localAddress }),
     ...(protocol === undefined ? {} : { ALPNProtocols: [protocol] }),
+    ...(tunnel === undefined ? {} : { socket: await tunnel() }),
   });
   const timer = setTimeout(() => socket.destroy(new CodedError('host/unreachable',
     `${host}:${port} did not finish the handshake in ${timeoutMs} ms`)), timeoutMs);

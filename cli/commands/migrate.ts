@@ -8,6 +8,7 @@ import { limits } from '../../contracts/limits.ts';
 import { defaultPolicy } from '../../contracts/migration.ts';
 import type { MigrationPolicy } from '../../contracts/migration.ts';
 import { pathModes } from '../../contracts/path-mode.ts';
+import { transports, type Transport } from '../../contracts/transport.ts';
 import type { PathMode } from '../../contracts/path-mode.ts';
 import type { FarTarget } from '../../contracts/far-target.ts';
 import type { HostName, MigrationId } from '../../contracts/identity.ts';
@@ -31,6 +32,7 @@ export interface PolicyOptions {
   readonly exactness?: ExactnessMode;
   readonly mode?: PathMode;
   readonly share?: string;
+  readonly transport?: Transport;
   readonly rdma?: boolean;
   readonly throttle?: string;
 }
@@ -69,6 +71,7 @@ export function policyOf(options: PolicyOptions): MigrationPolicy {
     ...(mode === undefined ? {} : { pathMode: mode }),
     ...(options.share === undefined ? {} : { sharePercent: readCount({
       text: options.share.replace(/%$/, ''), option: '--share', min: 1, max: 99 }) }),
+    ...(options.transport === undefined ? {} : { transport: options.transport }),
     ...(rdma === true ? { rdma } : {}),
     ...(options.throttle === undefined ? {} : { throttlePercentMax: readCount({
       text: options.throttle.replace(/%$/, ''), option: '--throttle', min: 0,
@@ -172,6 +175,9 @@ export const withPolicyOptions = (command: Command): Command => command
   .addOption(new Option('--exactness <when>',
     'when both images are compared with what was sent: in the blackout, beside the running VM')
     .choices([...exactnessModes]))
+  .addOption(new Option('--transport <name>',
+    'use this one; without it TCP, or QUIC where TCP is blocked or measured to be slower')
+    .choices([...transports]))
   .addOption(new Option('--mode <kind>',
     'take the path between the hosts for one of this kind, whatever is measured')
     .choices([...pathModes]))

@@ -20,6 +20,7 @@ import { openOutput, tell, withLab } from './surroundings.ts';
 const explained = `
 Payload bytes that arrived over --seconds, after --warmup:
   tls      lanes as moves use them: TLS 1.3, both certificates
+  quic     the same over QUIC
   plain    the same program in the clear; the product has no such lanes
   openssl  its own s_client and s_server, a pair a lane, with the same cipher
   iperf3   with as many streams (Debian's package; left out, and said so, where it is missing)

@@ -14,7 +14,9 @@ import { projectRoot } from '../guest-image.ts';
 import type { Lab } from '../lab.ts';
 import { fillByOpenssl } from './openssl-fill.ts';
 
-export const linkContenders = ['tls', 'plain', 'openssl', 'iperf3', 'iperf3-zerocopy'] as const;
+export const linkContenders = [
+  'tls', 'quic', 'plain', 'openssl', 'iperf3', 'iperf3-zerocopy',
+] as const;
 export type LinkContender = (typeof linkContenders)[number];
 
 /** One way to fill the link. */
@@ -134,9 +136,11 @@ export function buildGoodput(): string {
   throw new CodedError('internal', 'cargo names no program for link_goodput');
 }
 
+const isOurs = (contender: LinkContender): boolean => ['tls', 'quic', 'plain'].includes(contender);
+
 /** Null, or why a contender can't take part here. */
 export function missingFor(contender: LinkContender): string | null {
-  if (contender === 'tls' || contender === 'plain') return null;
+  if (isOurs(contender)) return null;
   const program = contender === 'openssl' ? contender : 'iperf3';
   try {
     execFileSync(program, [program === 'openssl' ? 'version' : '--version'], { stdio: 'ignore' });
@@ -156,7 +160,7 @@ export async function fillLink(
   const { near, far, address, lanes, seconds, control } = settings;
   const timeoutMs = (seconds + warmupSeconds + 60) * 1_000;
   if (contender === 'openssl') return sampleOf(await fillByOpenssl(lab, fill));
-  if (contender === 'tls' || contender === 'plain') {
+  if (isOurs(contender)) {
     const words = Object.entries({ ...settings, kind: contender, warmup: warmupSeconds })
       .map(([key, value]) => `${key}=${value ?? ''}`);
     return sampleOfLanes(await runCommand([program, ...words], { timeoutMs }));

@@ -60,6 +60,8 @@ export declare class NativeSource {
   static open(options: NativeSourceOptions): NativeSource
   /** Takes over the post-copy of a runner that died after the hand-over. */
   static resume(options: NativeSourceOptions, record: NativeFrozenRecord): NativeSource
+  /** As in sessions.ts. */
+  reroute(route: NativeRoute): void
   agree(target: NativeTargetKnows): void
   connect(): Promise<void>
   startPreCopy(): void
@@ -232,11 +234,9 @@ export interface NativeGuestReading {
 }
 
 export interface NativeLinkGaugeOptions {
-  address: string
-  port: number
-  identity: string
+  route: NativeRoute
   laneCount: number
-  tls: NativeTls
+  beside: NativeMoveKey | null
 }
 
 export interface NativeLinkReading {
@@ -250,6 +250,7 @@ export interface NativeListenerOptions {
   address: string
   port: number
   tls: NativeTls
+  quicControlSocket: string | null
 }
 
 export interface NativeMemoryRecord {
@@ -257,6 +258,11 @@ export interface NativeMemoryRecord {
   missingDigest: string
   missingPageCount: number
   ioSequence: Array<number>
+}
+
+export interface NativeMoveKey {
+  migration: string
+  epoch: number
 }
 
 export interface NativeMovePolicy {
@@ -378,16 +384,22 @@ export interface NativeRightBlock {
   path: string
 }
 
+/** See LaneRoute in runners/data-plane/routes.ts. */
+export interface NativeRoute {
+  address: string
+  port: number
+  identity: string
+  transport: string
+  bundles: boolean
+  tls: NativeTls
+}
+
 /** Options of a source; see SourceOptions in runners/data-plane/sessions.ts. */
 export interface NativeSourceOptions {
   migration: string
   epoch: number
-  address: string
-  port: number
-  identity: string
+  route: NativeRoute
   laneCount: number
-  bundles: boolean
-  tls: NativeTls
   memoryPath: string
   memoryBytes: number
   vmmPid: number
@@ -431,6 +443,7 @@ export interface NativeSourceSnapshot {
   deviceStateBytes: number
   diskBytes: number
   diskHeldBytes: number
+  hasLostDiskLane: boolean
   ioSequence: Array<number>
   missingPages: number
   postCopyFaults: number
@@ -502,6 +515,9 @@ export interface NativeWritten {
   afterMs: number
   bytes: number
 }
+
+/** Answers the descriptor of a socket, which is the caller's to close. */
+export declare function openNativeTunnel(route: NativeRoute): Promise<number>
 
 /** What a durable record says about the log, for checks and for people. */
 export declare function raftEntriesOf(record: Uint8Array): NativeRaftEntries

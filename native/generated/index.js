@@ -773,7 +773,7 @@ if (
   }
 }
 
-const { NativeGossip, NativeGuestGauge, NativeListener, NativeRaft, NativeSource, NativeTarget, foreseeNative, gaugeNativeLink, raftEntriesOf } = nativeBinding
+const { NativeGossip, NativeGuestGauge, NativeListener, NativeRaft, NativeSource, NativeTarget, foreseeNative, gaugeNativeLink, openNativeTunnel, raftEntriesOf } = nativeBinding
 export { NativeGossip }
 export { NativeGuestGauge }
 export { NativeListener }
@@ -782,5 +782,6 @@ export { NativeSource }
 export { NativeTarget }
 export { foreseeNative }
 export { gaugeNativeLink }
+export { openNativeTunnel }
 export { raftEntriesOf }
 export const __napiBindingTarget = __napiLoadedBindingTarget

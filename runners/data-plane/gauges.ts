@@ -3,7 +3,7 @@
  * costs and how it is bounded is in native/session (guest_gauge.rs, link_gauge.rs).
  */
 import type { MoveOutlook } from '../../contracts/prediction.ts';
-import type { LaneTls } from './sessions.ts';
+import type { LaneRoute } from './routes.ts';
 
 /** A guest as it was watched. */
 export interface GuestReading {
@@ -55,12 +55,10 @@ export interface Gauges {
     readonly durationMs: number;
   }): GuestGauge;
   /** Failures: link/lost; link/refused by a target where a move arrives, or that knows no gauge. */
-  gaugeLink(options: {
-    readonly target: {
-      readonly address: string; readonly port: number; readonly identity: string;
-    };
+  gaugeLink(options: LaneRoute & {
     readonly laneCount: number;
-    readonly tls: LaneTls;
+    /** A move of ours to that target, which then takes the gauge nevertheless; it lasts 4 s. */
+    readonly beside?: { readonly migration: string; readonly epoch: number };
   }): Promise<LinkReading>;
   /** Plays the whole move with what was measured. Pure. */
   foresee(reading: GuestReading, policy: {

@@ -2,16 +2,19 @@
  * The memory engine of the addon behind the interface of sessions.ts: numbers pass the constructors
  * of units.ts on their way in, errors become coded ones on their way out.
  */
+import { Socket } from 'node:net';
 import { CodedError } from '../../contracts/failures.ts';
 import type { ImageComparison } from '../../contracts/exactness.ts';
 import { limits } from '../../contracts/limits.ts';
+import type { TransportReport } from '../../contracts/transport.ts';
 import { bytes, bytesPerSecond, millis } from '../../contracts/units.ts';
 import { guarded, guardedPromise, loadAddon } from './addon.ts';
 import type { Addon } from './addon.ts';
 import type { Foresight, Gauges } from './gauges.ts';
 import type { CheckedMemory, ComparedDisks, RightBlock } from './comparisons.ts';
+import type { LaneRoute, LaneTls } from './routes.ts';
 import type {
-  ConvergenceDecision, DiskEndpoint, FinishedMemory, LaneListener, LaneTls, MemoryEngine,
+  ConvergenceDecision, DiskEndpoint, FinishedMemory, LaneListener, MemoryEngine,
   MemoryRecord, SourceOptions, SourceSession, SourceSnapshot,
   TargetKnows, TargetOptions, TargetSession, TargetSnapshot,
 } from './sessions.ts';
@@ -35,11 +38,32 @@ const nativeTls = (tls: LaneTls): Addon.NativeTls => ({
   revokedSerials: [...tls.revokedSerials],
 });
 
+const nativeRoute = (
+  { target, transport = 'tcp', bundles = true, tls }: LaneRoute,
+): Addon.NativeRoute => ({ ...target, transport, bundles, tls: nativeTls(tls) });
+
 class NativeSourceSession implements SourceSession {
   readonly #native: Addon.NativeSource;
+  #explained: Pick<SourceSnapshot, 'transport'> = {};
+  #hasBandwidth: boolean;
+  #hasShare = false;
+  isClosed = false;
 
-  constructor(native: Addon.NativeSource) {
+  constructor(options: SourceOptions, native: Addon.NativeSource) {
     this.#native = native;
+    this.#hasBandwidth = options.bandwidthBytesPerSecond > 0;
+  }
+
+  get isLimited(): boolean {
+    return this.#hasBandwidth || this.#hasShare;
+  }
+
+  reroute(route: LaneRoute): void {
+    guarded(() => this.#native.reroute(nativeRoute(route)));
+  }
+
+  explain(transport: TransportReport): void {
+    this.#explained = { transport };
   }
 
   agree(target: TargetKnows): void {
@@ -81,10 +105,12 @@ class NativeSourceSession implements SourceSession {
 
   setBandwidth(value: number): void {
     guarded(() => this.#native.setBandwidth(checked(() => bytesPerSecond(value))));
+    this.#hasBandwidth = value > 0;
   }
 
   setShare(percent: number): void {
     guarded(() => this.#native.setShare(percent));
+    this.#hasShare = true;
   }
 
   setDisksFree(free: boolean): void {
@@ -116,7 +142,7 @@ class NativeSourceSession implements SourceSession {
   }
 
   snapshot(): SourceSnapshot {
-    return guarded(() => this.#native.snapshot() as SourceSnapshot);
+    return { ...guarded(() => this.#native.snapshot() as SourceSnapshot), ...this.#explained };
   }
 
   abort(): Promise<void> {
@@ -124,6 +150,7 @@ class NativeSourceSession implements SourceSession {
   }
 
   close(): Promise<void> {
+    this.isClosed = true;
     return guardedPromise(() => this.#native.close());
   }
 }
@@ -257,12 +284,8 @@ function nativeSourceOptions(options: SourceOptions): Addon.NativeSourceOptions 
   return {
     migration: options.migration,
     epoch: options.epoch,
-    address: options.target.address,
-    port: options.target.port,
-    identity: options.target.identity,
+    route: nativeRoute(options),
     laneCount: options.laneCount,
-    bundles: options.bundles ?? true,
-    tls: nativeTls(options.tls),
     memoryPath: options.memoryPath,
     memoryBytes: checked(() => bytes(options.memoryBytes)),
     vmmPid: options.vmmPid,
@@ -288,8 +311,8 @@ const nativeGauges = (addon: typeof Addon): Gauges => ({
     const native = guarded(() => addon.NativeGuestGauge.begin(options));
     return { reading: guardedPromise(() => native.reading()), end: () => native.end() };
   },
-  gaugeLink: ({ target, laneCount, tls }) => guardedPromise(
-    () => addon.gaugeNativeLink({ ...target, laneCount, tls: nativeTls(tls) })),
+  gaugeLink: ({ laneCount, beside = null, ...route }) => guardedPromise(
+    () => addon.gaugeNativeLink({ route: nativeRoute(route), laneCount, beside })),
   foresee: ({ dataBytes, written, trials }, policy) => guarded(() => addon.foreseeNative(
     { dataBytes, written: [...written], trials: [...trials] }, policy) as Foresight),
 });
@@ -304,11 +327,14 @@ export function openMemoryEngine(): MemoryEngine {
         address: options.address,
         port: options.port,
         tls: nativeTls(options.tls),
+        quicControlSocket: options.quicControlSocket ?? null,
       })));
     },
-    openSource: (options) => new NativeSourceSession(
+    openTunnel: async (route) =>
+      new Socket({ fd: await guardedPromise(() => addon.openNativeTunnel(nativeRoute(route))) }),
+    openSource: (options) => new NativeSourceSession(options,
       guarded(() => addon.NativeSource.open(nativeSourceOptions(options)))),
-    resumeSource: (options, record) => new NativeSourceSession(
+    resumeSource: (options, record) => new NativeSourceSession(options,
       guarded(() => addon.NativeSource.resume(nativeSourceOptions(options), { ...record }))),
   };
 }

@@ -3,24 +3,20 @@
  * side. This file fixes names, units and failures; memory-engine.ts makes them from the addon.
  * Page data never enters JavaScript; progress is polled.
  */
+import type { Socket } from 'node:net';
 import type { ExactnessMode, ImageComparison } from '../../contracts/exactness.ts';
 import type { LinkConnections } from '../../contracts/link-connections.ts';
 import type { PageEncoding } from '../../contracts/page-encoding.ts';
 import type { PathMode, PathReport } from '../../contracts/path-mode.ts';
 import type { MoveOutlook } from '../../contracts/prediction.ts';
 import type { RdmaNetwork, RdmaReport } from '../../contracts/rdma.ts';
+import type { TransportReport } from '../../contracts/transport.ts';
 import type { Bytes, BytesPerSecond, Millis, Pages } from '../../contracts/units.ts';
 import type { CheckedMemory, ComparedDisks, PlantedFault, RightBlock } from './comparisons.ts';
 import type { Gauges } from './gauges.ts';
+import type { LaneRoute, LaneTls } from './routes.ts';
 
-/** Certificate files of this host and what it trusts, PEM; read as a listener or session opens. */
-export interface LaneTls {
-  readonly certPath: string;
-  readonly keyPath: string;
-  readonly caPath: string;
-  /** Serial numbers of revoked certificates, hex as openssl prints them. */
-  readonly revokedSerials: readonly string[];
-}
+export type { LaneTls };
 
 /** The final pass, as Quiesced and Ready carry it. Digests are lower-case hex. */
 export interface MemoryRecord {
@@ -104,6 +100,8 @@ export interface SourceSnapshot {
   readonly diskBytes: Bytes;
   /** Of the disks, what the target held when this session began: it is not sent. */
   readonly diskHeldBytes: Bytes;
+  /** The lane of a mirror has ended before the mirror did. */
+  readonly hasLostDiskLane: boolean;
   /** Mirror writes of each disk so far; read again once the mirrors are drained and detached. */
   readonly ioSequence: readonly number[];
   readonly missingPages: Pages;
@@ -118,6 +116,8 @@ export interface SourceSnapshot {
   readonly path: PathRules | null;
   /** Null where one-sided writes were not asked for. */
   readonly rdma: RdmaReport | null;
+  /** As it was explained last. */
+  readonly transport?: TransportReport;
   /** Code and detail of what ended it, null while nothing did. */
   readonly failure: { readonly code: string; readonly detail: string } | null;
 }
@@ -175,19 +175,11 @@ export interface TargetOptions {
 }
 
 /** What the source needs for one try; a second try is a second session. */
-export interface SourceOptions {
+export interface SourceOptions extends LaneRoute {
   readonly migration: string;
   readonly epoch: number;
-  readonly target: {
-    readonly address: string;
-    readonly port: number;
-    readonly identity: string;
-  };
   /** 1 to limits.laneCountMax. */
   readonly laneCount: number;
-  /** False: each lane keeps to one connection, and tries nothing. */
-  readonly bundles?: boolean;
-  readonly tls: LaneTls;
   readonly memoryPath: string;
   readonly memoryBytes: Bytes;
   readonly vmmPid: number;
@@ -237,6 +229,13 @@ export interface TargetKnows {
 export interface SourceSession {
   /** What the target has agreed to; without it, or after connect, it is asked for nothing more. */
   agree(target: TargetKnows): void;
+  /** Lanes go this way from now on; those that are open are cut and opened again. */
+  reroute(route: LaneRoute): void;
+  /** Why they go as they do, for snapshots. */
+  explain(transport: TransportReport): void;
+  /** It has a bandwidth limit or a share now. */
+  readonly isLimited: boolean;
+  readonly isClosed: boolean;
   /** All lanes, the device-state tunnel and the disk sockets are up. Idempotent. */
   connect(): Promise<void>;
   /** Arms dirty tracking and starts round 0. Failure: engine/tracking. */
@@ -359,7 +358,11 @@ export interface MemoryEngine extends Gauges {
     /** 0 lets the kernel choose. */
     readonly port: number;
     readonly tls: LaneTls;
+    /** Takes QUIC too, and leads tunnels that come by it to this unix socket. */
+    readonly quicControlSocket?: string | null;
   }): LaneListener;
+  /** A connection to the target's runner through a lane. Failures: link/lost, link/refused. */
+  openTunnel(route: LaneRoute): Promise<Socket>;
   /** Does no network I/O yet. Failure: input/invalid. */
   openSource(options: SourceOptions): SourceSession;
   /**

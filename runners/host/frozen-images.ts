@@ -5,7 +5,7 @@
 import { access } from 'node:fs/promises';
 import { join } from 'node:path';
 import { CodedError } from '../../contracts/failures.ts';
-import { identityUri, type VmName } from '../../contracts/identity.ts';
+import type { VmName } from '../../contracts/identity.ts';
 import { timing } from '../../contracts/limits.ts';
 import type { StepInput } from '../../contracts/migration.ts';
 import type { VmEntry } from '../../contracts/ownership.ts';
@@ -14,6 +14,7 @@ import type { HostContext } from './host-context.ts';
 import { tellLost } from './lost-image.ts';
 import { readEntry } from './move/ledger-steps.ts';
 import { halfOfPostCopy, ResumedSource } from './move/post-copy.ts';
+import { Route } from './move/route.ts';
 import type { Turns } from './turns.ts';
 import type { VmOperations } from './vm-operations.ts';
 
@@ -46,7 +47,7 @@ export class FrozenImages {
    * vm/memory-lost when the host went down under it, which the target is told.
    */
   async resume(entry: VmEntry): Promise<void> {
-    const { hypervisor, engine, config, host, world, revoked, log } = this.#context;
+    const { hypervisor, engine, host, world, log } = this.#context;
     const { vm, migration, owner, quiesced } = entry;
     if (halfOfPostCopy(entry, host) !== 'source' || this.has(vm)) return;
     const [note, { memoryPath, uid }, look, spec] = await Promise.all([
@@ -63,14 +64,11 @@ export class FrozenImages {
     }
     const isThere = await access(memoryPath).then(() => true, () => false);
     if (!isThere) return tellLost(this.#context, entry);
+    const route = new Route(this.#context, {
+      target: owner, endpoint: { laneAddress: lanes.address, lanePort: lanes.port } });
     const session = engine.resumeSource({
-      migration, epoch: note.epoch,
-      target: {
-        address: lanes.address, port: lanes.port,
-        identity: identityUri({ role: 'host', name: owner }),
-      },
+      migration, epoch: note.epoch, ...route.lanes(),
       laneCount: lanes.count,
-      tls: { ...config.tls, revokedSerials: revoked.revokedSerials() },
       memoryPath,
       memoryBytes: bytes(spec.memoryBytes),
       vmmPid: look.vmmPid ?? 0,
@@ -89,6 +87,7 @@ export class FrozenImages {
       missingDigest: quiesced.missingDigest,
       missingPageCount: pages(quiesced.missingPageCount),
     });
+    route.followPostCopy(session).catch(route.noteFailure);
     const moveLog = log.child({ vm, migration });
     moveLog.warn({ target: owner }, 'the frozen image is served again');
     this.#served.set(vm, new ResumedSource({

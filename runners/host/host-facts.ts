@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { CodedError } from '../../contracts/failures.ts';
 import { gossipFeature } from '../../contracts/host-room.ts';
 import type { HostFacts } from '../../contracts/runner.ts';
+import { quicFeature } from '../../contracts/transport.ts';
 import type { HostConfig } from '../config.ts';
 import { readOfferedCpuFlags } from '../hypervisor/inspection.ts';
 import { listMachineTypes, type QemuBinary } from '../hypervisor/qemu-binary.ts';
@@ -82,6 +83,7 @@ export async function gatherFacts(options: {
     cpuFlags: [...cpuFlags],
     features: [
       ...(obstacle === null ? ['direct-engine'] : []), ...(config.gossip ? [gossipFeature] : []),
+      ...(config.switchedOff.includes('quic') ? [] : [quicFeature]),
     ],
   };
 }

@@ -6,22 +6,20 @@
 import type { VmName } from '../../contracts/identity.ts';
 import type { VmEntry } from '../../contracts/ownership.ts';
 import type { HostContext } from './host-context.ts';
-import { openPeerLink, type GreetingRefusal } from './move/peer-link.ts';
+import type { GreetingRefusal } from './move/peer-link.ts';
+import { endpointOf, Route, type RouteContext } from './move/route.ts';
 import type { TargetMove } from './move/target-move.ts';
 
 /** At the source. Throws what the target makes of it: vm/memory-lost. */
 export async function tellLost(
-  { world, config, revoked }: Pick<HostContext, 'world' | 'config' | 'revoked'>,
-  { migration, owner, epoch }: VmEntry,
+  context: RouteContext, { migration, owner, epoch }: VmEntry,
 ): Promise<void> {
-  const hosts = await world.ledger.listHosts();
+  const hosts = await context.world.ledger.listHosts();
   const target = hosts.find(({ facts }) => facts.name === owner)?.facts;
   if (target === undefined || owner === null || migration === null) return;
-  const link = await openPeerLink(
-    { address: target.migrationAddress, port: target.peerPort, host: owner },
-    { material: config.tls, revoked },
-    { version: 1, kind: 'hello', migration, epoch: epoch - 1, imageLost: true },
-  );
+  const endpoint = endpointOf(target);
+  const link = await new Route(context, { target: owner, endpoint }).open(
+    endpoint, { version: 1, kind: 'hello', migration, epoch: epoch - 1, imageLost: true });
   link.close();
 }
 

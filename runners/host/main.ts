@@ -202,13 +202,16 @@ async function openContext(
     routes: config.routed === null ? null : new AddressRoutes({ ...config.routed, log }),
   });
   const engine = openMemoryEngine();
+  const tunnelSocket = config.switchedOff.includes('quic')
+    ? null : join(config.runtimeDir, 'peer.sock');
   const lanes = engine.openListener({
-    ...config.lanes, tls: { ...config.tls, revokedSerials: revoked.revokedSerials() } });
+    ...config.lanes, quicControlSocket: tunnelSocket,
+    tls: { ...config.tls, revokedSerials: revoked.revokedSerials() } });
   revoked.onChange(() => lanes.revoke(revoked.revokedSerials()));
   const farSteps = new FarSteps();
   const peers = await servePeerLinks({
     ...config.peer, greet, sides: gossip === null ? [farSteps] : [farSteps, gossip], log,
-    tls: { material: config.tls, revoked },
+    tls: { material: config.tls, revoked }, tunnelSocket,
   });
   const facts = await gatherFacts({ config, qemu, peerPort: peers.port, lanePort: lanes.port });
   const signingKey = createPrivateKey(await readFile(config.tls.keyPath));

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { defaultExactness } from '../../contracts/exactness.ts';
 import { CodedError, FinalError } from '../../contracts/failures.ts';
-import { identityUri, type HostName, type VmName } from '../../contracts/identity.ts';
+import type { HostName, VmName } from '../../contracts/identity.ts';
 import { timing } from '../../contracts/limits.ts';
 import type {
   HostActivities, LateFigures, SessionOutcome, SessionProgress, StepInput,
@@ -25,7 +25,7 @@ import type { HostContext } from './host-context.ts';
 import { proposeUntilAnswered, readEntry } from './move/ledger-steps.ts';
 import { MirrorSet } from './move/mirror-set.ts';
 import { barredSource } from './move/barred-ports.ts';
-import { openPeerLink } from './move/peer-link.ts';
+import { Route, type Comparisons } from './move/route.ts';
 import { SourceMove } from './move/source-move.ts';
 import { Throttle, throttleLimit } from './move/throttle.ts';
 import { GuestGauges } from './plan/guest-gauges.ts';
@@ -73,6 +73,7 @@ export class SourceMoves {
     readonly attempt: string | undefined;
   }>();
   readonly #frozen: FrozenImages;
+  readonly #comparisons: Comparisons = new Map();
   /** Of VMs that are only asked about. */
   readonly gauges: GuestGauges;
 
@@ -284,7 +285,7 @@ export class SourceMoves {
   }
 
   async #make(input: CopyInput, entry: VmEntry, hasBegun: boolean): Promise<SourceMove> {
-    const { hypervisor, engine, config, host, world, revoked, log } = this.#context;
+    const { hypervisor, engine, config, host, world, log } = this.#context;
     const { vm, migration, epoch, policy, endpoint } = input;
     const [running, identity, monitor, gates, note] = await Promise.all([
       hypervisor.inspect(vm), hypervisor.identity(vm), hypervisor.monitor(vm),
@@ -299,6 +300,8 @@ export class SourceMoves {
         'ownership/refused', `the image is stamped ${identity.imageStamp}, the epoch is ${epoch}`);
     }
     const percentMax = throttleLimit(policy.throttlePercentMax);
+    const route = new Route(this.#context, {
+      target: input.target, endpoint, wanted: policy.transport, comparisons: this.#comparisons });
     await monitor.prepareMigration();
     const sockets = hypervisor.paths(vm).runDirectory;
     const deviceStateSocket = join(sockets, 'device-out.sock');
@@ -306,13 +309,8 @@ export class SourceMoves {
     const diskSockets = disks.map(({ name }) => join(sockets, `mirror-${name}.sock`));
     const between = input.far === undefined ? epoch : epochBetweenSites(entry);
     const session = engine.openSource({
-      migration, epoch: between,
-      target: {
-        address: endpoint.laneAddress, port: endpoint.lanePort,
-        identity: identityUri({ role: 'host', name: input.target }),
-      },
-      laneCount: policy.laneCount, bundles: !config.switchedOff.includes('bundles'),
-      tls: { ...config.tls, revokedSerials: revoked.revokedSerials() },
+      migration, epoch: between, ...route.lanes(),
+      laneCount: policy.laneCount,
       memoryPath: identity.memoryPath,
       memoryBytes: bytes(running.memoryBytes),
       vmmPid: running.vmmPid,
@@ -331,7 +329,7 @@ export class SourceMoves {
     session.setEncoding(config.switchedOff.includes('encoding') ? 'none' : 'auto');
     if (policy.sharePercent !== undefined) session.setShare(policy.sharePercent);
     const moveLog = log.child({ vm, migration });
-    return new SourceMove({
+    const move: SourceMove = new SourceMove({
       migration, vm, epoch, policy, session, deviceStateSocket, diskSockets, isSuccessor,
       lanes: {
         address: endpoint.laneAddress, port: endpoint.lanePort, count: policy.laneCount,
@@ -357,12 +355,11 @@ export class SourceMoves {
         qmp: monitor.qmp, disks, session, log: moveLog,
         bytesPerSecond: policy.bandwidthBytesPerSecond,
       }),
-      openLink: () => openPeerLink(
-        { address: endpoint.peerAddress, port: endpoint.peerPort, host: input.target },
-        { material: config.tls, revoked },
-        { version: 1, kind: 'hello', migration, epoch: between }, config.switchedOff,
-      ),
+      openLink: () => route.openFor({
+        move, session, endpoint, laneCount: policy.laneCount,
+        hello: { version: 1, kind: 'hello', migration, epoch: between } }),
       log: moveLog.child({ host }),
     });
+    return move;
   }
 }

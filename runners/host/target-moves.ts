@@ -6,9 +6,10 @@ import { defaultExactness, plainReport, type CheckProgress } from '../../contrac
 import { CodedError } from '../../contracts/failures.ts';
 import { identityUri, type HostName, type VmName } from '../../contracts/identity.ts';
 import { timing } from '../../contracts/limits.ts';
-import type { HostActivities, StepInput, TargetEndpoint } from '../../contracts/migration.ts';
+import type { HostActivities, StepInput } from '../../contracts/migration.ts';
 import type { VmEntry } from '../../contracts/ownership.ts';
 import { runningLocalDisks } from '../../contracts/runner.ts';
+import { quicFeature, type TargetEndpoint } from '../../contracts/transport.ts';
 import { bytes, pageSizeBytes } from '../../contracts/units.ts';
 import { raiseProcess } from '../cpu-priority.ts';
 import { DiskImages } from '../hypervisor/disk-images.ts';
@@ -80,6 +81,7 @@ export class TargetMoves {
       const endpointOf = (session: string): TargetEndpoint => ({
         peerAddress: config.peer.address, peerPort: facts.peerPort,
         laneAddress: config.lanes.address, lanePort: lanes.port, session,
+        quic: facts.features.includes(quicFeature),
       });
       const known = this.#moves.get(input.vm);
       // Another name each time: the source begins a session of its own for each attempt.

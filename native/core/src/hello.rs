@@ -28,6 +28,8 @@ pub enum LaneRole {
     HeldDisk { index: u16 },
     /// Belongs to no move: bytes that are counted and dropped, to learn what the link carries.
     Gauge,
+    /// Belongs to no move: the runners' control connection, where it has no way of its own.
+    Control,
     /// Pages by digests of what they hold, for a target that may have them elsewhere. A target that
     /// does not know this role, or may not look, refuses the lane, and every page is sent.
     KnownPages,
@@ -60,6 +62,7 @@ impl Hello {
             LaneRole::Check => (5, 0, 0),
             LaneRole::HeldDisk { index } => (6, index, 0),
             LaneRole::Gauge => (7, 0, 0),
+            LaneRole::Control => (16, 0, 0),
             LaneRole::KnownPages => (8, 0, 0),
             LaneRole::Fabric { provider } => (9, provider, 0),
             LaneRole::PackedDisk { index } => (11, index, 0),
@@ -96,6 +99,7 @@ impl Hello {
             9 if count == 0 => LaneRole::Fabric { provider: index },
             11 if index < DISK_COUNT_MAX && count == 0 => LaneRole::PackedDisk { index },
             12 if (index, count) == (0, 0) => LaneRole::CheckDisks,
+            16 if (index, count) == (0, 0) => LaneRole::Control,
             _ => return None,
         };
         let memory_bytes = long(14);
@@ -115,7 +119,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn hello_survives_the_way(epoch in any::<u64>(), pages in 1_u64..1 << 28, kind in 0..11,
+        fn hello_survives_the_way(epoch in any::<u64>(), pages in 1_u64..1 << 28, kind in 0..12,
             index in 0_u16..8, migration in "[a-z/0-9-]{1,80}") {
             let role = match kind {
                 0 => LaneRole::Memory { index, count: 16 },
@@ -128,6 +132,7 @@ mod tests {
                 7 => LaneRole::Fabric { provider: index },
                 8 => LaneRole::PackedDisk { index },
                 9 => LaneRole::CheckDisks,
+                10 => LaneRole::Control,
                 _ => LaneRole::Disk { index },
             };
             let hello = Hello { migration, epoch, memory_bytes: pages * 4096, role };

@@ -1,7 +1,6 @@
 //! What a move that has not begun would be like: measurements of guest and link, and the forecast.
 
 use std::path::PathBuf;
-use std::sync::Arc;
 
 use napi::bindgen_prelude::Object;
 use napi::{Env, Result};
@@ -10,12 +9,10 @@ use novacron_session::{
     Codec, Foresight, GaugeOptions, GuestGauge, GuestReading, LinkReading, MovePolicy, Trial,
     foresee, gauge_link,
 };
-use novacron_transport::PeerIdentity;
-use novacron_transport::tls::{Connector, SocketOptions};
 
-use crate::convert::{NativeTls, credentials, invalid, millis, small, timeout, to_error, whole};
+use crate::convert::{invalid, millis, small, timeout, to_error, whole};
 use crate::promise::promise;
-use crate::source::format_address;
+use crate::route::{NativeRoute, link};
 
 #[napi(object, use_nullable = true)]
 pub struct NativeGaugeOptions {
@@ -98,11 +95,15 @@ impl NativeGuestGauge {
 
 #[napi(object, use_nullable = true)]
 pub struct NativeLinkGaugeOptions {
-    pub address: String,
-    pub port: f64,
-    pub identity: String,
+    pub route: NativeRoute,
     pub lane_count: f64,
-    pub tls: NativeTls,
+    pub beside: Option<NativeMoveKey>,
+}
+
+#[napi(object, use_nullable = true)]
+pub struct NativeMoveKey {
+    pub migration: String,
+    pub epoch: f64,
 }
 
 #[napi(object, use_nullable = true)]
@@ -123,15 +124,12 @@ impl From<LinkReading> for NativeLinkReading {
 /// Fills the link for a moment; see `link_gauge` in session.
 #[napi(ts_return_type = "Promise<NativeLinkReading>")]
 pub fn gauge_native_link(env: &Env, options: NativeLinkGaugeOptions) -> Result<Object<'_>> {
-    let address = format_address(&options.address, options.port)?;
-    let identity: PeerIdentity =
-        options.identity.parse().map_err(|()| invalid("the target's identity is malformed"))?;
-    let credentials = credentials(&options.tls)?;
-    let link = Connector::new(address, &credentials, &identity, SocketOptions::default())
-        .map_err(|error| invalid(&error.to_string()))?;
+    let link = link(&options.route)?;
+    let key = |of: NativeMoveKey| whole(of.epoch, "epoch").map(|epoch| (of.migration, epoch));
+    let beside = options.beside.map(key).transpose()?;
     let lane_count = small(options.lane_count, "laneCount")?;
     promise::<NativeLinkReading>(env, |settle| {
-        let reading = gauge_link(Arc::new(link), lane_count).map_err(|error| to_error(&error))?;
+        let reading = gauge_link(link, lane_count, beside).map_err(|error| to_error(&error))?;
         reading.tell(|answer| settle(answer.map(NativeLinkReading::from)));
         Ok(())
     })

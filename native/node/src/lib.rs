@@ -13,5 +13,6 @@ mod gauge;
 mod gossip;
 mod promise;
 mod raft;
+mod route;
 mod source;
 mod target;

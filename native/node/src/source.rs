@@ -11,15 +11,14 @@ use novacron_session::{
     Codec, ConvergenceAnswer, Encoding, FabricView, Failure, FinishMode, FinishedMemory, PathMode,
     PathView, Provider, SourceOptions, SourceSession, SourceSnapshot, TargetKnows,
 };
-use novacron_transport::tls::{Connector, SocketOptions};
-use novacron_transport::PeerIdentity;
+use novacron_transport::SwitchedLink;
 
 use crate::convert::{
-    NativeFailure, NativeTls, closed, credentials, digest_hex, invalid, millis, small, timeout,
-    to_error, whole,
+    NativeFailure, closed, digest_hex, invalid, millis, small, timeout, to_error, whole,
 };
 use crate::check::{NativeChecked, NativePlanted, exactness, planted};
 use crate::promise::promise;
+use crate::route::{NativeRoute, link};
 use crate::target::NativeDiskEndpoint;
 
 /// Options of a source; see SourceOptions in runners/data-plane/sessions.ts.
@@ -27,12 +26,8 @@ use crate::target::NativeDiskEndpoint;
 pub struct NativeSourceOptions {
     pub migration: String,
     pub epoch: f64,
-    pub address: String,
-    pub port: f64,
-    pub identity: String,
+    pub route: NativeRoute,
     pub lane_count: f64,
-    pub bundles: bool,
-    pub tls: NativeTls,
     pub memory_path: String,
     pub memory_bytes: f64,
     pub vmm_pid: f64,
@@ -161,6 +156,7 @@ pub struct NativeSourceSnapshot {
     pub device_state_bytes: f64,
     pub disk_bytes: f64,
     pub disk_held_bytes: f64,
+    pub has_lost_disk_lane: bool,
     pub io_sequence: Vec<f64>,
     pub missing_pages: f64,
     pub post_copy_faults: f64,
@@ -202,6 +198,7 @@ impl From<SourceSnapshot> for NativeSourceSnapshot {
             device_state_bytes: look.device_bytes as f64,
             disk_bytes: look.disk_bytes as f64,
             disk_held_bytes: look.disk_held_bytes as f64,
+            has_lost_disk_lane: look.has_lost_disk_lane,
             io_sequence: look.io_sequence.into_iter().map(|count| count as f64).collect(),
             missing_pages: look.missing_pages as f64,
             post_copy_faults: look.faults as f64,
@@ -263,13 +260,14 @@ pub struct NativeFrozenRecord {
 #[napi]
 pub struct NativeSource {
     session: Mutex<Option<Arc<SourceSession>>>,
+    link: Arc<SwitchedLink>,
 }
 
 #[napi]
 impl NativeSource {
     #[napi(factory)]
     pub fn open(options: NativeSourceOptions) -> Result<Self> {
-        Self::hold(SourceSession::open(to_options(options)?))
+        Self::hold(options, SourceSession::open)
     }
 
     /// Takes over the post-copy of a runner that died after the hand-over.
@@ -287,12 +285,23 @@ impl NativeSource {
             send_ms: 0.0,
             holes_ms: 0.0,
         };
-        Self::hold(SourceSession::resume(to_options(options)?, record))
+        Self::hold(options, |options| SourceSession::resume(options, record))
     }
 
-    fn hold(session: std::result::Result<SourceSession, Failure>) -> Result<Self> {
-        let session = session.map_err(|failure| to_error(&failure))?;
-        Ok(Self { session: Mutex::new(Some(Arc::new(session))) })
+    fn hold(
+        options: NativeSourceOptions,
+        open: impl FnOnce(SourceOptions) -> std::result::Result<SourceSession, Failure>,
+    ) -> Result<Self> {
+        let link = Arc::new(SwitchedLink::new(link(&options.route)?));
+        let session = open(to_options(options, link.clone())?).map_err(|why| to_error(&why))?;
+        Ok(Self { session: Mutex::new(Some(Arc::new(session))), link })
+    }
+
+    /// As in sessions.ts.
+    #[napi]
+    pub fn reroute(&self, route: NativeRoute) -> Result<()> {
+        self.link.switch_to(link(&route)?);
+        self.cut_lanes()
     }
 
     fn session(&self) -> Result<Arc<SourceSession>> {
@@ -483,20 +492,12 @@ impl NativeSource {
     }
 }
 
-fn to_options(options: NativeSourceOptions) -> Result<SourceOptions> {
-    let address = format_address(&options.address, options.port)?;
-    let identity: PeerIdentity =
-        options.identity.parse().map_err(|()| invalid("the target's identity is malformed"))?;
-    let credentials = credentials(&options.tls)?;
-    let connections = (!options.bundles).then_some(1);
-    let socket = SocketOptions { connections, ..SocketOptions::default() };
-    let link = Connector::new(address, &credentials, &identity, socket)
-        .map_err(|error| invalid(&error.to_string()))?;
+fn to_options(options: NativeSourceOptions, link: Arc<SwitchedLink>) -> Result<SourceOptions> {
     let socket_uid = options.socket_uid.map(|uid| small(uid, "socketUid")).transpose()?;
     Ok(SourceOptions {
         migration: options.migration,
         epoch: whole(options.epoch, "epoch")?,
-        link: Arc::new(link),
+        link,
         lane_count: small(options.lane_count, "laneCount")?,
         memory_path: PathBuf::from(options.memory_path),
         memory_bytes: whole(options.memory_bytes, "memoryBytes")?,

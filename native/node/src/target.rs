@@ -30,6 +30,7 @@ pub struct NativeListenerOptions {
     pub address: String,
     pub port: f64,
     pub tls: NativeTls,
+    pub quic_control_socket: Option<String>,
 }
 
 #[napi(object, use_nullable = true)]
@@ -137,11 +138,13 @@ impl NativeListener {
     pub fn open(options: NativeListenerOptions) -> Result<Self> {
         let address = format_address(&options.address, options.port)?;
         let credentials = credentials(&options.tls)?;
-        let acceptor = Acceptor::bind(address, &credentials, AcceptorOptions::default())
+        let control = options.quic_control_socket.map(PathBuf::from);
+        let taken = AcceptorOptions { quic: control.is_some(), ..AcceptorOptions::default() };
+        let acceptor = Acceptor::bind(address, &credentials, taken)
             .map_err(|error| invalid(&error.to_string()))?;
         let port = acceptor.address().port();
-        let listener =
-            LaneListener::open(Arc::new(acceptor)).map_err(|failure| to_error(&failure))?;
+        let listener = LaneListener::with_control(Arc::new(acceptor), control)
+            .map_err(|failure| to_error(&failure))?;
         let revoked = credentials.revoked().clone();
         Ok(Self { listener: Mutex::new(Some(listener)), port, revoked })
     }

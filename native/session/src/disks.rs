@@ -2,7 +2,8 @@
 
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Once};
 use std::time::{Duration, Instant};
 
 use novacron_disk::{GateError, GateOptions, HeldBlocks, NbdGate, Stream};
@@ -23,12 +24,18 @@ pub(crate) struct Disks {
     /// Of the streams: a gate that was raised above it lets none of them pass.
     epoch: u64,
     held_bytes: AtomicU64,
+    has_lost_lane: Arc<AtomicBool>,
 }
 
 impl Disks {
     pub(crate) fn new(count: usize, epoch: u64, options: GateOptions) -> Self {
         let gates = (0..count).map(|_| NbdGate::new(epoch, options)).collect();
-        Self { gates, epoch, held_bytes: AtomicU64::new(0) }
+        Self { gates, epoch, held_bytes: AtomicU64::new(0), has_lost_lane: Arc::default() }
+    }
+
+    /// Whether the lane of a mirror has ended before the mirror did.
+    pub(crate) fn has_lost_lane(&self) -> bool {
+        self.has_lost_lane.load(Ordering::Relaxed)
     }
 
     /// Relays a mirror's connection from here into a lane, by way of `writer_to` it: the gate comes
@@ -43,8 +50,16 @@ impl Disks {
         if let (Some(gate), Ok(client)) = (self.gates.get(index), Stream::from_unix(client)) {
             let Lane { reader, writer, control } = lane;
             let writer = writer_to(writer, control.clone());
+            let (has_lost_lane, first) = (self.has_lost_lane.clone(), Once::new());
+            let mut server = lane_stream(reader, writer, control.clone());
+            server.cut = Box::new(move || {
+                first.call_once(|| {
+                    has_lost_lane.fetch_or(control.is_over(), Ordering::Relaxed);
+                    control.shutdown();
+                });
+            });
             // The mirror job sees its connection end and reports that itself.
-            let _ = gate.serve(self.epoch, client, lane_stream(reader, writer, control));
+            let _ = gate.serve(self.epoch, client, server);
         }
     }
 

@@ -13,6 +13,7 @@
 //!   disk taps                   ◄── held-disk lanes ─ digests of what the images hold
 //!   disk tunnels                ◄── disk lanes ────►  disk tunnels, through the gate
 //!   link gauge, of no session   ── gauge lanes ────►  counted and dropped
+//!   runner, over QUIC only      ◄── control lane ──►  runner
 //! ```
 //! A chunk of memory always travels on the same lane, so a page never overtakes itself and rounds
 //! need no barrier. A lane that breaks is opened again; what the target had not applied becomes
@@ -21,6 +22,7 @@
 
 mod block_list;
 mod completion;
+mod control_tunnel;
 mod disks;
 mod failure;
 mod frames;
@@ -39,6 +41,7 @@ mod vmm_image;
 mod wire;
 
 pub use completion::Answer;
+pub use control_tunnel::open_control_tunnel;
 pub use failure::{Failure, FailureCode};
 pub use host_pages::PageGroup;
 pub use image_check::Exactness;

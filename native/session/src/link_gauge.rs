@@ -1,8 +1,8 @@
 //! What a link carries, found out by filling it for a moment with lanes as a move has them.
 //!
 //! The target takes the bytes, says how far it is, and drops them; it does so only while no move
-//! arrives there, for a gauge has to be in nobody's way. Both sides hold the bounds: neither can
-//! make the other go on.
+//! arrives there, for a gauge has to be in nobody's way, or for the source of such a move. Both
+//! sides hold the bounds: neither can make the other go on.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -23,6 +23,8 @@ use crate::{OPEN_WAIT_MAX, take_ordinary_priority};
 
 /// Longest filling: congestion control finds a long path's rate in some round trips.
 const FILLING_MAX: Duration = Duration::from_millis(1_500);
+/// The same beside a move, which asks on a path that loses much: there it takes more of them.
+const FILLING_BESIDE_MAX: Duration = Duration::from_secs(4);
 /// Most bytes of all lanes: a fast link is known after less.
 const BYTES_MAX: u64 = 192 << 20;
 /// What is applied before this part of time and bytes fills buffers and says little.
@@ -50,24 +52,27 @@ pub struct LinkReading {
 }
 
 /// Fills a link with `lane_count` lanes, for `FILLING_MAX` at most. Failures: link/lost,
-/// link/refused (the target is busy, or older than this).
+/// link/refused (the target is busy, or older than this). `beside`: migration and epoch of a move
+/// of ours that is under way there; it takes `FILLING_BESIDE_MAX` then.
 pub fn gauge_link(
     link: Arc<dyn Link>,
     lane_count: u16,
+    beside: Option<(String, u64)>,
 ) -> Result<Arc<Answer<LinkReading>>, Failure> {
     let reading = Arc::new(Answer::default());
     let answer = reading.clone();
-    start("gauge", move || answer.give(measure(link.as_ref(), lane_count)))?;
+    start("gauge", move || answer.give(measure(link.as_ref(), lane_count, beside)))?;
     Ok(reading)
 }
 
-fn measure(link: &dyn Link, lane_count: u16) -> Result<LinkReading, Failure> {
-    let hello = Hello {
-        migration: "gauge".into(),
-        epoch: 0,
-        memory_bytes: PAGE_BYTES as u64,
-        role: LaneRole::Gauge,
-    };
+fn measure(
+    link: &dyn Link,
+    lane_count: u16,
+    beside: Option<(String, u64)>,
+) -> Result<LinkReading, Failure> {
+    let filling = if beside.is_some() { FILLING_BESIDE_MAX } else { FILLING_MAX };
+    let (migration, epoch) = beside.unwrap_or_else(|| ("gauge".into(), 0));
+    let hello = Hello { migration, epoch, memory_bytes: PAGE_BYTES as u64, role: LaneRole::Gauge };
     let began = Instant::now();
     let opened = (0..lane_count).map(|_| link.open(&hello.encode(), OPEN_WAIT_MAX));
     let lanes = opened.collect::<Result<Vec<_>, _>>()?;
@@ -75,8 +80,8 @@ fn measure(link: &dyn Link, lane_count: u16) -> Result<LinkReading, Failure> {
     let controls: Vec<LaneControl> = lanes.iter().map(|lane| lane.control.clone()).collect();
     let tally = Arc::new(Tally::default());
     let bytes_max = BYTES_MAX / u64::from(lane_count);
-    let outcome = lanes.into_iter().try_for_each(|lane| fill(lane, bytes_max, &tally));
-    let samples = outcome.map(|()| watch(&tally, BYTES_MAX));
+    let outcome = lanes.into_iter().try_for_each(|lane| fill(lane, bytes_max, filling, &tally));
+    let samples = outcome.map(|()| watch(&tally, BYTES_MAX, filling));
     let round_trips = controls.iter().filter_map(LaneControl::path);
     let round_trip = round_trips.map(|path| path.shortest_round_trip).min().unwrap_or_default();
     controls.iter().for_each(LaneControl::shutdown);
@@ -107,10 +112,10 @@ struct Tally {
 }
 
 /// Starts a lane's two threads; they end with the lane.
-fn fill(lane: Lane, bytes_max: u64, tally: &Arc<Tally>) -> Result<(), Failure> {
+fn fill(lane: Lane, bytes_max: u64, filling: Duration, tally: &Arc<Tally>) -> Result<(), Failure> {
     let Lane { reader, mut writer, .. } = lane;
     let mut frames = FrameReader::new(reader);
-    frames.wait_until(Instant::now() + FILLING_MAX + OPEN_WAIT_MAX);
+    frames.wait_until(Instant::now() + filling + OPEN_WAIT_MAX);
     let counted = tally.clone();
     start("gauge-told", move || {
         let mut before = 0;
@@ -125,7 +130,7 @@ fn fill(lane: Lane, bytes_max: u64, tally: &Arc<Tally>) -> Result<(), Failure> {
     start("gauge-lane", move || {
         take_ordinary_priority();
         let began = Instant::now();
-        writer.set_deadline(Some(began + FILLING_MAX));
+        writer.set_deadline(Some(began + filling));
         let (pages, mut frame) = (noise(), Vec::new());
         for sequence in 1..=bytes_max / pages.len() as u64 {
             frame.clear();
@@ -163,9 +168,9 @@ fn noise() -> Vec<u8> {
 }
 
 /// How much was applied by when, seconds and bytes, until time or bytes are used up.
-fn watch(tally: &Tally, bytes_max: u64) -> Vec<(f64, f64)> {
+fn watch(tally: &Tally, bytes_max: u64, filling: Duration) -> Vec<(f64, f64)> {
     let (began, mut samples) = (Instant::now(), vec![(0.0, 0.0)]);
-    while began.elapsed() < FILLING_MAX && !tally.is_over.load(Ordering::Relaxed) {
+    while began.elapsed() < filling && !tally.is_over.load(Ordering::Relaxed) {
         std::thread::sleep(LOOK_EVERY);
         let bytes = tally.applied_bytes.load(Ordering::Relaxed);
         samples.push((began.elapsed().as_secs_f64(), bytes as f64));
@@ -190,7 +195,7 @@ pub(crate) fn take_gauge(lane: Lane, is_busy: impl Fn() -> bool) {
     if is_busy() {
         return refuse(lane, Refusal::Unknown);
     }
-    let until = Instant::now() + FILLING_MAX + OPEN_WAIT_MAX;
+    let until = Instant::now() + FILLING_BESIDE_MAX + OPEN_WAIT_MAX;
     let Lane { reader, mut writer, .. } = lane;
     let mut frames = FrameReader::new(reader);
     frames.wait_until(until);

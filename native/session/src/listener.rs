@@ -1,6 +1,7 @@
 //! One listener a runner: lanes of all incoming moves arrive here and find their session.
 
 use std::collections::HashMap;
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
@@ -9,6 +10,7 @@ use novacron_core::hello::{Hello, LaneRole};
 use novacron_transport::{Incoming, LinkError, Listener};
 
 use crate::completion::lock;
+use crate::control_tunnel::take_control;
 use crate::failure::{Failure, FailureCode};
 use crate::host_pages::HostPages;
 use crate::link_gauge::take_gauge;
@@ -31,9 +33,17 @@ pub struct LaneListener {
 impl LaneListener {
     /// Starts to accept.
     pub fn open(listener: Arc<dyn Listener>) -> Result<Self, Failure> {
+        Self::with_control(listener, None)
+    }
+
+    /// The same, and leads control connections that come through lanes to this unix socket.
+    pub fn with_control(
+        listener: Arc<dyn Listener>,
+        control: Option<PathBuf>,
+    ) -> Result<Self, Failure> {
         let expected = Arc::new(Expected::default());
         let (accepting, table) = (listener.clone(), expected.clone());
-        start("accept", move || accept(accepting.as_ref(), &table))?;
+        start("accept", move || accept(accepting.as_ref(), &table, control.as_ref()))?;
         Ok(Self { listener, expected, host_pages: Arc::default() })
     }
 
@@ -75,13 +85,13 @@ impl Drop for LaneListener {
     }
 }
 
-fn accept(listener: &dyn Listener, expected: &Arc<Expected>) {
+fn accept(listener: &dyn Listener, expected: &Arc<Expected>, control: Option<&PathBuf>) {
     loop {
         match listener.accept(ACCEPT_WAIT) {
             Ok(incoming) => {
-                let expected = expected.clone();
+                let (expected, control) = (expected.clone(), control.cloned());
                 // A lane that finds no thread is dropped; its source opens it again.
-                let _ = start("lane", move || take(&expected, incoming));
+                let _ = start("lane", move || take(&expected, control, incoming));
             }
             Err(LinkError::Closed) => return,
             Err(_) => {}
@@ -89,15 +99,21 @@ fn accept(listener: &dyn Listener, expected: &Arc<Expected>) {
     }
 }
 
-fn take(expected: &Expected, incoming: Incoming) {
+fn take(expected: &Expected, control: Option<PathBuf>, incoming: Incoming) {
     let Some(hello) = Hello::decode(&incoming.hello) else {
         return refuse(incoming.lane, Refusal::Unknown);
     };
-    if hello.role == LaneRole::Gauge && incoming.identity.role() == "host" {
-        let is_live = |shared: &Weak<Shared>| shared.upgrade().is_some_and(|one| !one.ended());
-        return take_gauge(incoming.lane, || lock(expected).values().any(is_live));
+    if let (LaneRole::Control, Some(socket)) = (hello.role, control) {
+        return take_control(incoming.lane, &socket);
     }
     let key = (hello.migration.clone(), hello.epoch);
+    if hello.role == LaneRole::Gauge && incoming.identity.role() == "host" {
+        let is_live = |shared: &Weak<Shared>| shared.upgrade().is_some_and(|one| !one.ended());
+        // The source of a move may measure beside it.
+        let named = lock(expected).get(&key).and_then(Weak::upgrade);
+        let is_source = named.is_some_and(|shared| shared.options.source == incoming.identity);
+        return take_gauge(incoming.lane, || !is_source && lock(expected).values().any(is_live));
+    }
     let session = lock(expected).get(&key).and_then(Weak::upgrade);
     let fitting = session.filter(|shared| {
         shared.options.source == incoming.identity

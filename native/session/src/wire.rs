@@ -1,5 +1,7 @@
 //! Every lane of a session: their bytes at the socket, and one hand to end them all.
 
+use std::io::ErrorKind;
+use std::net::UdpSocket;
 use std::sync::Mutex;
 
 use novacron_transport::{LaneControl, PathKind};
@@ -56,11 +58,21 @@ impl Wire {
         }
     }
 
-    /// Ends every open lane and lets new ones come: a cut link, for tests.
+    /// Ends every open lane and lets new ones come, as after a cut link.
     pub(crate) fn cut(&self) {
         for (_, control) in &lock(&self.state).open {
             control.shutdown();
         }
+    }
+
+    /// Whether lanes are bound to an address that this host has no more. The kernel would go on
+    /// trying until their time-out.
+    pub(crate) fn has_lost_its_address(&self) -> bool {
+        let address = lock(&self.state).open.iter().find_map(|(_, lane)| {
+            lane.local_address().filter(|_| !lane.is_over())
+        });
+        let refusal = address.and_then(|address| UdpSocket::bind((address, 0)).err());
+        refusal.is_some_and(|error| error.kind() == ErrorKind::AddrNotAvailable)
     }
 
     /// Connections that carry what is much, and why it takes so many; `None` until there is much.

@@ -72,7 +72,7 @@ fn one_that_is_ended_leaves_the_guest_to_its_move() {
 #[test]
 fn a_link_is_filled_only_while_no_move_arrives() {
     let lab = Lab::new(BYTES);
-    let measure = || gauge_link(Arc::new(lab.connector()), 2).expect("a thread").wait();
+    let measure = || gauge_link(Arc::new(lab.connector()), 2, None).expect("a thread").wait();
     let began = Instant::now();
     let reading = measure().expect("a reading");
     assert!(reading.bytes_per_second > 10e6 && reading.open_ms > 0.0, "{reading:?}");

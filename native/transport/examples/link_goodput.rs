@@ -5,7 +5,7 @@
 //! the library. Prints one JSON object.
 //!
 //! Arguments are `key=value`: `near`, `far` (names of namespaces), `address` (of `far`), `lanes`,
-//! `seconds`, `warmup`, `kind` (tls or plain); and, empty where the lanes are to choose: `control`
+//! `seconds`, `warmup`, `kind` (tls, quic or plain); and, empty where the lanes choose: `control`
 //! (congestion control of plain ones), `connections` (of each lane), `share` (0 to 1), `mode`.
 
 #[path = "../tests/support/mod.rs"]
@@ -14,7 +14,7 @@ mod support;
 use novacron_core::pacing::TokenBucket;
 use novacron_core::path_mode::PathMode;
 use novacron_transport::tls::{Acceptor, AcceptorOptions, Connector, SocketOptions};
-use novacron_transport::{Lane, LaneControl, Link, Listener, PathWatch, PeerIdentity};
+use novacron_transport::{Lane, LaneControl, Link, Listener, PathWatch, PeerIdentity, quic};
 use std::collections::HashMap;
 use std::fs::File;
 use std::io::{Read, Write};
@@ -108,14 +108,20 @@ fn begin_plain(arguments: &Arguments) {
 fn begin_tls(arguments: &Arguments) -> Vec<(u64, LaneControl)> {
     let authority = Authority::new();
     let target = authority.credentials(&Wanted::host("host-b").p256());
-    let acceptor = arguments.listen(|at| Acceptor::bind(at, &target, AcceptorOptions::default()));
+    let is_quic = arguments.0["kind"] == "quic";
+    let taken = AcceptorOptions { quic: is_quic, ..AcceptorOptions::default() };
+    let acceptor = arguments.listen(|at| Acceptor::bind(at, &target, taken));
     let acceptor = acceptor.expect("a listener");
     let expected = PeerIdentity::host("host-b").expect("a name");
     let source = authority.credentials(&Wanted::host("host-a"));
     let connections = arguments.optional("connections");
     let options = SocketOptions { connections, ..SocketOptions::default() };
-    let connector = Connector::new(acceptor.address(), &source, &expected, options);
-    let connector = connector.expect("a connector");
+    let address = acceptor.address();
+    let connector: Box<dyn Link> = if is_quic {
+        Box::new(quic::Connector::new(address, &source, &expected).expect("a connector"))
+    } else {
+        Box::new(Connector::new(address, &source, &expected, options).expect("a connector"))
+    };
     let open = |_| {
         let near = connector.open(b"", 6 * TIMEOUT).expect("a lane");
         (near, acceptor.accept(TIMEOUT).expect("a lane").lane)

@@ -8,8 +8,8 @@
 //!   Listener::accept() ─► Incoming { lane, identity, hello }    side that listens
 //! ```
 //!
-//! Two implementations pass the same conformance suite (`tests/conformance.rs`): [`tls`], TLS 1.3
-//! over TCP, which is the only one that leaves the machine, and [`memory`], for tests of the
+//! Three implementations pass the same conformance suite (`tests/conformance.rs`): [`tls`], TLS 1.3
+//! over TCP; [`quic`], where that does not get through or is slow; and [`memory`], for tests of the
 //! layers above. RDMA is no link, for nobody reads there what came: it is the crate `fabric`.
 
 mod error;
@@ -17,6 +17,8 @@ mod identity;
 mod lane;
 pub mod memory;
 mod path_watch;
+pub mod quic;
+mod switch;
 pub mod tls;
 
 pub use error::{LaneError, LinkError};
@@ -26,6 +28,7 @@ pub use lane::{
     PathCounters, PathKind, ReadHalf, WireControl, WriteHalf,
 };
 pub use path_watch::PathWatch;
+pub use switch::SwitchedLink;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

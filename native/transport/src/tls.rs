@@ -1,4 +1,4 @@
-//! The link that leaves the machine: TLS 1.3 over TCP, authenticated in both directions.
+//! The usual link between machines: TLS 1.3 over TCP, authenticated in both directions.
 //!
 //! Who may connect is decided by the certificate: signed by our CA, inside its dates, not revoked,
 //! carrying one identity `novacron://<role>/<name>` that the other side expects. There is no mode
@@ -34,6 +34,10 @@ pub use connector::Connector;
 pub use credentials::{CredentialFiles, Credentials, RevokedSerials};
 pub use socket::SocketOptions;
 
+pub(crate) use acceptor::{Shared as Lobby, oldest_of_busiest};
+pub(crate) use congestion::LONG_PATH_MIN;
+pub(crate) use verify::identity_of;
+
 /// Protocol name in the handshake (ALPN): the version of hello and lane framing.
 const LANE_PROTOCOL: &[u8] = b"novacron-lane/1";
 /// The same, of a connection that shares its lane with others: a peer that does not know it takes
@@ -42,4 +46,4 @@ const BUNDLE_PROTOCOL: &[u8] = b"novacron-bundle/1";
 /// The same, of a bundle that does without blocks while one connection carries it.
 const ELASTIC_PROTOCOL: &[u8] = b"novacron-bundle/2";
 /// Answer of the listening side once it has taken certificate and hello.
-const HELLO_TAKEN: u8 = 1;
+pub(crate) const HELLO_TAKEN: u8 = 1;

@@ -8,7 +8,7 @@ use novacron_transport::{HELLO_BYTES_MAX, LaneError, Link, LinkError, Listener, 
 use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
-use support::{Bytes, TIMEOUT, open, seed, tls_pair};
+use support::{Bytes, TIMEOUT, open, quic_pair, seed, tls_pair};
 
 type Pair = (Arc<dyn Link>, Arc<dyn Listener>);
 type Test = fn(&Pair);
@@ -60,6 +60,14 @@ fn a_lane_over_several_connections_conforms() {
     run_suite(&|| {
         let options = SocketOptions { connections: Some(3), ..SocketOptions::default() };
         let (link, listener) = tls_pair(AcceptorOptions::default(), options);
+        (Arc::new(link), Arc::new(listener))
+    });
+}
+
+#[test]
+fn quic_conforms() {
+    run_suite(&|| {
+        let (link, listener) = quic_pair(AcceptorOptions::default(), |address| address);
         (Arc::new(link), Arc::new(listener))
     });
 }

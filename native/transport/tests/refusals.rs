@@ -1,11 +1,14 @@
 //! Who is kept out, and that keeping them out harms nobody else.
 
+#[path = "refusals/udp.rs"]
+mod udp;
+
 mod support;
 
 use novacron_transport::tls::{
     Acceptor, AcceptorOptions, Connector, CredentialFiles, Credentials, SocketOptions,
 };
-use novacron_transport::{LaneError, Link, LinkError, Listener, PeerIdentity};
+use novacron_transport::{LaneError, Link, LinkError, Listener, PeerIdentity, quic};
 use std::fs::{self, Permissions};
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -23,11 +26,25 @@ fn bind(credentials: &Credentials, options: AcceptorOptions) -> Acceptor {
     Acceptor::bind(any_port, credentials, options).expect("a listener")
 }
 
-fn dial(acceptor: &Acceptor, source: &Credentials, expected: &PeerIdentity) -> String {
-    let options = SocketOptions::default();
-    let connector =
-        Connector::new(acceptor.address(), source, expected, options).expect("a connector");
-    match connector.open(b"hello", TIMEOUT) {
+#[derive(Clone, Copy)]
+enum Over {
+    Tcp,
+    Quic,
+}
+
+fn both_transports() -> AcceptorOptions {
+    AcceptorOptions { quic: true, ..AcceptorOptions::default() }
+}
+
+fn dial(over: Over, acceptor: &Acceptor, source: &Credentials, expected: &PeerIdentity) -> String {
+    let address = acceptor.address();
+    let opened = match over {
+        Over::Tcp => Connector::new(address, source, expected, SocketOptions::default())
+            .and_then(|link| link.open(b"hello", TIMEOUT)),
+        Over::Quic => quic::Connector::new(address, source, expected)
+            .and_then(|link| link.open(b"hello", TIMEOUT)),
+    };
+    match opened {
         Ok(_) => "opened".to_owned(),
         Err(LinkError::Refused(why)) => why,
         Err(other) => panic!("refused in another way: {other:?}"),
@@ -48,10 +65,15 @@ fn refusals(acceptor: &Acceptor) -> String {
 
 #[test]
 fn certificates_that_the_listener_refuses() {
+    listener_refuses(Over::Tcp);
+    listener_refuses(Over::Quic);
+}
+
+fn listener_refuses(over: Over) {
     let ours = Authority::new();
     let strange = Authority::new();
     let target = ours.credentials(&Wanted::host("host-b"));
-    let acceptor = bind(&target, AcceptorOptions::default());
+    let acceptor = bind(&target, both_transports());
     target.revoked().replace("2a").expect("a list");
 
     let wrong = |change: fn(&mut Wanted)| {
@@ -77,17 +99,22 @@ fn certificates_that_the_listener_refuses() {
         ),
     ];
     for (name, source, reason) in cases {
-        let told = dial(&acceptor, &source, &host_b());
+        let told = dial(over, &acceptor, &source, &host_b());
         assert_ne!(told, "opened", "{name}");
         let noted = refusals(&acceptor);
         assert!(noted.contains(reason), "{name}: noted {noted:?}, told {told:?}");
         assert!(matches!(acceptor.accept(Duration::ZERO), Err(LinkError::Deadline)), "{name}");
     }
-    assert_eq!(dial(&acceptor, &wrong(|_| {}), &host_b()), "opened");
+    assert_eq!(dial(over, &acceptor, &wrong(|_| {}), &host_b()), "opened");
 }
 
 #[test]
 fn certificates_that_the_dialling_side_refuses() {
+    dialling_side_refuses(Over::Tcp);
+    dialling_side_refuses(Over::Quic);
+}
+
+fn dialling_side_refuses(over: Over) {
     let ours = Authority::new();
     let source = ours.credentials(&Wanted::host("host-a"));
     source.revoked().replace("2a").expect("a list");
@@ -104,8 +131,8 @@ fn certificates_that_the_dialling_side_refuses() {
         (ours.credentials(&Wanted::host("host-c")), "the peer is novacron://host/host-c"),
         (Authority::new().credentials(&Wanted::host("host-b")), "BadSignature"),
     ] {
-        let acceptor = bind(&target, AcceptorOptions::default());
-        let told = dial(&acceptor, &source, &host_b());
+        let acceptor = bind(&target, both_transports());
+        let told = dial(over, &acceptor, &source, &host_b());
         assert!(told.contains(reason), "{reason}: {told}");
         assert!(!refusals(&acceptor).is_empty());
     }

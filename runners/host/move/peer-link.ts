@@ -4,6 +4,7 @@
  * what they mean is decided by the two halves of the move.
  */
 import { once } from 'node:events';
+import { createServer as createPlainServer, type Socket } from 'node:net';
 import { createServer, type Server, type TLSSocket } from 'node:tls';
 import type { Logger } from 'pino';
 import { CodedError, type FailureCode } from '../../../contracts/failures.ts';
@@ -13,6 +14,7 @@ import type { RevocationList } from '../../../payloads/revocation.ts';
 import {
   authorizePeer, connectTls, endWhenRevoked, followMaterial, serverTlsOptions, type TlsMaterial,
 } from '../../../payloads/tls.ts';
+import { listenPrivately } from '../../private-socket.ts';
 import { clockOffset, type ClockSample } from './downtime.ts';
 import {
   peerFeatures, peerMessage, saidTo, type PeerFeature, type PeerMessage,
@@ -25,6 +27,8 @@ const connectTimeoutMs = 5_000;
 const silenceMsMax = 1_500;
 /** Connections that have not said hello yet; more are dropped at once. */
 const strangersMax = 64;
+/** Connections through lanes: one for each move that comes by QUIC. */
+const tunnelCountMax = 256;
 /** Pings for the clock comparison when a link opens. */
 const clockSampleCount = 5;
 
@@ -168,6 +172,8 @@ export interface PeerAddress {
   readonly address: string;
   readonly port: number;
   readonly host: HostName;
+  /** Opens what leads there in place of TCP. */
+  readonly tunnel?: () => Promise<Socket>;
 }
 
 /** Certificates of this host and whose are no longer good. */
@@ -202,7 +208,7 @@ export async function openPeerLink(
   throw new CodedError('link/refused', `${where} did not welcome the move: ${why}`);
 }
 
-type Hello = Extract<PeerMessage, { kind: 'hello' }>;
+export type Hello = Extract<PeerMessage, { kind: 'hello' }>;
 
 /** A new connection, and the first thing said on it, or why it ended. */
 async function sayHello(
@@ -210,7 +216,7 @@ async function sayHello(
 ): Promise<{ readonly link: PeerLink; readonly answer: PeerMessage | Error }> {
   const socket = await connectTls({
     host: peer.address, port: peer.port, ...tls, expected: [{ role: 'host', name: peer.host }],
-    timeoutMs: connectTimeoutMs,
+    timeoutMs: connectTimeoutMs, tunnel: peer.tunnel,
   });
   const link = new PeerLink(socket);
   link.send(hello);
@@ -239,6 +245,8 @@ interface PeerLinksOptions {
   readonly address: string;
   readonly port: number;
   readonly tls: PeerTls;
+  /** Unix socket for connections that come through lanes; they are treated as all others. */
+  readonly tunnelSocket?: string | null;
   readonly greet: PeerGreeter;
   /** What else hosts speak of. */
   readonly sides: readonly SidePeers[];
@@ -276,12 +284,17 @@ export async function servePeerLinks(
   });
   server.listen(options.port, options.address);
   await once(server, 'listening');
+  const { tunnelSocket: socketPath = null } = options;
+  const tunnels = socketPath === null ? null : await listenPrivately(
+    createPlainServer((socket) => server.emit('connection', socket)),
+    { socketPath, connectionCountMax: tunnelCountMax });
   const bound = server.address();
   return {
     port: typeof bound === 'object' && bound !== null ? bound.port : options.port,
     close: async () => {
       unfollow();
       for (const socket of open) socket.destroy();
+      await tunnels?.close();
       server.close();
       await once(server, 'close');
     },

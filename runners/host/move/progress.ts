@@ -42,8 +42,8 @@ export function sessionProgress(look: {
 
 /** How memory goes, for people; what the path's mode sets is not theirs. */
 export function carriageOf(
-  { encoding, connections, path, rdma }:
-    Pick<SourceSnapshot, 'encoding' | 'connections' | 'path' | 'rdma'>,
+  { encoding, connections, path, rdma, transport }:
+    Pick<SourceSnapshot, 'encoding' | 'connections' | 'path' | 'rdma' | 'transport'>,
 ): CarriageReport {
   const pathReport = ({ ledgerAnswerMsMax: _, ...report }: PathRules): PathReport => report;
   return {
@@ -51,6 +51,7 @@ export function carriageOf(
     ...(connections === null ? {} : { connections }),
     ...(path === null ? {} : { path: pathReport(path) }),
     ...(rdma === null ? {} : { rdma }),
+    ...(transport === undefined ? {} : { transport }),
   };
 }
 

@@ -176,8 +176,7 @@ export class SourceMove {
   async #foresee(): Promise<void> {
     this.#predicted = await predictionAtStart(this.#options, {
       startedAtMs: this.#startedAtMs, progress: () => this.progress(),
-      isOver: () => this.#closed || this.#stopped,
-    });
+      isOver: () => this.#closed || this.#stopped });
   }
 
   #receive(message: PeerMessage): void {
@@ -226,7 +225,8 @@ export class SourceMove {
     await world.note(vm, sourceNote(this.#options, 'quiescing'));
     this.#link?.send({ version: 1, kind: 'stopping' });
     await this.#interruption.race(Promise.resolve(this.#link?.compareClocks(1)));
-    if (this.#link === null) throw new CodedError('runner/session-lost', 'no link to the target');
+    const isLinked = this.#link !== null && !session.snapshot().hasLostDiskLane;
+    if (!isLinked) throw new CodedError('runner/session-lost', 'no link to the target');
   }
 
   /** Rejects when the target says that it can't go on while the VM still runs here. */
@@ -242,10 +242,10 @@ export class SourceMove {
   async #causeOf(error: unknown): Promise<CodedError> {
     const cause = await giveUpCause(error, {
       lost: this.#link === null ? null : () => this.#targetLost(),
-      told: () => this.#targetFailure,
-      sleep: (ms) => this.#options.world.sleep(ms),
-    });
-    return lostWithLink(cause, this.#isCut);
+      told: () => this.#targetFailure, sleep: (ms) => this.#options.world.sleep(ms) });
+    const isLaneLost = this.#targetFailure === null && !this.#closed
+      && this.#options.session.snapshot().hasLostDiskLane;
+    return lostWithLink(cause, this.#isCut || isLaneLost);
   }
 
   /** The VM never stopped: nothing to ask the ledger, the workflow aborts the migration there. */

@@ -7,7 +7,6 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { CodedError, failureReport } from '../../../contracts/failures.ts';
 import type { FailureReport } from '../../../contracts/failures.ts';
 import { codedErrorOf } from '../../../contracts/foreign-errors.ts';
-import { identityUri } from '../../../contracts/identity.ts';
 import type { HostName, VmName } from '../../../contracts/identity.ts';
 import type { MigrationPolicy, SessionOutcome, StepInput } from '../../../contracts/migration.ts';
 import type {
@@ -18,6 +17,7 @@ import type { RunningVm } from '../../../contracts/runner.ts';
 import type { GuestGauge, GuestReading } from '../../data-plane/gauges.ts';
 import { allocatedBytes } from '../../hypervisor/disk-allocation.ts';
 import type { HostContext } from '../host-context.ts';
+import { endpointOf, Route } from '../move/route.ts';
 import { readEntry } from '../move/ledger-steps.ts';
 import { observeTarget } from '../observe-target.ts';
 import { refusals } from '../preflight.ts';
@@ -102,8 +102,8 @@ export class MoveSurveys {
     this.#rates.noteMove({ target, outcome, isLimited, nowMs: this.#context.world.nowMs() });
   }
 
-  async #link(target: HostName, { laneCount }: MigrationPolicy): Promise<SeenLink> {
-    const { engine, config, revoked, ledger, world } = this.#context;
+  async #link(target: HostName, { laneCount, transport }: MigrationPolicy): Promise<SeenLink> {
+    const { engine, ledger, world } = this.#context;
     const earlier = (seen: SeenRate | null, why: CodedError): SeenLink => {
       if (seen === null) throw why;
       return { ...seen, from: 'earlier', ageMs: world.nowMs() - seen.atMs, openMs: 0 };
@@ -114,13 +114,12 @@ export class MoveSurveys {
     }
     const found = (await ledger.listHosts()).find(({ facts }) => facts.name === target);
     if (found === undefined) throw new CodedError('host/unknown', target);
-    const { migrationAddress: address, lanePort: port } = found.facts;
+    const route = new Route(this.#context, {
+      target, endpoint: endpointOf(found.facts), wanted: transport });
     try {
+      await route.find();
       const { openMs, roundTripMs, holdsUp, bytesPerSecond: carried } = await engine.gaugeLink({
-        target: { address, port, identity: identityUri({ role: 'host', name: target }) },
-        laneCount,
-        tls: { ...config.tls, revokedSerials: revoked.revokedSerials() },
-      });
+        ...route.lanes(), laneCount });
       const seen = {
         holdsUp, roundTripMs, bytesPerSecond: holdsUp ? carried : carried * movedPart };
       this.#rates.note(target, { ...seen, atMs: world.nowMs() });

@@ -552,7 +552,7 @@ impl SourceSession {
         }
     }
 
-    /// Cuts every lane as a broken link would; for tests.
+    /// Cuts every lane as a broken link would; they are opened again.
     pub fn cut_lanes(&self) {
         self.shared.wire.cut();
     }

@@ -9,6 +9,10 @@ pub(super) fn watch(shared: &Shared) {
     while !shared.orders.ends_within(PathWatch::LOOK_EVERY) {
         shared.path.look(&shared.wire.lanes());
         shared.pacer.set_share(shared.path.share_bytes_per_second());
+        // Until then the runners miss each other, and begin a fresh attempt.
+        if shared.target_runs() && shared.wire.has_lost_its_address() {
+            shared.wire.cut();
+        }
     }
 }
 

@@ -101,6 +101,8 @@ pub struct SourceSnapshot {
     pub disk_bytes: u64,
     /// Of the disks, what the target held when this session began: it is not sent.
     pub disk_held_bytes: u64,
+    /// The lane of a mirror has ended before the mirror did.
+    pub has_lost_disk_lane: bool,
     /// Mirror writes of each disk so far.
     pub io_sequence: Vec<u64>,
     pub missing_pages: u64,
@@ -190,6 +192,7 @@ pub(crate) fn take(shared: &Shared, aborted: bool) -> SourceSnapshot {
         device_bytes: shared.device.bytes(),
         disk_bytes: shared.disks.write_bytes(),
         disk_held_bytes: shared.disks.held_bytes(),
+        has_lost_disk_lane: shared.disks.has_lost_lane(),
         io_sequence: shared.disks.io_sequence(),
         disk_digests: shared.disks.digests(),
         missing_pages: shared.missing.count(),

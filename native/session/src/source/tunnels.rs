@@ -11,13 +11,13 @@ use novacron_core::hello::LaneRole;
 use novacron_delta::Codec;
 use novacron_disk::HeldBlocks;
 
-use crate::REFUSED_PAUSE;
 use crate::completion::lock;
 use crate::failure::Failure;
 use crate::frames::FrameReader;
 use crate::source::orders::Phase;
 use crate::source::{DiskWriter, Shared, start};
 use crate::tunnel::{self, LONG_PATH_MIN, Ways};
+use crate::{REFUSED_PAUSE, REOPEN_PAUSE_MIN};
 
 /// Between two pieces of the list: the target reads and hashes its image meanwhile.
 const LIST_WAIT_MAX: Duration = Duration::from_secs(30);
@@ -32,15 +32,20 @@ pub(super) fn device_tunnel(shared: &Arc<Shared>, listener: &tunnel::SocketListe
         }
         let is_asked = || shared.opens_up.load(Ordering::Relaxed);
         let mut ways = Ways::default();
-        let client = listener.accept(|| shared.ended() || is_asked());
-        if client.is_none() && !shared.ended() {
+        // One that dies while it lies idle is opened again now, and not missed in the blackout.
+        let control = lane.control.clone();
+        let is_over = || shared.ended() || control.is_over();
+        let client = listener.accept(|| is_over() || is_asked());
+        if client.is_none() && !is_over() {
             // A lane that breaks is noticed by what comes after the filler.
             let is_long = tunnel::open_up(&mut lane).unwrap_or(false);
             ways.packs = is_long || shared.encoding.codec() != Codec::None;
         }
         // A client that came before that was asked for has the path as it is, and may stay long.
-        shared.opened_up.give(Ok(()));
-        let client = client.or_else(|| listener.accept(|| shared.ended()));
+        if client.is_some() || is_asked() {
+            shared.opened_up.give(Ok(()));
+        }
+        let client = client.or_else(|| listener.accept(is_over));
         let relayed = client.map(|client| tunnel::relay(client, lane, &shared.device, ways));
         shared.wire.remove(ticket);
         match relayed {
@@ -48,6 +53,7 @@ pub(super) fn device_tunnel(shared: &Arc<Shared>, listener: &tunnel::SocketListe
             Some(Ok(())) => return,
             None => shared.note_break("the device lane broke"),
         }
+        thread::sleep(REOPEN_PAUSE_MIN);
     }
 }
 

@@ -536,8 +536,8 @@ pub(crate) fn take_lane(shared: &Arc<Shared>, hello: &Hello, lane: Lane) {
         LaneRole::Disk { index } => disk_tunnel(shared, lane, index, false),
         LaneRole::PackedDisk { index } => disk_tunnel(shared, lane, index, true),
         LaneRole::HeldDisk { index } => held_disk::serve_lane(shared, lane, index),
-        // It belongs to no session.
-        LaneRole::Gauge => refuse(lane, Refusal::Unknown),
+        // They belong to no session.
+        LaneRole::Gauge | LaneRole::Control => refuse(lane, Refusal::Unknown),
         LaneRole::KnownPages => known_pages::serve_lane(shared, lane),
         LaneRole::Fabric { provider } => fabric::serve_lane(shared, lane, provider),
     }

@@ -12,7 +12,7 @@ use super::handshake::{Handshake, Progress};
 use super::socket::{Socket, SocketOptions, listen, millis_until};
 use super::stream::{TlsStream, TlsWriter};
 use crate::lane::WriteHalf;
-use crate::{HELLO_BYTES_MAX, Incoming, LaneError, LinkError, Listener, PeerIdentity};
+use crate::{HELLO_BYTES_MAX, Incoming, LaneError, LinkError, Listener, PeerIdentity, quic};
 use rustls::ServerConfig;
 use rustls::server::UnbufferedServerConnection;
 use std::collections::{HashMap, VecDeque};
@@ -47,6 +47,8 @@ pub struct AcceptorOptions {
     /// Strangers at the same time; each costs a descriptor and at most about 300 KiB.
     pub strangers_max: usize,
     pub socket: SocketOptions,
+    /// Takes lanes over QUIC as well, by UDP at the same port, and as many strangers again.
+    pub quic: bool,
 }
 
 impl Default for AcceptorOptions {
@@ -56,6 +58,7 @@ impl Default for AcceptorOptions {
             handshake_timeout: Duration::from_secs(5),
             strangers_max: 128,
             socket: SocketOptions::default(),
+            quic: false,
         }
     }
 }
@@ -76,7 +79,7 @@ struct Lobby {
 }
 
 #[derive(Debug, Default)]
-struct Shared {
+pub(crate) struct Shared {
     lobby: Mutex<Lobby>,
     changed: Condvar,
 }
@@ -86,7 +89,21 @@ impl Shared {
         self.lobby.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn refuse(&self, from: SocketAddr, reason: String) {
+    pub(crate) fn announce(&self, from: SocketAddr, incoming: Incoming) {
+        let mut lobby = self.lock();
+        if lobby.arrivals.len() >= ARRIVALS_MAX {
+            drop(lobby);
+            self.refuse(from, "nobody takes the lanes that are here".to_owned());
+            return;
+        }
+        if !lobby.closed {
+            lobby.arrivals.push_back(incoming);
+        }
+        drop(lobby);
+        self.changed.notify_one();
+    }
+
+    pub(crate) fn refuse(&self, from: SocketAddr, reason: String) {
         let mut lobby = self.lock();
         lobby.refused_count += 1;
         if lobby.refusals.len() >= REFUSALS_MAX {
@@ -101,6 +118,7 @@ impl Shared {
 pub struct Acceptor {
     shared: Arc<Shared>,
     address: SocketAddr,
+    quic: Option<quic::Server>,
     wake: UnixStream,
     thread: Mutex<Option<JoinHandle<()>>>,
 }
@@ -121,6 +139,8 @@ impl Acceptor {
         let address = listener.local_addr().map_err(LinkError::Unreachable)?;
         let (wake, woken) = UnixStream::pair().map_err(LinkError::Unreachable)?;
         let shared = Arc::<Shared>::default();
+        let by_udp = || quic::Server::bind(address, credentials, options.clone(), shared.clone());
+        let quic = options.quic.then(by_udp).transpose()?;
         let mut hall = Hall {
             listener,
             woken,
@@ -135,7 +155,7 @@ impl Acceptor {
             .name("lane-acceptor".to_owned())
             .spawn(move || hall.run())
             .map_err(LinkError::Unreachable)?;
-        Ok(Self { shared, address, wake, thread: Mutex::new(Some(thread)) })
+        Ok(Self { shared, address, quic, wake, thread: Mutex::new(Some(thread)) })
     }
 
     /// Where it listens, with the port that was chosen.
@@ -180,6 +200,9 @@ impl Listener for Acceptor {
         lobby.arrivals.clear();
         drop(lobby);
         self.shared.changed.notify_all();
+        if let Some(quic) = &self.quic {
+            quic.close();
+        }
         let _ = self.wake.shutdown(std::net::Shutdown::Both);
         let thread = self.thread.lock().unwrap_or_else(PoisonError::into_inner).take();
         if let Some(thread) = thread {
@@ -400,10 +423,10 @@ impl Hall {
             Verdict::Stays(stage, waits_for) => {
                 self.strangers.push(Stranger { from, stage, waits_for, deadline });
             }
-            Verdict::Arrived(incoming) => self.announce(from, incoming),
+            Verdict::Arrived(incoming) => self.shared.announce(from, incoming),
             Verdict::Bundled(stream, identity, hello) => {
                 match self.bundles.take(*stream, identity, &hello) {
-                    Ok(Some(incoming)) => self.announce(from, incoming),
+                    Ok(Some(incoming)) => self.shared.announce(from, incoming),
                     Ok(None) => {}
                     Err(reason) => self.shared.refuse(from, reason.to_owned()),
                 }
@@ -424,20 +447,6 @@ impl Hall {
                 }
             }
         }
-    }
-
-    fn announce(&self, from: SocketAddr, incoming: Incoming) {
-        let mut lobby = self.shared.lock();
-        if lobby.arrivals.len() >= ARRIVALS_MAX {
-            drop(lobby);
-            self.shared.refuse(from, "nobody takes the lanes that are here".to_owned());
-            return;
-        }
-        if !lobby.closed {
-            lobby.arrivals.push_back(incoming);
-        }
-        drop(lobby);
-        self.shared.changed.notify_one();
     }
 
     fn take_connections(&mut self) {
@@ -476,16 +485,21 @@ impl Hall {
         }
     }
 
-    /// Sends away the oldest stranger of the address that holds most places.
     fn make_room(&mut self) {
-        let mut held = HashMap::<IpAddr, usize>::new();
-        for stranger in &self.strangers {
-            *held.entry(stranger.from.ip()).or_default() += 1;
-        }
-        let Some((busiest, _)) = held.into_iter().max_by_key(|&(_, count)| count) else { return };
-        if let Some(oldest) = self.strangers.iter().position(|s| s.from.ip() == busiest) {
+        if let Some(oldest) = oldest_of_busiest(self.strangers.iter().map(|s| s.from.ip())) {
             let stranger = self.strangers.remove(oldest);
             self.shared.refuse(stranger.from, "too many strangers at once".to_owned());
         }
     }
+}
+
+/// Who has to make room, of strangers in the order of their coming: the oldest one of the address
+/// that holds most places.
+pub(crate) fn oldest_of_busiest(mut from: impl Iterator<Item = IpAddr> + Clone) -> Option<usize> {
+    let mut held = HashMap::<IpAddr, usize>::new();
+    for address in from.clone() {
+        *held.entry(address).or_default() += 1;
+    }
+    let (busiest, _) = held.into_iter().max_by_key(|&(_, count)| count)?;
+    from.position(|address| address == busiest)
 }

@@ -13,7 +13,7 @@ use std::os::fd::AsRawFd;
 use std::time::Duration;
 
 /// Paths from this round trip on are long: there CUBIC pays for loss with most of the link.
-pub(super) const LONG_PATH_MIN: Duration = Duration::from_millis(1);
+pub(crate) const LONG_PATH_MIN: Duration = Duration::from_millis(1);
 
 /// The two that lanes choose between.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -146,6 +146,12 @@ impl Credentials {
         &self.revoked
     }
 
+    /// The same, for handshakes that fail rather than do without the post-quantum key agreement.
+    pub(crate) fn hybrid_only(&self) -> Self {
+        let kx_groups = vec![aws_lc_rs::kx_group::X25519MLKEM768];
+        Self { provider: Arc::new(CryptoProvider { kx_groups, ..provider() }), ..self.clone() }
+    }
+
     fn verifier(&self, expected: Expected) -> Result<Arc<PeerVerifier>, LinkError> {
         let client_chain = WebPkiClientVerifier::builder_with_provider(
             Arc::clone(&self.roots),
@@ -162,7 +168,7 @@ impl Credentials {
         }))
     }
 
-    pub(super) fn client_config(
+    pub(crate) fn client_config(
         &self,
         expected: PeerIdentity,
     ) -> Result<Arc<ClientConfig>, LinkError> {
@@ -180,7 +186,7 @@ impl Credentials {
         Ok(Arc::new(config))
     }
 
-    pub(super) fn server_config(&self, roles: Vec<String>) -> Result<Arc<ServerConfig>, LinkError> {
+    pub(crate) fn server_config(&self, roles: Vec<String>) -> Result<Arc<ServerConfig>, LinkError> {
         let mut config = ServerConfig::builder_with_provider(Arc::clone(&self.provider))
             .with_protocol_versions(&[&version::TLS13])
             .map_err(|e| unusable(&e))?

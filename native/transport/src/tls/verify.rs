@@ -45,7 +45,7 @@ fn refused(why: String) -> Error {
 }
 
 /// The one identity that a certificate carries; none, or more than one, is an error in words.
-pub(super) fn identity_of(certificate: &CertificateDer<'_>) -> Result<PeerIdentity, String> {
+pub(crate) fn identity_of(certificate: &CertificateDer<'_>) -> Result<PeerIdentity, String> {
     let (_, parsed) = X509Certificate::from_der(certificate)
         .map_err(|e| format!("the certificate can't be parsed: {e}"))?;
     let names = parsed

@@ -3,7 +3,7 @@
 #![allow(dead_code, reason = "each test binary uses its own part")]
 
 use novacron_transport::tls::{Acceptor, AcceptorOptions, Connector, Credentials, SocketOptions};
-use novacron_transport::{Incoming, Lane, Link, Listener, PeerIdentity};
+use novacron_transport::{Incoming, Lane, Link, Listener, PeerIdentity, quic};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PKCS_ED25519, SanType, SerialNumber,
@@ -101,6 +101,21 @@ pub(crate) fn tls_pair(options: AcceptorOptions, socket: SocketOptions) -> (Conn
     let connector =
         Connector::new(acceptor.address(), &source, &host_b, socket).expect("a connector");
     (connector, acceptor)
+}
+
+/// The same over QUIC; `way` answers where to dial for the listener's address.
+pub(crate) fn quic_pair(
+    options: AcceptorOptions,
+    way: impl FnOnce(std::net::SocketAddr) -> std::net::SocketAddr,
+) -> (quic::Connector, Acceptor) {
+    let authority = Authority::new();
+    let [source, target] =
+        ["host-a", "host-b"].map(|name| authority.credentials(&Wanted::host(name)));
+    let any_port = "127.0.0.1:0".parse().expect("an address");
+    let options = AcceptorOptions { quic: true, ..options };
+    let acceptor = Acceptor::bind(any_port, &target, options).expect("a listener");
+    let connector = quic::Connector::new(way(acceptor.address()), &source, target.identity());
+    (connector.expect("a connector"), acceptor)
 }
 
 /// Both ends of a new lane, the dialling one first.
