@@ -20,6 +20,9 @@ use std::time::{Duration, Instant};
 
 /// Longest wait for a further connection.
 const JOIN_WAIT_MAX: Duration = Duration::from_secs(5);
+/// And for the answer to its hello beyond that: the peer may have taken it into the lane already,
+/// which ends when it is given up.
+const ANSWER_WAIT_MAX: Duration = Duration::from_secs(30);
 /// What waits in a connection: enough for its next turn, and soon gone if it is slow, for all that
 /// comes after it waits at the target.
 const UNSENT_SECONDS: f64 = 0.01;
@@ -48,8 +51,9 @@ struct Queue {
     in_hand: usize,
     /// Connections that may carry; those beyond it rest.
     width: usize,
-    /// Connections that were begun.
+    /// Connections that were begun, and those of them that are not open yet.
     begun: usize,
+    joining: usize,
     /// The lane has more to send than the link takes, or once had.
     has_waited: bool,
     /// Limit of what waits in each connection; `None` while the lane does without blocks.
@@ -117,7 +121,7 @@ pub(in crate::tls) fn open(
     let TlsStream { reader, writer } = first;
     let writer = BundleWriter::new(Arc::clone(&outbox), writer).map_err(LinkError::Unreachable)?;
     for index in 1..width {
-        let (joined, outbox) = (outbox.join(deadline)?, Arc::clone(&outbox));
+        let (joined, outbox) = (outbox.join(deadline, Duration::ZERO)?, Arc::clone(&outbox));
         start("lane-n", move || outbox.carry_joined(index, joined))
             .map_err(LinkError::Unreachable)?;
     }
@@ -140,9 +144,10 @@ impl Outbox {
         words
     }
 
-    fn join(&self, deadline: Instant) -> Result<TlsStream, LinkError> {
+    fn join(&self, deadline: Instant, grace: Duration) -> Result<TlsStream, LinkError> {
         let mut stream = self.connector.connect_bundled(deadline)?;
-        greet(&mut stream, &self.greeting(JOINS, b""), deadline).map_err(LinkError::from_lane)?;
+        let greeting = self.greeting(JOINS, b"");
+        greet(&mut stream, &greeting, deadline + grace).map_err(LinkError::from_lane)?;
         stream.reader.socket().limit_unsent(UNSENT_BYTES_MIN);
         self.wires.add(stream.reader.socket());
         Ok(stream)
@@ -205,24 +210,31 @@ impl Outbox {
     }
 
     /// Lets so many connections carry, but at most `step` more, and twice as many as now: until the
-    /// next look other lanes may have shown that they need some. Answers whether that is all of
-    /// them. One that can't be opened is done without.
+    /// next look other lanes may have shown that they need some. Answers whether all of them
+    /// are open. One that can't be opened is done without.
     pub(super) fn set_width(self: &Arc<Self>, wanted: usize, step: usize) -> bool {
         let mut queue = lock(&self.queue);
         let width = wanted.min(queue.width + step.min(queue.width));
         self.resize(&mut queue, width);
         let missing = queue.begun..width.max(queue.begun);
         queue.begun = missing.end;
+        queue.joining += missing.len();
+        let is_reached = width == wanted && queue.joining == 0;
         drop(queue);
         for index in missing {
             let outbox = Arc::clone(self);
-            let _ = start("lane-n", move || {
-                if let Ok(joined) = outbox.join(Instant::now() + JOIN_WAIT_MAX) {
+            let started = start("lane-n", move || {
+                let joined = outbox.join(Instant::now() + JOIN_WAIT_MAX, ANSWER_WAIT_MAX);
+                lock(&outbox.queue).joining -= 1;
+                if let Ok(joined) = joined {
                     outbox.carry_joined(index, joined);
                 }
             });
+            if started.is_err() {
+                lock(&self.queue).joining -= 1;
+            }
         }
-        width == wanted
+        is_reached
     }
 
     fn resize(&self, queue: &mut Queue, width: usize) {
