@@ -35,7 +35,7 @@ describeInLab('behind a firewall a move', () => {
     expect(figures.transport).toEqual(transport);
   });
 
-  it.each([1])('goes on by QUIC after a cut of %i s', async (seconds) => {
+  it.each([1, 15])('goes on by QUIC after a cut of %i s', async (seconds) => {
     await dropIncoming(stage, allButUdp);
     const { sentAgain } = await moves.move({
       fault: `QUIC, cut for ${seconds} s`, phase: 'memory',

@@ -5,7 +5,7 @@ import type { MigrationPolicy, SessionOutcome } from '../../../contracts/migrati
 import type { ConvergenceDecision } from '../../data-plane/sessions.ts';
 
 /** A target that gives up ends its VMM before it says why, ms. */
-const targetReasonMs = 2_000;
+export const targetReasonMs = 2_000;
 
 /** A VMM is missed so long after its sockets are closed, ms. */
 const vmmMissedMs = 200;

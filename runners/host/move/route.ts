@@ -15,6 +15,7 @@ import type { TargetEndpoint, Transport, TransportReport } from '../../../contra
 import type { LaneRoute } from '../../data-plane/routes.ts';
 import type { SourceSession } from '../../data-plane/sessions.ts';
 import type { HostContext } from '../host-context.ts';
+import { targetReasonMs } from './give-up-cause.ts';
 import { openPeerLink, type Hello, type PeerLink } from './peer-link.ts';
 import type { SourceMove } from './source-move.ts';
 import {
@@ -51,6 +52,18 @@ async function tcpAnswers(to: LaneEndpoint, timeoutMs: number): Promise<boolean>
   const socket = connect(to.lanePort, to.laneAddress).on('error', () => undefined);
   return once(socket, 'connect', { signal: AbortSignal.timeout(timeoutMs) })
     .then(() => true, () => false).finally(() => socket.destroy());
+}
+
+const isCopying = ({ phase }: Attempt['move']): boolean =>
+  ['connecting', 'disk', 'memory'].includes(phase);
+
+/** Ends an attempt that can't hand over any more, before its rounds converge in vain. */
+async function endWithDiskLane({ move, session }: Attempt, link: PeerLink): Promise<void> {
+  while (isCopying(move) && !session.snapshot().hasLostDiskLane) {
+    await sleep(lookEveryMs, null, { ref: false });
+  }
+  await sleep(targetReasonMs, null, { ref: false });
+  if (isCopying(move)) link.close();
 }
 
 export class Route {
@@ -135,6 +148,7 @@ export class Route {
   async openFor(attempt: Attempt): Promise<PeerLink> {
     const link = await this.open(attempt.endpoint, attempt.hello, attempt.session);
     this.#compareWhenLossy(attempt, link).catch(this.noteFailure);
+    endWithDiskLane(attempt, link).catch(this.noteFailure);
     this.followPostCopy(attempt.session).catch(this.noteFailure);
     return link;
   }
@@ -148,12 +162,11 @@ export class Route {
   ): Promise<void> {
     const { engine, world, log } = this.#context;
     if (!this.#hasQuic || this.#report.reason !== 'default') return;
-    const isCopying = (): boolean => ['connecting', 'disk', 'memory'].includes(move.phase);
     let looks: LinkLook[] = [];
     let tcp: number | null = null;
     while (tcp === null) {
       await sleep(lookEveryMs, null, { ref: false });
-      if (!isCopying()) return;
+      if (!isCopying(move)) return;
       const { path, paused, bytesOnWire, bytesLeft } = session.snapshot();
       const { diskBytesTotal, diskBytesDone } = move.progress();
       looks = paused || session.isLimited ? [] : [...looks.slice(-lookCountMax), {
@@ -169,7 +182,7 @@ export class Route {
     this.#comparisons.set(this.#target, { report, atMs: world.nowMs() });
     log.info({ migration: hello.migration, transport: report }, 'transports were compared');
     if (report.name === 'tcp') session.explain(report);
-    else if (isCopying()) link.close();
+    else if (isCopying(move)) link.close();
   }
 
   /** Looks for another way whenever a post-copy stands still; ends when `session` is closed. */
