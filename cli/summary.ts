@@ -5,6 +5,7 @@ import { formatConnections } from '../contracts/link-connections.ts';
 import type { MigrationOutcome, TransferFigures } from '../contracts/migration.ts';
 import { formatEncoding } from '../contracts/page-encoding.ts';
 import { formatPath } from '../contracts/path-mode.ts';
+import { formatPostCopy } from '../contracts/post-copy.ts';
 import { formatRdma } from '../contracts/rdma.ts';
 import { formatTransport } from '../contracts/transport.ts';
 import { tornSentence } from '../contracts/torn-hand-over.ts';
@@ -81,6 +82,7 @@ function figuresOf(outcome: MigrationOutcome): {
       ...(figures.bytesHeld === undefined ? {} : { bytesHeld: figures.bytesHeld }),
       totalMs: figures.totalMs, downtimeMs: figures.downtimeMs, downtimePartsMs: parts,
       postCopyFaults: figures.postCopyFaults, convergence: figures.convergence,
+      ...(figures.postCopyStalls === undefined ? {} : { postCopyStalls: figures.postCopyStalls }),
       digest, epochBefore, epochAfter, ...(exactness === undefined ? {} : { exactness }),
       ...(encoding === undefined ? {} : { encoding }), ...(path === undefined ? {} : { path }),
       ...(connections === undefined ? {} : { connections }),
@@ -105,7 +107,7 @@ function figuresOf(outcome: MigrationOutcome): {
       ...Object.entries(parts).map(([field, value]) =>
         `    ${partName(field).padEnd(widest)}  ${value.toFixed(2).padStart(9)} ms`),
       ...predictionLine(figures),
-      ...(figures.postCopyFaults > 0 ? [`  post-copy  ${figures.postCopyFaults} faults`] : []),
+      ...(figures.postCopyFaults > 0 ? [`  post-copy  ${formatPostCopy(figures)}`] : []),
       ...(exactness === undefined ? [] : [exactnessLine(exactness)]),
       `  owner      ${outcome.source} → ${outcome.target}, epoch ${epochText(epochBefore)} → `
         + epochText(epochAfter),

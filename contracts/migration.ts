@@ -7,6 +7,7 @@ import type { FarTarget } from './far-target.ts';
 import type { HostName, Incarnation, MigrationId, RequestId, VmName } from './identity.ts';
 import type { TransferRecord } from './ownership.ts';
 import type { PathPolicy } from './path-mode.ts';
+import type { PostCopyFigures, PostCopyStalls } from './post-copy.ts';
 import type { MoveOutlook, MovePrediction } from './prediction.ts';
 import type { RunningVm, VmRunState } from './runner.ts';
 import type { CarriedMove, TornHandOvers } from './torn-hand-over.ts';
@@ -98,7 +99,7 @@ export interface TotalParts {
 }
 
 /** Figures of a finished or running transfer. Bytes are counted at the socket. */
-export interface TransferFigures extends CarriageReport {
+export interface TransferFigures extends CarriageReport, PostCopyFigures {
   /** The source session's start until the hand-over is closed; pages of a post-copy come later. */
   readonly totalMs: number;
   /** They sum to `totalMs`; null where the session could not be asked. */
@@ -113,7 +114,6 @@ export interface TransferFigures extends CarriageReport {
   readonly diskBytesSent: number;
   /** Compared, not sent: the target held them. Absent in what older runners report. */
   readonly bytesHeld?: number;
-  readonly postCopyFaults: number;
   /** The most of its CPU time that the guest has lost; absent: none. */
   readonly throttlePercent?: number;
   readonly convergence: string;
@@ -369,7 +369,7 @@ export interface HostActivities {
   verifyTarget(input: StepInput): Promise<{
     readonly digest: string;
     /** Absent in what older runners answer. */
-    readonly exactness?: ExactnessReport;
+    readonly exactness?: ExactnessReport; readonly stalls?: PostCopyStalls | null;
     readonly since?: SinceStart;
   }>;
   /**

@@ -11,6 +11,7 @@ import type { HostName } from '../contracts/identity.ts';
 import type {
   LateFigures, MigrationOutcome, SinceStart, StepInput, TransferFigures,
 } from '../contracts/migration.ts';
+import type { PostCopyStalls } from '../contracts/post-copy.ts';
 import type { Compensations } from './compensation.ts';
 import { failureOf } from './failure-of.ts';
 import { carryOn } from './lost-sessions.ts';
@@ -60,6 +61,7 @@ interface Verified {
   readonly epochAfter: number;
   /** Absent where nobody could be asked any more. */
   readonly exactness?: ExactnessReport;
+  readonly stalls?: PostCopyStalls | null;
   readonly since?: SinceStart;
   readonly failedOverTo?: HostName;
 }
@@ -82,7 +84,7 @@ export async function verifyAndSettle(
     throw error;
   });
   if (told === null) return verifyAndSettle(step, enterSettle, true);
-  const { digest, exactness, since } = told;
+  const { digest, exactness, since, stalls = null } = told;
   const { epochAfter } = ledger;
   // The ledger has ended it in another way than by Settle, or will.
   if (since !== undefined && since.code !== 'vm/stopped-itself') {
@@ -93,7 +95,8 @@ export async function verifyAndSettle(
       'migration/digest', `target ${digest.slice(0, 16)}, ledger ${ledger.digest.slice(0, 16)}`,
     ));
   }
-  const verified = { digest, epochAfter, ...(exactness === undefined ? {} : { exactness }) };
+  const verified = {
+    digest, epochAfter, stalls, ...(exactness === undefined ? {} : { exactness }) };
   if (exactness?.kind === 'damaged') return verified;
   enterSettle();
   const settled = await decidingSteps.settleMigration(step);
@@ -187,7 +190,7 @@ export async function goForward(
       return { ...named, kind: 'failed', failure: since, runsOn, compensationFailures: warnings };
     }
     return {
-      ...named, kind: 'completed', figures: withLateFigures(figures, late), digest,
+      ...named, kind: 'completed', figures: withLateFigures(figures, late, told.stalls), digest,
       epochBefore: epoch, epochAfter,
       warnings: since === undefined ? warnings : [since, ...warnings],
       ...(exactness === undefined ? {} : { exactness }),

@@ -455,6 +455,13 @@ export interface NativeSourceSnapshot {
   failure: NativeFailure | null
 }
 
+export interface NativeStalls {
+  count: number
+  p50Ms: number
+  p99Ms: number
+  longestMs: number
+}
+
 /** What a target has agreed to, as in sessions.ts. */
 export interface NativeTargetKnows {
   shortLists: boolean
@@ -489,6 +496,7 @@ export interface NativeTargetSnapshot {
   ioSequence: Array<number>
   missingPages: number
   postCopyFaults: number
+  stalls: NativeStalls | null
   diskDigests: Array<string>
   pagesCompared: number
   failure: NativeFailure | null

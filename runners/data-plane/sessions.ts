@@ -8,6 +8,7 @@ import type { ExactnessMode, ImageComparison } from '../../contracts/exactness.t
 import type { LinkConnections } from '../../contracts/link-connections.ts';
 import type { PageEncoding } from '../../contracts/page-encoding.ts';
 import type { PathMode, PathReport } from '../../contracts/path-mode.ts';
+import type { PostCopyStalls } from '../../contracts/post-copy.ts';
 import type { MoveOutlook } from '../../contracts/prediction.ts';
 import type { RdmaNetwork, RdmaReport } from '../../contracts/rdma.ts';
 import type { TransportReport } from '../../contracts/transport.ts';
@@ -133,6 +134,7 @@ export interface TargetSnapshot {
   readonly ioSequence: readonly number[];
   readonly missingPages: Pages;
   readonly postCopyFaults: number;
+  readonly stalls: PostCopyStalls | null;
   readonly diskDigests: readonly string[];
   readonly pagesCompared: Pages;
   readonly failure: { readonly code: string; readonly detail: string } | null;

@@ -222,7 +222,7 @@ export class TargetMoves {
       const since = await sinceStart(this.#context, input);
       if (since !== null) return since;
       if (outcome.kind === 'running') {
-        return { digest: outcome.digest, exactness: outcome.exactness };
+        return { digest: outcome.digest, exactness: outcome.exactness, stalls: outcome.stalls };
       }
       const left = await readEntry(this.#context.world, input.vm);
       // The guest runs, its pages are still to come: the sweep takes it up, the step comes again.

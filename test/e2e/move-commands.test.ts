@@ -5,6 +5,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, afterEach, beforeAll, expect, it } from 'vitest';
+import { formatPostCopy } from '../../contracts/post-copy.ts';
 import { timing } from '../../contracts/limits.ts';
 import type { MigrationPolicy } from '../../contracts/migration.ts';
 import { mib } from '../../contracts/units.ts';
@@ -158,7 +159,8 @@ describeInLab('commands to a move that runs', () => {
       stage.command(migration, { kind: 'cancel', by: 'the test' }));
     expect(refused).toBe('migration/past-return');
     const ended = await completed(outcome);
-    console.info(`post-copy: ${ended.figures.postCopyFaults} faults, `
+    expect(ended.figures.postCopyStalls?.p50Ms).toBeGreaterThan(0);
+    console.info(`post-copy: ${formatPostCopy(ended.figures)}, `
       + `downtime ${ended.figures.downtimeMs.toFixed(1)} ms, ${ended.figures.totalMs} ms in all`);
     await guest.expectAt(target, before, 1);
   });

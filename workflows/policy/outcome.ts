@@ -3,6 +3,7 @@ import { failureReport } from '../../contracts/failures.ts';
 import type { FailureCode, FailureReport } from '../../contracts/failures.ts';
 import type { HostName } from '../../contracts/identity.ts';
 import type { LateFigures, SessionOutcome, TransferFigures } from '../../contracts/migration.ts';
+import type { PostCopyStalls } from '../../contracts/post-copy.ts';
 
 /** Forward: the ledger has committed. Back: it has not, and what was done is undone. */
 export type Way =
@@ -29,12 +30,14 @@ export const unknownFigures: TransferFigures = {
 
 /**
  * The figures with what was still sent after the hand-over; null when the session was gone by then,
- * and undefined in what older runners answered.
+ * and undefined in what older runners answered. `stalls` are the target's.
  */
 export const withLateFigures = (
   figures: TransferFigures, late: LateFigures | null | undefined,
+  stalls: PostCopyStalls | null = null,
 ): TransferFigures => ({
   ...figures,
+  ...(stalls === null ? {} : { postCopyFaults: stalls.count, postCopyStalls: stalls }),
   bytesOnWire: Math.max(figures.bytesOnWire, late?.bytesOnWire ?? 0),
   memoryBytesSent: Math.max(figures.memoryBytesSent, late?.memoryBytesSent ?? 0),
 });

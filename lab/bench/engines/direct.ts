@@ -359,7 +359,7 @@ function reportOf(seen: {
       workflowMs: Math.round(workflowMs), ...diskPhase, ...seenHeld,
       ownDowntimeMs: figures.downtimeMs,
       downtimePartsMs: figures.downtimeParts, bytesOnWire: figures.bytesOnWire,
-      bytesHeld: figures.bytesHeld,
+      bytesHeld: figures.bytesHeld, postCopyStalls: figures.postCopyStalls,
       postCopyFaults: figures.postCopyFaults, convergence: figures.convergence, exactness,
       encoding: figures.encoding, predicted: figures.predicted,
     },

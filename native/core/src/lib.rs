@@ -12,10 +12,12 @@ pub mod hello;
 pub mod pacing;
 pub mod pages;
 pub mod path_mode;
+pub mod prefetch;
 pub mod progress;
 pub mod prospect;
 pub mod push_limit;
 pub mod share_limit;
+pub mod stalls;
 
 /// Bytes of a guest page. Both sides track 4 KiB pages, whatever backs them.
 pub const PAGE_BYTES: usize = 4096;

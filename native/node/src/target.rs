@@ -81,6 +81,14 @@ pub struct NativeMemoryRecord {
 }
 
 #[napi(object, use_nullable = true)]
+pub struct NativeStalls {
+    pub count: f64,
+    pub p50_ms: f64,
+    pub p99_ms: f64,
+    pub longest_ms: f64,
+}
+
+#[napi(object, use_nullable = true)]
 pub struct NativeTargetSnapshot {
     pub state: String,
     pub lanes_connected: f64,
@@ -90,6 +98,7 @@ pub struct NativeTargetSnapshot {
     pub io_sequence: Vec<f64>,
     pub missing_pages: f64,
     pub post_copy_faults: f64,
+    pub stalls: Option<NativeStalls>,
     pub disk_digests: Vec<String>,
     pub pages_compared: f64,
     pub failure: Option<NativeFailure>,
@@ -116,6 +125,11 @@ impl From<TargetSnapshot> for NativeTargetSnapshot {
             device_state_bytes: look.device_bytes as f64,
             io_sequence: look.io_sequence.into_iter().map(|count| count as f64).collect(),
             missing_pages: look.missing_pages as f64,
+            stalls: look.stalls.map(|stalls| {
+                let [p50_ms, p99_ms, longest_ms] = [stalls.p50, stalls.p99, stalls.longest]
+                    .map(|time| time.as_micros() as f64 / 1e3);
+                NativeStalls { count: stalls.count as f64, p50_ms, p99_ms, longest_ms }
+            }),
             post_copy_faults: look.faults as f64,
             disk_digests: look.disk_digests.into_iter().map(digest_hex).collect(),
             pages_compared: look.compared_pages as f64,

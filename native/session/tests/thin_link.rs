@@ -66,6 +66,21 @@ fn a_fault_does_not_queue_behind_the_push() {
 }
 
 #[test]
+fn a_guest_that_walks_through_missing_pages_waits_for_few_of_them() {
+    // Nothing is pushed before `serve_post_copy`: whatever comes, comes by a fault.
+    let (lab, _link, attempt) = post_copy(64 << 20, 1_000);
+    for page in 0..600 {
+        assert_eq!(attempt.incoming.read_page(page), lab.guest.read_page(page), "page {page}");
+    }
+    let whole = attempt.source.serve_post_copy();
+    assert_eq!(whole.wait().expect("served"), attempt.target.whole().wait().expect("whole"));
+    assert_equal(&lab.guest, &attempt.incoming);
+    let stalls = attempt.target.snapshot().stalls.expect("the first page was waited for");
+    println!("600 pages: {stalls:?}");
+    assert!(stalls.count < 100, "{stalls:?}");
+}
+
+#[test]
 #[ignore = "figures: run with --release --ignored --nocapture"]
 fn figures_of_faults_over_a_thin_link() {
     let pages = 40_000;

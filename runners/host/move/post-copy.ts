@@ -54,7 +54,7 @@ export class ResumedTarget {
         log.info({ epoch }, 'every page is here');
         const detail = 'the runner of the target was replaced in post-copy';
         const exactness = plainReport('unverified', detail);
-        return { kind: 'running', digest, epoch, exactness } as const;
+        return { kind: 'running', digest, epoch, exactness, stalls: null } as const;
       },
       (error: unknown) => {
         this.#stage = 'ended';

@@ -10,6 +10,7 @@ import type {
 import { CodedError, type FailureCode } from '../../../contracts/failures.ts';
 import type { HostName, MigrationId, VmName } from '../../../contracts/identity.ts';
 import type { TransferRecord, VmEntry } from '../../../contracts/ownership.ts';
+import type { PostCopyStalls } from '../../../contracts/post-copy.ts';
 import type { MemoryRecord, TargetSession } from '../../data-plane/sessions.ts';
 import { CheckLooks } from './check-looks.ts';
 import { requireEqualBlocks, requireEqualDisks } from './disk-check.ts';
@@ -49,6 +50,7 @@ export type TakeOver =
       readonly digest: string;
       readonly epoch: number;
       readonly exactness: ExactnessReport;
+      readonly stalls: PostCopyStalls | null;
     }
   | { readonly kind: 'gave-up'; readonly code: FailureCode; readonly detail: string };
 
@@ -341,6 +343,7 @@ export class TargetMove {
     const { session, vmm, gates, world, vm, migration, source, log } = this.#options;
     try {
       await session.waitWhole();
+      const { stalls } = session.snapshot();
       const note = {
         version: 1, migration, side: 'target', epoch: epoch - 1, peer: source,
       } as const;
@@ -352,7 +355,7 @@ export class TargetMove {
           ? { ...note, stage: 'open' } : { ...note, stage: 'damaged', exactness: report }),
       });
       this.#isChecked = true;
-      this.#outcome.resolve({ kind: 'running', digest: this.#digest, epoch, exactness });
+      this.#outcome.resolve({ kind: 'running', digest: this.#digest, epoch, exactness, stalls });
     } catch (error) {
       const coded = error instanceof CodedError ? error : null;
       this.#stage = 'ended';

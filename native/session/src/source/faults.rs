@@ -9,6 +9,7 @@ use novacron_core::digest::MissingHasher;
 use novacron_core::frame::Frame;
 use novacron_core::hello::LaneRole;
 use novacron_core::pages::PageSet;
+use novacron_core::prefetch::Prefetch;
 use novacron_core::{CHUNK_BYTES, CHUNK_PAGES, PAGE_BYTES};
 use novacron_delta::{Codec, Encoder};
 use novacron_guest_memory::is_zero_page;
@@ -69,7 +70,7 @@ fn serve_lane(shared: &Shared, lane: Lane, told: &mut bool) -> Result<(), Failur
     let mut server = PageServer::default();
     loop {
         match frames.next()? {
-            (_, Frame::Fault { page }) => server.send(shared, &mut writer, page)?,
+            (_, Frame::Fault { page }) => server.answer(shared, &mut writer, page)?,
             (_, Frame::Listed { chunk, listed, open }) => take_list(shared, chunk, &listed, &open)?,
             (_, Frame::ListEnd) => end_list(shared)?,
             (_, Frame::Whole { digest }) => return take_whole(shared, digest),
@@ -160,44 +161,67 @@ fn take_whole(shared: &Shared, digest: u128) -> Result<(), Failure> {
 #[derive(Default)]
 struct PageServer {
     encoder: Encoder,
+    prefetch: Prefetch,
+    pages: Vec<u8>,
     out: Vec<u8>,
 }
 
 impl PageServer {
-    fn send(&mut self, shared: &Shared, writer: &mut LaneWriter, page: u64) -> Result<(), Failure> {
-        let inside = page < shared.memory.length() / PAGE_BYTES as u64;
-        if !shared.target_runs() || !inside || !shared.listed.contains(page) {
+    /// Sends the page, then its neighbours that are not on their way yet. What a broken lane loses
+    /// of them is in the target's list when the lane opens again.
+    fn answer(
+        &mut self,
+        shared: &Shared,
+        writer: &mut LaneWriter,
+        page: u64,
+    ) -> Result<(), Failure> {
+        let page_count = shared.memory.length() / PAGE_BYTES as u64;
+        if !shared.target_runs() || page >= page_count || !shared.listed.contains(page) {
             let detail = "a fault for a page that is not missing";
             return Err(Failure::new(FailureCode::LinkRefused, detail));
         }
+        shared.missing.remove(page);
+        shared.figures.faults.fetch_add(1, Ordering::Relaxed);
+        self.send(shared, writer, &[page])?;
+        let take = |page: &u64| *page < page_count && shared.missing.remove(*page);
+        let neighbours: Vec<u64> = self.prefetch.window(page).filter(take).collect();
+        neighbours
+            .chunk_by(|one, next| one / CHUNK_PAGES as u64 == next / CHUNK_PAGES as u64)
+            .try_for_each(|pages| self.send(shared, writer, pages))
+    }
+
+    /// One frame of pages of one chunk, ascending.
+    fn send(
+        &mut self,
+        shared: &Shared,
+        writer: &mut LaneWriter,
+        pages: &[u64],
+    ) -> Result<(), Failure> {
+        let (mut data, mut zero) = (PageSet::EMPTY, PageSet::EMPTY);
         let mut bytes = [0; PAGE_BYTES];
-        shared.memory.read(&mut bytes, page * PAGE_BYTES as u64)?;
-        let mut set = PageSet::EMPTY;
-        set.insert(page as usize % CHUNK_PAGES);
-        let chunk = page / CHUNK_PAGES as u64;
-        self.out.clear();
-        if is_zero_page(&bytes) {
-            Frame::Pages { chunk, data: PageSet::EMPTY, zero: set, bytes: &[] }
-                .encode(0, &mut self.out);
-        } else {
-            let (data, zero) = (set, PageSet::EMPTY);
-            // Where the lanes gain by encoding, a vCPU waits less for a third of a page as well.
-            let is_encoding = shared.encoding.codec() != Codec::None;
-            let codec = if is_encoding { Codec::Zstd1 } else { Codec::None };
-            let frame = match codec.coding().zip(self.encoder.encode(codec, &bytes)) {
-                Some((coding, bytes)) => {
-                    let held = PageSet::EMPTY;
-                    Frame::Encoded { chunk, coding, data, zero, held, bytes }
-                }
-                None => Frame::Pages { chunk, data, zero, bytes: &bytes },
-            };
-            frame.encode(0, &mut self.out);
+        self.pages.clear();
+        for &page in pages {
+            shared.memory.read(&mut bytes, page * PAGE_BYTES as u64)?;
+            if is_zero_page(&bytes) {
+                zero.insert(page as usize % CHUNK_PAGES);
+                continue;
+            }
+            data.insert(page as usize % CHUNK_PAGES);
+            self.pages.extend_from_slice(&bytes);
             let count = |_, value| shared.count_late(page, value);
             shared.hasher().contributions(&bytes, &[page], count);
         }
-        shared.missing.remove(page);
+        // Where the lanes gain by encoding, a vCPU waits less for a third of a page as well.
+        let is_encoding = shared.encoding.codec() != Codec::None;
+        let codec = if is_encoding { Codec::Zstd1 } else { Codec::None };
+        let (chunk, held) = (pages[0] / CHUNK_PAGES as u64, PageSet::EMPTY);
+        let frame = match codec.coding().zip(self.encoder.encode(codec, &self.pages)) {
+            Some((coding, bytes)) => Frame::Encoded { chunk, coding, data, zero, held, bytes },
+            None => Frame::Pages { chunk, data, zero, bytes: &self.pages },
+        };
+        self.out.clear();
+        frame.encode(0, &mut self.out);
         shared.pacer.spend(self.out.len() as u64);
-        shared.figures.faults.fetch_add(1, Ordering::Relaxed);
         writer.write_all(&self.out)?;
         writer.flush()?;
         Ok(())

@@ -7,13 +7,15 @@
 //! whichever is earlier. Faults stay registered as long as the check tracks writes, also when no
 //! page is missing any more: the kernel can't end one without the other.
 
+use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use novacron_core::digest::{MissingHasher, PageHasher};
 use novacron_core::frame::{Frame, Refusal};
 use novacron_core::pages::PageSet;
+use novacron_core::stalls::{StallHistogram, StallSummary};
 use novacron_core::{CHUNK_BYTES, CHUNK_PAGES, PAGE_BYTES};
 use novacron_guest_memory::{
     FaultMode, GuestMapping, Marks, Resolution, Userfault, pages_mapped_by,
@@ -118,6 +120,9 @@ pub(crate) struct FaultServer {
     claimed: PageBits,
     present: PageBits,
     requested: PageBits,
+    /// Since when each page is waited for.
+    waiting: Mutex<HashMap<u64, Instant>>,
+    stalls: Mutex<StallHistogram>,
     left: AtomicU64,
     late_sum: Mutex<u128>,
     active: Mutex<Option<Arc<Active>>>,
@@ -137,6 +142,8 @@ impl FaultServer {
             claimed: bits(),
             present: bits(),
             requested: bits(),
+            waiting: Mutex::default(),
+            stalls: Mutex::default(),
             left: AtomicU64::new(0),
             late_sum: Mutex::new(0),
             active: Mutex::new(None),
@@ -152,6 +159,19 @@ impl FaultServer {
     /// Gives up what a successor may need; who works with it just now does so to the end.
     pub(crate) fn let_go(&self) {
         lock(&self.active).take();
+    }
+
+    /// The waits for missing pages that are over; `None` without one.
+    pub(crate) fn stalls(&self) -> Option<StallSummary> {
+        lock(&self.stalls).summary()
+    }
+
+    /// These pages are mapped: whoever has waited for one goes on.
+    fn end_stalls(&self, pages: impl IntoIterator<Item = u64>) {
+        let mut waiting = lock(&self.waiting);
+        for since in pages.into_iter().filter_map(|page| waiting.remove(&page)) {
+            lock(&self.stalls).add(since.elapsed());
+        }
     }
 
     fn active(&self) -> Option<Arc<Active>> {
@@ -223,14 +243,16 @@ fn serve_faults(shared: &Arc<Shared>, active: &Active) {
         shared.figures.faults.fetch_add(wanted.len() as u64, Ordering::Relaxed);
         for (page, address) in wanted {
             if !server.present.contains(page) && server.requested.insert(page) {
+                lock(&server.waiting).insert(page, Instant::now());
                 request(server, page);
             }
             // A page that came between the two looks was not mapped by whoever brought it, if it
             // is all zero: nobody had asked for it then.
-            if server.present.contains(page)
-                && let Err(failure) = map_page(shared, active, page, address)
-            {
-                return shared.fail(failure);
+            if server.present.contains(page) {
+                if let Err(failure) = map_page(shared, active, page, address) {
+                    return shared.fail(failure);
+                }
+                server.end_stalls([page]);
             }
         }
     }
@@ -381,6 +403,7 @@ pub(crate) fn install(
     for (first, count) in new.runs() {
         map_run(shared, &active, first_page + first as u64, count as u64)?;
     }
+    server.end_stalls(new.iter().map(|page| first_page + page as u64));
     let count = new.count() as u64;
     shared.figures.received_pages.fetch_add(count, Ordering::Relaxed);
     if server.left.fetch_sub(count, Ordering::AcqRel) == count {

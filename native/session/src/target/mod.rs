@@ -19,6 +19,7 @@ use novacron_core::digest::{DigestKey, MissingHasher, PageHasher};
 use novacron_core::frame::{Frame, Refusal};
 use novacron_core::hello::{Hello, LaneRole};
 use novacron_core::pages::{PageSet, lane_of_chunk};
+use novacron_core::stalls::StallSummary;
 use novacron_core::{CHUNK_BYTES, CHUNK_PAGES, MEMORY_BYTES_MAX, PAGE_BYTES};
 use novacron_disk::{GateOptions, HELD_BLOCK_BYTES};
 use novacron_fabric::Provider;
@@ -99,6 +100,7 @@ pub struct TargetSnapshot {
     pub io_sequence: Vec<u64>,
     pub missing_pages: u64,
     pub faults: u64,
+    pub stalls: Option<StallSummary>,
     /// Sums over each disk's answered writes.
     pub disk_digests: Vec<u128>,
     /// Of the image check so far.
@@ -491,6 +493,7 @@ impl TargetSession {
             disk_digests: shared.disks.digests(),
             missing_pages,
             faults: shared.figures.faults.load(Ordering::Relaxed),
+            stalls: shared.faults.stalls(),
             compared_pages: shared.check.compared_pages(),
             failure,
         }
