@@ -38,6 +38,9 @@ const BUSY_PAGES_MIN: usize = 4;
 /// Pages of one pushed frame: 128 KiB are 6 ms of a 20 MB/s link, which a fault may wait.
 const PUSH_PAGES_MAX: usize = 32;
 
+/// No lane gets so far, and counting on from here can't overflow.
+const SEQUENCE_MAX: u64 = u64::MAX / 2;
+
 /// Why a lane stopped serving.
 enum Stop {
     /// The connection is gone; the session goes on.
@@ -126,7 +129,7 @@ impl LaneSender {
         reader.set_deadline(Some(Instant::now() + OPEN_WAIT_MAX));
         let mut frames = FrameReader::new(reader);
         let applied = match frames.next() {
-            Ok((applied, Frame::Resume { key })) => match self.shared.agree_on(key) {
+            Ok((applied @ ..=SEQUENCE_MAX, Frame::Resume { key })) => match self.shared.agree_on(key) {
                 Ok(()) => applied,
                 Err(failure) => {
                     self.shared.fail(failure);
@@ -142,7 +145,7 @@ impl LaneSender {
                 return Stop::Ended;
             }
             Ok(_) => {
-                self.shared.fail(Failure::new(FailureCode::LinkRefused, "no resume frame"));
+                self.shared.fail(Failure::new(FailureCode::LinkRefused, "no valid resume frame"));
                 return Stop::Ended;
             }
             Err(_) => return Stop::Broken(LaneError::Truncated),

@@ -128,7 +128,10 @@ impl Taker<'_> {
     fn take(&self, chunk: u64, offer: Offer) -> Result<(PageSet, Offer), Failure> {
         let existing = pages_of_chunk(chunk as usize, self.shared.memory.length());
         let is_early = self.shared.lanes.get().is_none() || self.shared.wait_prepared().is_err();
-        if is_early || offer.iter().any(|(page, _)| !existing.contains(*page)) {
+        // After the last final marker the guest may run; that marker waits for this offer.
+        let finals = lock(&self.shared.finals);
+        let is_late = self.shared.lanes.get().is_some_and(|lanes| lanes.len() == *finals);
+        if is_early || is_late || offer.iter().any(|(page, _)| !existing.contains(*page)) {
             let detail = "an offer of pages that are not to be sent";
             return Err(Failure::new(FailureCode::LinkRefused, detail));
         }
