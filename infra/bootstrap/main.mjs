@@ -1,5 +1,5 @@
 // `node infra/bootstrap/main.mjs [--json] [--then THING] [-- ARGUMENTS]`, THING one of
-// demo, test, cluster, long, bench, faults, soak, sim, histories, attack, models, ready
+// demo, test, cluster, long, bench, faults, soak, sim, histories, attack, fuzz, models, ready
 //
 // Makes a fresh machine ready and then runs the next thing on Node 24. Runs on Node 20 or newer
 // with nothing installed. Decides the order of the set-up; what a step does is in steps.mjs.
@@ -25,6 +25,7 @@ const nextThings = {
   sim: ['cli/main.ts', 'sim'],
   histories: ['cli/main.ts', 'histories'],
   attack: ['cli/main.ts', 'attack'],
+  fuzz: ['lab/fuzz/main.ts'],
   test: ['infra/bootstrap/gate.mjs', 'test'],
   cluster: ['infra/bootstrap/gate.mjs', 'cluster'],
   long: ['infra/bootstrap/gate.mjs', 'long'],

@@ -177,6 +177,7 @@ const stepsOfPart = {
   sim: (words) =>
     (words.some((word) => /\b(raft|ledger|gossip)$/.test(word)) ? addonSteps : scriptSteps),
   attack: () => scriptSteps,
+  fuzz: () => [...scriptSteps, 'kernel', 'tools', 'system packages'],
   histories: () => addonSteps,
 };
 

@@ -12,6 +12,7 @@ import { seriesPages } from '../../lab/bench/kept-series.ts';
 import { coveragePage } from '../../lab/faults/coverage-page.ts';
 import { linkPage } from '../../lab/faults/link/results.ts';
 import { sitesPage } from '../../lab/faults/sites/results.ts';
+import { fuzzPage } from '../../lab/fuzz/results.ts';
 import { hostProgram } from '../../runners/host/local-cli.ts';
 
 const resultsOf = (name) =>
@@ -22,6 +23,7 @@ const pages = {
   'docs/measurements/faults.md': coverage('faults', 'What the fault campaign has covered'),
   'docs/measurements/faults-group.md':
     coverage('faults-group', 'What the fault campaign has covered with a ledger of three members'),
+  'docs/measurements/fuzz.md': fuzzPage(resultsOf('fuzz')),
   'docs/measurements/faults-link.md': linkPage(resultsOf('faults-link')),
   'docs/measurements/faults-sites.md': sitesPage(resultsOf('faults-sites')),
   ...linkPages(resultsOf('links')),

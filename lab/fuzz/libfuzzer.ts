@@ -1,0 +1,75 @@
+/** Builds the targets of native/fuzz with coverage, and gives one of them a turn in libFuzzer. */
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdirSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { runCommand } from '../command.ts';
+import { cacheDirectory, projectRoot } from '../guest-image.ts';
+import { readOutput } from './results.ts';
+import type { FuzzLine } from './results.ts';
+
+const corpus = join(cacheDirectory, 'fuzz/corpus');
+/** Inputs that crashed are kept here. */
+export const crashesFolder = join(cacheDirectory, 'fuzz/crashes');
+
+/** A first build compiles the crates of others, too. */
+const buildMsMax = 3_600_000;
+/** An input has room for two TLS records; a minute for one is a hang, a GiB a bomb. */
+const limits = ['-max_len=32768', '-timeout=60', '-rss_limit_mb=1024'];
+/** The end of the output holds the figures, and the crash. */
+const keptCharactersMax = 100_000;
+/** USER_HZ, the same on every Linux. */
+const ticksPerSecond = 100;
+
+/** Builds the program and writes the seeds. Failure: internal, with cargo's last words. */
+export async function buildFuzzer(): Promise<{ program: string; targets: string[] }> {
+  const native = join(projectRoot, 'native');
+  const built = await runCommand([
+    'cargo', 'build', '--manifest-path', join(native, 'Cargo.toml'), '--release',
+    '--target', 'host-tuple', '--workspace', '--features', 'novacron-fuzz/libfuzzer',
+    '--example', 'libfuzzer', '--message-format', 'json-render-diagnostics',
+  ], {
+    timeoutMs: buildMsMax,
+    environment: { RUSTC_WORKSPACE_WRAPPER: join(native, 'fuzz/instrument.sh') },
+  });
+  const [, program = ''] = /"executable":"([^"]+\/libfuzzer)"/.exec(built) ?? [];
+  mkdirSync(crashesFolder, { recursive: true });
+  const names = await runCommand([program], { environment: { NOVACRON_FUZZ_SEEDS: corpus } });
+  return { program, targets: names.trim().split('\n') };
+}
+
+/** Null when the process is gone. */
+function cpuSecondsOf(pid: number | undefined): number | null {
+  try {
+    const stat = readFileSync(`/proc/${pid}/stat`, 'utf8');
+    const [user, system] = stat.slice(stat.lastIndexOf(')') + 2).split(' ').slice(11);
+    return (Number(user) + Number(system)) / ticksPerSecond;
+  } catch {
+    return null;
+  }
+}
+
+/** Fuzzes until the turn's CPU time is used, however long a busy machine takes for that. */
+export async function fuzzTurn({ program, target, seed, cpuSecondsMax, signal }: {
+  readonly program: string; readonly target: string; readonly seed: number;
+  readonly cpuSecondsMax: number; readonly signal: AbortSignal;
+}): Promise<Omit<FuzzLine, 'kind' | 'commit'>> {
+  const child = spawn(program, [
+    ...limits, `-seed=${seed}`, '-print_final_stats=1',
+    `-artifact_prefix=${crashesFolder}/${target}-`, join(corpus, target),
+  ], {
+    env: { ...process.env, NOVACRON_FUZZ_TARGET: target }, stdio: ['ignore', 'ignore', 'pipe'],
+    signal,
+  });
+  let [output, cpuSeconds] = ['', 0];
+  child.stderr.setEncoding('utf8').on('data', (text: string) => {
+    output = (output + text).slice(-keptCharactersMax);
+  });
+  const looking = setInterval(() => {
+    cpuSeconds = cpuSecondsOf(child.pid) ?? cpuSeconds;
+    // libFuzzer ends after the input at hand.
+    if (cpuSeconds >= cpuSecondsMax && !child.killed) child.kill('SIGUSR1');
+  }, 250);
+  await once(child, 'close').finally(() => clearInterval(looking));
+  return { target, seed, cpuSeconds, ...readOutput(output, child.exitCode) };
+}
