@@ -129,8 +129,8 @@ impl LaneSender {
         reader.set_deadline(Some(Instant::now() + OPEN_WAIT_MAX));
         let mut frames = FrameReader::new(reader);
         let applied = match frames.next() {
-            Ok((applied @ ..=SEQUENCE_MAX, Frame::Resume { key })) => match self.shared.agree_on(key) {
-                Ok(()) => applied,
+            Ok((last @ ..=SEQUENCE_MAX, Frame::Resume { key })) => match self.shared.agree_on(key) {
+                Ok(()) => last,
                 Err(failure) => {
                     self.shared.fail(failure);
                     return Stop::Ended;
