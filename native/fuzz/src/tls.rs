@@ -69,6 +69,12 @@ fn read_lanes(listener: &Acceptor) {
     }
 }
 
+/// Whether a record holds a whole hello, which the listener answers or refuses at once.
+fn is_hello(content: &[u8]) -> bool {
+    let [high, low, hello @ .., 23] = content else { return false };
+    hello.len() == usize::from(u16::from_be_bytes([*high, *low]))
+}
+
 /// The protocol, then messages: whether it is sealed, a record's content with its type behind.
 pub(crate) fn lane(input: &[u8]) -> Option<()> {
     let (protocol, input) = input.split_first()?;
@@ -84,7 +90,7 @@ pub(crate) fn lane(input: &[u8]) -> Option<()> {
     let ConnectionTrafficSecrets::Aes128Gcm { key, iv } = secrets else { return None };
     let key = LessSafeKey::new(UnboundKey::new(&AES_128_GCM, key.as_ref()).ok()?);
     let mut wire = Vec::new();
-    for (kind, bytes) in messages(input) {
+    for (number, (kind, bytes)) in messages(input).enumerate() {
         let mut body = bytes.to_vec();
         if kind % 2 == SEALED {
             let [high, low] = ((body.len() + TAG_BYTES) as u16).to_be_bytes();
@@ -96,6 +102,11 @@ pub(crate) fn lane(input: &[u8]) -> Option<()> {
             sequence += 1;
         }
         wire.extend(body);
+        // What arrives together with the handshake is opened by rustls, not by our code.
+        if number == 0 && kind % 2 == SEALED && is_hello(bytes) {
+            socket.write_all(&std::mem::take(&mut wire)).ok()?;
+            socket.peek(&mut [0]).ok()?;
+        }
     }
     // The listener may hang up at any byte; it has to in the end.
     let _ = socket.write_all(&wire).and_then(|()| socket.shutdown(Shutdown::Write));
