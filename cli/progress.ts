@@ -2,6 +2,7 @@
  * What a person sees of a running move: pure. Figures that would run backwards are held; the rest
  * is shown as it is reported. How often it is asked is decided by `watch.ts`.
  */
+import type { StreamReport } from '../contracts/engine.ts';
 import type { CheckProgress } from '../contracts/exactness.ts';
 import { formatConnections } from '../contracts/link-connections.ts';
 import type { LinkConnections } from '../contracts/link-connections.ts';
@@ -38,6 +39,8 @@ export interface ProgressView {
   readonly path: PathReport | null;
   readonly rdma: RdmaReport | null;
   readonly transport: TransportReport | null;
+  /** Null with the direct engine. */
+  readonly stream: StreamReport | null;
   readonly throttlePercent: number;
   readonly waitsFor: string | null;
   readonly check: CheckProgress | null;
@@ -129,6 +132,7 @@ export function nextView(
     path: progress?.path ?? null,
     rdma: progress?.rdma ?? null,
     transport: progress?.transport ?? null,
+    stream: progress?.stream ?? null,
     throttlePercent: progress?.throttlePercent ?? 0,
     waitsFor: status.waitingFor?.what ?? null,
     check: status.phase === 'verify' ? check : null,
@@ -193,6 +197,7 @@ export function progressLine(view: ProgressView, columns: number | null): string
         ? [formatConnections(view.connections)] : []),
       ...(view.path === null ? [] : pathWords(view.path)),
       ...(view.rdma === null || view.rdma.bytes === 0 ? [] : ['by RDMA, NOT encrypted']),
+      ...(view.stream === null ? [] : ['stream engine']),
       ...(view.throttlePercent > 0 ? [`guest slowed by ${view.throttlePercent} %`] : []),
       ...(view.mirrorMode === 'write-blocking' ? ['disk writes wait for the target'] : []),
     ] : view.check !== null ? checkTexts(view.check)

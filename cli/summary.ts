@@ -1,5 +1,6 @@
 /** The closing summary of a move, for people and scripts: pure. */
 import { epochText } from '../contracts/epoch.ts';
+import { formatStream } from '../contracts/engine.ts';
 import type { ExactnessReport } from '../contracts/exactness.ts';
 import { formatConnections } from '../contracts/link-connections.ts';
 import type { MigrationOutcome, TransferFigures } from '../contracts/migration.ts';
@@ -69,7 +70,7 @@ function figuresOf(outcome: MigrationOutcome): {
 } {
   if (outcome.kind !== 'completed') return { fields: {}, lines: [] };
   const { figures, epochBefore, epochAfter, digest, exactness } = outcome;
-  const { connections, encoding, path, rdma, throttlePercent, transport } = figures;
+  const { connections, encoding, path, rdma, stream, throttlePercent, transport } = figures;
   const parts = downtimeParts({
     downtimeMs: figures.downtimeMs,
     parts: figures.downtimeParts as unknown as Readonly<Record<string, number>>,
@@ -77,7 +78,8 @@ function figuresOf(outcome: MigrationOutcome): {
   const widest = Math.max(...Object.keys(parts).map((field) => partName(field).length));
   return {
     fields: {
-      engine: 'direct', rounds: figures.rounds, bytesOnWire: figures.bytesOnWire,
+      ...(stream === undefined ? { engine: 'direct' } : { engine: 'stream', stream }),
+      rounds: figures.rounds, bytesOnWire: figures.bytesOnWire,
       memoryBytesSent: figures.memoryBytesSent, diskBytesSent: figures.diskBytesSent,
       ...(figures.bytesHeld === undefined ? {} : { bytesHeld: figures.bytesHeld }),
       totalMs: figures.totalMs, downtimeMs: figures.downtimeMs, downtimePartsMs: parts,
@@ -94,6 +96,7 @@ function figuresOf(outcome: MigrationOutcome): {
     lines: [
       `  total      ${formatMillis(figures.totalMs)}, ${figures.rounds} rounds, `
         + `${formatBytes(figures.bytesOnWire)} on the wire (${figures.convergence})`,
+      ...(stream === undefined ? [] : [`  engine     ${formatStream(stream)}`]),
       ...(encoding === undefined ? [] : [`  encoding   ${formatEncoding(encoding)}`]),
       ...(transport === undefined ? [] : [`  transport  ${formatTransport(transport)}`]),
       ...(connections === undefined ? [] : [`  link       ${formatConnections(connections)}`]),

@@ -1,4 +1,5 @@
 /** How the bytes of a move go. */
+import type { StreamReport } from './engine.ts';
 import type { LinkConnections } from './link-connections.ts';
 import type { PageEncoding } from './page-encoding.ts';
 import type { PathReport } from './path-mode.ts';
@@ -13,4 +14,6 @@ export interface CarriageReport {
   readonly path?: PathReport;
   /** Absent where it was not asked for, too. */
   readonly rdma?: RdmaReport;
+  /** Absent with the direct engine. */
+  readonly stream?: StreamReport;
 }

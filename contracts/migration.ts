@@ -1,5 +1,6 @@
 /** The contract of the workflow family `migrateVm`, in five blocks. */
 import type { CarriageReport } from './carriage.ts';
+import type { Engine } from './engine.ts';
 import { defaultExactness } from './exactness.ts';
 import type { DamageChoice, ExactnessMode, ExactnessReport } from './exactness.ts';
 import type { FailureReport } from './failures.ts';
@@ -35,6 +36,8 @@ export interface MigrationPolicy extends PathPolicy {
   readonly exactness?: ExactnessMode;
   /** Absent: TCP, unless only QUIC gets through or that is measured to be faster. */
   readonly transport?: Transport;
+  /** Absent: the direct one where it can move the VM, else the stream engine. */
+  readonly engine?: Engine;
   /** Memory may go by one-sided writes, which are NOT encrypted; absent: it may not. */
   readonly rdma?: boolean;
   /** Most of its CPU time that a guest may lose where rounds lead nowhere; absent: none. */
@@ -210,7 +213,7 @@ export interface MigrationStatus {
   readonly vm: VmName;
   readonly source: HostName | null;
   readonly target: HostName;
-  readonly engine: 'direct';
+  readonly engine: Engine;
   /** 0 to 100, never falls. */
   readonly percent: number;
   readonly pointOfNoReturnPassed: boolean;

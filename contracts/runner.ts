@@ -185,6 +185,8 @@ export interface RunningVm {
   /** Enabled CPU feature flags that the target must have. */
   readonly cpuFlags: readonly string[];
   readonly exactnessObstacles: readonly string[];
+  /** What keeps the stream engine from moving it; absent from runners that have none. */
+  readonly streamObstacles?: readonly string[];
   /** A balloon may take pages back without a trace, so holes are looked for in the blackout. */
   readonly balloon: boolean;
 }

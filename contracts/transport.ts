@@ -17,6 +17,8 @@ export interface TargetEndpoint {
   readonly quic?: boolean;
   /** Names what was prepared: another one is for another attempt, with a session of its own. */
   readonly session?: string;
+  /** Why it is prepared for the stream engine; absent: it is for the direct one. */
+  readonly streamReason?: string;
 }
 
 export type TransportReport =

@@ -116,7 +116,7 @@ export const hostConfig = z.strictObject({
    * time or bytes; what keeps a move exact has none.
    */
   switchedOff: z.array(z.enum([
-    'encoding', 'packed-disks', 'short-lists', 'filler', 'bundles', 'quic',
+    'encoding', 'packed-disks', 'short-lists', 'filler', 'bundles', 'quic', 'stream-engine',
   ])).default([]),
   /** Whether this host and others tell each other who is there: by UDP at the port of `peer`. */
   gossip: z.boolean().default(false),

@@ -103,6 +103,7 @@ async function toHandOver(run: MigrationRun, undo: Compensations): Promise<Way |
   const attempt = async (isFirst: boolean): Promise<Way> => {
     const prepared = { ...step, running, policy: policy() };
     const endpoint = await run.interruptible(() => begunSteps(seat).prepareTarget(prepared));
+    run.status.engine = endpoint.streamReason === undefined ? 'direct' : 'stream';
     if (isFirst && carried === undefined) undo.push('abortSource', abort);
     const copy = copySteps(step.source, run.remainingMs);
     if (running.disks.some(({ shared }) => shared === undefined)) {

@@ -2,6 +2,7 @@
 import { Option } from 'commander';
 import type { Command } from 'commander';
 import { CodedError } from '../../contracts/failures.ts';
+import { engines, type Engine } from '../../contracts/engine.ts';
 import { defaultExactness, exactnessModes } from '../../contracts/exactness.ts';
 import type { ExactnessMode } from '../../contracts/exactness.ts';
 import { limits } from '../../contracts/limits.ts';
@@ -29,6 +30,7 @@ export interface PolicyOptions {
   readonly postCopy?: MigrationPolicy['postCopy'];
   readonly deadline?: string;
   readonly lanes?: string;
+  readonly engine?: Engine;
   readonly exactness?: ExactnessMode;
   readonly mode?: PathMode;
   readonly share?: string;
@@ -68,6 +70,7 @@ export function policyOf(options: PolicyOptions): MigrationPolicy {
     laneCount: lanes === undefined ? defaultPolicy.laneCount
       : readCount({ text: lanes, option: '--lanes', min: 1, max: limits.laneCountMax }),
     exactness: exactness ?? defaultExactness,
+    ...(options.engine === undefined ? {} : { engine: options.engine }),
     ...(mode === undefined ? {} : { pathMode: mode }),
     ...(options.share === undefined ? {} : { sharePercent: readCount({
       text: options.share.replace(/%$/, ''), option: '--share', min: 1, max: 99 }) }),
@@ -172,6 +175,9 @@ export const withPolicyOptions = (command: Command): Command => command
     .conflicts('rdma'))
   .option('--deadline <time>', 'give up (the source goes on) when not in the blackout by then')
   .option('--lanes <count>', `parallel lanes, 1 to ${limits.laneCountMax}`)
+  .addOption(new Option('--engine <name>',
+    'who reads memory: the runner (direct) or QEMU (stream); without it, direct where it can')
+    .choices([...engines]))
   .addOption(new Option('--exactness <when>',
     'when both images are compared with what was sent: in the blackout, beside the running VM')
     .choices([...exactnessModes]))

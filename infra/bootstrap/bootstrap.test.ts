@@ -21,6 +21,7 @@ describe('requirements', () => {
 
   it('refuse a kernel without PAGEMAP_SCAN and say which to take', () => {
     expect(() => checkKernel('6.1.0-56-amd64')).toThrow(/6\.7 or newer.*Debian 13/s);
+    expect(checkKernel('6.1.0', 'linux', { needsTracking: false })).toMatch(/stream engine/);
     expect(checkKernel('6.8.0-31-generic')).toBe('6.8.0-31-generic');
     expect(() => checkKernel('24.1.0', 'darwin')).toThrow(/Linux on x86-64/);
   });

@@ -19,13 +19,21 @@ export const parseVersion = (text) =>
 
 /** PAGEMAP_SCAN, which dirty tracking needs, came with 6.7. */
 const kernelLeast = [6, 7];
+/** /dev/userfaultfd, which every VMM is given, came with 6.1. */
+const guardKernelLeast = [6, 1];
 
-export const checkKernel = (kernelRelease = release(), platform = process.platform) => {
+/** `needsTracking`: false where nothing is run, for a host's moves can do without. */
+export const checkKernel = (
+  kernelRelease = release(), platform = process.platform, { needsTracking = true } = {},
+) => {
   if (platform !== 'linux' || process.arch !== 'x64') {
     throw new SetupError(
       `NovaCron runs on Linux on x86-64, and this is ${platform} on ${process.arch}.`);
   }
   if (isAtLeast(parseVersion(kernelRelease), kernelLeast)) return kernelRelease;
+  if (!needsTracking && isAtLeast(parseVersion(kernelRelease), guardKernelLeast)) {
+    return `${kernelRelease}: before 6.7, so moves take the stream engine`;
+  }
   throw new SetupError(
     `Linux ${kernelRelease} is too old: the memory engine needs 6.7 or newer (PAGEMAP_SCAN); `
     + 'use Debian 13, Ubuntu 24.04, or on Debian 12 '

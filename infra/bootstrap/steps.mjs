@@ -4,6 +4,7 @@ import { createHash } from 'node:crypto';
 import {
   chmodSync, existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync,
 } from 'node:fs';
+import { platform, release } from 'node:os';
 import { join } from 'node:path';
 import {
   hostTriple, packageWords, placeRelease, programs, releaseWords,
@@ -166,7 +167,7 @@ const bundleWorkflows = async ({ root, env, log, onLine }) => {
 };
 
 /** Whether a purpose needs QEMU of Debian 13 beside the machine's own. */
-const needsSecondQemu = (purpose) => ['test', 'bench', 'ready'].includes(purpose);
+const needsSecondQemu = (purpose) => ['test', 'long', 'bench', 'ready'].includes(purpose);
 
 /** The simulators are TypeScript alone (no VM, no system package) but for the native engines. */
 const scriptSteps = ['npm packages', 'Node 24'];
@@ -189,8 +190,14 @@ const stepsOfPart = {
 export const stepsFor = ({ purpose, root, words = [] }) => allSteps({ purpose, root })
   .filter(({ name }) => stepsOfPart[purpose]?.(words).includes(name) ?? true);
 
+/** Without a purpose it is a host's set-up, which runs nothing. */
+const kernelStep = (purpose) => ({
+  name: 'kernel', after: [],
+  run: () => `Linux ${checkKernel(release(), platform(), { needsTracking: purpose !== null })}`,
+});
+
 const allSteps = ({ purpose, root }) => [
-  { name: 'kernel', after: [], run: () => `Linux ${checkKernel()}` },
+  kernelStep(purpose),
   {
     name: 'tools', after: ['kernel'],
     run: () => {

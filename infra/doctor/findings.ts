@@ -56,7 +56,7 @@ function trackingFinding(kernel: KernelProbe | null): Finding {
     ? { subject, state: 'good', found: 'three written pages were found among 64',
       follows: 'Moves use the direct engine.' }
     : { subject, state: 'missing', found: kernel.reason ?? 'it does not work',
-      follows: 'The direct engine does not run here: Linux 6.7 or newer, as root.' };
+      follows: 'The direct engine needs Linux 6.7 or newer, and root; else moves go by stream.' };
 }
 
 function postCopyFinding(kernel: KernelProbe | null): Finding {

@@ -64,6 +64,8 @@ export declare class NativeSource {
   reroute(route: NativeRoute): void
   agree(target: NativeTargetKnows): void
   connect(): Promise<void>
+  carryStream(): void
+  streamFigures(): NativeStreamFigures
   startPreCopy(): void
   waitConverged(): Promise<NativeDecision>
   openUp(): Promise<void>
@@ -98,6 +100,7 @@ export declare class NativeTarget {
   /** As in sessions.ts. */
   raiseDisks(epoch: number, timeoutMs: number): Promise<void>
   waitWhole(): Promise<NativeDigest>
+  expectStream(): void
   beginCheck(): void
   waitChecked(): Promise<NativeCheckedMemory>
   repair(): Promise<NativeRepair>
@@ -460,6 +463,13 @@ export interface NativeStalls {
   p50Ms: number
   p99Ms: number
   longestMs: number
+}
+
+/** See StreamFigures in contracts/engine.ts. */
+export interface NativeStreamFigures {
+  streamBytes: number
+  encodedBytes: number
+  opaque: string | null
 }
 
 /** What a target has agreed to, as in sessions.ts. */

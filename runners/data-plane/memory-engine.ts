@@ -3,6 +3,7 @@
  * of units.ts on their way in, errors become coded ones on their way out.
  */
 import { Socket } from 'node:net';
+import type { StreamFigures } from '../../contracts/engine.ts';
 import { CodedError } from '../../contracts/failures.ts';
 import type { ImageComparison } from '../../contracts/exactness.ts';
 import { limits } from '../../contracts/limits.ts';
@@ -68,6 +69,14 @@ class NativeSourceSession implements SourceSession {
 
   agree(target: TargetKnows): void {
     guarded(() => this.#native.agree(target));
+  }
+
+  carryStream(): void {
+    guarded(() => this.#native.carryStream());
+  }
+
+  streamFigures(): StreamFigures {
+    return guarded(() => this.#native.streamFigures());
   }
 
   connect(): Promise<void> {
@@ -160,6 +169,10 @@ class NativeTargetSession implements TargetSession {
 
   constructor(native: Addon.NativeTarget) {
     this.#native = native;
+  }
+
+  expectStream(): void {
+    guarded(() => this.#native.expectStream());
   }
 
   waitMemoryIn(): Promise<MemoryRecord> {

@@ -4,6 +4,7 @@
  * Page data never enters JavaScript; progress is polled.
  */
 import type { Socket } from 'node:net';
+import type { StreamFigures, StreamReport } from '../../contracts/engine.ts';
 import type { ExactnessMode, ImageComparison } from '../../contracts/exactness.ts';
 import type { LinkConnections } from '../../contracts/link-connections.ts';
 import type { PageEncoding } from '../../contracts/page-encoding.ts';
@@ -119,6 +120,8 @@ export interface SourceSnapshot {
   readonly rdma: RdmaReport | null;
   /** As it was explained last. */
   readonly transport?: TransportReport;
+  /** Absent with the direct engine. */
+  readonly stream?: StreamReport;
   /** Code and detail of what ended it, null while nothing did. */
   readonly failure: { readonly code: string; readonly detail: string } | null;
 }
@@ -238,6 +241,12 @@ export interface SourceSession {
   /** It has a bandwidth limit or a share now. */
   readonly isLimited: boolean;
   readonly isClosed: boolean;
+  /**
+   * Before connect: QEMU will write all of the VM into the socket for device state. There is no
+   * pre-copy to start, and finishMemory resolves when QEMU has closed the socket, whole or not.
+   */
+  carryStream(): void;
+  streamFigures(): StreamFigures;
   /** All lanes, the device-state tunnel and the disk sockets are up. Idempotent. */
   connect(): Promise<void>;
   /** Arms dirty tracking and starts round 0. Failure: engine/tracking. */
@@ -299,6 +308,8 @@ export interface SourceSession {
 
 /** The target's side of one try, made by LaneListener.expect. */
 export interface TargetSession {
+  /** All of the VM comes as one stream of QEMU; memory is in when that has ended. */
+  expectStream(): void;
   /** The source's final marker and all before it is in. Rejects: link/lost, migration/digest. */
   waitMemoryIn(): Promise<MemoryRecord>;
   /** Flushes every disk behind the gate. Failure: disk/mirror. */

@@ -21,6 +21,7 @@ import { RestartBudget, stoppedStep } from './lost-vms.ts';
 import { declineStart, proposeUntilAnswered, readEntry } from './move/ledger-steps.ts';
 import type { PeerGreeter } from './move/peer-link.ts';
 import { halfOfPostCopy } from './move/post-copy.ts';
+import { observeSource } from './observe-source.ts';
 import { OrphanSweep } from './orphan-sweep.ts';
 import { MoveSurveys } from './plan/move-surveys.ts';
 import { settleHere } from './settle-here.ts';
@@ -79,9 +80,8 @@ export class HostRunner {
 
   /** What Temporal's activities call. */
   operations(): HostOperations {
-    const { hypervisor } = this.#context;
     return this.finish.guard({
-      inspectVm: (input) => hypervisor.inspect(input.vm),
+      inspectVm: (input) => observeSource(this.#context, input.vm),
       checkTarget: (input) => this.#targets.check(input),
       prepareTarget: (input) => this.#targets.prepare(input),
       copyDisk: (input, call) => this.#sources.copyDisk(input, call),

@@ -16,8 +16,10 @@ import { ResumedTarget } from './move/post-copy.ts';
 /** Whether a runner before this one has prepared this very move, and its VMM still waits. */
 export async function isLeft(
   { readNote, hypervisor }: Pick<HostContext, 'readNote' | 'hypervisor'>,
-  { vm, migration, epoch, running }: Parameters<HostActivities['prepareTarget']>[0],
+  { vm, migration, epoch, running, policy }: Parameters<HostActivities['prepareTarget']>[0],
 ): Promise<boolean> {
+  // A VMM loads one stream in its life, and this one may have begun to.
+  if (policy.engine === 'stream') return false;
   // The ways to shared volumes are a runner's own.
   if (running.disks.some(({ shared }) => shared !== undefined)) return false;
   const note = await readNote(vm);

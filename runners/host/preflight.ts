@@ -8,6 +8,7 @@ import { limits } from '../../contracts/limits.ts';
 import { fullDiskBytes, runningLocalDisks } from '../../contracts/runner.ts';
 import type { HostFacts, RunningVm } from '../../contracts/runner.ts';
 import { formatBytes } from '../../contracts/units.ts';
+import { chooseEngine } from './engine-choice.ts';
 
 /** What the target measured for this check, beside what it told when it joined. */
 export interface TargetObservations {
@@ -46,14 +47,10 @@ type Check = (
 ) => PreflightRefusal | null;
 
 const checks: readonly Check[] = [
-  (vm) =>
-    vm.exactnessObstacles.length === 0
-      ? null
-      : { code: 'preflight/layout', detail: vm.exactnessObstacles.join('; ') },
-  (_vm, _target, seen) =>
-    seen.kernelObstacle === null
-      ? null
-      : { code: 'preflight/kernel', detail: `on the target: ${seen.kernelObstacle}` },
+  (vm, _target, seen) => {
+    const choice = chooseEngine(vm, seen.kernelObstacle);
+    return choice.engine === null ? { code: choice.code, detail: choice.detail } : null;
+  },
   (vm, target) =>
     isOlder(versionOf(target.qemuVersion), machineVersion(vm.machineType))
       ? {

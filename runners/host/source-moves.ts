@@ -17,7 +17,9 @@ import { runningLocalDisks } from '../../contracts/runner.ts';
 import { bytes, bytesPerSecond, millis } from '../../contracts/units.ts';
 import type { OperationCall } from '../../activities/host-operations.ts';
 import { DiskImages } from '../hypervisor/disk-images.ts';
+import { OutgoingStream } from '../hypervisor/outgoing-stream.ts';
 import { releaseVcpus, throttleVcpus } from '../hypervisor/vcpu-throttle.ts';
+import { policyAsPrepared } from './engine-choice.ts';
 import { epochBetweenSites } from './far-steps.ts';
 import { untilHandedOver } from './finish.ts';
 import { FrozenImages } from './frozen-images.ts';
@@ -27,6 +29,7 @@ import { MirrorSet } from './move/mirror-set.ts';
 import { barredSource } from './move/barred-ports.ts';
 import { Route, type Comparisons } from './move/route.ts';
 import { SourceMove } from './move/source-move.ts';
+import { overStream } from './move/stream-source.ts';
 import { Throttle, throttleLimit } from './move/throttle.ts';
 import { GuestGauges } from './plan/guest-gauges.ts';
 import { plantedFault } from './planted-faults.ts';
@@ -286,7 +289,8 @@ export class SourceMoves {
 
   async #make(input: CopyInput, entry: VmEntry, hasBegun: boolean): Promise<SourceMove> {
     const { hypervisor, engine, config, host, world, log } = this.#context;
-    const { vm, migration, epoch, policy, endpoint } = input;
+    const { vm, migration, epoch, endpoint } = input;
+    const policy = policyAsPrepared(input.policy, endpoint);
     const [running, identity, monitor, gates, note] = await Promise.all([
       hypervisor.inspect(vm), hypervisor.identity(vm), hypervisor.monitor(vm),
       this.#context.gatesOf(vm), this.#context.readNote(vm),
@@ -302,7 +306,7 @@ export class SourceMoves {
     const percentMax = throttleLimit(policy.throttlePercentMax);
     const route = new Route(this.#context, {
       target: input.target, endpoint, wanted: policy.transport, comparisons: this.#comparisons });
-    await monitor.prepareMigration();
+    await monitor.prepareMigration(policy.engine);
     const sockets = hypervisor.paths(vm).runDirectory;
     const deviceStateSocket = join(sockets, 'device-out.sock');
     const disks = runningLocalDisks(running);
@@ -321,7 +325,8 @@ export class SourceMoves {
       downtimeBudgetMs: millis(policy.downtimeBudgetMs),
       postCopy: policy.postCopy !== 'never',
       balloon: running.balloon,
-      deadlineMs: millis(policy.deadlineMs), offersPages: running.pageGroup !== undefined,
+      deadlineMs: millis(policy.deadlineMs),
+      offersPages: running.pageGroup !== undefined && policy.engine === 'direct',
       rdma: chosenRdma({ wanted: policy.rdma, allowed: config.rdma, host }),
       exactness: policy.exactness ?? defaultExactness, pathMode: policy.pathMode ?? null,
       planted: await plantedFault(config.holdDirectory, vm, 'source'),
@@ -329,31 +334,34 @@ export class SourceMoves {
     session.setEncoding(config.switchedOff.includes('encoding') ? 'none' : 'auto');
     if (policy.sharePercent !== undefined) session.setShare(policy.sharePercent);
     const moveLog = log.child({ vm, migration });
+    const { incarnation, vmmPid } = running;
+    const direct = {
+      session, vmm: sourceVmm({ hypervisor, monitor, vm, incarnation, vmmPid }),
+      disks: new MirrorSet({
+        qmp: monitor.qmp, disks, session, log: moveLog,
+        bytesPerSecond: policy.bandwidthBytesPerSecond,
+      }),
+    };
+    const ports = endpoint.streamReason === undefined ? direct : overStream(direct, {
+      stream: new OutgoingStream(monitor), socketPath: deviceStateSocket,
+      reason: endpoint.streamReason, policy, log: moveLog,
+    });
     const move: SourceMove = new SourceMove({
-      migration, vm, epoch, policy, session, deviceStateSocket, diskSockets, isSuccessor,
+      ...ports, migration, vm, epoch, policy, deviceStateSocket, diskSockets, isSuccessor,
       lanes: {
         address: endpoint.laneAddress, port: endpoint.lanePort, count: policy.laneCount,
         bandwidthBytesPerSecond: policy.bandwidthBytesPerSecond,
       },
       target: input.target,
       throttle: new Throttle({
-        percentMax, look: () => session.snapshot(), log: moveLog,
+        percentMax, look: () => ports.session.snapshot(), log: moveLog,
         apply: (percent) =>
           (percent === 0 ? releaseVcpus(running.vmmPid) : throttleVcpus(running, percent)),
       }),
-      ...barredSource(this.#context.points, vm, {
-        world, gates,
-        vmm: sourceVmm({
-          hypervisor, monitor, vm, incarnation: running.incarnation, vmmPid: running.vmmPid,
-        }),
-      }),
+      ...barredSource(this.#context.points, vm, { world, gates, vmm: ports.vmm }),
       frozenDisks: DiskImages.of({
         qmp: monitor.qmp, disks: disks.map(({ name }) => name), uid: identity.uid,
         paths: hypervisor.paths(vm),
-      }),
-      disks: new MirrorSet({
-        qmp: monitor.qmp, disks, session, log: moveLog,
-        bytesPerSecond: policy.bandwidthBytesPerSecond,
       }),
       openLink: () => route.openFor({
         move, session, endpoint, laneCount: policy.laneCount,

@@ -15,7 +15,9 @@ import { VmOperations } from './vm-operations.ts';
 
 const [h1, h2, vm] = [hostName('h1'), hostName('h2'), vmName('web')];
 const migration = migrationId(vm, requestId('r1'));
-const running = { name: vm, memoryBytes: 8 * 4096, disks: [], balloon: false } as unknown as RunningVm;
+const running = {
+  name: vm, memoryBytes: 8 * 4096, disks: [], balloon: false, exactnessObstacles: [],
+} as unknown as RunningVm;
 const input: Parameters<HostActivities['prepareTarget']>[0] = {
   version: 1, migration, vm, source: h1, target: h2, epoch: 4, running, policy: defaultPolicy,
 };
@@ -38,7 +40,8 @@ describe('a target whose move is over', () => {
     const never = new Promise<never>(() => undefined);
     const nothing = async (): Promise<void> => undefined;
     const context = {
-      host: h2, config: { holdDirectory: null, peer: {}, lanes: {}, pageGroups: false }, facts: {},
+      host: h2, config: { holdDirectory: null, peer: {}, lanes: {}, pageGroups: false },
+      facts: { features: [] },
       log: pino({ level: 'silent' }), points: new FaultPoints(),
       hypervisor: {
         paths: () => ({}), look: async () => ({ vmmPid: nobody }),

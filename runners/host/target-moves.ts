@@ -15,6 +15,7 @@ import { raiseProcess } from '../cpu-priority.ts';
 import { DiskImages } from '../hypervisor/disk-images.ts';
 import { openExports } from '../hypervisor/disk-mirror.ts';
 import type { TargetSession } from '../data-plane/sessions.ts';
+import { chooseEngine, policyFor } from './engine-choice.ts';
 import { untilHandedOver } from './finish.ts';
 import type { HostContext } from './host-context.ts';
 import { withNewVmm, type IncomingVmm } from './incoming-vmm.ts';
@@ -26,7 +27,7 @@ import { barredTarget } from './move/barred-ports.ts';
 import type { GreetingRefusal, PeerGreeter } from './move/peer-link.ts';
 import { halfOfPostCopy, mayRemove } from './move/post-copy.ts';
 import { TargetMove } from './move/target-move.ts';
-import { observeTarget } from './observe-target.ts';
+import { kernelObstacle, observeTarget } from './observe-target.ts';
 import { findPageGroup } from './page-group.ts';
 import { plantedDelayMs, plantedFault } from './planted-faults.ts';
 import { preflight } from './preflight.ts';
@@ -75,19 +76,24 @@ export class TargetMoves {
     if (refusal !== null) throw new CodedError(refusal.code, refusal.detail);
   }
 
-  prepare(input: PrepareInput): Promise<TargetEndpoint> {
-    return this.#turns.take(input.vm, async () => {
+  prepare(asked: PrepareInput): Promise<TargetEndpoint> {
+    return this.#turns.take(asked.vm, async () => {
+      const choice = chooseEngine(asked.running, await kernelObstacle(), asked.policy);
+      if (choice.engine === null) throw new CodedError(choice.code, choice.detail);
+      const input = { ...asked, policy: policyFor(choice.engine, asked.policy) };
       const { config, lanes, facts } = this.#context;
       const endpointOf = (session: string): TargetEndpoint => ({
         peerAddress: config.peer.address, peerPort: facts.peerPort,
         laneAddress: config.lanes.address, lanePort: lanes.port, session,
         quic: facts.features.includes(quicFeature),
+        ...(choice.engine === 'stream' ? { streamReason: choice.reason } : {}),
       });
       const known = this.#moves.get(input.vm);
       // Another name each time: the source begins a session of its own for each attempt.
       const session = newIncarnation();
       if (known?.migration === input.migration && known.move.stage !== 'ended') {
-        if (!known.move.isTorn) return endpointOf(session);
+        const isSpent = choice.engine === 'stream' ? known.move.isWaiting : known.move.isTorn;
+        if (!isSpent) return endpointOf(session);
         await known.move.leave();
       }
       const entry = await readEntry(this.#context.world, input.vm);
@@ -143,6 +149,10 @@ export class TargetMoves {
         rdma: policy.rdma === true ? config.rdma : null,
         exactness, planted: await plantedFault(config.holdDirectory, vm, 'target'),
       });
+      if (policy.engine === 'stream') {
+        session.expectStream();
+        await monitor.prepareMigration('stream');
+      }
       if (!isArmed) await monitor.armIncoming(paths.incomingSocket);
       await world.note(vm, {
         version: 1, migration, side: 'target', epoch, peer: source, stage: 'open',

@@ -204,7 +204,8 @@ export function describeRunning(facts: VmmFacts, place: VmmPlace): RunningVm {
     failover: spec.failover,
     ...(spec.pageGroup === undefined ? {} : { pageGroup: spec.pageGroup }),
     cpuFlags: facts.cpuFlags,
-    exactnessObstacles: obstacles(facts, spec),
+    exactnessObstacles: [...directIo(facts), ...obstacles(facts, spec)],
+    streamObstacles: obstacles(facts, spec),
     balloon: hasBalloon(facts),
   };
 }
@@ -253,6 +254,12 @@ const ours = /^(virtio-blk-pci|virtio-net-pci)$/;
 const hasBalloon = (facts: VmmFacts): boolean =>
   facts.devices.some(({ type }) => type.startsWith('virtio-balloon'));
 
+/** QEMU knows what such a disk writes into memory; dirty tracking from outside does not. */
+const directIo = ({ nodes }: VmmFacts): readonly string[] => nodes
+  .filter(({ cache }) => cache.direct)
+  .map((node) => `block node ${node['node-name']} uses O_DIRECT`);
+
+/** What a target would not be built with, whichever engine fills it. */
 function obstacles(facts: VmmFacts, spec: VmSpec): readonly string[] {
   const found: string[] = [];
   const backend = facts.backends.find((candidate) => candidate.id === facts.machineBackend);
@@ -264,7 +271,6 @@ function obstacles(facts: VmmFacts, spec: VmSpec): readonly string[] {
     if (hugePages) found.push(`memory ${id} is of huge pages (hugetlbfs), never moved so far`);
   }
   for (const node of facts.nodes) {
-    if (node.cache.direct) found.push(`block node ${node['node-name']} uses O_DIRECT`);
     if (node.image['backing-filename'] !== undefined) {
       found.push(`block node ${node['node-name']} has a backing file`);
     }

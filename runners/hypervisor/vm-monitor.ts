@@ -3,6 +3,8 @@
  * how each step is proved (by the VMM's own event, never by the command's return alone) and leaves
  * the order of the steps to the hand-over.
  */
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { Engine } from '../../contracts/engine.ts';
 import { CodedError } from '../../contracts/failures.ts';
 import type { VmRunState } from '../../contracts/runner.ts';
 import { QmpClient, QmpRefusal, type QmpEvent } from './qmp/client.ts';
@@ -16,6 +18,10 @@ export const stopTimeoutMs = 10_000;
  * The stream goes over local sockets: QEMU's default of 128 MiB/s would only lengthen the blackout.
  */
 const deviceStateBytesPerSecond = 10_000_000_000;
+/** The runner says when rounds end. QEMU's least limit leaves it guests that hardly write, ms. */
+const qemuDowntimeLimitMs = 1;
+/** A migration that was cancelled is over within a few of these, ms. */
+const endLookEveryMs = 5;
 
 /** When vCPUs stopped or started, by both clocks. */
 export interface VcpuStamp {
@@ -54,22 +60,29 @@ export class VmMonitor {
 
   /**
    * Starts the vCPUs (also from `postmigrate`, whose disks the VMM then takes back) and resolves
-   * with the RESUME event. Failure: vm/start-failed when the VMM refuses.
+   * with the RESUME event. A migration that holds the VM, left by a runner that died, is ended for
+   * it. Failure: vm/start-failed when the VMM refuses.
    */
   async cont(): Promise<VcpuStamp> {
+    const mark = this.qmp.eventCount;
+    const start = (): Promise<VcpuStamp> =>
+      this.#switchVcpus({ command: 'cont', event: 'RESUME', timeoutMs: stopTimeoutMs, mark });
     try {
-      return await this.#switchVcpus({
-        command: 'cont', event: 'RESUME', timeoutMs: stopTimeoutMs });
+      return await start().catch(async (error: unknown) => {
+        if (!(error instanceof QmpRefusal && /not finalized/.test(error.description))) throw error;
+        await this.endMigration();
+        return start();
+      });
     } catch (error) {
       if (error instanceof QmpRefusal) throw new CodedError('vm/start-failed', error.detail, error);
       throw error;
     }
   }
 
-  async #switchVcpus({ command, event, timeoutMs }: {
+  async #switchVcpus({ command, event, timeoutMs, mark = this.qmp.eventCount }: {
     readonly command: 'stop' | 'cont'; readonly event: string; readonly timeoutMs: number;
+    readonly mark?: number;
   }): Promise<VcpuStamp> {
-    const mark = this.qmp.eventCount;
     await this.qmp.execute(command, { timeoutMs });
     const [seen] = this.qmp.seenSince(event, mark);
     if (seen !== undefined) return stampOf(seen);
@@ -82,14 +95,15 @@ export class VmMonitor {
   }
 
   /**
-   * Sets what both sides of a move need: guest RAM is not in the stream, events are sent, no rate
-   * limit. Everything else is switched off, because capabilities persist between attempts.
+   * Sets what both sides of a move need: events are sent, no rate limit, and guest RAM is in the
+   * stream for the stream engine alone, whose end waits for the disks. Everything else is switched
+   * off, because capabilities persist between attempts.
    */
-  async prepareMigration(): Promise<void> {
+  async prepareMigration(engine: Engine = 'direct'): Promise<void> {
     const states: Readonly<Record<string, boolean>> = {
-      'x-ignore-shared': true,
+      'x-ignore-shared': engine === 'direct',
       events: true,
-      'pause-before-switchover': false,
+      'pause-before-switchover': engine === 'stream',
       'postcopy-ram': false,
       multifd: false,
       'auto-converge': false,
@@ -101,7 +115,10 @@ export class VmMonitor {
       },
     });
     await this.qmp.execute('migrate-set-parameters', {
-      arguments: { 'max-bandwidth': deviceStateBytesPerSecond },
+      arguments: {
+        'max-bandwidth': deviceStateBytesPerSecond,
+        ...(engine === 'stream' ? { 'downtime-limit': qemuDowntimeLimitMs } : {}),
+      },
     });
   }
 
@@ -142,7 +159,7 @@ export class VmMonitor {
     try {
       await this.qmp.execute('migrate', { arguments: { uri: `unix:${socketPath}` } });
       const event = await expected.arrived;
-      if (event.data['status'] !== 'completed') throw await this.#migrationFailure();
+      if (event.data['status'] !== 'completed') throw await this.migrationFailure();
       const { ram } = await this.qmp.execute('query-migrate', { reply: migrateReply });
       return { bytesSent: ram?.transferred ?? 0, event };
     } catch (error) {
@@ -159,6 +176,22 @@ export class VmMonitor {
     await this.qmp.execute('migrate_cancel');
   }
 
+  /**
+   * Source: cancels a migration unless it is over, and waits until the VMM has let go of the VM.
+   * One that the migration itself had stopped runs again then.
+   */
+  async endMigration(): Promise<void> {
+    await this.cancelDeviceState();
+    for (const until = Date.now() + stopTimeoutMs; Date.now() < until;) {
+      const migration = await this.qmp.execute('query-migrate', { reply: migrateReply });
+      const { status } = await this.qmp.execute('query-status', { reply: statusReply });
+      const isOver = migration.status === undefined || ends.includes(migration.status);
+      if (isOver && status !== 'finish-migrate') return;
+      await sleep(endLookEveryMs);
+    }
+    throw new CodedError('vmm/timeout', `a cancelled migration went on for ${stopTimeoutMs} ms`);
+  }
+
   /** After RESUME: tells the switches where the VM's addresses are now. */
   async announceSelf(): Promise<void> {
     await this.qmp.execute('announce-self', {
@@ -170,7 +203,8 @@ export class VmMonitor {
     return this.qmp.expectEvent('MIGRATION', { timeoutMs, match: isEnd });
   }
 
-  async #migrationFailure(): Promise<CodedError> {
+  /** Why the last migration did not complete, as engine/failed. */
+  async migrationFailure(): Promise<CodedError> {
     const reply = await this.qmp.execute('query-migrate', { reply: migrateReply });
     return new CodedError('engine/failed', reply['error-desc'] ?? `device state ${reply.status}`);
   }

@@ -39,6 +39,8 @@ pub enum LaneRole {
     Fabric { provider: u16 },
     /// Digests of the frozen images of all disks, and blocks that a check found wrong.
     CheckDisks,
+    /// QEMU's own migration stream, memory included, for a target that was prepared for it.
+    Stream,
 }
 
 /// The opening words of a lane.
@@ -67,6 +69,7 @@ impl Hello {
             LaneRole::Fabric { provider } => (9, provider, 0),
             LaneRole::PackedDisk { index } => (11, index, 0),
             LaneRole::CheckDisks => (12, 0, 0),
+            LaneRole::Stream => (17, 0, 0),
         };
         let mut out = vec![HELLO_VERSION, kind];
         out.extend_from_slice(&index.to_le_bytes());
@@ -100,6 +103,7 @@ impl Hello {
             11 if index < DISK_COUNT_MAX && count == 0 => LaneRole::PackedDisk { index },
             12 if (index, count) == (0, 0) => LaneRole::CheckDisks,
             16 if (index, count) == (0, 0) => LaneRole::Control,
+            17 if (index, count) == (0, 0) => LaneRole::Stream,
             _ => return None,
         };
         let memory_bytes = long(14);
@@ -119,7 +123,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn hello_survives_the_way(epoch in any::<u64>(), pages in 1_u64..1 << 28, kind in 0..12,
+        fn hello_survives_the_way(epoch in any::<u64>(), pages in 1_u64..1 << 28, kind in 0..13,
             index in 0_u16..8, migration in "[a-z/0-9-]{1,80}") {
             let role = match kind {
                 0 => LaneRole::Memory { index, count: 16 },
@@ -133,6 +137,7 @@ mod tests {
                 8 => LaneRole::PackedDisk { index },
                 9 => LaneRole::CheckDisks,
                 10 => LaneRole::Control,
+                11 => LaneRole::Stream,
                 _ => LaneRole::Disk { index },
             };
             let hello = Hello { migration, epoch, memory_bytes: pages * 4096, role };

@@ -256,6 +256,14 @@ pub struct NativeFrozenRecord {
     pub missing_page_count: f64,
 }
 
+/// See StreamFigures in contracts/engine.ts.
+#[napi(object, use_nullable = true)]
+pub struct NativeStreamFigures {
+    pub stream_bytes: f64,
+    pub encoded_bytes: f64,
+    pub opaque: Option<String>,
+}
+
 /// A source session.
 #[napi]
 pub struct NativeSource {
@@ -279,11 +287,7 @@ impl NativeSource {
             digest,
             missing_digest: record.missing_digest,
             missing_pages: whole(record.missing_page_count, "missingPageCount")?,
-            io_sequence: Vec::new(),
-            last_pass_pages: 0,
-            scan_ms: 0.0,
-            send_ms: 0.0,
-            holes_ms: 0.0,
+            ..FinishedMemory::default()
         };
         Self::hold(options, |options| SourceSession::resume(options, record))
     }
@@ -323,6 +327,18 @@ impl NativeSource {
             session.connect().tell(settle);
             Ok(())
         })
+    }
+
+    #[napi]
+    pub fn carry_stream(&self) -> Result<()> {
+        self.session().map(|session| session.carry_stream())
+    }
+
+    #[napi]
+    pub fn stream_figures(&self) -> Result<NativeStreamFigures> {
+        let view = self.session()?.stream_view().unwrap_or_default();
+        let (stream_bytes, encoded_bytes) = (view.stream_bytes as f64, view.encoded_bytes as f64);
+        Ok(NativeStreamFigures { stream_bytes, encoded_bytes, opaque: view.opaque.map(Into::into) })
     }
 
     #[napi]

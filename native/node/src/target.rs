@@ -286,6 +286,11 @@ impl NativeTarget {
     }
 
     #[napi]
+    pub fn expect_stream(&self) -> Result<()> {
+        self.session().map(|session| session.expect_stream())
+    }
+
+    #[napi]
     pub fn begin_check(&self) -> Result<()> {
         self.session()?.begin_check();
         Ok(())

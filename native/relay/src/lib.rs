@@ -20,6 +20,7 @@ mod channels;
 mod decoder;
 mod encoder;
 mod frame;
+mod pump;
 mod recognise;
 mod report;
 mod source;
@@ -30,6 +31,8 @@ pub use arguments::{Arguments, USAGE};
 pub use decoder::Decoder;
 pub use encoder::{Encoder, Figures};
 pub use frame::{FrameHead, HEAD_BYTES, Malformed};
+pub use pump::{decode_channel, encode_channel};
+pub use window::Window;
 
 /// Read from QEMU at once, and so the most that waits for another page's sake.
 pub const READ_BYTES: usize = 128 * 1024;

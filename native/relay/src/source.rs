@@ -1,7 +1,7 @@
 //! The end beside the QEMU that the VM leaves: it listens where that migrates to.
 
 use std::fs;
-use std::io::{ErrorKind, Read, Write};
+use std::io::{ErrorKind, Write};
 use std::net::Shutdown;
 use std::os::unix::fs::{PermissionsExt, chown};
 use std::os::unix::net::{UnixListener, UnixStream};
@@ -15,12 +15,10 @@ use novacron_transport::{Lane, LaneReader, LaneWriter, Link};
 
 use crate::arguments::{Arguments, SourceOptions};
 use crate::channels::{BACK_BYTES_MAX, Channel, Channels, SAID_ALL, TAKEN, read_next};
+use crate::pump::encode_channel;
 use crate::report::{Report, follow};
 use crate::window::Window;
-use crate::{Encoder, READ_BYTES};
 
-/// Longest that bytes are held back because the rest of a page may follow.
-const HOLD_MAX: Duration = Duration::from_millis(1);
 const OPEN_MAX: Duration = Duration::from_secs(10);
 
 struct Source {
@@ -92,37 +90,17 @@ fn lead(source: &Source, number: usize, socket: &UnixStream) -> Result<(), Strin
 fn outward(
     source: &Source,
     number: usize,
-    mut socket: &UnixStream,
+    socket: &UnixStream,
     mut lane: LaneWriter,
 ) -> Result<(), String> {
-    let memory = || "there is no memory to encode it".to_owned();
-    let mut encoder = Encoder::new().ok_or_else(memory)?;
-    let (mut bytes, mut frame) = (vec![0; READ_BYTES], Vec::new());
-    let mut is_over = false;
-    while !is_over {
-        let patience = encoder.holds().then_some(HOLD_MAX);
-        socket.set_read_timeout(patience).map_err(|error| error.to_string())?;
-        let (count, is_idle) = match socket.read(&mut bytes) {
-            Ok(count) => (count, count == 0),
-            Err(error) if error.kind() == ErrorKind::Interrupted => continue,
-            Err(error) if error.kind() == ErrorKind::WouldBlock => (0, true),
-            // A QEMU that dies resets its socket: the other one learns that no more comes.
-            Err(_) => (0, true),
-        };
-        is_over = count == 0 && !encoder.holds();
-        frame.clear();
-        encoder.encode(&bytes[..count], is_idle, &mut frame).ok_or_else(memory)?;
-        if frame.is_empty() {
-            continue;
-        }
+    encode_channel(socket, |frame, encoder| {
         if !source.window.enter(number, frame.len() as u64) {
             return Err("the migration has ended".to_owned());
         }
-        let written = lane.write_all(&frame).and_then(|()| lane.flush());
-        written.map_err(|error| error.to_string())?;
         let (figures, lost) = (encoder.figures(), encoder.lost());
         source.channels.tell(number, Channel { figures, lost });
-    }
+        lane.write_all(frame).and_then(|()| lane.flush()).map_err(|error| error.to_string())
+    })?;
     lane.finish().map_err(|error| error.to_string())
 }
 

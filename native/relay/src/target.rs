@@ -13,9 +13,9 @@ use novacron_transport::tls::{Acceptor, AcceptorOptions};
 use novacron_transport::{Incoming, Lane, LaneError, LaneReader, LaneWriter, LinkError, Listener};
 
 use crate::arguments::{Arguments, TargetOptions};
-use crate::channels::{BACK_BYTES_MAX, Channel, Channels, SAID_ALL, TAKEN, read_next};
+use crate::channels::{BACK_BYTES_MAX, Channel, Channels, SAID_ALL, TAKEN};
 use crate::report::{Report, follow};
-use crate::{CHANNELS_MAX, Decoder, Figures, FrameHead, HEAD_BYTES};
+use crate::{CHANNELS_MAX, decode_channel};
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// QEMU listens a moment after it was told to.
@@ -128,20 +128,11 @@ fn inward(
     mut socket: &UnixStream,
     answers: &Mutex<LaneWriter>,
 ) -> Result<(), String> {
-    let mut decoder = Decoder::new().ok_or("there is no memory to decode it")?;
-    let (mut head, mut encoded) = ([0; HEAD_BYTES], Vec::new());
-    let mut figures = Figures::default();
-    while read_next(&mut lane, &mut head).map_err(|error| error.to_string())? {
-        let head = FrameHead::decode(&head).map_err(|error| error.to_string())?;
-        encoded.resize(head.encoded, 0);
-        lane.read_exact(&mut encoded).map_err(|error| error.to_string())?;
-        let stretch = decoder.decode(&head, &encoded).map_err(|error| error.to_string())?;
+    decode_channel(&mut lane, |stretch, figures| {
         socket.write_all(stretch).map_err(|error| format!("QEMU took no more: {error}"))?;
-        figures.stream_bytes += stretch.len() as u64;
-        figures.lane_bytes += (HEAD_BYTES + encoded.len()) as u64;
         channels.tell(number, Channel { figures, lost: None });
-        say(answers, TAKEN, &[]).map_err(|error| error.to_string())?;
-    }
+        say(answers, TAKEN, &[]).map_err(|error| error.to_string())
+    })?;
     // QEMU may have closed it.
     let _ = socket.shutdown(Shutdown::Write);
     Ok(())

@@ -19,7 +19,8 @@ const OWN_BYTES: u64 = 32 * 1024;
 /// How often somebody who waits looks again, at the latest.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
-pub(crate) struct Window {
+/// Counts encoded bytes from when they are sent until the other QEMU has taken them.
+pub struct Window {
     began: Instant,
     state: Mutex<State>,
     changed: Condvar,
@@ -45,7 +46,7 @@ impl State {
 
 impl Window {
     /// 0 bytes per second means no limit.
-    pub(crate) fn new(bytes_per_second: u64) -> Self {
+    pub fn new(bytes_per_second: u64) -> Self {
         let state = State {
             limit: PushLimit::default(),
             bucket: TokenBucket::new(bytes_per_second, 0),
@@ -58,7 +59,7 @@ impl Window {
     }
 
     /// Waits until a frame of `bytes` may go; `false` when nothing goes any more.
-    pub(crate) fn enter(&self, channel: usize, bytes: u64) -> bool {
+    pub fn enter(&self, channel: usize, bytes: u64) -> bool {
         let mut state = self.lock();
         while !state.is_ended {
             let now = self.nanos();
@@ -81,7 +82,7 @@ impl Window {
     }
 
     /// The other end's QEMU has taken the channel's oldest frame; `false` when there was none.
-    pub(crate) fn taken(&self, channel: usize) -> bool {
+    pub fn taken(&self, channel: usize) -> bool {
         let mut state = self.lock();
         let now = self.nanos();
         let Some((bytes, sent_at)) = state.sent[channel].pop_front() else { return false };
@@ -105,7 +106,7 @@ impl Window {
     }
 
     /// Everybody who waits goes on, with the answer `false`.
-    pub(crate) fn end(&self) {
+    pub fn end(&self) {
         self.lock().is_ended = true;
         self.changed.notify_all();
     }

@@ -60,6 +60,11 @@ impl Failure {
         Self { code, detail: detail.into() }
     }
 
+    /// QEMU's stream can't be taken up again; a fresh attempt helps.
+    pub(crate) fn stream_broke(why: &str) -> Self {
+        Self::new(FailureCode::SessionLost, format!("QEMU's stream broke: {why}"))
+    }
+
     /// The session was closed or aborted before an answer came.
     pub(crate) fn cancelled() -> Self {
         Self::new(FailureCode::MigrationCancelled, "the session was ended")

@@ -10,6 +10,7 @@
 //!   one-sided writes            ◄── fabric lane ───►  windows of the memory file (RDMA)
 //!   image check                 ◄── check lane ────►  image check, once the target runs
 //!   device tunnel               ◄── device lane ───►  device tunnel, held until memory is in
+//!   or QEMU's whole stream      ◄── stream lane ───►  made anew, instead of all of the above
 //!   disk taps                   ◄── held-disk lanes ─ digests of what the images hold
 //!   disk tunnels                ◄── disk lanes ────►  disk tunnels, through the gate
 //!   link gauge, of no session   ── gauge lanes ────►  counted and dropped
@@ -54,8 +55,8 @@ pub use listener::LaneListener;
 pub use planted::{MARK_BYTES, PlantedFaults, Skipped};
 pub use source::{
     ConvergenceAnswer, Encoding, FabricView, FinishMode, FinishedMemory, Foresight, GaugeOptions,
-    GuestGauge, GuestReading, MovePolicy, SourceOptions, SourceSession, SourceSnapshot, TargetKnows,
-    foresee,
+    GuestGauge, GuestReading, MovePolicy, SourceOptions, SourceSession, SourceSnapshot, StreamView,
+    TargetKnows, foresee,
 };
 pub use target::{
     BlockStore, CheckedMemory, ComparedDisks, DiskEndpoint, MemoryRecord, Repair, RightBlock,

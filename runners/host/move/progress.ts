@@ -42,8 +42,8 @@ export function sessionProgress(look: {
 
 /** How memory goes, for people; what the path's mode sets is not theirs. */
 export function carriageOf(
-  { encoding, connections, path, rdma, transport }:
-    Pick<SourceSnapshot, 'encoding' | 'connections' | 'path' | 'rdma' | 'transport'>,
+  { encoding, connections, path, rdma, stream, transport }:
+    Pick<SourceSnapshot, 'encoding' | 'connections' | 'path' | 'rdma' | 'stream' | 'transport'>,
 ): CarriageReport {
   const pathReport = ({ ledgerAnswerMsMax: _, ...report }: PathRules): PathReport => report;
   return {
@@ -52,6 +52,7 @@ export function carriageOf(
     ...(path === null ? {} : { path: pathReport(path) }),
     ...(rdma === null ? {} : { rdma }),
     ...(transport === undefined ? {} : { transport }),
+    ...(stream === undefined ? {} : { stream }),
   };
 }
 

@@ -157,6 +157,8 @@ export class QmpClient {
       };
       const onLine = (line: string): void => {
         if (client !== null) return client.#onLine(line);
+        // A VMM that migrates is never quiet, and may still tell the client before us an event.
+        if (/"event": ?"/.test(line)) return;
         clearTimeout(timer);
         const greeting = parseGreeting(line);
         if (greeting instanceof CodedError) return fail(greeting);

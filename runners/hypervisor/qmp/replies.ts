@@ -42,6 +42,12 @@ export const migrateReply = z.object({
   'error-desc': z.string().optional(),
   ram: z.object({ transferred: size }).optional(),
 });
+export const streamMemoryReply = z.object({
+  ram: z.object({
+    normal: size, duplicate: size, remaining: size, 'dirty-pages-rate': size,
+    'pages-per-second': size,
+  }).optional(),
+});
 export const memoryBackendsReply = z.array(
   z.object({ id: z.string().optional(), size, share: z.boolean() }),
 );

@@ -22,6 +22,7 @@ mod path_watch;
 mod push_window;
 mod rates;
 mod snapshot;
+mod stream;
 mod survey;
 mod threads;
 mod tunnels;
@@ -67,6 +68,7 @@ use page_encoder::EncodingFigures;
 use path_watch::PathWatch;
 pub use snapshot::SourceSnapshot;
 use snapshot::View;
+pub use stream::StreamView;
 pub(crate) use threads::{in_thread, start};
 use tunnels::{device_tunnel, disk_tunnel};
 
@@ -88,7 +90,7 @@ pub struct ConvergenceAnswer {
 }
 
 /// The last pass.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct FinishedMemory {
     pub digest: u128,
     pub missing_digest: String,
@@ -141,6 +143,8 @@ pub(crate) struct Shared {
     pub(crate) figures: Figures,
     pub(crate) encoding: EncodingFigures,
     device: TunnelFigures,
+    /// `None` for the direct engine.
+    stream: Mutex<Option<StreamView>>,
     /// Whether the device tunnel's path is to be opened up, and that it was.
     opens_up: AtomicBool,
     opened_up: Answer<()>,
@@ -209,7 +213,7 @@ impl Shared {
         *ready += 1;
         let device = usize::from(!self.resumed);
         let disks = self.options.disk_sockets.len();
-        let needed = self.lane_count + device + disks + usize::from(self.options.post_copy);
+        let needed = self.memory_lanes() + device + disks + usize::from(self.options.post_copy);
         if *ready == needed {
             self.connected.give(Ok(()));
         }
@@ -340,6 +344,7 @@ impl SourceSession {
             figures: Figures::default(),
             encoding: EncodingFigures::default(),
             device: TunnelFigures::default(),
+            stream: Mutex::new(None),
             opens_up: AtomicBool::new(false),
             opened_up: Answer::default(),
             disks: Disks::new(options.disk_sockets.len(), options.epoch, GateOptions::TAP),
@@ -376,7 +381,7 @@ impl SourceSession {
         let options = &self.shared.options;
         let shared = self.shared.clone();
         start("path", move || path_watch::watch(&shared))?;
-        for index in 0..self.shared.lane_count {
+        for index in 0..self.shared.memory_lanes() {
             let sender = LaneSender::new(self.shared.clone(), index);
             start(&format!("lane-{index}"), move || sender.run())?;
         }
@@ -444,7 +449,7 @@ impl SourceSession {
         if mode == FinishMode::PostCopy && !self.shared.options.post_copy {
             return Err(Failure::new(FailureCode::InputInvalid, "post-copy without consent"));
         }
-        if lock(&self.driver).is_none() {
+        if lock(&self.driver).is_none() && !self.shared.is_stream() {
             return Err(Failure::new(FailureCode::Internal, "pre-copy was not started"));
         }
         self.shared.pacer.set_paused(false);

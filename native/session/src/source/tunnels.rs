@@ -15,7 +15,7 @@ use crate::completion::lock;
 use crate::failure::Failure;
 use crate::frames::FrameReader;
 use crate::source::orders::Phase;
-use crate::source::{DiskWriter, Shared, start};
+use crate::source::{DiskWriter, Shared, start, stream};
 use crate::tunnel::{self, LONG_PATH_MIN, Ways};
 use crate::{REFUSED_PAUSE, REOPEN_PAUSE_MIN};
 
@@ -24,6 +24,9 @@ const LIST_WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// Holds a lane open for QEMU's device state, and relays it when QEMU connects.
 pub(super) fn device_tunnel(shared: &Arc<Shared>, listener: &tunnel::SocketListener) {
+    if shared.is_stream() {
+        return stream::carry(shared, listener);
+    }
     let mut told = false;
     while let Some(mut lane) = shared.open_lane(LaneRole::Device) {
         let ticket = shared.wire.add(lane.control.clone());

@@ -9,6 +9,7 @@ mod journal;
 mod known_pages;
 mod lane;
 mod premap;
+mod stream;
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -154,6 +155,7 @@ pub(crate) struct Shared {
     pub(crate) wire: Wire,
     pub(crate) figures: Figures,
     device: TunnelFigures,
+    expects_stream: AtomicBool,
     /// The present device lane: a new one ends it.
     device_lane: Mutex<Option<LaneControl>>,
     disks: Disks,
@@ -393,6 +395,7 @@ impl TargetSession {
             wire: Wire::default(),
             figures: Figures::default(),
             device: TunnelFigures::default(),
+            expects_stream: AtomicBool::new(false),
             device_lane: Mutex::new(None),
             disks: Disks::new(options.disks.len(), options.epoch, GateOptions {
                 spoils: options.planted.block.map(|block| block * HELD_BLOCK_BYTES as u64),
@@ -536,6 +539,7 @@ pub(crate) fn take_lane(shared: &Arc<Shared>, hello: &Hello, lane: Lane) {
             refuse(lane, Refusal::Unknown);
         }
         LaneRole::Device => device_tunnel(shared, lane),
+        LaneRole::Stream => stream::serve_lane(shared, lane),
         LaneRole::Disk { index } => disk_tunnel(shared, lane, index, false),
         LaneRole::PackedDisk { index } => disk_tunnel(shared, lane, index, true),
         LaneRole::HeldDisk { index } => held_disk::serve_lane(shared, lane, index),

@@ -1,0 +1,71 @@
+//! Between a socket of QEMU and a lane: what the program and the runners' stream engine share.
+
+use std::io::{ErrorKind, Read};
+use std::os::unix::net::UnixStream;
+use std::time::Duration;
+
+use novacron_transport::LaneReader;
+
+use crate::channels::read_next;
+use crate::{Decoder, Encoder, Figures, FrameHead, HEAD_BYTES, READ_BYTES};
+
+/// Longest that bytes are held back because the rest of a page may follow.
+const HOLD_MAX: Duration = Duration::from_millis(1);
+
+/// Hands `send` each frame of what QEMU writes, until it closes the socket. Answers the digest of
+/// the channel; an error is that of `send`, or a lack of memory.
+pub fn encode_channel(
+    mut socket: &UnixStream,
+    mut send: impl FnMut(&[u8], &Encoder) -> Result<(), String>,
+) -> Result<u128, String> {
+    let memory = || "there is no memory to encode it".to_owned();
+    let mut encoder = Encoder::new().ok_or_else(memory)?;
+    let (mut bytes, mut frame) = (vec![0; READ_BYTES], Vec::new());
+    let (mut is_over, mut digest) = (false, 0);
+    while !is_over {
+        let patience = encoder.holds().then_some(HOLD_MAX);
+        socket.set_read_timeout(patience).map_err(|error| error.to_string())?;
+        let count = match socket.read(&mut bytes) {
+            Ok(count) => count,
+            Err(error) if error.kind() == ErrorKind::Interrupted => continue,
+            // It is idle, or has died and reset its socket.
+            Err(_) => 0,
+        };
+        is_over = count == 0 && !encoder.holds();
+        frame.clear();
+        encoder.encode(&bytes[..count], count == 0, &mut frame).ok_or_else(memory)?;
+        if let Some(head) = frame.first_chunk() {
+            digest = with_frame(digest, &FrameHead::decode(head).map_err(|why| why.to_string())?);
+            send(&frame, &encoder)?;
+        }
+    }
+    Ok(digest)
+}
+
+/// Hands `take` each stretch of a channel once it is checked, with the bytes so far, until the peer
+/// says goodbye. Answers the digest of the channel; an error is that of `take`, of the lane, or a
+/// malformed frame.
+pub fn decode_channel(
+    lane: &mut LaneReader,
+    mut take: impl FnMut(&[u8], Figures) -> Result<(), String>,
+) -> Result<u128, String> {
+    let mut decoder = Decoder::new().ok_or("there is no memory to decode it")?;
+    let (mut head, mut encoded) = ([0; HEAD_BYTES], Vec::new());
+    let (mut figures, mut digest) = (Figures::default(), 0);
+    while read_next(lane, &mut head).map_err(|error| error.to_string())? {
+        let head = FrameHead::decode(&head).map_err(|error| error.to_string())?;
+        encoded.resize(head.encoded, 0);
+        lane.read_exact(&mut encoded).map_err(|error| error.to_string())?;
+        let stretch = decoder.decode(&head, &encoded).map_err(|error| error.to_string())?;
+        figures.stream_bytes += stretch.len() as u64;
+        figures.lane_bytes += (HEAD_BYTES + encoded.len()) as u64;
+        digest = with_frame(digest, &head);
+        take(stretch, figures)?;
+    }
+    Ok(digest)
+}
+
+/// A channel's digest sums the checks of its stretches, which depend on their order, and lengths.
+fn with_frame(digest: u128, head: &FrameHead) -> u128 {
+    digest.wrapping_add(u128::from(head.check) << 64 | head.stretch as u128)
+}

@@ -1,0 +1,53 @@
+//! The stream engine's target: makes QEMU's own migration stream anew and feeds it to the VMM.
+
+use std::io::Write;
+use std::sync::atomic::Ordering;
+
+use novacron_core::frame::Refusal;
+use novacron_relay::decode_channel;
+use novacron_transport::Lane;
+
+use crate::failure::Failure;
+use crate::target::{DEVICE_SOCKET_WAIT_MAX, MemoryRecord, Shared, TargetSession, refuse};
+use crate::{take_ordinary_priority, tunnel};
+
+impl TargetSession {
+    /// All of the VM comes as one stream of QEMU; memory is in when that has ended.
+    pub fn expect_stream(&self) {
+        self.shared.expects_stream.store(true, Ordering::Release);
+    }
+}
+
+/// A VMM loads one stream in its life: a second lane is refused.
+pub(super) fn serve_lane(shared: &Shared, mut lane: Lane) {
+    if !shared.expects_stream.swap(false, Ordering::AcqRel) {
+        return refuse(lane, Refusal::Unknown);
+    }
+    take_ordinary_priority();
+    let path = &shared.options.device_state_socket;
+    let connect = |_| tunnel::connect_patiently(path, DEVICE_SOCKET_WAIT_MAX, || shared.ended());
+    // Open until a failure is known: the VMM ends with it, and that would be taken for the cause.
+    let mut vmm = match shared.wait_prepared().and_then(connect) {
+        Ok(socket) => socket,
+        Err(failure) => return shared.fail(failure),
+    };
+    let mut taken = 0_u64;
+    let decoded = decode_channel(&mut lane.reader, |stretch, _| {
+        vmm.write_all(stretch).map_err(|error| format!("the VMM took no more: {error}"))?;
+        shared.device.add(stretch.len());
+        taken += 1;
+        let said = lane.writer.write_all(&taken.to_le_bytes()).and_then(|()| lane.writer.flush());
+        said.map_err(|error| error.to_string())
+    });
+    match decoded {
+        Ok(digest) => {
+            let (missing_digest, io_sequence) = (String::new(), shared.disks.io_sequence());
+            let record = MemoryRecord { digest, missing_digest, missing_pages: 0, io_sequence };
+            shared.memory_in.give(Ok(record));
+            shared.whole.give(Ok(digest));
+            // Everything has arrived; a goodbye that fails changes nothing.
+            let _ = lane.writer.finish();
+        }
+        Err(why) => shared.fail(Failure::stream_broke(&why)),
+    }
+}

@@ -1,0 +1,102 @@
+/**
+ * QEMU's own migration of a running VM, followed by its events. QEMU holds it at `pre-switchover`
+ * until it is told to go on. A guest that hardly writes it stops by itself for that, and lets that
+ * one run again by itself when the migration fails; after `completed` it never does.
+ */
+import { CodedError } from '../../contracts/failures.ts';
+import type { QmpEvent } from './qmp/client.ts';
+import { streamMemoryReply } from './qmp/replies.ts';
+import type { VmMonitor } from './vm-monitor.ts';
+
+/** How far QEMU is with the VM's memory. */
+export interface StreamMemory {
+  readonly pagesSent: number;
+  readonly zeroPages: number;
+  /** Of this round, pages of zeros included. */
+  readonly bytesLeft: number;
+  readonly dirtyPagesPerSecond: number;
+  readonly sentPagesPerSecond: number;
+}
+
+/** One migration; its monitor was prepared for the stream engine. */
+export class OutgoingStream {
+  readonly #monitor: VmMonitor;
+  readonly #held = Promise.withResolvers<void>();
+  readonly #completed = Promise.withResolvers<void>();
+  readonly #last = new Map<string, QmpEvent>();
+  #unlisten: (() => void) | null = null;
+  #ending: Promise<void> | null = null;
+
+  constructor(monitor: VmMonitor) {
+    this.#monitor = monitor;
+    for (const { promise } of [this.#held, this.#completed]) promise.catch(() => undefined);
+  }
+
+  /** The VM stands, and only its last pages and its devices are left. Failure: engine/failed. */
+  get held(): Promise<void> { return this.#held.promise; }
+  /** All is written, and the VM stands until somebody says `cont`. Failure: engine/failed. */
+  get completed(): Promise<void> { return this.#completed.promise; }
+
+  /** Migrates into a unix socket, and tells how long each round took, ms. */
+  start(socketPath: string, onRound: (ms: number) => void): void {
+    if (this.#ending !== null) return;
+    const { qmp } = this.#monitor;
+    this.#unlisten = qmp.onEvent((event) => {
+      const before = this.#last.get(event.name);
+      this.#last.set(event.name, event);
+      if (event.name === 'MIGRATION') this.#follow(event.data['status']);
+      if (event.name === 'MIGRATION_PASS' && before !== undefined) {
+        onRound((event.vmmStampUs - before.vmmStampUs) / 1000);
+      }
+    });
+    qmp.execute('migrate', { arguments: { uri: `unix:${socketPath}` } }).catch(this.#fail);
+  }
+
+  /** Null before the first round and after a failure. */
+  async memory(): Promise<StreamMemory | null> {
+    const { ram } = await this.#monitor.qmp.execute('query-migrate', { reply: streamMemoryReply });
+    return ram === undefined ? null : {
+      pagesSent: ram.normal, zeroPages: ram.duplicate, bytesLeft: ram.remaining,
+      dirtyPagesPerSecond: ram['dirty-pages-rate'], sentPagesPerSecond: ram['pages-per-second'],
+    };
+  }
+
+  /** When the vCPUs last stopped or started since `start`, ms since 1970; null: they have not. */
+  stampMs(event: 'STOP' | 'RESUME'): number | null {
+    const seen = this.#last.get(event);
+    return seen === undefined ? null : seen.vmmStampUs / 1000;
+  }
+
+  /** Lets QEMU give up its disks and write the rest. Failures: engine/failed, vmm/*. */
+  async finish(): Promise<void> {
+    await this.held;
+    // A later migration of the same VMM may be held by now.
+    if (this.#ending === null) {
+      await this.#monitor.qmp.execute('migrate-continue', {
+        arguments: { state: 'pre-switchover' } });
+    }
+    await this.completed;
+  }
+
+  /** Cancels it unless it is over; QEMU does nothing by itself afterwards. Failures: vmm/*. */
+  end(): Promise<void> {
+    this.#fail(new CodedError('migration/cancelled', 'the stream was ended'));
+    this.#ending ??= this.completed
+      .catch(() => (this.#unlisten === null ? undefined : this.#monitor.endMigration()))
+      .finally(() => this.#unlisten?.());
+    return this.#ending;
+  }
+
+  #follow(status: unknown): void {
+    if (status === 'pre-switchover') this.#held.resolve();
+    if (status === 'completed') this.#completed.resolve();
+    if (status === 'failed' || status === 'cancelled') {
+      this.#monitor.migrationFailure().then(this.#fail, this.#fail);
+    }
+  }
+
+  readonly #fail = (error: unknown): void => {
+    this.#held.reject(error);
+    this.#completed.reject(error);
+  };
+}
