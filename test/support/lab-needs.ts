@@ -26,6 +26,10 @@ const onPath = (program: string): boolean => (process.env['PATH'] ?? '').split('
 export const missingForLab = (): string[] =>
   needs.filter(({ isThere }) => !isThere()).map(({ what }) => what);
 
+/** Those of the programs that are not installed. */
+export const missingPrograms = (...programs: readonly string[]): string[] =>
+  programs.filter((program) => !onPath(program));
+
 /** What tests of namespaces alone need. */
 export const missingRoot = (): string[] =>
   process.getuid?.() === 0 ? [] : ['root (run them with sudo)'];

@@ -1,10 +1,6 @@
-//! Writes one memory file into that of another process, window by window, as a move does, beside a
-//! plain libfabric program that has all memory registered from the start:
-//!
-//! ```text
-//! cargo run --release -p novacron-fabric --example throughput -- PROVIDER MIB RAW TIMES
-//! ```
-//! `RAW` is what `raw_writes.c` was compiled to; the two take turns: machines are not quiet.
+//! Writes one memory file into that of another process, window by window and as far ahead as a move
+//! does. `throughput PROVIDER MIB` prints GB/s and the CPU seconds of both ends, as `raw_writes.c`
+//! does; `npm run bench -- rdma` lets the two take turns.
 
 use std::env;
 use std::error::Error;
@@ -20,7 +16,9 @@ use novacron_fabric::{Provider, Receiver, Window, Writer};
 const LOCAL: Option<IpAddr> = Some(IpAddr::V4(Ipv4Addr::LOCALHOST));
 const PART: u64 = 1 << 20;
 /// Windows that are asked for before they are needed.
-const AHEAD: u64 = 40;
+const AHEAD: u64 = 8;
+/// Writes that are on their way while the one before them is waited for.
+const BEHIND: u64 = 1;
 
 type Outcome<T> = Result<T, Box<dyn Error>>;
 
@@ -29,20 +27,17 @@ fn main() -> Outcome<()> {
     let provider = words.first().and_then(|name| Provider::from_name(name));
     let provider = provider.ok_or("no such provider")?;
     let mib: u64 = words.get(1).ok_or("how many MiB?")?.parse()?;
-    match words.get(2).ok_or("where is the plain program?")?.as_str() {
-        "--target" => serve(provider, mib),
-        raw => {
-            let times: u32 = words.get(3).ok_or("how many times?")?.parse()?;
-            println!("GB/s and CPU seconds: plain program; windows");
-            for _ in 0..times {
-                let said = Command::new(raw).args(&words[..2]).output()?;
-                let (rate, cpu) = write(provider, mib)?;
-                let plain = String::from_utf8_lossy(&said.stdout).trim().to_owned();
-                println!("{plain}; {rate:.3} {cpu:.3}");
-            }
-            Ok(())
-        }
+    if words.get(2).is_some_and(|word| word == "--target") {
+        return serve(provider, mib);
     }
+    let (rate, cpu) = write(provider, mib)?;
+    println!("{rate:.3} {cpu:.3}");
+    Ok(())
+}
+
+/// No part is like its neighbours, or like a hole.
+fn content(part: u64) -> Vec<u8> {
+    vec![(part % 255) as u8 + 1; PART as usize]
 }
 
 fn memory(mib: u64) -> Outcome<File> {
@@ -75,15 +70,23 @@ fn serve(provider: Provider, mib: u64) -> Outcome<()> {
         said.flush()?;
         *window = Some(made);
     }
+    said.write_all(&cpu_seconds().to_le_bytes())?;
+    let mut found = content(0);
+    for part in 0..mib {
+        (&file).read_exact(&mut found)?;
+        if found != content(part) {
+            return Err(format!("MiB {part} is not what was written").into());
+        }
+    }
     Ok(())
 }
 
-/// CPU time of this process, or of its children that have ended.
-fn cpu_seconds(who: i32) -> f64 {
+/// CPU time of this process.
+fn cpu_seconds() -> f64 {
     // SAFETY: a structure of numbers may be all zeros; it is only written.
     let used = unsafe {
         let mut used: libc::rusage = std::mem::zeroed();
-        libc::getrusage(who, &raw mut used);
+        libc::getrusage(libc::RUSAGE_SELF, &raw mut used);
         used
     };
     let seconds = |time: libc::timeval| time.tv_sec as f64 + time.tv_usec as f64 / 1e6;
@@ -93,8 +96,7 @@ fn cpu_seconds(who: i32) -> f64 {
 /// The source: GB/s, and CPU seconds of both ends.
 fn write(provider: Provider, mib: u64) -> Outcome<(f64, f64)> {
     let mut source = memory(mib)?;
-    let part = vec![7; PART as usize];
-    (0..mib).try_for_each(|_| source.write_all(&part))?;
+    (0..mib).try_for_each(|part| source.write_all(&content(part)))?;
     let mut target = Command::new(env::current_exe()?)
         .args([provider.name(), &mib.to_string(), "--target"])
         .stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
@@ -105,8 +107,7 @@ fn write(provider: Provider, mib: u64) -> Outcome<(f64, f64)> {
     let mut address = vec![0; length[0].into()];
     answers.read_exact(&mut address)?;
     let mut writer = Writer::open(provider, LOCAL, &address, || true)?;
-    let (began, children) = (Instant::now(), cpu_seconds(libc::RUSAGE_CHILDREN));
-    let own = cpu_seconds(libc::RUSAGE_SELF);
+    let (began, own) = (Instant::now(), cpu_seconds());
     let mut tickets = Vec::new();
     (0..AHEAD.min(mib)).try_for_each(|part| ask.write_all(&part.to_le_bytes()))?;
     for part in 0..mib {
@@ -119,18 +120,22 @@ fn write(provider: Provider, mib: u64) -> Outcome<(f64, f64)> {
         if part + AHEAD < mib {
             ask.write_all(&(part + AHEAD).to_le_bytes())?;
         }
-        if let Some(over) = part.checked_sub(AHEAD / 2) {
+        if let Some(over) = part.checked_sub(BEHIND) {
             writer.wait(tickets[over as usize])?;
             ask.write_all(&over.to_le_bytes())?;
         }
     }
-    for part in mib.saturating_sub(AHEAD / 2)..mib {
+    for part in mib.saturating_sub(BEHIND)..mib {
         writer.wait(tickets[part as usize])?;
         ask.write_all(&part.to_le_bytes())?;
     }
     let rate = (mib * PART) as f64 / began.elapsed().as_secs_f64() / 1e9;
-    let own = cpu_seconds(libc::RUSAGE_SELF) - own;
+    let own = cpu_seconds() - own;
     drop(ask);
-    target.wait()?;
-    Ok((rate, own + cpu_seconds(libc::RUSAGE_CHILDREN) - children))
+    let mut theirs = [0; 8];
+    answers.read_exact(&mut theirs)?;
+    if !target.wait()?.success() {
+        return Err("the target has failed".into());
+    }
+    Ok((rate, own + f64::from_le_bytes(theirs)))
 }

@@ -1,8 +1,9 @@
 //! A part of a memory file, mapped here and registered: the network card may use it.
 
 use std::ffi::c_void;
+use std::fs::File;
 use std::io;
-use std::os::fd::{AsRawFd, BorrowedFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 use std::ptr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -40,7 +41,12 @@ impl Region {
         (offset, length): (u64, usize),
         access: Access,
     ) -> Result<Self, FabricError> {
+        // Verbs refuses a source that can only be read (EFAULT), although it writes nothing there.
+        let is_pinned = access == Access::Source && domain.needs(ffi::MR_LOCAL);
+        let writable = is_pinned.then(|| reopen_writable(file)).transpose()?;
+        let file = writable.as_ref().map_or(file, File::as_fd);
         let (protection, flags) = match access {
+            Access::Source if is_pinned => (libc::PROT_READ | libc::PROT_WRITE, libc::MAP_SHARED),
             Access::Source => (libc::PROT_READ, libc::MAP_SHARED),
             Access::Target => {
                 (libc::PROT_READ | libc::PROT_WRITE, libc::MAP_SHARED | libc::MAP_POPULATE)
@@ -56,7 +62,7 @@ impl Region {
         let domain = domain.clone();
         let mut region = Self { domain, start, length, registration: ptr::null_mut() };
         match access {
-            Access::Source if region.domain.needs(ffi::MR_LOCAL) => region.register(ffi::WRITE)?,
+            Access::Source if is_pinned => region.register(ffi::WRITE)?,
             Access::Source => {}
             Access::Target => region.register(ffi::REMOTE_WRITE)?,
         }
@@ -92,6 +98,11 @@ impl Region {
         // SAFETY: a target's region is registered.
         (address, unsafe { (*self.registration).key })
     }
+}
+
+fn reopen_writable(file: BorrowedFd<'_>) -> Result<File, FabricError> {
+    let path = format!("/proc/self/fd/{}", file.as_raw_fd());
+    File::options().read(true).write(true).open(path).map_err(FabricError::Memory)
 }
 
 impl Drop for Region {
