@@ -17,8 +17,14 @@ const forTests = [
   'maven', 'default-jre-headless', 'redis-server', 'postgresql', 'libfabric1', 'zsh', 'fish'];
 /** TLC is a Java program, and Maven fetches it. */
 const forModels = ['maven', 'default-jre-headless'];
-/** Writes by libfabric, and a routing daemon for addresses that follow their VMs. */
-const forLong = ['libfabric1', 'bird2'];
+/**
+ * Writes by libfabric, a routing daemon for addresses that follow their VMs, libvirt without its
+ * services, and what QEMU's migration-test is compiled with.
+ */
+const forLong = [
+  'libfabric1', 'ibverbs-providers', 'bird2', 'libvirt-daemon', 'libvirt-daemon-driver-qemu',
+  'libvirt-clients', 'ninja-build', 'python3-venv', 'libglib2.0-dev', 'libzstd-dev', 'zlib1g-dev',
+];
 const forPurpose = {
   test: forTests, ready: forTests, long: forLong, cluster: ['postgresql'], models: forModels,
 };

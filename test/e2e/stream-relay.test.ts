@@ -3,18 +3,16 @@
  * multifd and by post-copy. Somebody else stands between the VMMs and the relays on both sides and
  * takes the digest of what passes.
  */
-import { spawn } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import type { Hash } from 'node:crypto';
-import { existsSync, writeFileSync } from 'node:fs';
+import { existsSync } from 'node:fs';
 import { createConnection, createServer } from 'node:net';
 import type { Server } from 'node:net';
 import { join } from 'node:path';
-import { createInterface } from 'node:readline';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { mib } from '../../contracts/units.ts';
 import { relayProgram } from '../../lab/bench/engines/relay.ts';
-import { freePort } from '../../runners/free-port.ts';
+import { Relays } from '../support/relays.ts';
 import { EngineLab, missingParts } from './engine-lab.ts';
 import type { Vmm } from './engine-lab.ts';
 
@@ -45,27 +43,12 @@ class Tap {
   }
 }
 
-/** One end of the relay; `ended` gives its last figures. */
-async function startRelay(words: readonly string[]): Promise<{
-  readonly ended: Promise<Readonly<Record<string, unknown>>>;
-}> {
-  const child = spawn(relayProgram, [...words, '--json'], { stdio: ['ignore', 'pipe', 'inherit'] });
-  const lines = createInterface({ input: child.stdout });
-  let last: Record<string, unknown> = {};
-  const ready = new Promise((resolve) => { lines.once('line', resolve); });
-  lines.on('line', (line) => { last = JSON.parse(line) as Record<string, unknown>; });
-  const ended = new Promise<Record<string, unknown>>((resolve) => {
-    child.once('close', () => { resolve(last); });
-  });
-  await ready;
-  return { ended };
-}
-
 const capabilities = ['multifd', 'postcopy-ram', 'postcopy-preempt'] as const;
 type Capability = (typeof capabilities)[number];
 
 describe.skipIf(lacking !== null)('the stream relay, QEMU 7.2', () => {
   let lab: EngineLab;
+  let relays: Relays;
   let guest: Vmm;
   const consoles: Vmm[] = [];
   let moveCount = 0;
@@ -73,17 +56,13 @@ describe.skipIf(lacking !== null)('the stream relay, QEMU 7.2', () => {
   beforeAll(async () => {
     lab = new EngineLab();
     await lab.open();
-    for (const name of ['h1', 'h2']) {
-      const tls = {
-        certPath: `host-${name}.pem`, keyPath: `host-${name}-key.pem`, caPath: 'ca.pem' };
-      writeFileSync(join(lab.dir, `${name}.json`), JSON.stringify({ tls }));
-    }
+    relays = await Relays.open(join(lab.dir, 'relays'));
     // It hardly writes: QEMU before 9.0 loses some of what a busy guest writes under TCG.
     guest = await lab.vmm({ memoryBytes, vcpuCount: 1, load: 'novacron.pattern=32M' });
     consoles.push(guest);
     await guest.ticked(10);
   });
-  afterAll(() => lab.close());
+  afterAll(() => relays.close().then(() => lab.close()));
 
   async function configure(vmm: Vmm, wanted: readonly Capability[]): Promise<void> {
     const states = [
@@ -99,11 +78,7 @@ describe.skipIf(lacking !== null)('the stream relay, QEMU 7.2', () => {
     const path = (name: string): string => join(lab.dir, `${name}${moveCount}`);
     const target = await lab.vmm({ memoryBytes, vcpuCount: 1, incoming: true });
     await Promise.all([configure(guest, wanted), configure(target, wanted)]);
-    const endpoint = `127.0.0.1:${await freePort()}`;
-    const incoming = await startRelay(['target', '--host', join(lab.dir, 'h2.json'),
-      '--socket', path('arrival'), '--from', 'h1', '--listen', endpoint]);
-    const outgoing = await startRelay(['source', '--host', join(lab.dir, 'h1.json'),
-      '--socket', path('relay'), '--to', `h2=${endpoint}`]);
+    const pair = await relays.start({ from: path('relay'), to: path('arrival') });
     const taps = [new Tap(path('out'), path('relay')), new Tap(path('arrival'), path('in'))];
     await target.run('migrate-incoming', { uri: `unix:${path('in')}` });
     const from = guest.events.length;
@@ -114,7 +89,7 @@ describe.skipIf(lacking !== null)('the stream relay, QEMU 7.2', () => {
     }
     await guest.seen('MIGRATION', { from, status: 'completed' });
     await target.seen('MIGRATION', { status: 'completed' });
-    const [figures, arrived] = await Promise.all([outgoing.ended, incoming.ended]);
+    const [figures, arrived] = await pair.ended;
     expect([figures['msg'], arrived['msg']]).toEqual(['ended', 'ended']);
     expect(arrived['streamBytes']).toBe(figures['streamBytes']);
     const [left, came] = taps.map((tap) => tap.digests());

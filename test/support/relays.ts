@@ -1,0 +1,82 @@
+/** Pairs of `novacron-relay` between two hosts that are both this machine. */
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdir, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { createInterface } from 'node:readline';
+import { relayProgram } from '../../lab/bench/engines/relay.ts';
+import { createAuthority, issueCertificate } from '../../payloads/certificates.ts';
+import { freePort } from '../../runners/free-port.ts';
+
+/** The last line of JSON of one end. */
+export type RelayFigures = Readonly<Record<string, unknown>>;
+
+export interface RelayPair {
+  /** Of the source's end and of the target's. */
+  readonly ended: Promise<readonly [RelayFigures, RelayFigures]>;
+  /** kill -9 of both. */
+  kill(): Promise<unknown>;
+}
+
+export class Relays {
+  readonly #dir: string;
+  readonly #pairs: RelayPair[] = [];
+
+  private constructor(dir: string) {
+    this.#dir = dir;
+  }
+
+  /** Issues the certificates of both hosts into `dir`. */
+  static async open(dir: string): Promise<Relays> {
+    const nowMs = Date.now();
+    await mkdir(dir, { recursive: true });
+    await createAuthority({ dir, nowMs });
+    for (const name of ['h1', 'h2']) {
+      const { certPath, keyPath, caPath } = await issueCertificate({
+        dir, identity: { role: 'host', name }, addresses: [], nowMs });
+      const tls = { certPath, keyPath, caPath };
+      await writeFile(join(dir, `${name}.json`), JSON.stringify({ tls }));
+    }
+    return new Relays(dir);
+  }
+
+  /** What connects to the socket `from` is carried to the socket `to`. */
+  async start({ from, to, sourceWords = [] }: {
+    readonly from: string; readonly to: string; readonly sourceWords?: readonly string[];
+  }): Promise<RelayPair> {
+    const endpoint = `127.0.0.1:${await freePort()}`;
+    const [source, target] = await Promise.all([
+      this.#startEnd('h1', ['source', '--socket', from, '--to', `h2=${endpoint}`, ...sourceWords]),
+      this.#startEnd('h2', ['target', '--socket', to, '--from', 'h1', '--listen', endpoint]),
+    ]);
+    const ended = Promise.all([source.ended, target.ended]);
+    const pair = { ended, kill: () => Promise.all([source.kill(), target.kill()]) };
+    this.#pairs.push(pair);
+    return pair;
+  }
+
+  /** Kills those that have not ended. */
+  async close(): Promise<void> {
+    await Promise.all(this.#pairs.splice(0).map((pair) => pair.kill()));
+  }
+
+  async #startEnd(host: string, words: readonly string[]): Promise<{
+    readonly ended: Promise<RelayFigures>; kill(): Promise<unknown>;
+  }> {
+    const all = [...words, '--host', join(this.#dir, `${host}.json`), '--json'];
+    const child = spawn(relayProgram, all, { stdio: ['ignore', 'pipe', 'inherit'] });
+    const lines = createInterface({ input: child.stdout });
+    let last: RelayFigures = {};
+    lines.on('line', (line) => { last = JSON.parse(line) as RelayFigures; });
+    const ended = once(child, 'close').then(() => last);
+    await Promise.race([once(lines, 'line'), ended]);
+    if (child.exitCode !== null) throw new Error(`novacron-relay ${words.join(' ')} did not start`);
+    return {
+      ended,
+      kill: () => {
+        child.kill('SIGKILL');
+        return ended;
+      },
+    };
+  }
+}
