@@ -50,7 +50,8 @@ class Stand {
 
   constructor(host: HostName) {
     const context = {
-      host, config: { tls: {} }, revoked: { revokedSerials: () => [] }, log: pino({ level: 'silent' }),
+      host, config: { tls: {}, switchedOff: [] }, revoked: { revokedSerials: () => [] },
+      log: pino({ level: 'silent' }),
       hypervisor: {
         identity: async () => ({
           memoryPath: this.memoryPath, uid: 7, incarnation: started.startedBy }),
@@ -109,6 +110,7 @@ class Stand {
       connect: async () => undefined,
       servePostCopy: () => served.promise,
       snapshot: () => ({ failure: source.failure }),
+      get isClosed() { return source.closed; },
       close: async () => { source.closed = true; },
     };
   }

@@ -321,7 +321,7 @@ mod tests {
                     assert!(began.elapsed() < PATIENCE, "nobody waits for the limit");
                     thread::sleep(Duration::from_millis(1));
                 }
-                assert_eq!(*lock(&places), []);
+                assert_eq!(*lock(&places), [0_u64; 0]);
                 let_go(&pacer);
                 assert_eq!(mirror.hear(16), reply);
             });

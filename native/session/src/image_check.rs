@@ -341,7 +341,7 @@ mod tests {
             for page in (0..PAGES).step_by(3) {
                 file.write_all_at(&content(page), (page * PAGE_BYTES) as u64).expect("written");
             }
-            assert_eq!(wrong_pages(&path, lanes, None), []);
+            assert_eq!(wrong_pages(&path, lanes, None), [0_usize; 0]);
             // One bit; data where zeros belong; zeros where data belongs; the last page.
             let mut bytes = content(300);
             bytes[4095] ^= 0x80;
