@@ -267,6 +267,15 @@ export function cpuSecondsOf(pid: number): CpuSeconds {
   return { hostSeconds: hostTicks / ticksPerSecond, guestSeconds: guestTicks / ticksPerSecond };
 }
 
+/** Of all threads together, also while they come and go; null when the process is gone. */
+export function totalCpuSecondsOf(pid: number): number | null {
+  try {
+    return ticksOf(readFileSync(`/proc/${pid}/stat`, 'utf8')).ticks / ticksPerSecond;
+  } catch {
+    return null;
+  }
+}
+
 function ticksOf(stat: string): { name: string; ticks: number } {
   const end = stat.lastIndexOf(')');
   const fields = stat.slice(end + 2).split(' ');

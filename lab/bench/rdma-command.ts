@@ -31,7 +31,7 @@ interface RdmaFlags {
 }
 
 async function buildPrograms(): Promise<Programs> {
-  const ours = await buildExample({ crate: 'novacron-fabric', example: 'throughput' });
+  const ours = await buildExample('throughput', ['--package', 'novacron-fabric']);
   const raw = join(dirname(ours), 'raw_writes');
   const text = join(projectRoot, 'native/fabric/examples/raw_writes.c');
   await runCommand(['cc', '-O2', text, '-lfabric', '-o', raw]).catch((error: unknown) => {

@@ -1,10 +1,12 @@
 /** Builds the targets of native/fuzz with coverage, and gives one of them a turn in libFuzzer. */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdirSync, readFileSync } from 'node:fs';
+import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { runCommand } from '../command.ts';
 import { cacheDirectory, projectRoot } from '../guest-image.ts';
+import { totalCpuSecondsOf } from '../processes.ts';
+import { buildExample } from '../rust-example.ts';
 import { readOutput } from './results.ts';
 import type { FuzzLine } from './results.ts';
 
@@ -18,35 +20,17 @@ const buildMsMax = 3_600_000;
 const limits = ['-max_len=32768', '-timeout=60', '-rss_limit_mb=1024'];
 /** The end of the output holds the figures, and the crash. */
 const keptCharactersMax = 100_000;
-/** USER_HZ, the same on every Linux. */
-const ticksPerSecond = 100;
 
 /** Builds the program and writes the seeds. Failure: internal, with cargo's last words. */
 export async function buildFuzzer(): Promise<{ program: string; targets: string[] }> {
-  const native = join(projectRoot, 'native');
-  const built = await runCommand([
-    'cargo', 'build', '--manifest-path', join(native, 'Cargo.toml'), '--release',
-    '--target', 'host-tuple', '--workspace', '--features', 'novacron-fuzz/libfuzzer',
-    '--example', 'libfuzzer', '--message-format', 'json-render-diagnostics',
-  ], {
-    timeoutMs: buildMsMax,
-    environment: { RUSTC_WORKSPACE_WRAPPER: join(native, 'fuzz/instrument.sh') },
-  });
-  const [, program = ''] = /"executable":"([^"]+\/libfuzzer)"/.exec(built) ?? [];
+  const program = await buildExample(
+    'libfuzzer', ['--workspace', '--features', 'novacron-fuzz/libfuzzer'], {
+      timeoutMs: buildMsMax,
+      environment: { RUSTC_WORKSPACE_WRAPPER: join(projectRoot, 'native/fuzz/instrument.sh') },
+    });
   mkdirSync(crashesFolder, { recursive: true });
   const names = await runCommand([program], { environment: { NOVACRON_FUZZ_SEEDS: corpus } });
   return { program, targets: names.trim().split('\n') };
-}
-
-/** Null when the process is gone. */
-function cpuSecondsOf(pid: number | undefined): number | null {
-  try {
-    const stat = readFileSync(`/proc/${pid}/stat`, 'utf8');
-    const [user, system] = stat.slice(stat.lastIndexOf(')') + 2).split(' ').slice(11);
-    return (Number(user) + Number(system)) / ticksPerSecond;
-  } catch {
-    return null;
-  }
 }
 
 /** Fuzzes until the turn's CPU time is used, however long a busy machine takes for that. */
@@ -66,7 +50,7 @@ export async function fuzzTurn({ program, target, seed, cpuSecondsMax, signal }:
     output = (output + text).slice(-keptCharactersMax);
   });
   const looking = setInterval(() => {
-    cpuSeconds = cpuSecondsOf(child.pid) ?? cpuSeconds;
+    cpuSeconds = totalCpuSecondsOf(child.pid ?? 0) ?? cpuSeconds;
     // libFuzzer ends after the input at hand.
     if (cpuSeconds >= cpuSecondsMax && !child.killed) child.kill('SIGUSR1');
   }, 250);

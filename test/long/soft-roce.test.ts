@@ -37,7 +37,7 @@ describeWith('one-sided writes over soft-RoCE', missing, () => {
   it('arrive byte for byte, also at a target that is stopped, and none comes late', async () => {
     const dir = await mkdtemp(join(tmpdir(), 'novacron-roce-'));
     onTestFinished(() => rm(dir, { recursive: true }));
-    const program = await buildExample({ crate: 'novacron-fabric', example: 'two_hosts' });
+    const program = await buildExample('two_hosts', ['--package', 'novacron-fabric']);
     const { kernel, initrd } = await buildSoftRoceImage({ dir, program, init });
     const environment = Object.entries(unitEnvironment('runner'))
       .filter(([name]) => name.startsWith('FI_')).map((pair) => pair.join('=')).join(' ');
