@@ -1,9 +1,9 @@
 /** In how few bytes memory went over, and why so. */
 
 export interface PageEncoding {
-  /** Of the last pages: none, lz4, or zstd with its level. */
+  /** Of the last pages: none, lz4, zstd-1, zstd-3, zstd-3-long, zstd-9-long or brotli. */
   readonly codec: string;
-  /** Why: fixed, measuring, fast-link, slow-link, incompressible. */
+  /** Why: fixed, measuring, fast-link, slow-link, incompressible, mode. */
   readonly reason: string;
   /** Bytes of pages with data for a byte on the link, over everything sent. */
   readonly ratio: number;

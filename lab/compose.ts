@@ -226,6 +226,8 @@ async function startHost(
     baselines: options.baselines === true ? {} : { memoryBytesMax: 0, diskBytesMax: 0 },
     gossip: true,
     faultSocket: profile === 'lab' ? faultSocketOf(lab, `host-${host.name}`) : null,
+    // The lab's hosts share their images: no disk would ever be sent.
+    baseImages: false,
     ...options.hostSettings,
   });
   await lab.start({

@@ -104,6 +104,11 @@ export const hostConfig = z.strictObject({
     diskBytesMax: z.int().min(0).default(limits.baselineDiskBytesMax),
     hoursMax: z.int().min(1).max(24 * 365).default(limits.baselineHoursMax),
   }).prefault({}),
+  /** Whether moves leave out what the images of a VM's disks hold (docs/guides/base-images.md). */
+  baseImages: z.boolean().default(true),
+  /** A folder that the hosts of a region share for such images; null: none. */
+  regionalCache: z.strictObject({ directory: path, bytesMax: z.int().min(1) })
+    .nullable().default(null),
   /** Whether VMs that come are made of pages of their group (docs/guides/known-pages.md). */
   pageGroups: z.boolean().default(true),
   /**
@@ -116,7 +121,8 @@ export const hostConfig = z.strictObject({
    * time or bytes; what keeps a move exact has none.
    */
   switchedOff: z.array(z.enum([
-    'encoding', 'packed-disks', 'short-lists', 'filler', 'bundles', 'quic', 'stream-engine',
+    'encoding', 'prefixes', 'packed-disks', 'short-lists', 'filler', 'bundles', 'quic',
+    'stream-engine',
   ])).default([]),
   /** Whether this host and others tell each other who is there: by UDP at the port of `peer`. */
   gossip: z.boolean().default(false),

@@ -408,6 +408,7 @@ export interface NativeSourceOptions {
   vmmPid: number
   deviceStateSocket: string
   diskSockets: Array<string>
+  baseImages: Array<string | undefined | null>
   socketUid: number | null
   bandwidthBytesPerSecond: number
   downtimeBudgetMs: number
@@ -476,6 +477,7 @@ export interface NativeStreamFigures {
 export interface NativeTargetKnows {
   shortLists: boolean
   packedDisks: boolean
+  prefixes: boolean
 }
 
 /** Options of a target; see TargetOptions in runners/data-plane/sessions.ts. */
@@ -488,6 +490,7 @@ export interface NativeTargetOptions {
   vmmPid: number
   deviceStateSocket: string
   disks: Array<NativeDiskEndpoint>
+  baseImages: Array<string | undefined | null>
   postCopyAllowed: boolean
   balloon: boolean
   adopted: boolean

@@ -166,6 +166,8 @@ export interface TargetOptions {
   readonly disks: readonly DiskEndpoint[];
   /** Faults are registered on the VMM before device load, so that pages may be missing. */
   readonly postCopyAllowed: boolean;
+  /** For each disk the file that it was made of, or null where this host has none. */
+  readonly baseImages?: readonly (string | null)[];
   readonly balloon: boolean;
   /** What a runner before this one has received into the same memory and disks is kept. */
   readonly adopted: boolean;
@@ -205,6 +207,8 @@ export interface SourceOptions extends LaneRoute {
   readonly deadlineMs: Millis;
   /** The VM is in a page group: the target is asked for what it has of its pages. */
   readonly offersPages: boolean;
+  /** For each disk the file that it was made of, or null where this host has none. */
+  readonly baseImages?: readonly (string | null)[];
   /** Over what memory is written past the lanes, NOT encrypted, where the target allows it. */
   readonly rdma: RdmaNetwork | null;
   readonly exactness: ExactnessMode;
@@ -223,6 +227,8 @@ export interface TargetKnows {
   readonly shortLists: boolean;
   /** It takes what the disks' mirrors write also encoded. */
   readonly packedDisks: boolean;
+  /** It decodes pages after others that it has, of the guest or of a base image. */
+  readonly prefixes: boolean;
 }
 
 /**

@@ -10,6 +10,7 @@ import type { HostConfig } from '../config.ts';
 import type { FaultPoints } from '../fault-points.ts';
 import type { LaneListener, MemoryEngine } from '../data-plane/sessions.ts';
 import type { Hypervisor } from '../hypervisor/hypervisor.ts';
+import type { BaseImages } from './baselines/base-images.ts';
 import type { BaselineStore } from './baselines/baseline-store.ts';
 import type { MoveNote, MoveWorld, VmGates } from './move/ports.ts';
 
@@ -19,6 +20,7 @@ export interface HostContext {
   readonly facts: HostFacts;
   readonly hypervisor: Hypervisor;
   readonly baselines: BaselineStore;
+  readonly baseImages: BaseImages;
   readonly ledger: Ledger;
   readonly engine: MemoryEngine;
   readonly lanes: LaneListener;

@@ -25,6 +25,7 @@ it('are what is here at each scrape', async () => {
   let moves = 1;
   registerHostMetrics(registry, {
     livingVmCount: () => Promise.resolve(3), openMoveCount: () => moves, baselines,
+    regionalCache: null,
   });
   expect(await registry.metrics()).toMatch(/^novacron_vms 3$/m);
   moves = 0;
@@ -39,6 +40,7 @@ it('tell how moves ended, and the downtime of those that went over', async () =>
   const registry = new Registry();
   const note = registerHostMetrics(registry, {
     livingVmCount: () => Promise.resolve(0), openMoveCount: () => 0, baselines,
+    regionalCache: null,
   });
   note(handedOver);
   note(failed);

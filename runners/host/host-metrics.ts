@@ -7,6 +7,7 @@ import type { Registry } from 'prom-client';
 import type { HostOperations } from '../../activities/host-operations.ts';
 import type { SessionOutcome, TransferFigures } from '../../contracts/migration.ts';
 import type { BaselineStore } from './baselines/baseline-store.ts';
+import type { RegionalCache } from './baselines/regional-cache.ts';
 
 /** Around the downtimes that budgets ask for, seconds. */
 const downtimeBuckets = [0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1, 2, 5];
@@ -22,6 +23,7 @@ export interface HostFigures {
   readonly livingVmCount: () => Promise<number>;
   readonly openMoveCount: () => number;
   readonly baselines: Pick<BaselineStore, 'heldBytes' | 'hitCount' | 'missCount'>;
+  readonly regionalCache: RegionalCache | null;
 }
 
 /** Notes how one move away from here ended. */
@@ -45,6 +47,23 @@ function registerBaselines(registry: Registry, baselines: HostFigures['baselines
       this.reset();
       this.inc({ found: 'yes' }, baselines.hitCount);
       this.inc({ found: 'no' }, baselines.missCount);
+    },
+  });
+}
+
+function registerRegionalCache(registry: Registry, cache: RegionalCache): void {
+  const registers = [registry];
+  new Gauge({
+    name: 'novacron_regional_cache_bytes', registers,
+    help: 'Base images in the regional cache, when this host last looked',
+    collect() { this.set(cache.heldBytes); },
+  });
+  new Counter({
+    name: 'novacron_regional_cache_events_total', registers, labelNames: ['event'],
+    help: 'What this host has found in the regional cache, and done to it',
+    collect() {
+      this.reset();
+      for (const [event, count] of Object.entries(cache.counts)) this.inc({ event }, count);
     },
   });
 }
@@ -79,6 +98,7 @@ export function registerHostMetrics(registry: Registry, figures: HostFigures): N
     collect() { this.set(figures.openMoveCount()); },
   });
   registerBaselines(registry, figures.baselines);
+  if (figures.regionalCache !== null) registerRegionalCache(registry, figures.regionalCache);
   const ended = new Counter({
     name: 'novacron_moves_away_total', registers, labelNames: ['outcome', 'code'],
     help: 'Moves away from this host that ended; code is that of the failure',

@@ -43,7 +43,9 @@ import type { VolumeLinkConfig } from '../hypervisor/volume-links.ts';
 import { connectLedger } from '../../payloads/ledger-client.ts';
 import { checkHealth, createLogger, createMetrics, serveTelemetry } from '../telemetry.ts';
 import { installTemporalRuntime } from '../temporal-runtime.ts';
+import { BaseImages } from './baselines/base-images.ts';
 import { BaselineStore } from './baselines/baseline-store.ts';
+import { RegionalCache } from './baselines/regional-cache.ts';
 import { FarSteps } from './far-steps.ts';
 import type { HostContext } from './host-context.ts';
 import { gatherFacts } from './host-facts.ts';
@@ -151,6 +153,12 @@ async function openBaselines(
   return store;
 }
 
+const baseImagesOf = (
+  { baseImages: isOn, imageDirectories, regionalCache }: HostConfig, log: Logger,
+): BaseImages => new BaseImages({
+  isOn, imageDirectories, cache: regionalCache && new RegionalCache({ ...regionalCache, log }),
+});
+
 async function openHypervisor(
   config: HostConfig, qemu: QemuBinary, log: Logger,
 ): Promise<Hypervisor> {
@@ -217,7 +225,7 @@ async function openContext(
   const signingKey = createPrivateKey(await readFile(config.tls.keyPath));
   const context: HostContext = {
     config, host, facts, hypervisor, ledger, engine, lanes, revoked, signingKey, log,
-    baselines: await openBaselines(config, qemu, log),
+    baselines: await openBaselines(config, qemu, log), baseImages: baseImagesOf(config, log),
     points: new FaultPoints(),
     world: {
       host, ledger, nowMs,
@@ -273,7 +281,7 @@ function operationsOf(
   const noteMove = registerHostMetrics(registry, {
     livingVmCount: async () => (await context.hypervisor.living()).length,
     openMoveCount: () => runner.openMoveCount,
-    baselines: context.baselines,
+    baselines: context.baselines, regionalCache: context.baseImages.cache,
   });
   const own = barredOperations(
     countedMoves(runner.operations(), noteMove), context.points);

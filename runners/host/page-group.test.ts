@@ -33,6 +33,11 @@ describe('the page group of a VM', () => {
       .toEqual({ name: 'shop', memoryPaths: ['/m/sibling.ram', '/b/moved.memory'] });
   });
 
+  it('has its base images, and without a name nothing else', async () => {
+    expect(await findPageGroup(context(), { name: vmName('loner') }, [null, '/i/debian']))
+      .toEqual({ name: 'vm/loner', memoryPaths: ['/i/debian'] });
+  });
+
   it('is none for a VM that names none, and where the host forbids them', async () => {
     expect(await findPageGroup(context(), { name: vmName('loner') })).toBeNull();
     const forbidden = context(false);

@@ -26,12 +26,19 @@ async function pathsOf(
   return found.filter((path) => path !== null);
 }
 
-/** Null for a VM without a group, and where the host's configuration switches groups off. */
+/**
+ * With the VM's base images, whose files its page cache holds. A VM without a group, or on a host
+ * that switches groups off, is alone with those; null where there are none.
+ */
 export async function findPageGroup(
   context: Pick<HostContext, 'hypervisor' | 'baselines' | 'world'>
     & { readonly config: Pick<HostContext['config'], 'pageGroups'> },
-  running: Pick<RunningVm, 'name' | 'pageGroup'>,
+  running: Pick<RunningVm, 'name' | 'pageGroup'>, baseImages: readonly (string | null)[] = [],
 ): Promise<PageGroup | null> {
-  if (running.pageGroup === undefined || !context.config.pageGroups) return null;
-  return { name: running.pageGroup, memoryPaths: await pathsOf(context, running) };
+  const images = baseImages.filter((path) => path !== null);
+  if (running.pageGroup === undefined || !context.config.pageGroups) {
+    // No spec can name such a group.
+    return images.length === 0 ? null : { name: `vm/${running.name}`, memoryPaths: images };
+  }
+  return { name: running.pageGroup, memoryPaths: [...await pathsOf(context, running), ...images] };
 }

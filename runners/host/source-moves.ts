@@ -288,7 +288,7 @@ export class SourceMoves {
   }
 
   async #make(input: CopyInput, entry: VmEntry, hasBegun: boolean): Promise<SourceMove> {
-    const { hypervisor, engine, config, host, world, log } = this.#context;
+    const { hypervisor, engine, config, host, world, log, baseImages } = this.#context;
     const { vm, migration, epoch, endpoint } = input;
     const policy = policyAsPrepared(input.policy, endpoint);
     const [running, identity, monitor, gates, note] = await Promise.all([
@@ -320,13 +320,13 @@ export class SourceMoves {
       vmmPid: running.vmmPid,
       deviceStateSocket,
       disks: diskSockets.map((socket) => ({ socket })),
-      socketUid: identity.uid,
+      socketUid: identity.uid, baseImages: await baseImages.find(entry.spec, disks),
       bandwidthBytesPerSecond: bytesPerSecond(policy.bandwidthBytesPerSecond),
       downtimeBudgetMs: millis(policy.downtimeBudgetMs),
-      postCopy: policy.postCopy !== 'never',
-      balloon: running.balloon,
+      postCopy: policy.postCopy !== 'never', balloon: running.balloon,
       deadlineMs: millis(policy.deadlineMs),
-      offersPages: running.pageGroup !== undefined && policy.engine === 'direct',
+      offersPages: policy.engine === 'direct'
+        && (running.pageGroup !== undefined || baseImages.mayHelp(entry.spec)),
       rdma: chosenRdma({ wanted: policy.rdma, allowed: config.rdma, host }),
       exactness: policy.exactness ?? defaultExactness, pathMode: policy.pathMode ?? null,
       planted: await plantedFault(config.holdDirectory, vm, 'source'),

@@ -59,6 +59,7 @@ describe('a target whose move is over', () => {
       lanes: { expect: () => ({
         waitMemoryIn: () => never, snapshot: () => ({ failure: null }), close: nothing }) },
       baselines: { makeRoom: nothing, setAside: nothing, forgetTry: nothing },
+      baseImages: { find: () => Promise.resolve([]) },
       gatesOf: async () => ({ enter: () => ({ leave: () => undefined }) }),
       forgetGates: nothing, readNote: async () => null, noteEnded: nothing,
       world: {

@@ -81,7 +81,7 @@ export class TargetMoves {
       const choice = chooseEngine(asked.running, await kernelObstacle(), asked.policy);
       if (choice.engine === null) throw new CodedError(choice.code, choice.detail);
       const input = { ...asked, policy: policyFor(choice.engine, asked.policy) };
-      const { config, lanes, facts } = this.#context;
+      const { config, lanes, facts, baseImages } = this.#context;
       const endpointOf = (session: string): TargetEndpoint => ({
         peerAddress: config.peer.address, peerPort: facts.peerPort,
         laneAddress: config.lanes.address, lanePort: lanes.port, session,
@@ -101,9 +101,10 @@ export class TargetMoves {
         throw new CodedError('migration/cancelled', `${input.migration} is not open in the ledger`);
       }
       await this.#forget(input.vm);
+      const images = await baseImages.find(entry.spec, runningLocalDisks(input.running));
       if (await isLeft(this.#context, input)) {
         try {
-          await this.#make(input, await adoptLeft(this.#context, input.vm));
+          await this.#make(input, images, await adoptLeft(this.#context, input.vm));
           return endpointOf(session);
         } catch (error) {
           this.#context.log.warn({ vm: input.vm, error: String(error) }, 'not adopted: made anew');
@@ -113,13 +114,14 @@ export class TargetMoves {
       await this.#vms.retire(input.vm);
       // Commit gives it the next epoch.
       const ahead = { running: input.running, epoch: input.epoch + 1 };
-      await withNewVmm(this.#context, ahead, (vmm) => this.#make(input, vmm));
+      await withNewVmm(this.#context, ahead, (vmm) => this.#make(input, images, vmm));
       return endpointOf(session);
     });
   }
 
   async #make(
-    input: PrepareInput, { monitor, incarnation, isFilled, isArmed }: IncomingVmm,
+    input: PrepareInput, baseImages: readonly (string | null)[],
+    { monitor, incarnation, isFilled, isArmed }: IncomingVmm,
   ): Promise<void> {
     const { hypervisor, lanes, world, log, config, baselines } = this.#context;
     const { vm, migration, epoch, source, running, policy } = input;
@@ -144,8 +146,8 @@ export class TargetMoves {
         deviceStateSocket: paths.incomingSocket,
         disks: disks.map((exportName) => ({ nbdSocket: paths.nbdSocket, exportName })),
         postCopyAllowed: policy.postCopy !== 'never',
-        balloon: running.balloon,
-        adopted: isFilled, pageGroup: await findPageGroup(this.#context, running),
+        balloon: running.balloon, baseImages,
+        adopted: isFilled, pageGroup: await findPageGroup(this.#context, running, baseImages),
         rdma: policy.rdma === true ? config.rdma : null,
         exactness, planted: await plantedFault(config.holdDirectory, vm, 'target'),
       });

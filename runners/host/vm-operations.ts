@@ -57,11 +57,13 @@ export class VmOperations {
   createVmFiles(step: Step<'createVmFiles'>): Promise<void> {
     return this.#turns.take(step.vm, async () => {
       await this.ownEntry(step.vm);
-      const { hypervisor, baselines } = this.#context;
+      const { hypervisor, baselines, baseImages } = this.#context;
       if (await hypervisor.identity(step.vm).catch(() => null) !== null) return;
       const diskBytes = fullDiskBytes(localDisks(step.spec));
       await baselines.makeRoom(step.vm, { memoryBytes: 0, diskBytes });
       await hypervisor.createVm(step.spec);
+      // So the region has them before the first VM of theirs comes from elsewhere.
+      await baseImages.find(step.spec, step.spec.disks);
     });
   }
 

@@ -137,15 +137,20 @@ const runImg = (
     timeoutMs: copyTimeoutMs,
   });
 
+/** A file that the requester named. */
+interface NamedSource {
+  readonly sourcePath: string;
+  readonly bytesMax: number;
+}
+
 /**
- * Copies a file that the requester named: a regular file, below an allowed directory, reached by
- * no symbolic link, not larger than `bytesMax`. Failure: vm/image-refused.
+ * Opens it for `use` if it is a regular file, below an allowed directory, reached by no symbolic
+ * link, not larger than `bytesMax`. Failure: vm/image-refused.
  */
-export async function copyGuarded(
-  options: { readonly sourcePath: string; readonly path: string; readonly bytesMax: number },
-  context: ImageContext,
-): Promise<void> {
-  const { sourcePath, path } = options;
+export async function withSource<T>(
+  { sourcePath, bytesMax }: NamedSource, imageDirectories: readonly string[],
+  use: (handle: FileHandle) => Promise<T>,
+): Promise<T> {
   const handle = await openSource(sourcePath);
   try {
     const fact = await handle.stat();
@@ -155,24 +160,24 @@ export async function copyGuarded(
     };
     if (!fact.isFile()) refuse('it is not a regular file');
     if (real !== sourcePath) refuse('it is reached through a link');
-    if (!context.imageDirectories.some((root) => real.startsWith(`${root.replace(/\/+$/, '')}/`))) {
+    if (!imageDirectories.some((root) => real.startsWith(`${root.replace(/\/+$/, '')}/`))) {
       refuse('it is outside the image directories of this host');
     }
-    if (fact.size > options.bytesMax) refuse(`${fact.size} bytes are more than allowed`);
-    await runProgram(
-      [
-        'cp',
-        '--sparse=always',
-        '--reflink=auto',
-        '--',
-        `/proc/${process.pid}/fd/${handle.fd}`,
-        path,
-      ],
-      { failure: 'disk/full', timeoutMs: copyTimeoutMs },
-    );
+    if (fact.size > bytesMax) refuse(`${fact.size} bytes are more than allowed`);
+    return await use(handle);
   } finally {
     await handle.close();
   }
+}
+
+/** Copies such a file. Failures: vm/image-refused, disk/full. */
+export async function copyGuarded(
+  { path, ...source }: NamedSource & { readonly path: string }, context: Omit<ImageContext, 'qemu'>,
+): Promise<void> {
+  await withSource(source, context.imageDirectories, ({ fd }) => runProgram(
+    ['cp', '--sparse=always', '--reflink=auto', '--', `/proc/${process.pid}/fd/${fd}`, path],
+    { failure: 'disk/full', timeoutMs: copyTimeoutMs },
+  ));
   await chown(path, context.uid, context.gid);
   await chmod(path, 0o600);
 }

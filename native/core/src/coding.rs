@@ -9,11 +9,15 @@ pub enum Coding {
     Lz4 = 1,
     /// One Zstandard frame.
     Zstd = 2,
+    /// A list of pages that the decoder has, and one Zstandard frame with those as its prefix.
+    ZstdLong = 3,
+    /// Such a list, and one Brotli stream.
+    Brotli = 4,
 }
 
 impl Coding {
     /// Every format.
-    pub const ALL: [Self; 2] = [Self::Lz4, Self::Zstd];
+    pub const ALL: [Self; 4] = [Self::Lz4, Self::Zstd, Self::ZstdLong, Self::Brotli];
 
     /// Inverse of `as u8`; `None` for a number that no version has given out yet.
     pub fn from_number(number: u8) -> Option<Self> {

@@ -10,7 +10,7 @@
 //! source ◄─ target   Resume, then Fault* Applied                 (check lane)
 //! source ─► target   Recall or RecallShort, before all others    (memory lane, new source)
 //! source ◄─ target   Held* or HeldShort*, then ListEnd           (memory lane, to that)
-//! source ◄─ target   Held* ListEnd, blocks for pages             (held-disk lane)
+//! source ◄─ target   Held* ListEnd, blocks for pages             (held-disk, base-image lanes)
 //! source ─► target   Held* Checked a disk, then Pages, a block for each Fault (disk-check lane)
 //! source ◄─ target   Fault* Applied                              (disk-check lane)
 //! source ─► target   Offered*, now and then Recall               (known-pages lane)
@@ -598,7 +598,7 @@ mod tests {
         assert_eq!(decode(&frame(PageSet([2, 0, 0, 0]), &[9; 50])), Err(FrameError::Malformed));
         let mut out = frame(none, &[9; 50]);
         assert!(decode(&out).is_ok());
-        for number in [0, 3, 255] {
+        for number in [0, 5, 255] {
             out[2] = number;
             assert_eq!(decode(&out), Err(FrameError::Malformed));
         }

@@ -26,6 +26,8 @@ pub enum LaneRole {
     Check,
     /// What the image of disk `index` holds, before its mirror begins anew.
     HeldDisk { index: u16 },
+    /// What the target has of the image that disk `index` was made of.
+    BaseImage { index: u16 },
     /// Belongs to no move: bytes that are counted and dropped, to learn what the link carries.
     Gauge,
     /// Belongs to no move: the runners' control connection, where it has no way of its own.
@@ -69,6 +71,7 @@ impl Hello {
             LaneRole::Fabric { provider } => (9, provider, 0),
             LaneRole::PackedDisk { index } => (11, index, 0),
             LaneRole::CheckDisks => (12, 0, 0),
+            LaneRole::BaseImage { index } => (13, index, 0),
             LaneRole::Stream => (17, 0, 0),
         };
         let mut out = vec![HELLO_VERSION, kind];
@@ -102,6 +105,7 @@ impl Hello {
             9 if count == 0 => LaneRole::Fabric { provider: index },
             11 if index < DISK_COUNT_MAX && count == 0 => LaneRole::PackedDisk { index },
             12 if (index, count) == (0, 0) => LaneRole::CheckDisks,
+            13 if index < DISK_COUNT_MAX && count == 0 => LaneRole::BaseImage { index },
             16 if (index, count) == (0, 0) => LaneRole::Control,
             17 if (index, count) == (0, 0) => LaneRole::Stream,
             _ => return None,
@@ -123,7 +127,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn hello_survives_the_way(epoch in any::<u64>(), pages in 1_u64..1 << 28, kind in 0..13,
+        fn hello_survives_the_way(epoch in any::<u64>(), pages in 1_u64..1 << 28, kind in 0..14,
             index in 0_u16..8, migration in "[a-z/0-9-]{1,80}") {
             let role = match kind {
                 0 => LaneRole::Memory { index, count: 16 },
@@ -138,6 +142,7 @@ mod tests {
                 9 => LaneRole::CheckDisks,
                 10 => LaneRole::Control,
                 11 => LaneRole::Stream,
+                12 => LaneRole::BaseImage { index },
                 _ => LaneRole::Disk { index },
             };
             let hello = Hello { migration, epoch, memory_bytes: pages * 4096, role };

@@ -3,6 +3,7 @@
 //! Nothing here reads a clock, opens a file or starts a thread: time, bytes and figures come in
 //! as arguments, decisions and bytes go out. What is done with them is `session`'s matter.
 
+pub mod codec;
 pub mod coding;
 pub mod convergence;
 pub mod digest;

@@ -7,6 +7,8 @@
 
 use std::collections::VecDeque;
 
+use crate::codec::Codec;
+
 /// Samples of a mean. Each is in so many means: one more has to agree.
 pub const SAMPLES: usize = 10;
 /// Shorter round trips speak for a datacenter.
@@ -41,6 +43,9 @@ pub struct Rules {
     /// An answer of the ledger that takes longer means that it was away. A target that has been
     /// silent for four of them, in the blackout, is given up.
     pub ledger_answer_ms_max: f64,
+    /// The lightest and the heaviest codec that a lane may choose. With any but `None` pages that
+    /// come again go as deltas. A long path shows its rate too late for a short move.
+    pub codecs: (Codec, Codec),
 }
 
 impl PathMode {
@@ -53,12 +58,12 @@ impl PathMode {
             Self::Hybrid => (true, 2, 500.0),
             Self::Internet => (true, 4, 1_000.0),
         };
-        let connections_max = match self {
-            Self::Datacenter => 512,
-            Self::Hybrid => 64,
-            Self::Internet => 16,
+        let (connections_max, codecs) = match self {
+            Self::Datacenter => (512, (Codec::None, Codec::Zstd3Long)),
+            Self::Hybrid => (64, (Codec::None, Codec::Brotli)),
+            Self::Internet => (16, (Codec::Zstd3, Codec::Brotli)),
         };
-        Rules { connections_max, by_rate, post_copy_after_rounds, ledger_answer_ms_max }
+        Rules { connections_max, by_rate, post_copy_after_rounds, ledger_answer_ms_max, codecs }
     }
 
     /// Stable name for records and users.

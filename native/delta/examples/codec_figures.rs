@@ -7,7 +7,7 @@ use std::fs::File;
 use std::io::Read;
 
 use novacron_core::{CHUNK_BYTES, PAGE_BYTES};
-use novacron_delta::{Codec, Decoder, Encoder};
+use novacron_delta::{Anchors, Codec, Decoder, Encoder, Page, Prefix, SimilarPages};
 
 /// CPU time of this thread, nanoseconds.
 fn cpu_nanos() -> u64 {
@@ -34,14 +34,29 @@ fn batches(path: &str, bytes_max: usize) -> Vec<Vec<u8>> {
 fn measure(codec: Codec, batches: &[Vec<u8>]) -> (usize, u64, u64) {
     let (mut encoder, mut decoder) = (Encoder::default(), Decoder::default());
     let (mut encoded_bytes, mut encode_nanos, mut decode_nanos) = (0, 0, 0);
+    let all: Vec<&Page> = batches.iter().flat_map(|pages| pages.as_chunks().0).collect();
+    let read = |number: u64, page: &mut Page| {
+        *page = *all[number as usize];
+        true
+    };
+    let (mut similar, mut prefix) = (SimilarPages::new(all.len()), Prefix::default());
+    let mut numbers = 0..;
     for pages in batches {
         let began = cpu_nanos();
-        let encoded = encoder.encode(codec, pages);
+        if codec.takes_prefix() {
+            let anchors = Anchors::of_pages(pages);
+            prefix.clear();
+            for number in similar.find(&anchors) {
+                prefix.add(number, |page| read(number, page));
+            }
+            anchors.iter().zip(&mut numbers).for_each(|(page, number)| similar.put(number, page));
+        }
+        let encoded = encoder.encode_after(&prefix, codec, pages);
         encode_nanos += cpu_nanos() - began;
-        encoded_bytes += encoded.map_or(pages.len(), <[u8]>::len);
-        if let Some((coding, encoded)) = codec.coding().zip(encoded) {
+        encoded_bytes += encoded.map_or(pages.len(), |(_, bytes)| bytes.len());
+        if let Some((coding, encoded)) = encoded {
             let began = cpu_nanos();
-            let decoded = decoder.decode(coding, encoded, pages.len() / PAGE_BYTES);
+            let decoded = decoder.decode_after(read, coding, encoded, pages.len() / PAGE_BYTES);
             decode_nanos += cpu_nanos() - began;
             assert_eq!(decoded.map(|found| &*found), Ok(&pages[..]), "{codec:?} loses memory");
         }

@@ -6,7 +6,7 @@
 //! How fast the link is shows only while the lane waits for it: as long as it never does, nothing
 //! is encoded, and nothing tried.
 
-use crate::Codec;
+use crate::{Codec, TRIED_MAX, Trial};
 
 /// Measurements count for about so long: links and memory change within seconds.
 const MEMORY_NANOS: f64 = 250e6;
@@ -41,7 +41,10 @@ const GUESS_EVERY_NANOS: f64 = 50e6;
 /// While the lane waits a lighter one may take this much more and is still taken: CPU time is the
 /// guests' as well.
 const EASE_PART_MAX: f64 = 0.015;
-/// While it does not, the link's rate is a guess: a lighter one has to promise this much.
+/// A codec that takes less than this part of the time stays over pages that it can't shrink: it
+/// costs little there, and the next ones that it can would go as they are until the next trial.
+const CHEAP_PART_MAX: f64 = 0.25;
+/// While the lane does not wait, the link's rate is a guess: a lighter one has to promise this.
 const GUESSED_GAIN_PART_MIN: f64 = 0.1;
 /// A codec is kept for so many batches, or so long, before it is judged.
 const BATCHES_MIN: u32 = 3;
@@ -70,6 +73,8 @@ pub enum Reason {
     SlowLink,
     /// The link is slow, but these pages do not get shorter.
     Incompressible,
+    /// The mode of the path allows no lighter one.
+    Mode,
 }
 
 impl Reason {
@@ -81,6 +86,7 @@ impl Reason {
             Self::FastLink => "fast-link",
             Self::SlowLink => "slow-link",
             Self::Incompressible => "incompressible",
+            Self::Mode => "mode",
         }
     }
 }
@@ -159,6 +165,8 @@ const COUNT: usize = Codec::ALL.len();
 pub struct Choice {
     codec: Codec,
     reason: Reason,
+    /// The lightest and the heaviest that may be taken.
+    range: (Codec, Codec),
     /// From trials, which all codecs make on the same pages.
     costs: [Option<Cost>; COUNT],
     /// The present pages against those of the trials: what is hard for one codec is for all.
@@ -194,6 +202,7 @@ impl Default for Choice {
         Self {
             codec: Codec::Zstd1,
             reason: Reason::Measuring,
+            range: (Codec::None, Codec::Brotli),
             costs,
             harder: 1.0,
             slower: 1.0,
@@ -223,6 +232,17 @@ impl Choice {
         self.reason
     }
 
+    /// `None` while the lane has not had to wait for it.
+    pub fn link_bytes_per_second(&self) -> Option<f64> {
+        self.link.map(|link| link * 1e9)
+    }
+
+    /// From now on only codecs from the first to the second are taken.
+    pub fn keep_within(&mut self, range: (Codec, Codec)) {
+        self.range = range;
+        self.take(self.codec, self.reason);
+    }
+
     /// What should be tried now on some of the pages that are to be sent; `tried` has to follow.
     pub fn trial(&mut self) -> Option<Codec> {
         if self.trial.is_none() && self.link.is_some() && self.owed_nanos <= 0.0 {
@@ -234,19 +254,20 @@ impl Choice {
     /// What a trial came to.
     pub fn tried(&mut self, codec: Codec, page_bytes: u64, encoded_bytes: u64, nanos: u64) {
         let (page, nanos) = (page_bytes as f64, nanos as f64);
-        let found = Cost { nanos: nanos / page, part: encoded_bytes as f64 / page };
-        let cost = &mut self.costs[codec as usize];
-        let before = cost.replace(found);
-        if let Some(before) = before.filter(|_| codec == self.codec) {
-            // What is known of it from many batches stays as it is.
-            self.harder *= before.part / found.part.max(PART_MIN);
-            self.slower *= before.nanos / found.nanos.max(NANOS_MIN);
+        let found = Trial { codec, nanos: nanos / page, part: encoded_bytes as f64 / page };
+        for Trial { codec, nanos, part } in found.with_untried() {
+            let before = self.costs[codec as usize].replace(Cost { nanos, part });
+            if let Some(before) = before.filter(|_| codec == self.codec) {
+                // What is known of it from many batches stays as it is.
+                self.harder *= before.part / part.max(PART_MIN);
+                self.slower *= before.nanos / nanos.max(NANOS_MIN);
+            }
         }
         self.owed_nanos = self.owed_nanos.max(0.0) + nanos / TRIAL_PART_MAX;
         // A heavier one can't pay where this one alone takes longer than all of it takes now.
         let hopeless = found.nanos * HEAVIER_FACTOR > self.pace;
         let next = codec as usize + 1;
-        self.trial = (next < COUNT && !hopeless).then_some(next);
+        self.trial = (codec < TRIED_MAX && !hopeless).then_some(next);
         if self.trial.is_none() {
             self.decide();
         }
@@ -332,7 +353,9 @@ impl Choice {
         let Some(link) = self.link else { return self.take(Codec::None, Reason::FastLink) };
         let Some(now) = self.nanos_with(self.codec, link) else { return };
         let is_known = self.recent.waits() || self.recent.is_behind();
-        let lighter = if is_known { 1.0 + EASE_PART_MAX } else { 1.0 - GUESSED_GAIN_PART_MIN };
+        let is_cheap = self.recent.encode < self.recent.total * CHEAP_PART_MAX;
+        let eases = is_known && !is_cheap;
+        let lighter = if eases { 1.0 + EASE_PART_MAX } else { 1.0 - GUESSED_GAIN_PART_MIN };
         let held_min = match (is_known, self.is_guess) {
             // A wrong guess is taken back at once.
             (true, true) => 0.0,
@@ -341,7 +364,7 @@ impl Choice {
         };
         let is_new = self.held_nanos < held_min && self.reason != Reason::Measuring;
         let (mut best, mut least) = (self.codec, now);
-        for codec in Codec::ALL {
+        for &codec in &Codec::ALL[self.range.0 as usize..=self.range.1 as usize] {
             let Some(nanos) = self.nanos_with(codec, link) else { continue };
             let factor = if codec < best { lighter } else { 1.0 - GAIN_PART_MIN };
             if nanos < least * factor {
@@ -367,6 +390,9 @@ impl Choice {
     }
 
     fn take(&mut self, codec: Codec, reason: Reason) {
+        let is_raised = codec < self.range.0 && reason != Reason::Measuring;
+        let reason = if is_raised { Reason::Mode } else { reason };
+        let codec = codec.clamp(self.range.0, self.range.1);
         if codec != self.codec {
             self.recent = Recent::default();
             self.held_nanos = 0.0;

@@ -1,9 +1,13 @@
 //! Decodes what a peer has sent: any bytes give the pages that were announced, or an error.
 
+use brotli::enc::StandardAlloc;
+use brotli::{BrotliDecompressStream, BrotliResult, BrotliState};
 use lz4_flex::block::decompress_into;
 use novacron_core::coding::Coding;
 use novacron_core::{CHUNK_PAGES, PAGE_BYTES};
 use zstd_safe::DCtx;
+
+use crate::{Page, Prefix};
 
 /// Why bytes are not the pages that they should be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -14,6 +18,8 @@ pub enum DecodeError {
     Malformed,
     /// They hold less than they should.
     Short { expected: usize, found: usize },
+    /// Their prefix names a page that is not here, or one too many.
+    Prefix(u64),
     /// There was no memory for the decoder.
     Memory,
 }
@@ -26,6 +32,7 @@ impl core::fmt::Display for DecodeError {
             Self::Short { expected, found } => {
                 write!(f, "encoded pages of {found} bytes, not {expected}")
             }
+            Self::Prefix(page) => write!(f, "pages encoded after page {page}, which is not here"),
             Self::Memory => write!(f, "no memory to decode pages"),
         }
     }
@@ -37,6 +44,7 @@ impl core::error::Error for DecodeError {}
 #[derive(Default)]
 pub struct Decoder {
     zstd: Option<DCtx<'static>>,
+    prefix: Prefix,
     pages: Vec<u8>,
 }
 
@@ -44,6 +52,18 @@ impl Decoder {
     /// The `page_count` pages that `encoded` holds, back to back, for the caller to finish.
     pub fn decode(
         &mut self,
+        coding: Coding,
+        encoded: &[u8],
+        page_count: usize,
+    ) -> Result<&mut [u8], DecodeError> {
+        self.decode_after(|_, _| false, coding, encoded, page_count)
+    }
+
+    /// The same where they may name a prefix: `read` gives a page by its number, which is the
+    /// peer's word, or says that there is none.
+    pub fn decode_after(
+        &mut self,
+        read: impl Fn(u64, &mut Page) -> bool,
         coding: Coding,
         encoded: &[u8],
         page_count: usize,
@@ -65,7 +85,30 @@ impl Decoder {
                 let context = self.zstd.as_mut().ok_or(DecodeError::Memory)?;
                 context.decompress(pages, encoded).map_err(|_| DecodeError::Malformed)?
             }
+            Coding::ZstdLong => {
+                let frame = self.prefix.read_list(encoded, read)?;
+                let mut context = DCtx::try_create().ok_or(DecodeError::Memory)?;
+                context.ref_prefix(self.prefix.bytes()).map_err(|_| DecodeError::Memory)?;
+                context.decompress(pages, frame).map_err(|_| DecodeError::Malformed)?
+            }
+            Coding::Brotli => {
+                let stream = self.prefix.read_list(encoded, read)?;
+                brotli_after(&self.prefix, stream, pages).ok_or(DecodeError::Malformed)?
+            }
         };
         if found == expected { Ok(pages) } else { Err(DecodeError::Short { expected, found }) }
     }
+}
+
+/// Answers how many bytes came out.
+fn brotli_after(prefix: &Prefix, stream: &[u8], pages: &mut [u8]) -> Option<usize> {
+    let (heap, prefix) = (StandardAlloc::default(), prefix.bytes().to_vec().into());
+    let mut state = BrotliState::new_with_custom_dictionary(heap, heap, heap, prefix);
+    // With it a stream may ask for a window of 1 GiB, without it for 16 MiB.
+    state.large_window = false;
+    let (mut left, mut room, mut found) = (stream.len(), pages.len(), 0);
+    let end = BrotliDecompressStream(
+        &mut left, &mut 0, stream, &mut room, &mut found, pages, &mut 0, &mut state,
+    );
+    (matches!(end, BrotliResult::ResultSuccess) && left == 0).then_some(found)
 }

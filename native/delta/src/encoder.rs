@@ -1,53 +1,108 @@
 //! Encodes batches of pages, with tables that are kept from one to the next.
 
+use std::io::{Error, ErrorKind};
+
+use brotli::enc::{BrotliEncoderParams, StandardAlloc};
+use brotli::{BrotliCompressCustomIoCustomDict, IoReaderWrapper, IoWriterWrapper};
 use lz4_flex::block::{CompressTable, compress_into_with_table, get_maximum_output_size};
 use novacron_core::CHUNK_BYTES;
-use zstd_safe::{CCtx, CParameter};
+use novacron_core::coding::Coding;
+use zstd_safe::{CCtx, CParameter, ResetDirective};
 
-use crate::Codec;
+use crate::prefix::WINDOW_LOG;
+use crate::{Codec, Prefix};
 
 /// An encoding has to save at least one byte in so many: less is not worth the target's decoding.
 const SAVED_PART_MIN: usize = 32;
+/// The table of level 3 would forget most of a full prefix.
+const HASH_LOG: u32 = 19;
+const BROTLI_QUALITY: i32 = 6;
 
-/// Encodes one batch after the other; each stands alone, so any of them may be lost or repeated.
+/// Encodes one batch after the other; none needs another, so any of them may be lost or repeated.
 #[derive(Default)]
 pub struct Encoder {
     zstd: Option<CCtx<'static>>,
-    level: i32,
     lz4: CompressTable,
     encoded: Vec<u8>,
 }
 
 impl Encoder {
-    /// Encodes pages that lie back to back, at most one chunk of them. `None` where that would not
-    /// make them shorter: they go as they are then.
+    /// Encodes pages that lie back to back, at most one chunk of them, in `codec.coding()`. `None`
+    /// where that would not make them shorter: they go as they are then.
     pub fn encode(&mut self, codec: Codec, pages: &[u8]) -> Option<&[u8]> {
-        if codec == Codec::None || pages.is_empty() || pages.len() > CHUNK_BYTES {
-            return None;
-        }
-        let length_max = pages.len() - pages.len().div_ceil(SAVED_PART_MIN);
-        let room = get_maximum_output_size(pages.len());
-        if self.encoded.len() < room {
-            self.encoded.resize(room, 0);
-        }
-        let length = match codec.zstd_level() {
-            Some(level) => self.zstd(level, pages, length_max)?,
-            None => compress_into_with_table(pages, &mut self.encoded, &mut self.lz4).ok()?,
-        };
-        (length <= length_max).then(|| &self.encoded[..length])
+        self.encode_after(&Prefix::default(), codec, pages).map(|(_, bytes)| bytes)
     }
 
-    /// Gives up as soon as `length_max` is reached.
-    fn zstd(&mut self, level: i32, pages: &[u8], length_max: usize) -> Option<usize> {
-        if self.zstd.is_none() {
-            self.zstd = CCtx::try_create();
-            self.level = 0;
+    /// The same after pages that the decoder has, for the codecs that take a prefix.
+    pub fn encode_after(
+        &mut self,
+        prefix: &Prefix,
+        codec: Codec,
+        pages: &[u8],
+    ) -> Option<(Coding, &[u8])> {
+        let coding = codec.coding().filter(|_| (1..=CHUNK_BYTES).contains(&pages.len()))?;
+        if codec.takes_prefix() {
+            self.encoded.clear();
+            prefix.write_list(&mut self.encoded);
         }
-        let context = self.zstd.as_mut()?;
-        if self.level != level {
-            context.set_parameter(CParameter::CompressionLevel(level)).ok()?;
-            self.level = level;
+        let length = match codec {
+            Codec::None => return None,
+            Codec::Lz4 => {
+                self.make_room(0, pages);
+                compress_into_with_table(pages, &mut self.encoded, &mut self.lz4).ok()?
+            }
+            Codec::Zstd1 => self.zstd(1, None, pages)?,
+            Codec::Zstd3 => self.zstd(3, None, pages)?,
+            Codec::Zstd3Long => self.zstd(3, Some(prefix), pages)?,
+            Codec::Zstd9Long => self.zstd(9, Some(prefix), pages)?,
+            Codec::Brotli => self.brotli_after(prefix, pages)?,
+        };
+        let length_max = pages.len() - pages.len().div_ceil(SAVED_PART_MIN);
+        (length <= length_max).then(|| (coding, &self.encoded[..length]))
+    }
+
+    fn make_room(&mut self, from: usize, pages: &[u8]) {
+        let room = from + get_maximum_output_size(pages.len());
+        self.encoded.resize(room.max(self.encoded.len()), 0);
+    }
+
+    fn zstd(&mut self, level: i32, prefix: Option<&Prefix>, pages: &[u8]) -> Option<usize> {
+        let list = prefix.map_or(0, |_| self.encoded.len());
+        self.make_room(list, pages);
+        let mut context = self.zstd.take().or_else(CCtx::try_create)?;
+        context.set_parameter(CParameter::CompressionLevel(level)).ok()?;
+        if let Some(prefix) = prefix {
+            context.set_parameter(CParameter::WindowLog(WINDOW_LOG)).ok()?;
+            context.set_parameter(CParameter::HashLog(HASH_LOG)).ok()?;
+            // SAFETY: the context is dropped, or made to forget the prefix, before this returns.
+            // One for each batch would spend a third of its time on fresh memory for its tables.
+            context.ref_prefix(unsafe { &*std::ptr::from_ref(prefix.bytes()) }).ok()?;
         }
-        context.compress2(&mut self.encoded[..length_max], pages).ok()
+        let length = context.compress2(&mut self.encoded[list..], pages).ok()?;
+        context.reset(ResetDirective::SessionAndParameters).ok()?;
+        self.zstd = Some(context);
+        Some(list + length)
+    }
+
+    /// Into a vector: brotli spins on a writer that is full.
+    fn brotli_after(&mut self, prefix: &Prefix, mut pages: &[u8]) -> Option<usize> {
+        let parameters = BrotliEncoderParams {
+            quality: BROTLI_QUALITY,
+            lgwin: WINDOW_LOG as i32,
+            size_hint: prefix.bytes().len() + pages.len(),
+            ..BrotliEncoderParams::default()
+        };
+        BrotliCompressCustomIoCustomDict(
+            &mut IoReaderWrapper(&mut pages),
+            &mut IoWriterWrapper(&mut self.encoded),
+            &mut [0; 4096],
+            &mut [0; 4096],
+            &parameters,
+            StandardAlloc::default(),
+            &mut |_, _, _, _| {},
+            prefix.bytes(),
+            Error::from(ErrorKind::UnexpectedEof),
+        ).ok()?;
+        Some(self.encoded.len())
     }
 }

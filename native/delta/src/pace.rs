@@ -12,6 +12,27 @@ pub struct Trial {
     pub part: f64,
 }
 
+/// The heaviest codec that is tried: a few pages don't show what a prefix saves.
+pub const TRIED_MAX: Codec = Codec::Zstd3;
+/// The others beside it, as factors (`npm run bench -- codec`); a prefix saves 10 to 25 %.
+const UNTRIED: [Trial; 3] = [
+    Trial { codec: Codec::Zstd3Long, nanos: 2.0, part: 0.85 },
+    Trial { codec: Codec::Zstd9Long, nanos: 5.0, part: 0.805 },
+    Trial { codec: Codec::Brotli, nanos: 12.0, part: 0.77 },
+];
+
+impl Trial {
+    /// Itself, and what follows from it for codecs that are not tried.
+    pub fn with_untried(self) -> impl Iterator<Item = Self> {
+        let untried = UNTRIED.into_iter().filter(move |_| self.codec == TRIED_MAX);
+        std::iter::once(self).chain(untried.map(move |Self { codec, nanos, part }| Self {
+            codec,
+            nanos: nanos * self.nanos,
+            part: if self.part < 1.0 { part * self.part } else { 1.0 },
+        }))
+    }
+}
+
 /// Bytes of guest memory a second over a link that is what holds the lanes up. As for the choice of
 /// a lane, a byte takes the longer of two times, and the codec with the shortest of these is taken.
 pub fn memory_rate(link_bytes_per_second: f64, lane_count: u16, trials: &[Trial]) -> f64 {
@@ -29,7 +50,7 @@ mod tests {
     use super::*;
 
     const LIGHT: Trial = Trial { codec: Codec::Lz4, nanos: 2.0, part: 0.5 };
-    const HEAVY: Trial = Trial { codec: Codec::Zstd9, nanos: 40.0, part: 0.25 };
+    const HEAVY: Trial = Trial { codec: Codec::Zstd9Long, nanos: 40.0, part: 0.25 };
 
     #[test]
     fn a_thin_link_carries_more_memory_than_bytes_and_a_fast_one_no_less() {

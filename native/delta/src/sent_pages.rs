@@ -5,7 +5,7 @@ use std::collections::HashMap;
 
 use novacron_core::PAGE_BYTES;
 
-type Page = [u8; PAGE_BYTES];
+use crate::Page;
 
 /// Makes `page` its difference from another version, or the other version again.
 pub fn differ(page: &mut [u8], other: &[u8]) {

@@ -2,7 +2,7 @@
 
 use novacron_core::coding::Coding;
 use novacron_core::{CHUNK_BYTES, CHUNK_PAGES, PAGE_BYTES};
-use novacron_delta::{Codec, DecodeError, Decoder, Encoder};
+use novacron_delta::{Anchors, Codec, DecodeError, Decoder, Encoder, Page, Prefix, SimilarPages};
 use proptest::prelude::*;
 
 /// A page of words that repeat with `period`; 0 makes them differ.
@@ -87,6 +87,36 @@ fn what_does_not_get_shorter_is_left_alone() {
         assert_eq!(encoder.encode(codec, &vec![7; CHUNK_BYTES + PAGE_BYTES]), None);
     }
     assert!(encoder.encode(Codec::Zstd1, &vec![7; PAGE_BYTES]).is_some(), "an error leaves no trace");
+}
+
+#[test]
+fn shifted_bytes_are_found_and_cost_little_after_their_prefix() {
+    let old: Vec<u8> = (0..64).flat_map(|number| page(number * 7919, 0)).collect();
+    let mut similar = SimilarPages::new(64);
+    (0..).zip(&Anchors::of_pages(&old)).for_each(|(number, anchors)| similar.put(number, anchors));
+    let pages = &old[10 * PAGE_BYTES + 2000..][..8 * PAGE_BYTES];
+    let found = similar.find(&Anchors::of_pages(pages));
+    assert_eq!(found, Vec::from_iter(10..19));
+    let read = |number: u64, page: &mut Page| {
+        *page = old.as_chunks().0[number as usize];
+        true
+    };
+    let (mut prefix, mut encoder) = (Prefix::default(), Encoder::default());
+    assert!(found.into_iter().rev().all(|number| prefix.add(number, |page| read(number, page))));
+    for codec in Codec::ALL.into_iter().filter(|codec| codec.takes_prefix()) {
+        let (coding, encoded) = encoder.encode_after(&prefix, codec, pages).expect("shorter");
+        assert!(encoded.len() < 200, "{codec:?}: {}", encoded.len());
+        let mut decoder = Decoder::default();
+        assert!(decoder.decode_after(read, coding, encoded, 8).expect("pages") == pages);
+        assert_eq!(decoder.decode(coding, encoded, 8), Err(DecodeError::Prefix(18)));
+    }
+}
+
+#[test]
+fn a_prefix_is_bounded() {
+    let list = [&[0xff, 0xff, 0x03][..], &vec![0; 0xffff]].concat();
+    let found = Decoder::default().decode_after(|_, _| true, Coding::ZstdLong, &list, 1).map(drop);
+    assert_eq!(found, Err(DecodeError::Prefix(0)));
 }
 
 #[test]

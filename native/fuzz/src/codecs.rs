@@ -7,14 +7,23 @@ use std::io;
 
 use novacron_core::PAGE_BYTES;
 use novacron_core::coding::Coding;
-use novacron_delta::{Codec, Decoder, Encoder, StreamDecoder, StreamEncoder};
+use novacron_delta::{Codec, Decoder, Encoder, Page, Prefix, StreamDecoder, StreamEncoder};
 
 use crate::{input_of, messages, text};
+
+/// What prefixes may name.
+fn held_page(number: u64, page: &mut Page) -> bool {
+    page.fill(0);
+    number < 4
+}
 
 /// Two pages by every codec.
 pub(crate) fn encodings() -> impl Iterator<Item = (Coding, Vec<u8>)> {
     Codec::ALL.into_iter().filter_map(|codec| {
-        Some((codec.coding()?, Encoder::default().encode(codec, &text(2 * PAGE_BYTES))?.to_vec()))
+        let (mut encoder, mut prefix) = (Encoder::default(), Prefix::default());
+        prefix.add(1, |page| held_page(1, page));
+        let (coding, bytes) = encoder.encode_after(&prefix, codec, &text(2 * PAGE_BYTES))?;
+        Some((coding, bytes.to_vec()))
     })
 }
 
@@ -24,7 +33,8 @@ pub(crate) fn pages(input: &[u8]) -> Option<()> {
     messages(input).try_for_each(|(coding, rest)| {
         let (count, encoded) = rest.split_first()?;
         let count = usize::from(*count) + 1;
-        let pages = decoder.decode(Coding::from_number(coding)?, encoded, count).ok()?;
+        let coding = Coding::from_number(coding)?;
+        let pages = decoder.decode_after(held_page, coding, encoded, count).ok()?;
         assert_eq!(pages.len(), count * PAGE_BYTES);
         Some(())
     })
@@ -34,23 +44,33 @@ pub(crate) fn pages_seeds() -> Vec<Vec<u8>> {
     encodings().map(|(coding, bytes)| [vec![coding as u8, 1], bytes].concat()).collect()
 }
 
-/// Messages: codec, and bytes that are filled up to whole pages.
+/// Messages: codec, and bytes that are filled up to whole pages. The first page of each is in
+/// the prefix of those that follow.
 pub(crate) fn round_trip(input: &[u8]) -> Option<()> {
     let (mut encoder, mut decoder) = (Encoder::default(), Decoder::default());
+    let (mut prefix, mut held) = (Prefix::default(), Vec::<Page>::new());
     for (codec, bytes) in messages(input) {
         let (codec, count) = (*Codec::ALL.get(usize::from(codec))?, bytes.len() / PAGE_BYTES + 1);
         let mut pages = bytes.to_vec();
         pages.resize(count * PAGE_BYTES, 0);
-        if let Some((coding, encoded)) = codec.coding().zip(encoder.encode(codec, &pages)) {
+        held.push(*pages.first_chunk()?);
+        let read = |number: u64, page: &mut Page| {
+            *page = held[number as usize];
+            true
+        };
+        if let Some((coding, encoded)) = encoder.encode_after(&prefix, codec, &pages) {
             assert!(encoded.len() < pages.len());
-            assert!(decoder.decode(coding, encoded, count).expect("our own encoding") == pages);
+            assert!(decoder.decode_after(read, coding, encoded, count).expect("our own") == pages);
         }
+        let last = held.len() as u64 - 1;
+        prefix.add(last, |page| read(last, page));
     }
     Some(())
 }
 
 pub(crate) fn round_trip_seeds() -> Vec<Vec<u8>> {
-    (0..Codec::ALL.len() as u8).map(|codec| input_of([(codec, text(5000)), (2, text(9))])).collect()
+    let seed = |codec| input_of([(2, text(4096)), (codec, text(5000))]);
+    (0..Codec::ALL.len() as u8).map(seed).collect()
 }
 
 /// Messages: length of a piece in KiB, its encoding.
@@ -71,7 +91,7 @@ pub(crate) fn stream_seeds() -> Vec<Vec<u8>> {
 }
 
 pub(crate) fn packed_disk(input: &[u8]) -> Option<()> {
-    io::copy(&mut packed::Unpacker::new(input), &mut io::sink()).ok().map(drop)
+    io::copy(&mut packed::Unpacker::new(input, held_page), &mut io::sink()).ok().map(drop)
 }
 
 pub(crate) fn packed_disk_seeds() -> Vec<Vec<u8>> {

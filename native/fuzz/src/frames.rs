@@ -114,6 +114,7 @@ pub(crate) fn session(input: &[u8]) -> Option<()> {
         vmm_pid: 0,
         device_state_socket: PathBuf::new(),
         disks: Vec::new(),
+        base_images: Vec::new(),
         post_copy_allowed: false,
         balloon: false,
         adopted: false,

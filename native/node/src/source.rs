@@ -33,6 +33,7 @@ pub struct NativeSourceOptions {
     pub vmm_pid: f64,
     pub device_state_socket: String,
     pub disk_sockets: Vec<String>,
+    pub base_images: Vec<Option<String>>,
     pub socket_uid: Option<f64>,
     pub bandwidth_bytes_per_second: f64,
     pub downtime_budget_ms: f64,
@@ -246,6 +247,7 @@ impl From<ConvergenceAnswer> for NativeDecision {
 pub struct NativeTargetKnows {
     pub short_lists: bool,
     pub packed_disks: bool,
+    pub prefixes: bool,
 }
 
 /// What the ledger keeps of a last pass whose missing pages are still to be served.
@@ -315,8 +317,8 @@ impl NativeSource {
 
     #[napi]
     pub fn agree(&self, target: NativeTargetKnows) -> Result<()> {
-        let NativeTargetKnows { short_lists, packed_disks } = target;
-        self.session()?.agree(TargetKnows { short_lists, packed_disks });
+        let NativeTargetKnows { short_lists, packed_disks, prefixes } = target;
+        self.session()?.agree(TargetKnows { short_lists, packed_disks, prefixes });
         Ok(())
     }
 
@@ -519,6 +521,7 @@ fn to_options(options: NativeSourceOptions, link: Arc<SwitchedLink>) -> Result<S
         memory_bytes: whole(options.memory_bytes, "memoryBytes")?,
         vmm_pid: small(options.vmm_pid, "vmmPid")?,
         device_state_socket: PathBuf::from(options.device_state_socket),
+        base_images: options.base_images.into_iter().map(|path| path.map(Into::into)).collect(),
         disk_sockets: options.disk_sockets.into_iter().map(PathBuf::from).collect(),
         socket_uid,
         bandwidth_bytes_per_second: whole(

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use novacron_disk::{GateError, GateOptions, HeldBlocks, NbdGate, Stream};
 use novacron_transport::{Lane, LaneControl, LaneWriter};
 
+use crate::base_image::BaseImage;
 use crate::failure::{Failure, FailureCode};
 use crate::packed::Unpacker;
 
@@ -64,11 +65,20 @@ impl Disks {
     }
 
     /// Relays a mirror's connection from a lane into the VMM's NBD server.
-    pub(crate) fn relay_in(&self, index: usize, lane: Lane, is_packed: bool, server: UnixStream) {
+    pub(crate) fn relay_in(
+        &self,
+        index: usize,
+        lane: Lane,
+        (is_packed, image): (bool, Option<Arc<BaseImage>>),
+        server: UnixStream,
+    ) {
         if let (Some(gate), Ok(server)) = (self.gates.get(index), Stream::from_unix(server)) {
             let Lane { reader, writer, control } = lane;
             let client = if is_packed {
-                lane_stream(Unpacker::new(reader), writer, control)
+                let unpacker = Unpacker::new(reader, move |number, page| {
+                    image.as_ref().is_some_and(|image| image.read_page(number, page))
+                });
+                lane_stream(unpacker, writer, control)
             } else {
                 lane_stream(reader, writer, control)
             };
@@ -304,7 +314,7 @@ mod tests {
                     DiskWriter::new(writer, control, Arc::clone(&pacer), packs)
                 }));
                 scope.spawn(|| match packs {
-                    Some(_) => serve(Unpacker::new(far.reader), far.writer, &places),
+                    Some(_) => serve(Unpacker::new(far.reader, |_, _| false), far.writer, &places),
                     None => serve(far.reader, far.writer, &places),
                 });
                 let mut mirror = Mirror::connect(client, &pacer);

@@ -3,9 +3,9 @@
 use novacron_core::frame::{
     BODY_BYTES_MAX, Frame, FrameError, HEADER_BYTES, Header, PAGES_HEAD_BYTES,
 };
-use novacron_core::PAGE_BYTES;
 use novacron_core::pages::PageSet;
-use novacron_delta::{DecodeError, Decoder, differ};
+use novacron_core::{CHUNK_PAGES, MEMORY_BYTES_MAX, PAGE_BYTES};
+use novacron_delta::{DecodeError, Decoder, Page, differ};
 use novacron_transport::{LaneError, LaneReader, LaneWriter};
 
 use crate::failure::{Failure, FailureCode};
@@ -45,7 +45,7 @@ pub(crate) struct FrameReader {
     reader: LaneReader,
     body: Vec<u8>,
     decoder: Decoder,
-    /// What differences are from; without it none may come.
+    /// What differences and prefixes are from; without it none may come.
     read_held: Option<ReadHeld>,
     held: Vec<u8>,
     spoil: bool,
@@ -94,7 +94,13 @@ impl FrameReader {
         }
         let mut frame = header.decode_body(body).map_err(ReceiveError::Frame)?;
         if let Frame::Encoded { chunk, coding, data, zero, held, bytes } = frame {
-            let decoded = self.decoder.decode(coding, bytes, data.count());
+            let read = |number: u64, page: &mut Page| {
+                let (chunk, mut one) = (number / CHUNK_PAGES as u64, PageSet::EMPTY);
+                one.insert(number as usize % CHUNK_PAGES);
+                number < MEMORY_BYTES_MAX / PAGE_BYTES as u64
+                    && self.read_held.as_ref().is_some_and(|read| read(chunk, one, page).is_ok())
+            };
+            let decoded = self.decoder.decode_after(read, coding, bytes, data.count());
             let pages = decoded.map_err(ReceiveError::Pages)?;
             if !held.is_empty() {
                 let read = self.read_held.as_ref().ok_or(MALFORMED)?;

@@ -32,7 +32,7 @@ const LEARNED_FOR: Duration = Duration::from_mins(10);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PageGroup {
     pub name: String,
-    /// Memory files of its other VMs on this host.
+    /// Memory files of its other VMs on this host, and images that the VM's disks were made of.
     pub files: Vec<PathBuf>,
 }
 
@@ -50,8 +50,8 @@ struct State {
 }
 
 struct KnownFile {
-    /// Of the file, which may be renamed.
-    identity: (u64, u64),
+    /// Of the file, which may be renamed, and of the group: an image may serve several.
+    identity: (u64, u64, DigestKey),
     path: PathBuf,
     /// The move that brings it.
     session: Weak<Shared>,
@@ -73,9 +73,9 @@ impl HostPages {
     }
 
     /// The number of a file that a session fills: what is offered to it is known to come there.
-    pub(crate) fn enter(&self, session: &Arc<Shared>) -> Result<u16, Failure> {
+    pub(crate) fn enter(&self, session: &Arc<Shared>, key: DigestKey) -> Result<u16, Failure> {
         let mut state = lock(&self.state);
-        let number = state.number_of(&session.options.memory_path)?;
+        let number = state.number_of(&session.options.memory_path, key)?;
         let file = &mut state.files[usize::from(number)];
         (file.session, file.learned_at) = (Arc::downgrade(session), Some(Instant::now()));
         Ok(number)
@@ -125,7 +125,7 @@ impl HostPages {
     ) -> Result<(), Failure> {
         let (number, mut offset) = {
             let mut state = lock(&self.state);
-            let number = state.number_of(path)?;
+            let number = state.number_of(path, hasher.key())?;
             let file = &mut state.files[usize::from(number)];
             if file.learned_at.is_some_and(|at| at.elapsed() < LEARNED_FOR) {
                 return Ok(());
@@ -164,9 +164,9 @@ impl HostPages {
 impl State {
     /// When there are too many files everything is forgotten: numbers that somebody still holds
     /// lead him to pages that he does not want.
-    fn number_of(&mut self, path: &Path) -> Result<u16, Failure> {
+    fn number_of(&mut self, path: &Path, key: DigestKey) -> Result<u16, Failure> {
         let meta = fs::symlink_metadata(path).map_err(|error| unreadable(&error))?;
-        let identity = (meta.dev(), meta.ino());
+        let identity = (meta.dev(), meta.ino(), key);
         if let Some(number) = self.files.iter().position(|file| file.identity == identity) {
             path.clone_into(&mut self.files[number].path);
             return Ok(number as u16);

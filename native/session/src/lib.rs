@@ -21,6 +21,7 @@
 //! dirty again. What the rules are is `core`'s matter, how bytes travel is `transport`'s, what a
 //! VMM's memory is is `guest-memory`'s. Nothing here stops or starts a VM.
 
+mod base_image;
 mod block_list;
 mod completion;
 mod control_tunnel;

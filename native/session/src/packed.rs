@@ -9,7 +9,7 @@ use std::io::{self, ErrorKind, Read};
 
 use novacron_core::coding::Coding;
 use novacron_core::{CHUNK_BYTES, PAGE_BYTES};
-use novacron_delta::Decoder;
+use novacron_delta::{Decoder, Page};
 
 /// Longest piece, plain.
 pub(crate) const PIECE_BYTES_MAX: usize = CHUNK_BYTES;
@@ -25,9 +25,11 @@ pub(crate) fn piece_head(plain: usize, encoded: Option<(Coding, usize)>) -> [u8;
     head
 }
 
-/// Reads the bytes as they were before they were packed. Takes some 3 MiB, whatever comes.
-pub(crate) struct Unpacker<R> {
+/// Reads the bytes as they were before they were packed. Takes 2 MiB beside its decoder.
+pub(crate) struct Unpacker<R, P> {
     reader: R,
+    /// Gives the pages that prefixes name.
+    read_page: P,
     decoder: Decoder,
     encoded: Vec<u8>,
     /// The last piece, and how much of it was read.
@@ -35,10 +37,10 @@ pub(crate) struct Unpacker<R> {
     taken: usize,
 }
 
-impl<R: Read> Unpacker<R> {
-    pub(crate) fn new(reader: R) -> Self {
+impl<R: Read, P: Fn(u64, &mut Page) -> bool> Unpacker<R, P> {
+    pub(crate) fn new(reader: R, read_page: P) -> Self {
         let (encoded, piece) = (Vec::new(), Vec::new());
-        Self { reader, decoder: Decoder::default(), encoded, piece, taken: 0 }
+        Self { reader, read_page, decoder: Decoder::default(), encoded, piece, taken: 0 }
     }
 
     /// False where the stream ended instead.
@@ -64,7 +66,8 @@ impl<R: Read> Unpacker<R> {
         let from = if let Some(coding) = coding {
             self.encoded.resize(length, 0);
             self.reader.read_exact(&mut self.encoded)?;
-            let pages = self.decoder.decode(coding, &self.encoded, whole / PAGE_BYTES);
+            let count = whole / PAGE_BYTES;
+            let pages = self.decoder.decode_after(&self.read_page, coding, &self.encoded, count);
             let pages = pages.map_err(|error| io::Error::new(ErrorKind::InvalidData, error))?;
             self.piece[..whole].copy_from_slice(pages);
             whole
@@ -77,7 +80,7 @@ impl<R: Read> Unpacker<R> {
     }
 }
 
-impl<R: Read> Read for Unpacker<R> {
+impl<R: Read, P: Fn(u64, &mut Page) -> bool> Read for Unpacker<R, P> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if self.taken == self.piece.len() && !self.next_piece()? {
             return Ok(0);
@@ -108,13 +111,13 @@ mod tests {
 
     fn unpack(packed: &[u8]) -> io::Result<Vec<u8>> {
         let mut plain = Vec::new();
-        Unpacker::new(packed).read_to_end(&mut plain).map(|_| plain)
+        Unpacker::new(packed, |_, _| false).read_to_end(&mut plain).map(|_| plain)
     }
 
     proptest! {
         #[test]
         fn pieces_come_out_as_they_went_in(
-            pieces in proptest::collection::vec((1_usize..40_000, 0_usize..5, any::<u8>()), 1..8),
+            pieces in proptest::collection::vec((1_usize..40_000, 0_usize..7, any::<u8>()), 1..8),
             cut in any::<prop::sample::Index>(),
         ) {
             let (mut plain, mut packed) = (Vec::new(), Vec::new());
@@ -142,7 +145,7 @@ mod tests {
     fn nothing_comes_of_a_piece_that_broke_off() {
         let mut packed = Vec::new();
         pack(&[7; 3 * PAGE_BYTES], Codec::None, &mut packed);
-        let mut unpacker = Unpacker::new(&packed[..2 * PAGE_BYTES]);
+        let mut unpacker = Unpacker::new(&packed[..2 * PAGE_BYTES], |_, _| false);
         let mut buffer = [0; PAGE_BYTES];
         assert!(unpacker.read(&mut buffer).is_err());
         assert_eq!(unpacker.read(&mut buffer).expect("the end"), 0);

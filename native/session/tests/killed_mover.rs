@@ -70,6 +70,7 @@ fn the_mover_itself() {
         vmm_pid: said("MOVER_VMM").parse().expect("a process id"),
         device_state_socket: "/nowhere".into(),
         disks: Vec::new(),
+        base_images: Vec::new(),
         post_copy_allowed: true,
         balloon: false,
         adopted: false,

@@ -26,7 +26,7 @@ async function open(options: {
   const session = { agree: (target: TargetKnows) => { told.push(target); } };
   const tried = openPatiently({ openLink, session, world }, () => options.isOver?.(nowMs) ?? false);
   const opened = await tried.then((found) => found === link, () => false);
-  expect(told).toEqual(opened ? [{ shortLists: true, packedDisks: false }] : []);
+  expect(told).toEqual(opened ? [{ shortLists: true, packedDisks: false, prefixes: false }] : []);
   return { atMs: nowMs, opened };
 }
 

@@ -13,9 +13,12 @@ const BUFFER_MAX: f64 = 3e6;
 type Data = [(f64, f64); COUNT - 1];
 
 /// Medians of the benchmark `codec`.
-const GUEST: Data = [(1.6, 0.45), (2.0, 0.36), (2.8, 0.33), (15.0, 0.31)];
-const TEXT: Data = [(0.5, 0.09), (0.7, 0.05), (0.9, 0.045), (5.0, 0.035)];
-const RANDOM: Data = [(0.4, 1.0), (0.7, 1.0), (0.9, 1.0), (3.0, 1.0)];
+const GUEST: Data =
+    [(1.6, 0.45), (2.0, 0.36), (2.8, 0.33), (5.6, 0.25), (13.0, 0.237), (34.0, 0.227)];
+/// Made up: far shorter, and not at all.
+const TEXT: Data =
+    [(0.5, 0.09), (0.7, 0.05), (0.9, 0.045), (2.5, 0.04), (7.0, 0.035), (20.0, 0.034)];
+const RANDOM: Data = [(0.4, 1.0), (0.7, 1.0), (0.9, 1.0), (1.8, 1.0), (4.0, 1.0), (9.0, 1.0)];
 
 /// A lane with the link below it: a buffer that empties at a rate, and that the kernel makes larger
 /// as it sees more of the link.

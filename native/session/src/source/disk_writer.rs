@@ -7,11 +7,16 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use novacron_core::PAGE_BYTES;
+use novacron_delta::Codec;
 use novacron_transport::{LaneControl, LaneWriter};
 
 use crate::packed::{PIECE_BYTES_MAX, piece_head};
 use crate::pacer::{Flow, Pacer, SLICE_BYTES};
+use crate::source::disk_prefixes::DiskPrefixes;
 use crate::source::link_encoder::{Encoding, LinkCounters, LinkEncoder};
+
+/// A faster link carries a disk, encoded, about as soon as one core finds it in an image.
+const SLOW_BYTES_PER_SECOND: f64 = 35e6;
 
 pub(crate) struct DiskWriter {
     writer: LaneWriter,
@@ -20,6 +25,7 @@ pub(crate) struct DiskWriter {
     /// `None`: the target takes the bytes as they are.
     packs: Option<Encoding>,
     encoder: LinkEncoder,
+    prefixes: Option<DiskPrefixes>,
     /// Room for a piece.
     packed: Vec<u8>,
     /// Pages were written since the last look at the link.
@@ -41,10 +47,25 @@ impl DiskWriter {
             pacer,
             packs,
             encoder: LinkEncoder::default(),
+            prefixes: None,
             packed: Vec::new(),
             has_pages: false,
             idle_since: None,
         }
+    }
+
+    /// Without this it takes only codecs that every target knows.
+    pub(crate) fn with(self, prefixes: DiskPrefixes) -> Self {
+        Self { prefixes: Some(prefixes), ..self }
+    }
+
+    fn choose(&mut self, pages: &[u8], wanted: Encoding) -> Codec {
+        let is_slow = self.encoder.is_slower_than(SLOW_BYTES_PER_SECOND);
+        if is_slow && self.prefixes.as_mut().is_some_and(DiskPrefixes::prepare) {
+            self.encoder.begin(self.link_counters());
+        }
+        let range = self.prefixes.as_ref().map(DiskPrefixes::codecs);
+        self.encoder.choose(wanted, range.unwrap_or((Codec::None, Codec::Zstd3)), pages, true).0
     }
 
     fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
@@ -61,8 +82,11 @@ impl DiskWriter {
     fn send_packed(&mut self, piece: &[u8], wanted: Encoding) -> io::Result<()> {
         let (pages, rest) = piece.split_at(piece.len() / PAGE_BYTES * PAGE_BYTES);
         self.has_pages |= !pages.is_empty();
-        let (codec, _) = self.encoder.choose(wanted, pages, true);
+        let codec = self.choose(pages, wanted);
         let began = Instant::now();
+        if codec.takes_prefix() && let Some(prefixes) = &self.prefixes {
+            prefixes.fill(&mut self.encoder.prefix, pages);
+        }
         let encoded = self.encoder.encode(codec, pages);
         let took = began.elapsed();
         let mut packed = mem::take(&mut self.packed);
@@ -116,7 +140,6 @@ mod tests {
     use std::io::Read;
     use std::thread;
 
-    use novacron_delta::Codec;
     use novacron_transport::memory::lane_pair;
 
     use super::*;
@@ -133,7 +156,7 @@ mod tests {
         let pacer = Arc::new(Pacer::new(limit));
         let mut writer = DiskWriter::new(near.writer, near.control.clone(), pacer, packs);
         let reader: Box<dyn Read + Send> = match packs {
-            Some(_) => Box::new(Unpacker::new(far.reader)),
+            Some(_) => Box::new(Unpacker::new(far.reader, |_, _| false)),
             None => Box::new(far.reader),
         };
         thread::scope(|scope| {

@@ -193,9 +193,16 @@ impl<'a> Driver<'a> {
         Ok(Some(()))
     }
 
-    /// Waits until nearly everything that was sent is applied, or the last pass is asked for;
-    /// `None` when the session ended.
+    /// Waits until nearly everything that was sent is applied, or the last pass is asked for; in
+    /// any case for frames that name pages of other lanes. `None` when the session ended.
     fn let_land(&mut self) -> Option<()> {
+        let loans = self.shared.prefixes.call_in();
+        while loans.strong_count() > 0 {
+            if self.shared.orders.ends_within(FLIGHT_LOOK_EVERY) {
+                return None;
+            }
+            self.measure_sending();
+        }
         let flights = &self.shared.flights;
         while flights.iter().map(|flight| flight.flying_bytes()).sum::<u64>() > FLYING_BYTES_MAX {
             match self.shared.orders.wait_finish(FLIGHT_LOOK_EVERY) {

@@ -44,7 +44,8 @@ impl Shared {
         if let Some(pushed_at) = sent.pushed_at {
             self.push_window.applied(sent.bytes, pushed_at);
         }
-        if let Cargo::Pages { pages, .. } = sent.cargo {
+        if let Cargo::Pages { chunk, pages } = sent.cargo {
+            self.prefixes.landed.insert_set(chunk, &pages);
             let count = pages.count() as u64;
             self.figures.done_pages.fetch_add(count, Ordering::Relaxed);
             self.figures.sent_pages.fetch_add(count, Ordering::Relaxed);

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use novacron_core::pages::PageSet;
 
 use crate::completion::lock;
+use crate::source::prefixes::Loan;
 
 /// Bytes that may be unapplied on one lane. Larger windows only help links of more than
 /// 160 MB/s a lane at 100 ms; a broken lane sends at most this much again.
@@ -23,7 +24,7 @@ pub(crate) enum Cargo {
     Final,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 pub(crate) struct Sent {
     pub(crate) sequence: u64,
     pub(crate) cargo: Cargo,
@@ -33,6 +34,14 @@ pub(crate) struct Sent {
     pub(crate) plain_bytes: u64,
     /// When it took room in the push window; only pushed pages do.
     pub(crate) pushed_at: Option<Instant>,
+    pub(crate) _loan: Option<Loan>,
+}
+
+impl Sent {
+    /// A frame that is neither encoded nor pushed.
+    pub(crate) fn plain(sequence: u64, cargo: Cargo, bytes: u64) -> Self {
+        Self { sequence, cargo, bytes, plain_bytes: bytes, pushed_at: None, _loan: None }
+    }
 }
 
 #[derive(Default)]
@@ -79,12 +88,10 @@ impl Flight {
     /// Everything up to `sequence` is applied; calls `each` for every frame of it.
     pub(crate) fn applied(&self, sequence: u64, mut each: impl FnMut(&Sent)) {
         let mut state = lock(&self.state);
-        let is_applied = |sent: &&Sent| sent.sequence <= sequence;
-        while let Some(sent) = state.sent.front().filter(is_applied).copied() {
+        while let Some(sent) = state.sent.pop_front_if(|sent| sent.sequence <= sequence) {
             state.bytes -= sent.bytes;
             state.plain_bytes -= sent.plain_bytes;
             state.carried_bytes += sent.bytes;
-            state.sent.pop_front();
             each(&sent);
         }
         drop(state);
@@ -150,7 +157,7 @@ mod tests {
             let mut pages = PageSet::EMPTY;
             pages.insert(sequence as usize);
             let cargo = Cargo::Pages { chunk: 0, pages };
-            flight.push(Sent { sequence, cargo, bytes: 4096, plain_bytes: 4096, pushed_at: None });
+            flight.push(Sent::plain(sequence, cargo, 4096));
         }
         let mut seen = Vec::new();
         flight.applied(3, |sent| seen.push(sent.sequence));

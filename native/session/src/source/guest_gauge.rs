@@ -14,7 +14,7 @@ use novacron_core::dirtying::DirtyCurve;
 use novacron_core::progress::Outlook;
 use novacron_core::prospect::{self, Prospect};
 use novacron_core::PAGE_BYTES;
-use novacron_delta::{Codec, Encoder, Trial, memory_rate};
+use novacron_delta::{Codec, Encoder, TRIED_MAX, Trial, memory_rate};
 use novacron_guest_memory::{DirtyTracker, MemoryFile};
 
 use crate::completion::{Answer, lock};
@@ -137,8 +137,8 @@ fn try_codecs(pages: &[u8]) -> Vec<Trial> {
     let count = pages.len() / PAGE_BYTES;
     let shorter = pages.chunks(PAGE_BYTES)
         .filter(|page| encoder.encode(Codec::Lz4, page).is_some()).count();
-    let codecs = Codec::ALL.into_iter().filter(|codec| *codec != Codec::None && !pages.is_empty());
-    codecs.map(|codec| {
+    let codecs = Codec::ALL[1..=TRIED_MAX as usize].iter().filter(|_| !pages.is_empty());
+    codecs.flat_map(|&codec| {
         // The first time makes the codec's tables.
         encoder.encode(codec, pages);
         let began = Instant::now();
@@ -146,7 +146,7 @@ fn try_codecs(pages: &[u8]) -> Vec<Trial> {
         let nanos = began.elapsed().as_nanos() as f64 / pages.len() as f64;
         let saved = 1.0 - encoded as f64 / pages.len() as f64;
         let reached = (1.0 + shorter as f64 / count as f64) / 2.0;
-        Trial { codec, nanos, part: 1.0 - saved * reached }
+        Trial { codec, nanos, part: 1.0 - saved * reached }.with_untried()
     }).collect()
 }
 

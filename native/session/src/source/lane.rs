@@ -205,12 +205,10 @@ impl LaneSender {
                     self.done.pushed = 0;
                 }
                 Cargo::Pages { chunk, pages } => {
-                    if self.compares {
-                        // Compared with what was lost on the way they would be left out.
-                        pages.iter().for_each(|page| {
-                            self.table.replace(self.table_index(chunk, page), NO_PAGE);
-                        });
-                    }
+                    // What was lost on the way must not be left out as held, nor be a prefix.
+                    pages.iter().for_each(|page| {
+                        self.table.replace(self.table_index(chunk, page), NO_PAGE);
+                    });
                     shared.dirty.insert_set(chunk, &pages);
                     self.done.sweep = 0;
                 }
@@ -403,8 +401,9 @@ impl LaneSender {
         self.buffer[self.used..start].copy_from_slice(&head);
         self.used += length;
         let cargo = Cargo::Pages { chunk, pages: data.union(&zero) };
-        let (bytes, plain_bytes) = (length as u64, (HEAD + plain) as u64);
-        self.flight.push(Sent { sequence: self.sequence, cargo, bytes, plain_bytes, pushed_at });
+        let sent = Sent::plain(self.sequence, cargo, (HEAD + plain) as u64);
+        let loan = self.encoder.loan.take();
+        self.flight.push(Sent { bytes: length as u64, pushed_at, _loan: loan, ..sent });
         self.write_out_if_full(writer)
     }
 
@@ -483,9 +482,7 @@ impl LaneSender {
         frame.encode(self.sequence, &mut bytes);
         self.buffer[self.used..self.used + bytes.len()].copy_from_slice(&bytes);
         self.used += bytes.len();
-        let bytes = bytes.len() as u64;
-        let sequence = self.sequence;
-        self.flight.push(Sent { sequence, cargo, bytes, plain_bytes: bytes, pushed_at: None });
+        self.flight.push(Sent::plain(self.sequence, cargo, bytes.len() as u64));
     }
 
     fn write_out_if_full(&mut self, writer: &mut LaneWriter) -> Result<(), Stop> {

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use novacron_core::PAGE_BYTES;
 use novacron_core::coding::Coding;
-use novacron_delta::{Choice, Codec, Encoder, Reason, Sent};
+use novacron_delta::{Choice, Codec, Encoder, Prefix, Reason, Sent};
 
 /// Codecs are tried on a part of a batch, if it has so many pages: fewer say nothing.
 const TRIAL_PAGES_MIN: usize = 32;
@@ -16,6 +16,11 @@ const LINK_LOOK_MIN: Duration = Duration::from_millis(40);
 const BUSY_PART_MIN: f64 = 0.8;
 /// A lane that waits so much of its time for a limit would be sooner over with shorter pages.
 const LIMITED_PART_MIN: f64 = 0.1;
+
+/// A link that has been busy is called free after a third of that time, and after this at most: a
+/// codec that falls behind for a moment is no reason to send pages as they are.
+const TRUST_PART: u32 = 3;
+const TRUST_MAX: Duration = Duration::from_secs(1);
 
 /// What a source may do to its pages, and to what its disks' mirrors write.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -39,11 +44,18 @@ struct LinkLook {
     limited: Duration,
     /// Of the last look.
     is_free: bool,
+    /// How long it may yet look free without being called so.
+    trust: Duration,
 }
 
 impl LinkLook {
     fn new(busy: Option<Duration>) -> Self {
-        Self { began: Instant::now(), busy, limited: Duration::ZERO, is_free: false }
+        let (limited, trust) = (Duration::ZERO, Duration::ZERO);
+        Self { began: Instant::now(), busy, limited, is_free: false, trust }
+    }
+
+    fn restart(&mut self, busy: Option<Duration>) {
+        (self.began, self.busy, self.limited) = (Instant::now(), busy, Duration::ZERO);
     }
 
     /// Whether the link would carry more than it is given.
@@ -54,7 +66,13 @@ impl LinkLook {
                 now.saturating_sub(before) >= took.mul_f64(BUSY_PART_MIN)
             });
             let is_limited = self.limited >= took.mul_f64(LIMITED_PART_MIN);
-            *self = Self { is_free: !is_busy && !is_limited, ..Self::new(busy) };
+            self.trust = if is_busy || is_limited {
+                (self.trust + took / TRUST_PART).min(TRUST_MAX)
+            } else {
+                self.trust.saturating_sub(took)
+            };
+            self.is_free = self.trust.is_zero();
+            self.restart(busy);
         }
         self.is_free
     }
@@ -75,6 +93,8 @@ pub(crate) struct LinkCounters {
 pub(crate) struct LinkEncoder {
     choice: Choice,
     encoder: Encoder,
+    /// For the next batch alone.
+    pub(super) prefix: Prefix,
     /// Of the last batch.
     codec: Codec,
     /// The choice decides, and learns from what it did.
@@ -92,6 +112,7 @@ impl Default for LinkEncoder {
         Self {
             choice: Choice::default(),
             encoder: Encoder::default(),
+            prefix: Prefix::default(),
             codec: Codec::None,
             is_choosing: false,
             sent: Sent::default(),
@@ -106,7 +127,7 @@ impl LinkEncoder {
     /// The lane had nothing to do until now.
     pub(crate) fn begin(&mut self, link: LinkCounters) {
         self.choice.begin();
-        self.look = LinkLook { is_free: self.look.is_free, ..LinkLook::new(link.link_was_busy) };
+        self.look.restart(link.link_was_busy);
         self.restart(link);
     }
 
@@ -120,6 +141,12 @@ impl LinkEncoder {
     /// the link is kept waiting for them.
     pub(crate) fn gathers(&self) -> bool {
         self.codec == Codec::None
+    }
+
+    /// Whether the link has carried less than this for some looks in a row.
+    pub(crate) fn is_slower_than(&self, bytes_per_second: f64) -> bool {
+        let rate = self.choice.link_bytes_per_second();
+        self.look.trust > LINK_LOOK_MIN && rate.is_some_and(|rate| rate < bytes_per_second)
     }
 
     /// Waits for room that the link has not left yet.
@@ -147,13 +174,16 @@ impl LinkEncoder {
     pub(crate) fn choose(
         &mut self,
         wanted: Encoding,
+        range: (Codec, Codec),
         bytes: &[u8],
         tries: bool,
     ) -> (Codec, Reason) {
+        self.prefix.clear();
         let (codec, reason) = match wanted {
             Encoding::Off => (Codec::None, Reason::Fixed),
             Encoding::Always(codec) => (codec, Reason::Fixed),
             Encoding::Auto => {
+                self.choice.keep_within(range);
                 if tries {
                     self.run_trials(bytes);
                 }
@@ -166,12 +196,14 @@ impl LinkEncoder {
             self.began = Instant::now();
         }
         (self.codec, self.is_choosing) = (codec, wanted == Encoding::Auto);
-        (codec, reason)
+        // The heaviest take milliseconds for any batch, and a guest may be waiting for this one.
+        let is_hurried = self.is_choosing && (!tries || bytes.len() < TRIAL_PAGES_MIN * PAGE_BYTES);
+        (if is_hurried { codec.min(Codec::Zstd3Long) } else { codec }, reason)
     }
 
     /// The bytes encoded; `None` where they stay as they are.
     pub(crate) fn encode(&mut self, codec: Codec, bytes: &[u8]) -> Option<(Coding, &[u8])> {
-        codec.coding().zip(self.encoder.encode(codec, bytes))
+        self.encoder.encode_after(&self.prefix, codec, bytes)
     }
 
     /// So many bytes have become so many on the link.

@@ -5,6 +5,7 @@ mod agreement;
 mod bypass;
 mod check;
 mod disk_check;
+mod disk_prefixes;
 mod disk_writer;
 mod driver;
 mod fabric;
@@ -19,6 +20,7 @@ mod options;
 mod orders;
 mod page_encoder;
 mod path_watch;
+mod prefixes;
 mod push_window;
 mod rates;
 mod snapshot;
@@ -41,6 +43,7 @@ use novacron_disk::GateOptions;
 use novacron_guest_memory::{MemoryFile, WriteMarks};
 use novacron_transport::Lane;
 
+use crate::base_image::BaseImages;
 use crate::completion::{Answer, lock};
 use crate::disks::Disks;
 use crate::failure::{Failure, FailureCode, is_refusal};
@@ -66,6 +69,7 @@ use orders::{Orders, Phase};
 use push_window::PushWindow;
 use page_encoder::EncodingFigures;
 use path_watch::PathWatch;
+use prefixes::Prefixes;
 pub use snapshot::SourceSnapshot;
 use snapshot::View;
 pub use stream::StreamView;
@@ -142,6 +146,8 @@ pub(crate) struct Shared {
     pub(crate) path: PathWatch,
     pub(crate) figures: Figures,
     pub(crate) encoding: EncodingFigures,
+    prefixes: Prefixes,
+    images: BaseImages,
     device: TunnelFigures,
     /// `None` for the direct engine.
     stream: Mutex<Option<StreamView>>,
@@ -343,6 +349,8 @@ impl SourceSession {
             path: PathWatch::new(options.path_mode),
             figures: Figures::default(),
             encoding: EncodingFigures::default(),
+            prefixes: Prefixes::new(options.memory_bytes),
+            images: BaseImages::open(&options.base_images),
             device: TunnelFigures::default(),
             stream: Mutex::new(None),
             opens_up: AtomicBool::new(false),

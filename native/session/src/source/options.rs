@@ -24,6 +24,8 @@ pub struct SourceOptions {
     pub vmm_pid: i32,
     pub device_state_socket: PathBuf,
     pub disk_sockets: Vec<PathBuf>,
+    /// For each disk the file that it was made of, if this host has it.
+    pub base_images: Vec<Option<PathBuf>>,
     /// Owner of the sockets; `None` leaves them to this process.
     pub socket_uid: Option<u32>,
     /// 0 = no limit.

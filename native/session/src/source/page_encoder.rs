@@ -1,22 +1,26 @@
-//! Makes the pages of a lane shorter where that pays: as differences from what was sent before.
+//! Makes the pages of a lane shorter where that pays: by what the target has been sent before.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
 use novacron_core::coding::Coding;
-use novacron_core::pages::PageSet;
+use novacron_core::pages::{PageSet, lane_of_chunk};
 use novacron_core::{CHUNK_PAGES, PAGE_BYTES};
-use novacron_delta::{Codec, Reason, SentPages, differ};
+use novacron_delta::{Codec, Page, Reason, SentPages, differ};
 
 use crate::completion::lock;
 use crate::source::link_encoder::{Encoding, LinkEncoder};
 use crate::source::orders::Phase;
+use crate::source::prefixes::Loan;
 use crate::source::Shared;
 
 /// Memory of all lanes together for pages as they were sent last. What a guest works in most goes
 /// last in a round, so this much of it is known when it comes again.
 const SENT_BYTES_MAX: usize = 128 << 20;
+/// A page in which no more has changed goes as its difference; beyond that its last version does
+/// better as a prefix, in which shifted bytes are found too.
+const DIFFERENCE_BYTES_MAX: usize = 64;
 
 /// What became of the pages with data so far, for everybody who looks.
 #[derive(Default)]
@@ -65,6 +69,8 @@ pub(crate) struct PageEncoder {
     /// What the target holds.
     known: SentPages,
     differences: Vec<u8>,
+    /// For the frame of the last batch.
+    pub(super) loan: Option<Loan>,
 }
 
 impl PageEncoder {
@@ -73,6 +79,7 @@ impl PageEncoder {
             link: LinkEncoder::default(),
             known: SentPages::new(SENT_BYTES_MAX / lane_count),
             differences: Vec::new(),
+            loan: None,
         }
     }
 
@@ -100,13 +107,13 @@ impl PageEncoder {
         let figures = &shared.encoding;
         // In the blackout there is no time for trials.
         let tries = shared.orders.phase() == Phase::Rounds;
-        let (codec, reason) = self.link.choose(figures.wanted(), pages, tries);
+        let (codec, reason) = self.link.choose(figures.wanted(), shared.codecs(), pages, tries);
         let began = Instant::now();
         let encoded = if codec == Codec::None {
             self.known.clear();
             None
         } else {
-            self.encode_with(codec, (chunk, data), pages)
+            self.encode_with(shared, codec, (chunk, data), pages)
         };
         let wire_bytes = encoded.map_or(pages.len(), |(_, bytes)| bytes);
         self.link.encoded(began.elapsed(), pages.len(), wire_bytes);
@@ -115,22 +122,54 @@ impl PageEncoder {
         encoded
     }
 
-    /// Pages of which the target holds an older version go as their difference from it.
+    /// Adds pages like those of a batch to its prefix; which may be used says `prefixes`.
+    fn add_similar(&mut self, shared: &Shared, numbers: &[u64], pages: &[u8]) {
+        let lane_of = |number| lane_of_chunk(number as usize / CHUNK_PAGES, shared.lane_count);
+        self.loan = shared.prefixes.borrow();
+        for number in shared.prefixes.similar_to(numbers, pages) {
+            let is_there = if lane_of(number) == lane_of(numbers[0]) {
+                // Of the batch itself the table is ahead of the target.
+                numbers.binary_search(&number).is_err()
+            } else {
+                self.loan.is_some() && shared.prefixes.landed.contains(number)
+            };
+            self.link.prefix.add(number, |page| is_there && shared.read_as_sent(number, page));
+        }
+    }
+
+    /// Pages of which the target holds an older version go as their difference from it, or after
+    /// it, where the two are alike.
     fn encode_with(
         &mut self,
+        shared: &Shared,
         codec: Codec,
         (chunk, data): (usize, &PageSet),
         pages: &mut [u8],
     ) -> Option<(Coding, usize)> {
+        let numbers: Vec<_> = data.iter().map(|page| (chunk * CHUNK_PAGES + page) as u64).collect();
+        // In the push the guest writes the target's memory.
+        let takes_prefix = codec.takes_prefix() && shared.orders.phase() != Phase::Push;
+        if takes_prefix {
+            self.add_similar(shared, &numbers, pages);
+        }
         self.differences.clear();
         self.differences.extend_from_slice(pages);
         let mut held = PageSet::EMPTY;
         let both = pages.as_chunks().0.iter().zip(self.differences.chunks_mut(PAGE_BYTES));
-        for (page, (content, difference)) in data.iter().zip(both) {
-            let number = (chunk * CHUNK_PAGES + page) as u64;
+        for (&number, (content, difference)) in numbers.iter().zip(both) {
             if let Some(before) = self.known.get(number) {
-                differ(difference, before);
-                held.insert(page);
+                let changed = differing_bytes(content, before);
+                let copy = |page: &mut Page| {
+                    *page = *before;
+                    true
+                };
+                let is_after = takes_prefix
+                    && changed > DIFFERENCE_BYTES_MAX
+                    && self.link.prefix.add(number, copy);
+                if !is_after && changed < differing_bytes(content, &[0; PAGE_BYTES]) * 3 / 4 {
+                    differ(difference, before);
+                    held.insert(number as usize % CHUNK_PAGES);
+                }
             }
             self.known.put(number, content);
         }
@@ -140,4 +179,10 @@ impl PageEncoder {
         rest[..encoded.len()].copy_from_slice(encoded);
         Some((coding, head.len() + encoded.len()))
     }
+}
+
+fn differing_bytes(one: &Page, other: &Page) -> usize {
+    // Without a check for overflow, so that it is done many bytes at a time.
+    let pairs = one.iter().zip(other);
+    pairs.fold(0_u16, |sum, (one, other)| sum.wrapping_add(u16::from(one != other))).into()
 }

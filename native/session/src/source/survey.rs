@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use novacron_core::pages::PageSet;
 use novacron_core::{CHUNK_PAGES, PAGE_BYTES};
-use novacron_delta::{Codec, Encoder};
+use novacron_delta::{Codec, Encoder, TRIED_MAX, Trial};
 use novacron_guest_memory::{MemoryFile, is_zero_page};
 
 use crate::failure::Failure;
@@ -54,8 +54,10 @@ pub(crate) fn wire_part(
         return Ok(1.0);
     }
     let pages = data_pages(&shared.memory, sampled)?;
-    let encoded = encoder.encode(codec, &pages).map_or(pages.len(), <[u8]>::len);
-    Ok(if pages.is_empty() { 1.0 } else { encoded as f64 / pages.len() as f64 })
+    let tried = codec.min(TRIED_MAX);
+    let Some(encoded) = encoder.encode(tried, &pages) else { return Ok(1.0) };
+    let trial = Trial { codec: tried, nanos: 0.0, part: encoded.len() as f64 / pages.len() as f64 };
+    Ok(trial.with_untried().find(|one| one.codec == codec).unwrap_or(trial).part)
 }
 
 /// A few of the sampled pages as they are, those full of zeros left out.

@@ -14,6 +14,7 @@ use novacron_disk::HeldBlocks;
 use crate::completion::lock;
 use crate::failure::Failure;
 use crate::frames::FrameReader;
+use crate::source::disk_prefixes::DiskPrefixes;
 use crate::source::orders::Phase;
 use crate::source::{DiskWriter, Shared, start, stream};
 use crate::tunnel::{self, LONG_PATH_MIN, Ways};
@@ -63,7 +64,8 @@ pub(super) fn device_tunnel(shared: &Arc<Shared>, listener: &tunnel::SocketListe
 /// Asks the target what its image holds of a mirror before this one, then relays each connection of
 /// a mirror job over a lane of its own.
 pub(super) fn disk_tunnel(shared: &Arc<Shared>, listener: &tunnel::SocketListener, index: u16) {
-    let Some(held) = held_blocks(shared, index) else { return };
+    let held = ask_list(shared, LaneRole::HeldDisk { index }, HeldBlocks::put);
+    let Some(held) = held else { return };
     shared.disks.pass_only_news(usize::from(index), held);
     shared.one_ready();
     while let Some(client) = listener.accept(|| shared.ended()) {
@@ -78,6 +80,7 @@ pub(super) fn disk_tunnel(shared: &Arc<Shared>, listener: &tunnel::SocketListene
                 let ticket = shared.wire.add(lane.control.clone());
                 shared.disks.relay_out(usize::from(index), client, lane, |writer, control| {
                     DiskWriter::new(writer, control, shared.pacer.clone(), packs)
+                        .with(DiskPrefixes::new(shared.clone(), index))
                 });
                 shared.wire.remove(ticket);
             }
@@ -88,12 +91,17 @@ pub(super) fn disk_tunnel(shared: &Arc<Shared>, listener: &tunnel::SocketListene
     }
 }
 
-/// Asks until it is answered; `None` when the session ended.
-fn held_blocks(shared: &Arc<Shared>, index: u16) -> Option<HeldBlocks> {
+/// Asks for digests of blocks until it is answered, and lets `put` gather them by their numbers;
+/// `None` when the session ended.
+pub(super) fn ask_list<T: Default>(
+    shared: &Shared,
+    role: LaneRole,
+    put: impl Fn(&mut T, u64, u128),
+) -> Option<T> {
     loop {
-        let lane = shared.open_lane(LaneRole::HeldDisk { index })?;
+        let lane = shared.open_lane(role)?;
         let ticket = shared.wire.add(lane.control.clone());
-        let listed = read_list(FrameReader::new(lane.reader));
+        let listed = read_list(FrameReader::new(lane.reader), &put);
         shared.wire.remove(ticket);
         if let Some(held) = listed {
             return Some(held);
@@ -104,19 +112,21 @@ fn held_blocks(shared: &Arc<Shared>, index: u16) -> Option<HeldBlocks> {
 }
 
 /// `None` when the lane broke. A target that can't say holds nothing that may be relied on.
-fn read_list(mut frames: FrameReader) -> Option<HeldBlocks> {
-    let mut held = HeldBlocks::default();
+fn read_list<T: Default>(mut frames: FrameReader, put: impl Fn(&mut T, u64, u128)) -> Option<T> {
+    let mut held = T::default();
     loop {
         frames.wait_until(Instant::now() + LIST_WAIT_MAX);
         match frames.next() {
             Ok((_, Frame::Held { chunk, values })) => {
                 for (number, value) in values.as_chunks::<16>().0.iter().enumerate() {
                     let block = chunk * CHUNK_PAGES as u64 + number as u64;
-                    held.put(block, u128::from_le_bytes(*value));
+                    if *value != [0; 16] {
+                        put(&mut held, block, u128::from_le_bytes(*value));
+                    }
                 }
             }
             Ok((_, Frame::ListEnd)) => return Some(held),
-            Ok(_) => return Some(HeldBlocks::default()),
+            Ok(_) => return Some(T::default()),
             Err(_) => return None,
         }
     }

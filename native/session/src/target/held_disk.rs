@@ -1,12 +1,14 @@
-//! Tells a source whose mirror begins anew what the image of a disk holds already.
+//! Tells a source what need not be sent of a disk: what its image holds already, for a mirror that
+//! begins anew, and what this host has of the image that it was made of.
 
 use novacron_core::frame::{Frame, Refusal};
-use novacron_disk::Marks;
+use novacron_disk::{Marks, block_digest, zeros_digest};
 use novacron_transport::{Lane, LaneWriter};
 
 use crate::block_list::BlockList;
 use crate::failure::{Failure, FailureCode};
 use crate::frames::send_now;
+use crate::take_ordinary_priority;
 use crate::target::{Shared, refuse};
 use crate::vmm_image::open_image;
 
@@ -33,4 +35,18 @@ fn tell(shared: &Shared, writer: &mut LaneWriter, index: u16) -> Result<(), Fail
     }
     send_now(writer, 0, Frame::ListEnd)?;
     Ok(())
+}
+
+pub(crate) fn serve_base_image(shared: &Shared, mut lane: Lane, index: u16) {
+    take_ordinary_priority();
+    let Some(image) = shared.images.of_disk(index) else { return refuse(lane, Refusal::Unknown) };
+    let (mut list, writer) = (BlockList::of(0), &mut lane.writer);
+    // A source whose lane breaks asks again.
+    let _ = image.blocks().into_iter()
+        .filter_map(|number| Some((number, block_digest(&image.read_block(number)?))))
+        .filter(|(_, digest)| *digest != zeros_digest())
+        .try_for_each(|(number, digest)| list.put(writer, number, digest))
+        .and_then(|()| list.send(writer))
+        .and_then(|()| send_now(writer, 0, Frame::ListEnd))
+        .and_then(|()| writer.finish());
 }

@@ -62,7 +62,8 @@ fn serve(
         return Ok(());
     };
     let host = &shared.host_pages;
-    let taker = Taker { shared, host, hasher: host.hasher(group), own: host.enter(shared)? };
+    let hasher = host.hasher(group);
+    let taker = Taker { shared, host, hasher, own: host.enter(shared, hasher.key())? };
     let Lane { reader, mut writer, .. } = lane;
     send_now(&mut writer, 0, Frame::Resume { key: taker.hasher.key() })?;
     let (mut frames, mut is_first) = (FrameReader::new(reader), true);

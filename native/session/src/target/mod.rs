@@ -10,6 +10,7 @@ mod known_pages;
 mod lane;
 mod premap;
 mod stream;
+mod tunnels;
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -27,6 +28,7 @@ use novacron_fabric::Provider;
 use novacron_guest_memory::MemoryFile;
 use novacron_transport::{Lane, LaneControl, PeerIdentity};
 
+use crate::base_image::BaseImages;
 use crate::completion::{Answer, lock};
 use crate::disks::Disks;
 use crate::failure::{Failure, FailureCode};
@@ -36,7 +38,7 @@ use crate::image_check::{Exactness, LaneTable};
 use crate::page_bits::{PageBits, pages_of_chunk};
 use crate::planted::{Planted, PlantedFaults};
 use crate::source::{in_thread, start};
-use crate::tunnel::{self, TunnelFigures, Ways};
+use crate::tunnel::TunnelFigures;
 use crate::wire::Wire;
 use check::CheckState;
 pub use check::{CheckedMemory, Repair};
@@ -45,6 +47,7 @@ pub use disk_check::{BlockStore, ComparedDisks, RightBlock};
 use faults::{FaultServer, Prepared};
 use known_pages::KnownPages;
 pub use journal::journal_path;
+use tunnels::{device_tunnel, disk_tunnel};
 
 /// How long the VMM may take to make the socket that its incoming state is sent to.
 const DEVICE_SOCKET_WAIT_MAX: Duration = Duration::from_secs(10);
@@ -67,6 +70,8 @@ pub struct TargetOptions {
     pub vmm_pid: i32,
     pub device_state_socket: PathBuf,
     pub disks: Vec<DiskEndpoint>,
+    /// For each disk the file that it was made of, if this host has it.
+    pub base_images: Vec<Option<PathBuf>>,
     pub post_copy_allowed: bool,
     /// Pages may become holes without being written.
     pub balloon: bool,
@@ -159,6 +164,7 @@ pub(crate) struct Shared {
     /// The present device lane: a new one ends it.
     device_lane: Mutex<Option<LaneControl>>,
     disks: Disks,
+    images: BaseImages,
     finals: Mutex<usize>,
     /// Sum over all lanes at the final markers.
     final_sum: Mutex<u128>,
@@ -401,6 +407,7 @@ impl TargetSession {
                 spoils: options.planted.block.map(|block| block * HELD_BLOCK_BYTES as u64),
                 ..GateOptions::TARGET
             }),
+            images: BaseImages::open(&options.base_images),
             finals: Mutex::new(0),
             final_sum: Mutex::new(0),
             failure: Mutex::new(None),
@@ -543,6 +550,7 @@ pub(crate) fn take_lane(shared: &Arc<Shared>, hello: &Hello, lane: Lane) {
         LaneRole::Disk { index } => disk_tunnel(shared, lane, index, false),
         LaneRole::PackedDisk { index } => disk_tunnel(shared, lane, index, true),
         LaneRole::HeldDisk { index } => held_disk::serve_lane(shared, lane, index),
+        LaneRole::BaseImage { index } => held_disk::serve_base_image(shared, lane, index),
         // They belong to no session.
         LaneRole::Gauge | LaneRole::Control => refuse(lane, Refusal::Unknown),
         LaneRole::KnownPages => known_pages::serve_lane(shared, lane),
@@ -556,36 +564,4 @@ pub(crate) fn refuse(mut lane: Lane, reason: Refusal) {
     // The peer may be gone; it learns from the closed lane then.
     let _ = send_now(&mut lane.writer, 0, Frame::Refused { reason });
     let _ = lane.writer.finish();
-}
-
-/// Connects to the VMM when the first byte is there, and holds the bytes until memory is in. A VMM
-/// that loses this connection ends: until then there is none, so lanes and runners may come and go.
-fn device_tunnel(shared: &Arc<Shared>, mut lane: Lane) {
-    if let Some(before) = lock(&shared.device_lane).replace(lane.control.clone()) {
-        before.shutdown();
-    }
-    let relayed = tunnel::first_length(&mut lane).and_then(|first| {
-        let path = &shared.options.device_state_socket;
-        let ended = || shared.ended();
-        let local = tunnel::connect_patiently(path, DEVICE_SOCKET_WAIT_MAX, ended)?;
-        shared.wait_memory_in()?;
-        tunnel::relay(local, lane, &shared.device, Ways { first: Some(first), ..Ways::default() })
-    });
-    if let Err(failure) = relayed
-        && !matches!(shared.memory_in.peek(), Some(Ok(_)))
-        && failure.code != FailureCode::LinkLost
-    {
-        shared.fail(failure);
-    }
-}
-
-fn disk_tunnel(shared: &Arc<Shared>, lane: Lane, index: u16, is_packed: bool) {
-    let Some(disk) = shared.options.disks.get(usize::from(index)) else {
-        return refuse(lane, Refusal::Unknown);
-    };
-    let ended = || shared.ended();
-    let connected = tunnel::connect_patiently(&disk.nbd_socket, DEVICE_SOCKET_WAIT_MAX, ended);
-    if let Ok(server) = connected {
-        shared.disks.relay_in(usize::from(index), lane, is_packed, server);
-    }
 }

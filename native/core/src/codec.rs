@@ -1,6 +1,6 @@
 //! The closed list of codecs.
 
-use novacron_core::coding::Coding;
+use crate::coding::Coding;
 
 /// What a batch of pages may be encoded with, from the lightest to the heaviest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -10,12 +10,18 @@ pub enum Codec {
     Lz4,
     Zstd1,
     Zstd3,
-    Zstd9,
+    /// From here on after a prefix: pages like those of the batch, however far away they lie.
+    Zstd3Long,
+    Zstd9Long,
+    Brotli,
 }
 
 impl Codec {
     /// Every codec, from the lightest to the heaviest.
-    pub const ALL: [Self; 5] = [Self::None, Self::Lz4, Self::Zstd1, Self::Zstd3, Self::Zstd9];
+    pub const ALL: [Self; 7] = [
+        Self::None, Self::Lz4, Self::Zstd1, Self::Zstd3, Self::Zstd3Long, Self::Zstd9Long,
+        Self::Brotli,
+    ];
 
     /// Stable name for records and users.
     pub fn name(self) -> &'static str {
@@ -24,7 +30,9 @@ impl Codec {
             Self::Lz4 => "lz4",
             Self::Zstd1 => "zstd-1",
             Self::Zstd3 => "zstd-3",
-            Self::Zstd9 => "zstd-9",
+            Self::Zstd3Long => "zstd-3-long",
+            Self::Zstd9Long => "zstd-9-long",
+            Self::Brotli => "brotli",
         }
     }
 
@@ -38,16 +46,14 @@ impl Codec {
         match self {
             Self::None => None,
             Self::Lz4 => Some(Coding::Lz4),
-            Self::Zstd1 | Self::Zstd3 | Self::Zstd9 => Some(Coding::Zstd),
+            Self::Zstd1 | Self::Zstd3 => Some(Coding::Zstd),
+            Self::Zstd3Long | Self::Zstd9Long => Some(Coding::ZstdLong),
+            Self::Brotli => Some(Coding::Brotli),
         }
     }
 
-    pub(crate) fn zstd_level(self) -> Option<i32> {
-        match self {
-            Self::None | Self::Lz4 => None,
-            Self::Zstd1 => Some(1),
-            Self::Zstd3 => Some(3),
-            Self::Zstd9 => Some(9),
-        }
+    /// Whether it encodes after a prefix, which a target has to have agreed to.
+    pub fn takes_prefix(self) -> bool {
+        self >= Self::Zstd3Long
     }
 }

@@ -1,0 +1,50 @@
+/**
+ * Where this host has the images that a VM's disks were made of: at the path that its spec names,
+ * else in the regional cache. What of them need not be sent is the engine's to find out.
+ */
+import { localDisks } from '../../../contracts/runner.ts';
+import type { DiskSpec, VmSpec } from '../../../contracts/runner.ts';
+import { copyGuarded, withSource } from '../../hypervisor/disk-image.ts';
+import type { RegionalCache } from './regional-cache.ts';
+
+/** What a host allows. */
+export interface BaseImagesOptions {
+  readonly isOn: boolean;
+  readonly imageDirectories: readonly string[];
+  readonly cache: RegionalCache | null;
+}
+
+export class BaseImages {
+  readonly #options: BaseImagesOptions;
+
+  constructor(options: BaseImagesOptions) {
+    this.#options = options;
+  }
+
+  get cache(): RegionalCache | null { return this.#options.cache; }
+
+  /** Whether a target may have something of the VM for that reason. */
+  mayHelp(spec: Pick<VmSpec, 'disks'>): boolean {
+    return this.#options.isOn && localDisks(spec).some(({ sourceImage }) => sourceImage !== null);
+  }
+
+  /** A file for each of these disks, or null. The cache gets those that are here. Never fails. */
+  find(
+    spec: Pick<VmSpec, 'disks'>, disks: readonly Pick<DiskSpec, 'name'>[],
+  ): Promise<readonly (string | null)[]> {
+    return Promise.all(disks.map(({ name }) =>
+      this.#findOne(spec.disks.find((disk) => disk.name === name)?.sourceImage ?? null)));
+  }
+
+  async #findOne(sourcePath: string | null): Promise<string | null> {
+    const { isOn, imageDirectories, cache } = this.#options;
+    if (!isOn || sourcePath === null) return null;
+    const source = { sourcePath, bytesMax: Infinity };
+    const own = await withSource(source, imageDirectories, (file) => file.stat()).catch(() => null);
+    if (own === null) return await cache?.find(sourcePath) ?? null;
+    // -1 leaves the copy to this process.
+    cache?.offer(sourcePath, own.blocks * 512, (path) =>
+      copyGuarded({ ...source, path }, { imageDirectories, uid: -1, gid: -1 }));
+    return sourcePath;
+  }
+}
