@@ -15,6 +15,7 @@ import { openOutput, tell } from './surroundings.ts';
 const explained = `
 Two guests of one image are booted, and what one of them holds after --seconds is encoded:
   lz4, zstd-N         as lanes do it, pages of one MiB together
+  zstd-N-long, brotli the same after the earlier pages that are most like them
   zstd-N whole        the program zstd over the whole memory in one stream; --long: 1 GiB window
   patch-from          the same with the guest's own memory from --seconds before at the other end
   known               pages that the other guest has, too, cost 8 bytes, the others zstd-1

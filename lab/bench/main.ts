@@ -5,6 +5,7 @@
  */
 import { Command } from 'commander';
 import { runCommandLine } from '../command-line.ts';
+import { addChoiceCommand } from './choice-command.ts';
 import { addCodecCommand } from './codec-command.ts';
 import { addDiskCommand } from './disk-command.ts';
 import { addEngineCommand } from './engine-command.ts';
@@ -14,6 +15,7 @@ import { addMigrateCommand } from './migrate-command.ts';
 import { addRdmaCommand } from './rdma-command.ts';
 import { addReturnCommand } from './return-command.ts';
 import { addSitesCommand } from './sites-command.ts';
+import { addUpgradeCommand } from './upgrade-command.ts';
 import { addWaveCommand } from './wave-command.ts';
 
 const program = new Command('bench')
@@ -22,10 +24,12 @@ addMigrateCommand(program);
 addDiskCommand(program);
 addReturnCommand(program);
 addWaveCommand(program);
+addUpgradeCommand(program);
 addLinkCommand(program);
 addRdmaCommand(program);
 addEngineCommand(program);
 addCodecCommand(program);
+addChoiceCommand(program);
 addGroupCommand(program);
 addSitesCommand(program);
 

@@ -5,6 +5,8 @@ import { defaultExactness, exactnessModes } from '../../contracts/exactness.ts';
 import type { ExactnessMode } from '../../contracts/exactness.ts';
 import { defaultPolicy } from '../../contracts/migration.ts';
 import { parseBytes } from '../../contracts/units.ts';
+import { withDebian } from './debian-system.ts';
+import type { DebianKind } from './debian-system.ts';
 import { engineNames, isEngineName } from './engine.ts';
 import type { EngineName, GuestOrder } from './engine.ts';
 import { defaultMultifdChannelCount, multifdChannelCounts } from './engines/qemu.ts';
@@ -63,6 +65,7 @@ interface MigrateFlags extends LinkFlags {
   readonly memory: number;
   readonly data: number;
   readonly compressible: boolean;
+  readonly debian?: DebianKind;
   readonly dirtyRate: number;
   readonly workingSet: number;
   readonly order: 'random' | 'sequential';
@@ -93,7 +96,7 @@ const engineName = (text: string): EngineName => {
 
 const seriesOf = (flags: MigrateFlags): SeriesOptions => ({
   engines: flags.engines, runs: flags.runs, memoryBytes: flags.memory, vcpuCount: flags.vcpus,
-  dataBytes: flags.data, compressible: flags.compressible,
+  dataBytes: flags.data, compressible: flags.compressible, debian: flags.debian,
   load: {
     dirtyBytesPerSecond: finiteOrNull(flags.dirtyRate),
     workingSetBytes: flags.workingSet, order: flags.order, pages: flags.pages,
@@ -131,7 +134,7 @@ async function benchMigrate(flags: MigrateFlags): Promise<void> {
 
 /** Adds the command. */
 export function addMigrateCommand(program: Command): void {
-  withSurroundings(withLink(program.command('migrate')
+  withSurroundings(withLink(withDebian(program.command('migrate'))
     .description('Moves a guest to and fro between two hosts, engines taking turns.')
     .option('--memory <size>', 'memory of the guest', size, parseBytes('1GiB'))
     .option('--data <size>', 'resident data, written once', size, parseBytes('200MB'))

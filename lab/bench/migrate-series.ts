@@ -2,9 +2,11 @@
 import type { GuestImage, QemuProgram } from '../guest-image.ts';
 import type { Lab } from '../lab.ts';
 import { labNetworks } from '../network/plan.ts';
+import { bootGuest } from './debian-system.ts';
+import type { DebianKind } from './debian-system.ts';
 import type { BenchEngine, EngineName, GuestOrder } from './engine.ts';
 import type { LinkWatch } from './link-watch.ts';
-import { brokenRun, measureRun, meetGuest } from './measure.ts';
+import { brokenRun, measureRun } from './measure.ts';
 import type { GuestLoad, RunRecord } from './measure.ts';
 import { QemuEngine } from './engines/qemu.ts';
 
@@ -17,6 +19,7 @@ export interface SeriesOptions {
   /** Resident data, written once. */
   readonly dataBytes: number;
   readonly compressible: boolean;
+  readonly debian?: DebianKind | undefined;
   readonly load: GuestLoad;
   readonly limitMs: number;
   /** A new guest for every run instead of one that goes to and fro. */
@@ -43,7 +46,7 @@ export interface SeriesPlace {
 /** The guest of engine number `index`. Pure. */
 export function guestOrder(
   series: Pick<
-    SeriesOptions, 'memoryBytes' | 'vcpuCount' | 'dataBytes' | 'compressible' | 'load'>,
+    SeriesOptions, 'memoryBytes' | 'vcpuCount' | 'dataBytes' | 'compressible' | 'debian' | 'load'>,
   image: Pick<GuestImage, 'kernelCommandLine'>, index: number,
 ): GuestOrder {
   const address = `${labNetworks.vmSegment}.${100 + index}/${labNetworks.prefixLength}`;
@@ -56,6 +59,7 @@ export function guestOrder(
       `novacron.pattern=${mebibytes(series.load.workingSetBytes)}`,
       `novacron.data=${mebibytes(series.dataBytes)}`,
       `novacron.compressible=${series.compressible ? 1 : 0}`,
+      ...(series.debian === undefined ? [] : ['novacron.system=1']),
     ].join(' '),
   };
 }
@@ -109,8 +113,7 @@ async function oneRun(
     await engine.wake();
   } else {
     place.tell(`${engine.name}: booting a guest`);
-    await engine.boot();
-    await (await meetGuest(place.lab, address)).close();
+    await bootGuest(engine, { lab: place.lab, address, debian: series.debian });
     contender.booted = true;
   }
   const record = await measureRun({

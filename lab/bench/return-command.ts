@@ -6,6 +6,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Command } from 'commander';
 import { formatBytes, parseBytes } from '../../contracts/units.ts';
 import { medianOfKnown } from '../client/gaps.ts';
+import { bootGuest, withDebian } from './debian-system.ts';
+import type { DebianKind } from './debian-system.ts';
 import { comparing, makeImages, withComparison } from './disk-series.ts';
 import type { BenchEngine, GuestOrder } from './engine.ts';
 import { shapeLink, withLink } from './link-shape.ts';
@@ -26,6 +28,7 @@ interface ReturnFlags extends LinkFlags {
   readonly data: number;
   readonly disk: number;
   readonly format: 'raw' | 'qcow2';
+  readonly debian?: DebianKind;
   readonly dirtyRate: number;
   readonly workingSet: number;
   readonly vcpus: number;
@@ -78,7 +81,7 @@ async function orderOf(
   const sourceImage = images?.byFormat.get(flags.format) ?? null;
   const guest = guestOrder({
     memoryBytes: flags.memory, vcpuCount: flags.vcpus, dataBytes: flags.data, compressible: false,
-    load: loadOf(flags),
+    debian: flags.debian, load: loadOf(flags),
   }, image, 0);
   return images === null ? guest
     : { ...guest, diskBytes: sizeBytes, disk: { format: flags.format, sourceImage } };
@@ -121,8 +124,7 @@ async function thereAndBack(
     return record;
   };
   tell('booting a guest');
-  await engine.boot();
-  await (await meetGuest(lab, address)).close();
+  await bootGuest(engine, { lab, address, debian: flags.debian });
   const first = await move();
   if (!first.guestVerified) return [first];
   tell(`it works there for ${flags.pause} s`);
@@ -166,7 +168,7 @@ async function benchReturn(flags: ReturnFlags): Promise<void> {
 
 /** Adds the command. */
 export function addReturnCommand(program: Command): void {
-  withSurroundings(withLink(program.command('return')
+  withSurroundings(withLink(withDebian(program.command('return'))
     .description('Moves a guest there, lets it work, and moves it back to where it was kept.')
     .option('--memory <size>', 'memory of the guest', size, parseBytes('1GiB'))
     .option('--data <size>', 'resident data, written once', size, parseBytes('200MB'))

@@ -93,7 +93,7 @@ export async function inLab(
 /** Composes the product in the lab; its hosts keep nothing of VMs that left unless asked to. */
 export async function raisePlant(
   surroundings: Surroundings, policy: DirectPlantOptions['policy'],
-  more: Pick<DirectPlantOptions, 'baselines' | 'ledgerCount'> = {},
+  more: Pick<DirectPlantOptions, 'baselines' | 'hostSettings' | 'ledgerCount'> = {},
 ): Promise<DirectPlant> {
   surroundings.tell('composing the product: Temporal, ledger, control worker, two host runners');
   return await DirectPlant.raise({ ...surroundings, policy, ...more });

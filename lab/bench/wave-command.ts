@@ -2,6 +2,8 @@
 import type { Command } from 'commander';
 import { formatBytes, parseBytes } from '../../contracts/units.ts';
 import { imageDirectory } from '../compose.ts';
+import { withDebian } from './debian-system.ts';
+import type { DebianKind } from './debian-system.ts';
 import { engineNames } from './engine.ts';
 import type { EngineName } from './engine.ts';
 import { withFiles } from './guest-files.ts';
@@ -15,7 +17,8 @@ import type { WaveMoveRecord, WaveOptions, WaveRecord, WaveSummary } from './wav
 
 const explained = `
 All guests have the same --files in their memory, real files of this machine, as guests of one image
-have in their page cache; --data is random and each guest's own. The hosts keep no baselines.
+have in their page cache, or with --debian that system instead; --data is random and each guest's
+own. The hosts keep no baselines.
 A line for each move has the figures of \`bench migrate\`; a line with msg "wave" has
   wireBytes   on the migration link for the whole wave, both ways, headers included
   wholeMs     the moves' times: their sum, or with --together the longest
@@ -29,6 +32,7 @@ interface WaveFlags extends LinkFlags {
   readonly files: number;
   readonly filesFrom: string;
   readonly data: number;
+  readonly debian?: DebianKind;
   readonly dirtyRate: number;
   readonly workingSet: number;
   readonly vcpus: number;
@@ -44,7 +48,7 @@ interface WaveFlags extends LinkFlags {
 
 const seriesOf = (flags: WaveFlags): WaveOptions => ({
   engines: flags.engines, runs: flags.runs, guestCount: flags.guests, together: flags.together,
-  memoryBytes: flags.memory, vcpuCount: flags.vcpus, dataBytes: flags.data,
+  memoryBytes: flags.memory, vcpuCount: flags.vcpus, dataBytes: flags.data, debian: flags.debian,
   load: {
     dirtyBytesPerSecond: finiteOrNull(flags.dirtyRate), workingSetBytes: flags.workingSet,
     order: 'random', pages: 'full',
@@ -72,7 +76,8 @@ async function benchWave(flags: WaveFlags): Promise<void> {
   const output = openOutput(flags);
   await inLab(flags, async (plain) => {
     plain.tell('making the image');
-    const image = flags.files === 0 ? plain.image : await withFiles(plain.image, {
+    const isPlain = flags.files === 0 || flags.debian !== undefined;
+    const image = isPlain ? plain.image : await withFiles(plain.image, {
       folder: imageDirectory(plain.lab), source: flags.filesFrom, bytes: flags.files,
     });
     const surroundings = { ...plain, image };
@@ -98,7 +103,7 @@ async function benchWave(flags: WaveFlags): Promise<void> {
 
 /** Adds the command. */
 export function addWaveCommand(program: Command): void {
-  withSurroundings(withLink(program.command('wave')
+  withSurroundings(withLink(withDebian(program.command('wave'))
     .description('Moves several guests of one image from a host to another.')
     .option('--guests <n>', 'how many, at most 8', oneOf([1, 2, 3, 4, 5, 6, 7, 8]), 4)
     .option('--together', 'all at once instead of one after the other', false)

@@ -3,9 +3,11 @@
  * Each move is measured as any other; the wave adds what went over the link for all of them.
  */
 import { medianOfKnown } from '../client/gaps.ts';
+import { bootGuest } from './debian-system.ts';
+import type { DebianKind } from './debian-system.ts';
 import type { BenchEngine, EngineName } from './engine.ts';
 import { defaultMultifdChannelCount, QemuEngine } from './engines/qemu.ts';
-import { brokenRun, measureRun, meetGuest } from './measure.ts';
+import { brokenRun, measureRun } from './measure.ts';
 import type { GuestLoad, RunRecord } from './measure.ts';
 import { MoveMeter } from './meter.ts';
 import { guestOrder } from './migrate-series.ts';
@@ -22,6 +24,7 @@ export interface WaveOptions {
   readonly vcpuCount: number;
   /** Data that each guest has alone. */
   readonly dataBytes: number;
+  readonly debian?: DebianKind | undefined;
   readonly load: GuestLoad;
   readonly limitMs: number;
   /** Of all guests, for the product; null: none. */
@@ -131,8 +134,7 @@ async function bootGuests(
     if (engine === undefined) throw new TypeError('the direct engine is not composed here');
     const address = guest.address.split('/')[0] ?? '';
     booted.push({ engine, address });
-    await engine.boot();
-    await (await meetGuest(place.lab, address)).close();
+    await bootGuest(engine, { lab: place.lab, address, debian: wave.debian });
   }
 }
 

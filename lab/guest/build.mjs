@@ -25,6 +25,7 @@
 //   novacron.disk=0           bytes of the self-checked file on the data disk; diskrate=0 (bytes/s)
 //   novacron.stamps=FILE      on the data disk: stamped every second, which finds a second writer
 //   novacron.readers=0        threads that read all of the disk's device past the guest's cache
+//   novacron.system=0         1: waits at port 7071 for a Debian system to hold in memory
 //
 // Decides what is in the guest; leaves how it is started to the runner.
 import { spawnSync } from 'node:child_process';

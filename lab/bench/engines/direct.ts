@@ -19,6 +19,7 @@ import { runLifecycle } from '../../../payloads/lifecycle-client.ts';
 import {
   commandMigration, migrationOutcome, startMigration,
 } from '../../../payloads/migration-client.ts';
+import type { HostConfig } from '../../../runners/config.ts';
 import { holdFiles } from '../../../runners/host/hold-before-resume.ts';
 import { vmPaths } from '../../../runners/hypervisor/vm-directory.ts';
 import {
@@ -51,6 +52,7 @@ export interface DirectPlantOptions {
   readonly policy: Pick<MigrationPolicy, 'postCopy' | 'downtimeBudgetMs' | 'exactness'>
     & Partial<Pick<MigrationPolicy, 'laneCount'>>;
   readonly baselines?: boolean;
+  readonly hostSettings?: Partial<HostConfig>;
   /** Members that keep the ledger; default 1. */
   readonly ledgerCount?: number;
 }
@@ -219,7 +221,7 @@ class DirectEngine implements BenchEngine {
       version: 1, vm, target: hostName(targetHost.name), request: requestId(`m${this.#requests}`),
       policy: { ...defaultPolicy, ...policy, deadlineMs: limitMs },
     });
-    const disk = this.#options.guest.diskBytes > 0 ? timeDiskPhase(client, migration) : null;
+    const disk = this.#options.guest.diskBytes > 0 ? timeDiskPhase(lab, client, migration) : null;
     const outcome = await this.#outcome(migration, limitMs);
     const diskPhase = disk === null ? null : await disk.end();
     const seenHeld = await held.end();
