@@ -142,6 +142,8 @@ interface Faults {
   readonly diskDigestAtTarget?: string;
   readonly ledger?: ReadonlyMap<LedgerEvent['kind'], 'refuse'>;
   readonly cutAt?: string;
+  /** The device state can't be sent: because its lane has died, or for a reason of the VMM. */
+  readonly deviceFailsBy?: 'lane' | 'vmm';
   readonly silenceMs?: Readonly<Record<string, number>>;
   /** Events that the ledger has no room for, for six seconds. */
   readonly full?: readonly LedgerEvent['kind'][];
@@ -240,6 +242,7 @@ function stage(faults: Faults = {}) {
     diskDigests: ['a'.repeat(32)],
     postCopyFaults: 0, dirtyBytesPerSecond: 0, sendBytesPerSecond: 0, etaMs: 0,
     estimatedDowntimeMs: 0, convergence: '', path: null, rdma: null,
+    failure: faults.deviceFailsBy === 'lane' ? { code: 'link/lost' } : null,
   } as unknown as SourceSnapshot;
   const record = {
     digest: 'd'.repeat(32), missingDigest: '', missingPageCount: 0, ioSequence: [],
@@ -298,6 +301,7 @@ function stage(faults: Faults = {}) {
     moveOver: () => undefined,
     sendDeviceState: async () => {
       await step('send-device-state');
+      if (faults.deviceFailsBy !== undefined) throw new CodedError('engine/failed', 'Broken pipe');
       deviceIn.resolve();
     },
     resume: async () => {
@@ -611,6 +615,13 @@ describe('the hand-over', () => {
     expect(scene.ledger.entry()).toMatchObject({ phase: 'owned', owner: h1 });
     expect(scene.trace.indexOf('source-resume')).toBeGreaterThan(scene.trace.indexOf('stop'));
   });
+
+  test.each([['lane', 'migration/torn'], ['vmm', 'engine/failed']] as const)(
+    'device state that fails by its %s ends as %s', async (deviceFailsBy, code) => {
+      const scene = stage({ deviceFailsBy });
+      expect(await scene.outcome()).toMatchObject({ resumed: true, failure: { code } });
+      expect([...scene.running]).toEqual([h1]);
+    });
 
   test('after a revert the image runs under the epoch after the commit', async () => {
     const scene = stage({ failing: 'h2:raise-2' });

@@ -267,7 +267,7 @@ export class SourceMove {
   }
 
   async #handOver(decision: ConvergenceDecision): Promise<SessionOutcome> {
-    const { world, vmm, log } = this.#options;
+    const { world, vmm, log, session } = this.#options;
     this.#stopped = true;
     // STOP waits for the guest's writes, and those for a target that may have gone silent.
     const patience = setTimeout(() => this.#cutDisks(), stopPatienceMs);
@@ -282,7 +282,8 @@ export class SourceMove {
       const coded = codedErrorOf(error);
       log.warn({ code: coded.code, detail: coded.detail }, 'the last pass failed');
       if (!this.#isQuiesced) return this.#goOn(coded);
-      this.#targetFailure ??= failureReport(coded.code, coded.detail);
+      const isLaneLost = !this.#closed && session.snapshot().failure?.code === 'link/lost';
+      this.#targetFailure ??= failureReport(lostWithLink(coded, isLaneLost).code, coded.detail);
     }
     const end = await awaitDecision(this.#options, () => ({
       failure: this.#targetFailure, isLinked: this.#link !== null,
@@ -368,8 +369,7 @@ export class SourceMove {
       connectedMs: this.#connectedMs,
       memoryBegunMs: this.#memoryBegunMs,
       missingPageCount: missing, clockOffsetMs: this.#clock.offsetMs,
-      stopEventMs: facts.stopEventMs,
-      stoppedMs: facts.stoppedMs,
+      stopEventMs: facts.stopEventMs, stoppedMs: facts.stoppedMs,
       targetMarks: message?.marks ?? null,
       snapshot: session.snapshot(),
       predicted: this.#predicted, throttlePercent: this.#options.throttle.peakPercent,
