@@ -1,4 +1,5 @@
-//! Images of both sides behind real NBD servers: what the check of the disks finds in them.
+//! Images of both sides behind real NBD servers: what the check of the disks finds in them, and
+//! what a mirror need not send.
 
 mod support;
 
@@ -14,7 +15,8 @@ use novacron_core::hello::{Hello, LaneRole};
 use novacron_core::pages::PageSet;
 use novacron_disk::block_digest;
 use novacron_session::{
-    BlockStore, DiskEndpoint, Exactness, Failure, FailureCode, SourceOptions, SourceSession,
+    BlockStore, DiskEndpoint, Encoding, Exactness, Failure, FailureCode, SourceOptions,
+    SourceSession, TargetKnows,
 };
 use novacron_transport::memory::link_pair;
 use novacron_transport::{Lane, Link, Listener};
@@ -59,9 +61,13 @@ impl Images {
     }
 
     fn serve(&mut self, format: &str, name: &str, more: &[&str]) -> DiskEndpoint {
+        self.serve_writable(format, name, &[&["-r"], more].concat())
+    }
+
+    fn serve_writable(&mut self, format: &str, name: &str, more: &[&str]) -> DiskEndpoint {
         let (image, socket) = (self.path(name), self.path(&format!("{name}.sock")));
         let server = Command::new("qemu-nbd")
-            .args(["-t", "-r", "-e", "8", "-f", format, "-x", name, "-k", &socket])
+            .args(["-t", "-e", "8", "-f", format, "-x", name, "-k", &socket])
             .args(more).arg(image).spawn();
         self.servers.push(server.expect("qemu-nbd"));
         until("a server", || UnixStream::connect(&socket).is_ok());
@@ -371,4 +377,41 @@ fn cost_of_a_gibibyte_of_disk() {
         println!("{exactness:?}: {compared:?}, CPU of the servers {served:.2?} s");
         assert_eq!(compared.target.wrong, 0);
     }
+}
+
+#[test]
+fn of_a_base_image_only_blocks_that_both_hosts_have_alike_are_used() {
+    if !has_qemu() {
+        return;
+    }
+    let (lab, mut images) = (Lab::new(BYTES), Images::new("base"));
+    lab.guest.write_pages(0, BYTES / support::PAGE, 6);
+    let base = lab.guest.contents();
+    let (mut disk, mut rotten) = (base.clone(), base.clone());
+    disk.rotate_left(1000);
+    rotten.iter_mut().step_by(16 * BLOCK).for_each(|byte| *byte ^= 1);
+    let empty = vec![0; base.len()];
+    for (name, bytes) in [("base", &base), ("rotten", &rotten), ("disk", &disk), ("to", &empty)] {
+        fs::write(images.path(name), bytes).expect("an image");
+    }
+    let attempt = lab.start(&Wanted {
+        bytes: BYTES,
+        bandwidth: 4_000_000,
+        disks: vec![images.serve_writable("raw", "to", &[])],
+        base_images: vec![Some(images.path("rotten").into())],
+        ..Wanted::default()
+    });
+    let source = SourceSession::open(SourceOptions {
+        disk_sockets: vec![images.path("mirror").into()],
+        base_images: vec![Some(images.path("base").into())],
+        ..attempt.source_options.clone()
+    }).expect("a source");
+    source.set_encoding(Encoding::Auto);
+    source.agree(TargetKnows { packed_disks: true, prefixes: true, short_lists: true });
+    source.connect().wait().expect("connected");
+    let mirror = format!("nbd+unix:///to?socket={}", images.path("mirror"));
+    run("qemu-img", &["convert", "-n", "-f", "raw", "-O", "raw", &images.path("disk"), &mirror]);
+    assert!(fs::read(images.path("to")).expect("the copy") == disk);
+    let sent = source.snapshot().wire_bytes;
+    assert!(sent < BYTES / 2, "{sent}");
 }

@@ -124,3 +124,16 @@ fn cut_lanes_and_a_busy_guest_lose_nothing() {
     }
     finish(&lab.guest, &attempt);
 }
+
+#[test]
+fn one_base_image_serves_vms_of_several_groups() {
+    let (lab, image) = (Lab::new(BYTES), alike("image"));
+    lab.guest.write_pages(0, PAGES, 7);
+    for name in ["vm/one", "vm/other"] {
+        let attempt = lab.start(&wanted(group(name, vec![image.path().to_owned()])));
+        begin(&attempt);
+        let held = finish(&lab.guest, &attempt);
+        assert!(held > PAGES * PAGE / 2, "{name}: {held}");
+        attempt.end_source();
+    }
+}

@@ -76,6 +76,8 @@ pub(crate) struct Wanted {
     pub(crate) rdma_allowed: Option<Provider>,
     pub(crate) socket: SocketOptions,
     pub(crate) disks: Vec<DiskEndpoint>,
+    /// Of the target.
+    pub(crate) base_images: Vec<Option<PathBuf>>,
 }
 
 impl Default for Wanted {
@@ -97,6 +99,7 @@ impl Default for Wanted {
             rdma_allowed: None,
             socket: SocketOptions::default(),
             disks: Vec::new(),
+            base_images: Vec::new(),
         }
     }
 }
@@ -234,7 +237,7 @@ impl Lab {
             vmm_pid: incoming.pid(),
             device_state_socket: device_path.clone(),
             disks: wanted.disks.clone(),
-            base_images: Vec::new(),
+            base_images: wanted.base_images.clone(),
             post_copy_allowed: wanted.post_copy,
             balloon: true,
             adopted: fill.is_some(),
