@@ -318,7 +318,8 @@ fn an_export_that_comes_after_its_server_is_waited_for() {
     attempt.source.check_disks(vec![source]);
     std::thread::sleep(Duration::from_millis(300));
     assert!(attempt.target.compared_disks().peek().is_none());
-    images.servers[1].kill().expect("it ends");
+    // Not killed: it may be in the middle of an answer.
+    fs::remove_file(images.path("target.sock")).expect("its socket");
     images.serve("qcow2", "target", &[]);
     assert_eq!(attempt.target.compared_disks().wait().expect("compared").target.wrong, 0);
 }

@@ -6,6 +6,8 @@ use novacron_core::PAGE_BYTES;
 use novacron_core::coding::Coding;
 use novacron_delta::{Choice, Codec, Encoder, Prefix, Reason, Sent};
 
+use crate::image_check::thread_cpu_time;
+
 /// Codecs are tried on a part of a batch, if it has so many pages: fewer say nothing.
 const TRIAL_PAGES_MIN: usize = 32;
 const TRIAL_PART: usize = 4;
@@ -236,11 +238,12 @@ impl LinkEncoder {
         }
         let sample = &bytes[..count / TRIAL_PART * PAGE_BYTES];
         while let Some(codec) = self.choice.trial() {
-            let began = Instant::now();
+            let (began, worked) = (Instant::now(), thread_cpu_time());
             let encoded = self.encoder.encode(codec, sample).map_or(sample.len(), <[u8]>::len);
-            let took = began.elapsed();
+            // One wait for a core would rule out all heavier codecs for seconds.
+            let took = thread_cpu_time().saturating_sub(worked);
             self.choice.tried(codec, sample.len() as u64, encoded as u64, took.as_nanos() as u64);
-            self.began += took;
+            self.began += began.elapsed();
         }
     }
 }
