@@ -1,5 +1,5 @@
 /**
- * Series of `npm run bench -- migrate … --keep`: a line each in docs/measurements/moves.jsonl;
+ * Series of `npm run bench -- … --keep`: a line each in docs/measurements/moves.jsonl;
  * `node infra/docs/generate.mjs` makes the page and its charts of them. Of a command the last one
  * counts. All but `keepSeries` and `originOf` is pure.
  */
@@ -12,7 +12,8 @@ import { commitOf } from '../faults/sitting.ts';
 import { projectRoot } from '../guest-image.ts';
 import { barChart } from './bar-chart.ts';
 import type { Panel } from './bar-chart.ts';
-import type { BenchSummary } from './summary.ts';
+import type { RunRecord } from './measure.ts';
+import { summariseRuns } from './summary.ts';
 
 const figure = z.object({ median: z.number(), min: z.number(), max: z.number() });
 /** Where a kept series comes from. */
@@ -52,8 +53,13 @@ export function latestOf<T extends { command: string }>(text: string, shape: z.Z
   return [...new Map(series.map((one) => [one.command, one])).values()];
 }
 
-/** Adds a series to the kept ones. */
-export function keepSeries(words: readonly string[], { engines }: BenchSummary): void {
+/** Adds a series to the kept ones: a row for each engine, or for each name that `nameOf` gives. */
+export function keepSeries<T extends RunRecord>(
+  words: readonly string[], records: readonly T[],
+  nameOf: (record: T, index: number) => string = ({ engine }) => engine,
+): void {
+  const engines = [...Map.groupBy(records, nameOf)]
+    .map(([engine, own]) => ({ ...summariseRuns(own).engines[0], engine }));
   const kept: KeptSeries = keptSeries.parse({ ...originOf(words), engines });
   appendFileSync(join(projectRoot, keptFile), `${JSON.stringify(kept)}\n`);
 }
@@ -78,7 +84,7 @@ const rowOf = ({ engine, runs, completed, linkLate, figures }: Kept): string =>
 const panelsOf = ({ engines }: KeptSeries): Panel[] =>
   columns.filter(({ name }) => name !== 'cpuSeconds').map(({ name, title, text }) => ({
     title, text, bars: engines.map(({ engine, figures }) =>
-      ({ name: engine, figure: figures[name] ?? null, isOwn: engine === 'direct' })),
+      ({ name: engine, figure: figures[name] ?? null, isOwn: engine.startsWith('direct') })),
   }));
 
 /** The page and its charts, by their paths. */

@@ -122,7 +122,7 @@ async function benchMigrate(flags: MigrateFlags): Promise<void> {
       });
       const summary = summariseRuns(records);
       output.line({ ...summary, settings: flags }, tellSummary(summary));
-      if (flags.keep) keepSeries(process.argv.slice(2), summary);
+      if (flags.keep) keepSeries(process.argv.slice(2), records);
       const isBad = records.some(({ engine, guestVerified, outcome }) =>
         engine === 'direct' && !guestVerified && outcome !== 'link-late');
       if (isBad) process.exitCode = 1;

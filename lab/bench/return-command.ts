@@ -10,6 +10,7 @@ import { bootGuest, withDebian } from './debian-system.ts';
 import type { DebianKind } from './debian-system.ts';
 import { comparing, makeImages, withComparison } from './disk-series.ts';
 import type { BenchEngine, GuestOrder } from './engine.ts';
+import { keepSeries } from './kept-series.ts';
 import { shapeLink, withLink } from './link-shape.ts';
 import type { LinkFlags } from './link-shape.ts';
 import { loadRequest, measureRun, meetGuest } from './measure.ts';
@@ -38,6 +39,7 @@ interface ReturnFlags extends LinkFlags {
   readonly compareDisks: boolean;
   readonly guest: string;
   readonly qemu: string;
+  readonly keep: boolean;
   readonly json: boolean;
   readonly out?: string;
 }
@@ -153,6 +155,10 @@ async function benchReturn(flags: ReturnFlags): Promise<void> {
           onRecord: (record) => output.line(record, tellRun(record)),
         }));
       }
+      if (flags.keep) {
+        keepSeries(process.argv.slice(2), moves, ({ run }, index) =>
+          (moves[index - 1]?.run === run ? 'direct, back' : 'direct, there'));
+      }
       const summary = summariseReturn(moves);
       const { firstWireBytes, returnWireBytes } = summary;
       output.line({ ...summary, settings: flags }, `there ${formatBytes(firstWireBytes ?? 0)} in `
@@ -182,6 +188,7 @@ export function addReturnCommand(program: Command): void {
     .option('--runs <n>', 'trips, each with a new guest', count, 1)
     .option('--compare-disks', 'hold moves at Started and compare every block: times mean nothing',
       false)
+    .option('--keep', 'add the series to docs/measurements/moves.md', false)
     .option('--no-baselines', 'hosts keep nothing: what a return cost without them')))
     .action(async (flags: ReturnFlags) => await benchReturn(flags));
 }

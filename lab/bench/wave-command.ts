@@ -7,6 +7,7 @@ import type { DebianKind } from './debian-system.ts';
 import { engineNames } from './engine.ts';
 import type { EngineName } from './engine.ts';
 import { withFiles } from './guest-files.ts';
+import { keepSeries } from './kept-series.ts';
 import { shapeLink, withLink } from './link-shape.ts';
 import type { LinkFlags } from './link-shape.ts';
 import { count, finiteOrNull, listOf, oneOf, rate, size, withSurroundings } from './options.ts';
@@ -42,6 +43,7 @@ interface WaveFlags extends LinkFlags {
   readonly limit: number;
   readonly qemu: string;
   readonly guest: string;
+  readonly keep: boolean;
   readonly json: boolean;
   readonly out?: string;
 }
@@ -86,10 +88,18 @@ async function benchWave(flags: WaveFlags): Promise<void> {
     try {
       const link = await shapeLink(surroundings.lab, flags);
       if (!flags.json) surroundings.tell(runHeader);
+      const moves: WaveMoveRecord[] = [];
       const waves = await runWaves(seriesOf(flags), {
         ...surroundings, link,
         makeDirect: plant === null ? null : (guest) => plant.engine(guest),
-      }, (record) => output.line(record, tellWave(record)));
+      }, (record) => {
+        output.line(record, tellWave(record));
+        if ('guest' in record) moves.push(record);
+      });
+      if (flags.keep) {
+        keepSeries(process.argv.slice(2), moves, ({ engine, guest }) =>
+          `${engine}, ${guest === 1 ? 'first' : 'others'}`);
+      }
       const summary = summariseWaves(waves);
       output.line({ ...summary, settings: flags }, tellWaves(summary));
       const isBad = waves.some(({ engine, verified, guests }) =>
@@ -118,6 +128,7 @@ export function addWaveCommand(program: Command): void {
     .option('--engines <list>', `of ${engineNames.join(',')}`, listOf(oneOf(engineNames)),
       ['direct', 'qemu', 'qemu-multifd-zstd'])
     .option('--no-page-group', 'the product may not make a guest of the pages of others')
+    .option('--keep', 'add the series to docs/measurements/moves.md', false)
     .option('--limit <seconds>', 'longest a move may take', count, 300)))
     .addHelpText('after', explained)
     .action(async (flags: WaveFlags) => await benchWave(flags));

@@ -14,6 +14,8 @@ use novacron_session::{Codec, Encoding, FinishMode, TargetKnows};
 use support::{Lab, Wanted};
 
 fn measure(lab: &Lab, encoding: Encoding, limit: Duration) -> Option<Duration> {
+    // In a VM, memory that was not used lately is far slower: the first codec would pay for that.
+    drop(std::hint::black_box(lab.guest.contents()));
     let attempt = lab.start(&Wanted { bytes: lab.guest.bytes(), encoding, ..Wanted::default() });
     let source = &attempt.source;
     source.agree(TargetKnows { prefixes: true, ..TargetKnows::default() });
