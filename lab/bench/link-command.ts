@@ -6,11 +6,12 @@ import { pathModes } from '../../contracts/path-mode.ts';
 import type { PathMode } from '../../contracts/path-mode.ts';
 import { formatBytes } from '../../contracts/units.ts';
 import type { Lab } from '../lab.ts';
+import { buildExample } from '../rust-example.ts';
 import { keepLink, linkTable } from './kept-links.ts';
 import { originOf } from './kept-series.ts';
 import { rateOf, shapeLink, withLink } from './link-shape.ts';
 import type { LinkFlags } from './link-shape.ts';
-import { buildGoodput, fillLink, linkContenders, missingFor, sampleOfJobs } from './link-series.ts';
+import { fillLink, linkContenders, missingFor, sampleOfJobs } from './link-series.ts';
 import type { LinkContender, LinkFill } from './link-series.ts';
 import { nameOf, summariseLink } from './link-summary.ts';
 import type { LinkRecord } from './link-summary.ts';
@@ -78,7 +79,8 @@ async function benchLink(flags: GoodputFlags): Promise<void> {
   const output = openOutput(flags);
   const origin = originOf(process.argv.slice(2));
   tell('building the program that opens lanes');
-  const program = buildGoodput();
+  // Asked for as the tests are, so that nothing is compiled twice (native/release.mjs).
+  const program = await buildExample('link_goodput', ['--workspace']);
   await withLab(2, async (lab, interrupted) => {
     const fills = fillsOf(lab, flags);
     const link = await shapeLink(lab, flags);

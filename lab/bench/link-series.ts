@@ -3,14 +3,11 @@
  * iperf3 with as many streams, between the same two namespaces.
  */
 import { execFileSync, spawn } from 'node:child_process';
-import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { z } from 'zod';
-import { CodedError } from '../../contracts/failures.ts';
 import type { PathMode } from '../../contracts/path-mode.ts';
 import { quantile } from '../client/gaps.ts';
 import { runCommand } from '../command.ts';
-import { projectRoot } from '../guest-image.ts';
 import type { Lab } from '../lab.ts';
 import { fillByOpenssl } from './openssl-fill.ts';
 
@@ -117,23 +114,6 @@ export function sampleOfJobs(jobs: readonly LinkSample[]): LinkSample {
     cpuSecondsPerGigabyte:
       sum(jobs.map((job) => job.cpuSecondsPerGigabyte * job.bytesPerSecond)) / all,
   };
-}
-
-/** Builds the program that opens lanes; answers where it is. Failure: input/invalid. */
-export function buildGoodput(): string {
-  try {
-    // Asked for as the tests are, so that nothing is compiled twice (native/release.mjs).
-    const told = execFileSync('cargo', [
-      'build', '--release', '--target', 'host-tuple', '--workspace',
-      '--example', 'link_goodput', '--message-format', 'json-render-diagnostics',
-    ], { cwd: join(projectRoot, 'native'), stdio: ['ignore', 'pipe', 'inherit'], encoding: 'utf8',
-      maxBuffer: 1 << 26 });
-    const program = /"executable":"([^"]+link_goodput)"/.exec(told)?.[1];
-    if (program !== undefined) return program;
-  } catch (cause) {
-    throw new CodedError('input/invalid', 'cargo could not build link_goodput', cause);
-  }
-  throw new CodedError('internal', 'cargo names no program for link_goodput');
 }
 
 const isOurs = (contender: LinkContender): boolean => ['tls', 'quic', 'plain'].includes(contender);
