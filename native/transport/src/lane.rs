@@ -278,7 +278,8 @@ impl LaneControl {
     }
 
     /// Bytes that the operating system took from this lane, handshake and encryption included;
-    /// headers of TCP and IP are not in it.
+    /// headers of TCP and IP are not in it. They are counted once it has, by the thread that gave
+    /// them: the peer may have read them a moment before.
     pub fn wire_bytes_sent(&self) -> u64 {
         self.0.wire_bytes_sent()
     }

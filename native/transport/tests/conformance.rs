@@ -314,10 +314,14 @@ fn bytes_are_counted((link, listener): &Pair) {
     lane.writer.write_all(&piece[..100_000]).expect("written");
     lane.writer.flush().expect("flushed");
     incoming.lane.reader.read_exact(&mut vec![0; 100_000]).expect("read");
-    let sent = lane.control.wire_bytes_sent() - sent;
-    assert!((100_000..102_000).contains(&sent), "{sent}");
     let received = incoming.lane.control.wire_bytes_received() - received;
-    assert_eq!(received, sent);
+    assert!((100_000..102_000).contains(&received), "{received}");
+    // Another thread may have sent them, and not have come back from the kernel yet.
+    let began = Instant::now();
+    while lane.control.wire_bytes_sent() - sent < received && began.elapsed() < TIMEOUT {
+        thread::sleep(Duration::from_millis(1));
+    }
+    assert_eq!(lane.control.wire_bytes_sent() - sent, received);
 }
 
 fn accept_waits_then_closes((_link, listener): &Pair) {
