@@ -88,7 +88,7 @@ impl From<ComparedDisks> for NativeComparedDisks {
             block_count: target.pages as f64,
             differing_block_count: target.wrong as f64,
             wall_ms: source.wall_micros.max(target.wall_micros) as f64 / 1e3,
-            cpu_ms: (source.cpu_micros + target.cpu_micros) as f64 / 1e3,
+            cpu_ms: (source.cpu_micros as f64 + target.cpu_micros as f64) / 1e3,
         }
     }
 }

@@ -242,6 +242,22 @@ fn what_a_source_claims_has_bounds() {
 }
 
 #[test]
+fn figures_of_a_source_that_overflow_stop_no_check() {
+    if !has_qemu() {
+        return;
+    }
+    let mut images = Images::new("figures");
+    let (lab, target) = (Lab::new(BYTES), empty_disk(&mut images, "16M"));
+    let attempt = attempt(&lab, Exactness::AfterResume, vec![target.clone(), target]);
+    let (mut lane, most) = (liar(&lab, &attempt), u64::MAX);
+    let claim = Checked { pages: 256, wrong: most, wall_micros: most, cpu_micros: most };
+    (0..2).for_each(|disk| send(&mut lane, disk, &Frame::Checked(claim)));
+    until("they are compared", || attempt.target.compared_disks().peek().is_some());
+    let compared = attempt.target.compared_disks().wait().expect("compared");
+    assert_eq!((compared.source, compared.target.wrong), (Checked { pages: 512, ..claim }, 0));
+}
+
+#[test]
 fn no_right_block_is_left_behind_by_a_source_that_breaks_its_word() {
     if !has_qemu() {
         return;

@@ -184,9 +184,10 @@ fn converse(shared: &Shared, lane: Lane) -> Result<(), Failure> {
         })?;
         for (sum, one) in [(&mut sum.source, source), (&mut sum.target, target)] {
             sum.pages += one.pages;
-            sum.wrong += one.wrong;
-            sum.wall_micros += one.wall_micros;
-            sum.cpu_micros += one.cpu_micros;
+            // Of the source's figures only the pages were compared with anything.
+            sum.wrong = sum.wrong.saturating_add(one.wrong);
+            sum.wall_micros = sum.wall_micros.saturating_add(one.wall_micros);
+            sum.cpu_micros = sum.cpu_micros.saturating_add(one.cpu_micros);
         }
     }
     if check.compared.peek().is_none() {
