@@ -107,20 +107,16 @@ fn take(expected: &Expected, control: Option<PathBuf>, incoming: Incoming) {
         return take_control(incoming.lane, &socket);
     }
     let key = (hello.migration.clone(), hello.epoch);
+    let named = lock(expected).get(&key).and_then(Weak::upgrade);
+    let own = named.filter(|shared| shared.options.source == incoming.identity);
     if hello.role == LaneRole::Gauge && incoming.identity.role() == "host" {
         let is_live = |shared: &Weak<Shared>| shared.upgrade().is_some_and(|one| !one.ended());
-        // The source of a move may measure beside it.
-        let named = lock(expected).get(&key).and_then(Weak::upgrade);
-        let is_source = named.is_some_and(|shared| shared.options.source == incoming.identity);
+        // The source of a move may measure beside it; that does not keep the session alive.
+        let is_source = own.is_some();
+        drop(own);
         return take_gauge(incoming.lane, || !is_source && lock(expected).values().any(is_live));
     }
-    let session = lock(expected).get(&key).and_then(Weak::upgrade);
-    let fitting = session.filter(|shared| {
-        shared.options.source == incoming.identity
-            && shared.options.memory_bytes == hello.memory_bytes
-            && !shared.ended()
-    });
-    match fitting {
+    match own.filter(|own| own.options.memory_bytes == hello.memory_bytes && !own.ended()) {
         Some(shared) => target::take_lane(&shared, &hello, incoming.lane),
         None => refuse(incoming.lane, Refusal::Unknown),
     }
