@@ -12,7 +12,7 @@
 //! The thin arrows are the caller's: they belong on an authenticated, encrypted lane, for whoever
 //! has a window's key may write there. The bytes themselves are NOT encrypted.
 //!
-//! Only parts that are asked for are mapped and registered, and only as long as they are in use:
+//! Only parts that are asked for are mapped, and registered only as long as they are in use:
 //! a registered page is pinned, and one that was a hole takes memory from then on. The rules are
 //! those of InfiniBand and RoCE (provider "verbs"), the strictest, also where another provider
 //! needs less. libfabric is looked for when it is first needed: without it every call says so, and

@@ -30,6 +30,10 @@ pub struct Window {
 pub struct Receiver {
     endpoint: Arc<Endpoint>,
     windows: HashMap<u64, Region>,
+    /// Windows that were taken back. A provider without a card checks the key when a write begins,
+    /// and goes on for as long as the peer draws it out: into whatever is at that address then. So
+    /// these addresses are given to nobody but later windows.
+    spare: Vec<Region>,
     ended: Arc<AtomicBool>,
     /// Providers without a card write when the target asks for news.
     worker: Option<JoinHandle<()>>,
@@ -51,7 +55,8 @@ impl Receiver {
         };
         let worker = thread::Builder::new().name("fabric".into()).spawn(work)
             .map_err(FabricError::Memory)?;
-        Ok(Self { endpoint, windows: HashMap::new(), ended, worker: Some(worker) })
+        let (windows, spare) = (HashMap::new(), Vec::new());
+        Ok(Self { endpoint, windows, spare, ended, worker: Some(worker) })
     }
 
     /// What the source's `Writer` needs, `ADDRESS_BYTES_MAX` at most.
@@ -68,15 +73,25 @@ impl Receiver {
         length: u64,
     ) -> Result<Window, FabricError> {
         let part = (offset, length as usize);
-        let region = Region::new(&self.endpoint.domain, file, part, Access::Target)?;
+        let region = match self.spare.iter().position(|spare| spare.has_room_for(part.1)) {
+            Some(at) => {
+                self.spare[at].renew(file, part)?;
+                self.spare.swap_remove(at)
+            }
+            None => Region::new(&self.endpoint.domain, file, part, Access::Target)?,
+        };
         let (address, key) = region.remote();
         self.windows.insert(key, region);
         Ok(Window { key, address, length })
     }
 
-    /// Ends a window into which nothing is written any more: the source has said so.
+    /// Ends a window into which nothing is written any more: the source has said so. If that was a
+    /// lie, the rest of its write may reach what was or will be lent, until this is dropped.
     pub fn take_back(&mut self, window: &Window) {
-        self.windows.remove(&window.key);
+        if let Some(mut region) = self.windows.remove(&window.key) {
+            region.unregister();
+            self.spare.push(region);
+        }
     }
 }
 

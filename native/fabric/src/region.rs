@@ -1,6 +1,6 @@
 //! A part of a memory file, mapped here and registered: the network card may use it.
 
-use std::ffi::c_void;
+use std::ffi::{c_int, c_void};
 use std::fs::File;
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
@@ -11,6 +11,10 @@ use std::sync::atomic::Ordering;
 use crate::FabricError;
 use crate::endpoint::{Domain, close};
 use crate::ffi::{self, Mr};
+
+/// Protection and flags of what a peer writes into.
+const TARGET_MAPPING: (c_int, c_int) =
+    (libc::PROT_READ | libc::PROT_WRITE, libc::MAP_SHARED | libc::MAP_POPULATE);
 
 /// What is done with a region.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,6 +29,8 @@ pub(crate) struct Region {
     domain: Arc<Domain>,
     start: *mut c_void,
     length: usize,
+    /// Bytes of addresses from `start` that are its own: `length`, or an earlier and greater one.
+    room: usize,
     registration: *mut Mr,
 }
 
@@ -48,9 +54,7 @@ impl Region {
         let (protection, flags) = match access {
             Access::Source if is_pinned => (libc::PROT_READ | libc::PROT_WRITE, libc::MAP_SHARED),
             Access::Source => (libc::PROT_READ, libc::MAP_SHARED),
-            Access::Target => {
-                (libc::PROT_READ | libc::PROT_WRITE, libc::MAP_SHARED | libc::MAP_POPULATE)
-            }
+            Access::Target => TARGET_MAPPING,
         };
         // SAFETY: a new mapping at an address that the kernel chooses.
         let start = unsafe {
@@ -59,14 +63,42 @@ impl Region {
         if start == libc::MAP_FAILED {
             return Err(FabricError::Memory(io::Error::last_os_error()));
         }
-        let domain = domain.clone();
-        let mut region = Self { domain, start, length, registration: ptr::null_mut() };
+        let (domain, registration) = (domain.clone(), ptr::null_mut());
+        let mut region = Self { domain, start, length, room: length, registration };
         match access {
             Access::Source if is_pinned => region.register(ffi::WRITE)?,
             Access::Source => {}
             Access::Target => region.register(ffi::REMOTE_WRITE)?,
         }
         Ok(region)
+    }
+
+    /// No write to it begins from now on; its addresses stay its own.
+    pub(crate) fn unregister(&mut self) {
+        close(std::mem::replace(&mut self.registration, ptr::null_mut()).cast());
+    }
+
+    pub(crate) fn has_room_for(&self, length: usize) -> bool {
+        length <= self.room
+    }
+
+    /// Makes a target's region that was unregistered one of another part, at the same address.
+    pub(crate) fn renew(
+        &mut self,
+        file: BorrowedFd<'_>,
+        (offset, length): (u64, usize),
+    ) -> Result<(), FabricError> {
+        assert!(self.registration.is_null() && self.has_room_for(length));
+        let (protection, flags) = (TARGET_MAPPING.0, TARGET_MAPPING.1 | libc::MAP_FIXED);
+        // SAFETY: it replaces nothing but this region's own mapping, which nothing here refers to.
+        let start = unsafe {
+            libc::mmap(self.start, length, protection, flags, file.as_raw_fd(), offset as i64)
+        };
+        if start == libc::MAP_FAILED {
+            return Err(FabricError::Memory(io::Error::last_os_error()));
+        }
+        self.length = length;
+        self.register(ffi::REMOTE_WRITE)
     }
 
     fn register(&mut self, access: u64) -> Result<(), FabricError> {
@@ -107,8 +139,8 @@ fn reopen_writable(file: BorrowedFd<'_>) -> Result<File, FabricError> {
 
 impl Drop for Region {
     fn drop(&mut self) {
-        close(self.registration.cast());
+        self.unregister();
         // SAFETY: the mapping is ours, and nothing is registered there any more.
-        unsafe { libc::munmap(self.start, self.length) };
+        unsafe { libc::munmap(self.start, self.room) };
     }
 }

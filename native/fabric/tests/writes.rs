@@ -82,6 +82,30 @@ fn a_window_that_was_taken_back_takes_nothing() {
 }
 
 #[test]
+fn a_write_that_outlasts_its_window_reaches_no_other_memory() {
+    // More than the sockets hold: the rest goes when the writer waits.
+    const LENGTH: u64 = 96 * MIB;
+    let (source, target, other) = (memory(LENGTH), memory(LENGTH), memory(LENGTH));
+    fill(&source, 0, LENGTH, 5);
+    let ((mut receiver, mut writer), (mut neighbour, _)) =
+        (pair(Provider::Tcp), pair(Provider::Tcp));
+    let window = receiver.grant(target.as_fd(), 0, LENGTH).expect("a window");
+    let ticket = writer.write(source.as_fd(), 0, &window).expect("a write");
+    let (began, mut first) = (Instant::now(), [0]);
+    while first == [0] {
+        assert!(began.elapsed() < Duration::from_secs(20), "the write has not begun");
+        target.read_exact_at(&mut first, 0).expect("read");
+    }
+    // Until the sockets are empty.
+    std::thread::sleep(Duration::from_millis(300));
+    receiver.take_back(&window);
+    // The kernel would give it the addresses that were freed last.
+    neighbour.grant(other.as_fd(), 0, LENGTH).expect("a window");
+    let _ = writer.wait(ticket);
+    assert!(content(&other).iter().all(|byte| *byte == 0), "another guest was written");
+}
+
+#[test]
 fn a_target_that_goes_ends_the_writes() {
     let (source, target) = (memory(32 * MIB), memory(32 * MIB));
     fill(&source, 0, 32 * MIB, 9);

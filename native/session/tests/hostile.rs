@@ -3,6 +3,8 @@
 
 mod support;
 
+use std::fs::File;
+use std::os::fd::AsFd;
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
@@ -12,6 +14,7 @@ use novacron_core::hello::{Hello, LaneRole};
 use novacron_core::pages::PageSet;
 use novacron_core::{CHUNK_BYTES, PAGE_BYTES};
 use novacron_delta::{Codec, Encoder};
+use novacron_fabric::{Provider, Window, Writer};
 use novacron_session::{Answer, Failure, FailureCode, FinishMode, PageGroup};
 use novacron_transport::tls::{Acceptor, AcceptorOptions, Connector, SocketOptions};
 use novacron_transport::{Lane, Link, Listener};
@@ -185,6 +188,37 @@ fn lanes_that_were_kept_open_change_nothing_once_the_guest_may_run() {
         assert!(!matches!(answer, Ok(1)), "{role:?} was answered");
         attempt.end_source();
     }
+}
+
+#[test]
+fn a_window_that_was_kept_open_takes_nothing_once_the_guest_may_run() {
+    let lab = lab();
+    let attempt = lab.start(&Wanted { rdma_allowed: Some(Provider::Tcp), ..wanted() });
+    let (mut memory, hasher) = open(&lab, &attempt, MEMORY);
+    let role = LaneRole::Fabric { provider: Provider::Tcp.number() };
+    let mut lane = lab.connector().open(&hello(&attempt, role).encode(), PATIENCE).expect("a lane");
+    let local = lane.control.local_address();
+    let mut writer = next_frame(&mut lane.reader, |frame| match frame {
+        Frame::Endpoint { address } => Writer::open(Provider::Tcp, local, address, || true),
+        other => panic!("{other:?}"),
+    }).expect("a writer");
+    send(&mut lane, &bytes_of(0, Frame::Missing { chunk: 0, pages: first_pages(1) }));
+    let [address, key] = next_frame(&mut lane.reader, |frame| match frame {
+        Frame::Windows { windows, .. } => [0, 1].map(|at| windows.as_chunks().0[at]),
+        other => panic!("{other:?}"),
+    }).map(u64::from_le_bytes);
+    let window = Window { address, key, length: support::PAGE };
+    let own = File::open(lab.guest.path()).expect("its memory");
+    let mut write = || writer.write(own.as_fd(), 0, &window).and_then(|ticket| writer.wait(ticket));
+    write().expect("the window is open");
+    let mut digest = 0;
+    hasher.contributions(&[1; PAGE_BYTES], &[0], |_, value| digest = value);
+    send(&mut memory, &[page(1, 0, 1), bytes_of(2, Frame::Final { digest })].concat());
+    soon(attempt.target.memory_in()).expect("memory is in");
+    let late = write();
+    assert_only_first_page(&attempt, 1, "a late write");
+    assert!(late.is_err());
+    attempt.end_source();
 }
 
 #[test]

@@ -4,7 +4,8 @@
 //! Pages for which a window was asked belong to this lane until they are answered: the source sends
 //! nothing of them meanwhile. Whatever arrived, their tables say so from the beginning, so that a
 //! page that turns out to be zeros is emptied. When the lane ends all windows do, before the source
-//! hears from the next one: nothing can come late.
+//! hears from the next one: nothing can come late. They end, too, before the guest may run,
+//! whatever the source does.
 
 use std::collections::HashMap;
 use std::os::fd::AsFd;
@@ -31,6 +32,35 @@ pub(crate) struct FabricLane {
     /// The present connection: a new one ends it, and waits until its windows are gone.
     current: Mutex<Option<LaneControl>>,
     serving: Mutex<()>,
+    lending: Mutex<Lending>,
+}
+
+/// Apart from the lane's thread, so that ending it waits neither for a peer nor for libfabric to
+/// load: the guest stands meanwhile.
+#[derive(Default)]
+struct Lending {
+    receiver: Option<Receiver>,
+    is_over: bool,
+}
+
+impl FabricLane {
+    /// Ends all windows and all writes that have begun, for good.
+    pub(crate) fn close(&self) {
+        *lock(&self.lending) = Lending { receiver: None, is_over: true };
+    }
+
+    /// Drops it when it is too late.
+    fn begin(&self, receiver: Receiver) {
+        let mut lending = lock(&self.lending);
+        if !lending.is_over {
+            lending.receiver = Some(receiver);
+        }
+    }
+
+    /// Fails once it is closed; `close` waits for `act`.
+    fn with<T>(&self, act: impl FnOnce(&mut Receiver) -> Result<T, Failure>) -> Result<T, Failure> {
+        lock(&self.lending).receiver.as_mut().ok_or_else(unexpected).and_then(act)
+    }
 }
 
 /// Serves one connection until it ends; refused where such writes are not allowed.
@@ -46,30 +76,35 @@ pub(crate) fn serve_lane(shared: &Arc<Shared>, lane: Lane, provider: u16) {
     if shared.options.adopted {
         return refuse(lane, Refusal::Closed);
     }
-    let Ok(receiver) = Receiver::open(provider, lane.control.local_address()) else {
+    let opened = Receiver::open(provider, lane.control.local_address());
+    let Ok((address, receiver)) = opened.and_then(|end| Ok((end.address()?, end))) else {
         return refuse(lane, Refusal::Failed);
     };
+    // One that comes too late is answered all the same: an honest source asks nothing of it.
+    shared.fabric.begin(receiver);
     // A lane that breaks is the source's to live with, and so is a fabric that does.
-    let _ = Lender { shared, receiver, lent: HashMap::new() }.serve(lane);
+    let _ = Lender { shared, lent: HashMap::new() }.serve(lane, &address);
+    lock(&shared.fabric.lending).receiver = None;
 }
 
 struct Lender<'a> {
     shared: &'a Arc<Shared>,
-    receiver: Receiver,
     /// Pages that are being written, by chunk.
     lent: HashMap<u64, (PageSet, Vec<Window>)>,
 }
 
 impl Lender<'_> {
-    fn serve(mut self, lane: Lane) -> Result<(), Failure> {
+    fn serve(mut self, lane: Lane, address: &[u8]) -> Result<(), Failure> {
         let Lane { reader, writer: mut say, .. } = lane;
-        send_now(&mut say, 0, Frame::Endpoint { address: &self.receiver.address()? })?;
+        send_now(&mut say, 0, Frame::Endpoint { address })?;
         let (mut frames, mut buffer) = (FrameReader::new(reader), vec![0; CHUNK_BYTES]);
+        let fabric = &self.shared.fabric;
         let mut chunks_left = self.shared.planted.faults().fabric_chunks;
         loop {
             match frames.next()?.1 {
                 Frame::Missing { chunk, pages } => {
-                    let windows = self.lend(chunk, pages)?;
+                    self.shared.wait_prepared()?;
+                    let windows = fabric.with(|end| self.lend(end, chunk, pages))?;
                     send_now(&mut say, 0, Frame::Windows { chunk, windows: &windows })?;
                     match &mut chunks_left {
                         Some(0) => return Ok(()),
@@ -78,7 +113,7 @@ impl Lender<'_> {
                     }
                 }
                 Frame::Held { chunk, values } => {
-                    let taken = self.compare(chunk, values, &mut buffer)?;
+                    let taken = fabric.with(|end| self.compare(end, chunk, values, &mut buffer))?;
                     let awaited = PageSet::EMPTY;
                     send_now(&mut say, 0, Frame::Taken { chunk, taken, awaited })?;
                 }
@@ -88,7 +123,12 @@ impl Lender<'_> {
     }
 
     /// Opens a window for each run of pages; answers them as they go over the lane.
-    fn lend(&mut self, chunk: u64, pages: PageSet) -> Result<Vec<u8>, Failure> {
+    fn lend(
+        &mut self,
+        receiver: &mut Receiver,
+        chunk: u64,
+        pages: PageSet,
+    ) -> Result<Vec<u8>, Failure> {
         let shared = self.shared;
         let existing = pages_of_chunk(chunk as usize, shared.memory.length());
         // Before all lanes are there nothing is sent, and afterwards the guest may run.
@@ -97,14 +137,13 @@ impl Lender<'_> {
         if !is_time || !is_new || !pages.difference(&existing).is_empty() {
             return Err(unexpected());
         }
-        shared.wait_prepared()?;
         let first = chunk * CHUNK_PAGES as u64;
         pages.iter().for_each(|page| shared.set_contribution(first + page as u64, NO_PAGE));
         let (mut windows, mut bytes) = (Vec::new(), Vec::new());
         for (run, count) in pages.runs() {
             let offset = (first + run as u64) * PAGE_BYTES as u64;
             let length = (count * PAGE_BYTES) as u64;
-            let window = self.receiver.grant(shared.memory.as_fd(), offset, length)?;
+            let window = receiver.grant(shared.memory.as_fd(), offset, length)?;
             bytes.extend_from_slice(&window.address.to_le_bytes());
             bytes.extend_from_slice(&window.key.to_le_bytes());
             windows.push(window);
@@ -116,13 +155,14 @@ impl Lender<'_> {
     /// Ends the windows of a chunk; answers the pages that are as the source had read them.
     fn compare(
         &mut self,
+        receiver: &mut Receiver,
         chunk: u64,
         expected: &[u8],
         buffer: &mut [u8],
     ) -> Result<PageSet, Failure> {
         let (pages, windows) = self.lent.remove(&chunk).ok_or_else(unexpected)?;
         for window in &windows {
-            self.receiver.take_back(window);
+            receiver.take_back(window);
         }
         let (shared, first) = (self.shared, chunk * CHUNK_PAGES as u64);
         let read = (chunk as usize, pages);

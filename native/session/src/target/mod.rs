@@ -290,6 +290,7 @@ impl Shared {
             (*finals == self.lanes.get().map_or(0, Vec::len)).then_some(*total)
         };
         let Some(digest) = all else { return Ok(()) };
+        self.fabric.close();
         check::before_start(self)?;
         let mut missing = MissingHasher::default();
         for chunk in 0..self.missing.chunks() {

@@ -24,6 +24,7 @@ pub(super) fn serve_lane(shared: &Shared, mut lane: Lane) {
         return refuse(lane, Refusal::Unknown);
     }
     take_ordinary_priority();
+    shared.fabric.close();
     let path = &shared.options.device_state_socket;
     let connect = |_| tunnel::connect_patiently(path, DEVICE_SOCKET_WAIT_MAX, || shared.ended());
     // Open until a failure is known: the VMM ends with it, and that would be taken for the cause.
