@@ -7,17 +7,21 @@ import { CodedError } from './failures.ts';
 import { formatBytes } from './units.ts';
 
 /** Kinds of network: InfiniBand and RoCE, Amazon's EFA, and any network, for tests. */
-export const rdmaNetworks = ['verbs', 'efa', 'tcp'] as const;
+const rdmaNetworks = ['verbs', 'efa', 'tcp'] as const;
 export type RdmaNetwork = (typeof rdmaNetworks)[number];
+
+/** What a host allows: one of them, or `auto`, the first that both hosts have and allow. */
+export const rdmaChoices = ['auto', ...rdmaNetworks] as const;
+export type RdmaChoice = (typeof rdmaChoices)[number];
 
 /**
  * Over which network a move may write that way, by what its host allows; null when it did not ask.
  * Throws input/invalid where it asks in vain. Pure.
  */
 export function chosenRdma({ wanted, allowed, host }: {
-  readonly wanted: boolean | undefined; readonly allowed: RdmaNetwork | null;
+  readonly wanted: boolean | undefined; readonly allowed: RdmaChoice | null;
   readonly host: string;
-}): RdmaNetwork | null {
+}): RdmaChoice | null {
   if (wanted !== true) return null;
   if (allowed !== null) return allowed;
   throw new CodedError('input/invalid',

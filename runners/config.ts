@@ -9,7 +9,7 @@ import { z } from 'zod';
 import { CodedError } from '../contracts/failures.ts';
 import { isHostName, isSiteName } from '../contracts/identity.ts';
 import { limits, timing } from '../contracts/limits.ts';
-import { rdmaNetworks } from '../contracts/rdma.ts';
+import { rdmaChoices } from '../contracts/rdma.ts';
 import { temporalTarget } from '../payloads/temporal-connection.ts';
 
 /** A configuration is written by hand or by the lab; more than this is not one. */
@@ -115,7 +115,7 @@ export const hostConfig = z.strictObject({
    * Over which kind of network moves may write memory past the encrypted lanes if they ask for it;
    * null: over none (docs/guides/rdma.md).
    */
-  rdma: z.enum(rdmaNetworks).nullable().default(null),
+  rdma: z.enum(rdmaChoices).nullable().default(null),
   /**
    * Kill switches: what moves from this host do without (docs/guides/real-hosts.md). Each costs
    * time or bytes; what keeps a move exact has none.

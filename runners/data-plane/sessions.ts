@@ -11,7 +11,7 @@ import type { PageEncoding } from '../../contracts/page-encoding.ts';
 import type { PathMode, PathReport } from '../../contracts/path-mode.ts';
 import type { PostCopyStalls } from '../../contracts/post-copy.ts';
 import type { MoveOutlook } from '../../contracts/prediction.ts';
-import type { RdmaNetwork, RdmaReport } from '../../contracts/rdma.ts';
+import type { RdmaChoice, RdmaReport } from '../../contracts/rdma.ts';
 import type { TransportReport } from '../../contracts/transport.ts';
 import type { Bytes, BytesPerSecond, Millis, Pages } from '../../contracts/units.ts';
 import type { CheckedMemory, ComparedDisks, PlantedFault, RightBlock } from './comparisons.ts';
@@ -174,7 +174,7 @@ export interface TargetOptions {
   /** Null: every page is sent. */
   readonly pageGroup: PageGroup | null;
   /** The source may write memory by itself, NOT encrypted, over this kind of network; null: not. */
-  readonly rdma: RdmaNetwork | null;
+  readonly rdma: RdmaChoice | null;
   /** Off: the guest's writes are not tracked after its start. */
   readonly exactness: ExactnessMode;
   /** Null but in a lab. */
@@ -210,7 +210,7 @@ export interface SourceOptions extends LaneRoute {
   /** For each disk the file that it was made of, or null where this host has none. */
   readonly baseImages?: readonly (string | null)[];
   /** Over what memory is written past the lanes, NOT encrypted, where the target allows it. */
-  readonly rdma: RdmaNetwork | null;
+  readonly rdma: RdmaChoice | null;
   readonly exactness: ExactnessMode;
   /** Null: by what is measured of the path. */
   readonly pathMode: PathMode | null;

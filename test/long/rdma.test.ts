@@ -13,7 +13,7 @@ describeInLab('a move by one-sided writes', () => {
   let guest: StageGuest;
 
   beforeAll(async () => {
-    stage = await MoveStage.raise({ hostCount: 2, hostSettings: { rdma: 'tcp' } });
+    stage = await MoveStage.raise({ hostCount: 2, hostSettings: { rdma: 'auto' } });
     guest = await stage.guest({ name: 'written', octet: 122, dataMib: 64 });
   }, stageMsMax);
   afterEach(() => stage.endOpenMove(guest.vm), stageMsMax);

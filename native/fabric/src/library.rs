@@ -47,6 +47,14 @@ impl Provider {
     /// Those with cards first; hosts name them by their place here.
     pub const ALL: [Self; 4] = [Self::Verbs, Self::Efa, Self::Tcp, Self::SharedMemory];
 
+    /// What moves may use, the best first. Shared memory joins no two hosts, and is not safe.
+    pub const FOR_MOVES: &[Self] = &[Self::Verbs, Self::Efa, Self::Tcp];
+
+    /// Whether this host has it; an error says what is missing.
+    pub fn look_for(self) -> Result<(), FabricError> {
+        Library::get()?.offer(self, None).map(drop)
+    }
+
     /// As people write it.
     pub fn name(self) -> &'static str {
         match self {
@@ -84,9 +92,8 @@ impl Provider {
 
 /// What can be used on this host, those with cards first; an error says that libfabric is missing.
 pub fn providers() -> Result<Vec<Provider>, FabricError> {
-    let library = Library::get()?;
-    let is_usable = |provider: &Provider| library.offer(*provider, None).is_ok();
-    Ok(Provider::ALL.into_iter().filter(is_usable).collect())
+    Library::get()?;
+    Ok(Provider::ALL.into_iter().filter(|provider| provider.look_for().is_ok()).collect())
 }
 
 impl Library {

@@ -533,19 +533,19 @@ fn to_options(options: NativeSourceOptions, link: Arc<SwitchedLink>) -> Result<S
         balloon: options.balloon,
         deadline_ms: millis(options.deadline_ms, "deadlineMs")?,
         offers_pages: options.offers_pages,
-        rdma: provider(options.rdma)?,
+        rdma: providers(options.rdma)?,
         exactness: exactness(&options.exactness)?,
         path_mode: options.path_mode.map(|name| path_mode(&name)).transpose()?,
         planted: planted(options.planted)?,
     })
 }
 
-/// The kind of network for one-sided writes; `None` for none.
-pub(crate) fn provider(name: Option<String>) -> Result<Option<Provider>> {
+/// The kinds of network for one-sided writes, the best first; `None` for none.
+pub(crate) fn providers(name: Option<String>) -> Result<Option<&'static [Provider]>> {
     let known = |name: String| {
-        // Shared memory may end the process when its peer goes.
-        let provider = Provider::from_name(&name).filter(|one| *one != Provider::SharedMemory);
-        provider.ok_or_else(|| invalid("rdma is verbs, efa or tcp"))
+        let named = Provider::FOR_MOVES.chunks(1).find(|one| one[0].name() == name);
+        let all = (name == "auto").then_some(Provider::FOR_MOVES);
+        named.or(all).ok_or_else(|| invalid("rdma is auto, verbs, efa or tcp"))
     };
     name.map(known).transpose()
 }

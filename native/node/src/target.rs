@@ -21,7 +21,7 @@ use crate::convert::{
     to_error, whole,
 };
 use crate::promise::promise;
-use crate::source::{NativeDigest, format_address, provider};
+use crate::source::{NativeDigest, format_address, providers};
 
 type Outcome<T> = std::result::Result<T, Failure>;
 
@@ -213,7 +213,7 @@ impl NativeListener {
             balloon: options.balloon,
             adopted: options.adopted,
             page_group: options.page_group.map(to_group),
-            rdma: provider(options.rdma)?,
+            rdma: providers(options.rdma)?,
             exactness: exactness(&options.exactness)?,
             planted: planted(options.planted)?,
         };

@@ -16,7 +16,7 @@ const PAGES: u64 = BYTES / PAGE * 3 / 4;
 const BANDWIDTH: u64 = 50_000_000;
 
 fn wanted() -> Wanted {
-    let rdma = Some(Provider::Tcp);
+    let rdma = Some(&[Provider::Tcp][..]);
     let (bytes, bandwidth) = (BYTES, BANDWIDTH);
     Wanted { bytes, bandwidth, lanes: 1, rdma, rdma_allowed: rdma, ..Wanted::default() }
 }
@@ -92,8 +92,21 @@ fn a_target_that_does_not_allow_it_gets_everything_by_lanes() {
     let lab = Lab::new(BYTES);
     lab.guest.write_pages(0, PAGES, 7);
     // It allows another kind of network.
-    let attempt = lab.start(&Wanted { rdma_allowed: Some(Provider::Verbs), ..wanted() });
+    let attempt = lab.start(&Wanted { rdma_allowed: Some(&[Provider::Verbs]), ..wanted() });
     begin(&attempt);
     let (written, problem) = finish(&lab, &attempt);
     assert_eq!((written, problem.as_deref()), (0, Some("the target does not allow it")));
+}
+
+#[test]
+fn the_first_network_that_both_have_and_allow_is_found() {
+    // No card reaches the loopback address; the source has shared memory, the target forbids it.
+    let rdma = Some(&[Provider::Verbs, Provider::SharedMemory, Provider::Tcp, Provider::Efa][..]);
+    let lab = Lab::new(BYTES);
+    lab.guest.write_pages(0, PAGES, 7);
+    let attempt = lab.start(&Wanted { rdma, rdma_allowed: Some(Provider::FOR_MOVES), ..wanted() });
+    begin(&attempt);
+    let (written, problem) = finish(&lab, &attempt);
+    assert_eq!((written > 0, problem), (true, None));
+    assert_eq!(attempt.source.snapshot().fabric.map(|view| view.provider), Some(Provider::Tcp));
 }

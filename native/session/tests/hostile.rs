@@ -193,7 +193,7 @@ fn lanes_that_were_kept_open_change_nothing_once_the_guest_may_run() {
 #[test]
 fn a_window_that_was_kept_open_takes_nothing_once_the_guest_may_run() {
     let lab = lab();
-    let attempt = lab.start(&Wanted { rdma_allowed: Some(Provider::Tcp), ..wanted() });
+    let attempt = lab.start(&Wanted { rdma_allowed: Some(&[Provider::Tcp]), ..wanted() });
     let (mut memory, hasher) = open(&lab, &attempt, MEMORY);
     let role = LaneRole::Fabric { provider: Provider::Tcp.number() };
     let mut lane = lab.connector().open(&hello(&attempt, role).encode(), PATIENCE).expect("a lane");

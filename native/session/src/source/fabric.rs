@@ -4,8 +4,8 @@
 //! compares what arrived there with what was read here. A page that the guest wrote meanwhile
 //! differs and goes by the lanes, like all that is not in a long run of pages with data. Whatever
 //! fails here is left to the lanes, too: a path that breaks is tried again, and given up when it
-//! brings nothing. Pages that were on their way are dirty again once the target has said that
-//! nothing can arrive any more.
+//! brings nothing, for the next kind of network if there is one. Pages that were on their way are
+//! dirty again once the target has said that nothing can arrive any more.
 
 use std::array;
 use std::collections::VecDeque;
@@ -41,6 +41,8 @@ const FAILURES_MAX: u32 = 3;
 #[derive(Default)]
 pub(crate) struct FabricState {
     pub(crate) pages: Bypass,
+    /// What is tried, or was last.
+    provider: Mutex<Option<Provider>>,
     problem: Mutex<Option<String>>,
 }
 
@@ -57,7 +59,7 @@ pub struct FabricView {
 impl FabricState {
     pub(crate) fn view(&self, shared: &Shared) -> Option<FabricView> {
         Some(FabricView {
-            provider: shared.options.rdma?,
+            provider: lock(&self.provider).unwrap_or(*shared.options.rdma?.first()?),
             bytes: self.pages.arrived_pages.load(Ordering::Relaxed) * PAGE_BYTES as u64,
             problem: lock(&self.problem).clone(),
         })
@@ -66,30 +68,34 @@ impl FabricState {
 
 /// Starts the thread of a move that may write so.
 pub(crate) fn prepare(shared: &Arc<Shared>) -> Result<(), Failure> {
-    if let Some(provider) = shared.options.rdma {
+    if let Some(providers) = shared.options.rdma {
         let shared = shared.clone();
-        start("fabric", move || write(&shared, provider))?;
+        start("fabric", move || write(&shared, providers))?;
     }
     Ok(())
 }
 
-/// Writes until the round is over, over as many connections as it takes.
-fn write(shared: &Arc<Shared>, provider: Provider) {
+/// Writes until the round is over, over the first kind of network that works.
+fn write(shared: &Arc<Shared>, providers: &[Provider]) {
     take_ordinary_priority();
-    let mut writes = Writes::new(shared, provider);
-    while let Some(lane) = shared.open_lane(LaneRole::Fabric { provider: provider.number() }) {
-        let ticket = shared.wire.add(lane.control.clone());
-        let served = writes.serve(lane);
-        shared.wire.remove(ticket);
-        match served {
-            Ok(()) => return,
-            Err(failure) if failure.code != FailureCode::LinkLost => return shared.fail(failure),
-            Err(failure) => {
-                writes.failures += 1;
-                writes.note(&failure.detail);
-            }
+    let mut writes = Writes::new(shared);
+    for &provider in providers {
+        *lock(&shared.fabric.provider) = Some(provider);
+        match provider.look_for() {
+            Err(missing) => writes.note(&missing.to_string()),
+            Ok(()) if writes.write_over(provider) == Outcome::Over => return,
+            Ok(()) => {}
         }
     }
+}
+
+/// What came of one kind of network.
+#[derive(PartialEq, Eq)]
+enum Outcome {
+    /// The round is, or the session.
+    Over,
+    /// The target refuses it, or it brings nothing. No page is under way.
+    Useless,
 }
 
 /// Pages of a chunk, and what each added to the sums when they were read.
@@ -101,7 +107,6 @@ struct Part {
 
 struct Writes<'a> {
     shared: &'a Arc<Shared>,
-    provider: Provider,
     /// Chunks from here on were looked at.
     end: usize,
     /// Their windows are on their way.
@@ -116,10 +121,9 @@ struct Writes<'a> {
 }
 
 impl<'a> Writes<'a> {
-    fn new(shared: &'a Arc<Shared>, provider: Provider) -> Self {
+    fn new(shared: &'a Arc<Shared>) -> Self {
         Self {
             shared,
-            provider,
             end: shared.dirty.chunks(),
             asked: VecDeque::new(),
             written: VecDeque::new(),
@@ -137,7 +141,31 @@ impl<'a> Writes<'a> {
         *lock(&self.shared.fabric.problem) = Some(problem.into());
     }
 
-    fn serve(&mut self, lane: Lane) -> Result<(), Failure> {
+    /// Over as many connections as it takes.
+    fn write_over(&mut self, provider: Provider) -> Outcome {
+        let shared = self.shared;
+        self.failures = 0;
+        *lock(&shared.fabric.problem) = None;
+        while let Some(lane) = shared.open_lane(LaneRole::Fabric { provider: provider.number() }) {
+            let ticket = shared.wire.add(lane.control.clone());
+            let served = self.serve(lane, provider);
+            shared.wire.remove(ticket);
+            match served {
+                Ok(outcome) => return outcome,
+                Err(failure) if failure.code != FailureCode::LinkLost => {
+                    shared.fail(failure);
+                    break;
+                }
+                Err(failure) => {
+                    self.failures += 1;
+                    self.note(&failure.detail);
+                }
+            }
+        }
+        Outcome::Over
+    }
+
+    fn serve(&mut self, lane: Lane, provider: Provider) -> Result<Outcome, Failure> {
         let Lane { reader, writer: mut say, control } = lane;
         let mut frames = FrameReader::new(reader);
         // It may have to load libfabric first; nobody waits for the answer.
@@ -157,14 +185,14 @@ impl<'a> Writes<'a> {
         // The target has ended all windows of the connection before.
         self.give_back();
         let Some(address) = address.filter(|_| self.failures < FAILURES_MAX) else {
-            return Ok(());
+            return Ok(Outcome::Useless);
         };
         frames.wait_for_ever();
         let (shared, local) = (self.shared, control.local_address());
         let is_wanted = move || !control.is_over();
-        let mut writer = Writer::open(self.provider, local, &address, is_wanted)?;
+        let mut writer = Writer::open(provider, local, &address, is_wanted)?;
         if !shared.fabric.pages.enter(shared, || true) {
-            return Ok(());
+            return Ok(Outcome::Over);
         }
         loop {
             while self.asked.len() < ASKED_MAX && self.ask_next(&mut say)? {}
@@ -173,7 +201,7 @@ impl<'a> Writes<'a> {
                 self.tell(&mut writer, &mut say)?;
             }
             if self.is_settled() {
-                return Ok(());
+                return Ok(Outcome::Over);
             }
             match frames.next()?.1 {
                 Frame::Windows { chunk, windows } => self.begin(&mut writer, chunk, windows)?,

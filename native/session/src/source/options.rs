@@ -37,9 +37,9 @@ pub struct SourceOptions {
     pub deadline_ms: f64,
     /// The target may have pages of it in other VMs' memory.
     pub offers_pages: bool,
-    /// Pages of the first round go by one-sided writes over this kind of network where the target
-    /// allows it: NOT encrypted.
-    pub rdma: Option<Provider>,
+    /// Pages of the first round go by one-sided writes over the first of these kinds of network
+    /// that both hosts have and the target allows: NOT encrypted.
+    pub rdma: Option<&'static [Provider]>,
     pub exactness: Exactness,
     /// Whatever the path is like; `None`: by what is measured of it.
     pub path_mode: Option<PathMode>,

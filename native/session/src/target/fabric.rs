@@ -70,8 +70,9 @@ pub(crate) fn serve_lane(shared: &Arc<Shared>, lane: Lane, provider: u16) {
         before.shutdown();
     }
     let _alone = lock(&shared.fabric.serving);
-    let allowed = shared.options.rdma.filter(|allowed| allowed.number() == provider);
-    let Some(provider) = allowed else { return refuse(lane, Refusal::Unknown) };
+    let allowed = shared.options.rdma.unwrap_or_default();
+    let allowed = allowed.iter().find(|one| one.number() == provider);
+    let Some(&provider) = allowed else { return refuse(lane, Refusal::Unknown) };
     // What an adopted memory file holds is compared by its lanes.
     if shared.options.adopted {
         return refuse(lane, Refusal::Closed);

@@ -79,8 +79,8 @@ pub struct TargetOptions {
     pub adopted: bool,
     /// Whose pages this VM may be made of, and whose VMs of its; `None`: nobody's.
     pub page_group: Option<PageGroup>,
-    /// The source may write memory by itself over this kind of network: NOT encrypted.
-    pub rdma: Option<Provider>,
+    /// The source may write memory by itself over these kinds of network: NOT encrypted.
+    pub rdma: Option<&'static [Provider]>,
     pub exactness: Exactness,
     /// None but in tests.
     pub planted: PlantedFaults,

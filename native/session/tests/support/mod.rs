@@ -72,8 +72,8 @@ pub(crate) struct Wanted {
     pub(crate) encoding: Encoding,
     pub(crate) page_group: Option<PageGroup>,
     /// What the source asks for, and what the target allows.
-    pub(crate) rdma: Option<Provider>,
-    pub(crate) rdma_allowed: Option<Provider>,
+    pub(crate) rdma: Option<&'static [Provider]>,
+    pub(crate) rdma_allowed: Option<&'static [Provider]>,
     pub(crate) socket: SocketOptions,
     pub(crate) disks: Vec<DiskEndpoint>,
     /// Of the target.
