@@ -19,7 +19,11 @@ import type { Vmm } from './engine-lab.ts';
 const lacking = existsSync(relayProgram) ? missingParts() : relayProgram;
 if (lacking !== null) console.warn(`moves through the relay are skipped: ${lacking} missing`);
 
-const memoryBytes = 256 * mib;
+/**
+ * No multiple of 256 KiB. From memory that is one, QEMU before 9.0 takes its marks of written pages
+ * by a short cut that leaves TCG's address cache as it is, and misses the next writes to them.
+ */
+const memoryBytes = 256 * mib + 8192;
 
 /** Passes connections on and takes the digest of what goes forward, a channel each. */
 class Tap {
@@ -57,8 +61,8 @@ describe.skipIf(lacking !== null)('the stream relay, QEMU 7.2', () => {
     lab = new EngineLab();
     await lab.open();
     relays = await Relays.open(join(lab.dir, 'relays'));
-    // It hardly writes: QEMU before 9.0 loses some of what a busy guest writes under TCG.
-    guest = await lab.vmm({ memoryBytes, vcpuCount: 1, load: 'novacron.pattern=32M' });
+    const load = 'novacron.pattern=32M novacron.rate=4M';
+    guest = await lab.vmm({ memoryBytes, vcpuCount: 1, load });
     consoles.push(guest);
     await guest.ticked(10);
   });
