@@ -116,4 +116,24 @@ describeWith('virsh migrate through the relay', missing, () => {
     await expect(moving).rejects.toThrow(/error: /);
     await expectWholeAtSource();
   });
+
+  it('resumes a post-copy through new relays', async () => {
+    const state = ['domstate', 'web1', '--reason'];
+    const pair = await startRelays();
+    const moving = migrate('--postcopy', '--bandwidth', '1', '--postcopy-bandwidth', '2');
+    const flows = untilSaid(source, ['domjobinfo', 'web1'], /Memory processed: +[\d.]+ MiB/);
+    await Promise.race([moving, flows]);
+    await source.virsh('migrate-postcopy', 'web1');
+    await Promise.race([moving, untilSaid(target, state, /running \(post-copy\)/)]);
+    // Before that QEMU itself waits for pages, and without them answers libvirt no more.
+    await untilCounting();
+    await pair.kill();
+    await expect(moving).rejects.toThrow(/error: /);
+    for (const host of [source, target]) await untilSaid(host, state, /post-copy failed/);
+    const { ended } = await startRelays();
+    await migrate('--postcopy', '--postcopy-resume', '--postcopy-bandwidth', '1000');
+    expect((await ended).map((end) => end['msg'])).toEqual(['ended', 'ended']);
+    [source, target] = [target, source];
+    await expectWholeAtSource();
+  });
 });

@@ -21,6 +21,9 @@ hostname "$0"
 for name in run etc/libvirt etc/passwd etc/group; do mount --bind $name /$name; done
 for name in var/lib var/log var/cache sys/fs/cgroup; do mount -t tmpfs -o mode=755 none /$name; done
 ${hideOwnModules}
+# For post-copy; the machine's own device stays root's.
+cp -a /dev/userfaultfd /var/lib && chown ${qemuUid} /var/lib/userfaultfd &&
+  mount --bind /var/lib/userfaultfd /dev/userfaultfd
 libvirtd 2> libvirtd.log &
 wait`;
 

@@ -11,6 +11,11 @@ import { freePort } from '../../runners/free-port.ts';
 /** The last line of JSON of one end. */
 export type RelayFigures = Readonly<Record<string, unknown>>;
 
+interface RelayEnd {
+  readonly ended: Promise<RelayFigures>;
+  kill(): Promise<unknown>;
+}
+
 export interface RelayPair {
   /** Of the source's end and of the target's. */
   readonly ended: Promise<readonly [RelayFigures, RelayFigures]>;
@@ -20,7 +25,7 @@ export interface RelayPair {
 
 export class Relays {
   readonly #dir: string;
-  readonly #pairs: RelayPair[] = [];
+  readonly #ends: RelayEnd[] = [];
 
   private constructor(dir: string) {
     this.#dir = dir;
@@ -44,25 +49,29 @@ export class Relays {
   async start({ from, to, sourceWords = [] }: {
     readonly from: string; readonly to: string; readonly sourceWords?: readonly string[];
   }): Promise<RelayPair> {
-    const endpoint = `127.0.0.1:${await freePort()}`;
-    const [source, target] = await Promise.all([
-      this.#startEnd('h1', ['source', '--socket', from, '--to', `h2=${endpoint}`, ...sourceWords]),
-      this.#startEnd('h2', ['target', '--socket', to, '--from', 'h1', '--listen', endpoint]),
-    ]);
+    const port = await freePort();
+    const target = await this.startTarget(to, port);
+    const source = await this.startSource(from, port, sourceWords);
     const ended = Promise.all([source.ended, target.ended]);
-    const pair = { ended, kill: () => Promise.all([source.kill(), target.kill()]) };
-    this.#pairs.push(pair);
-    return pair;
+    return { ended, kill: () => Promise.all([source.kill(), target.kill()]) };
+  }
+
+  startSource(socket: string, port: number, words: readonly string[] = []): Promise<RelayEnd> {
+    return this.#startEnd(
+      'h1', ['source', '--socket', socket, '--to', `h2=127.0.0.1:${port}`, ...words]);
+  }
+
+  startTarget(socket: string, port: number): Promise<RelayEnd> {
+    return this.#startEnd(
+      'h2', ['target', '--socket', socket, '--from', 'h1', '--listen', `127.0.0.1:${port}`]);
   }
 
   /** Kills those that have not ended. */
   async close(): Promise<void> {
-    await Promise.all(this.#pairs.splice(0).map((pair) => pair.kill()));
+    await Promise.all(this.#ends.splice(0).map((end) => end.kill()));
   }
 
-  async #startEnd(host: string, words: readonly string[]): Promise<{
-    readonly ended: Promise<RelayFigures>; kill(): Promise<unknown>;
-  }> {
+  async #startEnd(host: string, words: readonly string[]): Promise<RelayEnd> {
     const all = [...words, '--host', join(this.#dir, `${host}.json`), '--json'];
     const child = spawn(relayProgram, all, { stdio: ['ignore', 'pipe', 'inherit'] });
     const lines = createInterface({ input: child.stdout });
@@ -71,12 +80,14 @@ export class Relays {
     const ended = once(child, 'close').then(() => last);
     await Promise.race([once(lines, 'line'), ended]);
     if (child.exitCode !== null) throw new Error(`novacron-relay ${words.join(' ')} did not start`);
-    return {
+    const end = {
       ended,
       kill: () => {
         child.kill('SIGKILL');
         return ended;
       },
     };
+    this.#ends.push(end);
+    return end;
   }
 }

@@ -14,6 +14,9 @@ use crate::{CHANNELS_MAX, Figures};
 /// more; or so many bytes of the return path follow.
 pub(crate) const TAKEN: u32 = 0;
 pub(crate) const SAID_ALL: u32 = u32::MAX;
+/// A lane's hello is the number of its channel, or this: it is opened before QEMU has connected,
+/// and its first byte will be the number.
+pub(crate) const AHEAD: u8 = u8::MAX;
 /// Longest piece of the return path.
 pub(crate) const BACK_BYTES_MAX: usize = 64 * 1024;
 

@@ -14,12 +14,14 @@ use novacron_transport::tls::{Connector, SocketOptions};
 use novacron_transport::{Lane, LaneReader, LaneWriter, Link};
 
 use crate::arguments::{Arguments, SourceOptions};
-use crate::channels::{BACK_BYTES_MAX, Channel, Channels, SAID_ALL, TAKEN, read_next};
+use crate::channels::{AHEAD, BACK_BYTES_MAX, Channel, Channels, SAID_ALL, TAKEN, read_next};
 use crate::pump::encode_channel;
 use crate::report::{Report, follow};
 use crate::window::Window;
 
 const OPEN_MAX: Duration = Duration::from_secs(10);
+/// The target's relay may be started later than this one.
+const OPEN_AHEAD_MAX: Duration = Duration::from_secs(2);
 
 struct Source {
     connector: Connector,
@@ -35,8 +37,11 @@ pub(crate) fn run(arguments: &Arguments, options: &SourceOptions) -> Result<(), 
     let source = Arc::new(Source { connector, channels: Channels::default(), window });
     let listener = listen(&arguments.socket, options.user)
         .map_err(|error| format!("{}: {error}", arguments.socket.display()))?;
+    // QEMU takes its connection here for one with the other QEMU, and so does libvirt: it asks the
+    // target at once whether a post-copy goes on again. A handshake begun then comes too late.
+    let ahead = source.connector.open(&[AHEAD], OPEN_AHEAD_MAX).ok();
     let accepting = Arc::clone(&source);
-    thread::spawn(move || accept(&accepting, &listener));
+    thread::spawn(move || accept(&accepting, &listener, ahead));
     let report = Report::new(arguments.json);
     report.ready(&format!("QEMU may migrate to unix:{}", arguments.socket.display()));
     let ended = follow(&report, &source.channels, Some(&source.window));
@@ -57,21 +62,36 @@ fn listen(path: &Path, user: Option<u32>) -> std::io::Result<UnixListener> {
     Ok(listener)
 }
 
-fn accept(source: &Arc<Source>, listener: &UnixListener) {
+fn accept(source: &Arc<Source>, listener: &UnixListener, mut ahead: Option<Lane>) {
     for socket in listener.incoming().flatten() {
         // QEMU takes a closed socket for a failed migration.
         let Some(number) = source.channels.begin() else { continue };
+        let lane = ahead.take().and_then(|lane| dedicate(lane, number));
         let leading = Arc::clone(source);
         thread::spawn(move || {
-            let ended = lead(&leading, number, &socket);
+            let ended = lead(&leading, number, &socket, lane);
             leading.channels.end(number, ended);
         });
     }
 }
 
+/// Gives a lane that was opened ahead its channel; `None` when it has not lasted until now.
+fn dedicate(mut lane: Lane, number: usize) -> Option<Lane> {
+    if lane.control.is_over() {
+        return None;
+    }
+    lane.writer.write_all(&[number as u8]).and_then(|()| lane.writer.flush()).ok()?;
+    Some(lane)
+}
+
 /// Carries one channel until QEMU has ended it.
-fn lead(source: &Source, number: usize, socket: &UnixStream) -> Result<(), String> {
-    let lane = source.connector.open(&[number as u8], OPEN_MAX);
+fn lead(
+    source: &Source,
+    number: usize,
+    socket: &UnixStream,
+    lane: Option<Lane>,
+) -> Result<(), String> {
+    let lane = lane.map_or_else(|| source.connector.open(&[number as u8], OPEN_MAX), Ok);
     let Lane { reader, writer, control } = lane.map_err(|error| error.to_string())?;
     source.channels.join(socket, &control)?;
     thread::scope(|scope| {

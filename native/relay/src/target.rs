@@ -5,15 +5,16 @@ use std::io::{Read, Write};
 use std::net::Shutdown;
 use std::os::unix::net::UnixStream;
 use std::path::Path;
+use std::sync::mpsc::{self, Receiver, Sender};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::thread;
+use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use novacron_transport::tls::{Acceptor, AcceptorOptions};
 use novacron_transport::{Incoming, Lane, LaneError, LaneReader, LaneWriter, LinkError, Listener};
 
 use crate::arguments::{Arguments, TargetOptions};
-use crate::channels::{BACK_BYTES_MAX, Channel, Channels, SAID_ALL, TAKEN};
+use crate::channels::{AHEAD, BACK_BYTES_MAX, Channel, Channels, SAID_ALL, TAKEN};
 use crate::report::{Report, follow};
 use crate::{CHANNELS_MAX, decode_channel};
 
@@ -29,20 +30,22 @@ pub(crate) fn run(arguments: &Arguments, options: &TargetOptions) -> Result<(), 
     let channels = Arc::new(Channels::default());
     let report = Report::new(arguments.json);
     report.ready(&format!("{} may connect to {}", options.from.name(), acceptor.address()));
-    let (accepting, arguments, options) =
-        (Arc::clone(&channels), arguments.clone(), options.clone());
-    thread::spawn(move || accept(&accepting, &acceptor, &arguments, &options));
+    let (numbered, lanes) = mpsc::channel();
+    let (accepting, options) = (Arc::clone(&channels), options.clone());
+    thread::spawn(move || accept(&accepting, &acceptor, &options, &numbered));
+    let (beginning, path) = (Arc::clone(&channels), arguments.socket.clone());
+    thread::spawn(move || begin_in_order(&beginning, &path, &lanes));
     follow(&report, &channels, None)
 }
 
-/// QEMU tells its channels apart by the order in which they come, so that is the source's.
+/// Passes the source's lanes on, each once the number of its channel is known.
 fn accept(
-    channels: &Arc<Channels>,
+    channels: &Channels,
     acceptor: &Acceptor,
-    arguments: &Arguments,
     options: &TargetOptions,
+    numbered: &Sender<(usize, Lane)>,
 ) {
-    let (mut early, mut next) = (BTreeMap::new(), 0);
+    let mut ahead: Option<JoinHandle<()>> = None;
     loop {
         let incoming = match acceptor.accept(LOOK_EVERY) {
             Ok(incoming) => incoming,
@@ -54,23 +57,45 @@ fn accept(
             }
             Err(error) => return channels.fail(error.to_string()),
         };
-        let Incoming { lane, identity, hello } = incoming;
+        let Incoming { mut lane, identity, hello } = incoming;
         match hello[..] {
-            [number]
-                if identity == options.from
-                    && (next..CHANNELS_MAX).contains(&usize::from(number)) =>
-            {
-                early.insert(usize::from(number), lane);
+            [AHEAD] if identity == options.from => {
+                // One waits at most; the source of another opens its lane when it needs it.
+                if ahead.as_ref().is_some_and(|waiting| !waiting.is_finished()) {
+                    lane.control.shutdown();
+                    continue;
+                }
+                let (numbered, mut number) = (numbered.clone(), [0]);
+                ahead = Some(thread::spawn(move || {
+                    // That it ends unused is no failure: no migration has begun.
+                    if lane.reader.read_exact(&mut number).is_ok() {
+                        drop(numbered.send((number[0].into(), lane)));
+                    }
+                }));
             }
+            [number] if identity == options.from => drop(numbered.send((number.into(), lane))),
             _ => {
-                eprintln!("refused {identity}: it is not expected, or a migration is under way");
+                eprintln!("refused {identity}: it is not expected");
                 lane.control.shutdown();
             }
+        }
+    }
+}
+
+/// QEMU tells its channels apart by the order in which they come, so that is the source's.
+fn begin_in_order(channels: &Arc<Channels>, path: &Path, lanes: &Receiver<(usize, Lane)>) {
+    let (mut early, mut next) = (BTreeMap::new(), 0);
+    for (number, lane) in lanes {
+        if (next..CHANNELS_MAX).contains(&number) {
+            early.insert(number, lane);
+        } else {
+            eprintln!("refused channel {number}: a migration is under way");
+            lane.control.shutdown();
         }
         while let Some(lane) = early.remove(&next) {
             next += 1;
             if let Some(number) = channels.begin() {
-                begin(channels, number, &arguments.socket, lane);
+                begin(channels, number, path, lane);
             }
         }
     }
