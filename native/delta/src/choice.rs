@@ -4,12 +4,15 @@
 //! of guest memory takes the longer of two times: what the CPU does for it, or what its encoded
 //! part takes on the link. The codec with the shortest of these is chosen, the lightest of equals.
 //! How fast the link is shows only while the lane waits for it: as long as it never does, nothing
-//! is encoded, and nothing tried.
+//! is tried, and the lightest that is allowed is taken.
 
 use crate::{Codec, TRIED_MAX, Trial};
 
 /// Measurements count for about so long: links and memory change within seconds.
 const MEMORY_NANOS: f64 = 250e6;
+/// What is known of the link weighs as much as so many bytes that arrive. The target answers a MiB
+/// at a time: one answer in one short batch would look like a link many times as fast.
+const KNOWN_BYTES: f64 = 3e6;
 /// A lane that waits for less than this part of its time is not held up by the link.
 const WAITING_PART_MIN: f64 = 0.03;
 /// Before anything is known it takes more: new connections stumble.
@@ -303,7 +306,10 @@ impl Choice {
         let recent = &self.recent;
         self.pace = recent.total / recent.page;
         self.work = (recent.total - recent.wait - recent.encode).max(0.0) / recent.page;
-        let rate = recent.applied / recent.applying.max(1.0);
+        let rate = match self.link {
+            None => recent.applied / recent.applying.max(1.0),
+            Some(link) => (recent.applied + KNOWN_BYTES) / (recent.applying + KNOWN_BYTES / link),
+        };
         let held_up = match self.link {
             None => {
                 let is_filled = recent.wire > BURST_BYTES && recent.applied < recent.wire / 2.0;

@@ -1,4 +1,4 @@
-//! How long the engine takes for a file as guest memory, over loopback as it is shaped.
+//! How long the engine's rounds take for a file as guest memory, over loopback as it is shaped.
 //!
 //! `choice_figures FILE CODEC…`, where `auto` is the engine's own choice: one JSON line for each.
 //! `ms` is null for a codec that was given up, because it took longer than the first by a quarter.
@@ -26,9 +26,10 @@ fn measure(lab: &Lab, encoding: Encoding, limit: Duration) -> Option<Duration> {
         std::thread::sleep(Duration::from_millis(1));
     }
     let took = source.converged().peek().map(|_| {
+        let took = began.elapsed();
         source.finish_memory(FinishMode::PreCopy).expect("asked");
         attempt.target.memory_in().wait().expect("equal sums");
-        began.elapsed()
+        took
     });
     attempt.end_source();
     took

@@ -190,6 +190,17 @@ fn a_link_that_never_holds_up_costs_no_trials() {
     assert_eq!((choice.codec(), choice.reason()), (Codec::None, Reason::FastLink));
 }
 
+#[test]
+fn one_answer_right_after_another_codec_was_taken_is_not_the_rate_of_the_link() {
+    let (mut road, mut choice) = (Road::new(6e6, 1), Choice::default());
+    send_chosen(&mut road, &mut choice, &GUEST, 100);
+    choice.keep_within((Codec::None, Codec::Zstd3));
+    let sent = road.send(choice.codec(), &GUEST);
+    choice.sent(&Sent { applied_bytes: 1 << 20, wait_nanos: 0, total_nanos: 20_000_000, ..sent });
+    let rate = choice.link_bytes_per_second().expect("known");
+    assert!(rate < 9e6, "{rate}");
+}
+
 proptest! {
     #[test]
     fn no_figures_confuse_it(
