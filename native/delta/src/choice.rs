@@ -76,8 +76,8 @@ pub enum Reason {
     SlowLink,
     /// The link is slow, but these pages do not get shorter.
     Incompressible,
-    /// The mode of the path allows no lighter one.
-    Mode,
+    /// No lighter one is allowed: by the mode of the path, or because the target has most pages.
+    Lightest,
 }
 
 impl Reason {
@@ -89,7 +89,7 @@ impl Reason {
             Self::FastLink => "fast-link",
             Self::SlowLink => "slow-link",
             Self::Incompressible => "incompressible",
-            Self::Mode => "mode",
+            Self::Lightest => "lightest-allowed",
         }
     }
 }
@@ -258,7 +258,11 @@ impl Choice {
     pub fn tried(&mut self, codec: Codec, page_bytes: u64, encoded_bytes: u64, nanos: u64) {
         let (page, nanos) = (page_bytes as f64, nanos as f64);
         let found = Trial { codec, nanos: nanos / page, part: encoded_bytes as f64 / page };
-        for Trial { codec, nanos, part } in found.with_untried() {
+        // Pages that nothing shrinks make all codecs look alike, also for those that follow them.
+        let is_telling = found.part < SHRUNK_PART_MAX
+            || self.codec == Codec::None
+            || self.costs[codec as usize].is_none();
+        for Trial { codec, nanos, part } in found.with_untried().filter(|_| is_telling) {
             let before = self.costs[codec as usize].replace(Cost { nanos, part });
             if let Some(before) = before.filter(|_| codec == self.codec) {
                 // What is known of it from many batches stays as it is.
@@ -397,7 +401,7 @@ impl Choice {
 
     fn take(&mut self, codec: Codec, reason: Reason) {
         let is_raised = codec < self.range.0 && reason != Reason::Measuring;
-        let reason = if is_raised { Reason::Mode } else { reason };
+        let reason = if is_raised { Reason::Lightest } else { reason };
         let codec = codec.clamp(self.range.0, self.range.1);
         if codec != self.codec {
             self.recent = Recent::default();

@@ -16,9 +16,9 @@ pub struct Trial {
 pub const TRIED_MAX: Codec = Codec::Zstd3;
 /// The others beside it, as factors (`npm run bench -- codec`); a prefix saves 10 to 25 %.
 const UNTRIED: [Trial; 3] = [
-    Trial { codec: Codec::Zstd3Long, nanos: 2.0, part: 0.85 },
-    Trial { codec: Codec::Zstd9Long, nanos: 5.0, part: 0.805 },
-    Trial { codec: Codec::Brotli, nanos: 12.0, part: 0.77 },
+    Trial { codec: Codec::Zstd3Long, nanos: 1.5, part: 0.82 },
+    Trial { codec: Codec::Zstd9Long, nanos: 4.5, part: 0.775 },
+    Trial { codec: Codec::Brotli, nanos: 12.0, part: 0.74 },
 ];
 
 impl Trial {

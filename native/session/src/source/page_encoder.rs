@@ -13,7 +13,7 @@ use crate::completion::lock;
 use crate::source::link_encoder::{Encoding, LinkEncoder};
 use crate::source::orders::Phase;
 use crate::source::prefixes::Loan;
-use crate::source::Shared;
+use crate::source::{Shared, survey};
 
 /// Memory of all lanes together for pages as they were sent last. What a guest works in most goes
 /// last in a round, so this much of it is known when it comes again.
@@ -21,6 +21,9 @@ const SENT_BYTES_MAX: usize = 128 << 20;
 /// A page in which no more has changed goes as its difference; beyond that its last version does
 /// better as a prefix, in which shifted bytes are found too.
 const DIFFERENCE_BYTES_MAX: usize = 64;
+/// Where the target holds all but this part, the rest is encoded on any link: that is little work
+/// beside the comparison, and it is in the buffers before a slow link has shown its rate.
+const FEW_NEWS_PART: f64 = 0.05;
 
 /// What became of the pages with data so far, for everybody who looks.
 #[derive(Default)]
@@ -107,7 +110,11 @@ impl PageEncoder {
         let figures = &shared.encoding;
         // In the blackout there is no time for trials.
         let tries = shared.orders.phase() == Phase::Rounds;
-        let (codec, reason) = self.link.choose(figures.wanted(), shared.codecs(), pages, tries);
+        let mut range = shared.codecs();
+        if survey::news_part(shared) < FEW_NEWS_PART {
+            range.0 = range.0.max(Codec::Zstd3);
+        }
+        let (codec, reason) = self.link.choose(figures.wanted(), range, pages, tries);
         let began = Instant::now();
         let encoded = if codec == Codec::None {
             self.known.clear();
