@@ -319,7 +319,7 @@ impl Choice {
                 let is_filled = recent.wire > BURST_BYTES && recent.applied < recent.wire / 2.0;
                 recent.wait > recent.total * FIRST_WAITING_PART_MIN || is_filled
             }
-            Some(_) => recent.waits() || recent.is_behind(),
+            Some(_) => self.is_held_up(),
         };
         if held_up && recent.applying > 0.0 && rate > 0.0 {
             self.link = Some(rate);
@@ -336,6 +336,12 @@ impl Choice {
         if judged {
             self.decide();
         }
+    }
+
+    /// Batches of the heavy codecs are so few that the last one alone, which can't have arrived
+    /// yet, looks like buffers that fill: a link that became faster would not be noticed.
+    fn is_held_up(&self) -> bool {
+        self.recent.waits() || (self.codec < Codec::Zstd9Long && self.recent.is_behind())
     }
 
     /// Compares what the present codec does with what it did in trials.
@@ -362,7 +368,7 @@ impl Choice {
     fn decide(&mut self) {
         let Some(link) = self.link else { return self.take(Codec::None, Reason::FastLink) };
         let Some(now) = self.nanos_with(self.codec, link) else { return };
-        let is_known = self.recent.waits() || self.recent.is_behind();
+        let is_known = self.is_held_up();
         let is_cheap = self.recent.encode < self.recent.total * CHEAP_PART_MAX;
         let eases = is_known && !is_cheap;
         let lighter = if eases { 1.0 + EASE_PART_MAX } else { 1.0 - GUESSED_GAIN_PART_MIN };
