@@ -8,15 +8,15 @@ import { fileURLToPath } from 'node:url';
 import { describeProgram } from '../../cli/program.ts';
 import { cliPreface, failuresPage, programPage } from '../../cli/reference.ts';
 import { linkPages } from '../../lab/bench/kept-links.ts';
-import { seriesPages } from '../../lab/bench/kept-series.ts';
+import { seriesPages, withOverview } from '../../lab/bench/kept-series.ts';
 import { coveragePage } from '../../lab/faults/coverage-page.ts';
 import { linkPage } from '../../lab/faults/link/results.ts';
 import { sitesPage } from '../../lab/faults/sites/results.ts';
 import { fuzzPage } from '../../lab/fuzz/results.ts';
 import { hostProgram } from '../../runners/host/local-cli.ts';
 
-const resultsOf = (name) =>
-  readFileSync(new URL(`../../docs/measurements/${name}.jsonl`, import.meta.url), 'utf8');
+const read = (name) => readFileSync(new URL(`../../docs/${name}`, import.meta.url), 'utf8');
+const resultsOf = (name) => read(`measurements/${name}.jsonl`);
 const coverage = (name, title) => coveragePage(resultsOf(name), { name, title });
 const pages = {
   'docs/failures.md': failuresPage(),
@@ -28,6 +28,7 @@ const pages = {
   'docs/measurements/faults-sites.md': sitesPage(resultsOf('faults-sites')),
   ...linkPages(resultsOf('links')),
   ...seriesPages(resultsOf('moves')),
+  'docs/benchmarks.md': withOverview(read('benchmarks.md'), resultsOf('moves')),
   'docs/api/cli.md': programPage(
     { program: describeProgram(), source: 'cli/', preface: cliPreface }),
   'docs/api/host-cli.md': programPage({ program: hostProgram(), source: 'runners/host/local-cli.ts',

@@ -65,11 +65,16 @@ describe('the parts of the total', () => {
 });
 
 describe('a trip there and back', () => {
-  const [there, back] = [run('direct', { wireBytes: 900 }), run('direct', { wireBytes: 30 })];
+  const there = { ...run('direct', { wireBytes: 900 }), way: 'there' } as const;
+  const back = { ...run('direct', { wireBytes: 30 }), way: 'back' } as const;
   it('is summed up by medians of each way', () => {
     const trips = [there, back, { ...there, wireBytes: 700 }, { ...back, wireBytes: 20 }];
     expect(summariseReturn(trips)).toMatchObject({
       firstWireBytes: 700, returnWireBytes: 20, firstTotalMs: 100, guestVerified: true });
+  });
+  it('takes no figures from a move over a link that was late', () => {
+    expect(summariseReturn([there, { ...back, outcome: 'link-late' }]))
+      .toMatchObject({ firstWireBytes: 900, returnWireBytes: null, guestVerified: true });
   });
   it('has not verified its guest when one move did not, or there was no way back', () => {
     expect(summariseReturn([there, { ...back, guestVerified: false }]).guestVerified).toBe(false);

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { commandOf, seriesPages } from './kept-series.ts';
+import { commandOf, seriesPages, withOverview } from './kept-series.ts';
 
 const figure = (median: number): object => ({ median, min: median / 2, max: median * 2 });
 const series = (command: string, totalMs: number): string => JSON.stringify({
@@ -26,6 +26,20 @@ describe('kept series', () => {
     expect(page).toContain('| direct | 3 of 3 | 2.00 s (1.00 s to 4.00 s) | - |');
     expect(page).toContain('| qemu | 0 of 2 | - |');
     expect(page).not.toContain('1.00 s (0.50 s');
+  });
+
+  it('are summed up between the marks of a page, beside the best peer of the same move', () => {
+    const row = (engine: string, totalMs: number): object =>
+      ({ engine, runs: 1, completed: 1, linkLate: 0, figures: { totalMs: figure(totalMs) } });
+    const trips = JSON.stringify({ ...JSON.parse(series('return', 0)) as object, engines: [
+      row('direct, back', 1000), row('qemu, there', 2000), row('qemu, back', 8000),
+      row('qemu-multifd, back', 4000),
+    ] });
+    const page = withOverview(
+      'before\n<!-- generated from measurements/moves.jsonl -->\nstale\n<!-- end -->\nafter', trips);
+    expect(page).toMatch(/^before\n.*\| back \| 1 of 1 \| 1.00 s \(0.25\) \| - .*\nafter$/s);
+    expect(page).not.toContain('stale');
+    expect(withOverview(page, trips)).toBe(page);
   });
 
   it('draw each bar to the scale of its panel, and say where there is none', () => {

@@ -53,11 +53,12 @@ export function latestOf<T extends { command: string }>(text: string, shape: z.Z
   return [...new Map(series.map((one) => [one.command, one])).values()];
 }
 
-/** Adds a series to the kept ones: a row for each engine, or for each name that `nameOf` gives. */
+/** Adds a series to the kept ones: a row for each engine, and each kind of move that it made. */
 export function keepSeries<T extends RunRecord>(
-  words: readonly string[], records: readonly T[],
-  nameOf: (record: T, index: number) => string = ({ engine }) => engine,
+  words: readonly string[], records: readonly T[], kindOf?: (record: T) => string,
 ): void {
+  const nameOf = (record: T): string =>
+    (kindOf === undefined ? record.engine : `${record.engine}, ${kindOf(record)}`);
   const engines = [...Map.groupBy(records, nameOf)]
     .map(([engine, own]) => ({ ...summariseRuns(own).engines[0], engine }));
   const kept: KeptSeries = keptSeries.parse({ ...originOf(words), engines });
@@ -66,31 +67,71 @@ export function keepSeries<T extends RunRecord>(
 
 const seconds = (ms: number): string => `${(ms / 1000).toFixed(2)} s`;
 const millis = (ms: number): string => `${ms.toFixed(0)} ms`;
-const columns: readonly { name: FigureName; title: string; text: (value: number) => string }[] = [
+interface Column { name: FigureName; title: string; text: (value: number) => string }
+const columns: readonly Column[] = [
   { name: 'totalMs', title: 'total', text: seconds },
   { name: 'downtimeMs', title: 'downtime', text: millis },
   { name: 'outsideGapMsMax', title: 'gap seen outside', text: millis },
   { name: 'wireBytes', title: 'on the wire', text: formatBytes },
   { name: 'cpuSeconds', title: 'CPU', text: (value) => `${value.toFixed(1)} s` },
 ];
+const compared = columns.filter(({ name }) => name !== 'cpuSeconds');
 
-const rowOf = ({ engine, runs, completed, linkLate, figures }: Kept): string =>
-  `| ${engine} | ${completed} of ${runs - linkLate} | ${columns.map(({ name, text }) => {
-    const shown = figures[name];
+const isOwn = ({ engine }: Kept): boolean => engine.startsWith('direct');
+const chartOf = (index: number): string => `moves-${index + 1}.svg`;
+const goodRunsOf = ({ runs, completed, linkLate }: Kept): string =>
+  `${completed} of ${runs - linkLate}`;
+
+const rowOf = (kept: Kept): string =>
+  `| ${kept.engine} | ${goodRunsOf(kept)} | ${columns.map(({ name, text }) => {
+    const shown = kept.figures[name];
     return shown === undefined ? '-'
       : `${text(shown.median)} (${text(shown.min)} to ${text(shown.max)})`;
   }).join(' | ')} |`;
 
 const panelsOf = ({ engines }: KeptSeries): Panel[] =>
-  columns.filter(({ name }) => name !== 'cpuSeconds').map(({ name, title, text }) => ({
-    title, text, bars: engines.map(({ engine, figures }) =>
-      ({ name: engine, figure: figures[name] ?? null, isOwn: engine.startsWith('direct') })),
+  compared.map(({ name, title, text }) => ({
+    title, text, bars: engines.map((one) =>
+      ({ name: one.engine, figure: one.figures[name] ?? null, isOwn: isOwn(one) })),
   }));
+
+const overviewMarks = ['<!-- generated from measurements/moves.jsonl -->', '<!-- end -->'] as const;
+
+/** A figure of ours, and what part that is of the lowest of any peer. */
+function beside(own: Kept, peers: readonly Kept[], { name, text }: Column): string {
+  const median = own.figures[name]?.median;
+  if (median === undefined) return '-';
+  const best = Math.min(...peers.map(({ figures }) => figures[name]?.median ?? Infinity));
+  return best === Infinity ? text(median) : `${text(median)} (${(median / best).toFixed(2)})`;
+}
+
+function overviewRows({ command, date, engines }: KeptSeries, index: number): string[] {
+  const kindOf = ({ engine }: Kept): string | undefined => engine.split(', ')[1];
+  return engines.filter(isOwn).map((own, row) => {
+    const peers = engines.filter((one) => !isOwn(one) && kindOf(one) === kindOf(own));
+    const series = `[${index + 1}](measurements/${chartOf(index)}), ${date}: \`${command}\``;
+    return `| ${row === 0 ? series : ''} | ${kindOf(own) ?? ''} | ${goodRunsOf(own)} | ${
+      compared.map((column) => beside(own, peers, column)).join(' | ')} |`;
+  });
+}
+
+/** `page` with a table of all series between its marks. */
+export function withOverview(page: string, text: string): string {
+  const latest = latestOf(text, keptSeries);
+  const [begin, end] = overviewMarks;
+  return [
+    page.slice(0, page.indexOf(begin) + begin.length), '',
+    `Machines: ${[...new Set(latest.map(({ machine }) => machine))].join('; ')}.`, '',
+    `| chart, date, \`npm run bench --\` | move | good runs | ${
+      compared.map(({ title }) => title).join(' | ')} |`,
+    `|---|---|---|${compared.map(() => '---|').join('')}`,
+    ...latest.flatMap(overviewRows), '', page.slice(page.indexOf(end)),
+  ].join('\n');
+}
 
 /** The page and its charts, by their paths. */
 export function seriesPages(text: string): Record<string, string> {
   const latest = latestOf(text, keptSeries);
-  const chartOf = (index: number): string => `moves-${index + 1}.svg`;
   const sections = latest.flatMap((one, index) => [
     `## \`npm run bench -- ${one.command}\``, '',
     `${one.date}, commit ${one.commit}, ${one.machine}.`, '',

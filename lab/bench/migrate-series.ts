@@ -8,7 +8,7 @@ import type { BenchEngine, EngineName, GuestOrder } from './engine.ts';
 import type { LinkWatch } from './link-watch.ts';
 import { brokenRun, measureRun } from './measure.ts';
 import type { GuestLoad, RunRecord } from './measure.ts';
-import { QemuEngine } from './engines/qemu.ts';
+import { defaultMultifdChannelCount, QemuEngine } from './engines/qemu.ts';
 
 /** What a series measures. */
 export interface SeriesOptions {
@@ -79,6 +79,20 @@ interface Contender {
   stuck: string | null;
 }
 
+/** The engine of that name for one guest; `index` tells those apart that live side by side. */
+export async function makeEngine(
+  place: SeriesPlace, name: EngineName,
+  { guest, index, multifdChannelCount = defaultMultifdChannelCount }: {
+    readonly guest: GuestOrder; readonly index: number; readonly multifdChannelCount?: number;
+  },
+): Promise<BenchEngine> {
+  if (name !== 'direct') {
+    return new QemuEngine({ ...place, name, guest, index, multifdChannelCount });
+  }
+  if (place.makeDirect === null) throw new TypeError('the direct engine is not composed here');
+  return await place.makeDirect(guest);
+}
+
 async function makeContenders(
   series: SeriesOptions, place: SeriesPlace,
 ): Promise<Contender[]> {
@@ -86,16 +100,8 @@ async function makeContenders(
   for (const [index, name] of series.engines.entries()) {
     const guest = guestOrder(series, place.image, index);
     const address = guest.address.split('/')[0] ?? '';
-    if (name !== 'direct') {
-      const engine = new QemuEngine({
-        ...place, name, guest, index, multifdChannelCount: series.multifdChannelCount });
-      contenders.push({ engine, address, booted: false, stuck: null });
-    } else if (place.makeDirect === null) {
-      throw new TypeError('the direct engine is not composed here');
-    } else {
-      const engine = await place.makeDirect(guest);
-      contenders.push({ engine, address, booted: false, stuck: null });
-    }
+    const engine = await makeEngine(place, name, { ...series, guest, index });
+    contenders.push({ engine, address, booted: false, stuck: null });
   }
   return contenders;
 }

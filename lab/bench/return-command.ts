@@ -4,25 +4,31 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Command } from 'commander';
+import { CodedError } from '../../contracts/failures.ts';
 import { formatBytes, parseBytes } from '../../contracts/units.ts';
 import { medianOfKnown } from '../client/gaps.ts';
 import { bootGuest, withDebian } from './debian-system.ts';
 import type { DebianKind } from './debian-system.ts';
 import { comparing, makeImages, withComparison } from './disk-series.ts';
-import type { BenchEngine, GuestOrder } from './engine.ts';
+import { engineNames } from './engine.ts';
+import type { BenchEngine, EngineName, GuestOrder } from './engine.ts';
 import { keepSeries } from './kept-series.ts';
 import { shapeLink, withLink } from './link-shape.ts';
 import type { LinkFlags } from './link-shape.ts';
 import { loadRequest, measureRun, meetGuest } from './measure.ts';
 import type { GuestLoad, RunRecord } from './measure.ts';
-import { guestOrder } from './migrate-series.ts';
-import { count, finiteOrNull, oneOf, rate, size, withSurroundings } from './options.ts';
+import { guestOrder, makeEngine, turns } from './migrate-series.ts';
+import type { SeriesPlace } from './migrate-series.ts';
+import {
+  count, finiteOrNull, listOf, milliseconds, oneOf, rate, size, withSurroundings,
+} from './options.ts';
 import { inLab, openOutput, raisePlant } from './surroundings.ts';
-import type { Surroundings } from './surroundings.ts';
+import type { Output, Surroundings } from './surroundings.ts';
 import { runHeader, tellRun } from './table.ts';
 
 const mebibyte = 1_048_576;
 const limitMs = 600_000;
+const peerNames = engineNames.filter((name) => name !== 'direct');
 
 interface ReturnFlags extends LinkFlags {
   readonly memory: number;
@@ -32,9 +38,12 @@ interface ReturnFlags extends LinkFlags {
   readonly debian?: DebianKind;
   readonly dirtyRate: number;
   readonly workingSet: number;
+  readonly pages: GuestLoad['pages'];
   readonly vcpus: number;
   readonly pause: number;
   readonly runs: number;
+  readonly peers: EngineName[];
+  readonly downtimeBudget: number;
   readonly baselines: boolean;
   readonly compareDisks: boolean;
   readonly guest: string;
@@ -44,9 +53,13 @@ interface ReturnFlags extends LinkFlags {
   readonly out?: string;
 }
 
-/** What a trip there and back came to; null where a move did not end. */
+/** One move of a trip. */
+export interface TripRecord extends RunRecord {
+  readonly way: 'there' | 'back';
+}
+
+/** What the trips of one engine came to; null where no move counts. */
 export interface ReturnSummary {
-  readonly msg: 'summary';
   readonly firstWireBytes: number | null;
   readonly returnWireBytes: number | null;
   readonly firstTotalMs: number | null;
@@ -55,23 +68,28 @@ export interface ReturnSummary {
   readonly guestVerified: boolean;
 }
 
-/** Medians over the trips; `moves` alternate between there and back. Pure. */
-export function summariseReturn(moves: readonly RunRecord[]): ReturnSummary {
-  const [there, back] = [0, 1].map((way) => moves.filter((_, index) => index % 2 === way));
+/** Medians over the completed moves of each way. Pure. */
+export function summariseReturn(moves: readonly TripRecord[]): ReturnSummary {
+  const median = (wanted: TripRecord['way'], figure: 'wireBytes' | 'totalMs'): number | null =>
+    medianOfKnown(moves.filter(({ way, outcome }) => way === wanted && outcome === 'completed')
+      .map((move) => move[figure]));
   return {
-    msg: 'summary',
-    firstWireBytes: medianOfKnown((there ?? []).map(({ wireBytes }) => wireBytes)),
-    returnWireBytes: medianOfKnown((back ?? []).map(({ wireBytes }) => wireBytes)),
-    firstTotalMs: medianOfKnown((there ?? []).map(({ totalMs }) => totalMs)),
-    returnTotalMs: medianOfKnown((back ?? []).map(({ totalMs }) => totalMs)),
-    guestVerified: moves.length > 0 && moves.length % 2 === 0
-      && moves.every(({ guestVerified }) => guestVerified),
+    firstWireBytes: median('there', 'wireBytes'), returnWireBytes: median('back', 'wireBytes'),
+    firstTotalMs: median('there', 'totalMs'), returnTotalMs: median('back', 'totalMs'),
+    guestVerified: moves.at(-1)?.way === 'back' && moves.every((move) => move.guestVerified),
   };
 }
 
-const loadOf = ({ dirtyRate, workingSet }: ReturnFlags): GuestLoad => ({
-  dirtyBytesPerSecond: finiteOrNull(dirtyRate), workingSetBytes: workingSet,
-  order: 'random', pages: 'full',
+function tellTrips(engine: EngineName, trips: ReturnSummary): string {
+  const way = (bytes: number | null, ms: number | null): string =>
+    (bytes === null ? '-' : `${formatBytes(bytes)} in ${ms} ms`);
+  return `${engine}: there ${way(trips.firstWireBytes, trips.firstTotalMs)}, `
+    + `back ${way(trips.returnWireBytes, trips.returnTotalMs)}, `
+    + `guest ${trips.guestVerified ? 'verified' : 'NOT verified'}`;
+}
+
+const loadOf = ({ dirtyRate, workingSet, pages }: ReturnFlags): GuestLoad => ({
+  dirtyBytesPerSecond: finiteOrNull(dirtyRate), workingSetBytes: workingSet, order: 'random', pages,
 });
 
 async function orderOf(
@@ -96,7 +114,7 @@ interface Trip {
   /** Where the guest answers. */
   readonly address: string;
   readonly load: GuestLoad;
-  readonly onRecord: (record: RunRecord) => void;
+  readonly onRecord: (record: TripRecord) => void;
 }
 
 /** The guest goes on working between two moves. */
@@ -114,58 +132,62 @@ async function workFor(
   }
 }
 
-async function thereAndBack(
-  flags: ReturnFlags, surroundings: Surroundings, trip: Trip,
-): Promise<RunRecord[]> {
+async function thereAndBack(flags: ReturnFlags, place: SeriesPlace, trip: Trip): Promise<void> {
   const { engine, run, address, load, onRecord } = trip;
-  const { lab, tell } = surroundings;
-  const move = async (): Promise<RunRecord> => {
-    const seen = await measureRun({ lab, engine, run, address, load, limitMs });
+  const { lab, link, tell } = place;
+  const move = async (way: TripRecord['way']): Promise<boolean> => {
+    const seen = await measureRun({ lab, link, engine, run, address, load, limitMs });
     const record = flags.compareDisks ? withComparison(seen) : seen;
-    onRecord(record);
-    return record;
+    onRecord({ ...record, way });
+    return record.guestVerified;
   };
-  tell('booting a guest');
+  tell(`${engine.name}: booting a guest`);
   await bootGuest(engine, { lab, address, debian: flags.debian });
-  const first = await move();
-  if (!first.guestVerified) return [first];
-  tell(`it works there for ${flags.pause} s`);
-  await workFor(flags.pause, surroundings, trip);
-  const second = await move();
+  if (await move('there')) {
+    tell(`it works there for ${flags.pause} s`);
+    await workFor(flags.pause, place, trip);
+    await move('back');
+  }
   await engine.discard();
-  return [first, second];
+}
+
+function sumUp(flags: ReturnFlags, output: Output, moves: readonly TripRecord[]): void {
+  const of = (name: EngineName): ReturnSummary =>
+    summariseReturn(moves.filter(({ engine }) => engine === name));
+  const [own, peers] = [of('direct'), flags.peers.map((engine) => ({ engine, ...of(engine) }))];
+  output.line({ msg: 'summary', ...own, peers, settings: flags },
+    [...peers.map((peer) => tellTrips(peer.engine, peer)), tellTrips('direct', own)].join('\n'));
+  if (!own.guestVerified) process.exitCode = 1;
 }
 
 async function benchReturn(flags: ReturnFlags): Promise<void> {
+  if (flags.disk > 0 && flags.peers.length > 0) {
+    throw new CodedError('input/invalid', 'peers move memory alone: leave out --disk or --peers');
+  }
   const output = openOutput(flags);
   await inLab(flags, async (surroundings) => {
-    const plant = await raisePlant(surroundings,
-      { postCopy: 'when-needed', downtimeBudgetMs: 100 }, { baselines: flags.baselines });
+    const policy = { postCopy: 'when-needed', downtimeBudgetMs: flags.downtimeBudget } as const;
+    const plant = await raisePlant(surroundings, policy, { baselines: flags.baselines });
     try {
-      await shapeLink(surroundings.lab, flags);
+      const atStarted = flags.compareDisks ? comparing(surroundings, flags.format) : null;
+      const place: SeriesPlace = {
+        ...surroundings, link: await shapeLink(surroundings.lab, flags),
+        makeDirect: (guest) => plant.engine(guest, atStarted),
+      };
       if (!flags.json) surroundings.tell(runHeader);
-      const order = await orderOf(flags, surroundings);
-      const address = order.address.split('/')[0] ?? '';
-      const moves: RunRecord[] = [];
-      for (let run = 1; run <= flags.runs; run += 1) {
-        const atStarted = flags.compareDisks ? comparing(surroundings, flags.format) : null;
-        const engine = await plant.engine(order, atStarted);
-        moves.push(...await thereAndBack(flags, surroundings, {
-          engine, run, address, load: loadOf(flags),
-          onRecord: (record) => output.line(record, tellRun(record)),
-        }));
+      const guest = await orderOf(flags, surroundings);
+      const address = guest.address.split('/')[0] ?? '';
+      const moves: TripRecord[] = [];
+      const onRecord = (record: TripRecord): void => {
+        moves.push(record);
+        output.line(record, tellRun(record));
+      };
+      for (const { engine: name, run } of turns(['direct' as const, ...flags.peers], flags.runs)) {
+        const engine = await makeEngine(place, name, { guest, index: 0 });
+        await thereAndBack(flags, place, { engine, run, address, load: loadOf(flags), onRecord });
       }
-      if (flags.keep) {
-        keepSeries(process.argv.slice(2), moves, ({ run }, index) =>
-          (moves[index - 1]?.run === run ? 'direct, back' : 'direct, there'));
-      }
-      const summary = summariseReturn(moves);
-      const { firstWireBytes, returnWireBytes } = summary;
-      output.line({ ...summary, settings: flags }, `there ${formatBytes(firstWireBytes ?? 0)} in `
-        + `${summary.firstTotalMs} ms, back ${formatBytes(returnWireBytes ?? 0)} in `
-        + `${summary.returnTotalMs} ms, guest `
-        + (summary.guestVerified ? 'verified' : 'NOT verified'));
-      if (!summary.guestVerified) process.exitCode = 1;
+      if (flags.keep) keepSeries(process.argv.slice(2), moves, ({ way }) => way);
+      sumUp(flags, output, moves);
     } finally {
       await plant.close();
     }
@@ -183,9 +205,13 @@ export function addReturnCommand(program: Command): void {
     .option('--dirty-rate <rate>', 'bytes that the guest rewrites a second, or max', rate,
       parseBytes('10MB'))
     .option('--working-set <size>', 'memory that it rewrites', size, parseBytes('16MiB'))
+    .option('--pages <share>', 'of each, full or partial', oneOf(['full', 'partial']), 'full')
     .option('--vcpus <n>', 'vCPUs of the guest', count, 1)
     .option('--pause <seconds>', 'work between the two moves', count, 20)
     .option('--runs <n>', 'trips, each with a new guest', count, 1)
+    .option('--peers <list>', `make the same trips, in turns: ${peerNames.join(',')}`,
+      listOf(oneOf(peerNames)), [])
+    .option('--downtime-budget <ms>', 'direct: blackout to aim at', milliseconds, 100)
     .option('--compare-disks', 'hold moves at Started and compare every block: times mean nothing',
       false)
     .option('--keep', 'add the series to docs/measurements/moves.md', false)

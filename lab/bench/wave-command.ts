@@ -97,8 +97,7 @@ async function benchWave(flags: WaveFlags): Promise<void> {
         if ('guest' in record) moves.push(record);
       });
       if (flags.keep) {
-        keepSeries(process.argv.slice(2), moves, ({ engine, guest }) =>
-          `${engine}, ${guest === 1 ? 'first' : 'others'}`);
+        keepSeries(process.argv.slice(2), moves, ({ guest }) => (guest === 1 ? 'first' : 'others'));
       }
       const summary = summariseWaves(waves);
       output.line({ ...summary, settings: flags }, tellWaves(summary));

@@ -6,11 +6,10 @@ import { medianOfKnown } from '../client/gaps.ts';
 import { bootGuest } from './debian-system.ts';
 import type { DebianKind } from './debian-system.ts';
 import type { BenchEngine, EngineName } from './engine.ts';
-import { defaultMultifdChannelCount, QemuEngine } from './engines/qemu.ts';
 import { brokenRun, measureRun } from './measure.ts';
 import type { GuestLoad, RunRecord } from './measure.ts';
 import { MoveMeter } from './meter.ts';
-import { guestOrder } from './migrate-series.ts';
+import { guestOrder, makeEngine } from './migrate-series.ts';
 import type { SeriesPlace } from './migrate-series.ts';
 
 /** What is measured. */
@@ -128,10 +127,7 @@ async function bootGuests(
       ...guestOrder({ ...wave, compressible: false }, place.image, index),
       ...(wave.pageGroup === null ? {} : { pageGroup: wave.pageGroup }),
     };
-    const engine = name === 'direct' ? await place.makeDirect?.(guest)
-      : new QemuEngine({
-        ...place, name, guest, index, multifdChannelCount: defaultMultifdChannelCount });
-    if (engine === undefined) throw new TypeError('the direct engine is not composed here');
+    const engine = await makeEngine(place, name, { guest, index });
     const address = guest.address.split('/')[0] ?? '';
     booted.push({ engine, address });
     await bootGuest(engine, { lab: place.lab, address, debian: wave.debian });
