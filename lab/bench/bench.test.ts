@@ -10,6 +10,7 @@ import { guestOrder, progressText, runSeries, turns } from './migrate-series.ts'
 import type { SeriesOptions, SeriesPlace } from './migrate-series.ts';
 import type { BenchEngine } from './engine.ts';
 import { blackoutOf, totalPartsOf } from './observer.ts';
+import { seenSoFar } from './meter.ts';
 import { summariseReturn } from './return-command.ts';
 import { summariseRuns } from './summary.ts';
 
@@ -81,6 +82,17 @@ describe('a trip there and back', () => {
     expect(summariseReturn([there])).toMatchObject({
       guestVerified: false, firstWireBytes: 900, returnWireBytes: null });
     expect(summariseReturn([]).guestVerified).toBe(false);
+  });
+});
+
+describe('the CPU time of a VMM that ends', () => {
+  const before = { hostSeconds: 2, guestSeconds: 30 };
+  it('stays the guest\'s when its vCPUs are gone', () => {
+    expect(seenSoFar(before, { hostSeconds: 33, guestSeconds: 0 }))
+      .toEqual({ hostSeconds: 3, guestSeconds: 30 });
+  });
+  it('stays as it was last seen when all of it is gone', () => {
+    expect(seenSoFar(before, { hostSeconds: 0, guestSeconds: 0 })).toEqual(before);
   });
 });
 

@@ -49,6 +49,15 @@ const add = (sum: CpuSeconds, more: CpuSeconds): CpuSeconds => ({
 });
 const sumOf = ({ hostSeconds, guestSeconds }: CpuSeconds): number => hostSeconds + guestSeconds;
 
+/**
+ * What a process has used, by two looks. One that is gone shows nothing, and the vCPUs of a VMM
+ * end before it does: all that they ever used would pass for the host's then. Pure.
+ */
+export function seenSoFar(before: CpuSeconds, now: CpuSeconds): CpuSeconds {
+  const guestSeconds = Math.max(before.guestSeconds, now.guestSeconds);
+  return { guestSeconds, hostSeconds: Math.max(before.hostSeconds, sumOf(now) - guestSeconds) };
+}
+
 /** Runs from before a move to after it. */
 export class MoveMeter {
   readonly #place: MeterPlace;
@@ -111,8 +120,7 @@ export class MoveMeter {
     for (const pid of this.#pids()) {
       const now = cpuSecondsOf(pid);
       this.#runnerRssBytesMax = Math.max(this.#runnerRssBytesMax, runnerRssBytes(pid));
-      const before = this.#last.get(pid);
-      if (before === undefined || now.hostSeconds + now.guestSeconds > 0) this.#last.set(pid, now);
+      this.#last.set(pid, seenSoFar(this.#last.get(pid) ?? this.#first.get(pid) ?? zero, now));
     }
   }
 
