@@ -28,8 +28,8 @@ const DOUBT_NANOS_MIN: f64 = 1e6;
 const WAITED_NANOS_MAX: f64 = 0.4e9;
 /// Waits count so many times: it takes longer to make up for one than to cause it.
 const WAITED_FACTOR: f64 = 8.0;
-/// The kernel takes about so much before a slow link makes anybody wait.
-const BUFFERED_BYTES: f64 = 256.0 * 1024.0;
+/// A shaped link may let so much pass at once, however slow it is.
+const BURST_ALLOWED_BYTES: f64 = 256.0 * 1024.0;
 /// Trying may take this part of the time.
 const TRIAL_PART_MAX: f64 = 0.01;
 /// A heavier codec takes at least so many times as long.
@@ -286,7 +286,13 @@ impl Choice {
     }
 
     /// The link would carry more than it is given: whatever the lane waits for, it is not that.
+    /// A codec that has outrun a known link is followed by the next lighter one: without any, the
+    /// lane would fill the buffers with whole pages and begin anew.
     pub fn leave_alone(&mut self) {
+        let lighter = Codec::ALL[(self.codec as usize).saturating_sub(1)];
+        if self.link.is_some() && lighter > self.range.0 {
+            return self.take(lighter, self.reason);
+        }
         (self.link, self.waited_nanos, self.trial) = (None, 0.0, None);
         self.take(Codec::None, Reason::FastLink);
     }
@@ -330,7 +336,11 @@ impl Choice {
             *link = (*link * (1.0 + doubt)).max(rate);
         }
         let judged = match self.reason {
-            Reason::Measuring => self.link.is_some() || recent.wire > BUFFERED_BYTES,
+            // Buffers would take megabytes as they are before a slow link made anybody wait.
+            Reason::Measuring => {
+                let earlier = recent.wire - sent.wire_bytes as f64;
+                self.link.is_some() || recent.applied > BURST_ALLOWED_BYTES.max(earlier / 2.0)
+            }
             _ => recent.batches >= BATCHES_MIN || recent.total > JUDGED_AFTER_NANOS,
         };
         if judged {

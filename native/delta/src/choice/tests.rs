@@ -201,6 +201,30 @@ fn one_answer_right_after_another_codec_was_taken_is_not_the_rate_of_the_link() 
     assert!(rate < 9e6, "{rate}");
 }
 
+#[test]
+fn buffers_of_a_slow_link_are_not_filled_with_whole_pages() {
+    let (mut road, mut choice) = (Road::new(6e6, 1), Choice::default());
+    // As large from the beginning as they get.
+    road.carried = BUFFER_MAX;
+    for batch in 0..50 {
+        send_chosen(&mut road, &mut choice, &GUEST, 1);
+        assert_ne!(choice.codec(), Codec::None, "after batch {batch}");
+    }
+}
+
+#[test]
+fn a_link_that_is_idle_gets_lighter_codecs_one_by_one() {
+    let (mut road, mut choice) = (Road::new(6e6, 1), Choice::default());
+    choice.keep_within((Codec::None, Codec::Zstd3));
+    send_chosen(&mut road, &mut choice, &GUEST, 100);
+    for expected in [Codec::Zstd1, Codec::Lz4, Codec::None] {
+        assert!(choice.link_bytes_per_second().is_some());
+        choice.leave_alone();
+        assert_eq!(choice.codec(), expected);
+    }
+    assert_eq!((choice.reason(), choice.link_bytes_per_second()), (Reason::FastLink, None));
+}
+
 proptest! {
     #[test]
     fn no_figures_confuse_it(

@@ -18,6 +18,9 @@ const LINK_LOOK_MIN: Duration = Duration::from_millis(40);
 const BUSY_PART_MIN: f64 = 0.8;
 /// A lane that waits so much of its time for a limit would be sooner over with shorter pages.
 const LIMITED_PART_MIN: f64 = 0.1;
+/// So would one that waits this long for a single batch, whatever the kernel says: it blames the
+/// peer while a new connection's window is smaller than the queue of a slow link.
+const LONG_WAIT: Duration = Duration::from_millis(80);
 
 /// A link that has been busy is called free after a third of that time, and after this at most: a
 /// codec that falls behind for a moment is no reason to send pages as they are.
@@ -44,7 +47,7 @@ struct LinkLook {
     busy: Option<Duration>,
     /// How long the lane has waited for a limit that it was given since.
     limited: Duration,
-    /// Of the last look.
+    /// At the last look it would have carried more than it was given.
     is_free: bool,
     /// How long it may yet look free without being called so.
     trust: Duration,
@@ -60,23 +63,24 @@ impl LinkLook {
         (self.began, self.busy, self.limited) = (Instant::now(), busy, Duration::ZERO);
     }
 
-    /// Whether the link would carry more than it is given.
-    fn is_free(&mut self, busy: Option<Duration>) -> bool {
+    /// Looks again if it is time, and says whether it was. `waited`: for the last batch.
+    fn renew(&mut self, busy: Option<Duration>, waited: Duration) -> bool {
         let took = self.began.elapsed();
-        if took >= LINK_LOOK_MIN {
-            let is_busy = busy.zip(self.busy).is_none_or(|(now, before)| {
-                now.saturating_sub(before) >= took.mul_f64(BUSY_PART_MIN)
-            });
-            let is_limited = self.limited >= took.mul_f64(LIMITED_PART_MIN);
-            self.trust = if is_busy || is_limited {
-                (self.trust + took / TRUST_PART).min(TRUST_MAX)
-            } else {
-                self.trust.saturating_sub(took)
-            };
-            self.is_free = self.trust.is_zero();
-            self.restart(busy);
+        if took < LINK_LOOK_MIN {
+            return false;
         }
-        self.is_free
+        let is_busy = busy.zip(self.busy).is_none_or(|(now, before)| {
+            now.saturating_sub(before) >= took.mul_f64(BUSY_PART_MIN)
+        });
+        let is_limited = self.limited >= took.mul_f64(LIMITED_PART_MIN);
+        self.trust = if is_busy || is_limited || waited >= LONG_WAIT {
+            (self.trust + took / TRUST_PART).min(TRUST_MAX)
+        } else {
+            self.trust.saturating_sub(took)
+        };
+        self.is_free = self.trust.is_zero();
+        self.restart(busy);
+        true
     }
 }
 
@@ -221,11 +225,13 @@ impl LinkEncoder {
         self.sent.wait_nanos += since(link.waited, self.before.waited);
         self.sent.applied_bytes = link.carried.saturating_sub(self.before.carried);
         self.sent.total_nanos = self.began.elapsed().as_nanos() as u64;
-        let is_free = self.look.is_free(link.link_was_busy);
-        if self.is_choosing && is_free {
-            self.choice.leave_alone();
-        } else if self.is_choosing {
+        let waited = Duration::from_nanos(self.sent.wait_nanos);
+        let is_new = self.look.renew(link.link_was_busy, waited);
+        let is_free = self.look.is_free && self.choice.reason() != Reason::Measuring;
+        if self.is_choosing && !is_free {
             self.choice.sent(&self.sent);
+        } else if self.is_choosing && is_new {
+            self.choice.leave_alone();
         }
         self.restart(link);
     }
