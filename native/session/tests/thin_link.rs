@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use novacron_session::FinishMode;
 use support::thin_link::ThinLink;
-use support::{Lab, Try, Wanted, assert_equal};
+use support::{Lab, Try, Wanted, assert_equal, until};
 
 const RATE: u64 = 20_000_000;
 /// 400 ms of the link.
@@ -14,6 +14,11 @@ const QUEUE_BYTES: usize = 8_000_000;
 
 /// A guest of which every page with data is missing at the target, over a thin link.
 fn post_copy(bytes: u64, pages: u64) -> (Lab, ThinLink, Try) {
+    post_copy_with(bytes, pages, &[])
+}
+
+/// The same with single pages beyond the first ones.
+fn post_copy_with(bytes: u64, pages: u64, scattered: &[u64]) -> (Lab, ThinLink, Try) {
     let lab = Lab::new(bytes);
     let link = ThinLink::start(lab.address(), RATE, QUEUE_BYTES);
     let wanted = Wanted { bytes, post_copy: true, way: Some(link.address), ..Wanted::default() };
@@ -24,6 +29,9 @@ fn post_copy(bytes: u64, pages: u64) -> (Lab, ThinLink, Try) {
     attempt.source.start_pre_copy().expect("started");
     attempt.source.converged().wait().expect("an empty guest converges");
     lab.guest.write_pages(0, pages, 7);
+    for page in scattered {
+        lab.guest.write_pages(*page, 1, 8);
+    }
     let finished = attempt.source.finish_memory(FinishMode::PostCopy).expect("asked").wait();
     let missing = finished.expect("the list").missing_pages;
     assert!(missing >= pages, "{missing} of {pages} missing");
@@ -78,6 +86,20 @@ fn a_guest_that_walks_through_missing_pages_waits_for_few_of_them() {
     let stalls = attempt.target.snapshot().stalls.expect("the first page was waited for");
     println!("600 pages: {stalls:?}");
     assert!(stalls.count < 100, "{stalls:?}");
+}
+
+#[test]
+fn scattered_pages_are_pushed_before_the_bulk() {
+    let scattered: Vec<u64> = (8_000..16_000).step_by(100).collect();
+    let (lab, _link, attempt) = post_copy_with(64 << 20, 6_000, &scattered);
+    let whole = attempt.source.serve_post_copy();
+    // More than one lane has of the bulk: both have begun with theirs.
+    until("most of the bulk", || attempt.target.snapshot().received_pages > 4_000);
+    for page in scattered {
+        assert_eq!(attempt.incoming.read_page(page), lab.guest.read_page(page), "page {page}");
+    }
+    assert_eq!(attempt.target.snapshot().faults, 0);
+    assert_eq!(whole.wait().expect("served"), attempt.target.whole().wait().expect("whole"));
 }
 
 #[test]

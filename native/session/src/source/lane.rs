@@ -337,8 +337,13 @@ impl LaneSender {
         Ok(())
     }
 
+    /// Scattered pages go first. They are few, a guest's kernel can't answer anybody without them,
+    /// and each would cost it a round trip: no prefetch finds them.
     fn push(&mut self, writer: &mut LaneWriter, push: u64) -> Result<(), Stop> {
-        for chunk in self.own_chunks() {
+        let counted = self.own_chunks().map(|chunk| (self.shared.missing.get(chunk).count(), chunk));
+        let mut chunks: Vec<_> = counted.filter(|(count, _)| *count > 0).collect();
+        chunks.sort_unstable();
+        for (_, chunk) in chunks {
             loop {
                 let pages = self.shared.missing.take_first(chunk, PUSH_PAGES_MAX);
                 if pages.is_empty() {
