@@ -478,6 +478,7 @@ export interface NativeTargetKnows {
   shortLists: boolean
   packedDisks: boolean
   prefixes: boolean
+  filler: boolean
 }
 
 /** Options of a target; see TargetOptions in runners/data-plane/sessions.ts. */

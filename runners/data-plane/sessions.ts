@@ -229,6 +229,8 @@ export interface TargetKnows {
   readonly packedDisks: boolean;
   /** It decodes pages after others that it has, of the guest or of a base image. */
   readonly prefixes: boolean;
+  /** It drops filler before the device state: see `openUp`, which then begins by itself. */
+  readonly filler: boolean;
 }
 
 /**

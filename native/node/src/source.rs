@@ -244,10 +244,12 @@ impl From<ConvergenceAnswer> for NativeDecision {
 
 /// What a target has agreed to, as in sessions.ts.
 #[napi(object, use_nullable = true)]
+#[allow(clippy::struct_excessive_bools, reason = "independent facts, in every combination")]
 pub struct NativeTargetKnows {
     pub short_lists: bool,
     pub packed_disks: bool,
     pub prefixes: bool,
+    pub filler: bool,
 }
 
 /// What the ledger keeps of a last pass whose missing pages are still to be served.
@@ -317,8 +319,8 @@ impl NativeSource {
 
     #[napi]
     pub fn agree(&self, target: NativeTargetKnows) -> Result<()> {
-        let NativeTargetKnows { short_lists, packed_disks, prefixes } = target;
-        self.session()?.agree(TargetKnows { short_lists, packed_disks, prefixes });
+        let NativeTargetKnows { short_lists, packed_disks, prefixes, filler } = target;
+        self.session()?.agree(TargetKnows { short_lists, packed_disks, prefixes, filler });
         Ok(())
     }
 

@@ -34,8 +34,8 @@ const LAST_FLIGHT_BYTES: usize = 512 * 1024;
 pub(crate) const LONG_PATH_MIN: Duration = Duration::from_millis(2);
 /// A flight that takes more round trips fills the path: it is open.
 const FULL_ROUND_TRIPS: f64 = 2.5;
-/// How often a waiting tunnel looks whether its session has ended.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+/// How often a waiting tunnel looks whether its session has ended, or it is to be opened up.
+const LOOK_EVERY: Duration = Duration::from_millis(20);
 
 /// What went through a tunnel.
 #[derive(Default)]

@@ -424,7 +424,9 @@ fn of_a_base_image_only_blocks_that_both_hosts_have_alike_are_used() {
         ..attempt.source_options.clone()
     }).expect("a source");
     source.set_encoding(Encoding::Auto);
-    source.agree(TargetKnows { packed_disks: true, prefixes: true, short_lists: true });
+    source.agree(TargetKnows {
+        packed_disks: true, prefixes: true, short_lists: true, ..TargetKnows::default()
+    });
     source.connect().wait().expect("connected");
     let mirror = format!("nbd+unix:///to?socket={}", images.path("mirror"));
     run("qemu-img", &["convert", "-n", "-f", "raw", "-O", "raw", &images.path("disk"), &mirror]);

@@ -4,9 +4,10 @@ mod support;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use novacron_guest_process::REPETITIVE;
-use novacron_session::{Codec, Encoding, FailureCode, FinishMode, PlantedFaults};
+use novacron_session::{Codec, Encoding, FailureCode, FinishMode, PlantedFaults, TargetKnows};
 use support::{Lab, Try, Wanted, assert_equal, until};
 
 const BYTES: u64 = 32 << 20;
@@ -49,6 +50,20 @@ fn whatever_the_codec_memory_arrives_byte_for_byte() {
         assert_eq!(look.encoding_ratio > 1.3, is_encoded, "{look:?}");
         assert_eq!(look.wire_bytes < look.done_bytes * 3 / 4, is_encoded, "{look:?}");
     }
+}
+
+#[test]
+fn the_way_of_the_device_state_is_opened_up_beside_the_last_rounds() {
+    let lab = lab();
+    let encoding = Encoding::Always(Codec::Zstd1);
+    let attempt = lab.start(&Wanted { bytes: BYTES, encoding, ..Wanted::default() });
+    attempt.source.agree(TargetKnows { filler: true, ..TargetKnows::default() });
+    attempt.source.connect().wait().expect("connected");
+    attempt.source.start_pre_copy().expect("started");
+    attempt.source.converged().wait().expect("converged");
+    std::thread::sleep(Duration::from_secs(1));
+    assert!(attempt.source.open_up().peek().is_some(), "it began only when it was asked for");
+    finish(&lab, &attempt);
 }
 
 #[test]

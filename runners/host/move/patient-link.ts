@@ -15,7 +15,7 @@ const away: ReadonlySet<string> = new Set(['host/unreachable', 'link/lost']);
 /** What the engine has to know of it. */
 const engineKnows = (link: PeerConversation): TargetKnows => ({
   shortLists: link.knows('short-lists'), packedDisks: link.knows('packed-disks'),
-  prefixes: link.knows('prefixes'),
+  prefixes: link.knows('prefixes'), filler: link.knows('filler'),
 });
 
 /** Failures: those of `openLink`, at once where waiting does not help. */

@@ -31,6 +31,8 @@ const strangersMax = 64;
 const tunnelCountMax = 256;
 /** Pings for the clock comparison when a link opens. */
 const clockSampleCount = 5;
+/** No further one after this long: the copy waits for them, and lanes take three round trips. */
+const clockSamplingMsMax = 50;
 
 type MessageListener = (message: PeerMessage) => void;
 
@@ -100,14 +102,15 @@ export class PeerLink implements PeerConversation {
     sampleCount = clockSampleCount,
   ): Promise<{ readonly offsetMs: number; readonly errorMs: number }> {
     const samples: ClockSample[] = [];
-    for (let count = 0; count < sampleCount; count += 1) {
+    const endMs = nowMs() + clockSamplingMsMax;
+    do {
       const sample = Promise.withResolvers<ClockSample>();
       this.#pongs.push(sample.resolve);
       this.send({ version: 1, kind: 'ping', sentMs: nowMs() });
       const answer = await Promise.race([sample.promise, this.#gone.promise]);
       if (answer instanceof Error) break;
       samples.push(answer);
-    }
+    } while (samples.length < sampleCount && nowMs() < endMs);
     return clockOffset(samples);
   }
 

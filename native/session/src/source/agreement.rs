@@ -7,6 +7,7 @@ use crate::source::{Shared, SourceSession};
 
 /// What a target has agreed to.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[allow(clippy::struct_excessive_bools, reason = "independent facts, in every combination")]
 pub struct TargetKnows {
     /// It says what it holds in few bytes a page.
     pub short_lists: bool,
@@ -14,6 +15,8 @@ pub struct TargetKnows {
     pub packed_disks: bool,
     /// It decodes after a prefix, and tells what it has of base images.
     pub prefixes: bool,
+    /// It drops filler before the device state.
+    pub filler: bool,
 }
 
 impl SourceSession {

@@ -142,6 +142,7 @@ impl<'a> Driver<'a> {
                 let situation = self.situation();
                 let decision = convergence::decide(&situation);
                 self.take_note(&situation, decision);
+                self.open_up_ahead(&situation);
                 if !matches!(decision, Decision::NextRound { .. }) {
                     self.answer(&situation, decision);
                     decided = Some(decision);
@@ -293,6 +294,16 @@ impl<'a> Driver<'a> {
         view.convergence = decision.reason().name();
         view.decided = !matches!(decision, Decision::NextRound { .. });
         view.situation = Some(Situation { trend: self.trend, ..*situation });
+    }
+
+    /// Opening up takes six round trips. Once the rest fits the budget only a few short rounds
+    /// follow, and those have room for them.
+    fn open_up_ahead(&self, situation: &Situation) {
+        let is_near = convergence::estimated_downtime_ms(situation)
+            .is_some_and(|ms| ms <= situation.downtime_budget_ms);
+        if is_near && self.shared.target_knows().filler {
+            self.shared.ask_to_open_up();
+        }
     }
 
     fn answer(&self, situation: &Situation, decision: Decision) {
