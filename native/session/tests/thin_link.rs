@@ -89,16 +89,19 @@ fn a_guest_that_walks_through_missing_pages_waits_for_few_of_them() {
 }
 
 #[test]
-fn scattered_pages_are_pushed_before_the_bulk() {
+fn scattered_pages_and_those_around_a_fault_are_pushed_before_the_bulk() {
     let scattered: Vec<u64> = (8_000..16_000).step_by(100).collect();
     let (lab, _link, attempt) = post_copy_with(64 << 20, 6_000, &scattered);
+    // The last whole chunk of the bulk.
+    let around = 22 * 256..23 * 256;
+    attempt.incoming.read_page(around.start);
     let whole = attempt.source.serve_post_copy();
     // More than one lane has of the bulk: both have begun with theirs.
     until("most of the bulk", || attempt.target.snapshot().received_pages > 4_000);
-    for page in scattered {
+    for page in scattered.into_iter().chain(around) {
         assert_eq!(attempt.incoming.read_page(page), lab.guest.read_page(page), "page {page}");
     }
-    assert_eq!(attempt.target.snapshot().faults, 0);
+    assert_eq!(attempt.target.snapshot().faults, 1);
     assert_eq!(whole.wait().expect("served"), attempt.target.whole().wait().expect("whole"));
 }
 

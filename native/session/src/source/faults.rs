@@ -8,7 +8,7 @@ use std::time::Instant;
 use novacron_core::digest::MissingHasher;
 use novacron_core::frame::Frame;
 use novacron_core::hello::LaneRole;
-use novacron_core::pages::PageSet;
+use novacron_core::pages::{PageSet, lane_of_chunk};
 use novacron_core::prefetch::Prefetch;
 use novacron_core::{CHUNK_BYTES, CHUNK_PAGES, PAGE_BYTES};
 use novacron_delta::{Codec, Encoder};
@@ -181,6 +181,8 @@ impl PageServer {
             return Err(Failure::new(FailureCode::LinkRefused, detail));
         }
         shared.missing.remove(page);
+        let chunk = page as usize / CHUNK_PAGES;
+        *lock(&shared.faulted[lane_of_chunk(chunk, shared.lane_count)]) = Some(chunk);
         shared.figures.faults.fetch_add(1, Ordering::Relaxed);
         self.send(shared, writer, &[page])?;
         let take = |page: &u64| *page < page_count && shared.missing.remove(*page);

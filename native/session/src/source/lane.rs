@@ -337,18 +337,21 @@ impl LaneSender {
         Ok(())
     }
 
-    /// Scattered pages go first. They are few, a guest's kernel can't answer anybody without them,
-    /// and each would cost it a round trip: no prefetch finds them.
+    /// First what would cost the guest a round trip for every few pages: the chunk of its last
+    /// fault (buffers of a network card are used in no order), then scattered pages (its kernel's).
     fn push(&mut self, writer: &mut LaneWriter, push: u64) -> Result<(), Stop> {
-        let counted = self.own_chunks().map(|chunk| (self.shared.missing.get(chunk).count(), chunk));
+        let shared = self.shared.clone();
+        let counted = self.own_chunks().map(|chunk| (shared.missing.get(chunk).count(), chunk));
         let mut chunks: Vec<_> = counted.filter(|(count, _)| *count > 0).collect();
         chunks.sort_unstable();
+        let faulted = &shared.faulted[self.index];
+        let take = |chunk| {
+            let pages = shared.missing.take_first(chunk, PUSH_PAGES_MAX);
+            (!pages.is_empty()).then_some((chunk, pages))
+        };
+        let next = |chunk| lock(faulted).and_then(take).or_else(|| take(chunk));
         for (_, chunk) in chunks {
-            loop {
-                let pages = self.shared.missing.take_first(chunk, PUSH_PAGES_MAX);
-                if pages.is_empty() {
-                    break;
-                }
+            while let Some((chunk, pages)) = next(chunk) {
                 self.add_pages(writer, chunk, pages)?;
                 self.write_out(writer)?;
             }

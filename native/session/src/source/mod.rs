@@ -122,6 +122,8 @@ pub(crate) struct Shared {
     pub(crate) held: PageBits,
     /// Post-copy: not sent yet.
     pub(crate) missing: PageBits,
+    /// Post-copy: of each lane's chunks the one that was asked for last.
+    faulted: Vec<Mutex<Option<usize>>>,
     /// Post-copy: what the missing list said.
     pub(crate) listed: PageBits,
     /// Post-copy: what is in the late sum.
@@ -330,6 +332,7 @@ impl SourceSession {
             dirty: bits(),
             held: bits(),
             missing: bits(),
+            faulted: (0..lane_count).map(|_| Mutex::default()).collect(),
             listed: bits(),
             counted: bits(),
             marks: Mutex::new(Vec::new()),
