@@ -55,8 +55,6 @@ struct State {
     /// Bytes that disks have had beyond those of memory while both asked; at most one grant.
     disks_ahead: i64,
     paused: bool,
-    /// Memory waits until then, by the pacer's clock.
-    held_until_nanos: u64,
     disks_free: bool,
     ended: bool,
 }
@@ -70,7 +68,6 @@ impl State {
             asking: [0; 2],
             disks_ahead: 0,
             paused: false,
-            held_until_nanos: 0,
             disks_free: false,
             ended: false,
         }
@@ -94,7 +91,7 @@ impl State {
         if flow == Flow::Disks && self.disks_free {
             return Ok(());
         }
-        if flow == Flow::Memory && (self.paused || now_nanos < self.held_until_nanos) {
+        if flow == Flow::Memory && self.paused {
             return Err(NAP_MAX);
         }
         let is_rivalled = self.asking[flow.rival() as usize] > 0 && !self.paused;
@@ -161,12 +158,6 @@ impl Pacer {
 
     pub(crate) fn set_paused(&self, paused: bool) {
         self.change(|state| state.paused = paused);
-    }
-
-    /// Lets memory wait so long, or go on at once.
-    pub(crate) fn hold(&self, time: Duration) {
-        let until = self.nanos() + time.as_nanos() as u64;
-        self.change(|state| state.held_until_nanos = until);
     }
 
     pub(crate) fn paused(&self) -> bool {

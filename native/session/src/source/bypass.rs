@@ -5,7 +5,7 @@
 //! and the round goes on as long as any of them is neither.
 
 use std::sync::Mutex;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use novacron_core::CHUNK_PAGES;
@@ -33,6 +33,8 @@ enum Stage {
 #[derive(Default)]
 pub(crate) struct Bypass {
     stage: Mutex<Stage>,
+    /// Rounds leave the chunks below this one alone.
+    reserved_end: AtomicUsize,
     /// Neither sent nor dirty.
     pub(crate) open_pages: AtomicU64,
     /// The target has them.
@@ -76,8 +78,18 @@ impl Bypass {
         }
     }
 
+    /// Keeps the lanes from the chunks below `end`, which it has still to look at.
+    pub(crate) fn reserve(&self, end: usize) {
+        self.reserved_end.store(end, Ordering::Relaxed);
+    }
+
+    pub(crate) fn has_reserved(&self, chunk: usize) -> bool {
+        chunk < self.reserved_end.load(Ordering::Relaxed)
+    }
+
     /// Lets lanes and driver go on without it.
     pub(crate) fn leave(&self) {
+        self.reserve(0);
         *lock(&self.stage) = Stage::Over;
     }
 }

@@ -1,10 +1,10 @@
 //! Offers pages of the first round by digest, beside the lanes that send them: whatever the target
 //! has elsewhere on its host need not go over the link.
 //!
-//! Its lane is opened with the others, and used only where the link is what they wait for. They
-//! leave the link to itself for a moment: what is in its buffers keeps it busy. A page that is
-//! offered is out of the dirty set until it is answered (`bypass`). What the guest writes after the
-//! offer is collected as ever.
+//! Its lane is opened with the others, and used only where the link is what they wait for. From
+//! then on they send only what the target has turned out not to have. A page that is offered is out
+//! of the dirty set until it is answered (`bypass`). What the guest writes after the offer is
+//! collected as ever.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use novacron_core::frame::Frame;
 use novacron_core::hello::LaneRole;
 use novacron_core::pages::PageSet;
 use novacron_core::{CHUNK_BYTES, CHUNK_PAGES, PAGE_BYTES};
-use novacron_delta::Reason;
+use novacron_delta::{Codec, Reason};
 use novacron_guest_memory::is_zero_page;
 use novacron_transport::{Lane, LaneWriter};
 
@@ -28,10 +28,8 @@ use crate::{OPEN_WAIT_MAX, take_ordinary_priority};
 
 /// Memory that one core looks up and copies in a second, with room for guests beside it.
 const LOOKED_UP_BYTES_PER_SECOND: u64 = 300_000_000;
-/// Chunks that are offered and not answered: enough for 300 MB/s at 100 ms.
-const OPEN_OFFERS_MAX: usize = 32;
-/// Lanes wait so long at most for the answers: about as long as the link has enough without them.
-const LANES_WAIT_MAX: Duration = Duration::from_secs(1);
+/// Chunks that are offered and not answered: enough for 300 MB/s at 400 ms, queues included.
+const OPEN_OFFERS_MAX: usize = 128;
 /// How often it is asked for what is on its way to it.
 const ASK_EVERY: Duration = Duration::from_millis(200);
 /// When nothing more of that has come for so long the link is better used than spared.
@@ -46,17 +44,14 @@ pub(crate) fn prepare(shared: &Arc<Shared>) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Whether a page is sooner looked up than sent, by what the lanes have measured, or by the limit;
-/// then lanes wait for the first answers.
+/// Whether a page is sooner looked up than sent, by what the lanes have measured, by the limit, or
+/// by a mode in which nothing goes as it is.
 fn pays(shared: &Shared) -> bool {
     let limit = shared.options.bandwidth_bytes_per_second;
     let reason = shared.encoding.present().map(|(_, reason)| reason);
-    let pays = matches!(reason, Some(Reason::SlowLink | Reason::Incompressible))
-        || (1..LOOKED_UP_BYTES_PER_SECOND).contains(&limit);
-    if pays {
-        shared.pacer.hold(LANES_WAIT_MAX);
-    }
-    pays
+    matches!(reason, Some(Reason::SlowLink | Reason::Incompressible))
+        || (1..LOOKED_UP_BYTES_PER_SECOND).contains(&limit)
+        || shared.codecs().0 != Codec::None
 }
 
 /// Offers what is dirty until all is answered, over as many connections as it takes.
@@ -146,7 +141,6 @@ impl<'a> Offers<'a> {
                 let offer = self.open.remove(&(chunk as usize)).ok_or_else(unexpected)?;
                 self.settle(offer, &taken, &awaited);
             } else {
-                self.shared.pacer.hold(Duration::ZERO);
                 if self.awaited.is_empty() || !self.waits_for_news() {
                     self.give_back();
                     return Ok(());
@@ -162,6 +156,7 @@ impl<'a> Offers<'a> {
         while self.end > 0 && matches!(shared.orders.wait_finish(Duration::ZERO), Ok(None)) {
             self.end -= 1;
             let (chunk, dirty) = (self.end, shared.dirty.take(self.end));
+            shared.known.reserve(self.end);
             let mut offer = Offer::new(chunk);
             for (first, count) in dirty.runs() {
                 let run = &mut self.buffer[..count * PAGE_BYTES];
@@ -248,7 +243,6 @@ impl Drop for Offers<'_> {
             let detail = "pages were offered and not answered";
             self.shared.fail(Failure::new(FailureCode::Internal, detail));
         }
-        self.shared.pacer.hold(Duration::ZERO);
         self.shared.known.leave();
     }
 }

@@ -262,6 +262,9 @@ impl LaneSender {
     fn sweep(&mut self, writer: &mut LaneWriter, worth: Worth) -> Result<(), Stop> {
         let mut busy = Vec::new();
         for chunk in self.own_chunks() {
+            if worth == Worth::Unwritten && self.shared.known.has_reserved(chunk) {
+                continue;
+            }
             if worth == Worth::Unwritten && self.is_busy(chunk) {
                 busy.push(chunk);
             } else {

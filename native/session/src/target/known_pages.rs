@@ -110,7 +110,7 @@ fn answer(chunk: u64, taken: PageSet, rest: &Offer) -> Frame<'static> {
 enum Found {
     /// The page that was looked for.
     Page,
-    /// Another move, or another page of this one, brings it.
+    /// Another move brings it.
     Coming,
     Nothing,
 }
@@ -143,7 +143,7 @@ impl Taker<'_> {
             let here = Place { file: self.own, page: chunk * CHUNK_PAGES as u64 + page as u64 };
             let found = place.map_or(Found::Nothing, |place| {
                 let file = files.entry(place.file).or_insert_with(|| self.host.open(place.file));
-                self.look(file.as_ref(), (place, here), digest, &mut bytes)
+                self.look(file.as_ref(), place, digest, &mut bytes)
             });
             match found {
                 Found::Page => {
@@ -162,17 +162,18 @@ impl Taker<'_> {
         Ok((taken, rest))
     }
 
-    /// Looks for a page that belongs `here`, and puts what it finds into `bytes`.
+    /// Looks for a page at a place, and puts what it finds into `bytes`.
     fn look(
         &self,
         file: Option<&OpenFile>,
-        (place, here): (Place, Place),
+        place: Place,
         digest: u64,
         bytes: &mut [u8; PAGE_BYTES],
     ) -> Found {
         let Some(file) = file else { return Found::Nothing };
         if file.session.as_ref().is_some_and(|session| is_coming(session, place.page)) {
-            return if place == here { Found::Nothing } else { Found::Coming };
+            // What a guest has twice its codecs find; waiting for it would leave the link idle.
+            return if place.file == self.own { Found::Nothing } else { Found::Coming };
         }
         let read = file.memory.read(bytes, place.page * PAGE_BYTES as u64);
         let is_same = read.is_ok() && self.hasher.content(bytes) == digest;
