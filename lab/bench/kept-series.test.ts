@@ -35,8 +35,8 @@ describe('kept series', () => {
       row('direct, back', 1000), row('qemu, there', 2000), row('qemu, back', 8000),
       row('qemu-multifd, back', 4000),
     ] });
-    const page = withOverview(
-      'before\n<!-- generated from measurements/moves.jsonl -->\nstale\n<!-- end -->\nafter', trips);
+    const marked = '<!-- generated from measurements/moves.jsonl -->\nstale\n<!-- end -->';
+    const page = withOverview(`before\n${marked}\nafter`, trips);
     expect(page).toMatch(/^before\n.*\| back \| 1 of 1 \| 1.00 s \(0.25\) \| - .*\nafter$/s);
     expect(page).not.toContain('stale');
     expect(withOverview(page, trips)).toBe(page);

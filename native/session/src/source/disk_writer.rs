@@ -103,11 +103,9 @@ impl DiskWriter {
 
     fn link_counters(&self) -> LinkCounters {
         let path = self.control.path();
-        LinkCounters {
-            waited: self.writer.waited(),
-            link_was_busy: self.writer.link_was_busy(),
-            carried: path.map_or_else(|| self.control.wire_bytes_sent(), |path| path.arrived_bytes),
-        }
+        let sent = || self.control.wire_bytes_sent();
+        let carried = path.map_or_else(sent, |path| path.arrived_bytes);
+        LinkCounters::of(&self.writer, path, carried)
     }
 }
 

@@ -12,7 +12,7 @@ use novacron_core::hello::LaneRole;
 use novacron_core::pages::PageSet;
 use novacron_core::{CHUNK_BYTES, CHUNK_PAGES, PAGE_BYTES};
 use novacron_guest_memory::{WriteMarks, is_zero_page};
-use novacron_transport::{LaneError, LaneWriter};
+use novacron_transport::{LaneControl, LaneError, LaneWriter};
 
 use crate::completion::lock;
 use crate::{OPEN_WAIT_MAX, REFUSED_PAUSE, take_ordinary_priority};
@@ -69,6 +69,8 @@ pub(crate) struct LaneSender {
     flight: Arc<Flight>,
     table: LaneTable,
     encoder: PageEncoder,
+    /// Of the present connection.
+    control: Option<LaneControl>,
     buffer: Vec<u8>,
     used: usize,
     sequence: u64,
@@ -92,6 +94,7 @@ impl LaneSender {
             flight,
             table: shared.tables[index].clone(),
             encoder: PageEncoder::new(shared.lane_count),
+            control: None,
             buffer: vec![0; GATHER_BYTES + HEAD + CHUNK_BYTES],
             used: 0,
             sequence: 0,
@@ -114,7 +117,9 @@ impl LaneSender {
         };
         while let Some(lane) = self.shared.open_lane(role) {
             let ticket = self.shared.wire.add(lane.control.clone());
+            self.control = Some(lane.control.clone());
             let stop = self.serve(lane);
+            self.control = None;
             self.shared.wire.remove(ticket);
             match stop {
                 Stop::Ended => return,
@@ -518,10 +523,7 @@ impl LaneSender {
     }
 
     fn link_counters(&self, writer: &LaneWriter) -> LinkCounters {
-        LinkCounters {
-            waited: writer.waited(),
-            link_was_busy: writer.link_was_busy(),
-            carried: self.flight.carried_bytes(),
-        }
+        let path = self.control.as_ref().and_then(LaneControl::path);
+        LinkCounters::of(writer, path, self.flight.carried_bytes())
     }
 }

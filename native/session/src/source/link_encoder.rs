@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use novacron_core::PAGE_BYTES;
 use novacron_core::coding::Coding;
 use novacron_delta::{Choice, Codec, Encoder, Prefix, Reason, Sent};
+use novacron_transport::{LaneWriter, PathCounters};
 
 use crate::image_check::thread_cpu_time;
 
@@ -18,9 +19,9 @@ const LINK_LOOK_MIN: Duration = Duration::from_millis(40);
 const BUSY_PART_MIN: f64 = 0.8;
 /// A lane that waits so much of its time for a limit would be sooner over with shorter pages.
 const LIMITED_PART_MIN: f64 = 0.1;
-/// So would one that waits this long for a single batch, whatever the kernel says: it blames the
-/// peer while a new connection's window is smaller than the queue of a slow link.
-const LONG_WAIT: Duration = Duration::from_millis(80);
+/// A path on which packets wait this long is full, whatever else the kernel says: it blames the
+/// peer whenever all of a connection's window lies in the path's queue.
+const QUEUED_MIN: Duration = Duration::from_millis(5);
 
 /// A link that has been busy is called free after a third of that time, and after this at most: a
 /// codec that falls behind for a moment is no reason to send pages as they are.
@@ -63,9 +64,9 @@ impl LinkLook {
         (self.began, self.busy, self.limited) = (Instant::now(), busy, Duration::ZERO);
     }
 
-    /// Looks again if it is time, and says whether it was. `waited`: for the last batch.
-    fn renew(&mut self, busy: Option<Duration>, waited: Duration) -> bool {
-        let took = self.began.elapsed();
+    /// Looks again if it is time, and says whether it was.
+    fn renew(&mut self, link: LinkCounters) -> bool {
+        let (took, busy) = (self.began.elapsed(), link.link_was_busy);
         if took < LINK_LOOK_MIN {
             return false;
         }
@@ -73,7 +74,7 @@ impl LinkLook {
             now.saturating_sub(before) >= took.mul_f64(BUSY_PART_MIN)
         });
         let is_limited = self.limited >= took.mul_f64(LIMITED_PART_MIN);
-        self.trust = if is_busy || is_limited || waited >= LONG_WAIT {
+        self.trust = if is_busy || is_limited || link.queued >= QUEUED_MIN {
             (self.trust + took / TRUST_PART).min(TRUST_MAX)
         } else {
             self.trust.saturating_sub(took)
@@ -93,6 +94,16 @@ pub(crate) struct LinkCounters {
     pub(crate) link_was_busy: Option<Duration>,
     /// Bytes that the target has applied.
     pub(crate) carried: u64,
+    /// How long packets have lately waited on the path.
+    pub(crate) queued: Duration,
+}
+
+impl LinkCounters {
+    pub(crate) fn of(writer: &LaneWriter, path: Option<PathCounters>, carried: u64) -> Self {
+        let PathCounters { round_trip, shortest_round_trip, .. } = path.unwrap_or_default();
+        let queued = round_trip.saturating_sub(shortest_round_trip);
+        Self { waited: writer.waited(), link_was_busy: writer.link_was_busy(), carried, queued }
+    }
 }
 
 /// The choice of one lane, and what it goes by.
@@ -225,8 +236,7 @@ impl LinkEncoder {
         self.sent.wait_nanos += since(link.waited, self.before.waited);
         self.sent.applied_bytes = link.carried.saturating_sub(self.before.carried);
         self.sent.total_nanos = self.began.elapsed().as_nanos() as u64;
-        let waited = Duration::from_nanos(self.sent.wait_nanos);
-        let is_new = self.look.renew(link.link_was_busy, waited);
+        let is_new = self.look.renew(link);
         let is_free = self.look.is_free && self.choice.reason() != Reason::Measuring;
         if self.is_choosing && !is_free {
             self.choice.sent(&self.sent);
@@ -250,6 +260,22 @@ impl LinkEncoder {
             let took = thread_cpu_time().saturating_sub(worked);
             self.choice.tried(codec, sample.len() as u64, encoded as u64, took.as_nanos() as u64);
             self.began += began.elapsed();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_path_with_a_queue_is_not_free_although_the_kernel_blames_the_peer() {
+        for (queued_ms, is_free) in [(0, true), (40, false)] {
+            let (link_was_busy, queued) = (Some(Duration::ZERO), Duration::from_millis(queued_ms));
+            let mut look = LinkLook::new(link_was_busy);
+            std::thread::sleep(LINK_LOOK_MIN);
+            assert!(look.renew(LinkCounters { link_was_busy, queued, ..LinkCounters::default() }));
+            assert_eq!(look.is_free, is_free);
         }
     }
 }
