@@ -3,7 +3,8 @@
 //! A guest stands still while its last pages wait behind everything that was sent before them, and
 //! QEMU can't see that queue. So it holds no more than keeps the link busy. A channel with next to
 //! nothing on its way may always send: QEMU's channels wait for each other, and an urgent page for
-//! nobody.
+//! nobody. Until the other QEMU has taken something, that is all that goes: a guest that shrinks
+//! well fits into the window, and its QEMU would call completed what nobody has listened to.
 
 use std::collections::VecDeque;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
@@ -34,13 +35,15 @@ struct State {
     bytes: u64,
     /// When something was last taken at the other end, or sent while nothing was on its way.
     moved_nanos: u64,
+    is_heard: bool,
     is_ended: bool,
 }
 
 impl State {
     fn admits(&self, channel: usize, bytes: u64) -> bool {
         let own: u64 = self.sent[channel].iter().map(|(bytes, _)| bytes).sum();
-        own == 0 || own + bytes <= OWN_BYTES || self.limit.admits(self.bytes, bytes)
+        let has_room = own + bytes <= OWN_BYTES || self.limit.admits(self.bytes, bytes);
+        own == 0 || (self.is_heard && has_room)
     }
 }
 
@@ -53,6 +56,7 @@ impl Window {
             sent: Default::default(),
             bytes: 0,
             moved_nanos: 0,
+            is_heard: false,
             is_ended: false,
         };
         Self { began: Instant::now(), state: Mutex::new(state), changed: Condvar::new() }
@@ -87,6 +91,7 @@ impl Window {
         let now = self.nanos();
         let Some((bytes, sent_at)) = state.sent[channel].pop_front() else { return false };
         state.bytes -= bytes;
+        state.is_heard = true;
         state.moved_nanos = now;
         state.limit.applied(bytes, now - sent_at, now);
         drop(state);
@@ -125,8 +130,17 @@ mod tests {
     use super::*;
 
     #[test]
+    fn one_frame_a_channel_goes_until_somebody_listens() {
+        let window = Window::new(0);
+        let admits = |channel| window.lock().admits(channel, 100);
+        assert!(window.enter(0, 100) && !admits(0));
+        assert!(window.enter(1, 100) && window.taken(1) && admits(0));
+    }
+
+    #[test]
     fn a_full_window_stops_who_filled_it_and_nobody_else() {
         let window = Window::new(0);
+        window.lock().is_heard = true;
         let admits = |channel, bytes| window.lock().admits(channel, bytes);
         assert!(window.enter(0, 1 << 20) && !admits(0, 1));
         assert!(window.enter(1, 100_000), "a channel with nothing on its way");
