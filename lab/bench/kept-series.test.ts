@@ -40,6 +40,7 @@ describe('kept series', () => {
     expect(page).toMatch(/^before\n.*\| back \| 1 of 1 \| 1.00 s \(0.25\) \| - .*\nafter$/s);
     expect(page).not.toContain('stale');
     expect(withOverview(page, trips)).toBe(page);
+    expect(() => withOverview('a page without marks', trips)).toThrow('<!-- end -->');
   });
 
   it('draw each bar to the scale of its panel, and say where there is none', () => {

@@ -119,6 +119,7 @@ function overviewRows({ command, date, engines }: KeptSeries, index: number): st
 export function withOverview(page: string, text: string): string {
   const latest = latestOf(text, keptSeries);
   const [begin, end] = overviewMarks;
+  if (!page.includes(begin) || !page.includes(end)) throw new Error(`no ${begin} … ${end}`);
   return [
     page.slice(0, page.indexOf(begin) + begin.length), '',
     `Machines: ${[...new Set(latest.map(({ machine }) => machine))].join('; ')}.`, '',
