@@ -26,7 +26,8 @@ async function open(options: {
   const session = { agree: (target: TargetKnows) => { told.push(target); } };
   const tried = openPatiently({ openLink, session, world }, () => options.isOver?.(nowMs) ?? false);
   const opened = await tried.then((found) => found === link, () => false);
-  expect(told).toEqual(opened ? [{ shortLists: true, packedDisks: false, prefixes: false }] : []);
+  const agreed = { shortLists: true, packedDisks: false, prefixes: false, filler: true };
+  expect(told).toEqual(opened ? [agreed] : []);
   return { atMs: nowMs, opened };
 }
 
