@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 import { CodedError, failureReport } from '../../../contracts/failures.ts';
 import type { FailureReport } from '../../../contracts/failures.ts';
 import {
-  giveUpCause, lostWithLink, lostWithRunner, targetCause, whyTakenBack,
+  giveUpCause, lostWithLink, lostWithRunner, targetCause, unlessVmmEnded, whyTakenBack,
 } from './give-up-cause.ts';
 
 const broken = new CodedError('link/refused', 'the target expects no such move');
@@ -80,4 +80,12 @@ test('what broke with the way to the target is tried afresh, what the target sai
   expect(lostWithLink(mirror, false)).toBe(mirror);
   const gone = new CodedError('migration/target-gone', 'killed');
   expect(lostWithLink(gone, true)).toBe(gone);
+});
+
+test('what broke with the VMM of a source is called by its end, and only that', async () => {
+  const lost = new CodedError('runner/session-lost', 'the lane of a disk');
+  const [gone, late] = [new CodedError('vmm/gone', ''), new CodedError('migration/deadline', '')];
+  expect(await unlessVmmEnded(lost, Promise.resolve(gone))).toBe(gone);
+  expect(await unlessVmmEnded(lost, new Promise(() => undefined))).toBe(lost);
+  expect(await unlessVmmEnded(late, Promise.resolve(gone))).toBe(late);
 });

@@ -61,6 +61,13 @@ export async function targetCause(error: unknown, { vmm, world }: {
   return Promise.race([vmm.ended.then(ofTarget), world.sleep(vmmMissedMs).then(() => coded)]);
 }
 
+/** A source's VMM that ends breaks tracking and mirrors, which may be seen before it is missed. */
+export async function unlessVmmEnded(
+  cause: CodedError, ended: Promise<CodedError>,
+): Promise<CodedError> {
+  return isEcho(cause) ? Promise.race([ended, Promise.resolve(cause)]) : cause;
+}
+
 /** How a move ended whose VM was never stopped: it runs on, unless it ended by itself. */
 export function outcomeBeforeStop({ code, detail }: CodedError): SessionOutcome {
   if (code === 'migration/cancelled') return { kind: 'cancelled', by: detail.replace(/^by /, '') };

@@ -15,7 +15,7 @@ import { transferFigures } from './figures.ts';
 import { tendFrozenImage } from './frozen-image.ts';
 import {
   giveUpCause, isEcho, lostWithLink, lostWithRunner, outcomeBeforeStop, requireConverged,
-  whyTakenBack,
+  unlessVmmEnded, whyTakenBack,
 } from './give-up-cause.ts';
 import { Interruption } from './interruption.ts';
 import { sendLastPass, type LastPass } from './last-pass.ts';
@@ -245,7 +245,7 @@ export class SourceMove {
       told: () => this.#targetFailure, sleep: (ms) => this.#options.world.sleep(ms) });
     const isLaneLost = this.#targetFailure === null && !this.#closed
       && this.#options.session.snapshot().hasLostDiskLane;
-    return lostWithLink(cause, this.#isCut || isLaneLost);
+    return unlessVmmEnded(lostWithLink(cause, this.#isCut || isLaneLost), this.#options.vmm.ended);
   }
 
   /** The VM never stopped: nothing to ask the ledger, the workflow aborts the migration there. */
