@@ -10,11 +10,12 @@ use crate::tls::stream::{TlsReader, TlsStream, TlsWriter};
 use crate::{LaneError, PeerIdentity};
 use std::collections::{BTreeMap, HashMap};
 use std::net::{IpAddr, Shutdown};
+use std::sync::mpsc::{self, Sender};
 use std::sync::{Arc, Condvar, Mutex, PoisonError, Weak};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// Bytes that wait for an earlier block, or for the reader.
+/// Bytes that wait for an earlier block, or for the reader; beyond it one block of each connection.
 const WAITING_BYTES_MAX: usize = 16 << 20;
 /// What a lane still waits for after one of its connections broke: the others may bring it.
 const GRACE: Duration = Duration::from_secs(1);
@@ -36,7 +37,9 @@ impl Block {
 
 #[derive(Default)]
 struct Arrived {
-    blocks: BTreeMap<u64, Block>,
+    /// A connection that found no room goes on when its sender is dropped. One condition for all
+    /// would wake hundreds of threads for every block.
+    blocks: BTreeMap<u64, (Block, Option<Sender<()>>)>,
     bytes: usize,
     next: u64,
     /// Connections that may bring blocks.
@@ -150,18 +153,23 @@ impl Inbox {
 
     fn put(&self, number: u64, block: Block) -> Result<(), LaneError> {
         let mut arrived = lock(&self.arrived);
-        // The next one always has room: everything else waits for it.
-        while arrived.bytes >= WAITING_BYTES_MAX && number != arrived.next && !arrived.is_left {
-            arrived = self.changed.wait(arrived).unwrap_or_else(PoisonError::into_inner);
-        }
         if arrived.is_left {
             return Err(LaneError::Closed);
         }
+        if number < arrived.next || arrived.blocks.contains_key(&number) {
+            return Err(LaneError::Protocol("a block came twice"));
+        }
         arrived.bytes += block.cost();
-        let is_new = number >= arrived.next && arrived.blocks.insert(number, block).is_none();
+        let (taken, waiter) = (arrived.bytes > WAITING_BYTES_MAX).then(mpsc::channel).unzip();
+        arrived.blocks.insert(number, (block, taken));
+        let is_awaited = number == arrived.next;
         drop(arrived);
-        self.changed.notify_all();
-        if is_new { Ok(()) } else { Err(LaneError::Protocol("a block came twice")) }
+        if is_awaited {
+            self.changed.notify_all();
+        }
+        // Nothing is ever sent: it ends when the block is read, or nobody reads any more.
+        let _ = waiter.map(|waiter| waiter.recv());
+        Ok(())
     }
 
     /// A connection brings no more blocks.
@@ -184,11 +192,9 @@ impl Inbox {
                 return Err(LaneError::Closed);
             }
             let next = arrived.next;
-            if let Some(block) = arrived.blocks.remove(&next) {
+            if let Some((block, _)) = arrived.blocks.remove(&next) {
                 arrived.next += 1;
                 arrived.bytes -= block.cost();
-                drop(arrived);
-                self.changed.notify_all();
                 return Ok(block);
             }
             let is_hopeless = arrived.broken_at.is_some_and(|at| at.elapsed() >= GRACE);
@@ -351,7 +357,6 @@ impl Drop for BundleReader {
         arrived.blocks.clear();
         let has_threads = arrived.open > 0;
         drop(arrived);
-        self.inbox.changed.notify_all();
         if has_threads {
             self.inbox.wires.sever(Shutdown::Read);
         }

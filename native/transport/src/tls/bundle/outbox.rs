@@ -23,6 +23,9 @@ const JOIN_WAIT_MAX: Duration = Duration::from_secs(5);
 /// And for the answer to its hello beyond that: the peer may have taken it into the lane already,
 /// which ends when it is given up.
 const ANSWER_WAIT_MAX: Duration = Duration::from_secs(30);
+/// It takes three round trips, and some CPU beside many others.
+const CROWDED_MIN: Duration = Duration::from_millis(500);
+const CROWDED_TRIPS: u32 = 8;
 /// What waits in a connection: enough for its next turn, and soon gone if it is slow, for all that
 /// comes after it waits at the target.
 const UNSENT_SECONDS: f64 = 0.01;
@@ -224,10 +227,12 @@ impl Outbox {
         for index in missing {
             let outbox = Arc::clone(self);
             let started = start("lane-n", move || {
-                let joined = outbox.join(Instant::now() + JOIN_WAIT_MAX, ANSWER_WAIT_MAX);
+                let began = Instant::now();
+                let joined = outbox.join(began + JOIN_WAIT_MAX, ANSWER_WAIT_MAX);
                 lock(&outbox.queue).joining -= 1;
                 if let Ok(joined) = joined {
-                    outbox.carry_joined(index, joined);
+                    let rests = outbox.is_crowded(began.elapsed());
+                    outbox.carry_joined(if rests { usize::MAX } else { index }, joined);
                 }
             });
             if started.is_err() {
@@ -235,6 +240,13 @@ impl Outbox {
             }
         }
         is_reached
+    }
+
+    /// Whether a connection that took so long to open has a way on which others stand already. It
+    /// would add little, and all that comes after its block would wait at the target.
+    fn is_crowded(&self, took: Duration) -> bool {
+        let round_trip = lock(&self.queue).counters.shortest_round_trip;
+        self.framing == Framing::OnDemand && took > CROWDED_MIN + round_trip * CROWDED_TRIPS
     }
 
     fn resize(&self, queue: &mut Queue, width: usize) {
