@@ -7,8 +7,11 @@ import { cpuSecondsOf } from '../processes.ts';
 import type { CpuSeconds } from '../processes.ts';
 import { isRunner, linkOf, markOf, pidsIn } from './host-processes.ts';
 
-/** A process that ends between two looks loses at most this much of its CPU time. */
-const lookEveryMs = 100;
+/**
+ * A process that ends between two looks loses at most this much of its CPU time. Each look takes
+ * 10 ms of a core from what is measured.
+ */
+const lookEveryMs = 400;
 
 /** What a move cost; CPU of the engine's own processes in both hosts first. */
 export interface MoveCost extends CpuSeconds {
@@ -92,8 +95,8 @@ export class MoveMeter {
     for (const [pid, last] of this.#last) {
       const first = this.#first.get(pid) ?? zero;
       const used = {
-        hostSeconds: Math.max(0, last.hostSeconds - first.hostSeconds),
-        guestSeconds: Math.max(0, last.guestSeconds - first.guestSeconds),
+        hostSeconds: last.hostSeconds - first.hostSeconds,
+        guestSeconds: last.guestSeconds - first.guestSeconds,
       };
       if (this.#control.has(pid)) control = add(control, used);
       else if (this.#marks.get(pid) === this.#place.mark) own = add(own, used);
