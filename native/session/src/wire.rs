@@ -3,13 +3,14 @@
 use std::io::ErrorKind;
 use std::net::UdpSocket;
 use std::sync::Mutex;
+use std::time::Duration;
 
 use novacron_transport::{LaneControl, PathKind};
 
 use crate::completion::lock;
 
-/// Lanes that have sent less are there for a few words.
-const MUCH_BYTES: u64 = 1 << 20;
+/// Lanes that have sent less are there for a few words, or for filler and device state.
+const MUCH_BYTES: u64 = 2 << 20;
 
 #[derive(Default)]
 struct State {
@@ -85,6 +86,12 @@ impl Wire {
         // At the end the lanes are gone, and what was is still asked for.
         state.connections = found.or(state.connections);
         state.connections
+    }
+
+    /// Of the path alone, by the lane that goes the longest way; zero where there is none.
+    pub(crate) fn shortest_round_trip(&self) -> Duration {
+        let paths = self.lanes().into_iter().filter_map(|(_, lane)| lane.path());
+        paths.map(|path| path.shortest_round_trip).max().unwrap_or_default()
     }
 
     /// The open lanes, by ticket.

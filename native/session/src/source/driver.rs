@@ -34,6 +34,9 @@ const ROUND_SPACING_MIN: Duration = Duration::from_millis(1);
 /// A round ends when no more than this is on its way. Without it a full window, which is as large
 /// after every round, looks like a guest that keeps up with the link.
 const FLYING_BYTES_MAX: u64 = 512 * 1024;
+/// While more rounds are sure to come, what a long path carries in so many round trips may be: it
+/// would lie idle between any two.
+const FLYING_ROUND_TRIPS: f64 = 1.5;
 /// How often the flight is looked at while it empties.
 const FLIGHT_LOOK_EVERY: Duration = Duration::from_micros(300);
 
@@ -205,7 +208,8 @@ impl<'a> Driver<'a> {
             self.measure_sending();
         }
         let flights = &self.shared.flights;
-        while flights.iter().map(|flight| flight.flying_bytes()).sum::<u64>() > FLYING_BYTES_MAX {
+        let bytes_max = self.flying_bytes_max();
+        while flights.iter().map(|flight| flight.flying_bytes()).sum::<u64>() > bytes_max {
             match self.shared.orders.wait_finish(FLIGHT_LOOK_EVERY) {
                 Err(()) => return None,
                 Ok(Some(_)) => break,
@@ -213,6 +217,14 @@ impl<'a> Driver<'a> {
             }
         }
         Some(())
+    }
+
+    fn flying_bytes_max(&self) -> u64 {
+        let seconds = self.shared.wire.shortest_round_trip().as_secs_f64() * FLYING_ROUND_TRIPS;
+        let view = lock(&self.shared.view);
+        let is_far_from_the_end = !view.decided && self.trend.flat_rounds == 0;
+        let rate = view.rates.wire().filter(|_| is_far_from_the_end).unwrap_or(0.0);
+        FLYING_BYTES_MAX.max((rate * seconds) as u64)
     }
 
     /// Rates in the middle of a long round: sending from acknowledgements, writing from a scan

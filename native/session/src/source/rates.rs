@@ -9,6 +9,8 @@ use crate::source::Figures;
 
 /// Bytes of a sample that says something about the link and not about one wake-up.
 const SAMPLE_BYTES_MIN: f64 = 4_194_304.0;
+/// On a slow link a sample is whole after so long, seconds.
+const SAMPLE_SECONDS_MAX: f64 = 0.5;
 /// Bytes of a round that say how short its pages get.
 const PART_BYTES_MIN: f64 = 65_536.0;
 /// Weight of the newest sample; links change slowly, single rounds are noisy.
@@ -50,8 +52,12 @@ impl Applied {
 pub(crate) struct Rates {
     /// On the link: that changes slowly, while what is left of a page depends on the page.
     wire_bytes_per_second: Option<f64>,
+    /// It is of a whole sample. The first answers come in lumps, and only stand in for one.
+    is_measured: bool,
     /// Bytes on the link for a byte of memory, in this round as soon as there is enough of it.
     wire_part: f64,
+    /// Bytes on the link and of memory, of about the last sample's worth, in whatever rounds.
+    lately: (f64, f64),
     /// Bytes on the link and seconds, older ones with less weight.
     average: (f64, f64),
     /// As `wire_part`, of the pages that are left in this round: they may be unlike those before.
@@ -67,7 +73,9 @@ impl Default for Rates {
     fn default() -> Self {
         Self {
             wire_bytes_per_second: None,
+            is_measured: false,
             wire_part: 1.0,
+            lately: (0.0, 0.0),
             average: (0.0, 0.0),
             left_part: None,
             curve: DirtyCurve::default(),
@@ -99,30 +107,41 @@ impl Rates {
     /// Looks how much has been applied since. Time that sending stood still says nothing about the
     /// link, and neither does time in which more was left out than sent: that was the comparison's.
     pub(crate) fn sent(&mut self, now_s: f64, applied: Applied, paused: bool) {
-        let round = applied.since(self.round_began);
-        if round.plain >= PART_BYTES_MIN && round.wire > 0.0 {
-            self.wire_part = round.wire / round.plain;
-        }
-        let (began_s, before) = self.sample_began;
-        let (seconds, sample) = (now_s - began_s, applied.since(before));
         let looked = applied.since(std::mem::replace(&mut self.looked, applied));
+        self.learn_part(applied.since(self.round_began), looked);
         if paused || looked.same > looked.plain {
             self.sample_began = (now_s, applied);
             return;
         }
-        let known = self.wire_bytes_per_second;
-        let enough = sample.plain >= SAMPLE_BYTES_MIN || (sample.plain > 0.0 && seconds >= 0.5);
-        if seconds <= 0.0 || !(enough || (known.is_none() && sample.plain > 0.0)) {
+        let (began_s, before) = self.sample_began;
+        let (seconds, sample) = (now_s - began_s, applied.since(before));
+        if seconds <= 0.0 || sample.plain <= 0.0 {
             return;
         }
         let rate = sample.wire / seconds;
-        let fade = (-seconds / AVERAGE_SECONDS).exp();
-        self.average = (self.average.0 * fade + sample.wire, self.average.1 * fade + seconds);
-        self.wire_bytes_per_second = Some(match known {
-            Some(before) if enough => before + (rate - before) * NEWEST_WEIGHT,
-            _ => rate,
-        });
-        self.sample_began = (now_s, applied);
+        let is_whole = sample.plain >= SAMPLE_BYTES_MIN || seconds >= SAMPLE_SECONDS_MAX;
+        match &mut self.wire_bytes_per_second {
+            Some(_) if self.is_measured && !is_whole => {}
+            Some(known) if self.is_measured => *known += (rate - *known) * NEWEST_WEIGHT,
+            first => *first = Some(rate),
+        }
+        if is_whole {
+            let fade = (-seconds / AVERAGE_SECONDS).exp();
+            self.average = (self.average.0 * fade + sample.wire, self.average.1 * fade + seconds);
+            (self.sample_began, self.is_measured) = ((now_s, applied), true);
+        }
+    }
+
+    /// A short round may have seen only its easy pages applied: it can't make the part smaller than
+    /// it has lately been.
+    fn learn_part(&mut self, round: Applied, looked: Applied) {
+        let fade = (-looked.plain / SAMPLE_BYTES_MIN).exp();
+        self.lately = (self.lately.0 * fade + looked.wire, self.lately.1 * fade + looked.plain);
+        if round.plain >= PART_BYTES_MIN && round.wire > 0.0 {
+            let is_short = round.plain < SAMPLE_BYTES_MIN;
+            let least = if is_short { self.lately.0 / self.lately.1 } else { 0.0 };
+            self.wire_part = (round.wire / round.plain).max(least);
+        }
     }
 
     /// Takes a count of dirty bytes, `seconds` after the dirty set was last emptied.
@@ -138,6 +157,11 @@ impl Rates {
             let limit = bytes_per_second as f64;
             self.wire_bytes_per_second = self.wire_bytes_per_second.map(|rate| rate.min(limit));
         }
+    }
+
+    /// Bytes that the link carries in a second.
+    pub(crate) fn wire(&self) -> Option<f64> {
+        self.wire_bytes_per_second
     }
 
     /// Guest memory that gets over in a second.
@@ -181,6 +205,24 @@ mod tests {
         rates.sent(5.0, plain(10.1e6), true);
         rates.sent(5.1, plain(30.1e6), false);
         assert!(rates.send().is_some_and(|rate| (rate - 150e6).abs() < 1.0));
+    }
+
+    #[test]
+    fn a_first_lump_of_answers_is_not_the_rate_for_long() {
+        let mut rates = Rates::default();
+        rates.sent(0.01, plain(1e6), false);
+        rates.sent(0.3, plain(3e6), false);
+        assert!(rates.send().is_some_and(|rate| (rate - 10e6).abs() < 1.0), "{:?}", rates.send());
+    }
+
+    #[test]
+    fn a_few_easy_pages_do_not_make_the_link_look_fast() {
+        let mut rates = Rates::default();
+        let hard = Applied { wire: 10e6, plain: 12e6, same: 0.0 };
+        rates.sent(1.0, hard, false);
+        rates.begin_round(hard);
+        rates.sent(1.01, Applied { wire: 10.01e6, plain: 12.2e6, same: 0.0 }, false);
+        assert!(rates.send().is_some_and(|rate| rate < 13e6), "{:?}", rates.send());
     }
 
     #[test]
