@@ -63,6 +63,7 @@ export declare class NativeSource {
   /** As in sessions.ts. */
   reroute(route: NativeRoute): void
   agree(target: NativeTargetKnows): void
+  openAhead(): void
   connect(): Promise<void>
   carryStream(): void
   streamFigures(): NativeStreamFigures
@@ -477,6 +478,7 @@ export interface NativeStreamFigures {
 export interface NativeTargetKnows {
   shortLists: boolean
   packedDisks: boolean
+  renewableDisks: boolean
   prefixes: boolean
   filler: boolean
 }

@@ -79,6 +79,10 @@ class NativeSourceSession implements SourceSession {
     return guarded(() => this.#native.streamFigures());
   }
 
+  openAhead(): void {
+    guarded(() => this.#native.openAhead());
+  }
+
   connect(): Promise<void> {
     return guardedPromise(() => this.#native.connect());
   }

@@ -227,6 +227,8 @@ export interface TargetKnows {
   readonly shortLists: boolean;
   /** It takes what the disks' mirrors write also encoded. */
   readonly packedDisks: boolean;
+  /** It lets the lane of such a mirror go on over another connection. */
+  readonly renewableDisks: boolean;
   /** It decodes pages after others that it has, of the guest or of a base image. */
   readonly prefixes: boolean;
   /** It drops filler before the device state: see `openUp`, which then begins by itself. */
@@ -255,6 +257,8 @@ export interface SourceSession {
    */
   carryStream(): void;
   streamFigures(): StreamFigures;
+  /** Begins to open lanes while the target is still asked; nothing comes of that until connect. */
+  openAhead(): void;
   /** All lanes, the device-state tunnel and the disk sockets are up. Idempotent. */
   connect(): Promise<void>;
   /** Arms dirty tracking and starts round 0. Failure: engine/tracking. */

@@ -33,8 +33,9 @@ describeInLab('a move goes on', () => {
   };
 
   it.each(['disk', 'memory'] as const)('when all its lanes are reset, %s', async (phase) => {
-    const { sentAgain } = await moves.move({
+    const { sentAgain, isSameAttempt } = await moves.move({
       fault: `lanes reset, ${phase}`, phase, happens: resetLanes });
+    expect(isSameAttempt).toBe(true);
     expect(sentAgain).toBeLessThan(0.1);
   });
 

@@ -40,6 +40,8 @@ export interface ResumedMove {
   readonly sentAgain: number;
   /** Most that left the source within a second, by the limit of the move. */
   readonly limitPart: number;
+  /** A fresh one would have found something at the target. */
+  readonly isSameAttempt: boolean;
 }
 
 /** One guest with memory and a disk in use, moved to and fro. */
@@ -107,12 +109,15 @@ export class ResumedMoves {
     await until('the source sends again', async () =>
       isOver || await this.#sentSince(source, begun) > sentBefore + mib || null, 60_000);
     const goesOnMs = performance.now() - overMs;
-    await completed(outcome);
+    const { figures } = await completed(outcome);
     const endedMs = performance.now() - overMs;
     const sent = await this.#sentSince(source, begun);
     await guest.expectAt(target, before, 1);
     const limitPart = await fastest / bandwidthBytesPerSecond;
-    const result = { goesOnMs, endedMs, sentAgain: sent / this.#plainBytes - 1, limitPart };
+    const result = {
+      goesOnMs, endedMs, sentAgain: sent / this.#plainBytes - 1, limitPart,
+      isSameAttempt: (figures.bytesHeld ?? 0) === 0,
+    };
     console.info(told(options.fault, [result]));
     this.#results.set(options.fault, [...this.#results.get(options.fault) ?? [], result]);
     expect(limitPart, 'what left the source, by the limit').toBeLessThan(limitPartMax);
@@ -171,7 +176,7 @@ export class ResumedMoves {
 
 /** For people: the figures of one move, or median and worst of several. */
 function told(fault: string, results: readonly ResumedMove[]): string {
-  const of = (field: keyof ResumedMove, scale: number): string => {
+  const of = (field: Exclude<keyof ResumedMove, 'isSameAttempt'>, scale: number): string => {
     const sorted = results.map((result) => result[field] * scale).toSorted((a, b) => a - b);
     const [median, worst] = [sorted[Math.floor((sorted.length - 1) / 2)], sorted.at(-1)]
       .map((value) => (value ?? NaN).toFixed(1));

@@ -23,6 +23,9 @@ impl Codec {
         Self::Brotli,
     ];
 
+    /// The heavier ones take milliseconds for any batch, and a tenth of a second for a full one.
+    pub const QUICK_MAX: Self = Self::Zstd3Long;
+
     /// Stable name for records and users.
     pub fn name(self) -> &'static str {
         match self {

@@ -22,6 +22,10 @@ pub enum LaneRole {
     Disk { index: u16 },
     /// The same for a target that agreed to unpack it.
     PackedDisk { index: u16 },
+    /// As `PackedDisk`, and it outlives its connection. Its name comes first, 16 bytes.
+    RenewableDisk { index: u16 },
+    /// The next connection of the lane that it names; a target that has it says the name back.
+    Renewal,
     /// Pages that a check of the images found wrong, and what the check came to.
     Check,
     /// What the image of disk `index` holds, before its mirror begins anew.
@@ -73,6 +77,8 @@ impl Hello {
             LaneRole::CheckDisks => (12, 0, 0),
             LaneRole::BaseImage { index } => (13, index, 0),
             LaneRole::Stream => (17, 0, 0),
+            LaneRole::RenewableDisk { index } => (18, index, 0),
+            LaneRole::Renewal => (19, 0, 0),
         };
         let mut out = vec![HELLO_VERSION, kind];
         out.extend_from_slice(&index.to_le_bytes());
@@ -108,6 +114,8 @@ impl Hello {
             13 if index < DISK_COUNT_MAX && count == 0 => LaneRole::BaseImage { index },
             16 if (index, count) == (0, 0) => LaneRole::Control,
             17 if (index, count) == (0, 0) => LaneRole::Stream,
+            18 if index < DISK_COUNT_MAX && count == 0 => LaneRole::RenewableDisk { index },
+            19 if (index, count) == (0, 0) => LaneRole::Renewal,
             _ => return None,
         };
         let memory_bytes = long(14);
@@ -127,7 +135,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn hello_survives_the_way(epoch in any::<u64>(), pages in 1_u64..1 << 28, kind in 0..14,
+        fn hello_survives_the_way(epoch in any::<u64>(), pages in 1_u64..1 << 28, kind in 0..16,
             index in 0_u16..8, migration in "[a-z/0-9-]{1,80}") {
             let role = match kind {
                 0 => LaneRole::Memory { index, count: 16 },
@@ -143,6 +151,8 @@ mod tests {
                 10 => LaneRole::Control,
                 11 => LaneRole::Stream,
                 12 => LaneRole::BaseImage { index },
+                13 => LaneRole::RenewableDisk { index },
+                14 => LaneRole::Renewal,
                 _ => LaneRole::Disk { index },
             };
             let hello = Hello { migration, epoch, memory_bytes: pages * 4096, role };

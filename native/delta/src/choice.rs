@@ -1,10 +1,14 @@
-//! Which codec pays on a lane, from what its last batches measured.
+//! Which codec pays on a link, from what the last batches of its lanes measured.
 //!
 //! A lane reads, hashes and encodes a batch while the link still carries the one before. So a byte
 //! of guest memory takes the longer of two times: what the CPU does for it, or what its encoded
 //! part takes on the link. The codec with the shortest of these is chosen, the lightest of equals.
-//! How fast the link is shows only while the lane waits for it: as long as it never does, nothing
+//! What still waits for the link is time in hand, which the next batches may spend on the CPU.
+//! How fast the link is shows only while it holds the lane up: as long as it never does, nothing
 //! is tried, and the lightest that is allowed is taken.
+//!
+//! Lanes that share a link and cores choose together, as one average lane. Apart they would drift:
+//! one with whole pages takes the link from the other, which then takes the cores from the first.
 
 use crate::{Codec, TRIED_MAX, Trial};
 
@@ -13,12 +17,24 @@ const MEMORY_NANOS: f64 = 250e6;
 /// What is known of the link weighs as much as so many bytes that arrive. The target answers a MiB
 /// at a time: one answer in one short batch would look like a link many times as fast.
 const KNOWN_BYTES: f64 = 3e6;
+/// But as no more time than this: a new connection shows a small part of its rate at first.
+const KNOWN_NANOS_MAX: f64 = 300e6;
+/// Until it has carried so much, or for so long, the slowest codecs are not risked on it.
+const OPENED_BYTES: f64 = 2e6;
+const OPENED_NANOS: f64 = 1e9;
+/// The time that the backlog takes on the link is spread over so many bytes of pages, or over those
+/// that go while a codec is new.
+const HORIZON_BYTES: f64 = 12e6;
+/// The less of these two is kept in hand: pages and cores are uneven, and a connection that runs
+/// dry loses its part of the link to others.
+const RESERVE_NANOS: f64 = 100e6;
+const RESERVE_BYTES: f64 = 1e6;
 /// A lane that waits for less than this part of its time is not held up by the link.
 const WAITING_PART_MIN: f64 = 0.03;
 /// Before anything is known it takes more: new connections stumble.
 const FIRST_WAITING_PART_MIN: f64 = 0.2;
-/// Buffers that take in more than this part of what is sent are filling up.
-const BEHIND_PART_MIN: f64 = 0.1;
+/// Nor is one that finds a backlog for less than this part of it.
+const BACKLOG_PART_MIN: f64 = 0.5;
 /// A link that no longer holds the lane up is taken to be faster and faster, until something
 /// lighter is tried on it. That takes as long as the lane has waited, times this: one late wake-up
 /// is forgotten at once, and a link that was seen to be slow is not tried again and again.
@@ -32,8 +48,10 @@ const WAITED_FACTOR: f64 = 8.0;
 const BURST_ALLOWED_BYTES: f64 = 256.0 * 1024.0;
 /// Trying may take this part of the time.
 const TRIAL_PART_MAX: f64 = 0.01;
-/// A heavier codec takes at least so many times as long.
-const HEAVIER_FACTOR: f64 = 1.5;
+/// Weight of the newest trial: on some pages the lightest codec does as well as any.
+const TRIAL_WEIGHT: f64 = 0.15;
+/// A link that is taken to be so many times as fast as what it is given is not known any more.
+const FORGOTTEN_FACTOR: f64 = 8.0;
 /// Another codec has to save this part of the time, or much more where the present one is new:
 /// figures that are as good as equal would make the choice flap.
 const GAIN_PART_MIN: f64 = 0.04;
@@ -104,11 +122,32 @@ pub struct Sent {
     /// What the target has applied meanwhile, of any batch: the link's buffers hide how slow it is
     /// from who only looks at what they take.
     pub applied_bytes: u64,
+    /// What earlier batches still have waiting for the link.
+    pub backlog_bytes: u64,
     pub encode_nanos: u64,
     /// The lane waited for the link, a limit or the target.
     pub wait_nanos: u64,
     /// Everything from reading the pages on, waiting and encoding too.
     pub total_nanos: u64,
+}
+
+impl Sent {
+    /// What it adds to the average of so many lanes.
+    fn part_of(&self, lanes: u64) -> Self {
+        Self {
+            page_bytes: self.page_bytes / lanes,
+            wire_bytes: self.wire_bytes / lanes,
+            applied_bytes: self.applied_bytes / lanes,
+            backlog_bytes: self.backlog_bytes,
+            encode_nanos: self.encode_nanos / lanes,
+            wait_nanos: self.wait_nanos / lanes,
+            total_nanos: self.total_nanos / lanes,
+        }
+    }
+
+    fn backlog_nanos(&self) -> f64 {
+        if self.backlog_bytes > 0 { self.total_nanos as f64 } else { 0.0 }
+    }
 }
 
 /// Sums over the last batches, older ones with less weight.
@@ -119,6 +158,8 @@ struct Recent {
     applied: f64,
     encode: f64,
     wait: f64,
+    /// Time of the batches that found a backlog.
+    backlog: f64,
     total: f64,
     /// `total` without the first batch of all: nothing could be applied before it was sent.
     applying: f64,
@@ -133,6 +174,7 @@ impl Recent {
         self.applied = self.applied * fade + sent.applied_bytes as f64;
         self.encode = self.encode * fade + sent.encode_nanos as f64;
         self.wait = self.wait * fade + sent.wait_nanos as f64;
+        self.backlog = self.backlog * fade + sent.backlog_nanos();
         self.total = self.total * fade + sent.total_nanos as f64;
         self.applying *= fade;
         if !is_first {
@@ -146,9 +188,9 @@ impl Recent {
         self.wait > self.total * WAITING_PART_MIN
     }
 
-    /// Whether more is sent than applied: buffers take the rest for a while.
-    fn is_behind(&self) -> bool {
-        self.applied < self.wire * (1.0 - BEHIND_PART_MIN)
+    /// Whether it did, or buffers did for it.
+    fn is_held_up(&self) -> bool {
+        self.waits() || self.backlog > self.total * BACKLOG_PART_MIN
     }
 }
 
@@ -163,9 +205,10 @@ struct Cost {
 
 const COUNT: usize = Codec::ALL.len();
 
-/// The choice of one lane.
+/// The choice of the lanes of one link.
 #[derive(Clone, Debug)]
 pub struct Choice {
+    lanes: u64,
     codec: Codec,
     reason: Reason,
     /// The lightest and the heaviest that may be taken.
@@ -187,22 +230,29 @@ pub struct Choice {
     link: Option<f64>,
     /// How long the lane has waited for it, by the factor above.
     waited_nanos: f64,
+    /// Bytes that wait for the link.
+    backlog: f64,
+    /// From 1 on the connections have found their rate.
+    opened: f64,
     /// Bytes that were sent since the link was idle, and whether the lane has waited since.
     burst: f64,
     has_waited: bool,
     /// The next codec of a row of trials.
     trial: Option<usize>,
+    /// Rows on pages that shrink, of which `costs` are the mean.
+    rows: u8,
     /// Time that has to pass before the next row.
     owed_nanos: f64,
 }
 
-impl Default for Choice {
-    /// Until something is known pages are encoded lightly: that costs a fast link two milliseconds
+impl Choice {
+    /// Until something is known pages are encoded lightly: that costs a fast link some milliseconds
     /// and spares a slow one a second.
-    fn default() -> Self {
+    pub fn new(lane_count: usize) -> Self {
         let mut costs = [None; COUNT];
         costs[Codec::None as usize] = Some(Cost { nanos: 0.0, part: 1.0 });
         Self {
+            lanes: lane_count.max(1) as u64,
             codec: Codec::Zstd1,
             reason: Reason::Measuring,
             range: (Codec::None, Codec::Brotli),
@@ -216,15 +266,16 @@ impl Default for Choice {
             work: 0.0,
             link: None,
             waited_nanos: 0.0,
+            backlog: 0.0,
+            opened: 0.0,
             burst: 0.0,
             has_waited: false,
             trial: None,
+            rows: 0,
             owed_nanos: 0.0,
         }
     }
-}
 
-impl Choice {
     /// For the next batch.
     pub fn codec(&self) -> Codec {
         self.codec
@@ -235,7 +286,7 @@ impl Choice {
         self.reason
     }
 
-    /// `None` while the lane has not had to wait for it.
+    /// For one lane; `None` while it has held none up.
     pub fn link_bytes_per_second(&self) -> Option<f64> {
         self.link.map(|link| link * 1e9)
     }
@@ -259,52 +310,49 @@ impl Choice {
         let (page, nanos) = (page_bytes as f64, nanos as f64);
         let found = Trial { codec, nanos: nanos / page, part: encoded_bytes as f64 / page };
         // Pages that nothing shrinks make all codecs look alike, also for those that follow them.
-        let is_telling = found.part < SHRUNK_PART_MAX
-            || self.codec == Codec::None
-            || self.costs[codec as usize].is_none();
+        let shrinks = found.part < SHRUNK_PART_MAX;
+        if !shrinks && self.codec == Codec::None && codec == TRIED_MAX {
+            self.rows = 0;
+        }
+        let is_telling = shrinks || self.codec == Codec::None || self.rows == 0;
+        let weight = TRIAL_WEIGHT.max(1.0 / (f64::from(self.rows) + 1.0));
         for Trial { codec, nanos, part } in found.with_untried().filter(|_| is_telling) {
-            let before = self.costs[codec as usize].replace(Cost { nanos, part });
-            if let Some(before) = before.filter(|_| codec == self.codec) {
+            let cost = self.costs[codec as usize].get_or_insert(Cost { nanos, part });
+            let before = *cost;
+            cost.nanos += (nanos - cost.nanos) * weight;
+            cost.part += (part - cost.part) * weight;
+            if codec == self.codec {
                 // What is known of it from many batches stays as it is.
-                self.harder *= before.part / part.max(PART_MIN);
-                self.slower *= before.nanos / nanos.max(NANOS_MIN);
+                self.harder *= before.part / cost.part.max(PART_MIN);
+                self.slower *= before.nanos / cost.nanos.max(NANOS_MIN);
             }
         }
         self.owed_nanos = self.owed_nanos.max(0.0) + nanos / TRIAL_PART_MAX;
-        // A heavier one can't pay where this one alone takes longer than all of it takes now.
-        let hopeless = found.nanos * HEAVIER_FACTOR > self.pace;
-        let next = codec as usize + 1;
-        self.trial = (codec < TRIED_MAX && !hopeless).then_some(next);
+        self.trial = (codec < TRIED_MAX).then_some(codec as usize + 1);
         if self.trial.is_none() {
+            self.rows = self.rows.saturating_add(shrinks.into());
             self.decide();
         }
     }
 
     /// The link was idle: its buffers are empty, and the first that is sent only fills them.
     pub fn begin(&mut self) {
-        (self.burst, self.has_waited) = (0.0, false);
+        (self.burst, self.backlog, self.has_waited) = (0.0, 0.0, false);
+        self.take(self.codec.min(Codec::QUICK_MAX), self.reason);
     }
 
-    /// The link would carry more than it is given: whatever the lane waits for, it is not that.
-    /// A codec that has outrun a known link is followed by the next lighter one: without any, the
-    /// lane would fill the buffers with whole pages and begin anew.
-    pub fn leave_alone(&mut self) {
-        let lighter = Codec::ALL[(self.codec as usize).saturating_sub(1)];
-        if self.link.is_some() && lighter > self.range.0 {
-            return self.take(lighter, self.reason);
-        }
-        (self.link, self.waited_nanos, self.trial) = (None, 0.0, None);
-        self.take(Codec::None, Reason::FastLink);
-    }
-
-    /// Takes what the last batch measured, which went with `codec()`.
+    /// Takes what a lane measured of its last batch, which went with `codec()`.
     pub fn sent(&mut self, sent: &Sent) {
+        let sent = &sent.part_of(self.lanes);
         if sent.page_bytes == 0 || sent.total_nanos == 0 {
             return;
         }
         self.has_waited |= sent.wait_nanos as f64 > sent.total_nanos as f64 * WAITING_PART_MIN;
         let is_filling = !self.has_waited && self.burst < BURST_BYTES;
         self.burst += sent.wire_bytes as f64;
+        self.backlog += (sent.backlog_bytes as f64 - self.backlog) / self.lanes as f64;
+        self.opened +=
+            (sent.applied_bytes as f64 / OPENED_BYTES).max(sent.total_nanos as f64 / OPENED_NANOS);
         if is_filling && self.reason != Reason::Measuring {
             return self.learn_cost(sent);
         }
@@ -318,40 +366,41 @@ impl Choice {
         self.work = (recent.total - recent.wait - recent.encode).max(0.0) / recent.page;
         let rate = match self.link {
             None => recent.applied / recent.applying.max(1.0),
-            Some(link) => (recent.applied + KNOWN_BYTES) / (recent.applying + KNOWN_BYTES / link),
+            Some(link) => {
+                let known_nanos = (KNOWN_BYTES / link).min(KNOWN_NANOS_MAX);
+                (recent.applied + link * known_nanos) / (recent.applying + known_nanos)
+            }
         };
         let held_up = match self.link {
             None => {
                 let is_filled = recent.wire > BURST_BYTES && recent.applied < recent.wire / 2.0;
                 recent.wait > recent.total * FIRST_WAITING_PART_MIN || is_filled
             }
-            Some(_) => self.is_held_up(),
+            Some(_) => recent.is_held_up(),
         };
         if held_up && recent.applying > 0.0 && rate > 0.0 {
             self.link = Some(rate);
-            let waited = self.waited_nanos + sent.wait_nanos as f64 * WAITED_FACTOR;
-            self.waited_nanos = waited.min(WAITED_NANOS_MAX);
-        } else if let Some(link) = &mut self.link {
+            let waited = sent.wait_nanos as f64 * WAITED_FACTOR + sent.backlog_nanos();
+            self.waited_nanos = (self.waited_nanos + waited).min(WAITED_NANOS_MAX);
+        } else if let Some(link) = self.link {
             let doubt = total / (self.waited_nanos * DOUBT_FACTOR).max(DOUBT_NANOS_MIN);
-            *link = (*link * (1.0 + doubt)).max(rate);
+            let guess = (link * (1.0 + doubt)).max(rate);
+            let is_forgotten = self.codec == self.range.0
+                && guess * recent.total > recent.wire * FORGOTTEN_FACTOR;
+            self.link = (!is_forgotten).then_some(guess);
         }
         let judged = match self.reason {
             // Buffers would take megabytes as they are before a slow link made anybody wait.
             Reason::Measuring => {
                 let earlier = recent.wire - sent.wire_bytes as f64;
-                self.link.is_some() || recent.applied > BURST_ALLOWED_BYTES.max(earlier / 2.0)
+                let allowed = BURST_ALLOWED_BYTES / self.lanes as f64;
+                self.link.is_some() || recent.applied > allowed.max(earlier / 2.0)
             }
             _ => recent.batches >= BATCHES_MIN || recent.total > JUDGED_AFTER_NANOS,
         };
         if judged {
             self.decide();
         }
-    }
-
-    /// Batches of the heavy codecs are so few that the last one alone, which can't have arrived
-    /// yet, looks like buffers that fill: a link that became faster would not be noticed.
-    fn is_held_up(&self) -> bool {
-        self.recent.waits() || (self.codec < Codec::Zstd9Long && self.recent.is_behind())
     }
 
     /// Compares what the present codec does with what it did in trials.
@@ -372,13 +421,19 @@ impl Choice {
     fn nanos_with(&self, codec: Codec, link: f64) -> Option<f64> {
         let cost = self.costs[codec as usize]?;
         let part = if codec == Codec::None { 1.0 } else { (cost.part * self.harder).min(1.0) };
-        Some((self.work + cost.nanos * self.slower).max(part / link))
+        let spare_nanos = self.backlog / link - RESERVE_NANOS.min(RESERVE_BYTES / link);
+        // Only full buffers are spent on a heavier codec: it saves less than a lighter one would
+        // lose in making up for that.
+        let may_spend = codec <= self.codec || self.recent.waits();
+        let spare_nanos = if may_spend { spare_nanos } else { spare_nanos.min(0.0) };
+        let in_hand = spare_nanos / HORIZON_BYTES.max(NEW_NANOS / self.pace);
+        Some((self.work + cost.nanos * self.slower - in_hand).max(part / link))
     }
 
     fn decide(&mut self) {
         let Some(link) = self.link else { return self.take(Codec::None, Reason::FastLink) };
         let Some(now) = self.nanos_with(self.codec, link) else { return };
-        let is_known = self.is_held_up();
+        let is_known = self.recent.is_held_up();
         let is_cheap = self.recent.encode < self.recent.total * CHEAP_PART_MAX;
         let eases = is_known && !is_cheap;
         let lighter = if eases { 1.0 + EASE_PART_MAX } else { 1.0 - GUESSED_GAIN_PART_MIN };
@@ -390,7 +445,8 @@ impl Choice {
         };
         let is_new = self.held_nanos < held_min && self.reason != Reason::Measuring;
         let (mut best, mut least) = (self.codec, now);
-        for &codec in &Codec::ALL[self.range.0 as usize..=self.range.1 as usize] {
+        let heaviest = if self.opened < 1.0 { Codec::QUICK_MAX } else { Codec::Brotli };
+        for &codec in &Codec::ALL[self.range.0 as usize..=self.range.1.min(heaviest) as usize] {
             let Some(nanos) = self.nanos_with(codec, link) else { continue };
             let factor = if codec < best { lighter } else { 1.0 - GAIN_PART_MIN };
             if nanos < least * factor {

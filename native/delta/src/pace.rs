@@ -14,11 +14,12 @@ pub struct Trial {
 
 /// The heaviest codec that is tried: a few pages don't show what a prefix saves.
 pub const TRIED_MAX: Codec = Codec::Zstd3;
-/// The others beside it, as factors (`npm run bench -- codec`); a prefix saves 10 to 25 %.
+/// The others beside it, as factors, with the time that it takes to find and read a prefix. That
+/// saves 10 to 25 %.
 const UNTRIED: [Trial; 3] = [
-    Trial { codec: Codec::Zstd3Long, nanos: 1.5, part: 0.82 },
+    Trial { codec: Codec::Zstd3Long, nanos: 1.8, part: 0.82 },
     Trial { codec: Codec::Zstd9Long, nanos: 4.5, part: 0.775 },
-    Trial { codec: Codec::Brotli, nanos: 12.0, part: 0.74 },
+    Trial { codec: Codec::Brotli, nanos: 18.0, part: 0.74 },
 ];
 
 impl Trial {

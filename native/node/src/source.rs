@@ -248,6 +248,7 @@ impl From<ConvergenceAnswer> for NativeDecision {
 pub struct NativeTargetKnows {
     pub short_lists: bool,
     pub packed_disks: bool,
+    pub renewable_disks: bool,
     pub prefixes: bool,
     pub filler: bool,
 }
@@ -319,8 +320,16 @@ impl NativeSource {
 
     #[napi]
     pub fn agree(&self, target: NativeTargetKnows) -> Result<()> {
-        let NativeTargetKnows { short_lists, packed_disks, prefixes, filler } = target;
-        self.session()?.agree(TargetKnows { short_lists, packed_disks, prefixes, filler });
+        let NativeTargetKnows { short_lists, packed_disks, renewable_disks, prefixes, filler } =
+            target;
+        let knows = TargetKnows { short_lists, packed_disks, renewable_disks, prefixes, filler };
+        self.session()?.agree(knows);
+        Ok(())
+    }
+
+    #[napi]
+    pub fn open_ahead(&self) -> Result<()> {
+        self.session()?.open_ahead();
         Ok(())
     }
 

@@ -18,7 +18,8 @@
 //! ```
 //! A chunk of memory always travels on the same lane, so a page never overtakes itself and rounds
 //! need no barrier. A lane that breaks is opened again; what the target had not applied becomes
-//! dirty again. What the rules are is `core`'s matter, how bytes travel is `transport`'s, what a
+//! dirty again, or is written again from what a disk's lane has kept (`renewable_lane`).
+//! What the rules are is `core`'s matter, how bytes travel is `transport`'s, what a
 //! VMM's memory is is `guest-memory`'s. Nothing here stops or starts a VM.
 
 mod base_image;
@@ -36,6 +37,7 @@ mod pacer;
 mod packed;
 mod page_bits;
 mod planted;
+mod renewable_lane;
 mod source;
 mod target;
 mod tunnel;

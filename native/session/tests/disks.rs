@@ -434,3 +434,54 @@ fn of_a_base_image_only_blocks_that_both_hosts_have_alike_are_used() {
     let sent = source.snapshot().wire_bytes;
     assert!(sent < BYTES / 2, "{sent}");
 }
+
+#[test]
+fn a_mirror_goes_on_when_its_connection_is_cut_at_either_end() {
+    if !has_qemu() {
+        return;
+    }
+    let (lab, mut images) = (Lab::new(BYTES), Images::new("cut"));
+    lab.guest.write_pages(0, BYTES / support::PAGE, 6);
+    let disk = lab.guest.contents();
+    fs::write(images.path("disk"), &disk).expect("an image");
+    fs::write(images.path("to"), vec![0; disk.len()]).expect("an image");
+    let disks = vec![images.serve_writable("raw", "to", &[])];
+    let wanted = Wanted { bytes: BYTES, bandwidth: 16_000_000, disks, ..Wanted::default() };
+    let attempt = lab.start(&wanted);
+    let source = SourceSession::open(SourceOptions {
+        disk_sockets: vec![images.path("mirror").into()],
+        ..attempt.source_options.clone()
+    }).expect("a source");
+    source.agree(TargetKnows {
+        packed_disks: true, renewable_disks: true, ..TargetKnows::default()
+    });
+    source.connect().wait().expect("connected");
+    let from = images.path("disk");
+    let to = format!("nbd+unix:///to?socket={}", images.path("mirror"));
+    std::thread::scope(|scope| {
+        let copy = scope.spawn(|| {
+            run("qemu-img", &["convert", "-n", "-f", "raw", "-O", "raw", &from, &to]);
+        });
+        for fifth in 1..=4 {
+            let bytes = BYTES / 5 * fifth;
+            until("more", || copy.is_finished() || source.snapshot().disk_bytes > bytes);
+            if fifth % 2 == 0 { source.cut_lanes() } else { attempt.target.cut_lanes() }
+        }
+    });
+    assert!(fs::read(images.path("to")).expect("the copy") == disk);
+    let (here, there) = (source.snapshot(), attempt.target.snapshot());
+    assert_eq!(here.disk_digests, there.disk_digests);
+    assert!(here.wire_bytes < BYTES * 3 / 2, "{}", here.wire_bytes);
+}
+
+#[test]
+fn a_connection_that_names_no_lane_is_dropped() {
+    let lab = Lab::new(BYTES);
+    let attempt = attempt(&lab, Exactness::Off, Vec::new());
+    let SourceOptions { migration, epoch, memory_bytes, link, .. } = attempt.source_options.clone();
+    let hello = Hello { migration, epoch, memory_bytes, role: LaneRole::Renewal };
+    let mut lane = link.open(&hello.encode(), Duration::from_secs(5)).expect("a lane");
+    lane.writer.write_all(&[7; 16]).and_then(|()| lane.writer.flush()).expect("taken");
+    lane.reader.read_exact(&mut [0]).expect_err("no answer");
+    assert_eq!(attempt.target.snapshot().failure, None);
+}

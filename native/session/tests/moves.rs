@@ -4,11 +4,13 @@ mod support;
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use novacron_core::convergence::Decision;
 use novacron_guest_memory::MemoryFile;
-use novacron_session::{FailureCode, FinishMode, SourceSession};
+use novacron_session::{FailureCode, FinishMode, SourceOptions, SourceSession};
+use novacron_transport::SwitchedLink;
 use novacron_transport::tls::SocketOptions;
 use support::{Lab, Try, Wanted, assert_equal, until};
 
@@ -371,4 +373,29 @@ fn a_target_that_goes_before_memory_is_begun_is_told_as_what_it_is() {
     attempt.source.start_pre_copy().expect("not the caller's mistake");
     let failure = attempt.source.converged().wait().expect_err("the move ends");
     assert_ne!(failure.code, FailureCode::Internal, "{failure}");
+}
+
+#[test]
+fn lanes_that_are_opened_ahead_wait_for_the_welcome() {
+    let lab = Lab::new(Wanted::default().bytes);
+    lab.guest.write_pages(0, 100, 6);
+    let attempt = lab.start(&Wanted::default());
+    attempt.source.open_ahead();
+    until("lanes", || attempt.target.snapshot().lanes_connected > 0);
+    assert_eq!(attempt.source.snapshot().lanes_connected, 0);
+    attempt.source.connect().wait().expect("connected");
+}
+
+#[test]
+fn a_target_that_is_away_while_lanes_are_opened_ahead_fails_nothing() {
+    let lab = Lab::new(Wanted::default().bytes);
+    let attempt = lab.start(&Wanted::default());
+    let nowhere = lab.connector_to("127.0.0.1:1".parse().expect("an address"));
+    let link = Arc::new(SwitchedLink::new(Arc::new(nowhere)));
+    let options = SourceOptions { link: link.clone(), ..attempt.source_options.clone() };
+    let source = SourceSession::open(options).expect("a source");
+    source.open_ahead();
+    std::thread::sleep(Duration::from_millis(200));
+    link.switch_to(Arc::new(lab.connector()));
+    source.connect().wait().expect("connected");
 }

@@ -140,6 +140,8 @@ pub struct PathCounters {
     pub packets_again: u32,
     /// More waits to be sent now.
     pub is_behind: bool,
+    /// So much of it, where that is known.
+    pub unsent_bytes: u64,
     /// How long it has waited for the peer, and not for the path.
     pub peer_was_full: Duration,
 }

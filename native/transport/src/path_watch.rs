@@ -170,6 +170,7 @@ mod tests {
             packets: (arrived_bytes / 1000) as u32,
             packets_again,
             is_behind: true,
+            unsent_bytes: 1,
             peer_was_full: Duration::from_millis(arrived_bytes / 400_000),
         }
     }

@@ -249,6 +249,7 @@ function stage(faults: Faults = {}) {
   };
   const sourceSession = {
     agree: () => undefined,
+    openAhead: () => undefined,
     connect: () => step('connect'),
     startPreCopy: () => { trace.push('pre-copy'); },
     waitConverged: async () => {

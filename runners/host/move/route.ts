@@ -133,6 +133,7 @@ export class Route {
       }
       session?.reroute(this.lanes());
       session?.explain(this.#report);
+      session?.openAhead();
       return await openPeerLink({
         address: peer.peerAddress, port: peer.peerPort, host: this.#target,
         ...(this.#report.name === 'tcp' ? {} : { tunnel: () => engine.openTunnel(this.lanes()) }),

@@ -72,6 +72,7 @@ impl Road {
             page_bytes: PAGE_BYTES as u64,
             wire_bytes: wire as u64,
             applied_bytes: applied as u64,
+            backlog_bytes: (self.queued - wire) as u64,
             encode_nanos: encode as u64,
             wait_nanos: wait as u64,
             total_nanos: (encode + work + wait) as u64,
@@ -125,7 +126,7 @@ fn it_takes_little_longer_than_the_best_codec_on_every_link() {
     for (name, data) in [("guest", GUEST), ("text", TEXT), ("random", RANDOM)] {
         for (rate, seed) in RATES.into_iter().flat_map(|rate| [(rate, 1), (rate, 2), (rate, 3)]) {
             let (best, least) = oracle(rate, &data, BATCHES, seed);
-            let (mut road, mut choice) = (Road::new(rate, seed), Choice::default());
+            let (mut road, mut choice) = (Road::new(rate, seed), Choice::new(1));
             let changes = send_chosen(&mut road, &mut choice, &data, BATCHES);
             let regret = road.end() / least - 1.0;
             let case = format!(
@@ -151,7 +152,7 @@ fn it_follows_the_link_and_the_data() {
         (25e6, TEXT), (1.2e9, RANDOM),
     ];
     for seed in 1..=5 {
-        let (mut road, mut choice, mut least) = (Road::new(1.0, seed), Choice::default(), 0.0);
+        let (mut road, mut choice, mut least) = (Road::new(1.0, seed), Choice::new(1), 0.0);
         for (rate, data) in parts {
             road.link = rate / 1e9;
             least += oracle(rate, &data, BATCHES, seed).1;
@@ -167,9 +168,9 @@ fn it_follows_the_link_and_the_data() {
 #[test]
 fn short_bursts_go_with_what_the_long_one_taught() {
     for (rate, batches) in [(UNLIMITED, 2), (1.2e9, 3), (12.5e6, 1), (60e6, 2)] {
-        let (mut road, mut choice) = (Road::new(rate, 7), Choice::default());
+        let (mut road, mut choice) = (Road::new(rate, 7), Choice::new(1));
         send_chosen(&mut road, &mut choice, &GUEST, BATCHES);
-        let learnt = choice.codec();
+        let learnt = choice.codec().min(Codec::QUICK_MAX);
         for _ in 0..500 {
             road.queued = 0.0;
             choice.begin();
@@ -181,7 +182,7 @@ fn short_bursts_go_with_what_the_long_one_taught() {
 
 #[test]
 fn a_link_that_never_holds_up_costs_no_trials() {
-    let (mut road, mut choice) = (Road::new(UNLIMITED, 4), Choice::default());
+    let (mut road, mut choice) = (Road::new(UNLIMITED, 4), Choice::new(1));
     for _ in 0..BATCHES {
         assert_eq!(choice.trial(), None);
         let sent = road.send(choice.codec(), &GUEST);
@@ -192,7 +193,7 @@ fn a_link_that_never_holds_up_costs_no_trials() {
 
 #[test]
 fn one_answer_right_after_another_codec_was_taken_is_not_the_rate_of_the_link() {
-    let (mut road, mut choice) = (Road::new(6e6, 1), Choice::default());
+    let (mut road, mut choice) = (Road::new(6e6, 1), Choice::new(1));
     send_chosen(&mut road, &mut choice, &GUEST, 100);
     choice.keep_within((Codec::None, Codec::Zstd3));
     let sent = road.send(choice.codec(), &GUEST);
@@ -203,7 +204,7 @@ fn one_answer_right_after_another_codec_was_taken_is_not_the_rate_of_the_link() 
 
 #[test]
 fn buffers_of_a_slow_link_are_not_filled_with_whole_pages() {
-    let (mut road, mut choice) = (Road::new(6e6, 1), Choice::default());
+    let (mut road, mut choice) = (Road::new(6e6, 1), Choice::new(1));
     // As large from the beginning as they get.
     road.carried = BUFFER_MAX;
     for batch in 0..50 {
@@ -213,35 +214,49 @@ fn buffers_of_a_slow_link_are_not_filled_with_whole_pages() {
 }
 
 #[test]
-fn a_link_that_is_idle_gets_lighter_codecs_one_by_one() {
-    let (mut road, mut choice) = (Road::new(6e6, 1), Choice::default());
-    choice.keep_within((Codec::None, Codec::Zstd3));
-    send_chosen(&mut road, &mut choice, &GUEST, 100);
-    for expected in [Codec::Zstd1, Codec::Lz4, Codec::None] {
-        assert!(choice.link_bytes_per_second().is_some());
-        choice.leave_alone();
-        assert_eq!(choice.codec(), expected);
+fn one_trial_on_odd_pages_does_not_throw_the_codec_over() {
+    let (mut road, mut choice) = (Road::new(12.5e6, 1), Choice::new(1));
+    send_chosen(&mut road, &mut choice, &GUEST, 300);
+    while choice.trial().is_none() {
+        choice.sent(&road.send(choice.codec(), &GUEST));
     }
-    assert_eq!((choice.reason(), choice.link_bytes_per_second()), (Reason::FastLink, None));
+    while let Some(codec) = choice.trial() {
+        let nanos = GUEST[codec as usize - 1].0 * TRIAL;
+        // The lightest is the best on them.
+        let part = if codec == Codec::Lz4 { 0.3 } else { 0.4 };
+        choice.tried(codec, TRIAL as u64, (part * TRIAL) as u64, nanos as u64);
+    }
+    assert!(choice.codec().takes_prefix(), "{:?}", choice.codec());
+}
+
+#[test]
+fn a_connection_that_is_still_opening_up_is_not_taken_for_a_slow_link() {
+    let (mut road, mut choice) = (Road::new(1e6, 1), Choice::new(1));
+    for batch in 0..6 {
+        send_chosen(&mut road, &mut choice, &GUEST, 1);
+        assert!(choice.codec() <= Codec::QUICK_MAX, "after batch {batch}");
+        road.link *= 2.0;
+    }
 }
 
 proptest! {
     #[test]
     fn no_figures_confuse_it(
-        steps in proptest::collection::vec((any::<[u32; 6]>(), 0_u32..32), 0..200),
+        steps in proptest::collection::vec((any::<[u32; 7]>(), 0_u32..32), 0..200),
     ) {
-        let mut choice = Choice::default();
-        for ([page, wire, applied, encode, wait, total], shift) in steps {
+        let mut choice = Choice::new(1);
+        for (figures @ [page, wire, _, _, encode, ..], shift) in steps {
             for row in 0..=COUNT {
                 let Some(codec) = choice.trial() else { break };
                 prop_assert!(row < COUNT, "a row of trials ends");
                 choice.tried(codec, 1 + u64::from(page >> shift), wire.into(), encode.into());
             }
-            let figures = [page, wire, applied, encode, wait, total].map(|v| u64::from(v >> shift));
-            let [page_bytes, wire_bytes, applied_bytes, encode_nanos, wait_nanos, total_nanos] =
-                figures;
+            let [page_bytes, wire_bytes, applied_bytes, backlog_bytes, times @ ..] =
+                figures.map(|figure| u64::from(figure >> shift));
+            let [encode_nanos, wait_nanos, total_nanos] = times;
             choice.sent(&Sent {
-                page_bytes, wire_bytes, applied_bytes, encode_nanos, wait_nanos, total_nanos,
+                page_bytes, wire_bytes, applied_bytes, backlog_bytes, encode_nanos, wait_nanos,
+                total_nanos,
             });
         }
         prop_assert!(choice.pace > 0.0 && choice.work >= 0.0);

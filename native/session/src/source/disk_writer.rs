@@ -3,11 +3,11 @@
 
 use std::io::{self, ErrorKind, Write};
 use std::mem;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use novacron_core::PAGE_BYTES;
-use novacron_delta::Codec;
+use novacron_delta::{Choice, Codec};
 use novacron_transport::{LaneControl, LaneWriter};
 
 use crate::packed::{PIECE_BYTES_MAX, piece_head};
@@ -46,7 +46,7 @@ impl DiskWriter {
             control,
             pacer,
             packs,
-            encoder: LinkEncoder::default(),
+            encoder: LinkEncoder::new(Arc::new(Mutex::new(Choice::new(1)))),
             prefixes: None,
             packed: Vec::new(),
             has_pages: false,

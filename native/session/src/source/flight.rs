@@ -12,6 +12,10 @@ use crate::source::prefixes::Loan;
 /// Bytes that may be unapplied on one lane. Larger windows only help links of more than
 /// 160 MB/s a lane at 100 ms; a broken lane sends at most this much again.
 const WINDOW_BYTES_MAX: u64 = 16 << 20;
+/// A lane begins with this, and has as much more as it has carried. The kernel would take megabytes
+/// before the link has shown how much encoding they are worth. It has to be more than a lane
+/// gathers and a target applies without an answer.
+const FIRST_WINDOW_BYTES: u64 = 1 << 20;
 /// Frames that may be unapplied: 4 KiB pages in scattered chunks reach it before the bytes.
 const WINDOW_FRAMES_MAX: usize = 4096;
 
@@ -69,7 +73,8 @@ impl Flight {
             if state.broken || state.ended {
                 return false;
             }
-            if state.bytes < WINDOW_BYTES_MAX && state.sent.len() < WINDOW_FRAMES_MAX {
+            let window = (FIRST_WINDOW_BYTES + state.carried_bytes).min(WINDOW_BYTES_MAX);
+            if state.bytes < window && state.sent.len() < WINDOW_FRAMES_MAX {
                 return true;
             }
             let waited = self.changed.wait_timeout(state, Duration::from_secs(1));

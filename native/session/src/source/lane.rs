@@ -93,7 +93,7 @@ impl LaneSender {
             index,
             flight,
             table: shared.tables[index].clone(),
-            encoder: PageEncoder::new(shared.lane_count),
+            encoder: PageEncoder::new(shared.choice.clone(), shared.lane_count),
             control: None,
             buffer: vec![0; GATHER_BYTES + HEAD + CHUNK_BYTES],
             used: 0,

@@ -1,5 +1,6 @@
 //! Chooses how the bytes of one lane are encoded, by what the lane measures of its link.
 
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use novacron_core::PAGE_BYTES;
@@ -7,6 +8,7 @@ use novacron_core::coding::Coding;
 use novacron_delta::{Choice, Codec, Encoder, Prefix, Reason, Sent};
 use novacron_transport::{LaneWriter, PathCounters};
 
+use crate::completion::lock;
 use crate::image_check::thread_cpu_time;
 
 /// Codecs are tried on a part of a batch, if it has so many pages: fewer say nothing.
@@ -19,9 +21,6 @@ const LINK_LOOK_MIN: Duration = Duration::from_millis(40);
 const BUSY_PART_MIN: f64 = 0.8;
 /// A lane that waits so much of its time for a limit would be sooner over with shorter pages.
 const LIMITED_PART_MIN: f64 = 0.1;
-/// A path on which packets wait this long is full, whatever else the kernel says: it blames the
-/// peer whenever all of a connection's window lies in the path's queue.
-const QUEUED_MIN: Duration = Duration::from_millis(5);
 
 /// A link that has been busy is called free after a third of that time, and after this at most: a
 /// codec that falls behind for a moment is no reason to send pages as they are.
@@ -48,8 +47,6 @@ struct LinkLook {
     busy: Option<Duration>,
     /// How long the lane has waited for a limit that it was given since.
     limited: Duration,
-    /// At the last look it would have carried more than it was given.
-    is_free: bool,
     /// How long it may yet look free without being called so.
     trust: Duration,
 }
@@ -57,31 +54,34 @@ struct LinkLook {
 impl LinkLook {
     fn new(busy: Option<Duration>) -> Self {
         let (limited, trust) = (Duration::ZERO, Duration::ZERO);
-        Self { began: Instant::now(), busy, limited, is_free: false, trust }
+        Self { began: Instant::now(), busy, limited, trust }
+    }
+
+    /// Whether it would carry more than it is given, as far as anybody knows.
+    fn is_free(&self) -> bool {
+        self.trust.is_zero()
     }
 
     fn restart(&mut self, busy: Option<Duration>) {
         (self.began, self.busy, self.limited) = (Instant::now(), busy, Duration::ZERO);
     }
 
-    /// Looks again if it is time, and says whether it was.
-    fn renew(&mut self, link: LinkCounters) -> bool {
+    /// Looks again if it is time.
+    fn renew(&mut self, link: LinkCounters) {
         let (took, busy) = (self.began.elapsed(), link.link_was_busy);
         if took < LINK_LOOK_MIN {
-            return false;
+            return;
         }
         let is_busy = busy.zip(self.busy).is_none_or(|(now, before)| {
             now.saturating_sub(before) >= took.mul_f64(BUSY_PART_MIN)
         });
         let is_limited = self.limited >= took.mul_f64(LIMITED_PART_MIN);
-        self.trust = if is_busy || is_limited || link.queued >= QUEUED_MIN {
+        self.trust = if is_busy || is_limited {
             (self.trust + took / TRUST_PART).min(TRUST_MAX)
         } else {
             self.trust.saturating_sub(took)
         };
-        self.is_free = self.trust.is_zero();
         self.restart(busy);
-        true
     }
 }
 
@@ -94,21 +94,20 @@ pub(crate) struct LinkCounters {
     pub(crate) link_was_busy: Option<Duration>,
     /// Bytes that the target has applied.
     pub(crate) carried: u64,
-    /// How long packets have lately waited on the path.
-    pub(crate) queued: Duration,
+    /// Bytes that it has been given and has not begun to carry.
+    pub(crate) unsent: u64,
 }
 
 impl LinkCounters {
     pub(crate) fn of(writer: &LaneWriter, path: Option<PathCounters>, carried: u64) -> Self {
-        let PathCounters { round_trip, shortest_round_trip, .. } = path.unwrap_or_default();
-        let queued = round_trip.saturating_sub(shortest_round_trip);
-        Self { waited: writer.waited(), link_was_busy: writer.link_was_busy(), carried, queued }
+        let unsent = path.map_or(0, |path| path.unsent_bytes);
+        Self { waited: writer.waited(), link_was_busy: writer.link_was_busy(), carried, unsent }
     }
 }
 
-/// The choice of one lane, and what it goes by.
+/// One lane's part in a choice, and what it goes by.
 pub(crate) struct LinkEncoder {
-    choice: Choice,
+    choice: Arc<Mutex<Choice>>,
     encoder: Encoder,
     /// For the next batch alone.
     pub(super) prefix: Prefix,
@@ -124,10 +123,10 @@ pub(crate) struct LinkEncoder {
     look: LinkLook,
 }
 
-impl Default for LinkEncoder {
-    fn default() -> Self {
+impl LinkEncoder {
+    pub(crate) fn new(choice: Arc<Mutex<Choice>>) -> Self {
         Self {
-            choice: Choice::default(),
+            choice,
             encoder: Encoder::default(),
             prefix: Prefix::default(),
             codec: Codec::None,
@@ -138,12 +137,10 @@ impl Default for LinkEncoder {
             look: LinkLook::new(None),
         }
     }
-}
 
-impl LinkEncoder {
     /// The lane had nothing to do until now.
     pub(crate) fn begin(&mut self, link: LinkCounters) {
-        self.choice.begin();
+        lock(&self.choice).begin();
         self.look.restart(link.link_was_busy);
         self.restart(link);
     }
@@ -162,7 +159,7 @@ impl LinkEncoder {
 
     /// Whether the link has carried less than this for some looks in a row.
     pub(crate) fn is_slower_than(&self, bytes_per_second: f64) -> bool {
-        let rate = self.choice.link_bytes_per_second();
+        let rate = lock(&self.choice).link_bytes_per_second();
         self.look.trust > LINK_LOOK_MIN && rate.is_some_and(|rate| rate < bytes_per_second)
     }
 
@@ -200,11 +197,16 @@ impl LinkEncoder {
             Encoding::Off => (Codec::None, Reason::Fixed),
             Encoding::Always(codec) => (codec, Reason::Fixed),
             Encoding::Auto => {
-                self.choice.keep_within(range);
-                if tries {
-                    self.run_trials(bytes);
+                let shared = self.choice.clone();
+                let mut choice = lock(&shared);
+                choice.keep_within(range);
+                // A guest may be waiting for a short batch, too.
+                if tries && bytes.len() >= TRIAL_PAGES_MIN * PAGE_BYTES {
+                    self.run_trials(&mut choice, bytes);
+                    (choice.codec(), choice.reason())
+                } else {
+                    (choice.codec().min(Codec::QUICK_MAX), choice.reason())
                 }
-                (self.choice.codec(), self.choice.reason())
             }
         };
         if codec != self.codec {
@@ -213,9 +215,7 @@ impl LinkEncoder {
             self.began = Instant::now();
         }
         (self.codec, self.is_choosing) = (codec, wanted == Encoding::Auto);
-        // The heaviest take milliseconds for any batch, and a guest may be waiting for this one.
-        let is_hurried = self.is_choosing && (!tries || bytes.len() < TRIAL_PAGES_MIN * PAGE_BYTES);
-        (if is_hurried { codec.min(Codec::Zstd3Long) } else { codec }, reason)
+        (codec, reason)
     }
 
     /// The bytes encoded; `None` where they stay as they are.
@@ -236,46 +236,30 @@ impl LinkEncoder {
         self.sent.wait_nanos += since(link.waited, self.before.waited);
         self.sent.applied_bytes = link.carried.saturating_sub(self.before.carried);
         self.sent.total_nanos = self.began.elapsed().as_nanos() as u64;
-        let is_new = self.look.renew(link);
-        let is_free = self.look.is_free && self.choice.reason() != Reason::Measuring;
-        if self.is_choosing && !is_free {
-            self.choice.sent(&self.sent);
-        } else if self.is_choosing && is_new {
-            self.choice.leave_alone();
+        self.look.renew(link);
+        let mut choice = lock(&self.choice);
+        if self.is_choosing && choice.codec() == self.codec {
+            let backlog_bytes = link.unsent.saturating_sub(self.sent.wire_bytes);
+            choice.sent(&if self.look.is_free() {
+                Sent { wait_nanos: 0, ..self.sent }
+            } else {
+                Sent { backlog_bytes, ..self.sent }
+            });
         }
+        drop(choice);
         self.restart(link);
     }
 
     /// Tries codecs on some of the bytes; none of that counts as sending.
-    fn run_trials(&mut self, bytes: &[u8]) {
-        let count = bytes.len() / PAGE_BYTES;
-        if count < TRIAL_PAGES_MIN {
-            return;
-        }
-        let sample = &bytes[..count / TRIAL_PART * PAGE_BYTES];
-        while let Some(codec) = self.choice.trial() {
+    fn run_trials(&mut self, choice: &mut Choice, bytes: &[u8]) {
+        let sample = &bytes[..bytes.len() / PAGE_BYTES / TRIAL_PART * PAGE_BYTES];
+        while let Some(codec) = choice.trial() {
             let (began, worked) = (Instant::now(), thread_cpu_time());
             let encoded = self.encoder.encode(codec, sample).map_or(sample.len(), <[u8]>::len);
             // One wait for a core would rule out all heavier codecs for seconds.
             let took = thread_cpu_time().saturating_sub(worked);
-            self.choice.tried(codec, sample.len() as u64, encoded as u64, took.as_nanos() as u64);
+            choice.tried(codec, sample.len() as u64, encoded as u64, took.as_nanos() as u64);
             self.began += began.elapsed();
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_path_with_a_queue_is_not_free_although_the_kernel_blames_the_peer() {
-        for (queued_ms, is_free) in [(0, true), (40, false)] {
-            let (link_was_busy, queued) = (Some(Duration::ZERO), Duration::from_millis(queued_ms));
-            let mut look = LinkLook::new(link_was_busy);
-            std::thread::sleep(LINK_LOOK_MIN);
-            assert!(look.renew(LinkCounters { link_was_busy, queued, ..LinkCounters::default() }));
-            assert_eq!(look.is_free, is_free);
         }
     }
 }

@@ -39,6 +39,7 @@ use novacron_core::digest::{DigestKey, PageHasher};
 use novacron_core::frame::{Checked, Refusal};
 use novacron_core::hello::{Hello, LaneRole};
 use novacron_core::CHUNK_PAGES;
+use novacron_delta::Choice;
 use novacron_disk::GateOptions;
 use novacron_guest_memory::{MemoryFile, WriteMarks};
 use novacron_transport::Lane;
@@ -53,7 +54,7 @@ use crate::page_bits::PageBits;
 use crate::planted::Planted;
 use crate::tunnel::{self, TunnelFigures};
 use crate::wire::Wire;
-use crate::{LINK_LOST_MAX, OPEN_WAIT_MAX, REOPEN_PAUSE_MAX, REOPEN_PAUSE_MIN};
+use crate::{LINK_LOST_MAX, REOPEN_PAUSE_MAX, REOPEN_PAUSE_MIN};
 pub use agreement::TargetKnows;
 use bypass::Bypass;
 pub(crate) use check::WRONG_PAGES_MAX;
@@ -148,6 +149,8 @@ pub(crate) struct Shared {
     pub(crate) path: PathWatch,
     pub(crate) figures: Figures,
     pub(crate) encoding: EncodingFigures,
+    /// Of all memory lanes.
+    choice: Arc<Mutex<Choice>>,
     prefixes: Prefixes,
     images: BaseImages,
     device: TunnelFigures,
@@ -160,6 +163,8 @@ pub(crate) struct Shared {
     view: Mutex<View>,
     failure: Mutex<Option<Failure>>,
     ready: Mutex<usize>,
+    /// Lanes may be used from then on.
+    welcomed: Answer<()>,
     connected: Answer<()>,
     converged: Answer<ConvergenceAnswer>,
     finished: Answer<FinishedMemory>,
@@ -167,22 +172,22 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
+    fn hello(&self, role: LaneRole) -> Vec<u8> {
+        let SourceOptions { ref migration, epoch, memory_bytes, .. } = self.options;
+        Hello { migration: migration.clone(), epoch, memory_bytes, role }.encode()
+    }
+
     /// Opens a lane, again and again; `None` when the session ended, which a refusal or a link
     /// that stays away causes here.
     pub(crate) fn open_lane(&self, role: LaneRole) -> Option<Lane> {
-        let hello = Hello {
-            migration: self.options.migration.clone(),
-            epoch: self.options.epoch,
-            memory_bytes: self.options.memory_bytes,
-            role,
-        };
-        let (hello, began) = (hello.encode(), Instant::now());
+        let (hello, began) = (self.hello(role), Instant::now());
         let mut pause = REOPEN_PAUSE_MIN;
         loop {
             if self.ended() {
                 return None;
             }
-            let error = match self.options.link.open(&hello, OPEN_WAIT_MAX) {
+            let Some(opened) = self.open_or_hold(&hello) else { continue };
+            let error = match opened {
                 Ok(lane) => return Some(lane),
                 Err(error) => error,
             };
@@ -280,6 +285,7 @@ impl Shared {
         self.flights.iter().for_each(|flight| flight.end());
         self.wire.end();
         self.disks.close();
+        self.welcomed.give(Err(failure.clone()));
         self.connected.give(Err(failure.clone()));
         self.converged.give(Err(failure.clone()));
         self.finished.give(Err(failure.clone()));
@@ -352,6 +358,7 @@ impl SourceSession {
             path: PathWatch::new(options.path_mode),
             figures: Figures::default(),
             encoding: EncodingFigures::default(),
+            choice: Arc::new(Mutex::new(Choice::new(lane_count))),
             prefixes: Prefixes::new(options.memory_bytes),
             images: BaseImages::open(&options.base_images),
             device: TunnelFigures::default(),
@@ -362,6 +369,7 @@ impl SourceSession {
             view: Mutex::new(View::new(options.downtime_budget_ms)),
             failure: Mutex::new(None),
             ready: Mutex::new(0),
+            welcomed: Answer::default(),
             connected: Answer::default(),
             converged: Answer::default(),
             finished: Answer::default(),
@@ -378,13 +386,20 @@ impl SourceSession {
         })
     }
 
-    /// Opens lanes and tunnels once; the answer comes when all are up.
-    pub fn connect(&self) -> &Answer<()> {
+    /// Begins to open lanes while the target is still asked what it agrees to. They carry nothing
+    /// until `connect`, and one that fails before is opened again then.
+    pub fn open_ahead(&self) {
         if !std::mem::replace(&mut *lock(&self.connecting), true)
             && let Err(failure) = self.start_channels()
         {
             self.shared.fail(failure);
         }
+    }
+
+    /// Opens lanes and tunnels once; the answer comes when all are up.
+    pub fn connect(&self) -> &Answer<()> {
+        self.shared.welcomed.give(Ok(()));
+        self.open_ahead();
         &self.shared.connected
     }
 

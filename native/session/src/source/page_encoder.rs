@@ -1,13 +1,14 @@
 //! Makes the pages of a lane shorter where that pays: by what the target has been sent before.
 
-use std::sync::Mutex;
+use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use novacron_core::coding::Coding;
 use novacron_core::pages::{PageSet, lane_of_chunk};
 use novacron_core::{CHUNK_PAGES, PAGE_BYTES};
-use novacron_delta::{Codec, Page, Reason, SentPages, differ};
+use novacron_delta::{Anchors, Choice, Codec, Page, Reason, SentPages, differ};
 
 use crate::completion::lock;
 use crate::source::link_encoder::{Encoding, LinkEncoder};
@@ -21,6 +22,8 @@ const SENT_BYTES_MAX: usize = 128 << 20;
 /// A page in which no more has changed goes as its difference; beyond that its last version does
 /// better as a prefix, in which shifted bytes are found too.
 const DIFFERENCE_BYTES_MAX: usize = 64;
+/// Looking into so many takes as long as one batch after a prefix does.
+const UNLISTED_PAGES_MAX: usize = 4096;
 /// Where the target holds all but this part, the rest is encoded on any link: that is little work
 /// beside the comparison, and it is in the buffers before a slow link has shown its rate.
 const FEW_NEWS_PART: f64 = 0.05;
@@ -72,16 +75,19 @@ pub(crate) struct PageEncoder {
     /// What the target holds.
     known: SentPages,
     differences: Vec<u8>,
+    /// The last pages that went without a prefix: nobody would find them as similar ones yet.
+    unlisted: VecDeque<u64>,
     /// For the frame of the last batch.
     pub(super) loan: Option<Loan>,
 }
 
 impl PageEncoder {
-    pub(crate) fn new(lane_count: usize) -> Self {
+    pub(crate) fn new(choice: Arc<Mutex<Choice>>, lane_count: usize) -> Self {
         Self {
-            link: LinkEncoder::default(),
+            link: LinkEncoder::new(choice),
             known: SentPages::new(SENT_BYTES_MAX / lane_count),
             differences: Vec::new(),
+            unlisted: VecDeque::new(),
             loan: None,
         }
     }
@@ -133,6 +139,11 @@ impl PageEncoder {
     fn add_similar(&mut self, shared: &Shared, numbers: &[u64], pages: &[u8]) {
         let lane_of = |number| lane_of_chunk(number as usize / CHUNK_PAGES, shared.lane_count);
         self.loan = shared.prefixes.borrow();
+        for number in self.unlisted.drain(..) {
+            if let Some(page) = self.known.peek(number) {
+                shared.prefixes.remember(&[number], &Anchors::of_pages(page));
+            }
+        }
         for number in shared.prefixes.similar_to(numbers, pages) {
             let is_there = if lane_of(number) == lane_of(numbers[0]) {
                 // Of the batch itself the table is ahead of the target.
@@ -158,6 +169,9 @@ impl PageEncoder {
         let takes_prefix = codec.takes_prefix() && shared.orders.phase() != Phase::Push;
         if takes_prefix {
             self.add_similar(shared, &numbers, pages);
+        } else {
+            self.unlisted.extend(&numbers);
+            self.unlisted.drain(..self.unlisted.len().saturating_sub(UNLISTED_PAGES_MAX));
         }
         self.differences.clear();
         self.differences.extend_from_slice(pages);

@@ -37,10 +37,15 @@ impl Prefixes {
     /// Pages like those of a batch, which is remembered for later ones.
     pub(crate) fn similar_to(&self, numbers: &[u64], pages: &[u8]) -> Vec<u64> {
         let anchors = Anchors::of_pages(pages);
-        let mut similar = lock(&self.similar);
-        let found = similar.find(&anchors);
-        numbers.iter().zip(&anchors).for_each(|(number, page)| similar.put(*number, page));
+        let found = lock(&self.similar).find(&anchors);
+        self.remember(numbers, &anchors);
         found
+    }
+
+    /// Later batches may go after these pages.
+    pub(crate) fn remember(&self, numbers: &[u64], anchors: &[Anchors]) {
+        let mut similar = lock(&self.similar);
+        numbers.iter().zip(anchors).for_each(|(number, page)| similar.put(*number, page));
     }
 
     /// `None` after the first round.

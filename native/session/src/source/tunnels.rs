@@ -1,7 +1,8 @@
 //! The source's ends of the tunnels: QEMU's device state and the mirrors' connections.
 
+use std::os::unix::net::UnixStream;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -10,13 +11,16 @@ use novacron_core::frame::Frame;
 use novacron_core::hello::LaneRole;
 use novacron_delta::Codec;
 use novacron_disk::HeldBlocks;
+use novacron_transport::{Lane, PathKind};
 
 use crate::completion::lock;
 use crate::failure::Failure;
 use crate::frames::FrameReader;
+use crate::renewable_lane::{LaneName, RENEWAL_WAIT_MAX, renewable};
 use crate::source::disk_prefixes::DiskPrefixes;
 use crate::source::orders::Phase;
 use crate::source::{DiskWriter, Shared, start, stream};
+use crate::target::fresh_key;
 use crate::tunnel::{self, LONG_PATH_MIN, Ways};
 use crate::{REFUSED_PAUSE, REOPEN_PAUSE_MIN};
 
@@ -33,6 +37,10 @@ pub(super) fn device_tunnel(shared: &Arc<Shared>, listener: &tunnel::SocketListe
         let ticket = shared.wire.add(lane.control.clone());
         if !std::mem::replace(&mut told, true) {
             shared.one_ready();
+        }
+        // BBR remembers a path however long it lies idle, and now nothing else fills it.
+        if lane.control.path_kind() == PathKind::LongWithBbr && shared.target_knows().filler {
+            shared.ask_to_open_up();
         }
         let is_asked = || shared.opens_up.load(Ordering::Relaxed);
         let mut ways = Ways::default();
@@ -70,25 +78,50 @@ pub(super) fn disk_tunnel(shared: &Arc<Shared>, listener: &tunnel::SocketListene
     shared.one_ready();
     while let Some(client) = listener.accept(|| shared.ended()) {
         let shared = shared.clone();
-        let relay = move || {
-            let packs = shared.target_knows().packed_disks.then(|| shared.encoding.wanted());
-            let role = match packs {
-                Some(_) => LaneRole::PackedDisk { index },
-                None => LaneRole::Disk { index },
-            };
-            if let Some(lane) = shared.open_lane(role) {
-                let ticket = shared.wire.add(lane.control.clone());
-                shared.disks.relay_out(usize::from(index), client, lane, |writer, control| {
-                    DiskWriter::new(writer, control, shared.pacer.clone(), packs)
-                        .with(DiskPrefixes::new(shared.clone(), index))
-                });
-                shared.wire.remove(ticket);
-            }
-        };
+        let relay = move || relay_mirror(&shared, client, index);
         if start(&format!("disk-{index}-relay"), relay).is_err() {
             return;
         }
     }
+}
+
+fn relay_mirror(shared: &Arc<Shared>, client: UnixStream, index: u16) {
+    let knows = shared.target_knows();
+    let packs = knows.packed_disks.then(|| shared.encoding.wanted());
+    let is_renewable = knows.packed_disks && knows.renewable_disks;
+    let role = match packs {
+        Some(_) if is_renewable => LaneRole::RenewableDisk { index },
+        Some(_) => LaneRole::PackedDisk { index },
+        None => LaneRole::Disk { index },
+    };
+    let Some(lane) = shared.open_lane(role) else { return };
+    let ticket = Arc::new(AtomicU64::new(shared.wire.add(lane.control.clone())));
+    let lane = if is_renewable { make_renewable(shared, lane, ticket.clone()) } else { lane };
+    shared.disks.relay_out(usize::from(index), client, lane, |writer, control| {
+        DiskWriter::new(writer, control, shared.pacer.clone(), packs)
+            .with(DiskPrefixes::new(shared.clone(), index))
+    });
+    shared.wire.remove(ticket.load(Ordering::Relaxed));
+}
+
+/// `ticket` is kept that of the present connection. Each next one is tried once: a target that does
+/// not answer at once is away, and that takes a fresh attempt.
+fn make_renewable(shared: &Arc<Shared>, mut lane: Lane, ticket: Arc<AtomicU64>) -> Lane {
+    let (name, shared) = (fresh_key().0, shared.clone());
+    // A connection that is broken already is noticed by who reads it.
+    let _ = lane.writer.write_all(&name).and_then(|()| lane.writer.flush());
+    let next = move || {
+        let hello = (!shared.ended()).then(|| shared.hello(LaneRole::Renewal))?;
+        let mut lane = shared.options.link.open(&hello, RENEWAL_WAIT_MAX).ok()?;
+        shared.wire.remove(ticket.swap(shared.wire.add(lane.control.clone()), Ordering::Relaxed));
+        let mut answer = LaneName::default();
+        lane.writer.write_all(&name).and_then(|()| lane.writer.flush()).ok()?;
+        lane.reader.set_deadline(Some(Instant::now() + RENEWAL_WAIT_MAX));
+        lane.reader.read_exact(&mut answer).ok().filter(|()| answer == name)?;
+        shared.note_break("the lane of a mirror broke");
+        Some(lane)
+    };
+    renewable(lane, Box::new(next))
 }
 
 /// Asks for digests of blocks until it is answered, and lets `put` gather them by their numbers;
@@ -135,8 +168,7 @@ fn read_list<T: Default>(mut frames: FrameReader, put: impl Fn(&mut T, u64, u128
 impl Shared {
     /// The tunnel looks only now and then whether it is asked: not where nothing is to be done.
     pub(super) fn ask_to_open_up(&self) {
-        let mut paths = self.wire.lanes().into_iter().filter_map(|(_, lane)| lane.path());
-        let is_short = paths.all(|path| path.shortest_round_trip < LONG_PATH_MIN);
+        let is_short = self.wire.shortest_round_trip() < LONG_PATH_MIN;
         if is_short && self.encoding.codec() == Codec::None {
             self.opened_up.give(Ok(()));
         } else {

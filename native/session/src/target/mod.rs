@@ -9,6 +9,7 @@ mod journal;
 mod known_pages;
 mod lane;
 mod premap;
+mod renewals;
 mod stream;
 mod tunnels;
 
@@ -164,6 +165,7 @@ pub(crate) struct Shared {
     /// The present device lane: a new one ends it.
     device_lane: Mutex<Option<LaneControl>>,
     disks: Disks,
+    renewals: renewals::Renewals,
     images: BaseImages,
     finals: Mutex<usize>,
     /// Sum over all lanes at the final markers.
@@ -408,6 +410,7 @@ impl TargetSession {
                 spoils: options.planted.block.map(|block| block * HELD_BLOCK_BYTES as u64),
                 ..GateOptions::TARGET
             }),
+            renewals: renewals::Renewals::default(),
             images: BaseImages::open(&options.base_images),
             finals: Mutex::new(0),
             final_sum: Mutex::new(0),
@@ -539,6 +542,7 @@ pub(crate) fn take_lane(shared: &Arc<Shared>, hello: &Hello, lane: Lane) {
         LaneRole::Device
         | LaneRole::Disk { .. }
         | LaneRole::PackedDisk { .. }
+        | LaneRole::RenewableDisk { .. }
         | LaneRole::HeldDisk { .. }
         | LaneRole::KnownPages
         | LaneRole::Fabric { .. }
@@ -550,6 +554,8 @@ pub(crate) fn take_lane(shared: &Arc<Shared>, hello: &Hello, lane: Lane) {
         LaneRole::Stream => stream::serve_lane(shared, lane),
         LaneRole::Disk { index } => disk_tunnel(shared, lane, index, false),
         LaneRole::PackedDisk { index } => disk_tunnel(shared, lane, index, true),
+        LaneRole::RenewableDisk { index } => renewals::serve_disk(shared, lane, index),
+        LaneRole::Renewal => renewals::serve_renewal(shared, lane),
         LaneRole::HeldDisk { index } => held_disk::serve_lane(shared, lane, index),
         LaneRole::BaseImage { index } => held_disk::serve_base_image(shared, lane, index),
         // They belong to no session.

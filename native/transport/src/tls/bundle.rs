@@ -137,6 +137,7 @@ impl Wires {
             let one = one?;
             Some(PathCounters {
                 arrived_bytes: sum.arrived_bytes + one.arrived_bytes,
+                unsent_bytes: sum.unsent_bytes + one.unsent_bytes,
                 packets: sum.packets.wrapping_add(one.packets),
                 packets_again: sum.packets_again.wrapping_add(one.packets_again),
                 ..sum

@@ -1,14 +1,14 @@
 //! The socket below a lane: options, waiting with a deadline, counting, ending it from anywhere.
 
 use super::congestion::{self, Control, LONG_PATH_MIN};
-use super::tcp_info::TcpFigures;
-use crate::{LaneError, PathCounters, PathKind};
+use super::tcp_info::{PeerTime, TcpFigures};
+use crate::{LaneError, PathCounters, PathKind, lock};
 use socket2::{Domain, Protocol, SockRef, Socket as RawSocket, TcpKeepalive, Type};
 use std::io;
 use std::net::{IpAddr, Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::os::fd::{AsRawFd, RawFd};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 /// Settings of the TCP socket under each lane.
@@ -120,12 +120,13 @@ pub(crate) struct Meter {
 pub(crate) struct Socket {
     stream: TcpStream,
     pub(crate) meter: Arc<Meter>,
+    peer_time: Mutex<PeerTime>,
 }
 
 impl Socket {
     pub(crate) fn new(stream: TcpStream) -> io::Result<Self> {
         stream.set_nonblocking(true)?;
-        Ok(Self { stream, meter: Arc::default() })
+        Ok(Self { stream, meter: Arc::default(), peer_time: Mutex::default() })
     }
 
     pub(crate) fn fd(&self) -> RawFd {
@@ -222,7 +223,7 @@ impl Socket {
     /// See [`crate::lane::WriteHalf::link_was_busy`].
     pub(crate) fn link_was_busy(&self) -> Option<Duration> {
         let found = TcpFigures::of(self.fd()).ok()?;
-        Some(found.busy.saturating_sub(found.path_was_free()))
+        Some(found.busy.saturating_sub(lock(&self.peer_time).after(&found)))
     }
 
     /// See [`crate::lane::WireControl::path`].
@@ -235,7 +236,8 @@ impl Socket {
             packets: found.packets,
             packets_again: found.packets_again,
             is_behind: found.unsent_bytes > 0,
-            peer_was_full: found.path_was_free(),
+            unsent_bytes: found.unsent_bytes.into(),
+            peer_was_full: lock(&self.peer_time).after(&found),
         })
     }
 

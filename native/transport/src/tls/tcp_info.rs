@@ -6,8 +6,11 @@ use std::mem::size_of;
 use std::os::fd::RawFd;
 use std::time::Duration;
 
+/// A path on which packets wait this long is full.
+const QUEUED_MIN: Duration = Duration::from_millis(5);
+
 /// Figures of one look.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(super) struct TcpFigures {
     /// The shortest so far: of the path alone, whatever waits in its buffers.
     pub(super) round_trip: Duration,
@@ -23,16 +26,31 @@ pub(super) struct TcpFigures {
     /// something was to be sent, or on its way.
     pub(super) busy: Duration,
     /// Part of it: how long sending has stood because the peer took nothing.
-    pub(super) peer_was_full: Duration,
+    peer_was_full: Duration,
+}
+
+/// How long sending has stood for the peer alone. The kernel blames it whenever all of a window is
+/// on its way, also on a long path or in a queue, where that is the path's doing.
+#[derive(Debug, Default)]
+pub(super) struct PeerTime {
+    blamed: Duration,
+    guilty: Duration,
+}
+
+impl PeerTime {
+    /// Since the connection began, as far as these looks tell.
+    pub(super) fn after(&mut self, found: &TcpFigures) -> Duration {
+        let since = found.peer_was_full.saturating_sub(self.blamed);
+        let queued = found.smooth_round_trip.saturating_sub(found.round_trip);
+        self.blamed += since;
+        if found.round_trip < LONG_PATH_MIN && queued < QUEUED_MIN {
+            self.guilty += since;
+        }
+        self.guilty
+    }
 }
 
 impl TcpFigures {
-    /// How long sending has stood for the peer alone. On a long path a full window may be the
-    /// path's own.
-    pub(super) fn path_was_free(&self) -> Duration {
-        if self.round_trip >= LONG_PATH_MIN { Duration::ZERO } else { self.peer_was_full }
-    }
-
     pub(super) fn of(socket: RawFd) -> io::Result<Self> {
         // SAFETY: the structure is plain numbers, for which zeros are valid. An older kernel fills
         // less of it.
@@ -66,6 +84,19 @@ mod tests {
     use std::io::Write;
     use std::net::{TcpListener, TcpStream};
     use std::os::fd::AsRawFd;
+
+    #[test]
+    fn the_peer_is_not_blamed_for_a_queue() {
+        let mut time = PeerTime::default();
+        for (queued_ms, blamed_ms, expected_ms) in [(0, 10, 10), (40, 50, 10), (1, 60, 20)] {
+            let found = TcpFigures {
+                smooth_round_trip: Duration::from_millis(queued_ms),
+                peer_was_full: Duration::from_millis(blamed_ms),
+                ..TcpFigures::default()
+            };
+            assert_eq!(time.after(&found), Duration::from_millis(expected_ms));
+        }
+    }
 
     #[test]
     fn a_peer_that_takes_nothing_is_told_from_a_link() {
