@@ -35,7 +35,7 @@ pub(crate) fn renewable(first: Lane, next: NextConnection) -> Lane {
         state: Mutex::new(State { control, renewals: 0, is_closed: false, is_lost: false }),
         changed: Condvar::new(),
     });
-    let reader = Reader { shared: shared.clone(), reader, count: 0, deadline: None, next };
+    let reader = Reader { shared: shared.clone(), half: reader, count: 0, deadline: None, next };
     Lane::new(Box::new(reader), Box::new(Writer(shared.clone())), shared)
 }
 
@@ -123,7 +123,7 @@ impl WireControl for Shared {
 
 struct Reader {
     shared: Arc<Shared>,
-    reader: LaneReader,
+    half: LaneReader,
     count: u64,
     deadline: Option<Instant>,
     next: NextConnection,
@@ -151,7 +151,7 @@ impl Reader {
         if writer.write_all(missing).and_then(|()| writer.flush()).is_err() {
             control.shutdown();
         }
-        (written.writer, written.control, self.reader) = (writer, control, reader);
+        (written.writer, written.control, self.half) = (writer, control, reader);
         self.shared.change(|state| state.renewals += 1);
         Some(())
     }
@@ -160,8 +160,8 @@ impl Reader {
 impl ReadHalf for Reader {
     fn read(&mut self, buffer: &mut [u8]) -> Result<usize, LaneError> {
         loop {
-            self.reader.set_deadline(self.deadline);
-            match self.reader.read(buffer) {
+            self.half.set_deadline(self.deadline);
+            match self.half.read(buffer) {
                 Ok(count) => {
                     self.count += count as u64;
                     return Ok(count);
