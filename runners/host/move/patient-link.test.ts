@@ -26,7 +26,9 @@ async function open(options: {
   const session = { agree: (target: TargetKnows) => { told.push(target); } };
   const tried = openPatiently({ openLink, session, world }, () => options.isOver?.(nowMs) ?? false);
   const opened = await tried.then((found) => found === link, () => false);
-  const agreed = { shortLists: true, packedDisks: false, prefixes: false, filler: true };
+  const agreed = {
+    shortLists: true, packedDisks: false, prefixes: false, filler: true, renewableDisks: false,
+  };
   expect(told).toEqual(opened ? [agreed] : []);
   return { atMs: nowMs, opened };
 }
