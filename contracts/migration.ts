@@ -90,7 +90,7 @@ export interface DowntimeParts {
 
 /** Named parts of a transfer, ms, in the order in which they follow each other. */
 export interface TotalParts {
-  /** The session's start until peer link and lanes are up: connections, TLS, clocks compared. */
+  /** The session's start until peer link and lanes are up: connections and TLS. */
   readonly connectMs: number;
   /** Until memory is begun: disks brought in sync, and the step in between. */
   readonly diskMs: number;

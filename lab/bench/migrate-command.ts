@@ -30,7 +30,7 @@ Figures, the same for every engine:
                    was settled. The target's VMM is up before, for both.
   totalPartsMs     its parts, which sum to it, cut at the same events:
     connectMs      QEMU: setup to active, plain TCP. direct: TCP, the TLS handshakes of peer link
-                   and lanes, both clocks compared
+                   and lanes
     diskMs         direct: disks brought in sync; QEMU: 0
     memoryMs       until the source's STOP event
     downtimeMs     STOP to RESUME

@@ -58,6 +58,8 @@ try {
   await awaitTick(source, 'net', 3);
   seen['shut'] = pings();
   await gate.admit({ macAddress, tapName: source.tapName(vm, 'eth0') });
+  // The kernel would ask for the address again only after a second, when the ping has given up.
+  ip('neighbour', 'flush', 'dev', 'brA');
   seen['open'] = pings();
   seen['obstacles'] = (await source.inspect(vm)).exactnessObstacles;
   seen['nics'] = (await source.inspect(vm)).nics;

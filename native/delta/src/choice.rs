@@ -33,7 +33,7 @@ const RESERVE_BYTES: f64 = 1e6;
 const WAITING_PART_MIN: f64 = 0.03;
 /// Before anything is known it takes more: new connections stumble.
 const FIRST_WAITING_PART_MIN: f64 = 0.2;
-/// Nor is one that finds a backlog for less than this part of it.
+/// A lane that finds a backlog for less than this part of its time is not held up by the link.
 const BACKLOG_PART_MIN: f64 = 0.5;
 /// A link that no longer holds the lane up is taken to be faster and faster, until something
 /// lighter is tried on it. That takes as long as the lane has waited, times this: one late wake-up

@@ -32,7 +32,7 @@ pub(crate) fn renewable(first: Lane, next: NextConnection) -> Lane {
     let Lane { reader, writer, control } = first;
     let shared = Arc::new(Shared {
         written: Mutex::new(Written { writer, control: control.clone(), kept: Kept::default() }),
-        state: Mutex::new(State { control, renewals: 0, is_closed: false, is_lost: false }),
+        state: Mutex::new(State { control, renewals: 0, is_ended: false }),
         changed: Condvar::new(),
     });
     let reader = Reader { shared: shared.clone(), half: reader, count: 0, deadline: None, next };
@@ -73,10 +73,8 @@ struct State {
     /// Of the present connection.
     control: LaneControl,
     renewals: u64,
-    /// By this side.
-    is_closed: bool,
-    /// It could not be renewed.
-    is_lost: bool,
+    /// It was closed on this side, or could not be renewed.
+    is_ended: bool,
 }
 
 struct Shared {
@@ -99,7 +97,7 @@ impl Shared {
 
 impl WireControl for Shared {
     fn shutdown(&self) {
-        self.change(|state| state.is_closed = true);
+        self.change(|state| state.is_ended = true);
         self.control().shutdown();
     }
 
@@ -117,7 +115,7 @@ impl WireControl for Shared {
 
     fn is_over(&self) -> bool {
         let state = lock(&self.state);
-        state.is_closed || state.is_lost || state.control.is_over()
+        state.is_ended || state.control.is_over()
     }
 }
 
@@ -134,13 +132,12 @@ impl Reader {
     /// matter of the next read.
     fn renew(&mut self) -> Option<()> {
         self.shared.control().shutdown();
-        let is_open = |state: &mut State| !state.is_closed && !state.is_lost;
-        self.shared.change(is_open).then_some(())?;
+        (!lock(&self.shared.state).is_ended).then_some(())?;
         let Lane { mut reader, mut writer, control } = (self.next)()?;
         // From here on `shutdown` reaches it.
         self.shared.change(|state| {
             state.control = control.clone();
-            is_open(state).then_some(())
+            (!state.is_ended).then_some(())
         })?;
         let mut read = [0; 8];
         writer.write_all(&self.count.to_le_bytes()).and_then(|()| writer.flush()).ok()?;
@@ -168,8 +165,7 @@ impl ReadHalf for Reader {
                 }
                 Err(LaneError::Deadline) => return Err(LaneError::Deadline),
                 Err(error) if self.renew().is_none() => {
-                    self.shared.change(|state| state.is_lost = true);
-                    self.shared.control().shutdown();
+                    self.shared.shutdown();
                     return Err(error);
                 }
                 Err(_) => {}
@@ -185,7 +181,7 @@ impl ReadHalf for Reader {
 impl Drop for Reader {
     /// Nobody would renew it any more.
     fn drop(&mut self) {
-        self.shared.change(|state| state.is_lost = true);
+        self.shared.change(|state| state.is_ended = true);
     }
 }
 
@@ -202,9 +198,7 @@ impl Writer {
         let renewals = lock(&self.0.state).renewals;
         written.control.shutdown();
         drop(written);
-        let waits = |state: &mut State| {
-            state.renewals == renewals && !state.is_closed && !state.is_lost
-        };
+        let waits = |state: &mut State| state.renewals == renewals && !state.is_ended;
         let waited = self.0.changed.wait_while(lock(&self.0.state), waits);
         let is_renewed = waited.unwrap_or_else(PoisonError::into_inner).renewals > renewals;
         if is_renewed { Ok(()) } else { Err(error) }

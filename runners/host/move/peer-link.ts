@@ -31,7 +31,7 @@ const strangersMax = 64;
 const tunnelCountMax = 256;
 /** Pings for the clock comparison when a link opens. */
 const clockSampleCount = 5;
-/** No further one after this long: the copy waits for them, and lanes take three round trips. */
+/** No further one after this long: it would wait behind the copy, in one direction only. */
 const clockSamplingMsMax = 50;
 
 type MessageListener = (message: PeerMessage) => void;

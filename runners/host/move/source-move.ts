@@ -146,8 +146,9 @@ export class SourceMove {
       this.#rouse();
     });
     this.#link = link;
-    const [clock] = await Promise.all([link.compareClocks(), this.#options.session.connect()]);
-    this.#clock = clock;
+    // The copy does not wait for it: it is needed for the figures of the hand-over.
+    void link.compareClocks().then((clock) => { this.#clock = clock; });
+    await this.#options.session.connect();
     this.#connectedMs = this.#options.world.nowMs();
   }
 

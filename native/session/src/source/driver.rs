@@ -220,10 +220,13 @@ impl<'a> Driver<'a> {
     }
 
     fn flying_bytes_max(&self) -> u64 {
+        let rate = {
+            let view = lock(&self.shared.view);
+            let is_far_from_the_end = !view.decided && self.trend.flat_rounds == 0;
+            view.rates.wire().filter(|_| is_far_from_the_end)
+        };
+        let Some(rate) = rate else { return FLYING_BYTES_MAX };
         let seconds = self.shared.wire.shortest_round_trip().as_secs_f64() * FLYING_ROUND_TRIPS;
-        let view = lock(&self.shared.view);
-        let is_far_from_the_end = !view.decided && self.trend.flat_rounds == 0;
-        let rate = view.rates.wire().filter(|_| is_far_from_the_end).unwrap_or(0.0);
         FLYING_BYTES_MAX.max((rate * seconds) as u64)
     }
 
