@@ -122,7 +122,7 @@ export const hostConfig = z.strictObject({
    */
   switchedOff: z.array(z.enum([
     'encoding', 'prefixes', 'packed-disks', 'short-lists', 'filler', 'bundles', 'quic',
-    'stream-engine', 'renewable-disks',
+    'stream-engine', 'renewable-disks', 'list-filler',
   ])).default([]),
   /** Whether this host and others tell each other who is there: by UDP at the port of `peer`. */
   gossip: z.boolean().default(false),

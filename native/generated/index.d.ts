@@ -477,6 +477,7 @@ export interface NativeStreamFigures {
 /** What a target has agreed to, as in sessions.ts. */
 export interface NativeTargetKnows {
   shortLists: boolean
+  listFiller: boolean
   packedDisks: boolean
   renewableDisks: boolean
   prefixes: boolean

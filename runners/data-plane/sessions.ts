@@ -225,6 +225,8 @@ export type FrozenRecord = Pick<MemoryRecord, 'digest' | 'missingDigest' | 'miss
 export interface TargetKnows {
   /** It says what it holds of a move before this one in few bytes a page. */
   readonly shortLists: boolean;
+  /** It drops filler while it does, which opens up a long path for the pages that follow. */
+  readonly listFiller: boolean;
   /** It takes what the disks' mirrors write also encoded. */
   readonly packedDisks: boolean;
   /** It lets the lane of such a mirror go on over another connection. */

@@ -8,7 +8,7 @@
 //! source ◄─ target   Listed* ListEnd, where a fault lane opens in mid-post-copy, before Fault*
 //! source ─► target   Pages* Checked, then Pages for each Fault   (check lane, after the start)
 //! source ◄─ target   Resume, then Fault* Applied                 (check lane)
-//! source ─► target   Recall or RecallShort, before all others    (memory lane, new source)
+//! source ─► target   Recall, RecallShort or RecallFilled, first  (memory lane, new source)
 //! source ◄─ target   Held* or HeldShort*, then ListEnd           (memory lane, to that)
 //! source ◄─ target   Held* ListEnd, blocks for pages             (held-disk, base-image lanes)
 //! source ─► target   Held* Checked a disk, then Pages, a block for each Fault (disk-check lane)
@@ -45,6 +45,7 @@ const MISSING: u8 = 3;
 const FINAL: u8 = 4;
 const RECALL: u8 = 5;
 const RECALL_SHORT: u8 = 6;
+const RECALL_FILLED: u8 = 7;
 const ENCODED: u8 = 8;
 const RESUME: u8 = 16;
 const APPLIED: u8 = 17;
@@ -70,6 +71,8 @@ pub const ENDPOINT_BYTES_MAX: usize = 256;
 pub const WINDOWS_MAX: usize = 16;
 /// Bytes of a window: address and key, 8 each.
 pub const WINDOW_BYTES: usize = 16;
+/// Most filler that follows a `RecallFilled`.
+pub const FILLER_BYTES_MAX: u32 = 512 * 1024;
 /// Contributions of a `Held` frame, one for each page of the chunk.
 const HELD_BYTES: usize = CHUNK_PAGES * 16;
 
@@ -137,6 +140,9 @@ pub enum Frame<'a> {
     Recall,
     /// The same, for an answer in `HeldShort`: what not every target knows.
     RecallShort,
+    /// `RecallShort`, followed by so many bytes that are no frame: the target drops them while it
+    /// answers. They open up a long path, which would lie idle meanwhile.
+    RecallFilled { filler_bytes: u32 },
     /// First frame of the target: its lane goes on after the header's sequence, and this is what
     /// contributions are made with.
     Resume { key: DigestKey },
@@ -212,7 +218,7 @@ impl Header {
         let allowed = match kind {
             PAGES => PAGES_HEAD_BYTES..=BODY_BYTES_MAX,
             ENCODED => PAGES_HEAD_BYTES + HELD_SET_BYTES + 1..=BODY_BYTES_MAX - 1,
-            ROUND_END => 4..=4,
+            ROUND_END | RECALL_FILLED => 4..=4,
             MISSING => 40..=40,
             FINAL | WHOLE | RESUME => 16..=16,
             LISTED | TAKEN => 72..=72,
@@ -245,10 +251,7 @@ impl Header {
         }
         Ok(match self.kind {
             PAGES | ENCODED => return decode_pages(body, self.coding),
-            ROUND_END => {
-                let [a, b, c, d] = *body else { return Err(FrameError::Malformed) };
-                Frame::RoundEnd { round: u32::from_le_bytes([a, b, c, d]) }
-            }
+            ROUND_END => Frame::RoundEnd { round: take_u32(body)? },
             MISSING => Frame::Missing {
                 chunk: chunk_number(body)?,
                 pages: take_set(body, 8).ok_or(FrameError::Malformed)?,
@@ -269,6 +272,10 @@ impl Header {
             }),
             RECALL => Frame::Recall,
             RECALL_SHORT => Frame::RecallShort,
+            RECALL_FILLED => match take_u32(body)? {
+                filler_bytes @ ..=FILLER_BYTES_MAX => Frame::RecallFilled { filler_bytes },
+                _ => return Err(FrameError::Malformed),
+            },
             HELD => Frame::Held {
                 chunk: chunk_number(body)?,
                 values: body.get(8..).ok_or(FrameError::Malformed)?,
@@ -367,6 +374,10 @@ fn refusal(body: &[u8]) -> Result<Refusal, FrameError> {
         [4] => Ok(Refusal::Closed),
         _ => Err(FrameError::Malformed),
     }
+}
+
+fn take_u32(body: &[u8]) -> Result<u32, FrameError> {
+    body.try_into().map(u32::from_le_bytes).map_err(|_| FrameError::Malformed)
 }
 
 fn take_checked(body: &[u8]) -> Result<u64, FrameError> {
@@ -468,6 +479,10 @@ impl Frame<'_> {
             }
             Frame::Recall => put_header(out, RECALL, 0, sequence),
             Frame::RecallShort => put_header(out, RECALL_SHORT, 0, sequence),
+            Frame::RecallFilled { filler_bytes } => {
+                put_header(out, RECALL_FILLED, 4, sequence);
+                out.extend_from_slice(&filler_bytes.to_le_bytes());
+            }
             Frame::Held { chunk, values } => put_chunk(out, HELD, sequence, (chunk, values)),
             Frame::Windows { chunk, windows } => {
                 put_chunk(out, WINDOWS, sequence, (chunk, windows));
@@ -565,6 +580,7 @@ mod tests {
         let key = DigestKey([9; 16]);
         let short = [Frame::Applied, Frame::ListEnd, Frame::Recall, Frame::RecallShort];
         short.into_iter().chain([Frame::Resume { key }]).for_each(|frame| round_trip(6, frame));
+        round_trip(6, Frame::RecallFilled { filler_bytes: FILLER_BYTES_MAX });
         round_trip(7, Frame::Fault { page: 262_143 });
         let checked = Checked { pages: 1 << 28, wrong: 3, wall_micros: 7, cpu_micros: u64::MAX };
         round_trip(7, Frame::Checked(checked));

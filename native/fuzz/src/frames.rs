@@ -146,7 +146,8 @@ pub(crate) fn session_seeds() -> Vec<Vec<u8>> {
         input_of([
             (0, bytes_of(1, &[encoded(NONE), Frame::Recall, Frame::RecallShort, encoded(pages)])),
             (1, bytes_of(1, &[offer, Frame::Recall])),
-            (0, bytes_of(5, &[zeros, Frame::RoundEnd { round: 1 }, Frame::Final { digest: 0 }])),
+            (0, [bytes_of(5, &[Frame::RecallFilled { filler_bytes: 3 }]), vec![9; 3]].concat()),
+            (0, bytes_of(6, &[zeros, Frame::RoundEnd { round: 1 }, Frame::Final { digest: 0 }])),
             (2, bytes_of(0, &[zeros])),
         ])
     };

@@ -247,6 +247,7 @@ impl From<ConvergenceAnswer> for NativeDecision {
 #[allow(clippy::struct_excessive_bools, reason = "independent facts, in every combination")]
 pub struct NativeTargetKnows {
     pub short_lists: bool,
+    pub list_filler: bool,
     pub packed_disks: bool,
     pub renewable_disks: bool,
     pub prefixes: bool,
@@ -320,10 +321,14 @@ impl NativeSource {
 
     #[napi]
     pub fn agree(&self, target: NativeTargetKnows) -> Result<()> {
-        let NativeTargetKnows { short_lists, packed_disks, renewable_disks, prefixes, filler } =
-            target;
-        let knows = TargetKnows { short_lists, packed_disks, renewable_disks, prefixes, filler };
-        self.session()?.agree(knows);
+        self.session()?.agree(TargetKnows {
+            short_lists: target.short_lists,
+            list_filler: target.list_filler,
+            packed_disks: target.packed_disks,
+            renewable_disks: target.renewable_disks,
+            prefixes: target.prefixes,
+            filler: target.filler,
+        });
         Ok(())
     }
 

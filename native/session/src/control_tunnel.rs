@@ -13,7 +13,7 @@ use novacron_transport::{Lane, Link};
 
 use crate::OPEN_WAIT_MAX;
 use crate::failure::{Failure, FailureCode};
-use crate::source::{in_thread, start};
+use crate::threads::{in_thread, start};
 use crate::tunnel::{self, TunnelFigures, Ways};
 
 /// Gives `done` a socket that leads to the target's runner; the tunnel ends when it is closed.

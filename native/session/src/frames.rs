@@ -77,6 +77,11 @@ impl FrameReader {
         self.reader.set_deadline(Some(deadline));
     }
 
+    /// Drops bytes that are no frame.
+    pub(crate) fn drop_filler(&mut self, bytes: u32) -> Result<(), LaneError> {
+        self.reader.read_exact(&mut vec![0; bytes as usize])
+    }
+
     /// Waits for the next frame; answers its sequence and what it says.
     pub(crate) fn next(&mut self) -> Result<(u64, Frame<'_>), ReceiveError> {
         let mut bytes = [0; HEADER_BYTES];

@@ -40,6 +40,7 @@ mod planted;
 mod renewable_lane;
 mod source;
 mod target;
+mod threads;
 mod tunnel;
 mod vmm_image;
 mod wire;

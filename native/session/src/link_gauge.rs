@@ -17,8 +17,8 @@ use novacron_transport::{Lane, LaneControl, Link};
 use crate::completion::Answer;
 use crate::failure::{Failure, FailureCode};
 use crate::frames::{FrameReader, send_now};
-use crate::source::start;
 use crate::target::refuse;
+use crate::threads::start;
 use crate::{OPEN_WAIT_MAX, take_ordinary_priority};
 
 /// Longest filling: congestion control finds a long path's rate in some round trips.

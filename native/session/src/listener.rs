@@ -14,8 +14,8 @@ use crate::control_tunnel::take_control;
 use crate::failure::{Failure, FailureCode};
 use crate::host_pages::HostPages;
 use crate::link_gauge::take_gauge;
-use crate::source::start;
 use crate::target::{self, Shared, TargetOptions, TargetSession, refuse};
+use crate::threads::start;
 
 /// How often the accepting thread looks up although nobody came.
 const ACCEPT_WAIT: Duration = Duration::from_secs(1);

@@ -15,7 +15,7 @@ use novacron_guest_process::GuestProcess;
 use novacron_session::{
     Exactness, FinishMode, SourceOptions, SourceSession, TargetKnows, TargetOptions,
 };
-use novacron_transport::Link;
+use novacron_transport::{Lane, Link};
 use support::{Lab, PAGE, Try, Wanted, assert_equal, next_frame, until};
 
 const BYTES: u64 = 64 << 20;
@@ -138,9 +138,8 @@ fn an_old_image_is_compared_and_only_what_differs_is_sent() {
     }
 }
 
-#[test]
-fn a_source_is_answered_before_an_old_image_is_hashed() {
-    let lab = Lab::new(BYTES);
+/// A target that has an old image of one page, and its only lane.
+fn lane_to_an_old_image(lab: &Lab) -> (Try, Lane) {
     let wanted = Wanted { lanes: 1, ..Wanted::default() };
     let attempt = lab.start_filled(&wanted, Some(&|old: &GuestProcess| old.write_pages(0, 1, 7)));
     let hello = Hello {
@@ -150,7 +149,31 @@ fn a_source_is_answered_before_an_old_image_is_hashed() {
         role: LaneRole::Memory { index: 0, count: 1 },
     };
     let lane = lab.connector().open(&hello.encode(), Duration::from_secs(5)).expect("a lane");
-    let (mut reader, mut writer) = (lane.reader, lane.writer);
+    (attempt, lane)
+}
+
+#[test]
+fn filler_does_not_hold_up_the_list_and_frames_follow_it() {
+    let lab = Lab::new(BYTES);
+    let (_attempt, Lane { mut reader, mut writer, .. }) = lane_to_an_old_image(&lab);
+    next_frame(&mut reader, |frame| assert!(matches!(frame, Frame::Resume { .. })));
+    let mut bytes = Vec::new();
+    Frame::RecallFilled { filler_bytes: 100_000 }.encode(2, &mut bytes);
+    writer.write_all(&bytes).and_then(|()| writer.flush()).expect("sent");
+    next_frame(&mut reader, |frame| assert!(matches!(frame, Frame::HeldShort { chunk: 0, .. })));
+    next_frame(&mut reader, |frame| assert_eq!(frame, Frame::ListEnd));
+    let mut bytes = vec![7; 100_000];
+    Frame::RoundEnd { round: 0 }.encode(3, &mut bytes);
+    writer.write_all(&bytes).and_then(|()| writer.flush()).expect("sent");
+    for _ in 0..2 {
+        next_frame(&mut reader, |frame| assert_eq!(frame, Frame::Applied));
+    }
+}
+
+#[test]
+fn a_source_is_answered_before_an_old_image_is_hashed() {
+    let lab = Lab::new(BYTES);
+    let (attempt, Lane { mut reader, mut writer, .. }) = lane_to_an_old_image(&lab);
     let key = next_frame(&mut reader, |frame| match frame {
         Frame::Resume { key } => key,
         other => panic!("{other:?}"),

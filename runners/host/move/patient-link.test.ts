@@ -28,6 +28,7 @@ async function open(options: {
   const opened = await tried.then((found) => found === link, () => false);
   const agreed = {
     shortLists: true, packedDisks: false, prefixes: false, filler: true, renewableDisks: false,
+    listFiller: false,
   };
   expect(told).toEqual(opened ? [agreed] : []);
   return { atMs: nowMs, opened };

@@ -16,7 +16,7 @@ const away: ReadonlySet<string> = new Set(['host/unreachable', 'link/lost']);
 const engineKnows = (link: PeerConversation): TargetKnows => ({
   shortLists: link.knows('short-lists'), packedDisks: link.knows('packed-disks'),
   prefixes: link.knows('prefixes'), filler: link.knows('filler'),
-  renewableDisks: link.knows('renewable-disks'),
+  renewableDisks: link.knows('renewable-disks'), listFiller: link.knows('list-filler'),
 });
 
 /** Failures: those of `openLink`, at once where waiting does not help. */

@@ -45,7 +45,7 @@ export type TargetMarks = z.infer<typeof targetMarks>;
 /** What was added to the first version, each agreed on by itself. */
 export const peerFeatures = [
   'disk-digests', 'stopping', 'filler', 'short-lists', 'packed-disks', 'disk-blocks', 'prefixes',
-  'renewable-disks',
+  'renewable-disks', 'list-filler',
 ] as const;
 export type PeerFeature = (typeof peerFeatures)[number];
 /** Names that are not known here are for later runners. */

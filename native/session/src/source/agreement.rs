@@ -18,6 +18,8 @@ const HELD_MAX: Duration = Duration::from_millis(500);
 pub struct TargetKnows {
     /// It says what it holds in few bytes a page.
     pub short_lists: bool,
+    /// It drops filler while it does.
+    pub list_filler: bool,
     /// It takes what its disks' mirrors write also encoded.
     pub packed_disks: bool,
     /// It lets the lane of such a mirror go on over another connection.

@@ -16,9 +16,10 @@ use crate::completion::{Answer, lock};
 use crate::failure::{Failure, FailureCode};
 use crate::frames::{FrameReader, send_now};
 use crate::image_check::{Exactness, be_nice, thread_cpu_time};
-use crate::source::{Shared, SourceSession, start};
+use crate::source::{Shared, SourceSession};
 use crate::source::check::{TELL_PAUSE, TELL_WAIT_MAX, on_lane};
 use crate::target::DiskEndpoint;
+use crate::threads::start;
 use crate::vmm_image::{VmmImage, block_count, open_image};
 
 /// How long a target may leave the source waiting. Both read at the same time, and before the start

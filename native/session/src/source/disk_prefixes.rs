@@ -15,8 +15,9 @@ use novacron_disk::{HELD_BLOCK_BYTES, block_digest};
 use crate::base_image::BaseImage;
 use crate::completion::lock;
 use crate::source::tunnels::ask_list;
-use crate::source::{Shared, start};
+use crate::source::Shared;
 use crate::take_ordinary_priority;
+use crate::threads::start;
 
 const BLOCK_PAGES: usize = HELD_BLOCK_BYTES / PAGE_BYTES;
 /// The mirror waits so long for that, once, and with it a guest whose writes are mirrored at once.

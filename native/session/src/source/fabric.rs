@@ -27,7 +27,8 @@ use crate::frames::{FrameReader, send_now};
 use crate::image_check::{NO_PAGE, contributions_of};
 use crate::pacer::Flow;
 use crate::source::bypass::Bypass;
-use crate::source::{Shared, start};
+use crate::source::Shared;
+use crate::threads::start;
 use crate::{LINK_LOST_MAX, take_ordinary_priority};
 
 /// Shorter runs of pages are not worth a window: 64 KiB.

@@ -21,7 +21,8 @@ use crate::completion::{Answer, lock};
 use crate::failure::Failure;
 use crate::source::driver::FIXED_DOWNTIME_MS;
 use crate::source::snapshot::HAND_OVER_MS;
-use crate::source::{start, survey};
+use crate::source::survey;
+use crate::threads::start;
 
 /// The first look says how short a last pass gets, the last one what a long round leaves.
 const FIRST_LOOK: Duration = Duration::from_millis(4);

@@ -23,7 +23,8 @@ use novacron_transport::{Lane, LaneWriter};
 use crate::completion::lock;
 use crate::failure::{Failure, FailureCode};
 use crate::frames::FrameReader;
-use crate::source::{Shared, start};
+use crate::source::Shared;
+use crate::threads::start;
 use crate::{OPEN_WAIT_MAX, take_ordinary_priority};
 
 /// Memory that one core looks up and copies in a second, with room for guests beside it.

@@ -158,7 +158,7 @@ impl LaneSender {
         self.start_over(applied);
         let mut writer = lane.writer;
         if applied > 0 && self.fresh {
-            match self.recall(&mut writer, &mut frames) {
+            match self.recall(&mut writer, &mut frames, &lane.control) {
                 Ok(()) => {}
                 Err(Stop::Ended) => return Stop::Ended,
                 Err(stop) => {

@@ -26,7 +26,6 @@ mod rates;
 mod snapshot;
 mod stream;
 mod survey;
-mod threads;
 mod tunnels;
 
 use std::sync::atomic::AtomicBool;
@@ -52,6 +51,7 @@ use crate::image_check::{Exactness, LaneTable};
 use crate::pacer::Pacer;
 use crate::page_bits::PageBits;
 use crate::planted::Planted;
+use crate::threads::{in_thread, start};
 use crate::tunnel::{self, TunnelFigures};
 use crate::wire::Wire;
 use crate::{LINK_LOST_MAX, REOPEN_PAUSE_MAX, REOPEN_PAUSE_MIN};
@@ -74,7 +74,6 @@ use prefixes::Prefixes;
 pub use snapshot::SourceSnapshot;
 use snapshot::View;
 pub use stream::StreamView;
-pub(crate) use threads::{in_thread, start};
 use tunnels::{device_tunnel, disk_tunnel};
 
 /// What goes over while the VM stands.

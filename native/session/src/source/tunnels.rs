@@ -19,8 +19,9 @@ use crate::frames::FrameReader;
 use crate::renewable_lane::{LaneName, RENEWAL_WAIT_MAX, renewable};
 use crate::source::disk_prefixes::DiskPrefixes;
 use crate::source::orders::Phase;
-use crate::source::{DiskWriter, Shared, start, stream};
+use crate::source::{DiskWriter, Shared, stream};
 use crate::target::fresh_key;
+use crate::threads::start;
 use crate::tunnel::{self, LONG_PATH_MIN, Ways};
 use crate::{REFUSED_PAUSE, REOPEN_PAUSE_MIN};
 

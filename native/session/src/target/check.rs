@@ -21,8 +21,9 @@ use crate::failure::{Failure, FailureCode};
 use crate::frames::{FrameReader, send_now};
 use crate::image_check::{Comparison, Exactness, Pace};
 use crate::page_bits::pages_of_chunk;
-use crate::source::{WRONG_PAGES_MAX, in_thread, start};
+use crate::source::WRONG_PAGES_MAX;
 use crate::target::{Shared, refuse};
+use crate::threads::{in_thread, start};
 
 /// What both comparisons came to.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

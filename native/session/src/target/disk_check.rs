@@ -25,8 +25,8 @@ use crate::completion::{Answer, lock};
 use crate::failure::{Failure, FailureCode};
 use crate::frames::{FrameReader, send_now};
 use crate::image_check::{Exactness, be_nice, thread_cpu_time};
-use crate::source::in_thread;
 use crate::target::{DiskEndpoint, Shared, TargetSession, refuse};
+use crate::threads::in_thread;
 use crate::vmm_image::{block_count, open_image};
 
 /// Wrong blocks that are fetched, 64 MiB: where more are wrong the copy as a whole is.

@@ -26,9 +26,9 @@ use crate::completion::lock;
 use crate::failure::{Failure, FailureCode};
 use crate::frames::{FrameReader, send_now};
 use crate::page_bits::{PageBits, pages_of_chunk};
-use crate::source::start;
 use crate::target::journal::{Journal, JournalKey};
 use crate::target::{MemoryRecord, Shared, check, premap, refuse};
+use crate::threads::start;
 
 /// How often a fault server without faults looks whether it is still needed.
 const LOOK_EVERY: Duration = Duration::from_millis(50);

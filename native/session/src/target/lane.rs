@@ -16,6 +16,7 @@ use crate::image_check::contributions_of;
 use crate::page_bits::{PageBits, pages_of_chunk};
 use crate::take_ordinary_priority;
 use crate::target::{LaneState, Shared, faults, refuse};
+use crate::threads::beside;
 
 /// An acknowledgement goes back after this much, so that windows and rates follow the link.
 const APPLIED_BYTES_MAX: usize = 256 * 1024;
@@ -84,6 +85,13 @@ impl Receiver<'_> {
             let answer_now = match frame {
                 Frame::Recall | Frame::RecallShort if !state.last => {
                     self.tell_held(state, &mut writer, sequence, frame == Frame::RecallShort)?;
+                    true
+                }
+                Frame::RecallFilled { filler_bytes } if !state.last => {
+                    let tell = || self.tell_held(state, &mut writer, sequence, true);
+                    let drop_filler = || frames.drop_filler(filler_bytes);
+                    let (told, dropped) = beside("filler", tell, drop_filler)?;
+                    told.and(dropped.map_err(Failure::from))?;
                     true
                 }
                 _ if !state.filled => {

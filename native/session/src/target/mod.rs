@@ -38,7 +38,7 @@ use crate::host_pages::{HostPages, PageGroup};
 use crate::image_check::{Exactness, LaneTable};
 use crate::page_bits::{PageBits, pages_of_chunk};
 use crate::planted::{Planted, PlantedFaults};
-use crate::source::{in_thread, start};
+use crate::threads::{in_thread, start};
 use crate::tunnel::TunnelFigures;
 use crate::wire::Wire;
 use check::CheckState;

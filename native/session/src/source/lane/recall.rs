@@ -3,17 +3,18 @@
 
 use std::time::Instant;
 
-use novacron_core::digest::{beginning, known_beginning};
-use novacron_core::frame::Frame;
+use novacron_core::digest::{SHORT_BYTES, beginning, known_beginning};
+use novacron_core::frame::{FILLER_BYTES_MAX, Frame};
 use novacron_core::pages::{PageSet, lane_of_chunk};
 use novacron_core::{CHUNK_PAGES, PAGE_BYTES};
-use novacron_transport::{LaneError, LaneWriter};
+use novacron_transport::{LaneControl, LaneError, LaneWriter, PathKind};
 
 use crate::OPEN_WAIT_MAX;
 use crate::failure::{Failure, FailureCode};
 use crate::frames::{FrameReader, send_now};
 use crate::page_bits::pages_of_chunk;
 use crate::source::lane::{LaneSender, Stop};
+use crate::threads::beside;
 
 impl LaneSender {
     /// Asks the target what it holds of a predecessor of this session. Each of those pages is
@@ -22,10 +23,48 @@ impl LaneSender {
         &mut self,
         writer: &mut LaneWriter,
         frames: &mut FrameReader,
+        control: &LaneControl,
     ) -> Result<(), Stop> {
         let sequence = self.sequence + 1;
-        let is_short = self.shared.target_knows().short_lists;
-        send_now(writer, sequence, if is_short { Frame::RecallShort } else { Frame::Recall })?;
+        let filler_bytes = self.filler_bytes(control.path_kind());
+        let question = match self.shared.target_knows().short_lists {
+            true if filler_bytes > 0 => Frame::RecallFilled { filler_bytes },
+            true => Frame::RecallShort,
+            false => Frame::Recall,
+        };
+        send_now(writer, sequence, question)?;
+        self.shared.pacer.spend(filler_bytes.into());
+        let filler = vec![0; filler_bytes as usize];
+        let fill = || writer.write_all(&filler).and_then(|()| writer.flush());
+        let read_list = || {
+            // A target that does not answer may not read either.
+            self.read_list(frames).inspect_err(|_| control.shutdown())
+        };
+        match beside("filler", read_list, fill) {
+            Ok((listed, filled)) => listed.and(filled.map_err(Stop::from))?,
+            Err(failure) => {
+                self.shared.fail(failure);
+                return Err(Stop::Ended);
+            }
+        }
+        self.sequence = sequence;
+        self.noted = sequence;
+        self.compares = true;
+        Ok(())
+    }
+
+    /// As long as the list may be, so that it takes as many round trips; none where the path would
+    /// not stay opened up.
+    fn filler_bytes(&self, path: PathKind) -> u32 {
+        let knows = self.shared.target_knows();
+        if !(knows.short_lists && knows.list_filler && path == PathKind::LongWithBbr) {
+            return 0;
+        }
+        let list_bytes = self.own_chunks().count() * CHUNK_PAGES * SHORT_BYTES;
+        list_bytes.min(FILLER_BYTES_MAX as usize) as u32
+    }
+
+    fn read_list(&mut self, frames: &mut FrameReader) -> Result<(), Stop> {
         loop {
             frames.wait_until(Instant::now() + OPEN_WAIT_MAX);
             let refused = match frames.next() {
@@ -39,7 +78,7 @@ impl LaneSender {
                     self.adopt(chunk as usize, pages.iter().zip(values));
                     continue;
                 }
-                Ok((_, Frame::ListEnd)) => break,
+                Ok((_, Frame::ListEnd)) => return Ok(()),
                 Ok((_, Frame::Refused { reason })) => self.shared.refusal(reason),
                 Ok(_) => Failure::new(FailureCode::LinkRefused, "a list that can't be"),
                 Err(_) => return Err(Stop::Broken(LaneError::Truncated)),
@@ -47,10 +86,6 @@ impl LaneSender {
             self.shared.fail(refused);
             return Err(Stop::Ended);
         }
-        self.sequence = sequence;
-        self.noted = sequence;
-        self.compares = true;
-        Ok(())
     }
 
     fn is_own(&self, chunk: u64) -> bool {

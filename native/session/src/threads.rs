@@ -1,5 +1,6 @@
 //! Threads of a session: each has a name, and none that can't be had is missed in silence.
 
+use std::io;
 use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
 
@@ -10,10 +11,11 @@ pub(crate) fn start(
     name: &str,
     body: impl FnOnce() + Send + 'static,
 ) -> Result<JoinHandle<()>, Failure> {
-    thread::Builder::new()
-        .name(name.to_owned())
-        .spawn(body)
-        .map_err(|error| Failure::new(FailureCode::EngineFailed, format!("no thread: {error}")))
+    thread::Builder::new().name(name.to_owned()).spawn(body).map_err(|error| no_thread(&error))
+}
+
+fn no_thread(error: &io::Error) -> Failure {
+    Failure::new(FailureCode::EngineFailed, format!("no thread: {error}"))
 }
 
 /// Runs `work` in a thread of its own and tells `done` how it ended, also when there is no thread.
@@ -33,4 +35,17 @@ pub(crate) fn in_thread<T>(
     if let Err(failure) = started && let Some(done) = lock(&done).take() {
         done(Err(failure));
     }
+}
+
+/// Does two things at once and answers when both are done; `other` gets the thread `name`.
+pub(crate) fn beside<Own, Other: Send>(
+    name: &str,
+    own: impl FnOnce() -> Own,
+    other: impl FnOnce() -> Other + Send,
+) -> Result<(Own, Other), Failure> {
+    thread::scope(|scope| {
+        let other = thread::Builder::new().name(name.to_owned()).spawn_scoped(scope, other);
+        let other = other.map_err(|error| no_thread(&error))?;
+        Ok((own(), other.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))))
+    })
 }
