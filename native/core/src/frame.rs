@@ -407,6 +407,12 @@ fn put_header(out: &mut Vec<u8>, kind: u8, body_bytes: usize, sequence: u64) {
     out.extend_from_slice(&sequence.to_le_bytes());
 }
 
+/// Writes a frame whose body is at hand.
+fn put_body(out: &mut Vec<u8>, kind: u8, sequence: u64, body: &[u8]) {
+    put_header(out, kind, body.len(), sequence);
+    out.extend_from_slice(body);
+}
+
 /// Writes a frame of a chunk's number and bytes about it.
 fn put_chunk(out: &mut Vec<u8>, kind: u8, sequence: u64, (chunk, bytes): (u64, &[u8])) {
     put_header(out, kind, 8 + bytes.len(), sequence);
@@ -446,25 +452,13 @@ impl Frame<'_> {
                 out.extend_from_slice(&held.to_bytes());
                 out.extend_from_slice(bytes);
             }
-            Frame::RoundEnd { round } => {
-                put_header(out, ROUND_END, 4, sequence);
-                out.extend_from_slice(&round.to_le_bytes());
-            }
+            Frame::RoundEnd { round } => put_body(out, ROUND_END, sequence, &round.to_le_bytes()),
             Frame::Missing { chunk, pages } => {
                 put_chunk(out, MISSING, sequence, (chunk, &pages.to_bytes()));
             }
-            Frame::Final { digest } => {
-                put_header(out, FINAL, 16, sequence);
-                out.extend_from_slice(&digest.to_le_bytes());
-            }
-            Frame::Whole { digest } => {
-                put_header(out, WHOLE, 16, sequence);
-                out.extend_from_slice(&digest.to_le_bytes());
-            }
-            Frame::Resume { key } => {
-                put_header(out, RESUME, 16, sequence);
-                out.extend_from_slice(&key.0);
-            }
+            Frame::Final { digest } => put_body(out, FINAL, sequence, &digest.to_le_bytes()),
+            Frame::Whole { digest } => put_body(out, WHOLE, sequence, &digest.to_le_bytes()),
+            Frame::Resume { key } => put_body(out, RESUME, sequence, &key.0),
             Frame::Applied => put_header(out, APPLIED, 0, sequence),
             Frame::Fault { page } => put_chunk(out, FAULT, sequence, (page, &[])),
             Frame::Listed { chunk, listed, open } => {
@@ -480,17 +474,13 @@ impl Frame<'_> {
             Frame::Recall => put_header(out, RECALL, 0, sequence),
             Frame::RecallShort => put_header(out, RECALL_SHORT, 0, sequence),
             Frame::RecallFilled { filler_bytes } => {
-                put_header(out, RECALL_FILLED, 4, sequence);
-                out.extend_from_slice(&filler_bytes.to_le_bytes());
+                put_body(out, RECALL_FILLED, sequence, &filler_bytes.to_le_bytes());
             }
             Frame::Held { chunk, values } => put_chunk(out, HELD, sequence, (chunk, values)),
             Frame::Windows { chunk, windows } => {
                 put_chunk(out, WINDOWS, sequence, (chunk, windows));
             }
-            Frame::Endpoint { address } => {
-                put_header(out, ENDPOINT, address.len(), sequence);
-                out.extend_from_slice(address);
-            }
+            Frame::Endpoint { address } => put_body(out, ENDPOINT, sequence, address),
             Frame::Offered { chunk, pages, digests } => {
                 put_digests(out, OFFERED, sequence, (chunk, pages, digests));
             }

@@ -146,8 +146,7 @@ export class SourceMove {
       this.#rouse();
     });
     this.#link = link;
-    // The copy does not wait for it: it is needed for the figures of the hand-over.
-    void link.compareClocks().then((clock) => { this.#clock = clock; });
+    void link.compareClocks().then((clock) => { this.#clock = clock; }); // For figures only.
     await this.#options.session.connect();
     this.#connectedMs = this.#options.world.nowMs();
   }

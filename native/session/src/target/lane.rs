@@ -119,15 +119,7 @@ impl Receiver<'_> {
                     since >= APPLIED_FRAMES_MAX
                 }
                 Frame::Final { digest } if !state.last => {
-                    if digest != state.table.sum() {
-                        // The failure that follows says the same to whoever waits here.
-                        let reason = Refusal::Digest;
-                        let _ = send_now(&mut writer, sequence, Frame::Refused { reason });
-                        let detail = "a lane's sums differ";
-                        return Err(Failure::new(FailureCode::MigrationDigest, detail));
-                    }
-                    state.last = true;
-                    self.shared.lane_is_final(digest)?;
+                    self.take_final(state, &mut writer, sequence, digest)?;
                     true
                 }
                 // The mover before this one had applied it, its answer was lost with it.
@@ -140,6 +132,25 @@ impl Receiver<'_> {
                 (bytes, since) = (0, 0);
             }
         }
+    }
+
+    /// Ends the copy on this lane, if it holds what the source has sent.
+    fn take_final(
+        &self,
+        state: &mut LaneState,
+        writer: &mut LaneWriter,
+        sequence: u64,
+        digest: u128,
+    ) -> Result<(), Failure> {
+        if digest != state.table.sum() {
+            // The failure that follows says the same to whoever waits here.
+            let reason = Refusal::Digest;
+            let _ = send_now(writer, sequence, Frame::Refused { reason });
+            let detail = "a lane's sums differ";
+            return Err(Failure::new(FailureCode::MigrationDigest, detail));
+        }
+        state.last = true;
+        self.shared.lane_is_final(digest)
     }
 
     /// What this lane holds, for a source that did not send it itself. Of memory that a target
