@@ -167,13 +167,6 @@ fn the_vmm_has_no_rights_and_a_session_of_its_own() {
         assert_eq!(u64::from_str_radix(&field(set), 16), Ok(0), "{set}");
     }
     assert_eq!(field("PPid"), guard["guardPid"].to_string());
-    // Its loader may still have a library open.
-    let began = Instant::now();
-    let mut fds = descriptors(pid);
-    while fds.iter().any(|(_, path)| path.contains(".so")) && began.elapsed() < PATIENCE {
-        thread::sleep(Duration::from_millis(5));
-        fds = descriptors(pid);
-    }
     let log = vm.directory.join("vmm.log").display().to_string();
     let device = guard["userfaultfdDeviceFd"].as_i64().expect("a number") as i32;
     let expected = [
@@ -182,6 +175,13 @@ fn the_vmm_has_no_rights_and_a_session_of_its_own() {
         (2, log),
         (device, "/dev/userfaultfd".to_owned()),
     ];
+    // A program that has just begun may still have a library or its locale open.
+    let began = Instant::now();
+    let mut fds = descriptors(pid);
+    while fds != expected && began.elapsed() < PATIENCE {
+        thread::sleep(Duration::from_millis(5));
+        fds = descriptors(pid);
+    }
     assert_eq!(fds, expected);
     let session = |pid: &Value| {
         // SAFETY: plain number.
