@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import type { HeardRoom } from '../contracts/host-room.ts';
+import type { HeardRoom } from '../contracts/host-capacity.ts';
 import { hostName } from '../contracts/identity.ts';
 import type { HostView, Ledger } from '../contracts/ownership.ts';
 import { evacuationSteps } from './evacuation-activities.ts';

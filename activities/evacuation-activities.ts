@@ -4,7 +4,7 @@
  */
 import { CodedError, readFailure } from '../contracts/failures.ts';
 import type { EvacuationActivities, SurveyedVm } from '../contracts/evacuation.ts';
-import type { Hearsay } from '../contracts/hear-hosts.ts';
+import type { Hearsay } from '../contracts/gossip-view.ts';
 import type { HostName, MigrationId } from '../contracts/identity.ts';
 import type { SessionCommand } from '../contracts/migration.ts';
 import type { HostView, Ledger, VmEntry } from '../contracts/ownership.ts';

@@ -3,11 +3,11 @@
  * failures around them. Decides nothing about VMs.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { HearsayActivities } from '../contracts/hear-hosts.ts';
+import type { HearsayActivities } from '../contracts/gossip-view.ts';
 import type {
   HostActivities, SessionOutcome, SessionProgress, StepInput,
 } from '../contracts/migration.ts';
-import type { PlanHostActivities } from '../contracts/move-plan.ts';
+import type { PlanHostActivities } from '../contracts/migration/plan.ts';
 import type { LifecycleHostActivities } from '../contracts/vm-lifecycle.ts';
 import { codedActivities, withHeartbeat } from './coded-activity.ts';
 import type { HostOperations, OperationCall } from './host-operations.ts';

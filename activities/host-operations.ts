@@ -18,14 +18,14 @@
  * 5. Failures are CodedError of the closed list; `retryable` there decides whether the same step is
  *    called again.
  */
-import type { CheckProgress } from '../contracts/exactness.ts';
-import type { HeardHost } from '../contracts/host-room.ts';
+import type { CheckProgress } from '../contracts/migration/verification.ts';
+import type { HeardHost } from '../contracts/host-capacity.ts';
 import type {
   HostActivities, SessionCommand, SessionOutcome, SessionProgress, StepInput,
   MigrationPolicy,
 } from '../contracts/migration.ts';
-import type { TargetEndpoint } from '../contracts/transport.ts';
-import type { PlanHostActivities } from '../contracts/move-plan.ts';
+import type { TargetEndpoint } from '../contracts/migration/transport.ts';
+import type { PlanHostActivities } from '../contracts/migration/plan.ts';
 import type { LifecycleHostActivities } from '../contracts/vm-lifecycle.ts';
 
 /** One call of an operation. */

@@ -5,8 +5,8 @@
 import { siteEpochOf } from '../contracts/epoch.ts';
 import type { SiteName } from '../contracts/identity.ts';
 import type { SiteTenure, VmEntry } from '../contracts/ownership.ts';
-import type { RecoveryRow, ReprotectionActivities } from '../contracts/reprotection.ts';
-import type { SiteEntry } from '../contracts/site-ownership.ts';
+import type { RecoveryRow, ReprotectionActivities } from '../contracts/sites/reprotection.ts';
+import type { SiteEntry } from '../contracts/sites/ownership.ts';
 import type { FailoverParties } from './failover-activities.ts';
 import { LedgerSteps } from './ledger-steps.ts';
 

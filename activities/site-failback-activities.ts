@@ -2,7 +2,7 @@
 import { CodedError } from '../contracts/failures.ts';
 import { parseSiteVm } from '../contracts/identity.ts';
 import type { VmEntry } from '../contracts/ownership.ts';
-import type { SiteFailbackActivities } from '../contracts/site-failback.ts';
+import type { SiteFailbackActivities } from '../contracts/sites/failback.ts';
 import type { FailoverParties } from './failover-activities.ts';
 import { LedgerSteps } from './ledger-steps.ts';
 

@@ -7,7 +7,7 @@ import { CodedError } from '../contracts/failures.ts';
 import { siteVm } from '../contracts/identity.ts';
 import type { SiteName, SiteVm, VmName } from '../contracts/identity.ts';
 import type { SiteTenure } from '../contracts/ownership.ts';
-import type { OwnSite, SiteEntry, SiteEvent } from '../contracts/site-ownership.ts';
+import type { OwnSite, SiteEntry, SiteEvent } from '../contracts/sites/ownership.ts';
 
 /** Recovery sites that are chosen for a VM; people may name more. */
 const recoveryCount = 2;

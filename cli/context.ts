@@ -11,8 +11,8 @@ import type {
   HostName, MigrationId, RequestId, SiteName, VmName,
 } from '../contracts/identity.ts';
 import { parseBytes } from '../contracts/units.ts';
-import type { Backend } from './backend.ts';
-import type { ConfigPlaces } from './operator-config.ts';
+import type { Backend } from '../client/backend.ts';
+import type { ConfigPlaces } from '../client/operator-config.ts';
 import type { CommandResult, TextSink } from './output.ts';
 
 /** Everything outside the command line; tests hand in their own. */

@@ -6,7 +6,7 @@ import type { EvacuationOutcome } from '../contracts/evacuation.ts';
 import type { FailureCode } from '../contracts/failures.ts';
 import type { HostFailoverOutcome } from '../contracts/host-failover.ts';
 import type { MigrationOutcome } from '../contracts/migration.ts';
-import type { MovePlan } from '../contracts/move-plan.ts';
+import type { MovePlan } from '../contracts/migration/plan.ts';
 
 export const exitCodes = {
   ok: 0,

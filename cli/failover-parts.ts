@@ -1,6 +1,6 @@
 /** How people read what a failover took: pure. */
 import type { FailoverParts } from '../contracts/vm-lifecycle.ts';
-import { formatMillis } from './progress.ts';
+import { formatMillis } from '../contracts/units.ts';
 
 export const failoverPartsText = (
   { detectMs, decideMs, startMs, totalMs }: FailoverParts,

@@ -9,10 +9,10 @@ import { text } from 'node:stream/consumers';
 import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { CodedError } from '../contracts/failures.ts';
-import { attachConsole } from '../payloads/host-socket.ts';
-import type { Backend } from './backend.ts';
+import { attachConsole } from '../client/host-socket.ts';
+import type { Backend } from '../client/backend.ts';
 import type { World } from './context.ts';
-import type { ConfigPlaces } from './operator-config.ts';
+import type { ConfigPlaces } from '../client/operator-config.ts';
 import { runCommandLine } from './program.ts';
 
 const projectDirectory = fileURLToPath(new URL('..', import.meta.url));
@@ -59,7 +59,7 @@ async function joinConsole(
 /** Temporal's client takes half a second to load: only commands that need it wait for that. */
 function lazyBackend(places: ConfigPlaces): Backend {
   let real: Promise<Backend> | null = null;
-  const get = (): Promise<Backend> => real ??= import('./connected-backend.ts')
+  const get = (): Promise<Backend> => real ??= import('../client/connected-backend.ts')
     .then(({ connectedBackend }) => connectedBackend(places));
   return {
     config: async () => (await get()).config(),

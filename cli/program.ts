@@ -19,10 +19,10 @@ import { addRebalanceCommand } from './commands/rebalance.ts';
 import { addSiteCommands } from './commands/site.ts';
 import { addVmCommands } from './commands/vm.ts';
 import { addWhyCommand } from './commands/why.ts';
-import type { Backend } from './backend.ts';
+import type { Backend } from '../client/backend.ts';
 import type { Context, World } from './context.ts';
 import { exitCodeOfFailure, exitCodes } from './exit-codes.ts';
-import { failureOfError } from './failure-of-error.ts';
+import { failureOfError } from '../client/failure-of-error.ts';
 import { failureLines, printable, printResult } from './output.ts';
 import type { CommandResult } from './output.ts';
 

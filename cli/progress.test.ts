@@ -3,7 +3,8 @@ import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import type { MigrationPhase, MigrationStatus, SessionProgress } from '../contracts/migration.ts';
 import { defaultPolicy } from '../contracts/migration.ts';
-import { copyPercent, formatMillis, laterProgress, nextView, progressLine } from './progress.ts';
+import { formatMillis } from '../contracts/units.ts';
+import { copyPercent, laterProgress, nextView, progressLine } from './progress.ts';
 import type { ProgressView } from './progress.ts';
 
 const phases: readonly MigrationPhase[] = ['preflight', 'reserve', 'prepare-target', 'copy-disk',

@@ -2,19 +2,19 @@
  * What a person sees of a running move: pure. Figures that would run backwards are held; the rest
  * is shown as it is reported. How often it is asked is decided by `watch.ts`.
  */
-import type { StreamReport } from '../contracts/engine.ts';
-import type { CheckProgress } from '../contracts/exactness.ts';
-import { formatConnections } from '../contracts/link-connections.ts';
-import type { LinkConnections } from '../contracts/link-connections.ts';
+import type { StreamReport } from '../contracts/migration/engine.ts';
+import type { CheckProgress } from '../contracts/migration/verification.ts';
+import { formatConnections } from '../contracts/migration/link-connections.ts';
+import type { LinkConnections } from '../contracts/migration/link-connections.ts';
 import type { MigrationPhase, MigrationStatus, MoveSize, SessionProgress,
 } from '../contracts/migration.ts';
-import type { PageEncoding } from '../contracts/page-encoding.ts';
-import type { PathReport } from '../contracts/path-mode.ts';
-import type { MoveOutlook } from '../contracts/prediction.ts';
-import type { RdmaReport } from '../contracts/rdma.ts';
-import type { TransportReport } from '../contracts/transport.ts';
-import type { TornHandOvers } from '../contracts/torn-hand-over.ts';
-import { formatBytes } from '../contracts/units.ts';
+import type { PageEncoding } from '../contracts/migration/compression.ts';
+import type { PathReport } from '../contracts/migration/path-mode.ts';
+import type { MoveOutlook } from '../contracts/migration/prediction.ts';
+import type { RdmaReport } from '../contracts/migration/rdma.ts';
+import type { TransportReport } from '../contracts/migration/transport.ts';
+import type { TornHandOvers } from '../contracts/migration/interrupted-switchover.ts';
+import { formatBytes, formatMillis } from '../contracts/units.ts';
 
 /** One picture of a move. */
 export interface ProgressView {
@@ -138,16 +138,6 @@ export function nextView(
     check: status.phase === 'verify' ? check : null,
     torn,
   };
-}
-
-/** "850 ms", "12.3 s", "4 min 05 s", "2 h 03 min". */
-export function formatMillis(value: number): string {
-  if (value < 1_000) return `${value < 10 ? Math.round(value * 10) / 10 : Math.round(value)} ms`;
-  if (value < 59_950) return `${(value / 1_000).toFixed(1)} s`;
-  const seconds = Math.round(value / 1_000);
-  const two = (count: number): string => String(count).padStart(2, '0');
-  if (seconds < 3_600) return `${Math.floor(seconds / 60)} min ${two(seconds % 60)} s`;
-  return `${Math.floor(seconds / 3_600)} h ${two(Math.floor((seconds % 3_600) / 60))} min`;
 }
 
 const barWidth = 24;

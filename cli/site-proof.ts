@@ -1,5 +1,5 @@
 /** What an answer of the group of sites says of a VM, for `owner` and `site check`. */
-import type { SiteOutcome, SiteVerdict } from '../contracts/site-ownership.ts';
+import type { SiteOutcome, SiteVerdict } from '../contracts/sites/ownership.ts';
 
 export interface SiteProof {
   /** As sites speak of it. */

@@ -1,20 +1,19 @@
 /** The closing summary of a move, for people and scripts: pure. */
 import { epochText } from '../contracts/epoch.ts';
-import { formatStream } from '../contracts/engine.ts';
-import type { ExactnessReport } from '../contracts/exactness.ts';
-import { formatConnections } from '../contracts/link-connections.ts';
+import { formatStream } from '../contracts/migration/engine.ts';
+import type { ExactnessReport } from '../contracts/migration/verification.ts';
+import { formatConnections } from '../contracts/migration/link-connections.ts';
 import type { MigrationOutcome, TransferFigures } from '../contracts/migration.ts';
-import { formatEncoding } from '../contracts/page-encoding.ts';
-import { formatPath } from '../contracts/path-mode.ts';
-import { formatPostCopy } from '../contracts/post-copy.ts';
-import { formatRdma } from '../contracts/rdma.ts';
-import { formatTransport } from '../contracts/transport.ts';
-import { tornSentence } from '../contracts/torn-hand-over.ts';
-import { formatBytes } from '../contracts/units.ts';
-import { whereItRuns } from '../contracts/whereabouts.ts';
+import { formatEncoding } from '../contracts/migration/compression.ts';
+import { formatPath } from '../contracts/migration/path-mode.ts';
+import { formatPostCopy } from '../contracts/migration/post-copy.ts';
+import { formatRdma } from '../contracts/migration/rdma.ts';
+import { formatTransport } from '../contracts/migration/transport.ts';
+import { tornSentence } from '../contracts/migration/interrupted-switchover.ts';
+import { formatBytes, formatMillis } from '../contracts/units.ts';
+import { whereItRuns } from '../contracts/migration/vm-location.ts';
 import { exitCodeOfOutcome } from './exit-codes.ts';
 import type { CommandResult } from './output.ts';
-import { formatMillis } from './progress.ts';
 
 /** Sums of measured floats may differ from their total by this much, ms. */
 const sumToleranceMs = 0.01;

@@ -3,11 +3,12 @@ import type { EvacuationOutcome, EvacuationRow } from '../contracts/evacuation.t
 import { CodedError } from '../contracts/failures.ts';
 import { evacuationId } from '../contracts/identity.ts';
 import type { HostName } from '../contracts/identity.ts';
-import type { EvacuationView } from '../payloads/evacuation-client.ts';
-import type { Workflows } from './backend.ts';
+import { formatMillis } from '../contracts/units.ts';
+import type { EvacuationView } from '../client/temporal/evacuation.ts';
+import type { Workflows } from '../client/backend.ts';
 import { printable } from './output.ts';
 import type { TextSink } from './output.ts';
-import { formatMillis, percentBar } from './progress.ts';
+import { percentBar } from './progress.ts';
 import { plainLineEveryMs, silenceSince } from './watch.ts';
 import type { WatchClock } from './watch.ts';
 

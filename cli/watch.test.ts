@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest';
 import { defaultPolicy } from '../contracts/migration.ts';
 import type { MigrationOutcome, MigrationPhase, MigrationStatus } from '../contracts/migration.ts';
 import type { MigrationId } from '../contracts/identity.ts';
-import type { Workflows } from './backend.ts';
+import type { Workflows } from '../client/backend.ts';
 import { ProgressDisplay, watchMove } from './watch.ts';
 
 const statusOf = (phase: MigrationPhase, percent: number) => ({ version: 1, phase, vm: 'db',

@@ -6,11 +6,11 @@ import { CodedError } from '../contracts/failures.ts';
 import type { FailureCode } from '../contracts/failures.ts';
 import type { MigrationId } from '../contracts/identity.ts';
 import type { MigrationOutcome } from '../contracts/migration.ts';
-import type { MoveView, Workflows } from './backend.ts';
-import { failureOfError } from './failure-of-error.ts';
+import type { MoveView, Workflows } from '../client/backend.ts';
+import { failureOfError } from '../client/failure-of-error.ts';
 import type { TextSink } from './output.ts';
 import { printable } from './output.ts';
-import { adviceLines, outlookAdvice, type OutlookAdvice } from './outlook.ts';
+import { adviceLines, outlookAdvice, type OutlookAdvice } from '../client/convergence-advice.ts';
 import { nextView, progressLine } from './progress.ts';
 import type { ProgressView } from './progress.ts';
 

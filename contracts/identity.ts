@@ -127,11 +127,6 @@ export const reprotectionId = (vm: VmName): string => `reprotect/${vm}`;
 export const controlTaskQueue = 'control';
 /** Task queue that only the runner of this host polls. */
 export const hostTaskQueue = (host: HostName): string => `host-${host}`;
-/** Inverse of `hostTaskQueue`; null when the queue is not a host's. */
-export function hostOfTaskQueue(queue: string): HostName | null {
-  const name = queue.startsWith('host-') ? queue.slice('host-'.length) : '';
-  return isHostName(name) ? name : null;
-}
 
 /** Roles that a certificate can carry; the ledger checks them against its table. */
 export type Role =

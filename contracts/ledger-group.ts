@@ -2,7 +2,7 @@
 import type { VmName } from './identity.ts';
 import type { LedgerBackup } from './ledger-backup.ts';
 import type { VmEntry } from './ownership.ts';
-import type { SiteOutcome } from './site-ownership.ts';
+import type { SiteOutcome } from './sites/ownership.ts';
 
 export interface LedgerMemberView {
   /** Never given to another machine, nor to the same one without its stateDir. */

@@ -1,19 +1,19 @@
 /** The contract of the workflow family `migrateVm`, in five blocks. */
-import type { CarriageReport } from './carriage.ts';
-import type { Engine } from './engine.ts';
-import { defaultExactness } from './exactness.ts';
-import type { DamageChoice, ExactnessMode, ExactnessReport } from './exactness.ts';
+import type { CarriageReport } from './migration/transfer-report.ts';
+import type { Engine } from './migration/engine.ts';
+import { defaultExactness } from './migration/verification.ts';
+import type { DamageChoice, ExactnessMode, ExactnessReport } from './migration/verification.ts';
 import type { FailureReport } from './failures.ts';
-import type { FarTarget } from './far-target.ts';
+import type { FarTarget } from './migration/remote-target.ts';
 import type { HostName, Incarnation, MigrationId, RequestId, VmName } from './identity.ts';
 import type { TransferRecord } from './ownership.ts';
-import type { PathPolicy } from './path-mode.ts';
-import type { PostCopyFigures, PostCopyStalls } from './post-copy.ts';
-import type { MoveOutlook, MovePrediction } from './prediction.ts';
+import type { PathPolicy } from './migration/path-mode.ts';
+import type { PostCopyFigures, PostCopyStalls } from './migration/post-copy.ts';
+import type { MoveOutlook, MovePrediction } from './migration/prediction.ts';
 import type { RunningVm, VmRunState } from './runner.ts';
-import type { CarriedMove, TornHandOvers } from './torn-hand-over.ts';
-import type { TargetEndpoint, Transport } from './transport.ts';
-import type { OpenMigration, VmWhereabouts } from './whereabouts.ts';
+import type { CarriedMove, TornHandOvers } from './migration/interrupted-switchover.ts';
+import type { TargetEndpoint, Transport } from './migration/transport.ts';
+import type { OpenMigration, VmWhereabouts } from './migration/vm-location.ts';
 
 // ---- 1. names -------------------------------------------------------------------------------
 // Workflow id: identity.migrationId(vm, request); inverse: identity.parseMigrationId.

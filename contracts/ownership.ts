@@ -2,7 +2,7 @@
  * Ownership of VMs: the ledger's entry, the events that change it, and the records that hosts sign.
  * The rules are those of docs/ownership.md (model-checked); this file only gives them names.
  */
-import type { FarTarget } from './far-target.ts';
+import type { FarTarget } from './migration/remote-target.ts';
 import type {
   HostName, Identity, Incarnation, MigrationId, SiteVm, VmName,
 } from './identity.ts';

@@ -4,9 +4,9 @@
  * the last word. Used by the evacuation of a host and by `novacron rebalance --plan`.
  */
 import type { FailureCode } from './failures.ts';
-import { newsOf } from './hear-hosts.ts';
-import type { Hearsay } from './hear-hosts.ts';
-import { newsAgeMsMax } from './host-room.ts';
+import { newsOf } from './gossip-view.ts';
+import type { Hearsay } from './gossip-view.ts';
+import { newsAgeMsMax } from './host-capacity.ts';
 import { localDisks } from './runner.ts';
 import type { HostName, VmName } from './identity.ts';
 import { limits, timing } from './limits.ts';

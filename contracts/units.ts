@@ -60,3 +60,13 @@ export function formatBytes(value: Bytes): string {
   }
   return `${index === 0 ? rest : Number(rest.toPrecision(3))} ${units[index]}`;
 }
+
+/** "850 ms", "12.3 s", "4 min 05 s", "2 h 03 min". */
+export function formatMillis(value: number): string {
+  if (value < 1_000) return `${value < 10 ? Math.round(value * 10) / 10 : Math.round(value)} ms`;
+  if (value < 59_950) return `${(value / 1_000).toFixed(1)} s`;
+  const seconds = Math.round(value / 1_000);
+  const two = (count: number): string => String(count).padStart(2, '0');
+  if (seconds < 3_600) return `${Math.floor(seconds / 60)} min ${two(seconds % 60)} s`;
+  return `${Math.floor(seconds / 3_600)} h ${two(Math.floor((seconds % 3_600) / 60))} min`;
+}

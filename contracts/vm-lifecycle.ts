@@ -2,7 +2,7 @@
  * The contract of the workflows `createVm`, `deleteVm`, `startVm`, `stopVm`, `resolveVm` and
  * `failoverVm`, in five blocks.
  */
-import type { DamageChoice } from './exactness.ts';
+import type { DamageChoice } from './migration/verification.ts';
 import type { FailureReport } from './failures.ts';
 import type { HostName, Incarnation, RequestId, SiteName, VmName } from './identity.ts';
 import type { VmRunState, VmSpec } from './runner.ts';

@@ -4,8 +4,8 @@
  */
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
-import type { TlsMaterial } from '../payloads/certificates.ts';
-import type { Endpoint } from './doors.ts';
+import type { TlsMaterial } from '../lib/pki/certificates.ts';
+import type { Endpoint } from './port-forwards.ts';
 import { projectRoot } from './guest-image.ts';
 import type { Lab } from './lab.ts';
 import type { NetworkPlan } from './network/plan.ts';

@@ -7,7 +7,7 @@ import { existsSync, mkdirSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { CodedError } from '../contracts/failures.ts';
 import type { DiskSpec, SharedVolume } from '../contracts/runner.ts';
-import type { TlsMaterial } from '../payloads/certificates.ts';
+import type { TlsMaterial } from '../lib/pki/certificates.ts';
 import { projectRoot } from './guest-image.ts';
 import type { Lab } from './lab.ts';
 import { storageAddress } from './network/plan.ts';

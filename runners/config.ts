@@ -9,8 +9,8 @@ import { z } from 'zod';
 import { CodedError } from '../contracts/failures.ts';
 import { isHostName, isSiteName } from '../contracts/identity.ts';
 import { limits, timing } from '../contracts/limits.ts';
-import { rdmaChoices } from '../contracts/rdma.ts';
-import { temporalTarget } from '../payloads/temporal-connection.ts';
+import { rdmaChoices } from '../contracts/migration/rdma.ts';
+import { temporalTarget } from '../client/temporal/connection.ts';
 
 /** A configuration is written by hand or by the lab; more than this is not one. */
 const configBytesMax = 256 * 1024;

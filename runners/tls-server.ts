@@ -7,11 +7,11 @@ import { createServer } from 'node:tls';
 import type { TLSSocket } from 'node:tls';
 import type { Logger } from 'pino';
 import type { Identity } from '../contracts/identity.ts';
-import type { RevocationList } from '../payloads/revocation.ts';
+import type { RevocationList } from '../lib/pki/revocation.ts';
 import {
   authorizePeer, endWhenRevoked, followMaterial, serverTlsOptions,
-} from '../payloads/tls.ts';
-import type { ExpectedPeer, TlsMaterial } from '../payloads/tls.ts';
+} from '../lib/pki/tls.ts';
+import type { ExpectedPeer, TlsMaterial } from '../lib/pki/tls.ts';
 
 /** Hosts and workers keep one connection each; the rest is room for tools and reconnects. */
 const connectionCountMax = 1_024;

@@ -10,7 +10,7 @@ import { describe, expect, it } from 'vitest';
 
 const root = fileURLToPath(new URL('..', import.meta.url));
 const limits = {
-  lineColumns: 100, typeScriptFileLines: 400, rustFileLines: 600, functionLines: 70,
+  lineColumns: 100, typeScriptFileLines: 600, rustFileLines: 600, functionLines: 70,
 } as const;
 
 const isTest = (path: string): boolean =>

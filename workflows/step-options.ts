@@ -9,12 +9,12 @@ import type { HostName } from '../contracts/identity.ts';
 import { controlTaskQueue, hostTaskQueue } from '../contracts/identity.ts';
 import { timing } from '../contracts/limits.ts';
 import type { EvacuationActivities } from '../contracts/evacuation.ts';
-import type { HearsayActivities } from '../contracts/hear-hosts.ts';
+import type { HearsayActivities } from '../contracts/gossip-view.ts';
 import type { HostFailoverActivities } from '../contracts/host-failover.ts';
 import type { ControlActivities, HostActivities, StepInput } from '../contracts/migration.ts';
-import type { PlanHostActivities } from '../contracts/move-plan.ts';
-import type { ReprotectionActivities } from '../contracts/reprotection.ts';
-import type { SiteFailbackActivities } from '../contracts/site-failback.ts';
+import type { PlanHostActivities } from '../contracts/migration/plan.ts';
+import type { ReprotectionActivities } from '../contracts/sites/reprotection.ts';
+import type { SiteFailbackActivities } from '../contracts/sites/failback.ts';
 import type {
   LifecycleControlActivities, LifecycleHostActivities,
 } from '../contracts/vm-lifecycle.ts';

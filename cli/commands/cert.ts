@@ -7,12 +7,12 @@ import type { Command } from 'commander';
 import { CodedError } from '../../contracts/failures.ts';
 import { identityUri } from '../../contracts/identity.ts';
 import { createAuthority, defaultValidDays, issueCertificate, listCertificates, parseIdentityText,
-  rotateCertificate } from '../../payloads/certificates.ts';
-import type { IssuedFiles } from '../../payloads/certificates.ts';
-import { createJoinToken, serveEnrolment } from '../../payloads/enrolment.ts';
-import { createPayloadKeys, rotatePayloadKeys } from '../../payloads/payload-keys.ts';
+  rotateCertificate } from '../../lib/pki/certificates.ts';
+import type { IssuedFiles } from '../../lib/pki/certificates.ts';
+import { createJoinToken, serveEnrolment } from '../../lib/pki/enrolment.ts';
+import { createPayloadKeys, rotatePayloadKeys } from '../../lib/codec/payload-keys.ts';
 import { createRevocationList, openRevocationList, packRevocations, revokeCertificates,
-} from '../../payloads/revocation.ts';
+} from '../../lib/pki/revocation.ts';
 import { readCount, readDurationMs, readEndpoint, readHostName } from '../context.ts';
 import type { Context } from '../context.ts';
 import { exitCodes } from '../exit-codes.ts';

@@ -9,14 +9,14 @@ import { CodedError } from '../../contracts/failures.ts';
 import { evacuationId } from '../../contracts/identity.ts';
 import type { HostName } from '../../contracts/identity.ts';
 import { limits } from '../../contracts/limits.ts';
-import type { EvacuationView } from '../../payloads/evacuation-client.ts';
+import { formatMillis } from '../../contracts/units.ts';
+import type { EvacuationView } from '../../client/temporal/evacuation.ts';
 import {
   listOf, readBandwidth, readCount, readHostName, readRequestId, readVmName,
 } from '../context.ts';
 import type { Context } from '../context.ts';
 import { exitCodeOfHost, exitCodes } from '../exit-codes.ts';
 import type { CommandResult } from '../output.ts';
-import { formatMillis } from '../progress.ts';
 import { evacuationLine, rowText, watchEvacuation } from '../watch-evacuation.ts';
 import { policyOf, withPolicyOptions } from './migrate.ts';
 import type { PolicyOptions } from './migrate.ts';

@@ -3,15 +3,14 @@ import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import { CodedError } from '../../contracts/failures.ts';
 import type { LedgerGroupView, LedgerMemberView } from '../../contracts/ledger-group.ts';
-import { formatBytes } from '../../contracts/units.ts';
-import { assertEmptyFolder, writeBackup } from '../../payloads/ledger-backup.ts';
+import { formatBytes, formatMillis } from '../../contracts/units.ts';
+import { assertEmptyFolder, writeBackup } from '../../client/ledger-backup.ts';
 import { readCount } from '../context.ts';
 import type { Context } from '../context.ts';
 import { exitCodes } from '../exit-codes.ts';
-import { codedOf, ofNewerLedger } from '../failure-of-error.ts';
+import { codedOf, ofNewerLedger } from '../../client/failure-of-error.ts';
 import { table } from '../output.ts';
 import type { CommandResult } from '../output.ts';
-import { formatMillis } from '../progress.ts';
 
 const lookEveryMs = 500;
 /** A member is heard ten times a second; one that is not for so long is worth a word. */

@@ -10,13 +10,13 @@ import type {
   FailoverOutcome, HostFailoverPolicy, HostFailoverRow, OfHost, OfSite, StartOrder,
 } from '../../contracts/host-failover.ts';
 import { limits } from '../../contracts/limits.ts';
+import { formatMillis } from '../../contracts/units.ts';
 import { listOf, readCount, readHostName, readSiteName, readVmName } from '../context.ts';
 import type { Context } from '../context.ts';
 import { exitCodeOfHost, exitCodes } from '../exit-codes.ts';
 import { failoverPartsText } from '../failover-parts.ts';
 import { printable, table } from '../output.ts';
 import type { CommandResult } from '../output.ts';
-import { formatMillis } from '../progress.ts';
 
 interface Options {
   readonly to?: string;

@@ -2,24 +2,23 @@
 import { join, resolve } from 'node:path';
 import type { Command } from 'commander';
 import { CodedError } from '../../contracts/failures.ts';
-import { newsOf } from '../../contracts/hear-hosts.ts';
-import type { HostNews } from '../../contracts/hear-hosts.ts';
+import { newsOf } from '../../contracts/gossip-view.ts';
+import type { HostNews } from '../../contracts/gossip-view.ts';
 import { timing } from '../../contracts/limits.ts';
 import type { HostView, VmEntry } from '../../contracts/ownership.ts';
-import { formatBytes } from '../../contracts/units.ts';
+import { formatBytes, formatMillis } from '../../contracts/units.ts';
 import type { Bytes } from '../../contracts/units.ts';
-import { enrolHost } from '../../payloads/enrolment.ts';
+import { enrolHost } from '../../lib/pki/enrolment.ts';
 import { readHostName } from '../context.ts';
 import type { Context } from '../context.ts';
 import { exitCodes } from '../exit-codes.ts';
-import { hearHosts } from '../hearsay.ts';
-import { formatMillis } from '../progress.ts';
+import { hearHosts } from '../gossip-view.ts';
 import { table } from '../output.ts';
 import type { CommandResult } from '../output.ts';
 import { proposeOne } from '../propose-one.ts';
 import { addEvacuateCommands } from './evacuation.ts';
 import { addHostFailoverCommand } from './host-failover.ts';
-import { waitingVms } from '../vm-state.ts';
+import { waitingVms } from '../../client/vm-state.ts';
 
 const isSilent = ({ silentForMs }: HostView): boolean => silentForMs > timing.hostSilentMsMax;
 const stateOf = (host: HostView, news: HostNews | null): string => [

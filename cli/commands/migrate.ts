@@ -2,16 +2,16 @@
 import { Option } from 'commander';
 import type { Command } from 'commander';
 import { CodedError } from '../../contracts/failures.ts';
-import { engines, type Engine } from '../../contracts/engine.ts';
-import { defaultExactness, exactnessModes } from '../../contracts/exactness.ts';
-import type { ExactnessMode } from '../../contracts/exactness.ts';
+import { engines, type Engine } from '../../contracts/migration/engine.ts';
+import { defaultExactness, exactnessModes } from '../../contracts/migration/verification.ts';
+import type { ExactnessMode } from '../../contracts/migration/verification.ts';
 import { limits } from '../../contracts/limits.ts';
 import { defaultPolicy } from '../../contracts/migration.ts';
 import type { MigrationPolicy } from '../../contracts/migration.ts';
-import { pathModes } from '../../contracts/path-mode.ts';
-import { transports, type Transport } from '../../contracts/transport.ts';
-import type { PathMode } from '../../contracts/path-mode.ts';
-import type { FarTarget } from '../../contracts/far-target.ts';
+import { pathModes } from '../../contracts/migration/path-mode.ts';
+import { transports, type Transport } from '../../contracts/migration/transport.ts';
+import type { PathMode } from '../../contracts/migration/path-mode.ts';
+import type { FarTarget } from '../../contracts/migration/remote-target.ts';
 import type { HostName, MigrationId } from '../../contracts/identity.ts';
 import {
   readBandwidth, readCount, readDurationMs, readHostName, readRequestId, readSiteName, readVmName,

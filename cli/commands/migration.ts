@@ -2,14 +2,14 @@
 import type { Command } from 'commander';
 import { CodedError } from '../../contracts/failures.ts';
 import type { MigrationStatus, SessionCommand } from '../../contracts/migration.ts';
-import type { MoveView } from '../backend.ts';
+import type { MoveView } from '../../client/backend.ts';
 import { findMigration, readBandwidth, readCount, readVmName } from '../context.ts';
 import type { Context } from '../context.ts';
 import { exitCodes } from '../exit-codes.ts';
-import { failureOfError } from '../failure-of-error.ts';
+import { failureOfError } from '../../client/failure-of-error.ts';
 import { table } from '../output.ts';
 import type { CommandResult } from '../output.ts';
-import { adviceLines, outlookAdvice } from '../outlook.ts';
+import { adviceLines, outlookAdvice } from '../../client/convergence-advice.ts';
 import { nextView, progressLine } from '../progress.ts';
 import { moveResult } from '../summary.ts';
 import { readDowntimeBudgetMs, watchToEnd } from './migrate.ts';

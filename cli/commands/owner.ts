@@ -3,11 +3,11 @@ import type { Command } from 'commander';
 import { epochText } from '../../contracts/epoch.ts';
 import { CodedError } from '../../contracts/failures.ts';
 import type { OwnerProof } from '../../contracts/ledger-group.ts';
+import { formatMillis } from '../../contracts/units.ts';
 import type { Context } from '../context.ts';
 import { exitCodes } from '../exit-codes.ts';
-import { ofNewerLedger } from '../failure-of-error.ts';
+import { ofNewerLedger } from '../../client/failure-of-error.ts';
 import type { CommandResult } from '../output.ts';
-import { formatMillis } from '../progress.ts';
 import { siteProof, siteProofLine } from '../site-proof.ts';
 import { readEntry } from './vm.ts';
 

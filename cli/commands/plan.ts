@@ -2,13 +2,14 @@
 import { CodedError } from '../../contracts/failures.ts';
 import type { FailureReport } from '../../contracts/failures.ts';
 import type { MigrationPolicy } from '../../contracts/migration.ts';
-import type { LinkRate, MovePlan, MoveSurvey, PlanMoveInput } from '../../contracts/move-plan.ts';
-import type { MoveOutlook } from '../../contracts/prediction.ts';
-import { formatBytes } from '../../contracts/units.ts';
+import type {
+  LinkRate, MovePlan, MoveSurvey, PlanMoveInput,
+} from '../../contracts/migration/plan.ts';
+import type { MoveOutlook } from '../../contracts/migration/prediction.ts';
+import { formatBytes, formatMillis } from '../../contracts/units.ts';
 import type { Context } from '../context.ts';
 import { exitCodeOfPlan } from '../exit-codes.ts';
 import type { CommandResult } from '../output.ts';
-import { formatMillis } from '../progress.ts';
 
 /** One that both hosts, or the running session, have answered. */
 type Answered = Exclude<MovePlan, { kind: 'failed' }>;

@@ -2,7 +2,7 @@
 import type { Command } from 'commander';
 import { CodedError } from '../../contracts/failures.ts';
 import type { VmName } from '../../contracts/identity.ts';
-import type { RecoveryRow } from '../../contracts/reprotection.ts';
+import type { RecoveryRow } from '../../contracts/sites/reprotection.ts';
 import { listOf, readDurationMs, readSiteName, readVmName } from '../context.ts';
 import type { Context } from '../context.ts';
 import { exitCodeOfFailure, exitCodes } from '../exit-codes.ts';

@@ -1,5 +1,5 @@
 /** `novacron site status`: the group of sites as this one sees it. */
-import type { SiteGroupView, SiteMemberView } from '../../contracts/site-group.ts';
+import type { SiteGroupView, SiteMemberView } from '../../contracts/sites/group.ts';
 import type { Context } from '../context.ts';
 import { exitCodes } from '../exit-codes.ts';
 import { table } from '../output.ts';

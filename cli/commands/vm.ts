@@ -8,17 +8,17 @@ import { vmSpec } from '../../contracts/runner.ts';
 import type { VmSpec } from '../../contracts/runner.ts';
 import { formatBytes } from '../../contracts/units.ts';
 import type { LifecycleOutcome } from '../../contracts/vm-lifecycle.ts';
-import type { LifecycleRequest } from '../../payloads/lifecycle-client.ts';
+import type { LifecycleRequest } from '../../client/temporal/lifecycle.ts';
 import {
   listOf, readDurationMs, readHostName, readRequestId, readSiteName, readVmName,
 } from '../context.ts';
 import type { Context } from '../context.ts';
-import { explainEntry, explanationLines, silenceOf } from '../explain.ts';
+import { explainEntry, explanationLines, silenceOf } from '../../client/explain.ts';
 import { exitCodeOfFailure, exitCodes } from '../exit-codes.ts';
 import { failoverPartsText } from '../failover-parts.ts';
 import { failureLines, table } from '../output.ts';
 import type { CommandResult } from '../output.ts';
-import { vmState } from '../vm-state.ts';
+import { vmState } from '../../client/vm-state.ts';
 import { addReprotectCommand } from './reprotect.ts';
 
 async function list(context: Context): Promise<CommandResult> {

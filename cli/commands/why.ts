@@ -4,14 +4,14 @@ import { CodedError } from '../../contracts/failures.ts';
 import { isVmName, migrationId, parseMigrationId } from '../../contracts/identity.ts';
 import type { MigrationId, VmName } from '../../contracts/identity.ts';
 import type { VmEntry } from '../../contracts/ownership.ts';
-import type { MoveView } from '../backend.ts';
+import type { MoveView } from '../../client/backend.ts';
 import { readVmName } from '../context.ts';
 import type { Context } from '../context.ts';
-import { codedOf } from '../failure-of-error.ts';
+import { codedOf } from '../../client/failure-of-error.ts';
 import {
   explainEntry, explainMove, explainSiteLease, explanationLines, silenceOf,
-} from '../explain.ts';
-import type { Explanation, Silence } from '../explain.ts';
+} from '../../client/explain.ts';
+import type { Explanation, Silence } from '../../client/explain.ts';
 import { exitCodes } from '../exit-codes.ts';
 import type { CommandResult } from '../output.ts';
 

@@ -258,7 +258,7 @@ const allSteps = ({ purpose, root }) => [
   {
     name: 'workflow bundle', after: ['zstd binding'],
     inputs: {
-      paths: ['workflows', 'contracts', 'payloads', 'package-lock.json'], words: [],
+      paths: ['workflows', 'contracts', 'lib', 'package-lock.json'], words: [],
     },
     outputs: existsSync(join(root, 'runners/control/workflow-bundle.ts'))
       ? ['build/workflows.js'] : [],

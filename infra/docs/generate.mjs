@@ -7,7 +7,7 @@ import { dirname } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { describeProgram } from '../../cli/program.ts';
 import { cliPreface, failuresPage, programPage } from '../../cli/reference.ts';
-import { linkPages } from '../../lab/bench/kept-links.ts';
+import { linkPages } from '../../lab/bench/link/kept-links.ts';
 import { seriesPages, withOverview } from '../../lab/bench/kept-series.ts';
 import { coveragePage } from '../../lab/faults/coverage-page.ts';
 import { linkPage } from '../../lab/faults/link/results.ts';

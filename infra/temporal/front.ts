@@ -5,10 +5,10 @@
  * msg "ready"; SIGTERM ends it.
  */
 import { pino, stdTimeFunctions } from 'pino';
-import { connectLedger } from '../../payloads/ledger-client.ts';
-import { followRevocations } from '../../payloads/revocation-feed.ts';
-import { openRevocationList } from '../../payloads/revocation.ts';
-import { connectTls } from '../../payloads/tls.ts';
+import { connectLedger } from '../../client/ledger-client.ts';
+import { followRevocations } from '../../client/revocation-feed.ts';
+import { openRevocationList } from '../../lib/pki/revocation.ts';
+import { connectTls } from '../../lib/pki/tls.ts';
 import { readConfig } from './config-file.ts';
 import { frontConfig } from './front-config.ts';
 import { serveTlsFront } from './tls-front.ts';

@@ -10,8 +10,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Client } from '@temporalio/client';
 import { z } from 'zod';
 import { CodedError } from '../../contracts/failures.ts';
-import { connectTemporal, temporalTarget } from '../../payloads/temporal-connection.ts';
-import type { TemporalTarget } from '../../payloads/temporal-connection.ts';
+import { connectTemporal, temporalTarget } from '../../client/temporal/connection.ts';
+import type { TemporalTarget } from '../../client/temporal/connection.ts';
 import { prepareNamespace, registerNamespace } from './namespace.ts';
 
 /**

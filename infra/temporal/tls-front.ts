@@ -8,12 +8,12 @@ import { createServer } from 'node:tls';
 import type { TLSSocket } from 'node:tls';
 import type { Logger } from 'pino';
 import { identityUri } from '../../contracts/identity.ts';
-import type { TlsMaterial } from '../../payloads/certificates.ts';
-import type { RevocationList } from '../../payloads/revocation.ts';
+import type { TlsMaterial } from '../../lib/pki/certificates.ts';
+import type { RevocationList } from '../../lib/pki/revocation.ts';
 import {
   authorizePeer, endWhenRevoked, followMaterial, serverTlsOptions,
-} from '../../payloads/tls.ts';
-import type { ExpectedPeer } from '../../payloads/tls.ts';
+} from '../../lib/pki/tls.ts';
+import type { ExpectedPeer } from '../../lib/pki/tls.ts';
 
 /** Hosts, control workers, people and the codec; ledger and lab have no business with Temporal. */
 const expected: readonly ExpectedPeer[] = [

@@ -5,7 +5,7 @@
 import { Command } from 'commander';
 import { CodedError } from '../../contracts/failures.ts';
 import type { SiteName } from '../../contracts/identity.ts';
-import { openRevocationList } from '../../payloads/revocation.ts';
+import { openRevocationList } from '../../lib/pki/revocation.ts';
 import { loadConfig, siteConfig } from '../../runners/config.ts';
 import { GroupLinks } from '../../runners/group/group-links.ts';
 import { founderCountOf } from '../../runners/group/pbft/certificates.ts';
@@ -13,7 +13,7 @@ import { PbftMember } from '../../runners/group/pbft/engine.ts';
 import { defaultPbftSettings, pbftLimits } from '../../runners/group/pbft/limits.ts';
 import { encodeMessage, messageReader } from '../../runners/group/pbft/message-schema.ts';
 import type { PbftCommand } from '../../runners/group/pbft/state.ts';
-import { SiteTable } from '../../runners/group/site-ownership.ts';
+import { SiteTable } from '../../runners/group/sites/site-ownership.ts';
 import { signaturesOf } from '../../runners/site/keys.ts';
 import { createLogger } from '../../runners/telemetry.ts';
 import { runCommandLine } from '../command-line.ts';

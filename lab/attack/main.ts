@@ -5,7 +5,7 @@
 import { Command, InvalidArgumentError } from 'commander';
 import { CodedError } from '../../contracts/failures.ts';
 import { runCommandLine } from '../command-line.ts';
-import { seedOf } from '../faults/sitting.ts';
+import { seedOf } from '../faults/campaign-run.ts';
 import type { AttackResult } from './attack-run.ts';
 import { AttackRun } from './attack-run.ts';
 import type { Attack } from './catalogue.ts';

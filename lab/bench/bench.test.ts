@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import type { WitnessStatus } from '../client/witness-line.ts';
-import { withComparison } from './disk-series.ts';
+import { withComparison } from './disk/series.ts';
 import { qemuOptions } from './engines/qemu-process.ts';
 import { directTotal } from './engines/direct.ts';
 import { peerParameters, peerSettings } from './engines/qemu.ts';

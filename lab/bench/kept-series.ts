@@ -8,7 +8,7 @@ import { cpus, release } from 'node:os';
 import { join } from 'node:path';
 import { z } from 'zod';
 import { formatBytes } from '../../contracts/units.ts';
-import { commitOf } from '../faults/sitting.ts';
+import { commitOf } from '../faults/campaign-run.ts';
 import { projectRoot } from '../guest-image.ts';
 import { barChart } from './bar-chart.ts';
 import type { Panel } from './bar-chart.ts';

@@ -5,18 +5,18 @@
  */
 import { Command } from 'commander';
 import { runCommandLine } from '../command-line.ts';
-import { addChoiceCommand } from './choice-command.ts';
-import { addCodecCommand } from './codec-command.ts';
-import { addDiskCommand } from './disk-command.ts';
-import { addEngineCommand } from './engine-command.ts';
-import { addGroupCommand } from './group-command.ts';
-import { addLinkCommand } from './link-command.ts';
+import { addChoiceCommand } from './compression/choice-command.ts';
+import { addCodecCommand } from './compression/codec-command.ts';
+import { addDiskCommand } from './disk/command.ts';
+import { addEngineCommand } from './engine/command.ts';
+import { addGroupCommand } from './group/command.ts';
+import { addLinkCommand } from './link/command.ts';
 import { addMigrateCommand } from './migrate-command.ts';
-import { addRdmaCommand } from './rdma-command.ts';
+import { addRdmaCommand } from './link/rdma-command.ts';
 import { addReturnCommand } from './return-command.ts';
 import { addSitesCommand } from './sites-command.ts';
 import { addUpgradeCommand } from './upgrade-command.ts';
-import { addWaveCommand } from './wave-command.ts';
+import { addWaveCommand } from './wave/command.ts';
 
 const program = new Command('bench')
   .description('Measures moves in a lab of network namespaces on this machine (needs root).');

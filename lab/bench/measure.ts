@@ -9,7 +9,7 @@ import type { ReadBack } from '../client/redis-writer.ts';
 import type { WitnessRequest, WitnessStatus } from '../client/witness-line.ts';
 import type { Lab } from '../lab.ts';
 import type { BenchEngine, EngineName, MoveReport, TotalPartsMs } from './engine.ts';
-import type { LinkReading, LinkWatch } from './link-watch.ts';
+import type { LinkReading, LinkWatch } from './link/watch.ts';
 import { MoveMeter } from './meter.ts';
 import type { MoveCost } from './meter.ts';
 

@@ -1,8 +1,8 @@
 /** `npm run bench -- migrate`: moves of one guest by each engine in turn. */
 import { InvalidArgumentError } from 'commander';
 import type { Command } from 'commander';
-import { defaultExactness, exactnessModes } from '../../contracts/exactness.ts';
-import type { ExactnessMode } from '../../contracts/exactness.ts';
+import { defaultExactness, exactnessModes } from '../../contracts/migration/verification.ts';
+import type { ExactnessMode } from '../../contracts/migration/verification.ts';
 import { defaultPolicy } from '../../contracts/migration.ts';
 import { parseBytes } from '../../contracts/units.ts';
 import { withDebian } from './debian-system.ts';
@@ -11,8 +11,8 @@ import { engineNames, isEngineName } from './engine.ts';
 import type { EngineName, GuestOrder } from './engine.ts';
 import { defaultMultifdChannelCount, multifdChannelCounts } from './engines/qemu.ts';
 import { keepSeries } from './kept-series.ts';
-import { shapeLink, withLink } from './link-shape.ts';
-import type { LinkFlags } from './link-shape.ts';
+import { shapeLink, withLink } from './link/shape.ts';
+import type { LinkFlags } from './link/shape.ts';
 import { runSeries } from './migrate-series.ts';
 import type { SeriesOptions } from './migrate-series.ts';
 import {

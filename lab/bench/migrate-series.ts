@@ -5,7 +5,7 @@ import { labNetworks } from '../network/plan.ts';
 import { bootGuest } from './debian-system.ts';
 import type { DebianKind } from './debian-system.ts';
 import type { BenchEngine, EngineName, GuestOrder } from './engine.ts';
-import type { LinkWatch } from './link-watch.ts';
+import type { LinkWatch } from './link/watch.ts';
 import { brokenRun, measureRun } from './measure.ts';
 import type { GuestLoad, RunRecord } from './measure.ts';
 import { defaultMultifdChannelCount, QemuEngine } from './engines/qemu.ts';

@@ -5,15 +5,15 @@
 import type { Command } from 'commander';
 import { CodedError } from '../../contracts/failures.ts';
 import type { SiteName, SiteVm } from '../../contracts/identity.ts';
-import type { SiteClient } from '../../payloads/site-client.ts';
+import type { SiteClient } from '../../client/site-client.ts';
 import { medianOfKnown } from '../client/gaps.ts';
-import { loopback, openDoors } from '../doors.ts';
+import { loopback, openDoors } from '../port-forwards.ts';
 import type { Lab } from '../lab.ts';
 import { joinSites, siteAddress } from '../network/site-links.ts';
 import { SiteProcesses } from '../sites.ts';
 import { measureLoad } from './group/load.ts';
 import type { LoadSample } from './group/load.ts';
-import { LinkWatch } from './link-watch.ts';
+import { LinkWatch } from './link/watch.ts';
 import { count, listOf, milliseconds, oneOf, share } from './options.ts';
 import { openOutput, tell, withLab } from './surroundings.ts';
 

@@ -1,8 +1,7 @@
 /** The demo's closing words, for scripts and for people. Pure. */
 import { downtimeParts } from '../../cli/summary.ts';
-import { formatMillis } from '../../cli/progress.ts';
 import type { MigrationOutcome } from '../../contracts/migration.ts';
-import { formatBytes } from '../../contracts/units.ts';
+import { formatBytes, formatMillis } from '../../contracts/units.ts';
 import type { ClientReport } from '../client/outside-client.ts';
 import type { ReadBack } from '../client/redis-writer.ts';
 import type { WitnessStatus } from '../client/witness-line.ts';

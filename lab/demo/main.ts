@@ -8,7 +8,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Client } from '@temporalio/client';
 import { nextView, progressLine } from '../../cli/progress.ts';
 import type { ProgressView } from '../../cli/progress.ts';
-import { workflowUrl } from '../../cli/workflow-url.ts';
+import { workflowUrl } from '../../client/temporal/workflow-url.ts';
 import { CodedError } from '../../contracts/failures.ts';
 import { hostName, requestId, vmName } from '../../contracts/identity.ts';
 import type { MigrationId, VmName } from '../../contracts/identity.ts';
@@ -16,10 +16,10 @@ import { defaultPolicy } from '../../contracts/migration.ts';
 import type { MigrationOutcome } from '../../contracts/migration.ts';
 import type { Ledger, VmEntry } from '../../contracts/ownership.ts';
 import { formatBytes } from '../../contracts/units.ts';
-import { runLifecycle } from '../../payloads/lifecycle-client.ts';
+import { runLifecycle } from '../../client/temporal/lifecycle.ts';
 import {
   migrationOutcome, startMigration, viewMigration,
-} from '../../payloads/migration-client.ts';
+} from '../../client/temporal/migration.ts';
 import { specOf } from '../bench/engines/direct.ts';
 import { loadRequest } from '../bench/measure.ts';
 import { OutsideClient } from '../client/outside-client.ts';

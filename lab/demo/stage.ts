@@ -15,7 +15,7 @@ import { listLabs, readLabState } from '../state.ts';
 
 /** What a demo goes by on its machine; tests take another name than people do. */
 export const demoName = process.env['NOVACRON_DEMO'] ?? 'demo';
-/** Where `novacron` looks for the lab (cli/operator-config.ts). */
+/** Where `novacron` looks for the lab (client/operator-config.ts). */
 const operatorDirectory = join(projectRoot, '.novacron', demoName === 'demo' ? 'lab' : demoName);
 
 /** The lab and how it is reached. */
@@ -50,7 +50,7 @@ const neededProcesses = (lab: Lab): string[] => [
 
 /** Folders whose code the lab's processes run. */
 const codeFolders = [
-  'contracts', 'payloads', 'activities', 'workflows', 'runners', 'infra/temporal',
+  'contracts', 'lib', 'client', 'activities', 'workflows', 'runners', 'infra/temporal',
   'native/generated',
 ];
 

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import type { Lab } from '../lab.ts';
 import { clockOf, guestKindOf } from './cells.ts';
 import type { Cell } from './cells.ts';
-import { Plant } from './plant.ts';
+import { Plant } from './inject/inject-fault.ts';
 import type { RunRecord } from './run.ts';
 import { byGuest, isGood, TestRoom } from './test-room.ts';
 

@@ -5,7 +5,7 @@
  */
 import { existsSync, mkdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { compareImages } from '../bench/disk-comparison.ts';
+import { compareImages } from '../bench/disk/comparison.ts';
 import { runCommand } from '../command.ts';
 
 /** Pages of memory, and blocks of the guest's file system. */

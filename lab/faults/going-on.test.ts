@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import type { MigrationView } from '../../payloads/migration-client.ts';
+import type { MigrationView } from '../../client/temporal/migration.ts';
 import { placeIn } from './going-on.ts';
 
 const view = (phase: string, bytesOnWire: number, pagesDone: number | null): MigrationView => ({

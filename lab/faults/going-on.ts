@@ -4,8 +4,8 @@
  */
 import type { Client } from '@temporalio/client';
 import type { MigrationId } from '../../contracts/identity.ts';
-import { viewMigration } from '../../payloads/migration-client.ts';
-import type { MigrationView } from '../../payloads/migration-client.ts';
+import { viewMigration } from '../../client/temporal/migration.ts';
+import type { MigrationView } from '../../client/temporal/migration.ts';
 import { until, within } from './waiting.ts';
 
 const lookMsMax = 2_000;

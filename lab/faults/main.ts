@@ -23,7 +23,7 @@ import type { ResultLine, Summary } from './results.ts';
 import { addSitesCommand } from './sites/command.ts';
 import {
   commitOf, commitsSince, listCells, onInterrupt, progressTo, secondsText, seedOf,
-} from './sitting.ts';
+} from './campaign-run.ts';
 
 interface Flags {
   readonly seed: number;

@@ -4,12 +4,12 @@
  */
 import type { MigrationId } from '../../contracts/identity.ts';
 import type { MigrationOutcome } from '../../contracts/migration.ts';
-import { migrationOutcome } from '../../payloads/migration-client.ts';
+import { migrationOutcome } from '../../client/temporal/migration.ts';
 import type { VmEntry } from '../../contracts/ownership.ts';
 import type { WitnessStatus } from '../client/witness-line.ts';
 import { movedOn } from './going-on.ts';
 import type { CampaignGuest } from './guests.ts';
-import type { Plant } from './plant.ts';
+import type { Plant } from './inject/inject-fault.ts';
 import { remainsOn, twiceOn } from './traces.ts';
 import { until, within } from './waiting.ts';
 

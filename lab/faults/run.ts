@@ -7,10 +7,10 @@ import type { MigrationId } from '../../contracts/identity.ts';
 import { defaultPolicy } from '../../contracts/migration.ts';
 import type { MigrationPolicy } from '../../contracts/migration.ts';
 import { mib } from '../../contracts/units.ts';
-import type { ArmedPoint } from '../../payloads/fault-points-client.ts';
+import type { ArmedPoint } from '../../client/fault-points-client.ts';
 import {
   commandMigration, startMigration, viewMigration,
-} from '../../payloads/migration-client.ts';
+} from '../../client/temporal/migration.ts';
 import type { GuestLoad } from '../bench/measure.ts';
 import { namespaceBytes } from '../network/network.ts';
 import { Beacons } from './beacons.ts';
@@ -18,10 +18,10 @@ import { mayLeaveZombie, nameOfCell, outlastsItsLease, wayTo } from './cells.ts'
 import type { Cell } from './cells.ts';
 import { sentAgain } from './changes.ts';
 import { placeOfMove } from './going-on.ts';
-import { hurt, kill } from './hurt.ts';
+import { hurt, kill } from './inject/inject.ts';
 import { lightLoad, lookAt, putToWork } from './guests.ts';
 import type { CampaignGuest } from './guests.ts';
-import type { Plant } from './plant.ts';
+import type { Plant } from './inject/inject-fault.ts';
 import { recover } from './recovery.ts';
 import { sayLate, sayTwice } from './repeats.ts';
 import { judge } from './verdict.ts';

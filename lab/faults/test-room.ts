@@ -6,7 +6,7 @@ import { CodedError } from '../../contracts/failures.ts';
 import { guestKindOf } from './cells.ts';
 import type { Cell, GuestKind } from './cells.ts';
 import type { CampaignGuest } from './guests.ts';
-import type { Plant } from './plant.ts';
+import type { Plant } from './inject/inject-fault.ts';
 import { FaultRun } from './run.ts';
 import type { RunRecord } from './run.ts';
 import { StepClock } from './step-clock.ts';

@@ -2,7 +2,7 @@ import { spawn } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { describe, expect, it, vi } from 'vitest';
 import { contradictionOf } from './recovery.ts';
-import { cutRules } from './power.ts';
+import { cutRules } from './inject/power.ts';
 import { begunAgain, judge, seenAtOnce } from './verdict.ts';
 import type { Evidence, Sighting } from './verdict.ts';
 import { hasRun, isExiting, portOfLine } from './watch.ts';

@@ -6,7 +6,7 @@ import { CodedError } from '../../contracts/failures.ts';
 import { count, listOf } from '../bench/options.ts';
 import { runCommandLine } from '../command-line.ts';
 import { Results, withoutFolders } from '../faults/results.ts';
-import { commitOf, onInterrupt, seedOf } from '../faults/sitting.ts';
+import { commitOf, onInterrupt, seedOf } from '../faults/campaign-run.ts';
 import { projectRoot } from '../guest-image.ts';
 import { Random } from '../sim/random.ts';
 import { buildFuzzer, crashesFolder, fuzzTurn } from './libfuzzer.ts';

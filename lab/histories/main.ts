@@ -9,7 +9,7 @@ import { Command, Option } from 'commander';
 import { hostName } from '../../contracts/identity.ts';
 import { count } from '../bench/options.ts';
 import { runCommandLine } from '../command-line.ts';
-import { onInterrupt, progressTo, seedOf } from '../faults/sitting.ts';
+import { onInterrupt, progressTo, seedOf } from '../faults/campaign-run.ts';
 import { Random } from '../sim/random.ts';
 import { faults, joinHost, runHistory } from './history-run.ts';
 import type { HistoryRecord, LedgerFault } from './history-run.ts';

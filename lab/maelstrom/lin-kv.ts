@@ -6,7 +6,7 @@
 import type { Logger } from 'pino';
 import { z } from 'zod';
 import { GroupDisk } from '../../runners/group/group-disk.ts';
-import { memoryStorage } from '../../runners/group/ledger-log/memory-storage.ts';
+import { memoryStorage } from '../../runners/testing/memory-storage.ts';
 import type { RunningMember } from '../../runners/group/raft/loop.ts';
 import { RaftLoop } from '../../runners/group/raft/loop.ts';
 import type { RaftReport } from '../../runners/group/raft/member.ts';

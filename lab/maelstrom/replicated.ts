@@ -4,10 +4,10 @@
  */
 import { randomInt } from 'node:crypto';
 import { z } from 'zod';
-import type { Replica } from '../../runners/group/crdt/anti-entropy.ts';
-import { AntiEntropy, syncMessageOf } from '../../runners/group/crdt/anti-entropy.ts';
-import { PNCounter, pnCounterDelta } from '../../runners/group/crdt/counters.ts';
-import { GSet, gSetDelta } from '../../runners/group/crdt/g-set.ts';
+import type { Replica } from '../../runners/gossip/crdt/anti-entropy.ts';
+import { AntiEntropy, syncMessageOf } from '../../runners/gossip/crdt/anti-entropy.ts';
+import { PNCounter, pnCounterDelta } from '../../runners/gossip/crdt/counters.ts';
+import { GSet, gSetDelta } from '../../runners/gossip/crdt/g-set.ts';
 import type { Place, Workload } from './node.ts';
 
 /** A message crosses several hops in a part of a second, and many share one line. */

@@ -2,7 +2,7 @@
  * Signatures for simulations: a keyed 53-bit hash, some hundred times faster than Ed25519. Nobody
  * in a simulation computes another's key, which is all that keeps them honest.
  */
-import type { MemberId } from '../../runners/group/turns.ts';
+import type { MemberId } from '../../runners/group/engine-driver.ts';
 import type { Signatures } from '../../runners/group/pbft/messages.ts';
 
 /** cyrb53 by bryc (public domain): two 32-bit multiplicative hashes, mixed at the end. */

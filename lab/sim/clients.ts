@@ -3,7 +3,7 @@
  * at its own member, then for something new.
  */
 import type { Request } from '../../runners/group/pbft/messages.ts';
-import type { MemberId } from '../../runners/group/turns.ts';
+import type { MemberId } from '../../runners/group/engine-driver.ts';
 import type { Random } from './random.ts';
 import type { Timeline } from './timeline.ts';
 

@@ -1,5 +1,5 @@
 /** The simulated disk of one member: what was written is durable a while later, in order. */
-import type { Shell } from '../../runners/group/turns.ts';
+import type { Shell } from '../../runners/group/engine-driver.ts';
 import type { Random } from './random.ts';
 import type { Timeline } from './timeline.ts';
 

@@ -3,9 +3,9 @@
  * believe is compared with what is true. Datagrams get lost and take their time.
  */
 import { setImmediate as rest } from 'node:timers/promises';
-import type { GossipCommand, GossipReport } from '../../runners/group/gossip/member.ts';
-import { GossipMember, tickEveryMs } from '../../runners/group/gossip/member.ts';
-import { sealBytes } from '../../runners/group/gossip/sealed-datagrams.ts';
+import type { GossipCommand, GossipReport } from '../../runners/gossip/member.ts';
+import { GossipMember, tickEveryMs } from '../../runners/gossip/member.ts';
+import { sealBytes } from '../../runners/gossip/sealed-datagrams.ts';
 import { Random } from './random.ts';
 import { Timeline } from './timeline.ts';
 

@@ -9,7 +9,7 @@ import { faultyMax } from '../../runners/group/pbft/certificates.ts';
 import { pbftLimits } from '../../runners/group/pbft/limits.ts';
 import { oneOf } from '../bench/options.ts';
 import { runCommandLine } from '../command-line.ts';
-import { seedOf } from '../faults/sitting.ts';
+import { seedOf } from '../faults/campaign-run.ts';
 import { summarise } from './campaign.ts';
 import type { RunResult, Summary } from './campaign.ts';
 import { GossipRun } from './gossip-run.ts';

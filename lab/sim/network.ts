@@ -1,5 +1,5 @@
 /** The simulated network: loses, repeats, delays and reorders messages, and has cuts that end. */
-import type { MemberId } from '../../runners/group/turns.ts';
+import type { MemberId } from '../../runners/group/engine-driver.ts';
 import type { Random } from './random.ts';
 import type { Timeline } from './timeline.ts';
 import type { SurroundingFault, Weather } from './weather.ts';

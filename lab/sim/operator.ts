@@ -4,7 +4,7 @@ import type { Era } from '../../runners/group/pbft/eras.ts';
 import { pbftLimits } from '../../runners/group/pbft/limits.ts';
 import type { Exchange } from '../../runners/group/pbft/voter-changes.ts';
 import { agreementText, operationOf } from '../../runners/group/pbft/voter-changes.ts';
-import type { MemberId } from '../../runners/group/turns.ts';
+import type { MemberId } from '../../runners/group/engine-driver.ts';
 import { cheapSignatures } from './cheap-signatures.ts';
 import type { Random } from './random.ts';
 

@@ -3,7 +3,7 @@
  * to the world. It has its own copy of what was decided, and checks certificates as an outsider
  * does.
  */
-import type { MemberId } from '../../runners/group/turns.ts';
+import type { MemberId } from '../../runners/group/engine-driver.ts';
 import type { Group } from '../../runners/group/pbft/certificates.ts';
 import { memberOfClient, proves, provesCheckpoint } from '../../runners/group/pbft/certificates.ts';
 import type { Era } from '../../runners/group/pbft/eras.ts';

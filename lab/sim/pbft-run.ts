@@ -5,8 +5,8 @@
 import type { WatchedMessage, WatchReport } from
   '../../runners/group/defence/watched-member.ts';
 import { WatchedMember } from '../../runners/group/defence/watched-member.ts';
-import type { MemberId } from '../../runners/group/turns.ts';
-import { Turns } from '../../runners/group/turns.ts';
+import type { MemberId } from '../../runners/group/engine-driver.ts';
+import { Turns } from '../../runners/group/engine-driver.ts';
 import { faultyMax } from '../../runners/group/pbft/certificates.ts';
 import type { DurableEntry } from '../../runners/group/pbft/durable-entries.ts';
 import { PbftMember } from '../../runners/group/pbft/engine.ts';

@@ -5,7 +5,7 @@
  */
 import { loadAddon } from '../../runners/data-plane/addon.ts';
 import type { RaftCommand, RaftReport } from '../../runners/group/raft/member.ts';
-import type { MemberId } from '../../runners/group/turns.ts';
+import type { MemberId } from '../../runners/group/engine-driver.ts';
 import { cheapHash } from './cheap-signatures.ts';
 
 type Applied = Extract<RaftReport, { readonly kind: 'applied' }>;

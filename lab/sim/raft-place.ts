@@ -5,7 +5,7 @@
 import type { RaftCommand, RaftMembers, RaftMessage, RaftReport } from
   '../../runners/group/raft/member.ts';
 import { RaftMember } from '../../runners/group/raft/member.ts';
-import type { MemberId } from '../../runners/group/turns.ts';
+import type { MemberId } from '../../runners/group/engine-driver.ts';
 import type { SimulatedEngine } from './world.ts';
 import { Tally } from './tally.ts';
 

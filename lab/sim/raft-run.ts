@@ -3,8 +3,8 @@
  * healing at the end.
  */
 import type { RaftCommand, RaftMessage, RaftReport } from '../../runners/group/raft/member.ts';
-import type { MemberId } from '../../runners/group/turns.ts';
-import { Turns } from '../../runners/group/turns.ts';
+import type { MemberId } from '../../runners/group/engine-driver.ts';
+import { Turns } from '../../runners/group/engine-driver.ts';
 import type { RunResult } from './campaign.ts';
 import { cheapHash } from './cheap-signatures.ts';
 import { RaftInvariants } from './raft-invariants.ts';

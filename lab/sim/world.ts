@@ -3,7 +3,7 @@
  * production `Turns`; network, disks, clocks and crashes are made here, from one seed. It knows
  * nothing of what the engines decide: another kind of engine gets its world from another `start`.
  */
-import type { Command, MemberId, Turns } from '../../runners/group/turns.ts';
+import type { Command, MemberId, Turns } from '../../runners/group/engine-driver.ts';
 import { SimulatedDisk } from './disk.ts';
 import { Network } from './network.ts';
 import type { Random } from './random.ts';

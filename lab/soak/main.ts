@@ -11,7 +11,7 @@ import { runCommandLine } from '../command-line.ts';
 import { keepLogs } from '../faults/campaign.ts';
 import { randomOf } from '../faults/cells.ts';
 import { Results } from '../faults/results.ts';
-import { commitOf, onInterrupt, progressTo, seedOf } from '../faults/sitting.ts';
+import { commitOf, onInterrupt, progressTo, seedOf } from '../faults/campaign-run.ts';
 import { projectRoot } from '../guest-image.ts';
 import type { Lab } from '../lab.ts';
 import type { Growth } from './growth.ts';

@@ -5,9 +5,9 @@
 import { readFileSync, readdirSync } from 'node:fs';
 import { join, relative } from 'node:path';
 import type { Client } from '@temporalio/client';
-import { childrenOf } from '../faults/plant.ts';
+import { childrenOf } from '../faults/inject/inject-fault.ts';
 import type { CampaignGuest } from '../faults/guests.ts';
-import type { Plant } from '../faults/plant.ts';
+import type { Plant } from '../faults/inject/inject-fault.ts';
 import { processesOfLab } from '../processes.ts';
 import { markOf } from '../state.ts';
 import type { Measure, Reading } from './growth.ts';

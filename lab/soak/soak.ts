@@ -7,7 +7,7 @@ import {
   cellsOf, clockOf, cutOf, guestKindOf, mayBootAnew, obstacleOf,
 } from '../faults/cells.ts';
 import type { Cell, Fault } from '../faults/cells.ts';
-import { Plant } from '../faults/plant.ts';
+import { Plant } from '../faults/inject/inject-fault.ts';
 import { FaultRun } from '../faults/run.ts';
 import type { RunRecord } from '../faults/run.ts';
 import type { Reading } from './growth.ts';

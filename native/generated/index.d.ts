@@ -146,7 +146,7 @@ export interface NativeComparedDisks {
   cpuMs: number
 }
 
-/** See LinkConnections in contracts/link-connections.ts. */
+/** See LinkConnections in contracts/migration/link-connections.ts. */
 export interface NativeConnections {
   count: number
   reason: string
@@ -167,7 +167,7 @@ export interface NativeDiskEndpoint {
   exportName: string
 }
 
-/** See PageEncoding in contracts/page-encoding.ts. */
+/** See PageEncoding in contracts/migration/compression.ts. */
 export interface NativeEncoding {
   codec: string
   reason: string
@@ -213,12 +213,12 @@ export interface NativeGaugeOptions {
   durationMs: number
 }
 
-/** See `Command` in runners/group/turns.ts. */
+/** See `Command` in runners/group/engine-driver.ts. */
 export type NativeGossipCommand =
   | { kind: 'send'; to: number; message: Buffer }
   | { kind: 'report'; report: NativeGossipReport }
 
-/** See `GossipOptions` in runners/group/gossip/member.ts. */
+/** See `GossipOptions` in runners/gossip/member.ts. */
 export interface NativeGossipOptions {
   id: number
   life: number
@@ -226,7 +226,7 @@ export interface NativeGossipOptions {
   seed: number
 }
 
-/** See `GossipReport` in runners/group/gossip/member.ts. */
+/** See `GossipReport` in runners/gossip/member.ts. */
 export type NativeGossipReport =
   | { kind: 'up'; id: number }
   | { kind: 'down'; id: number }
@@ -284,7 +284,7 @@ export interface NativePageGroup {
   memoryPaths: Array<string>
 }
 
-/** See PathReport in contracts/path-mode.ts. */
+/** See PathReport in contracts/migration/path-mode.ts. */
 export interface NativePath {
   mode: string
   isFixed: boolean
@@ -307,7 +307,7 @@ export interface NativePlanted {
   mark: string | null
 }
 
-/** See `Command` in runners/group/turns.ts. */
+/** See `Command` in runners/group/engine-driver.ts. */
 export type NativeRaftCommand =
   | { kind: 'persist'; entry: Buffer }
   | { kind: 'compact'; entries: Array<Buffer> }
@@ -369,7 +369,7 @@ export interface NativeRaftState {
   state: Buffer
 }
 
-/** See RdmaReport in contracts/rdma.ts. */
+/** See RdmaReport in contracts/migration/rdma.ts. */
 export interface NativeRdma {
   network: string
   bytes: number
@@ -467,7 +467,7 @@ export interface NativeStalls {
   longestMs: number
 }
 
-/** See StreamFigures in contracts/engine.ts. */
+/** See StreamFigures in contracts/migration/engine.ts. */
 export interface NativeStreamFigures {
   streamBytes: number
   encodedBytes: number

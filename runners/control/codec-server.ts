@@ -11,12 +11,12 @@ import type { Payload, PayloadCodec } from '@temporalio/common';
 import type { Logger } from 'pino';
 import { z } from 'zod';
 import { identityUri } from '../../contracts/identity.ts';
-import type { TlsMaterial } from '../../payloads/certificates.ts';
-import { createPayloadCodec } from '../../payloads/payload-codec.ts';
-import { openPayloadKeys } from '../../payloads/payload-keys.ts';
-import type { RevocationList } from '../../payloads/revocation.ts';
-import { authorizePeer, serverTlsOptions } from '../../payloads/tls.ts';
-import type { ExpectedPeer } from '../../payloads/tls.ts';
+import type { TlsMaterial } from '../../lib/pki/certificates.ts';
+import { createPayloadCodec } from '../../lib/codec/payload-codec.ts';
+import { openPayloadKeys } from '../../lib/codec/payload-keys.ts';
+import type { RevocationList } from '../../lib/pki/revocation.ts';
+import { authorizePeer, serverTlsOptions } from '../../lib/pki/tls.ts';
+import type { ExpectedPeer } from '../../lib/pki/tls.ts';
 
 /** The UI sends a page of history at a time: 4 MiB is Temporal's own limit for a message. */
 const bodyBytesMax = 4 << 20;

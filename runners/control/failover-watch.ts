@@ -11,7 +11,7 @@ import { timing } from '../../contracts/limits.ts';
 import type { HostView, Ledger, VmEntry } from '../../contracts/ownership.ts';
 import { outlivesItsHost } from '../../contracts/runner.ts';
 import type { LifecycleOutcome } from '../../contracts/vm-lifecycle.ts';
-import { runLifecycle } from '../../payloads/lifecycle-client.ts';
+import { runLifecycle } from '../../client/temporal/lifecycle.ts';
 
 /** VMs that may have to be started elsewhere: bound to a lease, wanted, startable. Pure. */
 export function abandonedVms(

@@ -4,11 +4,11 @@
  * invocations nothing runs. Configuration as in main.ts, through NOVACRON_CONFIG.
  */
 import { runWorker } from '@temporalio/lambda-worker';
-import { connectTemporal, temporalConnectionOptions } from '../../payloads/temporal-connection.ts';
-import { followRevocations } from '../../payloads/revocation-feed.ts';
-import { openRevocationList } from '../../payloads/revocation.ts';
+import { connectTemporal, temporalConnectionOptions } from '../../client/temporal/connection.ts';
+import { followRevocations } from '../../client/revocation-feed.ts';
+import { openRevocationList } from '../../lib/pki/revocation.ts';
 import { configPathOf, controlConfig, loadConfig } from '../config.ts';
-import { connectLedger } from '../../payloads/ledger-client.ts';
+import { connectLedger } from '../../client/ledger-client.ts';
 import { createLogger } from '../telemetry.ts';
 import { controlDeployment, controlWorkerOptions, ownSiteOf } from './composition.ts';
 

@@ -5,15 +5,15 @@
  */
 import { NativeConnection, Worker } from '@temporalio/worker';
 import type { Logger } from 'pino';
-import { connectTemporal, temporalConnectionOptions } from '../../payloads/temporal-connection.ts';
-import { followRevocations } from '../../payloads/revocation-feed.ts';
-import { openRevocationList } from '../../payloads/revocation.ts';
+import { connectTemporal, temporalConnectionOptions } from '../../client/temporal/connection.ts';
+import { followRevocations } from '../../client/revocation-feed.ts';
+import { openRevocationList } from '../../lib/pki/revocation.ts';
 import { configPathOf, controlConfig, loadConfig } from '../config.ts';
 import type { ControlConfig } from '../config.ts';
-import { barredLedger, controlLedgerSteps } from '../barred-ledger.ts';
-import { FaultPoints } from '../fault-points.ts';
-import { openFaultPoints } from '../fault-points-server.ts';
-import { connectLedger } from '../../payloads/ledger-client.ts';
+import { barredLedger, controlLedgerSteps } from '../fault-injection/ledger-with-fault-points.ts';
+import { FaultPoints } from '../fault-injection/fault-points.ts';
+import { openFaultPoints } from '../fault-injection/fault-points-server.ts';
+import { connectLedger } from '../../client/ledger-client.ts';
 import { createLogger, createMetrics, serveTelemetry } from '../telemetry.ts';
 import { installTemporalRuntime } from '../temporal-runtime.ts';
 import { serveCodec } from './codec-server.ts';

@@ -6,14 +6,14 @@ import { glob, readFile, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { bundleWorkflowCode, DefaultLogger } from '@temporalio/worker';
-import { failureConverterPath } from '../../payloads/temporal-connection.ts';
-import { writeFileAtomically } from '../../payloads/atomic-file.ts';
+import { failureConverterPath } from '../../client/temporal/connection.ts';
+import { writeFileAtomically } from '../../lib/atomic-file.ts';
 
 const root = fileURLToPath(new URL('../..', import.meta.url));
 const workflowsPath = join(root, 'workflows/index.ts');
 /** Where the prebuilt script lies. */
 export const bundlePath = join(root, 'build/workflows.js');
-const sourcePatterns = ['workflows/**/*.ts', 'contracts/*.ts', 'payloads/failure-converter.ts'];
+const sourcePatterns = ['workflows/**/*.ts', 'contracts/**/*.ts', 'lib/codec/failure-converter.ts'];
 
 async function isFresh(): Promise<boolean> {
   const built = await stat(bundlePath).catch(() => null);

@@ -1,8 +1,9 @@
 /**
- * What comparing the images of both sides comes to (contracts/exactness.ts), and the faults that a
+ * What comparing the images of both sides comes to (contracts/migration/verification.ts), and the
+ * faults that a
  * lab plants to show that they are found.
  */
-import type { ImageComparison } from '../../contracts/exactness.ts';
+import type { ImageComparison } from '../../contracts/migration/verification.ts';
 import type { Millis, Pages } from '../../contracts/units.ts';
 
 /** What both images' comparisons came to. */

@@ -3,15 +3,15 @@
  * of units.ts on their way in, errors become coded ones on their way out.
  */
 import { Socket } from 'node:net';
-import type { StreamFigures } from '../../contracts/engine.ts';
+import type { StreamFigures } from '../../contracts/migration/engine.ts';
 import { CodedError } from '../../contracts/failures.ts';
-import type { ImageComparison } from '../../contracts/exactness.ts';
+import type { ImageComparison } from '../../contracts/migration/verification.ts';
 import { limits } from '../../contracts/limits.ts';
-import type { TransportReport } from '../../contracts/transport.ts';
+import type { TransportReport } from '../../contracts/migration/transport.ts';
 import { bytes, bytesPerSecond, millis } from '../../contracts/units.ts';
 import { guarded, guardedPromise, loadAddon } from './addon.ts';
 import type { Addon } from './addon.ts';
-import type { Foresight, Gauges } from './gauges.ts';
+import type { Foresight, Gauges } from './probes.ts';
 import type { CheckedMemory, ComparedDisks, RightBlock } from './comparisons.ts';
 import type { LaneRoute, LaneTls } from './routes.ts';
 import type {

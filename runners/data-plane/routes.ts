@@ -1,5 +1,5 @@
 /** Where lanes go, by what, and with which certificates. */
-import type { Transport } from '../../contracts/transport.ts';
+import type { Transport } from '../../contracts/migration/transport.ts';
 
 /** Certificate files of this host and what it trusts, PEM; read as a listener or session opens. */
 export interface LaneTls {

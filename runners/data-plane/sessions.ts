@@ -4,18 +4,18 @@
  * Page data never enters JavaScript; progress is polled.
  */
 import type { Socket } from 'node:net';
-import type { StreamFigures, StreamReport } from '../../contracts/engine.ts';
-import type { ExactnessMode, ImageComparison } from '../../contracts/exactness.ts';
-import type { LinkConnections } from '../../contracts/link-connections.ts';
-import type { PageEncoding } from '../../contracts/page-encoding.ts';
-import type { PathMode, PathReport } from '../../contracts/path-mode.ts';
-import type { PostCopyStalls } from '../../contracts/post-copy.ts';
-import type { MoveOutlook } from '../../contracts/prediction.ts';
-import type { RdmaChoice, RdmaReport } from '../../contracts/rdma.ts';
-import type { TransportReport } from '../../contracts/transport.ts';
+import type { StreamFigures, StreamReport } from '../../contracts/migration/engine.ts';
+import type { ExactnessMode, ImageComparison } from '../../contracts/migration/verification.ts';
+import type { LinkConnections } from '../../contracts/migration/link-connections.ts';
+import type { PageEncoding } from '../../contracts/migration/compression.ts';
+import type { PathMode, PathReport } from '../../contracts/migration/path-mode.ts';
+import type { PostCopyStalls } from '../../contracts/migration/post-copy.ts';
+import type { MoveOutlook } from '../../contracts/migration/prediction.ts';
+import type { RdmaChoice, RdmaReport } from '../../contracts/migration/rdma.ts';
+import type { TransportReport } from '../../contracts/migration/transport.ts';
 import type { Bytes, BytesPerSecond, Millis, Pages } from '../../contracts/units.ts';
 import type { CheckedMemory, ComparedDisks, PlantedFault, RightBlock } from './comparisons.ts';
-import type { Gauges } from './gauges.ts';
+import type { Gauges } from './probes.ts';
 import type { LaneRoute, LaneTls } from './routes.ts';
 
 export type { LaneTls };

@@ -5,8 +5,8 @@
 import { CodedError } from '../../contracts/failures.ts';
 import type { VmName } from '../../contracts/identity.ts';
 import type { SharedVolume } from '../../contracts/runner.ts';
-import type { RevocationList } from '../../payloads/revocation.ts';
-import { connectTls, type TlsMaterial } from '../../payloads/tls.ts';
+import type { RevocationList } from '../../lib/pki/revocation.ts';
+import { connectTls, type TlsMaterial } from '../../lib/pki/tls.ts';
 
 const laneProtocol = 'novacron-lane/1';
 /** First byte of the answer: certificate and hello were taken. */

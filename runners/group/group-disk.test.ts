@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest';
 import { pino } from 'pino';
 import { GroupDisk } from './group-disk.ts';
-import { memoryStorage } from './ledger-log/memory-storage.ts';
-import type { MemoryStorage } from './ledger-log/memory-storage.ts';
+import { memoryStorage } from '../testing/memory-storage.ts';
+import type { MemoryStorage } from '../testing/memory-storage.ts';
 
 const open = (storage: MemoryStorage, rewriteBytesMin?: number): Promise<GroupDisk> =>
   GroupDisk.open({

@@ -18,7 +18,7 @@ import {
 } from './ledger-log/log-format.ts';
 import { isDiskFull } from './ledger-log/log-storage.ts';
 import type { AppendFile, LogStorage } from './ledger-log/log-storage.ts';
-import type { Shell } from './turns.ts';
+import type { Shell } from './engine-driver.ts';
 
 /** The log is written anew when it is so long and twice what the last one began with. */
 const rewriteBytesMin = 64 * 1024 * 1024;

@@ -10,10 +10,10 @@
 import type { TLSSocket } from 'node:tls';
 import type { Logger } from 'pino';
 import type { Identity, Role } from '../../contracts/identity.ts';
-import { FrameCutter, frameHeadBytes } from '../../payloads/frame-cutter.ts';
-import type { RevocationList } from '../../payloads/revocation.ts';
-import { connectTls, endWhenRevoked } from '../../payloads/tls.ts';
-import type { TlsMaterial } from '../../payloads/tls.ts';
+import { FrameCutter, frameHeadBytes } from '../../lib/rpc/frames.ts';
+import type { RevocationList } from '../../lib/pki/revocation.ts';
+import { connectTls, endWhenRevoked } from '../../lib/pki/tls.ts';
+import type { TlsMaterial } from '../../lib/pki/tls.ts';
 import type { TlsServer } from '../tls-server.ts';
 import { serveTls } from '../tls-server.ts';
 import { kernelRoundTripMs } from './kernel-round-trip.ts';

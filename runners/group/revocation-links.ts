@@ -7,7 +7,7 @@
 import type { TLSSocket } from 'node:tls';
 import type { Logger } from 'pino';
 import { limits } from '../../contracts/limits.ts';
-import type { RevocationList } from '../../payloads/revocation.ts';
+import type { RevocationList } from '../../lib/pki/revocation.ts';
 
 const lineEnd = 0x0a;
 

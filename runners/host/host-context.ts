@@ -1,18 +1,18 @@
 /** What every part of the host runner works with; made once in main.ts. */
 import type { KeyObject } from 'node:crypto';
 import type { Logger } from 'pino';
-import type { HeardHost } from '../../contracts/host-room.ts';
+import type { HeardHost } from '../../contracts/host-capacity.ts';
 import type { HostName, VmName } from '../../contracts/identity.ts';
 import type { Ledger } from '../../contracts/ownership.ts';
 import type { HostFacts } from '../../contracts/runner.ts';
-import type { RevocationList } from '../../payloads/revocation.ts';
+import type { RevocationList } from '../../lib/pki/revocation.ts';
 import type { HostConfig } from '../config.ts';
-import type { FaultPoints } from '../fault-points.ts';
+import type { FaultPoints } from '../fault-injection/fault-points.ts';
 import type { LaneListener, MemoryEngine } from '../data-plane/sessions.ts';
 import type { Hypervisor } from '../hypervisor/hypervisor.ts';
 import type { BaseImages } from './baselines/base-images.ts';
 import type { BaselineStore } from './baselines/baseline-store.ts';
-import type { MoveNote, MoveWorld, VmGates } from './move/ports.ts';
+import type { MoveNote, MoveWorld, VmGates } from './migration/ports.ts';
 
 export interface HostContext {
   readonly config: HostConfig;

@@ -4,14 +4,14 @@ import { rm, statfs } from 'node:fs/promises';
 import { release, totalmem } from 'node:os';
 import { join } from 'node:path';
 import { CodedError } from '../../contracts/failures.ts';
-import { gossipFeature } from '../../contracts/host-room.ts';
+import { gossipFeature } from '../../contracts/host-capacity.ts';
 import type { HostFacts } from '../../contracts/runner.ts';
-import { quicFeature } from '../../contracts/transport.ts';
+import { quicFeature } from '../../contracts/migration/transport.ts';
 import type { HostConfig } from '../config.ts';
 import { readOfferedCpuFlags } from '../hypervisor/inspection.ts';
 import { listMachineTypes, type QemuBinary } from '../hypervisor/qemu-binary.ts';
 import { QmpClient } from '../hypervisor/qmp/client.ts';
-import { kernelObstacle } from './observe-target.ts';
+import { kernelObstacle } from './incoming/observe-target.ts';
 
 /** A QEMU without a machine listens within a second, on a loaded host within ten. */
 const probeTimeoutMs = 10_000;

@@ -2,7 +2,7 @@
  * The runner's local socket: what an operator can see and do on this host while Temporal and the
  * ledger are away. It reads requests, hands them to `LocalHostOperations` and writes answers; what
  * an operation may do (a stop still obeys the ownership rules) is decided there.
- * Protocol and limits: payloads/host-socket.ts. Access: mode 0600, the runner's user and root.
+ * Protocol and limits: client/host-socket.ts. Access: mode 0600, the runner's user and root.
  */
 import { chmod, mkdir } from 'node:fs/promises';
 import { connect, createServer } from 'node:net';
@@ -15,10 +15,10 @@ import { CodedError, failureReport, readFailure } from '../../contracts/failures
 import { vmName } from '../../contracts/identity.ts';
 import type { VmName } from '../../contracts/identity.ts';
 import type { VmRunState } from '../../contracts/runner.ts';
-import { localLineBytesMax, localRequest } from '../../payloads/host-socket.ts';
+import { localLineBytesMax, localRequest } from '../../client/host-socket.ts';
 import type {
   LocalBaseline, LocalRequest, LocalStatus, LocalVm,
-} from '../../payloads/host-socket.ts';
+} from '../../client/host-socket.ts';
 import { listenPrivately } from '../private-socket.ts';
 
 /** One person at a keyboard and a few scripts. */

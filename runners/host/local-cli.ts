@@ -3,7 +3,6 @@
  * `novacron-host`: looks at and stops VMs on this very host through the runner's local socket, with
  * Temporal away. Exit codes: 0 ok, 1 internal, 2 usage, 3 refused, 6 the runner does not answer.
  */
-import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Command, CommanderError, Option } from 'commander';
 import { CodedError, failureReport, readFailure } from '../../contracts/failures.ts';
@@ -11,13 +10,12 @@ import { isVmName } from '../../contracts/identity.ts';
 import type { VmName } from '../../contracts/identity.ts';
 import { formatBytes } from '../../contracts/units.ts';
 import type { Bytes } from '../../contracts/units.ts';
-import { askHost, attachConsole } from '../../payloads/host-socket.ts';
+import { askHost, attachConsole } from '../../client/host-socket.ts';
 
 /** Where the systemd unit puts the runtime directory. */
 const defaultSocket = '/run/novacron/host.sock';
 /** Name of the socket inside a runner's runtimeDir. */
 export const localSocketName = 'host.sock';
-export const localSocketPath = (runtimeDir: string): string => join(runtimeDir, localSocketName);
 
 interface Options {
   readonly socket: string;

@@ -14,50 +14,50 @@ import type { Registry } from 'prom-client';
 import { z } from 'zod';
 import { createHostActivities } from '../../activities/host-activities.ts';
 import type { HostOperations } from '../../activities/host-operations.ts';
-import { exactnessReport } from '../../contracts/exactness.ts';
+import { exactnessReport } from '../../contracts/migration/verification.ts';
 import { CodedError } from '../../contracts/failures.ts';
 import {
   hostName, hostTaskQueue, parseMigrationId, type MigrationId, type VmName,
 } from '../../contracts/identity.ts';
 import { timing } from '../../contracts/limits.ts';
 import type { Ledger, LedgerEvent } from '../../contracts/ownership.ts';
-import { followRevocations } from '../../payloads/revocation-feed.ts';
-import { openRevocationList, type RevocationList } from '../../payloads/revocation.ts';
+import { followRevocations } from '../../client/revocation-feed.ts';
+import { openRevocationList, type RevocationList } from '../../lib/pki/revocation.ts';
 import {
   temporalConnectionOptions, workerDataConverter,
-} from '../../payloads/temporal-connection.ts';
+} from '../../client/temporal/connection.ts';
 import { configPathOf, hostConfig, loadConfig, type HostConfig } from '../config.ts';
 import { openMemoryEngine } from '../data-plane/memory-engine.ts';
-import { FaultPoints } from '../fault-points.ts';
-import { openFaultPoints } from '../fault-points-server.ts';
+import { FaultPoints } from '../fault-injection/fault-points.ts';
+import { openFaultPoints } from '../fault-injection/fault-points-server.ts';
 import { AddressRoutes } from '../gates/address-routes.ts';
 import { NicGate } from '../gates/nic-gate.ts';
 import { volumeRaiser } from '../gates/volume-gate.ts';
-import { signDeclined, signTransferRecord } from '../group/ownership/signing.ts';
+import { signDeclined, signTransferRecord } from '../ownership/signing.ts';
 import { raiseThisProcess } from '../cpu-priority.ts';
 import { readChecked, writeDurably } from '../hypervisor/durable-file.ts';
 import { Hypervisor } from '../hypervisor/hypervisor.ts';
 import { probeQemu, type QemuBinary } from '../hypervisor/qemu-binary.ts';
 import { tapPrefix } from '../hypervisor/tap.ts';
-import type { VolumeLinkConfig } from '../hypervisor/volume-links.ts';
-import { connectLedger } from '../../payloads/ledger-client.ts';
+import type { VolumeLinkConfig } from '../hypervisor/disk/volume-links.ts';
+import { connectLedger } from '../../client/ledger-client.ts';
 import { checkHealth, createLogger, createMetrics, serveTelemetry } from '../telemetry.ts';
 import { installTemporalRuntime } from '../temporal-runtime.ts';
 import { BaseImages } from './baselines/base-images.ts';
 import { BaselineStore } from './baselines/baseline-store.ts';
 import { RegionalCache } from './baselines/regional-cache.ts';
-import { FarSteps } from './far-steps.ts';
+import { FarSteps } from './incoming/cross-site-steps.ts';
 import type { HostContext } from './host-context.ts';
 import { gatherFacts } from './host-facts.ts';
-import { HostGossip } from './host-gossip.ts';
+import { HostGossip } from './gossip/host-gossip.ts';
 import { HostRunner } from './host-runner.ts';
 import { countedMoves, registerHostMetrics } from './host-metrics.ts';
-import { boottimeMs, callGuard, LeaseKeeper } from './lease-keeper.ts';
+import { boottimeMs, callGuard, LeaseKeeper } from './fencing/lease-keeper.ts';
 import { serveLocalApi } from './local-api.ts';
-import { nowMs, servePeerLinks, type PeerGreeter } from './move/peer-link.ts';
-import { barredOperations } from './move/barred-ports.ts';
-import type { MoveNote } from './move/ports.ts';
-import { HostGates, type HostGatesOptions } from './vm-gates.ts';
+import { nowMs, servePeerLinks, type PeerGreeter } from './migration/peer-link.ts';
+import { barredOperations } from './fault-injection/ports-with-fault-points.ts';
+import type { MoveNote } from './migration/ports.ts';
+import { HostGates, type HostGatesOptions } from './fencing/vm-gates.ts';
 
 /** VM users of one host; more VMs than this do not fit a host. */
 const uidCount = 1_000;

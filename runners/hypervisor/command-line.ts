@@ -5,7 +5,7 @@
  */
 import type { DiskSpec, VmSpec } from '../../contracts/runner.ts';
 import { diskPath, type VmPaths } from './vm-directory.ts';
-import { volumeSocket } from './volume-links.ts';
+import { volumeSocket } from './disk/volume-links.ts';
 
 /** PCI slots are fixed per index, so that source and target agree without asking. */
 export const firstDiskSlot = 4;

@@ -3,7 +3,7 @@ import type { Logger } from 'pino';
 import type { HostName } from '../../contracts/identity.ts';
 import type { Firmware } from './command-line.ts';
 import type { QemuBinary } from './qemu-binary.ts';
-import type { VolumeLinkConfig } from './volume-links.ts';
+import type { VolumeLinkConfig } from './disk/volume-links.ts';
 
 /** What a host's hypervisor layer is told once. */
 export interface HypervisorConfig {

@@ -31,7 +31,7 @@ import {
   writeIdentity, type VmIdentity, type VmPaths, type VmRemains,
 } from './vm-directory.ts';
 import { VmMonitor } from './vm-monitor.ts';
-import { endLinks, keepVolumeEpoch, mendLinks } from './volume-links.ts';
+import { endLinks, keepVolumeEpoch, mendLinks } from './disk/volume-links.ts';
 
 /** A guest gets this long to shut down by itself. */
 export const stopGraceMsDefault = 60_000;

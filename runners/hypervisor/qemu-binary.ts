@@ -37,31 +37,6 @@ export async function probeQemu(binary: Omit<QemuBinary, 'version'>): Promise<Qe
 export const probeSystemQemu = (): Promise<QemuBinary> =>
   probeQemu({ command: ['qemu-system-x86_64'], imgCommand: ['qemu-img'], environment: {} });
 
-/**
- * A QEMU unpacked below `root` (a Debian tree), run through that tree's own loader and libraries.
- * Without both `-L` it would silently take the ROMs of the host.
- */
-export function probeUnpackedQemu(root: string): Promise<QemuBinary> {
-  const libraries = `${root}/usr/lib/x86_64-linux-gnu`;
-  const loader = [
-    `${root}/lib64/ld-linux-x86-64.so.2`,
-    '--library-path',
-    `${libraries}:${root}/lib/x86_64-linux-gnu`,
-  ];
-  return probeQemu({
-    command: [
-      ...loader,
-      `${root}/usr/bin/qemu-system-x86_64`,
-      '-L',
-      `${root}/usr/share/qemu`,
-      '-L',
-      `${root}/usr/share/seabios`,
-    ],
-    imgCommand: [...loader, `${root}/usr/bin/qemu-img`],
-    environment: { QEMU_MODULE_DIR: `${libraries}/qemu` },
-  });
-}
-
 /** Versioned machine types that this QEMU offers (pc-i440fx-*, pc-q35-*). */
 export async function listMachineTypes(binary: QemuBinary): Promise<readonly string[]> {
   const text = await runProgram([...binary.command, '-machine', 'help'], {

@@ -4,7 +4,7 @@
  * the order of the steps to the hand-over.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Engine } from '../../contracts/engine.ts';
+import type { Engine } from '../../contracts/migration/engine.ts';
 import { CodedError } from '../../contracts/failures.ts';
 import type { VmRunState } from '../../contracts/runner.ts';
 import { QmpClient, QmpRefusal, type QmpEvent } from './qmp/client.ts';

@@ -13,7 +13,7 @@ import type { HypervisorConfig } from './hypervisor-config.ts';
 import { makeTap, tapName } from './tap.ts';
 import { bridgeOf } from './vm-creation.ts';
 import { arrivalsPath, type VmIdentity, type VmPaths } from './vm-directory.ts';
-import { startLinks } from './volume-links.ts';
+import { startLinks } from './disk/volume-links.ts';
 
 /** The files of a VMM that is about to start; at the target of a move all of them are empty. */
 export interface VmGround {

@@ -13,11 +13,11 @@ import type {
 } from '../../contracts/ownership.ts';
 import { DurableLog } from '../group/ledger-log/durable-log.ts';
 import type { LogStorage } from '../group/ledger-log/log-storage.ts';
-import { decide } from '../group/ownership/decide.ts';
-import { visibleEntry } from '../group/ownership/decision.ts';
-import { ed25519Checks } from '../group/ownership/signing.ts';
-import type { LedgerState, LogLine, Moment } from '../group/ownership/state.ts';
-import { PendingState, isDurable } from '../group/ownership/state.ts';
+import { decide } from '../ownership/decide.ts';
+import { visibleEntry } from '../ownership/decision.ts';
+import { ed25519Checks } from '../ownership/signing.ts';
+import type { LedgerState, LogLine, Moment } from '../ownership/state.ts';
+import { PendingState, isDurable } from '../ownership/state.ts';
 import type { DecisionLog, LogKeepers } from './decision-log.ts';
 import { ownerProof } from './owner-proof.ts';
 

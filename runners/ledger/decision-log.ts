@@ -1,6 +1,6 @@
 /** Where decisions of the ledger become final: one durable log, or a group of members. */
 import type { LedgerGroupView } from '../../contracts/ledger-group.ts';
-import type { LedgerState, LogLine } from '../group/ownership/state.ts';
+import type { LedgerState, LogLine } from '../ownership/state.ts';
 
 /** Who keeps the log together, and how operators change that. */
 export interface LogKeepers {

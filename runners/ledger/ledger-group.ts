@@ -10,8 +10,8 @@ import type { LedgerGroupView } from '../../contracts/ledger-group.ts';
 import {
   decodeCheckpoint, decodeLines, encodeCheckpoint, encodeLines,
 } from '../group/ledger-log/log-format.ts';
-import type { LogLine, Moment } from '../group/ownership/state.ts';
-import { LedgerState } from '../group/ownership/state.ts';
+import type { LogLine, Moment } from '../ownership/state.ts';
+import { LedgerState } from '../ownership/state.ts';
 import type { RaftLoop, RunningMember } from '../group/raft/loop.ts';
 import { TermAppends } from '../group/raft/term-appends.ts';
 import type { LogPlace } from '../group/raft/term-appends.ts';

@@ -7,7 +7,7 @@ import { CodedError } from '../../contracts/failures.ts';
 import type { LedgerForm } from '../group/ledger-log/backup.ts';
 import { encodeCheckpoint } from '../group/ledger-log/log-format.ts';
 import type { LogStorage } from '../group/ledger-log/log-storage.ts';
-import type { StoredState } from '../group/ownership/state.ts';
+import type { StoredState } from '../ownership/state.ts';
 import { GroupDisk, readGroup } from '../group/group-disk.ts';
 import { RaftLoop, placeIn } from '../group/raft/loop.ts';
 import { RaftMember } from '../group/raft/member.ts';

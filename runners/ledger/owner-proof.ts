@@ -3,10 +3,10 @@ import { createHash } from 'node:crypto';
 import type { VmName } from '../../contracts/identity.ts';
 import type { OwnerProof } from '../../contracts/ledger-group.ts';
 import type { VmEntry } from '../../contracts/ownership.ts';
-import { visibleEntry } from '../group/ownership/decision.ts';
-import { leaseOutAfterMs } from '../group/ownership/leases.ts';
-import { canonicalJson } from '../group/ownership/signing.ts';
-import type { LedgerState } from '../group/ownership/state.ts';
+import { visibleEntry } from '../ownership/decision.ts';
+import { leaseOutAfterMs } from '../ownership/leases.ts';
+import { canonicalJson } from '../ownership/signing.ts';
+import type { LedgerState } from '../ownership/state.ts';
 import type { LogKeepers } from './decision-log.ts';
 
 /** The same wherever the entry is the same: at every member, and in a backup. */

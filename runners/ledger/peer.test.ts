@@ -2,8 +2,8 @@ import { EventEmitter } from 'node:events';
 import type { TLSSocket } from 'node:tls';
 import { pino } from 'pino';
 import { expect, it } from 'vitest';
-import { encodeFrame, FrameDecoder } from '../../payloads/json-frames.ts';
-import type { RevocationList } from '../../payloads/revocation.ts';
+import { encodeFrame, FrameDecoder } from '../../lib/rpc/frames.ts';
+import type { RevocationList } from '../../lib/pki/revocation.ts';
 import type { LedgerCore } from './core.ts';
 import { LedgerPeer } from './peer.ts';
 

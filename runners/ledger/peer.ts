@@ -11,18 +11,18 @@ import type { FailureCode } from '../../contracts/failures.ts';
 import type { Identity, MigrationId, Role, VmName } from '../../contracts/identity.ts';
 import type { OwnerProof } from '../../contracts/ledger-group.ts';
 import type { VmEntry } from '../../contracts/ownership.ts';
-import { FrameDecoder, encodeFrame } from '../../payloads/json-frames.ts';
-import { partsOfBackup } from '../../payloads/ledger-backup.ts';
+import { FrameDecoder, encodeFrame } from '../../lib/rpc/frames.ts';
+import { partsOfBackup } from '../../client/ledger-backup.ts';
 import { backupOf } from '../group/ledger-log/backup.ts';
-import { parseEvents } from '../group/ownership/event-schema.ts';
+import { parseEvents } from '../ownership/event-schema.ts';
 import {
   clientMessage, packedBytesMax, unknownQuestion, wireVersion,
-} from '../../payloads/ledger-wire.ts';
-import type { ClientMessage } from '../../payloads/ledger-wire.ts';
-import type { RevocationList } from '../../payloads/revocation.ts';
+} from '../../lib/rpc/ledger-wire.ts';
+import type { ClientMessage } from '../../lib/rpc/ledger-wire.ts';
+import type { RevocationList } from '../../lib/pki/revocation.ts';
 import type { LedgerCore } from './core.ts';
 import type { LogKeepers } from './decision-log.ts';
-import type { SiteMoves } from './site-moves.ts';
+import type { SiteMoves } from './site-migrations.ts';
 
 /** Requests of one connection in work; a move has two or three. */
 const inWorkMax = 256;

@@ -1,13 +1,13 @@
 /** A ledger that this process serves: alone, or as a member of the group that keeps it together. */
 import type { Logger } from 'pino';
 import { CodedError } from '../../contracts/failures.ts';
-import type { RevocationList } from '../../payloads/revocation.ts';
+import type { RevocationList } from '../../lib/pki/revocation.ts';
 import type { LedgerConfig } from '../config.ts';
 import type { LogStorage } from '../group/ledger-log/log-storage.ts';
 import { GroupDisk } from '../group/group-disk.ts';
 import { GroupLinks } from '../group/group-links.ts';
 import { RaftLoop, placeIn } from '../group/raft/loop.ts';
-import { connectSite } from '../../payloads/site-client.ts';
+import { connectSite } from '../../client/site-client.ts';
 import { LedgerCore, systemMoment } from './core.ts';
 import type { DeciderOptions } from './core.ts';
 import type { DecisionLog } from './decision-log.ts';
@@ -15,7 +15,7 @@ import { LedgerGroup } from './ledger-group.ts';
 import { serveLedger } from './server.ts';
 import type { LedgerServer } from './server.ts';
 import { SiteLease } from './site-lease.ts';
-import { SiteMoves } from './site-moves.ts';
+import { SiteMoves } from './site-migrations.ts';
 import { Standbys } from './standby.ts';
 
 export type GroupConfig = NonNullable<LedgerConfig['group']>;

@@ -13,10 +13,10 @@ import { CodedError } from '../../contracts/failures.ts';
 import type { Identity, SiteVm } from '../../contracts/identity.ts';
 import { timing } from '../../contracts/limits.ts';
 import type { SiteTenure, VmEntry } from '../../contracts/ownership.ts';
-import type { SiteEvent, SiteStanding, SiteVerdict } from '../../contracts/site-ownership.ts';
-import type { SiteClient } from '../../payloads/site-client.ts';
-import { isGone, isLeaving } from '../group/ownership/decision.ts';
-import { lookedAtMax } from '../group/site-ownership.ts';
+import type { SiteEvent, SiteStanding, SiteVerdict } from '../../contracts/sites/ownership.ts';
+import type { SiteClient } from '../../client/site-client.ts';
+import { isGone, isLeaving } from '../ownership/decision.ts';
+import { lookedAtMax } from '../group/sites/site-ownership.ts';
 import type { LedgerCore } from './core.ts';
 
 export interface SiteLeaseOptions {

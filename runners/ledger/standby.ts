@@ -7,10 +7,10 @@ import type { Logger } from 'pino';
 import type { HostView, SiteTenure, VmEntry } from '../../contracts/ownership.ts';
 import { placementHosts, placementVm, refusalOf } from '../../contracts/placement.ts';
 import type { PlacementHost } from '../../contracts/placement.ts';
-import type { Standby } from '../../contracts/site-ownership.ts';
-import type { SiteClient } from '../../payloads/site-client.ts';
-import { isElsewhere } from '../group/ownership/decision.ts';
-import { lookedAtMax } from '../group/site-ownership.ts';
+import type { Standby } from '../../contracts/sites/ownership.ts';
+import type { SiteClient } from '../../client/site-client.ts';
+import { isElsewhere } from '../ownership/decision.ts';
+import { lookedAtMax } from '../group/sites/site-ownership.ts';
 
 const lookEveryMs = 30_000;
 

@@ -1,12 +1,12 @@
 /**
  * Whether the sites have signed an answer: `node runners/site/check.ts --config FILE ANSWER`, the
- * answer as JSON (contracts/site-ownership.ts, SiteOutcome). It asks nobody. Of the configuration,
+ * answer as JSON (contracts/sites/ownership.ts, SiteOutcome). It asks nobody. Of the configuration,
  * which may be any site's, it reads who the sites are and their public keys. Exit code 0: they
  * have, 1: not, or it can't be told.
  */
 import { z } from 'zod';
 import { CodedError } from '../../contracts/failures.ts';
-import type { SiteOutcome } from '../../contracts/site-ownership.ts';
+import type { SiteOutcome } from '../../contracts/sites/ownership.ts';
 import { configPathOf, loadConfig, sitesKnownConfig } from '../config.ts';
 import { ed25519Checks } from '../group/pbft/ed25519-signatures.ts';
 import { provesOutcome } from '../group/pbft/outcomes.ts';

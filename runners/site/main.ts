@@ -6,10 +6,10 @@
 import { join } from 'node:path';
 import type { Logger } from 'pino';
 import type { SiteName } from '../../contracts/identity.ts';
-import { connectLedger } from '../../payloads/ledger-client.ts';
-import { followRevocations } from '../../payloads/revocation-feed.ts';
-import { openRevocationList } from '../../payloads/revocation.ts';
-import type { RevocationList } from '../../payloads/revocation.ts';
+import { connectLedger } from '../../client/ledger-client.ts';
+import { followRevocations } from '../../client/revocation-feed.ts';
+import { openRevocationList } from '../../lib/pki/revocation.ts';
+import type { RevocationList } from '../../lib/pki/revocation.ts';
 import { configPathOf, loadConfig, siteConfig } from '../config.ts';
 import type { SiteConfig } from '../config.ts';
 import { GroupDisk } from '../group/group-disk.ts';
@@ -27,7 +27,7 @@ import { serveSite } from './server.ts';
 import type { SitePromises } from './site-log.ts';
 import { SiteLog } from './site-log.ts';
 import { addSiteMetrics } from './site-metrics.ts';
-import { SiteVoice } from './voice.ts';
+import { SiteVoice } from './replica.ts';
 
 /** Routes change seldom; each look is a TCP connection to every other site. */
 const measurePathsEveryMs = 5_000;

@@ -10,9 +10,9 @@ import { CodedError } from '../../contracts/failures.ts';
 import { parseSiteVm } from '../../contracts/identity.ts';
 import type { Identity, Role, SiteName, SiteVm } from '../../contracts/identity.ts';
 import type { Ledger, VmEntry } from '../../contracts/ownership.ts';
-import type { SiteEvent, SiteHandOver } from '../../contracts/site-ownership.ts';
-import { handOverOf, isLetGo, mayName } from '../group/ownership/departures.ts';
-import { canonicalJson } from '../group/ownership/signing.ts';
+import type { SiteEvent, SiteHandOver } from '../../contracts/sites/ownership.ts';
+import { handOverOf, isLetGo, mayName } from '../ownership/departures.ts';
+import { canonicalJson } from '../ownership/signing.ts';
 
 export type OwnLedger = Pick<Ledger, 'readVm'>;
 

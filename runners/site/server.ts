@@ -5,16 +5,16 @@
 import type { TLSSocket } from 'node:tls';
 import { CodedError } from '../../contracts/failures.ts';
 import type { Identity, SiteName } from '../../contracts/identity.ts';
-import { FrameDecoder, encodeFrame } from '../../payloads/json-frames.ts';
-import { siteClientMessage, siteWireVersion } from '../../payloads/site-wire.ts';
-import type { SiteClientMessage } from '../../payloads/site-wire.ts';
+import { FrameDecoder, encodeFrame } from '../../lib/rpc/frames.ts';
+import { siteClientMessage, siteWireVersion } from '../../lib/rpc/site-wire.ts';
+import type { SiteClientMessage } from '../../lib/rpc/site-wire.ts';
 import type { Signatures } from '../group/pbft/messages.ts';
-import { parseHandOver, parseSiteEvent, quiescedText } from '../group/site-ownership.ts';
+import { parseHandOver, parseSiteEvent, quiescedText } from '../group/sites/site-ownership.ts';
 import type { TlsServer, TlsServerOptions } from '../tls-server.ts';
 import { serveTls } from '../tls-server.ts';
 import { assertMayPropose, assertStands, clientRoles } from './permits.ts';
 import type { AskedSite } from './permits.ts';
-import type { SiteVoice } from './voice.ts';
+import type { SiteVoice } from './replica.ts';
 
 /** Questions of one connection in work. */
 const inWorkMax = 64;
@@ -38,7 +38,7 @@ async function answerTo(
   if (message.op === 'ask') {
     const event = parseSiteEvent(message.event);
     if (event === null) {
-      throw new CodedError('input/invalid', 'this is no event of contracts/site-ownership.ts');
+      throw new CodedError('input/invalid', 'this is no event of contracts/sites/ownership.ts');
     }
     await assertMayPropose(event, identity, site);
     return await voice.ask(event);

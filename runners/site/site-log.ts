@@ -7,7 +7,7 @@ import type { DurableEntry } from '../group/pbft/durable-entries.ts';
 import type { MemberPlace, RaftLoop, RunningMember } from '../group/raft/loop.ts';
 import type { RaftReport } from '../group/raft/member.ts';
 import { TermAppends } from '../group/raft/term-appends.ts';
-import type { Shell } from '../group/turns.ts';
+import type { Shell } from '../group/engine-driver.ts';
 
 /** Bytes of changes after which the log is compacted, as the ledger's. */
 const compactEveryBytes = 16 * 1024 * 1024;

@@ -1,8 +1,8 @@
 /** Figures of a site's voice; none of the other sites while another machine speaks. */
 import { Gauge } from 'prom-client';
 import type { Registry } from 'prom-client';
-import type { SiteMemberView } from '../../contracts/site-group.ts';
-import type { SiteVoice } from './voice.ts';
+import type { SiteMemberView } from '../../contracts/sites/group.ts';
+import type { SiteVoice } from './replica.ts';
 
 const ofMembers: readonly (readonly [string, string, (member: SiteMemberView) => number])[] = [
   ['trust', 'What this site thinks of that one, 0 to 1; suspect below 0.5', ({ score }) => score],

@@ -4,9 +4,9 @@
  * the gate reads it. Prints a line with msg "ready"; SIGTERM ends it. Without it a copy made by
  * hand has to do.
  */
-import { connectLedger } from '../../payloads/ledger-client.ts';
-import { followRevocations } from '../../payloads/revocation-feed.ts';
-import { openRevocationList } from '../../payloads/revocation.ts';
+import { connectLedger } from '../../client/ledger-client.ts';
+import { followRevocations } from '../../client/revocation-feed.ts';
+import { openRevocationList } from '../../lib/pki/revocation.ts';
 import { configPathOf, loadConfig, volumeConfig } from '../config.ts';
 import { createLogger } from '../telemetry.ts';
 

@@ -12,12 +12,12 @@ import { afterAll, beforeAll, expect, test } from 'vitest';
 import { hostName, vmName } from '../../contracts/identity.ts';
 import { mib } from '../../contracts/units.ts';
 import { projectRoot } from '../../lab/guest-image.ts';
-import { createAuthority, issueCertificate } from '../../payloads/certificates.ts';
+import { createAuthority, issueCertificate } from '../../lib/pki/certificates.ts';
 import { openMemoryEngine } from '../../runners/data-plane/memory-engine.ts';
 import type {
   LaneListener, LaneTls, SourceSession, TargetSession,
 } from '../../runners/data-plane/sessions.ts';
-import { HostGates } from '../../runners/host/vm-gates.ts';
+import { HostGates } from '../../runners/host/fencing/vm-gates.ts';
 import { describeWith } from '../support/lab-needs.ts';
 
 const lacking = [

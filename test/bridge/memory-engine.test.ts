@@ -10,7 +10,7 @@ import { fileURLToPath } from 'node:url';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { CodedError } from '../../contracts/failures.ts';
 import { mib } from '../../contracts/units.ts';
-import { createAuthority, issueCertificate } from '../../payloads/certificates.ts';
+import { createAuthority, issueCertificate } from '../../lib/pki/certificates.ts';
 import { openMemoryEngine } from '../../runners/data-plane/memory-engine.ts';
 import type { LaneTls, SourceOptions } from '../../runners/data-plane/sessions.ts';
 

@@ -11,9 +11,9 @@ import { afterAll, beforeAll, expect, it } from 'vitest';
 import { vmName } from '../../contracts/identity.ts';
 import type { SharedVolume } from '../../contracts/runner.ts';
 import { storageCommand, volumeProgram } from '../../lab/volumes.ts';
-import { createAuthority, issueCertificate } from '../../payloads/certificates.ts';
-import type { TlsMaterial } from '../../payloads/certificates.ts';
-import { createRevocationList, openRevocationList } from '../../payloads/revocation.ts';
+import { createAuthority, issueCertificate } from '../../lib/pki/certificates.ts';
+import type { TlsMaterial } from '../../lib/pki/certificates.ts';
+import { createRevocationList, openRevocationList } from '../../lib/pki/revocation.ts';
 import { askVolumeGate } from '../../runners/gates/volume-gate.ts';
 import { describeWith } from '../support/lab-needs.ts';
 

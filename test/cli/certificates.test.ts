@@ -12,16 +12,16 @@ import { CodedError } from '../../contracts/failures.ts';
 import { hostName } from '../../contracts/identity.ts';
 import type { Identity } from '../../contracts/identity.ts';
 import { createAuthority, issueCertificate, listCertificates, rotateCertificate,
-} from '../../payloads/certificates.ts';
-import type { IssuedFiles } from '../../payloads/certificates.ts';
-import { createJoinToken, enrolHost, serveEnrolment } from '../../payloads/enrolment.ts';
-import { encodeFrame } from '../../payloads/json-frames.ts';
+} from '../../lib/pki/certificates.ts';
+import type { IssuedFiles } from '../../lib/pki/certificates.ts';
+import { createJoinToken, enrolHost, serveEnrolment } from '../../lib/pki/enrolment.ts';
+import { encodeFrame } from '../../lib/rpc/frames.ts';
 import { createRevocationList, openRevocationList, revokeCertificates,
-} from '../../payloads/revocation.ts';
-import type { RevocationList } from '../../payloads/revocation.ts';
+} from '../../lib/pki/revocation.ts';
+import type { RevocationList } from '../../lib/pki/revocation.ts';
 import { authorizePeer, connectTls, endWhenRevoked, followMaterial, peerIdentity,
-  secureContextOptions, serverTlsOptions, supportedGroups } from '../../payloads/tls.ts';
-import type { ExpectedPeer } from '../../payloads/tls.ts';
+  secureContextOptions, serverTlsOptions, supportedGroups } from '../../lib/pki/tls.ts';
+import type { ExpectedPeer } from '../../lib/pki/tls.ts';
 
 let dir: string;
 let serverFiles: IssuedFiles;

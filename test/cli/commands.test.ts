@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest';
 import { CodedError, failureReport } from '../../contracts/failures.ts';
 import type { HostName } from '../../contracts/identity.ts';
 import type { MigrationCompleted } from '../../contracts/migration.ts';
-import type { MovePlan } from '../../contracts/move-plan.ts';
+import type { MovePlan } from '../../contracts/migration/plan.ts';
 import { completedOf, entryOf, hostOf, migration, novacron, planOf, progressOf, scene, sharedDisk, spec,
   statusOf,
 } from './fake-world.ts';

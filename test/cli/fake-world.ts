@@ -4,7 +4,7 @@
 import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import type { Backend, MigrationRow, Workflows } from '../../cli/backend.ts';
+import type { Backend, MigrationRow, Workflows } from '../../client/backend.ts';
 import type { World } from '../../cli/context.ts';
 import { runCommandLine } from '../../cli/program.ts';
 import { defaultEvacuationPolicy } from '../../contracts/evacuation.ts';
@@ -12,7 +12,7 @@ import type { EvacuateHostInput, EvacuationCommand, EvacuationStatus,
 } from '../../contracts/evacuation.ts';
 import { evacuationProgress } from '../../contracts/evacuation-progress.ts';
 import { CodedError } from '../../contracts/failures.ts';
-import type { Hearsay } from '../../contracts/hear-hosts.ts';
+import type { Hearsay } from '../../contracts/gossip-view.ts';
 import { defaultHostFailoverPolicy } from '../../contracts/host-failover.ts';
 import type {
   FailoverHostInput, FailoverOutcome, FailoverSiteInput,
@@ -24,16 +24,16 @@ import type { LedgerGroupView, OwnerProof } from '../../contracts/ledger-group.t
 import { defaultPolicy } from '../../contracts/migration.ts';
 import type { MigrateVmInput, MigrationOutcome, MigrationStatus, SessionCommand, SessionProgress,
 } from '../../contracts/migration.ts';
-import type { MovePlan, PlanMoveInput } from '../../contracts/move-plan.ts';
+import type { MovePlan, PlanMoveInput } from '../../contracts/migration/plan.ts';
 import type { HostView, LedgerEvent, VmEntry } from '../../contracts/ownership.ts';
 import type { DiskSpec, VmSpec } from '../../contracts/runner.ts';
-import type { ReprotectionOutcome, ReprotectVmInput } from '../../contracts/reprotection.ts';
-import type { SiteGroupView } from '../../contracts/site-group.ts';
+import type { ReprotectionOutcome, ReprotectVmInput } from '../../contracts/sites/reprotection.ts';
+import type { SiteGroupView } from '../../contracts/sites/group.ts';
 import { projectRoot } from '../../lab/guest-image.ts';
-import type { FailbackOutcome, FailbackSiteInput } from '../../contracts/site-failback.ts';
+import type { FailbackOutcome, FailbackSiteInput } from '../../contracts/sites/failback.ts';
 import type { LifecycleOutcome } from '../../contracts/vm-lifecycle.ts';
-import type { EvacuationView } from '../../payloads/evacuation-client.ts';
-import type { LifecycleRequest } from '../../payloads/lifecycle-client.ts';
+import type { EvacuationView } from '../../client/temporal/evacuation.ts';
+import type { LifecycleRequest } from '../../client/temporal/lifecycle.ts';
 
 export const spec: VmSpec = {
   version: 1, name: vmName('db'), vcpuCount: 2, memoryBytes: 1 << 30,

@@ -9,7 +9,7 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { pino } from 'pino';
 import { CodedError } from '../../contracts/failures.ts';
 import { vmName } from '../../contracts/identity.ts';
-import { askHost, attachConsole } from '../../payloads/host-socket.ts';
+import { askHost, attachConsole } from '../../client/host-socket.ts';
 import { serveLocalApi } from '../../runners/host/local-api.ts';
 import type { LocalApi, LocalHostOperations } from '../../runners/host/local-api.ts';
 

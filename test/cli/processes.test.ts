@@ -8,11 +8,11 @@ import { pino } from 'pino';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { describeProgram } from '../../cli/program.ts';
 import { completionNodes } from '../../cli/completion.ts';
-import { createAuthority, issueCertificate } from '../../payloads/certificates.ts';
+import { createAuthority, issueCertificate } from '../../lib/pki/certificates.ts';
 import { createRevocationList, openRevocationList, revokeCertificates,
-} from '../../payloads/revocation.ts';
-import { openLocalLedger } from '../../runners/ledger/local-ledger.ts';
-import type { LocalLedger } from '../../runners/ledger/local-ledger.ts';
+} from '../../lib/pki/revocation.ts';
+import { openLocalLedger } from '../../runners/testing/local-ledger.ts';
+import type { LocalLedger } from '../../runners/testing/local-ledger.ts';
 import { serveLedger } from '../../runners/ledger/server.ts';
 import type { LedgerServer } from '../../runners/ledger/server.ts';
 import { hostOf, spec } from './fake-world.ts';

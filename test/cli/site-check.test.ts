@@ -4,7 +4,7 @@ import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import type { SiteOutcome } from '../../contracts/site-ownership.ts';
+import type { SiteOutcome } from '../../contracts/sites/ownership.ts';
 import { ed25519Signatures } from '../../runners/group/pbft/ed25519-signatures.ts';
 import { requestDigest } from '../../runners/group/pbft/messages.ts';
 import { outcomeText } from '../../runners/group/pbft/outcomes.ts';

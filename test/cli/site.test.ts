@@ -2,7 +2,7 @@
 import { describe, expect, it } from 'vitest';
 import { firstEpochOf } from '../../contracts/epoch.ts';
 import { failureReport } from '../../contracts/failures.ts';
-import type { RecoveryRow } from '../../contracts/reprotection.ts';
+import type { RecoveryRow } from '../../contracts/sites/reprotection.ts';
 import type { FailoverOutcome } from '../../contracts/host-failover.ts';
 import { hostName, vmName } from '../../contracts/identity.ts';
 import type { SiteName, SiteVm } from '../../contracts/identity.ts';

@@ -9,13 +9,13 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { runCommand } from '../../lab/command.ts';
 import { labPorts } from '../../lab/ports.ts';
 import type { LabTemporal } from '../../lab/compose.ts';
-import type { Papers } from '../../lab/papers.ts';
+import type { Papers } from '../../lab/credentials.ts';
 import { cacheDirectory, projectRoot } from '../../lab/guest-image.ts';
 import type { Lab } from '../../lab/lab.ts';
 import { controlAddress } from '../../lab/network/plan.ts';
 import { commandIn } from '../../lab/processes.ts';
 import type { ProcessSpec } from '../../lab/processes.ts';
-import type { TlsMaterial } from '../../payloads/certificates.ts';
+import type { TlsMaterial } from '../../lib/pki/certificates.ts';
 
 const programs = join(cacheDirectory, 'temporal-server');
 const postgresFolder = '/usr/lib/postgresql';

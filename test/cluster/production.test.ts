@@ -19,14 +19,14 @@ import { projectRoot } from '../../lab/guest-image.ts';
 import { namespaceBytes } from '../../lab/network/network.ts';
 import type { LabHost } from '../../lab/network/plan.ts';
 import type { LabProcess } from '../../lab/processes.ts';
-import { createAuthority, issueCertificate } from '../../payloads/certificates.ts';
-import type { TlsMaterial } from '../../payloads/certificates.ts';
-import { migrationOutcome, startMigration } from '../../payloads/migration-client.ts';
-import { openRevocationList } from '../../payloads/revocation.ts';
+import { createAuthority, issueCertificate } from '../../lib/pki/certificates.ts';
+import type { TlsMaterial } from '../../lib/pki/certificates.ts';
+import { migrationOutcome, startMigration } from '../../client/temporal/migration.ts';
+import { openRevocationList } from '../../lib/pki/revocation.ts';
 import {
   connectTemporal, temporalConnectionOptions, workerDataConverter,
-} from '../../payloads/temporal-connection.ts';
-import type { TemporalTarget } from '../../payloads/temporal-connection.ts';
+} from '../../client/temporal/connection.ts';
+import type { TemporalTarget } from '../../client/temporal/connection.ts';
 import { serveLedger } from '../../runners/ledger/server.ts';
 import type { LedgerServer } from '../../runners/ledger/server.ts';
 import { missingForLab } from '../support/lab-needs.ts';

@@ -7,7 +7,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { z } from 'zod';
-import { DiskImages } from '../../runners/hypervisor/disk-images.ts';
+import { DiskImages } from '../../runners/hypervisor/disk/image-exports.ts';
 import {
   closeExports,
   flushDisks,
@@ -18,11 +18,11 @@ import {
   switchToWriteBlocking,
   waitMirrorDrained,
   waitMirrorReady,
-} from '../../runners/hypervisor/disk-mirror.ts';
-import { cancelMirror, finishMirror } from '../../runners/hypervisor/mirror-end.ts';
+} from '../../runners/hypervisor/disk/mirror.ts';
+import { cancelMirror, finishMirror } from '../../runners/hypervisor/disk/mirror-end.ts';
 import type { QemuBinary } from '../../runners/hypervisor/qemu-binary.ts';
 import { QmpClient } from '../../runners/hypervisor/qmp/client.ts';
-import { FakeVmm } from '../../runners/hypervisor/qmp/fake-vmm.ts';
+import { FakeVmm } from '../../runners/testing/fake-vmm.ts';
 import { VmMonitor } from '../../runners/hypervisor/vm-monitor.ts';
 import { probeQemu10, qemu7 } from '../e2e/hypervisor-bench.ts';
 

@@ -6,7 +6,7 @@ import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
 import { vmName } from '../../contracts/identity.ts';
 import { timing } from '../../contracts/limits.ts';
 import type { LedgerEvent, VmEntry } from '../../contracts/ownership.ts';
-import { openLocalLedger } from '../../runners/ledger/local-ledger.ts';
+import { openLocalLedger } from '../../runners/testing/local-ledger.ts';
 import {
   asHost, control, hostA, hostB, hostKey, joinHost, moveId, must, record, runningVm, servedLedger,
   spec, vm, vmm,

@@ -9,7 +9,7 @@ import type { Socket } from 'node:net';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { mib } from '../../contracts/units.ts';
-import { createAuthority, issueCertificate } from '../../payloads/certificates.ts';
+import { createAuthority, issueCertificate } from '../../lib/pki/certificates.ts';
 import { openMemoryEngine } from '../../runners/data-plane/memory-engine.ts';
 import type {
   ConvergenceDecision, FinishedMemory, LaneListener, LaneTls, MemoryEngine, MemoryRecord,

@@ -4,7 +4,7 @@
  */
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { meetGuest } from '../../lab/bench/measure.ts';
-import { runLifecycle } from '../../payloads/lifecycle-client.ts';
+import { runLifecycle } from '../../client/temporal/lifecycle.ts';
 import { isVmmAlive } from '../../runners/hypervisor/guard-process.ts';
 import { GuardView } from '../support/guard-view.ts';
 import { describeInLab } from '../support/lab-needs.ts';

@@ -28,8 +28,8 @@ import {
   startMirror,
   waitMirrorDrained,
   waitMirrorReady,
-} from '../../runners/hypervisor/disk-mirror.ts';
-import { cancelMirror, finishMirror } from '../../runners/hypervisor/mirror-end.ts';
+} from '../../runners/hypervisor/disk/mirror.ts';
+import { cancelMirror, finishMirror } from '../../runners/hypervisor/disk/mirror-end.ts';
 import { Hypervisor } from '../../runners/hypervisor/hypervisor.ts';
 import {
   probeQemu,

@@ -7,8 +7,8 @@ import {
   openExports,
   startMirror,
   waitMirrorReady,
-} from '../../runners/hypervisor/disk-mirror.ts';
-import { cancelMirror, cutMirror } from '../../runners/hypervisor/mirror-end.ts';
+} from '../../runners/hypervisor/disk/mirror.ts';
+import { cancelMirror, cutMirror } from '../../runners/hypervisor/disk/mirror-end.ts';
 import { readExit, readGuard } from '../../runners/hypervisor/guard-process.ts';
 import type { Hypervisor } from '../../runners/hypervisor/hypervisor.ts';
 import type { QemuBinary } from '../../runners/hypervisor/qemu-binary.ts';

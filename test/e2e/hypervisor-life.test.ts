@@ -7,7 +7,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { z } from 'zod';
 import { hostName, vmName } from '../../contracts/identity.ts';
 import { mib } from '../../contracts/units.ts';
-import { openExports } from '../../runners/hypervisor/disk-mirror.ts';
+import { openExports } from '../../runners/hypervisor/disk/mirror.ts';
 import { readGuard } from '../../runners/hypervisor/guard-process.ts';
 import type { Hypervisor } from '../../runners/hypervisor/hypervisor.ts';
 import { readFacts, readOfferedCpuFlags } from '../../runners/hypervisor/inspection.ts';

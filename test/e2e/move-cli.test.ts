@@ -9,14 +9,14 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { hostName, vmName } from '../../contracts/identity.ts';
-import type { MoveSurvey } from '../../contracts/move-plan.ts';
-import type { MovePrediction } from '../../contracts/prediction.ts';
+import type { MoveSurvey } from '../../contracts/migration/plan.ts';
+import type { MovePrediction } from '../../contracts/migration/prediction.ts';
 import { mib } from '../../contracts/units.ts';
 import { hostStateDirectory } from '../../lab/compose.ts';
 import { meetGuest } from '../../lab/bench/measure.ts';
 import { commandIn, labVariable } from '../../lab/processes.ts';
 import { projectRoot } from '../../lab/guest-image.ts';
-import { connectTemporal } from '../../payloads/temporal-connection.ts';
+import { connectTemporal } from '../../client/temporal/connection.ts';
 import { describeInLab } from '../support/lab-needs.ts';
 import { MoveStage, StageGuest, stageMsMax, until } from '../support/move-stage.ts';
 

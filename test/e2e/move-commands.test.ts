@@ -5,12 +5,12 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, afterEach, beforeAll, expect, it } from 'vitest';
-import { formatPostCopy } from '../../contracts/post-copy.ts';
+import { formatPostCopy } from '../../contracts/migration/post-copy.ts';
 import { timing } from '../../contracts/limits.ts';
 import type { MigrationPolicy } from '../../contracts/migration.ts';
 import { mib } from '../../contracts/units.ts';
 import type { GuestLoad } from '../../lab/bench/measure.ts';
-import { startMigration } from '../../payloads/migration-client.ts';
+import { startMigration } from '../../client/temporal/migration.ts';
 import { hostName } from '../../contracts/identity.ts';
 import { defaultPolicy } from '../../contracts/migration.ts';
 import { describeInLab } from '../support/lab-needs.ts';

@@ -8,7 +8,7 @@ import { timing } from '../../contracts/limits.ts';
 import { mib } from '../../contracts/units.ts';
 import { observerSocketOf } from '../../lab/bench/engines/direct.ts';
 import { meetGuest } from '../../lab/bench/measure.ts';
-import { runLifecycle } from '../../payloads/lifecycle-client.ts';
+import { runLifecycle } from '../../client/temporal/lifecycle.ts';
 import { QmpClient } from '../../runners/hypervisor/qmp/client.ts';
 import { describeInLab } from '../support/lab-needs.ts';
 import { completed, MoveStage, stageMsMax, until } from '../support/move-stage.ts';

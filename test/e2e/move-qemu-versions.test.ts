@@ -14,7 +14,7 @@ import {
   cacheDirectory, readQemuProgram, systemQemuProgram,
 } from '../../lab/guest-image.ts';
 import type { LabHost } from '../../lab/network/plan.ts';
-import { runLifecycle } from '../../payloads/lifecycle-client.ts';
+import { runLifecycle } from '../../client/temporal/lifecycle.ts';
 import { diskPath, vmPaths } from '../../runners/hypervisor/vm-directory.ts';
 import { describeWith, missingForLab } from '../support/lab-needs.ts';
 import { lightLoad, MoveStage, stageMsMax } from '../support/move-stage.ts';

@@ -8,7 +8,7 @@ import { mib } from '../../contracts/units.ts';
 import type { GuestLoad } from '../../lab/bench/measure.ts';
 import { runCommand } from '../../lab/command.ts';
 import { hostStateDirectory } from '../../lab/compose.ts';
-import { runLifecycle } from '../../payloads/lifecycle-client.ts';
+import { runLifecycle } from '../../client/temporal/lifecycle.ts';
 import { diskPath, vmPaths } from '../../runners/hypervisor/vm-directory.ts';
 import { describeInLab } from '../support/lab-needs.ts';
 import { lightLoad, MoveStage, stageMsMax } from '../support/move-stage.ts';

@@ -11,7 +11,7 @@ import { runCommand } from '../../lab/command.ts';
 import { hostName } from '../../contracts/identity.ts';
 import { mib } from '../../contracts/units.ts';
 import type { VmEntry } from '../../contracts/ownership.ts';
-import { runLifecycle } from '../../payloads/lifecycle-client.ts';
+import { runLifecycle } from '../../client/temporal/lifecycle.ts';
 import { QmpClient } from '../../runners/hypervisor/qmp/client.ts';
 import { GuardView } from '../support/guard-view.ts';
 import { describeInLab } from '../support/lab-needs.ts';

@@ -4,14 +4,14 @@
  */
 import { z } from 'zod';
 import type { Random } from '../../lab/sim/random.ts';
-import type { Replica } from '../../runners/group/crdt/anti-entropy.ts';
+import type { Replica } from '../../runners/gossip/crdt/anti-entropy.ts';
 import {
   countsDelta, GCounter, PNCounter, pnCounterDelta, VectorClock,
-} from '../../runners/group/crdt/counters.ts';
-import { GSet, gSetDelta } from '../../runners/group/crdt/g-set.ts';
-import { LWWMap } from '../../runners/group/crdt/lww-map.ts';
-import { LWWRegister, registerDelta } from '../../runners/group/crdt/lww-register.ts';
-import { ORSet, orSetDelta } from '../../runners/group/crdt/or-set.ts';
+} from '../../runners/gossip/crdt/counters.ts';
+import { GSet, gSetDelta } from '../../runners/gossip/crdt/g-set.ts';
+import { LWWMap } from '../../runners/gossip/crdt/lww-map.ts';
+import { LWWRegister, registerDelta } from '../../runners/gossip/crdt/lww-register.ts';
+import { ORSet, orSetDelta } from '../../runners/gossip/crdt/or-set.ts';
 
 const members = ['a', 'b', 'c'];
 const elements = ['1', '2', '3', '4', '5'];

@@ -1,15 +1,15 @@
 /** The laws of CRDTs, what their wire form refuses, and replicas that talk over a bad network. */
 import { describe, expect, it, test } from 'vitest';
 import { Random } from '../../lab/sim/random.ts';
-import { AntiEntropy, syncMessageOf } from '../../runners/group/crdt/anti-entropy.ts';
-import type { SyncMessage } from '../../runners/group/crdt/anti-entropy.ts';
-import type { Counts } from '../../runners/group/crdt/counters.ts';
-import { countsDelta, GCounter, PNCounter, VectorClock } from '../../runners/group/crdt/counters.ts';
-import { GSet, gSetDelta } from '../../runners/group/crdt/g-set.ts';
-import { crdtLimits } from '../../runners/group/crdt/limits.ts';
-import { HybridClock, LWWRegister, registerDelta } from '../../runners/group/crdt/lww-register.ts';
-import { ORSet, orSetDelta } from '../../runners/group/crdt/or-set.ts';
-import type { ORSetDelta } from '../../runners/group/crdt/or-set.ts';
+import { AntiEntropy, syncMessageOf } from '../../runners/gossip/crdt/anti-entropy.ts';
+import type { SyncMessage } from '../../runners/gossip/crdt/anti-entropy.ts';
+import type { Counts } from '../../runners/gossip/crdt/counters.ts';
+import { countsDelta, GCounter, PNCounter, VectorClock } from '../../runners/gossip/crdt/counters.ts';
+import { GSet, gSetDelta } from '../../runners/gossip/crdt/g-set.ts';
+import { crdtLimits } from '../../runners/gossip/crdt/limits.ts';
+import { HybridClock, LWWRegister, registerDelta } from '../../runners/gossip/crdt/lww-register.ts';
+import { ORSet, orSetDelta } from '../../runners/gossip/crdt/or-set.ts';
+import type { ORSetDelta } from '../../runners/gossip/crdt/or-set.ts';
 import { checkManyLaws, kinds, textOf } from './crdt-laws.ts';
 
 const seed = Math.floor(Math.random() * 2 ** 32);

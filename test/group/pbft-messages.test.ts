@@ -1,7 +1,7 @@
 /** PBFT messages as bytes: what honest members say comes through, whatever else comes harms nobody. */
 import { generateKeyPairSync } from 'node:crypto';
 import { expect, test } from 'vitest';
-import { FrameError } from '../../payloads/frame-cutter.ts';
+import { FrameError } from '../../lib/rpc/frames.ts';
 import { ed25519Signatures } from '../../runners/group/pbft/ed25519-signatures.ts';
 import { encodeMessage, messageReader } from '../../runners/group/pbft/message-schema.ts';
 import type { GroupMessage } from '../../runners/group/pbft/message-schema.ts';

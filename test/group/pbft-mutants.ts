@@ -119,7 +119,7 @@ export const pbftMutants: readonly Mutant[] = [
   proposals('nobody leads the group to its next voters',
     '  while (isEraAwaited(member) && propose(member, nullRequest)) ;\n', ''),
   {
-    name: 'votes are sent before they are durable', file: 'runners/group/turns.ts',
+    name: 'votes are sent before they are durable', file: 'runners/group/engine-driver.ts',
     find: '      this.waiting.push(words);\n', replace: '      this.waiting.push([]);\n      this.say(words);\n',
   },
 ];

@@ -6,10 +6,10 @@ import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { pino } from 'pino';
 import { expect, test } from 'vitest';
-import type { HostRoom } from '../../contracts/host-room.ts';
+import type { HostRoom } from '../../contracts/host-capacity.ts';
 import { Random } from '../../lab/sim/random.ts';
-import { GossipSocket } from '../../runners/group/gossip/gossip-socket.ts';
-import { RoomExchange } from '../../runners/group/gossip/room-exchange.ts';
+import { GossipSocket } from '../../runners/gossip/gossip-socket.ts';
+import { RoomExchange } from '../../runners/gossip/capacity-exchange.ts';
 
 const address = '127.0.0.1';
 /** A busy machine gives this the time that it has left. */

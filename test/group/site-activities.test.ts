@@ -11,10 +11,10 @@ import type { Incarnation, SiteName } from '../../contracts/identity.ts';
 import { CodedError } from '../../contracts/failures.ts';
 import type { LedgerEvent } from '../../contracts/ownership.ts';
 import { rollBack, rolledBackEpochStep } from '../../runners/group/ledger-log/backup.ts';
-import { decide } from '../../runners/group/ownership/decide.ts';
-import { modelActions } from '../../runners/group/ownership/model-actions.ts';
-import { ed25519Checks } from '../../runners/group/ownership/signing.ts';
-import { LedgerState } from '../../runners/group/ownership/state.ts';
+import { decide } from '../../runners/ownership/decide.ts';
+import { modelActions } from '../../runners/ownership/model-actions.ts';
+import { ed25519Checks } from '../../runners/ownership/signing.ts';
+import { LedgerState } from '../../runners/ownership/state.ts';
 import { FakeDatacentre } from '../workflows/support/fake-datacentre.ts';
 import { FakeSites, siteA, siteB, siteC } from '../workflows/support/fake-sites.ts';
 

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import type { SiteName } from '../../contracts/identity.ts';
 import { cheapSignatures } from '../../lab/sim/cheap-signatures.ts';
-import { Lapses } from '../../runners/group/site-lapses.ts';
+import { Lapses } from '../../runners/group/sites/site-lapses.ts';
 
 const sites = ['a', 'b', 'c', 'd'] as SiteName[];
 const [a, b] = sites as [SiteName, SiteName];

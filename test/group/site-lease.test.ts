@@ -2,7 +2,7 @@
 import { expect, test, vi } from 'vitest';
 import { vmName } from '../../contracts/identity.ts';
 import type { SiteVm } from '../../contracts/identity.ts';
-import type { SiteEvent, SiteVerdict } from '../../contracts/site-ownership.ts';
+import type { SiteEvent, SiteVerdict } from '../../contracts/sites/ownership.ts';
 import { SiteLease } from '../../runners/ledger/site-lease.ts';
 import type { LeasedLedger, SiteLeaseOptions } from '../../runners/ledger/site-lease.ts';
 import { silent } from '../support/ledger-fixtures.ts';

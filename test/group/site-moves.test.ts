@@ -10,13 +10,13 @@ import { CodedError } from '../../contracts/failures.ts';
 import { hostName, siteVm } from '../../contracts/identity.ts';
 import type { Identity, SiteName } from '../../contracts/identity.ts';
 import type { LedgerEvent, Verdict, VmEntry } from '../../contracts/ownership.ts';
-import type { SiteEvent, SiteVerdict } from '../../contracts/site-ownership.ts';
+import type { SiteEvent, SiteVerdict } from '../../contracts/sites/ownership.ts';
 import { Random } from '../../lab/sim/random.ts';
-import type { SiteClient } from '../../payloads/site-client.ts';
-import { memoryStorage } from '../../runners/group/ledger-log/memory-storage.ts';
-import { quiescedText, SiteTable } from '../../runners/group/site-ownership.ts';
+import type { SiteClient } from '../../client/site-client.ts';
+import { memoryStorage } from '../../runners/testing/memory-storage.ts';
+import { quiescedText, SiteTable } from '../../runners/group/sites/site-ownership.ts';
 import { LedgerCore } from '../../runners/ledger/core.ts';
-import { SiteMoves } from '../../runners/ledger/site-moves.ts';
+import { SiteMoves } from '../../runners/ledger/site-migrations.ts';
 import {
   asHost, control, hostA, hostB, hostKey, joinHost, moveId, must, record, silent, spec, vm, vmm,
 } from '../support/ledger-fixtures.ts';

@@ -2,9 +2,9 @@ import { expect, test } from 'vitest';
 import { cheapSignatures } from '../../lab/sim/cheap-signatures.ts';
 import { Random } from '../../lab/sim/random.ts';
 import type { SiteName, SiteVm } from '../../contracts/identity.ts';
-import type { SiteEntry, SiteEvent, SiteLapse, SiteVerdict, Standby } from '../../contracts/site-ownership.ts';
+import type { SiteEntry, SiteEvent, SiteLapse, SiteVerdict, Standby } from '../../contracts/sites/ownership.ts';
 import { pbftLimits } from '../../runners/group/pbft/limits.ts';
-import { SiteTable, lapseText, lookedAtMax, namesOfSiteMax, quiescedText } from '../../runners/group/site-ownership.ts';
+import { SiteTable, lapseText, lookedAtMax, namesOfSiteMax, quiescedText } from '../../runners/group/sites/site-ownership.ts';
 
 const sites = ['a', 'b', 'c', 'd'] as SiteName[];
 const [a, b, c, d] = [0, 1, 2, 3] as const;

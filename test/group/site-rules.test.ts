@@ -4,9 +4,9 @@ import { expect, test } from 'vitest';
 import { cheapSignatures } from '../../lab/sim/cheap-signatures.ts';
 import { Random } from '../../lab/sim/random.ts';
 import type { SiteName, SiteVm } from '../../contracts/identity.ts';
-import type { SiteEvent, SiteVerdict } from '../../contracts/site-ownership.ts';
+import type { SiteEvent, SiteVerdict } from '../../contracts/sites/ownership.ts';
 import { groupVersion } from '../../runners/group/pbft/message-schema.ts';
-import { SiteTable, lapseText, quiescedText } from '../../runners/group/site-ownership.ts';
+import { SiteTable, lapseText, quiescedText } from '../../runners/group/sites/site-ownership.ts';
 
 const sites = ['a', 'b', 'c', 'd'] as SiteName[];
 const digest = '5'.repeat(64);

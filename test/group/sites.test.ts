@@ -5,11 +5,11 @@
 import { connect } from 'node:tls';
 import { afterEach, expect, test } from 'vitest';
 import type { SiteName, SiteVm } from '../../contracts/identity.ts';
-import type { SiteOutcome } from '../../contracts/site-ownership.ts';
+import type { SiteOutcome } from '../../contracts/sites/ownership.ts';
 import { Random } from '../../lab/sim/random.ts';
 import { SiteProcesses } from '../../lab/sites.ts';
-import { frameHeadBytes } from '../../payloads/frame-cutter.ts';
-import { secureContextOptions } from '../../payloads/tls.ts';
+import { frameHeadBytes } from '../../lib/rpc/frames.ts';
+import { secureContextOptions } from '../../lib/pki/tls.ts';
 
 let sites: SiteProcesses;
 afterEach(() => sites.end());

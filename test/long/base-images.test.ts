@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { mib } from '../../contracts/units.ts';
-import { makeImages } from '../../lab/bench/disk-series.ts';
+import { makeImages } from '../../lab/bench/disk/series.ts';
 import { systemQemuProgram } from '../../lab/guest-image.ts';
 import { describeInLab } from '../support/lab-needs.ts';
 import { lightLoad, MoveStage, stageMsMax, until } from '../support/move-stage.ts';

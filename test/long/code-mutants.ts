@@ -14,23 +14,23 @@ const inFile = (file: string, test: string) =>
   (name: string, find: string, replace: string): TestedMutant =>
     ({ name, file, find, replace, test });
 
-const handOver = 'runners/host/move/hand-over.test.ts';
-const target = inFile('runners/host/move/target-move.ts', handOver);
-const source = inFile('runners/host/move/source-move.ts', handOver);
+const handOver = 'runners/host/migration/switchover.test.ts';
+const target = inFile('runners/host/migration/target/target-migration.ts', handOver);
+const source = inFile('runners/host/migration/source/source-migration.ts', handOver);
 const epochGate = inFile('runners/gates/epoch-gate.ts', 'runners/gates/epoch-gate.test.ts');
-const keeper = inFile('runners/host/lease-keeper.ts', 'runners/host/lease-keeper.test.ts');
-const sweep = inFile('runners/host/orphan-sweep.ts', 'runners/host/orphan-sweep.test.ts');
-const siteMoves = inFile('runners/ledger/site-moves.ts', 'test/group/site-moves.test.ts');
+const keeper = inFile('runners/host/fencing/lease-keeper.ts', 'runners/host/fencing/lease-keeper.test.ts');
+const sweep = inFile('runners/host/vm/orphan-sweep.ts', 'runners/host/vm/orphan-sweep.test.ts');
+const siteMoves = inFile('runners/ledger/site-migrations.ts', 'test/group/site-moves.test.ts');
 const permits = inFile('runners/site/permits.ts', 'test/group/site-permits.test.ts');
-const payloads = inFile('payloads/payload-codec.ts', 'payloads/payload-codec.test.ts');
-const server = inFile('payloads/tls.ts', 'test/ownership/ledger-server.test.ts');
-const peers = inFile('payloads/tls.ts', 'test/ownership/revocation.test.ts');
-const revocation = inFile('payloads/revocation.ts', 'payloads/revocation-feed.test.ts');
-const frames = inFile('payloads/frame-cutter.ts', 'payloads/json-frames.test.ts');
+const payloads = inFile('lib/codec/payload-codec.ts', 'lib/codec/payload-codec.test.ts');
+const server = inFile('lib/pki/tls.ts', 'test/ownership/ledger-server.test.ts');
+const peers = inFile('lib/pki/tls.ts', 'test/ownership/revocation.test.ts');
+const revocation = inFile('lib/pki/revocation.ts', 'client/revocation-feed.test.ts');
+const frames = inFile('lib/rpc/frames.ts', 'lib/rpc/frames.test.ts');
 const datagrams = inFile(
-  'runners/group/gossip/sealed-datagrams.ts', 'runners/group/gossip/sealed-datagrams.test.ts');
-const sets = inFile('runners/group/crdt/or-set.ts', 'test/group/crdt.test.ts');
-const registers = inFile('runners/group/crdt/lww-register.ts', 'test/group/crdt.test.ts');
+  'runners/gossip/sealed-datagrams.ts', 'runners/gossip/sealed-datagrams.test.ts');
+const sets = inFile('runners/gossip/crdt/or-set.ts', 'test/group/crdt.test.ts');
+const registers = inFile('runners/gossip/crdt/lww-register.ts', 'test/group/crdt.test.ts');
 const waves = inFile('workflows/policy/evacuation-plan.ts', 'workflows/policy/evacuation-plan.test.ts');
 const guard = inFile('native/guard/src/lease.rs', '-p novacron-guard --test lease');
 

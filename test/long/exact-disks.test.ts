@@ -9,14 +9,14 @@ import {
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import type { ExactnessReport } from '../../contracts/exactness.ts';
+import type { ExactnessReport } from '../../contracts/migration/verification.ts';
 import { mib } from '../../contracts/units.ts';
 import { faultSocketOf, hostStateDirectory, papersOf } from '../../lab/compose.ts';
 import { cacheDirectory, readQemuProgram, systemQemuProgram } from '../../lab/guest-image.ts';
 import type { LabHost } from '../../lab/network/plan.ts';
-import { armFaultPoint } from '../../payloads/fault-points-client.ts';
+import { armFaultPoint } from '../../client/fault-points-client.ts';
 import { diskPath, vmPaths } from '../../runners/hypervisor/vm-directory.ts';
-import { plantedFile } from '../../runners/host/planted-faults.ts';
+import { plantedFile } from '../../runners/host/fault-injection/injected-faults.ts';
 import { describeInLab } from '../support/lab-needs.ts';
 import { lightLoad, MoveStage, stageMsMax, until } from '../support/move-stage.ts';
 import type { StageGuest } from '../support/move-stage.ts';

@@ -1,10 +1,10 @@
 /** How old the news are that real runners have of each other over a long and bad link. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import type { Hearsay } from '../../contracts/hear-hosts.ts';
+import type { Hearsay } from '../../contracts/gossip-view.ts';
 import { hostName } from '../../contracts/identity.ts';
 import { startWan } from '../../lab/network/wan.ts';
-import { hearHosts } from '../../payloads/hear-hosts-client.ts';
+import { hearHosts } from '../../client/temporal/gossip-view.ts';
 import { describeInLab } from '../support/lab-needs.ts';
 import { MoveStage, stageMsMax, until } from '../support/move-stage.ts';
 

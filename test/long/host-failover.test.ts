@@ -11,7 +11,7 @@ import type { HostFailoverRow } from '../../contracts/host-failover.ts';
 import { mib } from '../../contracts/units.ts';
 import { meetGuest } from '../../lab/bench/measure.ts';
 import { hostStateDirectory } from '../../lab/compose.ts';
-import { powerOff, powerOn } from '../../lab/faults/power.ts';
+import { powerOff, powerOn } from '../../lab/faults/inject/power.ts';
 import { processesNaming } from '../../lab/processes.ts';
 import { describeInLab } from '../support/lab-needs.ts';
 import { MoveStage, stageMsMax, until } from '../support/move-stage.ts';

@@ -12,7 +12,7 @@ import { mutated } from '../ownership/mutate.ts';
 const seedCountMax = 200;
 const core = 'runners/ledger/core.ts';
 const group = 'runners/ledger/ledger-group.ts';
-const tenure = 'runners/group/ownership/tenure-events.ts';
+const tenure = 'runners/ownership/tenure-events.ts';
 
 const mutants: readonly (Mutant & { readonly breaks: RegExp })[] = [
   {

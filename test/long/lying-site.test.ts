@@ -5,10 +5,10 @@
 import { afterEach, expect, test } from 'vitest';
 import type { CodedError } from '../../contracts/failures.ts';
 import type { SiteName, SiteVm } from '../../contracts/identity.ts';
-import type { SiteGroupView, SiteMemberView } from '../../contracts/site-group.ts';
+import type { SiteGroupView, SiteMemberView } from '../../contracts/sites/group.ts';
 import { SiteProcesses } from '../../lab/sites.ts';
-import { connectSite } from '../../payloads/site-client.ts';
-import type { SiteClient } from '../../payloads/site-client.ts';
+import { connectSite } from '../../client/site-client.ts';
+import type { SiteClient } from '../../client/site-client.ts';
 
 let sites: SiteProcesses;
 const ends: (() => void)[] = [];

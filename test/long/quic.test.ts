@@ -1,7 +1,7 @@
 /** Real guests that go by QUIC without being told to: where TCP is blocked, and where it is slow. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, afterEach, beforeAll, expect, it } from 'vitest';
-import { cutLink } from '../../lab/faults/power.ts';
+import { cutLink } from '../../lab/faults/inject/power.ts';
 import { withoutBbr } from '../../lab/network/network.ts';
 import { startWan, wanDevice } from '../../lab/network/wan.ts';
 import { describeInLab } from '../support/lab-needs.ts';

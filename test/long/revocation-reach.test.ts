@@ -21,9 +21,9 @@ import { projectRoot } from '../../lab/guest-image.ts';
 import { LedgerProcesses } from '../../lab/histories/ledger-processes.ts';
 import { SiteProcesses } from '../../lab/sites.ts';
 import { volumeProgram } from '../../lab/volumes.ts';
-import { openRevocationList, packRevocations, revokeCertificates } from '../../payloads/revocation.ts';
-import { openSite } from '../../payloads/site-client.ts';
-import { connectTls, serverTlsOptions } from '../../payloads/tls.ts';
+import { openRevocationList, packRevocations, revokeCertificates } from '../../lib/pki/revocation.ts';
+import { openSite } from '../../client/site-client.ts';
+import { connectTls, serverTlsOptions } from '../../lib/pki/tls.ts';
 import { freePort } from '../../runners/free-port.ts';
 import { askVolumeGate } from '../../runners/gates/volume-gate.ts';
 

@@ -10,7 +10,7 @@ import { mib } from '../../contracts/units.ts';
 import { faultSocketOf, hostStateDirectory, papersOf } from '../../lab/compose.ts';
 import { readQemuProgram } from '../../lab/guest-image.ts';
 import type { LabHost } from '../../lab/network/plan.ts';
-import { armFaultPoint, type ArmedPoint } from '../../payloads/fault-points-client.ts';
+import { armFaultPoint, type ArmedPoint } from '../../client/fault-points-client.ts';
 import { QmpClient } from '../../runners/hypervisor/qmp/client.ts';
 import { diskPath, vmPaths, type VmPaths } from '../../runners/hypervisor/vm-directory.ts';
 import { describeWith, missingForLab } from '../support/lab-needs.ts';

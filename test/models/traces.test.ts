@@ -6,7 +6,7 @@
 import { existsSync } from 'node:fs';
 import { beforeAll, describe, expect, test } from 'vitest';
 import { directoryStorage } from '../../runners/group/ledger-log/log-storage.ts';
-import { memoryStorage } from '../../runners/group/ledger-log/memory-storage.ts';
+import { memoryStorage } from '../../runners/testing/memory-storage.ts';
 import { LedgerCore } from '../../runners/ledger/core.ts';
 import { randomWalks } from '../ownership/random-walk.ts';
 import { explain, tracesOf } from './traces.ts';

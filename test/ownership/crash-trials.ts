@@ -4,7 +4,7 @@
  * was answered has to be there afterwards; what was refused for want of room must never come back.
  */
 import type { LedgerCore as ProductionCore } from '../../runners/ledger/core.ts';
-import type { memoryStorage as productionStorage, MemoryStorage } from '../../runners/group/ledger-log/memory-storage.ts';
+import type { memoryStorage as productionStorage, MemoryStorage } from '../../runners/testing/memory-storage.ts';
 import type { LedgerEvent } from '../../contracts/ownership.ts';
 import { asHost, control, hostA, joinHost, silent, spec, vm } from '../support/ledger-fixtures.ts';
 

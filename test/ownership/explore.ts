@@ -4,7 +4,7 @@
  * --crashes 2 --hosts 2` (these are the bounds of docs/models/local2.cfg).
  */
 import { parseArgs } from 'node:util';
-import { decide } from '../../runners/group/ownership/decide.ts';
+import { decide } from '../../runners/ownership/decide.ts';
 import { explore } from './explorer.ts';
 
 const { values } = parseArgs({

@@ -1,6 +1,6 @@
 /** The protocol as built, in every interleaving within bounds. */
 import { describe, expect, test } from 'vitest';
-import { decide } from '../../runners/group/ownership/decide.ts';
+import { decide } from '../../runners/ownership/decide.ts';
 import { explore } from './explorer.ts';
 
 const small = {

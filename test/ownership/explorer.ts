@@ -6,12 +6,12 @@
  */
 import type { HostName, Identity, Incarnation, MigrationId } from '../../contracts/identity.ts';
 import type { LedgerEvent, TransferRecord, VmEntry } from '../../contracts/ownership.ts';
-import type { decide as productionDecide } from '../../runners/group/ownership/decide.ts';
-import { leaseOutAfterMs } from '../../runners/group/ownership/leases.ts';
-import { actionsOfEvent, modelActions } from '../../runners/group/ownership/model-actions.ts';
-import type { SignatureChecks } from '../../runners/group/ownership/signing.ts';
-import type { LedgerView, MoveRecord, VmRecord } from '../../runners/group/ownership/state.ts';
-import { LedgerState } from '../../runners/group/ownership/state.ts';
+import type { decide as productionDecide } from '../../runners/ownership/decide.ts';
+import { leaseOutAfterMs } from '../../runners/ownership/leases.ts';
+import { actionsOfEvent, modelActions } from '../../runners/ownership/model-actions.ts';
+import type { SignatureChecks } from '../../runners/ownership/signing.ts';
+import type { LedgerView, MoveRecord, VmRecord } from '../../runners/ownership/state.ts';
+import { LedgerState } from '../../runners/ownership/state.ts';
 import { asHost, control, facts, moveId, spec, vm } from '../support/ledger-fixtures.ts';
 
 export interface Bounds {

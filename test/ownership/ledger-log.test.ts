@@ -11,10 +11,10 @@ import type { LedgerEvent } from '../../contracts/ownership.ts';
 import { backupLedger, restoreLedger, rolledBackEpochStep } from '../../runners/group/ledger-log/backup.ts';
 import { lockDirectory } from '../../runners/group/ledger-log/directory-lock.ts';
 import { directoryStorage } from '../../runners/group/ledger-log/log-storage.ts';
-import { memoryStorage } from '../../runners/group/ledger-log/memory-storage.ts';
+import { memoryStorage } from '../../runners/testing/memory-storage.ts';
 import { verifyLedger } from '../../runners/group/ledger-log/verify.ts';
 import { LedgerCore } from '../../runners/ledger/core.ts';
-import { openLocalLedger } from '../../runners/ledger/local-ledger.ts';
+import { openLocalLedger } from '../../runners/testing/local-ledger.ts';
 import {
   asHost, control, hostA, hostB, must, runningVm, silent, vm, vmm,
 } from '../support/ledger-fixtures.ts';

@@ -10,9 +10,9 @@ import { promisify } from 'node:util';
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
 import type { Identity } from '../../contracts/identity.ts';
 import type { Ledger } from '../../contracts/ownership.ts';
-import { createAuthority, issueCertificate } from '../../payloads/certificates.ts';
-import { createRevocationList, openRevocationList } from '../../payloads/revocation.ts';
-import { connectLedger } from '../../payloads/ledger-client.ts';
+import { createAuthority, issueCertificate } from '../../lib/pki/certificates.ts';
+import { createRevocationList, openRevocationList } from '../../lib/pki/revocation.ts';
+import { connectLedger } from '../../client/ledger-client.ts';
 import { asHost, control, hostA, hostB, must, runningVm, vm } from '../support/ledger-fixtures.ts';
 import type { LedgerSeats } from '../support/ledger-fixtures.ts';
 

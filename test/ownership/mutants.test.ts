@@ -1,6 +1,6 @@
 /** Each seeded mistake must be caught, and by a check that the production code passes. */
 import { describe, expect, test } from 'vitest';
-import { decide } from '../../runners/group/ownership/decide.ts';
+import { decide } from '../../runners/ownership/decide.ts';
 import { crashTrials } from './crash-trials.ts';
 import type { LedgerParts } from './crash-trials.ts';
 import { explore } from './explorer.ts';
@@ -59,7 +59,7 @@ const walked = new Set([
 async function withMutant(mutant: Mutant, action: (decide: Decide) => void): Promise<void> {
   const copy = await mutated(mutant);
   try {
-    action((await copy.load<{ decide: Decide }>('runners/group/ownership/decide.ts')).decide);
+    action((await copy.load<{ decide: Decide }>('runners/ownership/decide.ts')).decide);
   } finally {
     await copy.close();
   }
@@ -126,6 +126,6 @@ describe('mutants of the log', () => {
 async function partsOf(load: <T>(file: string) => Promise<T>): Promise<LedgerParts> {
   return {
     ...await load<Pick<LedgerParts, 'LedgerCore'>>('runners/ledger/core.ts'),
-    ...await load<Pick<LedgerParts, 'memoryStorage'>>('runners/group/ledger-log/memory-storage.ts'),
+    ...await load<Pick<LedgerParts, 'memoryStorage'>>('runners/testing/memory-storage.ts'),
   };
 }

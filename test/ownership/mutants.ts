@@ -9,7 +9,7 @@ export interface Mutant {
   readonly replace: string;
 }
 
-const ownership = 'runners/group/ownership';
+const ownership = 'runners/ownership';
 const log = 'runners/group/ledger-log';
 
 /** Mistakes in the decisions. */
@@ -20,22 +20,22 @@ export const decisionMutants: readonly Mutant[] = [
     replace: "  if (entry.phase !== 'owned' && entry.phase !== 'unsettled') {",
   },
   {
-    name: 'settle with pages missing', file: `${ownership}/move-events.ts`,
+    name: 'settle with pages missing', file: `${ownership}/migration-events.ts`,
     find: '(entry.quiesced?.missingPageCount ?? 0) > 0 && event.missingPageCount !== 0',
     replace: 'false',
   },
   {
-    name: 'settle before the start', file: `${ownership}/move-events.ts`,
+    name: 'settle before the start', file: `${ownership}/migration-events.ts`,
     find: "  if (entry.lastStarted !== entry.epoch) {\n    return refused(record, 'ownership/refused', 'the target has not started');\n  }\n",
     replace: '',
   },
   {
-    name: 'commit without Ready', file: `${ownership}/move-events.ts`,
+    name: 'commit without Ready', file: `${ownership}/migration-events.ts`,
     find: "  if (entry.quiesced === null || entry.ready === null) {\n    const missing = entry.quiesced === null ? 'Quiesced' : 'Ready';\n    return refused(record, 'ownership/refused', `${missing} is not recorded`);\n  }\n  if (!sameTransfer(entry.quiesced, entry.ready)) {",
     replace: "  if (entry.ready && entry.quiesced && !sameTransfer(entry.quiesced, entry.ready)) {",
   },
   {
-    name: 'commit without looking whether the records agree', file: `${ownership}/move-events.ts`,
+    name: 'commit without looking whether the records agree', file: `${ownership}/migration-events.ts`,
     find: '  && a.ioSequence.every((count, disk) => count === b.ioSequence[disk]);',
     replace: ';',
   },
@@ -45,7 +45,7 @@ export const decisionMutants: readonly Mutant[] = [
     replace: "  if (entry.epoch > 0) return repeated(view, record);\n  const open = move !== null && move.end === null;\n",
   },
   {
-    name: 'revert after the start', file: `${ownership}/move-events.ts`,
+    name: 'revert after the start', file: `${ownership}/migration-events.ts`,
     find: "  if (entry.lastStarted === entry.epoch) {\n    return refused(record, 'ownership/refused', 'the target has started');\n  }\n",
     replace: '',
   },
@@ -77,22 +77,22 @@ export const decisionMutants: readonly Mutant[] = [
     find: "  if (madeBy(record, 'restart', event)) return repeated(view, record);\n", replace: '',
   },
   {
-    name: 'a repeated commit is refused', file: `${ownership}/move-events.ts`,
+    name: 'a repeated commit is refused', file: `${ownership}/migration-events.ts`,
     find: "if (move.decision === 'commit' && move.end !== 'reverted' && move.epoch === event.epoch) {",
     replace: "if (move.end === 'aborted') {",
   },
   {
-    name: 'a repeated prepare begins anew', file: `${ownership}/move-events.ts`,
+    name: 'a repeated prepare begins anew', file: `${ownership}/migration-events.ts`,
     find: "      ? repeated(view, record)\n      : refused(record, 'migration/open', 'that migration is open with",
     replace: "      ? decided(view, record, { vm: changedRecord(context, { quiesced: null, ready: null }) })\n      : refused(record, 'migration/open', 'that migration is open with",
   },
   {
-    name: 'abort after the commit', file: `${ownership}/move-events.ts`,
+    name: 'abort after the commit', file: `${ownership}/migration-events.ts`,
     find: "  if (record.move !== move || entry.phase !== 'preparing') return notNow(context, move);\n  if (entry.epoch !== event.epoch) return wrongEpoch(record, event.epoch);\n  // Without",
     replace: '  // Without',
   },
   {
-    name: 'anyone may commit', file: `${ownership}/move-events.ts`,
+    name: 'anyone may commit', file: `${ownership}/migration-events.ts`,
     find: "const isTarget = proposingHost(proposer) === move.target;\n  if (proposer.role !== 'control' && !isTarget) {\n    return wrongRole(record, proposer, event, `control or host/${move.target}`);\n  }\n  if (move.decision",
     replace: "const isTarget = proposingHost(proposer) === move.target;\n  if (move.decision",
   },
@@ -102,12 +102,12 @@ export const decisionMutants: readonly Mutant[] = [
     replace: "const { entry, move } = record;\n  if (proposingHost(proposer) === null) {",
   },
   {
-    name: 'signatures are not looked at', file: `${ownership}/move-events.ts`,
+    name: 'signatures are not looked at', file: `${ownership}/migration-events.ts`,
     find: 'if (!checks.transferRecord(event.record, publicKeyPem)) {',
     replace: 'if (checks === null) {',
   },
   {
-    name: 'the target commits without consent or patience', file: `${ownership}/move-events.ts`,
+    name: 'the target commits without consent or patience', file: `${ownership}/migration-events.ts`,
     find: 'if (isTarget && !entry.commitDelegated && waitedMs < timing.blackoutSelfDecisionMs) {',
     replace: 'if (isTarget && waitedMs < 0) {',
   },
@@ -121,17 +121,17 @@ export const decisionMutants: readonly Mutant[] = [
     find: 'diskHolder: entry.owner ?? entry.diskHolder,', replace: 'diskHolder: entry.diskHolder,',
   },
   {
-    name: 'a declined start stays recorded', file: `${ownership}/move-events.ts`,
+    name: 'a declined start stays recorded', file: `${ownership}/migration-events.ts`,
     find: '{ lastStarted: entry.startedBefore, startedBy: null, diskHolder: entry.previous },',
     replace: '{ startedBy: null, diskHolder: entry.previous },',
   },
   {
-    name: 'a revert keeps the epoch', file: `${ownership}/move-events.ts`,
+    name: 'a revert keeps the epoch', file: `${ownership}/migration-events.ts`,
     find: "const { epoch, rest } = nextEpoch(record, 'revert');",
     replace: "const { rest } = nextEpoch(record, 'revert');\n  const { epoch } = entry;",
   },
   {
-    name: 'an ended migration opens again', file: `${ownership}/move-events.ts`,
+    name: 'an ended migration opens again', file: `${ownership}/migration-events.ts`,
     find: 'if (known !== null) {\n    if (known.end !== null) {',
     replace: 'if (known !== null && known.end === null) {\n    if (known.end !== null) {',
   },

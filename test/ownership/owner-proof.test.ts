@@ -3,9 +3,9 @@ import { createHash } from 'node:crypto';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { Identity } from '../../contracts/identity.ts';
 import type { LedgerKeeping, OwnerProof } from '../../contracts/ledger-group.ts';
-import { openLedger } from '../../payloads/ledger-client.ts';
+import { openLedger } from '../../client/ledger-client.ts';
 import { rollBack } from '../../runners/group/ledger-log/backup.ts';
-import { LedgerState } from '../../runners/group/ownership/state.ts';
+import { LedgerState } from '../../runners/ownership/state.ts';
 import { asHost, control, hostA, hostB, must, runningVm, servedLedger, vm,
 } from '../support/ledger-fixtures.ts';
 import type { ServedLedger } from '../support/ledger-fixtures.ts';

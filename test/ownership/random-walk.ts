@@ -9,9 +9,9 @@ import { hostName, migrationId, requestId, vmName } from '../../contracts/identi
 import type { HostName, Identity, Incarnation, MigrationId, VmName } from '../../contracts/identity.ts';
 import type { LedgerEvent, MigrationEnd, VmEntry } from '../../contracts/ownership.ts';
 import type { LedgerParts } from './crash-trials.ts';
-import type { MemoryStorage } from '../../runners/group/ledger-log/memory-storage.ts';
+import type { MemoryStorage } from '../../runners/testing/memory-storage.ts';
 import { verifyLedger } from '../../runners/group/ledger-log/verify.ts';
-import { signDeclined } from '../../runners/group/ownership/signing.ts';
+import { signDeclined } from '../../runners/ownership/signing.ts';
 import type { LedgerCore } from '../../runners/ledger/core.ts';
 import {
   asHost, control, hostKey, joinHost, record, silent, spec,

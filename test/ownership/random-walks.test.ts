@@ -1,6 +1,6 @@
 /** P1-P5 over random walks of the production ledger and modelled hosts. */
 import { describe, expect, test } from 'vitest';
-import { memoryStorage } from '../../runners/group/ledger-log/memory-storage.ts';
+import { memoryStorage } from '../../runners/testing/memory-storage.ts';
 import { LedgerCore } from '../../runners/ledger/core.ts';
 import { randomWalks } from './random-walk.ts';
 

@@ -10,10 +10,10 @@ import { promisify } from 'node:util';
 import { afterEach, expect, test } from 'vitest';
 import type { Identity } from '../../contracts/identity.ts';
 import { LedgerProcesses } from '../../lab/histories/ledger-processes.ts';
-import { openLedger } from '../../payloads/ledger-client.ts';
-import { followRevocations } from '../../payloads/revocation-feed.ts';
-import { openRevocationList, packRevocations } from '../../payloads/revocation.ts';
-import { connectTls } from '../../payloads/tls.ts';
+import { openLedger } from '../../client/ledger-client.ts';
+import { followRevocations } from '../../client/revocation-feed.ts';
+import { openRevocationList, packRevocations } from '../../lib/pki/revocation.ts';
+import { connectTls } from '../../lib/pki/tls.ts';
 import { serveTls } from '../../runners/tls-server.ts';
 import { asHost, control, hostA, hostB, silent } from '../support/ledger-fixtures.ts';
 

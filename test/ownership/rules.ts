@@ -8,9 +8,9 @@ import type { HostName, Identity, MigrationId, SiteName } from '../../contracts/
 import { hostName, siteVm, vmName } from '../../contracts/identity.ts';
 import type { LedgerEvent, Refusal, TransferRecord, VmEntry } from '../../contracts/ownership.ts';
 import type { DiskSpec, VmSpec } from '../../contracts/runner.ts';
-import type { decide as productionDecide } from '../../runners/group/ownership/decide.ts';
-import { ed25519Checks, signDeclined } from '../../runners/group/ownership/signing.ts';
-import { LedgerState } from '../../runners/group/ownership/state.ts';
+import type { decide as productionDecide } from '../../runners/ownership/decide.ts';
+import { ed25519Checks, signDeclined } from '../../runners/ownership/signing.ts';
+import { LedgerState } from '../../runners/ownership/state.ts';
 import {
   asHost, control, hostA, hostB, hostKey, joinHost, moveId, record, spec, vm, vmm,
 } from '../support/ledger-fixtures.ts';

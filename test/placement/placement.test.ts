@@ -1,9 +1,9 @@
 /** Placement and rebalancing: what they must never propose, over random data centres. */
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import type { Hearsay } from '../../contracts/hear-hosts.ts';
-import { heardHost } from '../../contracts/host-room.ts';
-import type { HeardRoom } from '../../contracts/host-room.ts';
+import type { Hearsay } from '../../contracts/gossip-view.ts';
+import { heardHost } from '../../contracts/host-capacity.ts';
+import type { HeardRoom } from '../../contracts/host-capacity.ts';
 import { hostName, vmName } from '../../contracts/identity.ts';
 import { limits } from '../../contracts/limits.ts';
 import {

@@ -4,7 +4,7 @@ import { fileURLToPath } from 'node:url';
 import { Worker } from '@temporalio/worker';
 import proto from '@temporalio/proto';
 import { beforeAll, describe, expect, it } from 'vitest';
-import { failureConverterPath } from '../../payloads/temporal-connection.ts';
+import { failureConverterPath } from '../../client/temporal/connection.ts';
 import { workflowBundle } from '../../runners/control/workflow-bundle.ts';
 
 const { History } = proto.temporal.api.history.v1;

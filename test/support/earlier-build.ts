@@ -6,23 +6,23 @@ import { cp, mkdir, readFile, symlink, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { projectRoot } from '../../lab/guest-image.ts';
 
-const copied = ['contracts', 'payloads', 'activities', 'runners', 'workflows',
+const copied = ['contracts', 'lib', 'client', 'activities', 'runners', 'workflows',
   'build/workflows.js', 'package.json'];
 const shared = ['node_modules', 'native'];
 
 /** What the first version did not know, or refused: text of this one, and what stands for it. */
 const edits: readonly (readonly [file: string, now: string, then: string])[] = [
   // It named no features,
-  ['runners/host/move/peer-link.ts', '{ ...hello, features: peerFeatures.filter(isOn) }', 'hello'],
+  ['runners/host/migration/peer-link.ts', '{ ...hello, features: peerFeatures.filter(isOn) }', 'hello'],
   // closed on a hello that has any,
-  ['runners/host/move/peer-messages.ts', "z.object({\n    version, kind: z.literal('hello')",
+  ['runners/host/migration/peer-messages.ts', "z.object({\n    version, kind: z.literal('hello')",
     "z.strictObject({\n    version, kind: z.literal('hello')"],
-  ['runners/host/move/peer-messages.ts', '    features: features.optional(),\n    /**',
+  ['runners/host/migration/peer-messages.ts', '    features: features.optional(),\n    /**',
     '    /**'],
   // and on a word that it did not know.
-  ['runners/host/move/peer-messages.ts',
+  ['runners/host/migration/peer-messages.ts',
     "  z.strictObject({ version, kind: z.literal('stopping') }),\n", ''],
-  ['runners/host/move/peer-messages.ts',
+  ['runners/host/migration/peer-messages.ts',
     '    diskDigests: z.array(z.string().regex(/^[0-9a-f]{32}$/)).max(64).optional(),\n', ''],
 ];
 

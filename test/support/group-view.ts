@@ -1,6 +1,6 @@
 /** What a site sees of a group in which all vote and are trusted, but for liars. */
 import type { SiteName } from '../../contracts/identity.ts';
-import type { SiteGroupView } from '../../contracts/site-group.ts';
+import type { SiteGroupView } from '../../contracts/sites/group.ts';
 
 export const groupView = (
   self: SiteName, sites: readonly SiteName[], liars: readonly SiteName[] = [],

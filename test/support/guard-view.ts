@@ -11,7 +11,7 @@ import { runCommand } from '../../lab/command.ts';
 import { hostStateDirectory } from '../../lab/compose.ts';
 import type { Lab } from '../../lab/lab.ts';
 import type { LabHost } from '../../lab/network/plan.ts';
-import { callGuard } from '../../runners/host/lease-keeper.ts';
+import { callGuard } from '../../runners/host/fencing/lease-keeper.ts';
 import { readGuard } from '../../runners/hypervisor/guard-process.ts';
 import type { GuardedVmm } from '../../runners/hypervisor/guard-process.ts';
 import { tapName } from '../../runners/hypervisor/tap.ts';

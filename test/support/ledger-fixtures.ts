@@ -11,13 +11,13 @@ import type {
   Ledger, LedgerEvent, TransferRecord, Verdict, VmEntry,
 } from '../../contracts/ownership.ts';
 import type { HostFacts, VmSpec } from '../../contracts/runner.ts';
-import { createAuthority, issueCertificate } from '../../payloads/certificates.ts';
-import type { IssuedFiles } from '../../payloads/certificates.ts';
-import { createRevocationList, openRevocationList } from '../../payloads/revocation.ts';
-import type { RevocationList } from '../../payloads/revocation.ts';
+import { createAuthority, issueCertificate } from '../../lib/pki/certificates.ts';
+import type { IssuedFiles } from '../../lib/pki/certificates.ts';
+import { createRevocationList, openRevocationList } from '../../lib/pki/revocation.ts';
+import type { RevocationList } from '../../lib/pki/revocation.ts';
 import { directoryStorage } from '../../runners/group/ledger-log/log-storage.ts';
-import { signTransferRecord } from '../../runners/group/ownership/signing.ts';
-import { connectLedger } from '../../payloads/ledger-client.ts';
+import { signTransferRecord } from '../../runners/ownership/signing.ts';
+import { connectLedger } from '../../client/ledger-client.ts';
 import { LedgerCore } from '../../runners/ledger/core.ts';
 import { serveLedger } from '../../runners/ledger/server.ts';
 import type { LedgerServer } from '../../runners/ledger/server.ts';

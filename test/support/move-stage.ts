@@ -36,11 +36,11 @@ import type { LabHost } from '../../lab/network/plan.ts';
 import { processesNaming, processesOfLab } from '../../lab/processes.ts';
 import type { LabProcess } from '../../lab/processes.ts';
 import { sharedDisk } from '../../lab/volumes.ts';
-import { runLifecycle } from '../../payloads/lifecycle-client.ts';
+import { runLifecycle } from '../../client/temporal/lifecycle.ts';
 import {
   commandMigration, migrationOutcome, startMigration, viewMigration,
-} from '../../payloads/migration-client.ts';
-import type { MigrationView } from '../../payloads/migration-client.ts';
+} from '../../client/temporal/migration.ts';
+import type { MigrationView } from '../../client/temporal/migration.ts';
 import { tapName } from '../../runners/hypervisor/tap.ts';
 import { vmPaths } from '../../runners/hypervisor/vm-directory.ts';
 

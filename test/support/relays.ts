@@ -5,7 +5,7 @@ import { mkdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { relayProgram } from '../../lab/bench/engines/relay.ts';
-import { createAuthority, issueCertificate } from '../../payloads/certificates.ts';
+import { createAuthority, issueCertificate } from '../../lib/pki/certificates.ts';
 import { freePort } from '../../runners/free-port.ts';
 
 /** The last line of JSON of one end. */

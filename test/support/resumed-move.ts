@@ -12,8 +12,8 @@ import { mib } from '../../contracts/units.ts';
 import { runCommand } from '../../lab/command.ts';
 import { faultSocketOf, imageDirectory, papersOf } from '../../lab/compose.ts';
 import type { LabHost } from '../../lab/network/plan.ts';
-import { armFaultPoint } from '../../payloads/fault-points-client.ts';
-import type { ArmedPoint } from '../../payloads/fault-points-client.ts';
+import { armFaultPoint } from '../../client/fault-points-client.ts';
+import type { ArmedPoint } from '../../client/fault-points-client.ts';
 import { completed, until } from './move-stage.ts';
 import type { MoveStage, StageGuest } from './move-stage.ts';
 

@@ -6,8 +6,8 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { SiteName } from '../../contracts/identity.ts';
-import { authorityOf, shareAuthority } from '../../lab/far-sites.ts';
-import { powerOffAll } from '../../lab/faults/power.ts';
+import { authorityOf, shareAuthority } from '../../lab/remote-sites.ts';
+import { powerOffAll } from '../../lab/faults/inject/power.ts';
 import { systemQemuProgram } from '../../lab/guest-image.ts';
 import { Lab } from '../../lab/lab.ts';
 import { ledgerPlaces } from '../../lab/ledger.ts';

@@ -20,19 +20,19 @@ import { createHostActivities } from '../../activities/host-activities.ts';
 import { hostName, hostTaskQueue, requestId } from '../../contracts/identity.ts';
 import type { Role } from '../../contracts/identity.ts';
 import { defaultPolicy } from '../../contracts/migration.ts';
-import { childrenOf } from '../../lab/faults/plant.ts';
-import { createAuthority, issueCertificate } from '../../payloads/certificates.ts';
-import type { IssuedFiles } from '../../payloads/certificates.ts';
-import { migrationOutcome, startMigration } from '../../payloads/migration-client.ts';
-import { createPayloadCodec } from '../../payloads/payload-codec.ts';
-import { createPayloadKeys, openPayloadKeys } from '../../payloads/payload-keys.ts';
+import { childrenOf } from '../../lab/faults/inject/inject-fault.ts';
+import { createAuthority, issueCertificate } from '../../lib/pki/certificates.ts';
+import type { IssuedFiles } from '../../lib/pki/certificates.ts';
+import { migrationOutcome, startMigration } from '../../client/temporal/migration.ts';
+import { createPayloadCodec } from '../../lib/codec/payload-codec.ts';
+import { createPayloadKeys, openPayloadKeys } from '../../lib/codec/payload-keys.ts';
 import {
   createRevocationList, openRevocationList, revokeCertificates,
-} from '../../payloads/revocation.ts';
+} from '../../lib/pki/revocation.ts';
 import {
   connectTemporal, temporalConnectionOptions, workerDataConverter,
-} from '../../payloads/temporal-connection.ts';
-import type { TemporalTarget } from '../../payloads/temporal-connection.ts';
+} from '../../client/temporal/connection.ts';
+import type { TemporalTarget } from '../../client/temporal/connection.ts';
 import { serveLedger } from '../../runners/ledger/server.ts';
 import type { LedgerServer } from '../../runners/ledger/server.ts';
 import { FakeDatacentre } from './support/fake-datacentre.ts';

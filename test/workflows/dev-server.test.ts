@@ -10,11 +10,11 @@ import type { VmName } from '../../contracts/identity.ts';
 import { limits } from '../../contracts/limits.ts';
 import { defaultPolicy, migrationSearchAttributes } from '../../contracts/migration.ts';
 import type { MigrateVmInput, MigrationPolicy } from '../../contracts/migration.ts';
-import { runLifecycle } from '../../payloads/lifecycle-client.ts';
+import { runLifecycle } from '../../client/temporal/lifecycle.ts';
 import {
   commandMigration, migrationOutcome, startMigration, viewMigration,
-} from '../../payloads/migration-client.ts';
-import { createPayloadKeys } from '../../payloads/payload-keys.ts';
+} from '../../client/temporal/migration.ts';
+import { createPayloadKeys } from '../../lib/codec/payload-keys.ts';
 import { makeCurrent } from '../../runners/control/deployment.ts';
 import { FakeDatacentre } from './support/fake-datacentre.ts';
 import {

@@ -7,7 +7,7 @@ import type { HostName, VmName } from '../../contracts/identity.ts';
 import { migrationSearchAttributes } from '../../contracts/migration.ts';
 import {
   commandEvacuation, evacuationStatus, startEvacuation, viewEvacuation,
-} from '../../payloads/evacuation-client.ts';
+} from '../../client/temporal/evacuation.ts';
 import { FakeDatacentre } from './support/fake-datacentre.ts';
 import { allWorkers, devServerBench } from './support/workbench.ts';
 import type { Bench, Running } from './support/workbench.ts';

@@ -10,8 +10,8 @@ import type { HostName, VmName } from '../../contracts/identity.ts';
 import { defaultPolicy } from '../../contracts/migration.ts';
 import {
   commandEvacuation, evacuationOutcome, evacuationStatus, startEvacuation,
-} from '../../payloads/evacuation-client.ts';
-import { commandMigration, startMigration } from '../../payloads/migration-client.ts';
+} from '../../client/temporal/evacuation.ts';
+import { commandMigration, startMigration } from '../../client/temporal/migration.ts';
 import { FakeDatacentre } from './support/fake-datacentre.ts';
 import { allWorkers, timeSkippingBench } from './support/workbench.ts';
 import type { Bench, Running } from './support/workbench.ts';

@@ -8,8 +8,8 @@ import type {
 } from '../../contracts/host-failover.ts';
 import { failoverRequest, hostFailoverId, hostName } from '../../contracts/identity.ts';
 import type { VmName } from '../../contracts/identity.ts';
-import { failoverStatus, outcomeOfFailover, startFailover } from '../../payloads/host-failover-client.ts';
-import { runLifecycle } from '../../payloads/lifecycle-client.ts';
+import { failoverStatus, outcomeOfFailover, startFailover } from '../../client/temporal/host-failover.ts';
+import { runLifecycle } from '../../client/temporal/lifecycle.ts';
 import { FakeDatacentre } from './support/fake-datacentre.ts';
 import { allWorkers, devServerBench } from './support/workbench.ts';
 import type { Bench, Running } from './support/workbench.ts';

@@ -1,8 +1,8 @@
 /** `hearHosts` against a time-skipping server: those answer who can. */
 import { afterAll, describe, expect, it } from 'vitest';
-import type { HeardHost } from '../../contracts/host-room.ts';
+import type { HeardHost } from '../../contracts/host-capacity.ts';
 import { hostName, requestId } from '../../contracts/identity.ts';
-import { hearHosts } from '../../payloads/hear-hosts-client.ts';
+import { hearHosts } from '../../client/temporal/gossip-view.ts';
 import { FakeDatacentre } from './support/fake-datacentre.ts';
 import { allWorkers, timeSkippingBench } from './support/workbench.ts';
 import type { Bench } from './support/workbench.ts';

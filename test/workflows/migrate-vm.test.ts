@@ -1,8 +1,8 @@
 /** `migrateVm` against a time-skipping server, a real ledger and hosts that keep books. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { plainReport } from '../../contracts/exactness.ts';
-import type { ExactnessReport } from '../../contracts/exactness.ts';
+import { plainReport } from '../../contracts/migration/verification.ts';
+import type { ExactnessReport } from '../../contracts/migration/verification.ts';
 import { CodedError } from '../../contracts/failures.ts';
 import type { FailureCode } from '../../contracts/failures.ts';
 import { hostName, migrationId, requestId } from '../../contracts/identity.ts';
@@ -10,10 +10,10 @@ import type { VmName } from '../../contracts/identity.ts';
 import { limits } from '../../contracts/limits.ts';
 import { defaultPolicy } from '../../contracts/migration.ts';
 import type { MigrateVmInput, MigrationOutcome, MigrationPolicy } from '../../contracts/migration.ts';
-import type { MovePlan } from '../../contracts/move-plan.ts';
-import { runLifecycle } from '../../payloads/lifecycle-client.ts';
-import { commandMigration, startMigration } from '../../payloads/migration-client.ts';
-import { planMigration } from '../../payloads/plan-client.ts';
+import type { MovePlan } from '../../contracts/migration/plan.ts';
+import { runLifecycle } from '../../client/temporal/lifecycle.ts';
+import { commandMigration, startMigration } from '../../client/temporal/migration.ts';
+import { planMigration } from '../../client/temporal/plan.ts';
 import { FakeDatacentre, surveyed } from './support/fake-datacentre.ts';
 import {
   allWorkers, controlWorker, hostWorker, Running, timeSkippingBench,

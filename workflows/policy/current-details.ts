@@ -2,9 +2,9 @@
 import type {
   MigrationOutcome, MigrationStatus, SessionProgress,
 } from '../../contracts/migration.ts';
-import { tornSentence } from '../../contracts/torn-hand-over.ts';
+import { tornSentence } from '../../contracts/migration/interrupted-switchover.ts';
 import { formatBytes } from '../../contracts/units.ts';
-import { whereItRuns } from '../../contracts/whereabouts.ts';
+import { whereItRuns } from '../../contracts/migration/vm-location.ts';
 
 const milliseconds = (value: number): string =>
   value >= 10_000 ? `${Math.round(value / 1000)} s` : `${Math.round(value)} ms`;

@@ -16,7 +16,7 @@ import { evacuationDetails } from './evacuation-details.ts';
 import {
   bandwidthPart, inOrder, planWave, rowAfterMove, rowsAfterSurvey,
 } from './evacuation-plan.ts';
-import { nextOpeningMs } from './move-window.ts';
+import { nextOpeningMs } from './migration-window.ts';
 
 const [h1, h2, h3] = [hostName('h1'), hostName('h2'), hostName('h3')];
 const policy: EvacuationPolicy = defaultEvacuationPolicy;

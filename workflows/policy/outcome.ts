@@ -3,7 +3,7 @@ import { failureReport } from '../../contracts/failures.ts';
 import type { FailureCode, FailureReport } from '../../contracts/failures.ts';
 import type { HostName } from '../../contracts/identity.ts';
 import type { LateFigures, SessionOutcome, TransferFigures } from '../../contracts/migration.ts';
-import type { PostCopyStalls } from '../../contracts/post-copy.ts';
+import type { PostCopyStalls } from '../../contracts/migration/post-copy.ts';
 
 /** Forward: the ledger has committed. Back: it has not, and what was done is undone. */
 export type Way =

@@ -4,7 +4,7 @@ import { failureReport, failures } from '../../contracts/failures.ts';
 import type { FailureCode } from '../../contracts/failures.ts';
 import { hostName, migrationId, requestId, vmName } from '../../contracts/identity.ts';
 import { limits } from '../../contracts/limits.ts';
-import { neverFalling, percentOf, refinedPhase } from '../../contracts/migration-percent.ts';
+import { neverFalling, percentOf, refinedPhase } from '../../contracts/migration/percent.ts';
 import { defaultPolicy } from '../../contracts/migration.ts';
 import type {
   MigrationPhase, MigrationStatus, SessionCommand, SessionProgress,
@@ -16,8 +16,8 @@ import { attemptFits, carryOnWaitMs, commandFits, nextLookMs, silenceMs } from '
 import {
   runsOnAfter, unknownFigures, wayAfter, wayOfEarlierRun, withLateFigures,
 } from './outcome.ts';
-import { restMsAfter, tornWith } from './torn-hand-over.ts';
-import type { TornMove } from './torn-hand-over.ts';
+import { restMsAfter, tornWith } from './interrupted-switchover.ts';
+import type { TornMove } from './interrupted-switchover.ts';
 
 const progress = (fields: Partial<SessionProgress>): SessionProgress => ({
   version: 1, phase: 'memory', paused: false, round: 0, bytesPlanned: 100, bytesDone: 0,

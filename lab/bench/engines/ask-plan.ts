@@ -1,7 +1,7 @@
 /** What the product says that a move would be like, just before it is made. */
 import type { Client } from '@temporalio/client';
-import type { PlanMoveInput } from '../../../contracts/move-plan.ts';
-import { planMigration } from '../../../payloads/plan-client.ts';
+import type { PlanMoveInput } from '../../../contracts/migration/plan.ts';
+import { planMigration } from '../../../client/temporal/plan.ts';
 
 /** Only for show: the plan's figures, or why there are none. */
 export async function askPlan(

@@ -15,12 +15,12 @@ import type {
   MigrationOutcome, MigrationPolicy, TransferFigures,
 } from '../../../contracts/migration.ts';
 import type { VmSpec } from '../../../contracts/runner.ts';
-import { runLifecycle } from '../../../payloads/lifecycle-client.ts';
+import { runLifecycle } from '../../../client/temporal/lifecycle.ts';
 import {
   commandMigration, migrationOutcome, startMigration,
-} from '../../../payloads/migration-client.ts';
+} from '../../../client/temporal/migration.ts';
 import type { HostConfig } from '../../../runners/config.ts';
-import { holdFiles } from '../../../runners/host/hold-before-resume.ts';
+import { holdFiles } from '../../../runners/host/fault-injection/hold-before-resume.ts';
 import { vmPaths } from '../../../runners/hypervisor/vm-directory.ts';
 import {
   composeLab, connectLabTemporal, hostStateDirectory, labSegment,

@@ -1,7 +1,7 @@
 /** Times the disk's part of a move as a client sees it: by the phases that the product shows. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Client } from '@temporalio/client';
-import { viewMigration } from '../../../payloads/migration-client.ts';
+import { viewMigration } from '../../../client/temporal/migration.ts';
 import type { Lab } from '../../lab.ts';
 import { MoveMeter } from '../meter.ts';
 import type { MoveCost } from '../meter.ts';

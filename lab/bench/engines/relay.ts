@@ -6,7 +6,7 @@ import { existsSync } from 'node:fs';
 import { mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { CodedError } from '../../../contracts/failures.ts';
-import { createAuthority, issueCertificate } from '../../../payloads/certificates.ts';
+import { createAuthority, issueCertificate } from '../../../lib/pki/certificates.ts';
 import { projectRoot } from '../../guest-image.ts';
 import type { Lab } from '../../lab.ts';
 import type { LabHost } from '../../network/plan.ts';

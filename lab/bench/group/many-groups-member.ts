@@ -4,7 +4,7 @@
  * are, or lets those that it leads decide for a while, one entry after the other in each.
  */
 import { pino } from 'pino';
-import { openRevocationList } from '../../../payloads/revocation.ts';
+import { openRevocationList } from '../../../lib/pki/revocation.ts';
 import { ledgerConfig, loadConfig } from '../../../runners/config.ts';
 import { GroupDisk } from '../../../runners/group/group-disk.ts';
 import { GroupLinks } from '../../../runners/group/group-links.ts';

@@ -1,7 +1,7 @@
 /** Sends back what it gets over the TLS of all links; forked by the benchmark, ends with it. */
 import type { AddressInfo } from 'node:net';
 import { createServer } from 'node:tls';
-import { serverTlsOptions } from '../../../payloads/tls.ts';
+import { serverTlsOptions } from '../../../lib/pki/tls.ts';
 
 const [certPath = '', keyPath = '', caPath = ''] = process.argv.slice(2);
 const server = createServer(serverTlsOptions({ certPath, keyPath, caPath }), (socket) => {

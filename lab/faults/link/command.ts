@@ -9,7 +9,7 @@ import type { Lab } from '../../lab.ts';
 import { keepLogs } from '../campaign.ts';
 import { endsOf, megabytes } from '../coverage-page.ts';
 import { Results, withoutFolders } from '../results.ts';
-import { commitOf, onInterrupt, progressTo, secondsText, seedOf } from '../sitting.ts';
+import { commitOf, onInterrupt, progressTo, secondsText, seedOf } from '../campaign-run.ts';
 import {
   linkCells, linkFaults, linkPhases, nameOfLinkCell, planOf, randomOfRun,
 } from './cells.ts';

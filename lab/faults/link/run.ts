@@ -10,7 +10,7 @@ import { defaultPolicy } from '../../../contracts/migration.ts';
 import { mib } from '../../../contracts/units.ts';
 import {
   commandMigration, migrationOutcome, startMigration,
-} from '../../../payloads/migration-client.ts';
+} from '../../../client/temporal/migration.ts';
 import { loadRequest } from '../../bench/measure.ts';
 import type { GuestLoad } from '../../bench/measure.ts';
 import type { Lab } from '../../lab.ts';
@@ -20,7 +20,7 @@ import type { Random } from '../../sim/random.ts';
 import { Beacons } from '../beacons.ts';
 import { lightLoad, lookAt, putToWork } from '../guests.ts';
 import type { CampaignGuest } from '../guests.ts';
-import { Plant } from '../plant.ts';
+import { Plant } from '../inject/inject-fault.ts';
 import { recover } from '../recovery.ts';
 import { judge } from '../verdict.ts';
 import { until, within } from '../waiting.ts';

@@ -9,7 +9,7 @@ import { keepLogs } from '../campaign.ts';
 import { Results } from '../results.ts';
 import {
   commitOf, commitsSince, listCells, onInterrupt, progressTo, secondsText, seedOf,
-} from '../sitting.ts';
+} from '../campaign-run.ts';
 import {
   nameOfSiteCell, obstacleOfSite, siteCellsInBreadth, siteCellsOf, siteFaults, sitePhases,
   siteVictims,

@@ -6,7 +6,7 @@
 import type { Identity } from '../../../contracts/identity.ts';
 import type { LedgerEvent, Verdict, VmEntry } from '../../../contracts/ownership.ts';
 import type { RaftMessage, RaftReport } from '../../../runners/group/raft/member.ts';
-import type { Command, MemberId } from '../../../runners/group/turns.ts';
+import type { Command, MemberId } from '../../../runners/group/engine-driver.ts';
 import type { Life, SimulatedEngine } from '../world.ts';
 
 /** A request without an answer may have happened, or may happen yet. */

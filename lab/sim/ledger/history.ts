@@ -5,7 +5,7 @@
  */
 import { decodeLines } from '../../../runners/group/ledger-log/log-format.ts';
 import { lineProblem } from '../../../runners/group/ledger-log/verify.ts';
-import { LedgerState } from '../../../runners/group/ownership/state.ts';
+import { LedgerState } from '../../../runners/ownership/state.ts';
 import type { Answer } from './caller.ts';
 
 export class History {

@@ -7,7 +7,7 @@ import type { KeyPairKeyObjectResult } from 'node:crypto';
 import { incarnation } from '../../../contracts/identity.ts';
 import type { HostName, MigrationId, VmName } from '../../../contracts/identity.ts';
 import type { TransferRecord, VmEntry } from '../../../contracts/ownership.ts';
-import { signDeclined, signTransferRecord } from '../../../runners/group/ownership/signing.ts';
+import { signDeclined, signTransferRecord } from '../../../runners/ownership/signing.ts';
 import { bareFacts } from '../../bare-facts.ts';
 import type { Random } from '../random.ts';
 import type { Caller } from './caller.ts';

@@ -7,7 +7,7 @@ import { CodedError } from '../../../contracts/failures.ts';
 import type { RunningMember, RunningMemberOptions } from '../../../runners/group/raft/loop.ts';
 import type { RaftCommand, RaftReport } from '../../../runners/group/raft/member.ts';
 import { RaftMember } from '../../../runners/group/raft/member.ts';
-import type { MemberId } from '../../../runners/group/turns.ts';
+import type { MemberId } from '../../../runners/group/engine-driver.ts';
 import type { LedgerCore } from '../../../runners/ledger/core.ts';
 import type { LedgerGroup } from '../../../runners/ledger/ledger-group.ts';
 import { toPlaces } from '../raft-place.ts';

@@ -6,7 +6,7 @@
  * else.
  */
 import type { WatchedMessage } from '../../../runners/group/defence/watched-member.ts';
-import type { MemberId } from '../../../runners/group/turns.ts';
+import type { MemberId } from '../../../runners/group/engine-driver.ts';
 import type { PbftMember } from '../../../runners/group/pbft/engine.ts';
 import type { PbftSettings } from '../../../runners/group/pbft/limits.ts';
 import type { PbftMessage, Signatures } from '../../../runners/group/pbft/messages.ts';

@@ -1,5 +1,5 @@
 /** What a way of lying consists of. Liars have their own key and no other. */
-import type { MemberId } from '../../../runners/group/turns.ts';
+import type { MemberId } from '../../../runners/group/engine-driver.ts';
 import type { PbftSettings } from '../../../runners/group/pbft/limits.ts';
 import type { PbftMessage, Signatures } from '../../../runners/group/pbft/messages.ts';
 import type { Random } from '../random.ts';

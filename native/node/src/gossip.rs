@@ -9,7 +9,7 @@ use novacron_gossip::{Command, Node, Report, Settings};
 
 use crate::convert::{small, whole};
 
-/// See `GossipOptions` in runners/group/gossip/member.ts.
+/// See `GossipOptions` in runners/gossip/member.ts.
 #[napi(object, use_nullable = true)]
 pub struct NativeGossipOptions {
     pub id: f64,
@@ -18,14 +18,14 @@ pub struct NativeGossipOptions {
     pub seed: f64,
 }
 
-/// See `Command` in runners/group/turns.ts.
+/// See `Command` in runners/group/engine-driver.ts.
 #[napi(discriminant = "kind", discriminant_case = "kebab-case", object_from_js = false)]
 pub enum NativeGossipCommand {
     Send { to: f64, message: Buffer },
     Report { report: NativeGossipReport },
 }
 
-/// See `GossipReport` in runners/group/gossip/member.ts.
+/// See `GossipReport` in runners/gossip/member.ts.
 #[napi(discriminant = "kind", discriminant_case = "kebab-case", object_from_js = false)]
 pub enum NativeGossipReport {
     Up { id: f64 },

@@ -27,7 +27,7 @@ pub struct NativeRaftMessage {
     pub frame: Buffer,
 }
 
-/// See `Command` in runners/group/turns.ts.
+/// See `Command` in runners/group/engine-driver.ts.
 #[napi(discriminant = "kind", discriminant_case = "kebab-case", object_from_js = false)]
 pub enum NativeRaftCommand {
     Persist { entry: Buffer },

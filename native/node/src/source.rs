@@ -71,7 +71,7 @@ pub struct NativeDigest {
     pub digest: String,
 }
 
-/// See PageEncoding in contracts/page-encoding.ts.
+/// See PageEncoding in contracts/migration/compression.ts.
 #[napi(object, use_nullable = true)]
 pub struct NativeEncoding {
     pub codec: String,
@@ -79,14 +79,14 @@ pub struct NativeEncoding {
     pub ratio: f64,
 }
 
-/// See LinkConnections in contracts/link-connections.ts.
+/// See LinkConnections in contracts/migration/link-connections.ts.
 #[napi(object, use_nullable = true)]
 pub struct NativeConnections {
     pub count: f64,
     pub reason: String,
 }
 
-/// See RdmaReport in contracts/rdma.ts.
+/// See RdmaReport in contracts/migration/rdma.ts.
 #[napi(object, use_nullable = true)]
 pub struct NativeRdma {
     pub network: String,
@@ -101,7 +101,7 @@ impl From<FabricView> for NativeRdma {
     }
 }
 
-/// See PathReport in contracts/path-mode.ts.
+/// See PathReport in contracts/migration/path-mode.ts.
 #[napi(object, use_nullable = true)]
 pub struct NativePath {
     pub mode: String,
@@ -262,7 +262,7 @@ pub struct NativeFrozenRecord {
     pub missing_page_count: f64,
 }
 
-/// See StreamFigures in contracts/engine.ts.
+/// See StreamFigures in contracts/migration/engine.ts.
 #[napi(object, use_nullable = true)]
 pub struct NativeStreamFigures {
     pub stream_bytes: f64,

@@ -2,7 +2,7 @@
  * How soon members answer what this one has said to them itself: only there nobody else can be the
  * cause. A primary answers a request with its proposal, a backup a proposal with its vote.
  */
-import type { MemberId } from '../turns.ts';
+import type { MemberId } from '../engine-driver.ts';
 import type { PbftMessage } from '../pbft/messages.ts';
 import { Lateness } from './lateness.ts';
 import type { Offence } from './offences.ts';

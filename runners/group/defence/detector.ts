@@ -3,7 +3,7 @@
  * prove comes with evidence; the rest is one member's opinion. It changes nothing in how the engine
  * works: a group bears its liars without it.
  */
-import type { MemberId } from '../turns.ts';
+import type { MemberId } from '../engine-driver.ts';
 import { isMember } from '../pbft/certificates.ts';
 import type { Evidence, SignedWords } from '../pbft/evidence.ts';
 import { viewChangeWords, wordsOf } from '../pbft/evidence.ts';
@@ -12,7 +12,7 @@ import { AnswerTimes } from './answer-times.ts';
 import type { Horizon } from './hearing.ts';
 import { isAuthorKnown, isSpoilt, judgeAuthor } from './hearing.ts';
 import type { Finding, Offence } from './offences.ts';
-import { ProgressTold } from './progress-told.ts';
+import { ProgressTold } from './reported-progress.ts';
 import { Recent } from './recent.ts';
 import { Testimony } from './testimony.ts';
 

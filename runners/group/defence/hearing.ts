@@ -3,7 +3,7 @@
  * came. A link is its member's own (mutual TLS), so that its owner answers for all that comes by
  * it, and honest members pass on nothing that they have not checked.
  */
-import type { MemberId } from '../turns.ts';
+import type { MemberId } from '../engine-driver.ts';
 import type { Group } from '../pbft/certificates.ts';
 import {
   isMember, isRequest, isViewChange, proves, provesCheckpoint,

@@ -1,5 +1,5 @@
 /** What a member can be found to do wrong, and how much that weighs. */
-import type { MemberId } from '../turns.ts';
+import type { MemberId } from '../engine-driver.ts';
 import type { Evidence } from '../pbft/evidence.ts';
 
 /**

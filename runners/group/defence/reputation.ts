@@ -3,7 +3,7 @@
  * decay, so that old deeds fade. It is a hint, for placement and for people. No vote depends on it:
  * that takes evidence and the group's decision (../pbft/voter-changes.ts).
  */
-import type { MemberId } from '../turns.ts';
+import type { MemberId } from '../engine-driver.ts';
 import type { Finding, Offence } from './offences.ts';
 import { offences } from './offences.ts';
 

@@ -2,7 +2,7 @@
  * What members have signed for good, and what quorums have settled; finds who contradicts either.
  * Each member's words push out its own older ones only, so that nobody can make others forget.
  */
-import type { MemberId } from '../turns.ts';
+import type { MemberId } from '../engine-driver.ts';
 import type { Evidence, SignedWords } from '../pbft/evidence.ts';
 import { questionOf } from '../pbft/evidence.ts';
 import { Recent } from './recent.ts';

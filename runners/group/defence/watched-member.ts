@@ -3,7 +3,7 @@
  * but for the link by which each message came; what the engine does is not changed by it. Who is
  * proven to lie loses its vote by a request that any member may submit, and the group decides.
  */
-import type { Command, MemberId } from '../turns.ts';
+import type { Command, MemberId } from '../engine-driver.ts';
 import { memberOfClient } from '../pbft/certificates.ts';
 import type { DurableEntry } from '../pbft/durable-entries.ts';
 import type { PbftOptions } from '../pbft/engine.ts';

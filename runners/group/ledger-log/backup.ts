@@ -15,9 +15,9 @@ import { CodedError } from '../../../contracts/failures.ts';
 import type { LedgerBackup, LedgerBackupManifest } from '../../../contracts/ledger-backup.ts';
 import {
   assertEmptyFolder, readBackup, sha256Of, writeBackup,
-} from '../../../payloads/ledger-backup.ts';
-import { endMove, isElsewhere, isGone } from '../ownership/decision.ts';
-import type { StoredState, VmRecord } from '../ownership/state.ts';
+} from '../../../client/ledger-backup.ts';
+import { endMove, isElsewhere, isGone } from '../../ownership/decision.ts';
+import type { StoredState, VmRecord } from '../../ownership/state.ts';
 import { checkpointName, loadLiveLog } from './durable-log.ts';
 import { decodeCheckpoint, encodeCheckpoint } from './log-format.ts';
 import { directoryStorage } from './log-storage.ts';

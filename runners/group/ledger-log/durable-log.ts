@@ -4,8 +4,8 @@
  */
 import type { Logger } from 'pino';
 import { CodedError } from '../../../contracts/failures.ts';
-import type { LogLine, StoredState } from '../ownership/state.ts';
-import { LedgerState } from '../ownership/state.ts';
+import type { LogLine, StoredState } from '../../ownership/state.ts';
+import { LedgerState } from '../../ownership/state.ts';
 import {
   decodeCheckpoint, encodeCheckpoint, encodeHeader, encodeLines, headerBytes, scanSegment,
   tornBytesAfter,

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import type { LogLine } from '../ownership/state.ts';
+import type { LogLine } from '../../ownership/state.ts';
 import { encodeHeader, encodeLines, headerBytes, scanSegment } from './log-format.ts';
 
 const line = (index: number): LogLine => ({

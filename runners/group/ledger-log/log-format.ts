@@ -10,7 +10,7 @@
  * All integers big-endian. A record is written only after the one before it is durable; therefore
  * an invalid record with a valid one behind it can't be a torn write: it is damage.
  */
-import type { LogLine, StoredState } from '../ownership/state.ts';
+import type { LogLine, StoredState } from '../../ownership/state.ts';
 import { crc32c } from './crc32c.ts';
 
 export const logFormatVersion = 1;

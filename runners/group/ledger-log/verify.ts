@@ -3,8 +3,8 @@
  * in it against the specification, so that a mistake of ours would show too.
  */
 import type { VmName } from '../../../contracts/identity.ts';
-import { actionsOfEvent, modelActions } from '../ownership/model-actions.ts';
-import type { LedgerState, LogLine } from '../ownership/state.ts';
+import { actionsOfEvent, modelActions } from '../../ownership/model-actions.ts';
+import type { LedgerState, LogLine } from '../../ownership/state.ts';
 import { loadLiveLog } from './durable-log.ts';
 import type { LogStorage } from './log-storage.ts';
 

@@ -2,7 +2,7 @@
  * Quorums and certificates: pure checks that need the members' keys and nothing else, so that
  * anybody can make them later, without asking a member.
  */
-import type { MemberId } from '../turns.ts';
+import type { MemberId } from '../engine-driver.ts';
 import type { Era, Succession } from './eras.ts';
 import { eraAt, eraNumber, succeededBy, votersAt } from './eras.ts';
 import { pbftLimits } from './limits.ts';

@@ -3,7 +3,7 @@
  * the time in, commands out. What may survive a crash is in durable-entries.ts; persistence before
  * speech is up to ../turns.ts.
  */
-import type { MemberId } from '../turns.ts';
+import type { MemberId } from '../engine-driver.ts';
 import { receiveCheckpointVote } from './checkpoints.ts';
 import { receiveStatus, tellStatus } from './catch-up.ts';
 import type { DurableEntry } from './durable-entries.ts';

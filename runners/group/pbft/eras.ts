@@ -3,7 +3,7 @@
  * ordered like any request. It begins after a checkpoint that lies far enough ahead for everybody
  * who has a vote there to know of it: certificates of checkpoints say who votes next.
  */
-import type { MemberId } from '../turns.ts';
+import type { MemberId } from '../engine-driver.ts';
 import type { Group } from './certificates.ts';
 import type { CheckpointCertificate } from './messages.ts';
 

@@ -3,7 +3,7 @@
  * others that answer the same question in another way. An honest member writes its answer down
  * before it says it, so that not even a crash makes it give another one.
  */
-import type { MemberId } from '../turns.ts';
+import type { MemberId } from '../engine-driver.ts';
 import type { Group } from './certificates.ts';
 import { isMember, memberOfClient, signedByQuorum } from './certificates.ts';
 import { primaryOf, votersAt } from './eras.ts';

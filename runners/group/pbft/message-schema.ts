@@ -3,7 +3,7 @@
  * Nothing else of a peer's bytes comes further in; who has signed what is the engine's matter.
  */
 import { z } from 'zod';
-import { FrameError } from '../../../payloads/frame-cutter.ts';
+import { FrameError } from '../../../lib/rpc/frames.ts';
 import type { ShownWords } from '../defence/detector.ts';
 import type { PbftSettings } from './limits.ts';
 import { pbftLimits } from './limits.ts';

@@ -3,7 +3,7 @@
  * digests and JSON strings in a fixed order, so that a value has one text and a text one value.
  * The group's name is in front of every text (signatures.ts).
  */
-import type { MemberId } from '../turns.ts';
+import type { MemberId } from '../engine-driver.ts';
 import type { Era } from './eras.ts';
 
 /** What anybody can check who has the members' public keys. */

@@ -3,12 +3,12 @@
  * where a request stands and not what came of it; so many equal words that one of them is honest
  * say both. They go to the member whose request it was, for whoever asked there.
  */
-import type { SiteOutcome } from '../../../contracts/site-ownership.ts';
+import type { SiteOutcome } from '../../../contracts/sites/ownership.ts';
 import type { Group } from './certificates.ts';
 import { isMember, liarCountMax } from './certificates.ts';
 import type { SignedBy } from './messages.ts';
 import { requestDigest } from './messages.ts';
-import type { MemberId } from '../turns.ts';
+import type { MemberId } from '../engine-driver.ts';
 
 export interface Outcome {
   readonly sequence: number;

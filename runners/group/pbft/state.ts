@@ -3,7 +3,7 @@
  * proposals.ts, votes.ts, execution.ts, view-change.ts and catch-up.ts; only durable-entries.ts
  * changes what has to survive a crash.
  */
-import type { Command, MemberId } from '../turns.ts';
+import type { Command, MemberId } from '../engine-driver.ts';
 import type { Group } from './certificates.ts';
 import type { DurableEntry } from './durable-entries.ts';
 import type { Era, Succession } from './eras.ts';

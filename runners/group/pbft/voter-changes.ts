@@ -4,7 +4,7 @@
  * from the ordered state and the members' keys, so that no member can remove another one.
  */
 import { z } from 'zod';
-import type { MemberId } from '../turns.ts';
+import type { MemberId } from '../engine-driver.ts';
 import { signedByQuorum } from './certificates.ts';
 import { eraNumber, viewsPerEra } from './eras.ts';
 import type { Era } from './eras.ts';

@@ -5,7 +5,7 @@
 import type { GroupDisk } from '../group-disk.ts';
 import type { GroupLinks } from '../group-links.ts';
 import { crc32c } from '../ledger-log/crc32c.ts';
-import { Turns } from '../turns.ts';
+import { Turns } from '../engine-driver.ts';
 import type { RaftCommand, RaftMessage, RaftProgress, RaftReport } from './member.ts';
 import { RaftMember, tickEveryMs } from './member.ts';
 

@@ -5,7 +5,7 @@
  */
 import { guarded, loadAddon } from '../../data-plane/addon.ts';
 import type { Addon } from '../../data-plane/addon.ts';
-import type { Command } from '../turns.ts';
+import type { Command } from '../engine-driver.ts';
 
 /** Time between two ticks, ms: a leader shows itself every tick, and is missed after 10 to 20. */
 export const tickEveryMs = 100;

@@ -12,7 +12,7 @@ import { hostName, vmName } from '../../../contracts/identity.ts';
 import type { HostName } from '../../../contracts/identity.ts';
 import type { RunningVm } from '../../../contracts/runner.ts';
 import { kib, mib } from '../../../contracts/units.ts';
-import { missingForImages } from '../../hypervisor/disk-image-needs.ts';
+import { missingForImages } from '../../testing/disk-image-needs.ts';
 import { diskPath, listVmDirectories, vmPaths } from '../../hypervisor/vm-directory.ts';
 import type { VmRemains } from '../../hypervisor/vm-directory.ts';
 import type { VmGround } from '../../hypervisor/vm-start.ts';

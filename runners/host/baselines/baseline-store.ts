@@ -19,13 +19,13 @@ import type { HostName, VmName } from '../../../contracts/identity.ts';
 import type { VmEntry } from '../../../contracts/ownership.ts';
 import { runningLocalDisks } from '../../../contracts/runner.ts';
 import type { RunningVm } from '../../../contracts/runner.ts';
-import type { LocalBaseline } from '../../../payloads/host-socket.ts';
-import { checkLeftImage } from '../../hypervisor/disk-image.ts';
+import type { LocalBaseline } from '../../../client/host-socket.ts';
+import { checkLeftImage } from '../../hypervisor/disk/image.ts';
 import { diskPath } from '../../hypervisor/vm-directory.ts';
 import type { QemuBinary } from '../../hypervisor/qemu-binary.ts';
 import type { VmRemains } from '../../hypervisor/vm-directory.ts';
 import type { VmGround } from '../../hypervisor/vm-start.ts';
-import { memoryFreeBytes, promisedMemoryBytes } from '../free-memory.ts';
+import { memoryFreeBytes, promisedMemoryBytes } from '../vm/free-memory.ts';
 import { leaving, leavingTries } from './eviction.ts';
 import type { Kept, Room } from './eviction.ts';
 

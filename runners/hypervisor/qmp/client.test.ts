@@ -6,7 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import fc from 'fast-check';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { QmpClient } from './client.ts';
-import { FakeVmm } from './fake-vmm.ts';
+import { FakeVmm } from '../../testing/fake-vmm.ts';
 import { LineReader } from './line-reader.ts';
 
 let directory = '';

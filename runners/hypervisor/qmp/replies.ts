@@ -56,7 +56,6 @@ export const cpusReply = z.array(
 );
 export const qomListReply = z.array(z.object({ name: z.string(), type: z.string() }));
 export const textReply = z.string();
-export const flagReply = z.boolean();
 export const pciReply = z.array(
   z.object({ devices: z.array(z.object({ qdev_id: z.string(), slot: z.number().int() })) }),
 );

@@ -6,25 +6,25 @@ import { generateKeyPairSync, randomBytes } from 'node:crypto';
 import type { KeyObject } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { HostOperations } from '../../../activities/host-operations.ts';
-import type { CheckProgress, ExactnessReport } from '../../../contracts/exactness.ts';
+import type { CheckProgress, ExactnessReport } from '../../../contracts/migration/verification.ts';
 import { CodedError, failureReport } from '../../../contracts/failures.ts';
 import type { FailureCode } from '../../../contracts/failures.ts';
-import type { HeardHost } from '../../../contracts/host-room.ts';
+import type { HeardHost } from '../../../contracts/host-capacity.ts';
 import { hostName, incarnation, vmName } from '../../../contracts/identity.ts';
 import type { HostName, Incarnation, MigrationId, VmName } from '../../../contracts/identity.ts';
 import type {
   LateFigures, MigrationPolicy, SessionOutcome, SessionProgress, StepInput,
 } from '../../../contracts/migration.ts';
-import type { MoveSurvey } from '../../../contracts/move-plan.ts';
+import type { MoveSurvey } from '../../../contracts/migration/plan.ts';
 import type {
   Ledger, LedgerEvent, SiteTenure, TransferRecord, VmEntry,
 } from '../../../contracts/ownership.ts';
-import type { OwnSite } from '../../../contracts/site-ownership.ts';
+import type { OwnSite } from '../../../contracts/sites/ownership.ts';
 import type { RunningVm, VmSpec } from '../../../contracts/runner.ts';
-import { signDeclined, signTransferRecord } from '../../../runners/group/ownership/signing.ts';
+import { signDeclined, signTransferRecord } from '../../../runners/ownership/signing.ts';
 import { systemMoment } from '../../../runners/ledger/core.ts';
-import { openLocalLedger } from '../../../runners/ledger/local-ledger.ts';
-import type { LocalLedger } from '../../../runners/ledger/local-ledger.ts';
+import { openLocalLedger } from '../../../runners/testing/local-ledger.ts';
+import type { LocalLedger } from '../../../runners/testing/local-ledger.ts';
 
 /** Called before a step; throw to fail it, wait to delay it. */
 export type Fault = (step: { readonly vm: VmName }, host: HostName) => Promise<void> | void;

@@ -1,10 +1,10 @@
 /** A group of sites in memory: its real rules, and a datacentre that is the site `b` of them. */
 import { siteVm } from '../../../contracts/identity.ts';
 import type { SiteName, VmName } from '../../../contracts/identity.ts';
-import type { SiteEvent, SiteVerdict } from '../../../contracts/site-ownership.ts';
+import type { SiteEvent, SiteVerdict } from '../../../contracts/sites/ownership.ts';
 import { cheapSignatures } from '../../../lab/sim/cheap-signatures.ts';
 import { groupView } from '../../support/group-view.ts';
-import { SiteTable, lapseText } from '../../../runners/group/site-ownership.ts';
+import { SiteTable, lapseText } from '../../../runners/group/sites/site-ownership.ts';
 import type { FakeDatacentre } from './fake-datacentre.ts';
 
 const names = ['a', 'b', 'c', 'd'] as SiteName[];

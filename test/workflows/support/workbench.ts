@@ -12,7 +12,7 @@ import type { HostName } from '../../../contracts/identity.ts';
 import { hostTaskQueue } from '../../../contracts/identity.ts';
 import { migrationSearchAttributes } from '../../../contracts/migration.ts';
 import { registerSearchAttributes } from '../../../infra/temporal/namespace.ts';
-import { workerDataConverter } from '../../../payloads/temporal-connection.ts';
+import { workerDataConverter } from '../../../client/temporal/connection.ts';
 import {
   controlDeployment, controlWorkerOptions,
 } from '../../../runners/control/composition.ts';

@@ -3,7 +3,7 @@
 //! `cargo run --release --example engine_figures [-- memory=BYTES data=BYTES runs=N directory=DIR]`
 //! prints one JSON object a line: `{"part":…,"run":…,"ms":…,"bytes":…}`; `bytes` is null where
 //! a part's figure is its time. Parts take turns, so that a busy machine disturbs all of them.
-//! Medians and comparisons are made by `lab/bench/engine-series.ts`, which also removes what a
+//! Medians and comparisons are made by `lab/bench/engine/series.ts`, which also removes what a
 //! killed run leaves in `directory`.
 
 #[path = "../../tests/support/mod.rs"]

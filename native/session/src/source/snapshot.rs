@@ -22,7 +22,7 @@ use crate::source::{FinishMode, Shared};
 pub(crate) const HAND_OVER_MS: f64 = 25.0;
 /// The last pages and the record of them take half a round trip each, one after the other. STOP
 /// waits for writes that disks mirror, and they are flushed before the device state leaves. As in
-/// runners/host/plan/survey.ts.
+/// runners/host/plan/estimate.ts.
 const ROUND_TRIPS: f64 = 1.0;
 const MIRRORED_ROUND_TRIPS: f64 = 3.0;
 

@@ -1,0 +1,188 @@
+/** The real backend: Temporal's client and a connection to the ledger, opened when first needed. */
+import { connect } from 'node:net';
+import type { Client } from '@temporalio/client';
+import { CodedError } from '../contracts/failures.ts';
+import { evacuationId } from '../contracts/identity.ts';
+import type { LedgerKeeping } from '../contracts/ledger-group.ts';
+import type { Ledger } from '../contracts/ownership.ts';
+import { commandEvacuation, startEvacuation, viewEvacuation,
+} from './temporal/evacuation.ts';
+import { hearHosts } from './temporal/gossip-view.ts';
+import {
+  failoverStatus, outcomeOfFailover, startFailover,
+} from './temporal/host-failover.ts';
+import { connectLedger, openLedger } from './ledger-client.ts';
+import type { LedgerConnection } from './ledger-client.ts';
+import { runLifecycle } from './temporal/lifecycle.ts';
+import { commandMigration, migrationOutcome, startMigration, viewMigration,
+} from './temporal/migration.ts';
+import { planMigration } from './temporal/plan.ts';
+import { runReprotection } from './temporal/reprotection.ts';
+import { openRevocationList } from '../lib/pki/revocation.ts';
+import { openSite } from './site-client.ts';
+import type { SiteClient } from './site-client.ts';
+import { runFailback } from './temporal/site-failback.ts';
+import { connectTemporal } from './temporal/connection.ts';
+import { migrateVmType, migrationSearchAttributes } from '../contracts/migration.ts';
+import type { Backend, LedgerView, MigrationRow, Workflows } from './backend.ts';
+import { isUnworked } from './failure-of-error.ts';
+import { loadOperatorConfig } from './operator-config.ts';
+import type { ConfigPlaces, OperatorConfig } from './operator-config.ts';
+import { workflowUrl } from './temporal/workflow-url.ts';
+
+/** Text of a search attribute: the first value of its list. */
+const attribute = (attributes: Readonly<Record<string, unknown>>, name: string): string => {
+  const value = attributes[name];
+  const first: unknown = Array.isArray(value) ? value[0] : value;
+  return typeof first === 'string' ? first : '';
+};
+
+/** Visibility query for moves; names are checked before, so they hold no quote. */
+export const movesQuery = (
+  { vm, openOnly }: { readonly vm: string | null; readonly openOnly: boolean },
+): string => [
+  `WorkflowType = '${migrateVmType}'`,
+  ...(vm === null ? [] : [`${migrationSearchAttributes.vm} = '${vm}'`]),
+  // A move that went on in a new run is one move: its last run tells all.
+  openOnly ? "ExecutionStatus = 'Running'" : "ExecutionStatus != 'ContinuedAsNew'",
+].join(' AND ');
+
+async function listMoves(
+  client: Client, { vm, openOnly, countMax }: Parameters<Workflows['listMoves']>[0],
+): Promise<readonly MigrationRow[]> {
+  const rows: MigrationRow[] = [];
+  const query = movesQuery({ vm, openOnly });
+  for await (const one of client.workflow.list({ query, pageSize: Math.min(countMax, 200) })) {
+    const of = (name: string): string => attribute(one.searchAttributes ?? {}, name);
+    const running = one.status.name === 'RUNNING';
+    rows.push({
+      migration: one.workflowId, vm: of(migrationSearchAttributes.vm),
+      source: of(migrationSearchAttributes.source), target: of(migrationSearchAttributes.target),
+      phase: running ? of(migrationSearchAttributes.phase) : '',
+      outcome: running ? 'running' : of(migrationSearchAttributes.outcome) === 'running'
+        ? one.status.name.toLowerCase() : of(migrationSearchAttributes.outcome),
+      startedAtMs: one.startTime.getTime(), closedAtMs: one.closeTime?.getTime() ?? null,
+    });
+    if (rows.length >= countMax) break;
+  }
+  return rows;
+}
+
+/** A control worker answers in milliseconds, a restarted one after it has replayed. */
+const answerTimeoutMs = 10_000;
+
+/** For what a control worker has to answer: Temporal itself did, so silence is the worker's. */
+async function ofWorker<T>(
+  { client, migration, ask }: { client: Client; migration: string; ask: () => Promise<T> },
+): Promise<T> {
+  try {
+    return await client.withDeadline(Date.now() + answerTimeoutMs, ask);
+  } catch (error) {
+    if (!isUnworked(error)) throw error;
+    throw new CodedError('control/unreachable', `nobody answered for ${migration} in `
+      + `${answerTimeoutMs / 1_000} s`, error);
+  }
+}
+
+function workflowsOf(client: Client, config: OperatorConfig): Workflows {
+  const { uiUrl, namespace } = config.temporal;
+  return {
+    startMove: async (input) => {
+      const { handle, migration } = await startMigration(client, input);
+      const { runId, searchAttributes } = await handle.describe();
+      const target = attribute(searchAttributes ?? {}, migrationSearchAttributes.target);
+      return { migration, runId, target: target === '' ? null : target };
+    },
+    planMove: (input) => planMigration(client, input),
+    hearHosts: (input) => hearHosts(client, input),
+    viewMove: (migration) => ofWorker({ client, migration,
+      ask: () => viewMigration(client, migration) }),
+    commandMove: ({ migration, command }) => ofWorker({ client, migration,
+      ask: () => commandMigration(client, migration, command) }),
+    startEvacuation: async (input) => {
+      const { handle, joined } = await startEvacuation(client, input);
+      return { runId: (await handle.describe()).runId, joined };
+    },
+    viewEvacuation: (host) => ofWorker({ client, migration: evacuationId(host),
+      ask: () => viewEvacuation(client, host) }),
+    commandEvacuation: ({ host, command }) => ofWorker({ client, migration: evacuationId(host),
+      ask: () => commandEvacuation(client, host, command) }),
+    startFailover: (input) => startFailover(client, input),
+    failoverStatus: (of) => failoverStatus(client, of),
+    outcomeOfFailover: (of) => outcomeOfFailover(client, of),
+    runFailback: (input) => runFailback(client, input),
+    runReprotection: (input) => runReprotection(client, input),
+    outcomeOf: (migration) => migrationOutcome(client, migration),
+    listMoves: (input) => listMoves(client, input),
+    runLifecycle: (request) => runLifecycle(client, request),
+    workflowUrl: ({ workflowId, runId }) =>
+      uiUrl === null ? null : workflowUrl({ uiUrl, namespace, workflowId, runId }),
+  };
+}
+
+/** A frontend that is up takes the connection at once, also across a WAN. */
+const probeTimeoutMs = 3_000;
+
+/**
+ * Asks whether anybody listens: gRPC tries again for ten seconds before it says so, a person at a
+ * keyboard should not wait for that.
+ */
+async function probeTemporal(address: string): Promise<void> {
+  const at = address.lastIndexOf(':');
+  const { promise, resolve, reject } = Promise.withResolvers<void>();
+  const socket = connect({ host: address.slice(0, at).replace(/^\[|\]$/g, ''),
+    port: Number(address.slice(at + 1)), timeout: probeTimeoutMs });
+  const refuse = (why: string): void => reject(new CodedError('temporal/unreachable',
+    `${address}: ${why}`));
+  socket.once('connect', () => resolve());
+  socket.once('timeout', () => refuse(`no answer in ${probeTimeoutMs} ms`));
+  socket.once('error', (error) => refuse((error as NodeJS.ErrnoException).code ?? error.message));
+  try {
+    await promise;
+  } finally {
+    socket.destroy();
+  }
+}
+
+async function openClient(config: OperatorConfig): Promise<Client> {
+  const { temporal: { uiUrl: _, ...target }, payloadKeysPath } = config;
+  await probeTemporal(target.address);
+  return connectTemporal(target, payloadKeysPath);
+}
+
+/** Opens nothing yet; failures come with the first use and name what did not answer. */
+export function connectedBackend(places: ConfigPlaces): Backend {
+  let config: OperatorConfig | null = null;
+  let client: Promise<Client> | null = null;
+  let ledger: Promise<LedgerView> | null = null;
+  let keeping: Ledger & LedgerKeeping | null = null;
+  let site: Promise<SiteClient> | null = null;
+  const configuration = (): OperatorConfig => config ??= loadOperatorConfig(places);
+  const papers = (): Pick<LedgerConnection, 'tls' | 'revoked'> => {
+    const { tls, revokedPath } = configuration();
+    return { tls, revoked: openRevocationList({ path: revokedPath, caPath: tls.caPath }) };
+  };
+  const connection = (): LedgerConnection => ({ ...configuration().ledger, ...papers() });
+  const openOwnSite = async (): Promise<SiteClient> => {
+    const places = configuration().site?.voices;
+    if (places !== undefined) return openSite({ places, ...papers() });
+    throw new CodedError('input/invalid', 'the configuration names nobody who speaks for this '
+      + 'site: write "site": { "voices": [{ "address": …, "port": 7500 }] }');
+  };
+  return {
+    config: async () => configuration(),
+    workflows: async () => {
+      client ??= openClient(configuration());
+      return workflowsOf(await client, configuration());
+    },
+    ledger: () => ledger ??= Promise.resolve().then(() => openLedger(connection())),
+    keeping: async () => keeping ??= connectLedger(connection()),
+    site: () => site ??= openOwnSite(),
+    close: async () => {
+      (await site?.catch(() => null))?.close();
+      await keeping?.close();
+      await (await ledger?.catch(() => null))?.close();
+      await (await client?.catch(() => null))?.connection.close();
+    },
+  };
+}

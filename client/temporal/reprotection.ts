@@ -1,0 +1,15 @@
+/** What a client does to give a VM recovery sites: start, and wait. */
+import type { Client } from '@temporalio/client';
+import { reprotectionId } from '../../contracts/identity.ts';
+import { reprotectVmType } from '../../contracts/sites/reprotection.ts';
+import type { ReprotectionOutcome, ReprotectVmInput } from '../../contracts/sites/reprotection.ts';
+import { runWorkflow } from './run-workflow.ts';
+
+/** Runs it to its outcome, in the place of one that still waits with an older wish. */
+export const runReprotection = (
+  client: Client, input: ReprotectVmInput,
+): Promise<ReprotectionOutcome> => runWorkflow(client, {
+  type: reprotectVmType, input, workflowId: reprotectionId(input.vm),
+  workflowIdConflictPolicy: 'TERMINATE_EXISTING', workflowIdReusePolicy: 'ALLOW_DUPLICATE',
+  staticSummary: `recovery sites of ${input.vm}`,
+});

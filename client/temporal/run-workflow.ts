@@ -1,0 +1,24 @@
+/** Runs a workflow on the control worker's queue to its answer, for clients that wait for it. */
+import type { Client, WorkflowStartOptions } from '@temporalio/client';
+import { controlTaskQueue } from '../../contracts/identity.ts';
+import { timing } from '../../contracts/limits.ts';
+import { codedError } from './migration.ts';
+
+/** What is to be run; the caller names the type of its answer. */
+export type WorkflowRun<Input> = Pick<WorkflowStartOptions,
+  'workflowId' | 'workflowExecutionTimeout' | 'workflowIdConflictPolicy' | 'workflowIdReusePolicy'
+  | 'staticSummary'> & { readonly type: string; readonly input: Input };
+
+/** Failures: those of Temporal. */
+export async function runWorkflow<Input, Answer>(
+  client: Client, { type, input, ...options }: WorkflowRun<Input>,
+): Promise<Answer> {
+  try {
+    return await client.workflow.execute<(asked: unknown) => Promise<Answer>>(type, {
+      ...options, args: [input], taskQueue: controlTaskQueue,
+      workflowTaskTimeout: timing.workflowTaskTimeoutMs,
+    });
+  } catch (error) {
+    throw codedError(error, options.workflowId);
+  }
+}

@@ -1,0 +1,60 @@
+/** The contract of the workflow `hearHosts`, in five blocks: what hosts hear of each other. */
+import { gossipFeature } from './host-capacity.ts';
+import type { HeardHost, HeardRoom } from './host-capacity.ts';
+import type { HostName, RequestId } from './identity.ts';
+import { timing } from './limits.ts';
+import type { HostView } from './ownership.ts';
+
+// ---- 1. names -------------------------------------------------------------------------------
+// Workflow id: identity.hearHostsId(request).
+export const hearHostsType = 'hearHosts';
+
+// ---- 2. input and outcome -------------------------------------------------------------------
+export interface HearHostsInput {
+  readonly version: 1;
+  readonly request: RequestId;
+  /** Who is asked; a few will do, for all hear of all. */
+  readonly hosts: readonly HostName[];
+}
+/** What one of them answered. */
+export interface Hearsay {
+  readonly by: HostName;
+  readonly heard: readonly HeardHost[];
+}
+
+/** Two that are cut off from each other still leave one that hears both. */
+const askedMax = 3;
+
+/** Some that should answer; none where no host takes part in the gossip. */
+export const whomToAsk = (hosts: readonly HostView[]): readonly HostName[] => hosts
+  .filter(({ facts, silentForMs }) =>
+    facts.features.includes(gossipFeature) && silentForMs <= timing.hostSilentMsMax)
+  .slice(0, askedMax).map(({ facts }) => facts.name as HostName);
+
+export interface HostNews {
+  /** Nobody who was asked hears that the host is there. */
+  readonly suspected: boolean;
+  /** The newest that it has said of itself; null for nothing. */
+  readonly room: HeardRoom | null;
+}
+
+/** What is known of one host; null where nobody speaks of it. */
+export function newsOf(hearsay: readonly Hearsay[], host: string): HostNews | null {
+  const heard = hearsay.flatMap((one) => one.heard.filter((other) => other.host === host));
+  if (heard.length === 0) return null;
+  const rooms = heard.flatMap(({ room }) => room ?? []).toSorted((a, b) => a.ageMs - b.ageMs);
+  return { suspected: !heard.some(({ isUp }) => isUp), room: rooms[0] ?? null };
+}
+
+// ---- 3. status ------------------------------------------------------------------------------
+// None: it is over in seconds.
+
+// ---- 4. messages ----------------------------------------------------------------------------
+// None: there is nothing to command.
+
+// ---- 5. activities --------------------------------------------------------------------------
+/** On a host's own queue. */
+export interface HearsayActivities {
+  /** Changes nothing; empty at a host that takes no part in the gossip. */
+  tellHeardHosts(): Promise<readonly HeardHost[]>;
+}

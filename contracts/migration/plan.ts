@@ -1,0 +1,97 @@
+/** The contract of the workflow `planMove`, in five blocks: what a move would be like. */
+import type { FailureReport } from '../failures.ts';
+import type { HostName, MigrationId, RequestId, VmName } from '../identity.ts';
+import type { MigrationPolicy, SessionProgress, StepInput } from '../migration.ts';
+import type { MovePrediction } from './prediction.ts';
+import type { RunningVm } from '../runner.ts';
+
+// ---- 1. names -------------------------------------------------------------------------------
+// Workflow id: identity.planWorkflowId(vm, request).
+export const planMoveType = 'planMove';
+
+// ---- 2. input and outcome -------------------------------------------------------------------
+export interface PlanMoveInput {
+  readonly version: 1;
+  readonly vm: VmName;
+  readonly target: HostName;
+  readonly request: RequestId;
+  /** Of the move that is asked about. */
+  readonly policy: MigrationPolicy;
+}
+
+/** What the guest did while it was watched. */
+export interface GuestWrites {
+  readonly watchedMs: number;
+  /** Distinct bytes that it wrote in a second. */
+  readonly dirtyBytesPerSecond: number;
+  /** Distinct bytes that it wrote in all that time. */
+  readonly workingSetBytes: number;
+}
+
+/** What the way to the target carries. */
+export interface LinkRate {
+  readonly bytesPerSecond: number;
+  /** Measured just now, or reached by a move or a measurement before. */
+  readonly from: 'measured' | 'earlier';
+  readonly ageMs: number;
+}
+
+/** What the source found; null where it could not be measured, with the reason in `gaps`. */
+export interface MoveSurvey {
+  /** Memory that holds data: pages of zeros cost nothing. */
+  readonly memoryBytes: number | null;
+  /** Of local disks, holes left out. */
+  readonly diskBytes: number | null;
+  readonly writes: GuestWrites | null;
+  readonly link: LinkRate | null;
+  /** Memory as the guest has it that gets over in a second: pages are encoded for a slow link. */
+  readonly sendBytesPerSecond: number | null;
+  readonly prediction: MovePrediction;
+  readonly gaps: readonly FailureReport[];
+}
+
+/** What the target said. */
+export interface TargetSurvey {
+  /** Every reason why it would refuse the VM as it is now. */
+  readonly obstacles: readonly FailureReport[];
+  /** It keeps memory or disks of this VM from before: only what differs would be sent. */
+  readonly keptBytes: number;
+}
+
+interface PlanCommon {
+  readonly version: 1;
+  readonly vm: VmName;
+  readonly source: HostName;
+  readonly target: HostName;
+}
+export type MovePlan =
+  | PlanCommon & TargetSurvey & { readonly kind: 'planned'; readonly survey: MoveSurvey | null }
+  /** It is on its way already: the running session's own figures, null before there are any. */
+  | PlanCommon & {
+    readonly kind: 'under-way'; readonly migration: MigrationId;
+    readonly progress: SessionProgress | null;
+  }
+  | {
+    readonly version: 1; readonly kind: 'failed'; readonly vm: VmName;
+    readonly target: HostName; readonly failure: FailureReport;
+  };
+
+// ---- 3. status ------------------------------------------------------------------------------
+// None: it is over in seconds.
+
+// ---- 4. messages ----------------------------------------------------------------------------
+// None: there is nothing to command.
+
+// ---- 5. activities --------------------------------------------------------------------------
+/** Steps on a host's own queue. Both change nothing and may be repeated. */
+export interface PlanHostActivities {
+  /**
+   * Source: measures guest and link for some seconds and plays the move. A move that begins
+   * meanwhile ends the measurement. Failures: vm/not-running, migration/open.
+   */
+  surveyMove(input: StepInput & {
+    readonly running: RunningVm; readonly policy: MigrationPolicy;
+  }): Promise<MoveSurvey>;
+  /** Target: what preflight would say, all of it. */
+  surveyTarget(input: StepInput & { readonly running: RunningVm }): Promise<TargetSurvey>;
+}

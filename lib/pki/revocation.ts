@@ -1,0 +1,328 @@
+/**
+ * Takes certificates back: the authority writes `revoked.json`, every process reads it again when
+ * it changes. The list is signed by the authority, so that a copy on another host can't be forged;
+ * an unreadable or unsigned list is refused and the last good one stays in force. Who carries it
+ * there does not matter: the ledger hands it on (revocation-feed.ts), an operator may copy it.
+ *
+ * File: `{version:1, serials:[hex…], entries:[…], issuedAtMs, signature}`; `serials` alone is what
+ * a reader without the details needs.
+ */
+import { sign, verify, createPrivateKey, X509Certificate } from 'node:crypto';
+import { existsSync, readFileSync, statSync } from 'node:fs';
+import { readFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { brotliCompressSync, brotliDecompressSync, constants } from 'node:zlib';
+import { z } from 'zod';
+import { CodedError } from '../../contracts/failures.ts';
+import { identityUri } from '../../contracts/identity.ts';
+import type { Identity } from '../../contracts/identity.ts';
+import { publicFileMode, withLockFile, writeFileAtomically } from '../atomic-file.ts';
+import { listCertificates, openAuthority } from './certificates.ts';
+
+/** Certificates live at most 825 days: more revoked ones than this are a mistake. */
+const revokedCountMax = 100_000;
+/** Of a list as it is handed on: it fits a frame with some 6,000 revoked certificates. */
+const listBytesMax = 4 * 1024 * 1024;
+/** An expired certificate is refused without a list, except where a clock is far behind. */
+const expiredKeptMs = 30 * 86_400_000;
+/** How often an idle process looks at the file. */
+const lookEveryMs = 1_000;
+
+const serialText = z.string().regex(/^[0-9a-f]{2,40}$/);
+const revokedFile = z.strictObject({
+  version: z.literal(1),
+  issuedAtMs: z.number(),
+  serials: z.array(serialText).max(revokedCountMax),
+  entries: z.array(z.strictObject({
+    serial: serialText, identity: z.string(), reason: z.string(), atMs: z.number(),
+  })).max(revokedCountMax),
+  signature: z.string(),
+});
+type RevokedFile = z.infer<typeof revokedFile>;
+
+/** A list as it goes over a connection: much of it is said twice. */
+export const packRevocations = (text: string): string => brotliCompressSync(text, {
+  params: { [constants.BROTLI_PARAM_QUALITY]: 5 },
+}).toString('base64');
+
+function unpackRevocations(packed: string): string {
+  try {
+    return brotliDecompressSync(Buffer.from(packed, 'base64'), { maxOutputLength: listBytesMax })
+      .toString('utf8');
+  } catch (error) {
+    throw new CodedError('input/invalid',
+      `no revocation list, or one of more than ${listBytesMax} bytes`, error);
+  }
+}
+
+const signedPart = ({ version, issuedAtMs, serials, entries }: Omit<RevokedFile, 'signature'>) =>
+  Buffer.from(JSON.stringify([version, issuedAtMs, serials,
+    entries.map(({ serial, identity, reason, atMs }) => [serial, identity, reason, atMs])]));
+
+function parseJson(path: string, text: string): unknown {
+  try {
+    return JSON.parse(text);
+  } catch (error) {
+    throw new CodedError('input/invalid', `${path}: not JSON`, error);
+  }
+}
+
+function parseRevoked(path: string, text: string, caPem: string): RevokedFile {
+  const parsed = revokedFile.safeParse(parseJson(path, text));
+  if (!parsed.success) {
+    throw new CodedError('input/invalid',
+      `${path}: ${z.prettifyError(parsed.error).slice(0, 300)}`);
+  }
+  const { signature, ...rest } = parsed.data;
+  const key = new X509Certificate(caPem).publicKey;
+  if (!verify('sha256', signedPart(rest), key, Buffer.from(signature, 'base64'))) {
+    throw new CodedError('input/invalid', `${path}: the authority did not sign this list`);
+  }
+  return parsed.data;
+}
+
+async function writeRevoked(
+  dir: string, nowMs: number, entries: RevokedFile['entries'],
+): Promise<void> {
+  const unsigned = {
+    version: 1 as const, issuedAtMs: nowMs, serials: entries.map(({ serial }) => serial), entries,
+  };
+  const key = createPrivateKey(await readFile(join(dir, 'ca-key.pem'), 'utf8'));
+  const signature = sign('sha256', signedPart(unsigned), key).toString('base64');
+  await writeFileAtomically({
+    path: join(dir, 'revoked.json'),
+    data: `${JSON.stringify({ ...unsigned, signature }, null, 1)}\n`,
+    mode: publicFileMode,
+  });
+}
+
+/** Writes an empty list where none is; every process wants one at its start. */
+export async function createRevocationList(
+  { dir, nowMs }: { readonly dir: string; readonly nowMs: number },
+): Promise<string> {
+  const path = join(dir, 'revoked.json');
+  await withLockFile(join(dir, 'revoked.lock'), async () => {
+    if (await readFile(path).then(() => false, () => true)) await writeRevoked(dir, nowMs, []);
+  });
+  return path;
+}
+
+export interface RevocationRequest {
+  readonly dir: string;
+  /** One serial (hex), or all certificates of an identity (`role/name`). */
+  readonly of: { readonly serial: string } | { readonly identity: string };
+  readonly reason: string;
+  readonly nowMs: number;
+  /** Serials that stay good, e.g. the fresh one of a rotation. */
+  readonly except?: readonly string[];
+}
+
+/**
+ * Revokes certificates and answers the serials that were not revoked before. Repeats do nothing.
+ */
+export async function revokeCertificates(
+  { dir, of, reason, nowMs, except = [] }: RevocationRequest,
+): Promise<readonly string[]> {
+  const { caPem } = await openAuthority(dir);
+  const path = await createRevocationList({ dir, nowMs });
+  const issued = await listCertificates(dir);
+  const chosen = issued.filter((one) => !except.includes(one.serial) && ('serial' in of
+    ? one.serial === of.serial.toLowerCase()
+    : identityUri(one.identity) === `novacron://${of.identity}`));
+  if (chosen.length === 0) {
+    const what = 'serial' in of ? `serial ${of.serial}` : of.identity;
+    throw new CodedError('input/invalid',
+      `${what.slice(0, 80)}: this authority issued no such certificate; `
+        + 'see `novacron cert list`');
+  }
+  return withLockFile(join(dir, 'revoked.lock'), async () => {
+    const { entries, issuedAtMs } = parseRevoked(path, await readFile(path, 'utf8'), caPem);
+    const known = new Set(entries.map(({ serial }) => serial));
+    const fresh = chosen.filter(({ serial }) => !known.has(serial));
+    const expired = new Set(issued.filter(({ notAfterMs }) => notAfterMs + expiredKeptMs < nowMs)
+      .map(({ serial }) => serial));
+    const kept = entries.filter(({ serial }) => !expired.has(serial));
+    // Later than the one before, also in the same millisecond or when the clock was set back.
+    await writeRevoked(dir, Math.max(nowMs, issuedAtMs + 1), [
+      ...kept, ...fresh.map(({ serial, identity }) =>
+        ({ serial, identity: identityUri(identity), reason, atMs: nowMs })),
+    ]);
+    return fresh.map(({ serial }) => serial);
+  });
+}
+
+/** What connections are checked against. Reads the file again when it changed, at each question. */
+export interface RevocationList {
+  isRevoked(serial: string): boolean;
+  /**
+   * When a certificate of that identity was taken back last, ms since 1970, or when this process
+   * heard of it; null: never. It may have another one that is good.
+   */
+  revokedAtMs(identity: Identity): number | null;
+  /** Calls back after each change of the file, until stopped; looks once a second. */
+  onChange(listener: () => void): () => void;
+  /** All that `isRevoked` says yes to, for those who check by themselves. */
+  revokedSerials(): readonly string[];
+  /** When the authority made the list in force: of two lists the later one counts. */
+  issuedAtMs(): number;
+  /** The list in force, to hand it on. */
+  packed(): string;
+  /**
+   * Puts a list that came over a connection in force, and keeps it; answers false for one that is
+   * not newer. `input/invalid`: it is none of the authority's, and changes nothing.
+   * `host/files`: it is in force, but only until this process ends.
+   */
+  take(packed: string): Promise<boolean>;
+}
+
+interface ListPlace {
+  readonly path: string;
+  readonly caPath: string;
+  /**
+   * Where lists that are handed on are kept, for a process that may not write to `path`; else they
+   * take the place of that file.
+   */
+  readonly keptPath?: string;
+  readonly onProblem?: (error: Error) => void;
+}
+
+/**
+ * Opens a list. The first read must succeed (`input/invalid` says how to make one); later a broken
+ * file is reported once to `onProblem` and the last good list stays in force.
+ */
+export function openRevocationList(place: ListPlace): RevocationList {
+  try {
+    return new FollowedFile(place);
+  } catch (error) {
+    throw error instanceof CodedError ? error : new CodedError('input/invalid',
+      `${place.path}: no readable revocation list; \`novacron cert init\` makes one`, error);
+  }
+}
+
+class FollowedFile implements RevocationList {
+  private readonly place: ListPlace;
+  private readonly caPem: string;
+  /** Of the file that was read last. */
+  private stamp = '';
+  private text = '';
+  private packedText: string | null = null;
+  private current: RevokedFile | null = null;
+  private serials: ReadonlySet<string> = new Set();
+  private readonly revokedAt = new Map<string, number>();
+  private lastProblem = '';
+  private writing: Promise<void> = Promise.resolve();
+
+  constructor(place: ListPlace) {
+    this.place = place;
+    this.caPem = readFileSync(place.caPath, 'utf8');
+    this.read();
+    if (place.keptPath !== undefined) this.readKept(place.keptPath);
+  }
+
+  private readKept(path: string): void {
+    if (!existsSync(path)) return;
+    try {
+      const text = readFileSync(path, 'utf8');
+      const kept = parseRevoked(path, text, this.caPem);
+      if (kept.issuedAtMs > this.issuedAtMs()) this.hold(kept, text);
+    } catch (error) {
+      this.place.onProblem?.(error as Error);
+    }
+  }
+
+  private presentStamp(): string {
+    const { mtimeNs, ino, size } = statSync(this.place.path, { bigint: true });
+    return `${mtimeNs}/${ino}/${size}`;
+  }
+
+  private read(): void {
+    const { path } = this.place;
+    this.stamp = this.presentStamp();
+    const text = readFileSync(path, 'utf8');
+    if (text === this.text) return;
+    const next = parseRevoked(path, text, this.caPem);
+    if (this.current !== null && next.issuedAtMs < this.current.issuedAtMs) {
+      throw new CodedError('input/invalid', `${path}: older than the list in force`);
+    }
+    this.hold(next, text);
+  }
+
+  private hold(next: RevokedFile, text: string): void {
+    for (const { serial, identity, atMs } of next.entries) {
+      if (this.serials.has(serial)) continue;
+      // The authority's clock need not be ours.
+      const sinceMs = this.current === null ? atMs : Date.now();
+      this.revokedAt.set(identity, Math.max(sinceMs, this.revokedAt.get(identity) ?? 0));
+    }
+    this.current = next;
+    this.text = text;
+    this.serials = new Set(next.serials);
+    this.packedText = null;
+  }
+
+  private refresh(): void {
+    try {
+      if (this.presentStamp() !== this.stamp) this.read();
+    } catch (error) {
+      const problem = error instanceof Error ? error : new Error(String(error));
+      if (this.lastProblem !== problem.message) this.place.onProblem?.(problem);
+      this.lastProblem = problem.message;
+    }
+  }
+
+  isRevoked(serial: string): boolean {
+    this.refresh();
+    return this.serials.has(serial.toLowerCase());
+  }
+
+  revokedAtMs(identity: Identity): number | null {
+    this.refresh();
+    return this.revokedAt.get(identityUri(identity)) ?? null;
+  }
+
+  onChange(listener: () => void): () => void {
+    let last = this.current;
+    const timer = setInterval(() => {
+      this.refresh();
+      if (this.current === last) return;
+      last = this.current;
+      listener();
+    }, lookEveryMs);
+    timer.unref();
+    return () => clearInterval(timer);
+  }
+
+  revokedSerials(): readonly string[] {
+    this.refresh();
+    return [...this.serials];
+  }
+
+  issuedAtMs(): number {
+    this.refresh();
+    return this.current?.issuedAtMs ?? 0;
+  }
+
+  packed(): string {
+    this.refresh();
+    // A thousand hosts ask for the same one in the same second.
+    return this.packedText ??= packRevocations(this.text);
+  }
+
+  async take(packed: string): Promise<boolean> {
+    if (packed === this.packed()) return false;
+    const text = unpackRevocations(packed);
+    const next = parseRevoked('a list that was handed on', text, this.caPem);
+    if (next.issuedAtMs <= this.issuedAtMs()) return false;
+    this.hold(next, text);
+    const path = this.place.keptPath ?? this.place.path;
+    // One after the other, so that the newest is what stays.
+    const written = this.writing.then(
+      () => writeFileAtomically({ path, data: this.text, mode: publicFileMode }));
+    this.writing = written.catch(() => undefined);
+    await written.catch((error: unknown) => {
+      throw new CodedError('host/files',
+        `${path} can't be written: the new list is in force until this process ends`, error);
+    });
+    return true;
+  }
+}

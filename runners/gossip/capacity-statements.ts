@@ -1,0 +1,100 @@
+/**
+ * What a host says of its room, as it is written into its register and passed on by others: signed,
+ * so that nobody speaks for another. Decides what is believed; who carries it is left to its users.
+ */
+import { sign, verify } from 'node:crypto';
+import type { KeyObject } from 'node:crypto';
+import { promisify } from 'node:util';
+import { z } from 'zod';
+import type { HeardRoom, HostRoom } from '../../contracts/host-capacity.ts';
+import type { LWWMap } from './crdt/lww-map.ts';
+import { registerDelta } from './crdt/lww-register.ts';
+import type { Timestamp, Written } from './crdt/lww-register.ts';
+import { publicKey } from '../ownership/signing.ts';
+
+export const roomLimits = {
+  /** Hosts of whom a host keeps what they say: all of it always fits one frame. */
+  hostCountMax: 1_000,
+  /** A signature and the room; later versions may say more. */
+  valueLengthMax: 160,
+} as const;
+
+/** Checked off the main thread, on which a VM may be waiting for its next step. */
+const verifyAside = promisify(verify) as (
+  algorithm: null, data: Buffer, key: KeyObject, signature: Buffer) => Promise<boolean>;
+
+const roomForm = z.tuple([
+  z.int().min(0), z.int().min(1).max(65_536), z.number().min(0).max(1e6),
+]).rest(z.unknown());
+
+const signedPart = ({ ms, turn, member }: Timestamp, room: string): Buffer =>
+  Buffer.from(`novacron room 1\0${member} ${ms} ${turn} ${room}`);
+
+/** `timestamp` is this host's. */
+export function roomWords(
+  room: HostRoom, { timestamp, key }: { readonly timestamp: Timestamp; readonly key: KeyObject },
+): Written {
+  const { memoryFreeBytes, coreCount, load } = room;
+  const text = JSON.stringify([memoryFreeBytes, coreCount, load]);
+  const signature = sign(null, signedPart(timestamp, text), key).toString('base64url');
+  return { timestamp, value: `${signature} ${text}` };
+}
+
+async function isSigned({ timestamp, value }: Written, pem: string): Promise<boolean> {
+  const key = publicKey(pem);
+  const [text = ''] = value.split(' ', 1);
+  const signature = Buffer.from(text, 'base64url');
+  // Written in another way it would be other words under the same timestamp.
+  if (key === null || signature.toString('base64url') !== text) return false;
+  return verifyAside(null, signedPart(timestamp, value.slice(text.length + 1)), key, signature);
+}
+
+/**
+ * Of what somebody passes on only what is news here and was said by the host that it is about; and
+ * how much of the rest is known here already. `keyOf` answers the key of a host that the ledger
+ * knows.
+ */
+export async function believableRooms(
+  words: readonly unknown[], { nowMs, known, keyOf }: {
+    readonly nowMs: number; readonly known: LWWMap;
+    readonly keyOf: (host: string) => string | undefined;
+  },
+): Promise<{ readonly news: readonly Written[]; readonly knownCount: number }> {
+  const form = registerDelta(nowMs);
+  const news: Written[] = [];
+  let knownCount = 0;
+  let placesLeft = roomLimits.hostCountMax - known.size;
+  for (const word of words.slice(0, roomLimits.hostCountMax)) {
+    const { data: written } = form.safeParse(word);
+    if (written === undefined || written.value.length > roomLimits.valueLengthMax) continue;
+    const { member } = written.timestamp;
+    const pem = keyOf(member);
+    const isNew = known.get(member) === null;
+    if (pem === undefined || (isNew && placesLeft === 0)) continue;
+    if (!known.isNews(written)) {
+      knownCount += 1;
+      continue;
+    }
+    if (!await isSigned(written, pem)) continue;
+    if (isNew) placesLeft -= 1;
+    news.push(written);
+  }
+  return { news, knownCount };
+}
+
+/** Null where nothing is heard of the host, or nothing that this version understands. */
+export function heardRoom(written: Written | null, nowMs: number): HeardRoom | null {
+  if (written === null) return null;
+  const { timestamp, value } = written;
+  let room: unknown;
+  try {
+    room = JSON.parse(value.slice(value.indexOf(' ') + 1));
+  } catch {
+    return null;
+  }
+  const { data } = roomForm.safeParse(room);
+  if (data === undefined) return null;
+  const [memoryFreeBytes, coreCount, load] = data;
+  const ageMs = Math.max(0, Math.round(nowMs - timestamp.ms));
+  return { memoryFreeBytes, coreCount, load, ageMs };
+}

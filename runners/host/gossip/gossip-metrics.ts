@@ -1,0 +1,54 @@
+/** What a host runner counts of the gossip for Prometheus. */
+import { Counter, Gauge } from 'prom-client';
+import type { Registry } from 'prom-client';
+import type { HeardHost } from '../../../contracts/host-capacity.ts';
+
+export interface GossipFigures {
+  readonly heard: () => readonly HeardHost[];
+  /** By what became of them; counted up by their owners. */
+  readonly datagrams: Readonly<Record<'sent' | 'heard' | 'refused', number>>;
+  readonly words: Readonly<Record<'news' | 'known' | 'refused', number>>;
+}
+
+/** Registers the figures. */
+export function registerGossipMetrics(
+  registry: Registry, { heard, datagrams, words }: GossipFigures,
+): void {
+  const registers = [registry];
+  new Gauge({
+    name: 'novacron_gossip_hosts', registers, labelNames: ['state'],
+    help: 'Other hosts that take part in the gossip, by whether this one hears that they are there',
+    collect() {
+      const hosts = heard();
+      const up = hosts.filter(({ isUp }) => isUp).length;
+      this.set({ state: 'up' }, up);
+      this.set({ state: 'down' }, hosts.length - up);
+    },
+  });
+  new Gauge({
+    name: 'novacron_gossip_age_seconds', registers, labelNames: ['of'],
+    help: 'Since those that are up have said what room they have, as far as it was heard here',
+    collect() {
+      const ages = heard().flatMap(({ isUp, room }) => (isUp && room !== null ? [room.ageMs] : []))
+        .toSorted((a, b) => a - b);
+      this.reset();
+      if (ages.length === 0) return;
+      this.set({ of: 'median' }, (ages[ages.length >> 1] ?? 0) / 1_000);
+      this.set({ of: 'oldest' }, (ages.at(-1) ?? 0) / 1_000);
+    },
+  });
+  const count = (name: string, help: string, counts: Readonly<Record<string, number>>): void => {
+    new Counter({
+      name, help, registers, labelNames: ['kind'],
+      collect() {
+        this.reset();
+        for (const [kind, value] of Object.entries(counts)) this.inc({ kind }, value);
+      },
+    });
+  };
+  count('novacron_gossip_datagrams_total',
+    'Datagrams; refused: too many, too old, or not signed by a host that the ledger knows',
+    datagrams);
+  count('novacron_gossip_words_total',
+    'What was heard of the room of hosts; refused: not signed by the host that it is about', words);
+}

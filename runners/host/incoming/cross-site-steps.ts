@@ -1,0 +1,191 @@
+/**
+ * The target's steps of a move to another site. That one has a Temporal and a ledger of its own, so
+ * the source's runner, to which the workflow gives them, asks the target's for them. Decides who
+ * may ask, and in which words the target's own ledger hears of it.
+ */
+import { once } from 'node:events';
+import type { TLSSocket } from 'node:tls';
+import { z } from 'zod';
+import type { HostOperations, OperationCall } from '../../../activities/host-operations.ts';
+import { epochAmongSites, firstEpochOf, siteEpochOf } from '../../../contracts/epoch.ts';
+import { CodedError } from '../../../contracts/failures.ts';
+import { codedErrorOf } from '../../../contracts/foreign-errors.ts';
+import { isVmName, parseMigrationId } from '../../../contracts/identity.ts';
+import type { HostName } from '../../../contracts/identity.ts';
+import type { HostActivities, StepInput } from '../../../contracts/migration.ts';
+import type { LedgerEvent, VmEntry } from '../../../contracts/ownership.ts';
+import type { RunningVm, VmSpec } from '../../../contracts/runner.ts';
+import { encodeFrame, FrameDecoder } from '../../../lib/rpc/frames.ts';
+import { errorOf } from '../../../lib/rpc/ledger-wire.ts';
+import { connectTls } from '../../../lib/pki/tls.ts';
+import { canonicalJson } from '../../ownership/signing.ts';
+import type { HostContext } from '../host-context.ts';
+import { proposeUntilAnswered, readEntry } from '../migration/ledger-steps.ts';
+import type { SidePeers } from '../migration/peer-link.ts';
+
+const protocol = 'novacron-steps';
+const connectTimeoutMs = 5_000;
+/** Moves from other sites at a time, each with a step or two. */
+const openCountMax = 64;
+const stepNames = ['checkTarget', 'prepareTarget', 'verifyTarget', 'discardTarget'] as const;
+type FarStep = (typeof stepNames)[number];
+
+/** What decides is checked; the rest is as a workflow of this site would say it. */
+const request = z.strictObject({
+  version: z.literal(1),
+  /** What the group of sites calls the VM. */
+  of: z.string().max(100),
+  step: z.enum(stepNames),
+  input: z.looseObject({
+    vm: z.string().refine(isVmName), epoch: z.int().min(1),
+    migration: z.string().refine((text) => parseMigrationId(text) !== null),
+    source: z.string(), target: z.string(),
+  }),
+});
+const answer = z.union([
+  z.strictObject({ answer: z.unknown().optional() }),
+  z.strictObject({ error: z.strictObject({ code: z.string(), detail: z.string() }) }),
+]);
+
+/**
+ * The epoch before the one that a VM begins with at the next site: what both hosts call the epoch
+ * of such a move between them.
+ */
+export const epochBetweenSites = (entry: Pick<VmEntry, 'epoch' | 'site'>): number =>
+  firstEpochOf(siteEpochOf(epochAmongSites(entry)) + 1) - 1;
+
+/** The operations of a host; those that another site's host has to do it asks that one for. */
+function withFarTargets(own: HostOperations, context: HostContext): HostOperations {
+  const step = <Name extends FarStep>(name: Name): HostOperations[Name] =>
+    ((input: StepInput, call: OperationCall): Promise<unknown> => (input.far === undefined
+      ? (own[name] as (input: StepInput, call: OperationCall) => Promise<unknown>)(input, call)
+      : askFar(context, { step: name, input }, call))) as HostOperations[Name];
+  return {
+    ...own, checkTarget: step('checkTarget'), prepareTarget: step('prepareTarget'),
+    verifyTarget: step('verifyTarget'), discardTarget: step('discardTarget'),
+  };
+}
+
+async function askFar(
+  { world, config, revoked }: HostContext,
+  { step, input }: { readonly step: FarStep; readonly input: StepInput }, { signal }: OperationCall,
+): Promise<unknown> {
+  const { far, ...plain } = input;
+  const entry = await readEntry(world, input.vm);
+  const of = entry?.site?.vm;
+  if (far === undefined || entry === null || of === undefined) {
+    throw new CodedError('ownership/refused', `no other site knows ${input.vm}`);
+  }
+  const socket = await connectTls({
+    host: far.address, port: far.port, protocol, material: config.tls, revoked,
+    expected: [{ role: 'host', name: input.target }], timeoutMs: connectTimeoutMs,
+  });
+  const stop = (): void => void socket.destroy();
+  signal.addEventListener('abort', stop);
+  try {
+    socket.setKeepAlive(true, connectTimeoutMs);
+    const told = { ...plain, epoch: epochAmongSites(entry) };
+    socket.write(encodeFrame({ version: 1, of, step, input: told }));
+    const said = answer.parse(await nextFrame(socket));
+    if ('error' in said) throw errorOf(said.error);
+    return said.answer;
+  } finally {
+    signal.removeEventListener('abort', stop);
+    socket.destroy();
+  }
+}
+
+/** Failure: link/lost when the connection ends first. */
+async function nextFrame(socket: TLSSocket): Promise<unknown> {
+  const decoder = new FrameDecoder();
+  const ended = once(socket, 'close').then((): never => {
+    throw new CodedError('link/lost', 'the host of the other site ended the connection');
+  });
+  for (;;) {
+    const [chunk] = await Promise.race([once(socket, 'data') as Promise<[Buffer]>, ended]);
+    const [frame] = decoder.push(chunk);
+    if (frame !== undefined) return frame;
+  }
+}
+
+/** Does for hosts of other sites what this site's own ledger agrees to. */
+export class FarSteps implements SidePeers {
+  readonly protocol = protocol;
+  #openCount = 0;
+  #parts: { readonly own: HostOperations; readonly context: HostContext } | null = null;
+
+  /**
+   * Answers with `own` from now on; until then whoever asks has to come again. Returns them for
+   * this site's workflows, whose targets may be elsewhere.
+   */
+  join(own: HostOperations, context: HostContext): HostOperations {
+    this.#parts = { own, context };
+    return withFarTargets(own, context);
+  }
+
+  take(socket: TLSSocket, from: HostName): void {
+    if (this.#openCount >= openCountMax) return void socket.destroy();
+    this.#openCount += 1;
+    const gone = new AbortController();
+    socket.once('close', () => {
+      this.#openCount -= 1;
+      gone.abort();
+    });
+    this.#answer(socket, from, gone.signal).then(
+      (said) => ({ answer: said }),
+      (error: unknown) => {
+        const { code, detail } = codedErrorOf(error);
+        return { error: { code, detail } };
+      },
+    ).then((said) => socket.end(encodeFrame(said))).catch(() => socket.destroy());
+  }
+
+  async #answer(socket: TLSSocket, from: HostName, signal: AbortSignal): Promise<unknown> {
+    const timer = setTimeout(() => socket.destroy(), connectTimeoutMs);
+    const { step, of, input: said } = request.parse(
+      await nextFrame(socket).finally(() => clearTimeout(timer)));
+    if (this.#parts === null) throw new CodedError('host/unreachable', 'the runner is starting');
+    const { own, context } = this.#parts;
+    const { world, host, log } = context;
+    const given = { ...said, epoch: epochBetweenSites({ epoch: said.epoch }) } as unknown as
+      Parameters<HostActivities['prepareTarget']>[0];
+    const { vm, migration } = given;
+    const entry = await readEntry(world, vm);
+    if (entry?.site?.vm !== of || given.source !== from || given.target !== host) {
+      throw new CodedError('ownership/refused',
+        `${of} may not come here: this site expects it after \`novacron site expect\``);
+    }
+    log.info({ vm, migration, step, from }, 'asked by a host of another site');
+    const propose = async (event: LedgerEvent): Promise<void> => {
+      const verdict = await proposeUntilAnswered(world, [event]);
+      if (!verdict.accepted) throw new CodedError(verdict.code, verdict.reason);
+    };
+    if (step === 'checkTarget' || step === 'prepareTarget') {
+      const input = { ...given, running: asExpected(given.running, entry) };
+      if (step === 'checkTarget') return own.checkTarget(input, { signal });
+      await propose({ kind: 'prepare', vm, migration, epoch: entry.epoch, target: host,
+        postCopyAllowed: false, commitDelegated: true, siteEpoch: siteEpochOf(said.epoch) });
+      return own.prepareTarget(input, { signal });
+    }
+    if (step === 'verifyTarget') return own.verifyTarget(given, { signal });
+    await own.discardTarget(given, { signal });
+    const reason = `given up by ${from}`;
+    return propose({ kind: 'abort', vm, migration, epoch: entry.epoch, reason });
+  }
+}
+
+/** Its VMM is made as this site's own spec says, which has to be the same machine. */
+function asExpected(running: RunningVm, { spec }: VmEntry): RunningVm {
+  const machineOf = (vm: RunningVm | VmSpec): string => canonicalJson([
+    vm.machineType, vm.cpuModel, vm.vcpuCount, vm.memoryBytes,
+    vm.disks.map((disk) => [disk.name, disk.format, 'shared' in disk ? disk.shared
+      : 'volume' in disk ? disk.volume : null]),
+    vm.nics.map(({ name, macAddress }) => [name, macAddress]),
+  ]);
+  if (machineOf(running) !== machineOf(spec)) {
+    throw new CodedError('preflight/layout',
+      `this site expects ${spec.name} as another machine than it is: novacron site expect`);
+  }
+  const { nics, boot, failover } = spec;
+  return { ...running, nics, boot, failover };
+}

@@ -1,0 +1,397 @@
+/**
+ * Moves towards this host: one TargetMove a VM, from preflight to the running VM. Decides what may
+ * be prepared, what has to be discarded, and answers the source's hello.
+ */
+import {
+  defaultExactness, plainReport, type CheckProgress,
+} from '../../../contracts/migration/verification.ts';
+import { CodedError } from '../../../contracts/failures.ts';
+import { identityUri, type HostName, type VmName } from '../../../contracts/identity.ts';
+import { timing } from '../../../contracts/limits.ts';
+import type { HostActivities, StepInput } from '../../../contracts/migration.ts';
+import type { VmEntry } from '../../../contracts/ownership.ts';
+import { runningLocalDisks } from '../../../contracts/runner.ts';
+import { quicFeature, type TargetEndpoint } from '../../../contracts/migration/transport.ts';
+import { bytes, pageSizeBytes } from '../../../contracts/units.ts';
+import { raiseProcess } from '../../cpu-priority.ts';
+import { DiskImages } from '../../hypervisor/disk/image-exports.ts';
+import { openExports } from '../../hypervisor/disk/mirror.ts';
+import type { TargetSession } from '../../data-plane/sessions.ts';
+import { chooseEngine, policyFor } from '../outgoing/engine-choice.ts';
+import { untilHandedOver } from '../finish.ts';
+import type { HostContext } from '../host-context.ts';
+import { withNewVmm, type IncomingVmm } from './incoming-vmm.ts';
+import { adoptLeft, isLeft, resumeArrival } from './leftover-target.ts';
+import { endWithoutImage } from './lost-image.ts';
+import { ofTarget } from '../migration/source/give-up-cause.ts';
+import { readEntry } from '../migration/ledger-steps.ts';
+import { barredTarget } from '../fault-injection/ports-with-fault-points.ts';
+import type { GreetingRefusal, PeerGreeter } from '../migration/peer-link.ts';
+import { halfOfPostCopy, mayRemove } from '../migration/post-copy.ts';
+import { TargetMove } from '../migration/target/target-migration.ts';
+import { kernelObstacle, observeTarget } from './observe-target.ts';
+import { findPageGroup } from './page-group.ts';
+import { plantedDelayMs, plantedFault } from '../fault-injection/injected-faults.ts';
+import { preflight } from './preflight.ts';
+import { settleAlone } from './settle-here.ts';
+import type { Arrival } from './settle-here.ts';
+import { damageOf, sinceStart } from './since-start.ts';
+import type { Turns } from '../vm/vm-mutex.ts';
+import { targetVmm } from '../vm/vm-ports.ts';
+import { newIncarnation, type VmOperations } from '../vm/vm-operations.ts';
+
+type PrepareInput = Parameters<HostActivities['prepareTarget']>[0];
+type CheckInput = Parameters<HostActivities['checkTarget']>[0];
+
+interface KnownTarget extends Arrival {
+  readonly source: HostName;
+  readonly move: Pick<TargetMove, 'stage' | 'outcome' | 'session' | 'isChecked' | 'isTorn'
+    | 'isWaiting' | 'isTakingOver' | 'checkProgress' | 'attach' | 'discard' | 'leave' | 'close'>;
+}
+
+export class TargetMoves {
+  readonly #context: HostContext;
+  readonly #turns: Turns;
+  readonly #vms: VmOperations;
+  readonly #moves = new Map<VmName, KnownTarget>();
+
+  constructor(context: HostContext, turns: Turns, vms: VmOperations) {
+    this.#context = context;
+    this.#turns = turns;
+    this.#vms = vms;
+  }
+
+  has(vm: VmName): boolean {
+    return this.#moves.has(vm);
+  }
+  get count(): number {
+    return this.#moves.size;
+  }
+
+  /** Preflight at the target; touches nothing. */
+  async check(input: CheckInput): Promise<void> {
+    const known = this.#moves.get(input.vm);
+    if (known?.migration === input.migration) return;
+    const entry = await readEntry(this.#context.world, input.vm);
+    const seen = await observeTarget(this.#context, input.running, entry);
+    const refusal = preflight(input.running, this.#context.facts, seen);
+    if (refusal !== null) throw new CodedError(refusal.code, refusal.detail);
+  }
+
+  prepare(asked: PrepareInput): Promise<TargetEndpoint> {
+    return this.#turns.take(asked.vm, async () => {
+      const choice = chooseEngine(asked.running, await kernelObstacle(), asked.policy);
+      if (choice.engine === null) throw new CodedError(choice.code, choice.detail);
+      const input = { ...asked, policy: policyFor(choice.engine, asked.policy) };
+      const { config, lanes, facts, baseImages } = this.#context;
+      const endpointOf = (session: string): TargetEndpoint => ({
+        peerAddress: config.peer.address, peerPort: facts.peerPort,
+        laneAddress: config.lanes.address, lanePort: lanes.port, session,
+        quic: facts.features.includes(quicFeature),
+        ...(choice.engine === 'stream' ? { streamReason: choice.reason } : {}),
+      });
+      const known = this.#moves.get(input.vm);
+      // Another name each time: the source begins a session of its own for each attempt.
+      const session = newIncarnation();
+      if (known?.migration === input.migration && known.move.stage !== 'ended') {
+        const isSpent = choice.engine === 'stream' ? known.move.isWaiting : known.move.isTorn;
+        if (!isSpent) return endpointOf(session);
+        await known.move.leave();
+      }
+      const entry = await readEntry(this.#context.world, input.vm);
+      if (entry?.phase !== 'preparing' || entry.migration !== input.migration) {
+        throw new CodedError('migration/cancelled', `${input.migration} is not open in the ledger`);
+      }
+      await this.#forget(input.vm);
+      const images = await baseImages.find(entry.spec, runningLocalDisks(input.running));
+      if (await isLeft(this.#context, input)) {
+        try {
+          await this.#make(input, images, await adoptLeft(this.#context, input.vm));
+          return endpointOf(session);
+        } catch (error) {
+          this.#context.log.warn({ vm: input.vm, error: String(error) }, 'not adopted: made anew');
+        }
+      }
+      // Another host owns the VM: what an earlier try has left is nobody's, and begins this one.
+      await this.#vms.retire(input.vm);
+      // Commit gives it the next epoch.
+      const ahead = { running: input.running, epoch: input.epoch + 1 };
+      await withNewVmm(this.#context, ahead, (vmm) => this.#make(input, images, vmm));
+      return endpointOf(session);
+    });
+  }
+
+  async #make(
+    input: PrepareInput, baseImages: readonly (string | null)[],
+    { monitor, incarnation, isFilled, isArmed }: IncomingVmm,
+  ): Promise<void> {
+    const { hypervisor, lanes, world, log, config, baselines } = this.#context;
+    const { vm, migration, epoch, source, running, policy } = input;
+    const exactness = policy.exactness ?? defaultExactness;
+    let session: TargetSession | null = null;
+    try {
+      const paths = hypervisor.paths(vm);
+      const disks = runningLocalDisks(running).map(({ name }) => name);
+      await openExports(monitor.qmp, { disks, socketPath: paths.nbdSocket });
+      const [identity, look] = await Promise.all([hypervisor.identity(vm), hypervisor.look(vm)]);
+      if (identity.memoryPath === null || look.vmmPid === null) {
+        throw new CodedError('vm/start-failed', `the incoming VMM of ${vm} ended at once`);
+      }
+      // Nothing of it runs before it is resumed, and then the move is over but for the announcing.
+      await raiseProcess(look.vmmPid, { session: true });
+      session = lanes.expect({
+        migration, epoch,
+        sourceIdentity: identityUri({ role: 'host', name: source }),
+        memoryPath: identity.memoryPath,
+        memoryBytes: bytes(running.memoryBytes),
+        vmmPid: look.vmmPid,
+        deviceStateSocket: paths.incomingSocket,
+        disks: disks.map((exportName) => ({ nbdSocket: paths.nbdSocket, exportName })),
+        postCopyAllowed: policy.postCopy !== 'never',
+        balloon: running.balloon, baseImages,
+        adopted: isFilled, pageGroup: await findPageGroup(this.#context, running, baseImages),
+        rdma: policy.rdma === true ? config.rdma : null,
+        exactness, planted: await plantedFault(config.holdDirectory, vm, 'target'),
+      });
+      if (policy.engine === 'stream') {
+        session.expectStream();
+        await monitor.prepareMigration('stream');
+      }
+      if (!isArmed) await monitor.armIncoming(paths.incomingSocket);
+      await world.note(vm, {
+        version: 1, migration, side: 'target', epoch, peer: source, stage: 'open',
+      });
+      const move = new TargetMove({
+        migration, vm, source, epoch, session, exactness,
+        disks: DiskImages.of({ qmp: monitor.qmp, disks, paths, uid: identity.uid }),
+        pageCount: running.memoryBytes / pageSizeBytes,
+        checkAfterMs: timing.exactnessCheckAfterMs + await plantedDelayMs(config.holdDirectory, vm),
+        ...barredTarget(this.#context.points, vm, {
+          world, gates: await this.#context.gatesOf(vm),
+          vmm: targetVmm({
+            hypervisor, monitor, vm, incarnation, vmmPid: look.vmmPid, hasDisks: disks.length > 0,
+            holdDirectory: config.holdDirectory,
+            // Its disks stay: once it is committed they may be the VM's.
+            heir: (remains) => baselines.setAside({ ...remains, disks: [] }),
+          }),
+        }),
+        log: log.child({ vm, migration }),
+      });
+      this.#moves.set(vm, { migration, source, epoch, move });
+    } catch (error) {
+      await session?.close();
+      await this.#vms.remove(vm);
+      throw ofTarget(error);
+    }
+  }
+
+  /**
+   * Goes on with the post-copy that a runner before this one has left, or that has failed here.
+   * The guest's faults are served again when it resolves. Failure: engine/* when what arrived is
+   * not known any more; the guest's faulting vCPUs stay where they are then.
+   */
+  async resume(entry: VmEntry): Promise<void> {
+    const { vm } = entry;
+    if (halfOfPostCopy(entry, this.#context.host) !== 'target' || this.#moves.has(vm)) return;
+    const known = await resumeArrival(this.#context, entry);
+    const { session } = known.move;
+    this.#moves.set(vm, known);
+    try {
+      await session.waitMemoryIn();
+    } catch (error) {
+      await this.#forget(vm);
+      throw error;
+    }
+    const { missingPages } = session.snapshot();
+    this.#context.log.warn({ vm, missingPages }, 'post-copy goes on');
+  }
+
+  /** The source's runner says hello; only the host that the ledger named may. */
+  readonly greet: PeerGreeter = (hello, from) => {
+    for (const [vm, known] of this.#moves) {
+      if (known.migration !== hello.migration) continue;
+      const refused = (detail: string): GreetingRefusal => ({ code: 'link/refused', detail });
+      if (known.source !== from) return refused(`${from} is not the source of ${hello.migration}`);
+      if (known.epoch !== hello.epoch) return refused(`epoch ${hello.epoch}, not ${known.epoch}`);
+      if (hello.imageLost === true) return endWithoutImage(this.#context, vm, known.move);
+      return (link) => known.move.attach(link);
+    }
+    // Only the workflow sends sources here, after it was prepared: the runner forgot by a restart.
+    return {
+      code: 'runner/session-lost', detail: `no move ${hello.migration} is prepared here any more`,
+    };
+  };
+
+  peekCheck({ vm, migration }: StepInput): CheckProgress | null {
+    const known = this.#moves.get(vm);
+    return known?.migration === migration ? known.move.checkProgress() : null;
+  }
+
+  /** Resolves when the guest runs, every page is here and the memory was compared. */
+  async verify(input: StepInput): ReturnType<HostActivities['verifyTarget']> {
+    if (!this.#moves.has(input.vm)) await this.#takeUp(input.vm);
+    const known = this.#moves.get(input.vm);
+    if (known?.migration === input.migration) {
+      const outcome = await known.move.outcome;
+      const since = await sinceStart(this.#context, input);
+      if (since !== null) return since;
+      if (outcome.kind === 'running') {
+        return { digest: outcome.digest, exactness: outcome.exactness, stalls: outcome.stalls };
+      }
+      const left = await readEntry(this.#context.world, input.vm);
+      // The guest runs, its pages are still to come: the sweep takes it up, the step comes again.
+      const isLeft = left !== null && halfOfPostCopy(left, this.#context.host) === 'target';
+      const { code, detail } = outcome;
+      if (isLeft) throw new CodedError('migration/not-here', `${code}: ${detail}`);
+      throw new CodedError(code, detail);
+    }
+    const since = await sinceStart(this.#context, input);
+    if (since !== null) return since;
+    const entry = await this.#vms.ownEntry(input.vm);
+    const { runState } = await this.#context.hypervisor.look(input.vm);
+    const damage = await damageOf(this.#context, input.vm);
+    if (entry.ready === null || (damage === null && runState !== 'running')) {
+      throw new CodedError('vm/not-running', `${input.vm} is ${runState} on ${entry.owner}`);
+    }
+    const exactness = damage
+      ?? plainReport('unverified', 'the runner of the target was replaced before it was compared');
+    return { digest: entry.ready.digest, exactness };
+  }
+
+  /**
+   * Inside of its turn: lets go of a VM whose VMM ended after its start, so that it is looked after
+   * like any other. False while the move itself has to end it.
+   */
+  async letGo(vm: VmName): Promise<boolean> {
+    const known = this.#moves.get(vm);
+    if (known === undefined) return true;
+    const isOver = (known.move.stage === 'running' || known.move.stage === 'ended')
+      && await this.#context.hypervisor.vmmPid(vm) === null;
+    if (isOver) await this.#forget(vm);
+    return isOver;
+  }
+
+  /** See HostActivities: a VM that stands damaged goes on or boots cold. */
+  resolveDamage(
+    input: Parameters<HostActivities['resolveDamage']>[0],
+  ): ReturnType<HostActivities['resolveDamage']> {
+    const { vm, choice } = input;
+    return this.#turns.take(vm, async () => {
+      const { hypervisor, world, log } = this.#context;
+      const entry = await this.#vms.ownEntry(vm);
+      const { runState } = await hypervisor.look(vm);
+      if (await damageOf(this.#context, vm) === null) {
+        if (runState === 'running') {
+          return { runState, incarnation: entry.startedBy, epoch: entry.epoch };
+        }
+        throw new CodedError('vm/not-running', `${vm} is ${runState} and not damaged`);
+      }
+      log.warn({ vm, choice }, 'an operator decides about damaged memory');
+      await this.#forget(vm);
+      const canGoOn = runState === 'paused' || runState === 'running';
+      const reached = choice === 'accept' && canGoOn
+        ? await this.#vms.goOn(entry) : await this.#vms.startCold(entry);
+      await world.note(vm, null);
+      return reached;
+    });
+  }
+
+  /**
+   * A failover has given this host a VM that was on its way here: it boots from its disks, and
+   * nothing of the move may touch it then. Without effect on one that has come.
+   */
+  async makeWay(vm: VmName): Promise<void> {
+    const known = this.#moves.get(vm);
+    const hasCome = known?.move.stage === 'committed' || known?.move.stage === 'running';
+    if (known === undefined || hasCome) return;
+    known.move.discard('a failover has given the VM to this host');
+    await known.move.outcome;
+    if (known.move.stage === 'ended' && this.#moves.get(vm) === known) await this.#forget(vm);
+  }
+
+  #takeUp(vm: VmName): Promise<void> {
+    return this.#turns.take(vm, async () => {
+      const entry = await readEntry(this.#context.world, vm);
+      if (entry !== null) await this.resume(entry);
+    });
+  }
+
+  /** See HostActivities. Failure: ownership/refused when the move made this host the owner. */
+  async discard(input: Parameters<HostActivities['discardTarget']>[0]): Promise<void> {
+    const known = this.#moves.get(input.vm);
+    if (known !== undefined && known.migration !== input.migration) return;
+    const { world, host } = this.#context;
+    const entry = await readEntry(world, input.vm);
+    if (entry?.owner === host) {
+      const end = await world.ledger.migrationEnd(input.migration);
+      // The source had it again: a failover has given it to this host since.
+      if (end === 'aborted' || end === 'reverted') return this.makeWay(input.vm);
+      throw new CodedError('ownership/refused', `${input.vm} belongs to this host`);
+    }
+    if (known !== undefined) {
+      known.move.discard('the move was given up');
+      await known.move.outcome;
+    }
+    await this.#turns.take(input.vm, async () => {
+      await this.#forget(input.vm);
+      await this.#vms.retire(input.vm);
+      if (input.isForNext !== true) await this.#context.baselines.forgetTry(input.vm);
+    });
+  }
+
+  /**
+   * Ends what nobody asks for any more: a prepared target whose migration is over, and a running
+   * one that control never settled.
+   */
+  async sweep(): Promise<void> {
+    const { world, host, log } = this.#context;
+    for (const [vm, known] of this.#moves) {
+      const { migration, move } = known;
+      const entry = await readEntry(world, vm);
+      const isOpen = entry?.migration === migration && entry.phase !== 'owned';
+      if (entry !== null && move.stage === 'ended' && halfOfPostCopy(entry, host) === 'target') {
+        log.warn({ vm, migration }, 'post-copy has failed here: it is taken up again');
+        await this.#forget(vm);
+        await this.#takeUp(vm).catch((error: unknown) => {
+          log.error({ vm, error: String(error) }, 'post-copy is not taken up');
+        });
+      } else if (move.stage === 'running' && entry?.owner === host) {
+        if (entry.phase !== 'owned') await settleAlone(this.#context, entry, known);
+        else await this.#forget(vm).then(() => this.#context.hypervisor.forgetArrivals(vm));
+      } else if (!isOpen && entry?.owner === host) {
+        await this.makeWay(vm);
+      } else if (!isOpen) {
+        log.warn({ vm, migration }, 'the migration is over: nothing of it is kept');
+        move.discard('the migration is over');
+        // One that has come may wait for pages of a source that is gone, too.
+        if (move.stage === 'running') await move.close();
+        await move.outcome;
+        await this.#turns.take(vm, async () => {
+          if (this.#moves.get(vm)?.move !== move) return;
+          await this.#forget(vm);
+          if (mayRemove(await readEntry(world, vm), host)) await this.#vms.retire(vm);
+        });
+      }
+    }
+  }
+
+  /** The VM went on from here: what its arrival still holds of its memory file goes with it. */
+  async left(vm: VmName): Promise<void> {
+    if (this.#moves.get(vm)?.move.stage !== 'running') return;
+    await this.#turns.take(vm, () => this.#forget(vm));
+  }
+
+  /** The runner ends: what waits here is for the next one, with all that it has received. */
+  async closeAll(): Promise<void> {
+    const moves = [...this.#moves.values()].map(({ move }) => move);
+    await untilHandedOver(() => moves.some(({ isTakingOver }) => isTakingOver));
+    await Promise.all(moves.map((move) => (move.isWaiting ? move.leave() : move.close())));
+    this.#moves.clear();
+  }
+
+  async #forget(vm: VmName): Promise<void> {
+    const known = this.#moves.get(vm);
+    this.#moves.delete(vm);
+    await known?.move.close();
+  }
+}

@@ -1,0 +1,52 @@
+/**
+ * The VMM that a move's target begins with. A new one finds in its memory file and its disks what
+ * this host has kept of the VM; should anything fail with that, another one begins with nothing.
+ */
+import { limits } from '../../../contracts/limits.ts';
+import type { Incarnation } from '../../../contracts/identity.ts';
+import { fullDiskBytes, runningLocalDisks } from '../../../contracts/runner.ts';
+import type { RunningVm } from '../../../contracts/runner.ts';
+import type { VmMonitor } from '../../hypervisor/vm-monitor.ts';
+import type { HostContext } from '../host-context.ts';
+import { newIncarnation } from '../vm/vm-operations.ts';
+
+export interface IncomingVmm {
+  readonly monitor: VmMonitor;
+  readonly incarnation: Incarnation;
+  /** Its files hold something, which the source may leave out once it was compared. */
+  readonly isFilled: boolean;
+  /** It waits for device state already. */
+  readonly isArmed: boolean;
+}
+
+/**
+ * Runs `prepare` with a new VMM that will run under `epoch`, a second time if the first had a
+ * baseline and failed.
+ */
+export async function withNewVmm(
+  { hypervisor, baselines, log }: Pick<HostContext, 'hypervisor' | 'baselines' | 'log'>,
+  { running, epoch }: { readonly running: RunningVm; readonly epoch: number },
+  prepare: (vmm: IncomingVmm) => Promise<void>,
+): Promise<void> {
+  const { name: vm, memoryBytes } = running;
+  await baselines.makeRoom(vm, {
+    memoryBytes: memoryBytes + limits.vmmOverheadBytes,
+    diskBytes: fullDiskBytes(runningLocalDisks(running)),
+  });
+  let isFilled = false;
+  const attempt = async (): Promise<void> => {
+    const incarnation = newIncarnation();
+    const monitor = await hypervisor.createTarget({
+      running, incarnation, epoch,
+      fill: async (ground) => { isFilled = await baselines.restore(ground, running); },
+    });
+    await prepare({ monitor, incarnation, isFilled, isArmed: false });
+  };
+  try {
+    await attempt();
+  } catch (error) {
+    if (!isFilled) throw error;
+    log.warn({ vm, error: String(error) }, 'not prepared with its baseline, which is gone now');
+    await attempt();
+  }
+}

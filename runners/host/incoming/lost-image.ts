@@ -1,0 +1,41 @@
+/**
+ * Post-copy whose source host went down: pages that the target misses are nowhere any more, and
+ * vCPUs that wait for one never go on. The source's next runner says so, and the target's VM boots
+ * cold, as docs/ownership.md has it.
+ */
+import type { VmName } from '../../../contracts/identity.ts';
+import type { VmEntry } from '../../../contracts/ownership.ts';
+import type { HostContext } from '../host-context.ts';
+import type { GreetingRefusal } from '../migration/peer-link.ts';
+import { endpointOf, Route, type RouteContext } from '../outgoing/route.ts';
+import type { TargetMove } from '../migration/target/target-migration.ts';
+
+/** At the source. Throws what the target makes of it: vm/memory-lost. */
+export async function tellLost(
+  context: RouteContext, { migration, owner, epoch }: VmEntry,
+): Promise<void> {
+  const hosts = await context.world.ledger.listHosts();
+  const target = hosts.find(({ facts }) => facts.name === owner)?.facts;
+  if (target === undefined || owner === null || migration === null) return;
+  const endpoint = endpointOf(target);
+  const link = await new Route(context, { target: owner, endpoint }).open(
+    endpoint, { version: 1, kind: 'hello', migration, epoch: epoch - 1, imageLost: true });
+  link.close();
+}
+
+/** At the target: ends the VMM; the VM is started again like any that has lost its VMM. */
+export function endWithoutImage(
+  { hypervisor, log }: Pick<HostContext, 'hypervisor' | 'log'>,
+  vm: VmName,
+  move: Pick<TargetMove, 'stage' | 'session'>,
+): GreetingRefusal {
+  const { missingPages } = move.session.snapshot();
+  if (move.stage !== 'running' || missingPages === 0) {
+    return { code: 'migration/past-return', detail: 'no page of the lost image is missing here' };
+  }
+  log.error({ vm, missingPages }, 'the source has lost pages of this VM: it boots anew');
+  hypervisor.killVm(vm).catch((error: unknown) => {
+    log.error({ vm, error: String(error) }, 'the VM without its pages could not be ended');
+  });
+  return { code: 'vm/memory-lost', detail: `${missingPages} pages went down with the source` };
+}

@@ -1,0 +1,110 @@
+/**
+ * Follows the ledger while a source's VM stands behind its Quiesced, until it says where the VM
+ * runs. What follows from an entry is source-decision.ts; here is who is asked, and how often.
+ */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { CodedError } from '../../../../contracts/failures.ts';
+import type { FailureReport } from '../../../../contracts/failures.ts';
+import { whyTakenBack } from './give-up-cause.ts';
+import { hasNoRoom, proposeUntilAnswered, readEntry, roomRetryEveryMs } from '../ledger-steps.ts';
+import type { SourceMoveOptions } from '../ports.ts';
+import { ledgerAnswerMs, nextSourceStep, Patience, patienceMs } from './source-decision.ts';
+
+/** A stop takes a few ms; one that waits for a volume may take a minute. */
+const stopLookEveryMs = 1_000;
+/** How often the ledger is asked while nothing is heard, ms. */
+export const lookEveryMs = 50;
+
+/** What the target has said so far. */
+export interface Heard {
+  /** Why it can't go on; null: it may. */
+  readonly failure: FailureReport | null;
+  readonly isLinked: boolean;
+  /** Its VMM goes on. */
+  readonly runs: boolean;
+  /** Resolves with the next word, or the end of the link. */
+  readonly more: Promise<void>;
+}
+
+type MoveOptions = Pick<
+  SourceMoveOptions, 'world' | 'vm' | 'migration' | 'epoch' | 'policy' | 'session' | 'log'>;
+
+/** Answers the epoch to resume under, where the ledger gives the VM back. */
+export async function awaitDecision(
+  options: MoveOptions, hear: () => Heard,
+): Promise<'handed-over' | { readonly epoch: number } | { readonly lost: string }> {
+  const { world, vm, migration, epoch, session } = options;
+  const answerMs = ledgerAnswerMs(session.snapshot());
+  const patience = new Patience(world.nowMs(), answerMs);
+  for (;;) {
+    // Before the read: what the target did before it gave up is in the entry then.
+    const heard = hear();
+    const askedMs = world.nowMs();
+    const entry = await readEntry(world, vm);
+    const step = nextSourceStep({
+      host: world.host, migration, epoch, entry,
+      targetGaveUp: heard.failure !== null || !heard.isLinked, targetRuns: hear().runs,
+      waitedMs: patience.waitedMs({ askedMs, answeredMs: world.nowMs() }),
+      selfDecisionMs: patienceMs(options.policy, answerMs),
+    });
+    switch (step.kind) {
+      case 'handed-over':
+        return step.kind;
+      case 'resume':
+        return { epoch: step.epoch };
+      case 'lost':
+        return { lost: step.reason };
+      case 'propose-abort':
+      case 'propose-revert': {
+        const kind = step.kind === 'propose-abort' ? 'abort' : 'revert';
+        // Without room in the ledger the target could not go on either.
+        if (!(await askBack(options, kind, hear()))) patience.begin(world.nowMs());
+        break;
+      }
+      case 'wait':
+        break;
+    }
+    await Promise.race([heard.more, world.sleep(lookEveryMs)]);
+  }
+}
+
+/**
+ * The answer of a VMM that was told to stop, unless the ledger gives the VM to another host
+ * meanwhile: its lease has stopped that VMM then, and it will never answer. Failure:
+ * ownership/refused.
+ */
+export async function unlessGivenAway<Stop>(
+  { world, vm }: Pick<MoveOptions, 'world' | 'vm'>, stopping: Promise<Stop>,
+): Promise<Stop> {
+  const over = new AbortController();
+  const givenAway = async (): Promise<never> => {
+    for (;;) {
+      await sleep(stopLookEveryMs, null, { signal: over.signal });
+      const entry = await readEntry(world, vm);
+      if (entry?.phase === 'owned' && entry.owner !== world.host) {
+        throw new CodedError('ownership/refused', `${vm} was given to ${entry.owner}`);
+      }
+    }
+  };
+  return Promise.race([stopping, givenAway()]).finally(() => over.abort());
+}
+
+/** False when the ledger has no room to decide. */
+async function askBack(
+  { world, vm, migration, epoch, policy, log }: MoveOptions, kind: 'abort' | 'revert',
+  { failure, isLinked }: Heard,
+): Promise<boolean> {
+  const { code, detail } = whyTakenBack(failure, { ...policy, isLinked });
+  try {
+    const { accepted } = await proposeUntilAnswered(world, [{
+      kind, vm, migration, epoch: kind === 'abort' ? epoch : epoch + 1,
+      reason: `${code}: ${detail}`.slice(0, 500),
+    }]);
+    log.info({ kind, accepted }, 'asked the ledger to take the VM back');
+    return true;
+  } catch (error) {
+    if (!hasNoRoom(error)) throw error;
+    await world.sleep(roomRetryEveryMs);
+    return false;
+  }
+}

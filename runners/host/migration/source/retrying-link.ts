@@ -1,0 +1,43 @@
+/**
+ * Opens the link of a move. Its target has just been prepared, or was reached before: that it is
+ * away now, cut off or with a runner that is not back yet, is waited out. What it agrees to besides
+ * the first version is told to the engine, whose lanes are opened next.
+ */
+import { CodedError } from '../../../../contracts/failures.ts';
+import { timing } from '../../../../contracts/limits.ts';
+import type { SourceSession, TargetKnows } from '../../../data-plane/sessions.ts';
+import type { MoveWorld, PeerConversation, SourceMoveOptions } from '../ports.ts';
+
+/** Between two tries, ms. */
+const retryEveryMs = 250;
+const away: ReadonlySet<string> = new Set(['host/unreachable', 'link/lost']);
+
+/** What the engine has to know of it. */
+const engineKnows = (link: PeerConversation): TargetKnows => ({
+  shortLists: link.knows('short-lists'), packedDisks: link.knows('packed-disks'),
+  prefixes: link.knows('prefixes'), filler: link.knows('filler'),
+  renewableDisks: link.knows('renewable-disks'), listFiller: link.knows('list-filler'),
+});
+
+/** Failures: those of `openLink`, at once where waiting does not help. */
+export async function openPatiently(
+  options: Pick<SourceMoveOptions, 'openLink'> & {
+    readonly world: Pick<MoveWorld, 'nowMs' | 'sleep'>;
+    readonly session: Pick<SourceSession, 'agree'>;
+  },
+  isOver: () => boolean,
+): Promise<PeerConversation> {
+  const { openLink, session, world } = options;
+  const until = world.nowMs() + timing.linkAwayMsMax;
+  for (;;) {
+    try {
+      const link = await openLink();
+      session.agree(engineKnows(link));
+      return link;
+    } catch (error) {
+      const isAway = error instanceof CodedError && away.has(error.code);
+      if (!isAway || isOver() || world.nowMs() >= until) throw error;
+    }
+    await world.sleep(retryEveryMs);
+  }
+}

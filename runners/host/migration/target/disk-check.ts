@@ -1,0 +1,127 @@
+/**
+ * The check that local disks arrived exactly: the target's images, block by block, against the
+ * source's frozen ones. A block that differs and that the guest has not written is wrong, and is
+ * put right while the VM stands; what the guest has written is never touched.
+ */
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { Logger } from 'pino';
+import type {
+  DiskComparison, ExactnessReport,
+} from '../../../../contracts/migration/verification.ts';
+import { CodedError } from '../../../../contracts/failures.ts';
+import type { TargetSession } from '../../../data-plane/sessions.ts';
+import type { CheckPatience } from './check-timeout.ts';
+import type { ArrivedDisks } from '../ports.ts';
+
+/** A write that is on its way is marked when it ends: looks at the marks before the VM stands. */
+const looksMax = 3;
+const lookAgainMs = 100;
+
+/** What passed the gate must be what the source's mirrors sent. Failure: migration/digest. */
+export function requireEqualDisks(
+  received: readonly string[], sent: readonly string[] | undefined,
+): void {
+  const wrong = sent?.findIndex((digest, disk) => digest !== received[disk]) ?? -1;
+  if (wrong === -1) return;
+  throw new CodedError('migration/digest', `disk ${wrong}: the mirror's writes add up to`
+    + ` ${received[wrong]} here, to ${sent?.[wrong]} at the source`);
+}
+
+/** Before the start nobody has written: whatever differs is wrong. Failure: migration/digest. */
+export async function requireEqualBlocks(
+  session: Pick<TargetSession, 'comparedDisks'>,
+): Promise<void> {
+  const { differingBlockCount: count } = await session.comparedDisks();
+  if (count === 0) return;
+  throw new CodedError(
+    'migration/digest', `${blocksText(count)} of the disks differ from the source's`);
+}
+
+const blocksText = (count: number): string => `${count} block${count === 1 ? '' : 's'}`;
+
+type Finding = Pick<ExactnessReport, 'kind' | 'detail'>;
+const byWeight: readonly ExactnessReport['kind'][] = [
+  'off', 'exact', 'repaired', 'unverified', 'damaged'];
+
+/** One report of memory and disks: the worse of both, and what there is to say of either. */
+function withDisks(
+  memory: ExactnessReport, { kind, detail }: Finding, disks?: DiskComparison,
+): ExactnessReport {
+  const isWorse = byWeight.indexOf(kind) > byWeight.indexOf(memory.kind);
+  return {
+    ...memory, kind: isWorse ? kind : memory.kind,
+    detail: [memory.detail, detail].filter((text) => text !== '').join('; '),
+    ...(disks === undefined ? {} : { disks }),
+  };
+}
+
+/** What the check of the disks needs of that of the memory. */
+interface DiskCheck {
+  readonly session: Pick<
+    TargetSession, 'comparedDisks' | 'wrongBlocks' | 'fetchBlocks' | 'blocksLeft'>;
+  readonly log: Logger;
+  readonly disks: ArrivedDisks;
+  /** Resolves when they can be read. */
+  readonly served: Promise<void>;
+  readonly memory: ExactnessReport;
+  readonly patience: CheckPatience;
+  /** Lets the VM stand for a repair; it goes on unless that leaves damage. */
+  readonly whileStanding: (
+    assumed: ExactnessReport, repair: () => Promise<ExactnessReport>) => Promise<ExactnessReport>;
+}
+
+/** Adds to the report of the memory what came of the disks. Never rejects. */
+export async function checkDisks(check: DiskCheck): Promise<ExactnessReport> {
+  try {
+    return await compareAndRepair(check);
+  } catch (error) {
+    const detail = error instanceof CodedError ? error.detail : String(error);
+    return withDisks(check.memory, { kind: 'unverified', detail: `disks: ${detail}` });
+  }
+}
+
+async function compareAndRepair(check: DiskCheck): Promise<ExactnessReport> {
+  const { session, disks, served, memory, patience, whileStanding, log } = check;
+  await served;
+  const compared = await patience.wait(session.comparedDisks());
+  if (typeof compared === 'string') {
+    return withDisks(memory, { kind: 'unverified', detail: `disks: ${compared}` });
+  }
+  const { differingBlockCount, ...figures } = compared;
+  const report = (wrongBlockCount: number, finding: Finding): ExactnessReport =>
+    withDisks(memory, finding, {
+      ...figures, wrongBlockCount, writtenBlockCount: differingBlockCount - wrongBlockCount });
+  const suspected = differingBlockCount === 0 ? 0 : await countWrong(check);
+  if (suspected === 0) return report(0, { kind: 'exact', detail: '' });
+  log.error({ suspected }, 'wrong blocks of disks: the VM stands for the repair');
+  const fetched = await patience.wait(session.fetchBlocks(disks.store))
+    .catch((error: unknown) => String(error));
+  const damaged = (count: number, why: string): ExactnessReport => report(count, {
+    kind: 'damaged', detail: `${blocksText(count)} of the disks arrived wrong: ${why}` });
+  return whileStanding(damaged(suspected, 'not put right'), async () => {
+    await disks.serveWritten();
+    const wrong = await session.wrongBlocks();
+    if (wrong === 0) return report(0, { kind: 'exact', detail: '' });
+    if (typeof fetched === 'string') return damaged(wrong, fetched);
+    await disks.write(await session.fetchBlocks(disks.store));
+    const left = await session.blocksLeft();
+    if (left > 0) return damaged(left, 'they could not be written');
+    return report(wrong, {
+      kind: 'repaired',
+      detail: `${blocksText(wrong)} of the disks arrived wrong and were put right in place; the`
+        + ' guest may have read them before',
+    });
+  });
+}
+
+/** Blocks that differ and have no mark of the guest. */
+async function countWrong(
+  { disks, session }: Pick<DiskCheck, 'session' | 'disks'>,
+): Promise<number> {
+  for (let look = 1; ; look += 1) {
+    await disks.serveWritten();
+    const count = await session.wrongBlocks();
+    if (count === 0 || look === looksMax) return count;
+    await sleep(lookAgainMs);
+  }
+}

@@ -1,0 +1,88 @@
+/**
+ * Which engine moves a VM: the direct one where it can, else the stream engine. The source says
+ * what stands against each, the target chooses as it prepares. Pure.
+ */
+import type { Engine } from '../../../contracts/migration/engine.ts';
+import { CodedError, type FailureCode } from '../../../contracts/failures.ts';
+import type { MigrationPolicy } from '../../../contracts/migration.ts';
+import type { HostFacts, RunningVm } from '../../../contracts/runner.ts';
+import type { TargetEndpoint } from '../../../contracts/migration/transport.ts';
+import { formatBytes } from '../../../contracts/units.ts';
+
+/** Older ones lose some of what a guest writes under TCG, and call the migration completed. */
+const soundTcgMajorMin = 9;
+
+export type EngineChoice =
+  | { readonly engine: 'direct' }
+  | { readonly engine: 'stream'; readonly reason: string }
+  | { readonly engine: null; readonly code: FailureCode; readonly detail: string };
+
+/** What a source knows beside what the VMM says. */
+export interface SourceObservations {
+  readonly kernelObstacle: string | null;
+  readonly accelerator: HostFacts['accelerator'];
+  readonly isStreamOff: boolean;
+  /** Of the VM's memory file: QEMU reads them, and they take memory from then on. */
+  readonly holeBytes: number;
+  readonly memoryFreeBytes: number;
+}
+
+/** The VM with what its host adds against each engine. */
+export function withHostObstacles(vm: RunningVm, seen: SourceObservations): RunningVm {
+  const isUnsound = seen.accelerator === 'tcg'
+    && Number.parseInt(vm.qemuVersion, 10) < soundTcgMajorMin;
+  return {
+    ...vm,
+    exactnessObstacles: [
+      ...vm.exactnessObstacles,
+      ...(seen.kernelObstacle === null ? [] : [`on the source: ${seen.kernelObstacle}`]),
+    ],
+    streamObstacles: [
+      ...vm.streamObstacles ?? [],
+      ...(seen.isStreamOff ? [`it is switched off on ${vm.host}`] : []),
+      ...(isUnsound ? [`QEMU ${vm.qemuVersion} damages guests under TCG, 9.0 does not`] : []),
+      ...(seen.holeBytes > seen.memoryFreeBytes
+        ? [`it needs ${formatBytes(seen.holeBytes)} of free memory on ${vm.host}`] : []),
+    ],
+  };
+}
+
+/** `engine: null` says why none can; `kernelObstacle` is the target's. */
+export function chooseEngine(
+  vm: Pick<RunningVm, 'exactnessObstacles' | 'streamObstacles'>, kernelObstacle: string | null,
+  wanted: Pick<MigrationPolicy, 'engine' | 'exactness'> = {},
+): EngineChoice {
+  const reasons = [
+    ...vm.exactnessObstacles,
+    ...(kernelObstacle === null ? [] : [`on the target: ${kernelObstacle}`]),
+  ];
+  if (reasons.length === 0 && wanted.engine !== 'stream') return { engine: 'direct' };
+  const against = [
+    ...vm.streamObstacles ?? ['the runner of the source is too old for it'],
+    ...(wanted.engine === 'direct' ? ['the direct one was asked for'] : []),
+    ...(wanted.exactness === 'before-resume' ? ['it compares no images (--exactness)'] : []),
+  ];
+  if (against.length === 0) {
+    return { engine: 'stream', reason: reasons.join('; ') || 'it was asked for' };
+  }
+  const further = against.filter((text) => !reasons.includes(text));
+  const code = vm.exactnessObstacles.length > 0 ? 'preflight/layout'
+    : kernelObstacle === null ? 'input/invalid' : 'preflight/kernel';
+  const detail = [...reasons, ...further.map((text) => `no stream engine: ${text}`)].join('; ');
+  return { engine: null, code, detail };
+}
+
+/** A policy without what takes the direct engine's hold on memory. */
+export const policyFor = (engine: Engine, policy: MigrationPolicy): MigrationPolicy => (
+  engine === 'direct' ? { ...policy, engine }
+    : { ...policy, engine, exactness: 'off', postCopy: 'never', rdma: false });
+
+/** The same at the source. Failure: input/invalid where the target has not heard the wish. */
+export function policyAsPrepared(
+  policy: MigrationPolicy, { streamReason }: Pick<TargetEndpoint, 'streamReason'>,
+): MigrationPolicy {
+  if (streamReason !== undefined) return policyFor('stream', policy);
+  if (policy.engine !== 'stream') return policyFor('direct', policy);
+  throw new CodedError(
+    'input/invalid', 'the runner of the target has no stream engine: update it, or move without');
+}

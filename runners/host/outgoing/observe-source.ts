@@ -1,0 +1,27 @@
+/** Measures what the choice of an engine wants to know of a VM and its host. Changes nothing. */
+import { stat } from 'node:fs/promises';
+import type { VmName } from '../../../contracts/identity.ts';
+import type { RunningVm } from '../../../contracts/runner.ts';
+import { withHostObstacles } from './engine-choice.ts';
+import { memoryFreeBytes } from '../vm/free-memory.ts';
+import type { HostContext } from '../host-context.ts';
+import { kernelObstacle } from '../incoming/observe-target.ts';
+
+/** The unit of `blocks` in stat(2). */
+const blockBytes = 512;
+
+/** Failures: those of Hypervisor.inspect. */
+export async function observeSource(
+  { hypervisor, config }: Pick<HostContext, 'hypervisor' | 'config'>, vm: VmName,
+): Promise<RunningVm> {
+  const running = await hypervisor.inspect(vm);
+  const { memoryPath } = await hypervisor.identity(vm);
+  const file = memoryPath === null ? null : await stat(memoryPath).catch(() => null);
+  return withHostObstacles(running, {
+    kernelObstacle: await kernelObstacle(),
+    accelerator: config.accelerator,
+    isStreamOff: config.switchedOff.includes('stream-engine'),
+    holeBytes: running.memoryBytes - (file?.blocks ?? 0) * blockBytes,
+    memoryFreeBytes: await memoryFreeBytes(config.memoryDir),
+  });
+}

@@ -1,0 +1,383 @@
+/**
+ * Moves away from this host: one SourceMove a VM, made by the first step that needs it and joined
+ * by every later one. Decides when an unattended one ends and what is left behind afterwards.
+ */
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { defaultExactness } from '../../../contracts/migration/verification.ts';
+import { CodedError, FinalError } from '../../../contracts/failures.ts';
+import type { HostName, VmName } from '../../../contracts/identity.ts';
+import { timing } from '../../../contracts/limits.ts';
+import type {
+  HostActivities, LateFigures, SessionOutcome, SessionProgress, StepInput,
+} from '../../../contracts/migration.ts';
+import type { VmEntry } from '../../../contracts/ownership.ts';
+import { chosenRdma } from '../../../contracts/migration/rdma.ts';
+import { runningLocalDisks } from '../../../contracts/runner.ts';
+import { bytes, bytesPerSecond, millis } from '../../../contracts/units.ts';
+import type { OperationCall } from '../../../activities/host-operations.ts';
+import { DiskImages } from '../../hypervisor/disk/image-exports.ts';
+import { OutgoingStream } from '../../hypervisor/outgoing-stream.ts';
+import { releaseVcpus, throttleVcpus } from '../../hypervisor/vcpu-throttle.ts';
+import { policyAsPrepared } from './engine-choice.ts';
+import { epochBetweenSites } from '../incoming/cross-site-steps.ts';
+import { untilHandedOver } from '../finish.ts';
+import { FrozenImages } from './frozen-images.ts';
+import type { HostContext } from '../host-context.ts';
+import { proposeUntilAnswered, readEntry } from '../migration/ledger-steps.ts';
+import { MirrorSet } from '../migration/mirror/mirror-set.ts';
+import { barredSource } from '../fault-injection/ports-with-fault-points.ts';
+import { Route, type Comparisons } from './route.ts';
+import { SourceMove } from '../migration/source/source-migration.ts';
+import { overStream } from '../migration/source/stream-source.ts';
+import { Throttle, throttleLimit } from '../migration/throttle.ts';
+import { GuestGauges } from './guest-probes.ts';
+import { plantedFault } from '../fault-injection/injected-faults.ts';
+import type { Turns } from '../vm/vm-mutex.ts';
+import { sourceVmm } from '../vm/vm-ports.ts';
+import type { VmOperations } from '../vm/vm-operations.ts';
+
+type CopyInput = Parameters<HostActivities['copyMemoryAndSwitchOver']>[0];
+type CommandInput = Parameters<HostActivities['commandSession']>[0];
+
+/** How often a waiting call marks its session as attended, ms. */
+const attendEveryMs = 1_000;
+
+/** Waits for work that outlives the call. A cancelled call throws; the work continues. */
+function whileCalled<T>(work: Promise<T>, { signal }: OperationCall): Promise<T> {
+  const left = Promise.withResolvers<never>();
+  const leave = (): void => left.reject(new CodedError('migration/cancelled', 'nobody waits'));
+  if (signal.aborted) leave();
+  signal.addEventListener('abort', leave, { once: true });
+  return Promise.race([work, left.promise]).finally(() => {
+    signal.removeEventListener('abort', leave);
+  });
+}
+/** The workflow goes on later: a guest that was just started needs the CPUs itself, ms. */
+const firstOfGuestMs = 150;
+
+/**
+ * What becomes of a session that nobody attends any more. One that hands over, or serves pages, is
+ * left to its end; but a VM that is this host's again came back by a failover, for its target was
+ * lost, and nobody will ever fetch the pages. Pure.
+ */
+export function unattendedStep(
+  entry: Pick<VmEntry, 'owner' | 'phase'> | null, host: HostName, phase: SessionProgress['phase'],
+): 'release' | 'abort' | 'leave' {
+  const isOwned = entry?.phase === 'owned';
+  if (entry === null || (isOwned && entry.owner !== host)) return 'release';
+  const isBusy = phase === 'switchover' || (phase === 'post-copy' && !isOwned);
+  return entry.owner !== host || isBusy ? 'leave' : 'abort';
+}
+
+/** Who calls again would only join the same ended try. */
+const asEnded = (error: unknown): never => {
+  throw error instanceof CodedError ? new FinalError(error.code, error.detail, error) : error;
+};
+
+export class SourceMoves {
+  readonly #context: HostContext;
+  readonly #turns: Turns;
+  readonly #vms: VmOperations;
+  readonly #moves = new Map<VmName, {
+    readonly migration: string;
+    readonly move: SourceMove;
+    /** What was prepared for it at the target. */
+    readonly attempt: string | undefined;
+  }>();
+  readonly #frozen: FrozenImages;
+  readonly #comparisons: Comparisons = new Map();
+  /** Of VMs that are only asked about. */
+  readonly gauges: GuestGauges;
+
+  constructor(context: HostContext, turns: Turns, vms: VmOperations) {
+    this.#context = context;
+    this.#turns = turns;
+    this.#vms = vms;
+    this.#frozen = new FrozenImages(context, turns, vms);
+    this.gauges = new GuestGauges(turns);
+  }
+
+  /** VMs with a session here; the sweep leaves them alone. */
+  has(vm: VmName): boolean {
+    return this.#moves.has(vm) || this.#frozen.has(vm);
+  }
+  get count(): number {
+    return this.#moves.size + this.#frozen.count;
+  }
+
+  async copyDisk(input: CopyInput, call: OperationCall): Promise<void> {
+    const move = await this.#open(input);
+    await this.#attended(move, whileCalled(move.syncDisks().catch(asEnded), call));
+  }
+
+  async copyMemoryAndSwitchOver(input: CopyInput, call: OperationCall): Promise<SessionOutcome> {
+    const move = await this.#open(input);
+    const outcome = await this.#attended(move, whileCalled(move.run().catch(asEnded), call));
+    return outcome.kind === 'handed-over' ? sleep(firstOfGuestMs, outcome) : outcome;
+  }
+
+  async command(input: CommandInput): Promise<void> {
+    const served = this.#frozen.find(input);
+    if (served === null) return this.#find(input).command(input.command);
+    if (input.command.kind !== 'set-bandwidth') {
+      throw new CodedError('migration/past-return', `${input.command.kind}: the VM runs elsewhere`);
+    }
+    served.setBandwidth(input.command.bandwidthBytesPerSecond);
+  }
+
+  peek(step: StepInput): SessionProgress | null {
+    const known = this.#moves.get(step.vm);
+    return known?.migration === step.migration && !known.move.isClosed
+      ? known.move.progress() : null;
+  }
+
+  /**
+   * Source image and files go, or become a baseline, once the ledger says that the move is settled
+   * elsewhere; answers what the session had counted by then, null when it is gone.
+   */
+  release(input: StepInput): Promise<LateFigures | null> {
+    return this.#turns.take(input.vm, async () => {
+      const entry = await readEntry(this.#context.world, input.vm);
+      if (entry?.owner === this.#context.host || entry?.phase === 'unsettled') {
+        throw new CodedError('ownership/refused', `${input.vm} is ${entry.phase}, not released`);
+      }
+      const known = this.#moves.get(input.vm);
+      const last = known?.migration === input.migration ? known.move.progress() : null;
+      await this.#close(input.vm);
+      await this.#vms.retire(input.vm);
+      return last === null ? null
+        : { bytesOnWire: last.bytesOnWire, memoryBytesSent: last.bytesDone };
+    });
+  }
+
+  /**
+   * Compensation: the session ends. If the ledger gave the VM back, it runs here; if a failover has
+   * given it to another host meanwhile, nothing of it is kept.
+   */
+  async abort(input: StepInput): Promise<void> {
+    const known = this.#moves.get(input.vm);
+    if (known !== undefined && known.migration === input.migration) {
+      await known.move.abort('compensation');
+    }
+    await this.#turns.take(input.vm, async () => {
+      const entry = await readEntry(this.#context.world, input.vm);
+      if (entry?.phase !== 'owned') return;
+      await this.#close(input.vm);
+      if (entry.owner !== this.#context.host) return this.#vms.retire(input.vm);
+      const { runState } = await this.#context.hypervisor.look(input.vm);
+      if (runState === 'paused' && entry.desired === 'running') await this.#vms.start(entry);
+    });
+  }
+
+  /** See FrozenImages; without effect while a session here serves it. */
+  async resume(entry: VmEntry): Promise<void> {
+    if (!this.#moves.has(entry.vm)) await this.#frozen.resume(entry);
+  }
+
+  /** As `resume`; a failure is told and does not end the sweep, which tries it again. */
+  async takeUp(entry: VmEntry): Promise<void> {
+    if (!this.#moves.has(entry.vm)) await this.#frozen.takeUp(entry);
+  }
+
+  /**
+   * Sessions that nobody waits for end by the ledger's rules, so that a terminated workflow leaves
+   * a VM that runs and a migration that ends.
+   */
+  async sweep(): Promise<void> {
+    await this.#frozen.sweep();
+    for (const [vm, { migration, move }] of this.#moves) {
+      if (move.needsSuccessor) {
+        const left = await readEntry(this.#context.world, vm);
+        await this.#turns.take(vm, async () => {
+          await this.#close(vm);
+          if (left !== null) await this.takeUp(left);
+        });
+        continue;
+      }
+      if (move.isClosed && await this.#context.hypervisor.vmmPid(vm) === null) {
+        // Dead in the hand-over: what looks after VMs without a VMM starts it again.
+        await this.#turns.take(vm, () => this.#close(vm));
+        continue;
+      }
+      if (move.phase === 'ended' && await this.#isDeclined(vm)) {
+        // What looks after VMs that stand asks the ledger to give it back.
+        await this.#turns.take(vm, () => this.#close(vm));
+        continue;
+      }
+      const idleMs = this.#context.world.nowMs() - move.attendedAtMs;
+      if (idleMs < timing.sessionUnattendedMsMax) continue;
+      const entry = await readEntry(this.#context.world, vm);
+      const step = unattendedStep(entry, this.#context.host, move.phase);
+      if (step === 'release') {
+        this.#context.log.warn({ vm, migration }, 'nobody released the source: it is released now');
+        await this.#turns.take(vm, async () => {
+          await this.#close(vm);
+          await this.#vms.retire(vm);
+        });
+      } else if (step === 'abort') {
+        this.#context.log.warn({ vm, migration, idleMs }, 'nobody attends the move: it is aborted');
+        await move.abort('nobody attended the move');
+        if (entry?.phase === 'preparing' && entry.migration !== null) {
+          await proposeUntilAnswered(this.#context.world, [{
+            kind: 'abort', vm, migration: entry.migration, epoch: entry.epoch,
+            reason: 'nobody attended the move',
+          }]);
+        }
+        await this.#close(vm);
+      }
+    }
+  }
+
+  /** It was handed over, and the start that the target had recorded is taken back. */
+  async #isDeclined(vm: VmName): Promise<boolean> {
+    const { world, host } = this.#context;
+    const entry = await readEntry(world, vm);
+    return entry?.phase === 'unsettled' && entry.previous === host
+      && entry.lastStarted < entry.epoch;
+  }
+
+  /** The runner ends: the next one goes on with what is copied. */
+  async closeAll(): Promise<void> {
+    await this.gauges.endAll();
+    const moves = [...this.#moves.values()];
+    await untilHandedOver(() => moves.some(({ move }) => move.phase === 'switchover'));
+    for (const vm of this.#moves.keys()) await this.#close(vm);
+    await this.#frozen.closeAll();
+  }
+
+  async #close(vm: VmName): Promise<void> {
+    const known = this.#moves.get(vm);
+    this.#moves.delete(vm);
+    await known?.move.close();
+    await this.#frozen.close(vm);
+  }
+
+  async #attended<T>(move: SourceMove, work: Promise<T>): Promise<T> {
+    move.attend();
+    const timer = setInterval(() => move.attend(), attendEveryMs);
+    try {
+      return await work;
+    } finally {
+      clearInterval(timer);
+      move.attend();
+    }
+  }
+
+  #find(input: StepInput): SourceMove {
+    const known = this.#moves.get(input.vm);
+    if (known?.migration === input.migration) return known.move;
+    throw new CodedError('migration/not-here', `${input.migration} on ${this.#context.host}`);
+  }
+
+  async #open(input: CopyInput): Promise<SourceMove> {
+    return this.#turns.take(input.vm, async () => {
+      const known = this.#moves.get(input.vm);
+      const attempt = input.endpoint.session;
+      if (known?.migration === input.migration) {
+        if (known.attempt === attempt || !known.move.isBeforeStop) return known.move;
+        await known.move.abort('a fresh attempt');
+        await this.#close(input.vm);
+      } else if (known !== undefined) {
+        if (known.move.phase !== 'ended') {
+          throw new CodedError('migration/open', `${known.migration} is under way`);
+        }
+        await this.#close(input.vm);
+      }
+      const entry = await this.#vms.ownEntry(input.vm);
+      if (entry.phase !== 'preparing' || entry.migration !== input.migration) {
+        // By a host that was left alone with it, or by a cancel, which its workflow knows of.
+        throw new CodedError('migration/torn', `${input.migration} is over: ${entry.cause}`);
+      }
+      await this.#vms.requireUntorn(entry);
+      await this.gauges.end(input.vm);
+      const move = await this.#make(input, entry, known?.migration === input.migration);
+      this.#moves.set(input.vm, { migration: input.migration, move, attempt });
+      return move;
+    });
+  }
+
+  async #make(input: CopyInput, entry: VmEntry, hasBegun: boolean): Promise<SourceMove> {
+    const { hypervisor, engine, config, host, world, log, baseImages } = this.#context;
+    const { vm, migration, epoch, endpoint } = input;
+    const policy = policyAsPrepared(input.policy, endpoint);
+    const [running, identity, monitor, gates, note] = await Promise.all([
+      hypervisor.inspect(vm), hypervisor.identity(vm), hypervisor.monitor(vm),
+      this.#context.gatesOf(vm), this.#context.readNote(vm),
+    ]);
+    const isSuccessor = hasBegun || (note?.side === 'source' && note.migration === migration);
+    if (isSuccessor && running.runState === 'paused') {
+      throw new CodedError('runner/session-lost', `${vm} stands for its hand-over, no runner`);
+    }
+    if (identity.imageStamp !== epoch || identity.memoryPath === null) {
+      throw new CodedError(
+        'ownership/refused', `the image is stamped ${identity.imageStamp}, the epoch is ${epoch}`);
+    }
+    const percentMax = throttleLimit(policy.throttlePercentMax);
+    const route = new Route(this.#context, {
+      target: input.target, endpoint, wanted: policy.transport, comparisons: this.#comparisons });
+    await monitor.prepareMigration(policy.engine);
+    const sockets = hypervisor.paths(vm).runDirectory;
+    const deviceStateSocket = join(sockets, 'device-out.sock');
+    const disks = runningLocalDisks(running);
+    const diskSockets = disks.map(({ name }) => join(sockets, `mirror-${name}.sock`));
+    const between = input.far === undefined ? epoch : epochBetweenSites(entry);
+    const session = engine.openSource({
+      migration, epoch: between, ...route.lanes(),
+      laneCount: policy.laneCount,
+      memoryPath: identity.memoryPath,
+      memoryBytes: bytes(running.memoryBytes),
+      vmmPid: running.vmmPid,
+      deviceStateSocket,
+      disks: diskSockets.map((socket) => ({ socket })),
+      socketUid: identity.uid, baseImages: await baseImages.find(entry.spec, disks),
+      bandwidthBytesPerSecond: bytesPerSecond(policy.bandwidthBytesPerSecond),
+      downtimeBudgetMs: millis(policy.downtimeBudgetMs),
+      postCopy: policy.postCopy !== 'never', balloon: running.balloon,
+      deadlineMs: millis(policy.deadlineMs),
+      offersPages: policy.engine === 'direct'
+        && (running.pageGroup !== undefined || baseImages.mayHelp(entry.spec)),
+      rdma: chosenRdma({ wanted: policy.rdma, allowed: config.rdma, host }),
+      exactness: policy.exactness ?? defaultExactness, pathMode: policy.pathMode ?? null,
+      planted: await plantedFault(config.holdDirectory, vm, 'source'),
+    });
+    session.setEncoding(config.switchedOff.includes('encoding') ? 'none' : 'auto');
+    if (policy.sharePercent !== undefined) session.setShare(policy.sharePercent);
+    const moveLog = log.child({ vm, migration });
+    const { incarnation, vmmPid } = running;
+    const direct = {
+      session, vmm: sourceVmm({ hypervisor, monitor, vm, incarnation, vmmPid }),
+      disks: new MirrorSet({
+        qmp: monitor.qmp, disks, session, log: moveLog,
+        bytesPerSecond: policy.bandwidthBytesPerSecond,
+      }),
+    };
+    const ports = endpoint.streamReason === undefined ? direct : overStream(direct, {
+      stream: new OutgoingStream(monitor), socketPath: deviceStateSocket,
+      reason: endpoint.streamReason, policy, log: moveLog,
+    });
+    const move: SourceMove = new SourceMove({
+      ...ports, migration, vm, epoch, policy, deviceStateSocket, diskSockets, isSuccessor,
+      lanes: {
+        address: endpoint.laneAddress, port: endpoint.lanePort, count: policy.laneCount,
+        bandwidthBytesPerSecond: policy.bandwidthBytesPerSecond,
+      },
+      target: input.target,
+      throttle: new Throttle({
+        percentMax, look: () => ports.session.snapshot(), log: moveLog,
+        apply: (percent) =>
+          (percent === 0 ? releaseVcpus(running.vmmPid) : throttleVcpus(running, percent)),
+      }),
+      ...barredSource(this.#context.points, vm, { world, gates, vmm: ports.vmm }),
+      frozenDisks: DiskImages.of({
+        qmp: monitor.qmp, disks: disks.map(({ name }) => name), uid: identity.uid,
+        paths: hypervisor.paths(vm),
+      }),
+      openLink: () => route.openFor({
+        move, session, endpoint, laneCount: policy.laneCount,
+        hello: { version: 1, kind: 'hello', migration, epoch: between } }),
+      log: moveLog.child({ host }),
+    });
+    return move;
+  }
+}

@@ -1,0 +1,230 @@
+/**
+ * The way to the target of a move: finds the transport, opens the control connection by it, and
+ * follows when another transport is better or the target has another address. Before the hand-over
+ * that is a fresh attempt, which goes on where the target stands; in post-copy the lanes are led
+ * elsewhere. The rules are in transport-choice.ts.
+ */
+import { once } from 'node:events';
+import { connect } from 'node:net';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { CodedError } from '../../../contracts/failures.ts';
+import { identityUri, type HostName } from '../../../contracts/identity.ts';
+import type { HostFacts } from '../../../contracts/runner.ts';
+import { quicFeature } from '../../../contracts/migration/transport.ts';
+import type {
+  TargetEndpoint, Transport, TransportReport,
+} from '../../../contracts/migration/transport.ts';
+import type { LaneRoute } from '../../data-plane/routes.ts';
+import type { SourceSession } from '../../data-plane/sessions.ts';
+import type { HostContext } from '../host-context.ts';
+import { targetReasonMs } from '../migration/source/give-up-cause.ts';
+import { openPeerLink, type Hello, type PeerLink } from '../migration/peer-link.ts';
+import type { SourceMove } from '../migration/source/source-migration.ts';
+import {
+  byDefault, fasterTransport, lossyRate, reachingTransport, type LinkLook,
+} from './transport-choice.ts';
+
+const lookEveryMs = 1_000;
+/** More than `lossyRate` goes back. */
+const lookCountMax = 16;
+/** A comparison holds so long for further attempts and moves to the same host, ms. */
+const comparisonMsMax = 10 * 60_000;
+
+export type RouteContext = Pick<HostContext, 'config' | 'engine' | 'revoked' | 'world' | 'log'>;
+/** The last comparison of the transports to each host. */
+export type Comparisons = Map<HostName, { report: TransportReport; atMs: number }>;
+type LaneEndpoint = Pick<TargetEndpoint, 'laneAddress' | 'lanePort' | 'quic'>;
+
+interface Attempt {
+  readonly move: Pick<SourceMove, 'phase' | 'progress'>;
+  readonly session: SourceSession;
+  readonly endpoint: TargetEndpoint;
+  readonly hello: Hello;
+  readonly laneCount: number;
+}
+
+/** Where a host listens, by what it has told the ledger. Pure. */
+export const endpointOf = (facts: HostFacts): TargetEndpoint => ({
+  peerAddress: facts.migrationAddress, peerPort: facts.peerPort,
+  laneAddress: facts.migrationAddress, lanePort: facts.lanePort,
+  quic: facts.features.includes(quicFeature),
+});
+
+async function tcpAnswers(to: LaneEndpoint, timeoutMs: number): Promise<boolean> {
+  const socket = connect(to.lanePort, to.laneAddress).on('error', () => undefined);
+  return once(socket, 'connect', { signal: AbortSignal.timeout(timeoutMs) })
+    .then(() => true, () => false).finally(() => socket.destroy());
+}
+
+const isCopying = ({ phase }: Attempt['move']): boolean =>
+  ['connecting', 'disk', 'memory'].includes(phase);
+
+/** Ends an attempt that can't hand over any more, before its rounds converge in vain. */
+async function endWithDiskLane({ move, session }: Attempt, link: PeerLink): Promise<void> {
+  while (isCopying(move) && !session.snapshot().hasLostDiskLane) {
+    await sleep(lookEveryMs, null, { ref: false });
+  }
+  await sleep(targetReasonMs, null, { ref: false });
+  if (isCopying(move)) link.close();
+}
+
+export class Route {
+  readonly #context: RouteContext;
+  readonly #target: HostName;
+  readonly #wanted: Transport | undefined;
+  readonly #comparisons: Comparisons;
+  #endpoint: LaneEndpoint;
+  #report = byDefault;
+
+  /** Failure: input/invalid when QUIC is wanted and one of the hosts has none. */
+  constructor(context: RouteContext, { target, endpoint, wanted, comparisons = new Map() }: {
+    readonly target: HostName; readonly endpoint: LaneEndpoint;
+    readonly wanted?: Transport | undefined; readonly comparisons?: Comparisons;
+  }) {
+    this.#context = context;
+    this.#target = target;
+    this.#endpoint = endpoint;
+    this.#wanted = wanted;
+    this.#comparisons = comparisons;
+    if (wanted !== 'quic' || this.#hasQuic) return;
+    throw new CodedError('input/invalid',
+      `${endpoint.quic === true ? context.config.name : target} has QUIC switched off, or a `
+      + 'runner too old for it: move without --transport quic, or see "switchedOff" in host.json');
+  }
+
+  /** For lanes, as it was found last; TCP before that. */
+  lanes(transport = this.#report.name): LaneRoute {
+    const { config, revoked } = this.#context;
+    const { laneAddress: address, lanePort: port } = this.#endpoint;
+    return {
+      target: { address, port, identity: identityUri({ role: 'host', name: this.#target }) },
+      transport, bundles: !config.switchedOff.includes('bundles'),
+      tls: { ...config.tls, revokedSerials: revoked.revokedSerials() },
+    };
+  }
+
+  /** Finds the transport; where none gets through it stays as it was, and answers false. */
+  async find(): Promise<boolean> {
+    if (this.#wanted !== undefined || !this.#hasQuic) {
+      this.#report = this.#wanted === undefined
+        ? byDefault : { name: this.#wanted, reason: 'asked' };
+      return true;
+    }
+    const found = await reachingTransport({
+      tcpAnswers: (timeoutMs) => tcpAnswers(this.#endpoint, timeoutMs),
+      // One that refuses our certificate has answered, and is to say so again.
+      quicAnswers: () => this.#context.engine.openTunnel(this.lanes('quic')).then(
+        (socket) => socket.destroy().destroyed,
+        (error: unknown) => error instanceof CodedError && error.code === 'link/refused'),
+    }, this.#measured);
+    this.#report = found ?? this.#report;
+    return found !== null;
+  }
+
+  /**
+   * Opens the control connection, and leads the lanes of `session` the same way. Failures: those
+   * of `openPeerLink`; runner/session-lost when the target has another address by now.
+   */
+  async open(peer: TargetEndpoint, hello: Hello, session?: SourceSession): Promise<PeerLink> {
+    const { config, engine, revoked } = this.#context;
+    const { laneAddress, lanePort } = this.#endpoint;
+    try {
+      if (!await this.find()) {
+        throw new CodedError('host/unreachable',
+          `${this.#target} at ${laneAddress}:${lanePort} answers neither by TCP nor by UDP`);
+      }
+      session?.reroute(this.lanes());
+      session?.explain(this.#report);
+      session?.openAhead();
+      return await openPeerLink({
+        address: peer.peerAddress, port: peer.peerPort, host: this.#target,
+        ...(this.#report.name === 'tcp' ? {} : { tunnel: () => engine.openTunnel(this.lanes()) }),
+      }, { material: config.tls, revoked }, hello, config.switchedOff);
+    } catch (error) {
+      const now = (await this.#locate()).laneAddress;
+      if (now === laneAddress) throw error;
+      throw new CodedError('runner/session-lost', `${this.#target} is at ${now} now`, error);
+    }
+  }
+
+  /** As `open`, and watches the way for as long as the attempt lasts. */
+  async openFor(attempt: Attempt): Promise<PeerLink> {
+    const link = await this.open(attempt.endpoint, attempt.hello, attempt.session);
+    this.#compareWhenLossy(attempt, link).catch(this.noteFailure);
+    endWithDiskLane(attempt, link).catch(this.noteFailure);
+    this.followPostCopy(attempt.session).catch(this.noteFailure);
+    return link;
+  }
+
+  /**
+   * Where TCP loses much, fills the link by QUIC beside it, once; if that gets clearly more than
+   * TCP had alone it closes `link`, and the next attempt goes by QUIC. Ends with the copy.
+   */
+  async #compareWhenLossy(
+    { move, session, hello, laneCount }: Attempt, link: PeerLink,
+  ): Promise<void> {
+    const { engine, world, log } = this.#context;
+    if (!this.#hasQuic || this.#report.reason !== 'default') return;
+    let looks: LinkLook[] = [];
+    let tcp: number | null = null;
+    while (tcp === null) {
+      await sleep(lookEveryMs, null, { ref: false });
+      if (!isCopying(move)) return;
+      const { path, paused, bytesOnWire, bytesLeft } = session.snapshot();
+      const { diskBytesTotal, diskBytesDone } = move.progress();
+      looks = paused || session.isLimited ? [] : [...looks.slice(-lookCountMax), {
+        atMs: world.nowMs(), bytesOnWire, lostPart: path?.lostPart ?? 0,
+        bytesLeft: bytesLeft + diskBytesTotal - diskBytesDone,
+      }];
+      tcp = lossyRate(looks);
+    }
+    const quic = await engine.gaugeLink({ ...this.lanes('quic'), laneCount, beside: hello })
+      .then(({ bytesPerSecond }) => Math.round(bytesPerSecond), () => null);
+    if (quic === null) return;
+    const report = fasterTransport({ tcp, quic });
+    this.#comparisons.set(this.#target, { report, atMs: world.nowMs() });
+    log.info({ migration: hello.migration, transport: report }, 'transports were compared');
+    if (report.name === 'tcp') session.explain(report);
+    else if (isCopying(move)) link.close();
+  }
+
+  /** Looks for another way whenever a post-copy stands still; ends when `session` is closed. */
+  async followPostCopy(session: SourceSession): Promise<void> {
+    const way = (): string => JSON.stringify([this.lanes().target, this.#report.name]);
+    for (let bytesBefore = -1; !session.isClosed; await sleep(lookEveryMs, null, { ref: false })) {
+      const { state, bytesOnWire } = session.snapshot();
+      const standsStill = state === 'post-copy' && bytesOnWire === bytesBefore;
+      bytesBefore = bytesOnWire;
+      if (!standsStill) continue;
+      const before = way();
+      this.#endpoint = await this.#locate();
+      await this.find();
+      if (way() === before || session.isClosed) continue;
+      this.#context.log.warn({ before, now: way() }, 'post-copy takes another way');
+      session.reroute(this.lanes());
+      session.explain(this.#report);
+    }
+  }
+
+  /** For the failure of what goes on beside a move, which does without it then. */
+  readonly noteFailure = (error: unknown): void => {
+    this.#context.log.error({ error: String(error) }, 'the way to the target is not watched');
+  };
+
+  get #hasQuic(): boolean {
+    return this.#endpoint.quic === true && !this.#context.config.switchedOff.includes('quic');
+  }
+
+  get #measured(): TransportReport | null {
+    const last = this.#comparisons.get(this.#target);
+    const isFresh = last !== undefined && this.#context.world.nowMs() - last.atMs < comparisonMsMax;
+    return isFresh ? last.report : null;
+  }
+
+  /** Where the ledger has the target; where it was, if that is away or of another site. */
+  async #locate(): Promise<LaneEndpoint> {
+    const hosts = await this.#context.world.ledger.listHosts().catch(() => []);
+    const facts = hosts.find((host) => host.facts.name === this.#target)?.facts;
+    return facts === undefined ? this.#endpoint : endpointOf(facts);
+  }
+}

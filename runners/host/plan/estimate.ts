@@ -1,0 +1,90 @@
+/** What follows from the measurements of guest, disks and link before a move. Pure. */
+import type { FailureReport } from '../../../contracts/failures.ts';
+import type { MigrationPolicy } from '../../../contracts/migration.ts';
+import type { GuestWrites, LinkRate, MoveSurvey } from '../../../contracts/migration/plan.ts';
+import { bytes } from '../../../contracts/units.ts';
+import type { Foresight, Gauges, GuestReading } from '../../data-plane/probes.ts';
+import { bothMs, paceOfLink } from '../migration/progress/eta.ts';
+import { armingMs, predictionOf } from '../migration/progress/prediction.ts';
+
+/** Of the blackout, as in native/session/src/source/snapshot.rs. */
+const roundTrips = 1;
+const mirroredRoundTrips = 3;
+/** The dirty rate is told over so long, ms. */
+const rateMs = 1_000;
+
+/** A link as it was seen; `openMs` until its lanes were open, `roundTripMs` 0 where unknown. */
+export interface SeenLink extends LinkRate {
+  readonly holdsUp: boolean;
+  readonly openMs: number;
+  readonly roundTripMs: number;
+}
+
+export interface SurveyFacts {
+  readonly policy: MigrationPolicy;
+  readonly reading: GuestReading | null;
+  readonly diskBytes: number | null;
+  readonly link: SeenLink | null;
+  readonly gaps: readonly FailureReport[];
+}
+
+/** What the guest wrote, for people. */
+export function writesOf({ written }: GuestReading): GuestWrites | null {
+  const last = written.at(-1);
+  const rated = written.find(({ afterMs }) => afterMs >= rateMs) ?? last;
+  if (last === undefined || rated === undefined) return null;
+  return {
+    watchedMs: last.afterMs, workingSetBytes: last.bytes,
+    dirtyBytesPerSecond: rated.bytes / rated.afterMs * 1e3,
+  };
+}
+
+const none = bytes(0);
+/** Disks first, as the move copies them; null without a rate. */
+const disksMs = (diskBytes: number, bytesPerSecond: number): number | null => bothMs({
+  phase: 'disk', paused: false,
+  memory: { etaMs: null, bytesLeft: none, diskBytes: none, diskHeldBytes: none },
+  disks: {
+    bytesTotal: diskBytes, bytesDone: 0, bytesAtStart: diskBytes, bytesAllocated: diskBytes,
+    bytesPerSecondMax: 0, mode: 'none', said: '',
+  },
+}, paceOfLink(bytesPerSecond));
+
+/** What the player has to know of a move's policy, and of its link. */
+const policyInPlay = (
+  { laneCount, downtimeBudgetMs, postCopy, deadlineMs }: MigrationPolicy,
+  link: Pick<SeenLink, 'bytesPerSecond' | 'holdsUp'>,
+): Parameters<Gauges['foresee']>[1] => ({
+  linkBytesPerSecond: link.bytesPerSecond, linkHoldsUp: link.holdsUp,
+  laneCount, downtimeBudgetMs, postCopy: postCopy !== 'never', deadlineMs,
+});
+
+/** `foresee` is the engine's player. */
+export function surveyOf(facts: SurveyFacts, foresee: Gauges['foresee']): MoveSurvey {
+  const { policy, reading, diskBytes, link, gaps } = facts;
+  const { bandwidthBytesPerSecond: limit, sharePercent = 100 } = policy;
+  const rate = link === null ? null
+    : Math.min(link.bytesPerSecond, limit > 0 ? limit : Infinity) * (sharePercent / 100);
+  const memory: Foresight | null = reading === null || link === null || rate === null ? null
+    : foresee(reading, policyInPlay(
+      policy, { bytesPerSecond: rate, holdsUp: rate < link.bytesPerSecond || link.holdsUp }));
+  const diskMs = rate === null || diskBytes === null ? null : disksMs(diskBytes, rate);
+  return {
+    memoryBytes: reading?.dataBytes ?? null, diskBytes,
+    writes: reading === null ? null : writesOf(reading),
+    link: link === null ? null
+      : { bytesPerSecond: link.bytesPerSecond, from: link.from, ageMs: link.ageMs },
+    sendBytesPerSecond: memory?.sendBytesPerSecond ?? null,
+    prediction: predictionOf({
+      beforeMs: (link?.openMs ?? 0) + armingMs + (diskMs ?? 0),
+      memory: {
+        outlook: memory?.outlook ?? 'unknown',
+        etaMs: diskMs === null ? null : memory?.etaMs ?? null,
+        estimatedDowntimeMs: memory === null || memory.estimatedDowntimeMs === null ? null
+          : memory.estimatedDowntimeMs
+            + (link?.roundTripMs ?? 0) * ((diskBytes ?? 0) > 0 ? mirroredRoundTrips : roundTrips),
+      },
+    }),
+    gaps,
+  };
+}

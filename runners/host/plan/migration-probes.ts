@@ -1,0 +1,162 @@
+/**
+ * Measures what a move from or to this host would be like, and changes nothing. Decides what may be
+ * measured now: a link is filled only while no move uses it, a guest watched only while no session
+ * has it. What follows from the figures is survey.ts.
+ */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { CodedError, failureReport } from '../../../contracts/failures.ts';
+import type { FailureReport } from '../../../contracts/failures.ts';
+import { codedErrorOf } from '../../../contracts/foreign-errors.ts';
+import type { HostName, VmName } from '../../../contracts/identity.ts';
+import type { MigrationPolicy, SessionOutcome, StepInput } from '../../../contracts/migration.ts';
+import type {
+  MoveSurvey, PlanHostActivities, TargetSurvey,
+} from '../../../contracts/migration/plan.ts';
+import { runningLocalDisks } from '../../../contracts/runner.ts';
+import type { RunningVm } from '../../../contracts/runner.ts';
+import type { GuestGauge, GuestReading } from '../../data-plane/probes.ts';
+import { allocatedBytes } from '../../hypervisor/disk/allocation.ts';
+import type { HostContext } from '../host-context.ts';
+import { endpointOf, Route } from '../outgoing/route.ts';
+import { readEntry } from '../migration/ledger-steps.ts';
+import { observeTarget } from '../incoming/observe-target.ts';
+import { refusals } from '../incoming/preflight.ts';
+import type { SourceMoves } from '../outgoing/outgoing-migrations.ts';
+import type { TargetMoves } from '../incoming/incoming-migrations.ts';
+import { LinkRates, type SeenRate } from './link-rates.ts';
+import { surveyOf, type SeenLink } from './estimate.ts';
+
+/** A guest's habits show in a few seconds; each page that it writes in them costs it a little. */
+const watchMs = 3_000;
+/** A VM that has just arrived is let go of by the sweep, once its move is settled. */
+const arrivalMsMax = 10_000;
+const arrivalLookMs = 200;
+
+/**
+ * Where the hosts are what is slow, a move gets this part of what bare lanes carry: its pages are
+ * read, hashed and stored as well (docs/benchmarks.md, "The engine alone").
+ */
+const movedPart = 0.7;
+
+type SurveyInput = Parameters<PlanHostActivities['surveyMove']>[0];
+
+export class MoveSurveys {
+  readonly #context: HostContext;
+  readonly #sources: SourceMoves;
+  readonly #targets: TargetMoves;
+  readonly #rates = new LinkRates();
+
+  constructor(
+    { context, sources, targets }: {
+      readonly context: HostContext; readonly sources: SourceMoves; readonly targets: TargetMoves;
+    },
+  ) {
+    this.#context = context;
+    this.#sources = sources;
+    this.#targets = targets;
+  }
+
+  /** See PlanHostActivities. What can't be measured is a gap, not a failure. */
+  async source({ vm, target, running, policy }: SurveyInput): Promise<MoveSurvey> {
+    const gaps: FailureReport[] = [];
+    const tried = async <T>(work: Promise<T>): Promise<T | null> => {
+      try {
+        return await work;
+      } catch (error) {
+        const { code, detail } = codedErrorOf(error);
+        gaps.push(failureReport(code, detail));
+        return null;
+      }
+    };
+    // One after the other: the guest would be slower while the link is filled.
+    const link = await tried(this.#link(target, policy));
+    const reading = await tried(this.#watch(vm, running));
+    const diskBytes = await tried(this.#diskBytes(running));
+    return surveyOf({ policy, reading, diskBytes, link, gaps }, this.#context.engine.foresee);
+  }
+
+  /** See PlanHostActivities. */
+  async target(
+    { vm, running }: StepInput & { readonly running: RunningVm },
+  ): Promise<TargetSurvey> {
+    const { facts, host, ledger, world, baselines } = this.#context;
+    const [entry, hosts, kept] = await Promise.all([
+      readEntry(world, vm), ledger.listHosts(), baselines.list(),
+    ]);
+    const found = refusals(running, facts, await observeTarget(this.#context, running, entry));
+    const isCordoned = hosts.some((one) => one.facts.name === host && one.cordoned);
+    return {
+      obstacles: [
+        ...found.map(({ code, detail }) => failureReport(code, detail)),
+        ...(isCordoned ? [failureReport('host/cordoned', host)] : []),
+      ],
+      keptBytes: kept.filter((file) => file.vm === vm)
+        .reduce((sum, { heldBytes }) => sum + heldBytes, 0),
+    };
+  }
+
+  /** What a move away from here has reached says what the path carries. */
+  noteMove({ target, policy }: { readonly target: HostName; readonly policy: MigrationPolicy },
+    outcome: SessionOutcome): void {
+    const isLimited = policy.bandwidthBytesPerSecond > 0 || policy.sharePercent !== undefined;
+    this.#rates.noteMove({ target, outcome, isLimited, nowMs: this.#context.world.nowMs() });
+  }
+
+  async #link(target: HostName, { laneCount, transport }: MigrationPolicy): Promise<SeenLink> {
+    const { engine, ledger, world } = this.#context;
+    const earlier = (seen: SeenRate | null, why: CodedError): SeenLink => {
+      if (seen === null) throw why;
+      return { ...seen, from: 'earlier', ageMs: world.nowMs() - seen.atMs, openMs: 0 };
+    };
+    if (this.#sources.count > 0) {
+      return earlier(this.#rates.of(target, world.nowMs()),
+        new CodedError('link/refused', 'a move leaves this host: nothing is filled beside it'));
+    }
+    const found = (await ledger.listHosts()).find(({ facts }) => facts.name === target);
+    if (found === undefined) throw new CodedError('host/unknown', target);
+    const route = new Route(this.#context, {
+      target, endpoint: endpointOf(found.facts), wanted: transport });
+    try {
+      await route.find();
+      const { openMs, roundTripMs, holdsUp, bytesPerSecond: carried } = await engine.gaugeLink({
+        ...route.lanes(), laneCount });
+      const seen = {
+        holdsUp, roundTripMs, bytesPerSecond: holdsUp ? carried : carried * movedPart };
+      this.#rates.note(target, { ...seen, atMs: world.nowMs() });
+      return { ...seen, openMs, from: 'measured', ageMs: 0 };
+    } catch (error) {
+      return earlier(this.#rates.of(target, world.nowMs()), codedErrorOf(error));
+    }
+  }
+
+  async #watch(vm: VmName, running: RunningVm): Promise<GuestReading> {
+    const until = this.#context.world.nowMs() + arrivalMsMax;
+    while (this.#targets.has(vm) && this.#context.world.nowMs() < until) await sleep(arrivalLookMs);
+    return this.#sources.gauges.watch(vm, () => this.#begin(vm, running));
+  }
+
+  /** In the VM's turn. A session's marks, and pages that a post-copy waits for, are not ours. */
+  async #begin(vm: VmName, { vmmPid, memoryBytes }: RunningVm): Promise<GuestGauge> {
+    const { host, world, hypervisor, engine } = this.#context;
+    const entry = await readEntry(world, vm);
+    const isOurs = entry?.phase === 'owned' && entry.owner === host;
+    if (!isOurs || this.#sources.has(vm) || this.#targets.has(vm)) {
+      throw new CodedError('migration/open', `${vm} is not at rest on ${host}`);
+    }
+    const [{ memoryPath }, pid] = await Promise.all([
+      hypervisor.identity(vm), hypervisor.vmmPid(vm),
+    ]);
+    if (memoryPath === null || pid !== vmmPid) {
+      throw new CodedError('vm/not-running', `${vm} was started anew`);
+    }
+    return engine.gaugeGuest({ vmmPid, memoryPath, memoryBytes, durationMs: watchMs });
+  }
+
+  async #diskBytes(running: RunningVm): Promise<number> {
+    const disks = runningLocalDisks(running);
+    if (disks.length === 0) return 0;
+    const { qmp } = await this.#context.hypervisor.monitor(running.name);
+    return await allocatedBytes(qmp, disks.map(({ name }) => name))
+      ?? disks.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
+  }
+}

@@ -1,0 +1,100 @@
+/**
+ * Removes what crashes have left on this host and no VM accounts for: directories without an
+ * identity, memory files and VMMs that nobody names. Decides by the ledger whose they are; a VM
+ * with an identity is looked after in host-runner.ts.
+ */
+import type { HostName } from '../../../contracts/identity.ts';
+import type { VmEntry } from '../../../contracts/ownership.ts';
+import type { Orphan } from '../../hypervisor/adoption.ts';
+import { removeTap } from '../../hypervisor/tap.ts';
+import { removeMemory } from '../../hypervisor/vm-start.ts';
+import { endVmm } from '../../hypervisor/vmm-processes.ts';
+import type { HostContext } from '../host-context.ts';
+import { readEntry } from '../migration/ledger-steps.ts';
+import { mayRemove } from '../migration/post-copy.ts';
+import type { Turns } from './vm-mutex.ts';
+import type { VmOperations } from './vm-operations.ts';
+
+/** They are in nobody's way for so long. */
+const lookEveryMs = 15_000;
+
+/**
+ * Whether nobody can want an orphan any more. What the ledger gives to this host, or moves here, is
+ * left alone; so is what may have run of a VM that it does not know, for a ledger that was set up
+ * anew must not cost anybody a disk. Pure.
+ */
+export function isAbandoned(
+  orphan: Pick<Orphan, 'hasRun' | 'incarnation'>,
+  entry: Pick<VmEntry, 'owner' | 'phase' | 'previous' | 'target' | 'epoch' | 'lastStarted'
+    | 'startedBy'> | null,
+  host: HostName,
+): boolean {
+  if (entry === null) return !orphan.hasRun;
+  const isComing = entry.phase === 'preparing' && entry.target === host;
+  return (mayRemove(entry, host) && !isComing) || isSucceeded(orphan, entry);
+}
+
+/**
+ * Another VMM has started since, so the ledger lets this one never start again, nor its memory.
+ * Not said while a move is open: what has come of it is named by its VM's identity alone.
+ */
+const isSucceeded = (
+  { incarnation }: Pick<Orphan, 'incarnation'>,
+  { phase, epoch, lastStarted, startedBy }: Pick<VmEntry, 'phase' | 'epoch' | 'lastStarted'
+    | 'startedBy'>,
+): boolean => phase === 'owned' && incarnation !== null && lastStarted === epoch
+  && startedBy !== null && startedBy !== incarnation;
+
+export class OrphanSweep {
+  readonly #context: Pick<HostContext, 'hypervisor' | 'host' | 'world' | 'log'>;
+  readonly #turns: Turns;
+  readonly #vms: Pick<VmOperations, 'remove'>;
+  #lookedAtMs = -Infinity;
+
+  constructor(
+    context: Pick<HostContext, 'hypervisor' | 'host' | 'world' | 'log'>, turns: Turns,
+    vms: Pick<VmOperations, 'remove'>,
+  ) {
+    this.#context = context;
+    this.#turns = turns;
+    this.#vms = vms;
+  }
+
+  /** Looks every 15 s, however often it is called. */
+  async run(): Promise<void> {
+    const { hypervisor, world } = this.#context;
+    if (world.nowMs() < this.#lookedAtMs + lookEveryMs) return;
+    this.#lookedAtMs = world.nowMs();
+    for (const { vm, kind, what } of await hypervisor.orphans()) {
+      if (vm === null || kind === 'damaged') continue;
+      await this.#turns.take(vm, async () => {
+        // A VM that was just being made has its identity by now.
+        const left = (await hypervisor.orphans()).find((orphan) => orphan.what === what);
+        if (left !== undefined) await this.#removeIfAbandoned(left);
+      });
+    }
+  }
+
+  async #removeIfAbandoned(orphan: Orphan): Promise<void> {
+    const { host, world, log } = this.#context;
+    const { vm, kind, what, reason, process } = orphan;
+    const entry = vm === null ? null : await readEntry(world, vm);
+    if (vm === null || !isAbandoned(orphan, entry, host)) return;
+    log.warn({ vm, what, reason }, 'what a crash has left is removed');
+    if (process !== undefined) {
+      await endVmm(process);
+      if (entry !== null) await this.#removeCards(entry);
+    } else if (kind === 'directory') {
+      await this.#vms.remove(vm);
+    } else {
+      await removeMemory({ memoryPath: what });
+    }
+  }
+
+  /** Of a VM without a directory here: else they are its, whichever VMM it has now. */
+  async #removeCards({ vm, spec }: VmEntry): Promise<void> {
+    const { hypervisor } = this.#context;
+    if ((await hypervisor.look(vm)).runState !== 'absent') return;
+    for (const { name } of spec.nics) await removeTap(hypervisor.tapName(vm, name));
+  }
+}

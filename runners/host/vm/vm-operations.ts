@@ -1,0 +1,252 @@
+/**
+ * The life cycle of VMs on this host as idempotent steps. Decides when a VM may run here: only
+ * after the ledger took its start (Started), behind a gate raised to its epoch.
+ */
+import { randomBytes } from 'node:crypto';
+import { CodedError } from '../../../contracts/failures.ts';
+import { incarnation, type Incarnation, type VmName } from '../../../contracts/identity.ts';
+import type { VmEntry } from '../../../contracts/ownership.ts';
+import { fullDiskBytes, localDisks } from '../../../contracts/runner.ts';
+import type { VmRunState } from '../../../contracts/runner.ts';
+import type { LifecycleHostActivities } from '../../../contracts/vm-lifecycle.ts';
+import type { Heir } from '../../hypervisor/hypervisor.ts';
+import type { VmIdentity } from '../../hypervisor/vm-directory.ts';
+import type { VmMonitor } from '../../hypervisor/vm-monitor.ts';
+import type { HostContext } from '../host-context.ts';
+import { exitText } from './lost-vms.ts';
+import { proposeUntilAnswered, readEntry } from '../migration/ledger-steps.ts';
+import type { Turns } from './vm-mutex.ts';
+
+type Step<Name extends keyof LifecycleHostActivities> = Parameters<
+  LifecycleHostActivities[Name]
+>[0];
+
+/** A new VMM's identity: 128 random bits. */
+export const newIncarnation = (): Incarnation => incarnation(randomBytes(16).toString('hex'));
+
+/**
+ * Whether the image here is the one that ran last. Whom the ledger names is it, stamped or not: the
+ * stamp comes behind the start. It names nobody once a start was declined: the stamp says it then.
+ * Pure.
+ */
+export const isLastStarted = <Image extends Pick<VmIdentity, 'incarnation' | 'imageStamp'>>(
+  image: Image, { startedBy, lastStarted }: Pick<VmEntry, 'startedBy' | 'lastStarted'>,
+): image is Image & { readonly incarnation: Incarnation } =>
+  image.incarnation !== null
+    && (startedBy === null ? image.imageStamp === lastStarted : startedBy === image.incarnation);
+
+export class VmOperations {
+  readonly #context: HostContext;
+  readonly #turns: Turns;
+
+  constructor(context: HostContext, turns: Turns) {
+    this.#context = context;
+    this.#turns = turns;
+  }
+
+  /** Failures: vm/unknown, ownership/refused when it belongs elsewhere or moves. */
+  async ownEntry(vm: VmName): Promise<VmEntry> {
+    const entry = await readEntry(this.#context.world, vm);
+    if (entry === null) throw new CodedError('vm/unknown', `${vm} is not in the ledger`);
+    if (entry.owner !== this.#context.host) {
+      throw new CodedError('ownership/refused', `${vm} belongs to ${entry.owner ?? 'nobody'}`);
+    }
+    return entry;
+  }
+
+  createVmFiles(step: Step<'createVmFiles'>): Promise<void> {
+    return this.#turns.take(step.vm, async () => {
+      await this.ownEntry(step.vm);
+      const { hypervisor, baselines, baseImages } = this.#context;
+      if (await hypervisor.identity(step.vm).catch(() => null) !== null) return;
+      const diskBytes = fullDiskBytes(localDisks(step.spec));
+      await baselines.makeRoom(step.vm, { memoryBytes: 0, diskBytes });
+      await hypervisor.createVm(step.spec);
+      // So the region has them before the first VM of theirs comes from elsewhere.
+      await baseImages.find(step.spec, step.spec.disks);
+    });
+  }
+
+  startVm(step: Step<'startVm'>): ReturnType<LifecycleHostActivities['startVm']> {
+    return this.#turns.take(step.vm, async () => {
+      const entry = await this.ownEntry(step.vm);
+      if (entry.phase !== 'owned') {
+        throw new CodedError('migration/open', `${step.vm} is ${entry.phase}`);
+      }
+      return this.start(entry);
+    });
+  }
+
+  /** Makes the VM of `entry` run here: goes on with its image if the ledger allows, else cold. */
+  async start(entry: VmEntry): Promise<{
+    readonly runState: VmRunState; readonly incarnation: Incarnation; readonly epoch: number;
+  }> {
+    const { hypervisor } = this.#context;
+    const { vm } = entry;
+    const identity = await hypervisor.identity(vm).catch(() => null);
+    if (identity === null) {
+      throw new CodedError('vm/start-failed', `${vm} has no files on this host`);
+    }
+    // What stands here of another start is not asked: its lease may have stopped it, and then it
+    // answers nobody.
+    if (!isLastStarted(identity, entry)) return this.startCold(entry);
+    const look = await hypervisor.look(vm);
+    if (look.runState === 'running' && entry.lastStarted === entry.epoch) {
+      await (await this.#context.gatesOf(vm)).openNics();
+      return { runState: 'running', incarnation: identity.incarnation, epoch: entry.epoch };
+    }
+    if (look.runState === 'paused') {
+      const monitor = await hypervisor.monitor(vm);
+      return this.#run(entry, identity.incarnation, identity.imageStamp, monitor);
+    }
+    return this.startCold(entry);
+  }
+
+  /** Runs the paused image of `entry`, last run under `imageStamp`. Failure: ownership/refused. */
+  async runImage(entry: VmEntry, imageStamp: number): Promise<void> {
+    const { hypervisor } = this.#context;
+    const { incarnation: image } = await hypervisor.identity(entry.vm);
+    if (image === null) throw new CodedError('vm/not-running', `${entry.vm} has no VMM here`);
+    await this.#run(entry, image, imageStamp, await hypervisor.monitor(entry.vm));
+  }
+
+  /** The paused image of this very epoch goes on: it has started here before. */
+  async goOn(entry: VmEntry): ReturnType<VmOperations['start']> {
+    await this.runImage(entry, entry.epoch);
+    const { epoch, startedBy } = entry;
+    return { runState: 'running', incarnation: startedBy ?? newIncarnation(), epoch };
+  }
+
+  /**
+   * A VM that stands in an open move goes on as if it had never been stopped: nobody can commit
+   * what the ledger has no Quiesced of. Without effect on one that does not stand. Failure:
+   * ownership/refused.
+   */
+  async goOnInMove(entry: VmEntry): Promise<void> {
+    const { hypervisor, log } = this.#context;
+    const { vm, epoch, phase, quiesced } = entry;
+    const [{ runState }, identity] = await Promise.all([
+      hypervisor.look(vm), hypervisor.identity(vm),
+    ]);
+    if (runState !== 'paused') return;
+    if (phase !== 'preparing' || quiesced !== null || !isLastStarted(identity, entry)) {
+      throw new CodedError('ownership/refused', `${vm} stands and is not to go on by itself`);
+    }
+    await (await this.#context.gatesOf(vm)).bindLease(epoch);
+    await (await hypervisor.monitor(vm)).cont();
+    log.warn({ vm, epoch }, 'the VM goes on: its hand-over had come to nothing');
+  }
+
+  /**
+   * A runner that died in a hand-over has left a half at the target that nobody can go on with. The
+   * VM goes on, and so does the move, with a fresh attempt (runner/session-lost); if the ledger has
+   * its Quiesced, that has to decide first (migration/torn).
+   */
+  async requireUntorn(entry: VmEntry): Promise<void> {
+    const { vm, migration, quiesced } = entry;
+    const note = await this.#context.readNote(vm);
+    if (note?.stage !== 'quiescing' || note.migration !== migration) return;
+    const why = 'the runner of the source died in the hand-over';
+    if (quiesced !== null) throw new CodedError('migration/torn', why);
+    await this.goOnInMove(entry);
+    await this.#context.world.note(vm, { ...note, stage: 'open' });
+    throw new CodedError('runner/session-lost', why);
+  }
+
+  /** Ends what is left of its VMM and boots it from its disks. */
+  async startCold(before: VmEntry): Promise<{
+    readonly runState: VmRunState; readonly incarnation: Incarnation; readonly epoch: number;
+  }> {
+    const { hypervisor, world } = this.#context;
+    const exit = await hypervisor.killVm(before.vm);
+    let entry = before;
+    if (entry.lastStarted === entry.epoch && entry.startedBy !== null) {
+      const verdict = await proposeUntilAnswered(world, [{
+        kind: 'restart', vm: entry.vm, epoch: entry.epoch, incarnation: entry.startedBy,
+        reason: exitText(exit),
+      }]);
+      if (!verdict.accepted) throw new CodedError('ownership/refused', verdict.reason);
+      entry = await this.ownEntry(entry.vm);
+    }
+    // The VMM opens the disks when it starts: nobody of before may write them any more.
+    await (await this.#context.gatesOf(entry.vm)).raise(entry.epoch);
+    const { memoryBytes } = await hypervisor.spec(entry.vm);
+    await this.#context.baselines.makeRoom(entry.vm, { memoryBytes, diskBytes: 0 });
+    const fresh = newIncarnation();
+    const monitor = await hypervisor.startCold(
+      { vm: entry.vm, incarnation: fresh, epoch: entry.epoch });
+    try {
+      return await this.#run(entry, fresh, null, monitor);
+    } catch (error) {
+      await hypervisor.killVm(entry.vm);
+      throw error;
+    }
+  }
+
+  /** Gate, Started, stamp, lease, cont, network. */
+  async #run(
+    entry: VmEntry, running: Incarnation, imageStamp: number | null, monitor: VmMonitor,
+  ): Promise<{
+    readonly runState: VmRunState; readonly incarnation: Incarnation; readonly epoch: number;
+  }> {
+    const { world, hypervisor } = this.#context;
+    const { vm, epoch } = entry;
+    const gates = await this.#context.gatesOf(vm);
+    await gates.raise(epoch);
+    const verdict = await proposeUntilAnswered(world, [
+      { kind: 'started', vm, epoch, incarnation: running, imageStamp },
+    ]);
+    if (!verdict.accepted) throw new CodedError('ownership/refused', verdict.reason);
+    await hypervisor.stampImage({ vm, epoch });
+    await gates.bindLease(epoch);
+    await monitor.cont();
+    await gates.openNics();
+    // Switches may know it at another host, and a guest that only answers would not tell them.
+    await monitor.announceSelf().catch((error: unknown) => {
+      this.#context.log.warn({ vm, error: String(error) }, 'the VM could not be announced');
+    });
+    await this.#context.noteEnded(vm, false);
+    this.#context.log.info({ vm, epoch, incarnation: running }, 'the VM runs here');
+    return { runState: 'running', incarnation: running, epoch };
+  }
+
+  stopVm(step: Step<'stopVm'>): Promise<void> {
+    return this.#turns.take(step.vm, async () => {
+      await this.#context.hypervisor.stopVm({ vm: step.vm, graceMs: step.graceMs });
+      await (await this.#context.gatesOf(step.vm)).closeNics();
+    });
+  }
+
+  destroyVmFiles(step: Step<'destroyVmFiles'>): Promise<void> {
+    return this.#turns.take(step.vm, async () => {
+      const entry = await readEntry(this.#context.world, step.vm);
+      if (entry?.owner === this.#context.host || entry?.target === this.#context.host) {
+        throw new CodedError(
+          'ownership/refused', `${step.vm} belongs to this host: ${entry.phase}`);
+      }
+      await this.remove(step.vm);
+      await this.#context.baselines.clear(step.vm);
+    });
+  }
+
+  /**
+   * As `remove`, of a VM that another host owns. What has run here is kept to be compared with,
+   * should it come back; what was on its way here is set aside for the move's next try.
+   */
+  async retire(vm: VmName): Promise<void> {
+    const { baselines, readNote } = this.#context;
+    const wasComing = (await readNote(vm))?.side === 'target';
+    await this.remove(vm, async (remains) => {
+      if (wasComing) await baselines.setAside(remains);
+      else if (remains.hasRun) await baselines.keep(remains);
+    });
+  }
+
+  /** Everything of the VM on this host goes. The caller has asked the ledger. */
+  async remove(vm: VmName, heir?: Heir): Promise<void> {
+    await this.#context.forgetGates(vm);
+    await this.#context.hypervisor.deleteVm(vm, heir);
+    await this.#context.world.note(vm, null);
+    await this.#context.noteEnded(vm, false);
+  }
+}

@@ -1,0 +1,146 @@
+/** How a mirror job ends at the source: finished, or dropped in whatever state, without residue. */
+import { CodedError } from '../../../contracts/failures.ts';
+import type { QmpClient } from '../qmp/client.ts';
+import { QmpRefusal } from '../qmp/client.ts';
+import { blockJobsReply } from '../qmp/replies.ts';
+import { VmMonitor } from '../vm-monitor.ts';
+
+/** Ending a mirror that is in sync takes 1-2 ms; a hanging link is cut by its owner before this. */
+const endTimeoutMs = 10_000;
+/** Longest that a VM stands for a mirror that is dropped. */
+const standMsMax = 500;
+
+export const mirrorJob = (disk: string): string => `mirror-${disk}`;
+export const mirrorNode = (disk: string): string => `remote-${disk}`;
+
+/**
+ * Source: ends a mirror that is in sync with all writes at the target, and cuts the connection.
+ * QEMU itself waits for the last block. Failure: disk/mirror, the copy is then worthless.
+ */
+export async function finishMirror(qmp: QmpClient, disk: string): Promise<void> {
+  const done = expectJobEnd(qmp, disk);
+  try {
+    await qmp.execute('block-job-cancel', { arguments: { device: mirrorJob(disk), force: false } });
+    const { name, data } = await done.arrived;
+    if (
+      name !== 'BLOCK_JOB_COMPLETED' ||
+      data['error'] !== undefined ||
+      data['len'] !== data['offset']
+    ) {
+      throw new CodedError('disk/mirror', `${disk}: ${String(data['error'] ?? 'ended too early')}`);
+    }
+  } catch (error) {
+    if (!(error instanceof QmpRefusal)) throw error;
+    throw new CodedError('disk/mirror', error.detail, error);
+  } finally {
+    done.cancel();
+  }
+  await removeMirrorNode(qmp, disk);
+}
+
+/**
+ * Source: cuts the connection of a mirror at once, also while the whole VMM hangs because the peer
+ * does not answer (a guest write that waits for it blocks the main loop at the next drain). The job
+ * then fails by itself and the guest goes on. Nothing happens when there is none.
+ */
+export async function cutMirror(qmp: QmpClient, disk: string): Promise<void> {
+  await ignoreRefusal(
+    qmp.execute('yank', {
+      arguments: { instances: [{ type: 'block-node', 'node-name': mirrorNode(disk) }] },
+      outOfBand: true,
+    }),
+  );
+}
+
+/**
+ * Source: drops a mirror in whatever state, also after the target is gone or while it stalls; the
+ * VM goes on with no residue and a new mirror can be started. Nothing happens when there is none.
+ *
+ * A running VM stands for some ms meanwhile: up to QEMU 10.0 at least, a job that ends frees what
+ * the guest's own writes to the target still use, and the VMM dies of it now and then.
+ */
+export async function cancelMirror(qmp: QmpClient, disk: string): Promise<void> {
+  await cutMirror(qmp, disk);
+  const jobs = await qmp.execute('query-block-jobs', { reply: blockJobsReply });
+  if (jobs.some(({ device }) => device === mirrorJob(disk))) {
+    const monitor = new VmMonitor(qmp);
+    const isRunning = (await monitor.runState()) === 'running';
+    if (isRunning) await monitor.stopVcpus();
+    try {
+      await endJob(qmp, disk, isRunning ? standMsMax : endTimeoutMs);
+    } finally {
+      if (isRunning) await monitor.cont();
+    }
+  }
+  await removeMirrorNode(qmp, disk);
+}
+
+/** Ends the job; one that does not end in time does so later. */
+async function endJob(qmp: QmpClient, disk: string, timeoutMs: number): Promise<void> {
+  const ended = expectJobEnd(qmp, disk, timeoutMs);
+  try {
+    await qmp.execute('block-job-cancel', { arguments: { device: mirrorJob(disk), force: true } });
+    await ended.arrived;
+  } catch (error) {
+    // No such job: it ended by itself.
+    const isLate = error instanceof CodedError && error.code === 'vmm/timeout';
+    if (!(error instanceof QmpRefusal) && !isLate) throw error;
+  } finally {
+    ended.cancel();
+  }
+}
+
+function expectJobEnd(
+  qmp: QmpClient,
+  disk: string,
+  timeoutMs = endTimeoutMs,
+): {
+  readonly arrived: Promise<{
+    readonly name: string;
+    readonly data: Readonly<Record<string, unknown>>;
+  }>;
+  readonly cancel: () => void;
+} {
+  const wish = {
+    timeoutMs,
+    match: (event: { readonly data: Readonly<Record<string, unknown>> }): boolean =>
+      event.data['device'] === mirrorJob(disk),
+  };
+  const completed = qmp.expectEvent('BLOCK_JOB_COMPLETED', wish);
+  const cancelled = qmp.expectEvent('BLOCK_JOB_CANCELLED', wish);
+  const arrived = Promise.race([completed.arrived, cancelled.arrived]);
+  arrived.catch(() => undefined);
+  return {
+    arrived,
+    cancel: () => {
+      completed.cancel();
+      cancelled.cancel();
+    },
+  };
+}
+
+/** The job lets go of its node a moment after its last event. */
+export async function removeMirrorNode(qmp: QmpClient, disk: string): Promise<void> {
+  const until = Date.now() + endTimeoutMs;
+  for (;;) {
+    try {
+      await qmp.execute('blockdev-del', { arguments: { 'node-name': mirrorNode(disk) } });
+      return;
+    } catch (error) {
+      if (!(error instanceof QmpRefusal)) throw error;
+      if (/fail(ed)? to find|cannot find/i.test(error.description)) return;
+      if (Date.now() > until) throw new CodedError('disk/mirror', error.detail, error);
+    }
+    await new Promise((resolve) => {
+      setTimeout(resolve, 5);
+    });
+  }
+}
+
+export async function ignoreRefusal(command: Promise<unknown>): Promise<void> {
+  try {
+    await command;
+  } catch (error) {
+    if (!(error instanceof QmpRefusal)) throw error;
+  }
+}

@@ -1,0 +1,300 @@
+/**
+ * Copying disks while the guest writes: NBD exports at the target, mirror jobs at the source.
+ * Decides how a mirror is proved complete (how it ends: mirror-end.ts); when to do what is left to
+ * the hand-over, and the bytes between the two sockets to the data plane.
+ */
+import { CodedError } from '../../../contracts/failures.ts';
+import type { QmpClient } from '../qmp/client.ts';
+import { blockJobsReply, blockNodesReply, exportsReply } from '../qmp/replies.ts';
+import { diskNode } from '../command-line.ts';
+import { ignoreRefusal, mirrorJob, mirrorNode, removeMirrorNode } from './mirror-end.ts';
+
+/** How often a job is asked while it is waited for outside the blackout, ms. */
+const pollEveryMs = 100;
+/** Inside the blackout, ms: one question takes 0.3. */
+const pollEveryMsStopped = 1;
+/** Longest wait for an export to go, ms. */
+const exportEndTimeoutMs = 10_000;
+
+const exportId = (disk: string): string => `export-${disk}`;
+
+/**
+ * How guest writes reach the target: after the fact, or before the guest is told that they are
+ * done.
+ */
+export type MirrorMode = 'background' | 'write-blocking';
+
+/**
+ * Where a mirror stands; `bytesDone` of `bytesTotal`, the total grows with what the guest writes.
+ */
+export interface MirrorProgress {
+  readonly disk: string;
+  readonly bytesTotal: number;
+  readonly bytesDone: number;
+  readonly ready: boolean;
+  /** Every guest write is at the target before the guest hears of it. Null where QEMU can't say. */
+  readonly activelySynced: boolean | null;
+  /** It stands since a write to the target failed; the guest does not notice. */
+  readonly failed: boolean;
+  /** The target had no room for it. */
+  readonly isFull: boolean;
+}
+
+/** Serves the disks on a socket that the VMM makes. */
+export async function openExports(
+  qmp: QmpClient,
+  options: {
+    readonly disks: readonly string[]; readonly socketPath: string;
+    /** Unless that is false; never beside a guest. */
+    readonly writable?: boolean;
+    /** Dirty bitmap that readers may ask for; it must not change any more. */
+    readonly bitmap?: string;
+  },
+): Promise<void> {
+  if (options.disks.length === 0) return;
+  await qmp.execute('nbd-server-start', {
+    arguments: { addr: { type: 'unix', data: { path: options.socketPath } } },
+  });
+  for (const disk of options.disks) {
+    await qmp.execute('block-export-add', {
+      arguments: {
+        type: 'nbd',
+        id: exportId(disk),
+        'node-name': diskNode(disk),
+        name: disk,
+        writable: options.writable ?? true,
+        ...(options.bitmap === undefined ? {} : { bitmaps: [options.bitmap] }),
+      },
+    });
+  }
+}
+
+/**
+ * Target: takes all exports away, for good; resolves when no connection can write any more. Must be
+ * done before the guest starts. Nothing happens when there are none.
+ */
+export async function closeExports(qmp: QmpClient): Promise<void> {
+  const open = await qmp.execute('query-block-exports', { reply: exportsReply });
+  await Promise.all(
+    open.map(async ({ id, 'shutting-down': leaving }) => {
+      const deleted = qmp.expectEvent('BLOCK_EXPORT_DELETED', {
+        timeoutMs: exportEndTimeoutMs,
+        match: (event) => event.data['id'] === id,
+      });
+      try {
+        if (!leaving) await qmp.execute('block-export-del', { arguments: { id, mode: 'hard' } });
+        await deleted.arrived;
+      } finally {
+        deleted.cancel();
+      }
+    }),
+  );
+  await ignoreRefusal(qmp.execute('nbd-server-stop'));
+}
+
+/** Target: makes every byte that the exports took durable in the image files. */
+export async function flushDisks(qmp: QmpClient, disks: readonly string[]): Promise<void> {
+  // An NBD flush by the source reached the file; this one covers what came after it.
+  for (const disk of disks) {
+    await qmp.execute('human-monitor-command', {
+      arguments: { 'command-line': `qemu-io -d ${diskNode(disk)} flush` },
+    });
+  }
+}
+
+/** Source: starts copying one disk to the export of that name behind `socketPath`. */
+export async function startMirror(
+  qmp: QmpClient,
+  options: {
+    readonly disk: string;
+    readonly socketPath: string;
+    /** 0 = no cap. */
+    readonly bandwidthBytesPerSecond: number;
+    readonly mode: MirrorMode;
+    /** Most that is read and not answered yet; QEMU's default without. */
+    readonly inFlightBytes?: number;
+  },
+): Promise<void> {
+  const { disk } = options;
+  await qmp.execute('blockdev-add', {
+    arguments: {
+      driver: 'nbd',
+      'node-name': mirrorNode(disk),
+      export: disk,
+      server: { type: 'unix', path: options.socketPath },
+    },
+  });
+  try {
+    await qmp.execute('blockdev-mirror', {
+      arguments: {
+        'job-id': mirrorJob(disk),
+        device: diskNode(disk),
+        target: mirrorNode(disk),
+        sync: 'full',
+        'copy-mode': options.mode,
+        speed: options.bandwidthBytesPerSecond,
+        ...(options.inFlightBytes === undefined ? {} : { 'buf-size': options.inFlightBytes }),
+        // The target may vanish: the guest must never notice, so the job stands and its disk goes
+        // on. One that ends by itself would free what writes of the guest still use (cancelMirror).
+        'on-target-error': 'stop',
+        'on-source-error': 'report',
+      },
+    });
+  } catch (error) {
+    await removeMirrorNode(qmp, disk);
+    throw new CodedError(
+      'disk/mirror',
+      error instanceof Error ? error.message : String(error),
+      error,
+    );
+  }
+}
+
+/**
+ * Source: where the mirror of a disk stands; null when there is none (it never was, or it ended).
+ */
+export async function mirrorProgress(qmp: QmpClient, disk: string): Promise<MirrorProgress | null> {
+  const jobs = await qmp.execute('query-block-jobs', { reply: blockJobsReply });
+  const job = jobs.find((candidate) => candidate.device === mirrorJob(disk));
+  if (job === undefined) return null;
+  return {
+    disk,
+    bytesTotal: job.len,
+    bytesDone: job.offset,
+    ready: job.ready && job.status === 'ready',
+    activelySynced: job['actively-synced'] ?? null,
+    failed: job['io-status'] !== 'ok' || job.error !== undefined,
+    isFull: job['io-status'] === 'nospace',
+  };
+}
+
+/** How a job that ended calls a full target: as text. */
+const noSpaceLeft = /no space left/i;
+
+/**
+ * Source: why a mirror fails, from its last look (null: it has ended) and the events since
+ * `sinceEvent` (the mark from before its start): `disk/full` when the target had no room left, else
+ * `disk/mirror`.
+ */
+export function mirrorFailure(
+  qmp: Pick<QmpClient, 'seenSince'>,
+  options: {
+    readonly disk: string; readonly sinceEvent: number; readonly look: MirrorProgress | null;
+  },
+): CodedError {
+  const { disk, sinceEvent, look } = options;
+  const end = qmp
+    .seenSince('BLOCK_JOB_COMPLETED', sinceEvent)
+    .findLast(({ data }) => data['device'] === mirrorJob(disk));
+  const said = end?.data['error'];
+  const why = typeof said === 'string' ? said
+    : look === null ? 'the copy ended before it was in sync' : 'a write to the target failed';
+  return look?.isFull === true || noSpaceLeft.test(why)
+    ? new CodedError('disk/full', `${disk}: the target has no room left for it (${why})`)
+    : new CodedError('disk/mirror', `${disk}: ${why}`);
+}
+
+/**
+ * Source: waits until the disk is in sync for the first time. Failures: disk/mirror, vmm/timeout.
+ */
+export async function waitMirrorReady(
+  qmp: QmpClient,
+  options: {
+    readonly disk: string;
+    readonly timeoutMs: number;
+    readonly onProgress?: (progress: MirrorProgress) => void;
+  },
+): Promise<void> {
+  await pollMirror(qmp, { ...options, everyMs: pollEveryMs }, async (progress) => {
+    options.onProgress?.(progress);
+    return progress.ready;
+  });
+}
+
+/** Whether the mode of a running mirror can change (block-job-change, QEMU 8.2). */
+export function canChangeMirrorMode(qmp: QmpClient): boolean {
+  const { major, minor } = qmp.greeting;
+  return major > 8 || (major === 8 && minor >= 2);
+}
+
+/** Source: asks for write-blocking and does not wait until it is in force. */
+export async function askWriteBlocking(qmp: QmpClient, disk: string): Promise<void> {
+  await qmp.execute('block-job-change', {
+    arguments: { id: mirrorJob(disk), type: 'mirror', 'copy-mode': 'write-blocking' },
+  });
+}
+
+/**
+ * Source: from here on a guest write is at the target before the guest hears of it. Possible while
+ * the job runs since QEMU 8.2; before, answers false: the mode given at the start stays.
+ */
+export async function switchToWriteBlocking(
+  qmp: QmpClient,
+  options: { readonly disk: string; readonly timeoutMs: number },
+): Promise<boolean> {
+  if (!canChangeMirrorMode(qmp)) return false;
+  await askWriteBlocking(qmp, options.disk);
+  await pollMirror(
+    qmp,
+    { ...options, everyMs: 10 },
+    async (progress) => progress.activelySynced === true,
+  );
+  return true;
+}
+
+/** Source: changes the cap of a running copy; 0 = none. */
+export async function setMirrorSpeed(
+  qmp: QmpClient,
+  options: { readonly disk: string; readonly bandwidthBytesPerSecond: number },
+): Promise<void> {
+  await qmp.execute('block-job-set-speed', {
+    arguments: { device: mirrorJob(options.disk), speed: options.bandwidthBytesPerSecond },
+  });
+}
+
+/**
+ * Source, after `stopVcpus`: waits until no block is dirty and none is in flight. The job stays, so
+ * that an abort goes on with it. Its progress alone may be 100 ms old; the dirty bitmap is exact.
+ */
+export async function waitMirrorDrained(
+  qmp: QmpClient,
+  options: { readonly disk: string; readonly timeoutMs: number },
+): Promise<void> {
+  await pollMirror(qmp, { ...options, everyMs: pollEveryMsStopped }, async (progress) => {
+    if (!progress.ready || progress.bytesDone !== progress.bytesTotal) return false;
+    if (progress.activelySynced === true) return true;
+    return (await dirtyBytes(qmp, options.disk)) === 0;
+  });
+}
+
+async function dirtyBytes(qmp: QmpClient, disk: string): Promise<number> {
+  const nodes = await qmp.execute('query-named-block-nodes', {
+    arguments: { flat: true },
+    reply: blockNodesReply,
+  });
+  const node = nodes.find((candidate) => candidate['node-name'] === diskNode(disk));
+  // That of a mirror has no name; others are no matter here.
+  return (node?.['dirty-bitmaps'] ?? []).filter(({ name }) => name === undefined)
+    .reduce((sum, bitmap) => sum + bitmap.count, 0);
+}
+
+async function pollMirror(
+  qmp: QmpClient,
+  options: { readonly disk: string; readonly timeoutMs: number; readonly everyMs: number },
+  done: (progress: MirrorProgress) => Promise<boolean>,
+): Promise<void> {
+  const until = Date.now() + options.timeoutMs;
+  for (;;) {
+    const progress = await mirrorProgress(qmp, options.disk);
+    if (progress === null || progress.failed) {
+      throw new CodedError('disk/mirror', `${options.disk}: the job ended before it was in sync`);
+    }
+    if (await done(progress)) return;
+    if (Date.now() > until) {
+      throw new CodedError('vmm/timeout', `${options.disk}: mirror after ${options.timeoutMs} ms`);
+    }
+    await new Promise((resolve) => {
+      setTimeout(resolve, options.everyMs);
+    });
+  }
+}

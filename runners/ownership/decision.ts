@@ -1,0 +1,189 @@
+/** What every rule of the ledger gets and gives: the proposal with its context, the decision. */
+import type { HostName, Identity, MigrationId, VmName } from '../../contracts/identity.ts';
+import type {
+  Acceptance, LedgerEvent, MigrationEnd, Refusal, SiteTenure, VmEntry,
+} from '../../contracts/ownership.ts';
+import type { SignatureChecks } from './signing.ts';
+import type { Change, EpochOrigin, LedgerView, Moment, MoveRecord, VmRecord } from './state.ts';
+import { ledgerBounds } from './state.ts';
+
+/** Who proposes, when the ledger looks at it, and how signatures are checked. */
+export interface Circumstances {
+  readonly proposer: Identity;
+  readonly now: Moment;
+  readonly checks: SignatureChecks;
+  /** Length of leases; timing.leaseTtlMs unless a lab wants shorter ones. */
+  readonly leaseTtlMs?: number;
+  /**
+   * What is left of the lease under which this site has a VM, 0 for one that it does not have.
+   * Absent where the ledger belongs to no group of sites: then there is none.
+   */
+  readonly siteLeaseMs?: (tenure: SiteTenure) => number;
+}
+
+/** `change` is null for a refusal and for a repeat. */
+export interface Decision {
+  readonly verdict: Acceptance | Refusal;
+  readonly change: Change | null;
+}
+
+/** Context of a rule about an existing VM. */
+export interface VmCase<E extends LedgerEvent = LedgerEvent> extends Circumstances {
+  readonly view: LedgerView;
+  readonly event: E;
+  readonly record: VmRecord;
+}
+
+type Whereabouts = Pick<VmEntry, 'phase' | 'owner'>;
+/** Another site has it. */
+export const isElsewhere = ({ phase, owner }: Whereabouts): boolean =>
+  phase !== 'absent' && owner === null;
+/**
+ * Its host has stopped it for another site, which may have it by now: from here on only the group
+ * of sites can say.
+ */
+export const isLeaving = (
+  { phase, owner, far, quiesced }: Pick<VmEntry, 'phase' | 'owner' | 'far' | 'quiesced'>,
+): boolean =>
+  phase === 'preparing' && owner !== null && far !== undefined && quiesced !== null;
+/** No host of this site has it. */
+export const isGone = (entry: Whereabouts): boolean =>
+  entry.phase === 'absent' || isElsewhere(entry);
+
+/** The entry as readers see it: a tombstone is no VM. */
+export const visibleEntry = (record: VmRecord | undefined): VmEntry | null =>
+  record === undefined || record.entry.phase === 'absent' ? null : record.entry;
+
+export const refused = (
+  record: VmRecord | undefined, code: Refusal['code'], reason: string,
+): Decision => ({
+  verdict: { accepted: false, code, reason, entry: visibleEntry(record) },
+  change: null,
+});
+
+/** Why a VM can't go to a host of this site; null when it can. */
+export function refusedHost({ view, record }: VmCase, name: HostName): Decision | null {
+  const host = view.host(name);
+  if (host === undefined) return refused(record, 'host/unknown', name);
+  return host.cordoned ? refused(record, 'host/cordoned', name) : null;
+}
+
+/** Accepted without effect: the event is in the log already. */
+export const repeated = (view: LedgerView, record: VmRecord | undefined): Decision => ({
+  verdict: { accepted: true, changed: false, index: view.index, entry: visibleEntry(record) },
+  change: null,
+});
+
+export const decided = (
+  view: LedgerView, record: VmRecord | undefined, change: Partial<Change>,
+): Decision => ({
+  verdict: {
+    accepted: true, changed: true, index: view.index + 1,
+    entry: visibleEntry(change.vm ?? record),
+  },
+  change: { vm: null, host: null, ended: null, lease: null, ...change },
+});
+
+/** The host that proposes, null when the proposer is not a host. */
+export const proposingHost = (proposer: Identity): HostName | null =>
+  proposer.role === 'host' ? (proposer.name as HostName) : null;
+
+export const wrongRole = (
+  record: VmRecord | undefined, proposer: Identity, event: LedgerEvent, who: string,
+): Decision => refused(
+  record, 'ownership/role',
+  `${proposer.role}/${proposer.name} may not propose ${event.kind} now; ${who} may`,
+);
+
+export const wrongEpoch = (record: VmRecord, epoch: number): Decision => refused(
+  record, 'ownership/refused',
+  `the epoch is ${record.entry.epoch}, the proposal believes in ${epoch}`,
+);
+
+/** Bounded text of people and programs in `cause`. */
+export function causeText(event: LedgerEvent, proposer: Identity, reason?: string): string {
+  const text = `${event.kind} by ${proposer.role}/${proposer.name}`;
+  return reason ? `${text}: ${reason.slice(0, ledgerBounds.reasonLengthMax)}` : text;
+}
+
+/** The record of a VM that begins; a name that was used before keeps its epoch in `given`. */
+export const firstRecord = (
+  old: VmRecord | undefined,
+  event: Extract<LedgerEvent, { readonly kind: 'create' | 'expect' }>,
+  { proposer, now }: Circumstances,
+  given: Pick<VmEntry, 'epoch' | 'owner' | 'diskHolder' | 'desired' | 'site'>,
+): VmRecord => ({
+  version: 1,
+  entry: {
+    version: 1, vm: event.vm, phase: 'owned', ...given,
+    previous: null, migration: null, target: null, lastStarted: 0, startedBefore: 0,
+    startedBy: null, quiesced: null, ready: null,
+    postCopyAllowed: false, commitDelegated: false, spec: event.spec,
+    cause: causeText(event, proposer), changedAtMs: now.wallMs,
+  },
+  move: null,
+  origin: { kind: 'create', fromEpoch: old?.entry.epoch ?? 0, incarnation: null },
+  abortsAtEpoch: 0,
+});
+
+/** Why no VM of that name can begin; null when one can. */
+export function refusedName(
+  view: LedgerView, { vm, spec }: Extract<LedgerEvent, { readonly kind: 'create' | 'expect' }>,
+): Decision | null {
+  const old = view.vm(vm);
+  if (spec.name !== vm) return refused(old, 'input/invalid', 'the spec names another VM');
+  return old === undefined && view.vmCount >= ledgerBounds.vmCountMax
+    ? refused(old, 'ownership/refused', `${ledgerBounds.vmCountMax} VM names were used`) : null;
+}
+
+/** A record with a changed entry; cause and time always follow the event. */
+export const changedRecord = (
+  { record, event, proposer, now }: VmCase,
+  entry: Partial<VmEntry>,
+  rest: Partial<Omit<VmRecord, 'entry' | 'version'>> = {},
+  reason?: string,
+): VmRecord => ({
+  ...record,
+  ...rest,
+  entry: {
+    ...record.entry, ...entry,
+    cause: causeText(event, proposer, reason), changedAtMs: now.wallMs,
+  },
+});
+
+/** The record's migration if it is this one, else the ended one of that id and VM, else null. */
+export function moveOf(
+  view: LedgerView, record: VmRecord, migration: MigrationId,
+): MoveRecord | null {
+  if (record.move?.migration === migration) return record.move;
+  const ended = view.ended(migration);
+  return ended !== undefined && ended.vm === record.entry.vm ? ended : null;
+}
+
+/** Ends a migration; P5 rests on `end` being null before. */
+export const endMove = (move: MoveRecord, end: MigrationEnd): MoveRecord => ({
+  ...move, end, decision: move.decision ?? (end === 'aborted' ? 'abort' : 'commit'),
+});
+
+/** End of an open migration when its VM gets a new epoch another way. */
+export function moveAfterEpochChange(record: VmRecord): MoveRecord | null {
+  const { entry, move } = record;
+  if (move === null || move.end !== null) return null;
+  if (entry.phase === 'preparing') return endMove(move, isLeaving(entry) ? 'committed' : 'aborted');
+  return endMove(move, entry.lastStarted === entry.epoch ? 'committed' : 'reverted');
+}
+
+/** Where the next epoch comes from, and the counters that start again with it. */
+export const nextEpoch = (
+  record: VmRecord, kind: EpochOrigin['kind'], incarnation: EpochOrigin['incarnation'] = null,
+): { readonly epoch: number; readonly rest: Partial<VmRecord> } => ({
+  epoch: record.entry.epoch + 1,
+  rest: {
+    origin: { kind, fromEpoch: record.entry.epoch, incarnation },
+    abortsAtEpoch: 0,
+  },
+});
+
+export const leaseFrom = (vm: VmName, now: Moment): Change['lease'] => ({
+  vm, renewedAtMs: now.steadyMs,
+});

@@ -1,0 +1,34 @@
+/**
+ * Gives a VM recovery sites, and waits until they can begin it. Nothing is undone: a run that broke
+ * off, or was replaced, is gone on with by the next one.
+ */
+import { setCurrentDetails, setWorkflowOptions, sleep } from '@temporalio/workflow';
+import type {
+  RecoveryRow, ReprotectionOutcome, ReprotectVmInput,
+} from '../../contracts/sites/reprotection.ts';
+import { failureOf } from '../failure-of.ts';
+import { controlSteps } from '../step-options.ts';
+
+/** Sites look every half minute whether they have room. */
+const lookEveryMs = 5_000;
+
+/** Workflow `reprotectVm`, id `reprotect/<vm>`; see contracts/sites/reprotection.ts. */
+export async function reprotectVm(
+  { vm, recovery, waitMs }: ReprotectVmInput,
+): Promise<ReprotectionOutcome> {
+  let rows: readonly RecoveryRow[] = [];
+  const untilMs = Date.now() + waitMs;
+  try {
+    rows = await controlSteps.protectVm({ vm, recovery });
+    while (rows.some(({ standby }) => standby !== 'ready') && Date.now() < untilMs) {
+      setCurrentDetails(rows.map(({ site, standby }) =>
+        `- \`${site}\` **${standby ?? 'does not expect it'}**`).join('\n'));
+      await sleep(lookEveryMs);
+      rows = await controlSteps.protectVm({ vm, recovery: rows.map(({ site }) => site) });
+    }
+    return { version: 1, vm, rows, failure: null };
+  } catch (error) {
+    return { version: 1, vm, rows, failure: failureOf(error) };
+  }
+}
+setWorkflowOptions({ versioningBehavior: 'AUTO_UPGRADE' }, reprotectVm);

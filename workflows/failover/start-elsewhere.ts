@@ -1,0 +1,122 @@
+/**
+ * What `failoverHost` and `failoverSite` share: they start the VMs of what is gone on other hosts,
+ * so many at a time, in their order. Each has a `failoverVm` of its own, and that one asks the
+ * ledger; nothing is given away here.
+ */
+import { WorkflowExecutionAlreadyStartedError } from '@temporalio/common';
+import {
+  CancellationScope, condition, defineQuery, executeChild, ParentClosePolicy, setCurrentDetails,
+  setHandler,
+} from '@temporalio/workflow';
+import { nonRetryableCodes } from '../../contracts/failures.ts';
+import type { FailureReport } from '../../contracts/failures.ts';
+import { hostFailoverMessages } from '../../contracts/host-failover.ts';
+import type {
+  FailoverOutcome, FailoverStatus, GoneVms, HostFailoverPolicy, HostFailoverRow, OfHost, OfSite,
+} from '../../contracts/host-failover.ts';
+import {
+  controlTaskQueue, failoverRequest, lifecycleWorkflowId,
+} from '../../contracts/identity.ts';
+import { timing } from '../../contracts/limits.ts';
+import { failoverVm } from './failover-vm.ts';
+import { failureOf } from '../failure-of.ts';
+import { hostFailoverDetails } from '../policy/host-failover-details.ts';
+import {
+  endOf, isStarting, nameOf, nextRow, outcomeOf, plannedRows, rowAfterStart,
+} from '../policy/host-failover-plan.ts';
+import type { RunsElsewhere } from '../policy/host-failover-plan.ts';
+import { failoverSteps } from '../step-options.ts';
+
+type Mutable<T> = { -readonly [K in keyof T]: T[K] };
+const statusQuery = defineQuery<FailoverStatus>(hostFailoverMessages.status);
+
+export interface StartElsewhere<Of> {
+  readonly of: Of;
+  readonly policy: HostFailoverPolicy;
+  /** Throws where it is not gone. */
+  readonly survey: () => Promise<GoneVms>;
+}
+
+/** Ends when all that can start has started or failed. */
+export async function startElsewhere<Of extends OfHost | OfSite>(
+  { of, policy, survey }: StartElsewhere<Of>,
+): Promise<FailoverOutcome & Of> {
+  const status: Mutable<FailoverStatus> = {
+    version: 1, policy, rows: [], startedAtMs: Date.now(), outcome: null,
+  };
+  setHandler(statusQuery, () => ({ ...of, ...status }));
+  const show = (): void => setCurrentDetails(hostFailoverDetails({ ...of, ...status }));
+  const change = (rows: readonly HostFailoverRow[]): void => {
+    status.rows = rows;
+    show();
+  };
+  const failure = await survey()
+    .then((gone) => change(plannedRows(nameOf(of), gone, policy)))
+    .then(() => startAll(status, { of, change }))
+    .then(() => null, failureOf);
+  // What has begun ends, also after a cancel.
+  await CancellationScope.nonCancellable(() => condition(() => !status.rows.some(isStarting)));
+  const outcome = outcomeOf(status, failure, Date.now());
+  status.rows = outcome.rows;
+  status.outcome = outcome;
+  show();
+  return { ...of, ...outcome };
+}
+
+/** Begins every VM that can start elsewhere; those that wait for one that does not run are left. */
+async function startAll(
+  status: Mutable<FailoverStatus>,
+  { of, change }: {
+    readonly of: OfHost | OfSite; readonly change: (rows: readonly HostFailoverRow[]) => void;
+  },
+): Promise<void> {
+  for (;;) {
+    await condition(() => nextRow(status) !== null || !status.rows.some(isStarting));
+    const row = nextRow(status);
+    if (row === null) return;
+    const begun: HostFailoverRow = { ...row, state: 'starting', startedAtMs: Date.now() };
+    const put = (next: HostFailoverRow): void =>
+      change(status.rows.map((one) => (one.vm === row.vm ? next : one)));
+    put(begun);
+    void CancellationScope.nonCancellable(async () => {
+      const end = await startOne(begun, of, status.policy).catch(failureOf);
+      put(rowAfterStart(begun, end, Date.now()));
+    });
+  }
+}
+
+/**
+ * Runs `failoverVm`, or joins the run that somebody else has begun: what came of that one is read
+ * from the ledger. Answers where the VM runs, or why it does not.
+ */
+async function startOne(
+  { vm, epoch, target }: HostFailoverRow, of: OfHost | OfSite, { fenceProof }: HostFailoverPolicy,
+): Promise<RunsElsewhere | FailureReport> {
+  const request = failoverRequest(epoch);
+  for (;;) {
+    try {
+      return endOf(await executeChild(failoverVm, {
+        workflowId: lifecycleWorkflowId('failover', vm, request),
+        taskQueue: controlTaskQueue,
+        args: [{
+          version: 1, vm, epoch, request, to: target, fenceProof,
+          ...(fenceProof === null || !('host' in of) ? {} : { fencedHost: of.host }),
+        }],
+        workflowTaskTimeout: timing.workflowTaskTimeoutMs,
+        workflowIdReusePolicy: 'ALLOW_DUPLICATE',
+        // A terminated failover of a host leaves those of its VMs to end by themselves.
+        parentClosePolicy: ParentClosePolicy.ABANDON,
+        staticSummary: `failover ${vm}`,
+      }));
+    } catch (error) {
+      if (!(error instanceof WorkflowExecutionAlreadyStartedError)) throw error;
+    }
+    try {
+      const { host } = await failoverSteps.findStarted({ vm, epoch });
+      return { host };
+    } catch (error) {
+      // The others' run may have failed meanwhile; then the next one is ours.
+      if (nonRetryableCodes.includes(failureOf(error).code)) throw error;
+    }
+  }
+}

@@ -1,0 +1,46 @@
+/**
+ * Asks both hosts what a move of a running VM would be like; moves and reserves nothing. A workflow
+ * and no call of its own, because only through their task queues are hosts reached: by whom, past
+ * which fences and with which patience is decided there once for every question. The measuring is
+ * the hosts' matter.
+ */
+import { setWorkflowOptions } from '@temporalio/workflow';
+import { migrationId } from '../../contracts/identity.ts';
+import type { StepInput } from '../../contracts/migration.ts';
+import type { MovePlan, PlanMoveInput } from '../../contracts/migration/plan.ts';
+import { failureOf } from '../failure-of.ts';
+import { controlSteps, hostSteps } from '../step-options.ts';
+
+/** Workflow `planMove`, id `plan/<vm>/<request>`. */
+export async function planMove(input: PlanMoveInput): Promise<MovePlan> {
+  try {
+    return await ask(input);
+  } catch (error) {
+    const { vm, target } = input;
+    return { version: 1, kind: 'failed', vm, target, failure: failureOf(error) };
+  }
+}
+setWorkflowOptions({ versioningBehavior: 'AUTO_UPGRADE' }, planMove);
+
+async function ask({ vm, target, request, policy }: PlanMoveInput): Promise<MovePlan> {
+  const migration = migrationId(vm, request);
+  const { source, epoch, other } = await controlSteps.locateVm({ vm, target, migration });
+  if (other !== null) {
+    const progress = await hostSteps(other.source).peekSession({ version: 1, ...other });
+    const { migration: open, source: from, target: to } = other;
+    return {
+      version: 1, kind: 'under-way', vm, source: from, target: to, migration: open, progress };
+  }
+  const step: StepInput = { version: 1, migration, vm, source, target, epoch };
+  const running = await hostSteps(source).inspectVm(step);
+  const named = { version: 1, kind: 'planned', vm, source, target } as const;
+  if (source === target) {
+    const found = await hostSteps(target).surveyTarget({ ...step, running });
+    return { ...named, ...found, survey: null };
+  }
+  const [found, survey] = await Promise.all([
+    hostSteps(target).surveyTarget({ ...step, running }),
+    hostSteps(source).surveyMove({ ...step, running, policy }),
+  ]);
+  return { ...named, ...found, survey };
+}
