@@ -12,7 +12,7 @@ import type { LifecycleControlActivities } from '../contracts/vm-lifecycle.ts';
 import type { ReprotectionActivities } from '../contracts/sites/reprotection.ts';
 import type { SiteFailbackActivities } from '../contracts/sites/failback.ts';
 import type { OwnSite } from '../contracts/sites/ownership.ts';
-import type { OpenMigration, VmWhereabouts } from '../contracts/migration/vm-location.ts';
+import type { OpenMigration, VmLocation } from '../contracts/migration/vm-location.ts';
 import type { EvacuationActivities } from '../contracts/evacuation.ts';
 import type { HostFailoverActivities } from '../contracts/host-failover.ts';
 import { codedActivities } from './coded-activity.ts';
@@ -135,7 +135,7 @@ async function ownState(
   ledger: Ledger,
   entry: VmEntry,
   migration: MigrationId,
-): Promise<VmWhereabouts['own']> {
+): Promise<VmLocation['own']> {
   if (entry.migration === migration && entry.phase === 'preparing') return 'preparing';
   if (entry.migration === migration && entry.phase === 'unsettled') return 'unsettled';
   return (await ledger.migrationEnd(migration)) ?? 'none';

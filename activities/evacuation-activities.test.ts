@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import type { HeardRoom } from '../contracts/host-capacity.ts';
+import type { GossipedCapacity } from '../contracts/host-capacity.ts';
 import { hostName } from '../contracts/identity.ts';
 import type { HostView, Ledger } from '../contracts/ownership.ts';
 import { evacuationSteps } from './evacuation-activities.ts';
@@ -10,9 +10,9 @@ it('asks hosts what they have heard before VMs are placed', async () => {
     ({ facts: { ...facts, name }, silentForMs: 0 }) as unknown as HostView);
   const { surveyHost } = evacuationSteps({
     ledger: { listHosts: async () => hosts, listVms: async () => [] } as unknown as Ledger,
-    commandMove: async () => undefined,
+    commandMigration: async () => undefined,
     hearHosts: async (asked) => [{ by: hostName('a'), heard: asked.slice(1).map(() => ({
-      host: hostName('b'), isUp: true, room: { memoryFreeBytes: 1_000, ageMs: 5 } as HeardRoom })) }],
+      host: hostName('b'), isUp: true, room: { memoryFreeBytes: 1_000, ageMs: 5 } as GossipedCapacity })) }],
   });
   const survey = await surveyHost({ host: hostName('a') });
   expect(survey.hosts).toMatchObject([{ host: 'a' }, { host: 'b', memoryFreeBytes: 1_000 }]);

@@ -3,8 +3,8 @@
  * and commands to moves. Which VM goes where is decided by the workflow.
  */
 import { CodedError, readFailure } from '../contracts/failures.ts';
-import type { EvacuationActivities, SurveyedVm } from '../contracts/evacuation.ts';
-import type { Hearsay } from '../contracts/gossip-view.ts';
+import type { EvacuationActivities, InventoryVm } from '../contracts/evacuation.ts';
+import type { GossipView } from '../contracts/gossip-view.ts';
 import type { HostName, MigrationId } from '../contracts/identity.ts';
 import type { SessionCommand } from '../contracts/migration.ts';
 import type { HostView, Ledger, VmEntry } from '../contracts/ownership.ts';
@@ -13,15 +13,15 @@ import { placementHosts, placementVm } from '../contracts/placement.ts';
 export interface EvacuationDependencies {
   readonly ledger: Ledger;
   /** Gives a command to the workflow of a move; throws the refusal. */
-  readonly commandMove: (migration: MigrationId, command: SessionCommand) => Promise<void>;
+  readonly commandMigration: (migration: MigrationId, command: SessionCommand) => Promise<void>;
   /** What some of these hosts have heard of all; a hint, so it never fails. */
-  readonly hearHosts: (hosts: readonly HostView[]) => Promise<readonly Hearsay[]>;
+  readonly hearHosts: (hosts: readonly HostView[]) => Promise<readonly GossipView[]>;
 }
 
 const isOwnedBy = (host: HostName) =>
   (entry: VmEntry): entry is VmEntry & { readonly owner: HostName } =>
     entry.owner === host && entry.phase !== 'absent';
-const surveyed = (entry: VmEntry & { readonly owner: HostName }): SurveyedVm => ({
+const surveyed = (entry: VmEntry & { readonly owner: HostName }): InventoryVm => ({
   ...placementVm(entry), desired: entry.desired,
   migration: entry.phase === 'owned' ? null : entry.migration,
 });
@@ -34,7 +34,7 @@ const isRefusal = (error: unknown): boolean => {
 };
 
 export function evacuationSteps(
-  { ledger, commandMove, hearHosts }: EvacuationDependencies,
+  { ledger, commandMigration, hearHosts }: EvacuationDependencies,
 ): EvacuationActivities {
   return {
     cordonHost: async ({ host }) => {
@@ -52,9 +52,9 @@ export function evacuationSteps(
         hosts: placementHosts(hosts, entries, await hearHosts(hosts)),
       };
     },
-    commandMove: async ({ migration, command }) => {
+    commandMigration: async ({ migration, command }) => {
       try {
-        await commandMove(migration, command);
+        await commandMigration(migration, command);
         return true;
       } catch (error) {
         if (isRefusal(error)) return false;

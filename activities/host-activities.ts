@@ -3,7 +3,7 @@
  * failures around them. Decides nothing about VMs.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { HearsayActivities } from '../contracts/gossip-view.ts';
+import type { GossipViewActivities } from '../contracts/gossip-view.ts';
 import type {
   HostActivities, SessionOutcome, SessionProgress, StepInput,
 } from '../contracts/migration.ts';
@@ -12,9 +12,9 @@ import type { LifecycleHostActivities } from '../contracts/vm-lifecycle.ts';
 import { codedActivities, withHeartbeat } from './coded-activity.ts';
 import type { HostOperations, OperationCall } from './host-operations.ts';
 
-const lookEveryMs = 250;
+const pollEveryMs = 250;
 type AllHostActivities =
-  HostActivities & PlanHostActivities & LifecycleHostActivities & HearsayActivities;
+  HostActivities & PlanHostActivities & LifecycleHostActivities & GossipViewActivities;
 
 /** A session that is about to begin is not there yet. */
 const absentMsMax = 2_000;
@@ -24,12 +24,12 @@ async function untilNear(
   look: () => SessionProgress | null, leftMs: number, signal: AbortSignal,
 ): Promise<boolean> {
   let wasThere = false;
-  for (let absentMs = 0; absentMs < absentMsMax; await sleep(lookEveryMs, null, { signal })) {
+  for (let absentMs = 0; absentMs < absentMsMax; await sleep(pollEveryMs, null, { signal })) {
     const progress = look();
     if (progress?.phase === 'ended' || (progress === null && wasThere)) return false;
     if ((progress?.etaMs ?? Infinity) <= leftMs) return true;
     wasThere = progress !== null;
-    absentMs += wasThere ? 0 : lookEveryMs;
+    absentMs += wasThere ? 0 : pollEveryMs;
   }
   return false;
 }

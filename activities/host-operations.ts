@@ -19,7 +19,7 @@
  *    called again.
  */
 import type { CheckProgress } from '../contracts/migration/verification.ts';
-import type { HeardHost } from '../contracts/host-capacity.ts';
+import type { GossipedHost } from '../contracts/host-capacity.ts';
 import type {
   HostActivities, SessionCommand, SessionOutcome, SessionProgress, StepInput,
   MigrationPolicy,
@@ -86,7 +86,7 @@ export interface HostOperations {
   readonly surveyTarget: ShortStep<PlanHostActivities['surveyTarget']>;
 
   /** What this host has heard of the others by gossip; empty without it. */
-  heardHosts(): readonly HeardHost[];
+  heardHosts(): readonly GossipedHost[];
 
   readonly createVmFiles: ShortStep<LifecycleHostActivities['createVmFiles']>;
   readonly startVm: ShortStep<LifecycleHostActivities['startVm']>;

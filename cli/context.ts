@@ -144,8 +144,8 @@ export async function findMigration(
   if (text.includes('/')) throw invalid(text, 'write migrate/VM/REQUEST or the name of a VM');
   const vm = readVmName(text);
   const workflows = await backend.workflows();
-  const running = (await workflows.listMoves({ vm, openOnly: true, countMax: 1 }))[0];
-  const last = running ?? (await workflows.listMoves({ vm, openOnly: false, countMax: 1 }))[0];
+  const running = (await workflows.listMigrations({ vm, openOnly: true, countMax: 1 }))[0];
+  const last = running ?? (await workflows.listMigrations({ vm, openOnly: false, countMax: 1 }))[0];
   if (last !== undefined && parseMigrationId(last.migration) !== null) {
     return last.migration as MigrationId;
   }

@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest';
 import { defaultPolicy } from '../contracts/migration.ts';
 import type { MigrationPolicy, MigrationStatus, SessionProgress } from '../contracts/migration.ts';
 import { explainMove } from '../client/explain.ts';
-import { adviceLines, outlookAdvice } from '../client/convergence-advice.ts';
+import { adviceLines, convergenceAdvice } from '../client/convergence-advice.ts';
 import { nextView, progressLine } from './progress.ts';
 import { ProgressDisplay } from './watch.ts';
 
@@ -24,7 +24,7 @@ const statusOf = (
 
 describe('a move that will not end', () => {
   it('says so with both rates, and names commands that end it', () => {
-    const advice = outlookAdvice({ migration, status: statusOf({}, {
+    const advice = convergenceAdvice({ migration, status: statusOf({}, {
       bandwidthBytesPerSecond: 10_000_000 }) });
     expect(advice?.reason).toMatch(
       /faster than the link carries it \(30 MiB\/s changed, 10 MiB\/s sent\).*post-copy never/);
@@ -37,9 +37,9 @@ describe('a move that will not end', () => {
     ]);
   });
   it('offers no budget that the command would refuse, no bandwidth where none is capped', () => {
-    const advice = outlookAdvice({ migration, status: statusOf({ estimatedDowntimeMs: 90_000 }) });
+    const advice = convergenceAdvice({ migration, status: statusOf({ estimatedDowntimeMs: 90_000 }) });
     expect(advice?.remedies).toHaveLength(2);
-    expect(outlookAdvice({ migration, status: statusOf({ estimatedDowntimeMs: null }) })?.remedies)
+    expect(convergenceAdvice({ migration, status: statusOf({ estimatedDowntimeMs: null }) })?.remedies)
       .toHaveLength(2);
   });
   it.each(['unknown', 'ends', 'ends-by-post-copy', undefined] as const)(
@@ -48,10 +48,10 @@ describe('a move that will not end', () => {
       const { outlook: _none, ...without } = progress as SessionProgress;
       const status = { ...rest,
         progress: outlook === undefined ? without : { ...without, outlook } } as MigrationStatus;
-      expect(outlookAdvice({ migration, status })).toBeNull();
+      expect(convergenceAdvice({ migration, status })).toBeNull();
     });
   it('is told of a deadline that will not be met', () => {
-    const advice = outlookAdvice({ migration, status: statusOf({ outlook: 'past-deadline' }) });
+    const advice = convergenceAdvice({ migration, status: statusOf({ outlook: 'past-deadline' }) });
     expect(adviceLines(advice ?? { reason: '', remedies: [] }).join('\n'))
       .toMatch(/deadline[^]*--deadline 24h/);
   });

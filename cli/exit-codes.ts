@@ -6,7 +6,7 @@ import type { EvacuationOutcome } from '../contracts/evacuation.ts';
 import type { FailureCode } from '../contracts/failures.ts';
 import type { HostFailoverOutcome } from '../contracts/host-failover.ts';
 import type { MigrationOutcome } from '../contracts/migration.ts';
-import type { MovePlan } from '../contracts/migration/plan.ts';
+import type { MigrationPlan } from '../contracts/migration/plan.ts';
 
 export const exitCodes = {
   ok: 0,
@@ -83,7 +83,7 @@ export function exitCodeOfOutcome(outcome: MigrationOutcome): ExitCode {
 }
 
 /** Exit code of a plan: that of the move, were it made now. */
-export function exitCodeOfPlan(plan: Exclude<MovePlan, { kind: 'failed' }>): ExitCode {
+export function exitCodeOfPlan(plan: Exclude<MigrationPlan, { kind: 'failed' }>): ExitCode {
   if (plan.kind === 'under-way') return exitCodeOfFailure('migration/open');
   const [obstacle] = plan.obstacles;
   if (obstacle !== undefined) return exitCodeOfFailure(obstacle.code);

@@ -1,6 +1,6 @@
 /** What hosts have heard of each other by gossip, for commands that do as well without it. */
 import { whomToAsk } from '../contracts/gossip-view.ts';
-import type { Hearsay } from '../contracts/gossip-view.ts';
+import type { GossipView } from '../contracts/gossip-view.ts';
 import type { HostView } from '../contracts/ownership.ts';
 import { readRequestId } from './context.ts';
 import type { Context } from './context.ts';
@@ -8,7 +8,7 @@ import type { Context } from './context.ts';
 /** Asks some of the hosts. Without gossip, or without Temporal, nobody has heard anything. */
 export async function hearHosts(
   context: Context, all: readonly HostView[],
-): Promise<readonly Hearsay[]> {
+): Promise<readonly GossipView[]> {
   const hosts = whomToAsk(all);
   if (hosts.length === 0) return [];
   try {

@@ -6,14 +6,14 @@ import type { StreamReport } from '../contracts/migration/engine.ts';
 import type { CheckProgress } from '../contracts/migration/verification.ts';
 import { formatConnections } from '../contracts/migration/link-connections.ts';
 import type { LinkConnections } from '../contracts/migration/link-connections.ts';
-import type { MigrationPhase, MigrationStatus, MoveSize, SessionProgress,
+import type { MigrationPhase, MigrationStatus, MigrationSize, SessionProgress,
 } from '../contracts/migration.ts';
 import type { PageEncoding } from '../contracts/migration/compression.ts';
 import type { PathReport } from '../contracts/migration/path-mode.ts';
-import type { MoveOutlook } from '../contracts/migration/prediction.ts';
+import type { MigrationForecast } from '../contracts/migration/prediction.ts';
 import type { RdmaReport } from '../contracts/migration/rdma.ts';
 import type { TransportReport } from '../contracts/migration/transport.ts';
-import type { TornHandOvers } from '../contracts/migration/interrupted-switchover.ts';
+import type { InterruptedSwitchovers } from '../contracts/migration/interrupted-switchover.ts';
 import { formatBytes, formatMillis } from '../contracts/units.ts';
 
 /** One picture of a move. */
@@ -30,7 +30,7 @@ export interface ProgressView {
   readonly estimatedDowntimeMs: number | null;
   readonly paused: boolean;
   readonly convergence: string;
-  readonly outlook: MoveOutlook;
+  readonly outlook: MigrationForecast;
   readonly mirrorMode: SessionProgress['mirrorMode'];
   /** Null before the first pages, and from older runners. */
   readonly encoding: PageEncoding | null;
@@ -45,7 +45,7 @@ export interface ProgressView {
   readonly waitsFor: string | null;
   readonly check: CheckProgress | null;
   /** Hand-overs before this one. */
-  readonly torn: TornHandOvers | null;
+  readonly torn: InterruptedSwitchovers | null;
 }
 
 const phaseOrder: readonly MigrationPhase[] = ['preflight', 'reserve', 'prepare-target',
@@ -66,7 +66,7 @@ const share = (part: number, whole: number): number =>
 export function copyPercent(
   { phase, progress, size }: {
     readonly phase: MigrationPhase; readonly progress: SessionProgress;
-    readonly size: MoveSize | null;
+    readonly size: MigrationSize | null;
   },
 ): number {
   const diskBytes = size?.diskBytes ?? progress.diskBytesTotal;
@@ -185,7 +185,7 @@ export function progressLine(view: ProgressView, columns: number | null): string
       ...(view.transport?.name === 'quic' ? [`QUIC (${view.transport.reason})`] : []),
       ...(view.connections?.reason === 'no-bbr' || view.connections?.reason === 'flow-limit'
         ? [formatConnections(view.connections)] : []),
-      ...(view.path === null ? [] : pathWords(view.path)),
+      ...(view.path === null ? [] : pathDetails(view.path)),
       ...(view.rdma === null || view.rdma.bytes === 0 ? [] : ['by RDMA, NOT encrypted']),
       ...(view.stream === null ? [] : ['stream engine']),
       ...(view.throttlePercent > 0 ? [`guest slowed by ${view.throttlePercent} %`] : []),
@@ -200,7 +200,7 @@ export function progressLine(view: ProgressView, columns: number | null): string
 }
 
 /** The mode and its round trip; jitter, loss and share where there are any to speak of. */
-function pathWords(path: PathReport): string[] {
+function pathDetails(path: PathReport): string[] {
   const { mode, roundTripMs, jitterMs = 0, lostPart, shareBytesPerSecond: share = null } = path;
   return [
     `${mode} ${formatMillis(roundTripMs)}`,

@@ -1,15 +1,15 @@
 /** The closing summary of a move, for people and scripts: pure. */
 import { epochText } from '../contracts/epoch.ts';
 import { formatStream } from '../contracts/migration/engine.ts';
-import type { ExactnessReport } from '../contracts/migration/verification.ts';
+import type { VerificationReport } from '../contracts/migration/verification.ts';
 import { formatConnections } from '../contracts/migration/link-connections.ts';
-import type { MigrationOutcome, TransferFigures } from '../contracts/migration.ts';
+import type { MigrationOutcome, TransferStats } from '../contracts/migration.ts';
 import { formatEncoding } from '../contracts/migration/compression.ts';
 import { formatPath } from '../contracts/migration/path-mode.ts';
 import { formatPostCopy } from '../contracts/migration/post-copy.ts';
 import { formatRdma } from '../contracts/migration/rdma.ts';
 import { formatTransport } from '../contracts/migration/transport.ts';
-import { tornSentence } from '../contracts/migration/interrupted-switchover.ts';
+import { interruptionSentence } from '../contracts/migration/interrupted-switchover.ts';
 import { formatBytes, formatMillis } from '../contracts/units.ts';
 import { whereItRuns } from '../contracts/migration/vm-location.ts';
 import { exitCodeOfOutcome } from './exit-codes.ts';
@@ -35,7 +35,7 @@ export function downtimeParts(
   return Math.abs(rest) <= sumToleranceMs ? { ...parts } : { ...parts, unexplainedMs: rest };
 }
 
-function exactnessLine({ kind, detail, source, target, disks }: ExactnessReport): string {
+function verificationLine({ kind, detail, source, target, disks }: VerificationReport): string {
   const cost = (what: string, wallMs: number, cpuMs: number): string =>
     `${what} checked in ${formatMillis(wallMs)}, ${formatMillis(cpuMs)} of CPU`;
   const costs = [
@@ -48,7 +48,7 @@ function exactnessLine({ kind, detail, source, target, disks }: ExactnessReport)
 }
 
 /** How what came compares with what the move began by foreseeing. */
-function predictionLine({ predicted, totalMs, downtimeMs }: TransferFigures): string[] {
+function predictionLine({ predicted, totalMs, downtimeMs }: TransferStats): string[] {
   if (predicted === undefined) return [];
   const against = (foreseen: number | null, came: number): string => foreseen === null ? 'nothing'
     : `${formatMillis(foreseen)} (${came >= foreseen ? '+' : ''}${
@@ -58,13 +58,13 @@ function predictionLine({ predicted, totalMs, downtimeMs }: TransferFigures): st
 }
 
 /** Where to see the run. */
-export interface MoveLinks {
+export interface MigrationLinks {
   readonly workflowId: string;
   readonly runId: string | null;
   readonly workflowUrl: string | null;
 }
 
-function figuresOf(outcome: MigrationOutcome): {
+function statsOf(outcome: MigrationOutcome): {
   fields: Record<string, unknown>; lines: string[];
 } {
   if (outcome.kind !== 'completed') return { fields: {}, lines: [] };
@@ -110,7 +110,7 @@ function figuresOf(outcome: MigrationOutcome): {
         `    ${partName(field).padEnd(widest)}  ${value.toFixed(2).padStart(9)} ms`),
       ...predictionLine(figures),
       ...(figures.postCopyFaults > 0 ? [`  post-copy  ${formatPostCopy(figures)}`] : []),
-      ...(exactness === undefined ? [] : [exactnessLine(exactness)]),
+      ...(exactness === undefined ? [] : [verificationLine(exactness)]),
       `  owner      ${outcome.source} → ${outcome.target}, epoch ${epochText(epochBefore)} → `
         + epochText(epochAfter),
     ],
@@ -142,8 +142,8 @@ function headline(outcome: MigrationOutcome): string[] {
 }
 
 /** Result of a move that ended; `downtimePartsMs` sums to `downtimeMs`. */
-export function moveResult(outcome: MigrationOutcome, links: MoveLinks): CommandResult {
-  const { fields, lines } = figuresOf(outcome);
+export function moveResult(outcome: MigrationOutcome, links: MigrationLinks): CommandResult {
+  const { fields, lines } = statsOf(outcome);
   const compensation = outcome.kind === 'cancelled' || outcome.kind === 'failed'
     ? outcome.compensationFailures : [];
   return {
@@ -159,7 +159,7 @@ export function moveResult(outcome: MigrationOutcome, links: MoveLinks): Command
     },
     lines: [
       ...headline(outcome), ...lines,
-      ...(outcome.torn === undefined ? [] : [`  ${tornSentence(outcome.torn)}`]),
+      ...(outcome.torn === undefined ? [] : [`  ${interruptionSentence(outcome.torn)}`]),
       ...compensation.map(({ code, detail }) => `  left behind: ${code}: ${detail}`),
       ...(links.workflowUrl === null ? [] : [`  ${links.workflowUrl}`]),
     ],

@@ -13,7 +13,7 @@ import { plainLineEveryMs, silenceSince } from './watch.ts';
 import type { WatchClock } from './watch.ts';
 
 /** A look costs two calls a running move. */
-const lookEveryMs = 1_000;
+const pollEveryMs = 1_000;
 
 const hasEnded = ({ state }: EvacuationRow): boolean =>
   state === 'moved' || state === 'left' || state === 'skipped';
@@ -110,7 +110,7 @@ export async function watchEvacuation({ workflows, host, sink, clock }: {
       } catch (error) {
         sinceMs = silenceSince({ error, sinceMs, clock });
       }
-      await clock.sleep(lookEveryMs);
+      await clock.sleep(pollEveryMs);
     }
   } finally {
     display.end();

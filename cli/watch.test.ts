@@ -4,7 +4,7 @@ import { defaultPolicy } from '../contracts/migration.ts';
 import type { MigrationOutcome, MigrationPhase, MigrationStatus } from '../contracts/migration.ts';
 import type { MigrationId } from '../contracts/identity.ts';
 import type { Workflows } from '../client/backend.ts';
-import { ProgressDisplay, watchMove } from './watch.ts';
+import { ProgressDisplay, watchMigration } from './watch.ts';
 
 const statusOf = (phase: MigrationPhase, percent: number) => ({ version: 1, phase, vm: 'db',
   source: 'h1', target: 'h2', engine: 'direct', percent, pointOfNoReturnPassed: false,
@@ -42,11 +42,11 @@ describe('ProgressDisplay', () => {
   });
 });
 
-describe('watchMove', () => {
+describe('watchMigration', () => {
   const away = Object.assign(new Error('14 UNAVAILABLE'), { code: 14 });
   const watch = (workflows: Partial<Workflows>) => {
     let nowMs = 0;
-    return watchMove({ workflows: workflows as Workflows, migration: 'migrate/db/r1' as MigrationId,
+    return watchMigration({ workflows: workflows as Workflows, migration: 'migrate/db/r1' as MigrationId,
       sink: { write: () => {}, columns: null },
       clock: { now: () => nowMs, sleep: async (ms) => { nowMs += ms; } } });
   };
@@ -55,7 +55,7 @@ describe('watchMove', () => {
   it('waits out a restart of Temporal', async () => {
     let asked = 0;
     expect(await watch({
-      viewMove: async () => { throw away; },
+      viewMigration: async () => { throw away; },
       outcomeOf: async () => {
         asked += 1;
         if (asked < 20) throw away;
@@ -64,13 +64,13 @@ describe('watchMove', () => {
     })).toBe(outcome);
   });
   it('gives up after two minutes of silence and says that the move goes on', async () => {
-    await expect(watch({ viewMove: async () => { throw away; },
+    await expect(watch({ viewMigration: async () => { throw away; },
       outcomeOf: async () => { throw away; } }))
       .rejects.toMatchObject({ code: 'temporal/unreachable', detail: /the move itself goes on/ });
   });
   it('ends at once when nobody knows the move', async () => {
     const unknown = Object.assign(new Error('no'), { name: 'WorkflowNotFoundError' });
-    await expect(watch({ viewMove: async () => { throw unknown; },
+    await expect(watch({ viewMigration: async () => { throw unknown; },
       outcomeOf: () => new Promise(() => {}) })).rejects.toBe(unknown);
   });
 });

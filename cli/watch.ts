@@ -6,16 +6,18 @@ import { CodedError } from '../contracts/failures.ts';
 import type { FailureCode } from '../contracts/failures.ts';
 import type { MigrationId } from '../contracts/identity.ts';
 import type { MigrationOutcome } from '../contracts/migration.ts';
-import type { MoveView, Workflows } from '../client/backend.ts';
+import type { MigrationView, Workflows } from '../client/backend.ts';
 import { failureOfError } from '../client/failure-of-error.ts';
 import type { TextSink } from './output.ts';
 import { printable } from './output.ts';
-import { adviceLines, outlookAdvice, type OutlookAdvice } from '../client/convergence-advice.ts';
+import {
+  adviceLines, convergenceAdvice, type ConvergenceAdvice,
+} from '../client/convergence-advice.ts';
 import { nextView, progressLine } from './progress.ts';
 import type { ProgressView } from './progress.ts';
 
 /** A person reads no faster; a query costs the worker a few milliseconds. */
-const lookEveryMs = 500;
+const pollEveryMs = 500;
 /** Plain lines: one at each change of phase, and one this often. */
 export const plainLineEveryMs = 5_000;
 /**
@@ -23,7 +25,7 @@ export const plainLineEveryMs = 5_000;
  */
 const silenceMsMax = 120_000;
 /** A guest has busy moments: what is seen this often in a row is told. */
-const adviseAfterLooks = 4;
+const adviseAfterPolls = 4;
 /** What nobody answering looks like from here. */
 const silentCodes: readonly FailureCode[] = [
   'temporal/unreachable', 'control/unreachable', 'host/unreachable', 'internal'];
@@ -55,10 +57,10 @@ export class ProgressDisplay {
   }
 
   /** Draws a move; `migration` is how advice names it. */
-  show(move: MoveView, migration: string): void {
+  show(move: MigrationView, migration: string): void {
     this.#shown = nextView(
       this.#shown, { status: move.status, heartbeat: null, check: move.check });
-    this.#advise(outlookAdvice({ migration, status: move.status }));
+    this.#advise(convergenceAdvice({ migration, status: move.status }));
     const line = printable(progressLine(this.#shown, this.#sink.columns));
     if (this.#sink.columns !== null) {
       this.#sink.write(`\r\u001b[2K${line}`);
@@ -73,9 +75,9 @@ export class ProgressDisplay {
   }
 
   /** Says once that the move will not end by itself, and again if it was expected to in between. */
-  #advise(advice: OutlookAdvice | null): void {
+  #advise(advice: ConvergenceAdvice | null): void {
     this.#badLooks = advice === null ? 0 : this.#badLooks + 1;
-    if (advice === null || this.#badLooks !== adviseAfterLooks) return;
+    if (advice === null || this.#badLooks !== adviseAfterPolls) return;
     this.end();
     for (const line of adviceLines(advice)) this.#sink.write(`${printable(line)}\n`);
   }
@@ -112,7 +114,7 @@ async function outcomeThroughSilence(
       // A long poll that stood for a while means that somebody was there in between.
       if (clock.now() - askedAtMs > silenceMsMax / 2) sinceMs = null;
       sinceMs = silenceSince({ error, sinceMs, clock });
-      await clock.sleep(lookEveryMs);
+      await clock.sleep(pollEveryMs);
     }
   }
 }
@@ -121,7 +123,7 @@ async function outcomeThroughSilence(
  * Watches until the outcome is there. Failures: migration/unknown, migration/cancelled (terminated
  * from outside), temporal/unreachable after two minutes of silence; the move goes on in any case.
  */
-export async function watchMove({ workflows, migration, sink, clock }: {
+export async function watchMigration({ workflows, migration, sink, clock }: {
   readonly workflows: Workflows; readonly migration: MigrationId; readonly sink: TextSink;
   readonly clock: WatchClock;
 }): Promise<MigrationOutcome> {
@@ -131,7 +133,7 @@ export async function watchMove({ workflows, migration, sink, clock }: {
   let sinceMs: number | null = null;
   try {
     for (;;) {
-      const seen = await Promise.race([ended, workflows.viewMove(migration).then(
+      const seen = await Promise.race([ended, workflows.viewMigration(migration).then(
         (view) => ({ view }), (failure: unknown) => ({ failure }))]);
       if ('outcome' in seen) return seen.outcome;
       if ('error' in seen) throw seen.error;
@@ -141,7 +143,7 @@ export async function watchMove({ workflows, migration, sink, clock }: {
       } else {
         sinceMs = silenceSince({ error: seen.failure, sinceMs, clock });
       }
-      await Promise.race([clock.sleep(lookEveryMs), ended]);
+      await Promise.race([clock.sleep(pollEveryMs), ended]);
     }
   } finally {
     display.end();

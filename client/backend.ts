@@ -5,14 +5,14 @@
 import type { EvacuateHostInput, EvacuationCommand, EvacuationStatus,
 } from '../contracts/evacuation.ts';
 import type { CheckProgress } from '../contracts/migration/verification.ts';
-import type { HearHostsInput, Hearsay } from '../contracts/gossip-view.ts';
+import type { GossipViewInput, GossipView } from '../contracts/gossip-view.ts';
 import type {
   FailoverHostInput, FailoverOutcome, FailoverSiteInput, FailoverStatus, OfHost, OfSite,
 } from '../contracts/host-failover.ts';
 import type { HostName, MigrationId, VmName } from '../contracts/identity.ts';
 import type { MigrateVmInput, MigrationOutcome, MigrationStatus, SessionCommand,
 } from '../contracts/migration.ts';
-import type { MovePlan, PlanMoveInput } from '../contracts/migration/plan.ts';
+import type { MigrationPlan, PlanMigrationInput } from '../contracts/migration/plan.ts';
 import type { LedgerKeeping } from '../contracts/ledger-group.ts';
 import type { Ledger } from '../contracts/ownership.ts';
 import type { ReprotectionOutcome, ReprotectVmInput } from '../contracts/sites/reprotection.ts';
@@ -36,7 +36,7 @@ export interface MigrationRow {
 }
 
 /** A move as it is now. */
-export interface MoveView {
+export interface MigrationView {
   /** Progress inside is that of the newest heartbeat. */
   readonly status: MigrationStatus;
   /** Of the newest heartbeat while the target compares its image. */
@@ -50,15 +50,15 @@ export interface MoveView {
 /** Temporal, as far as commands use it. */
 export interface Workflows {
   /** `target` is that of the run that the request stands for, null where it can't be told. */
-  startMove(input: MigrateVmInput): Promise<{
+  startMigration(input: MigrateVmInput): Promise<{
     readonly migration: MigrationId; readonly runId: string | null; readonly target: string | null;
   }>;
   /** What a move would be like; takes some seconds. */
-  planMove(input: PlanMoveInput): Promise<MovePlan>;
+  planMove(input: PlanMigrationInput): Promise<MigrationPlan>;
   /** What hosts have heard of each other; of those that answer in two seconds. */
-  hearHosts(input: HearHostsInput): Promise<readonly Hearsay[]>;
-  viewMove(migration: MigrationId): Promise<MoveView>;
-  commandMove(input: {
+  hearHosts(input: GossipViewInput): Promise<readonly GossipView[]>;
+  viewMigration(migration: MigrationId): Promise<MigrationView>;
+  commandMigration(input: {
     readonly migration: MigrationId; readonly command: SessionCommand;
   }): Promise<MigrationStatus>;
   /** Waits for the end. */
@@ -82,7 +82,7 @@ export interface Workflows {
   runFailback(input: FailbackSiteInput): Promise<FailbackOutcome>;
   /** Waits for the end, or for the time that the input gives it. */
   runReprotection(input: ReprotectVmInput): Promise<ReprotectionOutcome>;
-  listMoves(input: {
+  listMigrations(input: {
     readonly vm: VmName | null; readonly openOnly: boolean; readonly countMax: number;
   }): Promise<readonly MigrationRow[]>;
   runLifecycle(request: LifecycleRequest): Promise<{

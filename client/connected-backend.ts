@@ -38,7 +38,7 @@ const attribute = (attributes: Readonly<Record<string, unknown>>, name: string):
 };
 
 /** Visibility query for moves; names are checked before, so they hold no quote. */
-export const movesQuery = (
+export const migrationsQuery = (
   { vm, openOnly }: { readonly vm: string | null; readonly openOnly: boolean },
 ): string => [
   `WorkflowType = '${migrateVmType}'`,
@@ -47,11 +47,11 @@ export const movesQuery = (
   openOnly ? "ExecutionStatus = 'Running'" : "ExecutionStatus != 'ContinuedAsNew'",
 ].join(' AND ');
 
-async function listMoves(
-  client: Client, { vm, openOnly, countMax }: Parameters<Workflows['listMoves']>[0],
+async function listMigrations(
+  client: Client, { vm, openOnly, countMax }: Parameters<Workflows['listMigrations']>[0],
 ): Promise<readonly MigrationRow[]> {
   const rows: MigrationRow[] = [];
-  const query = movesQuery({ vm, openOnly });
+  const query = migrationsQuery({ vm, openOnly });
   for await (const one of client.workflow.list({ query, pageSize: Math.min(countMax, 200) })) {
     const of = (name: string): string => attribute(one.searchAttributes ?? {}, name);
     const running = one.status.name === 'RUNNING';
@@ -87,7 +87,7 @@ async function ofWorker<T>(
 function workflowsOf(client: Client, config: OperatorConfig): Workflows {
   const { uiUrl, namespace } = config.temporal;
   return {
-    startMove: async (input) => {
+    startMigration: async (input) => {
       const { handle, migration } = await startMigration(client, input);
       const { runId, searchAttributes } = await handle.describe();
       const target = attribute(searchAttributes ?? {}, migrationSearchAttributes.target);
@@ -95,9 +95,9 @@ function workflowsOf(client: Client, config: OperatorConfig): Workflows {
     },
     planMove: (input) => planMigration(client, input),
     hearHosts: (input) => hearHosts(client, input),
-    viewMove: (migration) => ofWorker({ client, migration,
+    viewMigration: (migration) => ofWorker({ client, migration,
       ask: () => viewMigration(client, migration) }),
-    commandMove: ({ migration, command }) => ofWorker({ client, migration,
+    commandMigration: ({ migration, command }) => ofWorker({ client, migration,
       ask: () => commandMigration(client, migration, command) }),
     startEvacuation: async (input) => {
       const { handle, joined } = await startEvacuation(client, input);
@@ -113,7 +113,7 @@ function workflowsOf(client: Client, config: OperatorConfig): Workflows {
     runFailback: (input) => runFailback(client, input),
     runReprotection: (input) => runReprotection(client, input),
     outcomeOf: (migration) => migrationOutcome(client, migration),
-    listMoves: (input) => listMoves(client, input),
+    listMigrations: (input) => listMigrations(client, input),
     runLifecycle: (request) => runLifecycle(client, request),
     workflowUrl: ({ workflowId, runId }) =>
       uiUrl === null ? null : workflowUrl({ uiUrl, namespace, workflowId, runId }),

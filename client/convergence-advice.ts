@@ -12,7 +12,7 @@ const budgetMargin = 1.25;
 const downtimeBudgetMsMax = 60_000;
 
 /** Why it will not end, and what would help, the least intrusive first. */
-export interface OutlookAdvice {
+export interface ConvergenceAdvice {
   readonly reason: string;
   readonly remedies: readonly { readonly command: string; readonly effect: string }[];
 }
@@ -20,9 +20,9 @@ export interface OutlookAdvice {
 const rate = (value: number): string => `${formatBytes(Math.max(0, Math.round(value)))}/s`;
 
 /** Null while the move is expected to end. `migration` is how the commands name it. */
-export function outlookAdvice(
+export function convergenceAdvice(
   { migration, status }: { readonly migration: string; readonly status: MigrationStatus },
-): OutlookAdvice | null {
+): ConvergenceAdvice | null {
   const { progress, policy, vm, target } = status;
   const copying = status.phase === 'copy-disk' || status.phase === 'copy-memory';
   if (progress === null || !copying || status.outcome !== null) return null;
@@ -70,5 +70,5 @@ export function outlookAdvice(
 }
 
 /** The advice as lines for people. */
-export const adviceLines = ({ reason, remedies }: OutlookAdvice): string[] => [
+export const adviceLines = ({ reason, remedies }: ConvergenceAdvice): string[] => [
   reason, ...remedies.map(({ command, effect }) => `  ${command}  (${effect})`)];

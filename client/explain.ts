@@ -8,10 +8,10 @@ import type { OwnerProof } from '../contracts/ledger-group.ts';
 import { timing } from '../contracts/limits.ts';
 import type { HostView, MigrationEnd, VmEntry } from '../contracts/ownership.ts';
 import { outlivesItsHost } from '../contracts/runner.ts';
-import { tornSentence } from '../contracts/migration/interrupted-switchover.ts';
+import { interruptionSentence } from '../contracts/migration/interrupted-switchover.ts';
 import { formatMillis } from '../contracts/units.ts';
-import type { MoveView } from './backend.ts';
-import { outlookAdvice } from './convergence-advice.ts';
+import type { MigrationView } from './backend.ts';
+import { convergenceAdvice } from './convergence-advice.ts';
 
 /** One answer; `waitsFor` null means that nothing is waited for. */
 export interface Explanation {
@@ -175,7 +175,7 @@ export function explainEntry(entry: VmEntry, silence: Silence | null = null): Ex
 /** Adds what the running workflow knows to what the ledger says. */
 export function explainMove(
   { migration, view, entry, end, silent, silence = null }: {
-    readonly migration: string; readonly view: MoveView | null; readonly entry: VmEntry | null;
+    readonly migration: string; readonly view: MigrationView | null; readonly entry: VmEntry | null;
     readonly end: MigrationEnd | null;
     /** Somebody who was asked did not answer: what is missing may be there. */
     readonly silent: boolean;
@@ -197,7 +197,7 @@ export function explainMove(
   const because = [
     ...ledger,
     ...(silence === null ? [] : [sayingOf(silence)]),
-    ...(status.torn === undefined ? [] : [tornSentence(status.torn)]),
+    ...(status.torn === undefined ? [] : [interruptionSentence(status.torn)]),
     ...(attempt > 1 ? [`the step is in attempt ${attempt}`] : []),
     ...(lastFailure === null ? [] : [`last failure: ${lastFailure}`]),
     ...(status.progress?.paused === true ? ['the copy is paused'] : []),
@@ -221,7 +221,7 @@ export function explainMove(
     });
   }
   const paused = status.progress?.paused === true;
-  const advice = outlookAdvice({ migration, status });
+  const advice = convergenceAdvice({ migration, status });
   const [first] = advice?.remedies ?? [];
   return {
     state: `${vm} is being moved from ${status.source ?? '?'} to ${status.target}: `

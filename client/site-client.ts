@@ -7,7 +7,7 @@ import { CodedError } from '../contracts/failures.ts';
 import type { SiteName } from '../contracts/identity.ts';
 import type { SiteGroupView } from '../contracts/sites/group.ts';
 import type {
-  SiteEvent, SiteHandOver, SiteLapse, SiteOutcome, SiteVerdict,
+  SiteEvent, SiteSwitchover, SiteLapse, SiteOutcome, SiteVerdict,
 } from '../contracts/sites/ownership.ts';
 import { FrameDecoder, encodeFrame } from '../lib/rpc/frames.ts';
 import { errorOf } from '../lib/rpc/ledger-wire.ts';
@@ -38,7 +38,7 @@ export interface SiteClient {
    */
   ask(event: SiteEvent): Promise<{ readonly verdict: SiteVerdict; readonly outcome: SiteOutcome }>;
   /** This site's word that a VM of its own stands for another site: the evidence for a commit. */
-  quiesced(handOver: SiteHandOver): Promise<string>;
+  quiesced(handOver: SiteSwitchover): Promise<string>;
   /** The evidence for a failover of VMs of that site; null while its lease may last. */
   lapse(site: SiteName): Promise<SiteLapse | null>;
   /** The group as this site sees it. */

@@ -4,7 +4,7 @@ import type { MigrationId } from './identity.ts';
 import type { MigrationStatus } from './migration.ts';
 
 /** A running move as it is now. */
-export type RunningMoves = ReadonlyMap<MigrationId, MigrationStatus>;
+export type RunningMigrations = ReadonlyMap<MigrationId, MigrationStatus>;
 export interface EvacuationProgress {
   /** Of memory and disks of all VMs; 100 once none is left to be moved. */
   readonly percent: number;
@@ -14,17 +14,19 @@ export interface EvacuationProgress {
 }
 
 const sizeOf = ({ memoryBytes, diskBytes }: EvacuationRow): number => memoryBytes + diskBytes;
-const moveOf = (row: EvacuationRow, moves: RunningMoves): MigrationStatus | null =>
+const moveOf = (row: EvacuationRow, moves: RunningMigrations): MigrationStatus | null =>
   row.state === 'moving' && row.migration !== null ? moves.get(row.migration) ?? null : null;
 
 /** Part of a VM's way that lies behind it, 0 to 1. What is skipped is not waited for any more. */
-function partDone(row: EvacuationRow, moves: RunningMoves): number {
+function partDone(row: EvacuationRow, moves: RunningMigrations): number {
   if (row.state === 'waiting' || row.state === 'busy') return 0;
   return row.state === 'moving' ? (moveOf(row, moves)?.percent ?? 0) / 100 : 1;
 }
 
 /** ms a byte took in the moves that have ended, by the moves under way where none has; or null. */
-function pace(rows: readonly EvacuationRow[], moves: RunningMoves, nowMs: number): number | null {
+function pace(
+  rows: readonly EvacuationRow[], moves: RunningMigrations, nowMs: number,
+): number | null {
   const seen = rows.flatMap((row) => {
     if (row.startedAtMs === null) return [];
     if (row.state === 'moved' && row.endedAtMs !== null) {
@@ -41,7 +43,7 @@ function pace(rows: readonly EvacuationRow[], moves: RunningMoves, nowMs: number
 }
 
 /** Waiting VMs go to whichever of the lanes of moves is free first, as the evacuation does it. */
-function etaOf(status: EvacuationStatus, moves: RunningMoves, nowMs: number): number | null {
+function etaOf(status: EvacuationStatus, moves: RunningMigrations, nowMs: number): number | null {
   const { rows, policy, paused, opensAtMs } = status;
   const open = rows.filter(({ state }) =>
     state === 'waiting' || state === 'moving' || state === 'busy');
@@ -62,7 +64,7 @@ function etaOf(status: EvacuationStatus, moves: RunningMoves, nowMs: number): nu
 
 /** The whole, from the evacuation's status and the status of each of its running moves. */
 export function evacuationProgress(
-  status: EvacuationStatus, moves: RunningMoves, nowMs: number,
+  status: EvacuationStatus, moves: RunningMigrations, nowMs: number,
 ): EvacuationProgress {
   const { rows } = status;
   const counts = { waiting: 0, moving: 0, busy: 0, moved: 0, left: 0, skipped: 0 };

@@ -3,7 +3,7 @@ import type { FailureReport } from './failures.ts';
 import type { HostName, MigrationId, RequestId, VmName } from './identity.ts';
 import { limits } from './limits.ts';
 import { defaultPolicy } from './migration.ts';
-import type { MigrationPolicy, MoveSize, SessionCommand } from './migration.ts';
+import type { MigrationPolicy, MigrationSize, SessionCommand } from './migration.ts';
 import type { PlacementHost, PlacementRefusal, PlacementVm } from './placement.ts';
 
 // ---- 1. names -------------------------------------------------------------------------------
@@ -12,7 +12,7 @@ export const evacuateHostType = 'evacuateHost';
 
 // ---- 2. input and outcome -------------------------------------------------------------------
 /** Daily time in which moves may begin; those that run go on. Minutes of the day, UTC. */
-export interface MoveWindow {
+export interface MigrationWindow {
   readonly fromMinute: number;
   /** Not in it any more; smaller than `fromMinute` where the window goes over midnight. */
   readonly untilMinute: number;
@@ -31,7 +31,7 @@ export interface EvacuationPolicy {
   readonly order: EvacuationOrder;
   /** Before all others, in this order. */
   readonly first: readonly VmName[];
-  readonly window: MoveWindow | null;
+  readonly window: MigrationWindow | null;
   /** Of each move; its bandwidth is the part above. */
   readonly move: MigrationPolicy;
   /** A run with more events hands over to a new one; a move costs about 12. */
@@ -79,7 +79,7 @@ export interface EvacuationOutcome {
  * `busy`: another request moves it. `left`: it went without our doing (other request, deleted).
  */
 export type EvacuationVmState = 'waiting' | 'moving' | 'busy' | 'moved' | 'left' | 'skipped';
-export interface EvacuationRow extends MoveSize {
+export interface EvacuationRow extends MigrationSize {
   readonly vm: VmName;
   readonly state: EvacuationVmState;
   readonly target: HostName | null;
@@ -149,13 +149,13 @@ export type EvacuationCommand =
 
 // ---- 5. activities --------------------------------------------------------------------------
 /** A VM of the host as the ledger has it. */
-export interface SurveyedVm extends PlacementVm {
+export interface InventoryVm extends PlacementVm {
   readonly desired: 'running' | 'stopped';
   /** An open migration, whoever asked for it; null when none. */
   readonly migration: MigrationId | null;
 }
-export interface HostSurvey {
-  readonly vms: readonly SurveyedVm[];
+export interface HostInventory {
+  readonly vms: readonly InventoryVm[];
   readonly hosts: readonly PlacementHost[];
 }
 
@@ -164,9 +164,9 @@ export interface EvacuationActivities {
   /** Ledger event CordonHost. Idempotent. Failures: host/unknown, ownership/*. */
   cordonHost(input: { readonly host: HostName }): Promise<void>;
   /** Reads the ledger. Failures: host/unknown, ownership/unreachable. */
-  surveyHost(input: { readonly host: HostName }): Promise<HostSurvey>;
+  surveyHost(input: { readonly host: HostName }): Promise<HostInventory>;
   /** Gives a command to a move as a client would; answers false where the move refused it. */
-  commandMove(input: {
+  commandMigration(input: {
     readonly migration: MigrationId; readonly command: SessionCommand;
   }): Promise<boolean>;
 }

@@ -1,6 +1,6 @@
 /** The contract of the workflow `hearHosts`, in five blocks: what hosts hear of each other. */
 import { gossipFeature } from './host-capacity.ts';
-import type { HeardHost, HeardRoom } from './host-capacity.ts';
+import type { GossipedHost, GossipedCapacity } from './host-capacity.ts';
 import type { HostName, RequestId } from './identity.ts';
 import { timing } from './limits.ts';
 import type { HostView } from './ownership.ts';
@@ -10,16 +10,16 @@ import type { HostView } from './ownership.ts';
 export const hearHostsType = 'hearHosts';
 
 // ---- 2. input and outcome -------------------------------------------------------------------
-export interface HearHostsInput {
+export interface GossipViewInput {
   readonly version: 1;
   readonly request: RequestId;
   /** Who is asked; a few will do, for all hear of all. */
   readonly hosts: readonly HostName[];
 }
 /** What one of them answered. */
-export interface Hearsay {
+export interface GossipView {
   readonly by: HostName;
-  readonly heard: readonly HeardHost[];
+  readonly heard: readonly GossipedHost[];
 }
 
 /** Two that are cut off from each other still leave one that hears both. */
@@ -31,15 +31,15 @@ export const whomToAsk = (hosts: readonly HostView[]): readonly HostName[] => ho
     facts.features.includes(gossipFeature) && silentForMs <= timing.hostSilentMsMax)
   .slice(0, askedMax).map(({ facts }) => facts.name as HostName);
 
-export interface HostNews {
+export interface HostStatus {
   /** Nobody who was asked hears that the host is there. */
   readonly suspected: boolean;
   /** The newest that it has said of itself; null for nothing. */
-  readonly room: HeardRoom | null;
+  readonly room: GossipedCapacity | null;
 }
 
 /** What is known of one host; null where nobody speaks of it. */
-export function newsOf(hearsay: readonly Hearsay[], host: string): HostNews | null {
+export function hostStatusOf(hearsay: readonly GossipView[], host: string): HostStatus | null {
   const heard = hearsay.flatMap((one) => one.heard.filter((other) => other.host === host));
   if (heard.length === 0) return null;
   const rooms = heard.flatMap(({ room }) => room ?? []).toSorted((a, b) => a.ageMs - b.ageMs);
@@ -54,7 +54,7 @@ export function newsOf(hearsay: readonly Hearsay[], host: string): HostNews | nu
 
 // ---- 5. activities --------------------------------------------------------------------------
 /** On a host's own queue. */
-export interface HearsayActivities {
+export interface GossipViewActivities {
   /** Changes nothing; empty at a host that takes no part in the gossip. */
-  tellHeardHosts(): Promise<readonly HeardHost[]>;
+  tellHeardHosts(): Promise<readonly GossipedHost[]>;
 }

@@ -7,7 +7,7 @@ import type { HostName } from './identity.ts';
 /** What a host that takes part names among its features. */
 export const gossipFeature = 'gossip';
 
-export interface HostRoom {
+export interface HostCapacity {
   /** For guests, as measured: what a VM that comes would find. */
   readonly memoryFreeBytes: number;
   readonly coreCount: number;
@@ -15,26 +15,26 @@ export interface HostRoom {
   readonly load: number;
 }
 
-export interface HeardRoom extends HostRoom {
+export interface GossipedCapacity extends HostCapacity {
   /** Since the host said so, by its clock. */
   readonly ageMs: number;
 }
 
 /** Who is there says so every second, and all have heard it by then. */
-export const newsAgeMsMax = 30_000;
+export const statusAgeMsMax = 30_000;
 
 /** What one host has heard of another. */
-export interface HeardHost {
+export interface GossipedHost {
   readonly host: HostName;
   /** False: it has not answered anybody for seconds. */
   readonly isUp: boolean;
   /** Null for nothing. */
-  readonly room: HeardRoom | null;
+  readonly room: GossipedCapacity | null;
 }
 
 /**
  * Probes may take a host that is gone to be there, where many datagrams are lost: its own words,
  * which nobody can say again with another time, tell how long ago it was.
  */
-export const heardHost = ({ host, isUp, room }: HeardHost): HeardHost =>
-  ({ host, room, isUp: isUp && (room === null || room.ageMs <= newsAgeMsMax) });
+export const gossipedHost = ({ host, isUp, room }: GossipedHost): GossipedHost =>
+  ({ host, room, isUp: isUp && (room === null || room.ageMs <= statusAgeMsMax) });

@@ -1,19 +1,23 @@
 /** The contract of the workflow family `migrateVm`, in five blocks. */
-import type { CarriageReport } from './migration/transfer-report.ts';
+import type { TransferReport } from './migration/transfer-report.ts';
 import type { Engine } from './migration/engine.ts';
-import { defaultExactness } from './migration/verification.ts';
-import type { DamageChoice, ExactnessMode, ExactnessReport } from './migration/verification.ts';
+import { defaultVerification } from './migration/verification.ts';
+import type {
+  DamageChoice, VerificationMode, VerificationReport,
+} from './migration/verification.ts';
 import type { FailureReport } from './failures.ts';
-import type { FarTarget } from './migration/remote-target.ts';
+import type { RemoteTarget } from './migration/remote-target.ts';
 import type { HostName, Incarnation, MigrationId, RequestId, VmName } from './identity.ts';
 import type { TransferRecord } from './ownership.ts';
 import type { PathPolicy } from './migration/path-mode.ts';
-import type { PostCopyFigures, PostCopyStalls } from './migration/post-copy.ts';
-import type { MoveOutlook, MovePrediction } from './migration/prediction.ts';
+import type { PostCopyStats, PostCopyStalls } from './migration/post-copy.ts';
+import type { MigrationForecast, MigrationPrediction } from './migration/prediction.ts';
 import type { RunningVm, VmRunState } from './runner.ts';
-import type { CarriedMove, TornHandOvers } from './migration/interrupted-switchover.ts';
+import type {
+  CarriedMigration, InterruptedSwitchovers,
+} from './migration/interrupted-switchover.ts';
 import type { TargetEndpoint, Transport } from './migration/transport.ts';
-import type { OpenMigration, VmWhereabouts } from './migration/vm-location.ts';
+import type { OpenMigration, VmLocation } from './migration/vm-location.ts';
 
 // ---- 1. names -------------------------------------------------------------------------------
 // Workflow id: identity.migrationId(vm, request); inverse: identity.parseMigrationId.
@@ -33,7 +37,7 @@ export interface MigrationPolicy extends PathPolicy {
   /** Streams that memory is spread over; where one connection each won't do they take more. */
   readonly laneCount: number;
   /** Absent in what older clients ask: the default. */
-  readonly exactness?: ExactnessMode;
+  readonly exactness?: VerificationMode;
   /** Absent: TCP, unless only QUIC gets through or that is measured to be faster. */
   readonly transport?: Transport;
   /** Absent: the direct one where it can move the VM, else the stream engine. */
@@ -49,7 +53,7 @@ export const defaultPolicy: MigrationPolicy = {
   postCopy: 'never',
   deadlineMs: 6 * 3600_000,
   laneCount: 2,
-  exactness: defaultExactness,
+  exactness: defaultVerification,
 };
 
 export interface MigrateVmInput {
@@ -59,9 +63,9 @@ export interface MigrateVmInput {
   readonly request: RequestId;
   readonly policy: MigrationPolicy;
   /** Of a target at another site. */
-  readonly far?: FarTarget;
+  readonly far?: RemoteTarget;
   /** Set by the workflow where it goes on as a new run; `policy` is then what is left of it. */
-  readonly carried?: CarriedMove;
+  readonly carried?: CarriedMigration;
 }
 
 /**
@@ -102,7 +106,7 @@ export interface TotalParts {
 }
 
 /** Figures of a finished or running transfer. Bytes are counted at the socket. */
-export interface TransferFigures extends CarriageReport, PostCopyFigures {
+export interface TransferStats extends TransferReport, PostCopyStats {
   /** The source session's start until the hand-over is closed; pages of a post-copy come later. */
   readonly totalMs: number;
   /** They sum to `totalMs`; null where the session could not be asked. */
@@ -121,11 +125,11 @@ export interface TransferFigures extends CarriageReport, PostCopyFigures {
   readonly throttlePercent?: number;
   readonly convergence: string;
   /** As it was foreseen at the start; absent in what older runners report. */
-  readonly predicted?: MovePrediction;
+  readonly predicted?: MigrationPrediction;
 }
 
 /** Counters of the source once every page is at the target: post-copy goes on after the start. */
-export type LateFigures = Pick<TransferFigures, 'bytesOnWire' | 'memoryBytesSent'>;
+export type LateStats = Pick<TransferStats, 'bytesOnWire' | 'memoryBytesSent'>;
 
 interface OutcomeCommon {
   readonly version: 1;
@@ -135,17 +139,17 @@ interface OutcomeCommon {
   readonly source: HostName | null;
   readonly target: HostName;
   /** Absent where no hand-over was torn. */
-  readonly torn?: TornHandOvers | undefined;
+  readonly torn?: InterruptedSwitchovers | undefined;
 }
 export interface MigrationCompleted extends OutcomeCommon {
   readonly kind: 'completed';
   readonly source: HostName;
-  readonly figures: TransferFigures;
+  readonly figures: TransferStats;
   readonly digest: string;
   readonly epochBefore: number;
   readonly epochAfter: number;
   /** Absent in what older workers answered. */
-  readonly exactness?: ExactnessReport;
+  readonly exactness?: VerificationReport;
   /** What went wrong after the VM was safe at the target (e.g. the source could not be cleaned). */
   readonly warnings: readonly FailureReport[];
 }
@@ -156,8 +160,8 @@ export interface MigrationCompleted extends OutcomeCommon {
 export interface MigrationDamaged extends OutcomeCommon {
   readonly kind: 'damaged';
   readonly source: HostName;
-  readonly figures: TransferFigures;
-  readonly exactness: ExactnessReport;
+  readonly figures: TransferStats;
+  readonly exactness: VerificationReport;
 }
 export interface MigrationCancelled extends OutcomeCommon {
   readonly kind: 'cancelled';
@@ -180,7 +184,7 @@ export type MigrationPhase =
   | 'post-copy' | 'verify' | 'settle' | 'release' | 'compensating' | 'done';
 
 /** What a session in the source's runner reports; also each heartbeat's detail. */
-export interface SessionProgress extends CarriageReport {
+export interface SessionProgress extends TransferReport {
   readonly version: 1;
   readonly phase: 'connecting' | 'disk' | 'memory' | 'switchover' | 'post-copy' | 'ended';
   readonly paused: boolean;
@@ -197,7 +201,7 @@ export interface SessionProgress extends CarriageReport {
   /** Until the move's outcome; null while there is no honest estimate. */
   readonly etaMs: number | null;
   /** Absent in what older runners report. */
-  readonly outlook?: MoveOutlook;
+  readonly outlook?: MigrationForecast;
   /** Of the switchover that is foreseen; the least that would be needed where none is. */
   readonly estimatedDowntimeMs: number | null;
   readonly convergence: string;
@@ -206,7 +210,7 @@ export interface SessionProgress extends CarriageReport {
   readonly mirrorMode: 'none' | 'background' | 'write-blocking';
 }
 /** Sizes that the move has to carry; the disk's part of the percent is its part of the bytes. */
-export interface MoveSize { readonly memoryBytes: number; readonly diskBytes: number }
+export interface MigrationSize { readonly memoryBytes: number; readonly diskBytes: number }
 export interface MigrationStatus {
   readonly version: 1;
   readonly phase: MigrationPhase;
@@ -219,10 +223,10 @@ export interface MigrationStatus {
   readonly pointOfNoReturnPassed: boolean;
   readonly policy: MigrationPolicy;
   /** Null until the source was asked. */
-  readonly size: MoveSize | null;
+  readonly size: MigrationSize | null;
   readonly progress: SessionProgress | null;
   /** As in the outcome. */
-  readonly torn?: TornHandOvers | undefined;
+  readonly torn?: InterruptedSwitchovers | undefined;
   /** Who is waited for and since when, for `novacron why`. */
   readonly waitingFor: { readonly what: string; readonly sinceMs: number } | null;
   readonly outcome: MigrationOutcome | null;
@@ -265,13 +269,13 @@ export interface StepInput {
   readonly target: HostName;
   readonly epoch: number;
   /** The source's queue has the steps of such a target, too. */
-  readonly far?: FarTarget;
+  readonly far?: RemoteTarget;
 }
 /** How the session ended. `handed-over`: Started is in the ledger and the target runs. */
 export type SessionOutcome =
   | {
       readonly kind: 'handed-over';
-      readonly figures: TransferFigures;
+      readonly figures: TransferStats;
       readonly record: TransferRecord;
       readonly targetIncarnation: Incarnation;
     }
@@ -285,8 +289,8 @@ export interface ControlActivities {
     readonly vm: VmName;
     readonly target: HostName;
     readonly migration: MigrationId;
-    readonly far?: FarTarget;
-  }): Promise<VmWhereabouts>;
+    readonly far?: RemoteTarget;
+  }): Promise<VmLocation>;
   /** The open migration of a VM, null when there is none. Failure: ownership/unreachable. */
   readOpenMigration(input: { readonly vm: VmName }): Promise<OpenMigration | null>;
   /** Every open migration that the ledger knows, for the sweep. */
@@ -372,7 +376,7 @@ export interface HostActivities {
   verifyTarget(input: StepInput): Promise<{
     readonly digest: string;
     /** Absent in what older runners answer. */
-    readonly exactness?: ExactnessReport; readonly stalls?: PostCopyStalls | null;
+    readonly exactness?: VerificationReport; readonly stalls?: PostCopyStalls | null;
     readonly since?: SinceStart;
   }>;
   /**
@@ -381,7 +385,7 @@ export interface HostActivities {
    */
   resolveDamage(input: StepInput & { readonly choice: DamageChoice }): Promise<RunningAgain>;
   /** Source, only after the ledger says Owned by another: image, disk, tap, directory go. */
-  releaseSource(input: StepInput): Promise<LateFigures | null>;
+  releaseSource(input: StepInput): Promise<LateStats | null>;
   /** Source, compensation: session ends, VM resumes if the ledger says aborted. */
   abortSource(input: StepInput): Promise<void>;
   /**

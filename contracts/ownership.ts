@@ -2,7 +2,7 @@
  * Ownership of VMs: the ledger's entry, the events that change it, and the records that hosts sign.
  * The rules are those of docs/ownership.md (model-checked); this file only gives them names.
  */
-import type { FarTarget } from './migration/remote-target.ts';
+import type { RemoteTarget } from './migration/remote-target.ts';
 import type {
   HostName, Identity, Incarnation, MigrationId, SiteVm, VmName,
 } from './identity.ts';
@@ -55,7 +55,7 @@ export interface VmEntry {
   readonly migration: MigrationId | null;
   readonly target: HostName | null;
   /** Where that is, if it is a host of another site. */
-  readonly far?: FarTarget | undefined;
+  readonly far?: RemoteTarget | undefined;
   /** Its host has asked for it back; only the group of sites can say whether it is too late. */
   readonly isRecalled?: true | undefined;
   /** Of a VM that is complete here and that the group of sites has not given to this one yet. */
@@ -129,7 +129,7 @@ export type LedgerEvent =
       readonly target: HostName;
       readonly postCopyAllowed: boolean;
       readonly commitDelegated: boolean;
-      readonly far?: FarTarget;
+      readonly far?: RemoteTarget;
       /** Of a VM that comes from another site: its epoch in the group of sites. */
       readonly siteEpoch?: number;
     } & OfMigration)

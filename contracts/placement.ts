@@ -4,9 +4,9 @@
  * the last word. Used by the evacuation of a host and by `novacron rebalance --plan`.
  */
 import type { FailureCode } from './failures.ts';
-import { newsOf } from './gossip-view.ts';
-import type { Hearsay } from './gossip-view.ts';
-import { newsAgeMsMax } from './host-capacity.ts';
+import { hostStatusOf } from './gossip-view.ts';
+import type { GossipView } from './gossip-view.ts';
+import { statusAgeMsMax } from './host-capacity.ts';
 import { localDisks } from './runner.ts';
 import type { HostName, VmName } from './identity.ts';
 import { limits, timing } from './limits.ts';
@@ -54,13 +54,13 @@ export interface PlacementRefusal {
   readonly code: FailureCode;
   readonly detail: string;
 }
-export interface PlannedMove {
+export interface PlannedMigration {
   readonly vm: VmName;
   readonly source: HostName;
   readonly target: HostName;
 }
 export interface Placement {
-  readonly moves: readonly PlannedMove[];
+  readonly moves: readonly PlannedMigration[];
   /** VMs that no host takes now, each host with its first reason. */
   readonly unplaced: readonly {
     readonly vm: VmName; readonly refusals: readonly PlacementRefusal[];
@@ -88,7 +88,7 @@ export const placementVm = (entry: VmEntry): PlacementVm => ({
  * less free memory, something else has taken it.
  */
 export function placementHosts(
-  hosts: readonly HostView[], entries: readonly VmEntry[], hearsay: readonly Hearsay[] = [],
+  hosts: readonly HostView[], entries: readonly VmEntry[], hearsay: readonly GossipView[] = [],
 ): PlacementHost[] {
   return hosts.map(({ facts, cordoned, silentForMs, changedAtMs }) => {
     const comes = (entry: VmEntry): boolean =>
@@ -99,8 +99,8 @@ export function placementHosts(
       .reduce((sum, { spec }) => sum + memoryNeed(spec), 0);
     const addedBytes = there.filter((entry) => comes(entry) || entry.changedAtMs > changedAtMs)
       .reduce((sum, entry) => sum + diskBytesOf(entry), 0);
-    const { suspected = false, room = null } = newsOf(hearsay, facts.name) ?? {};
-    const heardFreeBytes = room !== null && room.ageMs <= newsAgeMsMax
+    const { suspected = false, room = null } = hostStatusOf(hearsay, facts.name) ?? {};
+    const heardFreeBytes = room !== null && room.ageMs <= statusAgeMsMax
       ? room.memoryFreeBytes : Infinity;
     const memoryBytes = Math.floor(facts.memoryBytes * (1 - hostMemoryReserve));
     return {
@@ -190,7 +190,7 @@ export function placeVms(wish: {
 }): Placement {
   const { vms, hosts, targets, excluded = () => [] } = wish;
   const left = new Map(hosts.map((host) => [host.host, host]));
-  const moves: PlannedMove[] = [];
+  const moves: PlannedMigration[] = [];
   const unplaced: Placement['unplaced'][number][] = [];
   for (const vm of vms) {
     const wanted = [...left.values()].filter(({ host }) =>
@@ -218,16 +218,16 @@ export function imbalanceOf(hosts: readonly PlacementHost[]): number {
 
 /** What a rebalancing would do. */
 export interface RebalancePlan {
-  readonly moves: readonly PlannedMove[];
+  readonly moves: readonly PlannedMigration[];
   /** See `imbalanceOf`; over hosts that take VMs. */
   readonly imbalanceBefore: number;
   readonly imbalanceAfter: number;
 }
 
 /** The move off one of the fullest hosts that evens out the most; null when none is worth it. */
-function bestMove(
+function bestMigration(
   hosts: ReadonlyMap<HostName, PlacementHost>, vms: readonly PlacementVm[],
-): PlannedMove | null {
+): PlannedMigration | null {
   const sorted = [...hosts.values()].toSorted((a, b) =>
     freePart(a) - freePart(b) || (a.host < b.host ? -1 : 1));
   for (const [index, fullest] of sorted.entries()) {
@@ -262,9 +262,9 @@ export function planRebalance(wish: {
     !cordoned && !silent && !suspected);
   const hosts = new Map(open.map((host) => [host.host, host]));
   let vms = wish.vms.filter(({ host }) => hosts.has(host));
-  const moves: PlannedMove[] = [];
+  const moves: PlannedMigration[] = [];
   while (moves.length < wish.moveCountMax) {
-    const move = bestMove(hosts, vms);
+    const move = bestMigration(hosts, vms);
     const vm = vms.find((one) => one.vm === move?.vm);
     const [source, target] = [hosts.get(move?.source as HostName),
       hosts.get(move?.target as HostName)];

@@ -19,7 +19,7 @@ import type { RevocationList } from '../lib/pki/revocation.ts';
 import { connectTemporal, temporalTarget } from '../client/temporal/connection.ts';
 import type { HostConfig } from '../runners/config.ts';
 import { freePort } from '../runners/free-port.ts';
-import { loopback, openDoors } from './port-forwards.ts';
+import { loopback, openPortForwards } from './port-forwards.ts';
 import type { Endpoint } from './port-forwards.ts';
 import { cacheDirectory, projectRoot } from './guest-image.ts';
 import type { QemuProgram } from './guest-image.ts';
@@ -283,7 +283,7 @@ export async function composeLab(options: ComposeOptions): Promise<LabServices> 
   ]);
   onStep('Temporal');
   const { others, ...firstLedger } = ledgerPlaces(lab.plan, ledgerCount);
-  const ports = await openDoors(lab, [
+  const ports = await openPortForwards(lab, [
     firstLedger, temporal.behindDoor,
     ...(temporal.ui === null ? [] : [temporal.ui, {
       address: loopback, port: labPorts.codec, outsidePort: codecPort,

@@ -19,7 +19,7 @@ interface Service extends Endpoint {
 }
 
 /** Opens the doors; answers the ports on this machine's loopback in the order of `services`. */
-export async function openDoors(
+export async function openPortForwards(
   lab: Lab, services: readonly Service[],
 ): Promise<number[]> {
   const ports: number[] = [];

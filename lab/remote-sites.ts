@@ -73,18 +73,18 @@ async function startVolumes(middle: Lab, volumes: readonly LabVolume[]): Promise
     volumes, tls: { certPath, keyPath, caPath }, revokedPath: join(dir, 'revoked.json') });
 }
 
-export class FarSites {
+export class RemoteSites {
   readonly middle: Lab;
   readonly large: readonly [LargeSite, LargeSite];
   private readonly voices: SiteProcesses;
 
-  private constructor(fields: Pick<FarSites, 'middle' | 'large'>, voices: SiteProcesses) {
+  private constructor(fields: Pick<RemoteSites, 'middle' | 'large'>, voices: SiteProcesses) {
     this.middle = fields.middle;
     this.large = fields.large;
     this.voices = voices;
   }
 
-  static async raise(options: FarSitesOptions): Promise<FarSites> {
+  static async raise(options: FarSitesOptions): Promise<RemoteSites> {
     const { onLab } = options;
     const labs: Lab[] = [];
     let voices: SiteProcesses | null = null;
@@ -110,7 +110,7 @@ export class FarSites {
         await composeSite(near[0], 'a', voices, options),
         await composeSite(near[1], 'b', voices, options),
       ] as const;
-      return new FarSites({ middle, large }, voices);
+      return new RemoteSites({ middle, large }, voices);
     } catch (error) {
       await voices?.end();
       await Promise.all(labs.map((lab) => lab.lower()));

@@ -53,10 +53,10 @@ export async function raiseThisProcess(
 
 /** What a move does, most urgent first, and the level of this process's session meanwhile. */
 const sessionNice = { blackout: raisedNice, copy: copyNice } as const;
-export type MoveWork = keyof typeof sessionNice;
+export type MigrationWork = keyof typeof sessionNice;
 
 /** Of each how many are under way, and the last change of the session's level. */
-const underWay: Record<MoveWork, number> = { blackout: 0, copy: 0 };
+const underWay: Record<MigrationWork, number> = { blackout: 0, copy: 0 };
 let level: number = ordinaryNice;
 let changed: Promise<unknown> = Promise.resolve();
 
@@ -70,7 +70,7 @@ function follow(): void {
 }
 
 /** Raises this process's session against others until `over` is called. */
-export function raiseSession(work: MoveWork): { readonly over: () => void } {
+export function raiseSession(work: MigrationWork): { readonly over: () => void } {
   underWay[work] += 1;
   follow();
   let isOver = false;

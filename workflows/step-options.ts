@@ -9,7 +9,7 @@ import type { HostName } from '../contracts/identity.ts';
 import { controlTaskQueue, hostTaskQueue } from '../contracts/identity.ts';
 import { timing } from '../contracts/limits.ts';
 import type { EvacuationActivities } from '../contracts/evacuation.ts';
-import type { HearsayActivities } from '../contracts/gossip-view.ts';
+import type { GossipViewActivities } from '../contracts/gossip-view.ts';
 import type { HostFailoverActivities } from '../contracts/host-failover.ts';
 import type { ControlActivities, HostActivities, StepInput } from '../contracts/migration.ts';
 import type { PlanHostActivities } from '../contracts/migration/plan.ts';
@@ -45,7 +45,7 @@ const targetSilentMs = 600_000;
 const verifyMs = 24 * 3_600_000;
 
 export type HostSteps =
-  HostActivities & PlanHostActivities & LifecycleHostActivities & HearsayActivities;
+  HostActivities & PlanHostActivities & LifecycleHostActivities & GossipViewActivities;
 export type ControlSteps = ControlActivities & LifecycleControlActivities & EvacuationActivities
   & HostFailoverActivities & SiteFailbackActivities & ReprotectionActivities;
 

@@ -15,7 +15,7 @@ async function namesOf(context: Context, kind: string): Promise<string[]> {
   if (kind === 'hosts') {
     return (await (await backend.ledger()).listHosts()).map(({ facts }) => facts.name);
   }
-  return (await (await backend.workflows()).listMoves({ vm: null, openOnly: true,
+  return (await (await backend.workflows()).listMigrations({ vm: null, openOnly: true,
     countMax: nameCountMax })).map(({ migration }) => migration);
 }
 

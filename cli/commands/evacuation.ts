@@ -3,7 +3,7 @@ import { Option } from 'commander';
 import type { Command } from 'commander';
 import { defaultEvacuationPolicy } from '../../contracts/evacuation.ts';
 import type {
-  EvacuationCommand, EvacuationOrder, EvacuationOutcome, EvacuationPolicy, MoveWindow,
+  EvacuationCommand, EvacuationOrder, EvacuationOutcome, EvacuationPolicy, MigrationWindow,
 } from '../../contracts/evacuation.ts';
 import { CodedError } from '../../contracts/failures.ts';
 import { evacuationId } from '../../contracts/identity.ts';
@@ -35,7 +35,7 @@ const readConcurrency = (text: string): number => readCount({
   text, option: '--concurrency', min: 1, max: limits.evacuationConcurrencyMax });
 
 /** "22:00-06:00", hours of the day in UTC. */
-export function readWindow(text: string): MoveWindow {
+export function readWindow(text: string): MigrationWindow {
   const match = /^(\d{2}):(\d{2})-(\d{2}):(\d{2})$/.exec(text);
   const [fromHour = 24, fromMinute = 60, untilHour = 24, untilMinute = 60] =
     (match ?? []).slice(1).map(Number);

@@ -12,7 +12,7 @@ import { codedOf, ofNewerLedger } from '../../client/failure-of-error.ts';
 import { table } from '../output.ts';
 import type { CommandResult } from '../output.ts';
 
-const lookEveryMs = 500;
+const pollEveryMs = 500;
 /** A member is heard ten times a second; one that is not for so long is worth a word. */
 const silentMsMax = 2_000;
 const memberNumberMax = 1_000_000;
@@ -54,7 +54,7 @@ interface Wish {
 async function fulfil({ world, json }: Context, wish: Wish): Promise<CommandResult> {
   const seconds = readCount({ text: wish.timeout, option: '--timeout', min: 1, max: 3_600 });
   const endsAtMs = world.now() + seconds * 1_000;
-  for (let told: string | null = null; ; await world.sleep(lookEveryMs)) {
+  for (let told: string | null = null; ; await world.sleep(pollEveryMs)) {
     const group = await wish.ask().catch((error: unknown) => {
       // Between two that decide nobody answers.
       if (told === null || codedOf(error).code !== 'ownership/unreachable') throw error;

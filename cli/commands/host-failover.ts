@@ -29,7 +29,7 @@ interface Options {
 }
 
 /** Between two looks with --watch. */
-const lookEveryMs = 1_000;
+const pollEveryMs = 1_000;
 
 /** "web=db": web starts once db runs. */
 function readOrder(text: string): StartOrder {
@@ -76,7 +76,7 @@ async function follow(
   const outcome = workflows.outcomeOfFailover(of);
   const interrupted = world.interrupted.then(() => null);
   const told = new Set<string>();
-  const lookIsDue = (): Promise<'look'> => world.sleep(lookEveryMs).then(() => 'look');
+  const lookIsDue = (): Promise<'look'> => world.sleep(pollEveryMs).then(() => 'look');
   for (;;) {
     const end = await Promise.race([outcome, interrupted, ...(watch ? [lookIsDue()] : [])]);
     if (end !== 'look') return end;

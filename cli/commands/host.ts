@@ -2,8 +2,8 @@
 import { join, resolve } from 'node:path';
 import type { Command } from 'commander';
 import { CodedError } from '../../contracts/failures.ts';
-import { newsOf } from '../../contracts/gossip-view.ts';
-import type { HostNews } from '../../contracts/gossip-view.ts';
+import { hostStatusOf } from '../../contracts/gossip-view.ts';
+import type { HostStatus } from '../../contracts/gossip-view.ts';
 import { timing } from '../../contracts/limits.ts';
 import type { HostView, VmEntry } from '../../contracts/ownership.ts';
 import { formatBytes, formatMillis } from '../../contracts/units.ts';
@@ -21,21 +21,21 @@ import { addHostFailoverCommand } from './host-failover.ts';
 import { waitingVms } from '../../client/vm-state.ts';
 
 const isSilent = ({ silentForMs }: HostView): boolean => silentForMs > timing.hostSilentMsMax;
-const stateOf = (host: HostView, news: HostNews | null): string => [
+const stateOf = (host: HostView, news: HostStatus | null): string => [
   host.cordoned ? 'cordoned' : 'open', ...(isSilent(host) ? ['silent'] : []),
   ...(news?.suspected === true ? ['suspected'] : []),
 ].join(', ');
 
 /** What the hosts themselves say, where they hear of each other. */
-const newsCells = (news: HostNews | null): string[] => (news === null || news.room === null
+const statusCells = (news: HostStatus | null): string[] => (news === null || news.room === null
   ? ['-', '-'] : [formatBytes(news.room.memoryFreeBytes as Bytes), formatMillis(news.room.ageMs)]);
-const newsLine = ({ suspected, room }: HostNews): string => [
+const statusLine = ({ suspected, room }: HostStatus): string => [
   suspected ? '  suspected: no other host hears it' : '  heard by other hosts',
   ...(room === null ? [] : [`${formatMillis(room.ageMs)} ago it had ${
     formatBytes(room.memoryFreeBytes as Bytes)} memory free, load ${room.load} on ${
     room.coreCount} cores`]),
 ].join('; ');
-const newsFields = (news: HostNews | null): Record<string, unknown> => ({
+const statusFields = (news: HostStatus | null): Record<string, unknown> => ({
   suspected: news?.suspected ?? null, newsAgeMs: news?.room?.ageMs ?? null,
   memoryFreeBytes: news?.room?.memoryFreeBytes ?? null, load: news?.room?.load ?? null,
 });
@@ -46,7 +46,7 @@ async function list(context: Context): Promise<CommandResult> {
   const hearsay = await hearHosts(context, found);
   // The ledger has them in the order in which they joined, which says nothing.
   const hosts = found.toSorted((a, b) => (a.facts.name < b.facts.name ? -1 : 1))
-    .map((host) => ({ ...host, news: newsOf(hearsay, host.facts.name) }));
+    .map((host) => ({ ...host, news: hostStatusOf(hearsay, host.facts.name) }));
   const vmsOf = (host: string): readonly VmEntry[] => vms.filter(({ owner }) => owner === host);
   const startingOf = (host: string): readonly string[] =>
     waitingVms(vmsOf(host)).map(({ vm }) => vm);
@@ -60,11 +60,11 @@ async function list(context: Context): Promise<CommandResult> {
       host: facts.name, cordoned, joinedAtMs, silentForMs, vmCount: vmsOf(facts.name).length,
       vmsStarting: startingOf(facts.name),
       accelerator: facts.accelerator, qemuVersion: facts.qemuVersion,
-      memoryBytes: facts.memoryBytes, ...newsFields(news) })) },
+      memoryBytes: facts.memoryBytes, ...statusFields(news) })) },
     lines: hosts.length === 0 ? ['no hosts; see `novacron cert join-token`'] : table(
       ['HOST', 'STATE', 'VMS', 'MEMORY', 'FREE', 'NEWS', 'QEMU', 'ACCEL', 'KERNEL', 'ADDRESS'],
       hosts.map((host) => [host.facts.name, stateOf(host, host.news),
-        countOf(host.facts.name), formatBytes(host.facts.memoryBytes), ...newsCells(host.news),
+        countOf(host.facts.name), formatBytes(host.facts.memoryBytes), ...statusCells(host.news),
         host.facts.qemuVersion, host.facts.accelerator, host.facts.kernelRelease,
         host.facts.migrationAddress])),
   };
@@ -83,7 +83,7 @@ async function findHost(
 async function show(context: Context, text: string): Promise<CommandResult> {
   const { host, hosts } = await findHost(context, text);
   const { facts, cordoned, joinedAtMs, silentForMs } = host;
-  const news = newsOf(await hearHosts(context, hosts), facts.name);
+  const news = hostStatusOf(await hearHosts(context, hosts), facts.name);
   const vms = (await (await context.backend.ledger()).listVms())
     .filter(({ owner }) => owner === facts.name);
   const starting = waitingVms(vms);
@@ -93,14 +93,14 @@ async function show(context: Context, text: string): Promise<CommandResult> {
     exitCode: exitCodes.ok,
     fields: { host: facts.name, cordoned, joinedAtMs, silentForMs, facts,
       vms: vms.map(({ vm }) => vm), vmsStarting: starting.map(({ vm }) => vm),
-      ...newsFields(news) },
+      ...statusFields(news) },
     lines: [
       `${facts.name}: ${cordoned ? 'cordoned (takes no new VMs)' : 'open'}, `
         + `joined ${new Date(joinedAtMs).toISOString()}`,
       ...(isSilent(host)
         ? [`  its runner has not been heard from for ${formatMillis(silentForMs)}; its VMs wait `
           + 'for it: their disks are there. On the host: systemctl status novacron-runner'] : []),
-      ...(news === null ? [] : [newsLine(news)]),
+      ...(news === null ? [] : [statusLine(news)]),
       `  ${formatBytes(facts.memoryBytes)} memory, ${formatBytes(facts.diskFreeBytes)} disk free, `
         + `QEMU ${facts.qemuVersion}, ${facts.accelerator}, Linux ${facts.kernelRelease}`,
       `  moves at ${facts.migrationAddress}: control ${facts.peerPort}, lanes ${facts.lanePort}`,

@@ -3,15 +3,15 @@ import { Option } from 'commander';
 import type { Command } from 'commander';
 import { CodedError } from '../../contracts/failures.ts';
 import { engines, type Engine } from '../../contracts/migration/engine.ts';
-import { defaultExactness, exactnessModes } from '../../contracts/migration/verification.ts';
-import type { ExactnessMode } from '../../contracts/migration/verification.ts';
+import { defaultVerification, verificationModes } from '../../contracts/migration/verification.ts';
+import type { VerificationMode } from '../../contracts/migration/verification.ts';
 import { limits } from '../../contracts/limits.ts';
 import { defaultPolicy } from '../../contracts/migration.ts';
 import type { MigrationPolicy } from '../../contracts/migration.ts';
 import { pathModes } from '../../contracts/migration/path-mode.ts';
 import { transports, type Transport } from '../../contracts/migration/transport.ts';
 import type { PathMode } from '../../contracts/migration/path-mode.ts';
-import type { FarTarget } from '../../contracts/migration/remote-target.ts';
+import type { RemoteTarget } from '../../contracts/migration/remote-target.ts';
 import type { HostName, MigrationId } from '../../contracts/identity.ts';
 import {
   readBandwidth, readCount, readDurationMs, readHostName, readRequestId, readSiteName, readVmName,
@@ -20,7 +20,7 @@ import type { Context } from '../context.ts';
 import { exitCodes } from '../exit-codes.ts';
 import type { CommandResult } from '../output.ts';
 import { moveResult } from '../summary.ts';
-import { watchMove } from '../watch.ts';
+import { watchMigration } from '../watch.ts';
 import { planMove } from './plan.ts';
 
 /** What may be said of a move; absent ones are the defaults. */
@@ -31,7 +31,7 @@ export interface PolicyOptions {
   readonly deadline?: string;
   readonly lanes?: string;
   readonly engine?: Engine;
-  readonly exactness?: ExactnessMode;
+  readonly exactness?: VerificationMode;
   readonly mode?: PathMode;
   readonly share?: string;
   readonly transport?: Transport;
@@ -69,7 +69,7 @@ export function policyOf(options: PolicyOptions): MigrationPolicy {
       : readDurationMs({ text: deadline, option: '--deadline', bareUnit: 's' }),
     laneCount: lanes === undefined ? defaultPolicy.laneCount
       : readCount({ text: lanes, option: '--lanes', min: 1, max: limits.laneCountMax }),
-    exactness: exactness ?? defaultExactness,
+    exactness: exactness ?? defaultVerification,
     ...(options.engine === undefined ? {} : { engine: options.engine }),
     ...(mode === undefined ? {} : { pathMode: mode }),
     ...(options.share === undefined ? {} : { sharePercent: readCount({
@@ -93,7 +93,7 @@ export async function watchToEnd(
   const url = workflows.workflowUrl({ workflowId: migration, runId });
   const links = { workflowId: migration, runId, workflowUrl: url };
   const outcome = await Promise.race([
-    watchMove({ workflows, migration, sink: world.stderr, clock: world }),
+    watchMigration({ workflows, migration, sink: world.stderr, clock: world }),
     world.interrupted.then(() => null),
   ]);
   if (outcome !== null) return moveResult(outcome, links);
@@ -107,7 +107,7 @@ export async function watchToEnd(
 /** HOST, or SITE/HOST with the address at which that one's runner listens for others. */
 function readTarget(
   { to, at }: Pick<MigrateOptions, 'to' | 'at'>,
-): { readonly target: HostName; readonly far?: FarTarget } {
+): { readonly target: HostName; readonly far?: RemoteTarget } {
   const [site = '', host] = to.split('/');
   if (host === undefined && at === undefined) return { target: readHostName(to) };
   const [, address = '', port = ''] = /^(.+):(\d{1,5})$/.exec(at ?? '') ?? [];
@@ -138,7 +138,7 @@ export async function migrate(
     return planMove(context, { version: 1, vm, target, request, policy });
   }
   const workflows = await backend.workflows();
-  const started = await workflows.startMove({
+  const started = await workflows.startMigration({
     version: 1, vm, target, request, policy, ...(far === undefined ? {} : { far }) });
   const { migration, runId } = started;
   // A chosen request id may already stand for a move to another host: that is not the same request.
@@ -180,7 +180,7 @@ export const withPolicyOptions = (command: Command): Command => command
     .choices([...engines]))
   .addOption(new Option('--exactness <when>',
     'when both images are compared with what was sent: in the blackout, beside the running VM')
-    .choices([...exactnessModes]))
+    .choices([...verificationModes]))
   .addOption(new Option('--transport <name>',
     'use this one; without it TCP, or QUIC where TCP is blocked or measured to be slower')
     .choices([...transports]))

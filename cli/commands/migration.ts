@@ -2,14 +2,14 @@
 import type { Command } from 'commander';
 import { CodedError } from '../../contracts/failures.ts';
 import type { MigrationStatus, SessionCommand } from '../../contracts/migration.ts';
-import type { MoveView } from '../../client/backend.ts';
+import type { MigrationView } from '../../client/backend.ts';
 import { findMigration, readBandwidth, readCount, readVmName } from '../context.ts';
 import type { Context } from '../context.ts';
 import { exitCodes } from '../exit-codes.ts';
 import { failureOfError } from '../../client/failure-of-error.ts';
 import { table } from '../output.ts';
 import type { CommandResult } from '../output.ts';
-import { adviceLines, outlookAdvice } from '../../client/convergence-advice.ts';
+import { adviceLines, convergenceAdvice } from '../../client/convergence-advice.ts';
 import { nextView, progressLine } from '../progress.ts';
 import { moveResult } from '../summary.ts';
 import { readDowntimeBudgetMs, watchToEnd } from './migrate.ts';
@@ -25,7 +25,8 @@ async function list(
   const vm = options.vm === undefined ? null : readVmName(options.vm);
   const countMax = readCount({ text: options.limit, option: '--limit', min: 1, max: listCountMax });
   const workflows = await context.backend.workflows();
-  const migrations = await workflows.listMoves({ vm, openOnly: options.open === true, countMax });
+  const migrations =
+    await workflows.listMigrations({ vm, openOnly: options.open === true, countMax });
   return {
     exitCode: exitCodes.ok,
     fields: { migrations },
@@ -37,11 +38,11 @@ async function list(
 }
 
 function statusLines(
-  migration: string, { status, check }: Pick<MoveView, 'status' | 'check'>,
+  migration: string, { status, check }: Pick<MigrationView, 'status' | 'check'>,
 ): string[] {
   const view = nextView(null, { status, heartbeat: null, check });
   const { policy } = status;
-  const advice = outlookAdvice({ migration, status });
+  const advice = convergenceAdvice({ migration, status });
   const { bandwidthBytesPerSecond: cap } = policy;
   return [
     `${status.vm}: ${status.source ?? '?'} → ${status.target}`,
@@ -58,7 +59,7 @@ function statusLines(
 async function show(context: Context, text: string): Promise<CommandResult> {
   const migration = await findMigration({ text, backend: context.backend });
   const workflows = await context.backend.workflows();
-  const view = await workflows.viewMove(migration);
+  const view = await workflows.viewMigration(migration);
   const { status, check, attempt, lastFailure } = view;
   const workflowUrl = workflows.workflowUrl({ workflowId: migration, runId: null });
   const links = { workflowId: migration, runId: null, workflowUrl };
@@ -88,11 +89,11 @@ async function command(
   const workflows = await context.backend.workflows();
   let status: MigrationStatus | null = null;
   for (const one of commands) {
-    const done = workflows.commandMove({ migration, command: one });
+    const done = workflows.commandMigration({ migration, command: one });
     status = await done.catch(async (error: unknown) => {
       // Temporal takes no update for a run that has ended, and says that there is none.
       const { status: { outcome } } = failureOfError(error).code === 'migration/unknown'
-        ? await workflows.viewMove(migration) : { status: { outcome: null } };
+        ? await workflows.viewMigration(migration) : { status: { outcome: null } };
       throw outcome === null ? error
         : new CodedError('migration/unknown', `${migration} has ended: ${outcome.kind}`, error);
     });

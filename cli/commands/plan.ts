@@ -3,24 +3,24 @@ import { CodedError } from '../../contracts/failures.ts';
 import type { FailureReport } from '../../contracts/failures.ts';
 import type { MigrationPolicy } from '../../contracts/migration.ts';
 import type {
-  LinkRate, MovePlan, MoveSurvey, PlanMoveInput,
+  LinkRate, MigrationPlan, SourceProbe, PlanMigrationInput,
 } from '../../contracts/migration/plan.ts';
-import type { MoveOutlook } from '../../contracts/migration/prediction.ts';
+import type { MigrationForecast } from '../../contracts/migration/prediction.ts';
 import { formatBytes, formatMillis } from '../../contracts/units.ts';
 import type { Context } from '../context.ts';
 import { exitCodeOfPlan } from '../exit-codes.ts';
 import type { CommandResult } from '../output.ts';
 
 /** One that both hosts, or the running session, have answered. */
-type Answered = Exclude<MovePlan, { kind: 'failed' }>;
-type Planned = Extract<MovePlan, { kind: 'planned' }>;
+type Answered = Exclude<MigrationPlan, { kind: 'failed' }>;
+type Planned = Extract<MigrationPlan, { kind: 'planned' }>;
 
 const unknown = 'not known';
 const size = (value: number | null): string => value === null ? unknown : formatBytes(value);
 const rate = (value: number): string => `${formatBytes(Math.max(0, Math.round(value)))}/s`;
 const line = (name: string, text: string): string => `  ${name.padEnd(10)} ${text}`;
 
-const ends: Readonly<Record<MoveOutlook, string>> = {
+const ends: Readonly<Record<MigrationForecast, string>> = {
   'unknown': unknown,
   'ends': 'pre-copy converges',
   'ends-by-post-copy': 'by post-copy: rounds would not get short enough for the budget',
@@ -34,7 +34,7 @@ function linkText({ bytesPerSecond, from, ageMs }: LinkRate): string {
   return `${rate(bytesPerSecond)}, ${when}`;
 }
 
-function surveyLines(survey: MoveSurvey, policy: MigrationPolicy): string[] {
+function probeLines(survey: SourceProbe, policy: MigrationPolicy): string[] {
   const { memoryBytes, diskBytes, writes, link, sendBytesPerSecond, prediction } = survey;
   const { totalMs, downtimeMs, outlook } = prediction;
   const budget = formatMillis(policy.downtimeBudgetMs);
@@ -60,7 +60,7 @@ function plannedLines(plan: Planned, policy: MigrationPolicy): string[] {
   const { vm, source, target, survey, obstacles, keptBytes } = plan;
   return [
     `${vm} from ${source} to ${target}, if it were moved now; nothing was`,
-    ...(survey === null ? [] : surveyLines(survey, policy)),
+    ...(survey === null ? [] : probeLines(survey, policy)),
     ...(keptBytes === 0 ? [] : [line('kept', `${target} still has ${formatBytes(keptBytes)} of it: `
       + 'only what differs would be sent')]),
     ...obstacles.flatMap(obstacleLines),
@@ -82,7 +82,9 @@ function linesOf(plan: Answered, policy: MigrationPolicy): readonly string[] {
 }
 
 /** The exit code is the one that the move itself would have. */
-export async function planMove(context: Context, input: PlanMoveInput): Promise<CommandResult> {
+export async function planMove(
+  context: Context, input: PlanMigrationInput,
+): Promise<CommandResult> {
   const workflows = await context.backend.workflows();
   const plan = await workflows.planMove(input);
   if (plan.kind === 'failed') throw new CodedError(plan.failure.code, plan.failure.detail);

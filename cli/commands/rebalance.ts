@@ -13,7 +13,7 @@ import type { CommandResult } from '../output.ts';
 const moveCountMax = 1_000;
 const percent = (part: number): string => `${(part * 100).toFixed(0)} %`;
 /** Only what runs and is not on its way already can be proposed. */
-const canMove = (entry: VmEntry): entry is VmEntry & { readonly owner: HostName } =>
+const canMigrate = (entry: VmEntry): entry is VmEntry & { readonly owner: HostName } =>
   entry.phase === 'owned' && entry.owner !== null && entry.desired === 'running';
 
 async function plan(context: Context, options: { readonly limit: string }): Promise<CommandResult> {
@@ -22,7 +22,7 @@ async function plan(context: Context, options: { readonly limit: string }): Prom
   const hearsay = await hearHosts(context, hosts);
   const { moves, imbalanceBefore, imbalanceAfter } = planRebalance({
     hosts: placementHosts(hosts, entries, hearsay),
-    vms: entries.filter(canMove).map(placementVm),
+    vms: entries.filter(canMigrate).map(placementVm),
     moveCountMax: readCount({ text: options.limit, option: '--limit', min: 1, max: moveCountMax }),
   });
   return {

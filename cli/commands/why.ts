@@ -4,7 +4,7 @@ import { CodedError } from '../../contracts/failures.ts';
 import { isVmName, migrationId, parseMigrationId } from '../../contracts/identity.ts';
 import type { MigrationId, VmName } from '../../contracts/identity.ts';
 import type { VmEntry } from '../../contracts/ownership.ts';
-import type { MoveView } from '../../client/backend.ts';
+import type { MigrationView } from '../../client/backend.ts';
 import { readVmName } from '../context.ts';
 import type { Context } from '../context.ts';
 import { codedOf } from '../../client/failure-of-error.ts';
@@ -28,19 +28,19 @@ async function orSilent<T>(
   }
 }
 
-async function viewOf(context: Context, migration: MigrationId): Promise<MoveView> {
-  return (await context.backend.workflows()).viewMove(migration);
+async function viewOf(context: Context, migration: MigrationId): Promise<MigrationView> {
+  return (await context.backend.workflows()).viewMigration(migration);
 }
 
 /** The open move of a VM: the ledger names it, or it stands before its reservation. */
-function openMoveOf(entry: VmEntry | null): MigrationId | null {
+function openMigrationOf(entry: VmEntry | null): MigrationId | null {
   return entry !== null && (entry.phase === 'preparing' || entry.phase === 'unsettled')
     ? entry.migration : null;
 }
 
-async function runningMoveOf(context: Context, vm: VmName): Promise<MigrationId | null> {
+async function runningMigrationOf(context: Context, vm: VmName): Promise<MigrationId | null> {
   const rows = await (await context.backend.workflows())
-    .listMoves({ vm, openOnly: true, countMax: 1 });
+    .listMigrations({ vm, openOnly: true, countMax: 1 });
   const id = rows[0]?.migration;
   return id !== undefined && parseMigrationId(id) !== null ? id as MigrationId : null;
 }
@@ -63,12 +63,15 @@ async function explainVm(context: Context, vm: VmName, silent: string[]): Promis
     throw new CodedError('vm/unknown', vm);
   }
   const silence = await ownerSilence(context, entry, silent);
-  const migration = openMoveOf(entry) ?? await orSilent(runningMoveOf(context, vm), silent);
+  const migration = openMigrationOf(entry)
+    ?? await orSilent(runningMigrationOf(context, vm), silent);
   if (migration !== null) {
     const view = await orSilent(viewOf(context, migration), silent);
     const move = explainMove({ migration, view, entry, end: null, silence,
       silent: silent.length > 0 });
-    if (view === null || view.status.outcome === null || openMoveOf(entry) !== null) return move;
+    if (view === null || view.status.outcome === null || openMigrationOf(entry) !== null) {
+      return move;
+    }
   }
   if (ledger !== null && entry?.site !== undefined && silence === null) {
     const proof = await orSilent(ledger.proveOwner(vm), silent);

@@ -8,7 +8,7 @@ export const engines = ['direct', 'stream'] as const;
 export type Engine = (typeof engines)[number];
 
 /** What has gone of QEMU's stream. */
-export interface StreamFigures {
+export interface StreamStats {
   /** As QEMU wrote it. */
   readonly streamBytes: number;
   readonly encodedBytes: number;
@@ -16,7 +16,7 @@ export interface StreamFigures {
   readonly opaque: string | null;
 }
 
-export interface StreamReport extends StreamFigures {
+export interface StreamReport extends StreamStats {
   /** Why it is not the direct engine. */
   readonly reason: string;
 }

@@ -6,23 +6,23 @@
 import type { Incarnation } from '../identity.ts';
 
 /** Those of one move so far. */
-export interface TornHandOvers {
+export interface InterruptedSwitchovers {
   readonly count: number;
   /** What tore the last one, for people. */
   readonly why: string;
 }
 
 /** For people who ask what a move has been doing. */
-export const tornSentence = ({ count, why }: TornHandOvers): string =>
+export const interruptionSentence = ({ count, why }: InterruptedSwitchovers): string =>
   `${count === 1 ? 'a hand-over was' : `${count} hand-overs were`} torn and begun again by itself: `
     + why;
 
 /** What a move takes along where its workflow goes on as a new run. */
-export interface CarriedMove {
+export interface CarriedMigration {
   /** Copies so far, of all hand-overs. */
   readonly attempts: number;
   readonly percent: number;
-  readonly torn?: TornHandOvers | undefined;
+  readonly torn?: InterruptedSwitchovers | undefined;
   /** The VMM whose memory is to be moved. */
   readonly incarnation?: Incarnation | null;
 }

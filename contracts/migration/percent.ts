@@ -3,7 +3,7 @@
  * by the workflow and by clients, which see newer figures in the heartbeats.
  */
 import type { CheckProgress } from './verification.ts';
-import type { MigrationPhase, MoveSize, SessionProgress } from '../migration.ts';
+import type { MigrationPhase, MigrationSize, SessionProgress } from '../migration.ts';
 
 /** The part of the scale at which each phase begins, percent; copying has nearly all of it. */
 const phaseStart: Readonly<Record<MigrationPhase, number>> = {
@@ -31,7 +31,7 @@ const share = (part: number, whole: number): number =>
 export function percentOf(
   phase: MigrationPhase,
   progress: SessionProgress | null,
-  size: MoveSize | null,
+  size: MigrationSize | null,
 ): number {
   if (phase !== 'copy-disk' && phase !== 'copy-memory') return phaseStart[phase];
   const total = (size?.memoryBytes ?? 0) + (size?.diskBytes ?? 0);

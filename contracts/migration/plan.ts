@@ -2,7 +2,7 @@
 import type { FailureReport } from '../failures.ts';
 import type { HostName, MigrationId, RequestId, VmName } from '../identity.ts';
 import type { MigrationPolicy, SessionProgress, StepInput } from '../migration.ts';
-import type { MovePrediction } from './prediction.ts';
+import type { MigrationPrediction } from './prediction.ts';
 import type { RunningVm } from '../runner.ts';
 
 // ---- 1. names -------------------------------------------------------------------------------
@@ -10,7 +10,7 @@ import type { RunningVm } from '../runner.ts';
 export const planMoveType = 'planMove';
 
 // ---- 2. input and outcome -------------------------------------------------------------------
-export interface PlanMoveInput {
+export interface PlanMigrationInput {
   readonly version: 1;
   readonly vm: VmName;
   readonly target: HostName;
@@ -37,7 +37,7 @@ export interface LinkRate {
 }
 
 /** What the source found; null where it could not be measured, with the reason in `gaps`. */
-export interface MoveSurvey {
+export interface SourceProbe {
   /** Memory that holds data: pages of zeros cost nothing. */
   readonly memoryBytes: number | null;
   /** Of local disks, holes left out. */
@@ -46,12 +46,12 @@ export interface MoveSurvey {
   readonly link: LinkRate | null;
   /** Memory as the guest has it that gets over in a second: pages are encoded for a slow link. */
   readonly sendBytesPerSecond: number | null;
-  readonly prediction: MovePrediction;
+  readonly prediction: MigrationPrediction;
   readonly gaps: readonly FailureReport[];
 }
 
 /** What the target said. */
-export interface TargetSurvey {
+export interface TargetProbe {
   /** Every reason why it would refuse the VM as it is now. */
   readonly obstacles: readonly FailureReport[];
   /** It keeps memory or disks of this VM from before: only what differs would be sent. */
@@ -64,8 +64,8 @@ interface PlanCommon {
   readonly source: HostName;
   readonly target: HostName;
 }
-export type MovePlan =
-  | PlanCommon & TargetSurvey & { readonly kind: 'planned'; readonly survey: MoveSurvey | null }
+export type MigrationPlan =
+  | PlanCommon & TargetProbe & { readonly kind: 'planned'; readonly survey: SourceProbe | null }
   /** It is on its way already: the running session's own figures, null before there are any. */
   | PlanCommon & {
     readonly kind: 'under-way'; readonly migration: MigrationId;
@@ -91,7 +91,7 @@ export interface PlanHostActivities {
    */
   surveyMove(input: StepInput & {
     readonly running: RunningVm; readonly policy: MigrationPolicy;
-  }): Promise<MoveSurvey>;
+  }): Promise<SourceProbe>;
   /** Target: what preflight would say, all of it. */
-  surveyTarget(input: StepInput & { readonly running: RunningVm }): Promise<TargetSurvey>;
+  surveyTarget(input: StepInput & { readonly running: RunningVm }): Promise<TargetProbe>;
 }

@@ -11,7 +11,7 @@ export interface PostCopyStalls {
   readonly longestMs: number;
 }
 
-export interface PostCopyFigures {
+export interface PostCopyStats {
   /** Missing pages that were asked for; without `postCopyStalls` only those of the first moment. */
   readonly postCopyFaults: number;
   /** Absent without a wait, from older runners, and where the target's runner was replaced. */
@@ -19,7 +19,7 @@ export interface PostCopyFigures {
 }
 
 /** "212 faults; stalls p50 12 ms, p99 41 ms, longest 55 ms". Pure. */
-export function formatPostCopy({ postCopyFaults, postCopyStalls }: PostCopyFigures): string {
+export function formatPostCopy({ postCopyFaults, postCopyStalls }: PostCopyStats): string {
   if (postCopyStalls === undefined) return `${postCopyFaults} faults`;
   const { p50Ms, p99Ms, longestMs } = postCopyStalls;
   return `${postCopyFaults} faults; stalls p50 ${p50Ms} ms, p99 ${p99Ms} ms, `

@@ -7,7 +7,7 @@ import type { RdmaReport } from './rdma.ts';
 import type { TransportReport } from './transport.ts';
 
 /** Each is absent before the first bytes, and in what older runners report. */
-export interface CarriageReport {
+export interface TransferReport {
   readonly encoding?: PageEncoding;
   readonly transport?: TransportReport;
   readonly connections?: LinkConnections;

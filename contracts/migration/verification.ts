@@ -8,10 +8,10 @@ import { z } from 'zod';
  * When the images themselves are compared with what was sent and received of them, which finds what
  * dirty tracking missed: in the blackout, beside the running target, or never.
  */
-export const exactnessModes = ['before-resume', 'after-resume', 'off'] as const;
-export type ExactnessMode = (typeof exactnessModes)[number];
+export const verificationModes = ['before-resume', 'after-resume', 'off'] as const;
+export type VerificationMode = (typeof verificationModes)[number];
 /** Costs no blackout, and what it finds can still be repaired. */
-export const defaultExactness: ExactnessMode = 'after-resume';
+export const defaultVerification: VerificationMode = 'after-resume';
 
 const comparison = z.strictObject({
   pageCount: z.number(),
@@ -41,7 +41,7 @@ export type DiskComparison = z.infer<typeof diskComparison>;
  * while it stood for a moment. `unverified`: the check could not end, `detail` says why.
  * `damaged`: the guest had written a wrong page; it stands, and both images are kept.
  */
-export const exactnessReport = z.strictObject({
+export const verificationReport = z.strictObject({
   kind: z.enum(['exact', 'repaired', 'unverified', 'damaged', 'off']),
   detail: z.string(),
   wrongPageCount: z.number(),
@@ -56,7 +56,7 @@ export const exactnessReport = z.strictObject({
   /** Absent without local disks, where they were not compared, and from older runners. */
   disks: diskComparison.optional(),
 });
-export type ExactnessReport = z.infer<typeof exactnessReport>;
+export type VerificationReport = z.infer<typeof verificationReport>;
 
 /** How far the comparison at the target is: its heartbeats' detail, newer than any report. */
 export interface CheckProgress {
@@ -73,7 +73,7 @@ export interface CheckProgress {
 /** A report of a check that has nothing to say of pages. */
 export const plainReport = (
   kind: 'unverified' | 'off' | 'exact', detail: string,
-): ExactnessReport => ({
+): VerificationReport => ({
   kind, detail, wrongPageCount: 0, repairedPageCount: 0, damagedPageCount: 0, writtenPageCount: 0,
   source: null, target: null,
 });

@@ -1,5 +1,5 @@
 /** What the ledger says of a VM to whoever moves it, or ends a move that nobody drives. */
-import type { FarTarget } from './remote-target.ts';
+import type { RemoteTarget } from './remote-target.ts';
 import type { HostName, MigrationId, VmName } from '../identity.ts';
 
 /** A migration that the ledger holds open, as the control worker sees it. */
@@ -8,7 +8,7 @@ export interface OpenMigration {
   readonly vm: VmName;
   readonly source: HostName;
   readonly target: HostName;
-  readonly far?: FarTarget;
+  readonly far?: RemoteTarget;
   /** Epoch of the entry: the source's while preparing, the target's once committed. */
   readonly epoch: number;
   /** Committed, and the target has recorded its start: only forward. */
@@ -18,7 +18,7 @@ export interface OpenMigration {
 }
 
 /** What a move finds before its first step, also when it is begun again after a reset. */
-export interface VmWhereabouts {
+export interface VmLocation {
   /** Who sends; the owner before the Commit where this migration is committed. */
   readonly source: HostName;
   /** Epoch before the Commit of this migration. */

@@ -111,7 +111,7 @@ export interface OwnSite {
 }
 
 /** What an owner says to the site that takes its VM over: it stands here, complete. */
-export interface SiteHandOver extends OfEpoch {
+export interface SiteSwitchover extends OfEpoch {
   readonly target: SiteName;
   readonly digest: string;
 }

@@ -11,7 +11,7 @@ import type { Finding, Offence } from '../../runners/group/defence/offences.ts';
 import type { WatchedMessage, WatchReport } from '../../runners/group/defence/watched-member.ts';
 import { WatchedMember } from '../../runners/group/defence/watched-member.ts';
 import type { MemberId } from '../../runners/group/engine-driver.ts';
-import { Turns } from '../../runners/group/engine-driver.ts';
+import { EngineDriver } from '../../runners/group/engine-driver.ts';
 import { cheapSignatures } from '../sim/cheap-signatures.ts';
 import { Clients } from '../sim/clients.ts';
 import { Liar, Plot } from '../sim/liars/liar.ts';
@@ -121,7 +121,7 @@ export class AttackRun {
       honest: Array.from({ length: memberCount }, (_, member) => member).filter(isHonest),
     });
     this.world = new World({
-      Turns, memberCount, random: this.random, weather: weatherOf(options),
+      EngineDriver, memberCount, random: this.random, weather: weatherOf(options),
       start: (member, entries) => this.start(member, entries),
       onReport: (member, report) => this.noteReport(member, report),
       onStep: ({ atMs }) => this.noteStep(atMs),

@@ -149,7 +149,7 @@ function diskRateOf(looks: {
   return Math.round(((last - first) * 1000) / looks.elapsedMs);
 }
 
-async function watchMove(order: RunOrder, client: OutsideClient): Promise<Seen> {
+async function watchMigration(order: RunOrder, client: OutsideClient): Promise<Seen> {
   const { lab, engine, load, limitMs } = order;
   await client.witness(loadRequest(load));
   const begun = await client.witness({ op: 'start' });
@@ -195,7 +195,7 @@ async function watchMove(order: RunOrder, client: OutsideClient): Promise<Seen> 
 export async function measureRun(order: RunOrder): Promise<RunRecord> {
   const client = await meetGuest(order.lab, order.address);
   try {
-    return recordOf(order, await watchMove(order, client));
+    return recordOf(order, await watchMigration(order, client));
   } finally {
     await client.close();
   }

@@ -11,7 +11,7 @@ import { isRunner, linkOf, markOf, pidsIn } from './host-processes.ts';
  * A process that ends between two looks loses at most this much of its CPU time. Each look takes
  * 10 ms of a core from what is measured.
  */
-const lookEveryMs = 400;
+const pollEveryMs = 400;
 
 /** What a move cost; CPU of the engine's own processes in both hosts first. */
 export interface MoveCost extends CpuSeconds {
@@ -79,7 +79,7 @@ export class MoveMeter {
     this.#hostLinks = new Set(place.hosts.map(({ namespace }) => linkOf(namespace)));
     this.#controlLinks = new Set([linkOf(place.controlNamespace)]);
     for (const pid of this.#pids()) this.#first.set(pid, cpuSecondsOf(pid));
-    this.#timer = setInterval(() => this.#look(), lookEveryMs);
+    this.#timer = setInterval(() => this.#look(), pollEveryMs);
   }
 
   static async begin(place: MeterPlace): Promise<MoveMeter> {

@@ -1,8 +1,8 @@
 /** `npm run bench -- migrate`: moves of one guest by each engine in turn. */
 import { InvalidArgumentError } from 'commander';
 import type { Command } from 'commander';
-import { defaultExactness, exactnessModes } from '../../contracts/migration/verification.ts';
-import type { ExactnessMode } from '../../contracts/migration/verification.ts';
+import { defaultVerification, verificationModes } from '../../contracts/migration/verification.ts';
+import type { VerificationMode } from '../../contracts/migration/verification.ts';
 import { defaultPolicy } from '../../contracts/migration.ts';
 import { parseBytes } from '../../contracts/units.ts';
 import { withDebian } from './debian-system.ts';
@@ -79,7 +79,7 @@ interface MigrateFlags extends LinkFlags {
   readonly plan: boolean;
   readonly postCopy: 'never' | 'when-needed';
   readonly downtimeBudget: number;
-  readonly exactness: ExactnessMode;
+  readonly exactness: VerificationMode;
   readonly lanes: number;
   readonly ledgerMembers: number;
   readonly qemu: string;
@@ -156,7 +156,7 @@ export function addMigrateCommand(program: Command): void {
       oneOf(['never', 'when-needed']), 'when-needed')
     .option('--downtime-budget <ms>', 'direct: blackout to aim at', milliseconds, 100)
     .option('--exactness <when>', 'direct: before-resume, after-resume or off',
-      oneOf(exactnessModes), defaultExactness)
+      oneOf(verificationModes), defaultVerification)
     .option('--lanes <n>', 'direct: lanes for memory', count, defaultPolicy.laneCount)
     .option('--ledger-members <n>', 'direct: of the group that keeps the ledger', count, 1)
     .option('--keep', 'add the series to docs/measurements/moves.md', false)))

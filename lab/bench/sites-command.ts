@@ -7,7 +7,7 @@ import { CodedError } from '../../contracts/failures.ts';
 import type { SiteName, SiteVm } from '../../contracts/identity.ts';
 import type { SiteClient } from '../../client/site-client.ts';
 import { medianOfKnown } from '../client/gaps.ts';
-import { loopback, openDoors } from '../port-forwards.ts';
+import { loopback, openPortForwards } from '../port-forwards.ts';
 import type { Lab } from '../lab.ts';
 import { joinSites, siteAddress } from '../network/site-links.ts';
 import { SiteProcesses } from '../sites.ts';
@@ -124,7 +124,7 @@ async function measureAt(
   try {
     await Promise.all(sites.names.map((name) => sites.start(name)));
     const names = Object.keys(waysFrom) as Asked[];
-    const ports = await openDoors(lab, names.flatMap((name) =>
+    const ports = await openPortForwards(lab, names.flatMap((name) =>
       sites.placesOf(name as SiteName)));
     const records: SitesRecord[] = [];
     for (const [index, asked] of names.entries()) {

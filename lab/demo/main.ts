@@ -37,7 +37,7 @@ const demoAddress = '198.18.1.10';
 const demoMac = '52:4e:43:00:01:0a';
 const bootMsMax = 120_000;
 const restingMs = 2_000;
-const lookEveryMs = 250;
+const pollEveryMs = 250;
 
 const begunMs = performance.now();
 const tell = (text: string): void => {
@@ -102,7 +102,7 @@ async function follow(client: Client, migration: MigrationId): Promise<Migration
         screen.write(`\r\u001b[2K${progressLine(view, screen.columns ?? 100)}`);
       }
     }
-    await Promise.race([ended.catch(() => undefined), sleep(lookEveryMs)]);
+    await Promise.race([ended.catch(() => undefined), sleep(pollEveryMs)]);
   }
   if (screen.isTTY) screen.write('\r\u001b[2K');
   return await ended;

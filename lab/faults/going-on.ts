@@ -8,7 +8,7 @@ import { viewMigration } from '../../client/temporal/migration.ts';
 import type { MigrationView } from '../../client/temporal/migration.ts';
 import { until, within } from './waiting.ts';
 
-const lookMsMax = 2_000;
+const pollMsMax = 2_000;
 
 /** Differs when the move has gone on between two looks. Pure. */
 export const placeIn = ({ status, check }: MigrationView): string => JSON.stringify([
@@ -17,7 +17,7 @@ export const placeIn = ({ status, check }: MigrationView): string => JSON.string
 
 /** Where a move is now; null when nobody says. */
 export const placeOfMove = (client: Client, migration: MigrationId): Promise<string | null> =>
-  within(viewMigration(client, migration).then(placeIn), lookMsMax);
+  within(viewMigration(client, migration).then(placeIn), pollMsMax);
 
 /** Resolves when the move is elsewhere than at `place`; null after `msMax`. */
 export const movedOn = (

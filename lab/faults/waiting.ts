@@ -3,12 +3,12 @@ import { setTimeout as sleep } from 'node:timers/promises';
 
 /** What `look` sees first; null after `msMax`. */
 export async function until<T>(
-  look: () => Promise<T | null> | T | null, msMax: number, lookEveryMs = 100,
+  look: () => Promise<T | null> | T | null, msMax: number, pollEveryMs = 100,
 ): Promise<T | null> {
   for (const end = performance.now() + msMax; ;) {
     const seen = await look();
     if (seen !== null || performance.now() > end) return seen;
-    await sleep(lookEveryMs);
+    await sleep(pollEveryMs);
   }
 }
 

@@ -20,7 +20,7 @@ import { startTicksOf } from '../state.ts';
 import { begunAgain, seenAtOnce } from './verdict.ts';
 import type { Sighting } from './verdict.ts';
 
-const lookEveryMs = 50;
+const pollEveryMs = 50;
 /** All of the machine's processes are gone through; a host's own word of its VMM comes sooner. */
 const searchEveryMs = 500;
 /** vCPUs that use less of a look do what the VMM asks of them while they stand, ns. */
@@ -113,7 +113,7 @@ export class Watch {
 
   private constructor(of: WatchedVm) {
     this.#of = of;
-    this.#timer = setInterval(() => this.#lookAtVmms(), lookEveryMs);
+    this.#timer = setInterval(() => this.#lookAtVmms(), pollEveryMs);
   }
 
   /** Begins with where the switch knows the VM to be. */

@@ -6,7 +6,7 @@ import type { WatchedMessage, WatchReport } from
   '../../runners/group/defence/watched-member.ts';
 import { WatchedMember } from '../../runners/group/defence/watched-member.ts';
 import type { MemberId } from '../../runners/group/engine-driver.ts';
-import { Turns } from '../../runners/group/engine-driver.ts';
+import { EngineDriver } from '../../runners/group/engine-driver.ts';
 import { faultyMax } from '../../runners/group/pbft/certificates.ts';
 import type { DurableEntry } from '../../runners/group/pbft/durable-entries.ts';
 import { PbftMember } from '../../runners/group/pbft/engine.ts';
@@ -36,7 +36,7 @@ const changeEveryMs = 500;
 /** The production code that a run drives, beneath liars, too. */
 export interface GroupCode {
   readonly PbftMember: typeof PbftMember;
-  readonly Turns: typeof Turns;
+  readonly EngineDriver: typeof EngineDriver;
 }
 
 export interface PbftRunOptions {
@@ -106,7 +106,7 @@ export class PbftRun {
     });
     const countPerMember = 1 + this.random.below(pbftLimits.clientCountPerMember);
     this.world = new World({
-      Turns: options.code?.Turns ?? Turns,
+      EngineDriver: options.code?.EngineDriver ?? EngineDriver,
       memberCount, random: this.random, weather: drawWeather(this.random),
       start: (member, entries) => this.start(member, entries),
       onReport: (member, report) => this.noteReport(member, report),

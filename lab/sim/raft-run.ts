@@ -4,7 +4,7 @@
  */
 import type { RaftCommand, RaftMessage, RaftReport } from '../../runners/group/raft/member.ts';
 import type { MemberId } from '../../runners/group/engine-driver.ts';
-import { Turns } from '../../runners/group/engine-driver.ts';
+import { EngineDriver } from '../../runners/group/engine-driver.ts';
 import type { RunResult } from './campaign.ts';
 import { cheapHash } from './cheap-signatures.ts';
 import { RaftInvariants } from './raft-invariants.ts';
@@ -29,9 +29,9 @@ export interface RaftRunOptions {
   /** Machines; some of them join later. */
   readonly memberCount: number;
   readonly onStep?: (step: Step) => void;
-  /** Seeded mistakes: another `Turns`, or commands that are not what the engine wanted. */
+  /** Seeded mistakes: another `EngineDriver`, or commands that are not what the engine wanted. */
   readonly code?: {
-    readonly Turns?: typeof Turns;
+    readonly EngineDriver?: typeof EngineDriver;
     readonly spoil?: (commands: RaftCommand[]) => RaftCommand[];
   };
 }
@@ -69,7 +69,7 @@ export class RaftRun {
     this.founders = this.everybody().slice(joinerCount);
     this.compactEvery = this.random.pick([10, 50, 400]);
     this.world = new World({
-      Turns: options.code?.Turns ?? Turns,
+      EngineDriver: options.code?.EngineDriver ?? EngineDriver,
       memberCount, random: this.random, weather: drawWeather(this.random),
       start: (member, entries) => this.start(member, entries),
       onReport: (member, report) => this.noteReport(member, report),

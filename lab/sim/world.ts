@@ -1,9 +1,10 @@
 /**
  * A group of members in simulated surroundings. The members are production engines behind
- * production `Turns`; network, disks, clocks and crashes are made here, from one seed. It knows
+ * production `EngineDriver`; network, disks, clocks and crashes are made here, from one seed. It
+ * knows
  * nothing of what the engines decide: another kind of engine gets its world from another `start`.
  */
-import type { Command, MemberId, Turns } from '../../runners/group/engine-driver.ts';
+import type { Command, MemberId, EngineDriver } from '../../runners/group/engine-driver.ts';
 import { SimulatedDisk } from './disk.ts';
 import { Network } from './network.ts';
 import type { Random } from './random.ts';
@@ -45,7 +46,7 @@ export interface WorldOptions<
   Engine extends SimulatedEngine<Message, Entry, Report>,
 > {
   /** The production code that obeys engines. */
-  readonly Turns: typeof Turns;
+  readonly EngineDriver: typeof EngineDriver;
   readonly memberCount: number;
   readonly random: Random;
   readonly weather: Weather;
@@ -67,7 +68,7 @@ interface Place<Message, Entry, Report, Engine> {
   /** It falls as soon as it has begun its next write. */
   isDoomed: boolean;
   stalledUntilMs: number;
-  running: { readonly engine: Engine; readonly turns: Turns<Message, Entry, Report> } | null;
+  running: { readonly engine: Engine; readonly turns: EngineDriver<Message, Entry, Report> } | null;
 }
 
 export class World<
@@ -125,7 +126,8 @@ export class World<
   private start(place: Place<Message, Entry, Report, Engine>): void {
     const { member, disk } = place;
     const isAlive = (): boolean => place.running?.turns === turns;
-    const turns: Turns<Message, Entry, Report> = new this.options.Turns<Message, Entry, Report>({
+    const turns: EngineDriver<Message, Entry, Report> = new this.options.EngineDriver<Message,
+      Entry, Report>({
       write: (changes, whenDurable) => {
         disk.write(changes, () => {
           if (isAlive()) whenDurable();

@@ -13,7 +13,7 @@ export const payloadKeyBytes = 32;
 /** A key a day for a year; older payloads are past any retention by then. */
 const keyCountMax = 366;
 /** A rotation reaches running processes within this time. */
-const lookAgainMs = 2_000;
+const pollAgainMs = 2_000;
 
 const keyFile = z.strictObject({
   version: z.literal(1),
@@ -104,7 +104,7 @@ export function openPayloadKeys(path: string, now: () => number = Date.now): Pay
   let readAtMtime = -1;
   let keys: readonly PayloadKey[] = [];
   const look = (isForced: boolean): void => {
-    if (!isForced && now() - lookedAtMs < lookAgainMs) return;
+    if (!isForced && now() - lookedAtMs < pollAgainMs) return;
     lookedAtMs = now();
     const mtime = statSync(path, { throwIfNoEntry: false })?.mtimeMs ?? -2;
     // A file that vanished from under a running process is an operator's slip: the keys stay.

@@ -26,7 +26,7 @@ const listBytesMax = 4 * 1024 * 1024;
 /** An expired certificate is refused without a list, except where a clock is far behind. */
 const expiredKeptMs = 30 * 86_400_000;
 /** How often an idle process looks at the file. */
-const lookEveryMs = 1_000;
+const pollEveryMs = 1_000;
 
 const serialText = z.string().regex(/^[0-9a-f]{2,40}$/);
 const revokedFile = z.strictObject({
@@ -287,7 +287,7 @@ class FollowedFile implements RevocationList {
       if (this.current === last) return;
       last = this.current;
       listener();
-    }, lookEveryMs);
+    }, pollEveryMs);
     timer.unref();
     return () => clearInterval(timer);
   }

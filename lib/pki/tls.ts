@@ -26,7 +26,7 @@ const classicGroups = 'X25519';
 /** A handshake is two round trips; a peer that needs longer is stuck or hostile. */
 export const handshakeTimeoutMs = 10_000;
 /** How often a process looks for a rotated certificate. */
-const materialLookEveryMs = 2_000;
+const materialPollMs = 2_000;
 
 /** Groups that this Node's OpenSSL knows; asked once. */
 export const supportedGroups: string = ((): string => {
@@ -243,7 +243,7 @@ export function endWhenRevoked(
  * together (a rotation half written) is left alone until it does. Returns a stop function.
  */
 export function followMaterial({ server, material, onRotated = () => {},
-  everyMs = materialLookEveryMs }: {
+  everyMs = materialPollMs }: {
   readonly server: Server; readonly material: TlsMaterial;
   readonly onRotated?: (serial: string) => void; readonly everyMs?: number;
 }): () => void {

@@ -8,7 +8,7 @@ import type { Client } from '@temporalio/client';
 import type { WorkerOptions } from '@temporalio/worker';
 import { createControlActivities } from '../../activities/control-activities.ts';
 import { whomToAsk } from '../../contracts/gossip-view.ts';
-import type { Hearsay } from '../../contracts/gossip-view.ts';
+import type { GossipView } from '../../contracts/gossip-view.ts';
 import { controlTaskQueue, requestId } from '../../contracts/identity.ts';
 import type { SiteName } from '../../contracts/identity.ts';
 import { timing } from '../../contracts/limits.ts';
@@ -37,7 +37,7 @@ const workflowRuns = (client: Client) => async (workflowId: string): Promise<boo
 };
 
 /** A hint for placement, which does without it where nobody answers. */
-const hearsayOf = (client: Client, hosts: readonly HostView[]): Promise<readonly Hearsay[]> =>
+const gossipViewOf = (client: Client, hosts: readonly HostView[]): Promise<readonly GossipView[]> =>
   hearHosts(client, { version: 1, request: requestId(randomUUID()), hosts: whomToAsk(hosts) })
     .catch(() => []);
 
@@ -69,10 +69,10 @@ export async function controlWorkerOptions(
     workflowBundle: await workflowBundle(),
     activities: createControlActivities({
       ledger, site, isWorkflowRunning: workflowRuns(client),
-      commandMove: async (migration, command) => {
+      commandMigration: async (migration, command) => {
         await commandMigration(client, migration, command);
       },
-      hearHosts: (hosts) => hearsayOf(client, hosts),
+      hearHosts: (hosts) => gossipViewOf(client, hosts),
     }),
     dataConverter: workerDataConverter(payloadKeysPath),
     // A cached move takes about 1 MB; more moves than that are replayed, which takes milliseconds.

@@ -4,7 +4,7 @@ import type { Client } from '@temporalio/client';
 
 /** The server learns of a version when its first poll arrives. */
 const registrationMsMax = 30_000;
-const lookEveryMs = 250;
+const pollEveryMs = 250;
 
 /** `always`: take over at once (one machine). `first`: only where no version is current yet. */
 export type TakeOver = 'always' | 'first';
@@ -51,7 +51,7 @@ export async function makeCurrent(
       return true;
     } catch (error) {
       if (performance.now() > deadline) throw error;
-      await sleep(lookEveryMs);
+      await sleep(pollEveryMs);
     }
   }
 }

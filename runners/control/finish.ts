@@ -7,7 +7,7 @@ import type { Client } from '@temporalio/client';
 import type { Logger } from 'pino';
 import { describeDeployment, type ControlVersion } from './deployment.ts';
 
-const lookEveryMs = 2_000;
+const pollEveryMs = 2_000;
 /** A workflow is found by its build a moment after it has begun. */
 const emptyLooks = 2;
 
@@ -19,7 +19,7 @@ export const pinnedTo = ({ deploymentName, buildId }: ControlVersion): string =>
 
 /** Resolves when new workflows go to another build and none is left that is pinned to this one. */
 export async function untilUnused(
-  { client, version, log, everyMs = lookEveryMs }: {
+  { client, version, log, everyMs = pollEveryMs }: {
     readonly client: Client; readonly version: ControlVersion; readonly log: Logger;
     readonly everyMs?: number;
   },

@@ -10,7 +10,9 @@ import { followRevocations } from '../../client/revocation-feed.ts';
 import { openRevocationList } from '../../lib/pki/revocation.ts';
 import { configPathOf, controlConfig, loadConfig } from '../config.ts';
 import type { ControlConfig } from '../config.ts';
-import { barredLedger, controlLedgerSteps } from '../fault-injection/ledger-with-fault-points.ts';
+import {
+  ledgerWithFaultPoints, controlLedgerSteps,
+} from '../fault-injection/ledger-with-fault-points.ts';
 import { FaultPoints } from '../fault-injection/fault-points.ts';
 import { openFaultPoints } from '../fault-injection/fault-points-server.ts';
 import { connectLedger } from '../../client/ledger-client.ts';
@@ -39,7 +41,7 @@ async function run(config: ControlConfig, logger: Logger): Promise<void> {
   const version = { deploymentName: controlDeployment, buildId: config.buildId };
   const worker = await Worker.create({
     ...(await controlWorkerOptions({
-      ledger: barredLedger(ledger, points, controlLedgerSteps),
+      ledger: ledgerWithFaultPoints(ledger, points, controlLedgerSteps),
       site, client, payloadKeysPath: config.payloadKeysPath,
     })),
     connection,

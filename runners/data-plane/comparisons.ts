@@ -37,7 +37,7 @@ export interface RightBlock {
 }
 
 /** A fault that a lab plants at one side, to show that it is found; see native/session. */
-export interface PlantedFault {
+export interface InjectedFault {
   readonly fault: 'read' | 'skipped' | 'received' | 'decoded' | 'stored' | 'block';
   /** For `block`: a block of every disk. */
   readonly page: number | null;

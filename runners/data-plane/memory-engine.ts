@@ -3,7 +3,7 @@
  * of units.ts on their way in, errors become coded ones on their way out.
  */
 import { Socket } from 'node:net';
-import type { StreamFigures } from '../../contracts/migration/engine.ts';
+import type { StreamStats } from '../../contracts/migration/engine.ts';
 import { CodedError } from '../../contracts/failures.ts';
 import type { ImageComparison } from '../../contracts/migration/verification.ts';
 import { limits } from '../../contracts/limits.ts';
@@ -11,7 +11,7 @@ import type { TransportReport } from '../../contracts/migration/transport.ts';
 import { bytes, bytesPerSecond, millis } from '../../contracts/units.ts';
 import { guarded, guardedPromise, loadAddon } from './addon.ts';
 import type { Addon } from './addon.ts';
-import type { Foresight, Gauges } from './probes.ts';
+import type { Foresight, Probes } from './probes.ts';
 import type { CheckedMemory, ComparedDisks, RightBlock } from './comparisons.ts';
 import type { LaneRoute, LaneTls } from './routes.ts';
 import type {
@@ -75,7 +75,7 @@ class NativeSourceSession implements SourceSession {
     guarded(() => this.#native.carryStream());
   }
 
-  streamFigures(): StreamFigures {
+  streamFigures(): StreamStats {
     return guarded(() => this.#native.streamFigures());
   }
 
@@ -325,7 +325,7 @@ function nativeSourceOptions(options: SourceOptions): Addon.NativeSourceOptions 
 }
 
 /** What measures a move that has not begun. */
-const nativeGauges = (addon: typeof Addon): Gauges => ({
+const nativeProbes = (addon: typeof Addon): Probes => ({
   gaugeGuest(options) {
     const native = guarded(() => addon.NativeGuestGauge.begin(options));
     return { reading: guardedPromise(() => native.reading()), end: () => native.end() };
@@ -340,7 +340,7 @@ const nativeGauges = (addon: typeof Addon): Gauges => ({
 export function openMemoryEngine(): MemoryEngine {
   const addon = loadAddon();
   return {
-    ...nativeGauges(addon),
+    ...nativeProbes(addon),
     openListener(options) {
       return new NativeLaneListener(guarded(() => addon.NativeListener.open({
         address: options.address,

@@ -2,7 +2,7 @@
  * What the data plane measures and foresees of a move that has not begun. What each measurement
  * costs and how it is bounded is in native/session (guest_gauge.rs, link_gauge.rs).
  */
-import type { MoveOutlook } from '../../contracts/migration/prediction.ts';
+import type { MigrationForecast } from '../../contracts/migration/prediction.ts';
 import type { LaneRoute } from './routes.ts';
 
 /** A guest as it was watched. */
@@ -40,7 +40,7 @@ export interface LinkReading {
 
 /** What is foreseen of memory. */
 export interface Foresight {
-  readonly outlook: MoveOutlook;
+  readonly outlook: MigrationForecast;
   /** Until memory is over; null where it will not be. */
   readonly etaMs: number | null;
   readonly estimatedDowntimeMs: number | null;
@@ -48,7 +48,7 @@ export interface Foresight {
   readonly sendBytesPerSecond: number;
 }
 
-export interface Gauges {
+export interface Probes {
   /** No session may have the VM, and none may begin before the reading has settled. */
   gaugeGuest(options: {
     readonly vmmPid: number; readonly memoryPath: string; readonly memoryBytes: number;

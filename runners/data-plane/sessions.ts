@@ -4,18 +4,18 @@
  * Page data never enters JavaScript; progress is polled.
  */
 import type { Socket } from 'node:net';
-import type { StreamFigures, StreamReport } from '../../contracts/migration/engine.ts';
-import type { ExactnessMode, ImageComparison } from '../../contracts/migration/verification.ts';
+import type { StreamStats, StreamReport } from '../../contracts/migration/engine.ts';
+import type { VerificationMode, ImageComparison } from '../../contracts/migration/verification.ts';
 import type { LinkConnections } from '../../contracts/migration/link-connections.ts';
 import type { PageEncoding } from '../../contracts/migration/compression.ts';
 import type { PathMode, PathReport } from '../../contracts/migration/path-mode.ts';
 import type { PostCopyStalls } from '../../contracts/migration/post-copy.ts';
-import type { MoveOutlook } from '../../contracts/migration/prediction.ts';
+import type { MigrationForecast } from '../../contracts/migration/prediction.ts';
 import type { RdmaChoice, RdmaReport } from '../../contracts/migration/rdma.ts';
 import type { TransportReport } from '../../contracts/migration/transport.ts';
 import type { Bytes, BytesPerSecond, Millis, Pages } from '../../contracts/units.ts';
-import type { CheckedMemory, ComparedDisks, PlantedFault, RightBlock } from './comparisons.ts';
-import type { Gauges } from './probes.ts';
+import type { CheckedMemory, ComparedDisks, InjectedFault, RightBlock } from './comparisons.ts';
+import type { Probes } from './probes.ts';
 import type { LaneRoute, LaneTls } from './routes.ts';
 
 export type { LaneTls };
@@ -85,7 +85,7 @@ export interface SourceSnapshot {
   /** Null while there is no honest estimate. */
   readonly etaMs: Millis | null;
   /** Where it leads if link and guest go on as they are. */
-  readonly outlook: MoveOutlook;
+  readonly outlook: MigrationForecast;
   /**
    * Memory that has still to get over as it is now, pages of zeros left out; before the first round
    * what a look at the memory file found.
@@ -176,9 +176,9 @@ export interface TargetOptions {
   /** The source may write memory by itself, NOT encrypted, over this kind of network; null: not. */
   readonly rdma: RdmaChoice | null;
   /** Off: the guest's writes are not tracked after its start. */
-  readonly exactness: ExactnessMode;
+  readonly exactness: VerificationMode;
   /** Null but in a lab. */
-  readonly planted: PlantedFault | null;
+  readonly planted: InjectedFault | null;
 }
 
 /** What the source needs for one try; a second try is a second session. */
@@ -211,11 +211,11 @@ export interface SourceOptions extends LaneRoute {
   readonly baseImages?: readonly (string | null)[];
   /** Over what memory is written past the lanes, NOT encrypted, where the target allows it. */
   readonly rdma: RdmaChoice | null;
-  readonly exactness: ExactnessMode;
+  readonly exactness: VerificationMode;
   /** Null: by what is measured of the path. */
   readonly pathMode: PathMode | null;
   /** Null but in a lab. */
-  readonly planted: PlantedFault | null;
+  readonly planted: InjectedFault | null;
 }
 
 /** What the ledger holds of a last pass whose missing pages are still to be served. */
@@ -258,7 +258,7 @@ export interface SourceSession {
    * pre-copy to start, and finishMemory resolves when QEMU has closed the socket, whole or not.
    */
   carryStream(): void;
-  streamFigures(): StreamFigures;
+  streamFigures(): StreamStats;
   /** Begins to open lanes while the target is still asked; nothing comes of that until connect. */
   openAhead(): void;
   /** All lanes, the device-state tunnel and the disk sockets are up. Idempotent. */
@@ -378,7 +378,7 @@ export interface LaneListener {
 }
 
 /** The engine itself; a fake of it makes the hand-over testable without QEMU. */
-export interface MemoryEngine extends Gauges {
+export interface MemoryEngine extends Probes {
   /** Failure: input/invalid for unusable certificates or an address in use. */
   openListener(options: {
     readonly address: string;

@@ -4,7 +4,7 @@ import type { Ledger, LedgerEventKind } from '../../contracts/ownership.ts';
 import type { FaultPoints } from './fault-points.ts';
 
 /** Steps by the event that a proposal ends with, which is the one that decides. */
-export const barredLedger = (
+export const ledgerWithFaultPoints = (
   ledger: Ledger, points: FaultPoints,
   steps: Readonly<Partial<Record<LedgerEventKind, FaultStep>>>,
 ): Ledger => ({

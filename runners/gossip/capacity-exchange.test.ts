@@ -3,13 +3,13 @@ import { generateKeyPairSync } from 'node:crypto';
 import type { KeyObject } from 'node:crypto';
 import { duplexPair } from 'node:stream';
 import { expect, test } from 'vitest';
-import type { HostRoom } from '../../contracts/host-capacity.ts';
+import type { HostCapacity } from '../../contracts/host-capacity.ts';
 import { encodeFrame } from '../../lib/rpc/frames.ts';
 import type { Written } from './crdt/lww-register.ts';
-import { RoomExchange } from './capacity-exchange.ts';
-import { roomLimits, roomWords } from './capacity-statements.ts';
+import { CapacityExchange } from './capacity-exchange.ts';
+import { capacityLimits, capacityStatement } from './capacity-statements.ts';
 
-const room = (coreCount: number): HostRoom =>
+const room = (coreCount: number): HostCapacity =>
   ({ memoryFreeBytes: 2 ** 33, coreCount, load: 0.25 });
 
 /** Three hosts that know each other's keys, and those. */
@@ -18,19 +18,19 @@ function threeHosts() {
     const { privateKey, publicKey } = generateKeyPairSync('ed25519');
     return [name, { privateKey, pem: publicKey.export({ type: 'spki', format: 'pem' }).toString() }] as const;
   }));
-  const hostOf = (host: string): RoomExchange => new RoomExchange({
+  const hostOf = (host: string): CapacityExchange => new CapacityExchange({
     host, key: keyOf(host), keyOf: (name) => keys.get(name)?.pem });
   const keyOf = (name: string): KeyObject => keys.get(name)!.privateKey;
   return { first: hostOf('h1'), second: hostOf('h2'), third: hostOf('h3'), keyOf };
 }
 
-async function meet(one: RoomExchange, other: RoomExchange): Promise<void> {
+async function meet(one: CapacityExchange, other: CapacityExchange): Promise<void> {
   const [here, there] = duplexPair();
   await Promise.all([one.meet(here, 'other'), other.meet(there, 'one')]);
 }
 
 /** Tells a host these words, one frame each, as somebody who has signed none of them. */
-async function tell(host: RoomExchange, ...deltas: unknown[][]): Promise<void> {
+async function tell(host: CapacityExchange, ...deltas: unknown[][]): Promise<void> {
   const [here, there] = duplexPair();
   here.on('error', () => undefined).resume();
   for (const [at, delta] of deltas.entries()) {
@@ -61,7 +61,7 @@ test('nobody speaks for another, and what is wrong spoils nothing else', async (
   await meet(first, second);
   const nowMs = Date.now() + 1_000;
   const by = (name: string, member: string, ms = nowMs): Written =>
-    roomWords(room(99), { timestamp: { ms, turn: 0, member }, key: keyOf(name) });
+    capacityStatement(room(99), { timestamp: { ms, turn: 0, member }, key: keyOf(name) });
   const honest = by('h1', 'h1');
   const lies = [
     by('h2', 'h1'), { ...honest, timestamp: { ...honest.timestamp, turn: 1 } }, { ...honest, value: honest.value.replace('99', '98') },
@@ -78,13 +78,13 @@ test('nobody speaks for another, and what is wrong spoils nothing else', async (
 test('one that talks on and on is left alone', async () => {
   const { first, keyOf } = threeHosts();
   const words = Array.from({ length: 20 }, (_, turn) =>
-    [roomWords(room(turn), { timestamp: { ms: Date.now(), turn, member: 'h2' }, key: keyOf('h2') })]);
+    [capacityStatement(room(turn), { timestamp: { ms: Date.now(), turn, member: 'h2' }, key: keyOf('h2') })]);
   await tell(first, ...words);
   expect(first.roomOf('h2')?.coreCount).toBe(7);
 }, 30_000);
 
 test('all that may be known fits one frame', () => {
-  const written: Written = { timestamp: { ms: Date.now(), turn: 65_535, member: 'h'.repeat(30) }, value: 'v'.repeat(roomLimits.valueLengthMax) };
-  const delta = Array.from({ length: roomLimits.hostCountMax }, () => written);
+  const written: Written = { timestamp: { ms: Date.now(), turn: 65_535, member: 'h'.repeat(30) }, value: 'v'.repeat(capacityLimits.valueLengthMax) };
+  const delta = Array.from({ length: capacityLimits.hostCountMax }, () => written);
   expect(() => encodeFrame({ kind: 'news', log: 2 ** 48, after: 2 ** 41, upTo: 2 ** 41, delta })).not.toThrow();
 });

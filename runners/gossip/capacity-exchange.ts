@@ -7,14 +7,16 @@ import { randomInt } from 'node:crypto';
 import type { KeyObject } from 'node:crypto';
 import type { Duplex } from 'node:stream';
 import { z } from 'zod';
-import type { HeardRoom, HostRoom } from '../../contracts/host-capacity.ts';
+import type { GossipedCapacity, HostCapacity } from '../../contracts/host-capacity.ts';
 import { encodeFrame, FrameDecoder } from '../../lib/rpc/frames.ts';
 import { AntiEntropy, syncMessageOf } from './crdt/anti-entropy.ts';
 import type { SyncMessage } from './crdt/anti-entropy.ts';
 import { LWWMap } from './crdt/lww-map.ts';
 import { HybridClock } from './crdt/lww-register.ts';
 import type { Written } from './crdt/lww-register.ts';
-import { believableRooms, heardRoom, roomLimits, roomWords } from './capacity-statements.ts';
+import {
+  verifiedCapacities, gossipedCapacity, capacityLimits, capacityStatement,
+} from './capacity-statements.ts';
 
 /** Two marks, two questions and two answers are all that there is to say. */
 const framesMax = 8;
@@ -23,9 +25,9 @@ const quietMsMax = 1_000;
 const meetingMsMax = 5_000;
 
 /** What is said of hosts is looked at one by one: one word that is wrong spoils no other. */
-const messageForm = syncMessageOf(z.array(z.unknown()).max(roomLimits.hostCountMax));
+const messageForm = syncMessageOf(z.array(z.unknown()).max(capacityLimits.hostCountMax));
 
-export class RoomExchange {
+export class CapacityExchange {
   /** What was said of hosts, by what it was here. */
   readonly counts = { news: 0, known: 0, refused: 0 };
   private readonly host: string;
@@ -33,7 +35,7 @@ export class RoomExchange {
   private readonly keyOf: (host: string) => string | undefined;
   private readonly clock: HybridClock;
   private readonly sync = new AntiEntropy<readonly Written[], LWWMap>({
-    create: () => new LWWMap(roomLimits.hostCountMax), log: randomInt(2 ** 48 - 1) });
+    create: () => new LWWMap(capacityLimits.hostCountMax), log: randomInt(2 ** 48 - 1) });
 
   /** `key` signs for `host`; `keyOf` answers the public key (SPKI) of a host that may be heard. */
   constructor({ host, key, keyOf }: {
@@ -46,16 +48,16 @@ export class RoomExchange {
     this.clock = new HybridClock(host);
   }
 
-  roomOf(host: string, nowMs = Date.now()): HeardRoom | null {
-    return heardRoom(this.sync.state.get(host), nowMs);
+  roomOf(host: string, nowMs = Date.now()): GossipedCapacity | null {
+    return gossipedCapacity(this.sync.state.get(host), nowMs);
   }
 
   /** Says what room this host has now; answers it as a datagram for `hearDatagram` of others. */
-  say(room: HostRoom, nowMs = Date.now()): Buffer {
+  say(room: HostCapacity, nowMs = Date.now()): Buffer {
     // An earlier life may have said something by a clock that was ahead.
     const before = this.sync.state.get(this.host);
     if (before !== null) this.clock.see(before.timestamp);
-    const words = roomWords(room, { timestamp: this.clock.next(nowMs), key: this.key });
+    const words = capacityStatement(room, { timestamp: this.clock.next(nowMs), key: this.key });
     this.sync.note(this.sync.state.merge([words]));
     return Buffer.from(JSON.stringify(words));
   }
@@ -110,7 +112,7 @@ export class RoomExchange {
   }
 
   private async believable(words: readonly unknown[]): Promise<readonly Written[]> {
-    const { news, knownCount } = await believableRooms(words, {
+    const { news, knownCount } = await verifiedCapacities(words, {
       nowMs: Date.now(), known: this.sync.state, keyOf: this.keyOf });
     this.counts.news += news.length;
     this.counts.known += knownCount;

@@ -6,13 +6,13 @@ import { sign, verify } from 'node:crypto';
 import type { KeyObject } from 'node:crypto';
 import { promisify } from 'node:util';
 import { z } from 'zod';
-import type { HeardRoom, HostRoom } from '../../contracts/host-capacity.ts';
+import type { GossipedCapacity, HostCapacity } from '../../contracts/host-capacity.ts';
 import type { LWWMap } from './crdt/lww-map.ts';
 import { registerDelta } from './crdt/lww-register.ts';
 import type { Timestamp, Written } from './crdt/lww-register.ts';
 import { publicKey } from '../ownership/signing.ts';
 
-export const roomLimits = {
+export const capacityLimits = {
   /** Hosts of whom a host keeps what they say: all of it always fits one frame. */
   hostCountMax: 1_000,
   /** A signature and the room; later versions may say more. */
@@ -23,7 +23,7 @@ export const roomLimits = {
 const verifyAside = promisify(verify) as (
   algorithm: null, data: Buffer, key: KeyObject, signature: Buffer) => Promise<boolean>;
 
-const roomForm = z.tuple([
+const capacitySchema = z.tuple([
   z.int().min(0), z.int().min(1).max(65_536), z.number().min(0).max(1e6),
 ]).rest(z.unknown());
 
@@ -31,8 +31,9 @@ const signedPart = ({ ms, turn, member }: Timestamp, room: string): Buffer =>
   Buffer.from(`novacron room 1\0${member} ${ms} ${turn} ${room}`);
 
 /** `timestamp` is this host's. */
-export function roomWords(
-  room: HostRoom, { timestamp, key }: { readonly timestamp: Timestamp; readonly key: KeyObject },
+export function capacityStatement(
+  room: HostCapacity,
+    { timestamp, key }: { readonly timestamp: Timestamp; readonly key: KeyObject },
 ): Written {
   const { memoryFreeBytes, coreCount, load } = room;
   const text = JSON.stringify([memoryFreeBytes, coreCount, load]);
@@ -54,7 +55,7 @@ async function isSigned({ timestamp, value }: Written, pem: string): Promise<boo
  * how much of the rest is known here already. `keyOf` answers the key of a host that the ledger
  * knows.
  */
-export async function believableRooms(
+export async function verifiedCapacities(
   words: readonly unknown[], { nowMs, known, keyOf }: {
     readonly nowMs: number; readonly known: LWWMap;
     readonly keyOf: (host: string) => string | undefined;
@@ -63,10 +64,10 @@ export async function believableRooms(
   const form = registerDelta(nowMs);
   const news: Written[] = [];
   let knownCount = 0;
-  let placesLeft = roomLimits.hostCountMax - known.size;
-  for (const word of words.slice(0, roomLimits.hostCountMax)) {
+  let placesLeft = capacityLimits.hostCountMax - known.size;
+  for (const word of words.slice(0, capacityLimits.hostCountMax)) {
     const { data: written } = form.safeParse(word);
-    if (written === undefined || written.value.length > roomLimits.valueLengthMax) continue;
+    if (written === undefined || written.value.length > capacityLimits.valueLengthMax) continue;
     const { member } = written.timestamp;
     const pem = keyOf(member);
     const isNew = known.get(member) === null;
@@ -83,7 +84,7 @@ export async function believableRooms(
 }
 
 /** Null where nothing is heard of the host, or nothing that this version understands. */
-export function heardRoom(written: Written | null, nowMs: number): HeardRoom | null {
+export function gossipedCapacity(written: Written | null, nowMs: number): GossipedCapacity | null {
   if (written === null) return null;
   const { timestamp, value } = written;
   let room: unknown;
@@ -92,7 +93,7 @@ export function heardRoom(written: Written | null, nowMs: number): HeardRoom | n
   } catch {
     return null;
   }
-  const { data } = roomForm.safeParse(room);
+  const { data } = capacitySchema.safeParse(room);
   if (data === undefined) return null;
   const [memoryFreeBytes, coreCount, load] = data;
   const ageMs = Math.max(0, Math.round(nowMs - timestamp.ms));

@@ -34,7 +34,7 @@ const missedMsMax = 300_000;
  */
 const speechlessMsMax = 5_000;
 /** What a datagram begins with that is not the engine's; those begin with a time. */
-const wordsMark = Buffer.from('novacron');
+const statementMark = Buffer.from('novacron');
 
 /** A runner as the ledger knows it. */
 export interface KnownRunner {
@@ -148,7 +148,7 @@ export class GossipSocket {
     const ids = [...this.places.keys()];
     for (let said = 0; said < Math.min(count, ids.length); said += 1) {
       this.toldCount += 1;
-      this.send(ids[this.toldCount % ids.length] ?? 0, Buffer.concat([wordsMark, words]));
+      this.send(ids[this.toldCount % ids.length] ?? 0, Buffer.concat([statementMark, words]));
     }
   }
 
@@ -186,8 +186,8 @@ export class GossipSocket {
 
   /** False for what is not believed. */
   private hear(datagram: Buffer): boolean {
-    if (wordsMark.equals(datagram.subarray(0, wordsMark.length))) {
-      this.onWords(datagram.subarray(wordsMark.length));
+    if (statementMark.equals(datagram.subarray(0, statementMark.length))) {
+      this.onWords(datagram.subarray(statementMark.length));
       return true;
     }
     const keyOf = (id: number): KeyObject | undefined => this.places.get(id)?.key;

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import type { Command } from './engine-driver.ts';
-import { Turns } from './engine-driver.ts';
+import { EngineDriver } from './engine-driver.ts';
 
 type Words = Command<string, string, string>;
 const persist = (entry: string): Words => ({ kind: 'persist', entry });
@@ -10,7 +10,7 @@ const send = (message: string): Words => ({ kind: 'send', to: 1, message });
 function shellOfTest() {
   const writes: (() => void)[] = [];
   const said: string[] = [];
-  const turns = new Turns<string, string, string>({
+  const turns = new EngineDriver<string, string, string>({
     write: (_changes, whenDurable) => void writes.push(whenDurable),
     send: (to, message) => void said.push(`${message} to ${to}`),
     report: (report) => void said.push(report),
@@ -42,7 +42,7 @@ test('words of a turn without writes wait for writes of the turns before it, and
 
 test('early words wait for nothing, but the writes of their turn are on their way first', () => {
   const said: string[] = [];
-  const turns = new Turns<string, string, string>({
+  const turns = new EngineDriver<string, string, string>({
     write: () => void said.push('write'),
     send: (_to, message) => void said.push(message),
     report: (report) => void said.push(report),

@@ -1,6 +1,7 @@
 /**
  * What stands between a pure consensus engine and the world. An engine answers each event with
- * commands; `Turns` obeys them in order and lets nothing out before what it rests on is durable.
+ * commands; `EngineDriver` obeys them in order and lets nothing out before what it rests on is
+ * durable.
  * Network, disk and clock are behind `Shell`, which the simulator replaces, and nothing else.
  */
 
@@ -39,7 +40,7 @@ export interface Shell<Message, Entry, Report> {
 }
 
 /** Obeys one engine's commands: what was said in a turn waits for the disk's part of that turn. */
-export class Turns<Message, Entry, Report> {
+export class EngineDriver<Message, Entry, Report> {
   private readonly shell: Shell<Message, Entry, Report>;
   /** Words of turns that wait for the disk, oldest first. */
   private readonly waiting: Command<Message, Entry, Report>[][] = [];

@@ -17,7 +17,7 @@ import type { TlsMaterial } from '../../lib/pki/tls.ts';
 import type { TlsServer } from '../tls-server.ts';
 import { serveTls } from '../tls-server.ts';
 import { kernelRoundTripMs } from './kernel-round-trip.ts';
-import { revocationReader, tellRevocations } from './revocation-links.ts';
+import { revocationReader, announceRevocations } from './revocation-links.ts';
 
 /** A log snapshot of 128 MiB and its head; a longer frame is none of ours. */
 const frameBytesMaxDefault = 129 * 1024 * 1024;
@@ -114,7 +114,7 @@ export class GroupLinks {
       clearTimeout(answering);
       if (this.incoming.get(id) === socket) this.incoming.delete(id);
     });
-    if (this.options.sharesRevocations === true) tellRevocations(socket, revoked);
+    if (this.options.sharesRevocations === true) announceRevocations(socket, revoked);
     const cutter = new FrameCutter(this.frameBytesMax);
     socket.on('data', (chunk: Buffer) => {
       answering ??= setTimeout(() => {

@@ -12,7 +12,7 @@ import type { RevocationList } from '../../lib/pki/revocation.ts';
 const lineEnd = 0x0a;
 
 /** Says which list is in force here, now and after each change. */
-export function tellRevocations(socket: TLSSocket, revoked: RevocationList): void {
+export function announceRevocations(socket: TLSSocket, revoked: RevocationList): void {
   const tell = (): void => void socket.write(`${revoked.packed()}\n`);
   tell();
   socket.once('close', revoked.onChange(tell));

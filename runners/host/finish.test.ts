@@ -3,7 +3,7 @@ import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import type { HostOperations, OperationCall } from '../../activities/host-operations.ts';
 import { vmName } from '../../contracts/identity.ts';
 import type { VmName } from '../../contracts/identity.ts';
-import { Finish, untilHandedOver } from './finish.ts';
+import { Finish, untilSwitchedOver } from './finish.ts';
 
 const [known, other] = [vmName('known'), vmName('other')];
 const call: OperationCall = { signal: new AbortController().signal };
@@ -55,7 +55,7 @@ it('ends when no move is open, and not before it is asked', async () => {
 it('waits for a hand-over, and not for ever', async () => {
   vi.useRealTimers();
   let looks = 0;
-  await untilHandedOver(() => { looks += 1; return looks < 3; });
+  await untilSwitchedOver(() => { looks += 1; return looks < 3; });
   expect(looks).toBe(3);
-  await untilHandedOver(() => true, 50);
+  await untilSwitchedOver(() => true, 50);
 });

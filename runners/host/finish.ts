@@ -7,30 +7,30 @@ import type { HostOperations } from '../../activities/host-operations.ts';
 import { CodedError } from '../../contracts/failures.ts';
 import type { VmName } from '../../contracts/identity.ts';
 
-const lookEveryMs = 250;
+const pollEveryMs = 250;
 /** A hand-over takes milliseconds; one whose other side is away is left as it is after so long. */
-const handOverMsMax = 5_000;
+const switchoverMsMax = 5_000;
 
 /** Waits for hand-overs that are under way, while which a VM stands. */
-export async function untilHandedOver(
-  isHandingOver: () => boolean, waitMsMax = handOverMsMax,
+export async function untilSwitchedOver(
+  isHandingOver: () => boolean, waitMsMax = switchoverMsMax,
 ): Promise<void> {
   const untilMs = performance.now() + waitMsMax;
   while (isHandingOver() && performance.now() < untilMs) await sleep(20);
 }
 
 /** What the runner has under way. */
-interface OpenMoves {
+interface OpenMigrations {
   readonly openMoveCount: number;
   isMoving(vm: VmName): boolean;
 }
 
 export class Finish {
-  readonly #moves: OpenMoves;
+  readonly #moves: OpenMigrations;
   readonly #over = Promise.withResolvers<void>();
   #timer: NodeJS.Timeout | null = null;
 
-  constructor(moves: OpenMoves) {
+  constructor(moves: OpenMigrations) {
     this.#moves = moves;
   }
 
@@ -47,7 +47,7 @@ export class Finish {
       if (this.#moves.openMoveCount > 0) return;
       if (this.#timer !== null) clearInterval(this.#timer);
       this.#over.resolve();
-    }, lookEveryMs);
+    }, pollEveryMs);
   }
 
   /** The first step of a move at either end fails with runner/finishing, and is tried again. */

@@ -35,7 +35,7 @@ async function offeredCpuFlags(
   });
   failed.catch(() => undefined);
   try {
-    const client = await Promise.race([connectPatiently(socketPath), failed]);
+    const client = await Promise.race([connectWithRetry(socketPath), failed]);
     return await readOfferedCpuFlags(client);
   } finally {
     child.kill('SIGKILL');
@@ -43,7 +43,7 @@ async function offeredCpuFlags(
   }
 }
 
-async function connectPatiently(socketPath: string): Promise<QmpClient> {
+async function connectWithRetry(socketPath: string): Promise<QmpClient> {
   const until = Date.now() + probeTimeoutMs;
   for (;;) {
     try {

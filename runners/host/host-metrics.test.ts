@@ -3,15 +3,15 @@ import { Registry } from 'prom-client';
 import { expect, it, vi } from 'vitest';
 import type { HostOperations } from '../../activities/host-operations.ts';
 import { failureReport } from '../../contracts/failures.ts';
-import type { SessionOutcome, TransferFigures } from '../../contracts/migration.ts';
-import { countedMoves, registerHostMetrics } from './host-metrics.ts';
+import type { SessionOutcome, TransferStats } from '../../contracts/migration.ts';
+import { countedMigrations, registerHostMetrics } from './host-metrics.ts';
 
 const handedOver = {
   kind: 'handed-over',
   figures: {
     downtimeMs: 34, totalMs: 1_721, bytesOnWire: 544_000_000, bytesHeld: 17,
     predicted: { outlook: 'ends', totalMs: 1_600, downtimeMs: 20 },
-  } as TransferFigures,
+  } as TransferStats,
 } as SessionOutcome;
 const baselines = {
   heldBytes: () => Promise.resolve({ memory: 7_000, disk: 9_000 }), hitCount: 2, missCount: 5,
@@ -59,7 +59,7 @@ it('tell how moves ended, and the downtime of those that went over', async () =>
 it('count a move once, whoever asks again, and its next attempt', async () => {
   const note = vi.fn();
   const outcomes = [failed, failed, handedOver, handedOver];
-  const operations = countedMoves({
+  const operations = countedMigrations({
     copyMemoryAndSwitchOver: () => Promise.resolve(outcomes.shift()),
     releaseSource: () => Promise.resolve(null),
   } as unknown as HostOperations, note);

@@ -5,7 +5,7 @@
 import { Counter, Gauge, Histogram } from 'prom-client';
 import type { Registry } from 'prom-client';
 import type { HostOperations } from '../../activities/host-operations.ts';
-import type { SessionOutcome, TransferFigures } from '../../contracts/migration.ts';
+import type { SessionOutcome, TransferStats } from '../../contracts/migration.ts';
 import type { BaselineStore } from './baselines/baseline-store.ts';
 import type { RegionalCache } from './baselines/regional-cache.ts';
 
@@ -18,7 +18,7 @@ const millisASecond = 1_000;
 const predictionBuckets = [0.25, 0.5, 0.75, 0.9, 1.1, 1.25, 1.5, 2, 4];
 
 /** Where the present figures come from. */
-export interface HostFigures {
+export interface HostStats {
   /** VMs whose VMM lives; must not ask a VMM, which may stand still. */
   readonly livingVmCount: () => Promise<number>;
   readonly openMoveCount: () => number;
@@ -27,9 +27,9 @@ export interface HostFigures {
 }
 
 /** Notes how one move away from here ended. */
-export type NoteMove = (outcome: SessionOutcome) => void;
+export type NoteMigration = (outcome: SessionOutcome) => void;
 
-function registerBaselines(registry: Registry, baselines: HostFigures['baselines']): void {
+function registerBaselines(registry: Registry, baselines: HostStats['baselines']): void {
   const registers = [registry];
   new Gauge({
     name: 'novacron_baseline_bytes', registers, labelNames: ['place'],
@@ -69,7 +69,7 @@ function registerRegionalCache(registry: Registry, cache: RegionalCache): void {
 }
 
 /** How honest the figures were that each move began with. */
-function registerPredictions(registry: Registry): (figures: TransferFigures) => void {
+function registerPredictions(registry: Registry): (figures: TransferStats) => void {
   const error = new Histogram({
     name: 'novacron_move_prediction_ratio', registers: [registry], buckets: predictionBuckets,
     labelNames: ['figure'],
@@ -87,7 +87,7 @@ function registerPredictions(registry: Registry): (figures: TransferFigures) => 
 }
 
 /** Registers the figures. */
-export function registerHostMetrics(registry: Registry, figures: HostFigures): NoteMove {
+export function registerHostMetrics(registry: Registry, figures: HostStats): NoteMigration {
   const registers = [registry];
   new Gauge({
     name: 'novacron_vms', help: 'VMs of this host whose VMM lives', registers,
@@ -133,7 +133,7 @@ export function registerHostMetrics(registry: Registry, figures: HostFigures): N
 }
 
 /** The same operations; each move that ends is noted once, however often its step is repeated. */
-export function countedMoves(operations: HostOperations, note: NoteMove): HostOperations {
+export function countedMigrations(operations: HostOperations, note: NoteMigration): HostOperations {
   /** Of each VM the attempt that was noted, until the VM has left or stays. */
   const noted = new Map<string, string>();
   return {

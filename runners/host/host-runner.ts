@@ -23,14 +23,14 @@ import type { PeerGreeter } from './migration/peer-link.ts';
 import { halfOfPostCopy } from './migration/post-copy.ts';
 import { observeSource } from './outgoing/observe-source.ts';
 import { OrphanSweep } from './vm/orphan-sweep.ts';
-import { MoveSurveys } from './plan/migration-probes.ts';
+import { MigrationProbes } from './plan/migration-probes.ts';
 import { settleHere } from './incoming/settle-here.ts';
 import { damageOf } from './incoming/since-start.ts';
-import { SourceMoves } from './outgoing/outgoing-migrations.ts';
-import { TargetMoves } from './incoming/incoming-migrations.ts';
-import { Turns } from './vm/vm-mutex.ts';
+import { OutgoingMigrations } from './outgoing/outgoing-migrations.ts';
+import { IncomingMigrations } from './incoming/incoming-migrations.ts';
+import { VmMutex } from './vm/vm-mutex.ts';
 import { VmOperations } from './vm/vm-operations.ts';
-import { VmLooks } from './vm/vm-reconciler.ts';
+import { VmReconciler } from './vm/vm-reconciler.ts';
 
 /** How often the sweep looks; what it ends was unattended for much longer, ms. */
 const sweepEveryMs = 3_000;
@@ -40,13 +40,13 @@ const lostSession = 'the runner of the source lost the session while the VM stoo
 
 export class HostRunner {
   readonly #context: HostContext;
-  readonly #turns = new Turns();
+  readonly #turns = new VmMutex();
   readonly #vms: VmOperations;
-  readonly #sources: SourceMoves;
-  readonly #targets: TargetMoves;
-  readonly #surveys: MoveSurveys;
+  readonly #sources: OutgoingMigrations;
+  readonly #targets: IncomingMigrations;
+  readonly #surveys: MigrationProbes;
   readonly #orphans: OrphanSweep;
-  readonly #looks: VmLooks;
+  readonly #looks: VmReconciler;
   readonly #restarts = new RestartBudget();
   /** VMs that were seen running, and were not asked to stop since. */
   readonly #ran = new Set<VmName>();
@@ -59,12 +59,12 @@ export class HostRunner {
   constructor(context: HostContext) {
     this.#context = context;
     this.#vms = new VmOperations(context, this.#turns);
-    this.#sources = new SourceMoves(context, this.#turns, this.#vms);
-    this.#targets = new TargetMoves(context, this.#turns, this.#vms);
+    this.#sources = new OutgoingMigrations(context, this.#turns, this.#vms);
+    this.#targets = new IncomingMigrations(context, this.#turns, this.#vms);
     const [sources, targets] = [this.#sources, this.#targets];
-    this.#surveys = new MoveSurveys({ context, sources, targets });
+    this.#surveys = new MigrationProbes({ context, sources, targets });
     this.#orphans = new OrphanSweep(context, this.#turns, this.#vms);
-    this.#looks = new VmLooks({ log: context.log });
+    this.#looks = new VmReconciler({ log: context.log });
   }
 
   /** Says whether a source runner's hello is expected here. */

@@ -62,7 +62,7 @@ async function status({ socket, json }: Options): Promise<void> {
 }
 
 /** Between two looks at a runner that is to end, ms. */
-const lookEveryMs = 500;
+const pollEveryMs = 500;
 
 function isAlive(pid: number): boolean {
   try {
@@ -77,7 +77,7 @@ async function finish({ socket, json }: Options): Promise<void> {
   const look = () => askHost({ socketPath: socket, request: { version: 1, op: 'status' } });
   const { pid, host } = (await look()).status;
   await askHost({ socketPath: socket, request: { version: 1, op: 'finish' } });
-  for (let told = ''; isAlive(pid); await sleep(lookEveryMs)) {
+  for (let told = ''; isAlive(pid); await sleep(pollEveryMs)) {
     // While it ends it answers no more, and then the next runner may.
     const now = await look().catch(() => null);
     const open = now?.status.pid === pid ? now.status.openMigrations.join(', ') : '';

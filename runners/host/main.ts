@@ -14,7 +14,7 @@ import type { Registry } from 'prom-client';
 import { z } from 'zod';
 import { createHostActivities } from '../../activities/host-activities.ts';
 import type { HostOperations } from '../../activities/host-operations.ts';
-import { exactnessReport } from '../../contracts/migration/verification.ts';
+import { verificationReport } from '../../contracts/migration/verification.ts';
 import { CodedError } from '../../contracts/failures.ts';
 import {
   hostName, hostTaskQueue, parseMigrationId, type MigrationId, type VmName,
@@ -46,17 +46,17 @@ import { installTemporalRuntime } from '../temporal-runtime.ts';
 import { BaseImages } from './baselines/base-images.ts';
 import { BaselineStore } from './baselines/baseline-store.ts';
 import { RegionalCache } from './baselines/regional-cache.ts';
-import { FarSteps } from './incoming/cross-site-steps.ts';
+import { CrossSiteSteps } from './incoming/cross-site-steps.ts';
 import type { HostContext } from './host-context.ts';
 import { gatherFacts } from './host-facts.ts';
 import { HostGossip } from './gossip/host-gossip.ts';
 import { HostRunner } from './host-runner.ts';
-import { countedMoves, registerHostMetrics } from './host-metrics.ts';
+import { countedMigrations, registerHostMetrics } from './host-metrics.ts';
 import { boottimeMs, callGuard, LeaseKeeper } from './fencing/lease-keeper.ts';
 import { serveLocalApi } from './local-api.ts';
 import { nowMs, servePeerLinks, type PeerGreeter } from './migration/peer-link.ts';
-import { barredOperations } from './fault-injection/ports-with-fault-points.ts';
-import type { MoveNote } from './migration/ports.ts';
+import { operationsWithFaultPoints } from './fault-injection/ports-with-fault-points.ts';
+import type { MigrationNote } from './migration/ports.ts';
 import { HostGates, type HostGatesOptions } from './fencing/vm-gates.ts';
 
 /** VM users of one host; more VMs than this do not fit a host. */
@@ -73,15 +73,15 @@ const noteShape = z.strictObject({
   epoch: z.int(),
   peer: z.string().transform((text) => hostName(text)),
   stage: z.enum(['open', 'quiescing', 'handed-over', 'declining', 'damaged']),
-  exactness: exactnessReport.optional(),
+  exactness: verificationReport.optional(),
   lanes: z.strictObject({
     address: z.string(), port: z.int(), count: z.int(), bandwidthBytesPerSecond: z.number(),
   }).optional(),
 });
 
 interface Stores {
-  readonly note: (vm: VmName, note: MoveNote | null) => Promise<void>;
-  readonly readNote: (vm: VmName) => Promise<MoveNote | null>;
+  readonly note: (vm: VmName, note: MigrationNote | null) => Promise<void>;
+  readonly readNote: (vm: VmName) => Promise<MigrationNote | null>;
   readonly gatePath: (vm: VmName) => string;
   readonly noteEnded: HostContext['noteEnded'];
   readonly wasEnded: HostContext['wasEnded'];
@@ -190,7 +190,7 @@ async function openContext(
 ): Promise<{
   readonly context: HostContext;
   readonly leases: LeaseKeeper;
-  readonly farSteps: FarSteps;
+  readonly farSteps: CrossSiteSteps;
   readonly close: () => Promise<void>;
 }> {
   for (const directory of [config.stateDir, config.runtimeDir]) {
@@ -216,7 +216,7 @@ async function openContext(
     ...config.lanes, quicControlSocket: tunnelSocket,
     tls: { ...config.tls, revokedSerials: revoked.revokedSerials() } });
   revoked.onChange(() => lanes.revoke(revoked.revokedSerials()));
-  const farSteps = new FarSteps();
+  const farSteps = new CrossSiteSteps();
   const peers = await servePeerLinks({
     ...config.peer, greet, sides: gossip === null ? [farSteps] : [farSteps, gossip], log,
     tls: { material: config.tls, revoked }, tunnelSocket,
@@ -275,7 +275,7 @@ async function joinLedger(context: HostContext, event: LedgerEvent): Promise<voi
 function operationsOf(
   { runner, context, registry, farSteps }: {
     readonly runner: HostRunner; readonly context: HostContext; readonly registry: Registry;
-    readonly farSteps: FarSteps;
+    readonly farSteps: CrossSiteSteps;
   },
 ): HostOperations {
   const noteMove = registerHostMetrics(registry, {
@@ -283,13 +283,13 @@ function operationsOf(
     openMoveCount: () => runner.openMoveCount,
     baselines: context.baselines, regionalCache: context.baseImages.cache,
   });
-  const own = barredOperations(
-    countedMoves(runner.operations(), noteMove), context.points);
+  const own = operationsWithFaultPoints(
+    countedMigrations(runner.operations(), noteMove), context.points);
   return farSteps.join(own, context);
 }
 
 /** Told to stop it ends at once, and the next runner goes on with its moves; see finish.ts, too. */
-function endWhenTold(worker: Worker, { finish }: HostRunner, log: Logger): void {
+function exitOnSignal(worker: Worker, { finish }: HostRunner, log: Logger): void {
   const stop = (): void => {
     log.info('stopping; the VMs run on');
     if (worker.getState() === 'RUNNING') worker.shutdown();
@@ -355,7 +355,7 @@ async function run(config: HostConfig, log: Logger): Promise<void> {
   });
   const faults = await openFaultPoints(config, context);
   await gossip?.start(context, registry);
-  endWhenTold(worker, runner, log);
+  exitOnSignal(worker, runner, log);
   const polling = worker.run();
   log.info({ facts: { ...context.facts, cpuFlags: context.facts.cpuFlags.length } }, 'ready');
   try {

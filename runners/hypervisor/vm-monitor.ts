@@ -21,7 +21,7 @@ const deviceStateBytesPerSecond = 10_000_000_000;
 /** The runner says when rounds end. QEMU's least limit leaves it guests that hardly write, ms. */
 const qemuDowntimeLimitMs = 1;
 /** A migration that was cancelled is over within a few of these, ms. */
-const endLookEveryMs = 5;
+const endPollMs = 5;
 
 /** When vCPUs stopped or started, by both clocks. */
 export interface VcpuStamp {
@@ -187,7 +187,7 @@ export class VmMonitor {
       const { status } = await this.qmp.execute('query-status', { reply: statusReply });
       const isOver = migration.status === undefined || ends.includes(migration.status);
       if (isOver && status !== 'finish-migrate') return;
-      await sleep(endLookEveryMs);
+      await sleep(endPollMs);
     }
     throw new CodedError('vmm/timeout', `a cancelled migration went on for ${stopTimeoutMs} ms`);
   }

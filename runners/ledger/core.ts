@@ -53,7 +53,7 @@ interface Waiting {
 export type VmListener = (entry: VmEntry | null) => void;
 
 /** Counters for `/metrics`. */
-export interface CoreFigures {
+export interface CoreStats {
   proposals: number;
   refusals: number;
   syncs: number;
@@ -65,7 +65,7 @@ export interface CoreFigures {
 export const systemMoment = (): Moment => ({ wallMs: Date.now(), steadyMs: performance.now() });
 
 export class LedgerCore {
-  readonly figures: CoreFigures = {
+  readonly figures: CoreStats = {
     proposals: 0, refusals: 0, syncs: 0, diskFull: 0, decideMs: 0, syncMs: 0,
   };
   private readonly log: DecisionLog;

@@ -19,7 +19,7 @@ import { directoryStorage } from '../group/ledger-log/log-storage.ts';
 import { verifyLedger } from '../group/ledger-log/verify.ts';
 import { LedgerState } from '../ownership/state.ts';
 import { createLogger, createMetrics, serveTelemetry } from '../telemetry.ts';
-import type { CoreFigures } from './core.ts';
+import type { CoreStats } from './core.ts';
 import { memberForm } from './member-form.ts';
 import { entryDigest } from './owner-proof.ts';
 import { serveAlone, serveMember } from './served-ledger.ts';
@@ -50,8 +50,8 @@ async function existingStorage(dir: string) {
 }
 
 /** Figures of who decides: 0 for a member of a group that only follows. */
-function addFigures(registry: Registry, { deciding }: ServedLedger): void {
-  const figure = (read: (figures: CoreFigures) => number) => (): number => {
+function addStats(registry: Registry, { deciding }: ServedLedger): void {
+  const figure = (read: (figures: CoreStats) => number) => (): number => {
     const present = deciding();
     return present === null ? 0 : read(present.core.figures);
   };
@@ -118,7 +118,7 @@ async function serve(configPath: string): Promise<number> {
     const served = config.group === null
       ? await serveAlone(options) : await serveMember(options, config.group);
     const registry = createMetrics({ process: 'ledger', name: 'ledger' });
-    addFigures(registry, served);
+    addStats(registry, served);
     const telemetry = config.metrics === null ? null : await serveTelemetry({
       ...config.metrics, registry, logger,
       checks: { disk: () => void served.deciding()?.core.listHosts() },

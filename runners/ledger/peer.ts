@@ -22,7 +22,7 @@ import type { ClientMessage } from '../../lib/rpc/ledger-wire.ts';
 import type { RevocationList } from '../../lib/pki/revocation.ts';
 import type { LedgerCore } from './core.ts';
 import type { LogKeepers } from './decision-log.ts';
-import type { SiteMoves } from './site-migrations.ts';
+import type { SiteMigrations } from './site-migrations.ts';
 
 /** Requests of one connection in work; a move has two or three. */
 const inWorkMax = 256;
@@ -48,7 +48,7 @@ export interface LedgerPeerOptions {
   readonly socket: TLSSocket;
   readonly core: LedgerCore;
   /** Adds what only sites can sign; null where this one is in no group of them. */
-  readonly site?: Pick<SiteMoves, 'attested' | 'outcomeOf'> | null;
+  readonly site?: Pick<SiteMigrations, 'attested' | 'outcomeOf'> | null;
   readonly identity: Identity;
   readonly logger: Logger;
   readonly revoked: RevocationList;

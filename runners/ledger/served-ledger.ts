@@ -15,7 +15,7 @@ import { LedgerGroup } from './ledger-group.ts';
 import { serveLedger } from './server.ts';
 import type { LedgerServer } from './server.ts';
 import { SiteLease } from './site-lease.ts';
-import { SiteMoves } from './site-migrations.ts';
+import { SiteMigrations } from './site-migrations.ts';
 import { Standbys } from './standby.ts';
 
 export type GroupConfig = NonNullable<LedgerConfig['group']>;
@@ -53,7 +53,7 @@ async function beginToDecide(
   const voice = site === null ? null : connectSite({ places: site.voices, tls, revoked });
   const lease = voice === null ? null : new SiteLease({ site: voice, logger });
   const moves = voice === null || lease === null ? null
-    : new SiteMoves({ site: voice, learn: (tenure) => lease.learn(tenure), logger });
+    : new SiteMigrations({ site: voice, learn: (tenure) => lease.learn(tenure), logger });
   const standbys = voice === null ? null : new Standbys({ site: voice, logger });
   const core = await open({
     logger, leaseTtlMs,

@@ -11,7 +11,7 @@ import type { LedgerEvent, SiteTenure, Verdict, VmEntry } from '../../contracts/
 import type { SiteOutcome } from '../../contracts/sites/ownership.ts';
 import type { SiteClient } from '../../client/site-client.ts';
 import { isElsewhere, isLeaving } from '../ownership/decision.ts';
-import { handOverOf, transferDigest } from '../ownership/departures.ts';
+import { switchoverOf, transferDigest } from '../ownership/departures.ts';
 import type { LedgerCore } from './core.ts';
 
 const itself: Identity = { role: 'ledger', name: 'ledger' };
@@ -20,7 +20,7 @@ const sweepEveryMs = 30_000;
 /** Less than a client waits for the ledger's own answer. */
 const outcomeMsMax = 3_000;
 
-export interface SiteMovesOptions {
+export interface SiteMigrationsOptions {
   readonly site: Pick<SiteClient, 'ask' | 'quiesced'>;
   /** The group has just said that this site has it. */
   readonly learn: (tenure: SiteTenure) => void;
@@ -43,13 +43,13 @@ const isComing = (entry: VmEntry): entry is Coming =>
   isElsewhere(entry) && entry.phase === 'preparing' && entry.arrival === undefined
   && entry.site !== undefined && entry.siteEpoch !== undefined && entry.migration !== null;
 
-export class SiteMoves {
-  readonly #options: SiteMovesOptions;
+export class SiteMigrations {
+  readonly #options: SiteMigrationsOptions;
   readonly #asking = new Set<VmName>();
   #ledger: Asked | null = null;
   #sweeping: NodeJS.Timeout | undefined;
 
-  constructor(options: SiteMovesOptions) {
+  constructor(options: SiteMigrationsOptions) {
     this.#options = options;
   }
 
@@ -80,7 +80,7 @@ export class SiteMoves {
   readonly attested = (verdicts: readonly Verdict[]): Promise<readonly Verdict[]> =>
     Promise.all(verdicts.map(async (verdict) => {
       const { accepted, entry } = verdict;
-      const handOver = accepted && entry !== null ? handOverOf(entry) : null;
+      const handOver = accepted && entry !== null ? switchoverOf(entry) : null;
       return handOver === null ? verdict
         : { ...verdict, evidence: await this.#options.site.quiesced(handOver) };
     }));

@@ -12,7 +12,7 @@ import type { SiteClient } from '../../client/site-client.ts';
 import { isElsewhere } from '../ownership/decision.ts';
 import { lookedAtMax } from '../group/sites/site-ownership.ts';
 
-const lookEveryMs = 30_000;
+const pollEveryMs = 30_000;
 
 export interface StandbyOptions {
   readonly site: Pick<SiteClient, 'ask'>;
@@ -54,7 +54,7 @@ export class Standbys {
       this.tell(ledger).catch((error: unknown) => {
         this.#options.logger.warn({ error: String(error) }, 'other sites do not hear of room here');
       }).finally(() => { isLooking = false; });
-    }, lookEveryMs);
+    }, pollEveryMs);
   }
 
   close(): void {

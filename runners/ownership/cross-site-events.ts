@@ -8,7 +8,7 @@ import { parseMigrationId } from '../../contracts/identity.ts';
 import { outlivesItsHost } from '../../contracts/runner.ts';
 import type { Decision, VmCase } from './decision.ts';
 import {
-  changedRecord, decided, endMove, isElsewhere, isLeaving, leaseFrom, nextEpoch, proposingHost,
+  changedRecord, decided, endMigration, isElsewhere, isLeaving, leaseFrom, nextEpoch, proposingHost,
   refused, refusedHost, repeated, wrongEpoch, wrongRole,
 } from './decision.ts';
 import { canonicalJson } from './signing.ts';
@@ -114,7 +114,7 @@ export function decideGiven(context: VmCase<Of<'given'>>): Decision {
   const epoch = firstEpochAfter(entry.epoch, event.site, view);
   const lease = leaseFrom(event.vm, now);
   if (isLeaving(entry) && move !== null) {
-    const ended = endMove(move, 'aborted');
+    const ended = endMigration(move, 'aborted');
     // The image stays the last one that has run.
     return decided(view, record, { ended, lease, vm: changedRecord(
       context, { phase: 'owned', epoch, site: event.site, isRecalled: undefined },

@@ -4,7 +4,9 @@ import type {
   Acceptance, LedgerEvent, MigrationEnd, Refusal, SiteTenure, VmEntry,
 } from '../../contracts/ownership.ts';
 import type { SignatureChecks } from './signing.ts';
-import type { Change, EpochOrigin, LedgerView, Moment, MoveRecord, VmRecord } from './state.ts';
+import type {
+  Change, EpochOrigin, LedgerView, Moment, MigrationRecord, VmRecord,
+} from './state.ts';
 import { ledgerBounds } from './state.ts';
 
 /** Who proposes, when the ledger looks at it, and how signatures are checked. */
@@ -154,23 +156,25 @@ export const changedRecord = (
 /** The record's migration if it is this one, else the ended one of that id and VM, else null. */
 export function moveOf(
   view: LedgerView, record: VmRecord, migration: MigrationId,
-): MoveRecord | null {
+): MigrationRecord | null {
   if (record.move?.migration === migration) return record.move;
   const ended = view.ended(migration);
   return ended !== undefined && ended.vm === record.entry.vm ? ended : null;
 }
 
 /** Ends a migration; P5 rests on `end` being null before. */
-export const endMove = (move: MoveRecord, end: MigrationEnd): MoveRecord => ({
+export const endMigration = (move: MigrationRecord, end: MigrationEnd): MigrationRecord => ({
   ...move, end, decision: move.decision ?? (end === 'aborted' ? 'abort' : 'commit'),
 });
 
 /** End of an open migration when its VM gets a new epoch another way. */
-export function moveAfterEpochChange(record: VmRecord): MoveRecord | null {
+export function moveAfterEpochChange(record: VmRecord): MigrationRecord | null {
   const { entry, move } = record;
   if (move === null || move.end !== null) return null;
-  if (entry.phase === 'preparing') return endMove(move, isLeaving(entry) ? 'committed' : 'aborted');
-  return endMove(move, entry.lastStarted === entry.epoch ? 'committed' : 'reverted');
+  if (entry.phase === 'preparing') {
+    return endMigration(move, isLeaving(entry) ? 'committed' : 'aborted');
+  }
+  return endMigration(move, entry.lastStarted === entry.epoch ? 'committed' : 'reverted');
 }
 
 /** Where the next epoch comes from, and the counters that start again with it. */

@@ -4,7 +4,7 @@
  */
 import { createHash } from 'node:crypto';
 import type { SiteTenure, TransferRecord, VmEntry } from '../../contracts/ownership.ts';
-import type { SiteHandOver } from '../../contracts/sites/ownership.ts';
+import type { SiteSwitchover } from '../../contracts/sites/ownership.ts';
 import { isElsewhere, isLeaving } from './decision.ts';
 import { canonicalJson } from './signing.ts';
 
@@ -13,7 +13,7 @@ export const transferDigest = ({ signature: _, ...record }: TransferRecord): str
   createHash('sha256').update(canonicalJson(record)).digest('hex');
 
 /** Its host has stopped it, complete, for that site; null while it has not. */
-export function handOverOf(entry: VmEntry): SiteHandOver | null {
+export function switchoverOf(entry: VmEntry): SiteSwitchover | null {
   const { site, far, quiesced } = entry;
   return isLeaving(entry) && site !== undefined && far !== undefined && quiesced !== null
     ? { ...site, target: far.site, digest: transferDigest(quiesced) } : null;

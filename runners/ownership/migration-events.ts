@@ -10,16 +10,18 @@ import { timing } from '../../contracts/limits.ts';
 import type { LedgerEvent, TransferRecord } from '../../contracts/ownership.ts';
 import type { Decision, VmCase } from './decision.ts';
 import {
-  changedRecord, decided, endMove, isLeaving, leaseFrom, moveOf, nextEpoch, proposingHost, refused,
+  changedRecord, decided, endMigration, isLeaving, leaseFrom, moveOf, nextEpoch, proposingHost,
+    refused,
   refusedHost, repeated, wrongEpoch, wrongRole,
 } from './decision.ts';
 import { decideRecall, refusedDeparture } from './cross-site-events.ts';
 import { canonicalJson } from './signing.ts';
-import type { MoveRecord } from './state.ts';
+import type { MigrationRecord } from './state.ts';
 import { ledgerBounds } from './state.ts';
 
 type Of<K extends LedgerEvent['kind']> = Extract<LedgerEvent, { readonly kind: K }>;
-type MoveEvent = Of<'quiesced' | 'ready' | 'commit' | 'abort' | 'revert' | 'declined' | 'settle'>;
+type MigrationEvent = Of<'quiesced' | 'ready' | 'commit' | 'abort' | 'revert' | 'declined'
+  | 'settle'>;
 
 /** Everything that source and target must agree about. */
 export const sameTransfer = (a: TransferRecord, b: TransferRecord): boolean =>
@@ -60,7 +62,7 @@ export function decidePrepare(context: VmCase<Of<'prepare'>>): Decision {
       record, 'ownership/refused', 'too many aborted moves under one epoch; restart the VM once',
     );
   }
-  const move: MoveRecord = {
+  const move: MigrationRecord = {
     migration: event.migration, vm: event.vm, epoch: entry.epoch, source: entry.owner,
     target: event.target, decision: null, end: null, quiescedAtMs: null, startedAtMs: null,
     declinedBy: null,
@@ -75,15 +77,16 @@ export function decidePrepare(context: VmCase<Of<'prepare'>>): Decision {
 }
 
 /** The move that an event is about, or the refusal when there is none. */
-function findMove(context: VmCase<MoveEvent>): MoveRecord | Decision {
+function findMigration(context: VmCase<MigrationEvent>): MigrationRecord | Decision {
   const { view, record, event } = context;
   return moveOf(view, record, event.migration)
     ?? refused(record, 'ownership/refused', `${event.migration} is not a migration of this VM`);
 }
-const isMove = (found: MoveRecord | Decision): found is MoveRecord => 'migration' in found;
+const isMove = (found: MigrationRecord | Decision): found is MigrationRecord =>
+  'migration' in found;
 
 /** Refusal for an event that comes after the end, or before the phase that it needs. */
-const notNow = (context: VmCase<MoveEvent>, move: MoveRecord): Decision => refused(
+const notNow = (context: VmCase<MigrationEvent>, move: MigrationRecord): Decision => refused(
   context.record, 'ownership/refused',
   move.end === null
     ? `${context.event.kind} does not fit the phase ${context.record.entry.phase}`
@@ -94,7 +97,7 @@ const notNow = (context: VmCase<MoveEvent>, move: MoveRecord): Decision => refus
 export function decideTransferRecord(context: VmCase<Of<'quiesced' | 'ready'>>): Decision {
   const { view, event, record, proposer, now, checks } = context;
   const { entry } = record;
-  const move = findMove(context);
+  const move = findMigration(context);
   if (!isMove(move)) return move;
   const signer: HostName = event.kind === 'quiesced' ? move.source : move.target;
   if (proposingHost(proposer) !== signer) {
@@ -153,7 +156,7 @@ function recordObstacle(
 export function decideCommit(context: VmCase<Of<'commit'>>): Decision {
   const { view, event, record, proposer, now } = context;
   const { entry } = record;
-  const move = findMove(context);
+  const move = findMigration(context);
   if (!isMove(move)) return move;
   const isTarget = proposingHost(proposer) === move.target;
   if (proposer.role !== 'control' && !isTarget) {
@@ -190,7 +193,7 @@ export function decideCommit(context: VmCase<Of<'commit'>>): Decision {
 export function decideAbort(context: VmCase<Of<'abort'>>): Decision {
   const { view, event, record, proposer, now } = context;
   const { entry } = record;
-  const move = findMove(context);
+  const move = findMigration(context);
   if (!isMove(move)) return move;
   const isSource = proposingHost(proposer) === move.source;
   if (proposer.role !== 'control' && !isSource) {
@@ -207,7 +210,7 @@ export function decideAbort(context: VmCase<Of<'abort'>>): Decision {
     }
   }
   if (isLeaving(entry)) return decideRecall(context);
-  const ended = endMove(move, 'aborted');
+  const ended = endMigration(move, 'aborted');
   return decided(view, record, {
     vm: changedRecord(
       context, { phase: 'owned' }, { move: ended, abortsAtEpoch: record.abortsAtEpoch + 1 },
@@ -221,7 +224,7 @@ export function decideAbort(context: VmCase<Of<'abort'>>): Decision {
 export function decideRevert(context: VmCase<Of<'revert'>>): Decision {
   const { view, event, record, proposer, now } = context;
   const { entry } = record;
-  const move = findMove(context);
+  const move = findMigration(context);
   if (!isMove(move)) return move;
   if (proposer.role !== 'control' && proposingHost(proposer) !== move.source) {
     return wrongRole(record, proposer, event, `control or host/${move.source}`);
@@ -233,7 +236,7 @@ export function decideRevert(context: VmCase<Of<'revert'>>): Decision {
     return refused(record, 'ownership/refused', 'the target has started');
   }
   const { epoch, rest } = nextEpoch(record, 'revert');
-  const ended = endMove(move, 'reverted');
+  const ended = endMigration(move, 'reverted');
   return decided(view, record, {
     vm: changedRecord(
       context,
@@ -249,7 +252,7 @@ export function decideRevert(context: VmCase<Of<'revert'>>): Decision {
 export function decideDeclined(context: VmCase<Of<'declined'>>): Decision {
   const { view, event, record, proposer, checks } = context;
   const { entry } = record;
-  const move = findMove(context);
+  const move = findMigration(context);
   if (!isMove(move)) return move;
   if (proposingHost(proposer) !== move.target) {
     return wrongRole(record, proposer, event, `host/${move.target}`);
@@ -282,7 +285,7 @@ export function decideDeclined(context: VmCase<Of<'declined'>>): Decision {
 export function decideSettle(context: VmCase<Of<'settle'>>): Decision {
   const { view, event, record, proposer, now } = context;
   const { entry } = record;
-  const move = findMove(context);
+  const move = findMigration(context);
   if (!isMove(move)) return move;
   const isTarget = proposingHost(proposer) === move.target;
   if (proposer.role !== 'control' && !isTarget) {
@@ -303,7 +306,7 @@ export function decideSettle(context: VmCase<Of<'settle'>>): Decision {
   if (isTarget && !isAlone && waitedMs < timing.settleSelfDecisionMs) {
     return wrongRole(record, proposer, event, 'control (the target after its patience)');
   }
-  const ended = endMove(move, 'committed');
+  const ended = endMigration(move, 'committed');
   return decided(view, record, {
     vm: changedRecord(context, { phase: 'owned' }, { move: ended }),
     ended,

@@ -1,11 +1,11 @@
 import { expect, test } from 'vitest';
 import type { HostName, MigrationId, VmName } from '../../contracts/identity.ts';
-import type { MoveRecord, VmRecord } from './state.ts';
+import type { MigrationRecord, VmRecord } from './state.ts';
 import { LedgerState, ledgerBounds } from './state.ts';
 
 const vmRecord = (vm: string, epoch: number): VmRecord =>
   ({ version: 1, entry: { vm, epoch }, move: null } as unknown as VmRecord);
-const ended = (vm: string, number: number, epoch: number): MoveRecord => ({
+const ended = (vm: string, number: number, epoch: number): MigrationRecord => ({
   migration: `migrate/${vm}/r${number}` as MigrationId, vm: vm as VmName, epoch,
   source: 'a' as HostName, target: 'b' as HostName, decision: 'abort', end: 'aborted',
   quiescedAtMs: null, startedAtMs: null, declinedBy: null,

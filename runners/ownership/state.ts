@@ -26,7 +26,7 @@ export const ledgerBounds = {
 } as const;
 
 /** A migration: open while `end` is null. `decision` and `end` are set once, for good (P5). */
-export interface MoveRecord {
+export interface MigrationRecord {
   readonly migration: MigrationId;
   readonly vm: VmName;
   /** Epoch under which it was prepared; a commit makes it one higher. */
@@ -53,7 +53,7 @@ export interface VmRecord {
   readonly version: 1;
   readonly entry: VmEntry;
   /** Open or last migration. */
-  readonly move: MoveRecord | null;
+  readonly move: MigrationRecord | null;
   readonly origin: EpochOrigin;
   readonly abortsAtEpoch: number;
 }
@@ -68,7 +68,7 @@ export interface LedgerView {
   readonly epochFloor: number;
   vm(name: VmName): VmRecord | undefined;
   host(name: HostName): HostEntry | undefined;
-  ended(migration: MigrationId): MoveRecord | undefined;
+  ended(migration: MigrationId): MigrationRecord | undefined;
   /** Steady-clock time of the last renewal of the owner's lease. */
   leaseRenewedAtMs(vm: VmName): number;
 }
@@ -77,7 +77,7 @@ export interface LedgerView {
 export interface Change {
   readonly vm: VmRecord | null;
   readonly host: HostEntry | null;
-  readonly ended: MoveRecord | null;
+  readonly ended: MigrationRecord | null;
   /** Leases live in memory: a ledger that restarts treats every lease as just renewed. */
   readonly lease: { readonly vm: VmName; readonly renewedAtMs: number } | null;
 }
@@ -116,7 +116,7 @@ export interface StoredState {
   readonly index: number;
   readonly vms: readonly VmRecord[];
   readonly hosts: readonly HostEntry[];
-  readonly ended: readonly MoveRecord[];
+  readonly ended: readonly MigrationRecord[];
   /** Absent where it is 0. */
   readonly epochFloor?: number;
   /** Absent in checkpoints of older ledgers, and where a restore has changed the entries. */
@@ -129,7 +129,7 @@ export class LedgerState implements LedgerView {
   epochFloor = 0;
   readonly vms = new Map<VmName, VmRecord>();
   readonly hosts = new Map<HostName, HostEntry>();
-  readonly endedMoves = new Map<MigrationId, MoveRecord>();
+  readonly endedMoves = new Map<MigrationId, MigrationRecord>();
   readonly provenance = new Map<VmName, Provenance>();
   private readonly leases = new Map<VmName, number>();
   private readonly leaseFloorMs: number;
@@ -150,7 +150,7 @@ export class LedgerState implements LedgerView {
   host(name: HostName): HostEntry | undefined {
     return this.hosts.get(name);
   }
-  ended(migration: MigrationId): MoveRecord | undefined {
+  ended(migration: MigrationId): MigrationRecord | undefined {
     return this.endedMoves.get(migration);
   }
   leaseRenewedAtMs(vm: VmName): number {
@@ -225,7 +225,7 @@ export class PendingState implements LedgerView {
   private readonly changes: Change[] = [];
   private readonly vms = new Map<VmName, VmRecord>();
   private readonly hosts = new Map<HostName, HostEntry>();
-  private readonly moves = new Map<MigrationId, MoveRecord>();
+  private readonly moves = new Map<MigrationId, MigrationRecord>();
   private readonly leases = new Map<VmName, number>();
 
   constructor(base: LedgerState) {
@@ -248,7 +248,7 @@ export class PendingState implements LedgerView {
   host(name: HostName): HostEntry | undefined {
     return this.hosts.get(name) ?? this.base.host(name);
   }
-  ended(migration: MigrationId): MoveRecord | undefined {
+  ended(migration: MigrationId): MigrationRecord | undefined {
     return this.moves.get(migration) ?? this.base.ended(migration);
   }
   leaseRenewedAtMs(vm: VmName): number {

@@ -27,7 +27,7 @@ import { serveSite } from './server.ts';
 import type { SitePromises } from './site-log.ts';
 import { SiteLog } from './site-log.ts';
 import { addSiteMetrics } from './site-metrics.ts';
-import { SiteVoice } from './replica.ts';
+import { SiteReplica } from './replica.ts';
 
 /** Routes change seldom; each look is a TCP connection to every other site. */
 const measurePathsEveryMs = 5_000;
@@ -56,7 +56,7 @@ function revocationsOf(
 }
 
 interface Speaking {
-  readonly voice: SiteVoice;
+  readonly voice: SiteReplica;
   close(): Promise<void>;
 }
 
@@ -68,7 +68,7 @@ async function speak(
   const { sites, tls, listen } = config;
   const self = sites.members.findIndex(({ name }) => name === sites.self);
   let opened: GroupLinks | null = null;
-  const voice = new SiteVoice({
+  const voice = new SiteReplica({
     self, sites: sites.members.map(({ name }) => name as SiteName), signatures, promises, logger,
     onBroken, send: (to, frame) => opened?.send(to, frame),
   });

@@ -10,8 +10,8 @@ import { CodedError } from '../../contracts/failures.ts';
 import { parseSiteVm } from '../../contracts/identity.ts';
 import type { Identity, Role, SiteName, SiteVm } from '../../contracts/identity.ts';
 import type { Ledger, VmEntry } from '../../contracts/ownership.ts';
-import type { SiteEvent, SiteHandOver } from '../../contracts/sites/ownership.ts';
-import { handOverOf, isLetGo, mayName } from '../ownership/departures.ts';
+import type { SiteEvent, SiteSwitchover } from '../../contracts/sites/ownership.ts';
+import { switchoverOf, isLetGo, mayName } from '../ownership/departures.ts';
 import { canonicalJson } from '../ownership/signing.ts';
 
 export type OwnLedger = Pick<Ledger, 'readVm'>;
@@ -73,12 +73,12 @@ export async function assertMayPropose(
 }
 
 /** Failures as above; the VM has to stand, for that very site and with that digest. */
-export async function assertStands(
-  handOver: SiteHandOver, identity: Identity, { ledger }: AskedSite,
+export async function assertPaused(
+  handOver: SiteSwitchover, identity: Identity, { ledger }: AskedSite,
 ): Promise<void> {
   assertRole(identity, ['ledger'], 'a signature under a hand-over');
   const entry = await entryOf(handOver.vm, ledger);
-  const recorded = entry === null ? null : handOverOf(entry);
+  const recorded = entry === null ? null : switchoverOf(entry);
   if (recorded !== null && canonicalJson(recorded) === canonicalJson(handOver)) return;
   throw new CodedError('ownership/refused',
     `the ledger of this site has not recorded that ${handOver.vm} stands for ${handOver.target}`);

@@ -25,7 +25,7 @@ import { OutcomeCount, outcomeText } from '../group/pbft/outcomes.ts';
 import type { DurableEntry } from '../group/pbft/durable-entries.ts';
 import { SiteTable } from '../group/sites/site-ownership.ts';
 import type { MemberId } from '../group/engine-driver.ts';
-import { Turns } from '../group/engine-driver.ts';
+import { EngineDriver } from '../group/engine-driver.ts';
 import { Lapses } from '../group/sites/site-lapses.ts';
 import type { SitePromises } from './site-log.ts';
 import { logWatch } from './watch-log.ts';
@@ -36,7 +36,7 @@ const answerMsMax = 10_000;
 /** What a request did is known here: the others' words on it take a round trip more. */
 const missedAfterMs = 500;
 
-export interface SiteVoiceOptions {
+export interface SiteReplicaOptions {
   readonly self: MemberId;
   /** By member. */
   readonly sites: readonly SiteName[];
@@ -71,13 +71,13 @@ interface Asked {
   againAtMs: number | null;
 }
 
-export class SiteVoice {
-  private readonly options: SiteVoiceOptions;
+export class SiteReplica {
+  private readonly options: SiteReplicaOptions;
   private readonly memberCount: number;
   private readonly watched: WatchedMember;
   private readonly engine: PbftMember;
   private readonly lapses: Lapses;
-  private readonly turns: Turns<WatchedMessage, DurableEntry, WatchReport>;
+  private readonly turns: EngineDriver<WatchedMessage, DurableEntry, WatchReport>;
   private readonly read: (frame: Buffer) => GroupMessage;
   private readonly rows: readonly Row[];
   private readonly timer: NodeJS.Timeout;
@@ -86,7 +86,7 @@ export class SiteVoice {
   private waiting: Question[] = [];
   private isClosed = false;
 
-  constructor(options: SiteVoiceOptions) {
+  constructor(options: SiteReplicaOptions) {
     const { self, sites, signatures, promises, send } = options;
     const settings = {
       ...defaultPbftSettings, memberCount: sites.length,
@@ -103,7 +103,7 @@ export class SiteVoice {
     this.lapses = new Lapses({
       self, sites, signatures, leaseOf: (site) => table.standingOf(site).lease,
     });
-    this.turns = new Turns({
+    this.turns = new EngineDriver({
       write: promises.write,
       send: (to, message) => {
         this.watched.noteSent(message, performance.now());

@@ -9,18 +9,18 @@ import { FrameDecoder, encodeFrame } from '../../lib/rpc/frames.ts';
 import { siteClientMessage, siteWireVersion } from '../../lib/rpc/site-wire.ts';
 import type { SiteClientMessage } from '../../lib/rpc/site-wire.ts';
 import type { Signatures } from '../group/pbft/messages.ts';
-import { parseHandOver, parseSiteEvent, quiescedText } from '../group/sites/site-ownership.ts';
+import { parseSwitchover, parseSiteEvent, quiescedText } from '../group/sites/site-ownership.ts';
 import type { TlsServer, TlsServerOptions } from '../tls-server.ts';
 import { serveTls } from '../tls-server.ts';
-import { assertMayPropose, assertStands, clientRoles } from './permits.ts';
+import { assertMayPropose, assertPaused, clientRoles } from './permits.ts';
 import type { AskedSite } from './permits.ts';
-import type { SiteVoice } from './replica.ts';
+import type { SiteReplica } from './replica.ts';
 
 /** Questions of one connection in work. */
 const inWorkMax = 64;
 
 export interface SiteServerOptions extends Omit<TlsServerOptions, 'expected' | 'serve'> {
-  readonly voice: Pick<SiteVoice, 'ask' | 'lapseOf' | 'look'>;
+  readonly voice: Pick<SiteReplica, 'ask' | 'lapseOf' | 'look'>;
   readonly signatures: Pick<Signatures, 'sign'>;
   readonly site: AskedSite;
 }
@@ -45,11 +45,11 @@ async function answerTo(
   }
   if (message.op === 'lapse') return voice.lapseOf(message.site as SiteName);
   if (message.op === 'look') return voice.look();
-  const handOver = parseHandOver(message.handOver);
+  const handOver = parseSwitchover(message.handOver);
   if (handOver === null) {
     throw new CodedError('input/invalid', 'a hand-over has vm, epoch, target and digest');
   }
-  await assertStands(handOver, identity, site);
+  await assertPaused(handOver, identity, site);
   return signatures.sign(quiescedText(handOver));
 }
 

@@ -2,7 +2,7 @@
 import { Gauge } from 'prom-client';
 import type { Registry } from 'prom-client';
 import type { SiteMemberView } from '../../contracts/sites/group.ts';
-import type { SiteVoice } from './replica.ts';
+import type { SiteReplica } from './replica.ts';
 
 const ofMembers: readonly (readonly [string, string, (member: SiteMemberView) => number])[] = [
   ['trust', 'What this site thinks of that one, 0 to 1; suspect below 0.5', ({ score }) => score],
@@ -11,7 +11,7 @@ const ofMembers: readonly (readonly [string, string, (member: SiteMemberView) =>
 ];
 
 export function addSiteMetrics(
-  registers: [Registry], voice: () => Pick<SiteVoice, 'sequence' | 'view' | 'look'> | null,
+  registers: [Registry], voice: () => Pick<SiteReplica, 'sequence' | 'view' | 'look'> | null,
 ): void {
   for (const figure of ['sequence', 'view'] as const) {
     new Gauge({

@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest';
 import { CodedError, failureReport } from '../../contracts/failures.ts';
 import type { HostName } from '../../contracts/identity.ts';
 import type { MigrationCompleted } from '../../contracts/migration.ts';
-import type { MovePlan } from '../../contracts/migration/plan.ts';
+import type { MigrationPlan } from '../../contracts/migration/plan.ts';
 import { completedOf, entryOf, hostOf, migration, novacron, planOf, progressOf, scene, sharedDisk, spec,
   statusOf,
 } from './fake-world.ts';
@@ -36,10 +36,10 @@ describe('migrate --plan', () => {
     ['a guest that writes too fast', planOf({}, { outlook: 'not-converging', totalMs: null }), 4,
       /given up/],
     ['a VM that is on its way', { version: 1, kind: 'under-way', vm: 'db', source: 'h1',
-      target: 'h3', migration, progress: progressOf({ etaMs: 4_000 }) } as MovePlan, 3,
+      target: 'h3', migration, progress: progressOf({ etaMs: 4_000 }) } as MigrationPlan, 3,
     /h3[^]*about 4\.0 s/],
     ['a VM that can not be asked', { version: 1, kind: 'failed', vm: 'db', target: 'h2',
-      failure: failureReport('host/unreachable', 'h1') } as MovePlan, 6, /h1/],
+      failure: failureReport('host/unreachable', 'h1') } as MigrationPlan, 6, /h1/],
   ])('exits as the move would: %s', async (_name, plan, expected, said) => {
     const { code, stdout, stderr } = await ask(scene({ plan }));
     expect(code).toBe(expected);

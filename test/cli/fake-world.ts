@@ -12,7 +12,7 @@ import type { EvacuateHostInput, EvacuationCommand, EvacuationStatus,
 } from '../../contracts/evacuation.ts';
 import { evacuationProgress } from '../../contracts/evacuation-progress.ts';
 import { CodedError } from '../../contracts/failures.ts';
-import type { Hearsay } from '../../contracts/gossip-view.ts';
+import type { GossipView } from '../../contracts/gossip-view.ts';
 import { defaultHostFailoverPolicy } from '../../contracts/host-failover.ts';
 import type {
   FailoverHostInput, FailoverOutcome, FailoverSiteInput,
@@ -24,7 +24,7 @@ import type { LedgerGroupView, OwnerProof } from '../../contracts/ledger-group.t
 import { defaultPolicy } from '../../contracts/migration.ts';
 import type { MigrateVmInput, MigrationOutcome, MigrationStatus, SessionCommand, SessionProgress,
 } from '../../contracts/migration.ts';
-import type { MovePlan, PlanMoveInput } from '../../contracts/migration/plan.ts';
+import type { MigrationPlan, PlanMigrationInput } from '../../contracts/migration/plan.ts';
 import type { HostView, LedgerEvent, VmEntry } from '../../contracts/ownership.ts';
 import type { DiskSpec, VmSpec } from '../../contracts/runner.ts';
 import type { ReprotectionOutcome, ReprotectVmInput } from '../../contracts/sites/reprotection.ts';
@@ -97,7 +97,7 @@ export const completedOf = (more: object = {}): MigrationOutcome => ({
   ...more,
 } as unknown as MigrationOutcome);
 
-export const planOf = (more: object = {}, prediction: object = {}): MovePlan => ({
+export const planOf = (more: object = {}, prediction: object = {}): MigrationPlan => ({
   version: 1, kind: 'planned', vm: vmName('db'), source: 'h1' as HostName,
   target: 'h2' as HostName, obstacles: [], keptBytes: 0,
   survey: {
@@ -107,7 +107,7 @@ export const planOf = (more: object = {}, prediction: object = {}): MovePlan => 
     prediction: { outlook: 'ends', totalMs: 8_300, downtimeMs: 45, ...prediction },
   },
   ...more,
-} as MovePlan);
+} as MigrationPlan);
 
 export const evacuationStatusOf = (more: Partial<EvacuationStatus> = {}): EvacuationStatus => ({
   version: 1, host: 'h1' as HostName, request: 'r' as MigrateVmInput['request'], phase: 'moving',
@@ -141,11 +141,11 @@ export interface Scene {
   /** Target of the run that a request already stands for; null: of this very request. */
   startedTarget: string | null;
   started: MigrateVmInput[];
-  plan: MovePlan | null;
-  planned: PlanMoveInput[];
+  plan: MigrationPlan | null;
+  planned: PlanMigrationInput[];
   /** Hosts that were asked what they have heard, and what they answer. */
   asked: HostName[];
-  hearsay: readonly Hearsay[];
+  hearsay: readonly GossipView[];
   commands: SessionCommand[];
   proposals: LedgerEvent[];
   /** Null: the ledger is alone. */
@@ -202,7 +202,7 @@ function workflowsOf(on: Scene): Workflows {
   };
   const isShown = (): boolean => on.statuses === null || looks >= on.statuses.length;
   return {
-    startMove: async (input) => {
+    startMigration: async (input) => {
       on.started.push(input);
       return { migration: migrationId(input.vm, input.request), runId: 'run-1',
         target: on.startedTarget ?? input.target };
@@ -216,8 +216,8 @@ function workflowsOf(on: Scene): Workflows {
       on.asked.push(...hosts);
       return on.hearsay;
     },
-    viewMove: async () => ({ status: view(), check: null, attempt: 1, lastFailure: null }),
-    commandMove: async ({ command }) => {
+    viewMigration: async () => ({ status: view(), check: null, attempt: 1, lastFailure: null }),
+    commandMigration: async ({ command }) => {
       on.commands.push(command);
       return view();
     },
@@ -226,7 +226,7 @@ function workflowsOf(on: Scene): Workflows {
       if (on.outcome instanceof Error) throw on.outcome;
       return on.outcome;
     },
-    listMoves: async ({ vm, openOnly, countMax }) => on.rows
+    listMigrations: async ({ vm, openOnly, countMax }) => on.rows
       .filter((row) => (vm === null || row.vm === vm) && (!openOnly || row.outcome === 'running'))
       .slice(0, countMax),
     runLifecycle: async (request) => {

@@ -11,7 +11,7 @@ import { mib } from '../../contracts/units.ts';
 import type { GuestLoad } from '../../lab/bench/measure.ts';
 import type { LabHost } from '../../lab/network/plan.ts';
 import { runLifecycle } from '../../client/temporal/lifecycle.ts';
-import { plantedFile } from '../../runners/host/fault-injection/injected-faults.ts';
+import { injectedFaultFile } from '../../runners/host/fault-injection/injected-faults.ts';
 import { describeInLab } from '../support/lab-needs.ts';
 import { MoveStage, stageMsMax, until } from '../support/move-stage.ts';
 import type { Move, StageGuest } from '../support/move-stage.ts';
@@ -65,7 +65,7 @@ describeInLab('the check of what arrived', () => {
     return join(directory, name ?? '');
   };
   const plant = (fault: object): void => writeFileSync(
-    plantedFile(holdDirectory, guest.vm),
+    injectedFaultFile(holdDirectory, guest.vm),
     JSON.stringify({ side: 'source', mark: null, ...fault }));
   const plantMissedPage = async (checkAfterMs: number): Promise<void> => plant({
     fault: 'skipped', page: physicalPage(memoryFile(await guest.host()), patternPage), checkAfterMs,
@@ -103,7 +103,7 @@ describeInLab('the check of what arrived', () => {
     const move = await startMissing(target);
     await letEnd(move);
     const outcome = await move.outcome;
-    rmSync(plantedFile(holdDirectory, guest.vm));
+    rmSync(injectedFaultFile(holdDirectory, guest.vm));
     if (outcome.kind !== 'damaged') {
       throw new Error(JSON.stringify('exactness' in outcome ? outcome.exactness : outcome));
     }
@@ -141,7 +141,7 @@ describeInLab('the check of what arrived', () => {
     await letEnd(move);
     await stage.command(move.migration, { kind: 'resume' });
     const outcome = await move.outcome;
-    rmSync(plantedFile(holdDirectory, guest.vm));
+    rmSync(injectedFaultFile(holdDirectory, guest.vm));
     expect(outcome).toMatchObject({
       kind: 'completed',
       exactness: { kind: 'repaired', repairedPageCount: 1, damagedPageCount: 0 },

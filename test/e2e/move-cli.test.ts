@@ -9,8 +9,8 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { hostName, vmName } from '../../contracts/identity.ts';
-import type { MoveSurvey } from '../../contracts/migration/plan.ts';
-import type { MovePrediction } from '../../contracts/migration/prediction.ts';
+import type { SourceProbe } from '../../contracts/migration/plan.ts';
+import type { MigrationPrediction } from '../../contracts/migration/prediction.ts';
 import { mib } from '../../contracts/units.ts';
 import { hostStateDirectory } from '../../lab/compose.ts';
 import { meetGuest } from '../../lab/bench/measure.ts';
@@ -97,7 +97,7 @@ describeInLab('the command line in the lab', () => {
       exitCode: 0, outcome: 'planned', source: 'h1', target: 'h2', obstacles: [],
       survey: { gaps: [], diskBytes: 0, link: { from: 'measured' } },
     });
-    const { writes, memoryBytes, prediction } = plan['survey'] as MoveSurvey;
+    const { writes, memoryBytes, prediction } = plan['survey'] as SourceProbe;
     expect(writes?.workingSetBytes, 'the guest writes').toBeGreaterThan(mib);
     expect(memoryBytes, 'its data is in it').toBeGreaterThan(32 * mib);
     expect(await stage.entry(vm)).toMatchObject({ phase: 'owned', owner: 'h1', epoch: 1 });
@@ -144,7 +144,7 @@ describeInLab('the command line in the lab', () => {
       + `${realMs} ms (${((first.etaMs / realMs - 1) * 100).toFixed(0)} %)`);
     // The workflow's last steps and heartbeats of a loaded machine are in it as well.
     expect(Math.abs(first.etaMs - realMs)).toBeLessThan(realMs * 0.2 + 2_500);
-    const { totalMs, predicted } = summary as { totalMs: number; predicted: MovePrediction };
+    const { totalMs, predicted } = summary as { totalMs: number; predicted: MigrationPrediction };
     console.info(`planned ${plannedMs.toFixed(0)} ms, foreseen at the start `
       + `${predicted.totalMs?.toFixed(0)} ms, it took ${totalMs.toFixed(0)} ms`);
     // What constant loads come to is measured (docs/benchmarks.md); other work runs beside tests.

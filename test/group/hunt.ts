@@ -18,7 +18,7 @@ export async function hunt(mutant: Mutant, seedCountMax: number): Promise<Find> 
   try {
     const code: GroupCode = {
       ...await copy.load<Pick<GroupCode, 'PbftMember'>>('runners/group/pbft/engine.ts'),
-      ...await copy.load<Pick<GroupCode, 'Turns'>>('runners/group/engine-driver.ts'),
+      ...await copy.load<Pick<GroupCode, 'EngineDriver'>>('runners/group/engine-driver.ts'),
     };
     for (let seed = 1; seed <= seedCountMax; seed += 1) {
       const liarCount = seed % 4 === 0 ? 0 : 1;

@@ -6,10 +6,10 @@ import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { pino } from 'pino';
 import { expect, test } from 'vitest';
-import type { HostRoom } from '../../contracts/host-capacity.ts';
+import type { HostCapacity } from '../../contracts/host-capacity.ts';
 import { Random } from '../../lab/sim/random.ts';
 import { GossipSocket } from '../../runners/gossip/gossip-socket.ts';
-import { RoomExchange } from '../../runners/gossip/capacity-exchange.ts';
+import { CapacityExchange } from '../../runners/gossip/capacity-exchange.ts';
 
 const address = '127.0.0.1';
 /** A busy machine gives this the time that it has left. */
@@ -18,13 +18,13 @@ const log = pino({ level: 'silent' });
 const seed = Math.floor(Math.random() * 2 ** 32);
 console.log(`room-datagrams.test.ts: seed ${seed}`);
 const random = new Random(seed);
-const room = (coreCount: number): HostRoom =>
+const room = (coreCount: number): HostCapacity =>
   ({ memoryFreeBytes: 2 ** 33, coreCount, load: 0.25 });
 
 test('spoilt, truncated, forged and repeated datagrams change nothing, nor does a flood of them for long', async () => {
   const [h1, h2, liar] = [generateKeyPairSync('ed25519'), generateKeyPairSync('ed25519'), generateKeyPairSync('ed25519')];
   const pemOf = ({ publicKey }: KeyPairKeyObjectResult): string => publicKey.export({ type: 'spki', format: 'pem' }).toString();
-  const exchange = (host: string, key: KeyPairKeyObjectResult): RoomExchange => new RoomExchange({
+  const exchange = (host: string, key: KeyPairKeyObjectResult): CapacityExchange => new CapacityExchange({
     host, key: key.privateKey, keyOf: (name) => (name === 'h1' ? pemOf(h1) : undefined) });
   const [speaker, hearer, forger] = [exchange('h1', h1), exchange('h2', h2), exchange('h1', liar)];
   const listen = { address, port: 0 };

@@ -12,7 +12,7 @@ import type { RevocationList } from '../../lib/pki/revocation.ts';
 import { connectSite } from '../../client/site-client.ts';
 import type { TlsMaterial } from '../../lib/pki/tls.ts';
 import { pbftLimits } from '../../runners/group/pbft/limits.ts';
-import type { SiteVoice } from '../../runners/site/replica.ts';
+import type { SiteReplica } from '../../runners/site/replica.ts';
 import { serveSite } from '../../runners/site/server.ts';
 import type { SiteServerOptions } from '../../runners/site/server.ts';
 import { serveTls } from '../../runners/tls-server.ts';
@@ -55,7 +55,7 @@ test('a machine that says nothing is left, and the next one is asked', async () 
     lapseOf: () => null, look: () => { throw new Error('nobody asks'); },
     ask: async (event) => {
       asked.push(event);
-      return { sequence: 1, result: '{"accepted":true}' } as Awaited<ReturnType<SiteVoice['ask']>>;
+      return { sequence: 1, result: '{"accepted":true}' } as Awaited<ReturnType<SiteReplica['ask']>>;
     },
   } });
   const client = connectSite({ places: [still, speaks], tls: ledger, revoked, requestTimeoutMs: 300 });
@@ -79,7 +79,7 @@ test('any number of questions at once is answered, for each waits for its own an
       mostInWork = Math.max(mostInWork, inWork);
       await (last = last.then(() => sleep(5)));
       inWork -= 1;
-      return { sequence: 1, result: '{"accepted":true}' } as Awaited<ReturnType<SiteVoice['ask']>>;
+      return { sequence: 1, result: '{"accepted":true}' } as Awaited<ReturnType<SiteReplica['ask']>>;
     },
   } });
   const client = connectSite({ places: [speaks], tls: ledger, revoked, requestTimeoutMs: 1_000 });

@@ -16,7 +16,7 @@ import type { SiteClient } from '../../client/site-client.ts';
 import { memoryStorage } from '../../runners/testing/memory-storage.ts';
 import { quiescedText, SiteTable } from '../../runners/group/sites/site-ownership.ts';
 import { LedgerCore } from '../../runners/ledger/core.ts';
-import { SiteMoves } from '../../runners/ledger/site-migrations.ts';
+import { SiteMigrations } from '../../runners/ledger/site-migrations.ts';
 import {
   asHost, control, hostA, hostB, hostKey, joinHost, moveId, must, record, silent, spec, vm, vmm,
 } from '../support/ledger-fixtures.ts';
@@ -63,7 +63,7 @@ class Group {
 /** A site's ledger, which may begin anew at any moment. */
 class Place {
   core!: LedgerCore;
-  moves!: SiteMoves;
+  moves!: SiteMigrations;
   readonly storage = memoryStorage();
   readonly group: Group;
   readonly member: number;
@@ -73,7 +73,7 @@ class Place {
     this.member = member;
   }
   async open(): Promise<void> {
-    this.moves = new SiteMoves({
+    this.moves = new SiteMigrations({
       site: this.group.clientOf(this.member), learn: () => undefined, logger: silent, retryEveryMs: 0 });
     this.core = await LedgerCore.open({
       storage: this.storage, logger: silent, onEntry: this.moves.note, siteLeaseMs: () => 30_000 });

@@ -19,7 +19,7 @@ import { transferDigest } from '../../runners/ownership/departures.ts';
 import { SiteTable } from '../../runners/group/sites/site-ownership.ts';
 import { openLocalLedger } from '../../runners/testing/local-ledger.ts';
 import type { LocalLedger } from '../../runners/testing/local-ledger.ts';
-import { SiteMoves } from '../../runners/ledger/site-migrations.ts';
+import { SiteMigrations } from '../../runners/ledger/site-migrations.ts';
 import { serveSite } from '../../runners/site/server.ts';
 import type { TlsServer } from '../../runners/tls-server.ts';
 import { asHost, control, hostA, hostKey, joinHost, must, record, silent, vmm } from '../support/ledger-fixtures.ts';
@@ -103,7 +103,7 @@ test('its ledger gets a signature for the hand-over that its host has recorded, 
   await must(ledger.as(control).propose([{ kind: 'prepare', vm, migration, epoch, target: hostName('far'),
     postCopyAllowed: false, commitDelegated: true, far: { site: b, address: '192.0.2.9', port: 7401 } }]));
   const own = thieves.get('ledger')!;
-  const moves = new SiteMoves({ site: own, learn: () => undefined, logger: silent });
+  const moves = new SiteMigrations({ site: own, learn: () => undefined, logger: silent });
   const attested = record({ migration, epoch, ioSequence: [] }, hostKey(hostA).privateKey);
   const [verdict] = await moves.attested(await ledger.as(asHost(hostA)).propose([
     { kind: 'quiesced', vm, migration, epoch, record: attested }]));

@@ -12,7 +12,7 @@ import { ballotText } from '../../runners/group/pbft/messages.ts';
 import { provesOutcome } from '../../runners/group/pbft/outcomes.ts';
 import { RaftLoop } from '../../runners/group/raft/loop.ts';
 import { SiteLog } from '../../runners/site/site-log.ts';
-import { SiteVoice } from '../../runners/site/replica.ts';
+import { SiteReplica } from '../../runners/site/replica.ts';
 
 const sites = ['a', 'b', 'c', 'd'] as SiteName[];
 const keys = sites.map(() => generateKeyPairSync('ed25519'));
@@ -24,7 +24,7 @@ interface Machine {
   readonly site: number;
   readonly id: number;
   readonly loop: RaftLoop;
-  voice: SiteVoice | null;
+  voice: SiteReplica | null;
 }
 
 let machines: Machine[] = [];
@@ -44,7 +44,7 @@ async function start(site: number, id: number, founders: readonly number[]): Pro
   new SiteLog({
     loop, place: { id, group: site + 1, founders },
     onLead: (promises) => {
-      machine.voice = new SiteVoice({
+      machine.voice = new SiteReplica({
         self: site, sites, signatures: signaturesOf(site), promises, logger, onBroken,
         send: (to, frame) => void setImmediate(() => voiceOf(to)?.receive(frame, site)),
       });
@@ -71,7 +71,7 @@ afterEach(() => {
 
 test('a site hears from another one what that one says itself, and nothing that it repeats', async () => {
   const frames: Buffer[] = [];
-  const voiceAt = (self: number): SiteVoice => new SiteVoice({
+  const voiceAt = (self: number): SiteReplica => new SiteReplica({
     self, sites, signatures: signaturesOf(self), logger, onBroken,
     promises: { entries: [], write: (_changes, whenDurable) => queueMicrotask(whenDurable) },
     send: (to, frame) => void (to === 0 && frames.push(frame)),
@@ -88,9 +88,9 @@ test('a site hears from another one what that one says itself, and nothing that 
 });
 
 test('who signs two answers is known for a liar at every site, and four keep their votes', async () => {
-  const voices: SiteVoice[] = [];
+  const voices: SiteReplica[] = [];
   for (const self of [0, 1, 2]) {
-    voices.push(new SiteVoice({
+    voices.push(new SiteReplica({
       self, sites, signatures: signaturesOf(self), logger, onBroken,
       promises: { entries: [], write: (_changes, whenDurable) => queueMicrotask(whenDurable) },
       send: (to, frame) => void setImmediate(() => voices[to]?.receive(frame, self)),
@@ -114,10 +114,10 @@ test('who signs two answers is known for a liar at every site, and four keep the
 });
 
 test('a site that has missed what came of its request hears it again', async () => {
-  const voices: SiteVoice[] = [];
+  const voices: SiteReplica[] = [];
   const missed = new Set<number>();
   for (const self of [0, 1, 2]) {
-    voices.push(new SiteVoice({
+    voices.push(new SiteReplica({
       self, sites, signatures: signaturesOf(self), logger, onBroken,
       promises: { entries: [], write: (_changes, whenDurable) => queueMicrotask(whenDurable) },
       send: (to, frame) => {

@@ -17,7 +17,7 @@ const concurrency = 4;
  */
 const linkBytesPerSecond = 4_000_000;
 /** A look asks the control worker ten things, and it shares the cores. */
-const lookEveryMs = 1_000;
+const pollEveryMs = 1_000;
 
 describeInLab('an evacuation', () => {
   let evacuation: EvacuationStage;
@@ -51,7 +51,7 @@ describeInLab('an evacuation', () => {
     await until('it has begun', () => evacuation.view().catch(() => null), 60_000);
     const percents: number[] = [];
     const etas: { readonly atMs: number; readonly etaMs: number }[] = [];
-    for (let outcome = null; outcome === null; await sleep(lookEveryMs)) {
+    for (let outcome = null; outcome === null; await sleep(pollEveryMs)) {
       const seen = await evacuation.view().catch((error: unknown) => {
         if (kills.length === 0) throw error;
         return null;

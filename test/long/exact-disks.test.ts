@@ -9,14 +9,14 @@ import {
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import type { ExactnessReport } from '../../contracts/migration/verification.ts';
+import type { VerificationReport } from '../../contracts/migration/verification.ts';
 import { mib } from '../../contracts/units.ts';
 import { faultSocketOf, hostStateDirectory, papersOf } from '../../lab/compose.ts';
 import { cacheDirectory, readQemuProgram, systemQemuProgram } from '../../lab/guest-image.ts';
 import type { LabHost } from '../../lab/network/plan.ts';
 import { armFaultPoint } from '../../client/fault-points-client.ts';
 import { diskPath, vmPaths } from '../../runners/hypervisor/vm-directory.ts';
-import { plantedFile } from '../../runners/host/fault-injection/injected-faults.ts';
+import { injectedFaultFile } from '../../runners/host/fault-injection/injected-faults.ts';
 import { describeInLab } from '../support/lab-needs.ts';
 import { lightLoad, MoveStage, stageMsMax, until } from '../support/move-stage.ts';
 import type { StageGuest } from '../support/move-stage.ts';
@@ -52,7 +52,7 @@ describeInLab('the check of disks that arrived', () => {
 
   const imageOn = (host: LabHost, guest: StageGuest): string => diskPath(
     vmPaths(join(hostStateDirectory(stage.lab, host), 'vms'), guest.vm), 'data');
-  const tell = (what: string, report: ExactnessReport | undefined): void => {
+  const tell = (what: string, report: VerificationReport | undefined): void => {
     console.info(`${what}: ${JSON.stringify(report?.disks)}`);
   };
 
@@ -95,7 +95,7 @@ describeInLab('the check of disks that arrived', () => {
     /** Has data, and a guest at rest does not write it: of the file that it wrote at its start. */
     let block: number;
     const plant = (more: { readonly checkAfterMs?: number }): void => writeFileSync(
-      plantedFile(holdDirectory, guest.vm),
+      injectedFaultFile(holdDirectory, guest.vm),
       JSON.stringify({ side: 'target', fault: 'block', page: block, mark: null, ...more }));
     const expectRight = async (host: LabHost, right: Buffer): Promise<void> => {
       expect(readBlock(imageOn(host, guest), block).equals(right)).toBe(true);

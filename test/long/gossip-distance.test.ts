@@ -1,7 +1,7 @@
 /** How old the news are that real runners have of each other over a long and bad link. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import type { Hearsay } from '../../contracts/gossip-view.ts';
+import type { GossipView } from '../../contracts/gossip-view.ts';
 import { hostName } from '../../contracts/identity.ts';
 import { startWan } from '../../lab/network/wan.ts';
 import { hearHosts } from '../../client/temporal/gossip-view.ts';
@@ -21,7 +21,7 @@ describeInLab('two hosts with a long way between them', () => {
   afterAll(() => stage.lower(), stageMsMax);
 
   it('know of each other what was true less than 5 s ago (P99)', async () => {
-    const ask = (): Promise<readonly Hearsay[]> => hearHosts(stage.client, {
+    const ask = (): Promise<readonly GossipView[]> => hearHosts(stage.client, {
       version: 1, request: stage.freshRequest(), hosts: stage.lab.plan.hosts.map(({ name }) => hostName(name)) });
     const agesNow = async (): Promise<readonly number[]> => (await ask())
       .flatMap(({ heard }) => heard.flatMap(({ room }) => (room === null ? [] : [room.ageMs])));

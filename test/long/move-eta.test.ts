@@ -14,7 +14,7 @@ import { MoveStage, stageMsMax } from '../support/move-stage.ts';
 import type { StageGuest } from '../support/move-stage.ts';
 
 /** Often enough for a curve; a query costs the worker a few milliseconds. */
-const lookEveryMs = 200;
+const pollEveryMs = 200;
 /** After this part of the move, within this part of it. */
 const part = 0.2;
 /** Two busy cores put some looks off (19 % in one run of two); a wrong estimator is off at most. */
@@ -65,7 +65,7 @@ describeInLab('progress and ETA of a move', () => {
       const seen = await Promise.race([ends, look().then((one) => ({ one }))]);
       if ('ended' in seen) return { looks, ...seen };
       if (seen.one !== null) looks.push(seen.one);
-      await Promise.race([ends, sleep(lookEveryMs)]);
+      await Promise.race([ends, sleep(pollEveryMs)]);
     }
   }
 

@@ -5,7 +5,7 @@
 import { closeSync, openSync, readdirSync, statSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import type { TransferFigures } from '../../contracts/migration.ts';
+import type { TransferStats } from '../../contracts/migration.ts';
 import { mib } from '../../contracts/units.ts';
 import { hostStateDirectory } from '../../lab/compose.ts';
 import type { LabHost } from '../../lab/network/plan.ts';
@@ -40,7 +40,7 @@ describeInLab('return trips', () => {
 
   describe.each([['raw', 112], ['qcow2', 113]] as const)('with a %s disk', (format, octet) => {
     let guest: StageGuest;
-    let first: TransferFigures;
+    let first: TransferStats;
     beforeAll(async () => {
       guest = await stage.guest({
         name: `returner-${octet}`, octet, dataMib: 48, commandLine: 'novacron.disk=4M',

@@ -10,7 +10,7 @@ import type { decide as productionDecide } from '../../runners/ownership/decide.
 import { leaseOutAfterMs } from '../../runners/ownership/leases.ts';
 import { actionsOfEvent, modelActions } from '../../runners/ownership/model-actions.ts';
 import type { SignatureChecks } from '../../runners/ownership/signing.ts';
-import type { LedgerView, MoveRecord, VmRecord } from '../../runners/ownership/state.ts';
+import type { LedgerView, MigrationRecord, VmRecord } from '../../runners/ownership/state.ts';
 import { LedgerState } from '../../runners/ownership/state.ts';
 import { asHost, control, facts, moveId, spec, vm } from '../support/ledger-fixtures.ts';
 
@@ -63,7 +63,7 @@ interface World {
   readonly record: VmRecord;
   /** Migrations so far, by number - 1: what Prepare said and how they ended. */
   readonly moves: readonly { readonly epoch: number; readonly target: HostName }[];
-  readonly ended: readonly (MoveRecord | null)[];
+  readonly ended: readonly (MigrationRecord | null)[];
   readonly hosts: readonly HostState[];
   readonly ack: number;
   readonly crashes: number;
@@ -200,7 +200,7 @@ class Steps {
     return next;
   }
 
-  private applied(world: World, event: LedgerEvent, record: VmRecord, ended: MoveRecord | null): World {
+  private applied(world: World, event: LedgerEvent, record: VmRecord, ended: MigrationRecord | null): World {
     const before: VmEntry = world.record.entry;
     const { entry } = record;
     const taken = modelActions(before, entry);

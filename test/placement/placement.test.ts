@@ -1,9 +1,9 @@
 /** Placement and rebalancing: what they must never propose, over random data centres. */
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import type { Hearsay } from '../../contracts/gossip-view.ts';
-import { heardHost } from '../../contracts/host-capacity.ts';
-import type { HeardRoom } from '../../contracts/host-capacity.ts';
+import type { GossipView } from '../../contracts/gossip-view.ts';
+import { gossipedHost } from '../../contracts/host-capacity.ts';
+import type { GossipedCapacity } from '../../contracts/host-capacity.ts';
 import { hostName, vmName } from '../../contracts/identity.ts';
 import { limits } from '../../contracts/limits.ts';
 import {
@@ -133,10 +133,10 @@ describe('what hosts have heard of each other', () => {
     facts: { version: 1, name, migrationAddress: '', peerPort: 1, lanePort: 2, segments: ['lab'], accelerator: 'kvm',
       qemuVersion: '', machineTypes: ['pc-i440fx-7.2'], kernelRelease: '', memoryBytes: 16 * gib,
       diskFreeBytes: 64 * gib, cpuFlags: [], features: ['direct-engine'] } });
-  const heard = (name: string, freeGib: number, more: { isUp?: boolean; ageMs?: number } = {}): Hearsay => ({
+  const heard = (name: string, freeGib: number, more: { isUp?: boolean; ageMs?: number } = {}): GossipView => ({
     by: hostName('h9'), heard: [{ host: hostName(name), isUp: more.isUp ?? true, room: {
       memoryFreeBytes: freeGib * gib, ageMs: more.ageMs ?? 800, coreCount: 8, load: 0 } }] });
-  const targetOf = (...hearsay: Hearsay[]): string | undefined => placeVms({
+  const targetOf = (...hearsay: GossipView[]): string | undefined => placeVms({
     vms: [vmOf(1, { memoryBytes: 4 * gib })], hosts: placementHosts([view('h1'), view('h2')], [], hearsay), targets: null,
   }).moves[0]?.target;
 
@@ -156,8 +156,8 @@ describe('what hosts have heard of each other', () => {
 });
 
 it('takes no host to be there that has said nothing for half a minute, whatever probes say', () => {
-  const isUp = (probed: boolean, ageMs: number | null): boolean => heardHost({
-    host: hostName('h1'), isUp: probed, room: ageMs === null ? null : { ageMs } as HeardRoom }).isUp;
+  const isUp = (probed: boolean, ageMs: number | null): boolean => gossipedHost({
+    host: hostName('h1'), isUp: probed, room: ageMs === null ? null : { ageMs } as GossipedCapacity }).isUp;
   expect([isUp(true, 900), isUp(true, 30_000), isUp(true, 30_001), isUp(false, 900), isUp(true, null)])
     .toEqual([true, true, false, false, true]);
 });

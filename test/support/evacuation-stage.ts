@@ -4,7 +4,7 @@
  */
 import { expect } from 'vitest';
 import { hostName } from '../../contracts/identity.ts';
-import type { MigrationOutcome, TransferFigures } from '../../contracts/migration.ts';
+import type { MigrationOutcome, TransferStats } from '../../contracts/migration.ts';
 import { mib } from '../../contracts/units.ts';
 import type { GuestLoad } from '../../lab/bench/measure.ts';
 import { viewEvacuation } from '../../client/temporal/evacuation.ts';
@@ -81,7 +81,7 @@ export class EvacuationStage {
   }
 
   /** What each completed move came to. */
-  async figures(): Promise<readonly TransferFigures[]> {
+  async figures(): Promise<readonly TransferStats[]> {
     const { status } = await this.view();
     const outcomes = await Promise.all(status.rows.flatMap(({ migration }) => (migration === null
       ? [] : [this.stage.client.workflow.getHandle(migration).result() as Promise<MigrationOutcome>])));

@@ -47,7 +47,7 @@ import { vmPaths } from '../../runners/hypervisor/vm-directory.ts';
 /** Composing takes 15 s and a boot 10 s on a quiet machine; several times that on a busy one. */
 export const stageMsMax = 240_000;
 /** Between two looks at something that is waited for. */
-const lookEveryMs = 100;
+const pollEveryMs = 100;
 
 /** Light load: the guest lives, and every round converges. */
 export const lightLoad: GuestLoad = {
@@ -61,7 +61,7 @@ export async function until<T>(
   for (const end = performance.now() + timeoutMs; performance.now() < end;) {
     const seen = await look();
     if (seen !== null) return seen;
-    await sleep(lookEveryMs);
+    await sleep(pollEveryMs);
   }
   throw new Error(`not within ${timeoutMs} ms: ${what}`);
 }

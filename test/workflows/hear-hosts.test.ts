@@ -1,6 +1,6 @@
 /** `hearHosts` against a time-skipping server: those answer who can. */
 import { afterAll, describe, expect, it } from 'vitest';
-import type { HeardHost } from '../../contracts/host-capacity.ts';
+import type { GossipedHost } from '../../contracts/host-capacity.ts';
 import { hostName, requestId } from '../../contracts/identity.ts';
 import { hearHosts } from '../../client/temporal/gossip-view.ts';
 import { FakeDatacentre } from './support/fake-datacentre.ts';
@@ -19,7 +19,7 @@ describe.skipIf(bench.env === null)('hearHosts', () => {
     const centre = await FakeDatacentre.open();
     const workers = await allWorkers({ env, centre });
     const room = { memoryFreeBytes: 2 ** 33, coreCount: 8, load: 0.25, ageMs: 700 };
-    const heard: HeardHost[] = [{ host: hostB, isUp: true, room }, { host: gone, isUp: false, room: null }];
+    const heard: GossipedHost[] = [{ host: hostB, isUp: true, room }, { host: gone, isUp: false, room: null }];
     centre.heard.set(hostA, heard);
     const ask = (request: string, ...hosts: (typeof hostA)[]) =>
       hearHosts(env.client, { version: 1, request: requestId(request), hosts });

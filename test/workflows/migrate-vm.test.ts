@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { plainReport } from '../../contracts/migration/verification.ts';
-import type { ExactnessReport } from '../../contracts/migration/verification.ts';
+import type { VerificationReport } from '../../contracts/migration/verification.ts';
 import { CodedError } from '../../contracts/failures.ts';
 import type { FailureCode } from '../../contracts/failures.ts';
 import { hostName, migrationId, requestId } from '../../contracts/identity.ts';
@@ -10,7 +10,7 @@ import type { VmName } from '../../contracts/identity.ts';
 import { limits } from '../../contracts/limits.ts';
 import { defaultPolicy } from '../../contracts/migration.ts';
 import type { MigrateVmInput, MigrationOutcome, MigrationPolicy } from '../../contracts/migration.ts';
-import type { MovePlan } from '../../contracts/migration/plan.ts';
+import type { MigrationPlan } from '../../contracts/migration/plan.ts';
 import { runLifecycle } from '../../client/temporal/lifecycle.ts';
 import { commandMigration, startMigration } from '../../client/temporal/migration.ts';
 import { planMigration } from '../../client/temporal/plan.ts';
@@ -70,7 +70,7 @@ describe.skipIf(bench.env === null)('migrateVm', () => {
 
   it('says what a move would be like, and moves nothing', async () => {
     centre.obstacles = ['preflight/memory', 'host/cordoned'];
-    const plan = (request: string, target = hostB): Promise<MovePlan> =>
+    const plan = (request: string, target = hostB): Promise<MigrationPlan> =>
       planMigration(env.client, input(request, {}, target));
     expect(await plan('asked')).toEqual({
       version: 1, kind: 'planned', vm, source: hostA, target: hostB, keptBytes: 0,
@@ -102,7 +102,7 @@ describe.skipIf(bench.env === null)('migrateVm', () => {
   });
 
   it('leaves a damaged VM to its operator, whoever asks, and settles when that is decided', async () => {
-    const exactness: ExactnessReport = {
+    const exactness: VerificationReport = {
       ...plainReport('exact', '2 pages of memory arrived wrong'), kind: 'damaged', damagedPageCount: 2,
     };
     centre.damage = exactness;

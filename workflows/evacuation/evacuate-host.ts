@@ -16,7 +16,7 @@ import type { EvacuateHostInput, EvacuationOutcome } from '../../contracts/evacu
 import { controlTaskQueue, parseMigrationId } from '../../contracts/identity.ts';
 import { timing } from '../../contracts/limits.ts';
 import { migrationSearchAttributes } from '../../contracts/migration.ts';
-import type { PlannedMove } from '../../contracts/placement.ts';
+import type { PlannedMigration } from '../../contracts/placement.ts';
 import { EvacuationRun } from './evacuation-run.ts';
 import { failureOf } from '../failure-of.ts';
 import { migrateVm } from '../migration/migrate-vm.ts';
@@ -88,7 +88,7 @@ async function handOver(run: EvacuationRun, moves: ReadonlySet<Promise<void>>): 
 }
 
 /** One try to move one VM; how it ended is in its row. */
-async function moveOne(run: EvacuationRun, planned: PlannedMove): Promise<void> {
+async function moveOne(run: EvacuationRun, planned: PlannedMigration): Promise<void> {
   const { vm, target } = planned;
   const part = run.bandwidthPart;
   const { migration } = run.begun(planned);

@@ -10,7 +10,7 @@ import {
 import { evacuationMessages } from '../../contracts/evacuation.ts';
 import type {
   EvacuateHostInput, EvacuationCarried, EvacuationCommand, EvacuationOutcome, EvacuationPhase,
-  EvacuationRow, EvacuationStatus, HostSurvey,
+  EvacuationRow, EvacuationStatus, HostInventory,
 } from '../../contracts/evacuation.ts';
 import { failureFields, failureReport } from '../../contracts/failures.ts';
 import type { FailureReport } from '../../contracts/failures.ts';
@@ -18,11 +18,11 @@ import { evacuationMoveRequest, migrationId } from '../../contracts/identity.ts'
 import type { VmName } from '../../contracts/identity.ts';
 import { migrationSearchAttributes } from '../../contracts/migration.ts';
 import type { MigrationOutcome, SessionCommand } from '../../contracts/migration.ts';
-import type { PlannedMove } from '../../contracts/placement.ts';
+import type { PlannedMigration } from '../../contracts/placement.ts';
 import { evacuationPolicyAfter, evacuationRefusal } from '../policy/evacuation-command.ts';
 import { evacuationDetails } from '../policy/evacuation-details.ts';
 import {
-  bandwidthPart, isSending, planWave, rowAfterMove, rowsAfterSurvey, takesSlot,
+  bandwidthPart, isSending, planWave, rowAfterMigration, rowsAfterInventory, takesSlot,
 } from '../policy/evacuation-plan.ts';
 import { nextOpeningMs } from '../policy/migration-window.ts';
 import { controlSteps } from '../step-options.ts';
@@ -56,7 +56,7 @@ export class EvacuationRun {
   readonly status: Mutable<EvacuationStatus>;
   /** Its moves run in it: a cancel of the evacuation ends those that can still be cancelled. */
   readonly moves = new CancellationScope({ cancellable: true });
-  #queue: PlannedMove[] = [];
+  #queue: PlannedMigration[] = [];
   /** Rises with everything that may let another move begin. */
   #changes = 0;
   #busyLooks = 0;
@@ -119,9 +119,9 @@ export class EvacuationRun {
   }
 
   /** Takes a survey in and plans the next wave from it. */
-  take(survey: HostSurvey): void {
+  take(survey: HostInventory): void {
     const { status } = this;
-    status.rows = rowsAfterSurvey(status.rows, survey);
+    status.rows = rowsAfterInventory(status.rows, survey);
     const { moves, rows } = planWave({
       rows: status.rows, survey, policy: status.policy, nowMs: Date.now() });
     status.rows = rows;
@@ -131,7 +131,7 @@ export class EvacuationRun {
   }
 
   /** The next move of the wave; null: it is over, and the ledger has to be looked at again. */
-  next(): PlannedMove | null {
+  next(): PlannedMigration | null {
     return this.#queue.shift() ?? null;
   }
 
@@ -169,7 +169,7 @@ export class EvacuationRun {
   }
 
   /** A try begins; answers its row, with the id that it has. */
-  begun({ vm, target }: PlannedMove): EvacuationRow {
+  begun({ vm, target }: PlannedMigration): EvacuationRow {
     this.#busyLooks = 0;
     return this.#set(vm, (row) => {
       const attempts = row.attempts + 1;
@@ -181,7 +181,7 @@ export class EvacuationRun {
 
   /** A try has ended. */
   ended(vm: VmName, outcome: MigrationOutcome | FailureReport): void {
-    this.#set(vm, (row) => rowAfterMove(row, outcome, Date.now()));
+    this.#set(vm, (row) => rowAfterMigration(row, outcome, Date.now()));
     this.#share();
   }
 
@@ -237,7 +237,7 @@ export class EvacuationRun {
     const running = this.status.rows.filter(isSending);
     await CancellationScope.nonCancellable(() => Promise.allSettled(running.map(
       ({ migration }) => migration === null ? Promise.resolve(false)
-        : controlSteps.commandMove({ migration, command }),
+        : controlSteps.commandMigration({ migration, command }),
     )));
   }
 

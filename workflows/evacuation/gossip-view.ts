@@ -1,12 +1,12 @@
 /** Asks hosts what they have heard of all: only through their task queues are they reached. */
 import { setWorkflowOptions } from '@temporalio/workflow';
-import type { HearHostsInput, Hearsay } from '../../contracts/gossip-view.ts';
+import type { GossipViewInput, GossipView } from '../../contracts/gossip-view.ts';
 import type { HostName } from '../../contracts/identity.ts';
 import { hintSteps } from '../step-options.ts';
 
 /** Workflow `hearHosts`; answers with what those said that answered in time. */
-export async function hearHosts({ hosts }: HearHostsInput): Promise<readonly Hearsay[]> {
-  const ask = async (by: HostName): Promise<readonly Hearsay[]> => {
+export async function hearHosts({ hosts }: GossipViewInput): Promise<readonly GossipView[]> {
+  const ask = async (by: HostName): Promise<readonly GossipView[]> => {
     try {
       return [{ by, heard: await hintSteps(by).tellHeardHosts() }];
     } catch {

@@ -17,12 +17,12 @@ import { decidingSteps } from '../step-options.ts';
  * about 12 events of the 51,200 that a history may have.
  */
 export function failoverHost({ host, policy }: FailoverHostInput): Promise<HostFailoverOutcome> {
-  return startElsewhere({ of: { host }, policy, survey: () => surveyOf(host) });
+  return startElsewhere({ of: { host }, policy, survey: () => estimateOf(host) });
 }
 setWorkflowOptions({ versioningBehavior: 'AUTO_UPGRADE' }, failoverHost);
 
 /** The ledger's view of a host that is gone; one that has only just died is looked at twice. */
-async function surveyOf(host: HostName): Promise<GoneHost> {
+async function estimateOf(host: HostName): Promise<GoneHost> {
   const { failoverSilentMsMin, failoverLookEveryMs } = timing;
   const first = await decidingSteps.surveyGoneHost({ host });
   if (first.silentForMs > failoverSilentMsMin) return first;

@@ -12,22 +12,22 @@ import { startElsewhere } from './start-elsewhere.ts';
 import { surveySteps } from '../step-options.ts';
 
 /** Between two looks at a site whose lease may last. */
-const lookEveryMs = 3_000;
+const pollEveryMs = 3_000;
 
 /** Workflow `failoverSite`, id `failover-site/<site>`; see contracts/host-failover.ts. */
 export function failoverSite(input: FailoverSiteInput): Promise<SiteFailoverOutcome> {
   const { site, policy } = input;
-  return startElsewhere({ of: { site }, policy, survey: () => surveyOf(input) });
+  return startElsewhere({ of: { site }, policy, survey: () => estimateOf(input) });
 }
 setWorkflowOptions({ versioningBehavior: 'AUTO_UPGRADE' }, failoverSite);
 
 /** A site that has only just gone is looked at until its lease has to be over. */
-async function surveyOf({ site, offeredOnly }: FailoverSiteInput): Promise<GoneSite> {
+async function estimateOf({ site, offeredOnly }: FailoverSiteInput): Promise<GoneSite> {
   const isAliveFromMs = Date.now() + timing.siteLapseMsMax;
   for (;;) {
     const gone = await surveySteps.surveyGoneSite({ site, offeredOnly });
     if (gone.isOver) return gone;
     if (Date.now() >= isAliveFromMs) throw new CodedError('site/alive', site);
-    await sleep(lookEveryMs);
+    await sleep(pollEveryMs);
   }
 }

@@ -10,7 +10,7 @@ import { failureOf } from '../failure-of.ts';
 import { controlSteps } from '../step-options.ts';
 
 /** Sites look every half minute whether they have room. */
-const lookEveryMs = 5_000;
+const pollEveryMs = 5_000;
 
 /** Workflow `reprotectVm`, id `reprotect/<vm>`; see contracts/sites/reprotection.ts. */
 export async function reprotectVm(
@@ -23,7 +23,7 @@ export async function reprotectVm(
     while (rows.some(({ standby }) => standby !== 'ready') && Date.now() < untilMs) {
       setCurrentDetails(rows.map(({ site, standby }) =>
         `- \`${site}\` **${standby ?? 'does not expect it'}**`).join('\n'));
-      await sleep(lookEveryMs);
+      await sleep(pollEveryMs);
       rows = await controlSteps.protectVm({ vm, recovery: rows.map(({ site }) => site) });
     }
     return { version: 1, vm, rows, failure: null };

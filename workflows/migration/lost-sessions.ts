@@ -8,8 +8,8 @@ import {
 } from '@temporalio/workflow';
 import { failureReport } from '../../contracts/failures.ts';
 import { limits } from '../../contracts/limits.ts';
-import type { TornHandOvers } from '../../contracts/migration/interrupted-switchover.ts';
-import type { VmWhereabouts } from '../../contracts/migration/vm-location.ts';
+import type { InterruptedSwitchovers } from '../../contracts/migration/interrupted-switchover.ts';
+import type { VmLocation } from '../../contracts/migration/vm-location.ts';
 import { failureOf } from '../failure-of.ts';
 import type { MigrationRun } from './migration-run.ts';
 import { patches } from '../patches.ts';
@@ -63,7 +63,7 @@ export async function afterLostSessions(
 
 /** Begins the next run, for the hand-over after `torn`; answers only when a cancel came first. */
 export async function carryOn(
-  run: MigrationRun, torn: TornHandOvers | undefined = run.status.torn,
+  run: MigrationRun, torn: InterruptedSwitchovers | undefined = run.status.torn,
 ): Promise<WayBack> {
   await run.settled();
   if (run.cancelledBy !== null) {
@@ -81,7 +81,7 @@ export async function carryOn(
  * by its hosts meanwhile, or none yet, where another hand-over is to begin.
  */
 export async function takeUp(
-  run: MigrationRun, own: VmWhereabouts['own'], undoLater: () => void,
+  run: MigrationRun, own: VmLocation['own'], undoLater: () => void,
 ): Promise<Way | null> {
   const earlier = wayOfEarlierRun(own);
   const hasEnded = own === 'aborted' || own === 'reverted';

@@ -16,7 +16,7 @@ import type { HostName } from '../../contracts/identity.ts';
 import type {
   MigrateVmInput, MigrationOutcome, MigrationPolicy, StepInput,
 } from '../../contracts/migration.ts';
-import type { VmWhereabouts } from '../../contracts/migration/vm-location.ts';
+import type { VmLocation } from '../../contracts/migration/vm-location.ts';
 import { Compensations } from '../compensation.ts';
 import { failureOf } from '../failure-of.ts';
 import { endOpenMigration } from './finish-migration.ts';
@@ -25,7 +25,7 @@ import type { Again } from './lost-sessions.ts';
 import { decide, goBack, goForward } from './migration-end.ts';
 import { MigrationRun } from './migration-run.ts';
 import { patches } from '../patches.ts';
-import { unknownFigures, wayAfter, wayOfEarlierRun } from '../policy/outcome.ts';
+import { unknownStats, wayAfter, wayOfEarlierRun } from '../policy/outcome.ts';
 import type { Way } from '../policy/outcome.ts';
 import {
   begunSteps, controlSteps, copySteps, hostSteps, seatOfTarget,
@@ -56,7 +56,7 @@ async function asDecided(
 ): Promise<MigrationOutcome> {
   const { isCommitted, failedOverTo } = await decide(run, undo, failure);
   return isCommitted
-    ? goForward(run, undo, unknownFigures) : goBack(run, undo, failure, failedOverTo);
+    ? goForward(run, undo, unknownStats) : goBack(run, undo, failure, failedOverTo);
 }
 
 /** The steps that can be undone, up to the hand-over. */
@@ -121,10 +121,10 @@ async function toHandOver(run: MigrationRun, undo: Compensations): Promise<Way |
 /** Finds the source; a migration of the same VM that nobody drives any more is ended first. */
 async function locate(
   run: MigrationRun,
-): Promise<{ readonly step: StepInput; readonly own: VmWhereabouts['own'] }> {
+): Promise<{ readonly step: StepInput; readonly own: VmLocation['own'] }> {
   const { migration, input: { vm, target, far } } = run;
   const beyond = far === undefined ? {} : { far };
-  const find = (): Promise<VmWhereabouts> =>
+  const find = (): Promise<VmLocation> =>
     controlSteps.locateVm({ vm, target, migration, ...beyond });
   let found = await find();
   if (found.other?.driven === false) {

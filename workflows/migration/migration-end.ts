@@ -3,13 +3,13 @@
  * and run in a scope that nothing cancels.
  */
 import { ApplicationFailure, patched } from '@temporalio/workflow';
-import type { ExactnessReport } from '../../contracts/migration/verification.ts';
+import type { VerificationReport } from '../../contracts/migration/verification.ts';
 import { failureFields, failureReport } from '../../contracts/failures.ts';
 import type { FailureReport } from '../../contracts/failures.ts';
 import { migrationId } from '../../contracts/identity.ts';
 import type { HostName } from '../../contracts/identity.ts';
 import type {
-  LateFigures, MigrationOutcome, SinceStart, StepInput, TransferFigures,
+  LateStats, MigrationOutcome, SinceStart, StepInput, TransferStats,
 } from '../../contracts/migration.ts';
 import type { PostCopyStalls } from '../../contracts/migration/post-copy.ts';
 import type { Compensations } from '../compensation.ts';
@@ -17,12 +17,12 @@ import { failureOf } from '../failure-of.ts';
 import { carryOn } from './lost-sessions.ts';
 import type { MigrationRun } from './migration-run.ts';
 import { patches } from '../patches.ts';
-import { runsOnAfter, withLateFigures } from '../policy/outcome.ts';
-import { tornWith } from '../policy/interrupted-switchover.ts';
+import { runsOnAfter, withLateStats } from '../policy/outcome.ts';
+import { withInterruption } from '../policy/interrupted-switchover.ts';
 import {
   controlSteps, decidingSteps, firstForwardSteps, forwardSteps, hostSteps, seatOfTarget,
 } from '../step-options.ts';
-import { tellHandOver } from './notify-evacuation.ts';
+import { notifySwitchover } from './notify-evacuation.ts';
 
 /** How the ledger has ended a move that did not hand over. */
 export interface Decided {
@@ -60,7 +60,7 @@ interface Verified {
   readonly digest: string;
   readonly epochAfter: number;
   /** Absent where nobody could be asked any more. */
-  readonly exactness?: ExactnessReport;
+  readonly exactness?: VerificationReport;
   readonly stalls?: PostCopyStalls | null;
   readonly since?: SinceStart;
   readonly failedOverTo?: HostName;
@@ -105,7 +105,7 @@ export async function verifyAndSettle(
 }
 
 /** What a look at the target behind Settle found. */
-interface LastLook {
+interface FinalPoll {
   readonly since?: SinceStart;
   readonly failedOverTo?: HostName;
   /** Lost, and nothing has started it again. */
@@ -118,8 +118,8 @@ interface LastLook {
  * after the target's last look before it. Only a look behind Settle can tell; what dies after that
  * is no part of the move. A target that does not answer is a warning, unless the ledger knows more.
  */
-async function lookBehindSettle(step: StepInput): Promise<LastLook> {
-  const askLedger = async (warnings: LastLook['warnings']): Promise<LastLook> => {
+async function pollAfterSettle(step: StepInput): Promise<FinalPoll> {
+  const askLedger = async (warnings: FinalPoll['warnings']): Promise<FinalPoll> => {
     const known = await decidingSteps.settleMigration(step);
     return known?.since?.code === 'vm/memory-lost' ? { ...known, warnings: [] } : { warnings };
   };
@@ -139,7 +139,7 @@ async function lookBehindSettle(step: StepInput): Promise<LastLook> {
 
 /** What the source had counted when it let go, or why it did not. */
 const releasedBy = (step: StepInput): Promise<{
-  readonly late: LateFigures | null | undefined; readonly refused: readonly FailureReport[];
+  readonly late: LateStats | null | undefined; readonly refused: readonly FailureReport[];
 }> => hostSteps(step.source).releaseSource(step).then(
   (late) => ({ late, refused: [] }),
   (error: unknown) => ({ late: null, refused: [failureOf(error)] }),
@@ -152,7 +152,7 @@ const releasedBy = (step: StepInput): Promise<{
 export async function goForward(
   run: MigrationRun,
   undo: Compensations,
-  figures: TransferFigures,
+  figures: TransferStats,
 ): Promise<MigrationOutcome> {
   const { step } = run;
   if (step === null) throw new TypeError('forward without a step');
@@ -161,7 +161,7 @@ export async function goForward(
   const named = { version: 1, migration, vm, source, target } as const;
   run.status.pointOfNoReturnPassed = true;
   run.enter('verify', `host ${target}: every page there, both images compared`);
-  tellHandOver(run.input.vm);
+  notifySwitchover(run.input.vm);
   try {
     const { digest, epochAfter, exactness, ...told } = await verifyAndSettle(
       step, () => run.enter('settle', 'the ledger'),
@@ -176,11 +176,11 @@ export async function goForward(
     if (exactness?.kind === 'damaged') return { ...named, kind: 'damaged', figures, exactness };
     run.enter('release', `host ${source}`);
     const isAsked = known === undefined && patched(patches.looksBehindSettle);
-    const nothing: LastLook = { warnings: [] };
+    const nothing: FinalPoll = { warnings: [] };
     const [{ late, refused }, look] = await Promise.all([
       // It has the VM again, and boots it.
       failedOverTo === source ? { late: null, refused: [] } : releasedBy(step),
-      isAsked ? lookBehindSettle(step) : nothing,
+      isAsked ? pollAfterSettle(step) : nothing,
     ]);
     failedOverTo ??= look.failedOverTo;
     const warnings = [...(failedOverTo === source ? [] : refused), ...look.warnings];
@@ -190,7 +190,7 @@ export async function goForward(
       return { ...named, kind: 'failed', failure: since, runsOn, compensationFailures: warnings };
     }
     return {
-      ...named, kind: 'completed', figures: withLateFigures(figures, late, told.stalls), digest,
+      ...named, kind: 'completed', figures: withLateStats(figures, late, told.stalls), digest,
       epochBefore: epoch, epochAfter,
       warnings: since === undefined ? warnings : [since, ...warnings],
       ...(exactness === undefined ? {} : { exactness }),
@@ -209,7 +209,7 @@ async function undoOrGoOn(
   run: MigrationRun, undo: Compensations, failure: FailureReport,
 ): Promise<{ readonly failure: FailureReport; readonly left: readonly FailureReport[] }> {
   const { step, copyCount, remainingMs, cancelledBy } = run;
-  const torn = tornWith(failure, {
+  const torn = withInterruption(failure, {
     torn: run.status.torn, copyCount, remainingMs, isCancelled: cancelledBy !== null });
   run.isForNext = step !== null && torn !== null && patched(patches.handsOverAgain)
     && (failure.code === 'migration/torn' || patched(patches.replacesTarget));

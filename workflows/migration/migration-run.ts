@@ -21,9 +21,9 @@ import type { RunningVm } from '../../contracts/runner.ts';
 import { failureOf } from '../failure-of.ts';
 import { policyAfter, refusalOf } from '../policy/accept-command.ts';
 import { currentDetails } from '../policy/current-details.ts';
-import { nextLookMs, silenceMs } from '../policy/history-budget.ts';
+import { nextPollMs, silenceMs } from '../policy/history-budget.ts';
 import { commandSteps, waitingSteps } from '../step-options.ts';
-import { tellEnding } from './notify-evacuation.ts';
+import { notifyEnding } from './notify-evacuation.ts';
 
 const keyword = (name: string): ReturnType<typeof defineSearchAttributeKey<'KEYWORD'>> =>
   defineSearchAttributeKey(name, SearchAttributeType.KEYWORD);
@@ -216,7 +216,7 @@ export class MigrationRun {
 
   async #look(): Promise<void> {
     for (let lookCount = 0; this.step !== null; lookCount += 1) {
-      const waitMs = nextLookMs(lookCount, workflowInfo().historyLength);
+      const waitMs = nextPollMs(lookCount, workflowInfo().historyLength);
       if (waitMs === null) return;
       await sleep(waitMs);
       this.#note(await commandSteps(this.step.source).peekSession(this.step).catch(() => null));
@@ -229,7 +229,7 @@ export class MigrationRun {
     if (step === null || this.#isForeseen) return;
     this.#readyMs ??= Date.now() - this.#startedAtMs;
     const leftMs = this.#readyMs * besideOthersFactor;
-    await tellEnding(this.input.vm, () =>
+    await notifyEnding(this.input.vm, () =>
       waitingSteps(step.source, this.remainingMs).awaitEnding({ ...step, leftMs }));
     this.#isForeseen = true;
   }

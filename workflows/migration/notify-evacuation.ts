@@ -9,7 +9,7 @@ import type { VmName } from '../../contracts/identity.ts';
 import { patches } from '../patches.ts';
 import { attemptFits } from '../policy/history-budget.ts';
 
-function parentToTell(patch: string): string | null {
+function parentToNotify(patch: string): string | null {
   const { parent, historyLength } = workflowInfo();
   return parent !== undefined && attemptFits(historyLength) && patched(patch)
     ? parent.workflowId : null;
@@ -19,13 +19,13 @@ const tell = (evacuation: string, word: string, vm: VmName): void =>
   void getExternalWorkflowHandle(evacuation).signal(word, vm).catch(() => undefined);
 
 /** The VM runs at its target: 7 events. */
-export function tellHandOver(vm: VmName): void {
-  const evacuation = parentToTell(patches.tellsHandOver);
+export function notifySwitchover(vm: VmName): void {
+  const evacuation = parentToNotify(patches.tellsHandOver);
   if (evacuation !== null) tell(evacuation, evacuationMessages.handedOver, vm);
 }
 
 /** It is about to, as `isNear` answers when it is so: 13 events. */
-export async function tellEnding(vm: VmName, isNear: () => Promise<boolean>): Promise<void> {
-  const evacuation = parentToTell(patches.tellsEnding);
+export async function notifyEnding(vm: VmName, isNear: () => Promise<boolean>): Promise<void> {
+  const evacuation = parentToNotify(patches.tellsEnding);
   if (evacuation !== null && await isNear()) tell(evacuation, evacuationMessages.ending, vm);
 }

@@ -7,12 +7,12 @@
 import { setWorkflowOptions } from '@temporalio/workflow';
 import { migrationId } from '../../contracts/identity.ts';
 import type { StepInput } from '../../contracts/migration.ts';
-import type { MovePlan, PlanMoveInput } from '../../contracts/migration/plan.ts';
+import type { MigrationPlan, PlanMigrationInput } from '../../contracts/migration/plan.ts';
 import { failureOf } from '../failure-of.ts';
 import { controlSteps, hostSteps } from '../step-options.ts';
 
 /** Workflow `planMove`, id `plan/<vm>/<request>`. */
-export async function planMove(input: PlanMoveInput): Promise<MovePlan> {
+export async function planMove(input: PlanMigrationInput): Promise<MigrationPlan> {
   try {
     return await ask(input);
   } catch (error) {
@@ -22,7 +22,7 @@ export async function planMove(input: PlanMoveInput): Promise<MovePlan> {
 }
 setWorkflowOptions({ versioningBehavior: 'AUTO_UPGRADE' }, planMove);
 
-async function ask({ vm, target, request, policy }: PlanMoveInput): Promise<MovePlan> {
+async function ask({ vm, target, request, policy }: PlanMigrationInput): Promise<MigrationPlan> {
   const migration = migrationId(vm, request);
   const { source, epoch, other } = await controlSteps.locateVm({ vm, target, migration });
   if (other !== null) {

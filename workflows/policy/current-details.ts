@@ -2,7 +2,7 @@
 import type {
   MigrationOutcome, MigrationStatus, SessionProgress,
 } from '../../contracts/migration.ts';
-import { tornSentence } from '../../contracts/migration/interrupted-switchover.ts';
+import { interruptionSentence } from '../../contracts/migration/interrupted-switchover.ts';
 import { formatBytes } from '../../contracts/units.ts';
 import { whereItRuns } from '../../contracts/migration/vm-location.ts';
 
@@ -34,7 +34,7 @@ function outcomeText(outcome: MigrationOutcome): string {
 const rate = (bytesPerSecond: number): string => `${formatBytes(Math.round(bytesPerSecond))}/s`;
 
 /** The session at the last look, maybe minutes ago: looks are few, to keep histories short. */
-function figuresOf(progress: SessionProgress): readonly string[] {
+function statsOf(progress: SessionProgress): readonly string[] {
   const { round, paused, bytesDone, bytesPlanned, diskBytesDone, diskBytesTotal } = progress;
   const foreseen = [
     ...(progress.etaMs === null ? [] : [`${milliseconds(progress.etaMs)} left`]),
@@ -54,16 +54,18 @@ function figuresOf(progress: SessionProgress): readonly string[] {
 }
 
 /** What was tried before, where a hand-over was torn. */
-const tornText = ({ torn }: Pick<MigrationStatus, 'torn'>): readonly string[] =>
-  (torn === undefined ? [] : [tornSentence(torn)]);
+const interruptionText = ({ torn }: Pick<MigrationStatus, 'torn'>): readonly string[] =>
+  (torn === undefined ? [] : [interruptionSentence(torn)]);
 
 /** One line of state, then figures, then what is waited for. */
 export function currentDetails(status: MigrationStatus): string {
   const { vm, source, target, phase, percent, progress, waitingFor, outcome } = status;
   const lines = [`\`${vm}\`: \`${source ?? '?'}\` → \`${target}\``];
-  if (outcome !== null) return [...lines, outcomeText(outcome), ...tornText(status)].join('\n\n');
-  lines.push(`phase **${phase}**, ${percent} %`, ...tornText(status));
-  if (progress !== null) lines.push(...figuresOf(progress));
+  if (outcome !== null) {
+    return [...lines, outcomeText(outcome), ...interruptionText(status)].join('\n\n');
+  }
+  lines.push(`phase **${phase}**, ${percent} %`, ...interruptionText(status));
+  if (progress !== null) lines.push(...statsOf(progress));
   if (waitingFor !== null) lines.push(`waits for ${waitingFor.what}`);
   return lines.join('\n\n');
 }

@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest';
 import { evacuationProgress } from '../../contracts/evacuation-progress.ts';
 import { defaultEvacuationPolicy } from '../../contracts/evacuation.ts';
 import type {
-  EvacuationCommand, EvacuationPolicy, EvacuationRow, EvacuationStatus, HostSurvey, SurveyedVm,
+  EvacuationCommand, EvacuationPolicy, EvacuationRow, EvacuationStatus, HostInventory, InventoryVm,
 } from '../../contracts/evacuation.ts';
 import { failureReport } from '../../contracts/failures.ts';
 import type { FailureCode } from '../../contracts/failures.ts';
@@ -14,13 +14,13 @@ import { gib } from '../../contracts/units.ts';
 import { evacuationPolicyAfter, evacuationRefusal } from './evacuation-command.ts';
 import { evacuationDetails } from './evacuation-details.ts';
 import {
-  bandwidthPart, inOrder, planWave, rowAfterMove, rowsAfterSurvey,
+  bandwidthPart, inOrder, planWave, rowAfterMigration, rowsAfterInventory,
 } from './evacuation-plan.ts';
 import { nextOpeningMs } from './migration-window.ts';
 
 const [h1, h2, h3] = [hostName('h1'), hostName('h2'), hostName('h3')];
 const policy: EvacuationPolicy = defaultEvacuationPolicy;
-const vmOf = (name: string, more: Partial<SurveyedVm> = {}): SurveyedVm => ({
+const vmOf = (name: string, more: Partial<InventoryVm> = {}): InventoryVm => ({
   vm: vmName(name), host: h1, memoryBytes: gib, diskBytes: 0, machineType: 'pc-i440fx-7.2',
   segments: ['lab'], desired: 'running', migration: null, ...more,
 });
@@ -29,7 +29,7 @@ const hostOf = (host: typeof h1, more: Partial<PlacementHost> = {}): PlacementHo
   cpuFlags: [], tracks: true, memoryBytes: 16 * gib, memoryFreeBytes: 16 * gib,
   diskFreeBytes: gib, ...more,
 });
-const surveyOf = (...vms: SurveyedVm[]): HostSurvey => ({
+const estimateOf = (...vms: InventoryVm[]): HostInventory => ({
   vms, hosts: [hostOf(h1), hostOf(h2), hostOf(h3)] });
 const rowOf = (name: string, more: Partial<EvacuationRow> = {}): EvacuationRow => ({
   vm: vmName(name), memoryBytes: gib, diskBytes: 0, state: 'waiting', target: null,
@@ -42,13 +42,13 @@ const states = (rows: readonly EvacuationRow[]): Record<string, string> =>
 describe('a survey', () => {
   it('brings new VMs in and tells those that are busy, stopped or gone', () => {
     const open = migrationId(vmName('busy'), requestId('other'));
-    const rows = rowsAfterSurvey([
+    const rows = rowsAfterInventory([
       rowOf('gone'), rowOf('moving', { state: 'moving' }), rowOf('moved', { state: 'moved' }),
       rowOf('kept', { state: 'skipped', failure: failureReport('preflight/layout', 'x') }),
       rowOf('full', { state: 'skipped', failure: failureReport('evacuation/no-target', 'x') }),
       rowOf('back', { state: 'moved', attempts: 2 }),
       rowOf('hurt', { state: 'skipped', failure: failureReport('migration/damaged', 'x') }),
-    ], surveyOf(vmOf('new'), vmOf('busy', { migration: open }), vmOf('kept'), vmOf('full'),
+    ], estimateOf(vmOf('new'), vmOf('busy', { migration: open }), vmOf('kept'), vmOf('full'),
       vmOf('off', { desired: 'stopped' }), vmOf('moving', { migration: open }), vmOf('back')));
     expect(states(rows)).toEqual({
       gone: 'left', moving: 'moving', moved: 'moved', kept: 'skipped', full: 'waiting',
@@ -70,7 +70,7 @@ describe('a wave', () => {
   });
 
   it('skips what no host takes, with the reason of each, and leaves out what is not due', () => {
-    const survey = surveyOf(vmOf('a'), vmOf('b', { segments: ['dmz'] }), vmOf('c'), vmOf('d'));
+    const survey = estimateOf(vmOf('a'), vmOf('b', { segments: ['dmz'] }), vmOf('c'), vmOf('d'));
     const { moves, rows } = planWave({
       survey, policy: { ...policy, targets: [h2] }, nowMs: 1_000,
       rows: [rowOf('a'), rowOf('b'), rowOf('c', { retryAtMs: 1_001 }),
@@ -84,7 +84,7 @@ describe('a wave', () => {
   });
 
   it('keeps the room of moves that the ledger does not know yet', () => {
-    const survey: HostSurvey = { ...surveyOf(vmOf('on-its-way'), vmOf('next')),
+    const survey: HostInventory = { ...estimateOf(vmOf('on-its-way'), vmOf('next')),
       hosts: [hostOf(h1), hostOf(h2, { memoryFreeBytes: 2 * gib })] };
     const rows = [rowOf('on-its-way', { state: 'moving', target: h2 }), rowOf('next')];
     expect(planWave({ rows, survey, policy, nowMs: 0 }).moves).toEqual([]);
@@ -94,7 +94,7 @@ describe('a wave', () => {
 
 describe('the end of a move', () => {
   const after = (code: FailureCode, row = rowOf('a', { state: 'moving', target: h2 })) =>
-    rowAfterMove(row, failureReport(code, 'why'), 10_000);
+    rowAfterMigration(row, failureReport(code, 'why'), 10_000);
 
   it.each<[FailureCode, string]>([
     ['migration/open', 'busy'], ['migration/same-host', 'busy'], ['preflight/layout', 'skipped'],
@@ -121,14 +121,14 @@ describe('the end of a move', () => {
 
   it('takes another one\'s cancel as the wish that it stays', () => {
     const cancelled = { kind: 'cancelled', by: 'ada' } as MigrationOutcome;
-    expect(rowAfterMove(rowOf('a'), cancelled, 1)).toMatchObject({
+    expect(rowAfterMigration(rowOf('a'), cancelled, 1)).toMatchObject({
       state: 'skipped', failure: { code: 'migration/cancelled', detail: 'by ada' } });
     const completed = { kind: 'completed' } as MigrationOutcome;
-    expect(rowAfterMove(rowOf('a'), completed, 1).state).toBe('moved');
+    expect(rowAfterMigration(rowOf('a'), completed, 1).state).toBe('moved');
     const damaged = {
       kind: 'damaged', exactness: { kind: 'damaged', detail: '1 page' },
     } as unknown as MigrationOutcome;
-    expect(rowAfterMove(rowOf('a'), damaged, 1)).toMatchObject({
+    expect(rowAfterMigration(rowOf('a'), damaged, 1)).toMatchObject({
       state: 'skipped', failure: { code: 'migration/damaged', detail: '1 page' } });
   });
 });

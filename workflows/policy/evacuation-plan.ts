@@ -3,13 +3,15 @@
  * moves, what the end of a move means for its VM, and each move's part of the bandwidth.
  */
 import type {
-  EvacuationPolicy, EvacuationRow, HostSurvey, SurveyedVm,
+  EvacuationPolicy, EvacuationRow, HostInventory, InventoryVm,
 } from '../../contracts/evacuation.ts';
 import { failureReport } from '../../contracts/failures.ts';
 import type { FailureCode, FailureReport } from '../../contracts/failures.ts';
 import type { MigrationOutcome } from '../../contracts/migration.ts';
 import { hostWith, placeVms } from '../../contracts/placement.ts';
-import type { PlannedMove, PlacementHost, PlacementRefusal } from '../../contracts/placement.ts';
+import type {
+  PlannedMigration, PlacementHost, PlacementRefusal,
+} from '../../contracts/placement.ts';
 
 /** A failure that may pass is tried again so often in all, after 5 s, 10 s, 20 s, 40 s. */
 const triesMax = 5;
@@ -32,12 +34,12 @@ const isOfTheTarget = (code: FailureCode): boolean =>
   code.startsWith('preflight/') || code === 'host/cordoned' || code === 'host/unknown'
   || code === 'host/program-missing';
 
-const fresh = ({ vm, memoryBytes, diskBytes }: SurveyedVm): EvacuationRow => ({
+const fresh = ({ vm, memoryBytes, diskBytes }: InventoryVm): EvacuationRow => ({
   vm, memoryBytes, diskBytes, state: 'waiting', target: null, migration: null, attempts: 0,
   failedCount: 0, startedAtMs: null, endedAtMs: null, retryAtMs: null, failure: null, refusals: [],
 });
 
-function seen(row: EvacuationRow, vm: SurveyedVm): EvacuationRow {
+function seen(row: EvacuationRow, vm: InventoryVm): EvacuationRow {
   if (row.state === 'moving') return row;
   if (vm.migration !== null) return { ...row, state: 'busy' };
   if (vm.desired === 'stopped') {
@@ -54,8 +56,8 @@ function seen(row: EvacuationRow, vm: SurveyedVm): EvacuationRow {
 }
 
 /** Rows after a survey: new VMs come in, those that are gone without us have `left`. */
-export function rowsAfterSurvey(
-  rows: readonly EvacuationRow[], survey: HostSurvey,
+export function rowsAfterInventory(
+  rows: readonly EvacuationRow[], survey: HostInventory,
 ): EvacuationRow[] {
   const there = new Map(survey.vms.map((vm) => [vm.vm, vm]));
   const known = rows.map((row): EvacuationRow => {
@@ -84,7 +86,7 @@ export function inOrder(
 }
 
 /** The hosts less what moves of ours are on their way and not in the ledger yet. */
-function hostsLessMoving(rows: readonly EvacuationRow[], survey: HostSurvey): PlacementHost[] {
+function hostsLessMoving(rows: readonly EvacuationRow[], survey: HostInventory): PlacementHost[] {
   const unseen = rows.filter(({ vm, state }) =>
     state === 'moving' && survey.vms.some((one) => one.vm === vm && one.migration === null));
   return survey.hosts.map((host) => unseen
@@ -101,14 +103,14 @@ export const noTarget = (refusals: readonly PlacementRefusal[]): FailureReport =
     : refusals.map(({ host, code, detail }) => `${host}: ${code} (${detail})`).join('; '));
 
 export interface Wave {
-  readonly moves: readonly PlannedMove[];
+  readonly moves: readonly PlannedMigration[];
   /** With the skips of VMs that no host takes. */
   readonly rows: readonly EvacuationRow[];
 }
 
 /** The next moves, from rows that are up to date with the survey. */
 export function planWave(wish: {
-  readonly rows: readonly EvacuationRow[]; readonly survey: HostSurvey;
+  readonly rows: readonly EvacuationRow[]; readonly survey: HostInventory;
   readonly policy: EvacuationPolicy; readonly nowMs: number;
 }): Wave {
   const { rows, survey, policy, nowMs } = wish;
@@ -148,7 +150,7 @@ function afterFailure(row: EvacuationRow, failure: FailureReport, nowMs: number)
 }
 
 /** What a move's end means for its VM; a cancel of somebody else is a wish that it stays. */
-export function rowAfterMove(
+export function rowAfterMigration(
   row: EvacuationRow, outcome: MigrationOutcome | FailureReport, nowMs: number,
 ): EvacuationRow {
   if (!('kind' in outcome)) return afterFailure(row, outcome, nowMs);

@@ -9,12 +9,12 @@ const lookEventsReserve = 80;
  * longer than the way forward with its look behind Settle.
  */
 const commandEventsReserve = 62;
-const firstLookMs = 5_000;
+const firstPollMs = 5_000;
 
 /** When to look at the session again, ms; null: no further looks. 5 s, 20 s, 80 s, 320 s. */
-export const nextLookMs = (lookCount: number, historyEvents: number): number | null =>
+export const nextPollMs = (lookCount: number, historyEvents: number): number | null =>
   lookCount < looksMax && historyEvents < limits.migrationHistoryEventsMax - lookEventsReserve
-    ? firstLookMs * 4 ** lookCount
+    ? firstPollMs * 4 ** lookCount
     : null;
 
 /** 22 for a copy of disks and memory, and all that comes after it. */

@@ -1,16 +1,16 @@
 /** Whether a move whose hand-over was torn begins again, and after what rest: pure. */
 import type { FailureCode, FailureReport } from '../../contracts/failures.ts';
 import { limits } from '../../contracts/limits.ts';
-import type { TornHandOvers } from '../../contracts/migration/interrupted-switchover.ts';
+import type { InterruptedSwitchovers } from '../../contracts/migration/interrupted-switchover.ts';
 
 /** The VM runs meanwhile, and what was away gets its time, ms: 1 s, 5 s, 25 s. */
-export const restMsAfter = ({ count }: Pick<TornHandOvers, 'count'>): number =>
+export const restMsAfter = ({ count }: Pick<InterruptedSwitchovers, 'count'>): number =>
   1_000 * 5 ** (count - 1);
 
 /** What the decision depends on. */
-export interface TornMove {
+export interface InterruptedMigration {
   /** Those before this one. */
-  readonly torn: TornHandOvers | undefined;
+  readonly torn: InterruptedSwitchovers | undefined;
   /** Copies so far, of all hand-overs. */
   readonly copyCount: number;
   readonly remainingMs: number;
@@ -22,7 +22,9 @@ const mayPass = (code: FailureCode, count: number): boolean =>
   code === 'migration/torn' || (code === 'migration/target-gone' && count === 1);
 
 /** The torn hand-overs with this one, when another is to follow; null: the move ends here. */
-export function tornWith(failure: FailureReport, move: TornMove): TornHandOvers | null {
+export function withInterruption(
+  failure: FailureReport, move: InterruptedMigration,
+): InterruptedSwitchovers | null {
   const count = (move.torn?.count ?? 0) + 1;
   const mayFollow = mayPass(failure.code, count) && !move.isCancelled
     && count < limits.handOverCountMax && move.copyCount < limits.migrationAttemptCountMax

@@ -1,11 +1,11 @@
 /** The daily time in which moves may begin: pure. */
-import type { MoveWindow } from '../../contracts/evacuation.ts';
+import type { MigrationWindow } from '../../contracts/evacuation.ts';
 
 const minuteMs = 60_000;
 const dayMs = 24 * 60 * minuteMs;
 
 /** When it opens next, ms since the epoch; null: it is open. A window of no length is a day. */
-export function nextOpeningMs(window: MoveWindow | null, nowMs: number): number | null {
+export function nextOpeningMs(window: MigrationWindow | null, nowMs: number): number | null {
   if (window === null || window.fromMinute === window.untilMinute) return null;
   const { fromMinute, untilMinute } = window;
   const passedMs = nowMs % dayMs;

@@ -2,16 +2,16 @@
 import { failureReport } from '../../contracts/failures.ts';
 import type { FailureCode, FailureReport } from '../../contracts/failures.ts';
 import type { HostName } from '../../contracts/identity.ts';
-import type { LateFigures, SessionOutcome, TransferFigures } from '../../contracts/migration.ts';
+import type { LateStats, SessionOutcome, TransferStats } from '../../contracts/migration.ts';
 import type { PostCopyStalls } from '../../contracts/migration/post-copy.ts';
 
 /** Forward: the ledger has committed. Back: it has not, and what was done is undone. */
 export type Way =
-  | { readonly kind: 'forward'; readonly figures: TransferFigures }
+  | { readonly kind: 'forward'; readonly figures: TransferStats }
   | { readonly kind: 'back'; readonly failure: FailureReport };
 
 /** Figures of a move whose session nobody could ask any more (its workflow was reset, say). */
-export const unknownFigures: TransferFigures = {
+export const unknownStats: TransferStats = {
   totalMs: 0,
   totalParts: null,
   mode: 'pre-copy',
@@ -32,10 +32,10 @@ export const unknownFigures: TransferFigures = {
  * The figures with what was still sent after the hand-over; null when the session was gone by then,
  * and undefined in what older runners answered. `stalls` are the target's.
  */
-export const withLateFigures = (
-  figures: TransferFigures, late: LateFigures | null | undefined,
+export const withLateStats = (
+  figures: TransferStats, late: LateStats | null | undefined,
   stalls: PostCopyStalls | null = null,
-): TransferFigures => ({
+): TransferStats => ({
   ...figures,
   ...(stalls === null ? {} : { postCopyFaults: stalls.count, postCopyStalls: stalls }),
   bytesOnWire: Math.max(figures.bytesOnWire, late?.bytesOnWire ?? 0),
@@ -63,7 +63,7 @@ export function wayOfEarlierRun(
     case 'preparing':
       return null;
     case 'committed':
-      return { kind: 'forward', figures: unknownFigures };
+      return { kind: 'forward', figures: unknownStats };
     case 'unsettled':
       // Started or not: the ledger is asked next, by the attempt to abort.
       return { kind: 'back', failure: failureReport('migration/not-here', 'begun again midway') };

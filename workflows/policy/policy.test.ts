@@ -12,12 +12,12 @@ import type {
 import { policyAfter, refusalOf } from './accept-command.ts';
 import type { CommandContext } from './accept-command.ts';
 import { currentDetails } from './current-details.ts';
-import { attemptFits, carryOnWaitMs, commandFits, nextLookMs, silenceMs } from './history-budget.ts';
+import { attemptFits, carryOnWaitMs, commandFits, nextPollMs, silenceMs } from './history-budget.ts';
 import {
-  runsOnAfter, unknownFigures, wayAfter, wayOfEarlierRun, withLateFigures,
+  runsOnAfter, unknownStats, wayAfter, wayOfEarlierRun, withLateStats,
 } from './outcome.ts';
-import { restMsAfter, tornWith } from './interrupted-switchover.ts';
-import type { TornMove } from './interrupted-switchover.ts';
+import { restMsAfter, withInterruption } from './interrupted-switchover.ts';
+import type { InterruptedMigration } from './interrupted-switchover.ts';
 
 const progress = (fields: Partial<SessionProgress>): SessionProgress => ({
   version: 1, phase: 'memory', paused: false, round: 0, bytesPlanned: 100, bytesDone: 0,
@@ -144,9 +144,9 @@ describe('commands', () => {
 
 describe('the history budget', () => {
   it('looks four times, ever later, and not when the history is long', () => {
-    expect([0, 1, 2, 3, 4].map((count) => nextLookMs(count, 40)))
+    expect([0, 1, 2, 3, 4].map((count) => nextPollMs(count, 40)))
       .toEqual([5_000, 20_000, 80_000, 320_000, null]);
-    expect(nextLookMs(0, limits.migrationHistoryEventsMax - 80)).toBeNull();
+    expect(nextPollMs(0, limits.migrationHistoryEventsMax - 80)).toBeNull();
   });
   it('begins a copy afresh while there is room for it', () => {
     expect([60, 93, 94].map(attemptFits)).toEqual([true, true, false]);
@@ -166,25 +166,25 @@ describe('the history budget', () => {
 
 describe('a torn hand-over', () => {
   const lost = failureReport('migration/torn', 'the link was lost');
-  const move: TornMove = { torn: undefined, copyCount: 1, remainingMs: 60_000, isCancelled: false };
-  const after = (count: number): Partial<TornMove> => ({ torn: { count, why: '' } });
-  it.each<[string, Partial<TornMove>, number | null]>([
+  const move: InterruptedMigration = { torn: undefined, copyCount: 1, remainingMs: 60_000, isCancelled: false };
+  const after = (count: number): Partial<InterruptedMigration> => ({ torn: { count, why: '' } });
+  it.each<[string, Partial<InterruptedMigration>, number | null]>([
     ['the first', {}, 1], ['the third', after(2), 3],
     ['the last that a move has', after(limits.handOverCountMax - 1), null],
     ['one after as many copies as a move has', { copyCount: limits.migrationAttemptCountMax }, null],
     ['one that was cancelled', { isCancelled: true }, null],
     ['one whose deadline is before the next', { remainingMs: 1_000 }, null],
   ])('%s is followed by another, or not', (_which, changes, count) => {
-    expect(tornWith(lost, { ...move, ...changes })?.count ?? null).toBe(count);
+    expect(withInterruption(lost, { ...move, ...changes })?.count ?? null).toBe(count);
   });
   it('is followed by one more where the target lost its VMM', () => {
     const gone = failureReport('migration/target-gone', 'killed');
-    expect(tornWith(gone, move)).toEqual({ count: 1, why: 'killed' });
-    expect(tornWith(gone, { ...move, ...after(1) })).toBeNull();
+    expect(withInterruption(gone, move)).toEqual({ count: 1, why: 'killed' });
+    expect(withInterruption(gone, { ...move, ...after(1) })).toBeNull();
   });
   it('is the only end after which a move begins again', () => {
     const codes = (Object.keys(failures) as FailureCode[])
-      .filter((code) => tornWith(failureReport(code, ''), move) !== null);
+      .filter((code) => withInterruption(failureReport(code, ''), move) !== null);
     expect(codes).toEqual(['migration/torn', 'migration/target-gone']);
   });
   it('is rested after, ever longer', () => {
@@ -193,14 +193,14 @@ describe('a torn hand-over', () => {
 });
 
 describe('late figures', () => {
-  const figures = { ...unknownFigures, bytesOnWire: 500, memoryBytesSent: 400, downtimeMs: 8 };
+  const figures = { ...unknownStats, bytesOnWire: 500, memoryBytesSent: 400, downtimeMs: 8 };
   it('count what is sent after the hand-over', () => {
-    expect(withLateFigures(figures, { bytesOnWire: 900, memoryBytesSent: 700 }))
+    expect(withLateStats(figures, { bytesOnWire: 900, memoryBytesSent: 700 }))
       .toEqual({ ...figures, bytesOnWire: 900, memoryBytesSent: 700 });
   });
   it.each([null, undefined, { bytesOnWire: 0, memoryBytesSent: 0 }])(
     'stay where nothing more is known: %j', (late) => {
-      expect(withLateFigures(figures, late)).toEqual(figures);
+      expect(withLateStats(figures, late)).toEqual(figures);
     });
 });
 

@@ -1,11 +1,11 @@
 /** What the product says that a move would be like, just before it is made. */
 import type { Client } from '@temporalio/client';
-import type { PlanMoveInput } from '../../../contracts/migration/plan.ts';
+import type { PlanMigrationInput } from '../../../contracts/migration/plan.ts';
 import { planMigration } from '../../../client/temporal/plan.ts';
 
 /** Only for show: the plan's figures, or why there are none. */
 export async function askPlan(
-  client: Client, input: PlanMoveInput,
+  client: Client, input: PlanMigrationInput,
 ): Promise<Readonly<Record<string, unknown>>> {
   const plan = await planMigration(client, input);
   if (plan.kind !== 'planned') return { planned: plan };

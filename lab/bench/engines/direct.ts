@@ -12,7 +12,7 @@ import { hostName, requestId, vmName } from '../../../contracts/identity.ts';
 import type { VmName } from '../../../contracts/identity.ts';
 import { defaultPolicy } from '../../../contracts/migration.ts';
 import type {
-  MigrationOutcome, MigrationPolicy, TransferFigures,
+  MigrationOutcome, MigrationPolicy, TransferStats,
 } from '../../../contracts/migration.ts';
 import type { VmSpec } from '../../../contracts/runner.ts';
 import { runLifecycle } from '../../../client/temporal/lifecycle.ts';
@@ -319,7 +319,7 @@ class DirectEngine implements BenchEngine {
  * of the memory: later than the last page and so never in our favour. Pure.
  */
 export function directTotal(
-  figures: Pick<TransferFigures, 'totalMs' | 'totalParts' | 'mode'>,
+  figures: Pick<TransferStats, 'totalMs' | 'totalParts' | 'mode'>,
   resumedToToldMs: number,
 ): { readonly totalMs: number; readonly totalPartsMs: TotalPartsMs | null } {
   const { totalMs, totalParts } = figures;

@@ -15,7 +15,7 @@ import type { ArmedPoint } from '../../../client/fault-points-client.ts';
 import { runLifecycle } from '../../../client/temporal/lifecycle.ts';
 import { migrationOutcome, startMigration } from '../../../client/temporal/migration.ts';
 import { faultSocketOf, papersOf } from '../../compose.ts';
-import { FarSites } from '../../remote-sites.ts';
+import { RemoteSites } from '../../remote-sites.ts';
 import type { LargeSite } from '../../remote-sites.ts';
 import type { Lab } from '../../lab.ts';
 import type { LabHost } from '../../network/plan.ts';
@@ -52,13 +52,13 @@ export const isRunning = ({ phase, lastStarted, epoch }: VmEntry): boolean =>
   phase === 'owned' && lastStarted === epoch;
 
 export class SitesGround {
-  readonly sites: FarSites;
+  readonly sites: RemoteSites;
   guest: CampaignGuest;
   readonly #clocks: ReadonlyMap<string, ProcessClock>;
   #requests = 0;
 
   private constructor(
-    sites: FarSites, guest: CampaignGuest, clocks: ReadonlyMap<string, ProcessClock>,
+    sites: RemoteSites, guest: CampaignGuest, clocks: ReadonlyMap<string, ProcessClock>,
   ) {
     this.sites = sites;
     this.guest = guest;
@@ -70,7 +70,7 @@ export class SitesGround {
     distance: SiteDistance, onLab: (lab: Lab) => void, tell: (what: string) => void,
   ): Promise<SitesGround> {
     const clocks = new Map<string, ProcessClock>();
-    const sites = await FarSites.raise({
+    const sites = await RemoteSites.raise({
       distance, onLab,
       volumes: [{ name: guestName, vm: guestName, sizeBytes: guestDiskBytes }],
       environmentOf: (lab, process) => {
@@ -225,7 +225,7 @@ export class SitesGround {
 export const sideOf = (victim: SiteVictim, { source, target }: Sides): Side =>
   (victim.startsWith('target') ? target : source);
 
-async function makeGuest(sites: FarSites): Promise<CampaignGuest> {
+async function makeGuest(sites: RemoteSites): Promise<CampaignGuest> {
   const [home, other] = sites.large;
   const guestAt = ({ image }: LargeSite) => guestOf({
     name: guestName, octet: guestOctet, volume: guestName, failover: 'automatic', image });

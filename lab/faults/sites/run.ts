@@ -39,7 +39,7 @@ const cleanMsMax = 60_000;
 const waitingMs = 3_000;
 /** The guest may take so long to shut down, ms. */
 const shutdownMsMax = 10_000;
-const lookMsMax = 5_000;
+const pollMsMax = 5_000;
 
 /** One line of results, but for commit, seed and distance. */
 export interface SiteRunRecord extends Judgement, Copies {
@@ -269,7 +269,7 @@ export class SiteRun {
   }
 
   #probe(): Promise<WitnessStatus | null> {
-    return within(this.#ground.guest.outside.probe(), lookMsMax);
+    return within(this.#ground.guest.outside.probe(), pollMsMax);
   }
 
   async #recover({ faultEndMs, goOn }: Deed, bootId: string) {

@@ -11,7 +11,7 @@ import type { Caller } from './caller.ts';
 import type { Guest } from './guest.ts';
 import { moveOf } from './host.ts';
 
-const lookEveryMs = 200;
+const pollEveryMs = 200;
 
 export interface ControlOptions {
   readonly caller: Caller;
@@ -53,7 +53,7 @@ function nextEvent(
 export async function runControl(options: ControlOptions): Promise<never> {
   const { caller, guests } = options;
   for (;;) {
-    await caller.pause(lookEveryMs);
+    await caller.pause(pollEveryMs);
     const entries = await caller.read();
     await Promise.all([...guests.values()].map(async (guest) => {
       const event = nextEvent(guest, entries.find(({ vm }) => vm === guest.vm), options);

@@ -13,7 +13,7 @@ import type { Random } from '../random.ts';
 import type { Caller } from './caller.ts';
 import type { Guest, Vmm } from './guest.ts';
 
-const lookEveryMs = 150;
+const pollEveryMs = 150;
 /** Of the VMMs that have come by a move, those that fail to run their first instruction. */
 const failingShare = 0.15;
 
@@ -47,12 +47,12 @@ export class Host {
   async run(): Promise<never> {
     const { name, keys, caller, guests } = this.options;
     const publicKeyPem = keys.publicKey.export({ type: 'spki', format: 'pem' }).toString();
-    do await caller.pause(lookEveryMs);
+    do await caller.pause(pollEveryMs);
     while (!await caller.propose({ kind: 'join-host', facts: bareFacts(name), publicKeyPem }));
     for (;;) {
       const entries = await caller.read();
       await Promise.all(entries.map((entry) => this.follow(entry, guests.get(entry.vm) as Guest)));
-      await caller.pause(lookEveryMs);
+      await caller.pause(pollEveryMs);
     }
   }
 

@@ -10,7 +10,7 @@ import type { Identity } from '../../../contracts/identity.ts';
 import { timing } from '../../../contracts/limits.ts';
 import type { RaftReport } from '../../../runners/group/raft/member.ts';
 import type { MemberId } from '../../../runners/group/engine-driver.ts';
-import { Turns } from '../../../runners/group/engine-driver.ts';
+import { EngineDriver } from '../../../runners/group/engine-driver.ts';
 import { LedgerCore } from '../../../runners/ledger/core.ts';
 import { LedgerGroup } from '../../../runners/ledger/ledger-group.ts';
 import type { RunResult } from '../campaign.ts';
@@ -82,7 +82,7 @@ export class LedgerRun {
     this.areClocksGood = this.random.isHit(0.6);
     this.members = Array.from({ length: options.memberCount }, (_, member) => member);
     this.world = new World({
-      Turns, memberCount: options.memberCount + hosts.length + 1, random: this.random,
+      EngineDriver, memberCount: options.memberCount + hosts.length + 1, random: this.random,
       weather: weatherFor(this.random, this.areClocksGood),
       start: (member, entries, life) => this.start(member, entries, life),
       onReport: (member, report) => this.noteReport(member, report),

@@ -5,14 +5,14 @@
  */
 import type { MemberId } from '../engine-driver.ts';
 import { isMember } from '../pbft/certificates.ts';
-import type { Evidence, SignedWords } from '../pbft/evidence.ts';
-import { viewChangeWords, wordsOf } from '../pbft/evidence.ts';
+import type { Evidence, SignedStatement } from '../pbft/evidence.ts';
+import { viewChangeStatement, wordsOf } from '../pbft/evidence.ts';
 import type { PbftMessage } from '../pbft/messages.ts';
 import { AnswerTimes } from './answer-times.ts';
 import type { Horizon } from './hearing.ts';
 import { isAuthorKnown, isSpoilt, judgeAuthor } from './hearing.ts';
 import type { Finding, Offence } from './offences.ts';
-import { ProgressTold } from './reported-progress.ts';
+import { ReportedProgress } from './reported-progress.ts';
 import { Recent } from './recent.ts';
 import { Testimony } from './testimony.ts';
 
@@ -20,15 +20,15 @@ import { Testimony } from './testimony.ts';
  * Words of members on which there are several answers, or that came in a spoilt message: shown to
  * all, because a liar may have told each something else.
  */
-export interface ShownWords {
+export interface RelayedStatement {
   readonly kind: 'shown';
-  readonly words: readonly SignedWords[];
+  readonly words: readonly SignedStatement[];
 }
 
 export interface Heard {
   readonly findings: readonly Finding[];
   /** To be shown to all others; each is about one question. */
-  readonly toShow: readonly ShownWords[];
+  readonly toShow: readonly RelayedStatement[];
 }
 
 const nothing: Heard = { findings: [], toShow: [] };
@@ -45,7 +45,7 @@ export class Detector {
   private readonly memberCount: number;
   private readonly self: MemberId;
   private readonly testimony: Testimony;
-  private readonly told = new ProgressTold();
+  private readonly told = new ReportedProgress();
   private readonly convicted = new Set<MemberId>();
   /** Texts that were shown: once is enough. */
   private readonly shown = new Recent<true>(shownCountMax);
@@ -80,14 +80,14 @@ export class Detector {
     findings.push(...this.weigh(words));
     if (message.kind === 'new-view') {
       for (const change of message.viewChanges) {
-        findings.push(...this.check(viewChangeWords(change), horizon) ?? []);
+        findings.push(...this.check(viewChangeStatement(change), horizon) ?? []);
       }
     }
     return { findings, toShow: this.choose(words, isFalse) };
   }
 
   /** What another member shows: its own words are in none of them, so that each is checked. */
-  hearShown(from: MemberId, { words }: ShownWords, horizon: Horizon): Heard {
+  hearShown(from: MemberId, { words }: RelayedStatement, horizon: Horizon): Heard {
     const findings: Finding[] = [];
     // One answer of each, and the one that began it.
     if (words.length > horizon.memberCount + 1) {
@@ -121,7 +121,7 @@ export class Detector {
 
   /** Words that a third one has passed on; null when their author has not signed them. */
   private check(
-    words: SignedWords, { memberCount, signatures }: Horizon,
+    words: SignedStatement, { memberCount, signatures }: Horizon,
   ): readonly Finding[] | null {
     const { member, text, signature } = words;
     if (this.testimony.knows(words)) return [];
@@ -129,7 +129,7 @@ export class Detector {
     return isSigned ? this.weigh(words) : null;
   }
 
-  private weigh(words: SignedWords): readonly Finding[] {
+  private weigh(words: SignedStatement): readonly Finding[] {
     const evidence = this.testimony.note(words);
     return evidence === null ? [] : this.convict(evidence);
   }
@@ -142,7 +142,7 @@ export class Detector {
     return [{ offence: 'equivocation', member, evidence }];
   }
 
-  private choose(one: SignedWords, isFalse: boolean): readonly ShownWords[] {
+  private choose(one: SignedStatement, isFalse: boolean): readonly RelayedStatement[] {
     const disputed = this.testimony.dispute(one.text, (member) => this.convicted.has(member));
     const words = (isFalse ? [one, ...disputed] : disputed).filter(({ text, member }) => {
       const name = `${member} ${text}`;

@@ -9,7 +9,7 @@ import {
   isMember, isRequest, isViewChange, proves, provesCheckpoint,
 } from '../pbft/certificates.ts';
 import { eraNumber, votersAt } from '../pbft/eras.ts';
-import type { SignedWords } from '../pbft/evidence.ts';
+import type { SignedStatement } from '../pbft/evidence.ts';
 import type { PbftMessage } from '../pbft/messages.ts';
 import { isNewView } from '../pbft/new-view.ts';
 import type { Offence } from './offences.ts';
@@ -28,7 +28,7 @@ const passedOn: ReadonlySet<PbftMessage['kind']> = new Set(['request', 'checkpoi
 /** Judges who speaks. */
 export function judgeAuthor(
   { from, message, words, isKnown }: {
-    readonly from: MemberId; readonly message: PbftMessage; readonly words: SignedWords;
+    readonly from: MemberId; readonly message: PbftMessage; readonly words: SignedStatement;
     /** The signature was checked before. */
     readonly isKnown: boolean;
   },

@@ -15,7 +15,7 @@ interface Told {
 
 const nothingTold: Told = { atMs: 0, view: 0, isChanging: true, executed: 0, stable: 0 };
 
-export class ProgressTold {
+export class ReportedProgress {
   /** By member: the last status that is old enough, and the younger ones. */
   private readonly old: Told[] = [];
   private readonly young: Told[][] = [];

@@ -3,7 +3,7 @@
  * Each member's words push out its own older ones only, so that nobody can make others forget.
  */
 import type { MemberId } from '../engine-driver.ts';
-import type { Evidence, SignedWords } from '../pbft/evidence.ts';
+import type { Evidence, SignedStatement } from '../pbft/evidence.ts';
 import { questionOf } from '../pbft/evidence.ts';
 import { Recent } from './recent.ts';
 
@@ -11,7 +11,7 @@ import { Recent } from './recent.ts';
 const answerCountMax = 1_024;
 
 export class Testimony {
-  private readonly answers: Recent<SignedWords>[];
+  private readonly answers: Recent<SignedStatement>[];
   private readonly settled = new Recent<Evidence['against']>(answerCountMax);
 
   constructor(memberCount: number) {
@@ -19,13 +19,13 @@ export class Testimony {
   }
 
   /** True for words that are remembered as they are: they were checked before. */
-  knows({ member, text, signature }: SignedWords): boolean {
+  knows({ member, text, signature }: SignedStatement): boolean {
     const known = this.answers[member]?.get(questionOf(text) ?? '');
     return known?.text === text && known.signature === signature;
   }
 
   /** Remembers words whose signature holds; answers what they prove against their author. */
-  note(words: SignedWords): Evidence | null {
+  note(words: SignedStatement): Evidence | null {
     const { member, text } = words;
     const question = questionOf(text);
     const answers = this.answers[member];
@@ -51,7 +51,7 @@ export class Testimony {
   }
 
   /** All answers to the question of this text when they differ; else none. */
-  dispute(text: string, except: (member: MemberId) => boolean): readonly SignedWords[] {
+  dispute(text: string, except: (member: MemberId) => boolean): readonly SignedStatement[] {
     const question = questionOf(text) ?? '';
     const all = this.answers.flatMap((answers) => answers.get(question) ?? [])
       .filter(({ member }) => !except(member));

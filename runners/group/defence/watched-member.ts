@@ -13,14 +13,14 @@ import type { PbftMessage, Request } from '../pbft/messages.ts';
 import { ballotText, checkpointText } from '../pbft/messages.ts';
 import type { PbftCommand, PbftReport } from '../pbft/state.ts';
 import { falselyAccused, operationOf } from '../pbft/voter-changes.ts';
-import type { Heard, ShownWords } from './detector.ts';
+import type { Heard, RelayedStatement } from './detector.ts';
 import { Detector } from './detector.ts';
 import type { Horizon } from './hearing.ts';
 import type { Finding } from './offences.ts';
 import type { StandingChange } from './reputation.ts';
 import { Reputations } from './reputation.ts';
 
-export type WatchedMessage = PbftMessage | ShownWords;
+export type WatchedMessage = PbftMessage | RelayedStatement;
 export type WatchReport =
   | PbftReport
   /** Told once a minute of each member and offence. */

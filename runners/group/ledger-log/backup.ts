@@ -16,7 +16,7 @@ import type { LedgerBackup, LedgerBackupManifest } from '../../../contracts/ledg
 import {
   assertEmptyFolder, readBackup, sha256Of, writeBackup,
 } from '../../../client/ledger-backup.ts';
-import { endMove, isElsewhere, isGone } from '../../ownership/decision.ts';
+import { endMigration, isElsewhere, isGone } from '../../ownership/decision.ts';
 import type { StoredState, VmRecord } from '../../ownership/state.ts';
 import { checkpointName, loadLiveLog } from './durable-log.ts';
 import { decodeCheckpoint, encodeCheckpoint } from './log-format.ts';
@@ -98,7 +98,7 @@ export function rollBack(stored: StoredState, nowMs: number): StoredState {
   const vms = stored.vms.map((record): VmRecord => {
     const { entry, move } = record;
     const closed = move !== null && move.end === null
-      ? endMove(move, entry.phase === 'preparing' ? 'aborted'
+      ? endMigration(move, entry.phase === 'preparing' ? 'aborted'
         : entry.lastStarted === entry.epoch ? 'committed' : 'reverted')
       : null;
     if (closed !== null) ended.push(closed);

@@ -33,7 +33,8 @@ export interface PbftOptions {
 }
 
 /**
- * The caller gives the local steady clock's time and obeys the commands through `Turns`. A call
+ * The caller gives the local steady clock's time and obeys the commands through `EngineDriver`. A
+ * call
  * that throws has found the group's history or its own code broken: the member must end, and what
  * it had not handed out by then was never said.
  */

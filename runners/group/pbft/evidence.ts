@@ -13,11 +13,11 @@ import {
 } from './messages.ts';
 
 /** A text under one member's signature. */
-export interface SignedWords extends SignedBy {
+export interface SignedStatement extends SignedBy {
   readonly text: string;
 }
 
-export interface Evidence extends SignedWords {
+export interface Evidence extends SignedStatement {
   /** Other words of the same member, or what a quorum has committed or has as its state. */
   readonly against: { readonly text: string; readonly signatures: readonly SignedBy[] };
 }
@@ -56,7 +56,7 @@ function isSettled(
 }
 
 /** What a message's author has signed in it; null for messages that consist of proofs. */
-export function wordsOf(message: PbftMessage, group: Group): SignedWords | null {
+export function wordsOf(message: PbftMessage, group: Group): SignedStatement | null {
   switch (message.kind) {
     case 'request': {
       const { client, signature } = message.request;
@@ -69,20 +69,20 @@ export function wordsOf(message: PbftMessage, group: Group): SignedWords | null 
       const text = ballotText({ phase: 'prepare', view, sequence, digest });
       return { member: primaryOf(view, group), signature, text };
     }
-    case 'vote': return wordsBy(message, ballotText(message));
-    case 'checkpoint': return wordsBy(message, checkpointText(message));
-    case 'view-change': return viewChangeWords(message);
+    case 'vote': return statementBy(message, ballotText(message));
+    case 'checkpoint': return statementBy(message, checkpointText(message));
+    case 'view-change': return viewChangeStatement(message);
     case 'new-view': {
       const { view, signature } = message;
       return { member: primaryOf(view, group), signature, text: newViewText(message) };
     }
-    case 'status': return wordsBy(message, statusText(message));
+    case 'status': return statementBy(message, statusText(message));
     case 'decided': case 'state': return null;
   }
 }
 
-export const viewChangeWords = (change: ViewChange): SignedWords =>
-  wordsBy(change, viewChangeText(change));
+export const viewChangeStatement = (change: ViewChange): SignedStatement =>
+  statementBy(change, viewChangeText(change));
 
-const wordsBy = ({ member, signature }: SignedBy, text: string): SignedWords =>
+const statementBy = ({ member, signature }: SignedBy, text: string): SignedStatement =>
   ({ member, signature, text });

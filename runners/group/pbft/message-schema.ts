@@ -4,13 +4,13 @@
  */
 import { z } from 'zod';
 import { FrameError } from '../../../lib/rpc/frames.ts';
-import type { ShownWords } from '../defence/detector.ts';
+import type { RelayedStatement } from '../defence/detector.ts';
 import type { PbftSettings } from './limits.ts';
 import { pbftLimits } from './limits.ts';
 import type { PbftMessage } from './messages.ts';
 import type { LapseVote, OutcomeVote } from './outcomes.ts';
 
-export type GroupMessage = PbftMessage | OutcomeVote | LapseVote | ShownWords;
+export type GroupMessage = PbftMessage | OutcomeVote | LapseVote | RelayedStatement;
 
 /**
  * One more with each change of the messages, and of what ../site-ownership.ts answers or keeps: a

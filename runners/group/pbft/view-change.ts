@@ -13,9 +13,9 @@ import { isEraAwaited, isVoter, report, sendToAll } from './state.ts';
 import { advance } from './votes.ts';
 
 /** For a checkpoint as a multiple of that for a request. */
-const checkpointPatience = 4;
+const checkpointTimeout = 4;
 
-/** Patience with a primary: doubles for each view in which nothing was executed. */
+/** Timeout for a primary: doubles for each view in which nothing was executed. */
 export const timeoutMs = ({ state, settings }: Member): number =>
   settings.requestTimeoutMs
   * 2 ** Math.min(state.view - state.usefulView, pbftLimits.timeoutDoublingsMax);
@@ -47,7 +47,7 @@ function isStalled(member: Member, nowMs: number): boolean {
   if (!isEraAwaited(member)) state.stall = null;
   else if (stall === null || stall.view !== view || stall.stable !== stable) {
     state.stall = { view, stable, sinceMs: nowMs };
-  } else return nowMs - stall.sinceMs > checkpointPatience * timeoutMs(member);
+  } else return nowMs - stall.sinceMs > checkpointTimeout * timeoutMs(member);
   return false;
 }
 

@@ -5,7 +5,7 @@
 import type { GroupDisk } from '../group-disk.ts';
 import type { GroupLinks } from '../group-links.ts';
 import { crc32c } from '../ledger-log/crc32c.ts';
-import { Turns } from '../engine-driver.ts';
+import { EngineDriver } from '../engine-driver.ts';
 import type { RaftCommand, RaftMessage, RaftProgress, RaftReport } from './member.ts';
 import { RaftMember, tickEveryMs } from './member.ts';
 
@@ -74,7 +74,7 @@ export class RaftLoop {
       id, group, founders, keptEntryCount, entries: disk.take(group),
       seed: Math.floor(Math.random() * 2 ** 32),
     });
-    const turns = new Turns<RaftMessage, Buffer, RaftReport>({
+    const turns = new EngineDriver<RaftMessage, Buffer, RaftReport>({
       write: (changes, whenDurable) => disk.write(group, changes, whenDurable),
       send: (to, { frame }) => links.send(to, frame),
       report: (report) => {

@@ -14,7 +14,7 @@ import { siteEpochMax } from '../../../contracts/epoch.ts';
 import { isSiteName, parseSiteVm } from '../../../contracts/identity.ts';
 import type { SiteName, SiteVm } from '../../../contracts/identity.ts';
 import type {
-  SiteEntry, SiteEvent, SiteHandOver, SiteLapse, SiteStanding, SiteVerdict,
+  SiteEntry, SiteEvent, SiteSwitchover, SiteLapse, SiteStanding, SiteVerdict,
 } from '../../../contracts/sites/ownership.ts';
 import { standbys } from '../../../contracts/sites/ownership.ts';
 import { liarCountMax } from '../pbft/certificates.ts';
@@ -78,15 +78,15 @@ function eventOf(operation: string): SiteEvent | null {
   }
 }
 
-const handOverSchema: z.ZodType<SiteHandOver> = z.strictObject({
+const switchoverSchema: z.ZodType<SiteSwitchover> = z.strictObject({
   ...ofEpoch, digest, target: site,
 });
 
-export const parseHandOver = (value: unknown): SiteHandOver | null =>
-  handOverSchema.safeParse(value).data ?? null;
+export const parseSwitchover = (value: unknown): SiteSwitchover | null =>
+  switchoverSchema.safeParse(value).data ?? null;
 
 /** What the owner signs; the next change of the entry makes it void. */
-export const quiescedText = ({ vm: of, epoch, target, digest }: SiteHandOver): string =>
+export const quiescedText = ({ vm: of, epoch, target, digest }: SiteSwitchover): string =>
   `quiesced ${of} ${epoch} ${target} ${digest}`;
 
 /** What sites sign that have seen a lease end. */

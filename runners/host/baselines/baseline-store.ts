@@ -54,7 +54,7 @@ export interface BaselineFile extends Kept {
 export type BaselineBytes = Readonly<Record<BaselinePlace, number>>;
 
 /** What a VM that is to be made here needs. */
-export interface RoomWish {
+export interface SpaceRequest {
   readonly memoryBytes: number;
   readonly diskBytes: number;
 }
@@ -228,7 +228,7 @@ export class BaselineStore {
   }
 
   /** Baselines yield to a VM that is to be made here; those of the VM itself stay for it. */
-  async makeRoom(vm: VmName, { memoryBytes, diskBytes }: RoomWish): Promise<void> {
+  async makeRoom(vm: VmName, { memoryBytes, diskBytes }: SpaceRequest): Promise<void> {
     await this.#evict('memory', { neededBytes: memoryBytes, besides: vm });
     await this.#evict('disk', { neededBytes: diskBytes, besides: vm });
   }

@@ -15,7 +15,7 @@ import { leaving } from './eviction.ts';
 import type { Kept } from './eviction.ts';
 
 /** A mount that takes longer for a listing is away, ms. */
-const lookMsMax = 2_000;
+const pollMsMax = 2_000;
 /** A copy that has not grown for so long was left by a host that died, ms. */
 const partialAgeMsMax = 3_600_000;
 const entryName = /^([0-9a-f]{64})\.([0-9a-f]{64}|partial-[0-9a-f-]{36})$/;
@@ -65,7 +65,7 @@ export class RegionalCache {
    * it is damaged; the move itself uses only blocks that are equal on both hosts.
    */
   async find(image: string): Promise<string | null> {
-    const late = sleep(lookMsMax, null, { ref: false });
+    const late = sleep(pollMsMax, null, { ref: false });
     const entries = await Promise.race([this.#list().catch(() => null), late]);
     const entry = entries?.find(({ key, digest }) => key === keyOf(image) && digest !== null);
     if (entry === undefined) {

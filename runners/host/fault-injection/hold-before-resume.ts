@@ -9,7 +9,7 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { VmName } from '../../../contracts/identity.ts';
 
-const lookEveryMs = 20;
+const pollEveryMs = 20;
 /** Whoever put the file there and died holds a VM no longer than this, ms. */
 export const holdMsMax = 60_000;
 
@@ -28,7 +28,7 @@ export async function holdBeforeResume(
   if (!existsSync(hold)) return;
   await writeFile(held, '');
   for (const end = performance.now() + msMax; existsSync(hold) && performance.now() < end;) {
-    await sleep(lookEveryMs);
+    await sleep(pollEveryMs);
   }
   await rm(held, { force: true });
 }

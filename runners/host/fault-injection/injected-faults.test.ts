@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { vmName } from '../../../contracts/identity.ts';
-import { plantedDelayMs, plantedFault, plantedFile } from './injected-faults.ts';
+import { injectedDelayMs, injectedFault, injectedFaultFile } from './injected-faults.ts';
 
 describe('planted faults', () => {
   const vm = vmName('web');
@@ -12,21 +12,21 @@ describe('planted faults', () => {
   afterAll(() => rmSync(directory, { recursive: true }));
 
   test('there are none without a directory or a file', async () => {
-    expect(await plantedFault(null, vm, 'source')).toBeNull();
-    expect(await plantedFault(directory, vm, 'source')).toBeNull();
-    expect(await plantedDelayMs(directory, vm)).toBe(0);
+    expect(await injectedFault(null, vm, 'source')).toBeNull();
+    expect(await injectedFault(directory, vm, 'source')).toBeNull();
+    expect(await injectedDelayMs(directory, vm)).toBe(0);
   });
 
   test('one is of its side and its VM', async () => {
     const fault = { fault: 'skipped', page: 7, mark: null } as const;
-    writeFileSync(plantedFile(directory, vm), JSON.stringify({ side: 'source', ...fault }));
-    expect(await plantedFault(directory, vm, 'source')).toEqual(fault);
-    expect(await plantedFault(directory, vm, 'target')).toBeNull();
-    expect(await plantedFault(directory, vmName('db'), 'source')).toBeNull();
+    writeFileSync(injectedFaultFile(directory, vm), JSON.stringify({ side: 'source', ...fault }));
+    expect(await injectedFault(directory, vm, 'source')).toEqual(fault);
+    expect(await injectedFault(directory, vm, 'target')).toBeNull();
+    expect(await injectedFault(directory, vmName('db'), 'source')).toBeNull();
   });
 
   test('nonsense is refused, not ignored', async () => {
-    writeFileSync(plantedFile(directory, vm), JSON.stringify({ side: 'source', fault: 'no such' }));
-    await expect(plantedFault(directory, vm, 'source')).rejects.toThrow();
+    writeFileSync(injectedFaultFile(directory, vm), JSON.stringify({ side: 'source', fault: 'no such' }));
+    await expect(injectedFault(directory, vm, 'source')).rejects.toThrow();
   });
 });

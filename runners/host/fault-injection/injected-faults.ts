@@ -7,7 +7,7 @@ import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { z } from 'zod';
 import type { VmName } from '../../../contracts/identity.ts';
-import type { PlantedFault } from '../../data-plane/comparisons.ts';
+import type { InjectedFault } from '../../data-plane/comparisons.ts';
 
 const shape = z.strictObject({
   side: z.enum(['source', 'target']),
@@ -17,28 +17,30 @@ const shape = z.strictObject({
   /** The target's check begins that much later, so that its guest writes what it will find. */
   checkAfterMs: z.int().min(0).max(10_000).default(0),
 });
-export type PlantedFile = z.infer<typeof shape>;
+export type InjectedFaultFile = z.infer<typeof shape>;
 
 /** File that plants a fault. */
-export const plantedFile = (directory: string, vm: VmName): string =>
+export const injectedFaultFile = (directory: string, vm: VmName): string =>
   join(directory, `${vm}.planted.json`);
 
-async function readPlanted(directory: string | null, vm: VmName): Promise<PlantedFile | null> {
+async function readInjectedFault(
+  directory: string | null, vm: VmName,
+): Promise<InjectedFaultFile | null> {
   if (directory === null) return null;
-  const text = await readFile(plantedFile(directory, vm), 'utf8').catch(() => null);
+  const text = await readFile(injectedFaultFile(directory, vm), 'utf8').catch(() => null);
   return text === null ? null : shape.parse(JSON.parse(text));
 }
 
 /** The fault of this side, null without a directory or a file. */
-export async function plantedFault(
-  directory: string | null, vm: VmName, planting: PlantedFile['side'],
-): Promise<PlantedFault | null> {
-  const planted = await readPlanted(directory, vm);
+export async function injectedFault(
+  directory: string | null, vm: VmName, planting: InjectedFaultFile['side'],
+): Promise<InjectedFault | null> {
+  const planted = await readInjectedFault(directory, vm);
   if (planted === null || planted.side !== planting) return null;
   const { fault, page, mark } = planted;
   return { fault, page, mark };
 }
 
 /** How much later the target's check begins, ms; 0 without a directory or a file. */
-export const plantedDelayMs = async (directory: string | null, vm: VmName): Promise<number> =>
-  (await readPlanted(directory, vm))?.checkAfterMs ?? 0;
+export const injectedDelayMs = async (directory: string | null, vm: VmName): Promise<number> =>
+  (await readInjectedFault(directory, vm))?.checkAfterMs ?? 0;

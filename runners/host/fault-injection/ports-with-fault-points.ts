@@ -5,9 +5,11 @@
 import type { Ledger, LedgerEventKind } from '../../../contracts/ownership.ts';
 import type { FaultStep } from '../../../contracts/fault-points.ts';
 import type { HostOperations } from '../../../activities/host-operations.ts';
-import { barredLedger } from '../../fault-injection/ledger-with-fault-points.ts';
+import { ledgerWithFaultPoints } from '../../fault-injection/ledger-with-fault-points.ts';
 import type { Barrier, FaultPoints } from '../../fault-injection/fault-points.ts';
-import type { MoveNote, MoveWorld, SourceVmm, TargetVmm, VmGates } from '../migration/ports.ts';
+import type {
+  MigrationNote, MigrationWorld, SourceVmm, TargetVmm, VmGates,
+} from '../migration/ports.ts';
 
 type LedgerSteps = Readonly<Partial<Record<LedgerEventKind, FaultStep>>>;
 
@@ -21,12 +23,14 @@ const targetLedgerSteps: LedgerSteps = {
   declined: 'target/declined',
 };
 
-const noteStep = ({ side, stage }: MoveNote): FaultStep | null => {
+const noteStep = ({ side, stage }: MigrationNote): FaultStep | null => {
   if (side !== 'source' || stage === 'open') return null;
   return stage === 'quiescing' ? 'source/note-quiescing' : 'source/note-handed-over';
 };
 
-const barredWorld = (world: MoveWorld, at: Barrier, ledger: Ledger): MoveWorld => ({
+const worldWithFaultPoints = (
+  world: MigrationWorld, at: Barrier, ledger: Ledger,
+): MigrationWorld => ({
   ...world,
   ledger,
   note: async (vm, note) => {
@@ -36,14 +40,15 @@ const barredWorld = (world: MoveWorld, at: Barrier, ledger: Ledger): MoveWorld =
 });
 
 /** Ports of one move away from here. */
-export function barredSource(
+export function sourceWithFaultPoints(
   points: FaultPoints, vm: string,
-  ports: { readonly world: MoveWorld; readonly vmm: SourceVmm; readonly gates: VmGates },
-): { readonly world: MoveWorld; readonly vmm: SourceVmm; readonly gates: VmGates } {
+  ports: { readonly world: MigrationWorld; readonly vmm: SourceVmm; readonly gates: VmGates },
+): { readonly world: MigrationWorld; readonly vmm: SourceVmm; readonly gates: VmGates } {
   const at = points.of(vm);
   const { world, vmm, gates } = ports;
   return {
-    world: barredWorld(world, at, barredLedger(world.ledger, points, sourceLedgerSteps)),
+    world: worldWithFaultPoints(world, at,
+      ledgerWithFaultPoints(world.ledger, points, sourceLedgerSteps)),
     vmm: {
       ...vmm,
       stop: () => at('source/stop', () => vmm.stop()),
@@ -59,14 +64,15 @@ export function barredSource(
 }
 
 /** Ports of one move towards here. */
-export function barredTarget(
+export function targetWithFaultPoints(
   points: FaultPoints, vm: string,
-  ports: { readonly world: MoveWorld; readonly vmm: TargetVmm; readonly gates: VmGates },
-): { readonly world: MoveWorld; readonly vmm: TargetVmm; readonly gates: VmGates } {
+  ports: { readonly world: MigrationWorld; readonly vmm: TargetVmm; readonly gates: VmGates },
+): { readonly world: MigrationWorld; readonly vmm: TargetVmm; readonly gates: VmGates } {
   const at = points.of(vm);
   const { world, vmm, gates } = ports;
   return {
-    world: barredWorld(world, at, barredLedger(world.ledger, points, targetLedgerSteps)),
+    world: worldWithFaultPoints(world, at,
+      ledgerWithFaultPoints(world.ledger, points, targetLedgerSteps)),
     vmm: {
       ...vmm,
       loaded: () => at('target/loaded', () => vmm.loaded()),
@@ -86,7 +92,9 @@ export function barredTarget(
 }
 
 /** The steps of a host that Temporal calls. */
-export function barredOperations(operations: HostOperations, points: FaultPoints): HostOperations {
+export function operationsWithFaultPoints(
+  operations: HostOperations, points: FaultPoints,
+): HostOperations {
   return {
     ...operations,
     checkTarget: (input, call) =>

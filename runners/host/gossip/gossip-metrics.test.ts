@@ -1,13 +1,13 @@
 import { Registry } from 'prom-client';
 import { expect, it } from 'vitest';
-import type { HeardHost, HeardRoom } from '../../../contracts/host-capacity.ts';
+import type { GossipedHost, GossipedCapacity } from '../../../contracts/host-capacity.ts';
 import { hostName } from '../../../contracts/identity.ts';
 import { registerGossipMetrics } from './gossip-metrics.ts';
 
 it('are what is heard at each scrape; who is down is not waited for', async () => {
   const registry = new Registry();
-  const of = (name: string, isUp: boolean, ageMs: number | null): HeardHost =>
-    ({ host: hostName(name), isUp, room: ageMs === null ? null : { ageMs } as HeardRoom });
+  const of = (name: string, isUp: boolean, ageMs: number | null): GossipedHost =>
+    ({ host: hostName(name), isUp, room: ageMs === null ? null : { ageMs } as GossipedCapacity });
   let heard = [of('a', true, 700), of('b', true, 900), of('c', false, 60_000), of('d', true, null), of('e', true, 2_500)];
   const datagrams = { sent: 4, heard: 3, refused: 2 };
   registerGossipMetrics(registry, {

@@ -1,10 +1,10 @@
 /** What a host runner counts of the gossip for Prometheus. */
 import { Counter, Gauge } from 'prom-client';
 import type { Registry } from 'prom-client';
-import type { HeardHost } from '../../../contracts/host-capacity.ts';
+import type { GossipedHost } from '../../../contracts/host-capacity.ts';
 
-export interface GossipFigures {
-  readonly heard: () => readonly HeardHost[];
+export interface GossipStats {
+  readonly heard: () => readonly GossipedHost[];
   /** By what became of them; counted up by their owners. */
   readonly datagrams: Readonly<Record<'sent' | 'heard' | 'refused', number>>;
   readonly words: Readonly<Record<'news' | 'known' | 'refused', number>>;
@@ -12,7 +12,7 @@ export interface GossipFigures {
 
 /** Registers the figures. */
 export function registerGossipMetrics(
-  registry: Registry, { heard, datagrams, words }: GossipFigures,
+  registry: Registry, { heard, datagrams, words }: GossipStats,
 ): void {
   const registers = [registry];
   new Gauge({

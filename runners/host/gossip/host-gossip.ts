@@ -7,13 +7,13 @@ import { availableParallelism, loadavg } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { TLSSocket } from 'node:tls';
 import type { Registry } from 'prom-client';
-import { gossipFeature, heardHost } from '../../../contracts/host-capacity.ts';
-import type { HeardHost } from '../../../contracts/host-capacity.ts';
+import { gossipFeature, gossipedHost } from '../../../contracts/host-capacity.ts';
+import type { GossipedHost } from '../../../contracts/host-capacity.ts';
 import type { HostName } from '../../../contracts/identity.ts';
 import type { HostView } from '../../../contracts/ownership.ts';
 import { connectTls } from '../../../lib/pki/tls.ts';
 import { GossipSocket } from '../../gossip/gossip-socket.ts';
-import { RoomExchange } from '../../gossip/capacity-exchange.ts';
+import { CapacityExchange } from '../../gossip/capacity-exchange.ts';
 import { memoryFreeBytes } from '../vm/free-memory.ts';
 import { registerGossipMetrics } from './gossip-metrics.ts';
 import type { HostContext } from '../host-context.ts';
@@ -53,14 +53,14 @@ export class HostGossip implements SidePeers {
   private list: { readonly hosts: readonly HostView[]; readonly atMs: number } =
     { hosts: [], atMs: 0 };
   private socket: GossipSocket | null = null;
-  private rooms: RoomExchange | null = null;
+  private rooms: CapacityExchange | null = null;
   private stopWatching = (): void => {};
 
   /** Without its port there is no gossip, and the runner goes on: the VMs need it more. */
   async start(parts: Parts, registry: Registry): Promise<void> {
     const { config, facts, host, signingKey, log } = parts;
     const listen = { address: config.peer.address, port: facts.peerPort };
-    const rooms = new RoomExchange({
+    const rooms = new CapacityExchange({
       host, key: signingKey, keyOf: (name) => this.hosts.get(name)?.publicKeyPem });
     const onWords = (words: Buffer): void => void rooms.hearDatagram(words).catch(() => null);
     let socket: GossipSocket;
@@ -81,10 +81,10 @@ export class HostGossip implements SidePeers {
   }
 
   /** What is heard here of all others. */
-  heard(): readonly HeardHost[] {
+  heard(): readonly GossipedHost[] {
     const { socket, rooms } = this;
     return (socket?.members ?? []).map(({ name, isUp }) =>
-      heardHost({ host: name as HostName, isUp, room: rooms?.roomOf(name) ?? null }));
+      gossipedHost({ host: name as HostName, isUp, room: rooms?.roomOf(name) ?? null }));
   }
 
   /** What fails is done again the next time. */
@@ -123,7 +123,7 @@ export class HostGossip implements SidePeers {
 
   /** Tells the others what room there is here. */
   private async speak(
-    { config, baselines }: Parts, socket: GossipSocket, rooms: RoomExchange,
+    { config, baselines }: Parts, socket: GossipSocket, rooms: CapacityExchange,
   ): Promise<void> {
     const [freeBytes, kept] = await Promise.all([
       memoryFreeBytes(config.memoryDir), baselines.heldBytes()]);
@@ -141,7 +141,7 @@ export class HostGossip implements SidePeers {
 
   /** Hears from one of those that are there what it knows of all. */
   private async meet(
-    { config, revoked }: Parts, socket: GossipSocket, rooms: RoomExchange,
+    { config, revoked }: Parts, socket: GossipSocket, rooms: CapacityExchange,
   ): Promise<void> {
     const there = socket.members.filter(({ isUp }) => isUp);
     const { name } = there[Math.floor(Math.random() * there.length)] ?? {};

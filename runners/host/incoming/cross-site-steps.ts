@@ -28,7 +28,7 @@ const connectTimeoutMs = 5_000;
 /** Moves from other sites at a time, each with a step or two. */
 const openCountMax = 64;
 const stepNames = ['checkTarget', 'prepareTarget', 'verifyTarget', 'discardTarget'] as const;
-type FarStep = (typeof stepNames)[number];
+type CrossSiteStep = (typeof stepNames)[number];
 
 /** What decides is checked; the rest is as a workflow of this site would say it. */
 const request = z.strictObject({
@@ -55,20 +55,21 @@ export const epochBetweenSites = (entry: Pick<VmEntry, 'epoch' | 'site'>): numbe
   firstEpochOf(siteEpochOf(epochAmongSites(entry)) + 1) - 1;
 
 /** The operations of a host; those that another site's host has to do it asks that one for. */
-function withFarTargets(own: HostOperations, context: HostContext): HostOperations {
-  const step = <Name extends FarStep>(name: Name): HostOperations[Name] =>
+function withRemoteTargets(own: HostOperations, context: HostContext): HostOperations {
+  const step = <Name extends CrossSiteStep>(name: Name): HostOperations[Name] =>
     ((input: StepInput, call: OperationCall): Promise<unknown> => (input.far === undefined
       ? (own[name] as (input: StepInput, call: OperationCall) => Promise<unknown>)(input, call)
-      : askFar(context, { step: name, input }, call))) as HostOperations[Name];
+      : askRemoteSite(context, { step: name, input }, call))) as HostOperations[Name];
   return {
     ...own, checkTarget: step('checkTarget'), prepareTarget: step('prepareTarget'),
     verifyTarget: step('verifyTarget'), discardTarget: step('discardTarget'),
   };
 }
 
-async function askFar(
+async function askRemoteSite(
   { world, config, revoked }: HostContext,
-  { step, input }: { readonly step: FarStep; readonly input: StepInput }, { signal }: OperationCall,
+  { step, input }: { readonly step: CrossSiteStep; readonly input: StepInput },
+    { signal }: OperationCall,
 ): Promise<unknown> {
   const { far, ...plain } = input;
   const entry = await readEntry(world, input.vm);
@@ -109,7 +110,7 @@ async function nextFrame(socket: TLSSocket): Promise<unknown> {
 }
 
 /** Does for hosts of other sites what this site's own ledger agrees to. */
-export class FarSteps implements SidePeers {
+export class CrossSiteSteps implements SidePeers {
   readonly protocol = protocol;
   #openCount = 0;
   #parts: { readonly own: HostOperations; readonly context: HostContext } | null = null;
@@ -120,7 +121,7 @@ export class FarSteps implements SidePeers {
    */
   join(own: HostOperations, context: HostContext): HostOperations {
     this.#parts = { own, context };
-    return withFarTargets(own, context);
+    return withRemoteTargets(own, context);
   }
 
   take(socket: TLSSocket, from: HostName): void {

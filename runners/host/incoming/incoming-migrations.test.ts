@@ -9,8 +9,8 @@ import type { MigrationEnd, VmEntry } from '../../../contracts/ownership.ts';
 import type { RunningVm } from '../../../contracts/runner.ts';
 import { FaultPoints } from '../../fault-injection/fault-points.ts';
 import type { HostContext } from '../host-context.ts';
-import { TargetMoves } from './incoming-migrations.ts';
-import { Turns } from '../vm/vm-mutex.ts';
+import { IncomingMigrations } from './incoming-migrations.ts';
+import { VmMutex } from '../vm/vm-mutex.ts';
 import { VmOperations } from '../vm/vm-operations.ts';
 
 const [h1, h2, vm] = [hostName('h1'), hostName('h2'), vmName('web')];
@@ -32,7 +32,7 @@ describe('a target whose move is over', () => {
   let end: MigrationEnd | null;
   let killed: number;
   let removed: number;
-  let moves: TargetMoves;
+  let moves: IncomingMigrations;
 
   beforeEach(async () => {
     [entry, end, killed, removed] = [preparing, null, 0, 0];
@@ -67,8 +67,8 @@ describe('a target whose move is over', () => {
         ledger: { readVm: async () => entry, migrationEnd: async () => end },
       },
     } as unknown as HostContext;
-    const turns = new Turns();
-    moves = new TargetMoves(context, turns, new VmOperations(context, turns));
+    const turns = new VmMutex();
+    moves = new IncomingMigrations(context, turns, new VmOperations(context, turns));
     await moves.prepare(input);
     removed = 0;
   });

@@ -1,9 +1,10 @@
 /**
- * Moves towards this host: one TargetMove a VM, from preflight to the running VM. Decides what may
+ * Moves towards this host: one TargetMigration a VM, from preflight to the running VM. Decides what
+ * may
  * be prepared, what has to be discarded, and answers the source's hello.
  */
 import {
-  defaultExactness, plainReport, type CheckProgress,
+  defaultVerification, plainReport, type CheckProgress,
 } from '../../../contracts/migration/verification.ts';
 import { CodedError } from '../../../contracts/failures.ts';
 import { identityUri, type HostName, type VmName } from '../../../contracts/identity.ts';
@@ -18,25 +19,25 @@ import { DiskImages } from '../../hypervisor/disk/image-exports.ts';
 import { openExports } from '../../hypervisor/disk/mirror.ts';
 import type { TargetSession } from '../../data-plane/sessions.ts';
 import { chooseEngine, policyFor } from '../outgoing/engine-choice.ts';
-import { untilHandedOver } from '../finish.ts';
+import { untilSwitchedOver } from '../finish.ts';
 import type { HostContext } from '../host-context.ts';
 import { withNewVmm, type IncomingVmm } from './incoming-vmm.ts';
 import { adoptLeft, isLeft, resumeArrival } from './leftover-target.ts';
 import { endWithoutImage } from './lost-image.ts';
 import { ofTarget } from '../migration/source/give-up-cause.ts';
 import { readEntry } from '../migration/ledger-steps.ts';
-import { barredTarget } from '../fault-injection/ports-with-fault-points.ts';
+import { targetWithFaultPoints } from '../fault-injection/ports-with-fault-points.ts';
 import type { GreetingRefusal, PeerGreeter } from '../migration/peer-link.ts';
 import { halfOfPostCopy, mayRemove } from '../migration/post-copy.ts';
-import { TargetMove } from '../migration/target/target-migration.ts';
+import { TargetMigration } from '../migration/target/target-migration.ts';
 import { kernelObstacle, observeTarget } from './observe-target.ts';
 import { findPageGroup } from './page-group.ts';
-import { plantedDelayMs, plantedFault } from '../fault-injection/injected-faults.ts';
+import { injectedDelayMs, injectedFault } from '../fault-injection/injected-faults.ts';
 import { preflight } from './preflight.ts';
 import { settleAlone } from './settle-here.ts';
 import type { Arrival } from './settle-here.ts';
 import { damageOf, sinceStart } from './since-start.ts';
-import type { Turns } from '../vm/vm-mutex.ts';
+import type { VmMutex } from '../vm/vm-mutex.ts';
 import { targetVmm } from '../vm/vm-ports.ts';
 import { newIncarnation, type VmOperations } from '../vm/vm-operations.ts';
 
@@ -45,17 +46,17 @@ type CheckInput = Parameters<HostActivities['checkTarget']>[0];
 
 interface KnownTarget extends Arrival {
   readonly source: HostName;
-  readonly move: Pick<TargetMove, 'stage' | 'outcome' | 'session' | 'isChecked' | 'isTorn'
+  readonly move: Pick<TargetMigration, 'stage' | 'outcome' | 'session' | 'isChecked' | 'isTorn'
     | 'isWaiting' | 'isTakingOver' | 'checkProgress' | 'attach' | 'discard' | 'leave' | 'close'>;
 }
 
-export class TargetMoves {
+export class IncomingMigrations {
   readonly #context: HostContext;
-  readonly #turns: Turns;
+  readonly #turns: VmMutex;
   readonly #vms: VmOperations;
   readonly #moves = new Map<VmName, KnownTarget>();
 
-  constructor(context: HostContext, turns: Turns, vms: VmOperations) {
+  constructor(context: HostContext, turns: VmMutex, vms: VmOperations) {
     this.#context = context;
     this.#turns = turns;
     this.#vms = vms;
@@ -127,7 +128,7 @@ export class TargetMoves {
   ): Promise<void> {
     const { hypervisor, lanes, world, log, config, baselines } = this.#context;
     const { vm, migration, epoch, source, running, policy } = input;
-    const exactness = policy.exactness ?? defaultExactness;
+    const exactness = policy.exactness ?? defaultVerification;
     let session: TargetSession | null = null;
     try {
       const paths = hypervisor.paths(vm);
@@ -151,7 +152,7 @@ export class TargetMoves {
         balloon: running.balloon, baseImages,
         adopted: isFilled, pageGroup: await findPageGroup(this.#context, running, baseImages),
         rdma: policy.rdma === true ? config.rdma : null,
-        exactness, planted: await plantedFault(config.holdDirectory, vm, 'target'),
+        exactness, planted: await injectedFault(config.holdDirectory, vm, 'target'),
       });
       if (policy.engine === 'stream') {
         session.expectStream();
@@ -161,12 +162,13 @@ export class TargetMoves {
       await world.note(vm, {
         version: 1, migration, side: 'target', epoch, peer: source, stage: 'open',
       });
-      const move = new TargetMove({
+      const move = new TargetMigration({
         migration, vm, source, epoch, session, exactness,
         disks: DiskImages.of({ qmp: monitor.qmp, disks, paths, uid: identity.uid }),
         pageCount: running.memoryBytes / pageSizeBytes,
-        checkAfterMs: timing.exactnessCheckAfterMs + await plantedDelayMs(config.holdDirectory, vm),
-        ...barredTarget(this.#context.points, vm, {
+        checkAfterMs: timing.exactnessCheckAfterMs
+          + await injectedDelayMs(config.holdDirectory, vm),
+        ...targetWithFaultPoints(this.#context.points, vm, {
           world, gates: await this.#context.gatesOf(vm),
           vmm: targetVmm({
             hypervisor, monitor, vm, incarnation, vmmPid: look.vmmPid, hasDisks: disks.length > 0,
@@ -384,7 +386,7 @@ export class TargetMoves {
   /** The runner ends: what waits here is for the next one, with all that it has received. */
   async closeAll(): Promise<void> {
     const moves = [...this.#moves.values()].map(({ move }) => move);
-    await untilHandedOver(() => moves.some(({ isTakingOver }) => isTakingOver));
+    await untilSwitchedOver(() => moves.some(({ isTakingOver }) => isTakingOver));
     await Promise.all(moves.map((move) => (move.isWaiting ? move.leave() : move.close())));
     this.#moves.clear();
   }

@@ -8,10 +8,10 @@ import type { VmEntry } from '../../../contracts/ownership.ts';
 import type { HostContext } from '../host-context.ts';
 import type { GreetingRefusal } from '../migration/peer-link.ts';
 import { endpointOf, Route, type RouteContext } from '../outgoing/route.ts';
-import type { TargetMove } from '../migration/target/target-migration.ts';
+import type { TargetMigration } from '../migration/target/target-migration.ts';
 
 /** At the source. Throws what the target makes of it: vm/memory-lost. */
-export async function tellLost(
+export async function reportLostImage(
   context: RouteContext, { migration, owner, epoch }: VmEntry,
 ): Promise<void> {
   const hosts = await context.world.ledger.listHosts();
@@ -27,7 +27,7 @@ export async function tellLost(
 export function endWithoutImage(
   { hypervisor, log }: Pick<HostContext, 'hypervisor' | 'log'>,
   vm: VmName,
-  move: Pick<TargetMove, 'stage' | 'session'>,
+  move: Pick<TargetMigration, 'stage' | 'session'>,
 ): GreetingRefusal {
   const { missingPages } = move.session.snapshot();
   if (move.stage !== 'running' || missingPages === 0) {

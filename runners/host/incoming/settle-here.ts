@@ -3,7 +3,7 @@ import { timing } from '../../../contracts/limits.ts';
 import type { VmEntry } from '../../../contracts/ownership.ts';
 import type { HostContext } from '../host-context.ts';
 import { proposeUntilAnswered } from '../migration/ledger-steps.ts';
-import type { TargetMove } from '../migration/target/target-migration.ts';
+import type { TargetMigration } from '../migration/target/target-migration.ts';
 import { damageOf } from './since-start.ts';
 
 /** Ends the move of a VM that runs here with every page; without effect if that was done. */
@@ -21,7 +21,7 @@ export interface Arrival {
   readonly migration: string;
   /** Before its Commit. */
   readonly epoch: number;
-  readonly move: Pick<TargetMove, 'session' | 'isChecked'>;
+  readonly move: Pick<TargetMigration, 'session' | 'isChecked'>;
   /** When a look first found nothing left to do but to settle it. */
   wholeSinceMs?: number;
 }

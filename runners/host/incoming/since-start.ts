@@ -3,7 +3,7 @@
  * Decides by the ledger first, then by whether its VMM lives; changes nothing.
  */
 import { plainReport } from '../../../contracts/migration/verification.ts';
-import type { ExactnessReport } from '../../../contracts/migration/verification.ts';
+import type { VerificationReport } from '../../../contracts/migration/verification.ts';
 import { CodedError, failureReport } from '../../../contracts/failures.ts';
 import type { FailureCode } from '../../../contracts/failures.ts';
 import type { HostName, VmName } from '../../../contracts/identity.ts';
@@ -36,7 +36,7 @@ export function fateOf(
 /** What was found of a VM that stands damaged here. */
 export async function damageOf(
   context: Pick<HostContext, 'readNote'>, vm: VmName,
-): Promise<ExactnessReport | null> {
+): Promise<VerificationReport | null> {
   const note = await context.readNote(vm);
   return note?.stage === 'damaged' ? note.exactness ?? null : null;
 }

@@ -5,22 +5,22 @@
 import { CodedError } from '../../../contracts/failures.ts';
 import type { VmName } from '../../../contracts/identity.ts';
 import type { LedgerEvent, Verdict, VmEntry } from '../../../contracts/ownership.ts';
-import type { MoveNote, MoveWorld, SourceMoveOptions } from './ports.ts';
+import type { MigrationNote, MigrationWorld, SourceOptions } from './ports.ts';
 
 /** Pause between two tries while the ledger is silent, ms. */
 const retryEveryMs = 100;
 
 /** The same while it has no room, which an operator has to make. */
-export const roomRetryEveryMs = 250;
+export const fullLedgerRetryMs = 250;
 
 /** What asking takes: the ledger, and patience. */
-type LedgerAccess = Pick<MoveWorld, 'ledger' | 'sleep'>;
+type LedgerAccess = Pick<MigrationWorld, 'ledger' | 'sleep'>;
 
 const isSilence = (error: unknown): boolean =>
   error instanceof CodedError && error.code === 'ownership/unreachable';
 
 /** The ledger's disk is full: nothing that was proposed has happened, or will. */
-export const hasNoRoom = (error: unknown): boolean =>
+export const isLedgerFull = (error: unknown): boolean =>
   error instanceof CodedError && error.code === 'disk/full';
 
 /** Linearizable read that waits out a silent ledger. */
@@ -63,8 +63,8 @@ export async function proposeUntilDecided(
     try {
       return await proposeUntilAnswered(world, events);
     } catch (error) {
-      if (!hasNoRoom(error)) throw error;
-      await world.sleep(roomRetryEveryMs);
+      if (!isLedgerFull(error)) throw error;
+      await world.sleep(fullLedgerRetryMs);
     }
   }
 }
@@ -88,8 +88,8 @@ export async function proposeArrival(
 
 /** Takes back a recorded start whose VMM is dead and ran no instruction. Failure: disk/full. */
 export async function declineStart(
-  world: Pick<MoveWorld, 'ledger' | 'sleep' | 'signDeclined'>,
-  start: Parameters<MoveWorld['signDeclined']>[0],
+  world: Pick<MigrationWorld, 'ledger' | 'sleep' | 'signDeclined'>,
+  start: Parameters<MigrationWorld['signDeclined']>[0],
 ): Promise<void> {
   await proposeUntilDecided(
     world, [{ kind: 'declined', ...start, signature: world.signDeclined(start) }]);
@@ -97,5 +97,5 @@ export async function declineStart(
 
 /** How far the source's half is, with what its next runner needs to serve the frozen image. */
 export const sourceNote = (
-  { migration, epoch, target, lanes }: SourceMoveOptions, stage: MoveNote['stage'],
-): MoveNote => ({ version: 1, migration, side: 'source', epoch, peer: target, stage, lanes });
+  { migration, epoch, target, lanes }: SourceOptions, stage: MigrationNote['stage'],
+): MigrationNote => ({ version: 1, migration, side: 'source', epoch, peer: target, stage, lanes });

@@ -17,7 +17,7 @@ import {
 import { listenPrivately } from '../../private-socket.ts';
 import { clockOffset, type ClockSample } from './downtime.ts';
 import {
-  peerFeatures, peerMessage, saidTo, type PeerFeature, type PeerMessage,
+  peerFeatures, peerMessage, messageFor, type PeerFeature, type PeerMessage,
 } from './peer-messages.ts';
 import type { PeerConversation } from './ports.ts';
 
@@ -75,7 +75,7 @@ export class PeerLink implements PeerConversation {
   }
 
   send(message: PeerMessage): void {
-    const said = saidTo(message, this.#agreed);
+    const said = messageFor(message, this.#agreed);
     if (!this.#closed && said !== null) this.#socket.write(encodeFrame(said));
   }
 

@@ -100,7 +100,7 @@ export const peerMessage = z.discriminatedUnion('kind', [
 export type PeerMessage = z.infer<typeof peerMessage>;
 
 /** A message as far as the peer named it among its features; null: it is not said. Pure. */
-export function saidTo(message: PeerMessage, agreed: ReadonlySet<string>): PeerMessage | null {
+export function messageFor(message: PeerMessage, agreed: ReadonlySet<string>): PeerMessage | null {
   const knows = (feature: PeerFeature): boolean => agreed.has(feature);
   if (message.kind === 'stopping') return knows('stopping') ? message : null;
   if (message.kind !== 'disks-drained' || knows('disk-digests')) return message;

@@ -4,7 +4,7 @@
  * in source-move.ts and target-move.ts knows nothing else.
  */
 import type { Logger } from 'pino';
-import type { ExactnessReport } from '../../../contracts/migration/verification.ts';
+import type { VerificationReport } from '../../../contracts/migration/verification.ts';
 import type { CodedError } from '../../../contracts/failures.ts';
 import type { HostName, Incarnation, MigrationId, VmName } from '../../../contracts/identity.ts';
 import type { MigrationPolicy } from '../../../contracts/migration.ts';
@@ -166,7 +166,7 @@ export interface PeerConversation {
 }
 
 /** Where a source's lanes lead, so that a restarted runner can serve a frozen image. */
-export interface MoveLanes {
+export interface MigrationLanes {
   readonly address: string;
   readonly port: number;
   readonly count: number;
@@ -174,7 +174,7 @@ export interface MoveLanes {
 }
 
 /** Kept beside the VM so that a restarted runner knows how far this host's half was. */
-export interface MoveNote {
+export interface MigrationNote {
   readonly version: 1;
   readonly migration: MigrationId;
   readonly side: 'source' | 'target';
@@ -189,13 +189,13 @@ export interface MoveNote {
    */
   readonly stage: 'open' | 'quiescing' | 'handed-over' | 'declining' | 'damaged';
   /** What the check found, of a damaged one. */
-  readonly exactness?: ExactnessReport | undefined;
+  readonly exactness?: VerificationReport | undefined;
   /** In a source's notes. */
-  readonly lanes?: MoveLanes | undefined;
+  readonly lanes?: MigrationLanes | undefined;
 }
 
 /** Shared by both halves. */
-export interface MoveWorld {
+export interface MigrationWorld {
   readonly host: HostName;
   readonly ledger: Ledger;
   sign(record: UnsignedTransferRecord): TransferRecord;
@@ -206,20 +206,20 @@ export interface MoveWorld {
     readonly incarnation: Incarnation;
   }): string;
   /** Durable when it resolves. */
-  note(vm: VmName, note: MoveNote | null): Promise<void>;
+  note(vm: VmName, note: MigrationNote | null): Promise<void>;
   /** Wall clock with fractions, ms. */
   nowMs(): number;
   sleep(ms: number): Promise<void>;
 }
 
 /** Everything that the source's half of one move is made of. */
-export interface SourceMoveOptions {
+export interface SourceOptions {
   readonly migration: MigrationId;
   readonly vm: VmName;
   readonly target: HostName;
   readonly epoch: number;
   readonly policy: MigrationPolicy;
-  readonly world: MoveWorld;
+  readonly world: MigrationWorld;
   readonly vmm: SourceVmm;
   readonly disks: SourceDisks;
   /** Null without local disks. */
@@ -228,7 +228,7 @@ export interface SourceMoveOptions {
   readonly session: SourceSession;
   readonly throttle: Pick<Throttle, 'percent' | 'peakPercent' | 'hasRoom' | 'end'>;
   readonly openLink: () => Promise<PeerConversation>;
-  readonly lanes: MoveLanes;
+  readonly lanes: MigrationLanes;
   /** A session before this one, perhaps of a runner that died, has begun the same move. */
   readonly isSuccessor: boolean;
   /** Sockets that the session listens on: device state, and one a disk. */

@@ -7,7 +7,7 @@ import { describe, expect, test } from 'vitest';
 import {
   hostName, incarnation, migrationId, requestId, vmName, type HostName, type Identity,
 } from '../../../contracts/identity.ts';
-import type { ExactnessMode } from '../../../contracts/migration/verification.ts';
+import type { VerificationMode } from '../../../contracts/migration/verification.ts';
 import { CodedError } from '../../../contracts/failures.ts';
 import { defaultPolicy } from '../../../contracts/migration.ts';
 import type { Ledger, LedgerEvent, Verdict, VmEntry } from '../../../contracts/ownership.ts';
@@ -17,10 +17,10 @@ import { decide } from '../../ownership/decide.ts';
 import { LedgerState } from '../../ownership/state.ts';
 import type { PeerFeature, PeerMessage } from './peer-messages.ts';
 import type {
-  ArrivedDisks, FencedDisks, MoveWorld, PeerConversation, SourceVmm, TargetVmm, VmGates,
+  ArrivedDisks, FencedDisks, MigrationWorld, PeerConversation, SourceVmm, TargetVmm, VmGates,
 } from './ports.ts';
-import { SourceMove } from './source/source-migration.ts';
-import { TargetMove } from './target/target-migration.ts';
+import { SourceMigration } from './source/source-migration.ts';
+import { TargetMigration } from './target/target-migration.ts';
 
 const vm = vmName('web');
 const h1 = hostName('h1');
@@ -151,7 +151,7 @@ interface Faults {
   /** Never ends. */
   readonly hangs?: string;
   readonly disks?: VmSpec['disks'];
-  readonly exactness?: ExactnessMode;
+  readonly exactness?: VerificationMode;
   /** What one of the runners is too old for. */
   readonly unknown?: readonly PeerFeature[];
   /** With local disks, so many blocks of which differ before the start. */
@@ -206,7 +206,7 @@ function stage(faults: Faults = {}) {
   ledger.full = { kinds: faults.full ?? [], untilMs: ledger.wallMs + 6_000 };
   for (const [kind, how] of faults.ledger ?? []) ledger.broken.set(kind, how);
 
-  const world = (host: HostName): MoveWorld => ({
+  const world = (host: HostName): MigrationWorld => ({
     host,
     ledger: ledger.as({ role: 'host', name: host }),
     sign: (record) => ({ ...record, signature: 's' }),
@@ -345,12 +345,12 @@ function stage(faults: Faults = {}) {
       noteWrites: () => step(`${host}:note-writes`), serveWritten: () => step(`${host}:marks`),
       write: () => step(`${host}:write`),
     };
-  const targetMove = new TargetMove({
+  const targetMove = new TargetMigration({
     ...common, source: h1, world: world(h2), vmm: targetVmm, gates: gates(h2),
     session: targetSession, exactness, checkAfterMs: 0, pageCount: 8, disks: images(h2),
   });
   targetMove.attach(pair.b);
-  const sourceMove = new SourceMove({
+  const sourceMove = new SourceMigration({
     throttle: { percent: 0, peakPercent: 0, hasRoom: false, end: () => Promise.resolve() },
     ...common, target: h2, policy: { ...defaultPolicy, exactness }, frozenDisks: images(h1),
     world: world(h1), vmm: sourceVmm,

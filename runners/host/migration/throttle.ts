@@ -9,7 +9,7 @@ import { CodedError } from '../../../contracts/failures.ts';
 import { limits } from '../../../contracts/limits.ts';
 import type { SourceSnapshot } from '../../data-plane/sessions.ts';
 
-const lookEveryMs = 50;
+const pollEveryMs = 50;
 
 type Look = Pick<SourceSnapshot, 'state' | 'paused' | 'round' | 'convergence'>;
 
@@ -84,7 +84,7 @@ export class Throttle {
         }
         this.#step = next;
         this.peakPercent = Math.max(this.peakPercent, next.percent);
-        await sleep(lookEveryMs);
+        await sleep(pollEveryMs);
       }
     } catch (error) {
       log.warn({ error: String(error) }, 'the guest can not be slowed; the move goes on without');

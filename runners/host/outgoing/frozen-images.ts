@@ -11,20 +11,20 @@ import type { StepInput } from '../../../contracts/migration.ts';
 import type { VmEntry } from '../../../contracts/ownership.ts';
 import { bytes, bytesPerSecond, millis, pages } from '../../../contracts/units.ts';
 import type { HostContext } from '../host-context.ts';
-import { tellLost } from '../incoming/lost-image.ts';
+import { reportLostImage } from '../incoming/lost-image.ts';
 import { readEntry } from '../migration/ledger-steps.ts';
 import { halfOfPostCopy, ResumedSource } from '../migration/post-copy.ts';
 import { Route } from './route.ts';
-import type { Turns } from '../vm/vm-mutex.ts';
+import type { VmMutex } from '../vm/vm-mutex.ts';
 import type { VmOperations } from '../vm/vm-operations.ts';
 
 export class FrozenImages {
   readonly #context: HostContext;
-  readonly #turns: Turns;
+  readonly #turns: VmMutex;
   readonly #vms: VmOperations;
   readonly #served = new Map<VmName, ResumedSource>();
 
-  constructor(context: HostContext, turns: Turns, vms: VmOperations) {
+  constructor(context: HostContext, turns: VmMutex, vms: VmOperations) {
     this.#context = context;
     this.#turns = turns;
     this.#vms = vms;
@@ -63,7 +63,7 @@ export class FrozenImages {
       throw new CodedError('vm/not-running', `the frozen image of ${vm} is ${look.runState}`);
     }
     const isThere = await access(memoryPath).then(() => true, () => false);
-    if (!isThere) return tellLost(this.#context, entry);
+    if (!isThere) return reportLostImage(this.#context, entry);
     const route = new Route(this.#context, {
       target: owner, endpoint: { laneAddress: lanes.address, lanePort: lanes.port } });
     const session = engine.resumeSource({

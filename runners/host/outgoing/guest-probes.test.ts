@@ -3,8 +3,8 @@ import { expect, test } from 'vitest';
 import { CodedError } from '../../../contracts/failures.ts';
 import { vmName } from '../../../contracts/identity.ts';
 import type { GuestGauge, GuestReading } from '../../data-plane/probes.ts';
-import { Turns } from '../vm/vm-mutex.ts';
-import { GuestGauges } from './guest-probes.ts';
+import { VmMutex } from '../vm/vm-mutex.ts';
+import { GuestProbes } from './guest-probes.ts';
 
 const vm = vmName('web');
 const reading: GuestReading = { dataBytes: 1, written: [], trials: [] };
@@ -25,8 +25,8 @@ function fake(): { gauge: GuestGauge; finish: () => void; said: string[] } {
 }
 
 test('a move that begins ends the gauge and waits until tracking is off', async () => {
-  const turns = new Turns();
-  const gauges = new GuestGauges(turns);
+  const turns = new VmMutex();
+  const gauges = new GuestProbes(turns);
   const { gauge, said } = fake();
   const watched = gauges.watch(vm, async () => gauge);
   watched.catch(() => undefined);
@@ -41,7 +41,7 @@ test('a move that begins ends the gauge and waits until tracking is off', async 
 });
 
 test('two who ask at once share one gauge, a later one gets its own', async () => {
-  const gauges = new GuestGauges(new Turns());
+  const gauges = new GuestProbes(new VmMutex());
   const [first, second] = [fake(), fake()];
   const begun = [first, second];
   const begin = async (): Promise<GuestGauge> => {

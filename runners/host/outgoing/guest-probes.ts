@@ -5,13 +5,13 @@
 import { CodedError } from '../../../contracts/failures.ts';
 import type { VmName } from '../../../contracts/identity.ts';
 import type { GuestGauge, GuestReading } from '../../data-plane/probes.ts';
-import type { Turns } from '../vm/vm-mutex.ts';
+import type { VmMutex } from '../vm/vm-mutex.ts';
 
-export class GuestGauges {
-  readonly #turns: Turns;
+export class GuestProbes {
+  readonly #turns: VmMutex;
   readonly #open = new Map<VmName, GuestGauge>();
 
-  constructor(turns: Turns) {
+  constructor(turns: VmMutex) {
     this.#turns = turns;
   }
 

@@ -5,9 +5,9 @@ import { hostName, incarnation, migrationId, requestId, vmName } from '../../../
 import { defaultPolicy } from '../../../contracts/migration.ts';
 import type { VmEntry } from '../../../contracts/ownership.ts';
 import type { HostContext } from '../host-context.ts';
-import type { MoveNote } from '../migration/ports.ts';
-import { SourceMoves } from './outgoing-migrations.ts';
-import { Turns } from '../vm/vm-mutex.ts';
+import type { MigrationNote } from '../migration/ports.ts';
+import { OutgoingMigrations } from './outgoing-migrations.ts';
+import { VmMutex } from '../vm/vm-mutex.ts';
 import { VmOperations } from '../vm/vm-operations.ts';
 
 const [h1, h2, vm] = [hostName('h1'), hostName('h2'), vmName('web')];
@@ -19,10 +19,10 @@ const preparing = {
 } as unknown as VmEntry;
 
 /** The source's host after its runner came back: the VM stands, the note says what was begun. */
-function hostWith(entry: VmEntry, stage: MoveNote['stage']) {
+function hostWith(entry: VmEntry, stage: MigrationNote['stage']) {
   const trace: string[] = [];
   let runState = 'paused';
-  let note: MoveNote | null = { version: 1, migration, side: 'source', epoch: 4, peer: h2, stage };
+  let note: MigrationNote | null = { version: 1, migration, side: 'source', epoch: 4, peer: h2, stage };
   const context = {
     host: h1, log: pino({ level: 'silent' }),
     hypervisor: {
@@ -40,11 +40,11 @@ function hostWith(entry: VmEntry, stage: MoveNote['stage']) {
     readNote: async () => note,
     world: {
       host: h1, ledger: { readVm: async () => entry },
-      note: async (_vm: unknown, next: MoveNote | null) => { note = next; },
+      note: async (_vm: unknown, next: MigrationNote | null) => { note = next; },
     },
   } as unknown as HostContext;
-  const turns = new Turns();
-  const moves = new SourceMoves(context, turns, new VmOperations(context, turns));
+  const turns = new VmMutex();
+  const moves = new OutgoingMigrations(context, turns, new VmOperations(context, turns));
   const copy = (): Promise<void> => moves.copyDisk({
     version: 1, migration, vm, source: h1, target: h2, epoch: 4, policy: defaultPolicy,
     endpoint: { peerAddress: '', peerPort: 1, laneAddress: '', lanePort: 1, session: 's' },

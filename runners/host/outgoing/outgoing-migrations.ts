@@ -1,15 +1,16 @@
 /**
- * Moves away from this host: one SourceMove a VM, made by the first step that needs it and joined
+ * Moves away from this host: one SourceMigration a VM, made by the first step that needs it and
+ * joined
  * by every later one. Decides when an unattended one ends and what is left behind afterwards.
  */
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { defaultExactness } from '../../../contracts/migration/verification.ts';
+import { defaultVerification } from '../../../contracts/migration/verification.ts';
 import { CodedError, FinalError } from '../../../contracts/failures.ts';
 import type { HostName, VmName } from '../../../contracts/identity.ts';
 import { timing } from '../../../contracts/limits.ts';
 import type {
-  HostActivities, LateFigures, SessionOutcome, SessionProgress, StepInput,
+  HostActivities, LateStats, SessionOutcome, SessionProgress, StepInput,
 } from '../../../contracts/migration.ts';
 import type { VmEntry } from '../../../contracts/ownership.ts';
 import { chosenRdma } from '../../../contracts/migration/rdma.ts';
@@ -21,19 +22,19 @@ import { OutgoingStream } from '../../hypervisor/outgoing-stream.ts';
 import { releaseVcpus, throttleVcpus } from '../../hypervisor/vcpu-throttle.ts';
 import { policyAsPrepared } from './engine-choice.ts';
 import { epochBetweenSites } from '../incoming/cross-site-steps.ts';
-import { untilHandedOver } from '../finish.ts';
+import { untilSwitchedOver } from '../finish.ts';
 import { FrozenImages } from './frozen-images.ts';
 import type { HostContext } from '../host-context.ts';
 import { proposeUntilAnswered, readEntry } from '../migration/ledger-steps.ts';
 import { MirrorSet } from '../migration/mirror/mirror-set.ts';
-import { barredSource } from '../fault-injection/ports-with-fault-points.ts';
+import { sourceWithFaultPoints } from '../fault-injection/ports-with-fault-points.ts';
 import { Route, type Comparisons } from './route.ts';
-import { SourceMove } from '../migration/source/source-migration.ts';
+import { SourceMigration } from '../migration/source/source-migration.ts';
 import { overStream } from '../migration/source/stream-source.ts';
 import { Throttle, throttleLimit } from '../migration/throttle.ts';
-import { GuestGauges } from './guest-probes.ts';
-import { plantedFault } from '../fault-injection/injected-faults.ts';
-import type { Turns } from '../vm/vm-mutex.ts';
+import { GuestProbes } from './guest-probes.ts';
+import { injectedFault } from '../fault-injection/injected-faults.ts';
+import type { VmMutex } from '../vm/vm-mutex.ts';
 import { sourceVmm } from '../vm/vm-ports.ts';
 import type { VmOperations } from '../vm/vm-operations.ts';
 
@@ -75,27 +76,27 @@ const asEnded = (error: unknown): never => {
   throw error instanceof CodedError ? new FinalError(error.code, error.detail, error) : error;
 };
 
-export class SourceMoves {
+export class OutgoingMigrations {
   readonly #context: HostContext;
-  readonly #turns: Turns;
+  readonly #turns: VmMutex;
   readonly #vms: VmOperations;
   readonly #moves = new Map<VmName, {
     readonly migration: string;
-    readonly move: SourceMove;
+    readonly move: SourceMigration;
     /** What was prepared for it at the target. */
     readonly attempt: string | undefined;
   }>();
   readonly #frozen: FrozenImages;
   readonly #comparisons: Comparisons = new Map();
   /** Of VMs that are only asked about. */
-  readonly gauges: GuestGauges;
+  readonly gauges: GuestProbes;
 
-  constructor(context: HostContext, turns: Turns, vms: VmOperations) {
+  constructor(context: HostContext, turns: VmMutex, vms: VmOperations) {
     this.#context = context;
     this.#turns = turns;
     this.#vms = vms;
     this.#frozen = new FrozenImages(context, turns, vms);
-    this.gauges = new GuestGauges(turns);
+    this.gauges = new GuestProbes(turns);
   }
 
   /** VMs with a session here; the sweep leaves them alone. */
@@ -136,7 +137,7 @@ export class SourceMoves {
    * Source image and files go, or become a baseline, once the ledger says that the move is settled
    * elsewhere; answers what the session had counted by then, null when it is gone.
    */
-  release(input: StepInput): Promise<LateFigures | null> {
+  release(input: StepInput): Promise<LateStats | null> {
     return this.#turns.take(input.vm, async () => {
       const entry = await readEntry(this.#context.world, input.vm);
       if (entry?.owner === this.#context.host || entry?.phase === 'unsettled') {
@@ -241,7 +242,7 @@ export class SourceMoves {
   async closeAll(): Promise<void> {
     await this.gauges.endAll();
     const moves = [...this.#moves.values()];
-    await untilHandedOver(() => moves.some(({ move }) => move.phase === 'switchover'));
+    await untilSwitchedOver(() => moves.some(({ move }) => move.phase === 'switchover'));
     for (const vm of this.#moves.keys()) await this.#close(vm);
     await this.#frozen.closeAll();
   }
@@ -253,7 +254,7 @@ export class SourceMoves {
     await this.#frozen.close(vm);
   }
 
-  async #attended<T>(move: SourceMove, work: Promise<T>): Promise<T> {
+  async #attended<T>(move: SourceMigration, work: Promise<T>): Promise<T> {
     move.attend();
     const timer = setInterval(() => move.attend(), attendEveryMs);
     try {
@@ -264,13 +265,13 @@ export class SourceMoves {
     }
   }
 
-  #find(input: StepInput): SourceMove {
+  #find(input: StepInput): SourceMigration {
     const known = this.#moves.get(input.vm);
     if (known?.migration === input.migration) return known.move;
     throw new CodedError('migration/not-here', `${input.migration} on ${this.#context.host}`);
   }
 
-  async #open(input: CopyInput): Promise<SourceMove> {
+  async #open(input: CopyInput): Promise<SourceMigration> {
     return this.#turns.take(input.vm, async () => {
       const known = this.#moves.get(input.vm);
       const attempt = input.endpoint.session;
@@ -297,7 +298,7 @@ export class SourceMoves {
     });
   }
 
-  async #make(input: CopyInput, entry: VmEntry, hasBegun: boolean): Promise<SourceMove> {
+  async #make(input: CopyInput, entry: VmEntry, hasBegun: boolean): Promise<SourceMigration> {
     const { hypervisor, engine, config, host, world, log, baseImages } = this.#context;
     const { vm, migration, epoch, endpoint } = input;
     const policy = policyAsPrepared(input.policy, endpoint);
@@ -338,8 +339,8 @@ export class SourceMoves {
       offersPages: policy.engine === 'direct'
         && (running.pageGroup !== undefined || baseImages.mayHelp(entry.spec)),
       rdma: chosenRdma({ wanted: policy.rdma, allowed: config.rdma, host }),
-      exactness: policy.exactness ?? defaultExactness, pathMode: policy.pathMode ?? null,
-      planted: await plantedFault(config.holdDirectory, vm, 'source'),
+      exactness: policy.exactness ?? defaultVerification, pathMode: policy.pathMode ?? null,
+      planted: await injectedFault(config.holdDirectory, vm, 'source'),
     });
     session.setEncoding(config.switchedOff.includes('encoding') ? 'none' : 'auto');
     if (policy.sharePercent !== undefined) session.setShare(policy.sharePercent);
@@ -356,7 +357,7 @@ export class SourceMoves {
       stream: new OutgoingStream(monitor), socketPath: deviceStateSocket,
       reason: endpoint.streamReason, policy, log: moveLog,
     });
-    const move: SourceMove = new SourceMove({
+    const move: SourceMigration = new SourceMigration({
       ...ports, migration, vm, epoch, policy, deviceStateSocket, diskSockets, isSuccessor,
       lanes: {
         address: endpoint.laneAddress, port: endpoint.lanePort, count: policy.laneCount,
@@ -368,7 +369,7 @@ export class SourceMoves {
         apply: (percent) =>
           (percent === 0 ? releaseVcpus(running.vmmPid) : throttleVcpus(running, percent)),
       }),
-      ...barredSource(this.#context.points, vm, { world, gates, vmm: ports.vmm }),
+      ...sourceWithFaultPoints(this.#context.points, vm, { world, gates, vmm: ports.vmm }),
       frozenDisks: DiskImages.of({
         qmp: monitor.qmp, disks: disks.map(({ name }) => name), uid: identity.uid,
         paths: hypervisor.paths(vm),

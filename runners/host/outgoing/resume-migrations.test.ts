@@ -8,10 +8,10 @@ import type { StepInput } from '../../../contracts/migration.ts';
 import type { TransferRecord, VmEntry } from '../../../contracts/ownership.ts';
 import type { FrozenRecord, SourceOptions, TargetOptions } from '../../data-plane/sessions.ts';
 import type { HostContext } from '../host-context.ts';
-import type { MoveNote } from '../migration/ports.ts';
-import { SourceMoves, unattendedStep } from './outgoing-migrations.ts';
-import { TargetMoves } from '../incoming/incoming-migrations.ts';
-import { Turns } from '../vm/vm-mutex.ts';
+import type { MigrationNote } from '../migration/ports.ts';
+import { OutgoingMigrations, unattendedStep } from './outgoing-migrations.ts';
+import { IncomingMigrations } from '../incoming/incoming-migrations.ts';
+import { VmMutex } from '../vm/vm-mutex.ts';
 import { VmOperations } from '../vm/vm-operations.ts';
 
 const [h1, h2, vm] = [hostName('h1'), hostName('h2'), vmName('web')];
@@ -30,7 +30,7 @@ const started = {
 /** A host with one VM, whose engine notes what is opened and is told how sessions end. */
 class Stand {
   entry: VmEntry = started;
-  note: MoveNote | null = {
+  note: MigrationNote | null = {
     version: 1, migration, side: 'source', epoch: 4, peer: h2, stage: 'handed-over', lanes };
   readonly targets: {
     options: TargetOptions; whole: PromiseWithResolvers<{ digest: string }>;
@@ -46,7 +46,7 @@ class Stand {
   removed = 0;
   /** A file that is there. */
   memoryPath = import.meta.filename;
-  readonly moves: { readonly sources: SourceMoves; readonly targets: TargetMoves };
+  readonly moves: { readonly sources: OutgoingMigrations; readonly targets: IncomingMigrations };
 
   constructor(host: HostName) {
     const context = {
@@ -80,10 +80,10 @@ class Stand {
         sleep: async () => undefined, note: async () => undefined,
       },
     } as unknown as HostContext;
-    const turns = new Turns();
+    const turns = new VmMutex();
     const vms = new VmOperations(context, turns);
     this.moves = {
-      sources: new SourceMoves(context, turns, vms), targets: new TargetMoves(context, turns, vms),
+      sources: new OutgoingMigrations(context, turns, vms), targets: new IncomingMigrations(context, turns, vms),
     };
   }
 

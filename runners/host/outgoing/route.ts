@@ -19,12 +19,12 @@ import type { SourceSession } from '../../data-plane/sessions.ts';
 import type { HostContext } from '../host-context.ts';
 import { targetReasonMs } from '../migration/source/give-up-cause.ts';
 import { openPeerLink, type Hello, type PeerLink } from '../migration/peer-link.ts';
-import type { SourceMove } from '../migration/source/source-migration.ts';
+import type { SourceMigration } from '../migration/source/source-migration.ts';
 import {
-  byDefault, fasterTransport, lossyRate, reachingTransport, type LinkLook,
+  byDefault, fasterTransport, lossyRate, reachingTransport, type LinkSample,
 } from './transport-choice.ts';
 
-const lookEveryMs = 1_000;
+const pollEveryMs = 1_000;
 /** More than `lossyRate` goes back. */
 const lookCountMax = 16;
 /** A comparison holds so long for further attempts and moves to the same host, ms. */
@@ -36,7 +36,7 @@ export type Comparisons = Map<HostName, { report: TransportReport; atMs: number 
 type LaneEndpoint = Pick<TargetEndpoint, 'laneAddress' | 'lanePort' | 'quic'>;
 
 interface Attempt {
-  readonly move: Pick<SourceMove, 'phase' | 'progress'>;
+  readonly move: Pick<SourceMigration, 'phase' | 'progress'>;
   readonly session: SourceSession;
   readonly endpoint: TargetEndpoint;
   readonly hello: Hello;
@@ -62,7 +62,7 @@ const isCopying = ({ phase }: Attempt['move']): boolean =>
 /** Ends an attempt that can't hand over any more, before its rounds converge in vain. */
 async function endWithDiskLane({ move, session }: Attempt, link: PeerLink): Promise<void> {
   while (isCopying(move) && !session.snapshot().hasLostDiskLane) {
-    await sleep(lookEveryMs, null, { ref: false });
+    await sleep(pollEveryMs, null, { ref: false });
   }
   await sleep(targetReasonMs, null, { ref: false });
   if (isCopying(move)) link.close();
@@ -165,10 +165,10 @@ export class Route {
   ): Promise<void> {
     const { engine, world, log } = this.#context;
     if (!this.#hasQuic || this.#report.reason !== 'default') return;
-    let looks: LinkLook[] = [];
+    let looks: LinkSample[] = [];
     let tcp: number | null = null;
     while (tcp === null) {
-      await sleep(lookEveryMs, null, { ref: false });
+      await sleep(pollEveryMs, null, { ref: false });
       if (!isCopying(move)) return;
       const { path, paused, bytesOnWire, bytesLeft } = session.snapshot();
       const { diskBytesTotal, diskBytesDone } = move.progress();
@@ -191,7 +191,7 @@ export class Route {
   /** Looks for another way whenever a post-copy stands still; ends when `session` is closed. */
   async followPostCopy(session: SourceSession): Promise<void> {
     const way = (): string => JSON.stringify([this.lanes().target, this.#report.name]);
-    for (let bytesBefore = -1; !session.isClosed; await sleep(lookEveryMs, null, { ref: false })) {
+    for (let bytesBefore = -1; !session.isClosed; await sleep(pollEveryMs, null, { ref: false })) {
       const { state, bytesOnWire } = session.snapshot();
       const standsStill = state === 'post-copy' && bytesOnWire === bytesBefore;
       bytesBefore = bytesOnWire;

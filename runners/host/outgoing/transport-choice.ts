@@ -36,7 +36,7 @@ export async function reachingTransport(
 }
 
 /** One look at a move over TCP. */
-export interface LinkLook extends Pick<SourceSnapshot, 'bytesOnWire'> {
+export interface LinkSample extends Pick<SourceSnapshot, 'bytesOnWire'> {
   readonly atMs: number;
   readonly lostPart: number;
   /** Of memory and disks, as the guest has them. */
@@ -44,7 +44,7 @@ export interface LinkLook extends Pick<SourceSnapshot, 'bytesOnWire'> {
 }
 
 /** What TCP has carried lately, bytes a second, if QUIC is worth comparing; else null. Pure. */
-export function lossyRate(looks: readonly LinkLook[]): number | null {
+export function lossyRate(looks: readonly LinkSample[]): number | null {
   const last = looks.at(-1);
   if (last === undefined) return null;
   const first = looks.findLast(({ atMs }) => last.atMs - atMs >= watchedMsMin);

@@ -2,9 +2,9 @@
 import { expect, test } from 'vitest';
 import { failureReport } from '../../../contracts/failures.ts';
 import { defaultPolicy } from '../../../contracts/migration.ts';
-import type { Foresight, Gauges, GuestReading } from '../../data-plane/probes.ts';
-import { armingMs, handOverMs } from '../migration/progress/prediction.ts';
-import { surveyOf, writesOf, type SeenLink } from './estimate.ts';
+import type { Foresight, Probes, GuestReading } from '../../data-plane/probes.ts';
+import { armingMs, switchoverMs } from '../migration/progress/prediction.ts';
+import { estimateOf, writesOf, type SeenLink } from './estimate.ts';
 
 const reading: GuestReading = {
   dataBytes: 200e6, trials: [],
@@ -27,37 +27,37 @@ test('the rate is told over a second, the working set over all that was watched'
 });
 
 test('the total is opening the link, disks, memory and the hand-over; downtime has the path in it', () => {
-  const withoutDisks = surveyOf(facts, () => memory);
+  const withoutDisks = estimateOf(facts, () => memory);
   expect(withoutDisks.prediction).toEqual({
-    outlook: 'ends', downtimeMs: 75, totalMs: 90 + 2_100 + armingMs + handOverMs });
-  const { prediction } = surveyOf({ ...facts, diskBytes: 500e6 }, () => memory);
-  expect(prediction.totalMs).toBeCloseTo(90 + 5_000 + 2_100 + armingMs + handOverMs, 3);
+    outlook: 'ends', downtimeMs: 75, totalMs: 90 + 2_100 + armingMs + switchoverMs });
+  const { prediction } = estimateOf({ ...facts, diskBytes: 500e6 }, () => memory);
+  expect(prediction.totalMs).toBeCloseTo(90 + 5_000 + 2_100 + armingMs + switchoverMs, 3);
   expect(prediction.downtimeMs).toBe(45 + 3 * 30);
 });
 
 test('a limit of the move is its link, and pages are encoded for it', () => {
-  const asked: Parameters<Gauges['foresee']>[1][] = [];
-  const foresee: Gauges['foresee'] = (_reading, policy) => {
+  const asked: Parameters<Probes['foresee']>[1][] = [];
+  const foresee: Probes['foresee'] = (_reading, policy) => {
     asked.push(policy);
     return memory;
   };
   const policy = { ...defaultPolicy, bandwidthBytesPerSecond: 10e6 };
-  const { prediction } = surveyOf({ ...facts, policy, diskBytes: 100e6 }, foresee);
-  surveyOf({ ...facts, policy: { ...policy, bandwidthBytesPerSecond: 900e6 } }, foresee);
+  const { prediction } = estimateOf({ ...facts, policy, diskBytes: 100e6 }, foresee);
+  estimateOf({ ...facts, policy: { ...policy, bandwidthBytesPerSecond: 900e6 } }, foresee);
   expect(asked).toMatchObject([
     { linkBytesPerSecond: 10e6, linkHoldsUp: true }, { linkBytesPerSecond: 100e6, linkHoldsUp: false },
   ]);
-  expect(prediction.totalMs).toBeCloseTo(90 + 10_000 + 2_100 + armingMs + handOverMs, 3);
+  expect(prediction.totalMs).toBeCloseTo(90 + 10_000 + 2_100 + armingMs + switchoverMs, 3);
 });
 
 test('what is not known is said and not guessed', () => {
   const gaps = [failureReport('link/refused', 'a move arrives there')];
-  const survey = surveyOf({ ...facts, link: null, gaps }, () => { throw new Error('no link'); });
+  const survey = estimateOf({ ...facts, link: null, gaps }, () => { throw new Error('no link'); });
   expect(survey).toMatchObject({
     memoryBytes: 200e6, link: null, sendBytesPerSecond: null, gaps,
     prediction: { outlook: 'unknown', totalMs: null, downtimeMs: null },
   });
   const endless = { ...memory, outlook: 'not-converging', etaMs: null } as const;
-  expect(surveyOf(facts, () => endless).prediction).toEqual({
+  expect(estimateOf(facts, () => endless).prediction).toEqual({
     outlook: 'not-converging', totalMs: null, downtimeMs: 75 });
 });

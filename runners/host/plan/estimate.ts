@@ -1,9 +1,9 @@
 /** What follows from the measurements of guest, disks and link before a move. Pure. */
 import type { FailureReport } from '../../../contracts/failures.ts';
 import type { MigrationPolicy } from '../../../contracts/migration.ts';
-import type { GuestWrites, LinkRate, MoveSurvey } from '../../../contracts/migration/plan.ts';
+import type { GuestWrites, LinkRate, SourceProbe } from '../../../contracts/migration/plan.ts';
 import { bytes } from '../../../contracts/units.ts';
-import type { Foresight, Gauges, GuestReading } from '../../data-plane/probes.ts';
+import type { Foresight, Probes, GuestReading } from '../../data-plane/probes.ts';
 import { bothMs, paceOfLink } from '../migration/progress/eta.ts';
 import { armingMs, predictionOf } from '../migration/progress/prediction.ts';
 
@@ -20,7 +20,7 @@ export interface SeenLink extends LinkRate {
   readonly roundTripMs: number;
 }
 
-export interface SurveyFacts {
+export interface ProbeFacts {
   readonly policy: MigrationPolicy;
   readonly reading: GuestReading | null;
   readonly diskBytes: number | null;
@@ -54,13 +54,13 @@ const disksMs = (diskBytes: number, bytesPerSecond: number): number | null => bo
 const policyInPlay = (
   { laneCount, downtimeBudgetMs, postCopy, deadlineMs }: MigrationPolicy,
   link: Pick<SeenLink, 'bytesPerSecond' | 'holdsUp'>,
-): Parameters<Gauges['foresee']>[1] => ({
+): Parameters<Probes['foresee']>[1] => ({
   linkBytesPerSecond: link.bytesPerSecond, linkHoldsUp: link.holdsUp,
   laneCount, downtimeBudgetMs, postCopy: postCopy !== 'never', deadlineMs,
 });
 
 /** `foresee` is the engine's player. */
-export function surveyOf(facts: SurveyFacts, foresee: Gauges['foresee']): MoveSurvey {
+export function estimateOf(facts: ProbeFacts, foresee: Probes['foresee']): SourceProbe {
   const { policy, reading, diskBytes, link, gaps } = facts;
   const { bandwidthBytesPerSecond: limit, sharePercent = 100 } = policy;
   const rate = link === null ? null

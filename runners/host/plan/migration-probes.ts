@@ -10,7 +10,7 @@ import { codedErrorOf } from '../../../contracts/foreign-errors.ts';
 import type { HostName, VmName } from '../../../contracts/identity.ts';
 import type { MigrationPolicy, SessionOutcome, StepInput } from '../../../contracts/migration.ts';
 import type {
-  MoveSurvey, PlanHostActivities, TargetSurvey,
+  SourceProbe, PlanHostActivities, TargetProbe,
 } from '../../../contracts/migration/plan.ts';
 import { runningLocalDisks } from '../../../contracts/runner.ts';
 import type { RunningVm } from '../../../contracts/runner.ts';
@@ -21,16 +21,16 @@ import { endpointOf, Route } from '../outgoing/route.ts';
 import { readEntry } from '../migration/ledger-steps.ts';
 import { observeTarget } from '../incoming/observe-target.ts';
 import { refusals } from '../incoming/preflight.ts';
-import type { SourceMoves } from '../outgoing/outgoing-migrations.ts';
-import type { TargetMoves } from '../incoming/incoming-migrations.ts';
+import type { OutgoingMigrations } from '../outgoing/outgoing-migrations.ts';
+import type { IncomingMigrations } from '../incoming/incoming-migrations.ts';
 import { LinkRates, type SeenRate } from './link-rates.ts';
-import { surveyOf, type SeenLink } from './estimate.ts';
+import { estimateOf, type SeenLink } from './estimate.ts';
 
 /** A guest's habits show in a few seconds; each page that it writes in them costs it a little. */
 const watchMs = 3_000;
 /** A VM that has just arrived is let go of by the sweep, once its move is settled. */
 const arrivalMsMax = 10_000;
-const arrivalLookMs = 200;
+const arrivalPollMs = 200;
 
 /**
  * Where the hosts are what is slow, a move gets this part of what bare lanes carry: its pages are
@@ -38,17 +38,18 @@ const arrivalLookMs = 200;
  */
 const movedPart = 0.7;
 
-type SurveyInput = Parameters<PlanHostActivities['surveyMove']>[0];
+type ProbeInput = Parameters<PlanHostActivities['surveyMove']>[0];
 
-export class MoveSurveys {
+export class MigrationProbes {
   readonly #context: HostContext;
-  readonly #sources: SourceMoves;
-  readonly #targets: TargetMoves;
+  readonly #sources: OutgoingMigrations;
+  readonly #targets: IncomingMigrations;
   readonly #rates = new LinkRates();
 
   constructor(
     { context, sources, targets }: {
-      readonly context: HostContext; readonly sources: SourceMoves; readonly targets: TargetMoves;
+      readonly context: HostContext; readonly sources: OutgoingMigrations;
+        readonly targets: IncomingMigrations;
     },
   ) {
     this.#context = context;
@@ -57,7 +58,7 @@ export class MoveSurveys {
   }
 
   /** See PlanHostActivities. What can't be measured is a gap, not a failure. */
-  async source({ vm, target, running, policy }: SurveyInput): Promise<MoveSurvey> {
+  async source({ vm, target, running, policy }: ProbeInput): Promise<SourceProbe> {
     const gaps: FailureReport[] = [];
     const tried = async <T>(work: Promise<T>): Promise<T | null> => {
       try {
@@ -72,13 +73,13 @@ export class MoveSurveys {
     const link = await tried(this.#link(target, policy));
     const reading = await tried(this.#watch(vm, running));
     const diskBytes = await tried(this.#diskBytes(running));
-    return surveyOf({ policy, reading, diskBytes, link, gaps }, this.#context.engine.foresee);
+    return estimateOf({ policy, reading, diskBytes, link, gaps }, this.#context.engine.foresee);
   }
 
   /** See PlanHostActivities. */
   async target(
     { vm, running }: StepInput & { readonly running: RunningVm },
-  ): Promise<TargetSurvey> {
+  ): Promise<TargetProbe> {
     const { facts, host, ledger, world, baselines } = this.#context;
     const [entry, hosts, kept] = await Promise.all([
       readEntry(world, vm), ledger.listHosts(), baselines.list(),
@@ -131,7 +132,7 @@ export class MoveSurveys {
 
   async #watch(vm: VmName, running: RunningVm): Promise<GuestReading> {
     const until = this.#context.world.nowMs() + arrivalMsMax;
-    while (this.#targets.has(vm) && this.#context.world.nowMs() < until) await sleep(arrivalLookMs);
+    while (this.#targets.has(vm) && this.#context.world.nowMs() < until) await sleep(arrivalPollMs);
     return this.#sources.gauges.watch(vm, () => this.#begin(vm, running));
   }
 

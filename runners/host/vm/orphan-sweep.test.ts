@@ -11,7 +11,7 @@ import type { Orphan } from '../../hypervisor/adoption.ts';
 import { processStartTime } from '../../hypervisor/guard-process.ts';
 import type { HostContext } from '../host-context.ts';
 import { isAbandoned, OrphanSweep } from './orphan-sweep.ts';
-import { Turns } from './vm-mutex.ts';
+import { VmMutex } from './vm-mutex.ts';
 
 const [h1, h2, h3] = [hostName('h1'), hostName('h2'), hostName('h3')];
 /** Of the VMM that the ledger has started last, and of one before it. */
@@ -56,7 +56,7 @@ describe('the sweep', () => {
   afterEach(() => rmSync(folder, { recursive: true }));
 
   function stand(orphans: Orphan[], owners: Readonly<Record<string, VmEntry>>) {
-    const turns = new Turns();
+    const turns = new VmMutex();
     const removed: VmName[] = [];
     let [nowMs, looks] = [0, 0];
     const context = {

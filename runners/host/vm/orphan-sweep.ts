@@ -12,11 +12,11 @@ import { endVmm } from '../../hypervisor/vmm-processes.ts';
 import type { HostContext } from '../host-context.ts';
 import { readEntry } from '../migration/ledger-steps.ts';
 import { mayRemove } from '../migration/post-copy.ts';
-import type { Turns } from './vm-mutex.ts';
+import type { VmMutex } from './vm-mutex.ts';
 import type { VmOperations } from './vm-operations.ts';
 
 /** They are in nobody's way for so long. */
-const lookEveryMs = 15_000;
+const pollEveryMs = 15_000;
 
 /**
  * Whether nobody can want an orphan any more. What the ledger gives to this host, or moves here, is
@@ -47,12 +47,12 @@ const isSucceeded = (
 
 export class OrphanSweep {
   readonly #context: Pick<HostContext, 'hypervisor' | 'host' | 'world' | 'log'>;
-  readonly #turns: Turns;
+  readonly #turns: VmMutex;
   readonly #vms: Pick<VmOperations, 'remove'>;
   #lookedAtMs = -Infinity;
 
   constructor(
-    context: Pick<HostContext, 'hypervisor' | 'host' | 'world' | 'log'>, turns: Turns,
+    context: Pick<HostContext, 'hypervisor' | 'host' | 'world' | 'log'>, turns: VmMutex,
     vms: Pick<VmOperations, 'remove'>,
   ) {
     this.#context = context;
@@ -63,7 +63,7 @@ export class OrphanSweep {
   /** Looks every 15 s, however often it is called. */
   async run(): Promise<void> {
     const { hypervisor, world } = this.#context;
-    if (world.nowMs() < this.#lookedAtMs + lookEveryMs) return;
+    if (world.nowMs() < this.#lookedAtMs + pollEveryMs) return;
     this.#lookedAtMs = world.nowMs();
     for (const { vm, kind, what } of await hypervisor.orphans()) {
       if (vm === null || kind === 'damaged') continue;

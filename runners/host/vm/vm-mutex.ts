@@ -1,7 +1,7 @@
 /** Steps about one VM take turns: a timed-out attempt may still run when the next one arrives. */
 import type { VmName } from '../../../contracts/identity.ts';
 
-export class Turns {
+export class VmMutex {
   readonly #last = new Map<VmName, Promise<unknown>>();
 
   /** Runs `step` after every earlier step about `vm` has ended, however it ended. */

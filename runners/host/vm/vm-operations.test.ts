@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import { hostName, incarnation, vmName } from '../../../contracts/identity.ts';
 import type { VmEntry } from '../../../contracts/ownership.ts';
 import type { HostContext } from '../host-context.ts';
-import { Turns } from './vm-mutex.ts';
+import { VmMutex } from './vm-mutex.ts';
 import { isLastStarted, VmOperations } from './vm-operations.ts';
 
 const [ours, other] = [incarnation('1'.repeat(32)), incarnation('2'.repeat(32))];
@@ -38,7 +38,7 @@ test('a VM that ran elsewhere boots here at once, whatever is left of it and ans
       startCold: async () => ({ cont: note('cont'), announceSelf: () => Promise.resolve() }),
     },
     world: { ledger: { propose: async () => [{ accepted: true }] } },
-  } as unknown as HostContext, new Turns());
+  } as unknown as HostContext, new VmMutex());
   expect(await vms.start(entry)).toMatchObject({ runState: 'running', epoch: 3 });
   expect(done).toEqual(['kill', 'raise', 'room', 'raise', 'stamp', 'lease', 'cont', 'network', 'noted']);
 });

@@ -15,7 +15,7 @@ import type { VmMonitor } from '../../hypervisor/vm-monitor.ts';
 import type { HostContext } from '../host-context.ts';
 import { exitText } from './lost-vms.ts';
 import { proposeUntilAnswered, readEntry } from '../migration/ledger-steps.ts';
-import type { Turns } from './vm-mutex.ts';
+import type { VmMutex } from './vm-mutex.ts';
 
 type Step<Name extends keyof LifecycleHostActivities> = Parameters<
   LifecycleHostActivities[Name]
@@ -37,9 +37,9 @@ export const isLastStarted = <Image extends Pick<VmIdentity, 'incarnation' | 'im
 
 export class VmOperations {
   readonly #context: HostContext;
-  readonly #turns: Turns;
+  readonly #turns: VmMutex;
 
-  constructor(context: HostContext, turns: Turns) {
+  constructor(context: HostContext, turns: VmMutex) {
     this.#context = context;
     this.#turns = turns;
   }

@@ -1,7 +1,7 @@
 /** The real VMMs behind the ports of a move (move/ports.ts): adapters, no decisions. */
 import { CodedError } from '../../../contracts/failures.ts';
 import type { Incarnation, VmName } from '../../../contracts/identity.ts';
-import { calmVmm, type MoveWork, raiseSession, raiseProcess } from '../../cpu-priority.ts';
+import { calmVmm, type MigrationWork, raiseSession, raiseProcess } from '../../cpu-priority.ts';
 import { closeExports } from '../../hypervisor/disk/mirror.ts';
 import { isVmmDead } from '../../hypervisor/guard-process.ts';
 import type { Heir, Hypervisor } from '../../hypervisor/hypervisor.ts';
@@ -51,8 +51,8 @@ function endOf(monitor: VmMonitor): Promise<CodedError> {
 }
 
 /** What one move has raised this process's session for; nothing is raised again once it is calm. */
-function moveCpu(): { readonly raise: (work: MoveWork) => void; readonly calm: () => void } {
-  const raised = new Map<MoveWork, { readonly over: () => void }>();
+function moveCpu(): { readonly raise: (work: MigrationWork) => void; readonly calm: () => void } {
+  const raised = new Map<MigrationWork, { readonly over: () => void }>();
   let isOver = false;
   return {
     raise: (work) => {

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { vmName } from '../../../contracts/identity.ts';
-import { VmLooks } from './vm-reconciler.ts';
+import { VmReconciler } from './vm-reconciler.ts';
 
 const vms = ['a', 'b', 'c'].map((name) => ({ vm: vmName(name) }));
 
@@ -8,7 +8,7 @@ test('a VM that waits holds up no other, and is left alone until it is done', as
   const seen: string[] = [];
   const errors: unknown[] = [];
   const lease = Promise.withResolvers<void>();
-  const looks = new VmLooks({ patienceMs: 20, log: { error: (what: unknown) => void errors.push(what) } as never });
+  const looks = new VmReconciler({ patienceMs: 20, log: { error: (what: unknown) => void errors.push(what) } as never });
   const look = async ({ vm }: (typeof vms)[number]): Promise<void> => {
     seen.push(vm);
     if (vm === 'a') await lease.promise;
@@ -27,7 +27,7 @@ test('a VM that waits holds up no other, and is left alone until it is done', as
 
 test('VMs are looked after one after the other', async () => {
   let [inWork, most] = [0, 0];
-  await new VmLooks({ log: { error: () => {} } }).take(vms, async () => {
+  await new VmReconciler({ log: { error: () => {} } }).take(vms, async () => {
     inWork += 1;
     most = Math.max(most, inWork);
     await new Promise(setImmediate);

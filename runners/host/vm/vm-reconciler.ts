@@ -6,19 +6,19 @@ import type { Logger } from 'pino';
 import type { VmName } from '../../../contracts/identity.ts';
 
 /** Longer than a VMM takes to begin. */
-const patienceMsDefault = 10_000;
+const timeoutMsDefault = 10_000;
 
-export interface VmLooksOptions {
+export interface VmReconcilerOptions {
   readonly log: Pick<Logger, 'error'>;
   readonly patienceMs?: number;
 }
 
-export class VmLooks {
-  readonly #options: VmLooksOptions;
+export class VmReconciler {
+  readonly #options: VmReconcilerOptions;
   /** VMs whose last look has not ended. */
   readonly #open = new Set<VmName>();
 
-  constructor(options: VmLooksOptions) {
+  constructor(options: VmReconcilerOptions) {
     this.#options = options;
   }
 
@@ -26,7 +26,7 @@ export class VmLooks {
   async take<T extends { readonly vm: VmName }>(
     vms: readonly T[], look: (one: T) => Promise<void>,
   ): Promise<void> {
-    const { log, patienceMs = patienceMsDefault } = this.#options;
+    const { log, patienceMs = timeoutMsDefault } = this.#options;
     for (const one of vms) {
       const { vm } = one;
       if (this.#open.has(vm)) continue;

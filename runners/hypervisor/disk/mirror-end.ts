@@ -8,7 +8,7 @@ import { VmMonitor } from '../vm-monitor.ts';
 /** Ending a mirror that is in sync takes 1-2 ms; a hanging link is cut by its owner before this. */
 const endTimeoutMs = 10_000;
 /** Longest that a VM stands for a mirror that is dropped. */
-const standMsMax = 500;
+const pauseMsMax = 500;
 
 export const mirrorJob = (disk: string): string => `mirror-${disk}`;
 export const mirrorNode = (disk: string): string => `remote-${disk}`;
@@ -67,7 +67,7 @@ export async function cancelMirror(qmp: QmpClient, disk: string): Promise<void> 
     const isRunning = (await monitor.runState()) === 'running';
     if (isRunning) await monitor.stopVcpus();
     try {
-      await endJob(qmp, disk, isRunning ? standMsMax : endTimeoutMs);
+      await endJob(qmp, disk, isRunning ? pauseMsMax : endTimeoutMs);
     } finally {
       if (isRunning) await monitor.cont();
     }

@@ -6,16 +6,16 @@ import { generateKeyPairSync, randomBytes } from 'node:crypto';
 import type { KeyObject } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { HostOperations } from '../../../activities/host-operations.ts';
-import type { CheckProgress, ExactnessReport } from '../../../contracts/migration/verification.ts';
+import type { CheckProgress, VerificationReport } from '../../../contracts/migration/verification.ts';
 import { CodedError, failureReport } from '../../../contracts/failures.ts';
 import type { FailureCode } from '../../../contracts/failures.ts';
-import type { HeardHost } from '../../../contracts/host-capacity.ts';
+import type { GossipedHost } from '../../../contracts/host-capacity.ts';
 import { hostName, incarnation, vmName } from '../../../contracts/identity.ts';
 import type { HostName, Incarnation, MigrationId, VmName } from '../../../contracts/identity.ts';
 import type {
-  LateFigures, MigrationPolicy, SessionOutcome, SessionProgress, StepInput,
+  LateStats, MigrationPolicy, SessionOutcome, SessionProgress, StepInput,
 } from '../../../contracts/migration.ts';
-import type { MoveSurvey } from '../../../contracts/migration/plan.ts';
+import type { SourceProbe } from '../../../contracts/migration/plan.ts';
 import type {
   Ledger, LedgerEvent, SiteTenure, TransferRecord, VmEntry,
 } from '../../../contracts/ownership.ts';
@@ -45,7 +45,7 @@ interface Session {
 const gate = { address: '198.18.2.1', port: 1 };
 
 /** What a source says that a move would be like. */
-export const surveyed: MoveSurvey = {
+export const surveyed: SourceProbe = {
   memoryBytes: 200e6, diskBytes: 0, gaps: [],
   writes: { watchedMs: 3_000, dirtyBytesPerSecond: 20e6, workingSetBytes: 40e6 },
   link: { bytesPerSecond: 100e6, from: 'measured', ageMs: 0 }, sendBytesPerSecond: 100e6,
@@ -62,7 +62,7 @@ export class FakeDatacentre {
   /** What a target has set aside for the next hand-over of a move. */
   readonly aside = new Set<string>();
   /** What each host has heard of the others. */
-  readonly heard = new Map<HostName, readonly HeardHost[]>();
+  readonly heard = new Map<HostName, readonly GossipedHost[]>();
   readonly files = new Set<string>();
   readonly sessions = new Map<MigrationId, Session>();
   readonly faults = new Map<string, Fault>();
@@ -75,9 +75,9 @@ export class FakeDatacentre {
   /** Length of the memory copy, ms of real time. */
   copyMs = 50;
   /** What a source says at its release that it has sent in all. */
-  late: LateFigures | null = null;
+  late: LateStats | null = null;
   /** What a target's check finds; null: it answers as runners did that knew no check. */
-  damage: ExactnessReport | null = null;
+  damage: VerificationReport | null = null;
   /** How far a target's check says it is. */
   check: CheckProgress | null = null;
   /** What a target says that has become of the VM since its start. */

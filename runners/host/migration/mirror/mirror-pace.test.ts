@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { judgePace, type MirrorLook } from './mirror-pace.ts';
+import { judgePace, type MirrorSample } from './mirror-pace.ts';
 
 /** A disk of 1 TB that is copied at a rate while the guest writes copied parts of it again. */
 function follow(
@@ -7,7 +7,7 @@ function follow(
     readonly copied: number; readonly rewritten: number; readonly seconds: number;
   },
 ): boolean {
-  let since: MirrorLook | null = null;
+  let since: MirrorSample | null = null;
   return Array.from({ length: seconds * 2 + 1 }, (_, index) => index / 2).some((second) => {
     const judged = judgePace(since, {
       nowMs: second * 1e3, bytesDone: copied * second,

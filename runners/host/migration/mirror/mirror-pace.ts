@@ -9,7 +9,7 @@ const rewrittenPartMax = 0.75;
 const patienceMs = 4_000;
 
 /** What a job says of itself at one time; the total grows with what the guest writes again. */
-export interface MirrorLook {
+export interface MirrorSample {
   readonly nowMs: number;
   readonly bytesDone: number;
   readonly bytesTotal: number;
@@ -20,8 +20,8 @@ export interface MirrorLook {
  * null at first. A link that stands still says nothing about the guest.
  */
 export function judgePace(
-  since: MirrorLook | null, look: MirrorLook,
-): { readonly since: MirrorLook; readonly outrun: boolean } {
+  since: MirrorSample | null, look: MirrorSample,
+): { readonly since: MirrorSample; readonly outrun: boolean } {
   // A job that is still looking for what is in use has no total yet.
   if (since === null || since.bytesTotal === 0) return { since: look, outrun: false };
   if (look.nowMs - since.nowMs < patienceMs) return { since, outrun: false };

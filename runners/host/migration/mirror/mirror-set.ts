@@ -9,19 +9,19 @@ import {
   askWriteBlocking, canChangeMirrorMode, mirrorFailure, mirrorProgress,
   setMirrorSpeed, startMirror, switchToWriteBlocking, waitMirrorDrained,
 } from '../../../hypervisor/disk/mirror.ts';
-import type { MirrorProgress as JobLook } from '../../../hypervisor/disk/mirror.ts';
+import type { MirrorProgress as JobSample } from '../../../hypervisor/disk/mirror.ts';
 import { cancelMirror, cutMirror } from '../../../hypervisor/disk/mirror-end.ts';
 import type { QmpClient } from '../../../hypervisor/qmp/client.ts';
 import type { SourceSession } from '../../../data-plane/sessions.ts';
 import {
   inFlightBytes, isLeaving, jobCap, passFreely, type MirrorFlow, type MirrorSituation,
 } from './mirror-limit.ts';
-import { judgePace, type MirrorLook } from './mirror-pace.ts';
+import { judgePace, type MirrorSample } from './mirror-pace.ts';
 import type { MirrorProgress, SourceDisks } from '../ports.ts';
 
 /** How often the jobs are asked while they copy, ms; and when one is nearly through. */
-const lookEveryMs = 200;
-const lastLookEveryMs = 20;
+const pollEveryMs = 200;
+const finalPollMs = 20;
 /** A link of 125 MB/s carries it between two looks. */
 const nearlyThroughBytes = 25_000_000;
 /** What is left at STOP is sent in the blackout: a job that can't do it by then has failed, ms. */
@@ -143,7 +143,7 @@ export class MirrorSet implements SourceDisks {
   }
 
   async #untilReady({ name }: Disk): Promise<void> {
-    let since: MirrorLook | null = null;
+    let since: MirrorSample | null = null;
     while (!this.#cancelled) {
       const look = await mirrorProgress(this.#qmp, name);
       if (look === null || look.failed) throw this.#failureOf(name, look);
@@ -159,7 +159,7 @@ export class MirrorSet implements SourceDisks {
         since, { nowMs: performance.now(), bytesDone: done, bytesTotal: total });
       since = judged.since;
       if (judged.outrun) await this.#block(name);
-      const waitMs = bytesLeft < nearlyThroughBytes ? lastLookEveryMs : lookEveryMs;
+      const waitMs = bytesLeft < nearlyThroughBytes ? finalPollMs : pollEveryMs;
       await new Promise((resolve) => { setTimeout(resolve, waitMs); });
     }
   }
@@ -212,7 +212,7 @@ export class MirrorSet implements SourceDisks {
     }
   }
 
-  #failureOf(disk: string, look: JobLook | null): CodedError {
+  #failureOf(disk: string, look: JobSample | null): CodedError {
     return mirrorFailure(this.#qmp, { disk, sinceEvent: this.#sinceEvent, look });
   }
 

@@ -1,13 +1,13 @@
 /** The estimate as a pure function: whole disks and memories are played, errors are printed. */
 import { describe, expect, test } from 'vitest';
 import {
-  closingMs, diskBytesLeft, etaOf, nextDiskPace, type DiskPace, type EtaLook,
+  closingMs, diskBytesLeft, etaOf, nextDiskPace, type DiskPace, type EtaSample,
 } from './eta.ts';
 
-const bytes = (value: number): EtaLook['memory']['bytesLeft'] =>
-  value as EtaLook['memory']['bytesLeft'];
-const millis = (value: number): NonNullable<EtaLook['memory']['etaMs']> =>
-  value as NonNullable<EtaLook['memory']['etaMs']>;
+const bytes = (value: number): EtaSample['memory']['bytesLeft'] =>
+  value as EtaSample['memory']['bytesLeft'];
+const millis = (value: number): NonNullable<EtaSample['memory']['etaMs']> =>
+  value as NonNullable<EtaSample['memory']['etaMs']>;
 
 /** A generator of 0 to 1 that repeats by its seed. */
 function randomOf(seed: number): () => number {
@@ -105,7 +105,7 @@ describe('the ETA', () => {
   });
 
   test('is silent before a rate is known, while paused, and before the link is up', () => {
-    const look: EtaLook = {
+    const look: EtaSample = {
       phase: 'disk', paused: false,
       memory: {
         etaMs: null, bytesLeft: bytes(1e6), diskBytes: bytes(0), diskHeldBytes: bytes(0) },

@@ -39,7 +39,7 @@ export interface DiskPace {
   readonly passed: Seen;
 }
 
-export interface EtaLook {
+export interface EtaSample {
   readonly phase: SessionProgress['phase'];
   readonly paused: boolean;
   readonly memory: Pick<SourceSnapshot, 'etaMs' | 'bytesLeft' | 'diskBytes' | 'diskHeldBytes'>;
@@ -98,7 +98,7 @@ export const paceOfLink = (bytesPerSecond: number): DiskPace => ({
 });
 
 /** ms for disks and the first pass of memory; null without a rate. */
-export function bothMs({ memory, disks }: EtaLook, pace: DiskPace | null): number | null {
+export function bothMs({ memory, disks }: EtaSample, pace: DiskPace | null): number | null {
   if (pace === null) return null;
   const limit = disks.bytesPerSecondMax / 1e3;
   const job = Math.max(0, disks.bytesTotal - disks.bytesDone);
@@ -114,7 +114,7 @@ export function bothMs({ memory, disks }: EtaLook, pace: DiskPace | null): numbe
  * ms until the outcome; null while there is no honest estimate. Before memory is tracked nobody
  * knows how fast the guest writes it: until then later rounds are not in it.
  */
-export function etaOf(look: EtaLook, pace: DiskPace | null): number | null {
+export function etaOf(look: EtaSample, pace: DiskPace | null): number | null {
   const { phase, paused, memory } = look;
   switch (phase) {
     case 'connecting':

@@ -4,21 +4,21 @@
  * and when a move that has begun knows enough.
  */
 import type { SessionProgress } from '../../../../contracts/migration.ts';
-import type { MovePrediction } from '../../../../contracts/migration/prediction.ts';
+import type { MigrationPrediction } from '../../../../contracts/migration/prediction.ts';
 import { pageSizeBytes } from '../../../../contracts/units.ts';
 import type { Foresight } from '../../../data-plane/probes.ts';
 import { closingMs } from './eta.ts';
-import type { SourceMoveOptions } from '../ports.ts';
+import type { SourceOptions } from '../ports.ts';
 
 /** From open lanes to the first page: notes made durable, tracking armed, ms. */
 export const armingMs = 100;
 /** From the decision to stop until the source knows that the target runs, less the last pass. */
-export const handOverMs = 70;
+export const switchoverMs = 70;
 /** Part of memory that has to be over: before that rates say little. */
 const trustPart = 0.2;
 /** Between two looks for the first estimate, ms; they get rarer while disks are copied. */
-const firstLookMs = 20;
-const lookMsMax = 1_000;
+const firstPollMs = 20;
+const pollMsMax = 1_000;
 const laterFactor = 1.2;
 
 /** With what comes before memory, and after it. */
@@ -27,13 +27,13 @@ export const predictionOf = (
     readonly beforeMs: number;
     readonly memory: Pick<Foresight, 'outlook' | 'etaMs' | 'estimatedDowntimeMs'>;
   },
-): MovePrediction => ({
+): MigrationPrediction => ({
   outlook, downtimeMs: estimatedDowntimeMs,
-  totalMs: etaMs === null ? null : beforeMs + etaMs + handOverMs,
+  totalMs: etaMs === null ? null : beforeMs + etaMs + switchoverMs,
 });
 
 /** One look at a move that has begun. */
-export interface StartLook
+export interface StartSample
   extends Pick<SessionProgress, 'phase' | 'etaMs' | 'outlook' | 'estimatedDowntimeMs'> {
   readonly elapsedMs: number;
   /** Bytes of memory that were sent, and that are left. */
@@ -48,15 +48,15 @@ export interface StartLook
  */
 export async function firstPrediction(
   { look, sleep, isOver }: {
-    readonly look: () => StartLook;
+    readonly look: () => StartSample;
     readonly sleep: (ms: number) => Promise<void>;
     readonly isOver: () => boolean;
   },
-): Promise<MovePrediction | null> {
+): Promise<MigrationPrediction | null> {
   let withDisksMs: number | null = null;
-  for (let waitMs = firstLookMs; !isOver(); waitMs = Math.min(lookMsMax, waitMs * laterFactor)) {
+  for (let waitMs = firstPollMs; !isOver(); waitMs = Math.min(pollMsMax, waitMs * laterFactor)) {
     const { phase, elapsedMs, etaMs, outlook, estimatedDowntimeMs, ...memory } = look();
-    const totalMs = etaMs === null ? null : elapsedMs + etaMs - closingMs + handOverMs;
+    const totalMs = etaMs === null ? null : elapsedMs + etaMs - closingMs + switchoverMs;
     if (phase === 'disk' && totalMs !== null) withDisksMs ??= totalMs + armingMs;
     const { sentBytes, leftBytes } = memory;
     const isTrusted = sentBytes > 0 && sentBytes >= trustPart * (sentBytes + leftBytes);
@@ -70,13 +70,13 @@ export async function firstPrediction(
 
 /** `firstPrediction` of a move that has just begun to copy. */
 export const predictionAtStart = (
-  { world, session }: Pick<SourceMoveOptions, 'world' | 'session'>,
+  { world, session }: Pick<SourceOptions, 'world' | 'session'>,
   { startedAtMs, progress, isOver }: {
     readonly startedAtMs: number;
     readonly progress: () => SessionProgress;
     readonly isOver: () => boolean;
   },
-): Promise<MovePrediction | null> => firstPrediction({
+): Promise<MigrationPrediction | null> => firstPrediction({
   look: () => {
     const { pagesSent, bytesLeft } = session.snapshot();
     return {

@@ -1,5 +1,5 @@
 /** Turns what engine and mirrors report into the one progress that users see. Pure. */
-import type { CarriageReport } from '../../../../contracts/migration/transfer-report.ts';
+import type { TransferReport } from '../../../../contracts/migration/transfer-report.ts';
 import type { SessionProgress } from '../../../../contracts/migration.ts';
 import type { PathReport } from '../../../../contracts/migration/path-mode.ts';
 import type { PathRules, SourceSnapshot } from '../../../data-plane/sessions.ts';
@@ -36,15 +36,15 @@ export function sessionProgress(look: {
     estimatedDowntimeMs: memory.estimatedDowntimeMs,
     convergence: [disks.said, memory.convergence].filter((text) => text !== '').join('; '),
     mirrorMode: disks.mode,
-    ...carriageOf(memory),
+    ...transferReportOf(memory),
   };
 }
 
 /** How memory goes, for people; what the path's mode sets is not theirs. */
-export function carriageOf(
+export function transferReportOf(
   { encoding, connections, path, rdma, stream, transport }:
     Pick<SourceSnapshot, 'encoding' | 'connections' | 'path' | 'rdma' | 'stream' | 'transport'>,
-): CarriageReport {
+): TransferReport {
   const pathReport = ({ ledgerAnswerMsMax: _, ...report }: PathRules): PathReport => report;
   return {
     ...(encoding === null ? {} : { encoding }),
@@ -57,7 +57,7 @@ export function carriageOf(
 }
 
 /** Looks at one move, with the pace of its disks kept from one to the next. */
-export class ProgressLooks {
+export class ProgressSampler {
   #pace: DiskPace | null = null;
 
   next(

@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest';
-import { transferFigures } from './stats.ts';
-import type { HandOverFacts } from './stats.ts';
+import { transferStats } from './stats.ts';
+import type { SwitchoverFacts } from './stats.ts';
 
-const facts: HandOverFacts = {
+const facts: SwitchoverFacts = {
   startedAtMs: 1_000, connectedMs: 1_030, memoryBegunMs: 1_042, stopEventMs: 1_500,
   stoppedMs: 1_501, nowMs: 1_560, clockOffsetMs: 10_000, missingPageCount: 0,
   targetMarks: {
@@ -12,12 +12,12 @@ const facts: HandOverFacts = {
   snapshot: {
     round: 2, bytesOnWire: 7, bytesDone: 6, diskBytes: 0, postCopyFaults: 0,
     path: null, rdma: null,
-  } as unknown as HandOverFacts['snapshot'],
+  } as unknown as SwitchoverFacts['snapshot'],
   convergence: 'met-aim', predicted: null,
 };
 
 test('the parts of the total are cut at the marks and sum to it', () => {
-  const figures = transferFigures(facts);
+  const figures = transferStats(facts);
   expect(figures.totalMs).toBe(560);
   expect(figures.totalParts).toEqual({
     connectMs: 30, diskMs: 12, memoryMs: 458, downtimeMs: 20, closingMs: 40 });
@@ -27,10 +27,10 @@ test('the parts of the total are cut at the marks and sum to it', () => {
 
 test('what was foreseen stands beside what came', () => {
   const predicted = { outlook: 'ends', totalMs: 500, downtimeMs: 30 } as const;
-  expect(transferFigures({ ...facts, predicted }).predicted).toEqual(predicted);
-  expect(transferFigures(facts)).not.toHaveProperty('predicted');
+  expect(transferStats({ ...facts, predicted }).predicted).toEqual(predicted);
+  expect(transferStats(facts)).not.toHaveProperty('predicted');
 });
 
 test('pages that were missing at the start make it a post-copy', () => {
-  expect(transferFigures({ ...facts, missingPageCount: 1 }).mode).toBe('post-copy');
+  expect(transferStats({ ...facts, missingPageCount: 1 }).mode).toBe('post-copy');
 });

@@ -1,12 +1,12 @@
 /** The figures of one hand-over, from the marks of both sides and the engine's counters. Pure. */
-import type { TotalParts, TransferFigures } from '../../../../contracts/migration.ts';
-import type { MovePrediction } from '../../../../contracts/migration/prediction.ts';
+import type { TotalParts, TransferStats } from '../../../../contracts/migration.ts';
+import type { MigrationPrediction } from '../../../../contracts/migration/prediction.ts';
 import type { SourceSnapshot } from '../../../data-plane/sessions.ts';
 import { downtimeParts } from '../downtime.ts';
 import type { TargetMarks } from '../peer-messages.ts';
-import { carriageOf } from './progress.ts';
+import { transferReportOf } from './progress.ts';
 
-export interface HandOverFacts {
+export interface SwitchoverFacts {
   readonly nowMs: number;
   readonly startedAtMs: number;
   /** Link and lanes were up. */
@@ -26,11 +26,11 @@ export interface HandOverFacts {
   /** The most that the guest was slowed by. */
   readonly throttlePercent?: number;
   /** What was foreseen at the start; null when it was over before. */
-  readonly predicted: MovePrediction | null;
+  readonly predicted: MigrationPrediction | null;
 }
 
 /** Downtime and its parts on the source's clock, counters as they stand at the start. */
-export function transferFigures(facts: HandOverFacts): TransferFigures {
+export function transferStats(facts: SwitchoverFacts): TransferStats {
   const { targetMarks, snapshot, stopEventMs, stoppedMs, throttlePercent = 0 } = facts;
   const here = (mark: number | undefined): number =>
     mark === undefined ? facts.nowMs : mark - facts.clockOffsetMs;
@@ -59,13 +59,13 @@ export function transferFigures(facts: HandOverFacts): TransferFigures {
     postCopyFaults: snapshot.postCopyFaults,
     convergence: facts.convergence,
     ...(throttlePercent > 0 ? { throttlePercent } : {}),
-    ...carriageOf(snapshot),
+    ...transferReportOf(snapshot),
     ...(facts.predicted === null ? {} : { predicted: facts.predicted }),
   };
 }
 
 /** Parts that sum to nowMs - startedAtMs. */
-function totalParts(facts: HandOverFacts, resumeEventMs: number): TotalParts {
+function totalParts(facts: SwitchoverFacts, resumeEventMs: number): TotalParts {
   return {
     connectMs: facts.connectedMs - facts.startedAtMs,
     diskMs: facts.memoryBegunMs - facts.connectedMs,

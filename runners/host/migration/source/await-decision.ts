@@ -6,14 +6,16 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { CodedError } from '../../../../contracts/failures.ts';
 import type { FailureReport } from '../../../../contracts/failures.ts';
 import { whyTakenBack } from './give-up-cause.ts';
-import { hasNoRoom, proposeUntilAnswered, readEntry, roomRetryEveryMs } from '../ledger-steps.ts';
-import type { SourceMoveOptions } from '../ports.ts';
-import { ledgerAnswerMs, nextSourceStep, Patience, patienceMs } from './source-decision.ts';
+import {
+  isLedgerFull, proposeUntilAnswered, readEntry, fullLedgerRetryMs,
+} from '../ledger-steps.ts';
+import type { SourceOptions } from '../ports.ts';
+import { ledgerAnswerMs, nextSourceStep, DecisionTimeout, patienceMs } from './source-decision.ts';
 
 /** A stop takes a few ms; one that waits for a volume may take a minute. */
-const stopLookEveryMs = 1_000;
+const stopPollMs = 1_000;
 /** How often the ledger is asked while nothing is heard, ms. */
-export const lookEveryMs = 50;
+export const pollEveryMs = 50;
 
 /** What the target has said so far. */
 export interface Heard {
@@ -26,16 +28,16 @@ export interface Heard {
   readonly more: Promise<void>;
 }
 
-type MoveOptions = Pick<
-  SourceMoveOptions, 'world' | 'vm' | 'migration' | 'epoch' | 'policy' | 'session' | 'log'>;
+type MigrationOptions = Pick<
+  SourceOptions, 'world' | 'vm' | 'migration' | 'epoch' | 'policy' | 'session' | 'log'>;
 
 /** Answers the epoch to resume under, where the ledger gives the VM back. */
 export async function awaitDecision(
-  options: MoveOptions, hear: () => Heard,
+  options: MigrationOptions, hear: () => Heard,
 ): Promise<'handed-over' | { readonly epoch: number } | { readonly lost: string }> {
   const { world, vm, migration, epoch, session } = options;
   const answerMs = ledgerAnswerMs(session.snapshot());
-  const patience = new Patience(world.nowMs(), answerMs);
+  const patience = new DecisionTimeout(world.nowMs(), answerMs);
   for (;;) {
     // Before the read: what the target did before it gave up is in the entry then.
     const heard = hear();
@@ -64,7 +66,7 @@ export async function awaitDecision(
       case 'wait':
         break;
     }
-    await Promise.race([heard.more, world.sleep(lookEveryMs)]);
+    await Promise.race([heard.more, world.sleep(pollEveryMs)]);
   }
 }
 
@@ -74,12 +76,12 @@ export async function awaitDecision(
  * ownership/refused.
  */
 export async function unlessGivenAway<Stop>(
-  { world, vm }: Pick<MoveOptions, 'world' | 'vm'>, stopping: Promise<Stop>,
+  { world, vm }: Pick<MigrationOptions, 'world' | 'vm'>, stopping: Promise<Stop>,
 ): Promise<Stop> {
   const over = new AbortController();
   const givenAway = async (): Promise<never> => {
     for (;;) {
-      await sleep(stopLookEveryMs, null, { signal: over.signal });
+      await sleep(stopPollMs, null, { signal: over.signal });
       const entry = await readEntry(world, vm);
       if (entry?.phase === 'owned' && entry.owner !== world.host) {
         throw new CodedError('ownership/refused', `${vm} was given to ${entry.owner}`);
@@ -91,7 +93,7 @@ export async function unlessGivenAway<Stop>(
 
 /** False when the ledger has no room to decide. */
 async function askBack(
-  { world, vm, migration, epoch, policy, log }: MoveOptions, kind: 'abort' | 'revert',
+  { world, vm, migration, epoch, policy, log }: MigrationOptions, kind: 'abort' | 'revert',
   { failure, isLinked }: Heard,
 ): Promise<boolean> {
   const { code, detail } = whyTakenBack(failure, { ...policy, isLinked });
@@ -103,8 +105,8 @@ async function askBack(
     log.info({ kind, accepted }, 'asked the ledger to take the VM back');
     return true;
   } catch (error) {
-    if (!hasNoRoom(error)) throw error;
-    await world.sleep(roomRetryEveryMs);
+    if (!isLedgerFull(error)) throw error;
+    await world.sleep(fullLedgerRetryMs);
     return false;
   }
 }

@@ -5,7 +5,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from 'pino';
-import type { ExactnessMode } from '../../../../contracts/migration/verification.ts';
+import type { VerificationMode } from '../../../../contracts/migration/verification.ts';
 import { timing } from '../../../../contracts/limits.ts';
 import type { SourceSession } from '../../../data-plane/sessions.ts';
 import type { FrozenDisks } from '../ports.ts';
@@ -13,7 +13,7 @@ import type { FrozenDisks } from '../ports.ts';
 /** Calls `served` when the target has every page. */
 export async function tendFrozenImage(options: {
   readonly missingPageCount: number;
-  readonly exactness: ExactnessMode | undefined;
+  readonly exactness: VerificationMode | undefined;
   readonly session: Pick<SourceSession, 'servePostCopy' | 'checkImage' | 'checkDisks'>;
   /** Null where the target does not compare them. */
   readonly disks: FrozenDisks | null;

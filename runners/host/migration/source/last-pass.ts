@@ -4,7 +4,7 @@
  */
 import type { TransferRecord } from '../../../../contracts/ownership.ts';
 import type { ConvergenceDecision, SourceSession } from '../../../data-plane/sessions.ts';
-import type { FrozenDisks, PeerConversation, SourceMoveOptions } from '../ports.ts';
+import type { FrozenDisks, PeerConversation, SourceOptions } from '../ports.ts';
 
 export interface LastPass {
   readonly record: TransferRecord;
@@ -14,7 +14,7 @@ export interface LastPass {
 
 /** Memory, device state and disks at the same time. Failures: link/*, disk/mirror, engine/*. */
 export async function sendLastPass(
-  options: SourceMoveOptions, decision: ConvergenceDecision, link: PeerConversation | null,
+  options: SourceOptions, decision: ConvergenceDecision, link: PeerConversation | null,
 ): Promise<LastPass> {
   const { world, vmm, migration, epoch, session, disks, deviceStateSocket } = options;
   const mode = decision.decision === 'post-copy' ? 'post-copy' as const : 'pre-copy' as const;

@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest';
 import { CodedError, type FailureCode } from '../../../../contracts/failures.ts';
 import { timing } from '../../../../contracts/limits.ts';
 import type { TargetKnows } from '../../../data-plane/sessions.ts';
-import { openPatiently } from './retrying-link.ts';
+import { openWithRetry } from './retrying-link.ts';
 import type { PeerFeature } from '../peer-messages.ts';
 import type { PeerConversation } from '../ports.ts';
 
@@ -24,7 +24,7 @@ async function open(options: {
   };
   const told: TargetKnows[] = [];
   const session = { agree: (target: TargetKnows) => { told.push(target); } };
-  const tried = openPatiently({ openLink, session, world }, () => options.isOver?.(nowMs) ?? false);
+  const tried = openWithRetry({ openLink, session, world }, () => options.isOver?.(nowMs) ?? false);
   const opened = await tried.then((found) => found === link, () => false);
   const agreed = {
     shortLists: true, packedDisks: false, prefixes: false, filler: true, renewableDisks: false,
@@ -48,7 +48,7 @@ describe('a link that is opened', () => {
     const session = { agree: (target: TargetKnows) => { told.push(target); } };
     const world = { nowMs: () => 0, sleep: () => Promise.resolve() };
     for (const found of [linkOf(), linkOf('packed-disks')]) {
-      await openPatiently({ openLink: async () => found, session, world }, () => false);
+      await openWithRetry({ openLink: async () => found, session, world }, () => false);
     }
     expect(told.map(({ packedDisks }) => packedDisks)).toEqual([false, true]);
   });

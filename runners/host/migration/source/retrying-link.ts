@@ -6,7 +6,7 @@
 import { CodedError } from '../../../../contracts/failures.ts';
 import { timing } from '../../../../contracts/limits.ts';
 import type { SourceSession, TargetKnows } from '../../../data-plane/sessions.ts';
-import type { MoveWorld, PeerConversation, SourceMoveOptions } from '../ports.ts';
+import type { MigrationWorld, PeerConversation, SourceOptions } from '../ports.ts';
 
 /** Between two tries, ms. */
 const retryEveryMs = 250;
@@ -20,9 +20,9 @@ const engineKnows = (link: PeerConversation): TargetKnows => ({
 });
 
 /** Failures: those of `openLink`, at once where waiting does not help. */
-export async function openPatiently(
-  options: Pick<SourceMoveOptions, 'openLink'> & {
-    readonly world: Pick<MoveWorld, 'nowMs' | 'sleep'>;
+export async function openWithRetry(
+  options: Pick<SourceOptions, 'openLink'> & {
+    readonly world: Pick<MigrationWorld, 'nowMs' | 'sleep'>;
     readonly session: Pick<SourceSession, 'agree'>;
   },
   isOver: () => boolean,

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 import { hostName, migrationId, requestId, vmName } from '../../../../contracts/identity.ts';
 import type { TransferRecord, VmEntry } from '../../../../contracts/ownership.ts';
 import {
-  ledgerAnswerMs, nextSourceStep, Patience, patienceMs, type SourceView,
+  ledgerAnswerMs, nextSourceStep, DecisionTimeout, patienceMs, type SourceView,
 } from './source-decision.ts';
 
 const migration = migrationId(vmName('web'), requestId('r1'));
@@ -80,7 +80,7 @@ test('a target behind a long path has longer, and a slow answer is no absence th
   expect(patienceMs({ exactness: 'before-resume' }, near)).toBe(60_000);
   // Each read takes 700 ms.
   const waitedMs = (answerMs: number): number => {
-    const patience = new Patience(0, answerMs);
+    const patience = new DecisionTimeout(0, answerMs);
     patience.waitedMs({ askedMs: 0, answeredMs: 700 });
     return patience.waitedMs({ askedMs: 800, answeredMs: 1_500 });
   };

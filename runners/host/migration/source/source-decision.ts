@@ -17,7 +17,7 @@ const answersAwaited = 4;
 
 /** Time that a target had for its answer. What the ledger was silent begins it anew: in that time
  * the target could not answer either. */
-export class Patience {
+export class DecisionTimeout {
   #sinceMs: number;
   readonly #ledgerAnswerMsMax: number;
 

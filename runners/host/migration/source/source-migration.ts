@@ -8,11 +8,11 @@ import { codedErrorOf } from '../../../../contracts/foreign-errors.ts';
 import type {
   SessionCommand, SessionOutcome, SessionProgress } from '../../../../contracts/migration.ts';
 import type { TransferRecord } from '../../../../contracts/ownership.ts';
-import type { MovePrediction } from '../../../../contracts/migration/prediction.ts';
+import type { MigrationPrediction } from '../../../../contracts/migration/prediction.ts';
 import { bytesPerSecond, millis } from '../../../../contracts/units.ts';
 import type { ConvergenceDecision, SourceSession } from '../../../data-plane/sessions.ts';
-import { awaitDecision, lookEveryMs, unlessGivenAway } from './await-decision.ts';
-import { transferFigures } from '../progress/stats.ts';
+import { awaitDecision, pollEveryMs, unlessGivenAway } from './await-decision.ts';
+import { transferStats } from '../progress/stats.ts';
 import { tendFrozenImage } from './frozen-image.ts';
 import {
   giveUpCause, isEcho, lostWithLink, lostWithRunner, outcomeBeforeStop, requireConverged,
@@ -20,16 +20,16 @@ import {
 } from './give-up-cause.ts';
 import { sendLastPass, type LastPass } from './last-pass.ts';
 import {
-  hasNoRoom, proposeUntilAnswered, proposeUntilDecided, readEntry, sourceNote,
+  isLedgerFull, proposeUntilAnswered, proposeUntilDecided, readEntry, sourceNote,
 } from '../ledger-steps.ts';
-import { openPatiently } from './retrying-link.ts';
+import { openWithRetry } from './retrying-link.ts';
 import type { PeerMessage } from '../peer-messages.ts';
-import type { PeerConversation, SourceDisks, SourceMoveOptions } from '../ports.ts';
+import type { PeerConversation, SourceDisks, SourceOptions } from '../ports.ts';
 import { predictionAtStart } from '../progress/prediction.ts';
-import { ProgressLooks } from '../progress/progress.ts';
+import { ProgressSampler } from '../progress/progress.ts';
 
 /** A stop takes a few ms; after this long a mirror hangs on its link, ms. */
-const stopPatienceMs = 500;
+const stopTimeoutMs = 500;
 
 type RunningMessage = Extract<PeerMessage, { kind: 'running' }>;
 type Phase = SessionProgress['phase'];
@@ -90,8 +90,8 @@ async function applyCommand(
 }
 
 /** One try to move a VM away. Methods may be called again and again; they join what runs. */
-export class SourceMove {
-  readonly #options: SourceMoveOptions;
+export class SourceMigration {
+  readonly #options: SourceOptions;
   readonly #interruption: Interruption;
   readonly #pass: { leave(): void };
   #phase: Phase = 'connecting';
@@ -107,8 +107,8 @@ export class SourceMove {
   #syncing: Promise<void> | null = null;
   #running: Promise<SessionOutcome> | null = null;
   #paused = false;
-  readonly #looks = new ProgressLooks();
-  #predicted: MovePrediction | null = null;
+  readonly #looks = new ProgressSampler();
+  #predicted: MigrationPrediction | null = null;
   #targetRuns: RunningMessage | null = null;
   #targetFailure: FailureReport | null = null;
   #wake = Promise.withResolvers<void>();
@@ -117,7 +117,7 @@ export class SourceMove {
   #memoryBegunMs: number;
   #attendedAtMs: number;
 
-  constructor(options: SourceMoveOptions) {
+  constructor(options: SourceOptions) {
     this.#options = options;
     this.#pass = options.gates.enter(options.epoch, options.session);
     const nowMs = options.world.nowMs();
@@ -190,7 +190,7 @@ export class SourceMove {
   }
 
   async #connect(): Promise<void> {
-    const link = await openPatiently(this.#options, () => this.#closed);
+    const link = await openWithRetry(this.#options, () => this.#closed);
     link.listen((message) => this.#receive(message));
     void link.gone.then((reason) => {
       this.#options.log.warn({ reason: reason.message }, 'peer link is gone');
@@ -324,7 +324,7 @@ export class SourceMove {
     const { world, vmm, log, session } = this.#options;
     this.#stopped = true;
     // STOP waits for the guest's writes, and those for a target that may have gone silent.
-    const patience = setTimeout(() => this.#cutDisks(), stopPatienceMs);
+    const patience = setTimeout(() => this.#cutDisks(), stopTimeoutMs);
     const stop = await unlessGivenAway(this.#options, vmm.stop())
       .finally(() => clearTimeout(patience));
     const stoppedMs = world.nowMs();
@@ -357,7 +357,7 @@ export class SourceMove {
       { kind: 'quiesced', vm, migration, epoch, record },
     ]);
     const verdict = await proposed.catch((error: unknown): never => {
-      this.#isQuiesced = !hasNoRoom(error);
+      this.#isQuiesced = !isLedgerFull(error);
       throw error;
     });
     if (!verdict.accepted) throw new CodedError('ownership/refused', verdict.reason);
@@ -417,7 +417,7 @@ export class SourceMove {
     await world.note(vm, sourceNote(this.#options, 'handed-over'));
     const message = await this.#runningMessage();
     const { missingPageCount: missing } = facts.record;
-    const figures = transferFigures({
+    const figures = transferStats({
       nowMs: world.nowMs(),
       startedAtMs: this.#startedAtMs,
       connectedMs: this.#connectedMs,
@@ -447,7 +447,7 @@ export class SourceMove {
     const until = this.#options.world.nowMs() + 1000;
     const { world } = this.#options;
     while (this.#targetRuns === null && this.#link !== null && world.nowMs() < until) {
-      await Promise.race([this.#wake.promise, this.#options.world.sleep(lookEveryMs)]);
+      await Promise.race([this.#wake.promise, this.#options.world.sleep(pollEveryMs)]);
     }
     return this.#targetRuns;
   }

@@ -37,7 +37,7 @@ export function decideRound(rounds: StreamRounds, budgetMs: number): Convergence
 }
 
 /** What a session's snapshot says of memory. */
-export function memoryLook(rounds: StreamRounds, memory: StreamMemory): Partial<SourceSnapshot> {
+export function memorySample(rounds: StreamRounds, memory: StreamMemory): Partial<SourceSnapshot> {
   const { pagesSent, zeroPages, bytesLeft } = memory;
   const bytesDone = (pagesSent + zeroPages) * pageSizeBytes;
   const isFlat = rounds.flatCount >= flatCountMin;

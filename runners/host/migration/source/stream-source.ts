@@ -11,13 +11,13 @@ import type {
 } from '../../../data-plane/sessions.ts';
 import type { OutgoingStream, StreamMemory } from '../../../hypervisor/outgoing-stream.ts';
 import { deviceStateTimeoutMs } from '../../../hypervisor/vm-monitor.ts';
-import type { SourceMoveOptions, Stamped } from '../ports.ts';
-import { afterRound, decideRound, memoryLook, noRounds } from './stream-rounds.ts';
+import type { SourceOptions, Stamped } from '../ports.ts';
+import { afterRound, decideRound, memorySample, noRounds } from './stream-rounds.ts';
 
 /** How often QEMU is asked how far it is, ms. */
-const lookEveryMs = 200;
+const pollEveryMs = 200;
 
-type EnginePorts = Pick<SourceMoveOptions, 'session' | 'vmm' | 'disks'>;
+type EnginePorts = Pick<SourceOptions, 'session' | 'vmm' | 'disks'>;
 
 export interface StreamOptions {
   readonly stream: Pick<OutgoingStream, keyof OutgoingStream>;
@@ -107,7 +107,7 @@ class StreamCopy {
       if (performance.now() < untilMs) return;
       const reason = `deadline: none of ${this.#rounds.count} rounds fitted ${this.budgetMs} ms`;
       this.#decision.resolve({ decision: 'give-up', cause: 'deadline', reason });
-    }, lookEveryMs);
+    }, pollEveryMs);
   }
 
   async converged(): Promise<ConvergenceDecision> {
@@ -142,7 +142,7 @@ class StreamCopy {
   snapshot(): SourceSnapshot {
     const carried = this.#session.snapshot();
     return {
-      ...carried, ...(this.#memory === null ? {} : memoryLook(this.#rounds, this.#memory)),
+      ...carried, ...(this.#memory === null ? {} : memorySample(this.#rounds, this.#memory)),
       state: this.#state ?? carried.state,
       stream: { ...this.#session.streamFigures(), reason: this.#options.reason },
     };

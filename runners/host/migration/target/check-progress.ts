@@ -1,7 +1,7 @@
 /** Looks at one comparison of a whole image while it runs: how far, and when it will be over. */
 import type { CheckProgress } from '../../../../contracts/migration/verification.ts';
 
-export class CheckLooks {
+export class CheckSampler {
   #first: { readonly atMs: number; readonly done: number } | null = null;
 
   /** Null before anything is compared. */

@@ -5,7 +5,7 @@ import { timing } from '../../../../contracts/limits.ts';
 /** A cut link is not a dead source: it opens its lane again for a while, ms. */
 const sourceGoneMsMax = 10_000;
 
-export interface PatienceOptions {
+export interface TimeoutOptions {
   /** Resolves when the source's runner is not heard of any more. */
   readonly sourceGone: Promise<unknown>;
   readonly msMax?: number;
@@ -14,13 +14,13 @@ export interface PatienceOptions {
 }
 
 /** One for all parts of a check, from when it is made. */
-export class CheckPatience {
+export class CheckTimeout {
   readonly #over = new AbortController();
   readonly #tooLate: Promise<string>;
 
   constructor({
     sourceGone, msMax = timing.exactnessCheckMsMax, goneMsMax = sourceGoneMsMax,
-  }: PatienceOptions) {
+  }: TimeoutOptions) {
     const after = (ms: number, why: string): Promise<string> =>
       sleep(ms, why, { signal: this.#over.signal }).catch(() => why);
     this.#tooLate = Promise.race([

@@ -6,16 +6,16 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from 'pino';
 import type {
-  DiskComparison, ExactnessReport,
+  DiskComparison, VerificationReport,
 } from '../../../../contracts/migration/verification.ts';
 import { CodedError } from '../../../../contracts/failures.ts';
 import type { TargetSession } from '../../../data-plane/sessions.ts';
-import type { CheckPatience } from './check-timeout.ts';
+import type { CheckTimeout } from './check-timeout.ts';
 import type { ArrivedDisks } from '../ports.ts';
 
 /** A write that is on its way is marked when it ends: looks at the marks before the VM stands. */
 const looksMax = 3;
-const lookAgainMs = 100;
+const pollAgainMs = 100;
 
 /** What passed the gate must be what the source's mirrors sent. Failure: migration/digest. */
 export function requireEqualDisks(
@@ -39,14 +39,14 @@ export async function requireEqualBlocks(
 
 const blocksText = (count: number): string => `${count} block${count === 1 ? '' : 's'}`;
 
-type Finding = Pick<ExactnessReport, 'kind' | 'detail'>;
-const byWeight: readonly ExactnessReport['kind'][] = [
+type Finding = Pick<VerificationReport, 'kind' | 'detail'>;
+const byWeight: readonly VerificationReport['kind'][] = [
   'off', 'exact', 'repaired', 'unverified', 'damaged'];
 
 /** One report of memory and disks: the worse of both, and what there is to say of either. */
 function withDisks(
-  memory: ExactnessReport, { kind, detail }: Finding, disks?: DiskComparison,
-): ExactnessReport {
+  memory: VerificationReport, { kind, detail }: Finding, disks?: DiskComparison,
+): VerificationReport {
   const isWorse = byWeight.indexOf(kind) > byWeight.indexOf(memory.kind);
   return {
     ...memory, kind: isWorse ? kind : memory.kind,
@@ -63,15 +63,16 @@ interface DiskCheck {
   readonly disks: ArrivedDisks;
   /** Resolves when they can be read. */
   readonly served: Promise<void>;
-  readonly memory: ExactnessReport;
-  readonly patience: CheckPatience;
+  readonly memory: VerificationReport;
+  readonly patience: CheckTimeout;
   /** Lets the VM stand for a repair; it goes on unless that leaves damage. */
-  readonly whileStanding: (
-    assumed: ExactnessReport, repair: () => Promise<ExactnessReport>) => Promise<ExactnessReport>;
+  readonly whilePaused: (
+    assumed: VerificationReport, repair: () => Promise<VerificationReport>) =>
+      Promise<VerificationReport>;
 }
 
 /** Adds to the report of the memory what came of the disks. Never rejects. */
-export async function checkDisks(check: DiskCheck): Promise<ExactnessReport> {
+export async function checkDisks(check: DiskCheck): Promise<VerificationReport> {
   try {
     return await compareAndRepair(check);
   } catch (error) {
@@ -80,15 +81,15 @@ export async function checkDisks(check: DiskCheck): Promise<ExactnessReport> {
   }
 }
 
-async function compareAndRepair(check: DiskCheck): Promise<ExactnessReport> {
-  const { session, disks, served, memory, patience, whileStanding, log } = check;
+async function compareAndRepair(check: DiskCheck): Promise<VerificationReport> {
+  const { session, disks, served, memory, patience, whilePaused, log } = check;
   await served;
   const compared = await patience.wait(session.comparedDisks());
   if (typeof compared === 'string') {
     return withDisks(memory, { kind: 'unverified', detail: `disks: ${compared}` });
   }
   const { differingBlockCount, ...figures } = compared;
-  const report = (wrongBlockCount: number, finding: Finding): ExactnessReport =>
+  const report = (wrongBlockCount: number, finding: Finding): VerificationReport =>
     withDisks(memory, finding, {
       ...figures, wrongBlockCount, writtenBlockCount: differingBlockCount - wrongBlockCount });
   const suspected = differingBlockCount === 0 ? 0 : await countWrong(check);
@@ -96,9 +97,9 @@ async function compareAndRepair(check: DiskCheck): Promise<ExactnessReport> {
   log.error({ suspected }, 'wrong blocks of disks: the VM stands for the repair');
   const fetched = await patience.wait(session.fetchBlocks(disks.store))
     .catch((error: unknown) => String(error));
-  const damaged = (count: number, why: string): ExactnessReport => report(count, {
+  const damaged = (count: number, why: string): VerificationReport => report(count, {
     kind: 'damaged', detail: `${blocksText(count)} of the disks arrived wrong: ${why}` });
-  return whileStanding(damaged(suspected, 'not put right'), async () => {
+  return whilePaused(damaged(suspected, 'not put right'), async () => {
     await disks.serveWritten();
     const wrong = await session.wrongBlocks();
     if (wrong === 0) return report(0, { kind: 'exact', detail: '' });
@@ -122,6 +123,6 @@ async function countWrong(
     await disks.serveWritten();
     const count = await session.wrongBlocks();
     if (count === 0 || look === looksMax) return count;
-    await sleep(lookAgainMs);
+    await sleep(pollAgainMs);
   }
 }

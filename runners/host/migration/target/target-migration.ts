@@ -5,38 +5,38 @@
  */
 import type { Logger } from 'pino';
 import type {
-  CheckProgress, ExactnessMode, ExactnessReport,
+  CheckProgress, VerificationMode, VerificationReport,
 } from '../../../../contracts/migration/verification.ts';
 import { CodedError, type FailureCode } from '../../../../contracts/failures.ts';
 import type { HostName, MigrationId, VmName } from '../../../../contracts/identity.ts';
 import type { TransferRecord, VmEntry } from '../../../../contracts/ownership.ts';
 import type { PostCopyStalls } from '../../../../contracts/migration/post-copy.ts';
 import type { MemoryRecord, TargetSession } from '../../../data-plane/sessions.ts';
-import { CheckLooks } from './check-progress.ts';
+import { CheckSampler } from './check-progress.ts';
 import { requireEqualBlocks, requireEqualDisks } from './disk-check.ts';
-import { checkExactness } from './verification.ts';
+import { verifyArrival } from './verification.ts';
 import { targetCause } from '../source/give-up-cause.ts';
 import {
   declineStart, proposeArrival, proposeUntilDecided, readEntry,
 } from '../ledger-steps.ts';
 import type { PeerMessage, TargetMarks } from '../peer-messages.ts';
 import type {
-  ArrivedDisks, MoveWorld, PeerConversation, TargetVmm, VmGates,
+  ArrivedDisks, MigrationWorld, PeerConversation, TargetVmm, VmGates,
 } from '../ports.ts';
 
-export interface TargetMoveOptions {
+export interface TargetOptions {
   readonly migration: MigrationId;
   readonly vm: VmName;
   readonly source: HostName;
   /** Epoch of the source; Commit makes it one higher. */
   readonly epoch: number;
-  readonly world: MoveWorld;
+  readonly world: MigrationWorld;
   readonly vmm: TargetVmm;
   readonly gates: VmGates;
   readonly session: TargetSession;
   /** Null without local disks. */
   readonly disks: ArrivedDisks | null;
-  readonly exactness: ExactnessMode;
+  readonly exactness: VerificationMode;
   readonly pageCount: number;
   /** From the start until the memory is compared. */
   readonly checkAfterMs: number;
@@ -49,7 +49,7 @@ export type TakeOver =
       readonly kind: 'running';
       readonly digest: string;
       readonly epoch: number;
-      readonly exactness: ExactnessReport;
+      readonly exactness: VerificationReport;
       readonly stalls: PostCopyStalls | null;
     }
   | { readonly kind: 'gave-up'; readonly code: FailureCode; readonly detail: string };
@@ -62,8 +62,8 @@ function throwFirst(ends: readonly PromiseSettledResult<unknown>[]): void {
 const unmarked = 0;
 
 /** One try to take a VM over. Made by prepareTarget, ended by its outcome or by discard(). */
-export class TargetMove {
-  readonly #options: TargetMoveOptions;
+export class TargetMigration {
+  readonly #options: TargetOptions;
   readonly #outcome = Promise.withResolvers<TakeOver>();
   readonly #quiesced = Promise.withResolvers<TransferRecord>();
   /** With what the source's mirrors wrote; undefined from an older source. */
@@ -79,7 +79,7 @@ export class TargetMove {
   #stage: 'waiting' | 'taking-over' | 'ready' | 'committed' | 'running' | 'ended' = 'waiting';
   #digest = '';
   #isChecked = false;
-  readonly #checkLooks = new CheckLooks();
+  readonly #checkLooks = new CheckSampler();
   #nicsOpen: Promise<void> = Promise.resolve();
   /** Null while the source is not known to compare them. */
   #disks: ArrivedDisks | null = null;
@@ -92,7 +92,7 @@ export class TargetMove {
   #evidence: string | undefined;
 
   /** Failure: ownership/refused when the gate here is above the source's epoch. */
-  constructor(options: TargetMoveOptions) {
+  constructor(options: TargetOptions) {
     this.#options = options;
     this.#pass = options.gates.enter(options.epoch, options.session);
     this.#givenUp.promise.catch(() => undefined);
@@ -347,7 +347,7 @@ export class TargetMove {
       const note = {
         version: 1, migration, side: 'target', epoch: epoch - 1, peer: source,
       } as const;
-      const exactness = await checkExactness({
+      const exactness = await verifyArrival({
         mode: this.#options.exactness, afterMs: this.#options.checkAfterMs,
         epoch, session, vmm, gates, log, disks: this.#disks,
         sourceGone: this.#sourceGone.promise,

@@ -1,16 +1,16 @@
 import { pino } from 'pino';
 import { describe, expect, test } from 'vitest';
-import type { ExactnessReport } from '../../../../contracts/migration/verification.ts';
+import type { VerificationReport } from '../../../../contracts/migration/verification.ts';
 import { CodedError } from '../../../../contracts/failures.ts';
-import { checkExactness } from './verification.ts';
-import type { ExactnessCheck } from './verification.ts';
+import { verifyArrival } from './verification.ts';
+import type { Verification } from './verification.ts';
 
 const compared = { pageCount: 100, wrongPageCount: 0, wallMs: 5, cpuMs: 4 };
 
 /** A check whose steps are noted in order. */
 function scene(facts: {
   readonly sourceWrong?: number; readonly wrong?: number; readonly written?: number;
-  readonly mode?: ExactnessCheck['mode']; readonly hangs?: boolean; readonly pauseFails?: boolean;
+  readonly mode?: Verification['mode']; readonly hangs?: boolean; readonly pauseFails?: boolean;
   readonly sourceGone?: Promise<void>;
   readonly leaseFails?: boolean;
   /** Blocks that differ, and how many of them have no mark of the guest at each look. */
@@ -18,7 +18,7 @@ function scene(facts: {
     readonly differing: number; readonly unmarked: readonly number[];
     readonly unfetched?: string; readonly left?: number; readonly unserved?: boolean;
   };
-}): { readonly trace: string[]; readonly run: () => Promise<ExactnessReport> } {
+}): { readonly trace: string[]; readonly run: () => Promise<VerificationReport> } {
   const trace: string[] = [];
   const { wrong = 0, written = 0, sourceWrong = wrong, mode = 'after-resume' } = facts;
   const step = async (name: string): Promise<void> => { trace.push(name); };
@@ -26,7 +26,7 @@ function scene(facts: {
   const unmarked = [...blocks?.unmarked ?? []];
   return {
     trace,
-    run: () => checkExactness({
+    run: () => verifyArrival({
       mode, epoch: 7, msMax: facts.hangs === true ? 30 : 5_000, goneMsMax: 5, sourceGone: facts.sourceGone ?? new Promise(() => undefined), log: pino({ level: 'silent' }),
       session: {
         beginCheck: () => { trace.push('begin'); },

@@ -7,19 +7,19 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from 'pino';
 import { plainReport } from '../../../../contracts/migration/verification.ts';
 import type {
-  ExactnessMode, ExactnessReport,
+  VerificationMode, VerificationReport,
 } from '../../../../contracts/migration/verification.ts';
 import { CodedError } from '../../../../contracts/failures.ts';
 import type { CheckedMemory } from '../../../data-plane/comparisons.ts';
 import type { TargetSession } from '../../../data-plane/sessions.ts';
-import { CheckPatience } from './check-timeout.ts';
-import type { PatienceOptions } from './check-timeout.ts';
+import { CheckTimeout } from './check-timeout.ts';
+import type { TimeoutOptions } from './check-timeout.ts';
 import { checkDisks } from './disk-check.ts';
 import type { ArrivedDisks, TargetVmm, VmGates } from '../ports.ts';
 
 /** What the check of one arrival needs. */
-export interface ExactnessCheck extends PatienceOptions {
-  readonly mode: ExactnessMode;
+export interface Verification extends TimeoutOptions {
+  readonly mode: VerificationMode;
   /** Epoch under which the VM runs here. */
   readonly epoch: number;
   readonly session: Pick<TargetSession, 'beginCheck' | 'waitChecked' | 'repair' | 'endCheck'
@@ -29,7 +29,7 @@ export interface ExactnessCheck extends PatienceOptions {
   readonly vmm: Pick<TargetVmm, 'pause' | 'goOn'>;
   readonly gates: Pick<VmGates, 'bindLease'>;
   /** Makes it durable that this VM stands damaged; null takes it back. */
-  readonly noteDamage: (report: ExactnessReport | null) => Promise<void>;
+  readonly noteDamage: (report: VerificationReport | null) => Promise<void>;
   readonly log: Logger;
   /** Before it begins: the guest warms up. */
   readonly afterMs?: number;
@@ -41,20 +41,20 @@ const pagesText = (count: number): string => `${count} page${count === 1 ? '' : 
  * Runs once the VM runs here with every page; the tracking of its writes is off when it resolves.
  * Never rejects: what kept the check from its end is part of the report.
  */
-export async function checkExactness(check: ExactnessCheck): Promise<ExactnessReport> {
+export async function verifyArrival(check: Verification): Promise<VerificationReport> {
   const { mode, session, disks, log, afterMs = 0 } = check;
   if (mode === 'off') return plainReport('off', '');
-  let patience: CheckPatience | null = null;
+  let patience: CheckTimeout | null = null;
   try {
     if (afterMs > 0) await sleep(afterMs);
     const served = mode === 'after-resume' && disks !== null ? disks.serve() : Promise.resolve();
     served.catch(() => undefined);
     session.beginCheck();
-    patience = new CheckPatience(check);
+    patience = new CheckTimeout(check);
     const memory = await checkMemory(check, patience);
     const report = disks === null ? memory : await checkDisks({
       session, disks, served, memory, patience, log,
-      whileStanding: (assumed, repair) => whileStanding(check, assumed, repair),
+      whilePaused: (assumed, repair) => whilePaused(check, assumed, repair),
     });
     log[report.kind === 'exact' ? 'info' : 'error']({ exactness: report }, 'images were compared');
     return report;
@@ -70,8 +70,8 @@ export async function checkExactness(check: ExactnessCheck): Promise<ExactnessRe
 }
 
 async function checkMemory(
-  check: ExactnessCheck, patience: CheckPatience,
-): Promise<ExactnessReport> {
+  check: Verification, patience: CheckTimeout,
+): Promise<VerificationReport> {
   const { session, log } = check;
   const checked = await patience.wait(session.waitChecked());
   if (typeof checked === 'string') return plainReport('unverified', checked);
@@ -79,7 +79,7 @@ async function checkMemory(
   const { wrongPageCount } = checked;
   log.error({ wrongPageCount }, 'wrong pages: the VM stands for the repair');
   const assumed = reportOf(checked, { repaired: 0, damaged: wrongPageCount });
-  return whileStanding(check, assumed, async () => {
+  return whilePaused(check, assumed, async () => {
     const { repairedPageCount: repaired, writtenPageCount: damaged } = await session.repair();
     return reportOf(checked, { repaired, damaged });
   });
@@ -89,9 +89,9 @@ async function checkMemory(
  * What was damaged before stays so: the report is of all. Once nothing is wrong any more that is
  * durable before the VM goes on: if this runner can't let it, the next one does, or the sweep.
  */
-async function whileStanding(
-  check: ExactnessCheck, assumed: ExactnessReport, repair: () => Promise<ExactnessReport>,
-): Promise<ExactnessReport> {
+async function whilePaused(
+  check: Verification, assumed: VerificationReport, repair: () => Promise<VerificationReport>,
+): Promise<VerificationReport> {
   const { vmm, gates, epoch, noteDamage, log } = check;
   await noteDamage(assumed);
   let report = assumed;
@@ -110,7 +110,7 @@ async function whileStanding(
 
 function reportOf(
   checked: CheckedMemory, { repaired, damaged }: { repaired: number; damaged: number },
-): ExactnessReport {
+): VerificationReport {
   const { source, target, writtenPageCount, wrongPageCount } = checked;
   const resent = wrongPageCount === 0 ? source.wrongPageCount : 0;
   const kind = damaged > 0 ? 'damaged' : repaired > 0 ? 'repaired' : 'exact';
