@@ -1,6 +1,6 @@
 /**
  * Exit codes of `novacron`: the part of an answer that scripts read. Decides the code from a
- * failure or an outcome; documented in docs/api/cli.md, which is generated from this table.
+ * failure or an outcome; documented in docs/reference/cli.md, which is generated from this table.
  */
 import type { EvacuationOutcome } from '../contracts/evacuation.ts';
 import type { FailureCode } from '../contracts/failures.ts';

@@ -10,7 +10,7 @@ const cell = (text: string): string => text.replaceAll('|', '\\|').replaceAll('\
 const notice = (source: string): string =>
   `<!-- Generated from ${source} by \`node infra/docs/generate.mjs\`. Do not edit. -->`;
 
-/** docs/failures.md: every code, what it means, who acts, what to do. */
+/** docs/reference/failures.md: every code, what it means, who acts, what to do. */
 export function failuresPage(): string {
   const rows = Object.entries(failures).map(([code, { message, retryable, actor, remedy }]) =>
     `| \`${code}\` | ${cell(message)} | ${retryable ? 'yes' : 'no'} | ${actor} | `
@@ -18,7 +18,7 @@ export function failuresPage(): string {
   return [
     notice('contracts/failures.ts'), '', '# Failures', '',
     'Every error that leaves a process carries one of these codes. Retryable ones are repeated by',
-    'Temporal; "exit" is the exit code of `novacron` (docs/api/cli.md).', '',
+    'Temporal; "exit" is the exit code of `novacron` (docs/reference/cli.md).', '',
     '| code | what happened | retried | who acts | exit | what to do |',
     '|---|---|---|---|---|---|', ...rows, '',
   ].join('\n');
@@ -55,7 +55,7 @@ function sections(command: Command, path: string): string[] {
   });
 }
 
-/** A page of docs/api for one program. */
+/** A page of docs/reference for one program. */
 export function programPage(
   { program, source, preface }: {
     readonly program: Command; readonly source: string; readonly preface: readonly string[];
@@ -69,11 +69,11 @@ export function programPage(
   ].join('\n');
 }
 
-/** What docs/api/cli.md says before the commands. */
+/** What docs/reference/cli.md says before the commands. */
 export const cliPreface: readonly string[] = [
   'Answers go to stdout, progress and hints to stderr. With `--json` the last line of stdout is',
   'one JSON object `{version, command, ok, exitCode, …}`, in success and in failure; a failure has',
-  '`failure: {code, message, detail, remedy}` with a code of [failures.md](../failures.md).', '',
+  '`failure: {code, message, detail, remedy}` with a code of [failures.md](failures.md).', '',
   '## Exit codes', '', '| code | meaning |', '|---|---|',
   ...Object.entries(exitCodeMeanings).map(([code, meaning]) => `| ${code} | ${cell(meaning)} |`),
     '',

@@ -1,6 +1,7 @@
 /**
  * The closed list of failures. Every error that leaves a process carries one of these codes; retry
- * policies take their non-retryable codes from here and docs/failures.md is generated from it.
+ * policies take their non-retryable codes from here and docs/reference/failures.md is generated
+ * from it.
  */
 
 /** Who has to do something about a failure. */

@@ -1,7 +1,7 @@
 /**
  * Fault points: named barriers before and after each step of a move, at which a lab can hold a
- * process exactly there and then do it harm (docs/guides/faults.md). The closed list, and the words
- * that arm them. Production knows no way to arm one.
+ * process exactly there and then do it harm (docs/testing/faults.md). The closed list, and the
+ * words that arm them. Production knows no way to arm one.
  */
 import { z } from 'zod';
 import { isVmName } from './identity.ts';

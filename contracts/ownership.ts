@@ -1,6 +1,6 @@
 /**
  * Ownership of VMs: the ledger's entry, the events that change it, and the records that hosts sign.
- * The rules are those of docs/ownership.md (model-checked); this file only gives them names.
+ * The rules are those of docs/design/ownership.md (model-checked); this file only gives them names.
  */
 import type { RemoteTarget } from './migration/remote-target.ts';
 import type {

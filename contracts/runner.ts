@@ -17,7 +17,7 @@ const imagePath = z
   .refine((path) => !path.split('/').includes('..'), 'must not contain ..');
 
 /**
- * A disk on a volume server (docs/guides/shared-volumes.md): it outlives the VM's host, and a move
+ * A disk on a volume server (docs/operations/storage.md): it outlives the VM's host, and a move
  * copies no block of it.
  */
 export const sharedVolume = z.strictObject({
@@ -98,7 +98,7 @@ export const vmSpec = z.strictObject({
   failover: z.enum(['none', 'automatic']),
   /**
    * VMs with the same word here belong together: one that moves may be made of pages that its host
-   * has of the others (docs/guides/known-pages.md). Absent: of nobody's.
+   * has of the others (docs/guides/wan.md). Absent: of nobody's.
    */
   pageGroup: z.string().regex(/^[a-z][a-z0-9-]{0,39}$/).optional(),
 });

@@ -1,7 +1,7 @@
 /**
- * Four sites far from each other on this machine, as docs/guides/sites.md has them: two with all of
- * the product, each with three machines that keep its ledger and its promises, and two of one
- * machine that only vote. In the middle, where their ways meet, are the volume server that all
+ * Four sites far from each other on this machine, as docs/operations/sites.md has them: two with
+ * all of the product, each with three machines that keep its ledger and its promises, and two of
+ * one machine that only vote. In the middle, where their ways meet, are the volume server that all
  * reach and the place of clients.
  */
 import { mkdirSync } from 'node:fs';

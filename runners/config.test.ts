@@ -95,7 +95,7 @@ describe('the length of leases', () => {
 });
 
 describe('a site', () => {
-  const guide = readFileSync(new URL('../docs/guides/sites.md', import.meta.url), 'utf8');
+  const guide = readFileSync(new URL('../docs/operations/sites.md', import.meta.url), 'utf8');
   const example = /```json\n(.*?)```/s.exec(guide)?.[1] ?? '';
   const read = (text: string) => {
     const file = join(dir, 'site.json');

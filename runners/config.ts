@@ -75,7 +75,7 @@ export const hostConfig = z.strictObject({
   segments: z.array(segment).max(64),
   /**
    * One more segment, whose addresses follow their VMs by routes in a kernel table of their own
-   * (docs/guides/addresses.md). Tables from 253 on are the system's.
+   * (docs/operations/networking.md). Tables from 253 on are the system's.
    */
   routed: z.strictObject({ segment, bridge, table: z.int().min(1).max(252) })
     .nullable().default(null),
@@ -97,28 +97,28 @@ export const hostConfig = z.strictObject({
   accelerator: z.enum(['tcg', 'kvm']),
   /**
    * Memory and disks of VMs that left, to compare them with when they come back
-   * (docs/guides/return-trips.md); 0 bytes keeps none. Guests' memory is a secret: it is in them.
+   * (docs/guides/wan.md); 0 bytes keeps none. Guests' memory is a secret: it is in them.
    */
   baselines: z.strictObject({
     memoryBytesMax: z.int().min(0).default(limits.baselineMemoryBytesMax),
     diskBytesMax: z.int().min(0).default(limits.baselineDiskBytesMax),
     hoursMax: z.int().min(1).max(24 * 365).default(limits.baselineHoursMax),
   }).prefault({}),
-  /** Whether moves leave out what the images of a VM's disks hold (docs/guides/base-images.md). */
+  /** Whether moves leave out what the images of a VM's disks hold (docs/guides/wan.md). */
   baseImages: z.boolean().default(true),
   /** A folder that the hosts of a region share for such images; null: none. */
   regionalCache: z.strictObject({ directory: path, bytesMax: z.int().min(1) })
     .nullable().default(null),
-  /** Whether VMs that come are made of pages of their group (docs/guides/known-pages.md). */
+  /** Whether VMs that come are made of pages of their group (docs/guides/wan.md). */
   pageGroups: z.boolean().default(true),
   /**
    * Over which kind of network moves may write memory past the encrypted lanes if they ask for it;
-   * null: over none (docs/guides/rdma.md).
+   * null: over none (docs/operations/networking.md).
    */
   rdma: z.enum(rdmaChoices).nullable().default(null),
   /**
-   * Kill switches: what moves from this host do without (docs/guides/real-hosts.md). Each costs
-   * time or bytes; what keeps a move exact has none.
+   * Kill switches: what moves from this host do without (docs/operations/troubleshooting.md). Each
+   * costs time or bytes; what keeps a move exact has none.
    */
   switchedOff: z.array(z.enum([
     'encoding', 'prefixes', 'packed-disks', 'short-lists', 'filler', 'bundles', 'quic',
@@ -134,7 +134,7 @@ export const hostConfig = z.strictObject({
 });
 export type HostConfig = z.infer<typeof hostConfig>;
 
-/** The machines that may speak for this site in the group of sites (docs/guides/sites.md). */
+/** The machines that may speak for this site in the group of sites (docs/operations/sites.md). */
 const ownSite = z.strictObject({ voices: z.array(endpoint).min(1).max(9) });
 
 /** Machines that keep a log together, the same for each. */

@@ -13,7 +13,7 @@ export const raisedNice = -10;
 /**
  * A runner's session while it copies memory: four times the share of a guest. With less a move of a
  * busy guest takes 1.6 times as long, with -10 its clients wait longer than for the blackout
- * (docs/decisions/0004).
+ * (docs/design/data-plane.md).
  */
 export const copyNice = -6;
 const ordinaryNice = 0;

@@ -34,7 +34,7 @@ async function status(context: Context): Promise<CommandResult> {
   const group = await (await context.backend.keeping()).readGroup();
   return group === null ? {
     exitCode: exitCodes.ok, fields: { alone: true, members: [], wanted: null },
-    lines: ['the ledger is alone; see docs/guides/real-hosts.md for one on three machines'],
+    lines: ['the ledger is alone; see docs/operations/ledger.md for one on three machines'],
   } : answer(group);
 }
 
@@ -171,7 +171,7 @@ async function restore(
   return { exitCode: exitCodes.ok, fields: { restored: true, kind, from: placeOf(from) }, lines: [
     `restored from ${placeOf(from)}; now start the ledger`,
     ...(kind === 'complete' ? [] : ['  every VM is to be stopped: look at each host, end what runs '
-      + 'there, then start each VM where its disk is newest (docs/ownership.md, "Operating it")']),
+      + 'there, then start each VM where its disk is newest (docs/operations/ledger.md)']),
   ] };
 }
 

@@ -139,7 +139,7 @@ async function joinHost(
       `${host} has its certificate (serial ${serial}, until ${new Date(notAfterMs).toISOString()})`,
       `  ${certPath}`, `  ${keyPath}`, `  ${caPath}`, `  ${revokedPath}`,
       '  name them in the configuration of its runner and start it; it joins the ledger by itself:',
-      `  see docs/guides/real-hosts.md, then \`novacron host show ${host}\``,
+      `  see docs/operations/install.md, then \`novacron host show ${host}\``,
     ],
   };
 }

@@ -194,7 +194,7 @@ export function addVmCommands(program: Command, context: Context): void {
   act(vm.command('show <vm>').description('one VM: owner, state, spec'),
     (name: string) => show(context, name));
   act(vm.command('create').description('make a VM from a spec file (JSON) on a host')
-    .requiredOption('--spec <file>', 'spec of the VM, see docs/guides/vm-spec.md')
+    .requiredOption('--spec <file>', 'spec of the VM, see docs/reference/vm-spec.md')
     .requiredOption('--host <host>', 'its first owner')
     .option('--recovery <sites>', 'sites that may take it over, separated by commas')
     .option('--no-start', 'leave it stopped').option(...requestOption),

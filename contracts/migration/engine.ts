@@ -1,6 +1,6 @@
 /**
  * Who reads a VM's memory in a move: the runner itself (`direct`), or QEMU, whose own migration
- * stream the runners carry (`stream`). See docs/guides/stream-engine.md.
+ * stream the runners carry (`stream`). See docs/guides/migrate.md.
  */
 import { formatBytes } from '../units.ts';
 

@@ -1,4 +1,4 @@
-/** Where a move goes, what carries it, and why that (docs/guides/quic.md). */
+/** Where a move goes, what carries it, and why that (docs/operations/networking.md). */
 import { formatBytes } from '../units.ts';
 
 export const transports = ['tcp', 'quic'] as const;

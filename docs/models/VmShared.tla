@@ -1,5 +1,5 @@
 ------------------------------- MODULE VmShared -------------------------------
-\* A VM that runs comes under the group of sites, and leaves it again (docs/ownership.md). It is at
+\* A VM that runs comes under the group of sites, and leaves it again (docs/design/ownership.md). It is at
 \* site A, which may let B take it over; from then on its hosts' leases end with A's own. Whoever is
 \* in the middle of either may stand still, and be followed by others: what it says comes late.
 EXTENDS Naturals, FiniteSets

@@ -19,7 +19,7 @@ const read = (name) => readFileSync(new URL(`../../docs/${name}`, import.meta.ur
 const resultsOf = (name) => read(`measurements/${name}.jsonl`);
 const coverage = (name, title) => coveragePage(resultsOf(name), { name, title });
 const pages = {
-  'docs/failures.md': failuresPage(),
+  'docs/reference/failures.md': failuresPage(),
   'docs/measurements/faults.md': coverage('faults', 'What the fault campaign has covered'),
   'docs/measurements/faults-group.md':
     coverage('faults-group', 'What the fault campaign has covered with a ledger of three members'),
@@ -29,9 +29,10 @@ const pages = {
   ...linkPages(resultsOf('links')),
   ...seriesPages(resultsOf('moves')),
   'docs/benchmarks.md': withOverview(read('benchmarks.md'), resultsOf('moves')),
-  'docs/api/cli.md': programPage(
+  'docs/reference/cli.md': programPage(
     { program: describeProgram(), source: 'cli/', preface: cliPreface }),
-  'docs/api/host-cli.md': programPage({ program: hostProgram(), source: 'runners/host/local-cli.ts',
+  'docs/reference/host-cli.md': programPage({ program: hostProgram(),
+    source: 'runners/host/local-cli.ts',
     preface: ['Exit codes: 0 ok, 1 a mistake of ours, 2 usage, 3 refused, 6 no runner answers.',
       ''] }),
 };

@@ -1,6 +1,6 @@
 /**
  * `novacron attack …`: lying members among honest ones that watch them, on simulated paths
- * (docs/guides/attacks.md). Reads the command line and prints.
+ * (docs/testing/attacks.md). Reads the command line and prints.
  */
 import { Command, InvalidArgumentError } from 'commander';
 import { CodedError } from '../../contracts/failures.ts';

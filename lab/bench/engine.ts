@@ -29,7 +29,7 @@ export interface GuestOrder {
   readonly diskBytes: number;
   /** What that disk is made of; absent: an empty raw one. */
   readonly disk?: { readonly format: 'raw' | 'qcow2'; readonly sourceImage: string | null };
-  /** Page group of its spec, for the product alone (docs/guides/known-pages.md). */
+  /** Page group of its spec, for the product alone (docs/guides/wan.md). */
   readonly pageGroup?: string;
 }
 

@@ -1,6 +1,6 @@
 /**
  * `npm run bench -- return`: a guest moves to the other host, works there for a while, and comes
- * back to where something of it was kept (docs/guides/return-trips.md).
+ * back to where something of it was kept (docs/guides/wan.md).
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Command } from 'commander';

@@ -1,6 +1,6 @@
 /**
  * Which faults a campaign tries: the cells (phase, victim, fault), why some can't be tried, what a
- * cell may cost the guest by docs/ownership.md, and the order of a seed. Pure.
+ * cell may cost the guest by docs/design/ownership.md, and the order of a seed. Pure.
  */
 import { faultPoints, isFaultPoint, stepOfPoint } from '../../contracts/fault-points.ts';
 import type { FaultPoint, FaultStep } from '../../contracts/fault-points.ts';

@@ -177,7 +177,7 @@ export function coveragePage(
   return [
     `# ${title}`, '',
     `Generated from [${name}.jsonl](${name}.jsonl) by \`node infra/docs/generate.mjs\`; what the`,
-    'words mean says [the guide](../guides/faults.md).', '',
+    'words mean says [the guide](../testing/faults.md).', '',
     `${runs.length} runs with a fault on ${commits.size} commits, ${coveredBy(runs).size} cells; `
       + `${endsOf(runs)}. Beside these ${untried} runs in which the phase was not reached or the `
       + `lab failed: they count for nothing. In ${idle} of the first ones the victim needed no `

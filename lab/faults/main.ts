@@ -1,6 +1,6 @@
 /**
  * `npm run faults -- …`: moves of guests under load in the lab, each with one fault at one moment,
- * judged from outside (docs/guides/faults.md). Reads the command line and prints.
+ * judged from outside (docs/testing/faults.md). Reads the command line and prints.
  */
 import { randomInt } from 'node:crypto';
 import { join } from 'node:path';

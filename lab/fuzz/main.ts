@@ -1,4 +1,4 @@
-/** `npm run fuzz -- …`: the decoders under libFuzzer, in turns (docs/guides/fuzzing.md). */
+/** `npm run fuzz -- …`: the decoders under libFuzzer, in turns (docs/testing/fuzzing.md). */
 import { randomInt } from 'node:crypto';
 import { join } from 'node:path';
 import { Command } from 'commander';

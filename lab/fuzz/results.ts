@@ -59,7 +59,7 @@ export function fuzzPage(results: string): string {
   return [
     '# What has been fuzzed', '',
     'Generated from [fuzz.jsonl](fuzz.jsonl) by `node infra/docs/generate.mjs`;',
-    '[the guide](../guides/fuzzing.md) says what each target is, and what was found.', '',
+    '[the guide](../testing/fuzzing.md) says what each target is, and what was found.', '',
     '| target | CPU minutes | inputs | edges reached | peak memory, MiB | crashes |',
     '|---|---|---|---|---|---|',
     ...[...Map.groupBy(lines, ({ target }) => target)]

@@ -1,6 +1,6 @@
 /**
  * `npm run histories -- …`: three members of a ledger as real processes, clients that write and
- * read, faults, and porcupine's word on what the clients saw (docs/guides/simulator.md). Reads the
+ * read, faults, and porcupine's word on what the clients saw (docs/testing/simulator.md). Reads the
  * command line and prints.
  */
 import { randomInt } from 'node:crypto';

@@ -1,6 +1,6 @@
 /**
  * `novacron maelstrom WORKLOAD`: one node for Maelstrom, which starts several of them, plays their
- * network and judges what clients see (docs/guides/maelstrom.md). Messages are on standard input
+ * network and judges what clients see (docs/testing/simulator.md). Messages are on standard input
  * and output; what is for people goes to standard error.
  */
 import { randomUUID } from 'node:crypto';

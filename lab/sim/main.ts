@@ -1,6 +1,6 @@
 /**
  * `npm run sim -- …`: production engines of a group in simulated surroundings, one run a seed,
- * judged after each step (docs/guides/simulator.md). Reads the command line and prints.
+ * judged after each step (docs/testing/simulator.md). Reads the command line and prints.
  */
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { Command, InvalidArgumentError } from 'commander';

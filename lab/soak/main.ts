@@ -1,6 +1,6 @@
 /**
  * `npm run soak -- …`: a guest moves back and forth for minutes, every third move with a fault, and
- * everything is watched for growth (docs/guides/faults.md). Reads the command line and prints.
+ * everything is watched for growth (docs/testing/faults.md). Reads the command line and prints.
  */
 import { randomInt } from 'node:crypto';
 import { cpSync } from 'node:fs';

@@ -1,7 +1,8 @@
 /**
  * Host routes (/32) to the VMs of a routed segment, in a kernel table of their own, for as long as
- * their cards pass the NIC gate. A routing daemon tells the network (docs/guides/addresses.md).
- * A route only draws traffic: what a VM may send or receive stays the gate's.
+ * their cards pass the NIC gate. A routing daemon tells the network
+ * (docs/operations/networking.md). A route only draws traffic: what a VM may send or receive stays
+ * the gate's.
  */
 import type { Logger } from 'pino';
 import { runProgram } from '../hypervisor/run-program.ts';

@@ -207,7 +207,7 @@ export class LedgerPeer {
   private keepers(): LogKeepers {
     const { keepers } = this.core;
     if (keepers !== undefined) return keepers;
-    throw new CodedError('input/invalid', 'this ledger is alone; docs/guides/real-hosts.md says '
+    throw new CodedError('input/invalid', 'this ledger is alone; docs/operations/ledger.md says '
       + 'how a group is made of it');
   }
 

@@ -1,7 +1,7 @@
 /**
  * The ownership ledger's decision: pure, from the state, one event, who proposes it and the time.
- * It decides the whole table of docs/ownership.md; it leaves durability to ../ledger-log, order and
- * transport to runners/ledger, and what hosts do with an answer to the host runner.
+ * It decides the whole table of docs/design/ownership.md; it leaves durability to ../ledger-log,
+ * order and transport to runners/ledger, and what hosts do with an answer to the host runner.
  */
 import type { LedgerEvent } from '../../contracts/ownership.ts';
 import type { Circumstances, Decision, VmCase } from './decision.ts';

@@ -42,16 +42,16 @@ describe('generated pages', () => {
 
 describe('guides', () => {
   const guide = (name: string): string =>
-    readFileSync(new URL(`../../docs/guides/${name}`, import.meta.url), 'utf8');
+    readFileSync(new URL(`../../docs/${name}`, import.meta.url), 'utf8');
   const jsonOf = (name: string): string[] =>
     [...guide(name).matchAll(/```json\n([^`]*)```/g)].map(([, text]) => text ?? '');
   it('show a VM spec that is accepted', () => {
-    const [sample = ''] = jsonOf('vm-spec.md');
+    const [sample = ''] = jsonOf('reference/vm-spec.md');
     expect(vmSpec.safeParse(JSON.parse(sample))).toMatchObject({ success: true });
   });
   it('show configurations that the processes accept', () => {
     const [ledger = '', member = '', control = '', operator = '', host = '', front = '', ...more] =
-      jsonOf('real-hosts.md');
+      ['ledger', 'install', 'temporal'].flatMap((name) => jsonOf(`operations/${name}.md`));
     expect(more).toEqual([]);
     const dir = mkdtempSync(join(tmpdir(), 'novacron-guide-'));
     const path = join(dir, 'process.json');
@@ -69,7 +69,7 @@ describe('guides', () => {
   });
   it('show commands that exist', () => {
     const page = programPage({ program: describeProgram(), source: '', preface: [] });
-    for (const name of ['real-hosts.md', 'evacuate.md']) {
+    for (const name of ['operations/install.md', 'operations/certificates.md', 'guides/evacuate.md']) {
       for (const [, command = ''] of guide(name).matchAll(/^novacron ([a-z]+ [a-z-]+)/gm)) {
         expect(page).toContain(`### novacron ${command}\n`);
       }

@@ -1,6 +1,6 @@
 /**
  * The rules that faults of other PBFT implementations have taught, each under the name of its
- * fault. (docs/ARCHITECTURE.md, "Consensus groups"; the simulator tries all of them together.)
+ * fault. (docs/design/consensus.md; the simulator tries all of them together.)
  */
 import { generateKeyPairSync } from 'node:crypto';
 import { describe, expect, test } from 'vitest';

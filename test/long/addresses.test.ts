@@ -1,5 +1,5 @@
 /**
- * The commands of docs/guides/addresses.md, as they stand there: hosts that share no Ethernet with
+ * The commands of docs/operations/networking.md, as they stand there: hosts that share no Ethernet with
  * the client's segment, and a guest that goes there and back with its connections.
  */
 import { readFileSync, writeFileSync } from 'node:fs';
@@ -13,7 +13,7 @@ import type { LabHost } from '../../lab/network/plan.ts';
 import { describeInLab } from '../support/lab-needs.ts';
 import { MoveStage, stageMsMax } from '../support/move-stage.ts';
 
-const guide = readFileSync(join(projectRoot, 'docs/guides/addresses.md'), 'utf8');
+const guide = readFileSync(join(projectRoot, 'docs/operations/networking.md'), 'utf8');
 const [vxlan = '', gateway = '', bird = ''] =
   [...guide.matchAll(/```sh\n([^`]+)```/g)].map(([, commands]) => commands);
 const router = '198.18.3.2';

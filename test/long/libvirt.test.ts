@@ -1,5 +1,5 @@
 /**
- * `virsh migrate` through the relay as docs/guides/stream-relay.md has it, between two real libvirt
+ * `virsh migrate` through the relay as docs/guides/libvirt.md has it, between two real libvirt
  * daemons with QEMU 10. One busy guest, which checks its own memory, goes there and back.
  */
 import { readFileSync } from 'node:fs';

@@ -1,6 +1,6 @@
 /**
  * Two sites, each with all of the product, and two witnesses that only vote; one network, one
- * authority and one volume server, as docs/guides/sites.md has it. The volume server, the witnesses
+ * authority and one volume server, as docs/operations/sites.md has it. The volume server, the witnesses
  * and clients outside stay when a site is lost.
  */
 import { writeFileSync } from 'node:fs';

@@ -1,6 +1,6 @@
 /**
  * `novacron-relay` at both ends of a QEMU migration: the QEMUs migrate by unix sockets on their
- * hosts, the relays talk over the migration network (docs/guides/stream-relay.md).
+ * hosts, the relays talk over the migration network (docs/guides/libvirt.md).
  */
 import { existsSync } from 'node:fs';
 import { mkdir } from 'node:fs/promises';

@@ -83,7 +83,7 @@ export function linkPage(results: string): string {
   return [
     '# What the link campaign has covered', '',
     'Generated from [faults-link.jsonl](faults-link.jsonl) by `node infra/docs/generate.mjs`;',
-    '[the guide](../guides/faults.md#the-link) explains the words.', '',
+    '[the guide](../testing/faults.md#the-link) explains the words.', '',
     `${hits.length} runs in which a fault hit a copy under way: ${endsOf(hits)}. The guest was `
       + `verified in ${hits.filter(({ guestVerified }) => guestVerified).length}. Not counted: `
       + `${controls.length} controls, and ${all.length - hits.length - controls.length} runs in `

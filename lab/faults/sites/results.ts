@@ -83,7 +83,7 @@ export function sitesPage(results: string): string {
   const head = [
     '# What the fault campaign between sites has covered', '',
     'Generated from [faults-sites.jsonl](faults-sites.jsonl) by `node infra/docs/generate.mjs`;',
-    'what the words mean says [the guide](../guides/faults.md#between-sites).', '',
+    'what the words mean says [the guide](../testing/faults.md#between-sites).', '',
   ];
   if (runs.length === 0) return [...head, 'No run yet.', ''].join('\n');
   const last = new Map(runs.map((line) => [nameOfSiteCell(line), line]));

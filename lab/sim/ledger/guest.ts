@@ -1,7 +1,7 @@
 /**
  * A simulated VM with all its copies and disks, as nobody in the world can see it, and the promises
- * P1 to P4 of docs/ownership.md about them. Memory and disks are the number of writes that they
- * hold.
+ * P1 to P4 of docs/design/ownership.md about them. Memory and disks are the number of writes that
+ * they hold.
  */
 import { vmName } from '../../../contracts/identity.ts';
 import type { HostName, Incarnation, MigrationId, VmName } from '../../../contracts/identity.ts';

@@ -1,6 +1,6 @@
 /**
- * One life of a simulated runner. It keeps the host rules of docs/ownership.md and no more: it
- * acts on entries that are old by then, and asks to start whatever image it has, so that the
+ * One life of a simulated runner. It keeps the host rules of docs/design/ownership.md and no more:
+ * it acts on entries that are old by then, and asks to start whatever image it has, so that the
  * ledger's refusals are all that stands between it and a second copy.
  */
 import type { KeyPairKeyObjectResult } from 'node:crypto';

@@ -1,7 +1,8 @@
 //! Fuzz targets: everything native that decodes a peer's bytes, and round trips of the encoders.
 //!
 //! A target is a plain function, and its seeds are made by the real encoders. `npm run fuzz` drives
-//! them with libFuzzer (docs/guides/fuzzing.md); `cargo test` shows that every seed is still taken.
+//! them with libFuzzer (docs/testing/fuzzing.md); `cargo test` shows that every seed is still
+//! taken.
 
 mod codecs;
 mod frames;

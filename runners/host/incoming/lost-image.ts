@@ -1,7 +1,7 @@
 /**
  * Post-copy whose source host went down: pages that the target misses are nowhere any more, and
  * vCPUs that wait for one never go on. The source's next runner says so, and the target's VM boots
- * cold, as docs/ownership.md has it.
+ * cold, as docs/design/ownership.md has it.
  */
 import type { VmName } from '../../../contracts/identity.ts';
 import type { VmEntry } from '../../../contracts/ownership.ts';

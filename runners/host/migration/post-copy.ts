@@ -1,7 +1,7 @@
 /**
  * What a runner finds of a post-copy whose runner died: which half of it is this host's, and the
  * two small moves that carry it on. The guest runs at the target already; nothing is decided here
- * any more, pages are served until the target is whole (docs/ownership.md, host rule 6).
+ * any more, pages are served until the target is whole (docs/design/ownership.md, host rule 6).
  */
 import type { Logger } from 'pino';
 import { plainReport } from '../../../contracts/migration/verification.ts';

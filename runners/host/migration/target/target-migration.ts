@@ -1,7 +1,7 @@
 /**
  * The target's half of one move: from the prepared, paused VMM to the running VM. It decides the
- * order of the take-over (docs/ownership.md, host rule 2) and what is undone when a step fails;
- * bytes are moved by the data plane, QEMU is driven through ports.ts.
+ * order of the take-over (docs/design/ownership.md, host rule 2) and what is undone when a step
+ * fails; bytes are moved by the data plane, QEMU is driven through ports.ts.
  */
 import type { Logger } from 'pino';
 import type {
@@ -299,7 +299,7 @@ export class TargetMigration {
 
   /**
    * Gate, Started, lease, cont: nothing else that can fail is left. Gate and stamp are written
-   * beside Started (docs/decisions/0003-gate-beside-started.md): all three are durable before the
+   * beside Started (docs/design/data-plane.md): all three are durable before the
    * first instruction, and a start that was recorded and can't happen is declined.
    */
   async #start(memory: MemoryRecord): Promise<void> {
