@@ -1,18 +1,18 @@
 /**
- * Writes small files so that a reader sees the old or the new content, never a part, also after a
- * power cut. Decides nothing about what is in them.
+ * Atomic writes of small files, and lock files. A reader sees the old or the new content, never a
+ * part, even after a power cut.
  */
 import { randomBytes } from 'node:crypto';
 import { mkdir, open, rename, rm } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { CodedError } from '../contracts/failures.ts';
 
-/** Mode of files that hold keys or tokens: their owner alone. */
+/** Mode of files that hold keys or tokens: readable by the owner only. */
 export const secretFileMode = 0o600;
 /** Mode of files that everybody on the host may read: certificates, revocations. */
 export const publicFileMode = 0o644;
 
-/** How long a lock of another process is waited for; a holder needs a few milliseconds. */
+/** Time to wait for a lock of another process; a holder needs a few milliseconds. */
 const lockWaitMsMax = 5_000;
 const lockRetryMs = 20;
 
@@ -50,8 +50,8 @@ export async function writeFileAtomically({ path, data, mode }: AtomicWrite): Pr
 }
 
 /**
- * Runs an action while `path` exists and is ours: one writer at a time among processes. Fails with
- * `input/invalid` when another holds it for more than 5 s, naming the file to look at.
+ * Runs an action while holding the lock file `path`. Throws `input/invalid`, naming the file, when
+ * another process holds it for more than 5 s.
  */
 export async function withLockFile<T>(path: string, action: () => Promise<T>): Promise<T> {
   const started = performance.now();

@@ -1,6 +1,4 @@
-/**
- * `novacron cert …`: the certificate authority of the installation, on the machine that holds it.
- */
+/** `novacron cert …`: manages the certificate authority, on the machine that holds it. */
 import { readFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import type { Command } from 'commander';
@@ -93,7 +91,7 @@ async function publish(context: Context, file: string): Promise<CommandResult> {
   const path = resolve(context.world.workingDirectory, file);
   const isNew = await publishList(context, path);
   return done({ path, isNew }, [isNew
-    ? 'the ledger hands the list on: revoked certificates are refused everywhere within seconds'
+    ? 'the ledger distributes the list: revoked certificates are refused everywhere within seconds'
     : 'the ledger had this list already, or a newer one']);
 }
 
@@ -110,9 +108,10 @@ Promise<CommandResult> {
     (error instanceof CodedError ? `${error.code}: ${error.detail}` : String(error)));
   return done({ revoked: serials, isPublished: problem === null, problem }, [
     ...serials.length === 0 ? ['already revoked'] : serials.map((serial) => `revoked ${serial}`),
-    ...problem === null ? ['  the ledger hands this on: refused everywhere within seconds']
-      : [`  the ledger did not take the list (${problem});`,
-        `  until it does others let it in: \`novacron cert publish ${path}\` where it is reached`],
+    ...problem === null ? ['  the ledger distributes this: refused everywhere within seconds']
+      : [`  the ledger did not receive the list (${problem});`,
+        `  until then the certificate still works; on a machine that reaches the ledger, run `
+        + `\`novacron cert publish ${path}\``],
   ]);
 }
 
@@ -180,36 +179,36 @@ export function addCertCommands(program: Command, context: Context): void {
   const { act } = context;
   const cert = program.command('cert').description(
     'certificates: issue, rotate, revoke, join tokens');
-  const dir = ['--dir <dir>', 'folder of the authority'] as const;
-  const address = ['--address <address>', 'IP address or DNS name in it; repeatable', collect,
+  const dir = ['--dir <dir>', 'directory of the authority'] as const;
+  const address = ['--address <address>', 'IP address or DNS name to include; repeatable', collect,
     [] as readonly string[]] as const;
-  act(cert.command('init').description('make the authority; again changes nothing').option(...dir),
+  act(cert.command('init').description('create the authority unless it exists').option(...dir),
     (options: Place) => init(context, options));
-  act(cert.command('issue <identity>').description('new key and certificate for ROLE/NAME')
+  act(cert.command('issue <identity>').description('issue a key and certificate for ROLE/NAME')
     .option(...dir).option(...address)
-    .option('--days <count>', 'valid for so many days', String(defaultValidDays))
-    .option('--out <dir>', 'where the files go; default the folder of the authority'),
+    .option('--days <count>', 'validity in days', String(defaultValidDays))
+    .option('--out <dir>', 'output directory; default: that of the authority'),
   (text: string, options: Place & { address: string[]; days: string; out?: string }) =>
     issue(context, text, options));
   act(cert.command('rotate <identity>')
     .description(
-      'new key and certificate, same identity and addresses; processes follow by themselves')
-    .option(...dir).option('--out <dir>', 'where the files go'),
+      'issue a new key and certificate with the same identity and addresses')
+    .option(...dir).option('--out <dir>', 'output directory'),
   (text: string, options: Place & { out?: string }) => rotate(context, text, options));
-  act(cert.command('revoke <serial-or-identity>').description('take certificates back, at once')
-    .option(...dir).option('--reason <text>', 'why', 'revoked by the operator'),
+  act(cert.command('revoke <serial-or-identity>').description('revoke certificates immediately')
+    .option(...dir).option('--reason <text>', 'reason to record', 'revoked by the operator'),
   (text: string, options: Place & { reason: string }) => revoke(context, text, options));
   act(cert.command('publish <file>')
-    .description('hand a revocation list of the authority to the ledger, and so to all processes'),
+    .description('send a revocation list to the ledger, which distributes it to all processes'),
   (file: string) => publish(context, file));
-  act(cert.command('list').description('all certificates with their state').option(...dir),
+  act(cert.command('list').description('list all certificates and their state').option(...dir),
     (options: Place) => list(context, options));
   act(cert.command('payload-keys <file>')
-    .description('make the keys that encrypt what Temporal stores; an existing file is kept')
-    .option('--rotate', 'add a key that encrypts from now on; older ones go on decrypting', false),
+    .description('create the keys that encrypt Temporal payloads; an existing file is kept')
+    .option('--rotate', 'add a key that encrypts from now on; older keys still decrypt', false),
   (file: string, options: { rotate: boolean }) => payloadKeys(context, file, options));
-  act(cert.command('join-token <host>').description('token that lets a new machine join, once')
-    .requiredOption('--endpoint <address:port>', 'where it will reach `cert serve`')
+  act(cert.command('join-token <host>').description('create a single-use token for `host join`')
+    .requiredOption('--endpoint <address:port>', 'address at which the host reaches `cert serve`')
     .option(...dir).option(...address).option('--valid <time>', 'at most 24h', '1h'),
   (name: string, options: Place & { endpoint: string; address: string[]; valid: string }) =>
     joinToken(context, name, options));

@@ -1,9 +1,9 @@
-/** The configuration of a program in this folder, which its process manager names. */
+/** Reads the configuration file of a program in this folder. */
 import { readFileSync } from 'node:fs';
 import { z } from 'zod';
 import { CodedError } from '../../contracts/failures.ts';
 
-/** Of `--config FILE`. Failure: input/invalid, with each wrong field. */
+/** Parses the file named by `--config FILE`. Throws `input/invalid`, listing each wrong field. */
 export function readConfig<S extends z.ZodType>(schema: S): z.infer<S> {
   const flag = process.argv.indexOf('--config');
   const path = flag < 0 ? undefined : process.argv[flag + 1];

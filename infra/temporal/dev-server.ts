@@ -1,7 +1,7 @@
 /**
- * Temporal's development server as one process of ours: `node infra/temporal/dev-server.ts --config
- * FILE`. Starts Temporal's CLI on loopback with its SQLite file, prepares the namespace, and puts a
- * mutual TLS front on the lab's bridge. Prints a line with msg "ready"; SIGTERM ends all of it.
+ * Embedded Temporal: `node infra/temporal/dev-server.ts --config FILE`. Starts Temporal's
+ * development server on loopback with a SQLite file, prepares the namespace, and serves a mutual
+ * TLS front for other machines. Logs a line with msg "ready"; SIGTERM stops all of it.
  */
 import { spawn } from 'node:child_process';
 import type { ChildProcess } from 'node:child_process';
@@ -65,7 +65,7 @@ function startServer(config: DevServerConfig): ChildProcess {
   ], { stdio: ['ignore', 'inherit', 'inherit'] });
 }
 
-/** Connects as soon as the server answers; an early exit of the server is the error. */
+/** Connects as soon as the server responds; throws if the server exits first. */
 async function connected(config: DevServerConfig, server: ChildProcess): Promise<Client> {
   const deadline = performance.now() + startMsMax;
   const { namespace } = config;

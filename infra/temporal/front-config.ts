@@ -1,4 +1,4 @@
-/** What front.ts reads (docs/operations/temporal.md shows one). */
+/** Configuration of front.ts (docs/operations/temporal.md shows one). */
 import { z } from 'zod';
 
 const endpoint = z.strictObject({ address: z.string(), port: z.int().min(1).max(65_535) });

@@ -1,8 +1,8 @@
 /**
- * In front of the frontends of a Temporal cluster: `node infra/temporal/front.ts --config FILE`.
- * Temporal's own server knows no list of revoked certificates; this program refuses them, and hears
- * of new ones from the ledger. It helps where nobody else reaches the frontends. Prints a line with
- * msg "ready"; SIGTERM ends it.
+ * TLS proxy for a Temporal frontend: `node infra/temporal/front.ts --config FILE`. Temporal's
+ * server has no revocation list; this proxy refuses revoked certificates and gets new lists from
+ * the ledger. It protects only if nothing else can reach the frontends. Logs a line with msg
+ * "ready"; SIGTERM stops it.
  */
 import { pino, stdTimeFunctions } from 'pino';
 import { connectLedger } from '../../client/ledger-client.ts';

@@ -1,4 +1,4 @@
-/** What a Temporal namespace needs before NovaCron works in it: search attributes and schedules. */
+/** Prepares a Temporal namespace for NovaCron: search attributes and schedules. */
 import { ScheduleAlreadyRunning, ScheduleOverlapPolicy } from '@temporalio/client';
 import type { Client } from '@temporalio/client';
 import { msToTs } from '@temporalio/common/lib/time.js';
@@ -11,13 +11,13 @@ const keywordType = 2;
 /** gRPC status ALREADY_EXISTS. */
 const alreadyExists = 6;
 export const sweepScheduleId = 'novacron-sweep-migrations';
-/** An orphaned move is taken up within this time; a sweep with nothing to do costs 11 events. */
+/** An orphaned migration is found within this time; an idle sweep costs 11 events. */
 const sweepEveryMs = 60_000;
 
-/** Ended moves stay in Temporal this long; what they did is in the ledger anyway. */
+/** Retention of closed workflows in Temporal; their effects are in the ledger anyway. */
 const retentionMs = 7 * 86_400_000;
 
-/** Registers the client's namespace; false where it exists already, and is left as it is. */
+/** Registers the client's namespace. Returns false if it exists, and leaves it unchanged. */
 export async function registerNamespace(client: Client): Promise<boolean> {
   try {
     await client.workflowService.registerNamespace({
@@ -31,7 +31,7 @@ export async function registerNamespace(client: Client): Promise<boolean> {
   }
 }
 
-/** Registers the search attributes of moves, all keyword; those that exist stay. */
+/** Registers the missing search attributes of migrations, all of type keyword. */
 export async function registerSearchAttributes(client: Client): Promise<void> {
   const { namespace } = client.options;
   const { operatorService } = client.connection;
@@ -46,7 +46,7 @@ export async function registerSearchAttributes(client: Client): Promise<void> {
   }
 }
 
-/** The schedule that ends moves whose workflow is gone; made once, an existing one stays. */
+/** Creates the schedule that ends migrations whose workflow is gone, unless it exists. */
 export async function createSchedules(client: Client): Promise<void> {
   try {
     await client.schedule.create({
@@ -66,7 +66,7 @@ export async function createSchedules(client: Client): Promise<void> {
   }
 }
 
-/** Both; safe to run again. */
+/** Registers search attributes and schedules. Idempotent. */
 export async function prepareNamespace(client: Client): Promise<void> {
   await registerSearchAttributes(client);
   await createSchedules(client);

@@ -1,8 +1,8 @@
 /**
- * Makes a cluster's namespace ready for NovaCron, and may be repeated: `node
- * infra/temporal/prepare.ts --config FILE`, where FILE is the configuration of a control worker or
- * an operator. Registers the namespace where it is not there, the search attributes and the
- * schedule. Waits while the cluster starts; prints a line with msg "prepared".
+ * Prepares a Temporal namespace for NovaCron: `node infra/temporal/prepare.ts --config FILE`, where
+ * FILE is the configuration of a control worker or an operator. Registers the namespace, search
+ * attributes and schedule if they are missing. Waits while the cluster starts; prints a line with
+ * msg "prepared".
  */
 import { readFileSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
@@ -39,7 +39,7 @@ function readTarget(path: string): TemporalTarget {
 }
 
 /** Tries until it works; the last failure after `waitMsMax`. */
-async function patiently<T>(work: () => Promise<T>): Promise<T> {
+async function withRetries<T>(work: () => Promise<T>): Promise<T> {
   for (const end = performance.now() + waitMsMax;;) {
     try {
       return await work();
@@ -56,9 +56,9 @@ const path = flag < 0 ? undefined : process.argv[flag + 1];
 try {
   if (path === undefined) throw new CodedError('input/invalid', 'no configuration: --config FILE');
   const target = readTarget(resolve(path));
-  const client: Client = await patiently(() => connectTemporal(target, null));
-  const isNew = await patiently(() => registerNamespace(client));
-  await patiently(() => prepareNamespace(client));
+  const client: Client = await withRetries(() => connectTemporal(target, null));
+  const isNew = await withRetries(() => registerNamespace(client));
+  await withRetries(() => prepareNamespace(client));
   await client.connection.close();
   const { address, namespace } = target;
   process.stdout.write(`${JSON.stringify({ msg: 'prepared', address, namespace, isNew })}\n`);

@@ -1,7 +1,7 @@
 /**
- * Mutual TLS in front of a Temporal server: certificates are checked here, bytes go on to who is
- * behind. gRPC needs ALPN h2. Decides who may connect; what they may do then is the same for all
- * (Temporal knows no roles of ours).
+ * Mutual TLS proxy for a Temporal server: checks certificates and forwards the bytes. gRPC needs
+ * ALPN h2. It decides only who may connect; all clients then have the same rights, because Temporal
+ * does not know our roles.
  */
 import type { AddressInfo, Socket } from 'node:net';
 import { createServer } from 'node:tls';
@@ -15,7 +15,7 @@ import {
 } from '../../lib/pki/tls.ts';
 import type { ExpectedPeer } from '../../lib/pki/tls.ts';
 
-/** Hosts, control workers, people and the codec; ledger and lab have no business with Temporal. */
+/** Roles that use Temporal; the ledger and the lab do not. */
 const expected: readonly ExpectedPeer[] = [
   { role: 'host' }, { role: 'control' }, { role: 'operator' }, { role: 'codec' },
 ];
@@ -35,7 +35,7 @@ export interface TlsFront {
   close(): Promise<void>;
 }
 
-/** Nothing is read from the client before there is somebody to read it. */
+/** Reads nothing from the client until the upstream connection is open. */
 async function join(outer: TLSSocket, behind: TlsFrontOptions['behind']): Promise<void> {
   outer.on('error', () => outer.destroy());
   const inner = await behind();
@@ -65,7 +65,7 @@ export async function serveTlsFront(options: TlsFrontOptions): Promise<TlsFront>
       join(socket, behind).then(() => {
         logger.debug({ peer: identityUri(identity) }, 'connected to Temporal');
       }, (error: unknown) => {
-        logger.warn({ err: error }, 'the server behind does not answer');
+        logger.warn({ err: error }, 'the upstream Temporal server does not respond');
         socket.destroy();
       });
     } catch (error) {

@@ -1,8 +1,8 @@
 /**
- * Failures as Temporal stores them: message and stack are moved into a payload, which the codec
- * encrypts. Loaded by path, also inside the workflow sandbox: nothing of node here.
+ * Temporal failure converter: moves message and stack into a payload, which the codec encrypts. It
+ * is loaded by path, also in the workflow sandbox, so it must not import Node modules.
  */
 import { DefaultFailureConverter } from '@temporalio/common';
 
-/** The name that Temporal's SDK looks for. */
+/** Temporal's SDK requires this export name. */
 export const failureConverter = new DefaultFailureConverter({ encodeCommonAttributes: true });

@@ -1,5 +1,5 @@
 /**
- * What Temporal stores of our payloads: compressed (zstd), then encrypted (AES-256-GCM).
+ * Temporal payload codec: compresses (zstd), then encrypts (AES-256-GCM).
  *
  * Frame, version 1 (big endian):
  *
@@ -103,9 +103,9 @@ const isSealed = (payload: Payload): boolean =>
   text.decode(payload.metadata?.['encoding'] ?? new Uint8Array()) === payloadEncoding;
 
 /**
- * The codec of every client, worker and of the codec server. Payloads that are not ours pass as
- * they are (search attributes and what other tools wrote); ours that are damaged, too large or of
- * an unknown key throw ValueError, never a part of their content.
+ * The codec of every client and worker, and of the codec server. Foreign payloads (search
+ * attributes, data of other tools) pass unchanged. Our own throw ValueError if they are damaged,
+ * too large or of an unknown key; the error never includes their content.
  */
 export const createPayloadCodec = (keys: PayloadKeys): PayloadCodec => ({
   encode: async (payloads) => payloads.map((payload) => seal(payload, keys)),

@@ -1,6 +1,6 @@
 /**
- * The file of payload keys: who may read what Temporal stores. Decides which key encrypts (the
- * newest) and which decrypt (all); the frame is payload-codec.ts's.
+ * The file of keys that encrypt Temporal payloads. The newest key encrypts and all keys decrypt.
+ * payload-codec.ts defines the frame format.
  */
 import { randomBytes } from 'node:crypto';
 import { readFileSync, statSync } from 'node:fs';
@@ -31,11 +31,11 @@ export interface PayloadKey {
   readonly key: Buffer;
 }
 
-/** Where a codec gets its keys. */
+/** Key source of a codec. */
 export interface PayloadKeys {
   /** The key that encrypts now. */
   newest(): PayloadKey;
-  /** Null when no such key is known, also after looking again. */
+  /** Returns null if the key is unknown even after reloading the file. */
   byId(id: string): PayloadKey | null;
 }
 
@@ -50,7 +50,7 @@ function parseKeyFile(path: string): KeyFile {
   try {
     const { mode } = statSync(path);
     if ((mode & 0o077) !== 0) {
-      throw new CodedError('input/invalid', `${path} is open to others: chmod 600 it`);
+      throw new CodedError('input/invalid', `${path} is readable by others: chmod 600 it`);
     }
     text = readFileSync(path, 'utf8');
   } catch (error) {
@@ -74,7 +74,7 @@ const write = (path: string, file: KeyFile): Promise<void> => writeFileAtomicall
   path, data: `${JSON.stringify(file, null, 2)}\n`, mode: secretFileMode,
 });
 
-/** Makes a key file with one key, 0600; answers the key's id. An existing file is left as it is. */
+/** Creates a key file (0600) with one key unless it exists. Returns the newest key's id. */
 export function createPayloadKeys(path: string, nowMs: number): Promise<string> {
   return withLockFile(`${path}.lock`, async () => {
     const exists = statSync(path, { throwIfNoEntry: false }) !== undefined;
@@ -85,7 +85,7 @@ export function createPayloadKeys(path: string, nowMs: number): Promise<string> 
   });
 }
 
-/** Adds a key that encrypts from now on; the older ones go on decrypting. Answers its id. */
+/** Adds a key that encrypts from now on and returns its id. Older keys still decrypt. */
 export function rotatePayloadKeys(path: string, nowMs: number): Promise<string> {
   return withLockFile(`${path}.lock`, async () => {
     const { keys } = parseKeyFile(path);
@@ -96,16 +96,16 @@ export function rotatePayloadKeys(path: string, nowMs: number): Promise<string> 
 }
 
 /**
- * Follows a key file: a rotation is seen within 2 s, a payload of an unknown key looks again at
- * once. `input/invalid` when the file is missing, damaged or readable by others.
+ * Follows a key file: a rotation is seen within 2 s, and an unknown key id reloads it at once.
+ * Throws `input/invalid` if the file is missing, damaged or readable by others.
  */
 export function openPayloadKeys(path: string, now: () => number = Date.now): PayloadKeys {
-  let lookedAtMs = -Infinity;
+  let polledAtMs = -Infinity;
   let readAtMtime = -1;
   let keys: readonly PayloadKey[] = [];
-  const look = (isForced: boolean): void => {
-    if (!isForced && now() - lookedAtMs < pollAgainMs) return;
-    lookedAtMs = now();
+  const reload = (isForced: boolean): void => {
+    if (!isForced && now() - polledAtMs < pollAgainMs) return;
+    polledAtMs = now();
     const mtime = statSync(path, { throwIfNoEntry: false })?.mtimeMs ?? -2;
     // A file that vanished from under a running process is an operator's slip: the keys stay.
     if (mtime === readAtMtime || (mtime === -2 && keys.length > 0)) return;
@@ -114,11 +114,11 @@ export function openPayloadKeys(path: string, now: () => number = Date.now): Pay
     );
     readAtMtime = mtime;
   };
-  look(true);
+  reload(true);
   const find = (id: string): PayloadKey | null => keys.find((key) => key.id === id) ?? null;
   return {
     newest() {
-      look(false);
+      reload(false);
       const newest = keys.at(-1);
       if (newest === undefined) throw new CodedError('internal', 'no payload key');
       return newest;
@@ -126,7 +126,7 @@ export function openPayloadKeys(path: string, now: () => number = Date.now): Pay
     byId(id) {
       const known = find(id);
       if (known !== null) return known;
-      look(true);
+      reload(true);
       return find(id);
     },
   };

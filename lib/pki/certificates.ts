@@ -1,13 +1,13 @@
 /**
- * The small certificate authority of one installation: who may speak as what. It makes keys,
- * certificates and rotations; `revocation.ts` takes them back, `enrolment.ts` gives a new host its
- * first one, `tls.ts` checks them on a connection.
+ * The cluster's certificate authority (CA): creates keys, issues and rotates certificates.
+ * `revocation.ts` revokes them, `enrolment.ts` gives a new host its first one, and `tls.ts` checks
+ * them on a connection.
  *
- * The authority's key is ECDSA P-256, because browsers (Temporal's UI asks the codec endpoint) take
- * no Ed25519 signature in a chain. Keys of hosts, control, ledger, sites and lab are Ed25519: the
- * same key signs a host's records in the ledger. Keys of operator, codec and temporal are P-256,
- * since browsers hold them or talk to them. node:tls, Temporal's Rust core and Go's TLS accept
- * both.
+ * The CA key is ECDSA P-256, because browsers (Temporal's UI calls the codec endpoint) reject
+ * Ed25519 signatures in a chain. Keys of hosts, control workers, ledger, sites and lab are Ed25519:
+ * the same key signs a host's records in the ledger. Keys of operator, codec and temporal are
+ * P-256, because browsers hold them or connect to them. node:tls, Temporal's Rust core and Go's TLS
+ * accept both.
  */
 import 'reflect-metadata';
 import { createHash, randomBytes, webcrypto, X509Certificate } from 'node:crypto';
@@ -33,11 +33,11 @@ const authorityAlgorithm = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256'
 const ed25519 = { name: 'Ed25519' } as const;
 const p256 = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' } as const;
 
-/** Key of a role's certificates; hosts sign ledger records with theirs. */
+/** Key type of a role's certificates; hosts also sign ledger records with their key. */
 export const keyTypeOfRole = (role: Role): 'ed25519' | 'p256' =>
   role === 'operator' || role === 'codec' || role === 'temporal' ? 'p256' : 'ed25519';
 
-/** Fresh keys of the kind that a role's certificates have. */
+/** Generates a key pair of the role's key type. */
 export const generateKeys = (role: Role): Promise<webcrypto.CryptoKeyPair> =>
   keyTypeOfRole(role) === 'p256'
     ? webcrypto.subtle.generateKey(p256, true, ['sign', 'verify'])
@@ -101,8 +101,8 @@ async function readOr(path: string, what: string): Promise<string> {
 }
 
 /**
- * Makes the authority in `dir`, or opens the one that is there: running it twice changes nothing.
- * The key is written 0600 before the certificate, so that a certificate always has its key.
+ * Creates the authority in `dir`, or opens the existing one. The key is written (0600) before the
+ * certificate, so a certificate always has its key.
  */
 export async function createAuthority(
   { dir, nowMs, name = 'novacron' }: { dir: string; nowMs: number; name?: string },
@@ -139,12 +139,12 @@ export async function createAuthority(
 /** Opens an authority that exists; `input/invalid` names the missing file. */
 export async function openAuthority(dir: string): Promise<Authority> {
   const caPath = join(dir, 'ca.pem');
-  const caPem = await readOr(caPath, 'no authority there; make one with `novacron cert init`');
+  const caPem = await readOr(caPath, 'no authority there; create one with `novacron cert init`');
   return { dir, caPath, caPem, fingerprint: fingerprintOf(caPem) };
 }
 
 async function authorityKey(dir: string): Promise<webcrypto.CryptoKey> {
-  const pem = await readOr(join(dir, 'ca-key.pem'), 'the key of the authority is not here');
+  const pem = await readOr(join(dir, 'ca-key.pem'), 'the authority\'s key is missing');
   return webcrypto.subtle.importKey('pkcs8', pemBody(pem), authorityAlgorithm, false, ['sign']);
 }
 
@@ -214,9 +214,9 @@ export async function signCertificate(
 }
 
 /**
- * New key and certificate for an identity, written to `<outDir>/<role>-<name>.pem` and `-key.pem`
- * (0600). Asking again gives a new pair; the old certificate stays valid until it runs out or is
- * revoked, which is the overlap of a rotation.
+ * Issues a new key and certificate for an identity, written to `<outDir>/<role>-<name>.pem` and
+ * `-key.pem` (0600). Each call makes a new pair; the old certificate stays valid until it expires
+ * or is revoked, which gives a rotation its overlap.
  */
 export async function issueCertificate(
   request: CertificateRequest & { readonly outDir?: string },
@@ -235,8 +235,8 @@ export async function issueCertificate(
 }
 
 /**
- * New certificate and key for the identity of the newest one, same addresses. Running processes
- * read it within seconds (`followMaterial` in tls.ts); the old one is left valid for the overlap.
+ * Issues a new key and certificate with the addresses of the identity's newest one. Running
+ * processes load it within seconds (`followMaterial` in tls.ts); the old one stays valid.
  */
 export async function rotateCertificate(
   { dir, identity, nowMs, outDir, validDays }: {
@@ -258,7 +258,7 @@ export async function rotateCertificate(
   });
 }
 
-/** Reads serial, identity, addresses and validity of a PEM; `input/invalid` for a foreign one. */
+/** Reads serial, identity, addresses and validity of a PEM; `input/invalid` without an identity. */
 export function describeCertificate(certPem: string): IssuedCertificate {
   const certificate = new X509Certificate(certPem);
   const names = subjectAlternativeNames(certificate.subjectAltName ?? '');
@@ -298,7 +298,7 @@ export async function listCertificates(dir: string): Promise<readonly IssuedCert
   return all.toSorted((a, b) => a.notBeforeMs - b.notBeforeMs || a.serial.localeCompare(b.serial));
 }
 
-/** Identity written as `role/name`; `input/invalid` names the roles that exist. */
+/** Parses `role/name`; `input/invalid` lists the valid roles. */
 export function parseIdentityText(text: string): Identity {
   const identity = parseIdentityUri(`novacron://${text}`);
   if (identity !== null) return identity;

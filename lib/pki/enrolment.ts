@@ -1,8 +1,7 @@
 /**
- * How a new machine gets its first certificate: a join token made by the operator, used once, and
- * an endpoint that exchanges it for a signed certificate. The token carries the fingerprint of the
- * authority, so the new machine trusts nobody before it has seen that very certificate; its private
- * key never leaves it. What the host does with its certificate is left to its runner.
+ * Enrolment: a new machine exchanges a single-use join token for its first certificate. The token
+ * carries the authority's fingerprint, so the machine trusts no server until it has seen that
+ * certificate. Its private key never leaves it.
  *
  * One connection, TLS 1.3, one JSON frame each way:
  *   host → endpoint   {version, kind:'enrol', token id, secret, certificate request}

@@ -1,11 +1,11 @@
 /**
- * Takes certificates back: the authority writes `revoked.json`, every process reads it again when
- * it changes. The list is signed by the authority, so that a copy on another host can't be forged;
- * an unreadable or unsigned list is refused and the last good one stays in force. Who carries it
- * there does not matter: the ledger hands it on (revocation-feed.ts), an operator may copy it.
+ * Certificate revocation. The authority writes `revoked.json`, and every process reloads it when it
+ * changes. The authority signs the list, so a copy on another host can't be forged; an unreadable
+ * or unsigned list is refused and the last valid one stays in force. The transport therefore does
+ * not matter: the ledger distributes it (revocation-feed.ts), or an operator copies it.
  *
- * File: `{version:1, serials:[hex…], entries:[…], issuedAtMs, signature}`; `serials` alone is what
- * a reader without the details needs.
+ * File: `{version:1, serials:[hex…], entries:[…], issuedAtMs, signature}`; a reader that needs no
+ * details uses only `serials`.
  */
 import { sign, verify, createPrivateKey, X509Certificate } from 'node:crypto';
 import { existsSync, readFileSync, statSync } from 'node:fs';
@@ -21,11 +21,11 @@ import { listCertificates, openAuthority } from './certificates.ts';
 
 /** Certificates live at most 825 days: more revoked ones than this are a mistake. */
 const revokedCountMax = 100_000;
-/** Of a list as it is handed on: it fits a frame with some 6,000 revoked certificates. */
+/** Limit of an unpacked list: about 6,000 revoked certificates, which still fit one frame. */
 const listBytesMax = 4 * 1024 * 1024;
 /** An expired certificate is refused without a list, except where a clock is far behind. */
 const expiredKeptMs = 30 * 86_400_000;
-/** How often an idle process looks at the file. */
+/** Interval at which an idle process checks the file. */
 const pollEveryMs = 1_000;
 
 const serialText = z.string().regex(/^[0-9a-f]{2,40}$/);
@@ -40,7 +40,7 @@ const revokedFile = z.strictObject({
 });
 type RevokedFile = z.infer<typeof revokedFile>;
 
-/** A list as it goes over a connection: much of it is said twice. */
+/** Compresses a list for transfer; every serial appears in it twice. */
 export const packRevocations = (text: string): string => brotliCompressSync(text, {
   params: { [constants.BROTLI_PARAM_QUALITY]: 5 },
 }).toString('base64');
@@ -96,7 +96,7 @@ async function writeRevoked(
   });
 }
 
-/** Writes an empty list where none is; every process wants one at its start. */
+/** Writes an empty list unless one exists; every process needs one at start. */
 export async function createRevocationList(
   { dir, nowMs }: { readonly dir: string; readonly nowMs: number },
 ): Promise<string> {
@@ -113,13 +113,11 @@ export interface RevocationRequest {
   readonly of: { readonly serial: string } | { readonly identity: string };
   readonly reason: string;
   readonly nowMs: number;
-  /** Serials that stay good, e.g. the fresh one of a rotation. */
+  /** Serials that stay valid, e.g. the new one of a rotation. */
   readonly except?: readonly string[];
 }
 
-/**
- * Revokes certificates and answers the serials that were not revoked before. Repeats do nothing.
- */
+/** Revokes certificates and returns the newly revoked serials. Idempotent. */
 export async function revokeCertificates(
   { dir, of, reason, nowMs, except = [] }: RevocationRequest,
 ): Promise<readonly string[]> {
@@ -151,26 +149,26 @@ export async function revokeCertificates(
   });
 }
 
-/** What connections are checked against. Reads the file again when it changed, at each question. */
+/** The list that connections are checked against. Each call reloads the file if it changed. */
 export interface RevocationList {
   isRevoked(serial: string): boolean;
   /**
-   * When a certificate of that identity was taken back last, ms since 1970, or when this process
-   * heard of it; null: never. It may have another one that is good.
+   * Time of the latest revocation for that identity, or when this process learned of it, in ms
+   * since 1970; null if there is none. The identity may have another, valid certificate.
    */
   revokedAtMs(identity: Identity): number | null;
-  /** Calls back after each change of the file, until stopped; looks once a second. */
+  /** Calls the listener after each change, checked once a second. Returns a stop function. */
   onChange(listener: () => void): () => void;
-  /** All that `isRevoked` says yes to, for those who check by themselves. */
+  /** All revoked serials, for components that do their own checking. */
   revokedSerials(): readonly string[];
-  /** When the authority made the list in force: of two lists the later one counts. */
+  /** Issue time of the list in force; of two lists the later one wins. */
   issuedAtMs(): number;
-  /** The list in force, to hand it on. */
+  /** The list in force, packed for distribution. */
   packed(): string;
   /**
-   * Puts a list that came over a connection in force, and keeps it; answers false for one that is
-   * not newer. `input/invalid`: it is none of the authority's, and changes nothing.
-   * `host/files`: it is in force, but only until this process ends.
+   * Applies and stores a received list; returns false if it is not newer. Throws `input/invalid` if
+   * the authority did not sign it (nothing changes), and `host/files` if it can't be stored (it
+   * applies until this process exits).
    */
   take(packed: string): Promise<boolean>;
 }
@@ -179,23 +177,23 @@ interface ListPlace {
   readonly path: string;
   readonly caPath: string;
   /**
-   * Where lists that are handed on are kept, for a process that may not write to `path`; else they
-   * take the place of that file.
+   * Where received lists are stored, for a process that may not write to `path`. By default they
+   * replace that file.
    */
   readonly keptPath?: string;
   readonly onProblem?: (error: Error) => void;
 }
 
 /**
- * Opens a list. The first read must succeed (`input/invalid` says how to make one); later a broken
- * file is reported once to `onProblem` and the last good list stays in force.
+ * Opens a list. The first read must succeed, else it throws `input/invalid`. Later, a broken file
+ * is reported once to `onProblem` and the last valid list stays in force.
  */
 export function openRevocationList(place: ListPlace): RevocationList {
   try {
     return new FollowedFile(place);
   } catch (error) {
     throw error instanceof CodedError ? error : new CodedError('input/invalid',
-      `${place.path}: no readable revocation list; \`novacron cert init\` makes one`, error);
+      `${place.path}: no readable revocation list; \`novacron cert init\` creates one`, error);
   }
 }
 
@@ -311,7 +309,7 @@ class FollowedFile implements RevocationList {
   async take(packed: string): Promise<boolean> {
     if (packed === this.packed()) return false;
     const text = unpackRevocations(packed);
-    const next = parseRevoked('a list that was handed on', text, this.caPem);
+    const next = parseRevoked('a received revocation list', text, this.caPem);
     if (next.issuedAtMs <= this.issuedAtMs()) return false;
     this.hold(next, text);
     const path = this.place.keptPath ?? this.place.path;

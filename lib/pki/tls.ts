@@ -1,8 +1,8 @@
 /**
- * Mutual TLS 1.3 of every connection between our processes: options for node:tls, who the peer is,
- * and whether it may speak. Decides what a handshake must be; leaves protocols to their modules.
+ * Mutual TLS 1.3 for every connection between NovaCron's processes: options for node:tls, peer
+ * identification and authorization.
  *
- * A peer is its identity (`novacron://role/name` in the SAN), never its address: hosts change
+ * A peer is identified by `novacron://role/name` in its SAN, never by its address: hosts change
  * addresses, and an address proves nothing. Temporal and browsers check addresses as usual.
  */
 import { X509Certificate } from 'node:crypto';
@@ -25,10 +25,10 @@ export const preferredGroups = 'X25519MLKEM768:X25519';
 const classicGroups = 'X25519';
 /** A handshake is two round trips; a peer that needs longer is stuck or hostile. */
 export const handshakeTimeoutMs = 10_000;
-/** How often a process looks for a rotated certificate. */
+/** Interval at which a process checks for a new certificate. */
 const materialPollMs = 2_000;
 
-/** Groups that this Node's OpenSSL knows; asked once. */
+/** Key exchange groups that this Node's OpenSSL supports. */
 export const supportedGroups: string = ((): string => {
   try {
     createSecureContext({ ecdhCurve: preferredGroups });
@@ -59,7 +59,7 @@ export function secureContextOptions(material: TlsMaterial): SecureContextOption
   };
 }
 
-/** Options for `tls.createServer`: a client without a certificate of our authority gets no byte. */
+/** Options for `tls.createServer`; clients need a certificate of our authority. */
 export function serverTlsOptions(material: TlsMaterial): TlsOptions {
   return {
     ...secureContextOptions(material),
@@ -69,7 +69,7 @@ export function serverTlsOptions(material: TlsMaterial): TlsOptions {
   };
 }
 
-/** Who may be at the other end; `name` undefined means anyone of that role. */
+/** An allowed peer; without `name`, any peer of that role. */
 export interface ExpectedPeer {
   readonly role: Role;
   readonly name?: string;
@@ -133,8 +133,8 @@ function authorize({ identity, serial, expected, revoked }: {
 }
 
 /**
- * Server side, at `secureConnection`: who connected, if it may. Throws `link/refused`,
- * `certificate/revoked` or `ownership/role`; the caller destroys the socket then.
+ * Server side, at `secureConnection`: returns the identity of an allowed peer. Throws
+ * `link/refused`, `certificate/revoked` or `ownership/role`; the caller then destroys the socket.
  */
 export function authorizePeer({ socket, expected, revoked }: {
   readonly socket: TLSSocket;
@@ -147,7 +147,7 @@ export function authorizePeer({ socket, expected, revoked }: {
   });
 }
 
-/** Our own certificate, asked before the peer refuses it without a word (TLS 1.3 says nothing). */
+/** Checks our own certificate first, because a TLS 1.3 peer refuses it without giving a reason. */
 function checkOwn(material: TlsMaterial, revoked: RevocationList): void {
   const own = new X509Certificate(read(material.certPath, 'certPath'));
   const serial = own.serialNumber.toLowerCase();
@@ -156,13 +156,13 @@ function checkOwn(material: TlsMaterial, revoked: RevocationList): void {
   }
   if (Date.parse(own.validTo) < Date.now()) {
     throw new CodedError('certificate/revoked',
-      `our own: ${material.certPath} ran out on ${own.validTo}`);
+      `our own: ${material.certPath} expired on ${own.validTo}`);
   }
 }
 
 /**
- * Connects and resolves once the peer is authorized; the timeout covers TCP and handshake. In
- * TLS 1.3 the peer judges our certificate afterwards: its refusal is the end of the connection.
+ * Connects and resolves once the peer is authorized; the timeout covers TCP and handshake. In TLS
+ * 1.3 the peer checks our certificate afterwards, and refuses it by closing the connection.
  */
 export async function connectTls({ host, port, material, expected, revoked, localAddress, protocol,
   tunnel, timeoutMs = handshakeTimeoutMs }: {
@@ -171,7 +171,7 @@ export async function connectTls({ host, port, material, expected, revoked, loca
   readonly localAddress?: string; readonly timeoutMs?: number;
   /** Protocol name in the handshake (ALPN), where the server asks for one. */
   readonly protocol?: string;
-  /** Opens what leads there in place of TCP. */
+  /** Opens the stream to use instead of a TCP connection. */
   readonly tunnel?: (() => Promise<Duplex>) | undefined;
 }): Promise<TLSSocket> {
   checkOwn(material, revoked);
@@ -199,7 +199,7 @@ const unreachableCodes: readonly string[] = [
   'ECONNREFUSED', 'EHOSTUNREACH', 'ENETUNREACH', 'ETIMEDOUT', 'ENOTFOUND', 'EAI_AGAIN',
 ];
 
-/** Turns an error of a TLS socket into one of the closed list; `where` is address:port. */
+/** Maps an error of a TLS socket to a failure code; `where` is address:port. */
 export function linkFailure(error: Error, where: string): CodedError {
   if (error instanceof CodedError) return error;
   const code = (error as NodeJS.ErrnoException).code ?? '';
@@ -217,8 +217,8 @@ export function linkFailure(error: Error, where: string): CodedError {
 }
 
 /**
- * Ends a connection when its certificate is revoked or runs out while it is open; a list that
- * changes takes effect within two seconds.
+ * Closes a connection when the peer's certificate is revoked or expires. A changed revocation list
+ * takes effect within two seconds.
  */
 export function endWhenRevoked(
   { socket, revoked }: { readonly socket: TLSSocket; readonly revoked: RevocationList },
@@ -239,8 +239,8 @@ export function endWhenRevoked(
 }
 
 /**
- * Gives a running server its rotated certificate without a restart. A pair that does not belong
- * together (a rotation half written) is left alone until it does. Returns a stop function.
+ * Loads a rotated certificate into a running server. A certificate and key that don't match (a
+ * half-written rotation) are ignored until they do. Returns a stop function.
  */
 export function followMaterial({ server, material, onRotated = () => {},
   everyMs = materialPollMs }: {
@@ -258,7 +258,7 @@ export function followMaterial({ server, material, onRotated = () => {},
       inForce = cert;
       onRotated(new X509Certificate(cert).serialNumber.toLowerCase());
     } catch {
-      // Half a rotation: certificate and key differ. The next look finds both.
+      // Half a rotation: certificate and key differ. The next poll finds both.
     }
   }, everyMs);
   timer.unref();

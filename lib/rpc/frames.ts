@@ -8,10 +8,10 @@ export class FrameError extends Error {
   override readonly name = 'FrameError';
 }
 
-/** Cuts a byte stream into frames, however it is split; feed it what arrives. */
+/** Splits a byte stream into frames, wherever the chunk boundaries fall. */
 export class FrameCutter {
   readonly #bodyBytesMax: number;
-  /** Not joined before a frame is whole: a long one comes in thousands. */
+  /** Joined only when a frame is complete, because a long one arrives in thousands of chunks. */
   #chunks: Buffer[] = [];
   #size = 0;
 
@@ -65,7 +65,7 @@ export function encodeFrame(message: unknown): Buffer {
   return frame;
 }
 
-/** Cuts a byte stream into messages; feed it what arrives. */
+/** Splits a byte stream into JSON messages. */
 export class FrameDecoder {
   readonly #cutter = new FrameCutter(limits.controlFrameBytesMax);
 

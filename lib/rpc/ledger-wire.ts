@@ -1,13 +1,13 @@
 /**
- * Messages between the ledger and its clients, each in one JSON frame (json-frames.ts).
+ * Messages between the ledger and its clients, each in one JSON frame (frames.ts).
  *
- *     client  {version, id, op, …}          id: a number of the client's choice, unique while open
- *     server  {version, id, items, more}    one or more; `more` false ends the answer
+ *     client  {version, id, op, …}          id: chosen by the client, unique while open
+ *     server  {version, id, items, more}    one or more; `more` false ends the response
  *             {version, id, error: {code, detail}}
  *
- * Requests may be pipelined and are answered in any order. A watch answers the present entry, then
+ * Requests may be pipelined, and responses come in any order. A watch sends the current entry, then
  * each change, with `more` true, until the client sends `stop`. A ledger that is older than its
- * client answers what it does not know with `ownership/outdated`.
+ * client rejects unknown requests with `ownership/outdated`.
  */
 import { z } from 'zod';
 import { CodedError, isFailureCode } from '../../contracts/failures.ts';
@@ -27,7 +27,7 @@ export const clientMessage = z.discriminatedUnion('op', [
   z.strictObject({ ...base, op: z.literal('migration-end'), migration: name }),
   z.strictObject({ ...base, op: z.literal('read-group') }),
   z.strictObject({ ...base, op: z.literal('transfer-lead'), to: z.int().min(1) }),
-  /** Answered with a manifest and the file in parts, see ledger-backup.ts. */
+  /** The response is a manifest and the file in parts; see ledger-backup.ts. */
   z.strictObject({ ...base, op: z.literal('take-backup') }),
   z.strictObject({ ...base, op: z.literal('prove-owner'), vm: name }),
   z.strictObject({
@@ -37,7 +37,7 @@ export const clientMessage = z.discriminatedUnion('op', [
   z.strictObject({ ...base, op: z.literal('publish-revocations'), list: z.string() }),
   z.strictObject({ ...base, op: z.literal('newer-revocations'), thanMs: z.number() }),
   z.strictObject({ ...base, op: z.literal('watch-vm'), vm: name }),
-  /** Ends the watch that was begun with this id; not answered. */
+  /** Ends the watch with this id; has no response. */
   z.strictObject({ ...base, op: z.literal('stop') }),
 ]);
 export type ClientMessage = z.infer<typeof clientMessage>;
@@ -49,7 +49,7 @@ const question = z.looseObject({ ...base, op: name });
 type Question = z.infer<typeof question>;
 const knownQuestions = new Set<string>(clientMessage.options.map(({ shape }) => shape.op.value));
 
-/** A question of a newer client; null for anything else. */
+/** Returns a request of a newer client whose `op` is unknown; null for anything else. */
 export function unknownQuestion(value: unknown): Question | null {
   const { success, data } = question.safeParse(value);
   return success && !knownQuestions.has(data.op) ? data : null;
@@ -61,14 +61,14 @@ const serverMessage = z.union([
 ]);
 export type ServerMessage = z.infer<typeof serverMessage>;
 
-/** A message of the ledger; throws `link/refused` when it is none of this version. */
+/** Parses a message of the ledger; throws `link/refused` if it is not of this version. */
 export function parseServerMessage(value: unknown): ServerMessage {
   const parsed = serverMessage.safeParse(value);
   if (parsed.success) return parsed.data;
   throw new CodedError('link/refused', 'the ledger speaks another version of the protocol');
 }
 
-/** The error that an answer carries. */
+/** Converts an error response to a CodedError. */
 export const errorOf = (
   { code, detail }: { readonly code: string; readonly detail: string },
 ): CodedError =>

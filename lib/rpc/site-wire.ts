@@ -1,8 +1,8 @@
 /**
- * Messages between a site's voice in the group of sites and its clients, who are of the same site.
- * Each in one JSON frame (json-frames.ts), pipelined.
+ * Messages between a site replica and its clients in the same site. Each is one JSON frame
+ * (frames.ts); requests may be pipelined.
  *
- *     client  {version, id, op, …}        id: a number of the client's choice, unique while open
+ *     client  {version, id, op, …}        id: chosen by the client, unique while open
  *     server  {version, id, answer}       or  {version, id, error: {code, detail}}
  */
 import { z } from 'zod';
@@ -12,13 +12,13 @@ export const siteWireVersion = 1;
 const base = { version: z.literal(siteWireVersion), id: z.int().min(0) };
 
 export const siteClientMessage = z.discriminatedUnion('op', [
-  /** Puts an event before the group; answers a SiteOutcome. */
+  /** Submits an event to the group; returns a SiteOutcome. */
   z.strictObject({ ...base, op: z.literal('ask'), event: z.unknown() }),
-  /** The VM stands here, complete, for that site: answers this site's signature under it. */
+  /** Attests that the VM is paused here and fully sent; returns this site's signature. */
   z.strictObject({ ...base, op: z.literal('quiesced'), handOver: z.unknown() }),
-  /** Answers the SiteLapse of another site; null while its lease may last. */
+  /** Returns the SiteLapse of another site; null while its lease may still be valid. */
   z.strictObject({ ...base, op: z.literal('lapse'), site: z.string().max(40) }),
-  /** Answers a SiteGroupView: what this site knows of the group and thinks of the others. */
+  /** Returns a SiteGroupView: this site's view of the group and of the other sites. */
   z.strictObject({ ...base, op: z.literal('look') }),
 ]);
 export type SiteClientMessage = z.infer<typeof siteClientMessage>;
