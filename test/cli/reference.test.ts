@@ -1,10 +1,12 @@
 /** The generated pages are what the sources say. */
 import { execFileSync } from 'node:child_process';
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import type { Command } from 'commander';
 import { describe, expect, it } from 'vitest';
+import type { z } from 'zod';
 import { operatorConfig } from '../../client/operator-config.ts';
 import { describeProgram } from '../../cli/program.ts';
 import { cliPreface, failuresPage, programPage } from '../../cli/reference.ts';
@@ -12,7 +14,9 @@ import { exitCodeMeanings, exitCodeOfFailure, exitCodes } from '../../cli/exit-c
 import { failures, isFailureCode } from '../../contracts/failures.ts';
 import { vmSpec } from '../../contracts/runner.ts';
 import { frontConfig } from '../../infra/temporal/front-config.ts';
-import { controlConfig, hostConfig, ledgerConfig, loadConfig } from '../../runners/config.ts';
+import {
+  controlConfig, hostConfig, ledgerConfig, loadConfig, volumeConfig,
+} from '../../runners/config.ts';
 
 const generate = fileURLToPath(new URL('../../infra/docs/generate.mjs', import.meta.url));
 
@@ -49,30 +53,43 @@ describe('guides', () => {
     const [sample = ''] = jsonOf('reference/vm-spec.md');
     expect(vmSpec.safeParse(JSON.parse(sample))).toMatchObject({ success: true });
   });
+  const pages = ['operations', 'guides'].flatMap((folder) =>
+    readdirSync(new URL(`../../docs/${folder}`, import.meta.url))
+      .map((name) => guide(`${folder}/${name}`)));
   it('show configurations that the processes accept', () => {
-    const [ledger = '', member = '', control = '', operator = '', host = '', front = '', ...more] =
-      ['ledger', 'install', 'temporal'].flatMap((name) => jsonOf(`operations/${name}.md`));
-    expect(more).toEqual([]);
+    // A sample names its file after the language: ```json host.json
+    const schemas: Record<string, z.ZodType<object>> = {
+      'ledger.json': ledgerConfig, 'control.json': controlConfig, 'host.json': hostConfig,
+      'config.json': operatorConfig, 'temporal-front.json': frontConfig, 'volume.json': volumeConfig,
+    };
+    const samples = pages.flatMap((page) => [...page.matchAll(/```json (\S+)\n([^`]*)```/g)]);
+    expect(new Set(samples.map(([, name]) => name))).toEqual(new Set(Object.keys(schemas)));
     const dir = mkdtempSync(join(tmpdir(), 'novacron-guide-'));
-    const path = join(dir, 'process.json');
-    const samples = [
-      [ledger, ledgerConfig], [member, ledgerConfig], [control, controlConfig], [host, hostConfig],
-    ] as const;
-    for (const [text, schema] of samples) {
+    for (const [, name = '', text = ''] of samples) {
+      const path = join(dir, name);
       writeFileSync(path, text);
-      expect(loadConfig({ path, schema })).toMatchObject({ profile: 'production' });
-    }
-    for (const [text, schema] of [[operator, operatorConfig], [front, frontConfig]] as const) {
-      expect(schema.safeParse(JSON.parse(text))).toMatchObject({ success: true });
+      expect(loadConfig({ path, schema: schemas[name]! })).toMatchObject({ version: 1 });
     }
     rmSync(dir, { recursive: true });
   });
-  it('show commands that exist', () => {
-    const page = programPage({ program: describeProgram(), source: '', preface: [] });
-    for (const name of ['operations/install.md', 'operations/certificates.md', 'guides/evacuate.md']) {
-      for (const [, command = ''] of guide(name).matchAll(/^novacron ([a-z]+ [a-z-]+)/gm)) {
-        expect(page).toContain(`### novacron ${command}\n`);
+  it('show commands and options that exist', () => {
+    const lines = pages.flatMap((page) => [...page.matchAll(/^novacron ([^#\n]+)/gm)]);
+    expect(lines.length).toBeGreaterThan(40);
+    const program = describeProgram();
+    for (const [line, rest = ''] of lines) {
+      const words = rest.split('|')[0]!.trim().split(/\s+/);
+      let command: Command | undefined = program;
+      while (command !== undefined && command.commands.length > 0) {
+        const word = words.shift();
+        if (word?.startsWith('--') === true) break;
+        command = command.commands.find((one) => one.name() === word);
       }
+      expect(command, line).toBeDefined();
+      // These pass their arguments on to another program.
+      if (command?.registeredArguments[0]?.name() === 'arguments') continue;
+      const known = [...program.options, ...command?.options ?? []].map(({ long }) => long);
+      expect(words.filter((word) => word.startsWith('--') && !known.includes(word)), line)
+        .toEqual([]);
     }
   });
 });
