@@ -1,26 +1,25 @@
 /**
- * Completion scripts for bash, zsh and fish, generated from the command tree: pure. Names of VMs
- * and hosts are asked at the moment of completion through the hidden command `names`, which stays
- * silent when nobody answers.
+ * Completion scripts for bash, zsh and fish, generated from the command tree. They fetch VM and
+ * host names through the hidden command `names` and ignore its errors.
  */
 import type { Argument, Command, Option } from 'commander';
 
 export type Shell = 'bash' | 'zsh' | 'fish';
 export const shells: readonly Shell[] = ['bash', 'zsh', 'fish'];
 
-/** A flag; `takes` says what the next word is, `names` asks for names of a kind. */
+/** A flag. `takes` is the kind of its value. */
 export interface CompletionFlag {
   readonly name: string;
   readonly about: string;
   readonly takes: 'nothing' | 'a value' | 'hosts' | 'vms';
 }
 
-/** What can follow a path of commands ('' is `novacron` itself). */
+/** Completions after a command path ('' is `novacron` itself). */
 export interface CompletionNode {
   readonly path: string;
   readonly subcommands: readonly { readonly name: string; readonly about: string }[];
   readonly flags: readonly CompletionFlag[];
-  /** Kind of name that the first argument is, for `names`. */
+  /** Kind of name in the first argument, for `names`. */
   readonly names: 'vms' | 'hosts' | 'migrations' | null;
 }
 
@@ -47,7 +46,7 @@ const flagOf = (option: Option): CompletionFlag => {
   };
 };
 
-/** Flattens the tree; every node stands for one path of words. */
+/** Flattens the tree into one node per command path. */
 export function completionNodes(program: Command): CompletionNode[] {
   const globals = program.options.map(flagOf);
   const nodes: CompletionNode[] = [];
@@ -131,7 +130,7 @@ compdef _novacron novacron
 const fishNames = (kind: string): string =>
   `'(string split " " (novacron names ${kind} 2>/dev/null))'`;
 
-/** What follows a flag: names of a kind, a value that nobody can offer, nothing. */
+/** Fish options for a flag's value. */
 function fishValue(takes: CompletionFlag['takes']): string {
   if (takes === 'nothing') return '';
   return takes === 'a value' ? ' -r' : ` -x -a ${fishNames(takes)}`;
@@ -159,7 +158,7 @@ function fish(nodes: readonly CompletionNode[]): string {
   return `# fish completion for novacron: novacron completion fish | source\n${lines.join('\n')}\n`;
 }
 
-/** Script of a shell for a command tree. */
+/** Returns the completion script for a shell. */
 export function completionScript(
   { program, shell }: { readonly program: Command; readonly shell: Shell },
 ): string {

@@ -1,6 +1,6 @@
 /**
- * What every command gets: the world outside (streams, time, backend) as arguments, and the shared
- * readings of words a person typed. Commands answer a CommandResult and print nothing themselves.
+ * The context of every command (streams, clock, backend) and the shared argument parsers. Commands
+ * return a CommandResult and do not print it themselves.
  */
 import type { Command } from 'commander';
 import { CodedError } from '../contracts/failures.ts';
@@ -15,26 +15,27 @@ import type { Backend } from '../client/backend.ts';
 import type { ConfigPlaces } from '../client/operator-config.ts';
 import type { CommandResult, TextSink } from './output.ts';
 
-/** Everything outside the command line; tests hand in their own. */
+/** All I/O of the CLI; tests supply their own. */
 export interface World {
   readonly stdout: TextSink;
   readonly stderr: TextSink;
   readonly environment: Readonly<Record<string, string | undefined>>;
   readonly workingDirectory: string;
-  readonly projectDirectory: string;
+  /** The command that starts this CLI, for hints. */
+  readonly commandName: string;
   readonly now: () => number;
   readonly sleep: (ms: number) => Promise<void>;
-  /** Six hex digits or so: makes request ids that nobody chose unique. */
+  /** About six hex digits that make generated request ids unique. */
   readonly randomText: () => string;
   /** Resolves at Ctrl-C. */
   readonly interrupted: Promise<void>;
   readonly openBackend: (places: ConfigPlaces) => Backend;
   readonly readTextFile: (path: string) => Promise<string>;
-  /** Runs a program of the project with our streams; answers its exit code. */
+  /** Runs a NovaCron program on this process's streams and returns its exit code. */
   readonly runProgram: (input: {
     readonly script: string; readonly argv: readonly string[];
   }) => Promise<number>;
-  /** Joins the terminal with a VM's console until it ends. */
+  /** Attaches the terminal to a VM's console until it ends. */
   readonly joinConsole: (input: { readonly socketPath: string; readonly vm: VmName }) =>
     Promise<'escape' | 'vm-ended' | 'input-ended'>;
 }
@@ -44,7 +45,7 @@ export interface Context {
   readonly backend: Backend;
   /** True with --json: nothing but the last line may go to stdout. */
   readonly json: () => boolean;
-  /** Registers the action of a command; its result is printed when it is there. */
+  /** Registers a command's action, whose result is printed when it resolves. */
   readonly act: <Args extends unknown[]>(
     command: Command, action: (...args: Args) => Promise<CommandResult>,
   ) => Command;
@@ -54,29 +55,29 @@ const quoted = (text: string): string => JSON.stringify(text.slice(0, 80));
 const invalid = (text: string, what: string): CodedError =>
   new CodedError('input/invalid', `${quoted(text)}: ${what}`);
 
-/** A VM's name as typed. */
+/** Parses a VM name. */
 export function readVmName(text: string): VmName {
   if (isVmName(text)) return text;
   throw invalid(text, "a VM name is 1 to 40 of a-z, 0-9 and '-', starting with a letter");
 }
 
-/** A host's name as typed. */
+/** Parses a host name. */
 export function readHostName(text: string): HostName {
   if (isHostName(text)) return text;
   throw invalid(text, "a host name is 1 to 30 of a-z, 0-9 and '-', starting with a letter");
 }
 
-/** Words separated by commas. */
+/** Splits a comma-separated list. */
 export const listOf = (text: string | undefined): string[] =>
   (text === undefined ? [] : text.split(',').map((word) => word.trim()));
 
-/** A site's name as typed. */
+/** Parses a site name. */
 export function readSiteName(text: string): SiteName {
   if (isSiteName(text)) return text;
   throw invalid(text, "a site name is 1 to 30 of a-z, 0-9 and '-', starting with a letter");
 }
 
-/** A request id as typed, or one made of the time. */
+/** Parses a request id, or generates one from the time. */
 export function readRequestId(
   { text, world }: { readonly text: string | undefined; readonly world: World },
 ): RequestId {
@@ -84,10 +85,10 @@ export function readRequestId(
   const made = `${time}-${world.randomText()}`;
   const id = text ?? made;
   if (isRequestId(id)) return id;
-  throw invalid(id, "a request id is 1 to 64 of A-Z a-z 0-9 '.' '_' '-', starting with no sign");
+  throw invalid(id, "a request id is 1 to 64 of A-Z a-z 0-9 '.' '_' '-', the first alphanumeric");
 }
 
-/** "500ms", "90s", "10m", "2h" or a bare number of `bareUnit`; answers whole milliseconds. */
+/** Parses "500ms", "90s", "10m", "2h" or a number of `bareUnit` into whole milliseconds. */
 export function readDurationMs(
   { text, option, bareUnit }: {
     readonly text: string; readonly option: string; readonly bareUnit: 'ms' | 's';
@@ -134,7 +135,7 @@ export function readEndpoint(
 }
 
 /**
- * A move by its id, or by the name of its VM: then the open one, else the last. Failure:
+ * Finds a migration by id or by VM name (the running one, else the latest). Throws
  * migration/unknown.
  */
 export async function findMigration(
@@ -149,8 +150,8 @@ export async function findMigration(
   if (last !== undefined && parseMigrationId(last.migration) !== null) {
     return last.migration as MigrationId;
   }
-  // Temporal's list is seconds behind; the ledger knows an open move at once.
+  // Temporal's list lags by seconds; the ledger knows a running migration at once.
   const entry = await backend.ledger().then((ledger) => ledger.readVm(vm)).catch(() => null);
   if (entry?.migration !== undefined && entry.migration !== null) return entry.migration;
-  throw new CodedError('migration/unknown', `no move of ${vm} is known`);
+  throw new CodedError('migration/unknown', `no migration of ${vm} is known`);
 }

@@ -2,7 +2,7 @@
 import { describe, expect, it } from 'vitest';
 import { defaultPolicy } from '../contracts/migration.ts';
 import type { MigrationPolicy, MigrationStatus, SessionProgress } from '../contracts/migration.ts';
-import { explainMove } from '../client/explain.ts';
+import { explainMigrationState } from '../client/explain.ts';
 import { adviceLines, convergenceAdvice } from '../client/convergence-advice.ts';
 import { nextView, progressLine } from './progress.ts';
 import { ProgressDisplay } from './watch.ts';
@@ -57,7 +57,7 @@ describe('a move that will not end', () => {
   });
   it('is in `why`, with the first remedy as the next command', () => {
     const view = { status: statusOf({}), check: null, attempt: 1, lastFailure: null };
-    const said = explainMove({ migration, view, entry: null, end: null, silent: false });
+    const said = explainMigrationState({ migration, view, entry: null, end: null, silent: false });
     expect(said.because[0]).toMatch(/30 MiB\/s changed, 10 MiB\/s sent/);
     expect(said.nextCommand).toBe(
       'novacron migration set migrate/db/r1 --downtime-budget 2540ms');

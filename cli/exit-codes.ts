@@ -1,6 +1,6 @@
 /**
- * Exit codes of `novacron`: the part of an answer that scripts read. Decides the code from a
- * failure or an outcome; documented in docs/reference/cli.md, which is generated from this table.
+ * Exit codes of `novacron`, and how failures and outcomes map to them. The CLI reference is
+ * generated from this table.
  */
 import type { EvacuationOutcome } from '../contracts/evacuation.ts';
 import type { FailureCode } from '../contracts/failures.ts';
@@ -22,25 +22,25 @@ export const exitCodes = {
 } as const;
 export type ExitCode = (typeof exitCodes)[keyof typeof exitCodes];
 
-/** What each code means, for the reference. */
+/** Meaning of each code, for the reference. */
 export const exitCodeMeanings: Readonly<Record<ExitCode, string>> = {
-  0: 'done, or the state was already so',
-  1: 'a mistake of ours; report it with the log',
+  0: 'done, or already in the requested state',
+  1: 'internal error; report it with the log',
   2: 'wrong usage, configuration or input; nothing was changed',
   3: 'refused (preflight, state of the VM, host or migration); nothing was changed',
-  4: 'the step failed; the VM is where the answer says, after a failed move at its source',
-  5: 'cancelled; the VM goes on at its source',
-  6: 'Temporal, the ledger, a host or the enrolment endpoint does not answer',
+  4: 'the step failed; the output names the VM\'s host (after a failed migration, the source)',
+  5: 'cancelled; the VM keeps running on its source host',
+  6: 'Temporal, the ledger, a host or the enrolment endpoint is unreachable',
   7: 'the certificate does not allow it, is revoked or expired',
-  8: 'the step failed and the VM runs nowhere: act',
-  130: 'interrupted while watching; what was watched goes on',
+  8: 'the step failed and the VM is not running: action is needed',
+  130: 'interrupted while watching; the operation continues',
 };
 
 const notAllowedCodes: readonly FailureCode[] = ['link/refused', 'ownership/role',
   'certificate/revoked'];
 const refusedFamilies = ['preflight', 'vm', 'host', 'site', 'migration', 'evacuation'];
 const refusedCodes: readonly FailureCode[] = ['ownership/refused', 'ownership/outdated'];
-/** Codes of those families that are failures of a step that had begun. */
+/** Codes in those families that mean a step failed after it had started. */
 const failedCodes: readonly FailureCode[] = ['vm/start-failed', 'vm/stopped-itself',
   'migration/deadline', 'migration/not-converging', 'migration/digest', 'migration/torn',
   'migration/not-here'];
@@ -58,7 +58,7 @@ export function exitCodeOfFailure(code: FailureCode): ExitCode {
   return exitCodes.moveFailed;
 }
 
-/** Exit code of the evacuation or failover of a host; VMs that are left are a failure of it. */
+/** Exit code of a host's evacuation or failover. VMs left behind count as a failure. */
 export function exitCodeOfHost(
   { kind, failure }: Pick<EvacuationOutcome | HostFailoverOutcome, 'kind' | 'failure'>,
 ): ExitCode {
@@ -67,7 +67,7 @@ export function exitCodeOfHost(
   return kind === 'completed' ? exitCodes.ok : exitCodes.moveFailed;
 }
 
-/** Exit code of a move that ended. */
+/** Exit code of a finished migration. */
 export function exitCodeOfOutcome(outcome: MigrationOutcome): ExitCode {
   switch (outcome.kind) {
     case 'completed': return exitCodes.ok;
@@ -82,7 +82,7 @@ export function exitCodeOfOutcome(outcome: MigrationOutcome): ExitCode {
   }
 }
 
-/** Exit code of a plan: that of the move, were it made now. */
+/** Exit code of a plan: the one that the migration would have now. */
 export function exitCodeOfPlan(plan: Exclude<MigrationPlan, { kind: 'failed' }>): ExitCode {
   if (plan.kind === 'under-way') return exitCodeOfFailure('migration/open');
   const [obstacle] = plan.obstacles;

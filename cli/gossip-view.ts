@@ -1,11 +1,11 @@
-/** What hosts have heard of each other by gossip, for commands that do as well without it. */
+/** The hosts' gossip views, for commands that also work without them. */
 import { whomToAsk } from '../contracts/gossip-view.ts';
 import type { GossipView } from '../contracts/gossip-view.ts';
 import type { HostView } from '../contracts/ownership.ts';
 import { readRequestId } from './context.ts';
 import type { Context } from './context.ts';
 
-/** Asks some of the hosts. Without gossip, or without Temporal, nobody has heard anything. */
+/** Queries a few hosts. Returns no views when gossip or Temporal is unavailable. */
 export async function hearHosts(
   context: Context, all: readonly HostView[],
 ): Promise<readonly GossipView[]> {

@@ -1,21 +1,19 @@
 #!/usr/bin/env node
-/** The `novacron` program: binds the command tree to this process. Decides nothing. */
+/** Entry point of `novacron`: binds the command tree to this process. */
 import { spawn } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
-import { join } from 'node:path';
+import { basename } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { setTimeout as delay } from 'node:timers/promises';
-import { fileURLToPath } from 'node:url';
 import { CodedError } from '../contracts/failures.ts';
 import { attachConsole } from '../client/host-socket.ts';
+import { commandName, scriptPath } from '../lib/installation.ts';
 import type { Backend } from '../client/backend.ts';
 import type { World } from './context.ts';
 import type { ConfigPlaces } from '../client/operator-config.ts';
 import { runCommandLine } from './program.ts';
-
-const projectDirectory = fileURLToPath(new URL('..', import.meta.url));
 
 const sink = (stream: NodeJS.WriteStream): World['stdout'] => ({
   write: (text) => void stream.write(text),
@@ -24,11 +22,11 @@ const sink = (stream: NodeJS.WriteStream): World['stdout'] => ({
   },
 });
 
-/** Runs a script of the project under this Node; Ctrl-C reaches it through the terminal. */
+/** Runs a NovaCron program under this Node. Ctrl-C reaches it through the terminal. */
 async function runProgram(
   { script, argv }: { readonly script: string; readonly argv: readonly string[] },
 ): Promise<number> {
-  const path = join(projectDirectory, script);
+  const path = scriptPath(script);
   if (!existsSync(path)) {
     throw new CodedError('input/invalid', `${path} is not part of this installation`);
   }
@@ -38,7 +36,7 @@ async function runProgram(
   child.once('exit', (code, signal) => resolve(code ?? (signal === 'SIGINT' ? 130 : 1)));
   const forward = (signal: NodeJS.Signals): void => void child.kill(signal);
   process.on('SIGTERM', forward);
-  // The terminal sends SIGINT to the child as well; we only must not end before it.
+  // The terminal also sends SIGINT to the child; this process must outlive it.
   process.on('SIGINT', () => undefined);
   return promise;
 }
@@ -76,7 +74,7 @@ let interruptCount = 0;
 function onInterrupt(): void {
   interruptCount += 1;
   interruption.resolve();
-  // A second Ctrl-C: whatever still runs is not worth waiting for.
+  // A second Ctrl-C exits without waiting.
   if (interruptCount > 1) process.exit(130);
 }
 
@@ -85,11 +83,12 @@ const world: World = {
   stderr: sink(process.stderr),
   environment: process.env,
   workingDirectory: process.cwd(),
-  projectDirectory,
+  // A checkout that is linked onto PATH is started as `novacron` too.
+  commandName: basename(process.argv[1] ?? '') === 'novacron' ? 'novacron' : commandName,
   now: Date.now,
   sleep: (ms) => delay(ms),
   randomText: () => randomBytes(3).toString('hex'),
-  // A getter: only what waits for it keeps Ctrl-C from ending the process at once.
+  // A getter, so that Ctrl-C exits at once unless a command waits for it.
   get interrupted() {
     process.off('SIGINT', onInterrupt).on('SIGINT', onInterrupt);
     return interruption.promise;
@@ -102,5 +101,5 @@ const world: World = {
 };
 
 const exitCode = await runCommandLine({ argv: process.argv.slice(2), world });
-// Open polls of Temporal's client would keep the process; what was written is flushed first.
+// Open polls of Temporal's client would keep the process alive: flush the output and exit.
 process.stdout.write('', () => process.stderr.write('', () => process.exit(exitCode)));

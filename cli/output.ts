@@ -1,29 +1,45 @@
 /**
- * How answers reach people and scripts: text on stdout, or with `--json` exactly one JSON object as
- * the last line of stdout; progress and hints always on stderr. Decides no content.
+ * Output of commands: text on stdout or, with `--json`, exactly one JSON object as the last line of
+ * stdout. Progress and hints always go to stderr.
  */
 import type { FailureReport } from '../contracts/failures.ts';
 import type { ExitCode } from './exit-codes.ts';
 
-/** What a command hands back: fields for `--json`, lines for people, the exit code. */
+/** A command's result: fields for `--json`, lines of text, and the exit code. */
 export interface CommandResult {
   readonly exitCode: ExitCode;
   readonly fields: Readonly<Record<string, unknown>>;
   readonly lines: readonly string[];
 }
 
-/** Where text goes; `columns` is null when it is not a terminal. */
+/** An output stream. `columns` is null when it is not a terminal. */
 export interface TextSink {
   write(text: string): void;
   readonly columns: number | null;
 }
 
-/** Text without control characters: names and causes come from other machines. */
+/**
+ * Rewrites hints such as `novacron vm list` for an installation that starts the CLI differently.
+ * This is done on output because hints also arrive from other machines and workflow histories.
+ */
+export function withCommandName(sink: TextSink, { commandName, subcommands }: {
+  readonly commandName: string; readonly subcommands: readonly string[];
+}): TextSink {
+  const hint = new RegExp(`(?<![\\w/.-])novacron(?= (?:${subcommands.join('|')})\\b)`, 'g');
+  return {
+    write: (text) => sink.write(text.replace(hint, commandName)),
+    get columns() {
+      return sink.columns;
+    },
+  };
+}
+
+/** Replaces control characters, because names and causes come from other machines. */
 export const printable = (text: string): string =>
   // oxlint-disable-next-line no-control-regex -- these are what has to go
   text.replace(/[\u0000-\u0008\u000b-\u001f\u007f-\u009f]/g, '\ufffd');
 
-/** Columns padded to their widest cell, two spaces between; '' for no rows but the head. */
+/** Lines of a table, each column padded to its widest cell. */
 export function table(head: readonly string[], rows: readonly (readonly string[])[]): string[] {
   const all = [head, ...rows].map((row) => row.map(printable));
   const widths = head.map((_, column) =>
@@ -32,7 +48,7 @@ export function table(head: readonly string[], rows: readonly (readonly string[]
     row.map((cell, column) => cell.padEnd(widths[column] ?? 0)).join('  ').trimEnd());
 }
 
-/** Prints a result; `command` names what was asked in the JSON object. */
+/** Prints a result. `command` is the command's name in the JSON object. */
 export function printResult({ result, command, json, stdout }: {
   readonly result: CommandResult; readonly command: string; readonly json: boolean;
   readonly stdout: TextSink;
@@ -46,7 +62,7 @@ export function printResult({ result, command, json, stdout }: {
   for (const line of result.lines) stdout.write(`${printable(line)}\n`);
 }
 
-/** A failure in the four parts that people need. */
+/** A failure as text: message, code, detail and remedy. */
 export const failureLines = ({ code, message, detail, remedy }: FailureReport): string[] => [
   `novacron: ${message} (${code})`,
   ...(detail === '' ? [] : [`  where: ${detail}`]),

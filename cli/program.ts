@@ -1,10 +1,11 @@
 /**
- * The command tree of `novacron` and one run of it: parse, act, print, exit code. What the commands
- * do is in commands/; what is outside is in `World`.
+ * The command tree of `novacron` and one run of it: parse, act, print, return the exit code. The
+ * commands are in commands/; all I/O goes through `World`.
  */
 import { Command, CommanderError } from 'commander';
 import { failureReport } from '../contracts/failures.ts';
 import type { FailureReport } from '../contracts/failures.ts';
+import { version } from '../lib/installation.ts';
 import { addCertCommands } from './commands/cert.ts';
 import { addChildCommands, childPrograms } from './commands/children.ts';
 import { addCompletionCommands } from './commands/completion.ts';
@@ -23,10 +24,10 @@ import type { Backend } from '../client/backend.ts';
 import type { Context, World } from './context.ts';
 import { exitCodeOfFailure, exitCodes } from './exit-codes.ts';
 import { failureOfError } from '../client/failure-of-error.ts';
-import { failureLines, printable, printResult } from './output.ts';
+import { failureLines, printable, printResult, withCommandName } from './output.ts';
 import type { CommandResult } from './output.ts';
 
-/** Words of a command from the root: 'vm list'. */
+/** A command's path from the root, such as 'vm list'. */
 function pathOf(command: Command): string {
   const names: string[] = [];
   for (let one: Command | null = command; one?.parent; one = one.parent) names.unshift(one.name());
@@ -36,18 +37,18 @@ function pathOf(command: Command): string {
 interface Run {
   result: CommandResult | null;
   command: string;
-  /** Exit code of a program that printed its own answer. */
+  /** Exit code of a child program, which prints its own result. */
   childCode: number | null;
 }
 
-/** Builds the tree; `run` collects what the chosen command answers. */
+/** Builds the tree. `run` collects the result of the chosen command. */
 function buildTree({ world, run, backend }: { world: World; run: Run; backend: Backend }): Command {
   const program = new Command('novacron')
-    .description('Moves running virtual machines between hosts, as durable workflows.')
-    .option('--json', 'last line on stdout is one JSON object')
-    .option('--config <file>',
-      'configuration; else NOVACRON_CONFIG, ~/.config/novacron/config.json, '
-      + 'the lab\'s')
+    .description('Live migration and failover of virtual machines, as durable workflows.')
+    .version(version, '-V, --version', 'print the version')
+    .option('--json', 'print the result as one JSON object, the last line of stdout')
+    .option('--config <file>', 'configuration file; default: NOVACRON_CONFIG, '
+      + '~/.config/novacron/config.json, /etc/novacron/operator.json, then the demo\'s')
     .enablePositionalOptions(false)
     .showSuggestionAfterError();
   const context: Context = {
@@ -55,7 +56,7 @@ function buildTree({ world, run, backend }: { world: World; run: Run; backend: B
     json: () => program.opts<{ json?: boolean }>().json === true,
     act: (command, action) => command.action(async (...args: unknown[]) => {
       run.command = pathOf(command);
-      // Commander hands over arguments, options and the command itself, which actions do not take.
+      // Commander's last argument is the command itself, which actions do not take.
       run.result = await action(...args.slice(0, -1) as Parameters<typeof action>);
     }),
   };
@@ -76,17 +77,15 @@ function buildTree({ world, run, backend }: { world: World; run: Run; backend: B
   return program;
 }
 
-/** The tree alone, for the reference and completion: its actions are never run, so need nothing. */
+/** The tree without I/O, for the reference and completion. Its actions must not be run. */
 export const describeProgram = (): Command => buildTree({
   world: {} as World, backend: {} as Backend, run: { result: null, command: '', childCode: null },
 });
 
 const placesOf = (world: World, flag: string | null) => ({ flag, environment: world.environment,
-  workingDirectory: world.workingDirectory, projectDirectory: world.projectDirectory });
+  workingDirectory: world.workingDirectory });
 
-/**
- * --config before commander has parsed: the backend is made first, and reads it when first used.
- */
+/** Reads --config early, because the backend is created before Commander parses. */
 function configFlag(argv: readonly string[]): string | null {
   const at = argv.findIndex((word) => word === '--config' || word.startsWith('--config='));
   const word = at < 0 ? undefined : argv[at];
@@ -103,12 +102,12 @@ function prepare(command: Command, world: World): void {
 }
 
 function reportFailure(
-  { world, json, command, failure, told }: {
-    world: World; json: boolean; command: string; failure: FailureReport; told: boolean;
+  { world, json, command, failure, isPrinted }: {
+    world: World; json: boolean; command: string; failure: FailureReport; isPrinted: boolean;
   },
 ): number {
   const exitCode = exitCodeOfFailure(failure.code);
-  if (!told) world.stderr.write(`${failureLines(failure).map(printable).join('\n')}\n`);
+  if (!isPrinted) world.stderr.write(`${failureLines(failure).map(printable).join('\n')}\n`);
   if (json) {
     printResult({ command, json, stdout: world.stdout,
       result: { exitCode, fields: { failure }, lines: [] } });
@@ -116,15 +115,28 @@ function reportFailure(
   return exitCode;
 }
 
-/** Runs one command line and answers the exit code; everything it prints goes to the world. */
+/** Makes hints name the command of this installation. Output for programs stays as it is. */
+function withWorkingHints(world: World, isStdoutForPrograms: boolean): World {
+  if (world.commandName === 'novacron') return world;
+  const hints = { commandName: world.commandName,
+    subcommands: describeProgram().commands.map((command) => command.name()) };
+  // Inherits from `world`, because copying would read its getters.
+  return Object.create(world, {
+    stdout: { value: isStdoutForPrograms ? world.stdout : withCommandName(world.stdout, hints) },
+    stderr: { value: withCommandName(world.stderr, hints) },
+  }) as World;
+}
+
+/** Runs one command line and returns its exit code. All output goes to `world`. */
 export async function runCommandLine(
-  { argv, world }: { readonly argv: readonly string[]; readonly world: World },
+  { argv, world: given }: { readonly argv: readonly string[]; readonly world: World },
 ): Promise<number> {
+  const json = argv.includes('--json');
+  const world = withWorkingHints(given, json || argv[0] === 'completion');
   const run: Run = { result: null, command: '', childCode: null };
   const backend = world.openBackend(placesOf(world, configFlag(argv)));
   const program = buildTree({ world, run, backend });
   prepare(program, world);
-  const json = argv.includes('--json');
   const child = argv.findIndex((word) => Object.hasOwn(childPrograms, word));
   try {
     await program.parseAsync([...argv], { from: 'user' });
@@ -141,10 +153,10 @@ export async function runCommandLine(
       const failure = failureReport('input/invalid',
         detail === '(outputHelp)' ? 'a command is missing' : detail);
       return reportFailure({ world, json: json && child < 0, command: run.command, failure,
-        told: true });
+        isPrinted: true });
     }
     return reportFailure({ world, json, command: run.command, failure: failureOfError(error),
-      told: false });
+      isPrinted: false });
   } finally {
     await backend.close().catch(() => undefined);
   }

@@ -33,11 +33,11 @@ describe('nextView', () => {
     const status = statusOf('verify', 96.8, null);
     const view = nextView(null, { status, heartbeat: null, check });
     expect(progressLine(view, null))
-      .toContain('96.8 %  verify  ETA 1.8 s  memory compared to 40 %');
+      .toContain('96.8 %  verify  ETA 1.8 s  memory verified to 40 %');
     expect(progressLine({ ...view, check: { ...check, etaMs: null } }, null))
       .toContain('ETA: estimating');
     expect(progressLine({ ...view, check: { ...check, pagesDone: 1_000, etaMs: null } }, null))
-      .toContain('the source still compares its own');
+      .toContain('waiting for the source');
     const over = { status: statusOf('settle', 98, null), heartbeat: null, check };
     const settling = nextView(view, over);
     expect(settling.check).toBeNull();
@@ -68,7 +68,7 @@ describe('nextView', () => {
     const again = nextView(undone, {
       status: { ...statusOf('preflight', 94, null), torn }, heartbeat: null });
     expect(again).toMatchObject({ phase: 'preflight', percent: 94, bytesOnWire: 0 });
-    expect(progressLine(again, null)).toMatch(/preflight  hand-over 2: the link was lost$/);
+    expect(progressLine(again, null)).toMatch(/preflight  switchover 2: the link was lost$/);
   });
   it('turns to compensating when the move is undone', () => {
     const copying = nextView(null, { status: statusOf('copy-memory', 60, null), heartbeat: null });

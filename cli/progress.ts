@@ -1,6 +1,6 @@
 /**
- * What a person sees of a running move: pure. Figures that would run backwards are held; the rest
- * is shown as it is reported. How often it is asked is decided by `watch.ts`.
+ * Progress display of a running migration. Counters never run backwards; everything else is shown
+ * as reported. `watch.ts` does the polling.
  */
 import type { StreamReport } from '../contracts/migration/engine.ts';
 import type { CheckProgress } from '../contracts/migration/verification.ts';
@@ -16,7 +16,7 @@ import type { TransportReport } from '../contracts/migration/transport.ts';
 import type { InterruptedSwitchovers } from '../contracts/migration/interrupted-switchover.ts';
 import { formatBytes, formatMillis } from '../contracts/units.ts';
 
-/** One picture of a move. */
+/** A snapshot of a migration for display. */
 export interface ProgressView {
   readonly phase: MigrationPhase;
   readonly percent: number;
@@ -44,7 +44,7 @@ export interface ProgressView {
   readonly throttlePercent: number;
   readonly waitsFor: string | null;
   readonly check: CheckProgress | null;
-  /** Hand-overs before this one. */
+  /** Earlier switchovers that were interrupted. */
   readonly torn: InterruptedSwitchovers | null;
 }
 
@@ -60,8 +60,8 @@ const share = (part: number, whole: number): number =>
   whole > 0 ? Math.min(1, Math.max(0, part / whole)) : 0;
 
 /**
- * Percent of the copying phases from the newest figures, on the scale of the workflow's own (which
- * looks at the session only now and then): disks and memory each have their part of the bytes.
+ * Percent during the copy phases from the latest progress, on the same scale as the workflow's own,
+ * which is updated less often. Disks and memory are weighted by size.
  */
 export function copyPercent(
   { phase, progress, size }: {
@@ -79,7 +79,7 @@ export function copyPercent(
   return copyStartPercent + copied * (copyEndPercent - copyStartPercent);
 }
 
-/** The later one of what the workflow last saw and the heartbeat on its way to it. */
+/** The newer of the workflow's last known progress and the latest heartbeat. */
 export function laterProgress(
   first: SessionProgress | null, second: SessionProgress | null,
 ): SessionProgress | null {
@@ -93,9 +93,9 @@ const refine = (phase: MigrationPhase, progress: SessionProgress | null): Migrat
     ? progress.phase : phase;
 
 /**
- * Next picture after `shown`. Percent, bytes, rounds and the phase never fall; a move that turns
- * back shows its phase `compensating` and keeps the percent it had. All but the percent begins anew
- * where the move does, after a torn hand-over.
+ * Returns the snapshot after `shown`. Percent, bytes, rounds and phase never decrease; a migration
+ * that rolls back shows `compensating` and keeps its percent. After an interrupted switchover
+ * everything but the percent restarts.
  */
 export function nextView(
   shown: ProgressView | null,
@@ -141,7 +141,7 @@ export function nextView(
 }
 
 const barWidth = 24;
-/** The percent as a bar with its figure. */
+/** A progress bar with its percentage. */
 export function percentBar(percent: number): string {
   const filled = Math.floor((percent / 100) * barWidth);
   const bar = '#'.repeat(filled) + '.'.repeat(barWidth - filled);
@@ -157,16 +157,16 @@ function etaText({ etaMs, outlook }: ProgressView): string {
 
 function checkTexts({ pagesDone, pagesTotal, etaMs }: CheckProgress): readonly string[] {
   if (pagesDone === pagesTotal) {
-    return ['memory compared here, the source still compares its own; the VM runs at the target'];
+    return ['memory verified on the target, waiting for the source; the VM runs at the target'];
   }
   const percent = (pagesDone / Math.max(1, pagesTotal) * 100).toFixed(0);
   return [
     etaMs === null ? 'ETA: estimating' : `ETA ${formatMillis(etaMs)}`,
-    `memory compared to ${percent} %; the VM runs at the target`,
+    `memory verified to ${percent} %; the VM runs at the target`,
   ];
 }
 
-/** One line: bar, percent, phase, and the figures that matter in it. */
+/** One line: bar, percent, phase and the metrics relevant to that phase. */
 export function progressLine(view: ProgressView, columns: number | null): string {
   const copying = view.phase === 'copy-disk' || view.phase === 'copy-memory';
   const parts = [
@@ -192,20 +192,20 @@ export function progressLine(view: ProgressView, columns: number | null): string
       ...(view.mirrorMode === 'write-blocking' ? ['disk writes wait for the target'] : []),
     ] : view.check !== null ? checkTexts(view.check)
       : view.waitsFor === null ? [] : [`waits for ${view.waitsFor}`]),
-    ...(view.torn === null ? [] : [`hand-over ${view.torn.count + 1}: ${view.torn.why}`]),
+    ...(view.torn === null ? [] : [`switchover ${view.torn.count + 1}: ${view.torn.why}`]),
   ];
   const line = parts.join('  ');
   return columns !== null && line.length >= columns
     ? line.slice(0, Math.max(0, columns - 1)) : line;
 }
 
-/** The mode and its round trip; jitter, loss and share where there are any to speak of. */
+/** Path mode and round-trip time, plus jitter, loss and share where significant. */
 function pathDetails(path: PathReport): string[] {
   const { mode, roundTripMs, jitterMs = 0, lostPart, shareBytesPerSecond: share = null } = path;
   return [
     `${mode} ${formatMillis(roundTripMs)}`,
     ...(jitterMs < 1 ? [] : [`jitter ${formatMillis(jitterMs)}`]),
-    // The line has one percentage: how far the move is.
+    // A fraction, so that progress is the only percentage in the line.
     ...(lostPart === 0 ? [] : [`loss 1/${Math.round(1 / lostPart)}`]),
     ...(share === null ? [] : [`share ${formatBytes(share)}/s`]),
   ];

@@ -1,18 +1,18 @@
-/** What an answer of the group of sites says of a VM, for `owner` and `site check`. */
+/** The site group's signed statement about a VM, for `owner` and `site check`. */
 import type { SiteOutcome, SiteVerdict } from '../contracts/sites/ownership.ts';
 
 export interface SiteProof {
-  /** As sites speak of it. */
+  /** The VM's cross-site name, SITE/VM. */
   readonly siteVm: string;
-  /** The site that has it; null for one that is deleted, or was never there. */
+  /** The owning site; null if the VM is deleted or never existed. */
   readonly site: string | null;
   readonly siteEpoch: number;
-  /** Place in the one order of all events: what came later it does not know. */
+  /** Position in the group's event order. Later events are not covered. */
   readonly sequence: number;
   readonly signerCount: number;
 }
 
-/** Null for a VM that the group has never heard of; throws for what is no answer about a VM. */
+/** Returns null for a VM unknown to the group; throws if the statement is not about a VM. */
 export function siteProof(
   { sequence, signatures, result }: Pick<SiteOutcome, 'sequence' | 'result'>
     & { readonly signatures: readonly unknown[] },
@@ -27,8 +27,8 @@ export function siteProof(
 }
 
 export function siteProofLine(proof: SiteProof | null): string {
-  if (proof === null) return 'the group of sites has never heard of it';
+  if (proof === null) return 'the site group does not know this VM';
   const { siteVm, site, siteEpoch, sequence, signerCount } = proof;
   return `${siteVm} is at ${site === null ? 'no site' : `site ${site}`}, site epoch ${siteEpoch}, `
-    + `as of event ${sequence} of the group; ${signerCount} sites have signed that`;
+    + `as of event ${sequence} of the group; ${signerCount} sites have signed this`;
 }

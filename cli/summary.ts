@@ -1,4 +1,4 @@
-/** The closing summary of a move, for people and scripts: pure. */
+/** Final summary of a migration, as text and JSON fields. */
 import { epochText } from '../contracts/epoch.ts';
 import { formatStream } from '../contracts/migration/engine.ts';
 import type { VerificationReport } from '../contracts/migration/verification.ts';
@@ -22,8 +22,8 @@ const partName = (field: string): string =>
   field.replace(/Ms$/, '').replace(/([A-Z])/g, (letter) => ` ${letter.toLowerCase()}`);
 
 /**
- * Named parts of a downtime that sum to it. What the parts do not explain is shown as a part of its
- * own, so that a gap in the measuring is seen and not hidden.
+ * Named parts that sum to the downtime. Any remainder becomes a part of its own, so that a gap in
+ * the measurement is visible.
  */
 export function downtimeParts(
   { downtimeMs, parts }: {
@@ -47,17 +47,17 @@ function verificationLine({ kind, detail, source, target, disks }: VerificationR
   return `  arrived    ${kind}${cause}${costs.length === 0 ? '' : ` (${costs.join('; ')})`}`;
 }
 
-/** How what came compares with what the move began by foreseeing. */
+/** Compares the measured times with the initial forecast. */
 function predictionLine({ predicted, totalMs, downtimeMs }: TransferStats): string[] {
   if (predicted === undefined) return [];
-  const against = (foreseen: number | null, came: number): string => foreseen === null ? 'nothing'
-    : `${formatMillis(foreseen)} (${came >= foreseen ? '+' : ''}${
-      ((came / foreseen - 1) * 100).toFixed(0)} %)`;
-  return [`  foreseen   total ${against(predicted.totalMs, totalMs)}, `
+  const against = (forecast: number | null, actual: number): string => forecast === null ? 'nothing'
+    : `${formatMillis(forecast)} (${actual >= forecast ? '+' : ''}${
+      ((actual / forecast - 1) * 100).toFixed(0)} %)`;
+  return [`  forecast   total ${against(predicted.totalMs, totalMs)}, `
     + `downtime ${against(predicted.downtimeMs, downtimeMs)}`];
 }
 
-/** Where to see the run. */
+/** Ids and UI link of the workflow run. */
 export interface MigrationLinks {
   readonly workflowId: string;
   readonly runId: string | null;
@@ -124,15 +124,15 @@ function headline(outcome: MigrationOutcome): string[] {
       return [`cancelled by ${outcome.by}; ${outcome.vm} runs on ${outcome.source ?? 'its host'}`];
     case 'damaged':
       return [
-        `${outcome.vm} stands on ${outcome.target}: ${outcome.exactness.detail}`,
-        '  both images are kept; decide what becomes of it:',
-        `    novacron vm resolve ${outcome.vm} --accept   it goes on as it is`,
-        `    novacron vm resolve ${outcome.vm} --cold     it boots from its disk`,
+        `${outcome.vm} is paused on ${outcome.target}: ${outcome.exactness.detail}`,
+        '  both memory images are kept; choose one:',
+        `    novacron vm resolve ${outcome.vm} --accept   resume it with its current memory`,
+        `    novacron vm resolve ${outcome.vm} --cold     boot it from its disk`,
       ];
     case 'failed': {
       const { code, message, detail, remedy } = outcome.failure;
       return [
-        `the move of ${outcome.vm} failed: ${message} (${code})`,
+        `the migration of ${outcome.vm} failed: ${message} (${code})`,
         `  where: ${detail}`,
         `  what to do: ${remedy}`,
         `  the VM ${whereItRuns(outcome)}`,
@@ -141,8 +141,8 @@ function headline(outcome: MigrationOutcome): string[] {
   }
 }
 
-/** Result of a move that ended; `downtimePartsMs` sums to `downtimeMs`. */
-export function moveResult(outcome: MigrationOutcome, links: MigrationLinks): CommandResult {
+/** Result of a finished migration. `downtimePartsMs` sums to `downtimeMs`. */
+export function migrationResult(outcome: MigrationOutcome, links: MigrationLinks): CommandResult {
   const { fields, lines } = statsOf(outcome);
   const compensation = outcome.kind === 'cancelled' || outcome.kind === 'failed'
     ? outcome.compensationFailures : [];

@@ -1,4 +1,4 @@
-/** Follows an evacuation until it ends: a line of the whole, and one for each VM that ended. */
+/** Follows an evacuation until it ends: one overall line, and one for each finished VM. */
 import type { EvacuationOutcome, EvacuationRow } from '../contracts/evacuation.ts';
 import { CodedError } from '../contracts/failures.ts';
 import { evacuationId } from '../contracts/identity.ts';
@@ -12,13 +12,13 @@ import { percentBar } from './progress.ts';
 import { plainLineEveryMs, silenceSince } from './watch.ts';
 import type { WatchClock } from './watch.ts';
 
-/** A look costs two calls a running move. */
+/** A poll costs two calls per running migration. */
 const pollEveryMs = 1_000;
 
 const hasEnded = ({ state }: EvacuationRow): boolean =>
   state === 'moved' || state === 'left' || state === 'skipped';
 
-/** A VM's row in words. */
+/** A VM's row as text. */
 export function rowText(row: EvacuationRow, view: EvacuationView): string {
   const { vm, state, target, startedAtMs, endedAtMs, failure, migration } = row;
   if (state === 'moved') {
@@ -27,7 +27,7 @@ export function rowText(row: EvacuationRow, view: EvacuationView): string {
   if (state === 'moving') {
     const move = migration === null ? undefined : view.moves.get(migration);
     const etaMs = move?.progress?.etaMs ?? null;
-    return `${vm} → ${target ?? '?'} ${move === undefined ? 'begins'
+    return `${vm} → ${target ?? '?'} ${move === undefined ? 'starting'
       : `${move.percent.toFixed(1)} % ${move.phase}`}`
       + (etaMs === null ? '' : `, ETA ${formatMillis(etaMs)}`);
   }
@@ -35,14 +35,14 @@ export function rowText(row: EvacuationRow, view: EvacuationView): string {
     : `${vm} ${state}: ${failure.message} (${failure.code}): ${failure.detail}`;
 }
 
-/** The whole in one line; `percent` is the largest that was shown. */
+/** Overall progress in one line. `percent` is the highest shown so far. */
 export function evacuationLine({ status, progress }: EvacuationView, percent: number): string {
   const { counts, etaMs } = progress;
-  const said = status.paused ? 'paused'
+  const label = status.paused ? 'paused'
     : status.opensAtMs === null ? status.phase
       : `window opens ${new Date(status.opensAtMs).toISOString().replace(/:\d+\.\d+Z$/, 'Z')}`;
   return [
-    percentBar(percent), said, `${counts.moved} of ${status.rows.length} moved`,
+    percentBar(percent), label, `${counts.moved} of ${status.rows.length} moved`,
     ...(['moving', 'waiting', 'busy', 'left', 'skipped'] as const)
       .flatMap((state) => (counts[state] === 0 ? [] : [`${counts[state]} ${state}`])),
     ...(etaMs === null ? ['ETA: estimating'] : [`ETA ${formatMillis(etaMs)}`]),
@@ -52,7 +52,7 @@ export function evacuationLine({ status, progress }: EvacuationView, percent: nu
 class EvacuationDisplay {
   readonly #sink: TextSink;
   readonly #now: () => number;
-  readonly #told = new Set<string>();
+  readonly #printed = new Set<string>();
   #percent = 0;
   #lastLineAtMs = -Infinity;
 
@@ -66,8 +66,8 @@ class EvacuationDisplay {
     const { columns } = this.#sink;
     for (const row of view.status.rows.filter(hasEnded)) {
       const key = `${row.vm} ${row.state} ${row.attempts}`;
-      if (this.#told.has(key)) continue;
-      this.#told.add(key);
+      if (this.#printed.has(key)) continue;
+      this.#printed.add(key);
       this.end();
       this.#sink.write(`${printable(rowText(row, view))}\n`);
     }
@@ -87,8 +87,8 @@ class EvacuationDisplay {
 }
 
 /**
- * Watches until the outcome is there. Failures: evacuation/unknown, temporal/unreachable after two
- * minutes of silence; the evacuation goes on in any case.
+ * Watches until the evacuation ends. Throws evacuation/unknown, or temporal/unreachable after a
+ * two-minute outage, which does not stop the evacuation.
  */
 export async function watchEvacuation({ workflows, host, sink, clock }: {
   readonly workflows: Workflows; readonly host: HostName; readonly sink: TextSink;
@@ -105,7 +105,7 @@ export async function watchEvacuation({ workflows, host, sink, clock }: {
         if (view.status.outcome !== null) return view.status.outcome;
         if (view.closedAs !== null) {
           throw new CodedError('migration/cancelled', `${evacuationId(host)} is `
-            + `${view.closedAs}; its moves end by themselves, and the same command goes on`);
+            + `${view.closedAs}; its migrations continue; repeat the command for the rest`);
         }
       } catch (error) {
         sinceMs = silenceSince({ error, sinceMs, clock });

@@ -1,6 +1,6 @@
 /**
- * Follows a move until it ends: asks, draws, asks again. A terminal gets one line that is redrawn,
- * everything else a line per change worth reading. It never ends the move: Ctrl-C only looks away.
+ * Follows a migration until it ends. A terminal gets one redrawn line; other outputs get a line per
+ * significant change. Ctrl-C stops watching, never the migration.
  */
 import { CodedError } from '../contracts/failures.ts';
 import type { FailureCode } from '../contracts/failures.ts';
@@ -16,21 +16,19 @@ import {
 import { nextView, progressLine } from './progress.ts';
 import type { ProgressView } from './progress.ts';
 
-/** A person reads no faster; a query costs the worker a few milliseconds. */
+/** Fast enough to read; a query costs the worker a few milliseconds. */
 const pollEveryMs = 500;
 /** Plain lines: one at each change of phase, and one this often. */
 export const plainLineEveryMs = 5_000;
-/**
- * Temporal or the worker may be restarted in mid-move; looking goes on for this long without it.
- */
+/** Polling survives an outage of Temporal or the worker for this long. */
 const silenceMsMax = 120_000;
-/** A guest has busy moments: what is seen this often in a row is told. */
+/** Guests have busy moments, so advice appears only after this many polls in a row. */
 const adviseAfterPolls = 4;
-/** What nobody answering looks like from here. */
+/** Failure codes that indicate an outage. */
 const silentCodes: readonly FailureCode[] = [
   'temporal/unreachable', 'control/unreachable', 'host/unreachable', 'internal'];
 
-/** Time and interruption as arguments. */
+/** The clock, replaceable in tests. */
 export interface WatchClock {
   readonly now: () => number;
   readonly sleep: (ms: number) => Promise<void>;
@@ -44,23 +42,23 @@ export class ProgressDisplay {
   #lastLineAtMs = -Infinity;
   #lastPhase = '';
   #drawn = false;
-  #badLooks = 0;
+  #badPolls = 0;
 
   constructor(sink: TextSink, now: () => number) {
     this.#sink = sink;
     this.#now = now;
   }
 
-  /** The picture last shown. */
+  /** The snapshot last shown. */
   get view(): ProgressView | null {
     return this.#shown;
   }
 
-  /** Draws a move; `migration` is how advice names it. */
-  show(move: MigrationView, migration: string): void {
+  /** Draws a migration. `migration` is its name in advice. */
+  show(view: MigrationView, migration: string): void {
     this.#shown = nextView(
-      this.#shown, { status: move.status, heartbeat: null, check: move.check });
-    this.#advise(convergenceAdvice({ migration, status: move.status }));
+      this.#shown, { status: view.status, heartbeat: null, check: view.check });
+    this.#advise(convergenceAdvice({ migration, status: view.status }));
     const line = printable(progressLine(this.#shown, this.#sink.columns));
     if (this.#sink.columns !== null) {
       this.#sink.write(`\r\u001b[2K${line}`);
@@ -74,10 +72,10 @@ export class ProgressDisplay {
     this.#sink.write(`${line}\n`);
   }
 
-  /** Says once that the move will not end by itself, and again if it was expected to in between. */
+  /** Warns once that the migration will not converge, and again if it had recovered between. */
   #advise(advice: ConvergenceAdvice | null): void {
-    this.#badLooks = advice === null ? 0 : this.#badLooks + 1;
-    if (advice === null || this.#badLooks !== adviseAfterPolls) return;
+    this.#badPolls = advice === null ? 0 : this.#badPolls + 1;
+    if (advice === null || this.#badPolls !== adviseAfterPolls) return;
     this.end();
     for (const line of adviceLines(advice)) this.#sink.write(`${printable(line)}\n`);
   }
@@ -89,7 +87,7 @@ export class ProgressDisplay {
   }
 }
 
-/** Passes the error on unless nobody answered; then answers since when, within the limit. */
+/** Rethrows unless the error is an outage within the time limit; returns when that began. */
 export function silenceSince(
   { error, sinceMs, clock }: { error: unknown; sinceMs: number | null; clock: WatchClock },
 ): number {
@@ -97,7 +95,7 @@ export function silenceSince(
   if (!silentCodes.includes(code)) throw error;
   const since = sinceMs ?? clock.now();
   if (clock.now() - since <= silenceMsMax) return since;
-  throw new CodedError('temporal/unreachable', `${detail}; what is watched goes on`, error);
+  throw new CodedError('temporal/unreachable', `${detail}; the operation continues`, error);
 }
 
 /** Waits for the end, through restarts of Temporal. */
@@ -111,7 +109,7 @@ async function outcomeThroughSilence(
     try {
       return await workflows.outcomeOf(migration);
     } catch (error) {
-      // A long poll that stood for a while means that somebody was there in between.
+      // A long poll that stayed open shows that Temporal was reachable meanwhile.
       if (clock.now() - askedAtMs > silenceMsMax / 2) sinceMs = null;
       sinceMs = silenceSince({ error, sinceMs, clock });
       await clock.sleep(pollEveryMs);
@@ -120,8 +118,9 @@ async function outcomeThroughSilence(
 }
 
 /**
- * Watches until the outcome is there. Failures: migration/unknown, migration/cancelled (terminated
- * from outside), temporal/unreachable after two minutes of silence; the move goes on in any case.
+ * Watches until the migration ends. Throws migration/unknown, migration/cancelled (terminated
+ * externally), or temporal/unreachable after a two-minute outage, which does not stop the
+ * migration.
  */
 export async function watchMigration({ workflows, migration, sink, clock }: {
   readonly workflows: Workflows; readonly migration: MigrationId; readonly sink: TextSink;

@@ -1,6 +1,6 @@
 /**
- * What the commands need from outside, as ports: moves and life cycle (Temporal), ownership (the
- * ledger). `connected-backend.ts` holds the real ones; tests hand in their own.
+ * Ports to Temporal (migrations, life cycle) and the ledger (ownership). `connected-backend.ts`
+ * implements them; tests supply their own.
  */
 import type { EvacuateHostInput, EvacuationCommand, EvacuationStatus,
 } from '../contracts/evacuation.ts';
@@ -23,7 +23,7 @@ import type { LifecycleOutcome } from '../contracts/vm-lifecycle.ts';
 import type { SiteClient } from './site-client.ts';
 import type { OperatorConfig } from './operator-config.ts';
 
-/** A move in a list, from Temporal's visibility store (seconds behind, hence no figures). */
+/** A migration in a list. Temporal's visibility store lags by seconds, so there are no metrics. */
 export interface MigrationRow {
   readonly migration: string;
   readonly vm: string;
@@ -35,27 +35,27 @@ export interface MigrationRow {
   readonly closedAtMs: number | null;
 }
 
-/** A move as it is now. */
+/** The current state of a migration. */
 export interface MigrationView {
   /** Progress inside is that of the newest heartbeat. */
   readonly status: MigrationStatus;
-  /** Of the newest heartbeat while the target compares its image. */
+  /** Verification progress from the newest heartbeat; null in other phases. */
   readonly check: CheckProgress | null;
-  /** Attempts of the copying step; above 1 it was taken up again. */
+  /** Attempt number of the copy step; above 1 it was resumed. */
   readonly attempt: number;
-  /** Failure of a step that is being repeated. */
+  /** Last failure of a step that is being retried. */
   readonly lastFailure: string | null;
 }
 
-/** Temporal, as far as commands use it. */
+/** The workflow operations that clients use. */
 export interface Workflows {
-  /** `target` is that of the run that the request stands for, null where it can't be told. */
+  /** `target` is that of the run with this request id, or null if unknown. */
   startMigration(input: MigrateVmInput): Promise<{
     readonly migration: MigrationId; readonly runId: string | null; readonly target: string | null;
   }>;
-  /** What a move would be like; takes some seconds. */
+  /** Estimates a migration; takes a few seconds. */
   planMove(input: PlanMigrationInput): Promise<MigrationPlan>;
-  /** What hosts have heard of each other; of those that answer in two seconds. */
+  /** Gossip views of the hosts that respond within two seconds. */
   hearHosts(input: GossipViewInput): Promise<readonly GossipView[]>;
   viewMigration(migration: MigrationId): Promise<MigrationView>;
   commandMigration(input: {
@@ -63,7 +63,7 @@ export interface Workflows {
   }): Promise<MigrationStatus>;
   /** Waits for the end. */
   outcomeOf(migration: MigrationId): Promise<MigrationOutcome>;
-  /** `joined`: the same request runs already. */
+  /** `joined` is true if the same request was already running. */
   startEvacuation(input: EvacuateHostInput): Promise<{
     readonly runId: string | null; readonly joined: boolean;
   }>;
@@ -71,16 +71,16 @@ export interface Workflows {
   commandEvacuation(input: {
     readonly host: HostName; readonly command: EvacuationCommand;
   }): Promise<EvacuationStatus>;
-  /** `joined`: one runs already, with its own policy. */
+  /** `joined` is true if a failover was already running; it keeps its own policy. */
   startFailover(
     input: FailoverHostInput | FailoverSiteInput,
   ): Promise<{ readonly joined: boolean }>;
   failoverStatus(of: OfHost | OfSite): Promise<FailoverStatus>;
   /** Waits for the end. */
   outcomeOfFailover(of: OfHost | OfSite): Promise<FailoverOutcome>;
-  /** Waits for the end; the same site joins. */
+  /** Waits for the outcome. A second call for the same site joins the first. */
   runFailback(input: FailbackSiteInput): Promise<FailbackOutcome>;
-  /** Waits for the end, or for the time that the input gives it. */
+  /** Waits for the outcome, at most for the input's `waitMs`. */
   runReprotection(input: ReprotectVmInput): Promise<ReprotectionOutcome>;
   listMigrations(input: {
     readonly vm: VmName | null; readonly openOnly: boolean; readonly countMax: number;
@@ -93,19 +93,19 @@ export interface Workflows {
 }
 
 
-/** What commands may do with the ledger. */
+/** The ledger operations that clients use. */
 export type LedgerView = Pick<Ledger,
   'propose' | 'readVm' | 'listVms' | 'listHosts' | 'migrationEnd' | 'close'>
   & Pick<LedgerKeeping, 'proveOwner' | 'takeBackup' | 'publishRevocations'>;
 
-/** Everything behind a command; parts connect when first asked for. */
+/** All services that a client uses. Each connects on first use. */
 export interface Backend {
   config(): Promise<OperatorConfig>;
   workflows(): Promise<Workflows>;
   ledger(): Promise<LedgerView>;
-  /** The ledger's members; the connection outlives a change of who decides. */
+  /** Ledger membership operations, on a connection that survives a change of leader. */
   keeping(): Promise<LedgerKeeping>;
-  /** What speaks for this site among the others. */
+  /** This site's replica in the site group. */
   site(): Promise<Pick<SiteClient, 'look'>>;
   close(): Promise<void>;
 }

@@ -37,13 +37,13 @@ const attribute = (attributes: Readonly<Record<string, unknown>>, name: string):
   return typeof first === 'string' ? first : '';
 };
 
-/** Visibility query for moves; names are checked before, so they hold no quote. */
+/** Visibility query for migrations. Names are validated earlier and contain no quotes. */
 export const migrationsQuery = (
   { vm, openOnly }: { readonly vm: string | null; readonly openOnly: boolean },
 ): string => [
   `WorkflowType = '${migrateVmType}'`,
   ...(vm === null ? [] : [`${migrationSearchAttributes.vm} = '${vm}'`]),
-  // A move that went on in a new run is one move: its last run tells all.
+  // A migration that continued as new is listed once, by its last run.
   openOnly ? "ExecutionStatus = 'Running'" : "ExecutionStatus != 'ContinuedAsNew'",
 ].join(' AND ');
 
@@ -68,10 +68,10 @@ async function listMigrations(
   return rows;
 }
 
-/** A control worker answers in milliseconds, a restarted one after it has replayed. */
+/** A control worker responds in milliseconds, or after replay if it was restarted. */
 const answerTimeoutMs = 10_000;
 
-/** For what a control worker has to answer: Temporal itself did, so silence is the worker's. */
+/** Runs a call that a control worker must serve, and blames a timeout on the worker. */
 async function ofWorker<T>(
   { client, migration, ask }: { client: Client; migration: string; ask: () => Promise<T> },
 ): Promise<T> {
@@ -79,7 +79,7 @@ async function ofWorker<T>(
     return await client.withDeadline(Date.now() + answerTimeoutMs, ask);
   } catch (error) {
     if (!isUnworked(error)) throw error;
-    throw new CodedError('control/unreachable', `nobody answered for ${migration} in `
+    throw new CodedError('control/unreachable', `no worker responded for ${migration} in `
       + `${answerTimeoutMs / 1_000} s`, error);
   }
 }
@@ -120,13 +120,10 @@ function workflowsOf(client: Client, config: OperatorConfig): Workflows {
   };
 }
 
-/** A frontend that is up takes the connection at once, also across a WAN. */
+/** A running frontend accepts a connection at once, even across a WAN. */
 const probeTimeoutMs = 3_000;
 
-/**
- * Asks whether anybody listens: gRPC tries again for ten seconds before it says so, a person at a
- * keyboard should not wait for that.
- */
+/** Checks that the address accepts connections, because gRPC retries for ten seconds first. */
 async function probeTemporal(address: string): Promise<void> {
   const at = address.lastIndexOf(':');
   const { promise, resolve, reject } = Promise.withResolvers<void>();
@@ -150,7 +147,7 @@ async function openClient(config: OperatorConfig): Promise<Client> {
   return connectTemporal(target, payloadKeysPath);
 }
 
-/** Opens nothing yet; failures come with the first use and name what did not answer. */
+/** Connects lazily. A failure appears on first use and names the unreachable service. */
 export function connectedBackend(places: ConfigPlaces): Backend {
   let config: OperatorConfig | null = null;
   let client: Promise<Client> | null = null;
@@ -158,16 +155,16 @@ export function connectedBackend(places: ConfigPlaces): Backend {
   let keeping: Ledger & LedgerKeeping | null = null;
   let site: Promise<SiteClient> | null = null;
   const configuration = (): OperatorConfig => config ??= loadOperatorConfig(places);
-  const papers = (): Pick<LedgerConnection, 'tls' | 'revoked'> => {
+  const credentials = (): Pick<LedgerConnection, 'tls' | 'revoked'> => {
     const { tls, revokedPath } = configuration();
     return { tls, revoked: openRevocationList({ path: revokedPath, caPath: tls.caPath }) };
   };
-  const connection = (): LedgerConnection => ({ ...configuration().ledger, ...papers() });
+  const connection = (): LedgerConnection => ({ ...configuration().ledger, ...credentials() });
   const openOwnSite = async (): Promise<SiteClient> => {
     const places = configuration().site?.voices;
-    if (places !== undefined) return openSite({ places, ...papers() });
-    throw new CodedError('input/invalid', 'the configuration names nobody who speaks for this '
-      + 'site: write "site": { "voices": [{ "address": …, "port": 7500 }] }');
+    if (places !== undefined) return openSite({ places, ...credentials() });
+    throw new CodedError('input/invalid', 'the configuration lists no site replicas: '
+      + 'write "site": { "voices": [{ "address": …, "port": 7500 }] }');
   };
   return {
     config: async () => configuration(),

@@ -1,17 +1,17 @@
 /**
- * What an operator is told of a move that will not end by itself, and which commands would end it.
- * Pure, from the status; whether it ends is foreseen by the engine (native/core).
+ * Advice for a migration that will not converge, with the commands that would finish it. Derived
+ * from the status; the engine (native/core) makes the forecast.
  */
 import { limits } from '../contracts/limits.ts';
 import type { MigrationStatus } from '../contracts/migration.ts';
 import { formatBytes, formatMillis } from '../contracts/units.ts';
 
-/** Room above the foreseen last pass: a budget that just fits is missed by the next round. */
+/** Margin over the estimated last pass: the next round would miss a budget that only just fits. */
 const budgetMargin = 1.25;
 /** The longest budget that `migration set` takes, ms. */
 const downtimeBudgetMsMax = 60_000;
 
-/** Why it will not end, and what would help, the least intrusive first. */
+/** Why the migration will not finish, and remedies, the least intrusive first. */
 export interface ConvergenceAdvice {
   readonly reason: string;
   readonly remedies: readonly { readonly command: string; readonly effect: string }[];
@@ -19,7 +19,7 @@ export interface ConvergenceAdvice {
 
 const rate = (value: number): string => `${formatBytes(Math.max(0, Math.round(value)))}/s`;
 
-/** Null while the move is expected to end. `migration` is how the commands name it. */
+/** Returns null while the migration is expected to finish. `migration` is its name in commands. */
 export function convergenceAdvice(
   { migration, status }: { readonly migration: string; readonly status: MigrationStatus },
 ): ConvergenceAdvice | null {
@@ -30,7 +30,7 @@ export function convergenceAdvice(
   const cap = policy.bandwidthBytesPerSecond;
   const widen = cap === 0 ? [] : [{
     command: `novacron migration set ${migration} --bandwidth none`,
-    effect: `the move is capped at ${rate(cap)}`,
+    effect: `the migration is limited to ${rate(cap)}`,
   }];
   const again = (option: string): string =>
     `novacron migration cancel ${migration} && novacron migrate ${vm} --to ${target} ${option}`;
@@ -40,13 +40,13 @@ export function convergenceAdvice(
     return {
       reason: `memory changes ${faster} the link carries it (${rate(dirtyBytesPerSecond)} changed, `
         + `${rate(sendBytesPerSecond)} sent): with a downtime budget of `
-        + `${formatMillis(policy.downtimeBudgetMs)} and post-copy ${policy.postCopy} the move does `
-        + 'not end by itself and will be given up, unless the guest calms down',
+        + `${formatMillis(policy.downtimeBudgetMs)} and post-copy ${policy.postCopy} the `
+        + 'migration does not converge and will be aborted, unless the guest writes less',
       remedies: [
         ...widen,
         ...(budgetMs <= downtimeBudgetMsMax ? [{
           command: `novacron migration set ${migration} --downtime-budget ${budgetMs}ms`,
-          effect: `the VM then stands for about ${formatMillis(budgetMs)}`,
+          effect: `the VM is then paused for about ${formatMillis(budgetMs)}`,
         }] : []),
         ...((policy.throttlePercentMax ?? 0) < limits.throttlePercentMax ? [{
           command: again(`--throttle ${limits.throttlePercentMax}`),
@@ -61,8 +61,8 @@ export function convergenceAdvice(
   }
   if (outlook !== 'past-deadline') return null;
   return {
-    reason: `the move will not be over by its deadline (${rate(sendBytesPerSecond)} sent, `
-      + `${rate(dirtyBytesPerSecond)} changed) and will be given up then`,
+    reason: `the migration will miss its deadline (${rate(sendBytesPerSecond)} sent, `
+      + `${rate(dirtyBytesPerSecond)} changed) and will be aborted then`,
     remedies: [...widen, {
       command: again('--deadline 24h'), effect: 'a new request with more time',
     }],

@@ -1,4 +1,4 @@
-/** Entries of one watched VM on their way to a reader that may be slow. */
+/** Buffers the ledger entries of one watched VM for a reader that may be slow. */
 import type { StopSignal, VmEntry } from '../contracts/ownership.ts';
 
 /** Beyond this the oldest unread ones are dropped: a reader so slow wants the newest anyway. */

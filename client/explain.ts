@@ -1,6 +1,6 @@
 /**
- * `why`: what a VM or a move waits for, on whom, since when, and the next command. Pure, from the
- * ledger's entry and the move's view; the ledger decides, the view only adds what it knows.
+ * Explanations for `novacron why`: what a VM or migration waits for, since when, and the next
+ * command. The ledger entry is authoritative; the workflow's view only adds detail.
  */
 import { epochText } from '../contracts/epoch.ts';
 import { parseMigrationId } from '../contracts/identity.ts';
@@ -13,7 +13,7 @@ import { formatMillis } from '../contracts/units.ts';
 import type { MigrationView } from './backend.ts';
 import { convergenceAdvice } from './convergence-advice.ts';
 
-/** One answer; `waitsFor` null means that nothing is waited for. */
+/** An explanation. `waitsFor` is null when nothing is pending. */
 export interface Explanation {
   readonly state: string;
   readonly waitsFor: string | null;
@@ -26,13 +26,13 @@ export interface Explanation {
 const stay = (more: Partial<Explanation> & { state: string }): Explanation =>
   ({ waitsFor: null, on: null, sinceMs: null, because: [], nextCommand: null, ...more });
 
-/** A host that the ledger does not hear any more. */
+/** A host whose heartbeats no longer reach the ledger. */
 export interface Silence {
   readonly host: string;
   readonly sinceMs: number;
 }
 
-/** Whether the ledger has missed a host for longer than a restart of its runner takes. */
+/** Returns the host's silence if it has lasted longer than a runner restart takes. */
 export function silenceOf(
   { hosts, host, nowMs }: {
     readonly hosts: readonly HostView[]; readonly host: string | null; readonly nowMs: number;
@@ -43,10 +43,10 @@ export function silenceOf(
     ? null : { host, sinceMs: nowMs - view.silentForMs };
 }
 
-const sayingOf = ({ host, sinceMs }: Silence): string =>
+const silenceText = ({ host, sinceMs }: Silence): string =>
   `${host} has not been heard from since ${new Date(sinceMs).toISOString()}`;
 
-/** Its disks are on volume servers: another host starts it, by itself or when somebody asks. */
+/** A VM on shared volumes whose host is silent: it can fail over, automatically or on request. */
 function explainFailover(entry: VmEntry, { host, sinceMs }: Silence): Explanation {
   const { vm, epoch, spec } = entry;
   const heard = new Date(sinceMs).toISOString();
@@ -54,13 +54,13 @@ function explainFailover(entry: VmEntry, { host, sinceMs }: Silence): Explanatio
   return {
     state: `${vm} belongs to ${host}, epoch ${epochText(epoch)}, which has not been heard from `
       + `since ${heard}`,
-    waitsFor: isAutomatic ? 'a host that starts it' : 'somebody who says that its host is off',
+    waitsFor: isAutomatic ? 'a host that starts it' : 'confirmation that its host is off',
     on: isAutomatic ? 'the control workers' : 'you', sinceMs,
     because: [
       'its disks are on volume servers: another host can start it',
       isAutomatic
-        ? 'it is given to another host by itself once its lease has run out'
-        : 'no lease binds it: it may still run there, unseen',
+        ? 'it fails over automatically once its lease has expired'
+        : 'it has no lease, so it may still be running there',
       `last entry: ${entry.cause}`,
     ],
     nextCommand: isAutomatic ? `novacron failover ${vm}`
@@ -68,7 +68,7 @@ function explainFailover(entry: VmEntry, { host, sinceMs }: Silence): Explanatio
   };
 }
 
-/** What a VM's silent owner means for it: its disks are there, so nobody else may start it. */
+/** A VM on local disks whose host is silent: no other host can start it. */
 function explainSilence(entry: VmEntry, { host, sinceMs }: Silence): Explanation {
   const { vm, diskHolder, epoch } = entry;
   const heard = new Date(sinceMs).toISOString();
@@ -79,10 +79,10 @@ function explainSilence(entry: VmEntry, { host, sinceMs }: Silence): Explanation
     because: [
       `its disks are local to ${diskHolder}: no other host can start it, and none will`,
       entry.spec.failover === 'automatic'
-        ? 'its lease is over: if it still ran, its guard has paused it there'
-        : 'no lease binds it: it may still run there, unseen',
+        ? 'its lease has expired: if it was still running, its guard has paused it'
+        : 'it has no lease, so it may still be running there',
       `power ${host} on, or start the runner there: systemctl start novacron-runner; `
-        + 'then it goes on, or is started again, by itself',
+        + 'the VM then resumes or restarts automatically',
       `last entry: ${entry.cause}`,
     ],
     nextCommand: `novacron host show ${host}`,
@@ -90,8 +90,8 @@ function explainSilence(entry: VmEntry, { host, sinceMs }: Silence): Explanation
 }
 
 /**
- * A VM that other sites may take over stands although its host is heard: the ledger gives no lease
- * beyond that of the site. Null for one whose lease is renewed.
+ * Explains a VM that is paused although its host is reachable: the ledger grants no lease beyond
+ * the site's own. Returns null if the VM's lease is being renewed.
  */
 export function explainSiteLease(
   { vm, owner, phase, desired, site }: VmEntry,
@@ -102,15 +102,15 @@ export function explainSiteLease(
     return null;
   }
   return {
-    state: `${vm} stands on ${owner}: its lease is not renewed`,
-    waitsFor: 'a lease of this site', on: 'the group of sites',
+    state: `${vm} is paused on ${owner}: its lease is not renewed`,
+    waitsFor: 'a lease of this site', on: 'the site group',
     sinceMs: nowMs - lease.ageMs + timing.leaseTtlMs,
     because: [`other sites know it as ${site.vm} and may take it over`],
     nextCommand: `novacron owner ${vm}`,
   };
 }
 
-/** What the ledger's entry says, and the silence of its owner, if it is silent. */
+/** Explains a VM from its ledger entry and its owner's silence, if any. */
 export function explainEntry(entry: VmEntry, silence: Silence | null = null): Explanation {
   if (silence !== null && entry.phase === 'owned' && entry.desired === 'running') {
     return outlivesItsHost(entry.spec)
@@ -118,7 +118,7 @@ export function explainEntry(entry: VmEntry, silence: Silence | null = null): Ex
   }
   const { vm, owner, target, epoch, lastStarted, migration, changedAtMs, quiesced, ready } = entry;
   const because = [
-    ...(silence === null ? [] : [sayingOf(silence)]),
+    ...(silence === null ? [] : [silenceText(silence)]),
     `last entry: ${entry.cause}`,
   ];
   const host = owner ?? 'nobody';
@@ -144,42 +144,42 @@ export function explainEntry(entry: VmEntry, silence: Silence | null = null): Ex
           'its start', `the runner of ${host}`), nextCommand: `novacron host show ${host}` };
     case 'preparing': {
       if (owner === null) {
-        return waits(`another site has ${vm}, which is on its way to ${target ?? '?'}`,
-          entry.arrival === undefined ? 'the copy of memory' : 'the word of the group of sites',
+        return waits(`another site has ${vm}, which is migrating to ${target ?? '?'}`,
+          entry.arrival === undefined ? 'the copy of memory' : 'the decision of the site group',
           `the runner of ${target ?? '?'}`);
       }
-      const state = `${vm} runs on ${host} and is being moved to ${target ?? '?'}`;
+      const state = `${vm} runs on ${host} and is migrating to ${target ?? '?'}`;
       if (quiesced === null) {
         return waits(state, 'the copy of memory and disks', `the runner of ${host}`);
       }
       if (entry.far !== undefined) {
-        return waits(`${vm} is stopped for the hand-over to site ${entry.far.site}`,
-          'the word of the group of sites', `the runner of ${target ?? '?'}`);
+        return waits(`${vm} is paused for the switchover to site ${entry.far.site}`,
+          'the decision of the site group', `the runner of ${target ?? '?'}`);
       }
       if (ready === null) {
-        return waits(`${vm} is stopped for the hand-over`, 'Ready of the target',
+        return waits(`${vm} is paused for the switchover`, 'Ready of the target',
           `the runner of ${target ?? '?'}`);
       }
-      return waits(`${vm} is stopped for the hand-over, both sides agree`, 'the Commit',
+      return waits(`${vm} is paused for the switchover, both sides agree`, 'the Commit',
         'the target or the control worker');
     }
     case 'unsettled':
       return lastStarted === epoch
-        ? waits(`${vm} runs on ${host}; the hand-over is not settled`,
+        ? waits(`${vm} runs on ${host}; the switchover is not settled`,
           'the last pages and checks', `the runner of ${host}`)
         : waits(`${vm} was given to ${host} and has not started there`, 'its first instruction',
           `the runner of ${host}`);
   }
 }
 
-/** Adds what the running workflow knows to what the ledger says. */
-export function explainMove(
+/** Explains a migration from its workflow's view and the ledger. */
+export function explainMigrationState(
   { migration, view, entry, end, silent, silence = null }: {
     readonly migration: string; readonly view: MigrationView | null; readonly entry: VmEntry | null;
     readonly end: MigrationEnd | null;
-    /** Somebody who was asked did not answer: what is missing may be there. */
+    /** True if a service was unreachable, so missing data proves nothing. */
     readonly silent: boolean;
-    /** The owner, when the ledger does not hear it. */
+    /** Set when the owner is silent. */
     readonly silence?: Silence | null;
   },
 ): Explanation {
@@ -187,16 +187,16 @@ export function explainMove(
   const ledger = end === null ? [] : [`the ledger has it as ${end}`];
   if (view === null) {
     const below = entry !== null ? explainEntry(entry, silence) : silent
-      ? stay({ state: `nothing can be said about ${migration}`, waitsFor: 'an answer',
+      ? stay({ state: `the state of ${migration} is unknown`, waitsFor: 'an answer',
         on: 'those named below', nextCommand: 'novacron doctor' })
-      : stay({ state: `the ledger has ${vm} in no such move` });
+      : stay({ state: `the ledger has ${vm} in no such migration` });
     return { ...below,
       because: [...(silent ? [] : ['Temporal knows no such run']), ...ledger, ...below.because] };
   }
   const { status, attempt, lastFailure } = view;
   const because = [
     ...ledger,
-    ...(silence === null ? [] : [sayingOf(silence)]),
+    ...(silence === null ? [] : [silenceText(silence)]),
     ...(status.torn === undefined ? [] : [interruptionSentence(status.torn)]),
     ...(attempt > 1 ? [`the step is in attempt ${attempt}`] : []),
     ...(lastFailure === null ? [] : [`last failure: ${lastFailure}`]),
@@ -211,7 +211,7 @@ export function explainMove(
     const failed = outcome.kind === 'failed';
     const choose = `novacron vm resolve ${vm} --accept (or --cold)`;
     return stay({
-      state: `the move of ${vm} ended: ${outcome.kind}`,
+      state: `the migration of ${vm} ended: ${outcome.kind}`,
       because: outcome.kind === 'damaged' ? [outcome.exactness.detail, ...because] : failed
         ? [`${outcome.failure.message} (${outcome.failure.code}): ${outcome.failure.detail}`,
           ...because]
@@ -224,7 +224,7 @@ export function explainMove(
   const advice = convergenceAdvice({ migration, status });
   const [first] = advice?.remedies ?? [];
   return {
-    state: `${vm} is being moved from ${status.source ?? '?'} to ${status.target}: `
+    state: `${vm} is migrating from ${status.source ?? '?'} to ${status.target}: `
       + `${status.phase}, ${status.percent} %`
       + (status.pointOfNoReturnPassed ? ', past the point of no return' : ''),
     waitsFor: paused ? '`resume`' : status.waitingFor?.what ?? null,
@@ -238,7 +238,7 @@ export function explainMove(
   };
 }
 
-/** Lines for people; `nowMs` turns "since" into a duration. */
+/** The explanation as text. `nowMs` turns "since" into a duration. */
 export function explanationLines(
   { explanation, nowMs }: { readonly explanation: Explanation; readonly nowMs: number },
 ): string[] {

@@ -1,8 +1,8 @@
-/** Turns whatever was thrown into the closed list: code, what, where, what to do. Pure. */
+/** Maps any thrown value to a coded failure with message, detail and remedy. */
 import { CodedError, failureReport, readFailure } from '../contracts/failures.ts';
 import type { FailureReport } from '../contracts/failures.ts';
 
-/** gRPC status numbers that mean that nobody answered. */
+/** gRPC status codes. */
 const grpcDeadlineExceeded = 4;
 const grpcPermissionDenied = 7;
 const grpcFailedPrecondition = 9;
@@ -23,14 +23,14 @@ function grpcStatusOf(error: unknown): number | null {
 }
 
 /**
- * True when nobody worked on what Temporal took: no answer in time, or (FAILED_PRECONDITION)
- * Temporal says itself that no worker has polled lately.
+ * True when Temporal accepted a call but no worker served it: a timeout, or FAILED_PRECONDITION
+ * because no worker has polled recently.
  */
 export const isUnworked = (error: unknown): boolean =>
   grpcStatusOf(error) === grpcDeadlineExceeded || grpcStatusOf(error) === grpcFailedPrecondition
   || (error instanceof Error && error.name === 'WorkflowUpdateRPCTimeoutOrCancelledError');
 
-/** Report of an error; `internal` for what nobody expected. */
+/** Returns the failure report of an error; `internal` for unexpected ones. */
 export function failureOfError(error: unknown): FailureReport {
   const coded = readFailure(error);
   if (coded !== null) return coded;
@@ -49,7 +49,7 @@ export function failureOfError(error: unknown): FailureReport {
     return failureReport('temporal/unreachable', error.message);
   }
   if (error instanceof TypeError || error instanceof RangeError) {
-    // Checked constructors of contracts (names, sizes) throw these for what a person typed.
+    // The validating constructors in contracts (names, sizes) throw these for invalid input.
     if (/is not valid|is not a size|must be a/.test(error.message)) {
       return failureReport('input/invalid', error.message);
     }
@@ -58,16 +58,16 @@ export function failureOfError(error: unknown): FailureReport {
 }
 
 /**
- * The answer to something that only newer ledgers know, of one that has just answered something
- * else: the first ones hang up at what they do not know.
+ * Wraps a request that only newer ledgers support; older ones disconnect on it. Use it only right
+ * after another request has succeeded.
  */
 export const ofNewerLedger = <T>(answer: Promise<T>): Promise<T> => answer.catch((error) => {
   if (codedOf(error).code !== 'ownership/unreachable') throw error;
-  throw new CodedError('ownership/outdated', 'it answered, and ended the connection when it was '
-    + 'asked for this; if it is not older than this command, it has just ended: ask again', error);
+  throw new CodedError('ownership/outdated', 'the ledger closed the connection on this request; '
+    + 'if it is not older than this client, it has just stopped: try again', error);
 });
 
-/** The same as an error, for throwing on. */
+/** Like `failureOfError`, but returns an error to throw. */
 export const codedOf = (error: unknown): CodedError => {
   if (error instanceof CodedError) return error;
   const { code, detail } = failureOfError(error);

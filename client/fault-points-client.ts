@@ -1,6 +1,6 @@
 /**
- * Arms fault points of one process over its socket, with a certificate of role `lab`. One point a
- * connection; closing it lets go of whoever waits there.
+ * Arms the fault points of a process over its socket, with a certificate of role `lab`. Each
+ * connection holds one point; closing it releases the code waiting there.
  */
 import { connect } from 'node:tls';
 import type { TLSSocket } from 'node:tls';
@@ -23,9 +23,9 @@ export interface FaultPlace {
 
 /** An armed point. */
 export interface ArmedPoint {
-  /** Resolves when somebody stands there; false when the process is gone or let go before. */
+  /** Resolves true when the point is reached; false if the process ends or it is released first. */
   readonly reached: Promise<boolean>;
-  /** Lets go of whoever stands there. Idempotent; also right when the process is gone. */
+  /** Releases the code waiting at the point. Idempotent, and safe after the process has ended. */
   release(): void;
 }
 
@@ -42,8 +42,8 @@ export async function armFaultPoint(place: FaultPlace): Promise<ArmedPoint> {
     ...clientTlsOptions({ material, revoked, expected: [{ role: 'host' }, { role: 'control' }] }),
   });
   const request = (op: FaultRequest['op']): void => {
-    const words: FaultRequest = { version: 1, op, point, vm };
-    if (!socket.destroyed) socket.write(encodeFrame(words));
+    const message: FaultRequest = { version: 1, op, point, vm };
+    if (!socket.destroyed) socket.write(encodeFrame(message));
   };
   const decoder = new FrameDecoder();
   const onNotice = ({ kind }: FaultNotice): void => {

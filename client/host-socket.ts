@@ -1,9 +1,9 @@
 /**
- * The local socket of a host's runner: its protocol and its client, for `novacron-host` and for
- * `novacron vm console` on that host. It works with Temporal away. The server is in runners/host.
+ * Protocol and client of a host runner's local socket, for `novacron-host` and `novacron vm
+ * console`. It works without Temporal. The server is in runners/host.
  *
- * One request a connection, JSON lines: the request, then one answer. `console` goes on after its
- * answer with the raw bytes of the VM's serial console both ways until either side ends.
+ * Each connection carries one JSON line of request and one of reply. After its reply, `console`
+ * carries the raw bytes of the serial console both ways until either side closes.
  */
 import { connect } from 'node:net';
 import type { Socket } from 'node:net';
@@ -12,19 +12,19 @@ import { CodedError, isFailureCode } from '../contracts/failures.ts';
 import { isVmName } from '../contracts/identity.ts';
 import type { VmName } from '../contracts/identity.ts';
 
-/** A request is a name and an operation; an answer lists the VMs of one host. */
+/** The longest line is a reply that lists all VMs of one host. */
 export const localLineBytesMax = 256 * 1024;
-/** Stop may wait for the guest's shutdown; everything else answers at once. */
+/** Only `stop` waits, for the guest's shutdown; other requests return at once. */
 const answerTimeoutMs = 5_000;
 const stopTimeoutMs = 10 * 60_000;
 
 const vm = z.string().refine(
   isVmName, "1 to 40 of a-z, 0-9 and '-', starting with a letter");
-/** What may be asked. */
+/** Requests of the local socket. */
 export const localRequest = z.discriminatedUnion('op', [
   z.strictObject({ version: z.literal(1), op: z.literal('list') }),
   z.strictObject({ version: z.literal(1), op: z.literal('status') }),
-  /** To take no new moves and to end when those under way are over. */
+  /** Accepts no new migrations and exits when the running ones have ended. */
   z.strictObject({ version: z.literal(1), op: z.literal('finish') }),
   z.strictObject({ version: z.literal(1), op: z.literal('console'), vm }),
   z.strictObject({ version: z.literal(1), op: z.literal('baselines') }),
@@ -52,7 +52,7 @@ export const localVm = z.strictObject({
 });
 export type LocalVm = z.infer<typeof localVm>;
 
-/** The runner as it sees itself. */
+/** The runner's own status. */
 export const localStatus = z.strictObject({
   host: z.string(),
   pid: z.int(),
@@ -61,7 +61,7 @@ export const localStatus = z.strictObject({
   checks: z.record(z.string(), z.string()),
   openMigrations: z.array(z.string()),
   finishing: z.boolean().default(false),
-  /** What this host has heard of the others by gossip; empty without it. */
+  /** This host's gossip view of the others; empty without gossip. */
   heardHosts: z.array(z.strictObject({
     host: z.string(), isUp: z.boolean(),
     room: z.strictObject({
@@ -71,7 +71,7 @@ export const localStatus = z.strictObject({
 });
 export type LocalStatus = z.infer<typeof localStatus>;
 
-/** What is kept of one VM that left this host. */
+/** The baseline kept of a VM that left this host. */
 export const localBaseline = z.strictObject({
   vm: z.string(),
   memoryBytes: z.int(),
@@ -99,8 +99,8 @@ const answerOf = {
 export type LocalAnswer<Op extends LocalRequest['op']> = z.infer<(typeof answerOf)[Op]>;
 
 function refusalOfSocket(error: NodeJS.ErrnoException, socketPath: string): CodedError {
-  const why = error.code === 'ENOENT' ? 'no runner has made it: is this the host, is the runner up?'
-    : error.code === 'ECONNREFUSED' ? 'the runner that made it is gone'
+  const why = error.code === 'ENOENT' ? 'no such socket: is the runner running on this machine?'
+    : error.code === 'ECONNREFUSED' ? 'the runner has stopped'
       : error.code === 'EACCES' ? 'only the user of the runner and root may use it'
         : error.message;
   return new CodedError('host/unreachable', `${socketPath}: ${why}`, error);
@@ -153,7 +153,7 @@ function readAnswer<Op extends LocalRequest['op']>(op: Op, line: string): LocalA
   return answerOf[op].parse(value) as LocalAnswer<Op>;
 }
 
-/** Asks the runner on this host. Failures: `host/unreachable`, and those of the operation. */
+/** Sends a request to this host's runner. Throws `host/unreachable` or the operation's failure. */
 export async function askHost<Op extends Exclude<LocalRequest['op'], 'console'>>(
   { socketPath, request }: {
     readonly socketPath: string; readonly request: LocalRequest & { readonly op: Op };
@@ -165,12 +165,12 @@ export async function askHost<Op extends Exclude<LocalRequest['op'], 'console'>>
   return readAnswer(request.op as Op, line);
 }
 
-/** Ctrl-] as in telnet: leaves the console, the VM goes on. */
+/** Ctrl-], as in telnet: detaches from the console and leaves the VM running. */
 export const consoleEscapeByte = 0x1d;
 
 /**
- * Joins a VM's serial console with two streams until the escape byte, the end of the input, or the
- * VM's side ends. The caller sets its terminal to raw mode. Answers why it ended.
+ * Attaches two streams to a VM's serial console until the escape byte, the end of the input or the
+ * end of the VM, and returns which it was. The caller sets its terminal to raw mode.
  */
 export async function attachConsole({ socketPath, vmName, input, output }: {
   readonly socketPath: string; readonly vmName: VmName;

@@ -1,4 +1,4 @@
-/** Backups of the ledger as folders and on the wire; what is in their state is the ledger's. */
+/** Ledger backups as folders and as wire messages. Their content is opaque here. */
 import { createHash } from 'node:crypto';
 import { mkdir, readFile, readdir } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -14,7 +14,7 @@ const partBytes = 48 * 1024;
 export const sha256Of = (bytes: Uint8Array): string =>
   createHash('sha256').update(bytes).digest('hex');
 
-/** What the system says of the folder (no rights, no room, a file) is for who has named it. */
+/** Reports a file system error (permissions, space, not a folder) as invalid input. */
 const inFolder = <T>(dir: string, work: Promise<T>): Promise<T> => work.catch((error: Error) => {
   throw new CodedError('input/invalid', `${dir} can't be used: ${error.message}`, error);
 });
@@ -47,7 +47,7 @@ export async function readBackup(dir: string): Promise<LedgerBackup> {
   throw new CodedError('input/invalid', `${dir}: the backup is damaged (its digest differs)`);
 }
 
-/** The manifest, then the file in parts, each made when it is asked for. */
+/** Yields the manifest, then the file in parts, lazily. */
 export function* partsOfBackup({ manifest, bytes }: LedgerBackup): Generator<unknown, void> {
   yield manifest;
   for (let at = 0; at < bytes.length; at += partBytes) {
@@ -62,5 +62,5 @@ export function backupOfParts([first, ...rest]: readonly unknown[]): LedgerBacku
   if (parsed.success && sha256Of(bytes) === parsed.data.sha256) {
     return { manifest: parsed.data, bytes };
   }
-  throw new CodedError('link/refused', 'the ledger sent something else than a backup');
+  throw new CodedError('link/refused', 'the ledger sent an incomplete or invalid backup');
 }

@@ -1,8 +1,8 @@
 /**
- * Client of the ledger, for runners and for commands: one connection, requests pipelined. Decides
- * what a lost connection means. Long-lived (`connectLedger`): it is made again with backoff, reads
- * are repeated, an event that may have been sent is reported as `ownership/unreachable`, watches go
- * on with the present entry. Short-lived (`openLedger`): it is the end, with its reason.
+ * Ledger client for runners and commands: one connection with pipelined requests. A long-lived
+ * client (`connectLedger`) reconnects with backoff, repeats reads, reports an event that may have
+ * been sent as `ownership/unreachable`, and resumes watches at the current entry. A short-lived
+ * client (`openLedger`) fails for good when its connection ends.
  */
 import type { TLSSocket } from 'node:tls';
 import { CodedError } from '../contracts/failures.ts';
@@ -19,14 +19,14 @@ import type { RevocationList } from '../lib/pki/revocation.ts';
 import { connectTls, endWhenRevoked } from '../lib/pki/tls.ts';
 import type { TlsMaterial } from '../lib/pki/tls.ts';
 
-/** An answer takes a millisecond; this long means that the ledger or the way to it is gone. */
+/** A reply takes a millisecond; this long means that the ledger is unreachable. */
 const requestTimeoutMsDefault = 5_000;
 const connectTimeoutMs = 3_000;
 const backoffFirstMs = 50;
 const backoffMaxMs = 1_000;
 const keepAliveAfterMs = 5_000;
 
-/** What this client tells a log; a pino logger fits. */
+/** The logger of this client; a pino logger fits. */
 export interface ClientLog {
   info(fields: object, message: string): void;
   warn(fields: object, message: string): void;
@@ -38,7 +38,7 @@ interface Place {
 }
 
 export interface LedgerConnection extends Place {
-  /** Where else the ledger may be: of the members of a group, only the one that decides listens. */
+  /** Other members of a replicated ledger. Only the leader listens. */
   readonly others?: readonly Place[];
   readonly tls: TlsMaterial;
   readonly revoked: RevocationList;
@@ -99,9 +99,9 @@ export function connectLedger(connection: LedgerConnection): Ledger & LedgerKeep
 }
 
 /**
- * Connects once, for a few questions: a ledger that is away or refuses us is an error now, and a
- * lost connection fails every request from then on. Failures: `ownership/unreachable`,
- * `link/refused`, `ownership/role`, `certificate/revoked`; a refused proposal is a verdict.
+ * Connects once, for a few requests. An unreachable or refusing ledger is an immediate error, and a
+ * lost connection fails all later requests. Throws `ownership/unreachable`, `link/refused`,
+ * `ownership/role` or `certificate/revoked`; a refused proposal is returned as a verdict.
  */
 export async function openLedger(
   connection: LedgerConnection,
@@ -116,12 +116,12 @@ class LedgerClient {
   private readonly pending = new Map<number, Pending>();
   private readonly watches = new Map<number, Watch>();
   private readonly places: readonly Place[];
-  /** Where it is, or was last. */
+  /** The current or most recent address. */
   private place: Place;
   private socket: TLSSocket | null = null;
   private heardAtMs = 0;
   private nextId = 1;
-  /** Why nothing can be asked any more; null while it can. */
+  /** Why the client has ended; null while it is usable. */
   private ended: CodedError | null = null;
   private lastProblem: Error | null = null;
   private wakeFromBackoff: () => void = () => {};
@@ -141,7 +141,7 @@ class LedgerClient {
     return new CodedError('ownership/unreachable', `${this.where}: ${why}`);
   }
 
-  /** Sends a request now or when the connection is there; answers its items. */
+  /** Sends a request as soon as there is a connection, and returns the reply's items. */
   ask(request: ClientRequest): Promise<unknown[]> {
     if (this.ended !== null) return Promise.reject(this.ended);
     const id = this.nextId;
@@ -175,8 +175,8 @@ class LedgerClient {
   }
 
   /**
-   * Nothing came for as long as an answer may take. After a cut the kernel would try this
-   * connection again only when as much time has passed once more; a new one is there at once.
+   * Drops a connection that has been silent for a whole timeout. After a network outage TCP's
+   * retransmission backoff would take as long again, whereas a new connection works at once.
    */
   private dropSilent(afterMs: number): void {
     if (performance.now() - this.heardAtMs >= afterMs) this.socket?.destroy();
@@ -229,7 +229,7 @@ class LedgerClient {
         await promise;
       } catch (error) {
         this.lastProblem = error as Error;
-        this.connection.logger?.warn({ err: error, ledger: this.where }, 'no way to the ledger');
+        this.connection.logger?.warn({ err: error, ledger: this.where }, 'cannot reach the ledger');
       }
       if (this.isEnded) return;
       // Spread, so that the clients of a restarted ledger do not come all at once.
@@ -248,7 +248,7 @@ class LedgerClient {
     });
   }
 
-  /** To the first place that takes us: one that is silent must not hold up the others. */
+  /** Tries all addresses in parallel, so that a silent one delays no other. */
   private async connect(): Promise<TLSSocket> {
     const tries = this.places.map((place) => this.connectTo(place));
     try {
@@ -260,7 +260,7 @@ class LedgerClient {
       }
       return socket;
     } catch (error) {
-      // Who refuses us says more than who is not there.
+      // A refusal is more informative than an unreachable member.
       const reasons = (error as AggregateError).errors as readonly Error[];
       throw reasons.find((one) => !(one instanceof CodedError && one.code === 'host/unreachable'))
         ?? reasons[0];

@@ -1,15 +1,17 @@
 /**
- * The configuration of `novacron`: where Temporal, the ledger and this operator's certificate are.
- * Decides where it is looked for; what is done with it is left to the commands.
+ * The operator's configuration: addresses of Temporal and the ledger, and the operator's
+ * certificate.
  *
- * Order: `--config FILE`, NOVACRON_CONFIG, ~/.config/novacron/config.json, then the lab's own
- * `.novacron/lab/operator.json`, in the working directory or the project's.
+ * Search order: `--config FILE`, NOVACRON_CONFIG, ~/.config/novacron/config.json,
+ * /etc/novacron/operator.json (written by `init`), then the demo's `.novacron/lab/operator.json` in
+ * the working directory or in the installation's own lab.
  */
 import { existsSync, readFileSync } from 'node:fs';
 import { dirname, isAbsolute, join, resolve } from 'node:path';
 import { z } from 'zod';
 import { CodedError } from '../contracts/failures.ts';
 import { limits } from '../contracts/limits.ts';
+import { cacheDirectory, installationRoot, isCheckout } from '../lib/installation.ts';
 import { temporalTarget } from './temporal/connection.ts';
 
 const path = z.string().min(1).max(limits.pathLengthMax);
@@ -25,9 +27,9 @@ export const operatorConfig = z.strictObject({
     uiUrl: z.url({ protocol: /^https?$/ }).nullable(),
   }),
   payloadKeysPath: path.nullable(),
-  /** The ledger, or the members that keep it together, in any order. */
+  /** The ledger, or the members of a replicated ledger in any order. */
   ledger: ledgerPlace.extend({ others: z.array(ledgerPlace).max(6).default([]) }),
-  /** The machines that may speak for this site in its group; only `novacron site status` asks. */
+  /** This site's replicas in the site group; used only by `novacron site status`. */
   site: z.strictObject({ voices: z.array(ledgerPlace).min(1).max(9) }).optional(),
   tls: z.strictObject({ certPath: path, keyPath: path, caPath: path }),
   /** Default: revoked.json beside the authority's certificate. */
@@ -49,26 +51,24 @@ function resolvePaths(value: unknown, folder: string): unknown {
       ? join(folder, inner) : resolvePaths(inner, folder)]));
 }
 
-/** What the search for a configuration depends on. */
+/** Inputs of the search for a configuration file. */
 export interface ConfigPlaces {
   readonly flag: string | null;
   readonly environment: Readonly<Record<string, string | undefined>>;
   readonly workingDirectory: string;
-  readonly projectDirectory: string;
 }
 
-/**
- * Candidates in order; the first that a person named must exist, of the others the first that does.
- */
+/** Returns the file named by flag or environment, else the first candidate that exists. */
 export function findConfigPath(places: ConfigPlaces): string {
-  const { flag, environment, workingDirectory, projectDirectory } = places;
+  const { flag, environment, workingDirectory } = places;
   const named = flag ?? environment['NOVACRON_CONFIG'];
   if (named !== undefined && named !== '') return resolve(workingDirectory, named);
   const home = environment['XDG_CONFIG_HOME'] ?? join(environment['HOME'] ?? '/', '.config');
   const candidates = [
     join(home, 'novacron', 'config.json'),
+    '/etc/novacron/operator.json',
     join(workingDirectory, '.novacron', 'lab', 'operator.json'),
-    join(projectDirectory, '.novacron', 'lab', 'operator.json'),
+    join(isCheckout ? installationRoot : cacheDirectory, '.novacron', 'lab', 'operator.json'),
   ];
   const found = candidates.find((candidate) => existsSync(candidate));
   if (found !== undefined) return found;

@@ -1,16 +1,16 @@
 /**
- * How a process hears of revoked certificates: it asks the ledger for a newer list each second and
- * puts it in the place of its own. The list decides whether it counts, not who sent it.
+ * Keeps a process's certificate revocation list current by polling the ledger every second. A list
+ * is trusted for its signature, not for its sender.
  */
 import { CodedError } from '../contracts/failures.ts';
 import type { LedgerKeeping } from '../contracts/ledger-group.ts';
 import type { ClientLog } from './ledger-client.ts';
 import type { RevocationList } from '../lib/pki/revocation.ts';
 
-/** With the second that connections take to look again it stays far below ten. */
+/** Connections recheck the list every second too, so a revocation applies well within ten. */
 const askEveryMs = 1_000;
 
-/** Goes on until stopped. Each problem is logged once; a ledger that is away is none. */
+/** Polls until stopped. Logs each problem once, except an unreachable ledger. */
 export function followRevocations({ ledger, revoked, log, everyMs = askEveryMs }: {
   readonly ledger: Pick<LedgerKeeping, 'newerRevocations'>;
   readonly revoked: RevocationList;

@@ -1,6 +1,6 @@
 /**
- * Client of this site's voice in the group of sites: one connection, requests pipelined. Its end is
- * the end of the client; whoever asks on opens another one.
+ * Client of this site's replica in the site group: one connection with pipelined requests. The
+ * client ends with its connection; `connectSite` reopens it.
  */
 import type { TLSSocket } from 'node:tls';
 import { CodedError } from '../contracts/failures.ts';
@@ -18,13 +18,13 @@ import { connectTls } from '../lib/pki/tls.ts';
 import type { TlsMaterial } from '../lib/pki/tls.ts';
 
 const connectTimeoutMs = 3_000;
-/** The voice itself gives up after ten seconds; one that says nothing by then is gone. */
+/** The replica times out after ten seconds, so a longer silence means that it is gone. */
 const requestTimeoutMsDefault = 11_000;
-/** What a site may have before the group at a time: more would wait there, against the clock. */
+/** The group's limit of open requests per site; more would queue there and time out. */
 const inFlightMax = 8;
 
 export interface SiteConnection {
-  /** The machines of the site: only the one that speaks for it listens. */
+  /** The site's machines. Only the active replica listens. */
   readonly places: readonly { readonly address: string; readonly port: number }[];
   readonly tls: TlsMaterial;
   readonly revoked: RevocationList;
@@ -33,11 +33,11 @@ export interface SiteConnection {
 
 export interface SiteClient {
   /**
-   * What the group makes of an event; `outcome` proves it to anybody. Throws CodedError
-   * `ownership/unreachable` when no answer came: the event may have happened, `read` tells.
+   * Submits an event and returns the group's verdict, with `outcome` as its proof. Throws
+   * `ownership/unreachable` without a reply; the event may still have happened, which `read` shows.
    */
   ask(event: SiteEvent): Promise<{ readonly verdict: SiteVerdict; readonly outcome: SiteOutcome }>;
-  /** This site's word that a VM of its own stands for another site: the evidence for a commit. */
+  /** This site's signed statement that its VM is paused for another site: evidence for a commit. */
   quiesced(handOver: SiteSwitchover): Promise<string>;
   /** The evidence for a failover of VMs of that site; null while its lease may last. */
   lapse(site: SiteName): Promise<SiteLapse | null>;
@@ -49,7 +49,7 @@ export interface SiteClient {
 type Request = SiteClientMessage extends infer M
   ? M extends unknown ? Omit<M, 'version' | 'id'> : never : never;
 
-/** Connects to whichever machine speaks for the site; `ownership/unreachable` when none does. */
+/** Connects to the site's active replica. Throws `ownership/unreachable` if there is none. */
 export async function openSite(
   { places, tls, revoked, requestTimeoutMs = requestTimeoutMsDefault }: SiteConnection,
 ): Promise<SiteClient> {
@@ -66,10 +66,10 @@ export async function openSite(
     }
   }
   throw new CodedError('ownership/unreachable',
-    `no machine speaks for this site: ${(problem as Error | null)?.message}`, problem);
+    `no replica of this site is reachable: ${(problem as Error | null)?.message}`, problem);
 }
 
-/** As `openSite`, when it is first asked, and again after each end of a connection. */
+/** Like `openSite`, but connects on first use and again after each lost connection. */
 export function connectSite(connection: SiteConnection): SiteClient {
   let opened: Promise<SiteClient> | null = null;
   let isClosed = false;
@@ -160,4 +160,4 @@ function clientOn(socket: TLSSocket, requestTimeoutMs: number): SiteClient {
 }
 
 const lost = (): CodedError => new CodedError('ownership/unreachable',
-  'the connection to the voice of this site ended; the event may have happened');
+  'the connection to the site replica ended; the event may have happened');

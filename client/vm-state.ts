@@ -1,10 +1,10 @@
-/** A VM's state in one word, for lists: does it run, and if not, why not. Pure, from the ledger. */
+/** A VM's state in one word, for lists, derived from its ledger entry. */
 import type { VmEntry } from '../contracts/ownership.ts';
 import type { Silence } from './explain.ts';
 
 /**
- * `elsewhere`: at another site. `starting`: wanted, and not started under its epoch; its VMM may
- * have died a moment ago.
+ * `elsewhere`: at another site. `starting`: should run but has not started under its epoch; its VMM
+ * may just have died.
  */
 export function vmState(entry: VmEntry, silence: Silence | null): string {
   if (entry.phase !== 'owned') return entry.phase;
@@ -14,6 +14,6 @@ export function vmState(entry: VmEntry, silence: Silence | null): string {
   return entry.lastStarted === entry.epoch ? 'running' : 'starting';
 }
 
-/** Names of those that should run and do not, as far as the ledger knows. */
+/** The VMs that should be running but are not, according to the ledger. */
 export const waitingVms = (entries: readonly VmEntry[]): readonly VmEntry[] =>
   entries.filter((entry) => vmState(entry, null) === 'starting');

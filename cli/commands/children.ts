@@ -1,35 +1,34 @@
-/**
- * `novacron demo|bench|faults|soak|sim|histories|attack|maelstrom|doctor`: programs of the project
- * that run as processes of their own.
- */
+/** Commands that run as separate programs: `demo`, `doctor` and the test programs. */
 import type { Command } from 'commander';
 import type { Context } from '../context.ts';
 
-/** Script of each, from the project's folder. They print their own answers, `--json` included. */
+/** Source path of each program. They print their own results, also with `--json`. */
 export const childPrograms = {
   demo: { script: 'lab/demo/main.ts',
-    about: 'a lab on this machine, a VM with a database, and its move; --down removes it' },
+    about: 'start a lab on this machine and live-migrate a database VM; --down removes it' },
   bench: { script: 'lab/bench/main.ts',
-    about: 'moves by this engine and by QEMU\'s own, interleaved, measured outside' },
+    about: 'benchmark live migration against QEMU\'s own, interleaved and measured externally' },
   faults: { script: 'lab/faults/main.ts',
-    about: 'moves with a fault at every moment of them, judged outside' },
+    about: 'inject a fault at every step of a migration and check the result externally' },
   soak: { script: 'lab/soak/main.ts',
-    about: 'guests that move back and forth for minutes, with faults; what grows meanwhile' },
+    about: 'migrate guests back and forth under faults and report resource growth' },
   sim: { script: 'lab/sim/main.ts',
-    about: 'consensus groups in a simulated world of faults, checked after each step' },
+    about: 'simulate consensus groups under faults, checking invariants after each step' },
   histories: { script: 'lab/histories/main.ts',
-    about: 'what clients of a ledger of three see under faults, judged by an outside program' },
+    about: 'run a three-member ledger under faults; an external checker verifies the histories' },
   maelstrom: { script: 'lab/maelstrom/main.ts',
-    about: 'one node for Maelstrom, a tester of distributed systems that others have made' },
+    about: 'run one node for Maelstrom, the distributed-systems test bench' },
   attack: { script: 'lab/attack/main.ts',
-    about: 'lying members of a consensus group among honest ones that watch them: who is found' },
+    about: 'run Byzantine replicas in a consensus group and report which are detected' },
   doctor: { script: 'infra/doctor/main.ts',
-    about: 'what this machine can do, by probing, and what follows' },
+    about: 'check what this machine supports and what to fix' },
 } as const;
 
+const operatorPrograms: readonly string[] = ['demo', 'doctor'];
+
 /**
- * Hands everything after the name to the program; its exit code is ours. `onExit` gets the code,
- * since such a program prints its last line itself.
+ * Passes all arguments after the name to the program. `onExit` receives its exit code, since the
+ * program prints its own result. Test programs are left out of the top-level help.
  */
 export function addChildCommands(
   { program, context, onExit }: {
@@ -37,7 +36,7 @@ export function addChildCommands(
   },
 ): void {
   for (const [name, { script, about }] of Object.entries(childPrograms)) {
-    program.command(`${name} [arguments...]`)
+    program.command(`${name} [arguments...]`, { hidden: !operatorPrograms.includes(name) })
       .description(`${about} (\`novacron ${name} --help\` lists its options)`)
       .allowUnknownOption().helpOption(false)
       .action(async (argv: string[]) => {

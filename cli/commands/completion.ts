@@ -6,7 +6,7 @@ import { completionScript, shells } from '../completion.ts';
 import type { Shell } from '../completion.ts';
 import { exitCodes } from '../exit-codes.ts';
 
-/** A person presses Tab: more than this is no help. */
+/** More completions than this are no help. */
 const nameCountMax = 200;
 
 async function namesOf(context: Context, kind: string): Promise<string[]> {
@@ -22,7 +22,7 @@ async function namesOf(context: Context, kind: string): Promise<string[]> {
 export function addCompletionCommands(program: Command, context: Context): void {
   context.act(
     program.command('completion').description(
-      'completion script: source <(novacron completion bash)')
+      'print a shell completion script: source <(novacron completion bash)')
       .addArgument(new Argument('<shell>').choices(shells)),
     async (shell: Shell) => {
       const script = completionScript({ program, shell });

@@ -1,4 +1,6 @@
-/** `novacron host evacuate|drain` and `novacron evacuation …`: empty a host, look, command. */
+/**
+ * `novacron host evacuate|drain` and `novacron evacuation …`: empty a host, watch and control it.
+ */
 import { Option } from 'commander';
 import type { Command } from 'commander';
 import { defaultEvacuationPolicy } from '../../contracts/evacuation.ts';
@@ -74,7 +76,7 @@ function evacuationResult(outcome: EvacuationOutcome, workflowUrl: string | null
       skipped, totalMs, movesMs, by, ...(failure === null ? {} : { failure }) },
     lines: [
       headline,
-      `  total      ${formatMillis(totalMs)}; one after the other the moves would have taken `
+      `  total      ${formatMillis(totalMs)}; in sequence the migrations would have taken `
         + formatMillis(movesMs),
       ...skipped.flatMap(({ vm, failure: { code, message, detail, remedy } }) => [
         `  ${vm}: ${message} (${code}): ${detail}`, `    what to do: ${remedy}`]),
@@ -83,7 +85,7 @@ function evacuationResult(outcome: EvacuationOutcome, workflowUrl: string | null
   };
 }
 
-/** Follows it to its end; Ctrl-C looks away and leaves it running. */
+/** Follows an evacuation to its end. Ctrl-C stops watching and leaves it running. */
 async function watchToEnd(context: Context, host: HostName): Promise<CommandResult> {
   const { world, backend } = context;
   const workflows = await backend.workflows();
@@ -95,7 +97,7 @@ async function watchToEnd(context: Context, host: HostName): Promise<CommandResu
   return outcome !== null ? evacuationResult(outcome, workflowUrl) : {
     exitCode: exitCodes.interrupted,
     fields: { outcome: 'running', workflowId: evacuationId(host), workflowUrl, host },
-    lines: ['', `it goes on; look again with: novacron evacuation watch ${host}`],
+    lines: ['', `the evacuation continues; watch it with: novacron evacuation watch ${host}`],
   };
 }
 
@@ -186,45 +188,45 @@ export function addEvacuateCommands(host: Command, context: Context): void {
   const { act } = context;
   const { concurrency } = defaultEvacuationPolicy;
   const options = (one: Command): Command => withPolicyOptions(one
-    .option('--to <hosts>', 'only to these hosts, separated by commas; else to all that take VMs')
-    .option('--concurrency <count>', `moves at a time, 1 to ${limits.evacuationConcurrencyMax}; `
-      + `${concurrency} if not said`)
-    .option('--bandwidth <rate>', 'cap for all moves together, e.g. 100MB, or none')
-    .addOption(new Option('--order <order>', 'which VMs begin')
+    .option('--to <hosts>', 'target hosts, comma-separated; default: all that accept VMs')
+    .option('--concurrency <count>', 'concurrent migrations, '
+      + `1 to ${limits.evacuationConcurrencyMax}; default: ${concurrency}`)
+    .option('--bandwidth <rate>', 'limit for all migrations together, e.g. 100MB, or none')
+    .addOption(new Option('--order <order>', 'which VMs migrate first')
       .choices(['large-first', 'small-first', 'name']))
-    .option('--first <vms>', 'before all others, separated by commas')
-    .option('--window <hours>', 'moves begin only in these hours of the day (UTC), 22:00-06:00')
+    .option('--first <vms>', 'VMs to migrate before all others, comma-separated')
+    .option('--window <hours>', 'start migrations only in these hours (UTC), e.g. 22:00-06:00')
     .option('--watch', 'follow it to its end and print the summary')
-    .option('--request <id>', 'id of this request; the same id joins the running evacuation'));
+    .option('--request <id>', 'request id; repeating it joins the running evacuation'));
   act(options(host.command('evacuate <host>')
-    .description('move all its VMs to other hosts, several at a time; skips and reports the rest')),
+    .description('live-migrate all VMs off a host; report those that cannot migrate')),
   (text: string, given: EvacuateOptions) =>
     evacuate({ context, text, options: given, cordon: false }));
   act(options(host.command('drain <host>')
-    .description('cordon it, then evacuate it; `host uncordon` lets it take VMs again')),
+    .description('cordon a host, then evacuate it; `host uncordon` lets it accept VMs again')),
   (text: string, given: EvacuateOptions) =>
     evacuate({ context, text, options: given, cordon: true }));
 }
 
 export function addEvacuationCommands(program: Command, context: Context): void {
   const { act, world } = context;
-  const group = program.command('evacuation').description('look at evacuations and command them');
+  const group = program.command('evacuation').description('watch and control evacuations');
   const by = (): string => world.environment['SUDO_USER'] ?? world.environment['USER']
     ?? 'operator';
-  act(group.command('show <host>').description('the running evacuation of a host, or its last'),
+  act(group.command('show <host>').description('show a host\'s running or latest evacuation'),
     (text: string) => show(context, text));
   act(group.command('watch <host>').description('follow it to its end'),
     (text: string) => watchToEnd(context, readHostName(text)));
-  act(group.command('pause <host>').description('begin no move; moves that copy pause'),
+  act(group.command('pause <host>').description('pause its migrations and start no more'),
     (text: string) => command({ context, text, commands: [{ kind: 'pause' }] }));
-  act(group.command('resume <host>').description('go on'),
+  act(group.command('resume <host>').description('resume a paused evacuation'),
     (text: string) => command({ context, text, commands: [{ kind: 'resume' }] }));
   act(group.command('cancel <host>')
-    .description('begin no move, and cancel those before their point of no return'),
+    .description('start no more migrations and cancel those before their point of no return'),
   (text: string) => command({ context, text, commands: [{ kind: 'cancel', by: by() }] }));
   act(group.command('set <host>').description('change limits while it runs')
-    .option('--bandwidth <rate>', 'cap for all moves together, e.g. 100MB, or none')
-    .option('--concurrency <count>', 'moves at a time'),
+    .option('--bandwidth <rate>', 'limit for all migrations together, e.g. 100MB, or none')
+    .option('--concurrency <count>', 'concurrent migrations'),
   async (text: string, options: { bandwidth?: string; concurrency?: string }) =>
     command({ context, text, commands: settings(options) }));
 }

@@ -1,6 +1,6 @@
 /**
- * `novacron failover VM`: starts a VM elsewhere whose host is gone, once that is safe; with
- * `--revert` moves it back there, live, when that host is back.
+ * `novacron failover VM`: restarts the VM of a failed host elsewhere, once that is safe. `--revert`
+ * live-migrates it back when that host has recovered.
  */
 import type { Command } from 'commander';
 import { CodedError } from '../../contracts/failures.ts';
@@ -22,8 +22,8 @@ interface FailoverOptions {
   readonly request?: string;
 }
 
-/** Host that the VM had before; failures: host/unknown (none), host/unreachable (still gone). */
-async function hostOfBefore(context: Context, { vm, owner, previous }: VmEntry): Promise<string> {
+/** The VM's previous host. Throws host/unknown (none) or host/unreachable (still down). */
+async function previousHost(context: Context, { vm, owner, previous }: VmEntry): Promise<string> {
   if (previous === null || previous === owner) {
     throw new CodedError('host/unknown', `${vm} has been on no host but ${owner ?? 'none'}`);
   }
@@ -31,21 +31,21 @@ async function hostOfBefore(context: Context, { vm, owner, previous }: VmEntry):
   const found = hosts.find(({ facts }) => facts.name === previous);
   if (found === undefined) throw new CodedError('host/unknown', `${previous}, where ${vm} was`);
   if (found.silentForMs > timing.failoverSilentMsMin) {
-    throw new CodedError('host/unreachable', `${previous}, where ${vm} was, is not heard from yet`);
+    throw new CodedError('host/unreachable', `${previous}, where ${vm} was, is still unreachable`);
   }
   return previous;
 }
 
-/** What it does not say of the move is the default of `novacron migrate`. */
+/** Migrates back with the defaults of `novacron migrate`. */
 async function revert(
   context: Context, entry: VmEntry, options: FailoverOptions,
 ): Promise<CommandResult> {
   if (options.to !== undefined || options.fence !== undefined) {
-    throw new CodedError('input/invalid', '--revert goes back: without --to and --fence');
+    throw new CodedError('input/invalid', '--revert cannot be combined with --to or --fence');
   }
   const { watch, request } = options;
   return migrate(context, entry.vm, {
-    to: await hostOfBefore(context, entry),
+    to: await previousHost(context, entry),
     ...(watch === undefined ? {} : { watch }), ...(request === undefined ? {} : { request }),
   });
 }
@@ -56,7 +56,7 @@ async function failover(
   const entry = await readEntry(context, name);
   if (options.revert === true) return revert(context, entry, options);
   const { vm, epoch, spec, diskHolder } = entry;
-  // Said here too, so that nobody waits for a worker to hear it.
+  // Checked here too, so that the refusal needs no worker.
   if (!outlivesItsHost(spec)) {
     throw new CodedError('preflight/local-disk', `${vm} waits for ${diskHolder} to come back`);
   }
@@ -72,13 +72,12 @@ async function failover(
 
 export function addFailoverCommand(program: Command, context: Context): void {
   context.act(program.command('failover <vm>')
-    .description('start a VM on shared volumes on another host, when its own is gone; '
-      + 'tells how long each part took')
-    .option('--to <host>', 'its new host; else the emptiest that can take it')
-    .option('--fence <how>', 'how you know that the old host runs it no more, e.g. "power is off"; '
-      + 'else the end of its lease is waited for')
-    .option('--revert', 'move it back, live, to the host that it had before, which is back')
-    .option('--watch', 'with --revert: follow the move to its end')
-    .option('--request <id>', 'with --revert: id of the move; the same id is the same request'),
+    .description('restart a VM with shared volumes on another host after its host has failed')
+    .option('--to <host>', 'new host; default: the least loaded one that fits')
+    .option('--fence <how>', 'how the old host was fenced, e.g. "power is off"; '
+      + 'default: wait for the lease to expire')
+    .option('--revert', 'live-migrate it back to its previous host')
+    .option('--watch', 'with --revert: follow the migration to its end')
+    .option('--request <id>', 'with --revert: request id; repeating it starts nothing new'),
   (name: string, options: FailoverOptions) => failover(context, name, options));
 }

@@ -1,4 +1,4 @@
-/** `novacron group …`: who keeps the ledger together, and how that is changed. */
+/** `novacron group …`: membership, leadership and backups of the replicated ledger. */
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import { CodedError } from '../../contracts/failures.ts';
@@ -13,17 +13,17 @@ import { table } from '../output.ts';
 import type { CommandResult } from '../output.ts';
 
 const pollEveryMs = 500;
-/** A member is heard ten times a second; one that is not for so long is worth a word. */
+/** Members send ten heartbeats a second; a longer silence than this is shown. */
 const silentMsMax = 2_000;
 const memberNumberMax = 1_000_000;
 
 const stateOf = ({ role, decides, behind, silentForMs }: LedgerMemberView): string => [
-  decides ? 'decides' : role,
+  decides ? 'leader' : role,
   ...(silentForMs > silentMsMax ? [`silent for ${formatMillis(silentForMs)}`] : []),
   ...(behind > 0 ? [`${behind} entries behind`] : []),
 ].join(', ');
 
-const answer = (group: LedgerGroupView): CommandResult => ({
+const groupResult = (group: LedgerGroupView): CommandResult => ({
   exitCode: exitCodes.ok,
   fields: { alone: false, ...group },
   lines: table(['MEMBER', 'NAME', 'ADDRESS', 'STATE'], group.members.map((member) =>
@@ -34,39 +34,39 @@ async function status(context: Context): Promise<CommandResult> {
   const group = await (await context.backend.keeping()).readGroup();
   return group === null ? {
     exitCode: exitCodes.ok, fields: { alone: true, members: [], wanted: null },
-    lines: ['the ledger is alone; see docs/operations/ledger.md for one on three machines'],
-  } : answer(group);
+    lines: ['the ledger has a single member; to replicate it see docs/operations/ledger.md'],
+  } : groupResult(group);
 }
 
 const votersOf = ({ members }: LedgerGroupView): readonly number[] =>
   members.flatMap(({ id, role }) => (role === 'voter' ? [id] : []));
 
-interface Wish {
+interface GroupChange {
   readonly timeout: string;
   readonly ask: () => Promise<LedgerGroupView>;
-  /** What is still missing; null when the wish is fulfilled. */
+  /** The condition still awaited; null when the change is complete. */
   readonly missing: (group: LedgerGroupView) => string | null;
-  /** What a person can do when that takes too long. */
+  /** Advice for when the change times out. */
   readonly remedy: string;
 }
 
-/** Asks again and again: whoever decides next knows nothing of the wish. */
-async function fulfil({ world, json }: Context, wish: Wish): Promise<CommandResult> {
-  const seconds = readCount({ text: wish.timeout, option: '--timeout', min: 1, max: 3_600 });
+/** Repeats the request until it is applied, because a new leader does not know of it. */
+async function applyChange({ world, json }: Context, change: GroupChange): Promise<CommandResult> {
+  const seconds = readCount({ text: change.timeout, option: '--timeout', min: 1, max: 3_600 });
   const endsAtMs = world.now() + seconds * 1_000;
-  for (let told: string | null = null; ; await world.sleep(pollEveryMs)) {
-    const group = await wish.ask().catch((error: unknown) => {
-      // Between two that decide nobody answers.
-      if (told === null || codedOf(error).code !== 'ownership/unreachable') throw error;
+  for (let shown: string | null = null; ; await world.sleep(pollEveryMs)) {
+    const group = await change.ask().catch((error: unknown) => {
+      // No member responds during an election.
+      if (shown === null || codedOf(error).code !== 'ownership/unreachable') throw error;
       return null;
     });
-    const line = group === null ? 'nobody decides at the moment' : wish.missing(group);
-    if (group !== null && line === null) return answer(group);
-    if (line !== told && !json()) world.stderr.write(`${line}\n`);
-    told = line;
+    const line = group === null ? 'no leader at the moment' : change.missing(group);
+    if (group !== null && line === null) return groupResult(group);
+    if (line !== shown && !json()) world.stderr.write(`${line}\n`);
+    shown = line;
     if (world.now() < endsAtMs) continue;
     throw new CodedError('ownership/unreachable',
-      `not changed after ${seconds} s: ${line}. Nothing is lost: ${wish.remedy}`);
+      `not changed after ${seconds} s: ${line}. Nothing is lost: ${change.remedy}`);
   }
 }
 
@@ -77,7 +77,7 @@ async function members(
     readCount({ text: word, option: 'members', min: 1, max: memberNumberMax });
   const wanted = text.split(',').map(number);
   const ledger = await context.backend.keeping();
-  return fulfil(context, {
+  return applyChange(context, {
     timeout, ask: () => ledger.changeMembers(wanted),
     missing: (group) => {
       if (group.wanted === null) return null;
@@ -85,21 +85,20 @@ async function members(
         .filter(({ role }) => role !== 'voter').map((one) => `${one.name} (${stateOf(one)})`);
       return `voters ${votersOf(group).join()}; waits for ${waitsFor.join(' and ') || 'a leader'}`;
     },
-    remedy: 'start those members and write the command again, or name the present voters to take '
-      + 'it back',
+    remedy: 'start those members and repeat the command, or list the current voters to undo it',
   });
 }
 
-/** By name or number; else who lags least and was heard last. */
-function heirOf(group: LedgerGroupView, text: string | undefined): LedgerMemberView {
+/** The next leader: by name or number, else the voter that lags least. */
+function successorOf(group: LedgerGroupView, text: string | undefined): LedgerMemberView {
   const voters = group.members.filter(({ role }) => role === 'voter');
-  const heir = text === undefined
+  const successor = text === undefined
     ? voters.filter(({ decides }) => !decides)
       .toSorted((a, b) => a.behind - b.behind || a.silentForMs - b.silentForMs)[0]
     : voters.find(({ id, name }) => name === text || `${id}` === text);
-  if (heir !== undefined) return heir;
+  if (successor !== undefined) return successor;
   throw new CodedError('input/invalid', text === undefined ? 'no other member has a vote'
-    : `${JSON.stringify(text.slice(0, 80))} is no member that votes: `
+    : `${JSON.stringify(text.slice(0, 80))} is not a voting member: `
       + voters.map(({ id, name }) => `${name} (${id})`).join(', '));
 }
 
@@ -108,22 +107,22 @@ async function transfer(
 ): Promise<CommandResult> {
   const ledger = await context.backend.keeping();
   const group = await ledger.readGroup();
-  if (group === null) throw new CodedError('input/invalid', 'the ledger is alone');
-  const heir = heirOf(group, to);
+  if (group === null) throw new CodedError('input/invalid', 'the ledger has a single member');
+  const successor = successorOf(group, to);
   let isFirst = true;
-  return fulfil(context, {
+  return applyChange(context, {
     timeout,
     ask: () => {
-      const asked = ledger.transferLead(heir.id);
+      const asked = ledger.transferLead(successor.id);
       if (!isFirst) return asked;
       isFirst = false;
       return ofNewerLedger(asked);
     },
     missing: ({ members: all }) => {
-      const now = all.find(({ id }) => id === heir.id) ?? heir;
+      const now = all.find(({ id }) => id === successor.id) ?? successor;
       return now.decides ? null : `waits for ${now.name} (${stateOf(now)})`;
     },
-    remedy: 'somebody else goes on deciding; start that member, or name another',
+    remedy: 'the current leader stays; start that member, or name another',
   });
 }
 
@@ -133,7 +132,7 @@ async function backup(
   const dir = resolve(world.workingDirectory, to);
   await assertEmptyFolder(dir);
   const ledger = await backend.ledger();
-  // A question that every ledger knows: one that hangs up at the next is an older one.
+  // Every ledger version supports this request, so a disconnect on the next means an old one.
   await ledger.listHosts();
   const taken = await ofNewerLedger(ledger.takeBackup());
   await writeBackup(dir, taken);
@@ -141,7 +140,7 @@ async function backup(
   return {
     exitCode: exitCodes.ok, fields: { dir, ...manifest },
     lines: [`the ledger up to line ${manifest.index} is in ${dir}, ${formatBytes(bytes.length)}`,
-      '  `novacron group restore`, where a ledger is to run, makes one of it'],
+      '  to restore it, run `novacron group restore` on the new ledger\'s machine'],
   };
 }
 
@@ -152,12 +151,12 @@ interface RestoreOptions {
   readonly rolledBack?: true;
 }
 
-/** The ledger's own program does it, for it is the one that knows what is safe. */
+/** Delegates to the ledger program, which has the safety checks. */
 async function restore(
   { world }: Context, { from, ledger, complete, rolledBack }: RestoreOptions,
 ): Promise<CommandResult> {
   if (complete === rolledBack) {
-    throw new CodedError('input/invalid', 'write --complete if the ledger decided nothing after '
+    throw new CodedError('input/invalid', 'write --complete if the ledger recorded nothing after '
       + 'this backup, else --rolled-back');
   }
   const placeOf = (path: string): string => resolve(world.workingDirectory, path);
@@ -166,37 +165,37 @@ async function restore(
     'restore', '--config', placeOf(ledger), '--from', placeOf(from), `--${kind}`] });
   if (code !== 0) {
     return { exitCode: exitCodes.refused, fields: { restored: false },
-      lines: ['nothing was restored; the ledger has said why'] };
+      lines: ['nothing was restored; see the ledger\'s message above'] };
   }
   return { exitCode: exitCodes.ok, fields: { restored: true, kind, from: placeOf(from) }, lines: [
     `restored from ${placeOf(from)}; now start the ledger`,
-    ...(kind === 'complete' ? [] : ['  every VM is to be stopped: look at each host, end what runs '
+    ...(kind === 'complete' ? [] : ['  every VM is marked stopped: check each host, stop what runs '
       + 'there, then start each VM where its disk is newest (docs/operations/ledger.md)']),
   ] };
 }
 
 export function addGroupCommands(program: Command, context: Context): void {
-  const group = program.command('group').description('the members that keep the ledger together');
-  context.act(group.command('status').description('who belongs to it, who decides, who lags'),
+  const group = program.command('group').description('manage the replicated ledger');
+  context.act(group.command('status').description('show members, leader and lag'),
     () => status(context));
   context.act(group.command('members <numbers>')
-    .description('make these the members that vote, for example 1,2,4')
-    .option('--timeout <seconds>', 'how long to wait until they do', '60'),
+    .description('set the voting members, e.g. 1,2,4')
+    .option('--timeout <seconds>', 'how long to wait for the change', '60'),
   (numbers: string, options: { timeout: string }) => members(context, numbers, options));
   context.act(group.command('transfer')
-    .description('let another member decide, for example before its machine is switched off')
-    .option('--to <member>', 'its name or number; else the one that lags least')
-    .option('--timeout <seconds>', 'how long to wait until it does', '60'),
+    .description('transfer leadership, e.g. before shutting down the leader\'s machine')
+    .option('--to <member>', 'name or number of the new leader; default: the one that lags least')
+    .option('--timeout <seconds>', 'how long to wait for the transfer', '60'),
   (options: { to?: string; timeout: string }) => transfer(context, options));
   context.act(group.command('backup')
-    .description('copy all that the ledger has decided into a folder of this machine')
-    .requiredOption('--to <folder>', 'a new or empty one'),
+    .description('back up the ledger to a local folder')
+    .requiredOption('--to <folder>', 'a new or empty folder'),
   (options: { to: string }) => backup(context, options));
   context.act(group.command('restore')
-    .description('make a ledger, on the machine where it will run, from a backup')
+    .description('restore a ledger from a backup, on the machine where it will run')
     .requiredOption('--from <folder>', 'the backup')
-    .requiredOption('--ledger <file>', 'its configuration, whose stateDir is new or empty')
-    .option('--complete', 'the ledger decided nothing after this backup')
-    .option('--rolled-back', 'it may have: raise epochs, stop every VM until someone has looked'),
+    .requiredOption('--ledger <file>', 'ledger configuration; its stateDir must be new or empty')
+    .option('--complete', 'the ledger recorded nothing after this backup')
+    .option('--rolled-back', 'later entries may be lost: raise epochs and mark every VM stopped'),
   (options: RestoreOptions) => restore(context, options));
 }

@@ -1,7 +1,7 @@
 /**
- * `novacron host failover HOST` and `novacron site failover SITE`: all VMs of what is gone, by one
- * workflow that goes on without this command; given again it joins that one. What only that host
- * can start is told.
+ * `novacron host failover HOST` and `novacron site failover SITE`: restart all VMs of a failed host
+ * or site. The workflow outlives the command, and repeating the command joins it. VMs that only the
+ * failed host can start are reported.
  */
 import type { Command } from 'commander';
 import { CodedError } from '../../contracts/failures.ts';
@@ -28,7 +28,7 @@ interface Options {
   readonly offered?: boolean;
 }
 
-/** Between two looks with --watch. */
+/** Poll interval of --watch. */
 const pollEveryMs = 1_000;
 
 /** "web=db": web starts once db runs. */
@@ -46,7 +46,7 @@ const policyOf = ({ to, fence, first, after, concurrency }: Options): HostFailov
     text: concurrency, option: '--concurrency', min: 1, max: limits.failoverConcurrencyMax }),
 });
 
-/** A name that no VM has would be an order that nobody keeps; one that no host has, no room. */
+/** Rejects unknown names, which the workflow would ignore (VMs) or treat as full (hosts). */
 async function checkNames(context: Context, policy: HostFailoverPolicy): Promise<void> {
   const { first, after, targets } = policy;
   const named = [...first, ...after.flatMap(({ vm, needs }) => [vm, needs])];
@@ -68,23 +68,23 @@ function rowText(row: HostFailoverRow): string {
 
 const nameOf = (of: OfHost | OfSite): string => ('host' in of ? of.host : `site ${of.site}`);
 
-/** Waits for the end, null at Ctrl-C; with `watch` each VM is told as soon as its end is known. */
+/** Waits for the outcome; returns null at Ctrl-C. `watch` prints each VM as it finishes. */
 async function follow(
   { world, backend }: Context, of: OfHost | OfSite, watch: boolean,
 ): Promise<FailoverOutcome | null> {
   const workflows = await backend.workflows();
   const outcome = workflows.outcomeOfFailover(of);
   const interrupted = world.interrupted.then(() => null);
-  const told = new Set<string>();
-  const lookIsDue = (): Promise<'look'> => world.sleep(pollEveryMs).then(() => 'look');
+  const printed = new Set<string>();
+  const pollIsDue = (): Promise<'poll'> => world.sleep(pollEveryMs).then(() => 'poll');
   for (;;) {
-    const end = await Promise.race([outcome, interrupted, ...(watch ? [lookIsDue()] : [])]);
-    if (end !== 'look') return end;
-    // Temporal may be away for a moment: the outcome is waited for in any case.
+    const end = await Promise.race([outcome, interrupted, ...(watch ? [pollIsDue()] : [])]);
+    if (end !== 'poll') return end;
+    // A failed poll is harmless: the outcome is awaited separately.
     const rows = (await workflows.failoverStatus(of).catch(() => null))?.rows ?? [];
     for (const row of rows.filter(({ vm, state }) =>
-      state !== 'waiting' && state !== 'starting' && !told.has(vm))) {
-      told.add(row.vm);
+      state !== 'waiting' && state !== 'starting' && !printed.has(vm))) {
+      printed.add(row.vm);
       world.stderr.write(`${printable(`${row.vm} ${rowText(row)}`)}\n`);
     }
   }
@@ -103,7 +103,7 @@ function resultOf(
       ...(failure === null ? [] : [
         `${failure.message} (${failure.code}): ${failure.detail}`,
         `  what to do: ${failure.remedy}`]),
-      ...(rows.length === 0 ? failure === null ? [`nothing is to run on ${nameOf(of)}`] : [] : [
+      ...(rows.length === 0 ? failure === null ? [`no VM to restart from ${nameOf(of)}`] : [] : [
         `${runningCount} of ${rows.length} VMs run elsewhere, after ${formatMillis(totalMs)}`,
         ...table(['VM', 'RESULT'], rows.map((row) => [row.vm, rowText(row)]))]),
       ...(workflowUrl === null ? [] : [`  ${workflowUrl}`]),
@@ -122,7 +122,7 @@ async function failover(
     : { version: 1, ...of, offeredOnly, policy: { ...policy, fenceProof: null } });
   if (joined) {
     context.world.stderr.write(
-      `joined the failover of ${nameOf(of)} that runs, with its own options\n`);
+      `joined the running failover of ${nameOf(of)}, which keeps its own options\n`);
   }
   const workflowId = failoverId(of);
   const workflowUrl = workflows.workflowUrl({ workflowId, runId: null });
@@ -131,30 +131,29 @@ async function failover(
   return outcome !== null ? resultOf(of, outcome, workflowUrl) : {
     exitCode: exitCodes.interrupted,
     fields: { outcome: 'running', workflowId, workflowUrl, ...of },
-    lines: ['', `it goes on; look again with: novacron ${again} --watch`],
+    lines: ['', `the failover continues; watch it with: novacron ${again} --watch`],
   };
 }
 
 const withOptions = (command: Command): Command => command
-  .option('--to <hosts>', 'only to these hosts, separated by commas; else each to the emptiest '
-    + 'that can take it')
-  .option('--first <vms>', 'before all others, separated by commas')
+  .option('--to <hosts>', 'target hosts, comma-separated; default: the least loaded that fits')
+  .option('--first <vms>', 'VMs to start before all others, comma-separated')
   .option('--after <pairs>', 'web=db,app=db: web and app start once db runs')
-  .option('--concurrency <count>', `at a time, 1 to ${limits.failoverConcurrencyMax}; `
-    + `${defaultHostFailoverPolicy.concurrency} if not said`)
-  .option('--watch', 'tell each VM as soon as it runs, or can not');
+  .option('--concurrency <count>', `concurrent starts, 1 to ${limits.failoverConcurrencyMax}; `
+    + `default: ${defaultHostFailoverPolicy.concurrency}`)
+  .option('--watch', 'print each VM as soon as it runs or fails');
 
 export function addHostFailoverCommand(host: Command, context: Context): void {
   context.act(withOptions(host.command('failover <host>')
-    .description('start its VMs on other hosts, when it is gone; tells which ones wait for it'))
-    .option('--fence <how>', 'how you know that it runs them no more, e.g. "power is off"; else '
-      + 'the end of each lease is waited for'),
+    .description('restart a failed host\'s VMs elsewhere; report those that must wait for it'))
+    .option('--fence <how>', 'how the host was fenced, e.g. "power is off"; '
+      + 'default: wait for each lease to expire'),
   (name: string, options: Options) => failover(context, { host: readHostName(name) }, options));
 }
 
 export function addSiteFailoverCommand(site: Command, context: Context): void {
   context.act(withOptions(site.command('failover <site>')
-    .description('start the VMs of another site on hosts of this one, when its lease is over'))
-    .option('--offered', 'it is there: only what it or this site has offered, by `site failback`'),
+    .description('start another site\'s VMs at this site once its lease has expired'))
+    .option('--offered', 'the site is up: take only the VMs offered with `site failback`'),
   (name: string, options: Options) => failover(context, { site: readSiteName(name) }, options));
 }

@@ -1,4 +1,4 @@
-/** `novacron host …`: hosts as the ledger has them, cordons, and the joining of a new machine. */
+/** `novacron host …`: list, show, cordon and enrol hosts. */
 import { join, resolve } from 'node:path';
 import type { Command } from 'commander';
 import { CodedError } from '../../contracts/failures.ts';
@@ -21,32 +21,33 @@ import { addHostFailoverCommand } from './host-failover.ts';
 import { waitingVms } from '../../client/vm-state.ts';
 
 const isSilent = ({ silentForMs }: HostView): boolean => silentForMs > timing.hostSilentMsMax;
-const stateOf = (host: HostView, news: HostStatus | null): string => [
+const stateOf = (host: HostView, status: HostStatus | null): string => [
   host.cordoned ? 'cordoned' : 'open', ...(isSilent(host) ? ['silent'] : []),
-  ...(news?.suspected === true ? ['suspected'] : []),
+  ...(status?.suspected === true ? ['suspected'] : []),
 ].join(', ');
 
-/** What the hosts themselves say, where they hear of each other. */
-const statusCells = (news: HostStatus | null): string[] => (news === null || news.room === null
-  ? ['-', '-'] : [formatBytes(news.room.memoryFreeBytes as Bytes), formatMillis(news.room.ageMs)]);
+/** Free memory and the age of that report, from gossip. */
+const statusCells = (status: HostStatus | null): string[] => (
+  status === null || status.room === null ? ['-', '-']
+    : [formatBytes(status.room.memoryFreeBytes as Bytes), formatMillis(status.room.ageMs)]);
 const statusLine = ({ suspected, room }: HostStatus): string => [
-  suspected ? '  suspected: no other host hears it' : '  heard by other hosts',
+  suspected ? '  suspected: no other host reaches it' : '  reachable from other hosts',
   ...(room === null ? [] : [`${formatMillis(room.ageMs)} ago it had ${
     formatBytes(room.memoryFreeBytes as Bytes)} memory free, load ${room.load} on ${
     room.coreCount} cores`]),
 ].join('; ');
-const statusFields = (news: HostStatus | null): Record<string, unknown> => ({
-  suspected: news?.suspected ?? null, newsAgeMs: news?.room?.ageMs ?? null,
-  memoryFreeBytes: news?.room?.memoryFreeBytes ?? null, load: news?.room?.load ?? null,
+const statusFields = (status: HostStatus | null): Record<string, unknown> => ({
+  suspected: status?.suspected ?? null, newsAgeMs: status?.room?.ageMs ?? null,
+  memoryFreeBytes: status?.room?.memoryFreeBytes ?? null, load: status?.room?.load ?? null,
 });
 
 async function list(context: Context): Promise<CommandResult> {
   const ledger = await context.backend.ledger();
   const [found, vms] = await Promise.all([ledger.listHosts(), ledger.listVms()]);
-  const hearsay = await hearHosts(context, found);
-  // The ledger has them in the order in which they joined, which says nothing.
+  const gossip = await hearHosts(context, found);
+  // The ledger lists hosts in join order.
   const hosts = found.toSorted((a, b) => (a.facts.name < b.facts.name ? -1 : 1))
-    .map((host) => ({ ...host, news: hostStatusOf(hearsay, host.facts.name) }));
+    .map((host) => ({ ...host, status: hostStatusOf(gossip, host.facts.name) }));
   const vmsOf = (host: string): readonly VmEntry[] => vms.filter(({ owner }) => owner === host);
   const startingOf = (host: string): readonly string[] =>
     waitingVms(vmsOf(host)).map(({ vm }) => vm);
@@ -56,15 +57,15 @@ async function list(context: Context): Promise<CommandResult> {
   };
   return {
     exitCode: exitCodes.ok,
-    fields: { hosts: hosts.map(({ facts, cordoned, joinedAtMs, silentForMs, news }) => ({
+    fields: { hosts: hosts.map(({ facts, cordoned, joinedAtMs, silentForMs, status }) => ({
       host: facts.name, cordoned, joinedAtMs, silentForMs, vmCount: vmsOf(facts.name).length,
       vmsStarting: startingOf(facts.name),
       accelerator: facts.accelerator, qemuVersion: facts.qemuVersion,
-      memoryBytes: facts.memoryBytes, ...statusFields(news) })) },
+      memoryBytes: facts.memoryBytes, ...statusFields(status) })) },
     lines: hosts.length === 0 ? ['no hosts; see `novacron cert join-token`'] : table(
-      ['HOST', 'STATE', 'VMS', 'MEMORY', 'FREE', 'NEWS', 'QEMU', 'ACCEL', 'KERNEL', 'ADDRESS'],
-      hosts.map((host) => [host.facts.name, stateOf(host, host.news),
-        countOf(host.facts.name), formatBytes(host.facts.memoryBytes), ...statusCells(host.news),
+      ['HOST', 'STATE', 'VMS', 'MEMORY', 'FREE', 'UPDATED', 'QEMU', 'ACCEL', 'KERNEL', 'ADDRESS'],
+      hosts.map((host) => [host.facts.name, stateOf(host, host.status),
+        countOf(host.facts.name), formatBytes(host.facts.memoryBytes), ...statusCells(host.status),
         host.facts.qemuVersion, host.facts.accelerator, host.facts.kernelRelease,
         host.facts.migrationAddress])),
   };
@@ -83,7 +84,7 @@ async function findHost(
 async function show(context: Context, text: string): Promise<CommandResult> {
   const { host, hosts } = await findHost(context, text);
   const { facts, cordoned, joinedAtMs, silentForMs } = host;
-  const news = hostStatusOf(await hearHosts(context, hosts), facts.name);
+  const status = hostStatusOf(await hearHosts(context, hosts), facts.name);
   const vms = (await (await context.backend.ledger()).listVms())
     .filter(({ owner }) => owner === facts.name);
   const starting = waitingVms(vms);
@@ -93,17 +94,18 @@ async function show(context: Context, text: string): Promise<CommandResult> {
     exitCode: exitCodes.ok,
     fields: { host: facts.name, cordoned, joinedAtMs, silentForMs, facts,
       vms: vms.map(({ vm }) => vm), vmsStarting: starting.map(({ vm }) => vm),
-      ...statusFields(news) },
+      ...statusFields(status) },
     lines: [
       `${facts.name}: ${cordoned ? 'cordoned (takes no new VMs)' : 'open'}, `
         + `joined ${new Date(joinedAtMs).toISOString()}`,
       ...(isSilent(host)
         ? [`  its runner has not been heard from for ${formatMillis(silentForMs)}; its VMs wait `
           + 'for it: their disks are there. On the host: systemctl status novacron-runner'] : []),
-      ...(news === null ? [] : [statusLine(news)]),
+      ...(status === null ? [] : [statusLine(status)]),
       `  ${formatBytes(facts.memoryBytes)} memory, ${formatBytes(facts.diskFreeBytes)} disk free, `
         + `QEMU ${facts.qemuVersion}, ${facts.accelerator}, Linux ${facts.kernelRelease}`,
-      `  moves at ${facts.migrationAddress}: control ${facts.peerPort}, lanes ${facts.lanePort}`,
+      `  migrations at ${facts.migrationAddress}: control ${facts.peerPort}, `
+        + `lanes ${facts.lanePort}`,
       `  segments: ${facts.segments.join(', ') || 'none'}`,
       `  features: ${facts.features.join(', ') || 'none'}`,
       `  VMs: ${named.join(', ') || 'none'}`,
@@ -146,19 +148,19 @@ async function joinHost(
 
 export function addHostCommands(program: Command, context: Context): void {
   const { act } = context;
-  const host = program.command('host').description('hosts: list, cordon, drain, join');
-  act(host.command('list').description('all hosts'), () => list(context));
-  act(host.command('show <host>').description('one host: what it has and what it runs'),
+  const host = program.command('host').description('list, cordon, drain and join hosts');
+  act(host.command('list').description('list all hosts'), () => list(context));
+  act(host.command('show <host>').description('show a host\'s resources and VMs'),
     (name: string) => show(context, name));
-  act(host.command('cordon <host>').description('let it take no new VMs; what runs there stays'),
+  act(host.command('cordon <host>').description('place no new VMs on a host; its VMs stay'),
     (name: string) => cordon({ context, text: name, cordoned: true }));
-  act(host.command('uncordon <host>').description('let it take VMs again'),
+  act(host.command('uncordon <host>').description('let a host accept VMs again'),
     (name: string) => cordon({ context, text: name, cordoned: false }));
   addEvacuateCommands(host, context);
   addHostFailoverCommand(host, context);
   act(host.command('join').description('on a new machine: get its certificate with a join token')
     .requiredOption('--token <token>',
       'from `novacron cert join-token`; - reads it from stdin, unseen by ps')
-    .option('--out <dir>', 'where the files go', join('/etc', 'novacron', 'tls')),
+    .option('--out <dir>', 'folder for the certificate files', join('/etc', 'novacron', 'tls')),
   (options: { token: string; out: string }) => joinHost(context, options));
 }

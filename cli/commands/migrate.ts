@@ -1,4 +1,4 @@
-/** `novacron migrate`: asks for a move and, with --watch, follows it to its end. */
+/** `novacron migrate`: starts a live migration and, with --watch, follows it to its end. */
 import { Option } from 'commander';
 import type { Command } from 'commander';
 import { CodedError } from '../../contracts/failures.ts';
@@ -19,11 +19,11 @@ import {
 import type { Context } from '../context.ts';
 import { exitCodes } from '../exit-codes.ts';
 import type { CommandResult } from '../output.ts';
-import { moveResult } from '../summary.ts';
+import { migrationResult } from '../summary.ts';
 import { watchMigration } from '../watch.ts';
 import { planMove } from './plan.ts';
 
-/** What may be said of a move; absent ones are the defaults. */
+/** Migration options as typed; absent ones take their defaults. */
 export interface PolicyOptions {
   readonly downtimeBudget?: string;
   readonly bandwidth?: string;
@@ -46,17 +46,17 @@ export interface MigrateOptions extends PolicyOptions {
   readonly request?: string;
 }
 
-/** A downtime budget beyond a minute is not a live move. */
+/** More than a minute of downtime is not a live migration. */
 const downtimeBudgetMsMax = 60_000;
 
-/** Downtime budget as typed. */
+/** Parses a downtime budget. */
 export function readDowntimeBudgetMs(text: string): number {
   const value = readDurationMs({ text, option: '--downtime-budget', bareUnit: 'ms' });
   if (value >= 1 && value <= downtimeBudgetMsMax) return value;
   throw new CodedError('input/invalid', `--downtime-budget ${text}: write 1ms to 60s`);
 }
 
-/** The policy of a move as typed. */
+/** Parses the options into a migration policy. */
 export function policyOf(options: PolicyOptions): MigrationPolicy {
   const { downtimeBudget, bandwidth, postCopy, deadline, lanes, exactness, mode, rdma } = options;
   return {
@@ -82,7 +82,7 @@ export function policyOf(options: PolicyOptions): MigrationPolicy {
   };
 }
 
-/** Follows a move and answers its closing summary; Ctrl-C looks away and leaves it running. */
+/** Follows a migration and returns its summary. Ctrl-C stops watching and leaves it running. */
 export async function watchToEnd(
   { context, migration, runId }: {
     readonly context: Context; readonly migration: MigrationId; readonly runId: string | null;
@@ -96,15 +96,15 @@ export async function watchToEnd(
     watchMigration({ workflows, migration, sink: world.stderr, clock: world }),
     world.interrupted.then(() => null),
   ]);
-  if (outcome !== null) return moveResult(outcome, links);
+  if (outcome !== null) return migrationResult(outcome, links);
   return {
     exitCode: exitCodes.interrupted,
     fields: { outcome: 'running', ...links },
-    lines: ['', `the move goes on; look again with: novacron migration watch ${migration}`],
+    lines: ['', `the migration continues; watch it with: novacron migration watch ${migration}`],
   };
 }
 
-/** HOST, or SITE/HOST with the address at which that one's runner listens for others. */
+/** Parses HOST, or SITE/HOST with the peer address of that host's runner. */
 function readTarget(
   { to, at }: Pick<MigrateOptions, 'to' | 'at'>,
 ): { readonly target: HostName; readonly far?: RemoteTarget } {
@@ -113,15 +113,15 @@ function readTarget(
   const [, address = '', port = ''] = /^(.+):(\d{1,5})$/.exec(at ?? '') ?? [];
   if (host === undefined || address === '') {
     throw new CodedError('input/invalid', 'a host of another site is --to SITE/HOST '
-      + '--at ADDRESS:PORT: what `peer` says in its configuration');
+      + '--at ADDRESS:PORT: the `peer` address in its configuration');
   }
   const far = { site: readSiteName(site), address, port: Number(port) };
   return { target: readHostName(host), far };
 }
 
 /**
- * Starts the move, or joins the one of the same request; with `watch` to its end. With `plan` it
- * only says what it would be like.
+ * Starts the migration, or joins the one with the same request id. `watch` follows it to its end;
+ * `plan` only estimates it.
  */
 export async function migrate(
   context: Context, vmText: string, options: MigrateOptions,
@@ -132,7 +132,7 @@ export async function migrate(
   const request = readRequestId({ text: options.request, world });
   const policy = policyOf(options);
   if (options.plan === true && far !== undefined) {
-    throw new CodedError('input/invalid', '--plan asks hosts of this site only');
+    throw new CodedError('input/invalid', '--plan works only for hosts of this site');
   }
   if (options.plan === true) {
     return planMove(context, { version: 1, vm, target, request, policy });
@@ -141,10 +141,10 @@ export async function migrate(
   const started = await workflows.startMigration({
     version: 1, vm, target, request, policy, ...(far === undefined ? {} : { far }) });
   const { migration, runId } = started;
-  // A chosen request id may already stand for a move to another host: that is not the same request.
+  // An explicit request id may already belong to a migration to another host.
   if (started.target !== null && started.target !== target) {
     throw new CodedError('migration/open',
-      `${migration} is the request to move ${vm} to ${started.target}, not to ${target}`);
+      `${migration} is the request to migrate ${vm} to ${started.target}, not to ${target}`);
   }
   const workflowUrl = workflows.workflowUrl({ workflowId: migration, runId });
   if (options.watch !== true) {
@@ -152,7 +152,7 @@ export async function migrate(
       exitCode: exitCodes.ok,
       fields: { outcome: 'running', workflowId: migration, runId, workflowUrl, vm, target },
       lines: [
-        `${vm} is being moved to ${target}: ${migration}`,
+        `${vm} is migrating to ${target}: ${migration}`,
         ...(workflowUrl === null ? [] : [`  ${workflowUrl}`]),
         `  watch it with: novacron migration watch ${migration}`,
       ],
@@ -162,43 +162,43 @@ export async function migrate(
   return watchToEnd({ context, migration, runId });
 }
 
-/** Options of a move, beside its bandwidth. */
+/** Adds the migration policy options, except bandwidth. */
 export const withPolicyOptions = (command: Command): Command => command
-  .option('--downtime-budget <time>', 'longest blackout to aim at, e.g. 100ms')
+  .option('--downtime-budget <time>', 'longest downtime to aim for, e.g. 100ms')
   .addOption(new Option('--post-copy <consent>',
-    'may memory be fetched after the switchover, at the risk of a cold boot if a host dies')
+    'allow fetching memory after the switchover; a host failure then costs a cold boot')
     .choices(['never', 'when-needed']))
   .option('--throttle <percent>',
-    'most of its CPU time that a guest may lose if it writes faster than the link')
+    'most CPU time to take from a guest that writes memory faster than the link carries it')
   .addOption(new Option('--share <percent>',
-    'most of what the path carries that a move may take; the rest is left to other traffic')
+    'largest share of the path\'s capacity to use; the rest is left to other traffic')
     .conflicts('rdma'))
-  .option('--deadline <time>', 'give up (the source goes on) when not in the blackout by then')
-  .option('--lanes <count>', `parallel lanes, 1 to ${limits.laneCountMax}`)
+  .option('--deadline <time>', 'abort unless the switchover has begun by then')
+  .option('--lanes <count>', `parallel data connections, 1 to ${limits.laneCountMax}`)
   .addOption(new Option('--engine <name>',
-    'who reads memory: the runner (direct) or QEMU (stream); without it, direct where it can')
+    'memory is read by the runner (direct) or by QEMU (stream); default: direct if possible')
     .choices([...engines]))
   .addOption(new Option('--exactness <when>',
-    'when both images are compared with what was sent: in the blackout, beside the running VM')
+    'when to verify the copied memory: during the downtime or while the VM runs')
     .choices([...verificationModes]))
   .addOption(new Option('--transport <name>',
-    'use this one; without it TCP, or QUIC where TCP is blocked or measured to be slower')
+    'force a transport; default: TCP, or QUIC where TCP is blocked or measured to be slower')
     .choices([...transports]))
   .addOption(new Option('--mode <kind>',
-    'take the path between the hosts for one of this kind, whatever is measured')
+    'tune for this kind of network path instead of the measured one')
     .choices([...pathModes]))
-  .option('--rdma', 'write memory past the lanes, NOT encrypted, where both hosts allow it');
+  .option('--rdma', 'send memory by RDMA, NOT encrypted, where both hosts allow it');
 
 export function addMigrateCommand(program: Command, context: Context): void {
   context.act(
     withPolicyOptions(program.command('migrate <vm>')
-      .description('move a running VM to another host; the same --request joins a running move')
-      .requiredOption('--to <host>', 'host that the VM moves to; SITE/HOST at another site')
+      .description('live-migrate a VM to another host')
+      .requiredOption('--to <host>', 'target host; SITE/HOST for a host at another site')
       .option('--at <address>', 'ADDRESS:PORT where the runner of a host at another site listens')
       .option('--watch', 'follow it to its end and print the summary')
-      .option('--plan', 'measure and say what it would be like; move nothing')
-      .option('--request <id>', 'id of this request; the same id is the same request')
-      .option('--bandwidth <rate>', 'cap for memory and disks together, e.g. 100MB, or none')),
+      .option('--plan', 'dry run: estimate duration and downtime without migrating')
+      .option('--request <id>', 'request id; repeating it joins that migration and starts nothing')
+      .option('--bandwidth <rate>', 'limit for memory and disks together, e.g. 100MB, or none')),
     (vm: string, options: MigrateOptions) => migrate(context, vm, options),
   );
 }

@@ -1,4 +1,4 @@
-/** `novacron migration …`: lists moves, looks at them and commands them. */
+/** `novacron migration …`: list, watch and control migrations. */
 import type { Command } from 'commander';
 import { CodedError } from '../../contracts/failures.ts';
 import type { MigrationStatus, SessionCommand } from '../../contracts/migration.ts';
@@ -11,7 +11,7 @@ import { table } from '../output.ts';
 import type { CommandResult } from '../output.ts';
 import { adviceLines, convergenceAdvice } from '../../client/convergence-advice.ts';
 import { nextView, progressLine } from '../progress.ts';
-import { moveResult } from '../summary.ts';
+import { migrationResult } from '../summary.ts';
 import { readDowntimeBudgetMs, watchToEnd } from './migrate.ts';
 
 const listCountMax = 1_000;
@@ -30,7 +30,7 @@ async function list(
   return {
     exitCode: exitCodes.ok,
     fields: { migrations },
-    lines: migrations.length === 0 ? ['no moves'] : table(
+    lines: migrations.length === 0 ? ['no migrations'] : table(
       ['MIGRATION', 'FROM', 'TO', 'STATE', 'STARTED'],
       migrations.map((row) => [row.migration, row.source, row.target,
         row.phase === '' ? row.outcome : row.phase, time(row.startedAtMs)])),
@@ -64,13 +64,13 @@ async function show(context: Context, text: string): Promise<CommandResult> {
   const workflowUrl = workflows.workflowUrl({ workflowId: migration, runId: null });
   const links = { workflowId: migration, runId: null, workflowUrl };
   if (status.outcome !== null) {
-    return { ...moveResult(status.outcome, links), exitCode: exitCodes.ok };
+    return { ...migrationResult(status.outcome, links), exitCode: exitCodes.ok };
   }
   return {
     exitCode: exitCodes.ok,
     fields: { outcome: 'running', ...links, status, check, attempt, lastFailure },
     lines: [...statusLines(migration, view),
-      ...(lastFailure === null ? [] : [`  being repeated: ${lastFailure}`]),
+      ...(lastFailure === null ? [] : [`  retrying after: ${lastFailure}`]),
       ...(workflowUrl === null ? [] : [`  ${workflowUrl}`])],
   };
 }
@@ -91,7 +91,7 @@ async function command(
   for (const one of commands) {
     const done = workflows.commandMigration({ migration, command: one });
     status = await done.catch(async (error: unknown) => {
-      // Temporal takes no update for a run that has ended, and says that there is none.
+      // Temporal reports a finished run as not found when it gets an update.
       const { status: { outcome } } = failureOfError(error).code === 'migration/unknown'
         ? await workflows.viewMigration(migration) : { status: { outcome: null } };
       throw outcome === null ? error
@@ -123,32 +123,32 @@ function settings(
 
 export function addMigrationCommands(program: Command, context: Context): void {
   const { act, world } = context;
-  const migration = program.command('migration').description('look at moves and command them');
+  const migration = program.command('migration').description('watch and control live migrations');
   const by = (): string => world.environment['SUDO_USER'] ?? world.environment['USER']
     ?? 'operator';
   const one = '<migration>';
-  const about = 'MIGRATION is migrate/VM/REQUEST, or the name of a VM for its open or last move.';
-  act(migration.command('list').description('moves, newest first')
-    .option('--vm <vm>', 'only of this VM').option('--open', 'only those that run')
-    .option('--limit <count>', 'at most so many', '50'),
+  const about = 'MIGRATION is its id, or a VM name for that VM\'s running or latest migration.';
+  act(migration.command('list').description('list migrations, newest first')
+    .option('--vm <vm>', 'only of this VM').option('--open', 'only running ones')
+    .option('--limit <count>', 'maximum number of rows', '50'),
   (options: { vm?: string; open?: boolean; limit: string }) => list(context, options));
-  act(migration.command(`show ${one}`).description(`one move as it is now. ${about}`),
+  act(migration.command(`show ${one}`).description(`show a migration. ${about}`),
     (text: string) => show(context, text));
-  act(migration.command(`watch ${one}`).description('follow a move to its end'),
+  act(migration.command(`watch ${one}`).description('follow a migration to its end'),
     (text: string) => watch(context, text));
-  act(migration.command(`pause ${one}`).description('stop copying; the VM runs on at the source'),
+  act(migration.command(`pause ${one}`).description('pause the copy; the VM keeps running'),
     (text: string) => command({ context, text, commands: [{ kind: 'pause' }] }));
-  act(migration.command(`resume ${one}`).description('go on copying'),
+  act(migration.command(`resume ${one}`).description('resume the copy'),
     (text: string) => command({ context, text, commands: [{ kind: 'resume' }] }));
   act(migration.command(`cancel ${one}`)
-    .description('give the move up; refused after the point of no return'),
+    .description('cancel a migration; refused after the point of no return'),
   (text: string) => command({ context, text, commands: [{ kind: 'cancel', by: by() }] }));
-  act(migration.command(`set ${one}`).description('change limits of a running move')
-    .option('--bandwidth <rate>', 'cap for memory and disks together, e.g. 100MB, or none')
-    .option('--downtime-budget <time>', 'longest blackout to aim at, e.g. 100ms'),
+  act(migration.command(`set ${one}`).description('change limits of a running migration')
+    .option('--bandwidth <rate>', 'limit for memory and disks together, e.g. 100MB, or none')
+    .option('--downtime-budget <time>', 'longest downtime to aim for, e.g. 100ms'),
   async (text: string, options: { bandwidth?: string; downtimeBudget?: string }) =>
     command({ context, text, commands: settings(options) }));
   act(migration.command(`post-copy ${one}`)
-    .description('switch over now and fetch the rest afterwards; needs consent in the request'),
+    .description('switch over now and fetch the rest afterwards; needs --post-copy when-needed'),
   (text: string) => command({ context, text, commands: [{ kind: 'post-copy-now' }] }));
 }

@@ -1,4 +1,4 @@
-/** `novacron owner VM`: who owns it, by which entry of the ledger, and who stands for that. */
+/** `novacron owner VM`: a VM's owner, the ledger entry that records it, and who confirms it. */
 import type { Command } from 'commander';
 import { epochText } from '../../contracts/epoch.ts';
 import { CodedError } from '../../contracts/failures.ts';
@@ -21,16 +21,17 @@ async function readProof(context: Context, name: string): Promise<OwnerProof> {
 
 const leaseLine = ({ lease, entry: { owner, desired } }: OwnerProof): string => {
   if (lease === null) {
-    return `lease: none; only a move gives it away, or somebody who says that ${owner} is off`;
+    return `lease: none; ownership changes only by migration, or by fencing ${owner}`;
   }
   const { ageMs, outAfterMs } = lease;
   const out = formatMillis(outAfterMs);
   const age = formatMillis(ageMs);
-  if (ageMs <= outAfterMs) return `lease: renewed ${age} ago, out after ${out}`;
-  return `lease: out, not renewed for ${age}${desired === 'stopped' ? '; the VM is stopped' : ''}`;
+  if (ageMs <= outAfterMs) return `lease: renewed ${age} ago, expires after ${out}`;
+  return `lease: expired, not renewed for ${age}`
+    + (desired === 'stopped' ? '; the VM is stopped' : '');
 };
 
-/** Who has every decision up to this answer on its own disk. */
+/** Voters that have stored every entry up to this proof. */
 const confirming = ({ group }: OwnerProof): { names: string[]; voterCount: number } => {
   const voters = (group?.members ?? []).filter(({ role }) => role === 'voter');
   const names = voters.filter(({ behind }) => behind === 0).map(({ name }) => name);
@@ -40,22 +41,22 @@ const confirming = ({ group }: OwnerProof): { names: string[]; voterCount: numbe
 function proofLines(proof: OwnerProof): string[] {
   const { line, index, digest, group } = proof;
   const { names, voterCount } = confirming(proof);
-  const decides = group?.members.find((one) => one.decides)?.name;
+  const leader = group?.members.find((one) => one.decides)?.name;
   return [
     `  entry: line ${line ?? 'unknown (a restore, or an older ledger)'} of ${index}, `
       + `SHA-256 ${digest}`,
     ...(group === null
-      ? ['  the ledger is alone: one log on one machine says so, and nobody else confirms it']
-      : [`  ${decides} decides, term ${group.term}, index ${group.index}; a majority has confirmed `
-        + 'that after the question', `  on the disks of ${names.join(', ')}: ${names.length} of `
-        + `${voterCount} that vote`]),
+      ? ['  the ledger has a single member: no other machine confirms this entry']
+      : [`  ${leader} leads, term ${group.term}, index ${group.index}; a majority confirmed `
+        + 'that after this request', `  on the disks of ${names.join(', ')}: ${names.length} of `
+        + `${voterCount} voters`]),
   ];
 }
 
 const siteLines = ({ outcome }: OwnerProof): string[] => (outcome === undefined ? []
   : outcome === null ? ['  the other sites gave no answer in time']
     : [`  ${siteProofLine(siteProof(outcome))}`,
-      '  (`--json` has the signatures, `novacron site check` looks at them)']);
+      '  (`--json` has the signatures, `novacron site check` verifies them)']);
 
 async function owner(context: Context, name: string): Promise<CommandResult> {
   const proof = await readProof(context, name);
@@ -80,7 +81,7 @@ async function owner(context: Context, name: string): Promise<CommandResult> {
       entry.owner === null ? `${vm} is at another site`
         : `${vm} is owned by ${entry.owner}, epoch ${epochText(epoch)}${since}`,
       `  ${hasStarted ? 'has started' : 'has not started'} under this epoch`
-        + `${phase === 'owned' ? '' : `; in a move to ${target}, ${phase}`}; last entry: ${cause}`,
+        + `${phase === 'owned' ? '' : `; migrating to ${target}, ${phase}`}; last entry: ${cause}`,
       `  ${leaseLine(proof)}`, 'proof', ...proofLines(proof), ...siteLines(proof),
     ],
   };
@@ -88,6 +89,6 @@ async function owner(context: Context, name: string): Promise<CommandResult> {
 
 export function addOwnerCommand(program: Command, context: Context): void {
   context.act(program.command('owner <vm>')
-    .description('who owns a VM, since when, and what others can check of that'),
+    .description('show which host owns a VM, since when, and the proof'),
   (name: string) => owner(context, name));
 }

@@ -1,4 +1,4 @@
-/** `novacron migrate VM --to HOST --plan`: says what the move would be like; moves nothing. */
+/** `novacron migrate VM --to HOST --plan`: a dry run that estimates duration and downtime. */
 import { CodedError } from '../../contracts/failures.ts';
 import type { FailureReport } from '../../contracts/failures.ts';
 import type { MigrationPolicy } from '../../contracts/migration.ts';
@@ -11,7 +11,7 @@ import type { Context } from '../context.ts';
 import { exitCodeOfPlan } from '../exit-codes.ts';
 import type { CommandResult } from '../output.ts';
 
-/** One that both hosts, or the running session, have answered. */
+/** A plan from both hosts, or from the running migration. */
 type Answered = Exclude<MigrationPlan, { kind: 'failed' }>;
 type Planned = Extract<MigrationPlan, { kind: 'planned' }>;
 
@@ -24,9 +24,9 @@ const ends: Readonly<Record<MigrationForecast, string>> = {
   'unknown': unknown,
   'ends': 'pre-copy converges',
   'ends-by-post-copy': 'by post-copy: rounds would not get short enough for the budget',
-  'not-converging': 'it would be given up: rounds never get short enough for the budget; allow '
+  'not-converging': 'it would be aborted: rounds never get short enough for the budget; allow '
     + '--post-copy when-needed, --throttle, or a longer --downtime-budget',
-  'past-deadline': 'it would be given up at its deadline',
+  'past-deadline': 'it would be aborted at its deadline',
 };
 
 function linkText({ bytesPerSecond, from, ageMs }: LinkRate): string {
@@ -59,7 +59,7 @@ const obstacleLines = ({ code, message, detail, remedy }: FailureReport): string
 function plannedLines(plan: Planned, policy: MigrationPolicy): string[] {
   const { vm, source, target, survey, obstacles, keptBytes } = plan;
   return [
-    `${vm} from ${source} to ${target}, if it were moved now; nothing was`,
+    `${vm} from ${source} to ${target}: dry run, nothing was migrated`,
     ...(survey === null ? [] : probeLines(survey, policy)),
     ...(keptBytes === 0 ? [] : [line('kept', `${target} still has ${formatBytes(keptBytes)} of it: `
       + 'only what differs would be sent')]),
@@ -72,7 +72,7 @@ function linesOf(plan: Answered, policy: MigrationPolicy): readonly string[] {
   const { vm, source, target, migration, progress } = plan;
   const { etaMs = null, sendBytesPerSecond = 0, dirtyBytesPerSecond = 0, outlook } = progress ?? {};
   return [
-    `${vm} is on its way from ${source} to ${target}: ${migration}`,
+    `${vm} is migrating from ${source} to ${target}: ${migration}`,
     line('left', etaMs === null ? unknown : `about ${formatMillis(etaMs)}`),
     line('sent', rate(sendBytesPerSecond)),
     line('written', rate(dirtyBytesPerSecond)),
@@ -81,7 +81,7 @@ function linesOf(plan: Answered, policy: MigrationPolicy): readonly string[] {
   ];
 }
 
-/** The exit code is the one that the move itself would have. */
+/** Runs the plan. The exit code is the one that the migration would have. */
 export async function planMove(
   context: Context, input: PlanMigrationInput,
 ): Promise<CommandResult> {

@@ -1,4 +1,4 @@
-/** `novacron vm reprotect`: which other sites may take a VM over, and what they lack for it. */
+/** `novacron vm reprotect`: sets a VM's recovery sites and reports whether each is ready. */
 import type { Command } from 'commander';
 import { CodedError } from '../../contracts/failures.ts';
 import type { VmName } from '../../contracts/identity.ts';
@@ -20,8 +20,8 @@ function rowText({ site, standby }: RecoveryRow, vm: VmName): string {
     case 'ready': return `${site} can take it over`;
     case 'no-room': return `waits for ${site}: none of its hosts has room for it`;
     case 'no-segment': return `waits for ${site}: none of its hosts has the networks of its spec`;
-    case 'no-host': return `waits for ${site}: it has no host for such a machine`;
-    case null: return `waits for ${site}: it does not expect it; there, after half a minute: `
+    case 'no-host': return `waits for ${site}: it has no host that supports its machine type`;
+    case null: return `waits for ${site}: it has no spec for it; after half a minute, run there: `
       + `novacron site expect SITE/${vm} --spec FILE`;
   }
 }
@@ -53,9 +53,9 @@ async function reprotect(
 
 export function addReprotectCommand(vm: Command, context: Context): void {
   context.act(vm.command('reprotect <vm>')
-    .description('name the other sites that may take it over, also while it runs')
-    .option('--recovery <sites>', 'these, separated by commas; else those that can, by trust')
-    .option('--alone', 'none: only this site decides about it from now on')
-    .option('--wait <time>', 'how long to wait until they can', '60s'),
+    .description('set the recovery sites that may take a VM over, also while it runs')
+    .option('--recovery <sites>', 'comma-separated sites; default: capable ones, by trust')
+    .option('--alone', 'no recovery sites: only this site manages the VM')
+    .option('--wait <time>', 'how long to wait until the sites are ready', '60s'),
   (name: string, options: Options) => reprotect(context, name, options));
 }

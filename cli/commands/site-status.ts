@@ -1,4 +1,4 @@
-/** `novacron site status`: the group of sites as this one sees it. */
+/** `novacron site status`: the site group as seen from this site. */
 import type { SiteGroupView, SiteMemberView } from '../../contracts/sites/group.ts';
 import type { Context } from '../context.ts';
 import { exitCodes } from '../exit-codes.ts';
@@ -6,17 +6,17 @@ import { table } from '../output.ts';
 import type { CommandResult } from '../output.ts';
 
 const opinionOf = ({ isLiar, standing, score }: SiteMemberView): string =>
-  (isLiar ? 'proven to lie' : standing === 'trusted' ? standing
+  (isLiar ? 'proven Byzantine' : standing === 'trusted' ? standing
     : `${standing} (${score.toFixed(2)})`);
 
 function remarksOn({ members, isChanging }: SiteGroupView): string[] {
   const kept = members.filter(({ isLiar, hasVote }) => isLiar && hasVote);
   const isFull = members.every(({ hasVote }) => hasVote);
   return [
-    ...(isChanging ? ['other sites have the votes soon'] : []),
+    ...(isChanging ? ['the set of voting sites is changing'] : []),
     ...(kept.length === 0 || isChanging ? [] : [`${kept.map(({ name }) => name).join(', ')} `
-      + 'keeps its vote: with less than four no site may fail. The group bears it, but no other '
-      + `fault beside it${isFull ? '; a group that begins with a spare site replaces it' : ''}`]),
+      + 'keeps its vote, because fewer than four sites tolerate no fault. The group tolerates this '
+      + `fault but no other${isFull ? '; a group created with a spare site replaces it' : ''}`]),
   ];
 }
 
@@ -30,7 +30,7 @@ export async function siteStatus({ backend }: Context): Promise<CommandResult> {
     exitCode: exitCodes.ok, fields: { ...group },
     lines: [
       ...table(['SITE', 'VOTE', 'OPINION', 'FOUND'], rows),
-      `event ${group.sequence}; ${group.primary} proposes`, ...remarksOn(group),
+      `event ${group.sequence}; ${group.primary} is primary`, ...remarksOn(group),
     ],
   };
 }

@@ -1,4 +1,4 @@
-/** `novacron site …`: VMs of other sites that this one may take over, and their way back. */
+/** `novacron site …`: failover and failback of VMs between sites. */
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import { z } from 'zod';
@@ -22,14 +22,14 @@ async function expect(
 ): Promise<CommandResult> {
   if (parseSiteVm(text) === null) {
     throw new CodedError('input/invalid',
-      `${JSON.stringify(text.slice(0, 80))}: write SITE/VM: who has made it, and its name there`);
+      `${JSON.stringify(text.slice(0, 80))}: write SITE/VM: the VM's home site and its name there`);
   }
   const spec = await readSpec(context, options.spec);
   const vm = vmName(spec.name);
   const changed = await proposeOne(context, { kind: 'expect', vm, of: text as SiteVm, spec });
   return {
     exitCode: exitCodes.ok, fields: { vm, of: text, changed },
-    lines: [`this site can take ${text} over, as ${vm}, if the site that made it has named it`],
+    lines: [`this site can take ${text} over, as ${vm}, if it is one of its recovery sites`],
   };
 }
 
@@ -38,7 +38,7 @@ async function forget(context: Context, text: string): Promise<CommandResult> {
   if (owner !== null) throw new CodedError('ownership/refused', `${vm} is here, on ${owner}`);
   const changed = await proposeOne(context, { kind: 'delete', vm, epoch });
   return {
-    exitCode: exitCodes.ok, fields: { vm, changed }, lines: [`this site expects ${vm} no more`],
+    exitCode: exitCodes.ok, fields: { vm, changed }, lines: [`this site no longer expects ${vm}`],
   };
 }
 
@@ -57,7 +57,7 @@ async function failback(
       ...(failure === null ? [] : failureLines(failure)),
       ...(rows.length === 0 ? failure === null ? [`no VM of site ${site} is here`] : []
         : table(['VM', 'RESULT'], rows.map((row) => [row.vm, row.failure === null
-          ? `stopped; ${site} may begin it` : `${row.failure.code}: ${row.failure.detail}`]))),
+          ? `stopped; ${site} may start it` : `${row.failure.code}: ${row.failure.detail}`]))),
     ],
   };
 }
@@ -66,17 +66,17 @@ const signedAnswer = z.object({
   sequence: z.int(), signatures: z.array(z.unknown()), result: z.string(),
 });
 
-/** What `novacron owner --json` has printed, or the sites' answer in it alone. */
+/** Parses the output of `novacron owner --json`, or just the signed statement in it. */
 function readAnswer(text: string): { readonly answer: unknown; readonly known: SiteProof | null } {
   try {
-    const said = JSON.parse(text.trimEnd().split('\n').at(-1) ?? '') as {
+    const printed = JSON.parse(text.trimEnd().split('\n').at(-1) ?? '') as {
       readonly proof?: { readonly outcome?: unknown };
     };
-    const answer = said.proof === undefined ? said : said.proof.outcome;
+    const answer = printed.proof === undefined ? printed : printed.proof.outcome;
     return { answer, known: siteProof(signedAnswer.parse(answer)) };
   } catch (error) {
     throw new CodedError('input/invalid',
-      'it holds no answer of a group of sites; write `novacron owner VM --json` to it', error);
+      'no signed statement found; save the output of `novacron owner VM --json` in it', error);
   }
 }
 
@@ -91,29 +91,29 @@ async function check(
     ? { exitCode: exitCodes.ok, fields: { isProven: true, ...known },
       lines: [`proven: ${siteProofLine(known)}`] }
     : { exitCode: exitCodes.refused, fields: { isProven: false },
-      lines: ['not proven: the sites that this file names have not signed that'] };
+      lines: ['not proven: the sites named in this file did not sign it'] };
 }
 
 export function addSiteCommands(program: Command, context: Context): void {
   const { act } = context;
   const site = program.command('site')
-    .description('other sites, and their VMs, which this one takes over');
+    .description('fail VMs over and back between sites');
   act(site.command('status')
-    .description('who votes in the group of sites, and what this site has found in the others'),
+    .description('show the site group: votes, trust and detected faults'),
   () => siteStatus(context));
   act(site.command('expect <site-vm>')
-    .description('keep the spec of SITE/VM, which another site has, to start it here one day')
-    .requiredOption('--spec <file>', 'its spec here: networks may have other names than there'),
+    .description('store the spec of another site\'s VM, SITE/VM, so that it can fail over here')
+    .requiredOption('--spec <file>', 'its spec at this site, where network names may differ'),
   (name: string, options: { spec: string }) => expect(context, name, options));
-  act(site.command('forget <vm>').description('expect it no more; where it is it stays'),
+  act(site.command('forget <vm>').description('remove a spec stored by `site expect`'),
     (name: string) => forget(context, name));
   addSiteFailoverCommand(site, context);
   act(site.command('failback <site>')
-    .description('shut down the VMs that a site has made, and let it begin them again')
-    .option('--grace <time>', 'time for each guest to shut down; 0 ends it at once', '60s'),
+    .description('shut down the VMs taken over from a site, so that it can start them again')
+    .option('--grace <time>', 'time for each guest to shut down; 0 powers it off', '60s'),
   (name: string, options: { grace: string }) => failback(context, name, options));
   act(site.command('check <file>')
-    .description('whether sites have signed what `novacron owner VM --json` printed; asks nobody')
+    .description('verify the signatures in the output of `novacron owner VM --json`, offline')
     .requiredOption('--sites <file>', 'site.json of any site, with the public keys that it names'),
   (file: string, options: { sites: string }) => check(context, file, options));
 }

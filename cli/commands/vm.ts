@@ -1,4 +1,4 @@
-/** `novacron vm …`: VMs as the ledger has them, their life cycle, their console. */
+/** `novacron vm …`: list and show VMs, manage their life cycle, attach to their consoles. */
 import type { Command } from 'commander';
 import { z } from 'zod';
 import { epochText } from '../../contracts/epoch.ts';
@@ -35,7 +35,7 @@ async function list(context: Context): Promise<CommandResult> {
     fields: { vms: entries.map((entry) => ({ vm: entry.vm, state: state(entry),
       host: entry.owner, target: entry.target, epoch: entry.epoch, migration: entry.migration,
       vcpuCount: entry.spec.vcpuCount, memoryBytes: entry.spec.memoryBytes })) },
-    lines: entries.length === 0 ? ['no VMs; make one with `novacron vm create`'] : table(
+    lines: entries.length === 0 ? ['no VMs; create one with `novacron vm create`'] : table(
       ['VM', 'STATE', 'HOST', 'VCPUS', 'MEMORY', 'EPOCH'],
       entries.map((entry) => [entry.vm, state(entry), entry.owner ?? '-',
         String(entry.spec.vcpuCount), formatBytes(entry.spec.memoryBytes),
@@ -72,7 +72,7 @@ async function show(context: Context, text: string): Promise<CommandResult> {
           : `volume ${disk.volume.name} at ${disk.volume.server.name}`}`),
       ...spec.nics.map((nic) => `  nic ${nic.name}: ${nic.address} ${nic.macAddress} `
         + `on ${nic.segment}`),
-      ...(entry.migration === null ? [] : [`  last or open move: ${entry.migration}`]),
+      ...(entry.migration === null ? [] : [`  latest migration: ${entry.migration}`]),
       ...(silence === null ? [`  last entry: ${entry.cause}`] : []),
     ],
   };
@@ -120,7 +120,7 @@ function lifecycleResult(
   }
 }
 
-/** Starts or joins a request of the life cycle and waits for its outcome. */
+/** Starts or joins a life-cycle request and waits for its outcome. */
 export async function lifecycle(
   context: Context, request: LifecycleRequest,
 ): Promise<CommandResult> {
@@ -151,7 +151,7 @@ async function remove(
 ): Promise<CommandResult> {
   const vm = readVmName(text);
   if (options.yes !== true) {
-    throw new CodedError('input/invalid', `this deletes the disks of ${vm}; say so with --yes`);
+    throw new CodedError('input/invalid', `this deletes the disks of ${vm}; confirm with --yes`);
   }
   const request = readRequestId({ text: options.request, world: context.world });
   return lifecycle(context, { step: 'delete', input: { version: 1, vm, request } });
@@ -163,7 +163,7 @@ async function resolve(
 ): Promise<CommandResult> {
   const vm = readVmName(text);
   if ((options.accept === true) === (options.cold === true)) {
-    throw new CodedError('input/invalid', `say what becomes of ${vm}: --accept or --cold`);
+    throw new CodedError('input/invalid', `choose how to resolve ${vm}: --accept or --cold`);
   }
   const request = readRequestId({ text: options.request, world: context.world });
   const choice = options.cold === true ? 'cold' : 'accept';
@@ -187,39 +187,39 @@ async function console(context: Context, text: string): Promise<CommandResult> {
 
 export function addVmCommands(program: Command, context: Context): void {
   const { act, world } = context;
-  const vm = program.command('vm').description('VMs and their life cycle');
+  const vm = program.command('vm').description('create, start, stop and inspect VMs');
   const requestOption = ['--request <id>',
-    'id of this request; the same id is the same request'] as const;
-  act(vm.command('list').description('all VMs, with owner and state'), () => list(context));
-  act(vm.command('show <vm>').description('one VM: owner, state, spec'),
+    'request id; repeating it starts nothing new'] as const;
+  act(vm.command('list').description('list all VMs with host and state'), () => list(context));
+  act(vm.command('show <vm>').description('show a VM\'s host, state and spec'),
     (name: string) => show(context, name));
-  act(vm.command('create').description('make a VM from a spec file (JSON) on a host')
+  act(vm.command('create').description('create a VM from a spec file (JSON) on a host')
     .requiredOption('--spec <file>', 'spec of the VM, see docs/reference/vm-spec.md')
-    .requiredOption('--host <host>', 'its first owner')
-    .option('--recovery <sites>', 'sites that may take it over, separated by commas')
+    .requiredOption('--host <host>', 'host to create it on')
+    .option('--recovery <sites>', 'recovery sites that may take it over, comma-separated')
     .option('--no-start', 'leave it stopped').option(...requestOption),
   (options: Parameters<typeof create>[1]) => create(context, options));
-  act(vm.command('start <vm>').description('boot it on its owner').option(...requestOption),
+  act(vm.command('start <vm>').description('boot a VM on its host').option(...requestOption),
     async (name: string, options: { request?: string }) => lifecycle(context, { step: 'start',
       input: { version: 1, vm: readVmName(name),
         request: readRequestId({ text: options.request, world }) } }));
-  act(vm.command('stop <vm>').description('shut it down')
-    .option('--grace <time>', 'time for the guest to shut down; 0 ends it at once', '60s')
+  act(vm.command('stop <vm>').description('shut a VM down')
+    .option('--grace <time>', 'time for the guest to shut down; 0 powers it off', '60s')
     .option(...requestOption),
   async (name: string, options: { grace: string; request?: string }) =>
     lifecycle(context, { step: 'stop', input: { version: 1, vm: readVmName(name),
       request: readRequestId({ text: options.request, world }),
       graceMs: readDurationMs({ text: options.grace, option: '--grace', bareUnit: 's' }) } }));
-  act(vm.command('delete <vm>').description('delete it with its disks')
-    .option('--yes', 'yes, delete the disks').option(...requestOption),
+  act(vm.command('delete <vm>').description('delete a VM and its disks')
+    .option('--yes', 'confirm that the disks are deleted').option(...requestOption),
   (name: string, options: { yes?: boolean; request?: string }) => remove(context, name, options));
   addReprotectCommand(vm, context);
   act(vm.command('resolve <vm>')
-    .description('decide about a VM that a move left damaged; its source image goes then')
-    .option('--accept', 'it goes on with its memory as it is')
-    .option('--cold', 'it boots from its disk').option(...requestOption),
+    .description('resolve a VM that a migration left damaged, and delete its source image')
+    .option('--accept', 'resume it with its current memory')
+    .option('--cold', 'boot it from its disk').option(...requestOption),
   (name: string, options: { accept?: boolean; cold?: boolean; request?: string }) =>
     resolve(context, name, options));
-  act(vm.command('console <vm>').description('serial console, on the machine of its host'),
+  act(vm.command('console <vm>').description('attach to the serial console, on the VM\'s host'),
     (name: string) => console(context, name));
 }

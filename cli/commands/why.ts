@@ -1,4 +1,4 @@
-/** `novacron why`: what a VM or a move waits for, on whom, since when, and the next command. */
+/** `novacron why`: explains what a VM or migration is waiting for and suggests the next command. */
 import type { Command } from 'commander';
 import { CodedError } from '../../contracts/failures.ts';
 import { isVmName, migrationId, parseMigrationId } from '../../contracts/identity.ts';
@@ -9,13 +9,13 @@ import { readVmName } from '../context.ts';
 import type { Context } from '../context.ts';
 import { codedOf } from '../../client/failure-of-error.ts';
 import {
-  explainEntry, explainMove, explainSiteLease, explanationLines, silenceOf,
+  explainEntry, explainMigrationState, explainSiteLease, explanationLines, silenceOf,
 } from '../../client/explain.ts';
 import type { Explanation, Silence } from '../../client/explain.ts';
 import { exitCodes } from '../exit-codes.ts';
 import type { CommandResult } from '../output.ts';
 
-/** A side that does not answer is a finding here, not the end. */
+/** Records an unreachable service as a finding instead of failing. */
 async function orSilent<T>(
   answer: Promise<T>, silent: string[],
 ): Promise<T | null> {
@@ -32,7 +32,7 @@ async function viewOf(context: Context, migration: MigrationId): Promise<Migrati
   return (await context.backend.workflows()).viewMigration(migration);
 }
 
-/** The open move of a VM: the ledger names it, or it stands before its reservation. */
+/** The VM's running migration according to the ledger, which knows it once it is reserved. */
 function openMigrationOf(entry: VmEntry | null): MigrationId | null {
   return entry !== null && (entry.phase === 'preparing' || entry.phase === 'unsettled')
     ? entry.migration : null;
@@ -45,7 +45,7 @@ async function runningMigrationOf(context: Context, vm: VmName): Promise<Migrati
   return id !== undefined && parseMigrationId(id) !== null ? id as MigrationId : null;
 }
 
-/** Silence of the VM's owner; a ledger that does not answer this is noted once, above. */
+/** How long the VM's owner has been silent, if it is. */
 async function ownerSilence(
   context: Context, entry: VmEntry | null, silent: string[],
 ): Promise<Silence | null> {
@@ -67,20 +67,20 @@ async function explainVm(context: Context, vm: VmName, silent: string[]): Promis
     ?? await orSilent(runningMigrationOf(context, vm), silent);
   if (migration !== null) {
     const view = await orSilent(viewOf(context, migration), silent);
-    const move = explainMove({ migration, view, entry, end: null, silence,
+    const explanation = explainMigrationState({ migration, view, entry, end: null, silence,
       silent: silent.length > 0 });
     if (view === null || view.status.outcome === null || openMigrationOf(entry) !== null) {
-      return move;
+      return explanation;
     }
   }
   if (ledger !== null && entry?.site !== undefined && silence === null) {
     const proof = await orSilent(ledger.proveOwner(vm), silent);
-    const standing = explainSiteLease(
+    const paused = explainSiteLease(
       entry, { lease: proof?.lease ?? null, nowMs: context.world.now() });
-    if (standing !== null) return standing;
+    if (paused !== null) return paused;
   }
   if (entry !== null) return explainEntry(entry, silence);
-  return { state: `nothing can be said about ${vm}`, waitsFor: 'the ledger', on: 'the ledger',
+  return { state: `the state of ${vm} is unknown`, waitsFor: 'the ledger', on: 'the ledger',
     sinceMs: null, because: [], nextCommand: 'novacron doctor' };
 }
 
@@ -90,7 +90,7 @@ async function explainMigration(
   const parsed = parseMigrationId(asked);
   const vm = parsed?.vm;
   const view = await orSilent(viewOf(context, asked), silent);
-  // The ledger knows each hand-over of a move by an id of its own: its last one is asked for.
+  // The ledger has one id per switchover attempt; use the latest.
   const torn = view?.status.torn;
   const migration = parsed === null || torn === undefined
     ? asked : migrationId(parsed.vm, parsed.request, torn.count + 1);
@@ -101,15 +101,15 @@ async function explainMigration(
   if (view === null && end === null && entry?.migration !== migration && silent.length === 0) {
     throw new CodedError('migration/unknown', migration);
   }
-  return explainMove({ migration: asked, view, end, silent: silent.length > 0,
+  return explainMigrationState({ migration: asked, view, end, silent: silent.length > 0,
     entry: entry?.migration === migration ? entry : null });
 }
 
 async function why(context: Context, text: string): Promise<CommandResult> {
   const silent: string[] = [];
-  const isMove = parseMigrationId(text) !== null;
-  if (!isMove && !isVmName(text)) readVmName(text);
-  const found = isMove ? await explainMigration(context, text as MigrationId, silent)
+  const isMigration = parseMigrationId(text) !== null;
+  if (!isMigration && !isVmName(text)) readVmName(text);
+  const found = isMigration ? await explainMigration(context, text as MigrationId, silent)
     : await explainVm(context, readVmName(text), silent);
   const explanation = { ...found, because: [...found.because, ...silent] };
   return {
@@ -122,6 +122,6 @@ async function why(context: Context, text: string): Promise<CommandResult> {
 export function addWhyCommand(program: Command, context: Context): void {
   context.act(
     program.command('why <vm-or-migration>')
-      .description('what it waits for, on whom, since when, and the next command'),
+      .description('explain what a VM or migration is waiting for, and what to do next'),
     (text: string) => why(context, text));
 }

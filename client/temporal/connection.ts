@@ -1,6 +1,6 @@
 /**
- * How every process of ours reaches Temporal: address, TLS, namespace, payload codec. Used by the
- * control worker, the host runners and the command.
+ * Connection to Temporal (address, TLS, namespace, payload codec), shared by the control worker,
+ * the host runners and the client.
  */
 import { readFile } from 'node:fs/promises';
 import { fileURLToPath } from 'node:url';

@@ -1,4 +1,4 @@
-/** Link to a workflow's page in Temporal's UI: pure. */
+/** Links to pages of Temporal's UI. */
 
 /**
  * `<ui>/namespaces/<ns>/workflows/<id>[/<run>/history]`; ids contain slashes, hence the encoding.

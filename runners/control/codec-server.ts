@@ -1,6 +1,6 @@
 /**
- * Remote codec for Temporal's UI and command line: POST /encode and /decode over mutual TLS. Only
- * operators, the control worker and the codec role may read what payloads say.
+ * Remote codec for Temporal's UI and CLI: POST /encode and /decode over mutual TLS. Only the
+ * operator, control and codec roles may read payloads.
  */
 import { createServer } from 'node:https';
 import type { IncomingMessage, ServerResponse } from 'node:http';

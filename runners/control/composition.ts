@@ -1,6 +1,6 @@
 /**
- * What the control worker consists of, for both of its shapes: a long-lived process (main.ts) and a
- * function that is invoked when there is work (lambda.ts). Nothing here touches a host.
+ * The parts of the control worker, shared by the long-lived process (main.ts) and the serverless
+ * function (lambda.ts). Nothing here touches a host.
  */
 import { randomUUID } from 'node:crypto';
 import { WorkflowNotFoundError } from '@temporalio/client';
@@ -25,7 +25,7 @@ import { workflowBundle } from './workflow-bundle.ts';
 /** Name of the worker deployment whose versions are the build ids of control workers. */
 export const controlDeployment = 'novacron-control';
 
-/** True while a workflow of that id runs; how activities learn who drives a migration. */
+/** True while a workflow with that id runs. Activities use it to find orphaned migrations. */
 const workflowRuns = (client: Client) => async (workflowId: string): Promise<boolean> => {
   try {
     const { status } = await client.workflow.getHandle(workflowId).describe();
@@ -36,7 +36,7 @@ const workflowRuns = (client: Client) => async (workflowId: string): Promise<boo
   }
 };
 
-/** A hint for placement, which does without it where nobody answers. */
+/** Gossip views as a hint for placement, which also works without them. */
 const gossipViewOf = (client: Client, hosts: readonly HostView[]): Promise<readonly GossipView[]> =>
   hearHosts(client, { version: 1, request: requestId(randomUUID()), hosts: whomToAsk(hosts) })
     .catch(() => []);
@@ -45,12 +45,12 @@ export interface ControlParts {
   readonly ledger: Ledger;
   /** Null where this site is in no group of sites. */
   readonly site: OwnSite | null;
-  /** Asks who drives a migration, and passes an evacuation's commands on to its moves. */
+  /** Used to check on workflows and to forward an evacuation's commands to its migrations. */
   readonly client: Client;
   readonly payloadKeysPath: string | null;
 }
 
-/** What the configuration names; it is connected to when it is first asked. */
+/** This site's replica as configured, connected on first use. */
 export function ownSiteOf(
   { site, tls }: Pick<ControlConfig, 'site' | 'tls'>, revoked: RevocationList,
 ): OwnSite & { readonly close: () => void } | null {
@@ -58,7 +58,7 @@ export function ownSiteOf(
     : { name: site.name as SiteName, ...connectSite({ places: site.voices, tls, revoked }) };
 }
 
-/** Queue, workflows, activities and converter; connection and version are the shape's. */
+/** Queue, workflows, activities and converter. The caller adds connection and version. */
 export async function controlWorkerOptions(
   { ledger, site, client, payloadKeysPath }: ControlParts,
 ): Promise<Pick<WorkerOptions,
@@ -75,9 +75,9 @@ export async function controlWorkerOptions(
       hearHosts: (hosts) => gossipViewOf(client, hosts),
     }),
     dataConverter: workerDataConverter(payloadKeysPath),
-    // A cached move takes about 1 MB; more moves than that are replayed, which takes milliseconds.
+    // A cached migration takes about 1 MB; further ones are replayed, which takes milliseconds.
     maxCachedWorkflows: 200,
-    // The next step of a move whose worker was killed waits so long for that very worker.
+    // How long a workflow task waits for a killed worker before another one takes it.
     stickyQueueScheduleToStartTimeout: timing.workflowTaskTimeoutMs,
   };
 }

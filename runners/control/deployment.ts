@@ -1,4 +1,4 @@
-/** Which version of the control worker new workflows go to. */
+/** Selects the control worker version that receives new workflows. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Client } from '@temporalio/client';
 
@@ -24,10 +24,9 @@ export async function describeDeployment(client: Client, deploymentName: string)
 }
 
 /**
- * Makes a build current once its pollers have registered; running PINNED workflows stay with the
- * build that they began with. Answers whether it is current now. In production only the very first
- * build makes itself current; later ones are rolled out by the operator
- * (`temporal worker deployment set-current-version`).
+ * Makes a build current once its pollers have registered, and returns whether it is current.
+ * Running PINNED workflows stay on their build. In production only the first build makes itself
+ * current; the operator rolls out later ones (`temporal worker deployment set-current-version`).
  */
 export async function makeCurrent(
   client: Client,

@@ -1,7 +1,7 @@
 /**
- * Looks for VMs whose host has gone silent and starts `failoverVm` for those that another host can
- * start, so many of a host at a time. Decides nothing: the ledger gives a VM away when its lease
- * has run out, and not before; a host that was only slow keeps what it has.
+ * Polls for silent hosts and starts `failoverVm` for their VMs that another host can run, a limited
+ * number per host at a time. The ledger decides: it reassigns a VM only after its lease has
+ * expired, so a host that was merely slow keeps its VMs.
  */
 import type { Client } from '@temporalio/client';
 import type { Logger } from 'pino';
@@ -13,7 +13,7 @@ import { outlivesItsHost } from '../../contracts/runner.ts';
 import type { LifecycleOutcome } from '../../contracts/vm-lifecycle.ts';
 import { runLifecycle } from '../../client/temporal/lifecycle.ts';
 
-/** VMs that may have to be started elsewhere: bound to a lease, wanted, startable. Pure. */
+/** VMs of silent hosts that should run, have automatic failover and can start elsewhere. */
 export function abandonedVms(
   hosts: readonly HostView[], entries: readonly VmEntry[],
 ): readonly VmEntry[] {
@@ -26,8 +26,8 @@ export function abandonedVms(
 }
 
 /**
- * Of those whose failover has failed the ones that the ledger had given away by then, to a host
- * that is there and has not started them: it goes on where it was. Pure.
+ * The VMs whose failover failed after the ledger had reassigned them, and whose new host is
+ * reachable but has not started them. Their failover resumes where it stopped.
  */
 export function unstartedVms(
   failed: readonly VmEntry[], hosts: readonly HostView[], entries: readonly VmEntry[],
@@ -38,28 +38,28 @@ export function unstartedVms(
     && now.epoch === epoch + 1 && now.lastStarted < now.epoch));
 }
 
-/** After a failover that did not come about, ms: doubled each time, up to the second figure. */
+/** Backoff after a failed failover, in ms: doubled each time up to `max`. */
 const askAgainMs = { first: 1_000, max: 30_000 } as const;
 
 /**
- * Runs that are open at a time, of the VMs of one host: as with `novacron host failover`. Counted a
- * host, so that one that is only slow, whose runs wait for nothing, holds up no other's VMs.
+ * Concurrent failovers per host, as in `novacron host failover`. The limit is per host so that a
+ * slow host, whose failovers wait in vain, delays no other host's VMs.
  */
 const openCountMax = defaultHostFailoverPolicy.concurrency;
 
 type Asked = Pick<VmEntry, 'vm' | 'epoch' | 'owner'>;
 
-/** What has been asked for: one run at a time for a VM and epoch, ever more seldom if they fail. */
-export class Askings {
+/** Failover attempts: one at a time per VM and epoch, with backoff after failures. */
+export class FailoverAttempts {
   readonly #asked = new Map<VmName, {
     readonly epoch: number; readonly endedCount: number;
-    /** Host that was silent: the VM has another one before its run has ended. */
+    /** The silent host. The VM's owner changes before its failover ends. */
     readonly owner: VmEntry['owner'];
     /** On the steady clock; infinite while the run is open. */
     readonly againAtMs: number;
   }>();
 
-  /** In the order of their turns: by name, but behind all others what has failed more often. */
+  /** Sorts by number of failed attempts, then by name. */
   inOrder<T extends Asked>(entries: readonly T[]): readonly T[] {
     const failedCount = ({ vm, epoch }: T): number => {
       const known = this.#asked.get(vm);
@@ -69,7 +69,7 @@ export class Askings {
       failedCount(a) - failedCount(b) || (a.vm < b.vm ? -1 : 1));
   }
 
-  /** Whether it is to be asked for now, and then for the first time under this epoch. */
+  /** Registers an attempt if one is due, and returns whether it is the first in this epoch. */
   begin({ vm, epoch, owner }: Asked, nowMs: number): 'first' | 'again' | 'wait' {
     const known = this.#asked.get(vm);
     const isKnown = known?.epoch === epoch;
@@ -82,7 +82,7 @@ export class Askings {
     return isKnown ? 'again' : 'first';
   }
 
-  /** Its run has ended, however; if the VM is still where it was, that was a failure. */
+  /** Records the end of an attempt. If the VM has not moved, it counts as a failure. */
   ended({ vm, epoch }: Pick<VmEntry, 'vm' | 'epoch'>, nowMs: number): void {
     const known = this.#asked.get(vm);
     if (known?.epoch !== epoch) return;
@@ -100,7 +100,7 @@ export const failoverBy = (client: Client) =>
     input: { version: 1, vm, epoch, request: failoverRequest(epoch), to: null, fenceProof: null },
   })).outcome;
 
-/** Looks every timing.failoverLookEveryMs until it is closed. */
+/** Polls every timing.failoverLookEveryMs until closed. */
 export function watchForFailover(
   { ledger, failover, log }: {
     readonly ledger: Pick<Ledger, 'listHosts' | 'listVms'>;
@@ -108,16 +108,16 @@ export function watchForFailover(
     readonly log: Logger;
   },
 ): { readonly close: () => void } {
-  let isLooking = false;
-  const askings = new Askings();
-  /** VMs whose last run has failed, as they were when it was asked for. */
+  let isPolling = false;
+  const attempts = new FailoverAttempts();
+  /** VMs whose last attempt failed, as they were when it started. */
   const failed = new Map<VmName, VmEntry>();
   const ask = (entry: VmEntry): void => {
     const { vm, epoch, owner } = entry;
-    const step = askings.begin(entry, performance.now());
+    const step = attempts.begin(entry, performance.now());
     if (step === 'wait') return;
     if (step === 'first') {
-      log.warn({ vm, epoch, owner }, 'its host is silent: a failover is asked for');
+      log.warn({ vm, epoch, owner }, 'host is silent: starting a failover');
     }
     failover(entry).then(
       (end) => {
@@ -128,11 +128,11 @@ export function watchForFailover(
       },
       (error: unknown) => {
         failed.set(vm, entry);
-        log.warn({ vm, epoch, error: String(error) }, 'a failover is unknown');
+        log.warn({ vm, epoch, error: String(error) }, 'the outcome of a failover is unknown');
       },
-    ).finally(() => askings.ended(entry, performance.now()));
+    ).finally(() => attempts.ended(entry, performance.now()));
   };
-  const look = async (): Promise<void> => {
+  const poll = async (): Promise<void> => {
     const hosts = await ledger.listHosts();
     const isAnySilent = hosts.some(({ silentForMs }) => silentForMs > timing.failoverSilentMsMin);
     if (!isAnySilent && failed.size === 0) return;
@@ -140,14 +140,14 @@ export function watchForFailover(
     const entries = await ledger.listVms();
     const left = unstartedVms(known, hosts, entries);
     for (const entry of known) if (!left.includes(entry)) failed.delete(entry.vm);
-    for (const entry of askings.inOrder([...abandonedVms(hosts, entries), ...left])) ask(entry);
+    for (const entry of attempts.inOrder([...abandonedVms(hosts, entries), ...left])) ask(entry);
   };
   const timer = setInterval(() => {
-    if (isLooking) return;
-    isLooking = true;
-    look().catch((error: unknown) => {
-      log.debug({ error: String(error) }, 'silent hosts are looked for again');
-    }).finally(() => { isLooking = false; });
+    if (isPolling) return;
+    isPolling = true;
+    poll().catch((error: unknown) => {
+      log.debug({ error: String(error) }, 'polling for silent hosts failed; retrying');
+    }).finally(() => { isPolling = false; });
   }, timing.failoverLookEveryMs);
   return { close: () => clearInterval(timer) };
 }

@@ -1,6 +1,6 @@
 /**
- * When a control worker may end because another version has taken its place: running moves stay
- * with the build that they began with, so it waits until none is left. It says what it waits for.
+ * Waits until a replaced control worker may exit. Running workflows are pinned to the build that
+ * started them, so it waits until none is left, and logs what it waits for.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Client } from '@temporalio/client';
@@ -8,10 +8,12 @@ import type { Logger } from 'pino';
 import { describeDeployment, type ControlVersion } from './deployment.ts';
 
 const pollEveryMs = 2_000;
-/** A workflow is found by its build a moment after it has begun. */
-const emptyLooks = 2;
+/**
+ * The visibility store lists a workflow a moment after it starts, so one empty poll is not enough.
+ */
+const emptyPolls = 2;
 
-/** Visibility query for the workflows that only this build can go on with. Pure. */
+/** Visibility query for the running workflows pinned to this build. */
 export const pinnedTo = ({ deploymentName, buildId }: ControlVersion): string => [
   `TemporalWorkerDeploymentVersion = "${deploymentName}:${buildId}"`,
   'TemporalWorkflowVersioningBehavior = "Pinned"', 'ExecutionStatus = "Running"',
@@ -24,13 +26,13 @@ export async function untilUnused(
     readonly everyMs?: number;
   },
 ): Promise<void> {
-  let told = '';
-  for (let empty = 0; empty < emptyLooks; await sleep(everyMs)) {
+  let logged = '';
+  for (let empty = 0; empty < emptyPolls; await sleep(everyMs)) {
     const waitsFor = await whatFor(client, version)
       .catch((error: unknown) => `Temporal, which does not answer: ${String(error)}`);
     empty = waitsFor === null ? empty + 1 : 0;
-    if (waitsFor !== null && waitsFor !== told) log.info({ ...version, waitsFor }, 'finishing');
-    told = waitsFor ?? told;
+    if (waitsFor !== null && waitsFor !== logged) log.info({ ...version, waitsFor }, 'finishing');
+    logged = waitsFor ?? logged;
   }
 }
 

@@ -1,7 +1,7 @@
 /**
- * The control worker as a function: invoked by Temporal when tasks arrive, polls until shortly
- * before the invocation's deadline, then drains and returns. Same parts as main.ts; between two
- * invocations nothing runs. Configuration as in main.ts, through NOVACRON_CONFIG.
+ * The control worker as a serverless function. Temporal invokes it when tasks arrive; it polls
+ * until shortly before the invocation's deadline, then drains and returns. Nothing runs between
+ * invocations. It has the parts and the configuration (NOVACRON_CONFIG) of main.ts.
  */
 import { runWorker } from '@temporalio/lambda-worker';
 import { connectTemporal, temporalConnectionOptions } from '../../client/temporal/connection.ts';
@@ -24,7 +24,7 @@ const config = loadConfig({
 });
 const logger = createLogger({ process: 'control', name: config.buildId, level: config.logLevel });
 const revoked = openRevocationList({ path: config.revokedPath, caPath: config.tls.caPath });
-// Kept between invocations of a warm function; both connect anew when their socket was frozen.
+// Kept between invocations of a warm function; both reconnect after their socket was frozen.
 const client = await connectTemporal(config.temporal, config.payloadKeysPath);
 const ledger = connectLedger({ ...config.ledger, tls: config.tls, revoked, logger });
 followRevocations({ ledger, revoked, log: logger });

@@ -1,7 +1,6 @@
 /**
- * The long-lived control worker: `node runners/control/main.ts --config FILE`. Prints a line with
- * msg "ready" once it polls; SIGTERM drains and ends it, SIGUSR2 does so when no move needs this
- * build any more.
+ * The long-lived control worker: `node runners/control/main.ts --config FILE`. Logs "ready" once it
+ * polls. SIGTERM drains and stops it; SIGUSR2 does so once no workflow needs this build.
  */
 import { NativeConnection, Worker } from '@temporalio/worker';
 import type { Logger } from 'pino';

@@ -1,6 +1,6 @@
 /**
- * The workflows as one script for Temporal's sandbox: taken from build/ where it is newer than its
- * sources, else made anew (a few seconds) and kept there.
+ * The workflows as one script for Temporal's sandbox. It is read from build/ if that is newer than
+ * its sources, else rebuilt (a few seconds) and stored there.
  */
 import { glob, readFile, stat } from 'node:fs/promises';
 import { join } from 'node:path';

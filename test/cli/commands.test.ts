@@ -4,6 +4,7 @@ import { CodedError, failureReport } from '../../contracts/failures.ts';
 import type { HostName } from '../../contracts/identity.ts';
 import type { MigrationCompleted } from '../../contracts/migration.ts';
 import type { MigrationPlan } from '../../contracts/migration/plan.ts';
+import { version } from '../../lib/installation.ts';
 import { completedOf, entryOf, hostOf, migration, novacron, planOf, progressOf, scene, sharedDisk, spec,
   statusOf,
 } from './fake-world.ts';
@@ -34,7 +35,7 @@ describe('migrate --plan', () => {
     ['every reason of the target', planOf({ obstacles: [failureReport('preflight/cpu', 'avx'),
       failureReport('preflight/memory', '1 GiB')] }), 3, /avx[^]*1 GiB/],
     ['a guest that writes too fast', planOf({}, { outlook: 'not-converging', totalMs: null }), 4,
-      /given up/],
+      /aborted/],
     ['a VM that is on its way', { version: 1, kind: 'under-way', vm: 'db', source: 'h1',
       target: 'h3', migration, progress: progressOf({ etaMs: 4_000 }) } as MigrationPlan, 3,
     /h3[^]*about 4\.0 s/],
@@ -99,7 +100,7 @@ describe('migrate', () => {
     const predicted = { outlook: 'ends', totalMs: 2_000, downtimeMs: 26 } as const;
     const on = () => scene({ outcome: { ...outcome, figures: { ...outcome.figures, predicted } } });
     const { stdout } = await novacron(on(), 'migrate', 'db', '--to', 'h2', '--watch');
-    expect(stdout).toMatch(/foreseen +total 2\.0 s \(\+17 %\), downtime 26 ms \(-50 %\)/);
+    expect(stdout).toMatch(/forecast +total 2\.0 s \(\+17 %\), downtime 26 ms \(-50 %\)/);
     const { last } = await novacron(on(), 'migrate', 'db', '--to', 'h2', '--watch', '--json');
     expect(last).toMatchObject({ predicted });
   });
@@ -250,7 +251,7 @@ describe('host', () => {
     const room = (ageMs: number) => ({ memoryFreeBytes: 3 * 2 ** 30, coreCount: 8, load: 0.5, ageMs });
     const heard = (host: string, isUp: boolean, ageMs: number | null) =>
       ({ host: host as HostName, isUp, room: ageMs === null ? null : room(ageMs) });
-    const on = scene({ hosts, hearsay: [
+    const on = scene({ hosts, gossip: [
       { by: 'h3' as HostName, heard: [heard('h1', false, 90_000), heard('h4', false, 9_000), heard('h6', true, null)] },
       { by: 'h4' as HostName, heard: [heard('h1', false, 70_000), heard('h3', true, 800), heard('h6', false, null)] },
       { by: 'h5' as HostName, heard: [heard('h4', true, 700)] },
@@ -264,7 +265,7 @@ describe('host', () => {
     expect(stdout).toMatch(/h1 +open, silent, suspected .* 3 GiB +1 min 10 s/);
     expect(stdout).toMatch(/h4 +open  .* 3 GiB +700 ms/);
     expect((await novacron(on, 'host', 'show', 'h1')).stdout)
-      .toMatch(/suspected: no other host hears it; 1 min 10 s ago it had 3 GiB memory free, load 0.5 on 8 cores/);
+      .toMatch(/suspected: no other host reaches it; 1 min 10 s ago it had 3 GiB memory free, load 0.5 on 8 cores/);
   });
   it('lists them without news where Temporal or the gossip is away', async () => {
     const withGossip = hostOf('h1', { facts: { ...hostOf('h1').facts, features: ['gossip'] } });
@@ -363,8 +364,8 @@ describe('why', () => {
       nextCommand: `novacron migration resume ${migration}` });
   });
   it.each([
-    ['none' as const, /no lease binds it: it may still run there/],
-    ['automatic' as const, /its lease is over: .* its guard has paused it there/],
+    ['none' as const, /it has no lease, so it may still be running there/],
+    ['automatic' as const, /its lease has expired: .* its guard has paused it/],
   ])('says that a VM (failover %s) waits for a host that is gone', async (failover, word) => {
     const on = scene({
       entries: [entryOf({ spec: { ...spec, failover } })],
@@ -386,8 +387,8 @@ describe('why', () => {
       .toMatch(/not been heard from for .*systemctl status novacron-runner/);
   });
   it.each([
-    ['automatic' as const, /given to another host by itself/, /next: novacron failover db$/m],
-    ['none' as const, /no lease binds it/, /next: novacron failover db --fence /],
+    ['automatic' as const, /fails over automatically/, /next: novacron failover db$/m],
+    ['none' as const, /it has no lease/, /next: novacron failover db --fence /],
   ])('says that a VM on shared volumes (failover %s) can start elsewhere', async (
     failover, because, next) => {
     const shared = { ...spec, failover, disks: [sharedDisk] };
@@ -416,7 +417,7 @@ describe('why', () => {
     expect(on.lifecycleRequests).toEqual([{ step: 'failover', input: {
       version: 1, vm: 'db', epoch: 3, request: 'e3', to: 'h2', fenceProof: 'it burns' } }]);
     expect((await novacron(on, ...asked)).stdout).toMatch(
-      /^ {2}19.9 s after its old host's last sign: detect 6.4 s, decide 7.1 s, start 6.4 s$/m);
+      /^ {2}19.9 s after its old host's last heartbeat: detect 6.4 s, decide 7.1 s, start 6.4 s$/m);
   });
   it('moves a VM back whose host is back, and not before', async () => {
     const entries = [entryOf({ owner: 'h2' as HostName, previous: 'h1' as HostName })];
@@ -491,5 +492,29 @@ describe('children', () => {
       argv: ['migrate', '--memory', '1G', '--runs', '3', '--json'] }]);
     await novacron(on, 'demo', '--down', '--help');
     expect(on.programs[1]?.argv).toEqual(['--down', '--help']);
+  });
+});
+
+describe('the top level', () => {
+  it('prints the version of the package', async () => {
+    expect(await novacron(scene(), '--version')).toMatchObject({ code: 0, stdout: `${version}\n` });
+  });
+  it('keeps test programs out of the help, and still runs them', async () => {
+    const on = scene();
+    const { stdout } = await novacron(on, '--help');
+    expect(stdout).toMatch(/^ {2}demo .*^ {2}doctor /ms);
+    expect(stdout).not.toMatch(/^ {2}(faults|sim|attack|soak|maelstrom|bench|histories) /m);
+    await novacron(on, 'sim', '--seed', '1');
+    expect(on.programs.at(-1)).toEqual({ script: 'lab/sim/main.ts', argv: ['--seed', '1'] });
+  });
+  it('names the command of this installation in hints, but not in JSON or scripts', async () => {
+    const on = scene({ commandName: 'npm run novacron --' });
+    expect((await novacron(on, 'why', 'db')).stdout)
+      .toContain('next: npm run novacron -- vm show db');
+    expect((await novacron(on, 'vm', 'console', 'db')).stderr)
+      .toMatch(/^novacron: .*`novacron-host console db`/s);
+    expect((await novacron(on, 'why', 'db', '--json')).last['nextCommand'])
+      .toBe('novacron vm show db');
+    expect((await novacron(on, 'completion', 'bash')).stdout).not.toContain('npm run');
   });
 });

@@ -78,7 +78,7 @@ describe('host evacuate and drain', () => {
     const on = scene({ evacuation: [evacuationViewOf({}, 'terminated')] });
     const { code, stderr } = await novacron(on, 'host', 'evacuate', 'h1', '--watch');
     expect(code).toBe(5);
-    expect(stderr).toMatch(/terminated; its moves end by themselves, and the same command goes on/);
+    expect(stderr).toMatch(/terminated; its migrations continue/);
   });
 });
 
@@ -122,7 +122,7 @@ describe('rebalance --plan', () => {
       .toMatch(/novacron migrate a --to h2/);
     expect([on.started, on.proposals, on.evacuations]).toEqual([[], [], []]);
     on.hosts = [hostOf('h1', { facts: { ...facts('h1'), features: ['direct-engine', 'gossip'] } }), ...on.hosts.slice(1)];
-    on.hearsay = [{ by: hostName('h1'), heard: [{ host: hostName('h2'), isUp: false, room: null }] }];
+    on.gossip = [{ by: hostName('h1'), heard: [{ host: hostName('h2'), isUp: false, room: null }] }];
     expect((await novacron(on, 'rebalance', '--plan', '--json')).last['moves'], 'h2 is suspected').toEqual([]);
     expect((await novacron(on, 'rebalance')).code).toBe(2);
   });

@@ -138,6 +138,7 @@ export interface Scene {
   revocationLists: string[];
   files: Record<string, string>;
   columns: number | null;
+  commandName: string;
   /** Target of the run that a request already stands for; null: of this very request. */
   startedTarget: string | null;
   started: MigrateVmInput[];
@@ -145,7 +146,7 @@ export interface Scene {
   planned: PlanMigrationInput[];
   /** Hosts that were asked what they have heard, and what they answer. */
   asked: HostName[];
-  hearsay: readonly GossipView[];
+  gossip: readonly GossipView[];
   commands: SessionCommand[];
   proposals: LedgerEvent[];
   /** Null: the ledger is alone. */
@@ -178,8 +179,9 @@ export interface Scene {
 export const scene = (more: Partial<Scene> = {}): Scene => ({
   entries: [entryOf()], hosts: [hostOf('h1'), hostOf('h2', { cordoned: true })],
   statuses: [statusOf()], outcome: null, rows: [], lifecycle: null, temporalFails: null,
-  ledgerFails: null, revocationLists: [], files: {}, columns: null, startedTarget: null, started: [],
-  plan: null, planned: [], asked: [], hearsay: [], commands: [],
+  ledgerFails: null, revocationLists: [], files: {}, columns: null, commandName: 'novacron',
+  startedTarget: null, started: [],
+  plan: null, planned: [], asked: [], gossip: [], commands: [],
     proposals: [], group: null, votersWanted: [], leadsWanted: [], leadFails: null, proof: null,
     backup: new Error('no backup in this scene'),
   lifecycleRequests: [], evacuation: null, evacuations: [], evacuationCommands: [],
@@ -214,7 +216,7 @@ function workflowsOf(on: Scene): Workflows {
     },
     hearHosts: async ({ hosts }) => {
       on.asked.push(...hosts);
-      return on.hearsay;
+      return on.gossip;
     },
     viewMigration: async () => ({ status: view(), check: null, attempt: 1, lastFailure: null }),
     commandMigration: async ({ command }) => {
@@ -359,7 +361,7 @@ export async function novacron(on: Scene, ...argv: string[]): Promise<{
   const world: World = {
     stdout: { write: (text) => { stdout += text; }, columns: null },
     stderr: { write: (text) => { stderr += text; }, columns: on.columns },
-    environment: { USER: 'ada' }, workingDirectory: '/', projectDirectory: '/',
+    environment: { USER: 'ada' }, workingDirectory: '/', commandName: on.commandName,
     now: () => 2_000_000, sleep: () => delay(1), randomText: () => 'abc123',
     interrupted: on.interrupt,
     openBackend: () => backendOf(on),

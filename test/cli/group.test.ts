@@ -24,7 +24,7 @@ it('shows who decides, who lags and who is silent', async () => {
   expect(stdout).not.toContain('alone;');
   const { stdout: text } = await novacron(scene({ group }), 'group', 'status');
   expect(text).toMatch(/ledger-2 .*voter, silent for 12.0 s, 7 entries behind/);
-  expect((await novacron(scene(), 'group', 'status')).stdout).toContain('the ledger is alone');
+  expect((await novacron(scene(), 'group', 'status')).stdout).toContain('the ledger has a single member');
 });
 
 it('asks for members until they vote, and says whom it waits for', async () => {
@@ -46,8 +46,8 @@ it('hands the lead over to who lags least, also while nobody decides', async () 
   const { code, stdout, stderr } = await novacron(on, 'group', 'transfer');
   expect(code).toBe(0);
   expect(on.leadsWanted).toEqual([4, 4, 4]);
-  expect(stderr).toBe('waits for ledger-4 (voter)\nnobody decides at the moment\n');
-  expect(stdout).toMatch(/ledger-4 .*decides/);
+  expect(stderr).toBe('waits for ledger-4 (voter)\nno leader at the moment\n');
+  expect(stdout).toMatch(/ledger-4 .*leader/);
 });
 
 it.each(['ledger-2', '2'])('takes a member as %s', async (to) => {

@@ -55,11 +55,11 @@ describe('host failover', () => {
     expect(first.last).toMatchObject({ outcome: 'completed', workflowId: 'failover-host/h1',
       vms: [{ vm: 'db', state: 'running', target: 'h2' }] });
     expect(on.failovers[0]?.policy).toEqual(defaultHostFailoverPolicy);
-    expect((await novacron(on, ...asked)).stderr).toMatch(/^joined the failover of h1/);
+    expect((await novacron(on, ...asked)).stderr).toMatch(/^joined the running failover of h1/);
   });
 
   it.each<[Partial<HostFailoverOutcome>, number, RegExp]>([
-    [{ rows: [] }, 0, /^nothing is to run on h1$/m],
+    [{ rows: [] }, 0, /^no VM to restart from h1$/m],
     [{ rows: [], kind: 'failed', failure: failureReport('host/alive', 'h1, 0.4 s ago') }, 3,
       /^The host is heard from.*h1, 0.4 s ago$/m],
   ])('ends as %j with %i', async (more, code, words) => {
@@ -81,6 +81,6 @@ describe('host failover', () => {
     const on = scene({ interrupt: Promise.resolve() });
     const { code, stdout } = await novacron(on, 'host', 'failover', 'h1');
     expect(code).toBe(130);
-    expect(stdout).toMatch(/it goes on; look again with: novacron host failover h1 --watch/);
+    expect(stdout).toMatch(/continues; watch it with: novacron host failover h1 --watch/);
   });
 });

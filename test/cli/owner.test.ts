@@ -19,7 +19,7 @@ it('says who owns it since when, and that a ledger that is alone has nobody to c
   expect(stdout).toContain('db is owned by h1, epoch 3 since 1970-01-01T00:16:40.000Z (line 38)');
   expect(stdout).toContain('lease: none');
   expect(stdout).toContain('line 41 of 57, SHA-256 ab12');
-  expect(stdout).toContain('the ledger is alone');
+  expect(stdout).toContain('the ledger has a single member');
   expect(stdout).not.toContain('majority');
 });
 
@@ -33,9 +33,9 @@ it('names the members that have the decision, not those that lag or have no vote
     proof: { line: 41, tenureLine: 38, digest: 'ab12',
       group: { term: 7, confirmedBy: ['ledger-1', 'ledger-3'], voterCount: 3 } } });
   const { stdout } = await novacron(on, 'owner', 'db');
-  expect(stdout).toContain('ledger-1 decides, term 7, index 112');
-  expect(stdout).toContain('on the disks of ledger-1, ledger-3: 2 of 3 that vote');
-  expect(stdout).toContain('lease: out, not renewed for 14.0 s');
+  expect(stdout).toContain('ledger-1 leads, term 7, index 112');
+  expect(stdout).toContain('on the disks of ledger-1, ledger-3: 2 of 3 voters');
+  expect(stdout).toContain('lease: expired, not renewed for 14.0 s');
 });
 
 it('shows what the sites have signed of a VM that they know', async () => {
@@ -45,7 +45,7 @@ it('shows what the sites have signed of a VM that they know', async () => {
     signatures: [{ member: 0, signature: 'x' }, { member: 2, signature: 'y' }] };
   const of = async (more: Partial<OwnerProof>) => (await novacron(scene({ proof: proofOf(more) }), 'owner', 'db')).stdout;
   expect(await of({ outcome })).toContain(
-    'a/db is at site a, site epoch 3, as of event 412 of the group; 2 sites have signed that');
+    'a/db is at site a, site epoch 3, as of event 412 of the group; 2 sites have signed this');
   expect(await of({ outcome: null })).toContain('the other sites gave no answer in time');
   expect(await of({})).not.toContain('site');
   const { last } = await novacron(scene({ proof: proofOf({ outcome }) }), 'owner', 'db', '--json');

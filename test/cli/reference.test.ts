@@ -28,7 +28,7 @@ describe('generated pages', () => {
     const page = failuresPage();
     for (const code of Object.keys(failures)) expect(page).toContain(`| \`${code}\` |`);
   });
-  it('name every command of the issue', () => {
+  it('name every operator command', () => {
     const page = programPage({ program: describeProgram(), source: '', preface: cliPreface });
     for (const command of ['host list', 'host show', 'host join', 'host cordon', 'host uncordon',
       'host evacuate', 'host drain', 'evacuation show', 'evacuation watch', 'evacuation pause',
@@ -37,7 +37,7 @@ describe('generated pages', () => {
       'vm show', 'vm console', 'vm start', 'vm stop', 'vm delete', 'migrate', 'migration list',
       'migration show', 'migration watch', 'migration pause', 'migration resume',
         'migration cancel',
-      'migration set', 'owner', 'why', 'demo', 'doctor', 'bench', 'cert rotate', 'cert revoke',
+      'migration set', 'owner', 'why', 'demo', 'doctor', 'cert rotate', 'cert revoke',
         'completion']) {
       expect(page).toMatch(new RegExp(`^#+ novacron ${command}$`, 'm'));
     }

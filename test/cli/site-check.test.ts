@@ -42,7 +42,7 @@ const check = (outcome: SiteOutcome) => novacron(scene({
 test('an answer that the sites have signed is proven, and a changed one is not', async () => {
   const proven = answer([0, 2]);
   expect(await check(proven)).toMatchObject({ code: 0, stdout: 'proven: a/web is at site b, site epoch 3, '
-    + 'as of event 412 of the group; 2 sites have signed that\n' });
+    + 'as of event 412 of the group; 2 sites have signed this\n' });
   const changed = { ...proven, result: proven.result.replace('"owner":"b"', '"owner":"c"') };
   expect(await check(changed)).toMatchObject({ code: 3, stdout: expect.stringMatching(/^not proven/) as string });
 });

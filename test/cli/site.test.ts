@@ -25,7 +25,7 @@ describe('site', () => {
     const { code, stdout } = await novacron(on, 'site', 'status');
     expect(code).toBe(0);
     expect(stdout).toMatch(/^a +yes +this site +-\nb +yes +trusted +-\nc +yes +suspect \(0\.41\) +slow$/m);
-    expect(stdout).toMatch(/^d +yes +proven to lie +equivocation\nevent 17; b proposes\nd keeps its vote/m);
+    expect(stdout).toMatch(/^d +yes +proven Byzantine +equivocation\nevent 17; b is primary\nd keeps its vote/m);
     expect((await novacron(on, 'site', 'status', '--json')).last).toMatchObject({ self: 'a', sequence: 17 });
     expect((await novacron(scene(), 'site', 'status')).code).toBe(2);
   });
@@ -60,7 +60,7 @@ describe('site', () => {
         lease: { ageMs, outAfterMs: 13_120 } } as const;
       return (await novacron(scene({ entries: [entry], proof }), 'why', 'db')).stdout;
     };
-    expect(await whyAfter(40_000)).toMatch(/db stands on h1.*[^]*waits.*a lease of this site/);
+    expect(await whyAfter(40_000)).toMatch(/db is paused on h1.*[^]*waits.*a lease of this site/);
     expect(await whyAfter(2_000)).toMatch(/db belongs to h1 and runs there/);
   });
 
@@ -89,7 +89,7 @@ describe('site', () => {
     const { code, stdout } = await novacron(on, 'site', 'failback', 'a', '--grace', '5s');
     expect(code).toBe(6);
     expect(on.failbacks).toEqual([{ version: 1, site: 'a', graceMs: 5_000 }]);
-    expect(stdout).toMatch(/^db +stopped; a may begin it\nweb +host\/unreachable: h1$/m);
+    expect(stdout).toMatch(/^db +stopped; a may start it\nweb +host\/unreachable: h1$/m);
   });
 
   it('is told of a new VM that may go there', async () => {

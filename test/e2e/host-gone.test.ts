@@ -57,7 +57,7 @@ describeInLab('a host that is gone', () => {
     expect(why).toMatch(new RegExp(`waits for its host to come back from ${host.name}, for `));
     expect(why).toMatch(/\(since \d{4}-/);
     expect(why).toMatch(new RegExp(`local to ${host.name}: no other host can start it`));
-    expect(why).toMatch(new RegExp(`next: novacron host show ${host.name}`));
+    expect(why).toMatch(new RegExp(`next: npm run novacron -- host show ${host.name}`));
     expect(await ask('vm', 'show', wanted.vm)).toMatch(/waits for its host to come back/);
     expect(await ask('vm', 'list')).toMatch(/^wanted +host-silent/m);
 

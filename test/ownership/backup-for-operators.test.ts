@@ -73,6 +73,6 @@ test('parts that are no whole backup are refused, and so is a file outside of it
   expect(backupOfParts(parts).manifest).toEqual(taken.manifest);
   const elsewhere = { ...taken.manifest, file: '../../etc/passwd' };
   for (const wrong of [[], parts.slice(0, -1), [elsewhere, ...parts.slice(1)]]) {
-    expect(() => backupOfParts(wrong)).toThrow(/something else than a backup/);
+    expect(() => backupOfParts(wrong)).toThrow(/incomplete or invalid backup/);
   }
 }, 30_000);
