@@ -1,14 +1,13 @@
 /**
  * Composes the product in a lab: certificates, Temporal's dev server with its mutual-TLS front, the
- * ledger, a control worker and a host runner per host; and doors by which this machine's loopback
- * reaches Temporal, its UI, what reads payloads for it, and the ledger. Everything is started as a
+ * ledger, a control worker and a host runner per host; and port forwards from this machine's
+ * loopback to Temporal, its UI, the codec server and the ledger. Everything is started as a
  * process, as on real hosts.
  */
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Client } from '@temporalio/client';
 import { z } from 'zod';
-import { CodedError } from '../contracts/failures.ts';
 import type { Identity, SiteName } from '../contracts/identity.ts';
 import type { LedgerKeeping } from '../contracts/ledger-group.ts';
 import type { Ledger } from '../contracts/ownership.ts';
@@ -17,18 +16,19 @@ import { connectLedger } from '../client/ledger-client.ts';
 import { openRevocationList } from '../lib/pki/revocation.ts';
 import type { RevocationList } from '../lib/pki/revocation.ts';
 import { connectTemporal, temporalTarget } from '../client/temporal/connection.ts';
+import { cacheDirectory, nativeProgram, scriptPath } from '../lib/installation.ts';
 import type { HostConfig } from '../runners/config.ts';
 import { freePort } from '../runners/free-port.ts';
 import { loopback, openPortForwards } from './port-forwards.ts';
 import type { Endpoint } from './port-forwards.ts';
-import { cacheDirectory, projectRoot } from './guest-image.ts';
 import type { QemuProgram } from './guest-image.ts';
 import type { Lab } from './lab.ts';
 import { ledgerNames, ledgerPlaces, startLedger } from './ledger.ts';
 import { vmBridge } from './network/plan.ts';
 import type { LabHost } from './network/plan.ts';
-import { frontName, issuePapers } from './credentials.ts';
-import type { Papers } from './credentials.ts';
+import { frontName, issueCredentials } from './credentials.ts';
+import type { LabCredentials } from './credentials.ts';
+import { requireBuilt } from './installed-files.ts';
 import { labPorts } from './ports.ts';
 import { labVariable } from './processes.ts';
 import { unitEnvironment } from './unit-environment.ts';
@@ -64,7 +64,7 @@ export interface LabTemporal {
   readonly front: Endpoint;
   readonly namespace: string;
   /** What this machine is led to: the front itself, or a way past its TLS on its loopback. */
-  readonly behindDoor: Endpoint & { readonly asksCertificate: boolean };
+  readonly forwardTarget: Endpoint & { readonly asksCertificate: boolean };
   readonly ui: Endpoint | null;
 }
 
@@ -74,7 +74,7 @@ export interface ComposeOptions {
   readonly program: QemuProgram;
   /** Starts another Temporal than the dev server, and makes its namespace ready. */
   readonly startTemporal?: (
-    lab: Lab, papers: Papers, codecUrl: string) => Promise<LabTemporal>;
+    lab: Lab, credentials: LabCredentials, codecUrl: string) => Promise<LabTemporal>;
   /** Default: one. More than one share the control queue, each with a certificate of its own. */
   readonly controlCount?: number;
   /** Profile of the processes' configurations. Default: lab. */
@@ -113,8 +113,8 @@ export const imageDirectory = (lab: Lab): string => join(lab.directories.data, '
 export const faultSocketOf = (lab: Lab, process: string): string =>
   join(lab.directories.runtime, `${process}-faults.sock`);
 
-const mainOf = (process: string): string => join(projectRoot, `runners/${process}/main.ts`);
-const guardPath = join(projectRoot, 'native/target/release/novacron-guard');
+const mainOf = (process: string): string => scriptPath(`runners/${process}/main.ts`);
+const guardPath = nativeProgram('guard');
 
 /** Process names of the lab's control workers, which their certificates bear too. */
 const controlNames = (count: number): string[] =>
@@ -135,7 +135,7 @@ const temporalPath = (): string => {
 
 /** The dev server on the control namespace's loopback, and its TLS front on the lab's network. */
 async function startDevServer(
-  lab: Lab, papers: Papers, codecUrl: string,
+  lab: Lab, credentials: LabCredentials, codecUrl: string,
 ): Promise<LabTemporal> {
   const front = { address: lab.plan.controlAddress, port: labPorts.temporalFront };
   const config = lab.writeConfig('temporal', {
@@ -144,29 +144,30 @@ async function startDevServer(
     codecEndpoint: codecUrl,
     front: {
       listen: front,
-      tls: papers.of({ role: 'temporal', name: 'front' }), revokedPath: papers.revokedPath,
+      tls: credentials.of({ role: 'temporal', name: 'front' }),
+      revokedPath: credentials.revokedPath,
     },
   });
   await lab.start({
     name: 'temporal', namespace: lab.plan.controlNamespace, ready: 'line', isRaised: true,
     command: [
-      process.execPath, join(projectRoot, 'infra/temporal/dev-server.ts'), '--config', config],
+      process.execPath, scriptPath('infra/temporal/dev-server.ts'), '--config', config],
   });
   return {
     front, namespace: 'default', ui: { address: loopback, port: labPorts.temporalUi },
-    behindDoor: { address: loopback, port: labPorts.temporal, asksCertificate: false },
+    forwardTarget: { address: loopback, port: labPorts.temporal, asksCertificate: false },
   };
 }
 
 /** What every worker is made from. */
 interface WorkerParts {
   readonly options: ComposeOptions;
-  readonly papers: Papers;
+  readonly credentials: LabCredentials;
   readonly temporal: LabTemporal;
 }
 
 async function startControl(
-  { options, papers, temporal }: WorkerParts,
+  { options, credentials, temporal }: WorkerParts,
   { name, metricsPort, uiPort }: {
     readonly name: string; readonly metricsPort: number;
     /** Of the UI that this worker reads payloads for; null for none. */
@@ -174,9 +175,9 @@ async function startControl(
   },
 ): Promise<void> {
   const { lab, environmentOf, profile = 'lab' } = options;
-  const tls = papers.of({ role: 'control', name });
+  const tls = credentials.of({ role: 'control', name });
   const config = lab.writeConfig(name, {
-    tls, revokedPath: papers.listFor(name), payloadKeysPath: papers.payloadKeysPath,
+    tls, revokedPath: credentials.listFor(name), payloadKeysPath: credentials.payloadKeysPath,
     temporal: temporalFor(temporal, tls), ledger: ledgerPlaces(lab.plan, options.ledgerCount),
     buildId: 'lab', site: options.site ?? null,
     codec: uiPort === null ? null : {
@@ -194,14 +195,12 @@ async function startControl(
 }
 
 async function startHost(
-  { options, papers, temporal }: WorkerParts, host: LabHost,
+  { options, credentials, temporal }: WorkerParts, host: LabHost,
 ): Promise<void> {
   const { lab, profile = 'lab' } = options;
   const program = options.programOf?.(host) ?? options.program;
-  if (!existsSync(guardPath)) {
-    throw new CodedError('input/invalid', `${guardPath} is missing: run \`npm run setup\``);
-  }
-  const tls = papers.of({ role: 'host', name: host.name });
+  requireBuilt(guardPath);
+  const tls = credentials.of({ role: 'host', name: host.name });
   const environment = options.environmentOf?.(`host-${host.name}`) ?? {};
   const config = lab.writeConfig(`host-${host.name}`, {
     name: host.name, profile,
@@ -209,7 +208,7 @@ async function startHost(
     runtimeDir: join(lab.directories.runtime, host.name),
     memoryDir: join(lab.directories.memory, host.name),
     temporal: temporalFor(temporal, tls), ledger: ledgerPlaces(lab.plan, options.ledgerCount),
-    tls, revokedPath: papers.listFor(host.name), payloadKeysPath: papers.payloadKeysPath,
+    tls, revokedPath: credentials.listFor(host.name), payloadKeysPath: credentials.payloadKeysPath,
     peer: listenAt(host.migrationAddress, labPorts.peer),
     lanes: listenAt(host.migrationAddress, labPorts.lanes),
     vmBridge, segments: [labSegment],
@@ -238,7 +237,7 @@ async function startHost(
 }
 
 /** Where this machine looks for the lab's ledger. */
-const ledgerDoors = (
+const ledgerEndpoints = (
   { ledgerPort, otherLedgerPorts }: Pick<LabServices, 'ledgerPort' | 'otherLedgerPorts'>,
 ) => ({
   address: loopback, port: ledgerPort,
@@ -246,14 +245,14 @@ const ledgerDoors = (
 });
 
 function writeOperatorConfig(
-  lab: Lab, papers: Papers, services: Omit<LabServices, 'operatorConfigPath'>,
+  lab: Lab, credentials: LabCredentials, services: Omit<LabServices, 'operatorConfigPath'>,
 ): string {
   return lab.writeConfig('operator', {
     temporal: { ...services.temporal, uiUrl: services.uiUrl },
-    payloadKeysPath: papers.payloadKeysPath,
-    ledger: ledgerDoors(services),
-    tls: papers.of({ role: 'operator', name: 'lab' }),
-    revokedPath: papers.revokedPath, certificatesDir: papers.directory,
+    payloadKeysPath: credentials.payloadKeysPath,
+    ledger: ledgerEndpoints(services),
+    tls: credentials.of({ role: 'operator', name: 'lab' }),
+    revokedPath: credentials.revokedPath, certificatesDir: credentials.directory,
     hosts: Object.fromEntries(lab.plan.hosts.map((host) => [
       host.name, { localSocket: join(lab.directories.runtime, host.name, 'host.sock') }])),
   });
@@ -264,30 +263,30 @@ export async function composeLab(options: ComposeOptions): Promise<LabServices> 
   const { lab, onStep = () => undefined, startTemporal = startDevServer } = options;
   const controls = controlNames(options.controlCount ?? 1);
   const { ledgerCount = 1, leaseTtlMs, environmentOf = () => ({}) } = options;
-  const papers = await issuePapers(lab, controls, ledgerNames(ledgerCount));
-  const operator = papers.of({ role: 'operator', name: 'lab' });
+  const credentials = await issueCredentials(lab, controls, ledgerNames(ledgerCount));
+  const operator = credentials.of({ role: 'operator', name: 'lab' });
   onStep('certificates');
   const codecPort = await freePort();
   const codecUrl = `http://${loopback}:${codecPort}`;
   const [temporal] = await Promise.all([
-    startTemporal(lab, papers, codecUrl),
+    startTemporal(lab, credentials, codecUrl),
     startLedger(lab, {
-      count: ledgerCount, leaseTtlMs, environmentOf, revokedPath: papers.listFor('ledger'),
+      count: ledgerCount, leaseTtlMs, environmentOf, revokedPath: credentials.listFor('ledger'),
       voices: options.site?.voices ?? null,
-      tlsOf: (name) => papers.of({ role: 'ledger', name }),
+      tlsOf: (name) => credentials.of({ role: 'ledger', name }),
     }).then(() => onStep('ledger')),
     startVolumeServer(lab, {
-      volumes: options.volumes ?? [], revokedPath: papers.revokedPath,
-      tls: papers.of({ role: 'volume', name: volumeServer.name }),
+      volumes: options.volumes ?? [], revokedPath: credentials.revokedPath,
+      tls: credentials.of({ role: 'volume', name: volumeServer.name }),
     }),
   ]);
   onStep('Temporal');
   const { others, ...firstLedger } = ledgerPlaces(lab.plan, ledgerCount);
   const ports = await openPortForwards(lab, [
-    firstLedger, temporal.behindDoor,
+    firstLedger, temporal.forwardTarget,
     ...(temporal.ui === null ? [] : [temporal.ui, {
       address: loopback, port: labPorts.codec, outsidePort: codecPort,
-      papers: { tls: operator, revokedPath: papers.revokedPath },
+      credentials: { tls: operator, revokedPath: credentials.revokedPath },
     }]),
     ...others,
   ]);
@@ -296,15 +295,15 @@ export async function composeLab(options: ComposeOptions): Promise<LabServices> 
   const partial = {
     temporal: {
       address: `127.0.0.1:${temporalPort}`, namespace: temporal.namespace,
-      tls: temporal.behindDoor.asksCertificate ? { ...operator, serverName: frontName } : null,
+      tls: temporal.forwardTarget.asksCertificate ? { ...operator, serverName: frontName } : null,
     },
     uiUrl: uiPort === undefined ? null : `http://${loopback}:${uiPort}`,
     codecUrl: uiPort === undefined ? null : codecUrl,
     ledgerPort, otherLedgerPorts: ports.slice(ports.length - others.length),
-    payloadKeysPath: papers.payloadKeysPath,
+    payloadKeysPath: credentials.payloadKeysPath,
     accelerator: options.accelerator ?? ('tcg' as const),
   };
-  const parts = { options, papers, temporal };
+  const parts = { options, credentials, temporal };
   await Promise.all([
     ...controls.map(async (name, index) => {
       await startControl(parts, {
@@ -319,7 +318,7 @@ export async function composeLab(options: ComposeOptions): Promise<LabServices> 
     }),
   ]);
   const services = {
-    ...partial, operatorConfigPath: writeOperatorConfig(lab, papers, partial),
+    ...partial, operatorConfigPath: writeOperatorConfig(lab, credentials, partial),
   };
   lab.note('services', services);
   return services;
@@ -337,7 +336,7 @@ export async function connectLabTemporal(services: LabServices): Promise<Client>
 }
 
 /** A certificate that the lab has issued, with the list of those taken back. */
-export function papersOf(lab: Lab, { role, name }: Identity): {
+export function credentialsOf(lab: Lab, { role, name }: Identity): {
   readonly material: TlsMaterial; readonly revoked: RevocationList;
 } {
   const directory = join(lab.directories.data, 'certificates');
@@ -355,6 +354,6 @@ export function papersOf(lab: Lab, { role, name }: Identity): {
 export function connectLabLedger(
   lab: Lab, services: LabServices, identity: Identity = { role: 'operator', name: 'lab' },
 ): Ledger & LedgerKeeping {
-  const { material, revoked } = papersOf(lab, identity);
-  return connectLedger({ ...ledgerDoors(services), tls: material, revoked });
+  const { material, revoked } = credentialsOf(lab, identity);
+  return connectLedger({ ...ledgerEndpoints(services), tls: material, revoked });
 }

@@ -11,10 +11,10 @@ import type { Lab } from './lab.ts';
 import { storageAddress } from './network/plan.ts';
 import { volumeServer } from './volumes.ts';
 
-/** Name of the Temporal frontend in its certificate, for who reaches it by a door. */
+/** Name of the Temporal frontend in its certificate, for who reaches it by a forward. */
 export const frontName = 'temporal.lab';
 
-export interface Papers {
+export interface LabCredentials {
   readonly directory: string;
   readonly revokedPath: string;
   readonly payloadKeysPath: string;
@@ -24,9 +24,9 @@ export interface Papers {
 }
 
 /** `controls` and `ledgers`: names of those processes. */
-export async function issuePapers(
+export async function issueCredentials(
   lab: Lab, controls: readonly string[], ledgers: readonly string[],
-): Promise<Papers> {
+): Promise<LabCredentials> {
   const directory = join(lab.directories.data, 'certificates');
   mkdirSync(directory, { recursive: true });
   const { controlAddress } = lab.plan;
@@ -53,7 +53,7 @@ export async function issuePapers(
   }
   const of = ({ role, name }: Identity): TlsMaterial => {
     const material = materials.get(`${role}/${name}`);
-    if (material === undefined) throw new CodedError('internal', `no papers for ${role}/${name}`);
+    if (material === undefined) throw new CodedError('internal', `${role}/${name} was not issued`);
     return material;
   };
   const listFor = (process: string): string => {

@@ -2,7 +2,7 @@ import { chmodSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:f
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { barredForOthers, requireReadableForVms } from './guest-image.ts';
+import { firstUnreadable, requireReadableForVms } from './guest-image.ts';
 
 describe('what the users of VMs can read', () => {
   let folder: string;
@@ -23,7 +23,7 @@ describe('what the users of VMs can read', () => {
 
   it('is what every folder on the way and the file itself allow', () => {
     modes(0o755, 0o644);
-    expect(barredForOthers(program)).toBeNull();
+    expect(firstUnreadable(program)).toBeNull();
     expect(() => requireReadableForVms({ command: [program, '-L', folder], environment: {} }))
       .not.toThrow();
   });
@@ -34,6 +34,6 @@ describe('what the users of VMs can read', () => {
   });
   it('names the file when only that is barred', () => {
     modes(0o755, 0o600);
-    expect(barredForOthers(program)).toBe(program);
+    expect(firstUnreadable(program)).toBe(program);
   });
 });

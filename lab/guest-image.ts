@@ -1,14 +1,9 @@
-/** The guest image and the QEMU of the lab, as the bootstrap has left them in .cache. */
+/** The guest image and the QEMU of the lab, as the bootstrap has left them in the cache. */
 import { copyFileSync, existsSync, mkdirSync, readFileSync, realpathSync, statSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { z } from 'zod';
 import { CodedError } from '../contracts/failures.ts';
-
-/** The project's folder. */
-export const projectRoot = fileURLToPath(new URL('..', import.meta.url));
-/** What the bootstrap keeps between runs. */
-export const cacheDirectory = join(projectRoot, '.cache');
+import { cacheDirectory, commandName, isCheckout } from '../lib/installation.ts';
 
 const imageFile = z.object({ path: z.string(), bytes: z.number() });
 const guestDescription = z.object({
@@ -34,7 +29,8 @@ export interface GuestImage {
 
 function readDescription<T>(path: string, shape: z.ZodType<T>, what: string): T {
   if (!existsSync(path)) {
-    throw new CodedError('input/invalid', `${what} is missing (${path}): run \`npm run setup\``);
+    const command = isCheckout ? 'npm run setup' : `${commandName} demo`;
+    throw new CodedError('input/invalid', `${what} is missing (${path}): run \`${command}\``);
   }
   return shape.parse(JSON.parse(readFileSync(path, 'utf8')));
 }
@@ -89,7 +85,7 @@ const [othersRead, othersPass] = [0o004, 0o001];
  * The first folder or file on the way to `path` that a user without rights of its own can't pass
  * or read; null when there is none.
  */
-export function barredForOthers(path: string): string | null {
+export function firstUnreadable(path: string): string | null {
   const file = realpathSync(path);
   for (let folder = dirname(file); ; folder = dirname(folder)) {
     if ((statSync(folder).mode & othersPass) === 0) return folder;
@@ -105,7 +101,7 @@ export function barredForOthers(path: string): string | null {
 export function requireReadableForVms(program: QemuProgram): void {
   const paths = program.command.filter((word) => word.startsWith('/') && existsSync(word));
   for (const path of paths) {
-    const bar = barredForOthers(path);
+    const bar = firstUnreadable(path);
     if (bar === null) continue;
     throw new CodedError('input/invalid',
       `VMs run as users of their own, who can't read ${path}: allow it with \`chmod o+rx ${bar}\`, `

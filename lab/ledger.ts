@@ -4,9 +4,9 @@
  */
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
+import { scriptPath } from '../lib/installation.ts';
 import type { TlsMaterial } from '../lib/pki/certificates.ts';
 import type { Endpoint } from './port-forwards.ts';
-import { projectRoot } from './guest-image.ts';
 import type { Lab } from './lab.ts';
 import type { NetworkPlan } from './network/plan.ts';
 import { labPorts } from './ports.ts';
@@ -56,7 +56,7 @@ export async function startLedger(lab: Lab, options: LabLedgerOptions): Promise<
     await lab.start({
       name, namespace: lab.plan.controlNamespace, ready: 'line',
       command: [
-        process.execPath, join(projectRoot, 'runners/ledger/main.ts'), 'serve', '--config', config],
+        process.execPath, scriptPath('runners/ledger/main.ts'), 'serve', '--config', config],
       environment: { ...unitEnvironment('ledger'), ...environmentOf(name) },
     });
   }));

@@ -9,23 +9,23 @@ import { createAuthority, issueCertificate } from '../lib/pki/certificates.ts';
 import type { TlsMaterial } from '../lib/pki/certificates.ts';
 import { createRevocationList } from '../lib/pki/revocation.ts';
 import { peerIdentity, serverTlsOptions } from '../lib/pki/tls.ts';
-import { openDoor } from './port-forward.ts';
+import { openForward } from './port-forward.ts';
 
 const open: Server[] = [];
-const directory = mkdtempSync(join(tmpdir(), 'nc-door-'));
+const directory = mkdtempSync(join(tmpdir(), 'nc-forward-'));
 afterEach(() => {
   for (const server of open.splice(0)) server.close();
   rmSync(directory, { recursive: true, force: true });
 });
 
-describe('a door', () => {
+describe('a forward', () => {
   it('passes bytes both ways over a unix socket and keeps half-closed ends', async () => {
     const echo = createServer({ allowHalfOpen: true }, (socket) => socket.pipe(socket));
     await new Promise<void>((resolve) => echo.listen(0, '127.0.0.1', resolve));
     const path = join(directory, 'd.sock');
     const port = (echo.address() as AddressInfo).port;
-    const inside = await openDoor({ listen: { path }, connect: { address: '127.0.0.1', port } });
-    const outside = await openDoor({
+    const inside = await openForward({ listen: { path }, connect: { address: '127.0.0.1', port } });
+    const outside = await openForward({
       listen: { address: '127.0.0.1', port: 0 }, connect: { path } });
     open.push(echo, inside, outside);
     const sent = Buffer.alloc(3_000_000, 7);
@@ -37,7 +37,7 @@ describe('a door', () => {
   });
 
   it('hangs up when nobody is behind it', async () => {
-    const outside = await openDoor({
+    const outside = await openForward({
       listen: { address: '127.0.0.1', port: 0 }, connect: { path: join(directory, 'nobody') } });
     open.push(outside);
     const client = connect((outside.address() as AddressInfo).port, '127.0.0.1');
@@ -45,8 +45,8 @@ describe('a door', () => {
     await new Promise((resolve) => client.once('close', resolve));
   });
 
-  it('with papers is a client of a control worker, and of nobody else', async () => {
-    const dir = mkdtempSync(join(tmpdir(), 'nc-papers-'));
+  it('with credentials is a client of a control worker, and of nobody else', async () => {
+    const dir = mkdtempSync(join(tmpdir(), 'nc-credentials-'));
     const nowMs = Date.now();
     await createAuthority({ dir, nowMs });
     await createRevocationList({ dir, nowMs });
@@ -56,18 +56,18 @@ describe('a door', () => {
       caPath,
     });
     const { certPath, keyPath } = await issue('operator');
-    const papers = { tls: { certPath, keyPath, caPath }, revokedPath: join(dir, 'revoked.json') };
+    const credentials = { tls: { certPath, keyPath, caPath }, revokedPath: join(dir, 'revoked.json') };
     const told = async (role: 'control' | 'host'): Promise<string> => {
       const service = createSecuredServer(serverTlsOptions(await issue(role)), (socket) => {
         socket.on('error', () => undefined).end(`to ${String(peerIdentity(socket)?.role)}`);
       });
       await new Promise<void>((resolve) => service.listen(0, '127.0.0.1', resolve));
       const { port } = service.address() as AddressInfo;
-      const door = await openDoor({
-        listen: { address: '127.0.0.1', port: 0 }, connect: { address: '127.0.0.1', port }, papers,
+      const forward = await openForward({
+        listen: { address: '127.0.0.1', port: 0 }, connect: { address: '127.0.0.1', port }, credentials,
       });
-      open.push(service, door);
-      const client = connect((door.address() as AddressInfo).port, '127.0.0.1');
+      open.push(service, forward);
+      const client = connect((forward.address() as AddressInfo).port, '127.0.0.1');
       client.on('error', () => undefined);
       let text = '';
       client.on('data', (part: Buffer) => { text += part.toString(); });

@@ -1,9 +1,8 @@
 /**
- * A way into (or out of) a namespace: bytes pass between a TCP address on one side and a unix
- * socket on the other, because socket files don't belong to a network namespace. Two doors in a row
- * bring a service of the lab to this machine's loopback. Decides nothing about who may pass: the
- * services behind have their own TLS, the loopback side is this machine's own. A passage may carry
- * papers: then it is a client of the control worker behind it, for a browser that has none.
+ * A port forward into or out of a network namespace: copies bytes between a TCP address and a unix
+ * socket, which belongs to no namespace. Two forwards in a row bring a lab service to this
+ * machine's loopback. It does no access control; the services have their own TLS. With
+ * credentials it acts as a TLS client of the control worker, for a browser that has no certificate.
  *
  *   node lab/port-forward.ts
  * '[{"listen":{"path":"…"},"connect":{"address":"127.0.0.1","port":7233}}]'
@@ -17,7 +16,7 @@ import { z } from 'zod';
 import { openRevocationList } from '../lib/pki/revocation.ts';
 import { clientTlsOptions } from '../lib/pki/tls.ts';
 
-const papers = z.strictObject({
+const credentials = z.strictObject({
   tls: z.strictObject({ certPath: z.string(), keyPath: z.string(), caPath: z.string() }),
   revokedPath: z.string(),
 });
@@ -25,7 +24,7 @@ const tcpEnd = z.strictObject({ address: z.string(), port: z.int() });
 const unixEnd = z.strictObject({ path: z.string() });
 const passageShape = z.strictObject({
   listen: z.union([tcpEnd, unixEnd]), connect: z.union([tcpEnd, unixEnd]),
-  papers: papers.optional(),
+  credentials: credentials.optional(),
 });
 /** From where to where. */
 export type Passage = z.infer<typeof passageShape>;
@@ -34,7 +33,7 @@ const endOf = (end: Passage['listen']): { path: string } | { host: string; port:
   'path' in end ? { path: end.path } : { host: end.address, port: end.port };
 
 /** How a passage reaches what is behind it. */
-function wayOnwards({ connect: onwards, papers: own }: Passage): () => Socket {
+function wayOnwards({ connect: onwards, credentials: own }: Passage): () => Socket {
   if (own === undefined) return () => connect({ ...endOf(onwards), allowHalfOpen: true });
   const options = clientTlsOptions({
     material: own.tls, expected: [{ role: 'control' }],
@@ -44,7 +43,7 @@ function wayOnwards({ connect: onwards, papers: own }: Passage): () => Socket {
 }
 
 /** Opens one passage. */
-export async function openDoor(passage: Passage): Promise<Server> {
+export async function openForward(passage: Passage): Promise<Server> {
   const { listen } = passage;
   const reach = wayOnwards(passage);
   if ('path' in listen) rmSync(listen.path, { force: true });
@@ -64,6 +63,6 @@ export async function openDoor(passage: Passage): Promise<Server> {
 
 if (process.argv[1] === fileURLToPath(import.meta.url)) {
   const passages = z.array(passageShape).min(1).parse(JSON.parse(process.argv[2] ?? '[]'));
-  for (const one of passages) await openDoor(one);
+  for (const one of passages) await openForward(one);
   process.stdout.write(`${JSON.stringify({ msg: 'ready', passages: passages.length })}\n`);
 }

@@ -1,8 +1,9 @@
 /** Examples of the Rust workspace that benchmarks, fuzzing and long tests run. */
 import { join } from 'node:path';
 import { CodedError } from '../contracts/failures.ts';
+import { installationRoot } from '../lib/installation.ts';
 import { runCommand, type CommandOptions } from './command.ts';
-import { projectRoot } from './guest-image.ts';
+import { requireCheckout } from './installed-files.ts';
 
 const buildMsMax = 900_000;
 
@@ -13,8 +14,9 @@ const buildMsMax = 900_000;
 export async function buildExample(
   example: string, selection: readonly string[], options: CommandOptions = {},
 ): Promise<string> {
+  requireCheckout(example);
   const said = await runCommand([
-    'cargo', 'build', '--manifest-path', join(projectRoot, 'native/Cargo.toml'), '--release',
+    'cargo', 'build', '--manifest-path', join(installationRoot, 'native/Cargo.toml'), '--release',
     '--target', 'host-tuple', ...selection, '--example', example,
     '--message-format', 'json-render-diagnostics',
   ], { timeoutMs: buildMsMax, ...options });

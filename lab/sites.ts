@@ -20,17 +20,17 @@ import type { TlsMaterial } from '../lib/pki/certificates.ts';
 import { createRevocationList, openRevocationList } from '../lib/pki/revocation.ts';
 import { openSite } from '../client/site-client.ts';
 import type { SiteClient, SiteConnection } from '../client/site-client.ts';
+import { scriptPath } from '../lib/installation.ts';
 import { ed25519Checks } from '../runners/group/pbft/ed25519-signatures.ts';
 import { provesOutcome } from '../runners/group/pbft/outcomes.ts';
 import { freePort } from '../runners/free-port.ts';
 import { killed, logged, startNode } from './child-process.ts';
 import { loopback } from './port-forwards.ts';
 import type { Endpoint } from './port-forwards.ts';
-import { projectRoot } from './guest-image.ts';
 import type { ProcessSpec } from './processes.ts';
 
 const group = 'lab';
-const main = join(projectRoot, 'runners/site/main.ts');
+const main = scriptPath('runners/site/main.ts');
 
 /** Where a site is. */
 export interface SitePlace {
@@ -79,7 +79,7 @@ export class SiteProcesses {
     this.sites = new Map(sites.map((site) => [site.name, site]));
   }
 
-  /** Papers, ports and configurations of 4 to 13 sites; nothing runs yet. */
+  /** Credentials, ports and configurations of 4 to 13 sites; nothing runs yet. */
   static async prepare(
     count: number, placeOf: (index: number) => SitePlace = () => here,
   ): Promise<SiteProcesses> {
@@ -167,7 +167,7 @@ export class SiteProcesses {
     const { machines: [machine], place } = this.siteOf(name);
     const config = ['--config', this.configOf(machine)];
     const words = lie === undefined ? [main, ...config]
-      : [join(projectRoot, 'lab/attack/lying-site.ts'), ...config, '--lie', lie];
+      : [scriptPath('lab/attack/lying-site.ts'), ...config, '--lie', lie];
     const child = startNode(words, place.namespace);
     this.running.set(name, child);
     await logged(child, 'this machine speaks for the site');
@@ -192,11 +192,11 @@ export class SiteProcesses {
     return ledger;
   }
 
-  /** A client of one site; its connection ends with the site's process. `way`: a door to it. */
+  /** A client of one site; its connection ends with the site's process. `way`: a forward to it. */
   async clientOf(
     name: SiteName, role: 'control' | 'ledger' = 'control', way?: Endpoint,
   ): Promise<SiteClient> {
-    // Papers of its own: a second pair of one name would take the place of one that is being read.
+    // Its own credentials: issuing a name twice would replace files that are being read.
     this.clientCount += 1;
     const identity = { role, name: `${role}-${this.clientCount}` } as const;
     const connection = await this.connectionFor(name, identity);
@@ -223,7 +223,7 @@ export class SiteProcesses {
    * What a site shows to others, and where it listens: for one that does not keep to the rules.
    * `revokedPath`: whose certificates it knows to be revoked, of the authority between the sites.
    */
-  papersOf(
+  credentialsOf(
     name: SiteName,
   ): { readonly tls: TlsMaterial; readonly port: number; readonly revokedPath: string } {
     const { tls, machines: [machine] } = this.siteOf(name);

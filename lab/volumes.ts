@@ -3,12 +3,12 @@
  * our gate in front of it, which is all that hosts can reach. Both are processes of the lab, so
  * that a fault can end either.
  */
-import { existsSync, mkdirSync, truncateSync, writeFileSync } from 'node:fs';
+import { mkdirSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { CodedError } from '../contracts/failures.ts';
 import type { DiskSpec, SharedVolume } from '../contracts/runner.ts';
+import { nativeProgram } from '../lib/installation.ts';
 import type { TlsMaterial } from '../lib/pki/certificates.ts';
-import { projectRoot } from './guest-image.ts';
+import { requireBuilt } from './installed-files.ts';
 import type { Lab } from './lab.ts';
 import { storageAddress } from './network/plan.ts';
 
@@ -32,7 +32,7 @@ export const sharedDisk = (
 /** Names of the two processes. */
 export const volumeProcesses = { daemon: 'storage', gate: 'volume-gate' } as const;
 /** The gate, and the links that host runners start. */
-export const volumeProgram = join(projectRoot, 'native/target/release/novacron-volume');
+export const volumeProgram = nativeProgram('volume');
 
 const directoryOf = (lab: Lab): string => join(lab.directories.data, 'volumes');
 /** The image of a volume, for who looks at it from outside. */
@@ -45,9 +45,7 @@ export async function startVolumeServer(lab: Lab, { volumes, tls, revokedPath }:
   readonly revokedPath: string;
 }): Promise<void> {
   if (volumes.length === 0) return;
-  if (!existsSync(volumeProgram)) {
-    throw new CodedError('input/invalid', `${volumeProgram} is missing: run \`npm run setup\``);
-  }
+  requireBuilt(volumeProgram);
   const directory = directoryOf(lab);
   mkdirSync(directory, { recursive: true, mode: 0o700 });
   const socket = join(directory, 'nbd.sock');

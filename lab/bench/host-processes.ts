@@ -33,7 +33,8 @@ export function markOf(pid: number): string | null {
   }
 }
 
-const runnerProgram = 'runners/host/main.ts';
+/** Without the extension, which differs between a checkout and a package. */
+const runnerProgram = 'runners/host/main.';
 
 /** Whether this is a host runner. */
 export function isRunner(pid: number): boolean {

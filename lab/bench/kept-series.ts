@@ -5,11 +5,11 @@
  */
 import { appendFileSync } from 'node:fs';
 import { cpus, release } from 'node:os';
-import { join } from 'node:path';
+import { basename } from 'node:path';
 import { z } from 'zod';
 import { formatBytes } from '../../contracts/units.ts';
 import { commitOf } from '../faults/campaign-run.ts';
-import { projectRoot } from '../guest-image.ts';
+import { resultsFile } from '../installed-files.ts';
 import { barChart } from './bar-chart.ts';
 import type { Panel } from './bar-chart.ts';
 import type { RunRecord } from './measure.ts';
@@ -62,7 +62,7 @@ export function keepSeries<T extends RunRecord>(
   const engines = [...Map.groupBy(records, nameOf)]
     .map(([engine, own]) => ({ ...summariseRuns(own).engines[0], engine }));
   const kept: KeptSeries = keptSeries.parse({ ...originOf(words), engines });
-  appendFileSync(join(projectRoot, keptFile), `${JSON.stringify(kept)}\n`);
+  appendFileSync(resultsFile('docs/measurements', basename(keptFile)), `${JSON.stringify(kept)}\n`);
 }
 
 const seconds = (ms: number): string => `${(ms / 1000).toFixed(2)} s`;

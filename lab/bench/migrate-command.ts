@@ -19,7 +19,7 @@ import {
   count, finiteOrNull, listOf, milliseconds, oneOf, rate, size, withSurroundings,
 } from './options.ts';
 import { summariseRuns } from './summary.ts';
-import { inLab, openOutput, raisePlant } from './surroundings.ts';
+import { inLab, openOutput, raiseCluster } from './surroundings.ts';
 import { runHeader, tellRun, tellSummary } from './table.ts';
 
 const figuresExplained = `
@@ -108,14 +108,14 @@ const seriesOf = (flags: MigrateFlags): SeriesOptions => ({
 async function benchMigrate(flags: MigrateFlags): Promise<void> {
   const output = openOutput(flags);
   await inLab(flags, async (surroundings) => {
-    const plant = flags.engines.includes('direct') ? await raisePlant(surroundings, {
+    const cluster = flags.engines.includes('direct') ? await raiseCluster(surroundings, {
       postCopy: flags.postCopy, downtimeBudgetMs: flags.downtimeBudget,
       exactness: flags.exactness, laneCount: flags.lanes,
     }, { ledgerCount: flags.ledgerMembers }) : null;
     try {
       const link = await shapeLink(surroundings.lab, flags);
       if (!flags.json) surroundings.tell(runHeader);
-      const makeDirect = plant === null ? null : (guest: GuestOrder) => plant.engine(guest);
+      const makeDirect = cluster === null ? null : (guest: GuestOrder) => cluster.engine(guest);
       const place = { ...surroundings, makeDirect, link };
       const records = await runSeries(seriesOf(flags), place, (record) => {
         output.line(record, tellRun(record));
@@ -127,7 +127,7 @@ async function benchMigrate(flags: MigrateFlags): Promise<void> {
         engine === 'direct' && !guestVerified && outcome !== 'link-late');
       if (isBad) process.exitCode = 1;
     } finally {
-      await plant?.close();
+      await cluster?.close();
     }
   });
 }

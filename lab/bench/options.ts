@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { InvalidArgumentError } from 'commander';
 import type { Command } from 'commander';
 import { parseBytes } from '../../contracts/units.ts';
-import { cacheDirectory } from '../guest-image.ts';
+import { cacheDirectory } from '../../lib/installation.ts';
 
 /** "200MB", "1GiB". */
 export function size(text: string): number {

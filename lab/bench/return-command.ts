@@ -22,7 +22,7 @@ import type { SeriesPlace } from './migrate-series.ts';
 import {
   count, finiteOrNull, listOf, milliseconds, oneOf, rate, size, withSurroundings,
 } from './options.ts';
-import { inLab, openOutput, raisePlant } from './surroundings.ts';
+import { inLab, openOutput, raiseCluster } from './surroundings.ts';
 import type { Output, Surroundings } from './surroundings.ts';
 import { runHeader, tellRun } from './table.ts';
 
@@ -167,12 +167,12 @@ async function benchReturn(flags: ReturnFlags): Promise<void> {
   const output = openOutput(flags);
   await inLab(flags, async (surroundings) => {
     const policy = { postCopy: 'when-needed', downtimeBudgetMs: flags.downtimeBudget } as const;
-    const plant = await raisePlant(surroundings, policy, { baselines: flags.baselines });
+    const cluster = await raiseCluster(surroundings, policy, { baselines: flags.baselines });
     try {
       const atStarted = flags.compareDisks ? comparing(surroundings, flags.format) : null;
       const place: SeriesPlace = {
         ...surroundings, link: await shapeLink(surroundings.lab, flags),
-        makeDirect: (guest) => plant.engine(guest, atStarted),
+        makeDirect: (guest) => cluster.engine(guest, atStarted),
       };
       if (!flags.json) surroundings.tell(runHeader);
       const guest = await orderOf(flags, surroundings);
@@ -189,7 +189,7 @@ async function benchReturn(flags: ReturnFlags): Promise<void> {
       if (flags.keep) keepSeries(process.argv.slice(2), moves, ({ way }) => way);
       sumUp(flags, output, moves);
     } finally {
-      await plant.close();
+      await cluster.close();
     }
   });
 }

@@ -5,8 +5,8 @@ import { imageDirectory } from '../compose.ts';
 import { placeGuestImage, readQemuProgram, requireReadableForVms } from '../guest-image.ts';
 import type { GuestImage, QemuProgram } from '../guest-image.ts';
 import { Lab } from '../lab.ts';
-import { DirectPlant } from './engines/direct.ts';
-import type { DirectPlantOptions } from './engines/direct.ts';
+import { DirectCluster } from './engines/direct.ts';
+import type { DirectClusterOptions } from './engines/direct.ts';
 
 /** What a benchmark runs in. */
 export interface Surroundings {
@@ -91,10 +91,10 @@ export async function inLab(
 }
 
 /** Composes the product in the lab; its hosts keep nothing of VMs that left unless asked to. */
-export async function raisePlant(
-  surroundings: Surroundings, policy: DirectPlantOptions['policy'],
-  more: Pick<DirectPlantOptions, 'baselines' | 'hostSettings' | 'ledgerCount'> = {},
-): Promise<DirectPlant> {
+export async function raiseCluster(
+  surroundings: Surroundings, policy: DirectClusterOptions['policy'],
+  more: Pick<DirectClusterOptions, 'baselines' | 'hostSettings' | 'ledgerCount'> = {},
+): Promise<DirectCluster> {
   surroundings.tell('composing the product: Temporal, ledger, control worker, two host runners');
-  return await DirectPlant.raise({ ...surroundings, policy, ...more });
+  return await DirectCluster.raise({ ...surroundings, policy, ...more });
 }

@@ -9,14 +9,14 @@ import { runCommand } from '../command.ts';
 import { imageDirectory } from '../compose.ts';
 import { bootGuest, debianDiskBytes, upgradedDisks } from './debian-system.ts';
 import { comparing, withComparison } from './disk/series.ts';
-import type { DirectPlant } from './engines/direct.ts';
+import type { DirectCluster } from './engines/direct.ts';
 import { shapeLink, withLink } from './link/shape.ts';
 import type { LinkFlags } from './link/shape.ts';
 import { measureRun } from './measure.ts';
 import type { GuestLoad, RunRecord } from './measure.ts';
 import { guestOrder } from './migrate-series.ts';
 import { count, withSurroundings } from './options.ts';
-import { inLab, openOutput, raisePlant } from './surroundings.ts';
+import { inLab, openOutput, raiseCluster } from './surroundings.ts';
 import type { Surroundings } from './surroundings.ts';
 import { tellRun } from './table.ts';
 
@@ -48,14 +48,14 @@ async function patchFromBytes({ lab }: Surroundings): Promise<number> {
   return statSync(patch).size;
 }
 
-async function move(place: Surroundings, plant: DirectPlant, run: number): Promise<RunRecord> {
+async function move(place: Surroundings, cluster: DirectCluster, run: number): Promise<RunRecord> {
   const { lab, image } = place;
   const { before, after } = await upgradedDisks();
   const sourceImage = join(imageDirectory(lab), 'debian.raw');
   const guest = guestOrder(
     { memoryBytes: 256 * mib, vcpuCount: 1, dataBytes: 0, compressible: false, load }, image, 0);
   const address = guest.address.split('/')[0] ?? '';
-  const engine = await plant.engine(
+  const engine = await cluster.engine(
     { ...guest, diskBytes: debianDiskBytes, disk: { format: 'raw', sourceImage } },
     comparing(place, 'raw'));
   // As if the guest had upgraded itself, which takes many minutes under TCG.
@@ -71,13 +71,13 @@ async function benchUpgrade(flags: UpgradeFlags): Promise<void> {
   const output = openOutput(flags);
   await inLab(flags, async (place) => {
     const peerBytes = await patchFromBytes(place);
-    const plant = await raisePlant(place, { postCopy: 'when-needed', downtimeBudgetMs: 300 },
+    const cluster = await raiseCluster(place, { postCopy: 'when-needed', downtimeBudgetMs: 300 },
       { hostSettings: { baseImages: flags.baseImages } });
     try {
       await shapeLink(place.lab, flags);
       const good: RunRecord[] = [];
       for (let run = 1; run <= flags.runs; run += 1) {
-        const record = await move(place, plant, run);
+        const record = await move(place, cluster, run);
         output.line(record, tellRun(record));
         if (record.guestVerified) good.push(record);
       }
@@ -92,7 +92,7 @@ async function benchUpgrade(flags: UpgradeFlags): Promise<void> {
         + `${diskMs ?? '-'} ms, zstd -3 --patch-from ${formatBytes(peerBytes)}`);
       if (good.length < flags.runs) process.exitCode = 1;
     } finally {
-      await plant.close();
+      await cluster.close();
     }
   });
 }

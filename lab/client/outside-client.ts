@@ -3,15 +3,15 @@ import { spawn } from 'node:child_process';
 import type { ChildProcessByStdio } from 'node:child_process';
 import { createInterface } from 'node:readline';
 import type { Readable, Writable } from 'node:stream';
-import { fileURLToPath } from 'node:url';
 import { CodedError } from '../../contracts/failures.ts';
+import { scriptPath } from '../../lib/installation.ts';
 import { commandIn, labVariable } from '../processes.ts';
 import type { GapReport } from './gaps.ts';
 import type { ReadBack } from './redis-writer.ts';
 import { witnessAnswerMsMax } from './witness-line.ts';
 import type { WitnessRequest, WitnessStatus } from './witness-line.ts';
 
-const program = fileURLToPath(new URL('main.ts', import.meta.url));
+const program = scriptPath('lab/client/main.ts');
 
 /** Gaps and writes since the last mark. */
 export interface ClientReport {

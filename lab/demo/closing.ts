@@ -2,6 +2,7 @@
 import { downtimeParts } from '../../cli/summary.ts';
 import type { MigrationOutcome } from '../../contracts/migration.ts';
 import { formatBytes, formatMillis } from '../../contracts/units.ts';
+import { textTable } from '../../lib/table.ts';
 import type { ClientReport } from '../client/outside-client.ts';
 import type { ReadBack } from '../client/redis-writer.ts';
 import type { WitnessStatus } from '../client/witness-line.ts';
@@ -96,15 +97,15 @@ export function closingOf(seen: DemoEvidence): DemoClosing {
 /** What keeps a demo from being a good one; empty when it is. */
 export function demoFaults(closing: DemoClosing, connectionLost: boolean): string[] {
   return [
-    ...(closing.outcome === 'completed' ? [] : [`the move ended as ${closing.outcome}`]),
+    ...(closing.outcome === 'completed' ? [] : [`migration outcome: ${closing.outcome}`]),
     ...(closing.lostWrites === 0 ? [] : [`${closing.lostWrites} acknowledged writes were lost`]),
     ...(closing.ackedWrites > 0 ? [] : ['no write was acknowledged']),
-    ...(closing.bootIdAfter === closing.bootIdBefore ? [] : ['the guest was booted again']),
+    ...(closing.bootIdAfter === closing.bootIdBefore ? [] : ['the guest rebooted']),
     ...(closing.guestSelfCheckFailures === 0
       ? [] : [`the guest found ${closing.guestSelfCheckFailures} damaged pages`]),
     ...(closing.outcome !== 'completed' || closing.epochAfter > closing.epochBefore
-      ? [] : ['the epoch did not rise']),
-    ...(connectionLost ? ['the TCP connection from outside broke'] : []),
+      ? [] : ['the ownership epoch did not increase']),
+    ...(connectionLost ? ['the client lost its TCP connection'] : []),
   ];
 }
 
@@ -114,24 +115,26 @@ export function closingLines(
 ): string[] {
   const parts = Object.entries(closing.downtimePartsMs ?? {})
     .map(([name, value]) => `${name} ${value.toFixed(2)}`).join(', ');
+  const rows = [
+    ...(closing.totalMs === null || closing.downtimeMs === null ? [] : [
+      ['copied', `${formatBytes(closing.bytesOnWire ?? 0)} in ${formatMillis(closing.totalMs)}, `
+        + `${closing.rounds} rounds`],
+      ['downtime', `${closing.downtimeMs.toFixed(2)} ms (${parts})`],
+    ]),
+    ['client', `longest gap between pings ${closing.outsideGapMsMax} ms `
+      + `(p99 before the migration: ${closing.restingGapMsP99} ms), `
+      + `between writes ${redisGapMsMax.toFixed(1)} ms`],
+    ['database', `${closing.ackedWrites} acknowledged writes checked, ${closing.lostWrites} lost`],
+    ['guest', `${closing.bootIdBefore === closing.bootIdAfter ? 'no reboot' : 'rebooted'}, `
+      + `${closing.guestSelfCheckFailures} damaged pages`],
+    ['owner', `${closing.ownerBefore} (epoch ${closing.epochBefore}) -> `
+      + `${closing.ownerAfter} (epoch ${closing.epochAfter})`],
+    ...(closing.workflowUrl === null ? [] : [['workflow', closing.workflowUrl]]),
+  ];
   return [
     faults.length === 0
-      ? `The VM moved from ${closing.ownerBefore} to ${closing.ownerAfter} while it ran.`
-      : `Not as it should be: ${faults.join('; ')}.`,
-    ...(closing.totalMs === null || closing.downtimeMs === null ? [] : [
-      `  copied      ${formatBytes(closing.bytesOnWire ?? 0)} in ${formatMillis(closing.totalMs)},`
-        + ` ${closing.rounds} rounds`,
-      `  stood still ${closing.downtimeMs.toFixed(2)} ms (${parts})`,
-    ]),
-    `  outside     longest silence ${closing.outsideGapMsMax} ms`
-      + ` (at rest 99 % below ${closing.restingGapMsP99} ms),`
-      + ` longest wait for a write ${redisGapMsMax.toFixed(1)} ms`,
-    `  database    ${closing.ackedWrites} acknowledged writes read back,`
-      + ` ${closing.lostWrites} lost`,
-    `  guest       same boot ${closing.bootIdBefore === closing.bootIdAfter}, `
-      + `${closing.guestSelfCheckFailures} damaged pages`,
-    `  owner       ${closing.ownerBefore} epoch ${closing.epochBefore} -> `
-      + `${closing.ownerAfter} epoch ${closing.epochAfter}`,
-    ...(closing.workflowUrl === null ? [] : [`  see it      ${closing.workflowUrl}`]),
+      ? `The VM migrated live from ${closing.ownerBefore} to ${closing.ownerAfter}.`
+      : `The demo failed: ${faults.join('; ')}.`,
+    ...textTable(rows).map((line) => `  ${line}`),
   ];
 }

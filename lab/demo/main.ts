@@ -20,17 +20,19 @@ import { runLifecycle } from '../../client/temporal/lifecycle.ts';
 import {
   migrationOutcome, startMigration, viewMigration,
 } from '../../client/temporal/migration.ts';
+import { commandName, installationRoot } from '../../lib/installation.ts';
+import { textTable } from '../../lib/table.ts';
 import { specOf } from '../bench/engines/direct.ts';
 import { loadRequest } from '../bench/measure.ts';
 import { OutsideClient } from '../client/outside-client.ts';
 import { connectLabLedger, connectLabTemporal, imageDirectory } from '../compose.ts';
-import { placeGuestImage, projectRoot } from '../guest-image.ts';
+import { placeGuestImage } from '../guest-image.ts';
 import { closingLines, closingOf, demoFaults } from './closing.ts';
 import { readDemoOptions } from './options.ts';
 import type { DemoOptions } from './options.ts';
 import { demoName, removeDemo, setStage } from './stage.ts';
 import type { Stage } from './stage.ts';
-import { seizeTurn, takeTurn } from './turn.ts';
+import { downCommand, seizeTurn, takeTurn } from './turn.ts';
 
 const demoVm = vmName('demo');
 const demoAddress = '198.18.1.10';
@@ -46,17 +48,17 @@ const tell = (text: string): void => {
 };
 
 async function demoDown(): Promise<void> {
-  const turn = await seizeTurn(demoName, projectRoot);
+  const turn = await seizeTurn(demoName, installationRoot);
   const removed = await removeDemo();
   turn.leave();
   tell(removed.length === 0
-    ? 'nothing of the demo was there' : `removed lab ${removed.join(', ')}`);
+    ? 'no demo lab was running' : `removed lab ${removed.join(', ')}`);
 }
 
 async function removeOldVm(client: Client, ledger: Ledger): Promise<void> {
   if (await ledger.readVm(demoVm) === null) return;
   const request = (): ReturnType<typeof requestId> => requestId(randomBytes(6).toString('hex'));
-  tell('removing the VM of the demo before');
+  tell('removing the VM of the previous demo');
   await runLifecycle(client, {
     step: 'stop', input: { version: 1, vm: demoVm, request: request(), graceMs: 0 } });
   await runLifecycle(client, {
@@ -83,7 +85,7 @@ async function createVm(stage: Stage, client: Client, options: DemoOptions): Pro
   });
   if (outcome.kind !== 'completed') {
     throw new CodedError('vm/start-failed', outcome.kind === 'failed'
-      ? `${outcome.failure.code}: ${outcome.failure.detail}` : 'creating was cancelled');
+      ? `${outcome.failure.code}: ${outcome.failure.detail}` : 'creating the VM was cancelled');
   }
 }
 
@@ -139,7 +141,7 @@ async function moveAndWatch(actors: Actors, options: DemoOptions): Promise<boole
   const target = hostName(entryBefore.owner === 'h1' ? 'h2' : 'h1');
   const { migration } = await startMigration(client, {
     version: 1, vm: demoVm, target, request, policy: defaultPolicy });
-  tell(`moving ${demoVm} from ${entryBefore.owner} to ${target}`);
+  tell(`migrating ${demoVm} from ${entryBefore.owner} to ${target}`);
   const outcome = await follow(client, migration);
   await sleep(1_000);
   const around = await outside.report();
@@ -170,19 +172,19 @@ async function moveAndWatch(actors: Actors, options: DemoOptions): Promise<boole
 }
 
 async function demo(options: DemoOptions): Promise<boolean> {
-  const turn = await takeTurn(demoName, projectRoot);
+  const turn = await takeTurn(demoName, installationRoot);
   const stage = await setStage(tell);
   const client = await connectLabTemporal(stage.services);
   const ledger = connectLabLedger(stage.lab, stage.services);
   try {
     await removeOldVm(client, ledger);
     await createVm(stage, client, options);
-    tell(`VM ${demoVm}: ${options.vcpus} vCPU, ${formatBytes(options.memory)}, boots`);
+    tell(`booting VM ${demoVm}: ${options.vcpus} vCPU, ${formatBytes(options.memory)}`);
     const outside = await OutsideClient.whenGuestAnswers({
       labId: stage.lab.id, namespace: stage.lab.plan.clientNamespace, address: demoAddress,
     }, bootMsMax);
     try {
-      tell('the database answers; a client outside writes');
+      tell('Redis is up; a client outside the VM starts writing');
       return await moveAndWatch({ stage, client, ledger, outside }, options);
     } finally {
       await outside.close();
@@ -191,15 +193,18 @@ async function demo(options: DemoOptions): Promise<boolean> {
     await ledger.close();
     await client.connection.close();
     turn.leave();
-    process.stderr.write(`\nTemporal's UI: ${stage.services.uiUrl}   try: node cli/main.ts vm list`
-      + '   remove everything: npm run demo -- --down\n');
+    process.stderr.write(['', 'The lab is still running.', ...textTable([
+      ['  Temporal UI', stage.services.uiUrl ?? 'not available'],
+      ['  list its VMs', `${commandName} vm list`],
+      ['  remove it', downCommand],
+    ]), ''].join('\n'));
   }
 }
 
 const options = readDemoOptions(process.argv.slice(2));
 try {
   if (process.getuid?.() !== 0) {
-    throw new CodedError('input/invalid', 'network namespaces need root: run it with sudo');
+    throw new CodedError('input/invalid', 'the demo needs root for network namespaces: use sudo');
   }
   if (options.down) await demoDown();
   else if (!await demo(options)) process.exitCode = 1;

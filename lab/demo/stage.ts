@@ -3,20 +3,23 @@
  * its end. Decides whose lab may be used or removed; what is shown in it is main.ts's.
  */
 import { createHash } from 'node:crypto';
-import { copyFileSync, mkdirSync, readdirSync, rmdirSync, statSync } from 'node:fs';
+import { copyFileSync, existsSync, mkdirSync, readdirSync, rmdirSync, statSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { probeAccelerator } from '../../infra/doctor/accelerator.ts';
 import { CodedError } from '../../contracts/failures.ts';
+import { installationRoot, version } from '../../lib/installation.ts';
 import { composeLab, imageDirectory, servicesOf } from '../compose.ts';
 import type { LabServices } from '../compose.ts';
-import { placeGuestImage, projectRoot, systemQemuProgram } from '../guest-image.ts';
+import { placeGuestImage, systemQemuProgram } from '../guest-image.ts';
+import { writableRoot } from '../installed-files.ts';
 import { Lab, lowerLab, removeEmptyRoots, sweepDeadLabs } from '../lab.ts';
 import { listLabs, readLabState } from '../state.ts';
+import { downCommand } from './turn.ts';
 
 /** What a demo goes by on its machine; tests take another name than people do. */
 export const demoName = process.env['NOVACRON_DEMO'] ?? 'demo';
 /** Where `novacron` looks for the lab (client/operator-config.ts). */
-const operatorDirectory = join(projectRoot, '.novacron', demoName === 'demo' ? 'lab' : demoName);
+const operatorDirectory = join(writableRoot, '.novacron', demoName === 'demo' ? 'lab' : demoName);
 
 /** The lab and how it is reached. */
 export interface Stage {
@@ -44,7 +47,7 @@ export async function removeDemo(): Promise<string[]> {
 }
 
 const neededProcesses = (lab: Lab): string[] => [
-  'temporal', 'ledger', 'control', 'door-inside', 'door-outside',
+  'temporal', 'ledger', 'control', 'forward-inside', 'forward-outside',
   ...lab.plan.hosts.map((host) => `host-${host.name}`),
 ];
 
@@ -56,11 +59,12 @@ const codeFolders = [
 
 /** Changes when the code of the lab's processes does: a warm lab must not show yesterday's. */
 function codeStamp(): string {
-  const stamp = createHash('sha256');
+  const stamp = createHash('sha256').update(version);
   for (const folder of codeFolders) {
-    const names = readdirSync(join(projectRoot, folder), { recursive: true, encoding: 'utf8' });
-    for (const name of names.toSorted()) {
-      const about = statSync(join(projectRoot, folder, name));
+    const path = join(installationRoot, folder);
+    if (!existsSync(path)) continue;
+    for (const name of readdirSync(path, { recursive: true, encoding: 'utf8' }).toSorted()) {
+      const about = statSync(join(path, name));
       if (about.isFile()) stamp.update(`${folder}/${name} ${about.size} ${about.mtimeMs}\n`);
     }
   }
@@ -71,16 +75,16 @@ function codeStamp(): string {
 function reopen(id: string): Stage | string {
   const lab = Lab.open(id);
   const services = lab === null ? null : servicesOf(lab);
-  if (lab === null || services === null) return 'was never finished';
+  if (lab === null || services === null) return 'was not set up completely';
   const ended = neededProcesses(lab).filter((name) => !lab.isRunning(name));
-  if (ended.length > 0) return `has lost ${ended.join(', ')}`;
-  if (lab.notes['code'] !== codeStamp()) return 'runs other code than this';
+  if (ended.length > 0) return `is missing processes (${ended.join(', ')})`;
+  if (lab.notes['code'] !== codeStamp()) return 'runs a different build';
   return { lab, services };
 }
 
 async function raiseStage(tell: Tell): Promise<Stage> {
   const lab = await Lab.raise({
-    hostCount: 2, notes: { purpose: demoName, project: projectRoot },
+    hostCount: 2, notes: { purpose: demoName, project: installationRoot },
     directories: [operatorDirectory],
   });
   const leave = (): void => {
@@ -114,15 +118,15 @@ export async function setStage(tell: Tell): Promise<Stage> {
   for (const id of demoLabs()) {
     const project = readLabState(id)?.notes['project'];
     const found = reopen(id);
-    if (project !== projectRoot && typeof found !== 'string') {
-      throw new CodedError('input/invalid', `the demo lab ${id} of ${String(project)} is up, and a `
-        + 'machine has one: go on there, or remove it with `npm run demo -- --down`');
+    if (project !== installationRoot && typeof found !== 'string') {
+      throw new CodedError('input/invalid', `the demo lab ${id} of ${String(project)} is up, and `
+        + `only one can run on a machine: use that one, or remove it with \`${downCommand}\``);
     }
     if (typeof found !== 'string') {
-      tell(`lab ${id} is up from before`);
+      tell(`reusing lab ${id} from an earlier demo`);
       return found;
     }
-    tell(`lab ${id} ${found}: it is removed`);
+    tell(`lab ${id} ${found}: removing it`);
     await lowerLab(id);
   }
   return await raiseStage(tell);

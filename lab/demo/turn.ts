@@ -6,10 +6,14 @@ import { connect, createServer } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { z } from 'zod';
 import { CodedError } from '../../contracts/failures.ts';
+import { commandName, scriptPath } from '../../lib/installation.ts';
 import { endProcesses } from '../processes.ts';
 import { markOf, processMark } from '../state.ts';
 
-/** The holder answers in a millisecond; one that stands still (SIGSTOP) does not. */
+/** For hints. */
+export const downCommand = `${commandName} demo --down`;
+
+/** The holder responds in a millisecond, unless it is suspended (SIGSTOP). */
 const answerMsMax = 2_000;
 /** A demo that is told to end takes its half-made lab down first. */
 const endMsMax = 30_000;
@@ -73,10 +77,10 @@ export async function takeTurn(demo: string, project: string): Promise<Turn> {
   const turn = await tryTurn(demo, project);
   if (turn !== null) return turn;
   const holder = await turnHolder(demo);
-  const who = holder === null ? 'it does not answer'
+  const who = holder === null ? 'it does not respond'
     : `process ${holder.process.pid}, of ${holder.project}`;
-  throw new CodedError('input/invalid', `a demo is running on this machine (${who}): wait for its `
-    + 'end, or end it and its lab with `npm run demo -- --down`');
+  throw new CodedError('input/invalid', `a demo is running on this machine (${who}): wait for it `
+    + `to finish, or stop it and remove its lab with \`${downCommand}\``);
 }
 
 /** Ends the demo that has the turn, if one does, and takes it over. */
@@ -88,6 +92,6 @@ export async function seizeTurn(demo: string, project: string): Promise<Turn> {
     if (holder !== null) await endProcesses([holder.process], endMsMax);
     else await sleep(retryEveryMs);
   }
-  throw new CodedError('input/invalid', 'a demo is running and does not answer: end its process '
-    + '(lab/demo/main.ts) and run this again');
+  throw new CodedError('input/invalid', 'a demo is running but does not respond: stop its process '
+    + `(${scriptPath('lab/demo/main.ts')}) and try again`);
 }

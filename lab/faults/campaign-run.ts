@@ -2,7 +2,7 @@
 import { execFileSync } from 'node:child_process';
 import { InvalidArgumentError } from 'commander';
 import { CodedError } from '../../contracts/failures.ts';
-import { projectRoot } from '../guest-image.ts';
+import { installationRoot } from '../../lib/installation.ts';
 
 /** A seed from the command line. */
 export function seedOf(text: string): number {
@@ -14,7 +14,7 @@ export function seedOf(text: string): number {
 const idLength = 12;
 const git = (...words: string[]): string =>
   execFileSync('git', words, {
-    cwd: projectRoot, encoding: 'utf8', stdio: ['ignore', 'pipe', 'ignore'] }).trim();
+    cwd: installationRoot, encoding: 'utf8', stdio: ['ignore', 'pipe', 'ignore'] }).trim();
 
 /** Short id of the commit, with a mark when files differ from it; results are no such files. */
 export function commitOf(): string {

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import type { Lab } from '../lab.ts';
 import { clockOf, guestKindOf } from './cells.ts';
 import type { Cell } from './cells.ts';
-import { Plant } from './inject/inject-fault.ts';
+import { Cluster } from './inject/inject-fault.ts';
 import type { RunRecord } from './run.ts';
 import { byGuest, isGood, TestRoom } from './test-room.ts';
 
@@ -88,7 +88,7 @@ async function runInOneLab(sitting: Sitting, onRun: () => void): Promise<void> {
       let record: RunRecord;
       try {
         if (room === null) tell('raising a lab');
-        room ??= new TestRoom(await Plant.raise(sitting.onLab, needs), tell);
+        room ??= new TestRoom(await Cluster.raise(sitting.onLab, needs), tell);
         record = await room.run(cell, sitting.baselineBytes);
       } catch (error) {
         record = spoilt(cell, error, Math.round(performance.now() - begunMs));
@@ -100,7 +100,7 @@ async function runInOneLab(sitting: Sitting, onRun: () => void): Promise<void> {
       if (isGood(record) || room === null) continue;
       badCount += 1;
       if (sitting.keepLogsAt !== null) {
-        keepLogs(room.plant.lab, join(sitting.keepLogsAt, `${room.plant.lab.id}-${badCount}`));
+        keepLogs(room.cluster.lab, join(sitting.keepLogsAt, `${room.cluster.lab.id}-${badCount}`));
       }
       // What a bad run has left must not count for the next one.
       tell('taking the lab down');

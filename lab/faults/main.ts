@@ -3,11 +3,10 @@
  * judged from outside (docs/testing/faults.md). Reads the command line and prints.
  */
 import { randomInt } from 'node:crypto';
-import { join } from 'node:path';
 import { Command, InvalidArgumentError } from 'commander';
 import { count, listOf } from '../bench/options.ts';
 import { runCommandLine } from '../command-line.ts';
-import { projectRoot } from '../guest-image.ts';
+import { resultsFile } from '../installed-files.ts';
 import type { Lab } from '../lab.ts';
 import { runCampaign } from './campaign.ts';
 import {
@@ -93,8 +92,8 @@ function textOfSummary(
 
 async function sit(flags: Flags): Promise<void> {
   const { seed, json, victim, phase, fault, ledgerMembers } = flags;
-  const out = flags.out ?? join(
-    projectRoot, `docs/measurements/faults${ledgerMembers === 1 ? '' : '-group'}.jsonl`);
+  const out = flags.out ?? resultsFile(
+    'docs/measurements', `faults${ledgerMembers === 1 ? '' : '-group'}.jsonl`);
   const chosen = flags.cell.length > 0
     ? flags.cell : cellsOf({ victims: victim, phases: phase, faults: fault });
   if (flags.list) return listCells(chosen, { json, nameOf: nameOfCell, obstacleOf });

@@ -9,7 +9,7 @@ import type { VmEntry } from '../../contracts/ownership.ts';
 import type { WitnessStatus } from '../client/witness-line.ts';
 import { movedOn } from './going-on.ts';
 import type { CampaignGuest } from './guests.ts';
-import type { Plant } from './inject/inject-fault.ts';
+import type { Cluster } from './inject/inject-fault.ts';
 import { remainsOn, twiceOn } from './traces.ts';
 import { until, within } from './waiting.ts';
 
@@ -35,7 +35,7 @@ export interface Recovery {
 }
 
 interface Order {
-  readonly plant: Plant;
+  readonly cluster: Cluster;
   readonly guest: CampaignGuest;
   readonly migration: MigrationId;
   readonly faultEndMs: number;
@@ -51,16 +51,16 @@ export const wordsOf = (outcome: MigrationOutcome | null): string => {
 };
 
 /** Asked again while Temporal is away. */
-async function outcomeOf({ plant, migration }: Order, msMax: number,
+async function outcomeOf({ cluster, migration }: Order, msMax: number,
 ): Promise<MigrationOutcome | null> {
   const end = performance.now() + msMax;
   return await until(
-    () => within(migrationOutcome(plant.client, migration), end - performance.now()), msMax);
+    () => within(migrationOutcome(cluster.client, migration), end - performance.now()), msMax);
 }
 
 /** Follows the move to its end, at most 90 s from the fault's end. */
 export async function recover(order: Order): Promise<Recovery> {
-  const { plant, guest, faultEndMs } = order;
+  const { cluster, guest, faultEndMs } = order;
   const leftMs = (): number => Math.max(0, faultEndMs + recoveryMsMax - performance.now());
   const sinceMs = (): number => Math.round(performance.now() - faultEndMs);
   const probe = (): Promise<WitnessStatus | null> => within(guest.outside.probe(), probeMsMax);
@@ -68,7 +68,7 @@ export async function recover(order: Order): Promise<Recovery> {
     const outcome = await outcomeOf(order, leftMs());
     // Afterwards: before the move is reserved the entry looks as if it were over.
     const entry = await until(async () => {
-      const seen = await plant.entry(guest.vm);
+      const seen = await cluster.entry(guest.vm);
       return seen?.phase === 'owned' && seen.lastStarted === seen.epoch ? seen : null;
     }, leftMs());
     return [outcome, entry, outcome === null || entry === null ? null : sinceMs()];
@@ -78,17 +78,17 @@ export async function recover(order: Order): Promise<Recovery> {
     until(probe, leftMs()).then((status) => (status === null ? null : sinceMs())), over,
     Promise.race([
       over.then(([, , ms]) => ms),
-      movedOn(plant.client, order.migration, { place: order.place, msMax: leftMs() })
+      movedOn(cluster.client, order.migration, { place: order.place, msMax: leftMs() })
         .then((place) => (place === null ? null : sinceMs())),
     ]),
   ]);
   // It answered once; what counts is that it still does.
   const status = await until(probe, Math.min(leftMs(), 15_000));
-  const { hosts } = plant.lab.plan;
+  const { hosts } = cluster.lab.plan;
   let orphans: string[] = [];
   await until(async () => {
     orphans = (await Promise.all(hosts.map(async (host) => {
-      const at = { lab: plant.lab, host, vm: guest.vm };
+      const at = { lab: cluster.lab, host, vm: guest.vm };
       return host.name === entry?.owner ? twiceOn(at) : await remainsOn(at);
     }))).flat();
     return orphans.length === 0 ? true : null;

@@ -21,7 +21,7 @@ import { placeOfMove } from './going-on.ts';
 import { hurt, kill } from './inject/inject.ts';
 import { lightLoad, lookAt, putToWork } from './guests.ts';
 import type { CampaignGuest } from './guests.ts';
-import type { Plant } from './inject/inject-fault.ts';
+import type { Cluster } from './inject/inject-fault.ts';
 import { recover } from './recovery.ts';
 import { sayLate, sayTwice } from './repeats.ts';
 import { judge } from './verdict.ts';
@@ -78,7 +78,7 @@ export interface RunRecord extends Judgement {
 
 /** One move with a fault. */
 export class FaultRun {
-  readonly #plant: Plant;
+  readonly #cluster: Cluster;
   readonly #cell: Cell | null;
   readonly #tell: (what: string) => void;
   readonly #clock = new StepClock();
@@ -86,15 +86,15 @@ export class FaultRun {
   #epoch = 0;
 
   /** Without a cell nothing is done to the move: others are compared with it. */
-  constructor(plant: Plant, cell: Cell | null, tell: (what: string) => void) {
-    this.#plant = plant;
+  constructor(cluster: Cluster, cell: Cell | null, tell: (what: string) => void) {
+    this.#cluster = cluster;
     this.#cell = cell;
     this.#tell = tell;
   }
 
   /** Moves a guest that is there already, and stays. Failure: internal. */
   async moveOf(guest: CampaignGuest, baselineBytes: number | null): Promise<RunRecord> {
-    const watch = await Watch.begin({ lab: this.#plant.lab, ...guest });
+    const watch = await Watch.begin({ lab: this.#cluster.lab, ...guest });
     const beacons = new Beacons(() => guest.outside.probe());
     try {
       const record = await this.#watched(guest, { watch, beacons }, baselineBytes);
@@ -111,20 +111,20 @@ export class FaultRun {
   ): Promise<Omit<RunRecord, 'wholeMs' | 'partsMs'>> {
     const before = await putToWork(
       guest.outside, this.#cell?.phase === 'post-copy' ? heavyLoad : lightLoad);
-    this.#epoch = (await this.#plant.ledger.readVm(guest.vm))?.epoch ?? 0;
+    this.#epoch = (await this.#cluster.ledger.readVm(guest.vm))?.epoch ?? 0;
     const sentBefore = await this.#sentBytes();
     this.#clock.end('load');
     const { migration, reached, faultEndMs, twice, took, changes, sentByFault, place } =
       await this.#disturb(guest);
     this.#clock.end('fault');
     this.#tell('waiting for the end');
-    const after = await recover({ plant: this.#plant, guest, migration, faultEndMs, place });
+    const after = await recover({ cluster: this.#cluster, guest, migration, faultEndMs, place });
     const repeated = this.#cell?.fault === 'late' && after.endedMs !== null
       ? await this.#repeat(guest, migration, sayLate) : null;
     this.#clock.end('recovery');
-    const isBack = outlastsItsLease(this.#cell) && after.owner === this.#plant.source.name
+    const isBack = outlastsItsLease(this.#cell) && after.owner === this.#cluster.source.name
       && after.status?.bootId !== before.bootId;
-    const copies = watch.end(isBack ? `h${this.#plant.source.number}-v` : null);
+    const copies = watch.end(isBack ? `h${this.#cluster.source.number}-v` : null);
     const bytesSent = await this.#sentBytes() - sentBefore;
     const bytesChanged = await changes;
     const look = await lookAt(guest.outside, before, after.status);
@@ -132,7 +132,7 @@ export class FaultRun {
     this.#clock.end('check');
     const judgement = judge({
       cell: this.#cell, reached, ended: after.endedMs !== null,
-      onTarget: after.owner === this.#plant.target.name,
+      onTarget: after.owner === this.#cluster.target.name,
       bootIdBefore: before.bootId, bootId: after.status?.bootId ?? null,
       ...copies, ...look, torn, orphans: after.orphans, toldCompleted: after.told === 'completed',
       contradiction: repeated ?? twice ?? after.contradiction,
@@ -152,7 +152,7 @@ export class FaultRun {
   }
 
   async #sentBytes(): Promise<number> {
-    const { namespace, migrationInterface } = this.#plant.source;
+    const { namespace, migrationInterface } = this.#cluster.source;
     return (await namespaceBytes(namespace, migrationInterface))?.sentBytes ?? 0;
   }
 
@@ -177,16 +177,16 @@ export class FaultRun {
     /** Where the move was then. */
     readonly place: string | null;
   }> {
-    const { client, target } = this.#plant;
+    const { client, target } = this.#cluster;
     const { vm } = guest;
     const cell = this.#cell;
     const way = cell === null ? null : wayTo(cell.phase);
-    const first = way === null ? null : await this.#plant.arm(way.point, vm);
+    const first = way === null ? null : await this.#cluster.arm(way.point, vm);
     const held = cell === null || cell.phase === 'memory' || cell.phase === 'post-copy'
-      ? null : await this.#plant.arm(cell.phase, vm);
+      ? null : await this.#cluster.arm(cell.phase, vm);
     const { migration } = await startMigration(client, {
       version: 1, vm, target: hostName(target.name), policy: this.#policy,
-      request: this.#plant.freshRequest(),
+      request: this.#cluster.freshRequest(),
     });
     if (cell === null) {
       return {
@@ -197,13 +197,14 @@ export class FaultRun {
     this.#tell(`waiting for ${cell.phase}`);
     if (way !== null && first !== null && await within(first.reached, reachMsMax) === true) {
       await kill({
-        plant: this.#plant, vm, victim: way.victim, fault: 'sigkill', release: () => undefined });
+        cluster: this.#cluster, vm, victim: way.victim, fault: 'sigkill', release: () => undefined,
+      });
       first.release();
     }
     const reached = await this.#reach(migration, guest, held);
     this.#clock.end('reach');
     const [changes, place] = await Promise.all([
-      this.#plant.changesOf(vm), placeOfMove(client, migration)]);
+      this.#cluster.changesOf(vm), placeOfMove(client, migration)]);
     let twice: string | null = null;
     let took = true;
     let sentByFault: Promise<number> | null = null;
@@ -216,11 +217,11 @@ export class FaultRun {
       this.#tell(nameOfCell(cell));
       if (cell.fault === 'duplicate') twice = await this.#repeat(guest, migration, sayTwice);
       else if (cell.fault !== 'late') {
-        took = await hurt({ plant: this.#plant, vm, ...cell, release });
+        took = await hurt({ cluster: this.#cluster, vm, ...cell, release });
       }
     }
     release();
-    if (way !== null) await this.#plant.restart(way.victim);
+    if (way !== null) await this.#cluster.restart(way.victim);
     const faultEndMs = performance.now();
     if (held === null) {
       void within(commandMigration(client, migration, {
@@ -235,15 +236,15 @@ export class FaultRun {
   async #repeat(
     { vm }: CampaignGuest, migration: MigrationId, say: typeof sayTwice,
   ): Promise<string | null> {
-    return await this.#plant.asControl((ledger) => say(ledger, {
-      vm, migration, epoch: this.#epoch, target: this.#plant.target.name }));
+    return await this.#cluster.asControl((ledger) => say(ledger, {
+      vm, migration, epoch: this.#epoch, target: this.#cluster.target.name }));
   }
 
   async #reach(
     migration: MigrationId, guest: CampaignGuest, held: ArmedPoint | null,
   ): Promise<boolean> {
     if (held !== null) return await within(held.reached, reachMsMax) === true;
-    const { client } = this.#plant;
+    const { client } = this.#cluster;
     const sends = await until(async () => {
       const view = await within(viewMigration(client, migration), 5_000);
       const { phase, bytesOnWire = 0 } = view?.status.progress ?? {};
@@ -252,8 +253,8 @@ export class FaultRun {
     if (sends === null || this.#cell?.phase === 'memory') return sends === true;
     await commandMigration(client, migration, { kind: 'post-copy-now' });
     return await until(async () => {
-      const entry = await this.#plant.entry(guest.vm);
-      const hasStarted = entry?.owner === this.#plant.target.name
+      const entry = await this.#cluster.entry(guest.vm);
+      const hasStarted = entry?.owner === this.#cluster.target.name
         && entry.lastStarted === entry.epoch;
       return hasStarted && (entry.ready?.missingPageCount ?? 0) > 0 ? true : null;
     }, reachMsMax) === true;

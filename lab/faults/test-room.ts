@@ -6,7 +6,7 @@ import { CodedError } from '../../contracts/failures.ts';
 import { guestKindOf } from './cells.ts';
 import type { Cell, GuestKind } from './cells.ts';
 import type { CampaignGuest } from './guests.ts';
-import type { Plant } from './inject/inject-fault.ts';
+import type { Cluster } from './inject/inject-fault.ts';
 import { FaultRun } from './run.ts';
 import type { RunRecord } from './run.ts';
 import { StepClock } from './step-clock.ts';
@@ -57,12 +57,12 @@ interface Inmate {
 
 /** One lab for runs. */
 export class TestRoom {
-  readonly plant: Plant;
+  readonly cluster: Cluster;
   readonly #tell: (what: string) => void;
   #inmate: Inmate | null = null;
 
-  constructor(plant: Plant, tell: (what: string) => void) {
-    this.plant = plant;
+  constructor(cluster: Cluster, tell: (what: string) => void) {
+    this.cluster = cluster;
     this.#tell = tell;
   }
 
@@ -78,15 +78,15 @@ export class TestRoom {
     clock.end('removal');
     const inmate = this.#inmate ?? await this.#boot(kind, isFull);
     clock.end('boot');
-    const record = await new FaultRun(this.plant, cell, this.#tell)
+    const record = await new FaultRun(this.cluster, cell, this.#tell)
       .moveOf(inmate.guest, baselineBytes);
     clock.end('move');
     inmate.moves += 1;
     if (isGood(record)) {
       const left = inmate.moves < movesOfGuestMax ? guestAfter(record) : 'spent';
-      if (left === 'booted-anew') inmate.guest = await this.plant.greetAnew(inmate.guest);
+      if (left === 'booted-anew') inmate.guest = await this.cluster.greetAnew(inmate.guest);
       if (left === 'spent') await this.#discard();
-      else await this.plant.settle(inmate.guest);
+      else await this.cluster.settle(inmate.guest);
     }
     clock.end('removal');
     const { boot = 0, removal = 0 } = clock.partsMs;
@@ -97,7 +97,7 @@ export class TestRoom {
 
   async #boot(kind: GuestKind, isFull: boolean): Promise<Inmate> {
     this.#tell('booting a guest');
-    this.#inmate = { guest: await this.plant.boot(kind), kind, isFull, moves: 0 };
+    this.#inmate = { guest: await this.cluster.boot(kind), kind, isFull, moves: 0 };
     return this.#inmate;
   }
 
@@ -107,13 +107,13 @@ export class TestRoom {
     this.#inmate = null;
     this.#tell('removing the guest');
     await inmate.guest.outside.close();
-    const gone = await within(this.plant.discard(inmate.guest).then(() => true), removeMsMax);
+    const gone = await within(this.cluster.discard(inmate.guest).then(() => true), removeMsMax);
     if (gone !== true) throw new CodedError('internal', `${inmate.guest.vm} could not be removed`);
   }
 
   /** Ends what asks the guest; the lab takes the rest along. */
   async close(): Promise<void> {
     await this.#inmate?.guest.outside.close();
-    await this.plant.lower();
+    await this.cluster.lower();
   }
 }

@@ -3,8 +3,8 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
+import { cacheDirectory, installationRoot } from '../../lib/installation.ts';
 import { runCommand } from '../command.ts';
-import { cacheDirectory, projectRoot } from '../guest-image.ts';
 import { totalCpuSecondsOf } from '../processes.ts';
 import { buildExample } from '../rust-example.ts';
 import { readOutput } from './results.ts';
@@ -26,7 +26,7 @@ export async function buildFuzzer(): Promise<{ program: string; targets: string[
   const program = await buildExample(
     'libfuzzer', ['--workspace', '--features', 'novacron-fuzz/libfuzzer'], {
       timeoutMs: buildMsMax,
-      environment: { RUSTC_WORKSPACE_WRAPPER: join(projectRoot, 'native/fuzz/instrument.sh') },
+      environment: { RUSTC_WORKSPACE_WRAPPER: join(installationRoot, 'native/fuzz/instrument.sh') },
     });
   mkdirSync(crashesFolder, { recursive: true });
   const names = await runCommand([program], { environment: { NOVACRON_FUZZ_SEEDS: corpus } });

@@ -1,13 +1,12 @@
 /** `npm run fuzz -- …`: the decoders under libFuzzer, in turns (docs/testing/fuzzing.md). */
 import { randomInt } from 'node:crypto';
-import { join } from 'node:path';
 import { Command } from 'commander';
 import { CodedError } from '../../contracts/failures.ts';
 import { count, listOf } from '../bench/options.ts';
 import { runCommandLine } from '../command-line.ts';
 import { Results, withoutFolders } from '../faults/results.ts';
 import { commitOf, onInterrupt, seedOf } from '../faults/campaign-run.ts';
-import { projectRoot } from '../guest-image.ts';
+import { resultsFile } from '../installed-files.ts';
 import { Random } from '../sim/random.ts';
 import { buildFuzzer, crashesFolder, fuzzTurn } from './libfuzzer.ts';
 import { fuzzLine, nextTarget, totalsOf } from './results.ts';
@@ -68,6 +67,6 @@ await runCommandLine(new Command('fuzz')
   .option('--target <list>', 'only these', listOf(String))
   .option('--seed <n>', 'of the mutations', seedOf, randomInt(2 ** 32))
   .option('--out <file>', 'results are added to this file',
-    join(projectRoot, 'docs/measurements/fuzz.jsonl'))
+    resultsFile('docs/measurements', 'fuzz.jsonl'))
   .option('--json', 'one JSON line a turn, the last line sums up', false)
   .action(sit), { kind: 'failed' });

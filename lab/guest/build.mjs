@@ -2,8 +2,8 @@
 //
 //   node lab/guest/build.mjs            (called by the bootstrap; repeats only what changed)
 //
-// Output in .cache/guest: vmlinuz, initrd, data.raw, data.qcow2 (empty ext4 data disks) and
-// guest.json (version, paths, sizes, digests). It boots with
+// Output in guest/ of the cache directory: vmlinuz, initrd, data.raw, data.qcow2 (empty ext4 data
+// disks) and guest.json (version, paths, sizes, digests). It boots with
 //
 //   qemu-system-x86_64 -accel tcg,thread=multi -machine pc -cpu qemu64 -smp 1 -m 256M -nodefaults \
 //     -display none -serial stdio -kernel .cache/guest/vmlinuz -initrd .cache/guest/initrd \
@@ -36,11 +36,14 @@ import {
 } from 'node:fs';
 import { basename, dirname, join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { hostTriple, releaseWords } from '../../native/release.mjs';
 
 const here = dirname(fileURLToPath(import.meta.url));
 const root = resolve(here, '../..');
-const output = join(root, '.cache/guest');
+// This script may run on Node 20, which can import lib/installation only once it is compiled.
+const installed = existsSync(join(root, 'lib/installation.js'))
+  ? await import('../../lib/installation.js') : null;
+const cache = installed?.cacheDirectory ?? process.env.NOVACRON_CACHE_DIR ?? join(root, '.cache');
+const output = join(cache, 'guest');
 const suite = 'bookworm';
 const packages = ['linux-image-cloud-amd64', 'redis-server', 'busybox-static', 'e2fsprogs'];
 /** In load order; what a module needs comes before it. */
@@ -70,7 +73,7 @@ const digest = (path) => createHash('sha256').update(readFileSync(path)).digest(
 /** Debian packages unpacked, not installed: nothing of them runs here but the loader and mke2fs. */
 const unpack = () => {
   const stamp = createHash('sha256').update(JSON.stringify([suite, packages])).digest('hex');
-  const parent = join(root, '.cache/guest-packages');
+  const parent = join(cache, 'guest-packages');
   const tree = join(parent, stamp.slice(0, 16));
   if (existsSync(tree)) return tree;
   rmSync(parent, { recursive: true, force: true });
@@ -116,7 +119,7 @@ const install = (source, target, mode) => {
 };
 
 const stage = (tree, witness) => {
-  const staging = join(root, '.cache/guest-staging');
+  const staging = join(cache, 'guest-staging');
   rmSync(staging, { recursive: true, force: true });
   for (const folder of ['bin', 'lib64', 'lib/guest', 'proc', 'sys', 'dev', 'run', 'tmp']) {
     mkdirSync(join(staging, folder), { recursive: true });
@@ -163,13 +166,15 @@ const makeDisks = (tree, work) => {
 };
 
 /** Statically linked, so that the guest's C library need not be the one of this machine. */
-const buildWitness = () => {
+const buildWitness = async () => {
+  const { hostTriple, placeRelease, releaseWords } = await import('../../native/release.mjs');
   const triple = hostTriple();
   run('cargo', [
     'rustc', '--quiet', ...releaseWords, '-p', 'novacron-witness',
     '--bin', 'novacron-witness', '--', '-C', 'target-feature=+crt-static', '-C', 'strip=symbols',
   ], { cwd: join(root, 'native') });
-  return join(root, 'native/target', triple, 'release/novacron-witness');
+  placeRelease(triple, 'novacron-witness');
+  return join(root, 'native/target/release/novacron-witness');
 };
 
 /** Redis as it names itself; the kernel's release is in its file name. */
@@ -177,8 +182,8 @@ const redisVersion = (tree) =>
   /v=(\S+)/.exec(withLoader(tree, [join(tree, 'usr/bin/redis-server'), '--version']))?.[1]
     ?? 'unknown';
 
-const build = () => {
-  const witness = buildWitness();
+const build = async () => {
+  const witness = installed?.nativeProgram('witness') ?? await buildWitness();
   const tree = unpack();
   const { staging, release } = stage(tree, witness);
   const work = `${output}.partial`;
@@ -205,7 +210,7 @@ const build = () => {
 };
 
 try {
-  build();
+  await build();
 } catch (error) {
   process.stderr.write(`guest image: ${error.message}\n`);
   process.exitCode = 1;

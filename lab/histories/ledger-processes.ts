@@ -5,12 +5,12 @@ import { constants, copyFile, mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { connect } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import type { Identity } from '../../contracts/identity.ts';
 import type { LedgerKeeping } from '../../contracts/ledger-group.ts';
 import type { Ledger } from '../../contracts/ownership.ts';
 import { createAuthority, issueCertificate } from '../../lib/pki/certificates.ts';
 import { connectLedger } from '../../client/ledger-client.ts';
+import { scriptPath } from '../../lib/installation.ts';
 import type { TlsMaterial } from '../../lib/pki/certificates.ts';
 import { createRevocationList, openRevocationList } from '../../lib/pki/revocation.ts';
 import type { RevocationList } from '../../lib/pki/revocation.ts';
@@ -18,7 +18,7 @@ import { freePort } from '../../runners/free-port.ts';
 import { killed, logged, startNode } from '../child-process.ts';
 import { MemberLinks } from './member-links.ts';
 
-const main = fileURLToPath(new URL('../../runners/ledger/main.ts', import.meta.url));
+const main = scriptPath('runners/ledger/main.ts');
 const address = '127.0.0.1';
 
 export interface LedgerProcessesOptions {
@@ -48,7 +48,7 @@ export class LedgerProcesses {
     this.#options = options;
   }
 
-  /** Papers and ports; nothing runs yet. */
+  /** Credentials and ports; nothing runs yet. */
   static async prepare(
     ids: readonly number[], options: LedgerProcessesOptions = {},
   ): Promise<LedgerProcesses> {
@@ -80,7 +80,7 @@ export class LedgerProcesses {
   }
 
   /** What somebody needs to speak with others. */
-  async papersOf(identity: Identity): Promise<{
+  async credentialsOf(identity: Identity): Promise<{
     readonly tls: TlsMaterial; readonly revoked: RevocationList;
   }> {
     const tls = await this.#issue(identity);
@@ -165,7 +165,7 @@ export class LedgerProcesses {
   async clientOf(
     identity: Identity, requestTimeoutMs = 3_000,
   ): Promise<Ledger & LedgerKeeping> {
-    const { tls, revoked } = await this.papersOf(identity);
+    const { tls, revoked } = await this.credentialsOf(identity);
     const [first, ...others] = this.places;
     const client = connectLedger({
       address, port: 0, ...first, others, tls, revoked, requestTimeoutMs });

@@ -7,6 +7,7 @@ import { randomInt } from 'node:crypto';
 import { join } from 'node:path';
 import { Command, Option } from 'commander';
 import { hostName } from '../../contracts/identity.ts';
+import { scriptPath } from '../../lib/installation.ts';
 import { count } from '../bench/options.ts';
 import { runCommandLine } from '../command-line.ts';
 import { onInterrupt, progressTo, seedOf } from '../faults/campaign-run.ts';
@@ -40,7 +41,7 @@ async function sit({ runs, seed, fault: only, staleReads, show, json }: Flags): 
   const tell = progressTo(process.stderr);
   tell(`seed ${seed}, ${runs} histories`);
   const random = new Random(seed);
-  const preload = staleReads ? join(import.meta.dirname, 'stale-reads.ts') : null;
+  const preload = staleReads ? scriptPath('lab/histories/stale-reads.ts') : null;
   const ledgers = await LedgerProcesses.prepare(ids, { preload });
   onInterrupt(new AbortController(), () => ledgers.end());
   const records: HistoryRecord[] = [];

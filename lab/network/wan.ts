@@ -3,11 +3,12 @@
  * addresses move from the cable to its device, so that everything that was told an address keeps
  * it. Rate alone needs no emulator (limitRate); delay and loss do, the kernel here has no netem.
  */
-import { existsSync, renameSync, writeFileSync } from 'node:fs';
+import { renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { CodedError } from '../../contracts/failures.ts';
+import { nativeProgram } from '../../lib/installation.ts';
 import { runCommand } from '../command.ts';
-import { projectRoot } from '../guest-image.ts';
+import { requireBuilt } from '../installed-files.ts';
 import type { Lab } from '../lab.ts';
 import type { LabProcess } from '../processes.ts';
 import { wanCounters } from './wan-trust.ts';
@@ -32,7 +33,7 @@ export interface WanLink extends WanShape {
 
 /** Name of the emulator's device in both hosts; its counters are the wire then. */
 export const wanDevice = 'wan0';
-const program = join(projectRoot, 'native/target/release/novacron-wan');
+const program = nativeProgram('wan');
 
 /** The queue: one bandwidth-delay product, at least 256 KiB. */
 function shapeArguments(link: WanShape): string[] {
@@ -76,9 +77,7 @@ export async function readWanCounters(emulator: LabProcess): Promise<WanCounters
 export async function startEmulator(
   lab: Lab, name: string, settings: readonly string[],
 ): Promise<LabProcess> {
-  if (!existsSync(program)) {
-    throw new CodedError('input/invalid', `${program} is missing: run \`npm run setup\``);
-  }
+  requireBuilt(program);
   const emulator = await lab.start({
     name, namespace: null, ready: 'none', command: [program, ...settings],
   });

@@ -12,7 +12,7 @@ import { keepLogs } from '../faults/campaign.ts';
 import { randomOf } from '../faults/cells.ts';
 import { Results } from '../faults/results.ts';
 import { commitOf, onInterrupt, progressTo, seedOf } from '../faults/campaign-run.ts';
-import { projectRoot } from '../guest-image.ts';
+import { resultsFile } from '../installed-files.ts';
 import type { Lab } from '../lab.ts';
 import type { Growth } from './growth.ts';
 import { lineOf, soakLine, summarise } from './report.ts';
@@ -97,7 +97,7 @@ const program = new Command('soak')
   .option('--minutes <n>', 'length of this sitting', count, 60)
   .option('--seed <n>', 'faults and their order', seedOf)
   .option('--resume', 'go on with what the file holds for this commit', false)
-  .option('--out <file>', 'samples are added to this file', join(projectRoot, 'build/soak.jsonl'))
+  .option('--out <file>', 'samples are added to this file', resultsFile('build', 'soak.jsonl'))
   .option('--logs <folder>', 'keep the logs of a sitting that goes wrong')
   .option('--ledger <folder>', 'copy what the ledger has recorded here, for npm run models')
   .option('--json', 'one JSON line a move, the last line sums up', false)

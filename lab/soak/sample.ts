@@ -7,7 +7,7 @@ import { join, relative } from 'node:path';
 import type { Client } from '@temporalio/client';
 import { childrenOf } from '../faults/inject/inject-fault.ts';
 import type { CampaignGuest } from '../faults/guests.ts';
-import type { Plant } from '../faults/inject/inject-fault.ts';
+import type { Cluster } from '../faults/inject/inject-fault.ts';
 import { processesOfLab } from '../processes.ts';
 import { markOf } from '../state.ts';
 import type { Measure, Reading } from './growth.ts';
@@ -80,9 +80,9 @@ const endedCount = 5;
 
 /** Everything that a lab holds. `moves` is the number of moves so far. */
 export async function sampleOf(
-  plant: Plant, guest: CampaignGuest, moves: number,
+  cluster: Cluster, guest: CampaignGuest, moves: number,
 ): Promise<Reading[]> {
-  const { lab } = plant;
+  const { lab } = cluster;
   const processes = lab.running().flatMap(({ spec: { name }, pid }) => [
     ...processHolds(name, pid),
     ...(name === 'temporal'
@@ -90,7 +90,7 @@ export async function sampleOf(
   ]);
   // A move makes a new one each time; what counts is that they don't come to hold more.
   const ofGuest = (['source-vmm', 'source-guard'] as const).flatMap((victim) =>
-    plant.pidsOf(victim, guest.vm).filter((pid) => victim === 'source-vmm' || isGuard(pid))
+    cluster.pidsOf(victim, guest.vm).filter((pid) => victim === 'source-vmm' || isGuard(pid))
       .flatMap((pid) => processHolds(victim.slice('source-'.length), pid)
         .map((held) => ({ ...held, life: lab.id }))));
   const places = Object.entries(lab.directories).map(([name, directory]): Held => ({
@@ -100,7 +100,7 @@ export async function sampleOf(
     {
       who: 'the lab', what: 'processes', life: lab.id, value: processesOfLab(lab.id).length,
     },
-    ...await histories(plant.client, lab.id),
+    ...await histories(cluster.client, lab.id),
   ];
   return all.map((held) => ({ ...held, life: `${lab.id}/${held.life}`, moves }));
 }

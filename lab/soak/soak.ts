@@ -7,7 +7,7 @@ import {
   cellsOf, clockOf, cutOf, guestKindOf, mayBootAnew, obstacleOf,
 } from '../faults/cells.ts';
 import type { Cell, Fault } from '../faults/cells.ts';
-import { Plant } from '../faults/inject/inject-fault.ts';
+import { Cluster } from '../faults/inject/inject-fault.ts';
 import { FaultRun } from '../faults/run.ts';
 import type { RunRecord } from '../faults/run.ts';
 import type { Reading } from './growth.ts';
@@ -56,25 +56,25 @@ export interface SoakOptions {
 export async function runSoak(options: SoakOptions): Promise<void> {
   const { minutes, random, tell, onStep, onEnd, interrupted } = options;
   tell('raising a lab');
-  const plant = await Plant.raise(options.onLab);
+  const cluster = await Cluster.raise(options.onLab);
   let isBad = true;
   try {
     tell('booting a guest');
-    const guest = await plant.boot(guestKindOf(null));
+    const guest = await cluster.boot(guestKindOf(null));
     const end = performance.now() + minutes * 60_000;
     for (let moves = 1; performance.now() < end && !interrupted.aborted; moves += 1) {
-      await plant.settle(guest);
-      const record = await new FaultRun(plant, nextCell(random), tell).moveOf(guest, null);
+      await cluster.settle(guest);
+      const record = await new FaultRun(cluster, nextCell(random), tell).moveOf(guest, null);
       if (interrupted.aborted) return;
-      if (record.violations.length === 0) await plant.settle(guest);
-      onStep({ record, readings: await sampleOf(plant, guest, moves) });
+      if (record.violations.length === 0) await cluster.settle(guest);
+      onStep({ record, readings: await sampleOf(cluster, guest, moves) });
       if (record.violations.length > 0) return;
     }
     isBad = false;
     await guest.outside.close();
   } finally {
-    if (!interrupted.aborted) onEnd(plant.lab, isBad);
+    if (!interrupted.aborted) onEnd(cluster.lab, isBad);
     tell('taking the lab down');
-    await plant.lower();
+    await cluster.lower();
   }
 }

@@ -11,7 +11,7 @@ import { pino } from 'pino';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { hostName, vmName } from '../../contracts/identity.ts';
 import { mib } from '../../contracts/units.ts';
-import { projectRoot } from '../../lab/guest-image.ts';
+import { installationRoot } from '../../lib/installation.ts';
 import { createAuthority, issueCertificate } from '../../lib/pki/certificates.ts';
 import { openMemoryEngine } from '../../runners/data-plane/memory-engine.ts';
 import type {
@@ -21,7 +21,7 @@ import { HostGates } from '../../runners/host/fencing/vm-gates.ts';
 import { describeWith } from '../support/lab-needs.ts';
 
 const lacking = [
-  ...(existsSync(join(projectRoot, 'native/generated/novacron.linux-x64-gnu.node'))
+  ...(existsSync(join(installationRoot, 'native/generated/novacron.linux-x64-gnu.node'))
     ? [] : ['the native addon']),
   ...['qemu-nbd', 'qemu-io', 'qemu-img']
     .filter((program) => spawnSync(program, ['--version']).status !== 0),

@@ -29,11 +29,11 @@ import type { HostView, LedgerEvent, VmEntry } from '../../contracts/ownership.t
 import type { DiskSpec, VmSpec } from '../../contracts/runner.ts';
 import type { ReprotectionOutcome, ReprotectVmInput } from '../../contracts/sites/reprotection.ts';
 import type { SiteGroupView } from '../../contracts/sites/group.ts';
-import { projectRoot } from '../../lab/guest-image.ts';
 import type { FailbackOutcome, FailbackSiteInput } from '../../contracts/sites/failback.ts';
 import type { LifecycleOutcome } from '../../contracts/vm-lifecycle.ts';
 import type { EvacuationView } from '../../client/temporal/evacuation.ts';
 import type { LifecycleRequest } from '../../client/temporal/lifecycle.ts';
+import { installationRoot } from '../../lib/installation.ts';
 
 export const spec: VmSpec = {
   version: 1, name: vmName('db'), vcpuCount: 2, memoryBytes: 1 << 30,
@@ -373,7 +373,7 @@ export async function novacron(on: Scene, ...argv: string[]): Promise<{
     runProgram: async (input) => {
       on.programs.push(input);
       if (!on.runsPrograms) return 4;
-      const argv = [join(projectRoot, input.script), ...input.argv];
+      const argv = [join(installationRoot, input.script), ...input.argv];
       return new Promise((resolve) => {
         execFile(process.execPath, argv, (error) => resolve(Number(error?.code ?? 0)));
       });

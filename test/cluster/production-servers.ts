@@ -9,12 +9,12 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { runCommand } from '../../lab/command.ts';
 import { labPorts } from '../../lab/ports.ts';
 import type { LabTemporal } from '../../lab/compose.ts';
-import type { Papers } from '../../lab/credentials.ts';
-import { cacheDirectory, projectRoot } from '../../lab/guest-image.ts';
+import type { LabCredentials } from '../../lab/credentials.ts';
 import type { Lab } from '../../lab/lab.ts';
 import { controlAddress } from '../../lab/network/plan.ts';
 import { commandIn } from '../../lab/processes.ts';
 import type { ProcessSpec } from '../../lab/processes.ts';
+import { cacheDirectory, scriptPath } from '../../lib/installation.ts';
 import type { TlsMaterial } from '../../lib/pki/certificates.ts';
 
 const programs = join(cacheDirectory, 'temporal-server');
@@ -160,33 +160,33 @@ export const temporalServer = (lab: Lab): ProcessSpec => ({
 });
 
 /** `node infra/temporal/prepare.ts`, as an operator runs it; waits until the frontend answers. */
-async function prepare(lab: Lab, papers: Papers, namespace: string): Promise<void> {
+async function prepare(lab: Lab, credentials: LabCredentials, namespace: string): Promise<void> {
   const config = join(lab.directories.data, `prepare-${namespace}.json`);
-  const { certPath, keyPath, caPath } = papers.of({ role: 'operator', name: 'lab' });
+  const { certPath, keyPath, caPath } = credentials.of({ role: 'operator', name: 'lab' });
   writeFileSync(config, JSON.stringify({
     temporal: {
       address: `${controlAddress}:${ports.frontend}`, namespace, tls: { certPath, keyPath, caPath },
     },
   }));
   const said = await runCommand(commandIn(lab.plan.controlNamespace, [
-    process.execPath, join(projectRoot, 'infra/temporal/prepare.ts'), '--config', config,
+    process.execPath, scriptPath('infra/temporal/prepare.ts'), '--config', config,
   ]), { timeoutMs: 150_000 });
   if (!said.includes('"msg":"prepared"')) throw new Error(`not prepared: ${said}`);
 }
 
 /** Starts database and server and prepares the namespaces; the lab's processes use the first. */
 export const startCluster = (namespaces: readonly [string, ...string[]]) =>
-  async (lab: Lab, papers: Papers): Promise<LabTemporal> => {
+  async (lab: Lab, credentials: LabCredentials): Promise<LabTemporal> => {
     await startPostgres(lab);
     await applySchema(lab);
     const dynamic = join(lab.directories.data, 'temporal-dynamic.yaml');
     writeFileSync(dynamic, '{}\n');
     writeFileSync(join(lab.directories.data, 'temporal-server.yaml'), JSON.stringify(
-      serverConfig(papers.of({ role: 'temporal', name: 'front' }), dynamic), null, 1));
+      serverConfig(credentials.of({ role: 'temporal', name: 'front' }), dynamic), null, 1));
     await lab.start(temporalServer(lab));
-    for (const namespace of namespaces) await prepare(lab, papers, namespace);
+    for (const namespace of namespaces) await prepare(lab, credentials, namespace);
     const front = { address: controlAddress, port: ports.frontend };
     return {
-      front, namespace: namespaces[0], ui: null, behindDoor: { ...front, asksCertificate: true },
+      front, namespace: namespaces[0], ui: null, forwardTarget: { ...front, asksCertificate: true },
     };
   };

@@ -15,7 +15,6 @@ import { hostName, hostTaskQueue, requestId } from '../../contracts/identity.ts'
 import type { HostName, MigrationId, Role, VmName } from '../../contracts/identity.ts';
 import { defaultPolicy } from '../../contracts/migration.ts';
 import { mib } from '../../contracts/units.ts';
-import { projectRoot } from '../../lab/guest-image.ts';
 import { namespaceBytes } from '../../lab/network/network.ts';
 import type { LabHost } from '../../lab/network/plan.ts';
 import type { LabProcess } from '../../lab/processes.ts';
@@ -27,6 +26,7 @@ import {
   connectTemporal, temporalConnectionOptions, workerDataConverter,
 } from '../../client/temporal/connection.ts';
 import type { TemporalTarget } from '../../client/temporal/connection.ts';
+import { scriptPath } from '../../lib/installation.ts';
 import { serveLedger } from '../../runners/ledger/server.ts';
 import type { LedgerServer } from '../../runners/ledger/server.ts';
 import { missingForLab } from '../support/lab-needs.ts';
@@ -172,7 +172,7 @@ describe('stand-ins for hosts', () => {
     }));
     return await stage.lab.start({
       name, namespace: null, ready: 'line',
-      command: [process.execPath, join(projectRoot, 'runners/control/main.ts'), '--config', path],
+      command: [process.execPath, scriptPath('runners/control/main.ts'), '--config', path],
     });
   }
 

@@ -7,15 +7,15 @@ import type { ChildProcess } from 'node:child_process';
 import { existsSync, readFileSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, expect, it } from 'vitest';
-import { projectRoot } from '../../lab/guest-image.ts';
 import { Lab, labDirectories } from '../../lab/lab.ts';
 import { processesOfLab } from '../../lab/processes.ts';
 import { listLabs, readLabState } from '../../lab/state.ts';
+import { installationRoot, scriptPath } from '../../lib/installation.ts';
 import { describeInLab } from '../support/lab-needs.ts';
 
 /** Not the demo of whoever runs the tests. */
 const demo = `test-${process.pid}`;
-const operatorDirectory = join(projectRoot, '.novacron', demo);
+const operatorDirectory = join(installationRoot, '.novacron', demo);
 /** Composing takes 15 s and a boot 10 s on a quiet machine; several times that on a busy one. */
 const testMsMax = 240_000;
 const running: ChildProcess[] = [];
@@ -28,7 +28,7 @@ interface Demo {
 }
 
 function start(...args: readonly string[]): Demo {
-  const child = spawn(process.execPath, [join(projectRoot, 'lab/demo/main.ts'), ...args], {
+  const child = spawn(process.execPath, [scriptPath('lab/demo/main.ts'), ...args], {
     stdio: ['ignore', 'ignore', 'pipe'], env: { ...process.env, NOVACRON_DEMO: demo },
   });
   running.push(child);
@@ -82,8 +82,8 @@ describeInLab('the demo', () => {
     ['while it makes the network', /lab nc[0-9a-f]{4}/],
     ['while it starts the processes', /certificates/],
     ['while it starts the hosts', /s  Temporal\n/],
-    ['while its VM boots', /boots/],
-    ['while its VM moves', /moving demo/],
+    ['while its VM boots', /booting/],
+    ['while its VM migrates', /migrating demo/],
   ])('killed %s leaves nothing after --down', async (_when, moment) => {
     const { child, says, ends } = start(...small);
     await says(moment);
@@ -97,11 +97,11 @@ describeInLab('the demo', () => {
 
   it('is one a machine, while it runs and while its lab stays; --down ends it', async () => {
     const first = start(...small);
-    await first.says(/boots/);
+    await first.says(/booting/);
     const beside = await start(...small).ends;
     expect(beside.code).toBe(1);
     expect(beside.said).toContain(`a demo is running on this machine (process ${first.child.pid}, of `
-      + `${projectRoot})`);
+      + `${installationRoot})`);
     // From here on the lab stays up without the demo; another folder's demo does not take it.
     const [id = ''] = labs();
     first.child.kill('SIGKILL');
@@ -112,9 +112,9 @@ describeInLab('the demo', () => {
     expect(other.code).toBe(1);
     expect(other.said).toMatch(/the demo lab nc[0-9a-f]{4} of \/elsewhere is up.*--down/);
     expect(remainsOf(id)).not.toEqual([]);
-    lab?.note('project', projectRoot);
+    lab?.note('project', installationRoot);
     const again = start(...small);
-    await again.says(/is up from before/);
+    await again.says(/reusing lab/);
     expect(await down()).toContain(`removed lab ${id}`);
     expect(await again.ends).toMatchObject({ code: null });
     expect(remainsOf(id)).toEqual([]);

@@ -15,13 +15,13 @@ import { mib } from '../../contracts/units.ts';
 import { hostStateDirectory } from '../../lab/compose.ts';
 import { meetGuest } from '../../lab/bench/measure.ts';
 import { commandIn, labVariable } from '../../lab/processes.ts';
-import { projectRoot } from '../../lab/guest-image.ts';
 import { connectTemporal } from '../../client/temporal/connection.ts';
+import { scriptPath } from '../../lib/installation.ts';
 import { describeInLab } from '../support/lab-needs.ts';
 import { MoveStage, StageGuest, stageMsMax, until } from '../support/move-stage.ts';
 
-const novacron = join(projectRoot, 'cli/main.ts');
-const novacronHost = join(projectRoot, 'runners/host/local-cli.ts');
+const novacron = scriptPath('cli/main.ts');
+const novacronHost = scriptPath('runners/host/local-cli.ts');
 const controlAddress = '198.18.0.1';
 
 interface Said {
@@ -285,7 +285,7 @@ describeInLab('the command line in the lab', () => {
     mkdirSync(join(stage.lab.directories.runtime, 'newcomer'), { recursive: true });
     await stage.lab.start({
       name: 'host-newcomer', namespace: machine.namespace, ready: 'line',
-      command: [process.execPath, join(projectRoot, 'runners/host/main.ts'), '--config', config],
+      command: [process.execPath, scriptPath('runners/host/main.ts'), '--config', config],
     });
     expect(await ask('host', 'show', 'newcomer')).toMatchObject({ exitCode: 0 });
     const before = await guest.begin();

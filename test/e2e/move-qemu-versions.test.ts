@@ -10,11 +10,10 @@ import { afterAll, beforeAll, expect, it } from 'vitest';
 import { mib } from '../../contracts/units.ts';
 import { runCommand } from '../../lab/command.ts';
 import { hostStateDirectory } from '../../lab/compose.ts';
-import {
-  cacheDirectory, readQemuProgram, systemQemuProgram,
-} from '../../lab/guest-image.ts';
+import { readQemuProgram, systemQemuProgram } from '../../lab/guest-image.ts';
 import type { LabHost } from '../../lab/network/plan.ts';
 import { runLifecycle } from '../../client/temporal/lifecycle.ts';
+import { cacheDirectory } from '../../lib/installation.ts';
 import { diskPath, vmPaths } from '../../runners/hypervisor/vm-directory.ts';
 import { describeWith, missingForLab } from '../support/lab-needs.ts';
 import { lightLoad, MoveStage, stageMsMax } from '../support/move-stage.ts';

@@ -19,14 +19,14 @@ const seed = Number(process.env['NOVACRON_SEED'] ?? Date.now() % 1_000_000);
 /** Connects as the site and sends what no site would say; answers how often it was thrown out. */
 function sendGarbage(as: SiteName, to: readonly SiteName[]): () => number {
   const random = new Random(seed);
-  const { tls } = sites.papersOf(as);
+  const { tls } = sites.credentialsOf(as);
   const texts = ['{}', '{"kind":"status"}', '[[[[', '{"kind":"state","certificate":null}', ''];
   let endCount = 0;
   let isOver = false;
   const attack = (site: SiteName): void => {
     if (isOver) return;
     const socket = connect({
-      host: '127.0.0.1', port: sites.papersOf(site).port, ...secureContextOptions(tls),
+      host: '127.0.0.1', port: sites.credentialsOf(site).port, ...secureContextOptions(tls),
       checkServerIdentity: () => undefined,
     }, () => {
       const body = random.below(2) === 0 ? Buffer.from(`\u0001${random.pick(texts)}`)

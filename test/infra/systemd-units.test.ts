@@ -7,11 +7,11 @@ import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSy
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, test } from 'vitest';
-import { projectRoot } from '../../lab/guest-image.ts';
 import { unitEnvironment } from '../../lab/unit-environment.ts';
+import { installationRoot } from '../../lib/installation.ts';
 import { describeWith } from '../support/lab-needs.ts';
 
-const folder = join(projectRoot, 'infra/host');
+const folder = join(installationRoot, 'infra/host');
 const units = readdirSync(folder).filter((name) => name.endsWith('.service'));
 /** Where the units expect the project, and its node there. */
 const installed = '/opt/novacron/';
@@ -34,7 +34,7 @@ test('each unit starts a program of this project', () => {
     const native = program.replace(`${installed}native/target/release/novacron-`, '');
     const source = native === program ? main.replace(installed, '') : `native/${native}/Cargo.toml`;
     if (native === program) expect(program).toBe(`${installed}node_modules/.bin/node`);
-    expect([name, existsSync(join(projectRoot, source))]).toEqual([name, true]);
+    expect([name, existsSync(join(installationRoot, source))]).toEqual([name, true]);
     expect(rest).toContain('--config');
   }
 });

@@ -7,13 +7,13 @@ import { join } from 'node:path';
 import { afterEach, expect, it } from 'vitest';
 import { runCommand } from '../../lab/command.ts';
 import { labSegment } from '../../lab/compose.ts';
-import { projectRoot } from '../../lab/guest-image.ts';
 import type { Lab } from '../../lab/lab.ts';
 import type { LabHost } from '../../lab/network/plan.ts';
+import { installationRoot } from '../../lib/installation.ts';
 import { describeInLab } from '../support/lab-needs.ts';
 import { MoveStage, stageMsMax } from '../support/move-stage.ts';
 
-const guide = readFileSync(join(projectRoot, 'docs/operations/networking.md'), 'utf8');
+const guide = readFileSync(join(installationRoot, 'docs/operations/networking.md'), 'utf8');
 const [vxlan = '', gateway = '', bird = ''] =
   [...guide.matchAll(/```sh\n([^`]+)```/g)].map(([, commands]) => commands);
 const router = '198.18.3.2';

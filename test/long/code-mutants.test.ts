@@ -8,7 +8,7 @@ import { existsSync } from 'node:fs';
 import { cp, readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { cacheDirectory, projectRoot } from '../../lab/guest-image.ts';
+import { cacheDirectory, installationRoot } from '../../lib/installation.ts';
 import { codeMutants } from './code-mutants.ts';
 
 const place = join(cacheDirectory, 'mutants');
@@ -48,12 +48,12 @@ interface Report {
 
 beforeAll(async () => {
   await rm(tree, { recursive: true, force: true });
-  for (const name of await readdir(projectRoot)) {
+  for (const name of await readdir(installationRoot)) {
     if (notCopied.includes(name)) continue;
     // With their times, or cargo would compile all of it each time.
-    await cp(join(projectRoot, name), join(tree, name), {
+    await cp(join(installationRoot, name), join(tree, name), {
       recursive: true, preserveTimestamps: true,
-      filter: (path) => path !== join(projectRoot, 'native/target') });
+      filter: (path) => path !== join(installationRoot, 'native/target') });
   }
 });
 afterAll(async () => {

@@ -11,10 +11,11 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import type { VerificationReport } from '../../contracts/migration/verification.ts';
 import { mib } from '../../contracts/units.ts';
-import { faultSocketOf, hostStateDirectory, papersOf } from '../../lab/compose.ts';
-import { cacheDirectory, readQemuProgram, systemQemuProgram } from '../../lab/guest-image.ts';
+import { faultSocketOf, hostStateDirectory, credentialsOf } from '../../lab/compose.ts';
+import { readQemuProgram, systemQemuProgram } from '../../lab/guest-image.ts';
 import type { LabHost } from '../../lab/network/plan.ts';
 import { armFaultPoint } from '../../client/fault-points-client.ts';
+import { cacheDirectory } from '../../lib/installation.ts';
 import { diskPath, vmPaths } from '../../runners/hypervisor/vm-directory.ts';
 import { injectedFaultFile } from '../../runners/host/fault-injection/injected-faults.ts';
 import { describeInLab } from '../support/lab-needs.ts';
@@ -156,7 +157,7 @@ describeInLab('the check of disks that arrived', () => {
       await new Promise((resolve) => { setTimeout(resolve, 1_000); });
       const point = await armFaultPoint({
         socketPath: faultSocketOf(stage.lab, runner), point: 'target/lease/before', vm: guest.vm,
-        ...papersOf(stage.lab, { role: 'lab', name: 'faults' }),
+        ...credentialsOf(stage.lab, { role: 'lab', name: 'faults' }),
       });
       await point.reached;
       await stage.killAndRestart(runner);

@@ -3,7 +3,7 @@
  * worker, two host runners, and a client outside that keeps its one connection.
  */
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { DirectPlant } from '../../lab/bench/engines/direct.ts';
+import { DirectCluster } from '../../lab/bench/engines/direct.ts';
 import type { BenchEngine } from '../../lab/bench/engine.ts';
 import { measureRun, meetGuest } from '../../lab/bench/measure.ts';
 import { connectLabLedger, imageDirectory, servicesOf } from '../../lab/compose.ts';
@@ -21,17 +21,17 @@ const setupMsMax = 180_000;
 
 describeInLab('a move in the lab', () => describe.each([1, 2])('%i vCPU', (vcpuCount) => {
   let lab: Lab;
-  let plant: DirectPlant | null = null;
+  let cluster: DirectCluster | null = null;
   let engine: BenchEngine;
 
   beforeAll(async () => {
     lab = await Lab.raise({ hostCount: 2 });
     const image = placeGuestImage(imageDirectory(lab));
-    plant = await DirectPlant.raise({
+    cluster = await DirectCluster.raise({
       lab, image, program: systemQemuProgram,
       policy: { postCopy: 'when-needed', downtimeBudgetMs: 100 },
     });
-    engine = await plant.engine({
+    engine = await cluster.engine({
       memoryBytes: 256 * mebibyte, vcpuCount, address: `${address}/24`, diskBytes: 0,
       macAddress: '52:4e:43:00:00:10',
       commandLine: `${image.kernelCommandLine} novacron.ip=${address}/24 novacron.pattern=32M`,
@@ -41,7 +41,7 @@ describeInLab('a move in the lab', () => describe.each([1, 2])('%i vCPU', (vcpuC
   }, setupMsMax);
 
   afterAll(async () => {
-    await plant?.close();
+    await cluster?.close();
     await lab.lower();
     expect(lab.plan.namespaces.filter(namespaceExists)).toEqual([]);
     expect(processesOfLab(lab.id)).toEqual([]);

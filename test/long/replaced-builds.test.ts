@@ -8,8 +8,8 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { mib } from '../../contracts/units.ts';
 import { runCommand } from '../../lab/command.ts';
-import { projectRoot } from '../../lab/guest-image.ts';
 import type { LabProcess } from '../../lab/processes.ts';
+import { installationRoot, scriptPath } from '../../lib/installation.ts';
 import { commandOf, installEarlierBuild } from '../support/earlier-build.ts';
 import { describeInLab } from '../support/lab-needs.ts';
 import { completed, MoveStage, stageMsMax, until } from '../support/move-stage.ts';
@@ -24,7 +24,7 @@ describeInLab('processes are replaced by another build', () => {
   let stage: MoveStage;
   let [guest, other]: StageGuest[] = [];
   let control: LabProcess;
-  const folders = { earlier: '', this: projectRoot };
+  const folders = { earlier: '', this: installationRoot };
 
   beforeAll(async () => {
     stage = await MoveStage.raise({ hostCount: 2 });
@@ -85,7 +85,7 @@ describeInLab('processes are replaced by another build', () => {
     await stage.untilSent(first.migration);
     const runners = [source, target].map(({ name }) => stage.lab.started(`host-${name}`));
     const finishing = Promise.all([source, target].map(({ name }) => runCommand([
-      process.execPath, join(projectRoot, 'runners/host/local-cli.ts'),
+      process.execPath, scriptPath('runners/host/local-cli.ts'),
       '--socket', join(stage.lab.directories.runtime, name, 'host.sock'), 'finish'])));
     await until('they finish', () =>
       runners.every((runner) => runner.log().includes('"op":"finish"')) || null, 10_000);

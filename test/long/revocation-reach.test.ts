@@ -17,12 +17,12 @@ import { vmName } from '../../contracts/identity.ts';
 import type { Identity, SiteName } from '../../contracts/identity.ts';
 import type { SharedVolume } from '../../contracts/runner.ts';
 import { logged, startNode } from '../../lab/child-process.ts';
-import { projectRoot } from '../../lab/guest-image.ts';
 import { LedgerProcesses } from '../../lab/histories/ledger-processes.ts';
 import { SiteProcesses } from '../../lab/sites.ts';
 import { volumeProgram } from '../../lab/volumes.ts';
 import { openRevocationList, packRevocations, revokeCertificates } from '../../lib/pki/revocation.ts';
 import { openSite } from '../../client/site-client.ts';
+import { scriptPath } from '../../lib/installation.ts';
 import { connectTls, serverTlsOptions } from '../../lib/pki/tls.ts';
 import { freePort } from '../../runners/free-port.ts';
 import { askVolumeGate } from '../../runners/gates/volume-gate.ts';
@@ -40,8 +40,8 @@ afterEach(async () => {
 
 /** Whether a site listens to who has these papers of another one. */
 async function isLetIn(sites: SiteProcesses, { as, to }: { readonly as: SiteName; readonly to: SiteName }): Promise<boolean> {
-  const { tls, revokedPath } = sites.papersOf(as);
-  const socket = await connectTls({ host: address, port: sites.papersOf(to).port, material: tls,
+  const { tls, revokedPath } = sites.credentialsOf(as);
+  const socket = await connectTls({ host: address, port: sites.credentialsOf(to).port, material: tls,
     revoked: openRevocationList({ path: revokedPath, caPath: tls.caPath }), expected: [{ role: 'site', name: to }] });
   const answer = await new Promise<boolean>((resolve) => {
     socket.on('error', () => undefined).once('data', () => resolve(true)).once('close', () => resolve(false));
@@ -52,7 +52,7 @@ async function isLetIn(sites: SiteProcesses, { as, to }: { readonly as: SiteName
 
 /** The gate of a volume server with the program beside it; the server behind says nothing. */
 async function volumeServer(ledgers: LedgerProcesses): Promise<SharedVolume> {
-  const { tls } = await ledgers.papersOf({ role: 'volume', name: 'store' });
+  const { tls } = await ledgers.credentialsOf({ role: 'volume', name: 'store' });
   const dir = join(ledgers.dir, 'volumes');
   const [config, revokedPath, socket] = ['volume.json', 'revoked.json', 'nbd.sock']
     .map((name) => join(dir, name)) as [string, string, string];
@@ -67,7 +67,7 @@ async function volumeServer(ledgers: LedgerProcesses): Promise<SharedVolume> {
     tls: { certPath, keyPath, caPath, revokedPath }, volumes: [{ name: 'data', vm, socket }],
   }));
   const gate = spawn(volumeProgram, ['gate', '--config', config], { stdio: ['ignore', 'pipe', 'inherit'] });
-  const follower = startNode([join(projectRoot, 'runners/volume/main.ts'), '--config', config]);
+  const follower = startNode([scriptPath('runners/volume/main.ts'), '--config', config]);
   for (const child of [gate, follower] as ChildProcess[]) ends.push(() => child.kill('SIGKILL'));
   await Promise.all([logged(gate, 'ready'), logged(follower, 'ready')]);
   return { kind: 'shared', name: 'data', server: { name: 'store', address, port } };
@@ -75,7 +75,7 @@ async function volumeServer(ledgers: LedgerProcesses): Promise<SharedVolume> {
 
 /** The front of a Temporal server; in place of that one which says back what it hears. */
 async function temporalFront(ledgers: LedgerProcesses): Promise<number> {
-  const { tls: { certPath, keyPath, caPath } } = await ledgers.papersOf({ role: 'temporal', name: 'front' });
+  const { tls: { certPath, keyPath, caPath } } = await ledgers.credentialsOf({ role: 'temporal', name: 'front' });
   const tls = { certPath, keyPath, caPath };
   const behind = createTlsServer({ ...serverTlsOptions(tls), ALPNProtocols: ['h2'] },
     (socket) => void socket.on('error', () => undefined).pipe(socket));
@@ -87,7 +87,7 @@ async function temporalFront(ledgers: LedgerProcesses): Promise<number> {
   await writeFile(config, JSON.stringify({
     version: 1, listen: { address, port }, behind: { address, port: (behind.address() as AddressInfo).port },
     tls, revokedPath, ledger: ledgers.places[0] }));
-  const front = startNode([join(projectRoot, 'infra/temporal/front.ts'), '--config', config]);
+  const front = startNode([scriptPath('infra/temporal/front.ts'), '--config', config]);
   ends.push(() => front.kill('SIGKILL'));
   await logged(front, 'ready');
   return port;
@@ -118,7 +118,7 @@ test('sites, volume servers and the front of Temporal refuse stolen certificates
   const [volume, frontPort] = [await volumeServer(ledgers), await temporalFront(ledgers)];
 
   // Whoever stole a certificate heeds no list: its own never changes.
-  const [asHost, asControl] = [await ledgers.papersOf(host), await ledgers.papersOf(control)];
+  const [asHost, asControl] = [await ledgers.credentialsOf(host), await ledgers.credentialsOf(control)];
   const voice = { places: sites.placesOf('a' as SiteName), ...asControl };
   const isOf = (asked: Promise<unknown>): Promise<boolean> => asked.then(() => true, () => false);
   const isHeardBySite = async (): Promise<boolean> => {
@@ -162,7 +162,7 @@ test('sites, volume servers and the front of Temporal refuse stolen certificates
   expect(Math.max(...Object.values(figures))).toBeLessThan(refusedMsMax);
   // Others go on, and the ledger tells a volume server nothing else.
   expect(await isOf(askVolumeGate({ wish: 'look', vm, volume, epoch: 0 }, {
-    ...await ledgers.papersOf({ role: 'host', name: 'other' }).then(({ tls: material, revoked }) => ({ material, revoked })),
+    ...await ledgers.credentialsOf({ role: 'host', name: 'other' }).then(({ tls: material, revoked }) => ({ material, revoked })),
   }))).toBe(true);
   const store = await ledgers.clientOf({ role: 'volume', name: 'store' });
   await expect(store.listVms()).rejects.toMatchObject({ code: 'ownership/role' });
@@ -177,6 +177,6 @@ test('sites tell each other whose certificate the authority between them has rev
   expect(await isLetIn(sites, thief)).toBe(true);
   await revokeCertificates({ dir: sites.authority, of: { identity: `site/${c}` }, reason: 'stolen', nowMs: Date.now() });
   // One machine of one site gets the list.
-  await copyFile(join(sites.authority, 'revoked.json'), sites.papersOf(a).revokedPath);
+  await copyFile(join(sites.authority, 'revoked.json'), sites.credentialsOf(a).revokedPath);
   await expect.poll(() => isLetIn(sites, thief), { timeout: refusedMsMax }).toBe(false);
 }, 60_000);

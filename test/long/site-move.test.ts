@@ -12,7 +12,7 @@ import type { SiteName } from '../../contracts/identity.ts';
 import { defaultPolicy } from '../../contracts/migration.ts';
 import { mib } from '../../contracts/units.ts';
 import { meetGuest } from '../../lab/bench/measure.ts';
-import { faultSocketOf, papersOf } from '../../lab/compose.ts';
+import { faultSocketOf, credentialsOf } from '../../lab/compose.ts';
 import { Beacons } from '../../lab/faults/beacons.ts';
 import type { LabHost } from '../../lab/network/plan.ts';
 import { labPorts } from '../../lab/ports.ts';
@@ -122,7 +122,7 @@ describeInLab('a live move to another site', () => {
     const to = places().find(({ site }) => site !== from.site)!;
     const before = await guest.begin(lightLoad);
     const held = side === 'source' ? from : to;
-    const { material, revoked } = papersOf(held.stage.lab, { role: 'lab', name: 'faults' });
+    const { material, revoked } = credentialsOf(held.stage.lab, { role: 'lab', name: 'faults' });
     const armed = await armFaultPoint({
       socketPath: faultSocketOf(held.stage.lab, `host-${held.host.name}`), point, vm, material, revoked });
     const { migration } = await startMigration(from.stage.client, {

@@ -7,7 +7,7 @@ import { afterAll, afterEach, beforeAll, expect, it } from 'vitest';
 import type { FaultPoint } from '../../contracts/fault-points.ts';
 import type { MigrationPolicy } from '../../contracts/migration.ts';
 import { mib } from '../../contracts/units.ts';
-import { faultSocketOf, hostStateDirectory, papersOf } from '../../lab/compose.ts';
+import { faultSocketOf, hostStateDirectory, credentialsOf } from '../../lab/compose.ts';
 import { readQemuProgram } from '../../lab/guest-image.ts';
 import type { LabHost } from '../../lab/network/plan.ts';
 import { armFaultPoint, type ArmedPoint } from '../../client/fault-points-client.ts';
@@ -39,7 +39,7 @@ const untilVmm = (host: LabHost, command: string, status: string): Promise<true>
 
 const arm = (host: LabHost, point: FaultPoint): Promise<ArmedPoint> => armFaultPoint({
   socketPath: faultSocketOf(stage.lab, `host-${host.name}`), point, vm: guest.vm,
-  ...papersOf(stage.lab, { role: 'lab', name: 'faults' }),
+  ...credentialsOf(stage.lab, { role: 'lab', name: 'faults' }),
 });
 
 /** The hosts of the next move, how to start it, and what has to be true after it. */

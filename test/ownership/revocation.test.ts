@@ -33,7 +33,7 @@ afterEach(async () => {
 
 /** The command of an operator whose machine holds the authority. */
 async function novacron(...argv: readonly string[]): Promise<Record<string, unknown>> {
-  const { tls } = await ledgers.papersOf(operator);
+  const { tls } = await ledgers.credentialsOf(operator);
   const { certPath, keyPath, caPath } = tls;
   const config = join(ledgers.dir, 'operator.json');
   const [first, ...others] = ledgers.places;
@@ -48,7 +48,7 @@ async function novacron(...argv: readonly string[]): Promise<Record<string, unkn
 
 /** A port for hosts that obeys what its owner hears from the ledger, as runners do. */
 async function doorOf(identity: Identity): Promise<number> {
-  const { tls, revoked } = await ledgers.papersOf(identity);
+  const { tls, revoked } = await ledgers.credentialsOf(identity);
   const ledger = await ledgers.clientOf(identity);
   open.push(followRevocations({ ledger, revoked, log: silent }));
   const server = await serveTls({ address: '127.0.0.1', port: 0, tls, revoked, logger: silent,
@@ -59,7 +59,7 @@ async function doorOf(identity: Identity): Promise<number> {
 
 /** Whoever stole a certificate heeds no list: its own never changes. */
 async function isLetIn(identity: Identity, port: number): Promise<boolean> {
-  const { tls: material, revoked } = await ledgers.papersOf(identity);
+  const { tls: material, revoked } = await ledgers.credentialsOf(identity);
   const socket = await connectTls({ host: '127.0.0.1', port, material, revoked,
     expected: [{ role: 'host' }, { role: 'control' }] });
   const answer = await new Promise<boolean>((resolve) => {
@@ -72,7 +72,7 @@ async function isHeard(identity: Identity): Promise<boolean> {
   const [first, ...others] = ledgers.places;
   try {
     const ledger = await openLedger({
-      address: '', port: 0, ...first, others, ...await ledgers.papersOf(identity) });
+      address: '', port: 0, ...first, others, ...await ledgers.credentialsOf(identity) });
     return await ledger.listHosts().then(() => true).finally(() => ledger.close());
   } catch {
     return false;
@@ -137,7 +137,7 @@ test('an older list, one that nobody signed and one that is too large change not
   await ledgers.configure(1);
   const path = join(ledgers.dir, 'ca/revoked.json');
   const older = packRevocations(await readFile(path, 'utf8'));
-  await ledgers.papersOf(stolen);
+  await ledgers.credentialsOf(stolen);
   // No ledger runs yet: the command revokes all the same, and says what is left to do.
   const early = await novacron('cert', 'revoke', `host/${hostA}`);
   expect(early).toMatchObject({ isPublished: false,

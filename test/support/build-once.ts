@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { mkdir, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { cacheDirectory } from '../../lab/guest-image.ts';
+import { cacheDirectory } from '../../lib/installation.ts';
 
 /** Longest that one step of such a build may take on a busy machine, ms. */
 export const buildMsMax = 1_800_000;

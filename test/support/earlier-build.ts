@@ -4,7 +4,7 @@
  */
 import { cp, mkdir, readFile, symlink, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { projectRoot } from '../../lab/guest-image.ts';
+import { installationRoot } from '../../lib/installation.ts';
 
 const copied = ['contracts', 'lib', 'client', 'activities', 'runners', 'workflows',
   'build/workflows.js', 'package.json'];
@@ -30,10 +30,10 @@ const edits: readonly (readonly [file: string, now: string, then: string])[] = [
 export async function installEarlierBuild(folder: string): Promise<string> {
   await mkdir(join(folder, 'build'), { recursive: true });
   for (const name of copied) {
-    await cp(join(projectRoot, name), join(folder, name), {
+    await cp(join(installationRoot, name), join(folder, name), {
       recursive: true, preserveTimestamps: true });
   }
-  for (const name of shared) await symlink(join(projectRoot, name), join(folder, name));
+  for (const name of shared) await symlink(join(installationRoot, name), join(folder, name));
   for (const [file, now, then] of edits) {
     const parts = (await readFile(join(folder, file), 'utf8')).split(now);
     if (parts.length !== 2) throw new Error(`${file} has ${parts.length - 1} times: ${now}`);

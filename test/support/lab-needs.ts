@@ -2,18 +2,18 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe } from 'vitest';
-import { cacheDirectory, projectRoot } from '../../lab/guest-image.ts';
+import { cacheDirectory, installationRoot, nativeProgram } from '../../lib/installation.ts';
 
 const needs: readonly { readonly what: string; readonly isThere: () => boolean }[] = [
   { what: 'root', isThere: () => process.getuid?.() === 0 },
   { what: 'the guest image', isThere: () => existsSync(join(cacheDirectory, 'guest/guest.json')) },
   {
     what: 'the native addon',
-    isThere: () => existsSync(join(projectRoot, 'native/generated/novacron.linux-x64-gnu.node')),
+    isThere: () => existsSync(join(installationRoot, 'native/generated/novacron.linux-x64-gnu.node')),
   },
   {
     what: 'the guard program',
-    isThere: () => existsSync(join(projectRoot, 'native/target/release/novacron-guard')),
+    isThere: () => existsSync(nativeProgram('guard')),
   },
   { what: 'qemu-system-x86_64', isThere: () => onPath('qemu-system-x86_64') },
   { what: 'nft', isThere: () => onPath('nft') },

@@ -2,7 +2,8 @@
 import { existsSync } from 'node:fs';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { cacheDirectory, readQemuProgram } from '../../lab/guest-image.ts';
+import { readQemuProgram } from '../../lab/guest-image.ts';
+import { cacheDirectory } from '../../lib/installation.ts';
 
 /** For `describeWith`. */
 export const missingQemuTen = (): string[] => (

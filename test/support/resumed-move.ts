@@ -10,7 +10,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'vitest';
 import { mib } from '../../contracts/units.ts';
 import { runCommand } from '../../lab/command.ts';
-import { faultSocketOf, imageDirectory, papersOf } from '../../lab/compose.ts';
+import { faultSocketOf, imageDirectory, credentialsOf } from '../../lab/compose.ts';
 import type { LabHost } from '../../lab/network/plan.ts';
 import { armFaultPoint } from '../../client/fault-points-client.ts';
 import type { ArmedPoint } from '../../client/fault-points-client.ts';
@@ -128,7 +128,7 @@ export class ResumedMoves {
     const { lab } = this.stage;
     return armFaultPoint({
       socketPath: faultSocketOf(lab, `host-${source.name}`), point: 'source/quiesced/after',
-      vm: this.guest.vm, ...papersOf(lab, { role: 'lab', name: 'faults' }),
+      vm: this.guest.vm, ...credentialsOf(lab, { role: 'lab', name: 'faults' }),
     });
   }
 

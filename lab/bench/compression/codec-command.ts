@@ -4,8 +4,10 @@ import { join } from 'node:path';
 import type { Command } from 'commander';
 import { z } from 'zod';
 import { formatBytes, parseBytes } from '../../../contracts/units.ts';
+import { installationRoot } from '../../../lib/installation.ts';
 import { runCommand } from '../../command.ts';
-import { placeGuestImage, projectRoot, readQemuProgram } from '../../guest-image.ts';
+import { placeGuestImage, readQemuProgram } from '../../guest-image.ts';
+import { requireCheckout } from '../../installed-files.ts';
 import { dumpGuests } from './guest-dumps.ts';
 import type { GuestDumps } from './guest-dumps.ts';
 import { withFiles } from '../guest-files.ts';
@@ -60,10 +62,11 @@ const alikeLine = z.object({
 
 /** Runs an example of native/delta; answers its lines. */
 async function linesOf(example: string, words: readonly string[]): Promise<unknown[]> {
+  requireCheckout(example);
   const said = await runCommand([
     'cargo', 'run', '--quiet', '--release', '--target', 'host-tuple',
-    '--manifest-path', join(projectRoot, 'native/delta/Cargo.toml'), '--example', example, '--',
-    ...words,
+    '--manifest-path', join(installationRoot, 'native/delta/Cargo.toml'), '--example', example,
+    '--', ...words,
   ], { timeoutMs: 900_000 });
   return said.trim().split('\n').map((line) => JSON.parse(line) as unknown);
 }

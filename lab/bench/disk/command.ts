@@ -6,7 +6,7 @@ import { runDiskSeries } from './series.ts';
 import type { DiskRecord } from './series.ts';
 import { shapeLink } from '../link/shape.ts';
 import { count, finiteOrNull, listOf, oneOf, rate, size, withSurroundings } from '../options.ts';
-import { inLab, openOutput, raisePlant } from '../surroundings.ts';
+import { inLab, openOutput, raiseCluster } from '../surroundings.ts';
 import { tellRun } from '../table.ts';
 
 interface DiskFlags {
@@ -36,7 +36,7 @@ async function benchDisk(flags: DiskFlags): Promise<void> {
   const output = openOutput(flags);
   await inLab(flags, async (surroundings) => {
     const policy = { postCopy: flags.postCopy, downtimeBudgetMs: 100 };
-    const plant = await raisePlant(surroundings, policy);
+    const cluster = await raiseCluster(surroundings, policy);
     try {
       await shapeLink(surroundings.lab, flags);
       const records = await runDiskSeries({
@@ -44,7 +44,7 @@ async function benchDisk(flags: DiskFlags): Promise<void> {
         filesFrom: flags.filesFrom,
         writeBytesPerSecond: flags.writeRates.map(finiteOrNull), runs: flags.runs,
         memoryBytes: flags.memory, vcpuCount: flags.vcpus,
-      }, { ...surroundings, plant }, (record) => output.line(record, tellDiskRun(record)));
+      }, { ...surroundings, cluster }, (record) => output.line(record, tellDiskRun(record)));
       const ratios = records.flatMap(({ ratio }) => (ratio === null ? [] : [ratio]));
       const summary = {
         msg: 'summary', runs: records.length,
@@ -54,7 +54,7 @@ async function benchDisk(flags: DiskFlags): Promise<void> {
       output.line(summary, JSON.stringify(summary));
       if (summary.verified < summary.runs) process.exitCode = 1;
     } finally {
-      await plant.close();
+      await cluster.close();
     }
   });
 }

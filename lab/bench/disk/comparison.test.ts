@@ -4,10 +4,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { mib } from '../../../contracts/units.ts';
-import { projectRoot } from '../../guest-image.ts';
+import { nativeProgram } from '../../../lib/installation.ts';
 import { compareDisks, digestedBlockBytes } from './comparison.ts';
 
-const program = join(projectRoot, 'native/target/release/novacron-image-digest');
+const program = nativeProgram('image-digest');
 const hasImg = ((): boolean => {
   try {
     execFileSync('qemu-img', ['--version'], { stdio: 'ignore' });

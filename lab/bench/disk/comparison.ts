@@ -3,19 +3,19 @@
  * source's VM is stopped, the target's has not run its first instruction. What is digested is the
  * content of the virtual disk, never the file: a qcow2 image is read through qemu-img first.
  */
-import { existsSync, mkdirSync, rmSync } from 'node:fs';
+import { mkdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { z } from 'zod';
-import { CodedError } from '../../../contracts/failures.ts';
+import { nativeProgram } from '../../../lib/installation.ts';
 import { runCommand } from '../../command.ts';
-import { projectRoot } from '../../guest-image.ts';
 import type { QemuProgram } from '../../guest-image.ts';
+import { requireBuilt } from '../../installed-files.ts';
 
 /** Bytes of one digested block: 2 GiB are 8192 of them. */
 export const digestedBlockBytes = 262_144;
 /** Reading 2 GiB twice takes a second or two; some minutes where the machine is busy. */
 const compareMsMax = 300_000;
-const program = join(projectRoot, 'native/target/release/novacron-image-digest');
+const program = nativeProgram('image-digest');
 
 const imageShape = z.object({ bytes: z.number(), dataRanges: z.number(), digest: z.string() });
 const reportShape = z.object({
@@ -45,9 +45,7 @@ export interface DiskComparison {
 export async function compareImages(
   rangeBytes: number, first: string, second: string,
 ): Promise<z.infer<typeof reportShape>> {
-  if (!existsSync(program)) {
-    throw new CodedError('input/invalid', `${program} is missing: run \`npm run setup\``);
-  }
+  requireBuilt(program);
   const output = await runCommand(
     [program, String(rangeBytes), first, second], { timeoutMs: compareMsMax });
   return reportShape.parse(JSON.parse(output));

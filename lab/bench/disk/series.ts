@@ -14,7 +14,7 @@ import { hostStateDirectory } from '../../compose.ts';
 import type { GuestImage, QemuProgram } from '../../guest-image.ts';
 import type { Lab } from '../../lab.ts';
 import type { LabHost } from '../../network/plan.ts';
-import type { DirectPlant } from '../engines/direct.ts';
+import type { DirectCluster } from '../engines/direct.ts';
 import type { AtStarted, GuestOrder } from '../engine.ts';
 import { compareDisks } from './comparison.ts';
 import type { DiskComparison } from './comparison.ts';
@@ -113,7 +113,7 @@ export interface DiskPlace {
   readonly lab: Lab;
   readonly image: GuestImage;
   readonly program: QemuProgram;
-  readonly plant: DirectPlant;
+  readonly cluster: DirectCluster;
   readonly tell: (line: string) => void;
 }
 
@@ -184,7 +184,7 @@ async function oneRun(
   const { images, run, format, writeBytesPerSecond } = what;
   const sourceImage = images.byFormat.get(format) ?? null;
   const guest = diskGuest(place, options, { format, sourceImage });
-  const engine = await place.plant.engine(guest, comparing(place, format));
+  const engine = await place.cluster.engine(guest, comparing(place, format));
   place.tell(`direct: booting a guest with a ${format} disk`);
   await engine.boot();
   await (await meetGuest(place.lab, '198.18.1.100')).close();

@@ -7,7 +7,8 @@ import { existsSync, mkdirSync, readdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { CodedError } from '../../../contracts/failures.ts';
-import { projectRoot } from '../../guest-image.ts';
+import { installationRoot } from '../../../lib/installation.ts';
+import { requireCheckout } from '../../installed-files.ts';
 import { partSample } from './summary.ts';
 import type { PartSample } from './summary.ts';
 
@@ -37,6 +38,7 @@ export async function runEngineSeries(
 ): Promise<PartSample[]> {
   sweep();
   const directory = join(memoryRoot, `${prefix}${process.pid}`);
+  requireCheckout('this benchmark');
   mkdirSync(directory, { mode: 0o700 });
   // With a target: what the set-up has compiled lies in that folder (native/release.mjs).
   const child = spawn('cargo', [
@@ -44,7 +46,9 @@ export async function runEngineSeries(
     '--package', 'novacron-session', '--example', 'engine_figures', '--',
     `memory=${options.memoryBytes}`, `data=${options.dataBytes}`, `runs=${options.runs}`,
     `directory=${directory}`,
-  ], { cwd: join(projectRoot, 'native'), stdio: ['ignore', 'pipe', 'inherit'], detached: true });
+  ], {
+    cwd: join(installationRoot, 'native'), stdio: ['ignore', 'pipe', 'inherit'], detached: true,
+  });
   // cargo and the program are a group of their own, so that both end by one signal to it.
   const end = (): void => {
     try {

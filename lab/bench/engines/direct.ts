@@ -45,7 +45,7 @@ const settleMs = 1_500;
 const heldLookMs = 10;
 
 /** What the product is composed of for a benchmark. */
-export interface DirectPlantOptions {
+export interface DirectClusterOptions {
   readonly lab: Lab;
   readonly program: QemuProgram;
   readonly image: GuestImage;
@@ -88,21 +88,21 @@ export const observerSocketOf = (lab: Lab, host: LabHost, vm: VmName): string =>
 const holdDirectoryOf = (lab: Lab): string => join(lab.directories.data, 'hold');
 
 /** The composed product. */
-export class DirectPlant {
-  readonly #options: DirectPlantOptions;
+export class DirectCluster {
+  readonly #options: DirectClusterOptions;
   readonly #client: Client;
   #engines = 0;
 
-  private constructor(options: DirectPlantOptions, client: Client) {
+  private constructor(options: DirectClusterOptions, client: Client) {
     this.#options = options;
     this.#client = client;
   }
 
-  static async raise(options: DirectPlantOptions): Promise<DirectPlant> {
+  static async raise(options: DirectClusterOptions): Promise<DirectCluster> {
     const holdDirectory = holdDirectoryOf(options.lab);
     mkdirSync(holdDirectory, { recursive: true });
     const services = await composeLab({ ...options, holdDirectory });
-    return new DirectPlant(options, await connectLabTemporal(services));
+    return new DirectCluster(options, await connectLabTemporal(services));
   }
 
   /** An engine for one guest; with `atStarted` each of its moves is held at Started for it. */
@@ -119,7 +119,7 @@ export class DirectPlant {
   }
 }
 
-interface DirectEngineOptions extends DirectPlantOptions {
+interface DirectEngineOptions extends DirectClusterOptions {
   readonly client: Client;
   readonly guest: GuestOrder;
   readonly number: number;

@@ -5,14 +5,14 @@
 import { existsSync } from 'node:fs';
 import { mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
-import { CodedError } from '../../../contracts/failures.ts';
+import { nativeProgram } from '../../../lib/installation.ts';
 import { createAuthority, issueCertificate } from '../../../lib/pki/certificates.ts';
-import { projectRoot } from '../../guest-image.ts';
+import { requireBuilt } from '../../installed-files.ts';
 import type { Lab } from '../../lab.ts';
 import type { LabHost } from '../../network/plan.ts';
 
 /** What both ends are. */
-export const relayProgram = join(projectRoot, 'native/target/release/novacron-relay');
+export const relayProgram = nativeProgram('relay');
 /** First port on the target's migration address; each engine has one of its own. */
 const firstPort = 4_600;
 
@@ -24,8 +24,8 @@ export interface RelayedWay {
   readonly end: () => Promise<void>;
 }
 
-/** Configuration file with the papers of a host; issued at the first call. */
-async function papersOf(lab: Lab, host: LabHost): Promise<string> {
+/** Configuration file with the credentials of a host; issued at the first call. */
+async function credentialsOf(lab: Lab, host: LabHost): Promise<string> {
   const name = `relay-${host.name}`;
   const path = join(lab.directories.data, `${name}.json`);
   if (existsSync(path)) return path;
@@ -48,9 +48,7 @@ export async function openRelayedWay({ lab, source, target, index, environment }
   /** Marks the processes as the engine's. */
   readonly environment: Readonly<Record<string, string>>;
 }): Promise<RelayedWay> {
-  if (!existsSync(relayProgram)) {
-    throw new CodedError('input/invalid', `${relayProgram} is missing: run \`npm run setup\``);
-  }
+  requireBuilt(relayProgram);
   const endpoint = `${target.migrationAddress}:${firstPort + index}`;
   const socketOf = (end: string): string => join(lab.directories.runtime, `r${index}-${end}`);
   const start = async (
@@ -58,7 +56,8 @@ export async function openRelayedWay({ lab, source, target, index, environment }
   ): ReturnType<Lab['start']> => await lab.start({
     name: `relay${index}-${end}`, namespace: host.namespace, ready: 'line', environment,
     command: [
-      relayProgram, end, '--host', await papersOf(lab, host), '--socket', socketOf(end), '--json',
+      relayProgram, end, '--host', await credentialsOf(lab, host),
+      '--socket', socketOf(end), '--json',
       ...words,
     ],
   });

@@ -3,8 +3,8 @@ import { fork } from 'node:child_process';
 import { generateKeyPairSync } from 'node:crypto';
 import { closeSync, fdatasyncSync, openSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { hostName } from '../../../contracts/identity.ts';
+import { scriptPath } from '../../../lib/installation.ts';
 import { issueCertificate } from '../../../lib/pki/certificates.ts';
 import type { TlsMaterial } from '../../../lib/pki/certificates.ts';
 import { openRevocationList } from '../../../lib/pki/revocation.ts';
@@ -80,7 +80,7 @@ function disk(dir: string): Contender {
 
 /** Bytes to another process and back. */
 async function echo(dir: string, tls: TlsMaterial): Promise<Contender> {
-  const server = fork(fileURLToPath(new URL('tls-echo.ts', import.meta.url)),
+  const server = fork(scriptPath('lab/bench/group/tls-echo.ts'),
     [tls.certPath, tls.keyPath, tls.caPath]);
   const port = await new Promise<number>((resolve, reject) => {
     server.once('message', (message) => resolve(Number(message)));

@@ -5,14 +5,14 @@ import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { fileURLToPath } from 'node:url';
+import { scriptPath } from '../../../lib/installation.ts';
 import { quantile } from '../../client/gaps.ts';
 import { LedgerProcesses } from '../../histories/ledger-processes.ts';
 import { cpuSecondsOf } from '../../processes.ts';
 import type { GroupsLook, GroupsWork, Order } from './many-groups-member.ts';
 
 const memberIds = [1, 2, 3];
-const program = fileURLToPath(new URL('many-groups-member.ts', import.meta.url));
+const program = scriptPath('lab/bench/group/many-groups-member.ts');
 /** Until every group has a leader, and once more the time of an election. */
 const settlePatienceMs = 60_000;
 const settledMs = 3_000;

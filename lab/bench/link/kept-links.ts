@@ -3,9 +3,8 @@
  * which `node infra/docs/generate.mjs` makes a page and its chart.
  */
 import { appendFileSync } from 'node:fs';
-import { join } from 'node:path';
 import { z } from 'zod';
-import { projectRoot } from '../../guest-image.ts';
+import { resultsFile } from '../../installed-files.ts';
 import { barChart } from '../bar-chart.ts';
 import type { Panel } from '../bar-chart.ts';
 import { latestOf, origin } from '../kept-series.ts';
@@ -23,7 +22,7 @@ export type KeptLink = z.infer<typeof keptLink>;
 
 /** Adds a series to the kept ones. */
 export function keepLink(kept: KeptLink): void {
-  appendFileSync(join(projectRoot, 'docs/measurements/links.jsonl'), `${JSON.stringify(kept)}\n`);
+  appendFileSync(resultsFile('docs/measurements', 'links.jsonl'), `${JSON.stringify(kept)}\n`);
 }
 
 const megabits = (bytesPerSecond: number): string =>

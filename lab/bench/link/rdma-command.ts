@@ -3,9 +3,9 @@ import { dirname, join } from 'node:path';
 import type { Command } from 'commander';
 import { CodedError } from '../../../contracts/failures.ts';
 import { mib, parseBytes } from '../../../contracts/units.ts';
+import { installationRoot } from '../../../lib/installation.ts';
 import { quantile } from '../../client/gaps.ts';
 import { runCommand } from '../../command.ts';
-import { projectRoot } from '../../guest-image.ts';
 import { buildExample } from '../../rust-example.ts';
 import { count, listOf, oneOf, size } from '../options.ts';
 import { openOutput, type Output } from '../surroundings.ts';
@@ -33,7 +33,7 @@ interface RdmaFlags {
 async function buildPrograms(): Promise<Programs> {
   const ours = await buildExample('throughput', ['--package', 'novacron-fabric']);
   const raw = join(dirname(ours), 'raw_writes');
-  const text = join(projectRoot, 'native/fabric/examples/raw_writes.c');
+  const text = join(installationRoot, 'native/fabric/examples/raw_writes.c');
   await runCommand(['cc', '-O2', text, '-lfabric', '-o', raw]).catch((error: unknown) => {
     throw new CodedError(
       'input/invalid', `${text} does not compile: run \`apt install libfabric-dev\``, error);

@@ -11,7 +11,7 @@ import { keepSeries } from '../kept-series.ts';
 import { shapeLink, withLink } from '../link/shape.ts';
 import type { LinkFlags } from '../link/shape.ts';
 import { count, finiteOrNull, listOf, oneOf, rate, size, withSurroundings } from '../options.ts';
-import { inLab, openOutput, raisePlant } from '../surroundings.ts';
+import { inLab, openOutput, raiseCluster } from '../surroundings.ts';
 import { runHeader, tellRun } from '../table.ts';
 import { runWaves, summariseWaves } from './series.ts';
 import type { WaveMoveRecord, WaveOptions, WaveRecord, WaveSummary } from './series.ts';
@@ -83,7 +83,7 @@ async function benchWave(flags: WaveFlags): Promise<void> {
       folder: imageDirectory(plain.lab), source: flags.filesFrom, bytes: flags.files,
     });
     const surroundings = { ...plain, image };
-    const plant = flags.engines.includes('direct') ? await raisePlant(
+    const cluster = flags.engines.includes('direct') ? await raiseCluster(
       surroundings, { postCopy: 'never', downtimeBudgetMs: 100 }) : null;
     try {
       const link = await shapeLink(surroundings.lab, flags);
@@ -91,7 +91,7 @@ async function benchWave(flags: WaveFlags): Promise<void> {
       const moves: WaveMoveRecord[] = [];
       const waves = await runWaves(seriesOf(flags), {
         ...surroundings, link,
-        makeDirect: plant === null ? null : (guest) => plant.engine(guest),
+        makeDirect: cluster === null ? null : (guest) => cluster.engine(guest),
       }, (record) => {
         output.line(record, tellWave(record));
         if ('guest' in record) moves.push(record);
@@ -105,7 +105,7 @@ async function benchWave(flags: WaveFlags): Promise<void> {
         engine === 'direct' && verified < guests);
       if (isBad) process.exitCode = 1;
     } finally {
-      await plant?.close();
+      await cluster?.close();
     }
   });
 }

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { expect, it, vi } from 'vitest';
-import { projectRoot } from '../../guest-image.ts';
+import { nativeProgram } from '../../../lib/installation.ts';
 import type { Lab } from '../../lab.ts';
 import { clockBytes, ProcessClock } from './clocks.ts';
 
@@ -75,7 +75,7 @@ it.skipIf(missing !== '').each([
     const clock = new ProcessClock({ directories: { data: folder } } as Lab, 'guard', { isHost: true });
     const begunMs = uptimeMs();
     clock.set({ wallOffsetMs: 0, rate });
-    const started = spawnSync(join(projectRoot, 'native/target/release/novacron-guard'), [
+    const started = spawnSync(nativeProgram('guard'), [
       '--dir', folder, '--uid', '61234', '--gid', '61234', '--incarnation', '0'.repeat(32),
       '--failover', 'automatic', '--lease-ends-at-ms', String(begunMs + leaseMs),
       '--no-userfaultfd', '--', 'sleep', '60',

@@ -5,10 +5,10 @@
  */
 import { closeSync, openSync, readFileSync, writeFileSync, writeSync } from 'node:fs';
 import { basename, join } from 'node:path';
-import { projectRoot } from '../../guest-image.ts';
+import { installationRoot } from '../../../lib/installation.ts';
 import type { Lab } from '../../lab.ts';
 
-const library = join(projectRoot, 'native/target/release/libnovacron_lab_clock.so');
+const library = join(installationRoot, 'native/target/release/libnovacron_lab_clock.so');
 const nsPerMs = 1_000_000n;
 /** A rate of one. */
 const million = 1_000_000n;

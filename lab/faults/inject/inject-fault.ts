@@ -16,7 +16,7 @@ import type { ArmedPoint } from '../../../client/fault-points-client.ts';
 import type { FaultPoint } from '../../../contracts/fault-points.ts';
 import { runLifecycle } from '../../../client/temporal/lifecycle.ts';
 import {
-  composeLab, connectLabLedger, connectLabTemporal, faultSocketOf, imageDirectory, papersOf,
+  composeLab, connectLabLedger, connectLabTemporal, faultSocketOf, imageDirectory, credentialsOf,
 } from '../../compose.ts';
 import { placeGuestImage, systemQemuProgram } from '../../guest-image.ts';
 import type { GuestImage } from '../../guest-image.ts';
@@ -44,7 +44,7 @@ const sharedGuestsMax = 12;
 const restMsMax = 20_000;
 
 /** What faults of a sitting need of its lab. */
-export interface PlantNeeds {
+export interface ClusterNeeds {
   readonly smallDisks?: boolean;
   readonly ownClocks?: boolean;
   readonly sharedVolumes?: boolean;
@@ -69,7 +69,7 @@ const volumesOf = (count: number): LabVolume[] => Array.from({ length: count }, 
 }));
 
 /** The composed lab. Moves go from host 1 to host 2, until it is turned. */
-export class Plant {
+export class Cluster {
   readonly lab: Lab;
   readonly client: Client;
   readonly ledger: Ledger & LedgerKeeping;
@@ -108,8 +108,8 @@ export class Plant {
   static async raise(
     onLab: (lab: Lab) => void,
     { smallDisks = false, ownClocks = false, sharedVolumes = false, ledgerCount = 1, wan }:
-      PlantNeeds = {},
-  ): Promise<Plant> {
+      ClusterNeeds = {},
+  ): Promise<Cluster> {
     const lab = await Lab.raise({ hostCount: 2 });
     onLab(lab);
     try {
@@ -131,7 +131,7 @@ export class Plant {
       const openLedger = (identity?: Identity): Ledger & LedgerKeeping =>
         connectLabLedger(lab, services, identity);
       const [decider = ''] = ledgerNames(ledgerCount);
-      return new Plant({
+      return new Cluster({
         lab, image, clocks, volumes, openLedger, decider,
         client: await connectLabTemporal(services), ledger: openLedger(),
       });
@@ -218,7 +218,7 @@ export class Plant {
     const [name = ''] = this.#processNamesOf(holderOf(point));
     return armFaultPoint({
       socketPath: faultSocketOf(this.lab, name), point, vm,
-      ...papersOf(this.lab, { role: 'lab', name: 'faults' }),
+      ...credentialsOf(this.lab, { role: 'lab', name: 'faults' }),
     });
   }
 

@@ -13,7 +13,7 @@ import type { ProcessMark } from '../../state.ts';
 import { clockOf, cutOf, endsLeases, stopMsOf } from '../cells.ts';
 import type { Fault, Victim } from '../cells.ts';
 import type { ClockSetting } from './clocks.ts';
-import type { Plant } from './inject-fault.ts';
+import type { Cluster } from './inject-fault.ts';
 import { freeze } from './freeze.ts';
 import { cutLink, powerOff, powerOn } from './power.ts';
 import { fillDisk, hostDisk, ledgerDisk } from './small-disks.ts';
@@ -35,15 +35,15 @@ const deathMsMax = 10_000;
 
 /** Who is hurt how. `release` lets go of who is held at the phase, once the fault is there. */
 export interface Hurt {
-  readonly plant: Plant;
+  readonly cluster: Cluster;
   readonly vm: VmName;
   readonly victim: Victim;
   readonly fault: Fault;
   readonly release: () => void;
 }
 
-function marksOf({ plant, vm, victim }: Hurt): ProcessMark[] {
-  const marks = plant.pidsOf(victim, vm).map((pid) => markOf(victim, pid));
+function marksOf({ cluster, vm, victim }: Hurt): ProcessMark[] {
+  const marks = cluster.pidsOf(victim, vm).map((pid) => markOf(victim, pid));
   if (marks.length === 0) throw new CodedError('internal', `there is no ${victim}`);
   return marks;
 }
@@ -56,19 +56,19 @@ export async function kill(hurt: Hurt): Promise<void> {
 }
 
 async function killAndRestart(hurt: Hurt): Promise<void> {
-  const { plant, victim, release } = hurt;
+  const { cluster, victim, release } = hurt;
   if (victim === 'source-host' || victim === 'target-host') {
-    const host = plant.hostOf(victim);
-    await powerOff(plant.lab, host);
+    const host = cluster.hostOf(victim);
+    await powerOff(cluster.lab, host);
     release();
     await sleep(outageMs);
-    await powerOn(plant.lab, host);
+    await powerOn(cluster.lab, host);
     return;
   }
   await kill(hurt);
   release();
   await sleep(outageMs);
-  await plant.restart(victim);
+  await cluster.restart(victim);
 }
 
 /**
@@ -76,9 +76,9 @@ async function killAndRestart(hurt: Hurt): Promise<void> {
  * when the victim needed no memory and goes on.
  */
 async function starveAndRestart(order: Hurt): Promise<boolean> {
-  const { plant, victim, vm, release } = order;
+  const { cluster, victim, vm, release } = order;
   const marks = marksOf(order);
-  const starving = starve(marks.map(({ pid }) => pid), `${plant.lab.id}-${vm}`);
+  const starving = starve(marks.map(({ pid }) => pid), `${cluster.lab.id}-${vm}`);
   let hasDied: true | null = null;
   try {
     release();
@@ -90,7 +90,7 @@ async function starveAndRestart(order: Hurt): Promise<boolean> {
   }
   if (hasDied === null) return false;
   await sleep(outageMs);
-  await plant.restart(victim);
+  await cluster.restart(victim);
   return true;
 }
 
@@ -103,9 +103,9 @@ async function stopFor(hurt: Hurt, ms: number): Promise<void> {
 }
 
 /** All of a host stands: also the guards that would end a lease, until its VMMs go on, too. */
-async function stallFor({ plant, vm, victim, release }: Hurt, ms: number): Promise<void> {
-  const { namespace } = plant.hostOf(victim);
-  const frozen = await freeze(() => processesIn(namespace), `${plant.lab.id}-${vm}`);
+async function stallFor({ cluster, vm, victim, release }: Hurt, ms: number): Promise<void> {
+  const { namespace } = cluster.hostOf(victim);
+  const frozen = await freeze(() => processesIn(namespace), `${cluster.lab.id}-${vm}`);
   release();
   await sleep(ms);
   await frozen.thaw();
@@ -113,12 +113,12 @@ async function stallFor({ plant, vm, victim, release }: Hurt, ms: number): Promi
 
 /** Wrong clocks; with the faults that end leases also no way to the ledger. */
 async function mislead(
-  { plant, victim, fault, release }: Hurt, wrong: ClockSetting,
+  { cluster, victim, fault, release }: Hurt, wrong: ClockSetting,
 ): Promise<void> {
-  const clock = plant.clockOf(victim);
+  const clock = cluster.clockOf(victim);
   const isCut = endsLeases(fault);
   clock.set(wrong);
-  const mend = isCut ? await cutLink(plant.lab, plant.hostOf(victim), 'ledger') : null;
+  const mend = isCut ? await cutLink(cluster.lab, cluster.hostOf(victim), 'ledger') : null;
   release();
   await sleep(isCut ? leaseEndMs : wrongMs);
   clock.mend();
@@ -130,27 +130,27 @@ async function mislead(
  * victim needed nothing of what it was denied.
  */
 export async function hurt(order: Hurt): Promise<boolean> {
-  if (order.victim === 'ledger') await order.plant.findDecider();
+  if (order.victim === 'ledger') await order.cluster.findDecider();
   if (order.fault === 'oom') return await starveAndRestart(order);
   await hurtSurely(order);
   return true;
 }
 
 async function hurtSurely(order: Hurt): Promise<void> {
-  const { plant, victim, fault, release } = order;
+  const { cluster, victim, fault, release } = order;
   const [stopMs, cut, wrong] = [stopMsOf(fault), cutOf(fault), clockOf(fault)];
   if (stopMs !== null) {
     return victim.endsWith('-host') ? await stallFor(order, stopMs) : await stopFor(order, stopMs);
   }
   if (cut !== null) {
-    const mend = await cutLink(plant.lab, plant.hostOf(victim), cut.link);
+    const mend = await cutLink(cluster.lab, cluster.hostOf(victim), cut.link);
     release();
     await sleep(cut.ms);
     return await mend();
   }
   if (fault === 'disk-full') {
     const giveBack = fillDisk(victim === 'ledger'
-      ? ledgerDisk(plant.lab, plant.decider) : hostDisk(plant.lab, plant.hostOf(victim)));
+      ? ledgerDisk(cluster.lab, cluster.decider) : hostDisk(cluster.lab, cluster.hostOf(victim)));
     release();
     await sleep(fullMs);
     return giveBack();

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import type { Command } from 'commander';
 import { CodedError } from '../../../contracts/failures.ts';
 import { count, listOf, oneOf } from '../../bench/options.ts';
-import { projectRoot } from '../../guest-image.ts';
+import { resultsFile } from '../../installed-files.ts';
 import type { Lab } from '../../lab.ts';
 import { keepLogs } from '../campaign.ts';
 import { endsOf, megabytes } from '../coverage-page.ts';
@@ -79,7 +79,7 @@ async function sit(flags: Flags): Promise<void> {
       process.stdout.write(`${json ? JSON.stringify(line) : textOf(line)}\n`);
       if (line.violations.length === 0) continue;
       process.exitCode = 1;
-      if (logs !== undefined) keepLogs(runs.plant.lab, join(logs, `run-${run}`));
+      if (logs !== undefined) keepLogs(runs.cluster.lab, join(logs, `run-${run}`));
       // What a bad run has left must not count for the next one.
       await runs.lower();
       runs = null;
@@ -105,7 +105,7 @@ export function addLinkCommand(program: Command): void {
     .option('--phase <list>', 'only in these', listOf(oneOf(linkPhases)), [...linkPhases])
     .option('--fault <list>', 'only these', listOf(oneOf(linkFaults)), [...linkFaults])
     .option('--out <file>', 'results are added to this file',
-      join(projectRoot, 'docs/measurements/faults-link.jsonl'))
+      resultsFile('docs/measurements', 'faults-link.jsonl'))
     .option('--logs <folder>', 'keep the logs of runs that go wrong')
     .option('--json', 'one JSON line a run, the last line sums up', false)
     .action(async (flags: Flags) => await sit(flags));

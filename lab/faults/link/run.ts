@@ -20,7 +20,7 @@ import type { Random } from '../../sim/random.ts';
 import { Beacons } from '../beacons.ts';
 import { lightLoad, lookAt, putToWork } from '../guests.ts';
 import type { CampaignGuest } from '../guests.ts';
-import { Plant } from '../inject/inject-fault.ts';
+import { Cluster } from '../inject/inject-fault.ts';
 import { recover } from '../recovery.ts';
 import { judge } from '../verdict.ts';
 import { until, within } from '../waiting.ts';
@@ -59,40 +59,40 @@ type Harm = Pick<LinkRunRecord, 'wasInPhase' | 'lanesKilled'> & {
 
 /** A lab with the emulator between its two hosts, and its guest. */
 export class LinkRuns {
-  readonly plant: Plant;
+  readonly cluster: Cluster;
   readonly #guest: CampaignGuest;
 
-  private constructor(plant: Plant, guest: CampaignGuest) {
-    this.plant = plant;
+  private constructor(cluster: Cluster, guest: CampaignGuest) {
+    this.cluster = cluster;
     this.#guest = guest;
   }
 
   /** `seed`: of the emulator's losses. Failures: those of a lab, and of a guest's start. */
   static async raise(seed: number, onLab: (lab: Lab) => void): Promise<LinkRuns> {
-    const plant = await Plant.raise(onLab, { wan: { ...healthyLink, seed } });
+    const cluster = await Cluster.raise(onLab, { wan: { ...healthyLink, seed } });
     try {
-      const guest = await plant.boot(
+      const guest = await cluster.boot(
         { failover: 'none', disk: 'local' }, { diskAreaBytes: 8 * mib, askEveryMs: 200 });
       await guest.outside.witness(loadRequest({ ...warmUp.load, order: 'sequential' }));
       await guest.outside.witness({ op: 'start' });
       await sleep(warmUp.ms);
-      return new LinkRuns(plant, guest);
+      return new LinkRuns(cluster, guest);
     } catch (error) {
-      await plant.lower();
+      await cluster.lower();
       throw error;
     }
   }
 
   async lower(): Promise<void> {
     await this.#guest.outside.close();
-    await this.plant.lower();
+    await this.cluster.lower();
   }
 
   /** Moves the guest from where it is. Failure: internal when the lab does not hold. */
   async run(plan: LinkPlan, random: Random): Promise<LinkRunRecord> {
-    const [plant, guest] = [this.plant, this.#guest];
-    await plant.settle(guest);
-    const watch = await Watch.begin({ lab: plant.lab, ...guest });
+    const [cluster, guest] = [this.cluster, this.#guest];
+    await cluster.settle(guest);
+    const watch = await Watch.begin({ lab: cluster.lab, ...guest });
     const beacons = new Beacons(() => guest.outside.probe());
     try {
       const load = plan.phase === 'post-copy' ? postCopyLoad : quietLoad;
@@ -100,15 +100,15 @@ export class LinkRuns {
       const [sentBefore, lostBefore] = [this.#sentBytes(), await this.#lost()];
       const { migration, sentByFault, ...harm } = await this.#disturb(plan, random);
       const faultEndMs = performance.now();
-      const after = await recover({ plant, guest, migration, faultEndMs, place: null });
+      const after = await recover({ cluster, guest, migration, faultEndMs, place: null });
       const [sent, lost] = [this.#sentBytes(), await this.#lost()];
       const copies = watch.end(null);
       const look = await lookAt(guest.outside, before, after.status);
-      const outcome = await within(migrationOutcome(plant.client, migration), 10_000);
+      const outcome = await within(migrationOutcome(cluster.client, migration), 10_000);
       const completed = outcome?.kind === 'completed' ? outcome : null;
       const { violations, ...judgement } = judge({
         cell: null, reached: true, ended: after.endedMs !== null,
-        onTarget: after.owner === plant.target.name,
+        onTarget: after.owner === cluster.target.name,
         bootIdBefore: before.bootId, bootId: after.status?.bootId ?? null, ...copies, ...look,
         torn: (await beacons.end()).torn, orphans: after.orphans,
         toldCompleted: completed !== null, contradiction: after.contradiction,
@@ -126,19 +126,19 @@ export class LinkRuns {
     } finally {
       watch.end(null);
       await beacons.end();
-      changeWan(plant.lab, healthyLink);
+      changeWan(cluster.lab, healthyLink);
     }
   }
 
   /** What the source has put on the link since the lab was raised. */
   #sentBytes(): number {
-    const { lab, source } = this.plant;
+    const { lab, source } = this.cluster;
     return interfaceBytes(lab.started(`host-${source.name}`).pid, wanDevice)?.sentBytes ?? 0;
   }
 
   /** What of that the emulator has not delivered, and packets that it lost on purpose. */
   async #lost(): Promise<{ readonly bytes: number; readonly packets: number }> {
-    const { lab, source } = this.plant;
+    const { lab, source } = this.cluster;
     const { ab, ba } = await readWanCounters(lab.started('wan'));
     const { bytesIn, bytesOut } = source.number === 1 ? ab : ba;
     const packets = ab.segmentsLost + ba.segmentsLost;
@@ -147,10 +147,10 @@ export class LinkRuns {
 
   /** Starts the move and takes the link through its steps. */
   async #disturb(plan: LinkPlan, random: Random): Promise<Harm> {
-    const { plant } = this;
+    const { cluster } = this;
     const { vm } = this.#guest;
     const [from, to] = boundsOf[plan.phase];
-    const [begin, end] = await Promise.all([plant.arm(from, vm), plant.arm(to, vm)]);
+    const [begin, end] = await Promise.all([cluster.arm(from, vm), cluster.arm(to, vm)]);
     let isOver = false;
     void end.reached.then(() => { isOver = true; });
     const migration = await this.#start(plan.phase);
@@ -168,26 +168,27 @@ export class LinkRuns {
     let found: ReturnType<typeof letGo> | null = null;
     let lanesKilled = 0;
     for (const { forMs, killsLanesAt, ...shape } of plan.steps) {
-      changeWan(plant.lab, { ...healthyLink, ...shape });
-      if (killsLanesAt !== undefined) lanesKilled += await killLanes(plant[killsLanesAt], random);
+      changeWan(cluster.lab, { ...healthyLink, ...shape });
+      if (killsLanesAt !== undefined) lanesKilled += await killLanes(cluster[killsLanesAt], random);
       found ??= letGo();
       await sleep(forMs ?? 0);
     }
-    if (plan.steps.at(-1)?.forMs !== null) changeWan(plant.lab, healthyLink);
+    if (plan.steps.at(-1)?.forMs !== null) changeWan(cluster.lab, healthyLink);
     if (plan.fault === 'cut-and-cancel') {
       await sleep(random.between(0, 3_000));
-      const cancel = commandMigration(plant.client, migration, { kind: 'cancel', by: 'faults' });
+      const cancel = commandMigration(cluster.client, migration, { kind: 'cancel', by: 'faults' });
       await within(cancel, reachMsMax);
     }
     return { migration, lanesKilled, ...found ?? letGo() };
   }
 
   async #start(phase: LinkPhase): Promise<MigrationId> {
-    const { plant } = this;
+    const { cluster } = this;
     const { vm } = this.#guest;
-    const rounds = phase === 'post-copy' ? await plant.arm('source/copy-memory/before', vm) : null;
-    const { migration } = await startMigration(plant.client, {
-      version: 1, vm, target: hostName(plant.target.name), request: plant.freshRequest(),
+    const rounds = phase === 'post-copy'
+      ? await cluster.arm('source/copy-memory/before', vm) : null;
+    const { migration } = await startMigration(cluster.client, {
+      version: 1, vm, target: hostName(cluster.target.name), request: cluster.freshRequest(),
       policy: {
         ...defaultPolicy, deadlineMs: 120_000, downtimeBudgetMs: 300,
         postCopy: rounds === null ? 'never' : 'when-needed',
@@ -196,7 +197,7 @@ export class LinkRuns {
     if (rounds !== null) {
       await within(rounds.reached, reachMsMax);
       rounds.release();
-      await commandMigration(plant.client, migration, { kind: 'post-copy-now' });
+      await commandMigration(cluster.client, migration, { kind: 'post-copy-now' });
     }
     return migration;
   }

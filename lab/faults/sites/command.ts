@@ -3,7 +3,7 @@ import { randomInt } from 'node:crypto';
 import { join } from 'node:path';
 import type { Command } from 'commander';
 import { count, listOf, milliseconds, oneOf, share } from '../../bench/options.ts';
-import { projectRoot } from '../../guest-image.ts';
+import { resultsFile } from '../../installed-files.ts';
 import type { Lab } from '../../lab.ts';
 import { keepLogs } from '../campaign.ts';
 import { Results } from '../results.ts';
@@ -150,7 +150,7 @@ export function addSitesCommand(program: Command): void {
     .option('--resume', 'leave out the cells that the file holds for this commit', false)
     .option('--since <commit>', 'with --resume: and for the commits from this one on')
     .option('--out <file>', 'results are added to this file',
-      join(projectRoot, 'docs/measurements/faults-sites.jsonl'))
+      resultsFile('docs/measurements', 'faults-sites.jsonl'))
     .option('--logs <folder>', 'keep the logs of runs that go wrong')
     .option('--list', 'print the cells, and why some can\'t be tried', false)
     .option('--json', 'one JSON line a run', false)

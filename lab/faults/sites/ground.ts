@@ -14,7 +14,7 @@ import { armFaultPoint } from '../../../client/fault-points-client.ts';
 import type { ArmedPoint } from '../../../client/fault-points-client.ts';
 import { runLifecycle } from '../../../client/temporal/lifecycle.ts';
 import { migrationOutcome, startMigration } from '../../../client/temporal/migration.ts';
-import { faultSocketOf, papersOf } from '../../compose.ts';
+import { faultSocketOf, credentialsOf } from '../../compose.ts';
 import { RemoteSites } from '../../remote-sites.ts';
 import type { LargeSite } from '../../remote-sites.ts';
 import type { Lab } from '../../lab.ts';
@@ -159,7 +159,7 @@ export class SitesGround {
     const name = holder === 'control-worker' ? 'control' : `host-${host.name}`;
     return armFaultPoint({
       socketPath: faultSocketOf(lab, name), point, vm: this.guest.vm,
-      ...papersOf(lab, { role: 'lab', name: 'faults' }),
+      ...credentialsOf(lab, { role: 'lab', name: 'faults' }),
     });
   }
 
