@@ -1,13 +1,10 @@
-/**
- * The edge of an activity: coded failures become ApplicationFailures, heartbeats are sent while a
- * step runs. What a step does is decided elsewhere.
- */
+/** Activity wrappers that convert errors to coded ApplicationFailures and send heartbeats. */
 import { ApplicationFailure, Context } from '@temporalio/activity';
 import { failureFields, FinalError } from '../contracts/failures.ts';
 import { codedErrorOf } from '../contracts/foreign-errors.ts';
 import { timing } from '../contracts/limits.ts';
 
-/** The ApplicationFailure of any error; what nobody expected is `internal`. */
+/** Converts any error to an ApplicationFailure; unexpected ones become `internal`. */
 export function toApplicationFailure(error: unknown): ApplicationFailure {
   if (error instanceof ApplicationFailure) return error;
   const coded = codedErrorOf(error);

@@ -1,6 +1,6 @@
 /**
- * The activities of the control worker: ledger events and reads, nothing that touches a host. The
- * ledger decides; this file only proposes, and reads a refusal as "already so" where it is.
+ * Activities of the control worker: ledger reads and proposals, nothing that touches a host. A
+ * refusal counts as success where the requested state already holds.
  */
 import { CodedError, failureReport } from '../contracts/failures.ts';
 import { epochAmongSites, firstEpochOf, siteEpochOf } from '../contracts/epoch.ts';
@@ -25,7 +25,7 @@ import { reprotectionSteps } from './reprotection-activities.ts';
 import { siteFailbackSteps } from './site-failback-activities.ts';
 import { SiteSteps } from './site-steps.ts';
 
-/** What the control activities need from outside. */
+/** Dependencies of the control activities. */
 export interface ControlDependencies extends EvacuationDependencies {
   /** Null where this site is in no group of sites. */
   readonly site: OwnSite | null;
@@ -55,7 +55,7 @@ export function openMigrationOf(entry: VmEntry, driven: boolean): OpenMigration 
   };
 }
 
-/** The life cycle's part: Create, Desire, Delete. */
+/** Lifecycle activities: Create, Desire, Delete. */
 export function lifecycleSteps(
   { ledger, sites }: FailoverParties,
 ): Omit<LifecycleControlActivities, keyof FailoverActivities> {
@@ -96,7 +96,7 @@ export function lifecycleSteps(
       const of = siteEpoch === 0 ? null : known?.site?.vm ?? siteVm(sites.name, vm);
       const isMadeHere = of !== null && parseSiteVm(of)?.maker === sites.name;
       if (of !== null && !isMadeHere) {
-        // Its maker may begin it anew at once: by then no host may run it here.
+        // Its maker may recreate it at once: by then no host may run it here.
         if (known?.owner !== null) await steps.accepted(vm, { kind: 'cede', vm, epoch });
         await sites.delete({ vm: of, epoch: siteEpoch });
       }
@@ -107,7 +107,7 @@ export function lifecycleSteps(
   };
 }
 
-/** Abort if it can still be aborted, Revert if committed and not started, else say how it is. */
+/** Aborts before Commit, reverts between Commit and Started, and returns the resulting end. */
 async function endMigration(
   steps: LedgerSteps,
   ledger: Ledger,
@@ -130,7 +130,7 @@ async function endMigration(
   throw new CodedError('ownership/unreachable', `${kind} came too late: ${verdict.reason}`);
 }
 
-/** What the ledger knows about one migration id of this VM. */
+/** The ledger's state of one migration id of this VM. */
 async function ownState(
   ledger: Ledger,
   entry: VmEntry,
@@ -141,7 +141,7 @@ async function ownState(
   return (await ledger.migrationEnd(migration)) ?? 'none';
 }
 
-/** What the ledger knows of an ended move's VM since its start; null: nothing but the move. */
+/** What happened to the VM after the start on the target; null if it simply kept running. */
 function sinceStart(
   entry: VmEntry, { migration, epoch }: StepInput, end: MigrationEnd | null,
 ): SinceStart | null {
@@ -150,10 +150,7 @@ function sinceStart(
   return end === 'committed' && isRestarted ? failureReport('vm/memory-lost', entry.cause) : null;
 }
 
-/**
- * Whom a failover in the middle of a move has given its VM; nothing where the move itself says who
- * has it.
- */
+/** The host to which a failover during the migration gave the VM, if any. */
 async function failoverIn(
   ledger: Ledger, { vm, migration, source, target }: StepInput,
 ): Promise<{ readonly failedOverTo?: HostName }> {
@@ -163,7 +160,7 @@ async function failoverIn(
   return entry.owner === byMove ? {} : { failedOverTo: entry.owner };
 }
 
-/** The VM is another site's, whose target has to say that it is whole. */
+/** Verifies a migration to another site, whose target confirms that the VM is complete. */
 function verifyDeparture(
   entry: VmEntry, end: MigrationEnd | null,
 ): Awaited<ReturnType<ControlActivities['verifyMigration']>> {
@@ -209,7 +206,7 @@ async function verifyMigration(
   return { digest: quiesced.digest, epochAfter: entry.epoch, settled: false };
 }
 
-/** The move's part. */
+/** Migration activities. */
 function migrationSteps({ ledger, isWorkflowRunning }: ControlDependencies): ControlActivities {
   const steps = new LedgerSteps(ledger);
   const open = async (entry: VmEntry): Promise<OpenMigration | null> =>
@@ -278,7 +275,7 @@ function migrationSteps({ ledger, isWorkflowRunning }: ControlDependencies): Con
   };
 }
 
-/** What the control worker registers. */
+/** All activities of the control worker. */
 export function createControlActivities(
   dependencies: ControlDependencies,
 ): ControlActivities & LifecycleControlActivities & EvacuationActivities

@@ -1,6 +1,6 @@
 /**
- * The control worker's part of an evacuation: what the ledger says of hosts and VMs, the cordon,
- * and commands to moves. Which VM goes where is decided by the workflow.
+ * Evacuation activities of the control worker: inventory, cordon and commands to migrations. The
+ * workflow decides the placement.
  */
 import { CodedError, readFailure } from '../contracts/failures.ts';
 import type { EvacuationActivities, InventoryVm } from '../contracts/evacuation.ts';
@@ -12,9 +12,9 @@ import { placementHosts, placementVm } from '../contracts/placement.ts';
 
 export interface EvacuationDependencies {
   readonly ledger: Ledger;
-  /** Gives a command to the workflow of a move; throws the refusal. */
+  /** Sends a command to a migration's workflow; throws if it is refused. */
   readonly commandMigration: (migration: MigrationId, command: SessionCommand) => Promise<void>;
-  /** What some of these hosts have heard of all; a hint, so it never fails. */
+  /** Gossip views of some of these hosts. Optional data, so it never fails. */
   readonly hearHosts: (hosts: readonly HostView[]) => Promise<readonly GossipView[]>;
 }
 
@@ -26,7 +26,7 @@ const surveyed = (entry: VmEntry & { readonly owner: HostName }): InventoryVm =>
   migration: entry.phase === 'owned' ? null : entry.migration,
 });
 
-/** What a move's refusal looks like here: it has ended, or is past what the command is for. */
+/** True if the migration has ended or is past the phase that the command applies to. */
 const isRefusal = (error: unknown): boolean => {
   const code = readFailure(error)?.code;
   return code === 'migration/past-return' || code === 'migration/unknown'

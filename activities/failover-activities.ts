@@ -1,7 +1,6 @@
 /**
- * The control worker's part of the failover of a VM, a host or another site: which host takes a VM,
- * and the proposal. That the old one can't run it any more is for the ledger to judge, or for the
- * group of sites.
+ * Failover activities of the control worker: target selection and the proposal. The ledger, or the
+ * site group, decides whether the old owner is fenced.
  */
 import { CodedError } from '../contracts/failures.ts';
 import type { GoneVm, HostFailoverActivities } from '../contracts/host-failover.ts';
@@ -22,8 +21,8 @@ export type FailoverActivities = Pick<
 const isHeard = ({ silentForMs }: HostView): boolean => silentForMs <= timing.failoverSilentMsMin;
 
 /**
- * The VM with those of its host that fail over by themselves, by name: their runs begin side by
- * side, and each finds the same places for all. Alone each would choose the emptiest host. Pure.
+ * The VM and its host's other VMs with automatic failover, by name. Their parallel runs all compute
+ * this same placement; alone, each would choose the emptiest host. Pure.
  */
 const placedTogether = (entry: VmEntry, entries: readonly VmEntry[]): readonly VmEntry[] => [
   entry,
@@ -98,7 +97,7 @@ export function failoverSteps({ ledger, sites }: FailoverParties): FailoverActiv
   };
 }
 
-/** The VM as one of a host that is gone; nothing where it is none, or runs elsewhere already. */
+/** The entry as a VM of the failed host; empty if it is not one or already runs elsewhere. */
 function goneVm(host: HostName, entry: VmEntry): GoneVm[] {
   const { owner, previous, phase, epoch, desired, lastStarted, spec } = entry;
   if (owner === null || phase === 'absent' || desired !== 'running') return [];
@@ -129,7 +128,7 @@ async function expectedVms(
   return found.flat();
 }
 
-/** One that has come here from another site and never ran: its first start broke off. */
+/** A VM that was taken over from another site and whose first start was interrupted. */
 function begunVm(entry: VmEntry): GoneVm[] {
   const { owner, site, phase, epoch, desired, lastStarted } = entry;
   const isToStart = site !== undefined && owner !== null && phase === 'owned'

@@ -1,6 +1,6 @@
 /**
- * The activities of one host's task queue: HostOperations with heartbeats, cancellation and coded
- * failures around them. Decides nothing about VMs.
+ * Activities of a host's task queue: HostOperations wrapped with heartbeats, cancellation and coded
+ * failures.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { GossipViewActivities } from '../contracts/gossip-view.ts';
@@ -16,16 +16,16 @@ const pollEveryMs = 250;
 type AllHostActivities =
   HostActivities & PlanHostActivities & LifecycleHostActivities & GossipViewActivities;
 
-/** A session that is about to begin is not there yet. */
+/** Time allowed for a starting session to appear. */
 const absentMsMax = 2_000;
 
-/** Looks at a session until it has at most `leftMs` to go; false when there is none any more. */
+/** Polls a session until at most `leftMs` remain; returns false if the session ends first. */
 async function untilNear(
-  look: () => SessionProgress | null, leftMs: number, signal: AbortSignal,
+  poll: () => SessionProgress | null, leftMs: number, signal: AbortSignal,
 ): Promise<boolean> {
   let wasThere = false;
   for (let absentMs = 0; absentMs < absentMsMax; await sleep(pollEveryMs, null, { signal })) {
-    const progress = look();
+    const progress = poll();
     if (progress?.phase === 'ended' || (progress === null && wasThere)) return false;
     if ((progress?.etaMs ?? Infinity) <= leftMs) return true;
     wasThere = progress !== null;
@@ -35,9 +35,9 @@ async function untilNear(
 }
 
 /**
- * What the worker of a host registers. Every activity heartbeats (heartbeat time-out 3 s), the two
- * that copy with the session's progress as detail, the one that verifies with its check's; clients
- * read both from the pending activity.
+ * All activities of a host's worker. Each heartbeats (timeout 3 s). The two copies and the
+ * verification send their progress as heartbeat detail, which clients read from the pending
+ * activity.
  */
 export function createHostActivities(operations: HostOperations): AllHostActivities {
   const step = <Input, Answer>(

@@ -1,22 +1,22 @@
 /**
- * What a host runner does for its activities, step by step and without Temporal. The runner
- * implements it; host-activities.ts adds attempts, heartbeats, cancellation and coded failures.
+ * The operations behind a host's activities, independent of Temporal. The host runner implements
+ * them; host-activities.ts adds retries, heartbeats, cancellation and coded failures.
  *
  * Rules for an implementation:
- * 1. Steps are idempotent by `migration` (moves) or by (VM, epoch) (life cycle). A repeated step
- *    answers what the first one answered; it may arrive while the first is still running, because
- *    a timed-out attempt does not stop what it started: steps of one VM take turns in the runner.
- * 2. Before it makes something, a step reads the ledger and refuses (`ownership/refused` or
- *    `migration/cancelled`) when the migration is not open any more: a late `prepareTarget` after
- *    `discardTarget` must not leave anything behind.
- * 3. Sessions (`copyDisk`, `copyMemoryAndSwitchOver`) belong to the runner, not to the call.
- *    Calling while one runs joins it. An aborted `signal` means only that this caller no longer
- *    waits: the method rejects at once, the session goes on.
- * 4. A session counts as attended while a call of 3. waits for it. Unattended for
- *    `timing.sessionUnattendedMsMax` it ends itself: before Quiesced it proposes Abort and the VM
- *    goes on; after it the ledger decides as always. Thus Terminate never leaves a session behind.
- * 5. Failures are CodedError of the closed list; `retryable` there decides whether the same step is
- *    called again.
+ * 1. Steps are idempotent by `migration`, or by (VM, epoch) in the lifecycle. A repeated step
+ *    returns the first one's result. It may arrive while the first still runs, because a timeout
+ *    does not stop an attempt, so the runner serializes the steps of each VM.
+ * 2. Before creating anything, a step reads the ledger and throws `ownership/refused` or
+ *    `migration/cancelled` if the migration is no longer open: a late `prepareTarget` after
+ *    `discardTarget` must leave nothing behind.
+ * 3. Sessions (`copyDisk`, `copyMemoryAndSwitchOver`) belong to the runner, not to the call. A
+ *    second call joins the running session. An aborted `signal` rejects that call at once; the
+ *    session continues.
+ * 4. A session is attended while such a call waits for it. After `timing.sessionUnattendedMsMax`
+ *    without one it ends itself: before Quiesced it proposes Abort and the VM keeps running; after
+ *    Quiesced the ledger decides. A terminated workflow therefore leaves no session behind.
+ * 5. Failures are CodedErrors; `retryable` in the failure table decides whether the step is
+ *    retried.
  */
 import type { CheckProgress } from '../contracts/migration/verification.ts';
 import type { GossipedHost } from '../contracts/host-capacity.ts';
@@ -30,11 +30,11 @@ import type { LifecycleHostActivities } from '../contracts/vm-lifecycle.ts';
 
 /** One call of an operation. */
 export interface OperationCall {
-  /** Aborted when nobody waits for this call any more (cancelled, timed out, runner stops). */
+  /** Aborted when the call is cancelled or times out, or the runner stops. */
   readonly signal: AbortSignal;
 }
 
-/** A step that answers in seconds; the heartbeat is sent around it. */
+/** A step that takes seconds; the caller sends the heartbeats. */
 type ShortStep<Step> = Step extends (input: infer Input) => Promise<infer Output>
   ? (input: Input, call: OperationCall) => Promise<Output>
   : never;
@@ -56,8 +56,8 @@ export interface HostOperations {
     call: OperationCall,
   ): Promise<void>;
   /**
-   * Resolves with the session's end, again and again with the same one once it has ended (kept
-   * until `releaseSource` or `abortSource`). `policy.deadlineMs` is what is left of the deadline.
+   * Resolves with the session's outcome, which is kept until `releaseSource` or `abortSource`.
+   * `policy.deadlineMs` is the time left until the deadline.
    */
   copyMemoryAndSwitchOver(
     input: StepInput & { readonly endpoint: TargetEndpoint; readonly policy: MigrationPolicy },
@@ -73,7 +73,7 @@ export interface HostOperations {
   ): Promise<void>;
   /** A cheap snapshot, called every `timing.heartbeatEveryMs`; null without a session. */
   peekSession(step: StepInput): SessionProgress | null;
-  /** How far the comparison that `verifyTarget` waits for is; null where none is running. */
+  /** Progress of the comparison that `verifyTarget` waits for; null if none is running. */
   peekCheck(step: StepInput): CheckProgress | null;
   /** Waits until every page is present and both images are compared; post-copy may take minutes. */
   readonly verifyTarget: ShortStep<HostActivities['verifyTarget']>;
@@ -85,7 +85,7 @@ export interface HostOperations {
   readonly surveyMove: ShortStep<PlanHostActivities['surveyMove']>;
   readonly surveyTarget: ShortStep<PlanHostActivities['surveyTarget']>;
 
-  /** What this host has heard of the others by gossip; empty without it. */
+  /** This host's gossip view of the others; empty without gossip. */
   heardHosts(): readonly GossipedHost[];
 
   readonly createVmFiles: ShortStep<LifecycleHostActivities['createVmFiles']>;

@@ -1,4 +1,4 @@
-/** What the control worker's steps ask of the ledger, with its refusals as failures. */
+/** Ledger access for the control activities; refusals are thrown as coded failures. */
 import { CodedError } from '../contracts/failures.ts';
 import type { HostName, VmName } from '../contracts/identity.ts';
 import type { Ledger, LedgerEvent, Refusal, Verdict, VmEntry } from '../contracts/ownership.ts';
@@ -29,8 +29,8 @@ export class LedgerSteps {
   }
 
   /**
-   * As `proposeOne`, for what may not be left undecided: a ledger without room is asked again, like
-   * one that is away.
+   * Like `proposeOne`, for events that must be decided: a full ledger disk is reported as
+   * retryable.
    */
   async decideOne(event: LedgerEvent): Promise<Verdict> {
     try {

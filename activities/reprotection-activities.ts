@@ -1,6 +1,7 @@
 /**
- * The control worker's part of giving a VM recovery sites. The order of its steps keeps the VM with
- * one authority (docs/models/VmShared.tla): in by the ledger first, out by the group first.
+ * Activities that set a VM's recovery sites. The order of steps keeps one authority over the VM
+ * (docs/models/VmShared.tla): the ledger first when adding protection, the site group first when
+ * removing it.
  */
 import { siteEpochOf } from '../contracts/epoch.ts';
 import type { SiteName } from '../contracts/identity.ts';
@@ -24,7 +25,7 @@ export function reprotectionSteps({ ledger, sites }: FailoverParties): Reprotect
     { vm, epoch }: VmEntry, site: SiteTenure | null, naming: number,
   ): Promise<VmEntry> => steps.accepted(vm, { kind: 'share', vm, epoch, site, naming });
 
-  /** The ledger allows this naming, and none that somebody else begins meanwhile. */
+  /** Sets the recovery sites; the ledger permits this change and no concurrent one. */
   async function name(entry: VmEntry, recovery: readonly SiteName[]): Promise<SiteEntry> {
     const { vm, epoch, knownAs } = entry;
     const site = entry.site ?? await sites.enrol(vm, { knownAs, had: siteEpochOf(epoch) });
@@ -33,7 +34,7 @@ export function reprotectionSteps({ ledger, sites }: FailoverParties): Reprotect
     return sites.protect(site, recovery, naming);
   }
 
-  /** From the group's answer on nobody may take it over, so that its hosts need no site's lease. */
+  /** Removes the protection. Once the group confirms, the VM's hosts need no site lease. */
   async function takeOut(entry: VmEntry, site: SiteTenure): Promise<void> {
     const naming = await sites.unprotect(site);
     await share(entry, null, naming);

@@ -1,4 +1,4 @@
-/** The control worker's part of giving VMs back to the site that made them. */
+/** Activities that return VMs to the site that created them. */
 import { CodedError } from '../contracts/failures.ts';
 import { parseSiteVm } from '../contracts/identity.ts';
 import type { VmEntry } from '../contracts/ownership.ts';
@@ -8,7 +8,7 @@ import { LedgerSteps } from './ledger-steps.ts';
 
 export function siteFailbackSteps({ ledger, sites }: FailoverParties): SiteFailbackActivities {
   const steps = new LedgerSteps(ledger);
-  /** Here, or let go of by an earlier run that did not come to offer it. */
+  /** True if the VM is here, or an earlier run released it without offering it. */
   const isOurs = async ({ owner, site }: VmEntry): Promise<boolean> => {
     if (owner !== null || site === undefined) return owner !== null;
     const now = await sites.read(site.vm);

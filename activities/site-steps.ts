@@ -1,6 +1,6 @@
 /**
- * What the control worker asks of the group of sites, with its refusals as failures. The group
- * decides which site has a VM; which host of this one starts it is the ledger's matter.
+ * Site group access for the control activities; refusals are thrown as coded failures. The group
+ * decides which site owns a VM, and the ledger which host.
  */
 import { siteEpochMax } from '../contracts/epoch.ts';
 import { CodedError } from '../contracts/failures.ts';
@@ -35,13 +35,13 @@ export class SiteSteps {
     return this.#site.name;
   }
 
-  /** So many sites have seen its lease end that one of them is honest. */
+  /** True once enough sites have seen its lease expire to include an honest one. */
   async isOver(site: SiteName): Promise<boolean> {
     return await this.#site.lapse(site) !== null;
   }
 
   /**
-   * A VM that this site makes, and who may take it over; for a name that its ledger has not in use.
+   * Registers a new VM of this site and its recovery sites. The name must be unused in the ledger.
    * Idempotent. Failures: vm/exists, input/invalid (no such site).
    */
   async make(name: VmName, recovery: readonly SiteName[]): Promise<SiteTenure> {
@@ -52,14 +52,14 @@ export class SiteSteps {
         && recovery.every((site) => entry.recovery.includes(site));
       if (isSame) return { vm, epoch: entry.epoch };
     }
-    const made = await this.#anew(vm, entry, recovery);
+    const made = await this.#recreate(vm, entry, recovery);
     const unknown = recovery.filter((site) => !made.recovery.includes(site));
     if (unknown.length === 0) return { vm, epoch: made.epoch };
     await this.delete(made);
     throw new CodedError('input/invalid', `no other site of the group: ${unknown.join(', ')}`);
   }
 
-  async #anew(
+  async #recreate(
     vm: SiteVm, old: SiteEntry | null, recovery: readonly SiteName[],
   ): Promise<SiteEntry> {
     let epoch = old?.epoch ?? 0;
@@ -71,9 +71,8 @@ export class SiteSteps {
   }
 
   /**
-   * The group's entry for a VM that only this site knows: this site's own, under a newer epoch than
-   * `had`. Idempotent, also beside others: what they have brought in is never made anew. Failures:
-   * vm/exists.
+   * Registers a VM that only this site knows, with an epoch above `had`. Idempotent, also under
+   * concurrent calls: an entry that another call created is kept. Failure: vm/exists.
    */
   async enrol(
     name: VmName, { knownAs, had }: { readonly knownAs?: SiteVm | undefined; readonly had: number },
@@ -84,26 +83,26 @@ export class SiteSteps {
     // Made for recovery sites from the beginning, by one that was deleted and is not forgotten yet.
     const isLeft = isOurs && known.naming === undefined && known.recovery.length > 0;
     let entry = isOurs && !isLeft ? known
-      : await this.#anew(own, knownAs === undefined ? known : await this.read(own), []);
+      : await this.#recreate(own, knownAs === undefined ? known : await this.read(own), []);
     while (entry.epoch <= had) {
       entry = await this.#changed({ kind: 'abort', vm: entry.vm, epoch: entry.epoch });
     }
     return { vm: entry.vm, epoch: entry.epoch };
   }
 
-  /** Number of the owner's last word on recovery sites. */
+  /** Sequence number of the owner's last change of recovery sites. */
   async namingOf(vm: SiteVm): Promise<number> {
     return (await this.read(vm))?.naming?.number ?? 0;
   }
 
-  /** Names who may take a VM over, as the next naming after that one. */
+  /** Sets the recovery sites as the change that follows `naming`. */
   protect(
     { vm, epoch }: SiteTenure, recovery: readonly SiteName[], naming: number,
   ): Promise<SiteEntry> {
     return this.#changed({ kind: 'protect', vm, epoch, recovery, naming });
   }
 
-  /** Nobody may take it over from now on; answers the number of the naming that says so. */
+  /** Removes all recovery sites; returns the sequence number of that change. */
   async unprotect(site: SiteTenure): Promise<number> {
     const entry = await this.read(site.vm);
     const naming = entry?.naming?.number ?? 0;
@@ -114,18 +113,18 @@ export class SiteSteps {
     return naming + 1;
   }
 
-  /** Failure: input/invalid, for a recovery site that is none, or that is proven to lie. */
+  /** Throws input/invalid for a recovery site that is unknown or proven Byzantine. */
   async requireHonest(recovery: readonly SiteName[]): Promise<void> {
     const { members } = await this.#site.look();
     for (const site of recovery) {
       const member = members.find(({ name }) => name === site);
       const why = member === undefined || site === this.name ? 'is no other site of the group'
-        : member.isLiar ? 'is proven to lie: see `novacron site status`' : null;
+        : member.isLiar ? 'is proven Byzantine: see `novacron site status`' : null;
       if (why !== null) throw new CodedError('input/invalid', `${site} ${why}`);
     }
   }
 
-  /** Those that have said that they can begin it, the most trusted first; `input/invalid`: none. */
+  /** Sites that report ready, most trusted first. Throws input/invalid if there is none. */
   async chooseRecovery(entry: SiteEntry | null): Promise<readonly SiteName[]> {
     const ready = entry?.standby?.filter(({ is }) => is === 'ready').map(({ site }) => site) ?? [];
     const chosen = (await this.#site.look()).members
@@ -133,13 +132,13 @@ export class SiteSteps {
         ready.includes(name) && !isLiar && standing !== 'quarantined')
       .toSorted((a, b) => b.score - a.score).slice(0, recoveryCount).map(({ name }) => name);
     if (chosen.length > 0) return chosen;
-    throw new CodedError('input/invalid', 'no other site has said that it can begin it: name some');
+    throw new CodedError('input/invalid', 'no other site reports that it can start it: name some');
   }
 
   /**
-   * Takes the VM of a site whose lease is over or that has offered it, or says that it is here
-   * already, under a newer epoch than this site has had. Failures: ownership/lease, which is asked
-   * again, ownership/refused (this site may not), vm/unknown.
+   * Takes over a VM that was offered, whose owner's lease has expired, or that this site already
+   * owns, with an epoch above `had`. Failures: ownership/lease (retried), ownership/refused (not a
+   * recovery site), vm/unknown.
    */
   async takeOver(had: SiteTenure): Promise<SiteTenure> {
     const { vm } = had;
@@ -169,15 +168,15 @@ export class SiteSteps {
   }
 
   /**
-   * Lets another site begin a VM that nobody runs here any more under this tenure. Idempotent. Only
-   * that epoch is offered: under a newer one the VM may have begun here again.
+   * Offers a stopped VM to another site. Idempotent. Only this epoch is offered: under a newer one
+   * the VM may have restarted here.
    */
   async offer({ vm, epoch }: SiteTenure, target: SiteName): Promise<void> {
     const entry = await this.read(vm);
     if (entry?.phase !== 'owned') throw new CodedError('vm/unknown', `no site has ${vm}`);
     if (entry.offeredTo === target || entry.owner === target) return;
     if (entry.epoch !== epoch) {
-      throw new CodedError('ownership/refused', `${entry.owner} has ${vm} anew since`);
+      throw new CodedError('ownership/refused', `${entry.owner} has ${vm} under a newer epoch`);
     }
     await this.#changed({ kind: 'offer', vm, epoch, target });
   }
@@ -187,7 +186,7 @@ export class SiteSteps {
     await this.#site.ask({ kind: 'delete', vm, epoch });
   }
 
-  /** Refused means that something else came first, a renewal say: asked again it sees that. */
+  /** Submits an event. A refusal means that another event came first, so it is retryable. */
   async #changed(event: Extract<SiteEvent, { readonly vm: SiteVm }>): Promise<SiteEntry> {
     const { accepted, reason, entry } = (await this.#site.ask(event)).verdict;
     if (accepted && entry !== null) return entry;

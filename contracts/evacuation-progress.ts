@@ -1,14 +1,14 @@
-/** How far an evacuation is, and how long it will take: pure, used by clients. */
+/** Progress and ETA of an evacuation, computed by clients. Pure. */
 import type { EvacuationRow, EvacuationStatus } from './evacuation.ts';
 import type { MigrationId } from './identity.ts';
 import type { MigrationStatus } from './migration.ts';
 
-/** A running move as it is now. */
+/** Current status of each running migration. */
 export type RunningMigrations = ReadonlyMap<MigrationId, MigrationStatus>;
 export interface EvacuationProgress {
   /** Of memory and disks of all VMs; 100 once none is left to be moved. */
   readonly percent: number;
-  /** Until the last move has ended; null while there is no honest estimate. */
+  /** Time until the last migration ends; null while there is no reliable estimate. */
   readonly etaMs: number | null;
   readonly counts: Readonly<Record<EvacuationRow['state'], number>>;
 }
@@ -17,13 +17,13 @@ const sizeOf = ({ memoryBytes, diskBytes }: EvacuationRow): number => memoryByte
 const moveOf = (row: EvacuationRow, moves: RunningMigrations): MigrationStatus | null =>
   row.state === 'moving' && row.migration !== null ? moves.get(row.migration) ?? null : null;
 
-/** Part of a VM's way that lies behind it, 0 to 1. What is skipped is not waited for any more. */
+/** A VM's progress, 0 to 1. A skipped VM counts as done. */
 function partDone(row: EvacuationRow, moves: RunningMigrations): number {
   if (row.state === 'waiting' || row.state === 'busy') return 0;
   return row.state === 'moving' ? (moveOf(row, moves)?.percent ?? 0) / 100 : 1;
 }
 
-/** ms a byte took in the moves that have ended, by the moves under way where none has; or null. */
+/** Milliseconds per byte of the finished migrations, else of the running ones, else null. */
 function pace(
   rows: readonly EvacuationRow[], moves: RunningMigrations, nowMs: number,
 ): number | null {
@@ -42,7 +42,7 @@ function pace(
   return bytes === 0 ? null : used.reduce((sum, one) => sum + one.ms, 0) / bytes;
 }
 
-/** Waiting VMs go to whichever of the lanes of moves is free first, as the evacuation does it. */
+/** Simulates the evacuation: each waiting VM takes the first free slot. */
 function etaOf(status: EvacuationStatus, moves: RunningMigrations, nowMs: number): number | null {
   const { rows, policy, paused, opensAtMs } = status;
   const open = rows.filter(({ state }) =>
@@ -62,7 +62,7 @@ function etaOf(status: EvacuationStatus, moves: RunningMigrations, nowMs: number
   return Math.round(Math.max(...free));
 }
 
-/** The whole, from the evacuation's status and the status of each of its running moves. */
+/** Overall progress from the status of the evacuation and of its running migrations. */
 export function evacuationProgress(
   status: EvacuationStatus, moves: RunningMigrations, nowMs: number,
 ): EvacuationProgress {

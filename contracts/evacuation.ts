@@ -1,4 +1,4 @@
-/** The contract of the workflow `evacuateHost`, in five blocks. */
+/** Contract of the `evacuateHost` workflow. */
 import type { FailureReport } from './failures.ts';
 import type { HostName, MigrationId, RequestId, VmName } from './identity.ts';
 import { limits } from './limits.ts';
@@ -7,14 +7,14 @@ import type { MigrationPolicy, MigrationSize, SessionCommand } from './migration
 import type { PlacementHost, PlacementRefusal, PlacementVm } from './placement.ts';
 
 // ---- 1. names -------------------------------------------------------------------------------
-// Workflow id: identity.evacuationId(host); its moves: identity.evacuationMoveRequest.
+// Workflow id: identity.evacuationId(host); its migrations: identity.evacuationMoveRequest.
 export const evacuateHostType = 'evacuateHost';
 
 // ---- 2. input and outcome -------------------------------------------------------------------
-/** Daily time in which moves may begin; those that run go on. Minutes of the day, UTC. */
+/** Daily window in which migrations may start; running ones continue. Minutes, UTC. */
 export interface MigrationWindow {
   readonly fromMinute: number;
-  /** Not in it any more; smaller than `fromMinute` where the window goes over midnight. */
+  /** Exclusive; smaller than `fromMinute` if the window spans midnight. */
   readonly untilMinute: number;
 }
 export type EvacuationOrder = 'large-first' | 'small-first' | 'name';
@@ -24,21 +24,21 @@ export interface EvacuationPolicy {
   readonly cordon: boolean;
   /** Hosts that VMs may go to; null: every host that takes VMs. */
   readonly targets: readonly HostName[] | null;
-  /** Moves at a time; one that hands over while the next gets ready is no longer counted. */
+  /** Concurrent migrations; one that is about to switch over no longer counts. */
   readonly concurrency: number;
-  /** For all moves together, each running one gets its part; 0: no limit. */
+  /** Total for all migrations, shared among the running ones; 0 means no limit. */
   readonly bandwidthBytesPerSecond: number;
   readonly order: EvacuationOrder;
   /** Before all others, in this order. */
   readonly first: readonly VmName[];
   readonly window: MigrationWindow | null;
-  /** Of each move; its bandwidth is the part above. */
+  /** Policy of each migration; its bandwidth is replaced by its share. */
   readonly move: MigrationPolicy;
-  /** A run with more events hands over to a new one; a move costs about 12. */
+  /** A run with more events continues as new; a migration adds about 12. */
   readonly historyEventsMax: number;
 }
 
-/** Two at a time: enough to hide set-up and hand-over of one behind the copy of the other. */
+/** Two at a time hides one migration's set-up and switchover behind the other's copy. */
 export const defaultEvacuationPolicy: EvacuationPolicy = {
   cordon: false, targets: null, concurrency: 2, bandwidthBytesPerSecond: 0, order: 'large-first',
   first: [], window: null, move: defaultPolicy, historyEventsMax: limits.evacuationHistoryEventsMax,
@@ -49,10 +49,10 @@ export interface EvacuateHostInput {
   readonly host: HostName;
   readonly request: RequestId;
   readonly policy: EvacuationPolicy;
-  /** What an earlier run of the same evacuation handed over (continue-as-new). */
+  /** Set by the workflow when it continues as new. */
   readonly carried?: EvacuationCarried;
 }
-/** What is not in the ledger: the rest is read again. */
+/** State carried across continue-as-new; the rest is read from the ledger. */
 export interface EvacuationCarried {
   readonly startedAtMs: number;
   readonly paused: boolean;
@@ -65,37 +65,35 @@ export interface EvacuationOutcome {
   readonly kind: 'completed' | 'partial' | 'cancelled' | 'failed';
   readonly host: HostName;
   readonly movedCount: number;
-  /** VMs that are still there, with what kept them. */
+  /** VMs that remain on the host, with the reason. */
   readonly skipped: readonly { readonly vm: VmName; readonly failure: FailureReport }[];
   readonly totalMs: number;
-  /** Durations of the completed moves added up: what one after the other would have taken. */
+  /** Sum of the completed migrations' durations: the time for a serial evacuation. */
   readonly movesMs: number;
   readonly by: string | null;
   readonly failure: FailureReport | null;
 }
 
 // ---- 3. status ------------------------------------------------------------------------------
-/**
- * `busy`: another request moves it. `left`: it went without our doing (other request, deleted).
- */
+/** `busy`: another request migrates it. `left`: another request migrated or deleted it. */
 export type EvacuationVmState = 'waiting' | 'moving' | 'busy' | 'moved' | 'left' | 'skipped';
 export interface EvacuationRow extends MigrationSize {
   readonly vm: VmName;
   readonly state: EvacuationVmState;
   readonly target: HostName | null;
-  /** The last or running move. */
+  /** The last or running migration. */
   readonly migration: MigrationId | null;
-  /** Tries begun, and how many of them failed in a way that may pass. */
+  /** Attempts started, and how many had a transient failure. */
   readonly attempts: number;
   readonly failedCount: number;
-  /** The running move has handed over: what is left of it needs no link. */
+  /** The running migration has switched over and no longer needs the link. */
   readonly handedOver?: boolean;
-  /** It will hand over in about the time that the next move takes to get ready. */
+  /** It will switch over in about the time that the next migration needs to prepare. */
   readonly isEnding?: boolean;
   /** Of the last try. */
   readonly startedAtMs: number | null;
   readonly endedAtMs: number | null;
-  /** Not before, after a failure that may pass. */
+  /** Earliest retry after a transient failure. */
   readonly retryAtMs: number | null;
   /** Why it is skipped, or why the last try failed. */
   readonly failure: FailureReport | null;
@@ -122,9 +120,9 @@ export interface EvacuationStatus {
 
 // ---- 4. messages ----------------------------------------------------------------------------
 export const evacuationMessages = {
-  /** signal of a move, with the name of its VM: it runs at its target */
+  /** signal from a migration, with the VM's name: it runs on the target */
   handedOver: 'handed-over',
-  /** signal of a move, with the name of its VM: the next one may get ready */
+  /** signal from a migration, with the VM's name: the next one may prepare */
   ending: 'ending',
   /** query → EvacuationStatus */
   status: 'status',
@@ -137,8 +135,8 @@ export const evacuationMessages = {
 } as const;
 
 /**
- * Pause: nothing new begins, and moves that copy pause. Cancel: nothing new begins, and moves
- * before their point of no return are cancelled.
+ * Pause starts no new migration and pauses those that copy. Cancel starts no new migration and
+ * cancels those before their point of no return.
  */
 export type EvacuationCommand =
   | { readonly kind: 'pause' }
@@ -151,7 +149,7 @@ export type EvacuationCommand =
 /** A VM of the host as the ledger has it. */
 export interface InventoryVm extends PlacementVm {
   readonly desired: 'running' | 'stopped';
-  /** An open migration, whoever asked for it; null when none. */
+  /** The VM's open migration, from any request; null if none. */
   readonly migration: MigrationId | null;
 }
 export interface HostInventory {
@@ -165,7 +163,7 @@ export interface EvacuationActivities {
   cordonHost(input: { readonly host: HostName }): Promise<void>;
   /** Reads the ledger. Failures: host/unknown, ownership/unreachable. */
   surveyHost(input: { readonly host: HostName }): Promise<HostInventory>;
-  /** Gives a command to a move as a client would; answers false where the move refused it. */
+  /** Sends a command to a migration; returns false if it was refused. */
   commandMigration(input: {
     readonly migration: MigrationId; readonly command: SessionCommand;
   }): Promise<boolean>;

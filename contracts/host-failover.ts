@@ -1,4 +1,4 @@
-/** The contract of the workflows `failoverHost` and `failoverSite`, in five blocks. */
+/** Contract of the `failoverHost` and `failoverSite` workflows. */
 import type { FailureReport } from './failures.ts';
 import { hostFailoverId, siteFailoverId } from './identity.ts';
 import type { HostName, SiteName, VmName } from './identity.ts';
@@ -10,7 +10,7 @@ import type { FailoverParts, VmLocation } from './vm-lifecycle.ts';
 export const failoverHostType = 'failoverHost';
 export const failoverSiteType = 'failoverSite';
 
-/** What is gone: a host of this site, or another site. */
+/** The subject of a failover: a host of this site, or another site. */
 export interface OfHost {
   readonly host: HostName;
 }
@@ -37,7 +37,7 @@ export interface HostFailoverPolicy {
   readonly first: readonly VmName[];
   /** A VM that is not of this host counts as running. */
   readonly after: readonly StartOrder[];
-  /** How somebody knows that the host runs them no more; null waits for the end of each lease. */
+  /** How the host was fenced; null waits for each lease to expire. */
   readonly fenceProof: string | null;
 }
 
@@ -51,10 +51,10 @@ export interface FailoverHostInput extends OfHost {
   readonly policy: HostFailoverPolicy;
 }
 
-/** Of another site. No fence proof counts: the group of sites waits for the end of its lease. */
+/** Input for another site. Fence proofs do not apply: the site group waits for its lease. */
 export interface FailoverSiteInput extends OfSite {
   readonly version: 1;
-  /** Only VMs that may begin at once: the other site is there, and gives them back. */
+  /** Start only VMs that the other site, which is alive, has offered back. */
   readonly offeredOnly: boolean;
   readonly policy: HostFailoverPolicy & { readonly fenceProof: null };
 }
@@ -83,7 +83,7 @@ export interface HostFailoverRow {
   readonly target: HostName | null;
   readonly startedAtMs: number | null;
   readonly endedAtMs: number | null;
-  /** What its failover took; absent where somebody else began that: its own outcome has them. */
+  /** Timing of its failover; absent if another caller started it, whose outcome has it. */
   readonly parts?: FailoverParts;
   /** Why it does not run. */
   readonly failure: FailureReport | null;
@@ -101,8 +101,8 @@ export type SiteFailoverStatus = FailoverStatus & OfSite;
 // ---- 4. messages ----------------------------------------------------------------------------
 export const hostFailoverMessages = {
   /**
-   * query → HostFailoverStatus or SiteFailoverStatus; a cancel by Temporal begins no more, and lets
-   * the begun end
+   * query → HostFailoverStatus or SiteFailoverStatus. A cancellation starts no more VMs and waits
+   * for those that are starting.
    */
   status: 'status',
 } as const;
@@ -118,7 +118,7 @@ export interface GoneVm extends PlacementVm {
 }
 export interface GoneVms {
   readonly vms: readonly GoneVm[];
-  /** Those that are heard from. */
+  /** Hosts with a recent heartbeat. */
   readonly hosts: readonly PlacementHost[];
 }
 export interface GoneHost extends GoneVms {
@@ -139,8 +139,8 @@ export interface HostFailoverActivities {
     input: Pick<FailoverSiteInput, 'site' | 'offeredOnly'>,
   ): Promise<GoneSite>;
   /**
-   * Where the VM has started after this epoch. Failures, both asked again: ownership/lease (it is
-   * not given away yet), host/unreachable (its new owner has not started it yet).
+   * Returns where the VM started after this epoch. Failures, both retried: ownership/lease (not
+   * reassigned yet), host/unreachable (the new owner has not started it yet).
    */
   findStarted(input: { readonly vm: VmName; readonly epoch: number }): Promise<VmLocation>;
 }

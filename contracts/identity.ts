@@ -1,6 +1,6 @@
 /**
- * Names that cross a process: branded ids, their checks, and the builders of workflow ids and task
- * queues with their inverses. Nothing else may glue such a name together.
+ * Names shared between processes: branded ids, their validation, and the builders and parsers of
+ * workflow ids and task queues. Such names are built only here.
  */
 declare const brand: unique symbol;
 type Branded<T, B extends string> = T & { readonly [brand]: B };
@@ -15,13 +15,13 @@ export type VmName = Branded<string, 'VmName'>;
 export type HostName = Branded<string, 'HostName'>;
 /** Name of a site, same alphabet and length as a host's. */
 export type SiteName = Branded<string, 'SiteName'>;
-/** A VM as sites speak of it: the site that made it, which alone may use the name, and the name. */
+/** A VM's name in the site group: the site that created it, and its name there. */
 export type SiteVm = Branded<string, 'SiteVm'>;
 /** Chosen by the requester; the same id is the same request. 1-64 of A-Z a-z 0-9 '.' '_' '-'. */
 export type RequestId = Branded<string, 'RequestId'>;
 /**
- * Identity of a migration everywhere (ledger, streams, workflow): `migrate/<vm>/<requestId>`. The
- * ledger ends each once: a request that hands over again has another, with `/2`, `/3` … behind.
+ * Id of a migration in the ledger and in streams: `migrate/<vm>/<requestId>`. The ledger ends each
+ * id once, so a retried switchover appends `/2`, `/3` and so on.
  */
 export type MigrationId = Branded<string, 'MigrationId'>;
 /** One VMM process: random 128 bit, hex. The ownership token belongs to it, never to the host. */
@@ -66,9 +66,9 @@ export function parseSiteVm(text: string): { maker: SiteName; vm: VmName } | nul
   return more.length === 0 && isSiteName(maker) && isVmName(vm) ? { maker, vm } : null;
 }
 
-/** Of one request to move one VM; the id of its first hand-over is its workflow's, too. */
-export const migrationId = (vm: VmName, request: RequestId, handOver = 1): MigrationId =>
-  `migrate/${vm}/${request}${handOver === 1 ? '' : `/${handOver}`}` as MigrationId;
+/** Id of one switchover attempt of a request; the first is also the workflow id. */
+export const migrationId = (vm: VmName, request: RequestId, attempt = 1): MigrationId =>
+  `migrate/${vm}/${request}${attempt === 1 ? '' : `/${attempt}`}` as MigrationId;
 
 /** Inverse of `migrationId`; null when the text is not one. */
 export function parseMigrationId(
@@ -79,7 +79,7 @@ export function parseMigrationId(
   return isVmName(vm) && isRequestId(request) ? { vm, request, handOver: Number(handOver) } : null;
 }
 
-/** Id of the workflow that drives a migration, whichever hand-over of its request it is. */
+/** Workflow id for any switchover attempt of a request. */
 export const moveWorkflowId = (migration: MigrationId): MigrationId =>
   migration.split('/').slice(0, 3).join('/') as MigrationId;
 
@@ -89,26 +89,26 @@ export const finishMigrationId = (migration: MigrationId): string => `finish/${m
 /** Workflow id of the evacuation of a host: Temporal lets only one of an id run at a time. */
 export const evacuationId = (host: HostName): string => `evacuate/${host}`;
 
-/** Longest request id of an evacuation: those of its moves are made of it. */
+/** Longest request id of an evacuation, whose migrations' ids are derived from it. */
 export const evacuationRequestLengthMax = 56;
-/** Request id of an evacuation's n-th try to move a VM. */
+/** Request id of an evacuation's n-th attempt to migrate a VM. */
 export const evacuationMoveRequest = (request: RequestId, attempt: number): RequestId =>
   requestId(`${request}.${attempt}`);
 
-/** Workflow id of one life-cycle step of a VM. */
+/** Workflow id of a lifecycle request. */
 export const lifecycleWorkflowId = (
   step: 'create' | 'delete' | 'start' | 'stop' | 'resolve' | 'failover',
   vm: VmName,
   request: RequestId,
 ): string => `${step}/${vm}/${request}`;
 
-/** Workflow id of the question what a move of a VM would be like. */
+/** Workflow id of a migration's dry run. */
 export const planWorkflowId = (vm: VmName, request: RequestId): string => `plan/${vm}/${request}`;
 
-/** Workflow id of the question what hosts have heard of each other. */
+/** Workflow id of a request for the hosts' gossip views. */
 export const hearHostsId = (request: RequestId): string => `hear-hosts/${request}`;
 
-/** Request id of the failover of a VM that has this epoch: the same one, whoever starts it. */
+/** Request id of a VM's failover from this epoch, the same for every caller. */
 export const failoverRequest = (epoch: number): RequestId => requestId(`e${epoch}`);
 
 /** Workflow id of the failover of a host; `failover/…` are those of VMs, which may be named so. */
@@ -120,7 +120,7 @@ export const siteFailoverId = (site: SiteName): string => `failover-site/${site}
 /** Workflow id of the return of another site's VMs. */
 export const siteFailbackId = (site: SiteName): string => `failback-site/${site}`;
 
-/** Workflow id of the latest wish for a VM's recovery sites. */
+/** Workflow id of the latest change of a VM's recovery sites. */
 export const reprotectionId = (vm: VmName): string => `reprotect/${vm}`;
 
 /** Task queue of the control worker: workflows, planning; nothing that touches a host. */
@@ -131,7 +131,7 @@ export const hostTaskQueue = (host: HostName): string => `host-${host}`;
 /** Roles that a certificate can carry; the ledger checks them against its table. */
 export type Role =
   | 'control' | 'host' | 'ledger' | 'site' | 'operator' | 'codec' | 'temporal' | 'volume' | 'lab';
-/** What a certificate says about its holder, as URI `novacron://<role>/<name>` in its SAN. */
+/** A certificate's holder, encoded as the URI `novacron://<role>/<name>` in its SAN. */
 export interface Identity {
   readonly role: Role;
   readonly name: string;

@@ -1,4 +1,4 @@
-/** The contract of the workflow family `migrateVm`, in five blocks. */
+/** Contract of the `migrateVm` workflow: names, input and outcome, status, messages, activities. */
 import type { TransferReport } from './migration/transfer-report.ts';
 import type { Engine } from './migration/engine.ts';
 import { defaultVerification } from './migration/verification.ts';
@@ -24,27 +24,27 @@ import type { OpenMigration, VmLocation } from './migration/vm-location.ts';
 export const migrateVmType = 'migrateVm';
 
 // ---- 2. input and outcome -------------------------------------------------------------------
-/** Consent and budgets of one move; every default is the safe choice. */
+/** Permissions and budgets of one migration; every default is the safe choice. */
 export interface MigrationPolicy extends PathPolicy {
   /** Longest blackout to aim at, ms. */
   readonly downtimeBudgetMs: number;
-  /** Cap for what memory and disks send together until the VM is about to stop; 0 = none. */
+  /** Limit for memory and disks together until the blackout is near; 0 means none. */
   readonly bandwidthBytesPerSecond: number;
-  /** Consent to rule 6: memory may be lost if a host dies while pages are still missing. */
+  /** Allows post-copy: memory is lost if a host dies while pages are still missing. */
   readonly postCopy: 'never' | 'when-needed';
-  /** The move is given up (source goes on) when it is not in its blackout by then, ms. */
+  /** The migration is aborted if its blackout has not started within this time, ms. */
   readonly deadlineMs: number;
-  /** Streams that memory is spread over; where one connection each won't do they take more. */
+  /** Parallel memory streams; a lane uses several connections if one is too slow. */
   readonly laneCount: number;
-  /** Absent in what older clients ask: the default. */
+  /** Absent from older clients; the default applies. */
   readonly exactness?: VerificationMode;
   /** Absent: TCP, unless only QUIC gets through or that is measured to be faster. */
   readonly transport?: Transport;
-  /** Absent: the direct one where it can move the VM, else the stream engine. */
+  /** Absent: the direct engine if it supports the VM, else the stream engine. */
   readonly engine?: Engine;
-  /** Memory may go by one-sided writes, which are NOT encrypted; absent: it may not. */
+  /** Allows one-sided RDMA writes, which are NOT encrypted. Absent means no. */
   readonly rdma?: boolean;
-  /** Most of its CPU time that a guest may lose where rounds lead nowhere; absent: none. */
+  /** Maximum CPU throttling of a guest whose pre-copy does not converge; absent means none. */
   readonly throttlePercentMax?: number;
 }
 export const defaultPolicy: MigrationPolicy = {
@@ -62,9 +62,9 @@ export interface MigrateVmInput {
   readonly target: HostName;
   readonly request: RequestId;
   readonly policy: MigrationPolicy;
-  /** Of a target at another site. */
+  /** Set if the target is at another site. */
   readonly far?: RemoteTarget;
-  /** Set by the workflow where it goes on as a new run; `policy` is then what is left of it. */
+  /** Set by the workflow when it continues as new; `policy` then has the remaining deadline. */
   readonly carried?: CarriedMigration;
 }
 
@@ -105,9 +105,9 @@ export interface TotalParts {
   readonly closingMs: number;
 }
 
-/** Figures of a finished or running transfer. Bytes are counted at the socket. */
+/** Statistics of a finished or running transfer. Bytes are counted at the socket. */
 export interface TransferStats extends TransferReport, PostCopyStats {
-  /** The source session's start until the hand-over is closed; pages of a post-copy come later. */
+  /** From the source session's start to the end of the switchover; excludes post-copy. */
   readonly totalMs: number;
   /** They sum to `totalMs`; null where the session could not be asked. */
   readonly totalParts: TotalParts | null;
@@ -119,12 +119,12 @@ export interface TransferStats extends TransferReport, PostCopyStats {
   readonly bytesOnWire: number;
   readonly memoryBytesSent: number;
   readonly diskBytesSent: number;
-  /** Compared, not sent: the target held them. Absent in what older runners report. */
+  /** Bytes that the target already held, so they were not sent. Absent from older runners. */
   readonly bytesHeld?: number;
-  /** The most of its CPU time that the guest has lost; absent: none. */
+  /** Highest CPU throttling of the guest; absent means none. */
   readonly throttlePercent?: number;
   readonly convergence: string;
-  /** As it was foreseen at the start; absent in what older runners report. */
+  /** The estimate made at the start; absent from older runners. */
   readonly predicted?: MigrationPrediction;
 }
 
@@ -135,10 +135,10 @@ interface OutcomeCommon {
   readonly version: 1;
   readonly migration: MigrationId;
   readonly vm: VmName;
-  /** Null when the move failed before it was known (no such VM). */
+  /** Null if the migration failed before the VM was located. */
   readonly source: HostName | null;
   readonly target: HostName;
-  /** Absent where no hand-over was torn. */
+  /** Absent if no switchover was interrupted. */
   readonly torn?: InterruptedSwitchovers | undefined;
 }
 export interface MigrationCompleted extends OutcomeCommon {
@@ -148,14 +148,14 @@ export interface MigrationCompleted extends OutcomeCommon {
   readonly digest: string;
   readonly epochBefore: number;
   readonly epochAfter: number;
-  /** Absent in what older workers answered. */
+  /** Absent from older workers. */
   readonly exactness?: VerificationReport;
-  /** What went wrong after the VM was safe at the target (e.g. the source could not be cleaned). */
+  /** Failures after the VM was safe on the target, such as the source's clean-up. */
   readonly warnings: readonly FailureReport[];
 }
 /**
- * The target started with a wrong page and its guest wrote it: the VM stands at the target, both
- * images are kept, and an operator says what becomes of it (`novacron vm resolve`).
+ * The guest wrote to a corrupt page before verification repaired it. The VM is paused on the target
+ * and both images are kept until an operator runs `novacron vm resolve`.
  */
 export interface MigrationDamaged extends OutcomeCommon {
   readonly kind: 'damaged';
@@ -183,7 +183,7 @@ export type MigrationPhase =
   | 'preflight' | 'reserve' | 'prepare-target' | 'copy-disk' | 'copy-memory' | 'switchover'
   | 'post-copy' | 'verify' | 'settle' | 'release' | 'compensating' | 'done';
 
-/** What a session in the source's runner reports; also each heartbeat's detail. */
+/** Progress of a session in the source's runner; also the detail of each heartbeat. */
 export interface SessionProgress extends TransferReport {
   readonly version: 1;
   readonly phase: 'connecting' | 'disk' | 'memory' | 'switchover' | 'post-copy' | 'ended';
@@ -198,18 +198,18 @@ export interface SessionProgress extends TransferReport {
   readonly diskBytesDone: number;
   readonly dirtyBytesPerSecond: number;
   readonly sendBytesPerSecond: number;
-  /** Until the move's outcome; null while there is no honest estimate. */
+  /** Time until the outcome; null while there is no reliable estimate. */
   readonly etaMs: number | null;
-  /** Absent in what older runners report. */
+  /** Absent from older runners. */
   readonly outlook?: MigrationForecast;
-  /** Of the switchover that is foreseen; the least that would be needed where none is. */
+  /** Estimated downtime; the minimum possible if no switchover is expected. */
   readonly estimatedDowntimeMs: number | null;
   readonly convergence: string;
-  /** Of its CPU time that the guest loses now; absent: none. */
+  /** Current CPU throttling of the guest; absent means none. */
   readonly throttlePercent?: number;
   readonly mirrorMode: 'none' | 'background' | 'write-blocking';
 }
-/** Sizes that the move has to carry; the disk's part of the percent is its part of the bytes. */
+/** Sizes to transfer, which also weight disks and memory in the percentage. */
 export interface MigrationSize { readonly memoryBytes: number; readonly diskBytes: number }
 export interface MigrationStatus {
   readonly version: 1;
@@ -227,7 +227,7 @@ export interface MigrationStatus {
   readonly progress: SessionProgress | null;
   /** As in the outcome. */
   readonly torn?: InterruptedSwitchovers | undefined;
-  /** Who is waited for and since when, for `novacron why`. */
+  /** The current wait and its start, for `novacron why`. */
   readonly waitingFor: { readonly what: string; readonly sinceMs: number } | null;
   readonly outcome: MigrationOutcome | null;
 }
@@ -250,7 +250,7 @@ export const migrationMessages = {
   postCopyNow: 'post-copy-now',
 } as const;
 
-/** What an update asks of the session in the source's runner. */
+/** A command that an update forwards to the session in the source's runner. */
 export type SessionCommand =
   | { readonly kind: 'pause' }
   | { readonly kind: 'resume' }
@@ -260,7 +260,7 @@ export type SessionCommand =
   | { readonly kind: 'post-copy-now' };
 
 // ---- 5. activities --------------------------------------------------------------------------
-/** What every step of a move knows. Steps are idempotent by `migration`. */
+/** Input common to all migration steps. Steps are idempotent by `migration`. */
 export interface StepInput {
   readonly version: 1;
   readonly migration: MigrationId;
@@ -268,7 +268,7 @@ export interface StepInput {
   readonly source: HostName;
   readonly target: HostName;
   readonly epoch: number;
-  /** The source's queue has the steps of such a target, too. */
+  /** Set for a remote target, whose steps run on the source's queue. */
   readonly far?: RemoteTarget;
 }
 /** How the session ended. `handed-over`: Started is in the ledger and the target runs. */
@@ -301,14 +301,14 @@ export interface ControlActivities {
    */
   reserve(input: StepInput & { readonly policy: MigrationPolicy }): Promise<void>;
   /**
-   * Ledger event Abort; answers what the ledger decided: too late is not an error. `failedOverTo`:
-   * the VM's host was lost in the middle of the move, and this one boots it.
+   * Ledger event Abort; returns the ledger's decision, so a late Abort is no error. `failedOverTo`
+   * is the host that boots the VM if its own host failed during the migration.
    */
   abortMigration(input: StepInput & { readonly reason: string }): Promise<{
     readonly end: 'committed' | 'aborted' | 'reverted' | 'none';
     readonly failedOverTo?: HostName;
   }>;
-  /** Equal Quiesced and Ready, Started recorded: answers the digest and the epochs. */
+  /** Checks that Quiesced equals Ready and Started is recorded; returns the digest and epoch. */
   verifyMigration(input: StepInput): Promise<{
     readonly digest: string;
     readonly epochAfter: number;
@@ -317,16 +317,16 @@ export interface ControlActivities {
     readonly since?: SinceStart;
     readonly failedOverTo?: HostName;
   }>;
-  /** Ledger event Settle; older workers answer nothing. ownership/refused: pages are missing. */
+  /** Ledger event Settle; older workers return nothing. ownership/refused: pages are missing. */
   settleMigration(input: StepInput): Promise<{
     readonly since?: SinceStart; readonly failedOverTo?: HostName;
   } | undefined>;
 }
 
 /**
- * What became of the VM after its start at the target was recorded, where that is not "it runs":
- * `vm/memory-lost` its VMM died and it was booted cold there, `vm/stopped-itself` its guest shut it
- * down, `migration/taken-back` the start never came to an instruction and is undone.
+ * Why the VM is not simply running after its start on the target was recorded. `vm/memory-lost`:
+ * its VMM died and it was cold-booted there. `vm/stopped-itself`: the guest shut down.
+ * `migration/taken-back`: it executed no instruction and the start was reverted.
  */
 export type SinceStart = FailureReport;
 
@@ -339,7 +339,7 @@ export interface RunningAgain {
 
 /** Steps on a host's own queue. */
 export interface HostActivities {
-  /** Source: what runs, and what keeps it from being moved exactly. */
+  /** Source: the running VM, and any obstacles to an exact migration. */
   inspectVm(input: StepInput): Promise<RunningVm>;
   /** Target: refuses with a preflight/* failure before anything moves. */
   checkTarget(input: StepInput & { readonly running: RunningVm }): Promise<void>;
@@ -365,23 +365,23 @@ export interface HostActivities {
   }): Promise<SessionOutcome>;
   /** Source: hands a command to the session. Failure: migration/past-return, migration/not-here. */
   commandSession(input: StepInput & { readonly command: SessionCommand }): Promise<void>;
-  /** Source: short look, for queries while no heartbeat arrives. */
+  /** Source: returns the session's current progress. */
   peekSession(input: StepInput): Promise<SessionProgress | null>;
-  /** Source: answers true once the session has at most `leftMs` to go, false if it has gone. */
+  /** Source: returns true once at most `leftMs` remain, false if the session ends first. */
   awaitEnding(input: StepInput & { readonly leftMs: number }): Promise<boolean>;
   /**
-   * Target, after Started: every page present, guest running, images compared; answers the digest
-   * of its Ready record. Heartbeats while pages are missing. Damaged memory is an answer.
+   * Target, after Started: waits until every page is present, the guest runs and the images are
+   * compared; returns the digest of its Ready record. Damaged memory is a result, not a failure.
    */
   verifyTarget(input: StepInput): Promise<{
     readonly digest: string;
-    /** Absent in what older runners answer. */
+    /** Absent from older runners. */
     readonly exactness?: VerificationReport; readonly stalls?: PostCopyStalls | null;
     readonly since?: SinceStart;
   }>;
   /**
-   * Target: a VM that stands damaged goes on, or boots cold under a new epoch, which ends the move.
-   * Idempotent; one that is not damaged (any more) is left alone. Failure: ownership/refused.
+   * Target: resumes a damaged VM, or cold-boots it under a new epoch, which ends the migration.
+   * Idempotent; an undamaged VM is left alone. Failure: ownership/refused.
    */
   resolveDamage(input: StepInput & { readonly choice: DamageChoice }): Promise<RunningAgain>;
   /** Source, only after the ledger says Owned by another: image, disk, tap, directory go. */
@@ -389,8 +389,8 @@ export interface HostActivities {
   /** Source, compensation: session ends, VM resumes if the ledger says aborted. */
   abortSource(input: StepInput): Promise<void>;
   /**
-   * Target, compensation: everything prepared goes, if the ledger does not own it. `isForNext`:
-   * what has arrived is set aside for the next hand-over.
+   * Target, compensation: removes what was prepared, unless the ledger names this host as owner.
+   * With `isForNext`, received data is kept for the next switchover attempt.
    */
   discardTarget(input: StepInput & { readonly isForNext?: boolean }): Promise<void>;
 }

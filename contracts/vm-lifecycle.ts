@@ -1,6 +1,6 @@
 /**
- * The contract of the workflows `createVm`, `deleteVm`, `startVm`, `stopVm`, `resolveVm` and
- * `failoverVm`, in five blocks.
+ * Contract of the lifecycle workflows: `createVm`, `deleteVm`, `startVm`, `stopVm`, `resolveVm` and
+ * `failoverVm`.
  */
 import type { DamageChoice } from './migration/verification.ts';
 import type { FailureReport } from './failures.ts';
@@ -36,7 +36,7 @@ export interface StopVmInput extends VmInput {
   /** How long the guest may take to shut down before its VMM is ended, ms; 0 ends it at once. */
   readonly graceMs: number;
 }
-/** For a VM that a move left damaged. */
+/** Input for a VM that a migration left damaged. */
 export interface ResolveVmInput extends VmInput {
   readonly choice: DamageChoice;
 }
@@ -47,9 +47,9 @@ export interface FailoverVmInput extends VmInput {
   readonly epoch: number;
   /** Null leaves the choice to the placement. */
   readonly to: HostName | null;
-  /** How somebody knows that the old host runs it no more; null waits for the end of its lease. */
+  /** How the old host was fenced; null waits for its lease to expire. */
   readonly fenceProof: string | null;
-  /** The proof was given for this host, maybe long ago: it counts only while that is silent. */
+  /** The host that the proof is for. A proof may be old, so it counts only while that is silent. */
   readonly fencedHost?: HostName;
 }
 
@@ -59,8 +59,8 @@ interface OutcomeCommon {
   readonly host: HostName | null;
 }
 /**
- * What the parts of a failover took, ms: from the old host's last sign of life, as the ledger knew
- * it when the failover began, until the VM runs elsewhere.
+ * Durations of a failover's parts, ms, from the old host's last heartbeat in the ledger until the
+ * VM runs elsewhere.
  */
 export interface FailoverParts {
   /** To the beginning of the failover; also the wait for a person, or for the VM's turn. */
@@ -79,7 +79,7 @@ export interface LifecycleCompleted extends OutcomeCommon {
   /** Owner epoch in the ledger; 0 after a delete. */
   readonly epoch: number;
   readonly incarnation: Incarnation | null;
-  /** Of a failover; absent where the ledger had given the VM away before this run began. */
+  /** Set for a failover, unless the ledger had reassigned the VM before this run. */
   readonly parts?: FailoverParts;
 }
 export interface LifecycleFailed extends OutcomeCommon {
@@ -110,7 +110,7 @@ export const lifecycleMessages = {
 } as const;
 
 // ---- 5. activities --------------------------------------------------------------------------
-/** Where the ledger says a VM is. */
+/** A VM's location according to the ledger. */
 export interface VmLocation {
   readonly host: HostName;
   readonly epoch: number;
@@ -118,7 +118,7 @@ export interface VmLocation {
   readonly inMigration: boolean;
 }
 
-/** Where a VM goes whose host is gone. */
+/** The planned target for a VM whose host has failed. */
 export interface FailoverPlan {
   readonly to: HostName;
   readonly spec: VmSpec;
@@ -152,9 +152,9 @@ export interface LifecycleControlActivities {
     readonly vm: VmName; readonly epoch: number; readonly to: HostName | null;
   }): Promise<FailoverPlan>;
   /**
-   * Ledger event Failover; for a VM that another site has, that of the group of sites and then
-   * Create. Idempotent by (VM, epoch). Failures: ownership/lease, which is asked again until the
-   * lease has run out, ownership/refused, host/alive (`fencedHost` is back).
+   * Ledger event Failover; for a VM of another site, the site group's failover and then Create.
+   * Idempotent by (VM, epoch). Failures: ownership/lease (retried until the lease expires),
+   * ownership/refused, host/alive (`fencedHost` is back).
    */
   proposeFailover(input: {
     readonly vm: VmName; readonly epoch: number; readonly to: HostName;
@@ -164,7 +164,7 @@ export interface LifecycleControlActivities {
   deleteEntry(input: { readonly vm: VmName; readonly epoch: number }): Promise<void>;
 }
 
-/** What every host step of the life cycle knows. Idempotent by (VM, epoch). */
+/** Input common to the lifecycle's host steps. Idempotent by (VM, epoch). */
 export interface VmStep {
   readonly version: 1;
   readonly vm: VmName;
@@ -176,7 +176,7 @@ export interface LifecycleHostActivities {
   /** Directory and disks. Failures: disk/full, vm/image-refused, preflight/*, input/invalid. */
   createVmFiles(input: VmStep & { readonly spec: VmSpec }): Promise<void>;
   /**
-   * Starts it, or answers the one that runs; the host records Started (or Restart) in the ledger
+   * Starts the VM, or returns the running one. The host records Started (or Restart) in the ledger
    * before the first instruction. Failures: vm/start-failed, ownership/refused.
    */
   startVm(input: VmStep): Promise<{
@@ -186,6 +186,6 @@ export interface LifecycleHostActivities {
   }>;
   /** Power button, then after `graceMs` the end of its VMM. A stopped VM is not an error. */
   stopVm(input: VmStep & { readonly graceMs: number }): Promise<void>;
-  /** Files go, if the ledger says that the VM is deleted or owned by another. Idempotent. */
+  /** Removes the files if the VM is deleted or has another owner. Idempotent. */
   destroyVmFiles(input: VmStep): Promise<void>;
 }

@@ -1,4 +1,4 @@
-/** The list of what has to be undone, in the order of doing; decides nothing about when. */
+/** A stack of compensations: the steps that undo a workflow's work. The caller decides when. */
 import { CancellationScope } from '@temporalio/workflow';
 import { failureReport } from '../contracts/failures.ts';
 import type { FailureReport } from '../contracts/failures.ts';
@@ -13,13 +13,13 @@ export class Compensations {
     this.#entries.push({ name, undo });
   }
 
-  /** Records that a part of the undoing failed outside of the list. */
+  /** Records the failure of a compensation that ran outside the stack. */
   note(name: string, error: unknown): void {
     const { code, detail } = failureOf(error);
     this.#failed.push(failureReport(code, `${name}: ${detail}`));
   }
 
-  /** Runs all, the last first, cancelled or not; answers what failed, with the entry's name. */
+  /** Runs all in reverse order, even after a cancellation, and returns the failures by name. */
   async run(): Promise<readonly FailureReport[]> {
     await CancellationScope.nonCancellable(async () => {
       for (const { name, undo } of this.#entries.splice(0).reverse()) {

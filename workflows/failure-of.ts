@@ -1,4 +1,4 @@
-/** What a failed step means, as a row of the failure table. */
+/** Maps the error of a failed step to a row of the failure table. */
 import { ActivityFailure, isCancellation, TimeoutFailure } from '@temporalio/workflow';
 import { failureReport, readFailure } from '../contracts/failures.ts';
 import type { FailureReport } from '../contracts/failures.ts';

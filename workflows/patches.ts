@@ -1,28 +1,28 @@
 /**
- * Names of changes that a running history would notice, for Temporal's `patched`. One goes when no
- * run that began before it can be open any more.
+ * Patch names for Temporal's `patched`, one for each change that a running history would notice. A
+ * patch can be removed once no run that started before it can still be open.
  */
 export const patches = {
-  /** A copy is begun afresh only while the history has room for it. */
+  /** A copy restarts in the same run only while the history is short. */
   attemptsFitHistory: 'attempts-fit-history',
-  /** The target is asked once more after Settle: its VMM may have died just before. */
+  /** The target is polled once more after Settle: its VMM may have died just before. */
   looksBehindSettle: 'looks-behind-settle',
-  /** A move that has met more lost sessions than fit its history goes on as a new run. */
+  /** A migration that loses many sessions continues as new. */
   carriesOn: 'carries-on',
-  /** A move whose hand-over was torn begins again under another id of the ledger. */
+  /** An interrupted switchover is retried under a new migration id. */
   handsOverAgain: 'hands-over-again',
-  /** A move that begins again between Commit and Settle asks the ledger how it stands. */
+  /** A run that restarts between Commit and Settle reads the state from the ledger. */
   asksUnsettled: 'asks-unsettled',
-  /** A move that an evacuation has begun tells it that the VM runs at its target. */
+  /** A migration signals its evacuation when the VM runs on the target. */
   tellsHandOver: 'tells-hand-over',
-  /** It also tells when it is about to hand over, so that the next one gets ready. */
+  /** A migration also signals shortly before switchover, so that the next one can prepare. */
   tellsEnding: 'tells-ending',
-  /** A target whose VMM has ended gets another one, once. */
+  /** A target whose VMM has exited is prepared again, once. */
   replacesTarget: 'replaces-target',
-  /** Of a target that is silent after its start the ledger is asked once more. */
+  /** The ledger is read again when the target is unreachable after starting the VM. */
   asksBehindSilence: 'asks-behind-silence',
-  /** Once a move is undone the ledger is asked whether a failover has given its VM away. */
+  /** After a rollback the ledger is checked for a failover of the VM. */
   asksBehindUndoing: 'asks-behind-undoing',
-  /** So it is of a target that says behind Settle that the VM is no longer its own. */
+  /** The same check runs when the target reports after Settle that it no longer owns the VM. */
   asksBehindSettle: 'asks-behind-settle',
 } as const;

@@ -1,6 +1,6 @@
 /**
- * Time-outs and retries of every kind of step, as proxies: the only place where they are chosen.
- * Retries end at the codes that the failure table calls not retryable.
+ * Activity proxies with the timeouts and retry policy of each kind of step; they are set only here.
+ * Codes that the failure table marks as not retryable end the retries.
  */
 import { ActivityCancellationType, proxyActivities } from '@temporalio/workflow';
 import type { ActivityOptions, RetryPolicy } from '@temporalio/workflow';
@@ -33,11 +33,11 @@ const hostDefaults = {
   cancellationType: ActivityCancellationType.WAIT_CANCELLATION_COMPLETED,
 } satisfies ActivityOptions;
 
-/** A step that answers in seconds; two minutes cover a slow disk and a restarting runner. */
+/** Short steps take seconds; two minutes cover a slow disk and a restarting runner. */
 const shortStepMs = 120_000;
-/** A command must answer its caller within a second; a few are for a session that is starting. */
+/** A command normally returns within a second; the rest is for a session that is starting. */
 const commandMs = 4_000;
-/** A hint is not waited for longer. */
+/** Timeout of an optional request. */
 const hintMs = 2_000;
 /** After the point of no return the target is waited for longer: its guest runs. */
 const targetSilentMs = 600_000;
@@ -52,13 +52,13 @@ export type ControlSteps = ControlActivities & LifecycleControlActivities & Evac
 const onHost = (host: HostName, options: ActivityOptions): HostSteps =>
   proxyActivities<HostSteps>({ ...hostDefaults, taskQueue: hostTaskQueue(host), ...options });
 
-/** Steps that answer in seconds. */
+/** Steps that take seconds. */
 export const hostSteps = (host: HostName): HostSteps =>
   onHost(host, { startToCloseTimeout: shortStepMs, scheduleToCloseTimeout: shortStepMs });
 
 /**
- * Steps of a move that has begun: its hosts are there, so one that is silent has been cut off from
- * Temporal, or its runner is not back yet.
+ * Steps of a migration in progress. Its hosts were reachable, so a silent one is cut off from
+ * Temporal or is restarting its runner, and gets more time.
  */
 export const begunSteps = (host: HostName): HostSteps => onHost(host, {
   scheduleToStartTimeout: timing.linkAwayMsMax,
@@ -66,26 +66,26 @@ export const begunSteps = (host: HostName): HostSteps => onHost(host, {
   scheduleToCloseTimeout: timing.linkAwayMsMax + shortStepMs,
 });
 
-/** On whose queue the target's steps are: those of another site's host the source asks it for. */
-export const seatOfTarget = ({ source, target, far }: StepInput): HostName =>
+/** The host whose queue runs the target's steps. The source relays them to a remote site. */
+export const targetQueueHost = ({ source, target, far }: StepInput): HostName =>
   (far === undefined ? target : source);
 
-/** A stop takes as long as the guest may; its limits follow. */
+/** Steps that stop a VM; the timeouts include the guest's grace period. */
 export const stopSteps = (host: HostName, graceMs: number): HostSteps => onHost(host, {
   startToCloseTimeout: graceMs + shortStepMs,
   scheduleToCloseTimeout: graceMs + shortStepMs,
 });
 
-/** The two that copy, bounded by what is left of the deadline. */
+/** The disk and memory copies, bounded by the time left until the deadline. */
 export const copySteps = (host: HostName, remainingMs: number): HostSteps => onHost(host, {
   scheduleToStartTimeout: timing.linkAwayMsMax,
   startToCloseTimeout: remainingMs + shortStepMs,
   scheduleToCloseTimeout: remainingMs + shortStepMs,
 });
 
-// What follows ends soon by itself: nobody who has no use for it any more has to cancel it.
+// The next three kinds end soon by themselves, so they need no cancellation.
 
-/** Waits for something of the session, and ends with it. A hint, too. */
+/** Optional steps that wait for an event of the session and end with it. */
 export const waitingSteps = (host: HostName, remainingMs: number): HostSteps => onHost(host, {
   retry: { maximumAttempts: 1 },
   scheduleToStartTimeout: commandMs,
@@ -93,7 +93,7 @@ export const waitingSteps = (host: HostName, remainingMs: number): HostSteps => 
   scheduleToCloseTimeout: remainingMs + shortStepMs,
 });
 
-/** Commands to the session, and looks at it. */
+/** Commands to the session, and progress polls. */
 export const commandSteps = (host: HostName): HostSteps => onHost(host, {
   scheduleToStartTimeout: commandMs,
   startToCloseTimeout: commandMs,
@@ -101,7 +101,7 @@ export const commandSteps = (host: HostName): HostSteps => onHost(host, {
   cancellationType: ActivityCancellationType.ABANDON,
 });
 
-/** Questions that may stay without an answer. */
+/** Optional requests that may time out. */
 export const hintSteps = (host: HostName): HostSteps => onHost(host, {
   retry: { maximumAttempts: 1 },
   scheduleToStartTimeout: hintMs,
@@ -110,12 +110,12 @@ export const hintSteps = (host: HostName): HostSteps => onHost(host, {
   cancellationType: ActivityCancellationType.ABANDON,
 });
 
-/** Forward only: the target's part after the point of no return. */
+/** The target's steps after the point of no return. */
 export const forwardSteps = (host: HostName): HostSteps => onHost(host, {
   scheduleToStartTimeout: targetSilentMs,
   startToCloseTimeout: verifyMs,
 });
-/** The same while a silent target may have lost the VM to another host, which the ledger knows. */
+/** Their first try, with a short timeout: a silent target may have lost the VM in a failover. */
 export const firstForwardSteps = (host: HostName): HostSteps =>
   onHost(host, { startToCloseTimeout: verifyMs });
 
@@ -127,7 +127,7 @@ export const controlSteps: ControlSteps = proxyActivities<ControlSteps>({
   scheduleToCloseTimeout: shortStepMs,
 });
 
-/** A look at each VM of another site: as many questions to the group of sites. */
+/** Steps that query the site group once for each VM of another site. */
 export const surveySteps: ControlSteps = proxyActivities<ControlSteps>({
   retry,
   taskQueue: controlTaskQueue,
@@ -135,8 +135,8 @@ export const surveySteps: ControlSteps = proxyActivities<ControlSteps>({
 });
 
 /**
- * The ledger's word on a failover: asked again as soon as it may have changed, and given up when
- * the lease must have run out long ago if anybody had let it.
+ * Failover proposals: retried at short intervals, and abandoned well after the lease should have
+ * expired.
  */
 export const failoverSteps: ControlSteps = proxyActivities<ControlSteps>({
   retry: {
@@ -147,7 +147,7 @@ export const failoverSteps: ControlSteps = proxyActivities<ControlSteps>({
   scheduleToCloseTimeout: 3 * timing.leaseTtlMs,
 });
 
-/** Ledger steps that must be decided: repeated until the ledger answers. */
+/** Ledger steps that must reach a decision: retried without limit. */
 export const decidingSteps: ControlSteps = proxyActivities<ControlSteps>({
   retry,
   taskQueue: controlTaskQueue,

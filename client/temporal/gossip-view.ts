@@ -1,11 +1,11 @@
-/** What a client does to learn what hosts have heard of each other: it runs a short workflow. */
+/** Client for the `hearHosts` workflow, which collects the hosts' gossip views. */
 import type { Client } from '@temporalio/client';
 import { hearHostsType } from '../../contracts/gossip-view.ts';
 import type { GossipViewInput, GossipView } from '../../contracts/gossip-view.ts';
 import { hearHostsId } from '../../contracts/identity.ts';
 import { runWorkflow } from './run-workflow.ts';
 
-/** The hosts have two seconds; without a control worker nobody asks them. */
+/** Hosts get two seconds; the timeout also covers a missing control worker. */
 const answerMsMax = 4_000;
 
 /** Failures: those of Temporal; a host that does not answer is left out. */
@@ -15,6 +15,6 @@ export async function hearHosts(
   if (input.hosts.length === 0) return [];
   return runWorkflow(client, {
     type: hearHostsType, input, workflowId: hearHostsId(input.request),
-    workflowExecutionTimeout: answerMsMax, staticSummary: 'what hosts have heard of each other',
+    workflowExecutionTimeout: answerMsMax, staticSummary: 'gossip views of the hosts',
   });
 }

@@ -1,4 +1,4 @@
-/** What a client does with the failover of a host or of another site: start or join, look, wait. */
+/** Client for host and site failovers: start or join, query, wait. */
 import { WorkflowExecutionAlreadyStartedError } from '@temporalio/client';
 import type { Client, WorkflowHandle } from '@temporalio/client';
 import { CodedError } from '../../contracts/failures.ts';
@@ -17,8 +17,8 @@ import { codedError } from './migration.ts';
 type FailoverHandle<Of> = WorkflowHandle<() => Promise<FailoverOutcome & Of>>;
 
 /**
- * Starts it; one that runs is joined, whose own policy counts. Begun again after its end it goes on
- * with what is left.
+ * Starts the failover, or joins the running one, which keeps its own policy. After its end, a new
+ * run continues with the remaining VMs.
  */
 export async function startFailover(
   client: Client, input: FailoverHostInput | FailoverSiteInput,
@@ -42,7 +42,7 @@ export async function startFailover(
   }
 }
 
-/** Of the running one, or of the last. Failures: migration/unknown, temporal/unreachable. */
+/** Status of the running or last failover. Failures: migration/unknown, temporal/unreachable. */
 export async function failoverStatus<Of extends OfHost | OfSite>(
   client: Client, of: Of,
 ): Promise<FailoverStatus & Of> {
@@ -58,7 +58,7 @@ export async function failoverStatus<Of extends OfHost | OfSite>(
 /** A VM's own run ends a moment after its start is in the ledger. */
 const partsMsMax = 5_000;
 
-/** The row with what its failover took also where somebody else began that: its own run knows. */
+/** Adds the timing of a failover that another caller started, from that run's outcome. */
 async function rowWithParts(client: Client, row: HostFailoverRow): Promise<HostFailoverRow> {
   if (row.state !== 'running' || row.parts !== undefined) return row;
   const end = await failoverOutcome(client, row).catch(() => null);

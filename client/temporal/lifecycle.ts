@@ -1,4 +1,4 @@
-/** What a client does with the life cycle of a VM: start the workflow of a request, or join it. */
+/** Client for the lifecycle workflows: start or join a request, and wait for its outcome. */
 import { WorkflowExecutionAlreadyStartedError } from '@temporalio/client';
 import type { Client } from '@temporalio/client';
 import {
@@ -19,7 +19,7 @@ const types = {
   resolve: resolveVmType, failover: failoverVmType,
 };
 
-/** One request of the life cycle. */
+/** One lifecycle request. */
 export type LifecycleRequest =
   | { readonly step: 'create'; readonly input: CreateVmInput }
   | { readonly step: 'delete' | 'start'; readonly input: VmInput }
@@ -30,7 +30,7 @@ export type LifecycleRequest =
 const vmOf = (request: LifecycleRequest): VmName =>
   request.step === 'create' ? (request.input.spec.name as VmName) : request.input.vm;
 
-/** Starts it and answers its workflow id; the same request joins. */
+/** Starts or joins the request; returns its workflow id. */
 export async function startLifecycle(client: Client, request: LifecycleRequest): Promise<string> {
   const { step, input } = request;
   const vm = vmOf(request);
@@ -55,7 +55,7 @@ export async function startLifecycle(client: Client, request: LifecycleRequest):
   return workflowId;
 }
 
-/** Waits for the end of the failover that ended this epoch, whoever began it. */
+/** Waits for the failover that ended this epoch, from any caller. */
 export async function failoverOutcome(
   client: Client, { vm, epoch }: { readonly vm: VmName; readonly epoch: number },
 ): Promise<LifecycleOutcome> {
@@ -68,7 +68,7 @@ export async function failoverOutcome(
   }
 }
 
-/** Runs it to its outcome; the same request joins or answers again. */
+/** Runs or joins the request; a finished one returns its recorded outcome. */
 export async function runLifecycle(
   client: Client,
   request: LifecycleRequest,

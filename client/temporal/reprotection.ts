@@ -1,11 +1,11 @@
-/** What a client does to give a VM recovery sites: start, and wait. */
+/** Client for the `reprotectVm` workflow, which sets a VM's recovery sites. */
 import type { Client } from '@temporalio/client';
 import { reprotectionId } from '../../contracts/identity.ts';
 import { reprotectVmType } from '../../contracts/sites/reprotection.ts';
 import type { ReprotectionOutcome, ReprotectVmInput } from '../../contracts/sites/reprotection.ts';
 import { runWorkflow } from './run-workflow.ts';
 
-/** Runs it to its outcome, in the place of one that still waits with an older wish. */
+/** Runs it to its outcome, replacing an older request that still waits. */
 export const runReprotection = (
   client: Client, input: ReprotectVmInput,
 ): Promise<ReprotectionOutcome> => runWorkflow(client, {

@@ -1,10 +1,10 @@
-/** Runs a workflow on the control worker's queue to its answer, for clients that wait for it. */
+/** Runs a workflow on the control queue and waits for its result. */
 import type { Client, WorkflowStartOptions } from '@temporalio/client';
 import { controlTaskQueue } from '../../contracts/identity.ts';
 import { timing } from '../../contracts/limits.ts';
 import { codedError } from './migration.ts';
 
-/** What is to be run; the caller names the type of its answer. */
+/** A workflow type with its input and start options. */
 export type WorkflowRun<Input> = Pick<WorkflowStartOptions,
   'workflowId' | 'workflowExecutionTimeout' | 'workflowIdConflictPolicy' | 'workflowIdReusePolicy'
   | 'staticSummary'> & { readonly type: string; readonly input: Input };

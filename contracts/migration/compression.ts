@@ -1,4 +1,4 @@
-/** In how few bytes memory went over, and why so. */
+/** Report of the memory compression that a migration used. */
 
 export interface PageEncoding {
   /** Of the last pages: none, lz4, zstd-1, zstd-3, zstd-3-long, zstd-9-long or brotli. */

@@ -1,18 +1,18 @@
 /**
- * Who reads a VM's memory in a move: the runner itself (`direct`), or QEMU, whose own migration
- * stream the runners carry (`stream`). See docs/guides/migrate.md.
+ * Migration engines. With `direct` the runner reads the VM's memory; with `stream` the runners
+ * relay QEMU's own migration stream. See docs/guides/migrate.md.
  */
 import { formatBytes } from '../units.ts';
 
 export const engines = ['direct', 'stream'] as const;
 export type Engine = (typeof engines)[number];
 
-/** What has gone of QEMU's stream. */
+/** Statistics of the relayed QEMU stream. */
 export interface StreamStats {
   /** As QEMU wrote it. */
   readonly streamBytes: number;
   readonly encodedBytes: number;
-  /** Why pages were not recognised in a part of it, which went as it was; null: they all were. */
+  /** Why part of the stream could not be parsed and was relayed unchanged; null if all could. */
   readonly opaque: string | null;
 }
 

@@ -1,25 +1,25 @@
 /**
- * A hand-over that was torn: a runner or the link was away between Quiesced and Commit, or the
- * target's VMM ended, and the ledger gave the VM back to its source. That ends the migration there;
- * the move begins again by itself, under another id.
+ * Interrupted switchovers. If a runner or the link fails between Quiesced and Commit, or the
+ * target's VMM exits, the ledger returns the VM to its source and ends that migration id. The
+ * workflow then retries under a new id.
  */
 import type { Incarnation } from '../identity.ts';
 
-/** Those of one move so far. */
+/** The interrupted switchovers of one request so far. */
 export interface InterruptedSwitchovers {
   readonly count: number;
-  /** What tore the last one, for people. */
+  /** Cause of the last one, for display. */
   readonly why: string;
 }
 
-/** For people who ask what a move has been doing. */
+/** One sentence for status output. */
 export const interruptionSentence = ({ count, why }: InterruptedSwitchovers): string =>
-  `${count === 1 ? 'a hand-over was' : `${count} hand-overs were`} torn and begun again by itself: `
+  `${count === 1 ? 'a switchover was' : `${count} switchovers were`} interrupted and retried: `
     + why;
 
-/** What a move takes along where its workflow goes on as a new run. */
+/** State that a migration carries across continue-as-new. */
 export interface CarriedMigration {
-  /** Copies so far, of all hand-overs. */
+  /** Copies so far, over all switchover attempts. */
   readonly attempts: number;
   readonly percent: number;
   readonly torn?: InterruptedSwitchovers | undefined;

@@ -1,4 +1,4 @@
-/** Over how many connections a move goes, and why so many. */
+/** Report of the number of connections that a migration uses, with the reason. */
 
 export interface LinkConnections {
   /** Those that carry memory and disks. */

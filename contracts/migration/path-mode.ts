@@ -1,17 +1,17 @@
 /**
- * What kind of path a move takes: measured while it runs, or asked for. What follows from it is one
- * table, native/core/src/path_mode.rs.
+ * The kind of network path of a migration, measured or requested. The settings for each kind are in
+ * native/core/src/path_mode.rs.
  */
 import { formatBytes } from '../units.ts';
 
 export const pathModes = ['datacenter', 'hybrid', 'internet'] as const;
 export type PathMode = (typeof pathModes)[number];
 
-/** What a request may say about its path. */
+/** Path options of a request. */
 export interface PathPolicy {
   /** Absent: by what is measured of the path. */
   readonly pathMode?: PathMode;
-  /** Part of what the path carries that the move may take while the VM runs, 1-99; absent: all. */
+  /** Percentage of the path's capacity that pre-copy may use, 1-99; absent means all. */
   readonly sharePercent?: number;
 }
 
@@ -24,7 +24,7 @@ export interface PathReport {
   readonly jitterMs?: number;
   /** Of the packets; 0 to 1. */
   readonly lostPart: number;
-  /** What the path carries; null while the move never filled it. */
+  /** The path's capacity; null until the migration has saturated it. */
   readonly bytesPerSecond: number | null;
   /** The limit that `sharePercent` comes to; null without one, and while the path is probed. */
   readonly shareBytesPerSecond?: number | null;

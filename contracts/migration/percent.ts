@@ -1,6 +1,6 @@
 /**
- * How far a move is, as a number that people can read: pure, from phase and session progress. Used
- * by the workflow and by clients, which see newer figures in the heartbeats.
+ * A migration's progress in percent, from its phase and session progress. Pure. Used by the
+ * workflow and by clients, which read newer progress from the heartbeats.
  */
 import type { CheckProgress } from './verification.ts';
 import type { MigrationPhase, MigrationSize, SessionProgress } from '../migration.ts';

@@ -1,4 +1,4 @@
-/** The contract of the workflow `planMove`, in five blocks: what a move would be like. */
+/** Contract of the `planMove` workflow: the dry run of a migration. */
 import type { FailureReport } from '../failures.ts';
 import type { HostName, MigrationId, RequestId, VmName } from '../identity.ts';
 import type { MigrationPolicy, SessionProgress, StepInput } from '../migration.ts';
@@ -15,11 +15,11 @@ export interface PlanMigrationInput {
   readonly vm: VmName;
   readonly target: HostName;
   readonly request: RequestId;
-  /** Of the move that is asked about. */
+  /** Policy of the planned migration. */
   readonly policy: MigrationPolicy;
 }
 
-/** What the guest did while it was watched. */
+/** The guest's measured write activity. */
 export interface GuestWrites {
   readonly watchedMs: number;
   /** Distinct bytes that it wrote in a second. */
@@ -28,15 +28,15 @@ export interface GuestWrites {
   readonly workingSetBytes: number;
 }
 
-/** What the way to the target carries. */
+/** The measured rate of the link to the target. */
 export interface LinkRate {
   readonly bytesPerSecond: number;
-  /** Measured just now, or reached by a move or a measurement before. */
+  /** Measured just now, or taken from an earlier migration or measurement. */
   readonly from: 'measured' | 'earlier';
   readonly ageMs: number;
 }
 
-/** What the source found; null where it could not be measured, with the reason in `gaps`. */
+/** The source's measurements; null where one failed, with the reason in `gaps`. */
 export interface SourceProbe {
   /** Memory that holds data: pages of zeros cost nothing. */
   readonly memoryBytes: number | null;
@@ -44,13 +44,13 @@ export interface SourceProbe {
   readonly diskBytes: number | null;
   readonly writes: GuestWrites | null;
   readonly link: LinkRate | null;
-  /** Memory as the guest has it that gets over in a second: pages are encoded for a slow link. */
+  /** Guest memory transferred per second, before the compression used on a slow link. */
   readonly sendBytesPerSecond: number | null;
   readonly prediction: MigrationPrediction;
   readonly gaps: readonly FailureReport[];
 }
 
-/** What the target said. */
+/** The target's preflight result. */
 export interface TargetProbe {
   /** Every reason why it would refuse the VM as it is now. */
   readonly obstacles: readonly FailureReport[];
@@ -66,7 +66,7 @@ interface PlanCommon {
 }
 export type MigrationPlan =
   | PlanCommon & TargetProbe & { readonly kind: 'planned'; readonly survey: SourceProbe | null }
-  /** It is on its way already: the running session's own figures, null before there are any. */
+  /** A migration is already running; `progress` is null until its session reports. */
   | PlanCommon & {
     readonly kind: 'under-way'; readonly migration: MigrationId;
     readonly progress: SessionProgress | null;
@@ -86,12 +86,12 @@ export type MigrationPlan =
 /** Steps on a host's own queue. Both change nothing and may be repeated. */
 export interface PlanHostActivities {
   /**
-   * Source: measures guest and link for some seconds and plays the move. A move that begins
-   * meanwhile ends the measurement. Failures: vm/not-running, migration/open.
+   * Source: measures guest and link for some seconds and simulates the migration. A migration that
+   * starts meanwhile ends the measurement. Failures: vm/not-running, migration/open.
    */
   surveyMove(input: StepInput & {
     readonly running: RunningVm; readonly policy: MigrationPolicy;
   }): Promise<SourceProbe>;
-  /** Target: what preflight would say, all of it. */
+  /** Target: runs every preflight check and returns all obstacles. */
   surveyTarget(input: StepInput & { readonly running: RunningVm }): Promise<TargetProbe>;
 }

@@ -1,4 +1,4 @@
-/** What post-copy has cost a guest. */
+/** Statistics of the guest's page faults during post-copy. */
 
 /**
  * Waits for missing pages, at the target: from when a fault is read until its page is mapped.

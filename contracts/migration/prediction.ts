@@ -1,17 +1,17 @@
-/** What is foreseen of a move, before it is begun or at its start, to be held against what came. */
+/** Estimates made before or at the start of a migration, for comparison with the result. */
 
 /**
- * Where a move leads if link and guest go on as they are. `not-converging`: the guest changes
- * memory faster than it is sent, and the policy allows nothing that would end it; `past-deadline`:
- * it will not be over in time. Both will be given up.
+ * The expected end if link and guest behave as they do now. `not-converging`: the guest dirties
+ * memory faster than it is sent, and the policy allows no remedy. `past-deadline`: it will not
+ * finish in time. Both are aborted.
  */
 export type MigrationForecast =
   | 'unknown' | 'ends' | 'ends-by-post-copy' | 'not-converging' | 'past-deadline';
 
 export interface MigrationPrediction {
   readonly outlook: MigrationForecast;
-  /** As `totalMs` of a transfer's figures, without late pages; null: nothing honest can be said. */
+  /** Like the transfer's `totalMs`, without post-copy; null if there is no reliable estimate. */
   readonly totalMs: number | null;
-  /** Of the switchover; the least that would be needed where none is foreseen. */
+  /** Estimated downtime; the minimum possible if no switchover is expected. */
   readonly downtimeMs: number | null;
 }

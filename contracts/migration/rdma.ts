@@ -1,7 +1,7 @@
 /**
- * One-sided writes: the source writes pages of the first round straight into the target's memory,
- * past the encrypted lanes. NOT encrypted: a host's configuration has to allow it, and a move has
- * to ask for it.
+ * RDMA transfer: the source writes the first round's pages directly into the target's memory,
+ * bypassing the lanes. It is NOT encrypted, so the host's configuration must allow it and the
+ * migration must request it.
  */
 import { CodedError } from '../failures.ts';
 import { formatBytes } from '../units.ts';
@@ -10,13 +10,13 @@ import { formatBytes } from '../units.ts';
 const rdmaNetworks = ['verbs', 'efa', 'tcp'] as const;
 export type RdmaNetwork = (typeof rdmaNetworks)[number];
 
-/** What a host allows: one of them, or `auto`, the first that both hosts have and allow. */
+/** A host's setting: one network, or `auto` for the first that both hosts have and allow. */
 export const rdmaChoices = ['auto', ...rdmaNetworks] as const;
 export type RdmaChoice = (typeof rdmaChoices)[number];
 
 /**
- * Over which network a move may write that way, by what its host allows; null when it did not ask.
- * Throws input/invalid where it asks in vain. Pure.
+ * The network that a migration may use; null if it did not request RDMA. Throws input/invalid if
+ * the host does not allow it. Pure.
  */
 export function chosenRdma({ wanted, allowed, host }: {
   readonly wanted: boolean | undefined; readonly allowed: RdmaChoice | null;
@@ -25,16 +25,16 @@ export function chosenRdma({ wanted, allowed, host }: {
   if (wanted !== true) return null;
   if (allowed !== null) return allowed;
   throw new CodedError('input/invalid',
-    `RDMA is not encrypted, and ${host} does not allow it: move without it, or set "rdma" in its `
-    + 'configuration');
+    `RDMA is not encrypted, and ${host} does not allow it: migrate without it, or set "rdma" in `
+    + 'its configuration');
 }
 
-/** What went over that way. */
+/** Report of the RDMA transfer. */
 export interface RdmaReport {
   readonly network: RdmaNetwork;
   /** Of memory. */
   readonly bytes: number;
-  /** The last thing that went wrong there: what it concerned went over the lanes. */
+  /** The last RDMA error; the affected pages were sent over the lanes. */
   readonly problem: string | null;
 }
 

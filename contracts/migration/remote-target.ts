@@ -1,4 +1,4 @@
-/** The target of a live move to another site, which has a ledger and a Temporal of its own. */
+/** The target of a migration to another site, which has its own ledger and Temporal. */
 import type { SiteName } from '../identity.ts';
 
 export interface RemoteTarget {

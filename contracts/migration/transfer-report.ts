@@ -1,4 +1,4 @@
-/** How the bytes of a move go. */
+/** Report of how a migration's data is transferred. */
 import type { StreamReport } from './engine.ts';
 import type { LinkConnections } from './link-connections.ts';
 import type { PageEncoding } from './compression.ts';
@@ -6,7 +6,7 @@ import type { PathReport } from './path-mode.ts';
 import type { RdmaReport } from './rdma.ts';
 import type { TransportReport } from './transport.ts';
 
-/** Each is absent before the first bytes, and in what older runners report. */
+/** Each field is absent before the first bytes are sent, and from older runners. */
 export interface TransferReport {
   readonly encoding?: PageEncoding;
   readonly transport?: TransportReport;

@@ -1,13 +1,13 @@
-/** Where a move goes, what carries it, and why that (docs/operations/networking.md). */
+/** A migration's endpoint and transport (docs/operations/networking.md). */
 import { formatBytes } from '../units.ts';
 
 export const transports = ['tcp', 'quic'] as const;
 export type Transport = (typeof transports)[number];
 
-/** What a host that takes QUIC names among its features. */
+/** The feature name of a host that accepts QUIC. */
 export const quicFeature = 'quic';
 
-/** Where the target's runner listens for a move; the secret is exchanged peer to peer, not here. */
+/** The target runner's listeners. The secret is exchanged peer to peer, not here. */
 export interface TargetEndpoint {
   readonly peerAddress: string;
   readonly peerPort: number;
@@ -15,7 +15,7 @@ export interface TargetEndpoint {
   readonly lanePort: number;
   /** It takes QUIC too, by UDP at the port of the lanes; absent from older runners. */
   readonly quic?: boolean;
-  /** Names what was prepared: another one is for another attempt, with a session of its own. */
+  /** Identifies this preparation; each attempt has its own. */
   readonly session?: string;
   /** Why it is prepared for the stream engine; absent: it is for the direct one. */
   readonly streamReason?: string;

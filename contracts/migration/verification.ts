@@ -1,6 +1,6 @@
 /**
- * How a move shows that memory arrived exactly: the words of the request and of the answer. What
- * was sent and what was received is compared always, before the target may be Ready.
+ * Memory verification: request modes and reports. In every mode, the digests of sent and received
+ * data are compared before the target may be Ready.
  */
 import { z } from 'zod';
 
@@ -37,9 +37,9 @@ const diskComparison = z.strictObject({
 export type DiskComparison = z.infer<typeof diskComparison>;
 
 /**
- * What the check came to. `repaired`: wrong pages that the guest had not written were put right,
- * while it stood for a moment. `unverified`: the check could not end, `detail` says why.
- * `damaged`: the guest had written a wrong page; it stands, and both images are kept.
+ * Result of the verification. `repaired`: corrupt pages that the guest had not written were
+ * replaced during a short pause. `unverified`: the check could not finish; `detail` has the reason.
+ * `damaged`: the guest wrote to a corrupt page; it is paused and both images are kept.
  */
 export const verificationReport = z.strictObject({
   kind: z.enum(['exact', 'repaired', 'unverified', 'damaged', 'off']),
@@ -58,7 +58,7 @@ export const verificationReport = z.strictObject({
 });
 export type VerificationReport = z.infer<typeof verificationReport>;
 
-/** How far the comparison at the target is: its heartbeats' detail, newer than any report. */
+/** Progress of the comparison on the target, sent as heartbeat detail. */
 export interface CheckProgress {
   readonly version: 1;
   readonly pagesDone: number;
@@ -70,7 +70,7 @@ export interface CheckProgress {
   readonly etaMs: number | null;
 }
 
-/** A report of a check that has nothing to say of pages. */
+/** A report without page counts. */
 export const plainReport = (
   kind: 'unverified' | 'off' | 'exact', detail: string,
 ): VerificationReport => ({
@@ -78,5 +78,5 @@ export const plainReport = (
   source: null, target: null,
 });
 
-/** What an operator makes of a damaged VM: it goes on as it is, or boots cold from its disk. */
+/** The operator's choice for a damaged VM: resume it as it is, or cold-boot it. */
 export type DamageChoice = 'accept' | 'cold';

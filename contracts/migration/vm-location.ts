@@ -1,4 +1,4 @@
-/** What the ledger says of a VM to whoever moves it, or ends a move that nobody drives. */
+/** A VM's location and open migration, as workflows read them from the ledger. */
 import type { RemoteTarget } from './remote-target.ts';
 import type { HostName, MigrationId, VmName } from '../identity.ts';
 
@@ -17,20 +17,20 @@ export interface OpenMigration {
   readonly driven: boolean;
 }
 
-/** What a move finds before its first step, also when it is begun again after a reset. */
+/** The state before a migration's first step, also after a workflow reset. */
 export interface VmLocation {
-  /** Who sends; the owner before the Commit where this migration is committed. */
+  /** The sending host: the owner before Commit if this migration is committed. */
   readonly source: HostName;
   /** Epoch before the Commit of this migration. */
   readonly epoch: number;
   readonly desired: 'running' | 'stopped';
-  /** What the ledger already knows about this very migration. */
+  /** The ledger's state of this migration id. */
   readonly own: 'none' | 'preparing' | 'unsettled' | 'committed' | 'aborted' | 'reverted';
   /** Open migration of that VM under another id, null when none. */
   readonly other: OpenMigration | null;
 }
 
-/** What a failed move says of its VM. One that never found its source knows nothing of it. */
+/** Where a failed migration left its VM, for reports. */
 export const whereItRuns = (
   { source, runsOn }: Readonly<Record<'source' | 'runsOn', HostName | null>>,
 ): string => (runsOn !== null ? `runs on ${runsOn}`

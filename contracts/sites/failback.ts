@@ -1,4 +1,4 @@
-/** The contract of the workflow `failbackSite`, in five blocks. */
+/** Contract of the `failbackSite` workflow. */
 import type { FailureReport } from '../failures.ts';
 import type { HostName, SiteName, VmName } from '../identity.ts';
 
@@ -23,18 +23,18 @@ export interface FailbackRow {
 export interface FailbackOutcome {
   readonly version: 1;
   readonly rows: readonly FailbackRow[];
-  /** What ended the whole before any VM was stopped. */
+  /** A failure that ended the run before any VM was stopped. */
   readonly failure: FailureReport | null;
 }
 
 // ---- 3. status, 4. messages -----------------------------------------------------------------
-// None: the rows stand in the details of the run.
+// None: the rows are shown in the run's details.
 
 // ---- 5. activities --------------------------------------------------------------------------
 export interface ReturningVm {
   readonly vm: VmName;
   readonly epoch: number;
-  /** Null for one that this site has let go of and not offered yet. */
+  /** Null for a VM that this site has released but not offered yet. */
   readonly host: HostName | null;
 }
 
@@ -43,8 +43,8 @@ export interface SiteFailbackActivities {
   /** VMs of that site which this one has. Failures: input/invalid, ownership/unreachable. */
   surveyReturn(input: { readonly site: SiteName }): Promise<readonly ReturningVm[]>;
   /**
-   * Lets go of a stopped VM, then lets the other site begin it. Idempotent. Failures:
-   * ownership/lease, which is asked again until its host's lease has run out, ownership/refused.
+   * Releases a stopped VM, then offers it to the other site. Idempotent. Failures: ownership/lease
+   * (retried until its host's lease expires), ownership/refused.
    */
   offerVm(input: {
     readonly vm: VmName; readonly epoch: number; readonly to: SiteName;

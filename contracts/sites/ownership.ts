@@ -1,6 +1,6 @@
 /**
- * Which site owns a VM, as sites that need not trust each other agree on it: the site part of the
- * fencing token. Which host of that site, its own ledger says (ownership.ts).
+ * Site-level ownership of VMs, agreed among sites that need not trust each other: the site part of
+ * the fencing token. Each site's ledger decides the host (ownership.ts).
  */
 import type { SiteName, SiteVm } from '../identity.ts';
 import type { SiteGroupView } from './group.ts';
@@ -17,22 +17,22 @@ export interface SiteEntry {
   /** Site that may have it now: nobody runs it. The next change makes that void. */
   readonly offeredTo?: SiteName;
   /**
-   * Of the owner's last word on its recovery sites: its number, and the owner's lease then. Only
-   * the end of a later lease lets one of them begin it. Absent: none since the VM was made.
+   * The owner's last change of recovery sites: its sequence number and the owner's lease at that
+   * time. Only the expiry of a later lease allows a takeover. Absent if unchanged since creation.
    */
   readonly naming?: { readonly number: number; readonly lease: number };
-  /** What other sites have said of themselves, in the order of the members. */
+  /** Readiness reported by other sites, in member order. */
   readonly standby?: readonly { readonly site: SiteName; readonly is: Standby }[];
 }
 
 /**
- * Whether a site could begin a VM of another one now: `ready`, or what none of its hosts has that
- * is all right otherwise. One that says nothing does not expect the VM.
+ * Whether a site could start another site's VM now: `ready`, or the resource that its hosts lack. A
+ * site that reports nothing does not expect the VM.
  */
 export const standbys = ['ready', 'no-room', 'no-segment', 'no-host'] as const;
 export type Standby = (typeof standbys)[number];
 
-/** What the group counts of a site, in the order of events and without a clock. */
+/** The group's counters for a site, derived from the event order without a clock. */
 export interface SiteStanding {
   /** Its leases so far: each renewal makes a new one, which ends those before. */
   readonly lease: number;
@@ -41,8 +41,8 @@ export interface SiteStanding {
 }
 
 /**
- * A lease that is over: so many sites have seen it renewed and then no newer one for longer than it
- * lasts that one of them is honest.
+ * Proof of an expired lease: enough sites to include an honest one saw no renewal for longer than
+ * the lease lasts.
  */
 export interface SiteLapse {
   readonly site: SiteName;
@@ -56,7 +56,7 @@ interface OfEpoch {
   readonly epoch: number;
 }
 
-/** What a site wants of the group. None gives a VM to another site than the proposer. */
+/** A site's request to the group. None gives a VM to a site other than the proposer. */
 export type SiteEvent =
   | { readonly kind: 'read'; readonly vm: SiteVm }
   /** Under which epoch the proposer owns each of them: `epochs`. */
@@ -85,17 +85,17 @@ export type SiteEvent =
   | { readonly kind: 'failover'; readonly lapse: SiteLapse } & OfEpoch
   /** The owner runs it no more, and lets that site begin it. */
   | { readonly kind: 'offer'; readonly target: SiteName } & OfEpoch
-  /** What was offered to the proposer. */
+  /** Accepts an offer to the proposer. */
   | { readonly kind: 'take' } & OfEpoch
-  /** The VM has come here, and is complete. Its owner has signed that it stands there. */
+  /** The VM has arrived complete, and its owner has signed that it is paused there. */
   | {
       readonly kind: 'commit';
-      /** Of what was handed over, 64 hex digits; both sites have to name the same. */
+      /** Digest of the transferred state, 64 hex digits; both sites must report the same. */
       readonly digest: string;
       /** The owner's signature (Quiesced). */
       readonly quiesced: string;
     } & OfEpoch
-  /** The owner goes on with it; what it has signed for others is void. */
+  /** The owner keeps the VM; its earlier signatures for other sites become void. */
   | { readonly kind: 'abort' } & OfEpoch
   | { readonly kind: 'delete' } & OfEpoch;
 
@@ -110,13 +110,13 @@ export interface OwnSite {
   look(): Promise<SiteGroupView>;
 }
 
-/** What an owner says to the site that takes its VM over: it stands here, complete. */
+/** The owner's statement to the target site that the VM is paused and fully transferred. */
 export interface SiteSwitchover extends OfEpoch {
   readonly target: SiteName;
   readonly digest: string;
 }
 
-/** What became of an event. Whoever repeats one sees in the entry that it was done. */
+/** The result of an event. After a repeated event, the entry shows that it was applied. */
 export interface SiteVerdict {
   readonly accepted: boolean;
   /** Why not. */
@@ -127,13 +127,13 @@ export interface SiteVerdict {
   readonly standing?: SiteStanding;
   /** After `look`, in its order: 0 for one that is another's or offered, null for a new one. */
   readonly epochs?: readonly (number | null)[];
-  /** After `look`, in its order: what the proposer has said of each; null for nothing. */
+  /** After `look`, in its order: the readiness that the proposer reported, or null. */
   readonly standbys?: readonly (Standby | null)[];
 }
 
 /**
- * What an event did and when, signed by so many sites that one of them is honest. Whoever has the
- * sites' public keys can check it without asking anybody.
+ * An event's result and position, signed by enough sites to include an honest one. It can be
+ * verified offline with the sites' public keys.
  */
 export interface SiteOutcome {
   /** Place in the one order of all events. */

@@ -1,10 +1,10 @@
-/** The contract of the workflow `reprotectVm`, in five blocks. */
+/** Contract of the `reprotectVm` workflow. */
 import type { FailureReport } from '../failures.ts';
 import type { SiteName, VmName } from '../identity.ts';
 import type { Standby } from './ownership.ts';
 
 // ---- 1. names -------------------------------------------------------------------------------
-// Workflow id: identity.reprotectionId(vm): the newest wish for a VM replaces the one before.
+// Workflow id: identity.reprotectionId(vm): the newest request for a VM replaces the one before.
 export const reprotectVmType = 'reprotectVm';
 
 // ---- 2. input and outcome -------------------------------------------------------------------
@@ -12,8 +12,8 @@ export interface ReprotectVmInput {
   readonly version: 1;
   readonly vm: VmName;
   /**
-   * Sites that may take the VM over; none takes it out of the group of sites. Null: those that have
-   * said that they can, the most trusted first.
+   * Sites that may take the VM over; an empty list removes it from the site group. Null chooses
+   * among the sites that report ready, most trusted first.
    */
   readonly recovery: readonly SiteName[] | null;
   /** How long to wait until all of them can begin it, ms. */
@@ -33,17 +33,16 @@ export interface ReprotectionOutcome {
 }
 
 // ---- 3. status, 4. messages -----------------------------------------------------------------
-// None: the rows stand in the details of the run.
+// None: the rows are shown in the run's details.
 
 // ---- 5. activities --------------------------------------------------------------------------
 /** Steps on the control worker's queue. */
 export interface ReprotectionActivities {
   /**
-   * Makes these the VM's recovery sites, if they are not, and answers how ready they are. Brings a
-   * VM under the group of sites, or takes it out, while it runs. Idempotent, also beside others.
-   * Failures: vm/unknown, migration/open, input/invalid (no such site, one that lies, or none to
-   * choose from), ownership/refused (a VM that no other site can run), ownership/lease (somebody
-   * else has named sites meanwhile), which is asked again.
+   * Sets the VM's recovery sites and returns their readiness. Adds a running VM to the site group
+   * or removes it. Idempotent, also under concurrent calls. Failures: vm/unknown, migration/open,
+   * input/invalid (unknown or Byzantine site, or none to choose), ownership/refused (no other site
+   * can run the VM), ownership/lease (a concurrent change; retried).
    */
   protectVm(input: {
     readonly vm: VmName; readonly recovery: readonly SiteName[] | null;

@@ -333,7 +333,7 @@ describe.skipIf(bench.env === null)('on a development server', () => {
       const { handle, migration } = await startMigration(env.client, input(request, policy));
       const status = async () => (await viewMigration(env.client, migration)).status;
       await expect.poll(async () => (await status()).waitingFor?.what, { timeout: takenMsMax, interval: 20 })
-        .toBe('the next hand-over');
+        .toBe('the next switchover');
       await commandMigration(env.client, migration, { kind: 'pause' });
       await sleep(1_500);
       expect(await status()).toMatchObject({

@@ -1,8 +1,8 @@
 /**
- * Empties a host: moves its VMs to other hosts, so many at a time. Each move is a `migrateVm` of
- * its own, which ends well by itself whatever becomes of the evacuation. What is still to be done
- * is read from the ledger before each wave, so an evacuation that was ended, reset or begun again
- * goes on where it stopped.
+ * Empties a host by migrating its VMs, several at a time. Each migration is a `migrateVm` child
+ * that ends safely whatever happens to the evacuation. The remaining work is read from the ledger
+ * before each wave, so an evacuation that was terminated, reset or restarted continues where it
+ * stopped.
  */
 import {
   defineSearchAttributeKey, SearchAttributeType, TypedSearchAttributes,
@@ -39,10 +39,10 @@ export async function evacuateHost(input: EvacuateHostInput): Promise<Evacuation
     return outcome;
   });
 }
-// It may wait for days, and starts moves by the newest worker; its histories are replayed.
+// It may wait for days and starts migrations on the newest worker; its histories are replayed.
 setWorkflowOptions({ versioningBehavior: 'AUTO_UPGRADE' }, evacuateHost);
 
-/** Cordon, then waves until no VM is left that can be moved; ends with no move under way. */
+/** Cordons, then runs waves until no VM can be migrated. Returns once all children have ended. */
 async function empty(run: EvacuationRun): Promise<void> {
   const { host, policy, carried } = run.input;
   if (policy.cordon && carried === undefined) {
@@ -56,19 +56,19 @@ async function empty(run: EvacuationRun): Promise<void> {
     const planned = run.next();
     if (planned !== null) {
       run.enter('moving', null);
-      const move = moveOne(run, planned).finally(() => moves.delete(move));
+      const move = migrateOne(run, planned).finally(() => moves.delete(move));
       moves.add(move);
       continue;
     }
-    if (isHistoryLong(policy.historyEventsMax)) await handOver(run, moves);
+    if (isHistoryLong(policy.historyEventsMax)) await continueInNewRun(run, moves);
     if (moves.size === 0) run.enter('survey', 'the ledger');
     const survey = await run.untilCancelled(() => decidingSteps.surveyHost({ host }));
     if (survey === null) break;
     run.take(survey);
     if (run.isOver) break;
     if (run.isIdle) {
-      if (moves.size === 0) run.enter('waiting', 'VMs that others move, or the next try');
-      await run.untilNews();
+      if (moves.size === 0) run.enter('waiting', 'migrations of other requests, or a retry');
+      await run.untilChange();
     }
   }
   await Promise.all(moves);
@@ -79,16 +79,18 @@ const isHistoryLong = (historyEventsMax: number): boolean => {
   return continueAsNewSuggested || historyLength > historyEventsMax;
 };
 
-/** A new run can not wait for the children of this one: they end first. */
-async function handOver(run: EvacuationRun, moves: ReadonlySet<Promise<void>>): Promise<void> {
+/** Continues as new. The next run cannot await this run's children, so they end first. */
+async function continueInNewRun(
+  run: EvacuationRun, moves: ReadonlySet<Promise<void>>,
+): Promise<void> {
   await Promise.all(moves);
   await condition(allHandlersFinished);
   await continueAsNew<typeof evacuateHost>({
     ...run.input, policy: run.status.policy, carried: run.carried });
 }
 
-/** One try to move one VM; how it ended is in its row. */
-async function moveOne(run: EvacuationRun, planned: PlannedMigration): Promise<void> {
+/** One attempt to migrate one VM; the result goes into its row. */
+async function migrateOne(run: EvacuationRun, planned: PlannedMigration): Promise<void> {
   const { vm, target } = planned;
   const part = run.bandwidthPart;
   const { migration } = run.begun(planned);
@@ -120,7 +122,7 @@ async function moveOne(run: EvacuationRun, planned: PlannedMigration): Promise<v
     });
     run.ended(vm, outcome);
   } catch (error) {
-    // That try was begun by an earlier run of this evacuation: it is waited for by looking.
+    // An earlier run of this evacuation started that attempt; the ledger is polled for its end.
     run.ended(vm, error instanceof WorkflowExecutionAlreadyStartedError
       ? { ...failureOf(error), code: 'migration/open' } : failureOf(error));
   }

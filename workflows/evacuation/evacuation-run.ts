@@ -1,6 +1,6 @@
 /**
- * The state of one running evacuation inside its workflow: rows of VMs, messages, search
- * attributes, the text in the UI, commands to its moves. It knows nothing about the order of steps.
+ * Workflow state of one evacuation: VM rows, message handlers, search attributes, UI text and
+ * commands to its migrations. The order of steps is in evacuate-host.ts.
  */
 import { defineSearchAttributeKey, SearchAttributeType } from '@temporalio/common';
 import {
@@ -29,8 +29,8 @@ import { controlSteps } from '../step-options.ts';
 
 const keyword = (name: string): ReturnType<typeof defineSearchAttributeKey<'KEYWORD'>> =>
   defineSearchAttributeKey(name, SearchAttributeType.KEYWORD);
-/** A VM that somebody else moves is looked at again so often, the longer the later, ms. */
-const [busyLookMs, busyLookMsMax] = [2_000, 30_000];
+/** Poll interval for a VM that another request migrates; it doubles up to the maximum, ms. */
+const [busyPollMs, busyPollMsMax] = [2_000, 30_000];
 
 type Mutable<T> = { -readonly [K in keyof T]: T[K] };
 
@@ -46,7 +46,7 @@ const updates = {
   ),
 };
 const statusQuery = defineQuery<EvacuationStatus>(evacuationMessages.status);
-const words = {
+const signals = {
   handedOver: defineSignal<[VmName]>(evacuationMessages.handedOver),
   isEnding: defineSignal<[VmName]>(evacuationMessages.ending),
 };
@@ -54,14 +54,14 @@ const words = {
 export class EvacuationRun {
   readonly input: EvacuateHostInput;
   readonly status: Mutable<EvacuationStatus>;
-  /** Its moves run in it: a cancel of the evacuation ends those that can still be cancelled. */
+  /** Scope of the children: cancelling it cancels those before their point of no return. */
   readonly moves = new CancellationScope({ cancellable: true });
   #queue: PlannedMigration[] = [];
-  /** Rises with everything that may let another move begin. */
+  /** Counts the events that may let another migration start. */
   #changes = 0;
-  #busyLooks = 0;
-  #phaseTold: EvacuationPhase | null = null;
-  /** Part of the bandwidth that the running moves have. */
+  #busyPolls = 0;
+  #phaseIndexed: EvacuationPhase | null = null;
+  /** The bandwidth share that the running migrations were last given. */
   #partGiven: number;
 
   constructor(input: EvacuateHostInput) {
@@ -78,12 +78,12 @@ export class EvacuationRun {
   get isCancelled(): boolean {
     return this.status.cancelledBy !== null;
   }
-  /** Nothing is left that could still be moved. */
+  /** True when no VM remains that could be migrated. */
   get isOver(): boolean {
     return !this.status.rows.some(({ state }) =>
       state === 'waiting' || state === 'busy' || state === 'moving');
   }
-  /** The last survey gave nothing to begin. */
+  /** True when the last inventory left nothing to start. */
   get isIdle(): boolean {
     return this.#queue.length === 0;
   }
@@ -99,8 +99,8 @@ export class EvacuationRun {
       status.waitingFor = waitsFor === null ? null : { what: waitsFor, sinceMs: Date.now() };
     }
     this.#refresh();
-    if (this.#phaseTold === phase) return;
-    this.#phaseTold = phase;
+    if (this.#phaseIndexed === phase) return;
+    this.#phaseIndexed = phase;
     upsertSearchAttributes([
       { key: keyword(migrationSearchAttributes.phase), value: phase },
       { key: keyword(migrationSearchAttributes.source), value: status.host },
@@ -108,7 +108,7 @@ export class EvacuationRun {
     ]);
   }
 
-  /** Runs a step that a cancel of the evacuation ends; null then. */
+  /** Runs a step; returns null if the evacuation is cancelled meanwhile. */
   async untilCancelled<Answer>(step: () => Promise<Answer>): Promise<Answer | null> {
     try {
       return await this.moves.run(step);
@@ -118,7 +118,7 @@ export class EvacuationRun {
     }
   }
 
-  /** Takes a survey in and plans the next wave from it. */
+  /** Updates the rows from an inventory and plans the next wave. */
   take(survey: HostInventory): void {
     const { status } = this;
     status.rows = rowsAfterInventory(status.rows, survey);
@@ -130,12 +130,12 @@ export class EvacuationRun {
     this.#refresh();
   }
 
-  /** The next move of the wave; null: it is over, and the ledger has to be looked at again. */
+  /** The next migration of the wave, or null when a new inventory is needed. */
   next(): PlannedMigration | null {
     return this.#queue.shift() ?? null;
   }
 
-  /** Waits until another move may begin: a free slot, not paused, window open; or a cancel. */
+  /** Waits for a cancellation, or for a free slot while not paused and inside the window. */
   async untilMayBegin(): Promise<void> {
     while (!this.isCancelled) {
       const { status } = this;
@@ -145,7 +145,7 @@ export class EvacuationRun {
       // What was planned may be stale when it goes on.
       if (status.paused || status.opensAtMs !== null) this.#queue = [];
       if (status.paused) this.enter(status.phase, '`resume`');
-      else if (status.opensAtMs !== null) this.enter('window', 'the time in which moves may begin');
+      else if (status.opensAtMs !== null) this.enter('window', 'the migration window');
       const seen = this.#changes;
       const changed = (): boolean => this.#changes !== seen;
       if (status.opensAtMs === null) await condition(changed);
@@ -153,14 +153,14 @@ export class EvacuationRun {
     }
   }
 
-  /** Waits until a move has ended, a try is due, or a busy VM is to be looked at again. */
-  async untilNews(): Promise<void> {
+  /** Waits until a migration ends, a retry is due or a busy VM should be polled. */
+  async untilChange(): Promise<void> {
     const nowMs = Date.now();
     const dues = this.status.rows.flatMap(({ state, retryAtMs }) =>
       state === 'waiting' && retryAtMs !== null ? [retryAtMs] : []);
     if (this.status.rows.some(({ state }) => state === 'busy')) {
-      dues.push(nowMs + Math.min(busyLookMsMax, busyLookMs * 2 ** this.#busyLooks));
-      this.#busyLooks += 1;
+      dues.push(nowMs + Math.min(busyPollMsMax, busyPollMs * 2 ** this.#busyPolls));
+      this.#busyPolls += 1;
     }
     const seen = this.#changes;
     const changed = (): boolean => this.#changes !== seen;
@@ -168,9 +168,9 @@ export class EvacuationRun {
     else await condition(changed, Math.max(1, Math.min(...dues) - nowMs));
   }
 
-  /** A try begins; answers its row, with the id that it has. */
+  /** Records the start of an attempt; returns the row with its migration id. */
   begun({ vm, target }: PlannedMigration): EvacuationRow {
-    this.#busyLooks = 0;
+    this.#busyPolls = 0;
     return this.#set(vm, (row) => {
       const attempts = row.attempts + 1;
       const migration = migrationId(vm, evacuationMoveRequest(this.input.request, attempts));
@@ -179,13 +179,13 @@ export class EvacuationRun {
     });
   }
 
-  /** A try has ended. */
+  /** Records the end of an attempt. */
   ended(vm: VmName, outcome: MigrationOutcome | FailureReport): void {
     this.#set(vm, (row) => rowAfterMigration(row, outcome, Date.now()));
     this.#share();
   }
 
-  /** The part of the bandwidth that a move which begins now may have. */
+  /** The bandwidth share of a migration that starts now. */
   get bandwidthPart(): number {
     return bandwidthPart(this.status.policy, this.status.rows);
   }
@@ -194,7 +194,7 @@ export class EvacuationRun {
     const { host, rows, cancelledBy, startedAtMs } = this.status;
     const moved = rows.filter(({ state }) => state === 'moved');
     const skipped = rows.filter(({ state }) => state !== 'moved' && state !== 'left').map((row) => (
-      { vm: row.vm, failure: row.failure ?? failureReport('migration/cancelled', 'not begun') }));
+      { vm: row.vm, failure: row.failure ?? failureReport('migration/cancelled', 'not started') }));
     return {
       version: 1, host, movedCount: moved.length, skipped, failure, by: cancelledBy,
       totalMs: Date.now() - startedAtMs,
@@ -225,7 +225,7 @@ export class EvacuationRun {
     setCurrentDetails(evacuationDetails(this.status));
   }
 
-  /** Gives the running moves their part anew where it has changed; a move that refuses is over. */
+  /** Sends the running migrations their bandwidth share if it has changed. */
   #share(): void {
     const part = this.bandwidthPart;
     if (part === this.#partGiven) return;
@@ -244,14 +244,14 @@ export class EvacuationRun {
   /** Registers query and updates; to be called before the first step. */
   listen(): void {
     setHandler(statusQuery, () => this.status);
-    const hear = (word: keyof typeof words): void => setHandler(words[word], (vm) => {
-      // A move that an earlier run began may say so, too.
+    const onSignal = (flag: keyof typeof signals): void => setHandler(signals[flag], (vm) => {
+      // A migration that an earlier run started may signal too.
       if (!this.status.rows.some((row) => row.vm === vm && isSending(row))) return;
-      this.#set(vm, (row) => ({ ...row, [word]: true }));
+      this.#set(vm, (row) => ({ ...row, [flag]: true }));
       this.#share();
     });
-    hear('handedOver');
-    hear('isEnding');
+    onSignal('handedOver');
+    onSignal('isEnding');
     const handle = <Args extends [] | [object]>(
       update: ReturnType<typeof defineUpdate<EvacuationStatus, Args>>,
       read: (...args: Args) => EvacuationCommand,
@@ -290,7 +290,7 @@ export class EvacuationRun {
     if (command.kind === 'cancel') {
       if (!this.isCancelled) {
         status.cancelledBy = command.by;
-        this.enter('cancelling', 'the moves under way');
+        this.enter('cancelling', 'the running migrations');
         this.moves.cancel();
       }
     } else if (command.kind === 'pause' || command.kind === 'resume') {

@@ -1,6 +1,6 @@
 /**
- * Gives the VMs of another site back to it: each is shut down, let go of, and offered. Not undone:
- * what has failed half-way is done by the next run, or starts here again by `failoverSite`.
+ * Returns another site's VMs to it: each is shut down, released and offered. There are no
+ * compensations: the next run completes a partial failback, or `failoverSite` restarts the VM here.
  */
 import { setCurrentDetails, setWorkflowOptions } from '@temporalio/workflow';
 import type { FailureReport } from '../../contracts/failures.ts';
@@ -41,7 +41,7 @@ async function returnOne(
       await controlSteps.desire({ vm, desired: 'stopped' });
       await stopSteps(host, graceMs).stopVm({ version: 1, vm, epoch, graceMs })
         .catch((error: unknown) => {
-          // A host that is gone runs it no more once its lease is over, and that the ledger awaits.
+          // A host that is gone stops it when its lease expires, and the ledger waits for that.
           if (failureOf(error).code !== 'host/unreachable') throw error;
         });
     }
@@ -49,7 +49,7 @@ async function returnOne(
   } catch (error) {
     return failureOf(error);
   }
-  // What a host keeps it removes when its runner starts the next time.
+  // An unreachable host removes the files when its runner next starts.
   if (host !== null) {
     await hostSteps(host).destroyVmFiles({ version: 1, vm, epoch }).catch(() => undefined);
   }

@@ -1,6 +1,6 @@
 /**
- * Starts the VMs of a host that is gone on other hosts. What is to be done is read from the ledger,
- * so one that is begun again goes on with what is left.
+ * Starts the VMs of a failed host on other hosts. The work is read from the ledger, so a repeated
+ * run continues with the remaining VMs.
  */
 import { setWorkflowOptions, sleep } from '@temporalio/workflow';
 import { CodedError } from '../../contracts/failures.ts';
@@ -17,12 +17,12 @@ import { decidingSteps } from '../step-options.ts';
  * about 12 events of the 51,200 that a history may have.
  */
 export function failoverHost({ host, policy }: FailoverHostInput): Promise<HostFailoverOutcome> {
-  return startElsewhere({ of: { host }, policy, survey: () => estimateOf(host) });
+  return startElsewhere({ of: { host }, policy, survey: () => readFailedHost(host) });
 }
 setWorkflowOptions({ versioningBehavior: 'AUTO_UPGRADE' }, failoverHost);
 
-/** The ledger's view of a host that is gone; one that has only just died is looked at twice. */
-async function estimateOf(host: HostName): Promise<GoneHost> {
+/** Reads the failed host from the ledger; twice, if it has only just gone silent. */
+async function readFailedHost(host: HostName): Promise<GoneHost> {
   const { failoverSilentMsMin, failoverLookEveryMs } = timing;
   const first = await decidingSteps.surveyGoneHost({ host });
   if (first.silentForMs > failoverSilentMsMin) return first;

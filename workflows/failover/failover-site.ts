@@ -1,6 +1,6 @@
 /**
- * Starts the VMs of a site that is gone on hosts of this one. The group of sites gives them away
- * once it has seen the lease end; begun again it goes on with what is left.
+ * Starts the VMs of a failed site on hosts of this site. The site group reassigns them once it has
+ * seen the lease expire. A repeated run continues with the remaining VMs.
  */
 import { setWorkflowOptions, sleep } from '@temporalio/workflow';
 import { CodedError } from '../../contracts/failures.ts';
@@ -11,18 +11,18 @@ import { timing } from '../../contracts/limits.ts';
 import { startElsewhere } from './start-elsewhere.ts';
 import { surveySteps } from '../step-options.ts';
 
-/** Between two looks at a site whose lease may last. */
+/** Poll interval while the site's lease may still be valid. */
 const pollEveryMs = 3_000;
 
 /** Workflow `failoverSite`, id `failover-site/<site>`; see contracts/host-failover.ts. */
 export function failoverSite(input: FailoverSiteInput): Promise<SiteFailoverOutcome> {
   const { site, policy } = input;
-  return startElsewhere({ of: { site }, policy, survey: () => estimateOf(input) });
+  return startElsewhere({ of: { site }, policy, survey: () => readFailedSite(input) });
 }
 setWorkflowOptions({ versioningBehavior: 'AUTO_UPGRADE' }, failoverSite);
 
-/** A site that has only just gone is looked at until its lease has to be over. */
-async function estimateOf({ site, offeredOnly }: FailoverSiteInput): Promise<GoneSite> {
+/** Polls the failed site until its lease must have expired. */
+async function readFailedSite({ site, offeredOnly }: FailoverSiteInput): Promise<GoneSite> {
   const isAliveFromMs = Date.now() + timing.siteLapseMsMax;
   for (;;) {
     const gone = await surveySteps.surveyGoneSite({ site, offeredOnly });

@@ -6,9 +6,9 @@ import { failoverParts } from '../policy/failover-parts.ts';
 import { controlSteps, failoverSteps, hostSteps } from '../step-options.ts';
 
 /**
- * Workflow `failoverVm`, id `failover/<vm>/e<epoch>`. Nothing is undone: what the ledger has
- * decided stands, and the new owner starts the VM also without this workflow. Begun again it goes
- * on there.
+ * Workflow `failoverVm`, id `failover/<vm>/e<epoch>`. It has no compensations: the ledger's
+ * decision is final, and the new owner starts the VM even without this workflow. A repeated run
+ * continues on that host.
  */
 export async function failoverVm(input: FailoverVmInput): Promise<LifecycleOutcome> {
   const { vm, epoch, fenceProof, fencedHost } = input;

@@ -1,6 +1,6 @@
 /**
- * Gives a VM recovery sites, and waits until they can begin it. Nothing is undone: a run that broke
- * off, or was replaced, is gone on with by the next one.
+ * Sets a VM's recovery sites and waits until they can start it. There are no compensations: the
+ * next run completes one that failed or was replaced.
  */
 import { setCurrentDetails, setWorkflowOptions, sleep } from '@temporalio/workflow';
 import type {
@@ -9,7 +9,7 @@ import type {
 import { failureOf } from '../failure-of.ts';
 import { controlSteps } from '../step-options.ts';
 
-/** Sites look every half minute whether they have room. */
+/** Sites check their free capacity every 30 seconds. */
 const pollEveryMs = 5_000;
 
 /** Workflow `reprotectVm`, id `reprotect/<vm>`; see contracts/sites/reprotection.ts. */

@@ -1,7 +1,7 @@
 /**
- * What `failoverHost` and `failoverSite` share: they start the VMs of what is gone on other hosts,
- * so many at a time, in their order. Each has a `failoverVm` of its own, and that one asks the
- * ledger; nothing is given away here.
+ * The steps shared by `failoverHost` and `failoverSite`: start the affected VMs on other hosts, in
+ * order and several at a time. Each VM gets a `failoverVm` child, which proposes the change of
+ * owner to the ledger.
  */
 import { WorkflowExecutionAlreadyStartedError } from '@temporalio/common';
 import {
@@ -33,11 +33,11 @@ const statusQuery = defineQuery<FailoverStatus>(hostFailoverMessages.status);
 export interface StartElsewhere<Of> {
   readonly of: Of;
   readonly policy: HostFailoverPolicy;
-  /** Throws where it is not gone. */
+  /** Reads the affected VMs. Throws if the host or site is still alive. */
   readonly survey: () => Promise<GoneVms>;
 }
 
-/** Ends when all that can start has started or failed. */
+/** Returns when every VM that can start has started or failed. */
 export async function startElsewhere<Of extends OfHost | OfSite>(
   { of, policy, survey }: StartElsewhere<Of>,
 ): Promise<FailoverOutcome & Of> {
@@ -63,7 +63,7 @@ export async function startElsewhere<Of extends OfHost | OfSite>(
   return { ...of, ...outcome };
 }
 
-/** Begins every VM that can start elsewhere; those that wait for one that does not run are left. */
+/** Starts every VM that can start; skips those that depend on a VM that does not run. */
 async function startAll(
   status: Mutable<FailoverStatus>,
   { of, change }: {
@@ -86,8 +86,8 @@ async function startAll(
 }
 
 /**
- * Runs `failoverVm`, or joins the run that somebody else has begun: what came of that one is read
- * from the ledger. Answers where the VM runs, or why it does not.
+ * Runs `failoverVm`, or reads from the ledger the result of a run that is already in progress.
+ * Returns where the VM runs, or why it does not.
  */
 async function startOne(
   { vm, epoch, target }: HostFailoverRow, of: OfHost | OfSite, { fenceProof }: HostFailoverPolicy,

@@ -1,6 +1,7 @@
 /**
- * Ends a migration that the ledger holds open and that no workflow drives any more (terminated in
- * the UI, say): abort where the ledger still can, else forward. Idempotent; two at once do no harm.
+ * Finishes an orphaned migration: one that is open in the ledger but has no running workflow, for
+ * example after a termination. Aborts it if the ledger still can, otherwise completes it.
+ * Idempotent, and safe to run twice at once.
  */
 import { CancellationScope, setWorkflowOptions } from '@temporalio/workflow';
 import { failureReport } from '../../contracts/failures.ts';
@@ -9,15 +10,15 @@ import type { StepInput } from '../../contracts/migration.ts';
 import type { OpenMigration } from '../../contracts/migration/vm-location.ts';
 import { Compensations } from '../compensation.ts';
 import { verifyAndSettle } from './migration-end.ts';
-import { decidingSteps, hostSteps, seatOfTarget } from '../step-options.ts';
+import { decidingSteps, hostSteps, targetQueueHost } from '../step-options.ts';
 
-/** What became of it; failures are of hosts out of reach, whose runners sweep later. */
+/** How the migration ended. Failures are of unreachable hosts, whose runners clean up later. */
 export interface FinishedMigration {
   readonly end: 'committed' | 'aborted' | 'reverted' | 'none';
   readonly failures: readonly FailureReport[];
 }
 
-/** Both directions; throws when the target of a committed migration can't be verified. */
+/** Aborts or completes it. Throws if the target of a committed migration cannot be verified. */
 export async function endOpenMigration(
   open: OpenMigration,
   reason: string,
@@ -36,7 +37,7 @@ export async function endOpenMigration(
     }
     tidy.push('releaseSource', async () => { await hostSteps(source).releaseSource(step); });
   } else {
-    tidy.push('discardTarget', () => hostSteps(seatOfTarget(step)).discardTarget(step));
+    tidy.push('discardTarget', () => hostSteps(targetQueueHost(step)).discardTarget(step));
     tidy.push('abortSource', () => hostSteps(source).abortSource(step));
   }
   return { end, failures: await tidy.run() };

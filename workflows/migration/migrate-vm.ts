@@ -28,7 +28,7 @@ import { patches } from '../patches.ts';
 import { unknownStats, wayAfter, wayOfEarlierRun } from '../policy/outcome.ts';
 import type { Way } from '../policy/outcome.ts';
 import {
-  begunSteps, controlSteps, copySteps, hostSteps, seatOfTarget,
+  begunSteps, controlSteps, copySteps, hostSteps, targetQueueHost,
 } from '../step-options.ts';
 import type { HostSteps } from '../step-options.ts';
 
@@ -64,7 +64,7 @@ async function toHandOver(run: MigrationRun, undo: Compensations): Promise<Way |
   run.enter('preflight', 'the ledger');
   const { step, own } = await run.interruptible(() => locate(run));
   const { carried } = run.input;
-  const seat = seatOfTarget(step);
+  const seat = targetQueueHost(step);
   // Before anything is reserved a silent host is refused soon, later it is waited for.
   const early = carried === undefined ? hostSteps : begunSteps;
   const undoing = (host: HostName): HostSteps =>

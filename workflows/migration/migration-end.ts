@@ -20,7 +20,7 @@ import { patches } from '../patches.ts';
 import { runsOnAfter, withLateStats } from '../policy/outcome.ts';
 import { withInterruption } from '../policy/interrupted-switchover.ts';
 import {
-  controlSteps, decidingSteps, firstForwardSteps, forwardSteps, hostSteps, seatOfTarget,
+  controlSteps, decidingSteps, firstForwardSteps, forwardSteps, hostSteps, targetQueueHost,
 } from '../step-options.ts';
 import { notifySwitchover } from './notify-evacuation.ts';
 
@@ -77,7 +77,7 @@ export async function verifyAndSettle(
   const ledger = await decidingSteps.verifyMigration(step);
   if (ledger.settled) return ledger;
   const isFirst = !wasSilent && patched(patches.asksBehindSilence);
-  const seat = seatOfTarget(step);
+  const seat = targetQueueHost(step);
   const steps = isFirst ? firstForwardSteps(seat) : forwardSteps(seat);
   const told = await steps.verifyTarget(step).catch((error: unknown) => {
     if (isFirst && failureOf(error).code === 'host/unreachable') return null;
@@ -124,7 +124,7 @@ async function pollAfterSettle(step: StepInput): Promise<FinalPoll> {
     return known?.since?.code === 'vm/memory-lost' ? { ...known, warnings: [] } : { warnings };
   };
   try {
-    const { since } = await hostSteps(seatOfTarget(step)).verifyTarget(step);
+    const { since } = await hostSteps(targetQueueHost(step)).verifyTarget(step);
     const isGivenAway = since?.code === 'migration/taken-back' && patched(patches.asksBehindSettle);
     if (isGivenAway) return await askLedger([]);
     return since?.code === 'vm/memory-lost' ? { since, warnings: [] } : { warnings: [] };
@@ -214,12 +214,13 @@ async function undoOrGoOn(
   run.isForNext = step !== null && torn !== null && patched(patches.handsOverAgain)
     && (failure.code === 'migration/torn' || patched(patches.replacesTarget));
   if (run.mayBeReserved) {
-    run.waitFor(run.isForNext ? `the hosts, to hand over again: ${failure.detail}` : 'the hosts');
+    run.waitFor(run.isForNext
+      ? `the hosts, to retry the switchover: ${failure.detail}` : 'the hosts');
   }
   const left = await undo.run();
   if (step === null || torn === null || !run.isForNext || left.length > 0) return { failure, left };
   const back = await carryOn(run, torn);
-  undo.push('discardTarget', () => hostSteps(seatOfTarget(step)).discardTarget(step));
+  undo.push('discardTarget', () => hostSteps(targetQueueHost(step)).discardTarget(step));
   return { failure: back.failure, left: await undo.run() };
 }
 

@@ -64,10 +64,10 @@ export class MigrationRun {
   copyCount: number;
   /** Null until it was found. */
   incarnation: Incarnation | null;
-  /** What the target has received is for the next hand-over. */
+  /** What the target has received is for the next switchover. */
   isForNext = false;
   #isResting = false;
-  /** Paused between two hand-overs. */
+  /** Paused between two switchover attempts. */
   #isHeld = false;
   /** Commands in a row that the session did not answer, and until when no other is given to it. */
   #unansweredCount = 0;
@@ -123,7 +123,7 @@ export class MigrationRun {
   found({ memoryBytes, disks, incarnation }: RunningVm): void {
     this.incarnation ??= incarnation;
     if (this.incarnation !== incarnation) {
-      throw coded('vm/memory-lost', 'it was booted anew between two hand-overs');
+      throw coded('vm/memory-lost', 'it was rebooted between two switchover attempts');
     }
     const diskBytes = disks.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
     this.status.size = { memoryBytes, diskBytes };
@@ -182,12 +182,12 @@ export class MigrationRun {
   /** Lets the VM run before its next hand-over, longer while that is paused. */
   async rest(restMs: number): Promise<void> {
     this.#isResting = true;
-    this.waitFor('the next hand-over');
+    this.waitFor('the next switchover');
     try {
       await this.interruptible(async () => {
         await sleep(restMs);
         if (this.#isHeld && !(await condition(() => !this.#isHeld, this.remainingMs))) {
-          throw coded('migration/deadline', 'it was paused between two hand-overs');
+          throw coded('migration/deadline', 'it was paused between two switchover attempts');
         }
       });
     } finally {
@@ -197,7 +197,7 @@ export class MigrationRun {
 
   #hold(isHeld: boolean): void {
     this.#isHeld = isHeld;
-    this.waitFor(isHeld ? '`resume`' : 'the next hand-over');
+    this.waitFor(isHeld ? '`resume`' : 'the next switchover');
   }
 
   end(ended: MigrationOutcome): MigrationOutcome {

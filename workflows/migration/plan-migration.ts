@@ -1,8 +1,6 @@
 /**
- * Asks both hosts what a move of a running VM would be like; moves and reserves nothing. A workflow
- * and no call of its own, because only through their task queues are hosts reached: by whom, past
- * which fences and with which patience is decided there once for every question. The measuring is
- * the hosts' matter.
+ * Dry run of a migration: both hosts measure and check, and nothing is copied or reserved. It is a
+ * workflow because hosts are reachable only through their task queues.
  */
 import { setWorkflowOptions } from '@temporalio/workflow';
 import { migrationId } from '../../contracts/identity.ts';

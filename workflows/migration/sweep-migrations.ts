@@ -1,4 +1,4 @@
-/** Looks for open migrations without a running workflow and starts a `finishMigration` for each. */
+/** Finds orphaned migrations and starts `finishMigration` for each. */
 import { WorkflowExecutionAlreadyStartedError } from '@temporalio/common';
 import { ParentClosePolicy, setWorkflowOptions, startChild } from '@temporalio/workflow';
 import { finishMigrationId } from '../../contracts/identity.ts';

@@ -1,4 +1,4 @@
-/** Which commands a move takes, by its phase: pure, the reason of a refusal included. */
+/** Validates commands to a migration against its phase. Pure. */
 import type { FailureCode } from '../../contracts/failures.ts';
 import type {
   MigrationPhase, MigrationPolicy, SessionCommand,
@@ -10,7 +10,7 @@ export interface CommandContext {
   readonly phase: MigrationPhase;
   readonly pointOfNoReturnPassed: boolean;
   readonly cancelled: boolean;
-  /** Between two hand-overs. */
+  /** True between two switchover attempts. */
   readonly isResting: boolean;
   readonly policy: MigrationPolicy;
   readonly historyEvents: number;
@@ -47,12 +47,12 @@ function invalidFigure(command: SessionCommand): string | null {
   return null;
 }
 
-/** Null when the command may be given, else why not. */
+/** Returns the reason for refusing the command, or null if it is accepted. */
 export function refusalOf(command: SessionCommand, context: CommandContext): CommandRefusal | null {
   const { phase, pointOfNoReturnPassed, cancelled, policy, historyEvents, silentForMs } = context;
   const figure = invalidFigure(command);
   if (figure !== null) return { code: 'input/invalid', detail: figure };
-  if (phase === 'done') return { code: 'migration/past-return', detail: 'the move has ended' };
+  if (phase === 'done') return { code: 'migration/past-return', detail: 'the migration has ended' };
   if (pointOfNoReturnPassed) {
     return {
       code: 'migration/past-return',
@@ -64,7 +64,7 @@ export function refusalOf(command: SessionCommand, context: CommandContext): Com
       ? { code: 'migration/cancelled', detail: 'it is being cancelled already' } : null;
   }
   if (cancelled || phase === 'compensating') {
-    return { code: 'migration/cancelled', detail: `${command.kind}: the move is being undone` };
+    return { code: 'migration/cancelled', detail: `${command.kind}: it is being undone` };
   }
   if (!commandFits(historyEvents)) {
     return { code: 'input/invalid', detail: 'too many commands were given to this move' };

@@ -1,4 +1,4 @@
-/** What a person reads at the top of a move's page in Temporal's UI (Markdown): pure. */
+/** Markdown summary of a migration for Temporal's UI. Pure. */
 import type {
   MigrationOutcome, MigrationStatus, SessionProgress,
 } from '../../contracts/migration.ts';
@@ -21,7 +21,7 @@ function outcomeText(outcome: MigrationOutcome): string {
     case 'cancelled':
       return `**cancelled** by ${outcome.by}: \`${outcome.vm}\` stays on \`${outcome.source}\``;
     case 'damaged':
-      return `**damaged**: \`${outcome.vm}\` stands on \`${outcome.target}\`: `
+      return `**damaged**: \`${outcome.vm}\` is paused on \`${outcome.target}\`: `
         + `${outcome.exactness.detail}. Both images are kept; decide with `
         + `\`novacron vm resolve ${outcome.vm} --accept\` or \`--cold\`.`;
     case 'failed':
@@ -33,13 +33,13 @@ function outcomeText(outcome: MigrationOutcome): string {
 
 const rate = (bytesPerSecond: number): string => `${formatBytes(Math.round(bytesPerSecond))}/s`;
 
-/** The session at the last look, maybe minutes ago: looks are few, to keep histories short. */
+/** Statistics from the last progress poll. */
 function statsOf(progress: SessionProgress): readonly string[] {
   const { round, paused, bytesDone, bytesPlanned, diskBytesDone, diskBytesTotal } = progress;
-  const foreseen = [
+  const estimates = [
     ...(progress.etaMs === null ? [] : [`${milliseconds(progress.etaMs)} left`]),
     ...(progress.estimatedDowntimeMs === null ? []
-      : [`downtime of ${milliseconds(progress.estimatedDowntimeMs)} foreseen`]),
+      : [`estimated downtime ${milliseconds(progress.estimatedDowntimeMs)}`]),
   ];
   return [
     ...(diskBytesTotal === 0 ? []
@@ -48,16 +48,16 @@ function statsOf(progress: SessionProgress): readonly string[] {
     + `${formatBytes(bytesDone)} of ${formatBytes(bytesPlanned)}, `
     + `${formatBytes(progress.bytesOnWire)} on the wire, `
     + `${rate(progress.sendBytesPerSecond)} sent, ${rate(progress.dirtyBytesPerSecond)} dirtied`,
-    ...(foreseen.length === 0 ? [] : [`when last asked: ${foreseen.join(', ')}`]),
+    ...(estimates.length === 0 ? [] : [`at the last poll: ${estimates.join(', ')}`]),
     ...(progress.convergence === '' ? [] : [`convergence: ${progress.convergence}`]),
   ];
 }
 
-/** What was tried before, where a hand-over was torn. */
+/** The interrupted switchovers, if any. */
 const interruptionText = ({ torn }: Pick<MigrationStatus, 'torn'>): readonly string[] =>
   (torn === undefined ? [] : [interruptionSentence(torn)]);
 
-/** One line of state, then figures, then what is waited for. */
+/** The state, the statistics and the current wait. */
 export function currentDetails(status: MigrationStatus): string {
   const { vm, source, target, phase, percent, progress, waitingFor, outcome } = status;
   const lines = [`\`${vm}\`: \`${source ?? '?'}\` → \`${target}\``];
@@ -66,6 +66,6 @@ export function currentDetails(status: MigrationStatus): string {
   }
   lines.push(`phase **${phase}**, ${percent} %`, ...interruptionText(status));
   if (progress !== null) lines.push(...statsOf(progress));
-  if (waitingFor !== null) lines.push(`waits for ${waitingFor.what}`);
+  if (waitingFor !== null) lines.push(`waiting for ${waitingFor.what}`);
   return lines.join('\n\n');
 }

@@ -1,4 +1,4 @@
-/** Which commands an evacuation takes, and its policy after them: pure. */
+/** Validates commands to an evacuation and applies them to its policy. Pure. */
 import type {
   EvacuationCommand, EvacuationPhase, EvacuationPolicy,
 } from '../../contracts/evacuation.ts';
@@ -9,7 +9,7 @@ const isWhole = (value: unknown, min: number, max: number): value is number =>
   typeof value === 'number' && Number.isSafeInteger(value) && value >= min && value <= max;
 const invalid = (detail: string): CommandRefusal => ({ code: 'input/invalid', detail });
 
-function wrongFigure(command: EvacuationCommand): CommandRefusal | null {
+function invalidArgument(command: EvacuationCommand): CommandRefusal | null {
   switch (command.kind) {
     case 'set-bandwidth':
       return isWhole(command.bandwidthBytesPerSecond, 0, Number.MAX_SAFE_INTEGER) ? null
@@ -26,12 +26,12 @@ function wrongFigure(command: EvacuationCommand): CommandRefusal | null {
   }
 }
 
-/** Null when the command may be given, else why not. */
+/** Returns the reason for refusing the command, or null if it is accepted. */
 export function evacuationRefusal(
   command: EvacuationCommand,
   context: { readonly phase: EvacuationPhase; readonly cancelled: boolean },
 ): CommandRefusal | null {
-  const wrong = wrongFigure(command);
+  const wrong = invalidArgument(command);
   if (wrong !== null) return wrong;
   if (context.phase === 'done') {
     return { code: 'evacuation/unknown', detail: 'the evacuation has ended' };
@@ -40,7 +40,7 @@ export function evacuationRefusal(
   return { code: 'migration/cancelled', detail: `${command.kind}: the evacuation is cancelled` };
 }
 
-/** The policy after a command, for moves that have not begun. */
+/** The policy after a command, for migrations that have not started. */
 export function evacuationPolicyAfter(
   policy: EvacuationPolicy, command: EvacuationCommand,
 ): EvacuationPolicy {

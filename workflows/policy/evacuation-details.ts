@@ -1,4 +1,4 @@
-/** What a person reads at the top of an evacuation's page in Temporal's UI (Markdown): pure. */
+/** Markdown summary of an evacuation for Temporal's UI. Pure. */
 import type {
   EvacuationOutcome, EvacuationRow, EvacuationStatus,
 } from '../../contracts/evacuation.ts';
@@ -33,7 +33,7 @@ export const firstOf = (lines: readonly string[]): string[] => [
   ...(lines.length > namedMax ? [`and ${lines.length - namedMax} more`] : []),
 ];
 
-/** One line of state, one of counts, what is waited for, and the VMs that are worth a look. */
+/** The state, the counts, the current wait and the VMs that need attention. */
 export function evacuationDetails(status: EvacuationStatus): string {
   const { host, phase, paused, rows, opensAtMs, waitingFor, outcome } = status;
   const count = (state: EvacuationRow['state']): number =>
@@ -46,8 +46,8 @@ export function evacuationDetails(status: EvacuationStatus): string {
     `${rows.length} VMs: ${count('moved')} moved, ${count('moving')} moving, `
       + `${count('waiting')} waiting, ${count('busy')} busy, ${count('left')} left, `
       + `${count('skipped')} skipped`,
-    ...(outcome === null && opensAtMs !== null ? [`moves begin at ${time(opensAtMs)}`] : []),
-    ...(outcome === null && waitingFor !== null ? [`waits for ${waitingFor.what}`] : []),
+    ...(outcome === null && opensAtMs !== null ? [`migrations start at ${time(opensAtMs)}`] : []),
+    ...(outcome === null && waitingFor !== null ? [`waiting for ${waitingFor.what}`] : []),
     ...firstOf(shown.map(vmLine)),
   ].join('\n\n');
 }

@@ -1,6 +1,6 @@
 /**
- * What an evacuation does next: pure. Rows of VMs from a survey of the ledger, the next wave of
- * moves, what the end of a move means for its VM, and each move's part of the bandwidth.
+ * Decisions of an evacuation: VM rows from an inventory, the next wave of migrations, the effect of
+ * a migration's outcome on its row, and bandwidth shares. Pure.
  */
 import type {
   EvacuationPolicy, EvacuationRow, HostInventory, InventoryVm,
@@ -13,19 +13,19 @@ import type {
   PlannedMigration, PlacementHost, PlacementRefusal,
 } from '../../contracts/placement.ts';
 
-/** A failure that may pass is tried again so often in all, after 5 s, 10 s, 20 s, 40 s. */
+/** Attempts after a transient failure; retries wait 5 s, 10 s, 20 s and 40 s. */
 const triesMax = 5;
 const firstRetryMs = 5_000;
-/** Moves planned ahead from one survey, as multiples of the concurrency: rooms grow stale. */
+/** Migrations planned per inventory, as a multiple of the concurrency: capacity data ages. */
 const waveFactor = 4;
 
-/** These are reasons of the VM or of the request: no other host and no later try changes them. */
+/** Failures of the VM or the request, which neither another host nor a retry would fix. */
 const ofTheVm: readonly FailureCode[] = [
   'vm/not-running', 'vm/stopped-itself', 'preflight/layout', 'preflight/local-disk',
   'preflight/address-taken', 'migration/not-converging', 'migration/deadline', 'migration/digest',
   'input/invalid',
 ];
-/** Somebody else has it in hand, or had: the next survey tells. */
+/** Failures caused by another request; the next inventory shows the result. */
 const ofOthers: readonly FailureCode[] = ['migration/open', 'migration/same-host', 'vm/unknown'];
 /** Skips that the next survey may lift. */
 const reconsidered: readonly FailureCode[] = ['evacuation/no-target', 'vm/not-running'];
@@ -55,7 +55,7 @@ function seen(row: EvacuationRow, vm: InventoryVm): EvacuationRow {
   return stays ? row : { ...row, state: 'waiting' };
 }
 
-/** Rows after a survey: new VMs come in, those that are gone without us have `left`. */
+/** Rows after an inventory: new VMs are added, and those that others removed become `left`. */
 export function rowsAfterInventory(
   rows: readonly EvacuationRow[], survey: HostInventory,
 ): EvacuationRow[] {
@@ -63,7 +63,7 @@ export function rowsAfterInventory(
   const known = rows.map((row): EvacuationRow => {
     const vm = there.get(row.vm);
     if (vm !== undefined) return seen(row, vm);
-    // One that stands damaged at its target has gone, but not well: it stays in the report.
+    // A VM that is paused on its target after damage has left, but stays in the report.
     const isTold = row.state === 'skipped' && row.failure?.code === 'migration/damaged';
     return row.state === 'moving' || row.state === 'moved' || isTold ? row
       : { ...row, state: 'left' };
@@ -73,7 +73,7 @@ export function rowsAfterInventory(
   return [...known, ...added];
 }
 
-/** In the order in which moves begin: the named first, then by the policy, then by name. */
+/** Rows in start order: `first`, then by the policy's order, then by name. */
 export function inOrder(
   rows: readonly EvacuationRow[], { order, first }: Pick<EvacuationPolicy, 'order' | 'first'>,
 ): EvacuationRow[] {
@@ -85,7 +85,7 @@ export function inOrder(
     rank(a) - rank(b) || sign * (size(a) - size(b)) || (a.vm < b.vm ? -1 : 1));
 }
 
-/** The hosts less what moves of ours are on their way and not in the ledger yet. */
+/** Host capacity minus this evacuation's migrations that the ledger does not show yet. */
 function hostsLessMoving(rows: readonly EvacuationRow[], survey: HostInventory): PlacementHost[] {
   const unseen = rows.filter(({ vm, state }) =>
     state === 'moving' && survey.vms.some((one) => one.vm === vm && one.migration === null));
@@ -97,7 +97,7 @@ function hostsLessMoving(rows: readonly EvacuationRow[], survey: HostInventory):
     }, host));
 }
 
-/** No host takes a VM, each for its reason. */
+/** The failure for a VM that no host accepts, with each host's reason. */
 export const noTarget = (refusals: readonly PlacementRefusal[]): FailureReport => failureReport(
   'evacuation/no-target', refusals.length === 0 ? 'there is no other host'
     : refusals.map(({ host, code, detail }) => `${host}: ${code} (${detail})`).join('; '));
@@ -108,7 +108,7 @@ export interface Wave {
   readonly rows: readonly EvacuationRow[];
 }
 
-/** The next moves, from rows that are up to date with the survey. */
+/** Plans the next migrations from rows that are up to date with the inventory. */
 export function planWave(wish: {
   readonly rows: readonly EvacuationRow[]; readonly survey: HostInventory;
   readonly policy: EvacuationPolicy; readonly nowMs: number;
@@ -132,7 +132,7 @@ export function planWave(wish: {
   };
 }
 
-/** The row after a try that did not move it. */
+/** The row after a failed attempt. */
 function afterFailure(row: EvacuationRow, failure: FailureReport, nowMs: number): EvacuationRow {
   const ended = { ...row, endedAtMs: nowMs, failure };
   const { code, detail } = failure;
@@ -149,7 +149,7 @@ function afterFailure(row: EvacuationRow, failure: FailureReport, nowMs: number)
   };
 }
 
-/** What a move's end means for its VM; a cancel of somebody else is a wish that it stays. */
+/** The row after a migration. A VM whose migration a user cancelled is not retried. */
 export function rowAfterMigration(
   row: EvacuationRow, outcome: MigrationOutcome | FailureReport, nowMs: number,
 ): EvacuationRow {
@@ -172,14 +172,14 @@ export function rowAfterMigration(
   };
 }
 
-/** Its move has not handed over yet. */
+/** True while the row's migration has not switched over. */
 export const isSending = ({ state, handedOver }: EvacuationRow): boolean =>
   state === 'moving' && handedOver !== true;
 
-/** It keeps another move from beginning. */
+/** True while the row counts towards the concurrency limit. */
 export const takesSlot = (row: EvacuationRow): boolean => isSending(row) && row.isEnding !== true;
 
-/** Each running move's part of the bandwidth: at the end fewer moves share it. 0: no limit. */
+/** Each running migration's bandwidth share, which grows as fewer remain. 0 means no limit. */
 export function bandwidthPart(
   policy: Pick<EvacuationPolicy, 'bandwidthBytesPerSecond' | 'concurrency'>,
   rows: readonly EvacuationRow[],

@@ -1,10 +1,10 @@
-/** What the parts of a failover took: pure, from the ledger's word and the moments of its steps. */
+/** Durations of the parts of a failover, from the ledger's data and the steps' times. Pure. */
 import type { FailoverParts } from '../../contracts/vm-lifecycle.ts';
 
 /** Moments by the workflow's clock, ms. */
 export interface FailoverMoments {
   readonly beganAtMs: number;
-  /** When the ledger had told how long the old host was silent. */
+  /** When the ledger reported how long the old host had been silent. */
   readonly plannedAtMs: number;
   readonly decidedAtMs: number;
   readonly runsAtMs: number;
@@ -12,12 +12,12 @@ export interface FailoverMoments {
   readonly silentForMs: number | undefined;
 }
 
-/** Nothing where the ledger told no silence: then the VM had been given away before. */
+/** Empty if the ledger reported no silence: the VM had been reassigned before this run. */
 export function failoverParts(
   { beganAtMs, plannedAtMs, decidedAtMs, runsAtMs, silentForMs }: FailoverMoments,
 ): { readonly parts?: FailoverParts } {
   if (silentForMs === undefined) return {};
-  // A host that somebody vouches for may have been heard after the beginning.
+  // With a fence proof, the host's last heartbeat may be later than the start of the run.
   const detectMs = Math.max(0, silentForMs - (plannedAtMs - beganAtMs));
   const [decideMs, startMs] = [decidedAtMs - beganAtMs, runsAtMs - decidedAtMs];
   return { parts: { detectMs, decideMs, startMs, totalMs: detectMs + decideMs + startMs } };

@@ -1,4 +1,4 @@
-/** What a person reads at the top of such a failover in Temporal's UI (Markdown): pure. */
+/** Markdown summary of a host or site failover for Temporal's UI. Pure. */
 import type {
   FailoverStatus, HostFailoverRow, OfHost, OfSite,
 } from '../../contracts/host-failover.ts';
@@ -9,7 +9,7 @@ const vmLine = ({ vm, state, target, failure }: HostFailoverRow): string => `- \
   + `**${state}**${target === null ? '' : ` on \`${target}\``}`
   + (failure === null ? '' : `: ${failure.message} (\`${failure.code}\`) ${failure.detail}`);
 
-/** One line of state, one of counts, and the VMs that are not at rest elsewhere. */
+/** The state, the counts, and the VMs that are starting or could not start. */
 export function hostFailoverDetails(
   { rows, outcome, ...of }: Pick<FailoverStatus, 'rows' | 'outcome'> & (OfHost | OfSite),
 ): string {

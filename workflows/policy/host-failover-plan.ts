@@ -1,7 +1,6 @@
 /**
- * What the failover of a host or of another site does next: pure. Its VMs in the order in which
- * they start, each with its place; the next one that may begin; what the end of a start means; the
- * outcome.
+ * Decisions of a host or site failover: start order, placement, the next VM to start and the
+ * outcome. Pure.
  */
 import { CodedError, failureReport } from '../../contracts/failures.ts';
 import type { FailureReport } from '../../contracts/failures.ts';
@@ -16,8 +15,8 @@ import type { FailoverParts, LifecycleOutcome } from '../../contracts/vm-lifecyc
 import { noTarget } from './evacuation-plan.ts';
 
 /**
- * The named first, the others by name, and before each VM those that it needs. Failure:
- * input/invalid where VMs wait for each other.
+ * The start order: `first`, then the others by name, each after its dependencies. Throws
+ * input/invalid for a dependency cycle.
  */
 export function startOrder(
   vms: readonly GoneVm[], { first, after }: Pick<HostFailoverPolicy, 'first' | 'after'>,
@@ -55,7 +54,7 @@ function placeOf(
   return { state: 'no-room', target: null, failure: noTarget(refusals) };
 }
 
-/** All its VMs in the order in which they start, each with the room that is kept for it. */
+/** One row for each VM, in start order, with its planned target. */
 export function plannedRows(
   name: HostName | SiteName, gone: GoneVms, policy: HostFailoverPolicy,
 ): HostFailoverRow[] {
@@ -87,13 +86,13 @@ export function nextRow(
     ?? null;
 }
 
-/** Where a VM runs now, and what that took where its own run has told it. */
+/** The VM's new host, and the failover's timing if its run reported it. */
 export interface RunsElsewhere {
   readonly host: HostName;
   readonly parts?: FailoverParts;
 }
 
-/** Where the VM of a `failoverVm` runs, or what kept it. */
+/** The new host from a `failoverVm` outcome, or its failure. */
 export function endOf(outcome: LifecycleOutcome): RunsElsewhere | FailureReport {
   if (outcome.kind === 'failed') return outcome.failure;
   if (outcome.kind === 'cancelled' || outcome.host === null) {

@@ -1,27 +1,27 @@
-/** Whether a move whose hand-over was torn begins again, and after what rest: pure. */
+/** Decides whether and when an interrupted switchover is retried. Pure. */
 import type { FailureCode, FailureReport } from '../../contracts/failures.ts';
 import { limits } from '../../contracts/limits.ts';
 import type { InterruptedSwitchovers } from '../../contracts/migration/interrupted-switchover.ts';
 
-/** The VM runs meanwhile, and what was away gets its time, ms: 1 s, 5 s, 25 s. */
+/** Delay before the retry, for the runner or network to recover, ms: 1 s, 5 s, 25 s. */
 export const restMsAfter = ({ count }: Pick<InterruptedSwitchovers, 'count'>): number =>
   1_000 * 5 ** (count - 1);
 
 /** What the decision depends on. */
 export interface InterruptedMigration {
-  /** Those before this one. */
+  /** Earlier interruptions. */
   readonly torn: InterruptedSwitchovers | undefined;
-  /** Copies so far, of all hand-overs. */
+  /** Copies so far, over all switchover attempts. */
   readonly copyCount: number;
   readonly remainingMs: number;
   readonly isCancelled: boolean;
 }
 
-/** A target whose VMM ends twice has a reason of its own: each hand-over lets the VM stand. */
+/** A target VMM that exits twice has a lasting fault, and each attempt pauses the VM. */
 const mayPass = (code: FailureCode, count: number): boolean =>
   code === 'migration/torn' || (code === 'migration/target-gone' && count === 1);
 
-/** The torn hand-overs with this one, when another is to follow; null: the move ends here. */
+/** The interruptions including this one if a retry follows; null if the migration ends. */
 export function withInterruption(
   failure: FailureReport, move: InterruptedMigration,
 ): InterruptedSwitchovers | null {

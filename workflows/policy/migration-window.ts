@@ -1,4 +1,4 @@
-/** The daily time in which moves may begin: pure. */
+/** The daily window in which migrations may start. Pure. */
 import type { MigrationWindow } from '../../contracts/evacuation.ts';
 
 const minuteMs = 60_000;

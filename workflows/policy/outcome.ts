@@ -1,4 +1,4 @@
-/** How a move's outcome follows from what its session and the ledger said: pure. */
+/** Derives a migration's outcome from the results of its session and the ledger. Pure. */
 import { failureReport } from '../../contracts/failures.ts';
 import type { FailureCode, FailureReport } from '../../contracts/failures.ts';
 import type { HostName } from '../../contracts/identity.ts';
@@ -10,7 +10,7 @@ export type Way =
   | { readonly kind: 'forward'; readonly figures: TransferStats }
   | { readonly kind: 'back'; readonly failure: FailureReport };
 
-/** Figures of a move whose session nobody could ask any more (its workflow was reset, say). */
+/** Statistics of a migration whose session is gone, for example after a workflow reset. */
 export const unknownStats: TransferStats = {
   totalMs: 0,
   totalParts: null,
@@ -29,8 +29,8 @@ export const unknownStats: TransferStats = {
 };
 
 /**
- * The figures with what was still sent after the hand-over; null when the session was gone by then,
- * and undefined in what older runners answered. `stalls` are the target's.
+ * Adds the bytes sent after the switchover and the target's `stalls`. `late` is null if the session
+ * was gone by then, and undefined from older runners.
  */
 export const withLateStats = (
   figures: TransferStats, late: LateStats | null | undefined,
@@ -42,7 +42,7 @@ export const withLateStats = (
   memoryBytesSent: Math.max(figures.memoryBytesSent, late?.memoryBytesSent ?? 0),
 });
 
-/** Where the session's end leads. */
+/** The direction to take after a session's outcome. */
 export function wayAfter(session: SessionOutcome): Way {
   switch (session.kind) {
     case 'handed-over':
@@ -54,7 +54,7 @@ export function wayAfter(session: SessionOutcome): Way {
   }
 }
 
-/** What the ledger's own memory of a request means for a run that begins again. */
+/** The direction for a restarted run, from the ledger's record of its request. */
 export function wayOfEarlierRun(
   own: 'none' | 'preparing' | 'unsettled' | 'committed' | 'aborted' | 'reverted',
 ): Way | null {
@@ -66,7 +66,7 @@ export function wayOfEarlierRun(
       return { kind: 'forward', figures: unknownStats };
     case 'unsettled':
       // Started or not: the ledger is asked next, by the attempt to abort.
-      return { kind: 'back', failure: failureReport('migration/not-here', 'begun again midway') };
+      return { kind: 'back', failure: failureReport('migration/not-here', 'restarted midway') };
     case 'aborted':
     case 'reverted':
       return {
@@ -78,6 +78,6 @@ export function wayOfEarlierRun(
 
 const runsNowhere: readonly FailureCode[] = ['vm/stopped-itself', 'vmm/gone', 'vm/not-running'];
 
-/** Where the VM is after a move that was undone. */
+/** The host that runs the VM after a rollback. */
 export const runsOnAfter = (failure: FailureReport, source: HostName | null): HostName | null =>
   runsNowhere.includes(failure.code) ? null : source;

@@ -64,7 +64,7 @@ describe('the text of a move in the UI', () => {
   };
   it('says who goes where, how far it is, and what is waited for', () => {
     expect(currentDetails(status).split('\n\n')).toEqual([
-      '`db`: `h1` → `h2`', 'phase **copy-disk**, 26.5 %', 'waits for the disks of db',
+      '`db`: `h1` → `h2`', 'phase **copy-disk**, 26.5 %', 'waiting for the disks of db',
     ]);
   });
   it('shows disks, memory, rates, what is foreseen, and why the guest is slow', () => {
@@ -76,14 +76,14 @@ describe('the text of a move in the UI', () => {
     expect(text.split('\n\n').slice(2, -1)).toEqual([
       'disks: 512 MiB of 1 GiB',
       'round 2 (paused), 50 B of 100 B, 1 KiB on the wire, 1 MiB/s sent, 2 KiB/s dirtied',
-      'when last asked: 12 s left, downtime of 31 ms foreseen',
+      'at the last poll: 12 s left, estimated downtime 31 ms',
       'convergence: the guest writes to data faster than the link',
     ]);
   });
-  it('says what a hand-over was torn by', () => {
+  it('says what a switchover was torn by', () => {
     const text = currentDetails({ ...status, torn: { count: 1, why: 'the link was lost' } });
     expect(text.split('\n\n')[2]).toBe(
-      'a hand-over was torn and begun again by itself: the link was lost');
+      'a switchover was interrupted and retried: the link was lost');
   });
   it('ends with where the VM is', () => {
     const text = currentDetails({ ...status, outcome: {
@@ -164,7 +164,7 @@ describe('the history budget', () => {
   });
 });
 
-describe('a torn hand-over', () => {
+describe('a torn switchover', () => {
   const lost = failureReport('migration/torn', 'the link was lost');
   const move: InterruptedMigration = { torn: undefined, copyCount: 1, remainingMs: 60_000, isCancelled: false };
   const after = (count: number): Partial<InterruptedMigration> => ({ torn: { count, why: '' } });
@@ -194,7 +194,7 @@ describe('a torn hand-over', () => {
 
 describe('late figures', () => {
   const figures = { ...unknownStats, bytesOnWire: 500, memoryBytesSent: 400, downtimeMs: 8 };
-  it('count what is sent after the hand-over', () => {
+  it('count what is sent after the switchover', () => {
     expect(withLateStats(figures, { bytesOnWire: 900, memoryBytesSent: 700 }))
       .toEqual({ ...figures, bytesOnWire: 900, memoryBytesSent: 700 });
   });

@@ -1,4 +1,4 @@
-/** Creates a VM on a host: its entry in the ledger, its files, and its first start if asked for. */
+/** Creates a VM on a host: its ledger entry, its files and, if requested, its first start. */
 import { setWorkflowOptions } from '@temporalio/workflow';
 import type { VmName } from '../../contracts/identity.ts';
 import type { CreateVmInput, LifecycleOutcome } from '../../contracts/vm-lifecycle.ts';
@@ -16,7 +16,7 @@ export async function createVm(input: CreateVmInput): Promise<LifecycleOutcome> 
     const { epoch } = await controlSteps.createEntry(
       { spec, host, ...(recovery === undefined ? {} : { recovery }) });
     const step = { version: 1, vm, epoch } as const;
-    // The files may go only once the ledger says that the VM is gone: undone last first.
+    // The files may go only after the ledger entry; compensations run in reverse order.
     run.undo.push('destroyVmFiles', () => hostSteps(host).destroyVmFiles(step));
     run.undo.push('deleteEntry', () => controlSteps.deleteEntry({ vm, epoch }));
     run.enter('host');

@@ -1,12 +1,12 @@
-/** Deletes a VM: stopped first, then its entry in the ledger, then its files. */
+/** Deletes a VM: stops it, then removes its ledger entry, then its files. */
 import { setWorkflowOptions } from '@temporalio/workflow';
 import type { LifecycleOutcome, VmInput } from '../../contracts/vm-lifecycle.ts';
 import { LifecycleRun } from './lifecycle-run.ts';
 import { controlSteps, hostSteps } from '../step-options.ts';
 
 /**
- * Workflow `deleteVm`, id `delete/<vm>/<request>`. Not undone: each step only goes further, and the
- * runner removes the files of a VM that the ledger has deleted.
+ * Workflow `deleteVm`, id `delete/<vm>/<request>`. It has no compensations: the runner removes the
+ * files of any VM that the ledger has deleted.
  */
 export async function deleteVm({ vm }: VmInput): Promise<LifecycleOutcome> {
   const run = new LifecycleRun(vm, 'delete');

@@ -1,4 +1,4 @@
-/** What the four life-cycle workflows share: status query, compensation, and their end. */
+/** State shared by the lifecycle workflows: status query, compensations and outcome. */
 import {
   CancellationScope, defineQuery, setCurrentDetails, setHandler,
 } from '@temporalio/workflow';
@@ -12,11 +12,11 @@ import { failureOf } from '../failure-of.ts';
 
 const statusQuery = defineQuery<LifecycleStatus>(lifecycleMessages.status);
 
-/** What a completed step found; the rest of the outcome is filled in. */
+/** The part of a completed outcome that the steps return. */
 export type Reached =
   Pick<LifecycleCompleted, 'host' | 'runState' | 'epoch' | 'incarnation' | 'parts'>;
 
-/** One life-cycle workflow in progress. */
+/** One lifecycle workflow in progress. */
 export class LifecycleRun {
   readonly undo = new Compensations();
   readonly #vm: VmName;
@@ -39,7 +39,7 @@ export class LifecycleRun {
     setCurrentDetails(`${this.#title} \`${this.#vm}\` on \`${host ?? '?'}\`: **${phase}**`);
   }
 
-  /** Runs the steps; a failure or a cancellation undoes what was pushed, and is the outcome. */
+  /** Runs the steps and returns the outcome. A failure or cancellation runs the compensations. */
   async outcomeOf(steps: () => Promise<Reached>): Promise<LifecycleOutcome> {
     try {
       this.#outcome = { version: 1, vm: this.#vm, kind: 'completed', ...(await steps()) };

@@ -1,6 +1,6 @@
 /**
- * Ends the damage of a VM as an operator chose: it goes on as it is, or boots cold from the
- * target's disk. Either way the move is settled then and the source's image goes.
+ * Resolves a damaged VM as the operator chose: it resumes as it is, or cold-boots from the target's
+ * disk. The migration is then settled and the source's memory image deleted.
  */
 import { ApplicationFailure, setWorkflowOptions } from '@temporalio/workflow';
 import { failureFields } from '../../contracts/failures.ts';
@@ -16,7 +16,7 @@ export async function resolveVm({ vm, choice }: ResolveVmInput): Promise<Lifecyc
   return run.outcomeOf(async () => {
     const open = await controlSteps.readOpenMigration({ vm });
     if (open === null || !open.started) {
-      const detail = `no move of ${vm} waits for a decision`;
+      const detail = `no migration of ${vm} waits for a decision`;
       throw ApplicationFailure.create(failureFields('migration/unknown', detail));
     }
     const { migration, source, target } = open;

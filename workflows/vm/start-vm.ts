@@ -4,7 +4,7 @@ import type { LifecycleOutcome, VmInput } from '../../contracts/vm-lifecycle.ts'
 import { LifecycleRun } from './lifecycle-run.ts';
 import { controlSteps, hostSteps } from '../step-options.ts';
 
-/** Workflow `startVm`, id `start/<vm>/<request>`. A VM that runs already is the same outcome. */
+/** Workflow `startVm`, id `start/<vm>/<request>`. A VM that already runs is a success. */
 export async function startVm({ vm }: VmInput): Promise<LifecycleOutcome> {
   const run = new LifecycleRun(vm, 'start');
   return run.outcomeOf(async () => {

@@ -5,8 +5,8 @@ import { LifecycleRun } from './lifecycle-run.ts';
 import { controlSteps, stopSteps } from '../step-options.ts';
 
 /**
- * Workflow `stopVm`, id `stop/<vm>/<request>`. Not undone: the wish to stop stays in the ledger,
- * and the runner follows it when it comes back.
+ * Workflow `stopVm`, id `stop/<vm>/<request>`. It has no compensations: the desired state stays in
+ * the ledger, and an unreachable runner applies it when it returns.
  */
 export async function stopVm({ vm, graceMs }: StopVmInput): Promise<LifecycleOutcome> {
   const run = new LifecycleRun(vm, 'stop');
