@@ -52,7 +52,7 @@ export function evacuationSteps(
         hosts: placementHosts(hosts, entries, await hearHosts(hosts)),
       };
     },
-    commandMigration: async ({ migration, command }) => {
+    commandMove: async ({ migration, command }) => {
       try {
         await commandMigration(migration, command);
         return true;

@@ -164,7 +164,7 @@ export interface EvacuationActivities {
   /** Reads the ledger. Failures: host/unknown, ownership/unreachable. */
   surveyHost(input: { readonly host: HostName }): Promise<HostInventory>;
   /** Sends a command to a migration; returns false if it was refused. */
-  commandMigration(input: {
+  commandMove(input: {
     readonly migration: MigrationId; readonly command: SessionCommand;
   }): Promise<boolean>;
 }

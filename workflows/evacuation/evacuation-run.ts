@@ -237,7 +237,7 @@ export class EvacuationRun {
     const running = this.status.rows.filter(isSending);
     await CancellationScope.nonCancellable(() => Promise.allSettled(running.map(
       ({ migration }) => migration === null ? Promise.resolve(false)
-        : controlSteps.commandMigration({ migration, command }),
+        : controlSteps.commandMove({ migration, command }),
     )));
   }
 
