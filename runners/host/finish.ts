@@ -1,6 +1,6 @@
 /**
- * The end of a runner that another version is to follow: it takes no new moves from when it is
- * asked, and ends when those that it has are over. What begins meanwhile waits for the next runner.
+ * Graceful runner exit before an upgrade: the runner accepts no new migrations and exits when its
+ * open ones have ended. Migrations started meanwhile wait for the next runner.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { HostOperations } from '../../activities/host-operations.ts';
@@ -8,18 +8,18 @@ import { CodedError } from '../../contracts/failures.ts';
 import type { VmName } from '../../contracts/identity.ts';
 
 const pollEveryMs = 250;
-/** A hand-over takes milliseconds; one whose other side is away is left as it is after so long. */
+/** A switchover takes milliseconds; one whose peer is unreachable is abandoned after this. */
 const switchoverMsMax = 5_000;
 
-/** Waits for hand-overs that are under way, while which a VM stands. */
+/** Waits for switchovers in progress, because their VMs are paused. */
 export async function untilSwitchedOver(
-  isHandingOver: () => boolean, waitMsMax = switchoverMsMax,
+  isSwitchingOver: () => boolean, waitMsMax = switchoverMsMax,
 ): Promise<void> {
   const untilMs = performance.now() + waitMsMax;
-  while (isHandingOver() && performance.now() < untilMs) await sleep(20);
+  while (isSwitchingOver() && performance.now() < untilMs) await sleep(20);
 }
 
-/** What the runner has under way. */
+/** The runner's open migrations. */
 interface OpenMigrations {
   readonly openMoveCount: number;
   isMoving(vm: VmName): boolean;
@@ -37,7 +37,7 @@ export class Finish {
   get isAsked(): boolean {
     return this.#timer !== null;
   }
-  /** Resolves once it was asked for and no move is open. */
+  /** Resolves once `ask` was called and no migration is open. */
   get over(): Promise<void> {
     return this.#over.promise;
   }
@@ -50,13 +50,13 @@ export class Finish {
     }, pollEveryMs);
   }
 
-  /** The first step of a move at either end fails with runner/finishing, and is tried again. */
+  /** Makes the first step of a new migration fail with runner/finishing, so Temporal retries it. */
   guard(operations: HostOperations): HostOperations {
     const unlessFinishing = <Input extends { readonly vm: VmName }, Rest extends unknown[], Answer>(
       step: (input: Input, ...rest: Rest) => Promise<Answer>,
     ) => async (input: Input, ...rest: Rest): Promise<Answer> => {
       if (this.isAsked && !this.#moves.isMoving(input.vm)) {
-        throw new CodedError('runner/finishing', `${input.vm} waits for the next one`);
+        throw new CodedError('runner/finishing', `${input.vm} waits for the next runner`);
       }
       return step(input, ...rest);
     };

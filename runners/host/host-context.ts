@@ -1,4 +1,4 @@
-/** What every part of the host runner works with; made once in main.ts. */
+/** Dependencies shared by all parts of the host runner; built once in main.ts. */
 import type { KeyObject } from 'node:crypto';
 import type { Logger } from 'pino';
 import type { GossipedHost } from '../../contracts/host-capacity.ts';
@@ -29,16 +29,16 @@ export interface HostContext {
   readonly signingKey: KeyObject;
   readonly world: MigrationWorld;
   readonly log: Logger;
-  /** Nothing is ever armed there outside of a lab. */
+  /** Fault points; armed only in a lab. */
   readonly points: FaultPoints;
-  /** What this host has heard of the others by gossip; empty without it. */
+  /** The gossip view of the other hosts; empty when gossip is off. */
   readonly heardHosts: () => readonly GossipedHost[];
   gatesOf(vm: VmName): Promise<VmGates>;
-  /** Gates of a VM that left: the NIC gate is shut and forgotten, the epoch stays. */
+  /** Closes and forgets the NIC gate of a VM that left; its epoch gate stays. */
   forgetGates(vm: VmName): Promise<void>;
-  /** How far this host's half of a move was, null when none is noted. */
+  /** The durable record of this host's side of a migration, or null. */
   readNote(vm: VmName): Promise<MigrationNote | null>;
-  /** Durable: an operator stopped the VM on this host past the ledger; its next start ends it. */
+  /** Durably records that an operator stopped the VM locally; its next start clears the record. */
   noteEnded(vm: VmName, ended: boolean): Promise<void>;
   wasEnded(vm: VmName): Promise<boolean>;
 }

@@ -1,4 +1,4 @@
-/** Gathers what a host tells about itself when it joins: software, hardware, where it listens. */
+/** Collects the facts that a host reports when it joins: software, hardware and listeners. */
 import { spawn } from 'node:child_process';
 import { rm, statfs } from 'node:fs/promises';
 import { release, totalmem } from 'node:os';
@@ -55,7 +55,7 @@ async function connectWithRetry(socketPath: string): Promise<QmpClient> {
   }
 }
 
-/** The facts, measured now; ports are those that are really bound. */
+/** Measures the facts now. The ports are those actually bound. */
 export async function gatherFacts(options: {
   readonly config: HostConfig;
   readonly qemu: QemuBinary;

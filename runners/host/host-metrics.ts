@@ -1,6 +1,6 @@
 /**
- * What a host runner counts for Prometheus: VMs here, moves under way, and how the moves away from
- * here ended. Decides names and buckets; what a move is worth telling users is progress, not this.
+ * Prometheus metrics of a host runner: its VMs, open migrations and the outcomes of outgoing
+ * migrations. Defines names and buckets; user-facing progress is in migration/progress.
  */
 import { Counter, Gauge, Histogram } from 'prom-client';
 import type { Registry } from 'prom-client';
@@ -14,26 +14,26 @@ const downtimeBuckets = [0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1, 2, 5];
 /** From an idle guest to a large one over a thin link, seconds. */
 const moveBuckets = [1, 2, 5, 10, 30, 60, 300, 1_800, 7_200];
 const millisASecond = 1_000;
-/** Measured over foreseen: 1 is right, a quarter off is the aim. */
+/** Measured divided by predicted: 1 is exact, and the aim is within a quarter. */
 const predictionBuckets = [0.25, 0.5, 0.75, 0.9, 1.1, 1.25, 1.5, 2, 4];
 
-/** Where the present figures come from. */
+/** Sources of the current metric values. */
 export interface HostStats {
-  /** VMs whose VMM lives; must not ask a VMM, which may stand still. */
+  /** Number of live VMMs. Must not query a VMM, which may be unresponsive. */
   readonly livingVmCount: () => Promise<number>;
   readonly openMoveCount: () => number;
   readonly baselines: Pick<BaselineStore, 'heldBytes' | 'hitCount' | 'missCount'>;
   readonly regionalCache: RegionalCache | null;
 }
 
-/** Notes how one move away from here ended. */
+/** Records the outcome of one outgoing migration. */
 export type NoteMigration = (outcome: SessionOutcome) => void;
 
 function registerBaselines(registry: Registry, baselines: HostStats['baselines']): void {
   const registers = [registry];
   new Gauge({
     name: 'novacron_baseline_bytes', registers, labelNames: ['place'],
-    help: 'Kept here of VMs that left, to be compared with when they come back',
+    help: 'Bytes of baselines kept of VMs that left, to send less when they return',
     async collect() {
       const { memory, disk } = await baselines.heldBytes();
       this.set({ place: 'memory' }, memory);
@@ -42,7 +42,7 @@ function registerBaselines(registry: Registry, baselines: HostStats['baselines']
   });
   new Counter({
     name: 'novacron_baseline_lookups_total', registers, labelNames: ['found'],
-    help: 'VMs that were prepared for here, by whether something of theirs was kept',
+    help: 'Incoming migrations, by whether a baseline of the VM was found',
     collect() {
       this.reset();
       this.inc({ found: 'yes' }, baselines.hitCount);
@@ -55,12 +55,12 @@ function registerRegionalCache(registry: Registry, cache: RegionalCache): void {
   const registers = [registry];
   new Gauge({
     name: 'novacron_regional_cache_bytes', registers,
-    help: 'Base images in the regional cache, when this host last looked',
+    help: 'Bytes of base images in the regional cache at the last listing by this host',
     collect() { this.set(cache.heldBytes); },
   });
   new Counter({
     name: 'novacron_regional_cache_events_total', registers, labelNames: ['event'],
-    help: 'What this host has found in the regional cache, and done to it',
+    help: 'Lookups and changes in the regional cache by this host',
     collect() {
       this.reset();
       for (const [event, count] of Object.entries(cache.counts)) this.inc({ event }, count);
@@ -68,17 +68,17 @@ function registerRegionalCache(registry: Registry, cache: RegionalCache): void {
   });
 }
 
-/** How honest the figures were that each move began with. */
+/** Registers the accuracy of the prediction that each migration started with. */
 function registerPredictions(registry: Registry): (figures: TransferStats) => void {
   const error = new Histogram({
     name: 'novacron_move_prediction_ratio', registers: [registry], buckets: predictionBuckets,
     labelNames: ['figure'],
-    help: 'Total and downtime of moves away from here over what was foreseen at their start',
+    help: 'Measured total time and downtime of outgoing migrations, divided by the prediction',
   });
   return ({ predicted, totalMs, downtimeMs }) => {
-    const note = (figure: string, measured: number, foreseen?: number | null): void => {
-      if (typeof foreseen === 'number' && foreseen > 0) {
-        error.observe({ figure }, measured / foreseen);
+    const note = (figure: string, measured: number, expected?: number | null): void => {
+      if (typeof expected === 'number' && expected > 0) {
+        error.observe({ figure }, measured / expected);
       }
     };
     note('total', totalMs, predicted?.totalMs);
@@ -86,38 +86,38 @@ function registerPredictions(registry: Registry): (figures: TransferStats) => vo
   };
 }
 
-/** Registers the figures. */
+/** Registers the host's metrics. */
 export function registerHostMetrics(registry: Registry, figures: HostStats): NoteMigration {
   const registers = [registry];
   new Gauge({
-    name: 'novacron_vms', help: 'VMs of this host whose VMM lives', registers,
+    name: 'novacron_vms', help: 'VMs on this host with a live VMM', registers,
     async collect() { this.set(await figures.livingVmCount()); },
   });
   new Gauge({
-    name: 'novacron_moves_open', help: 'Moves to and from this host that are under way', registers,
+    name: 'novacron_moves_open', help: 'Migrations in progress to or from this host', registers,
     collect() { this.set(figures.openMoveCount()); },
   });
   registerBaselines(registry, figures.baselines);
   if (figures.regionalCache !== null) registerRegionalCache(registry, figures.regionalCache);
   const ended = new Counter({
     name: 'novacron_moves_away_total', registers, labelNames: ['outcome', 'code'],
-    help: 'Moves away from this host that ended; code is that of the failure',
+    help: 'Finished outgoing migrations, by outcome and failure code',
   });
   const downtime = new Histogram({
     name: 'novacron_move_downtime_seconds', registers, buckets: downtimeBuckets,
-    help: 'STOP at this host until RESUME at the target',
+    help: 'Time from STOP on this host to RESUME on the target',
   });
   const duration = new Histogram({
     name: 'novacron_move_seconds', registers, buckets: moveBuckets,
-    help: 'From the session\'s start until the hand-over was closed',
+    help: 'Time from the start of the session to the end of the switchover',
   });
   const wire = new Counter({
     name: 'novacron_move_wire_bytes_total', registers,
-    help: 'Bytes at the socket of moves that were handed over, until then',
+    help: 'Bytes sent by outgoing migrations up to their switchover',
   });
   const held = new Counter({
     name: 'novacron_move_held_bytes_total', registers,
-    help: 'Bytes of the same moves that were not sent, because the target held them',
+    help: 'Bytes that those migrations skipped because the target already had them',
   });
   const notePrediction = registerPredictions(registry);
   return (outcome) => {
@@ -132,9 +132,9 @@ export function registerHostMetrics(registry: Registry, figures: HostStats): Not
   };
 }
 
-/** The same operations; each move that ends is noted once, however often its step is repeated. */
+/** Wraps the operations so that each migration attempt is counted once, despite retries. */
 export function countedMigrations(operations: HostOperations, note: NoteMigration): HostOperations {
-  /** Of each VM the attempt that was noted, until the VM has left or stays. */
+  /** The attempt already counted for each VM, until its source is released or aborted. */
   const noted = new Map<string, string>();
   return {
     ...operations,

@@ -1,7 +1,7 @@
 /**
- * The host runner as its activities see it (HostOperations) and as an operator on the host sees it
- * (LocalHostOperations). Decides what is looked after without being asked: adoption at the start,
- * and a sweep of what nobody attends any more.
+ * The host runner's operations for activities (HostOperations) and for the local socket
+ * (LocalHostOperations). Also runs the background work: adoption of VMs at startup, and a periodic
+ * sweep that reconciles unattended VMs and migrations with the ledger.
  */
 import { connect } from 'node:net';
 import type { Duplex } from 'node:stream';
@@ -32,11 +32,11 @@ import { VmMutex } from './vm/vm-mutex.ts';
 import { VmOperations } from './vm/vm-operations.ts';
 import { VmReconciler } from './vm/vm-reconciler.ts';
 
-/** How often the sweep looks; what it ends was unattended for much longer, ms. */
+/** Sweep interval, ms. The sweep only ends work that was unattended for much longer. */
 const sweepEveryMs = 3_000;
 /** How often the ledger is asked whether VMs that left still exist, ms. */
 const baselinesAskEveryMs = 60_000;
-const lostSession = 'the runner of the source lost the session while the VM stood';
+const lostSession = 'the runner of the source lost the session while the VM was paused';
 
 export class HostRunner {
   readonly #context: HostContext;
@@ -44,9 +44,9 @@ export class HostRunner {
   readonly #vms: VmOperations;
   readonly #sources: OutgoingMigrations;
   readonly #targets: IncomingMigrations;
-  readonly #surveys: MigrationProbes;
+  readonly #probes: MigrationProbes;
   readonly #orphans: OrphanSweep;
-  readonly #looks: VmReconciler;
+  readonly #reconciler: VmReconciler;
   readonly #restarts = new RestartBudget();
   /** VMs that were seen running, and were not asked to stop since. */
   readonly #ran = new Set<VmName>();
@@ -62,12 +62,12 @@ export class HostRunner {
     this.#sources = new OutgoingMigrations(context, this.#turns, this.#vms);
     this.#targets = new IncomingMigrations(context, this.#turns, this.#vms);
     const [sources, targets] = [this.#sources, this.#targets];
-    this.#surveys = new MigrationProbes({ context, sources, targets });
+    this.#probes = new MigrationProbes({ context, sources, targets });
     this.#orphans = new OrphanSweep(context, this.#turns, this.#vms);
-    this.#looks = new VmReconciler({ log: context.log });
+    this.#reconciler = new VmReconciler({ log: context.log });
   }
 
-  /** Says whether a source runner's hello is expected here. */
+  /** Accepts or refuses a source runner's hello. */
   get greet(): PeerGreeter {
     return this.#targets.greet;
   }
@@ -78,7 +78,7 @@ export class HostRunner {
     return this.#sources.has(vm) || this.#targets.has(vm);
   }
 
-  /** What Temporal's activities call. */
+  /** The operations behind this host's Temporal activities. */
   operations(): HostOperations {
     return this.finish.guard({
       inspectVm: (input) => observeSource(this.#context, input.vm),
@@ -87,7 +87,7 @@ export class HostRunner {
       copyDisk: (input, call) => this.#sources.copyDisk(input, call),
       copyMemoryAndSwitchOver: async (input, call) => {
         const outcome = await this.#sources.copyMemoryAndSwitchOver(input, call);
-        this.#surveys.noteMove(input, outcome);
+        this.#probes.noteMove(input, outcome);
         return outcome;
       },
       commandSession: (input) => this.#sources.command(input),
@@ -102,8 +102,8 @@ export class HostRunner {
       },
       abortSource: (input) => this.#sources.abort(input),
       discardTarget: (input) => this.#targets.discard(input),
-      surveyMove: (input) => this.#surveys.source(input),
-      surveyTarget: (input) => this.#surveys.target(input),
+      surveyMove: (input) => this.#probes.source(input),
+      surveyTarget: (input) => this.#probes.target(input),
       heardHosts: () => this.#context.heardHosts(),
       createVmFiles: async (step) => {
         await this.#targets.makeWay(step.vm);
@@ -121,7 +121,7 @@ export class HostRunner {
     });
   }
 
-  /** What the local socket offers with Temporal away. */
+  /** The operations of the local socket, which work without Temporal. */
   localOperations(checks: () => Promise<Readonly<Record<string, string>>>): LocalHostOperations {
     return {
       listVms: () => this.#listVms(),
@@ -159,7 +159,7 @@ export class HostRunner {
   /** A stop needs no ledger: it can only end a copy, never make a second one. */
   async #stopLocally(vm: VmName, graceMs: number): Promise<VmRunState> {
     if (this.isMoving(vm)) {
-      throw new CodedError('migration/open', `${vm} is being moved; cancel that first`);
+      throw new CodedError('migration/open', `${vm} is being migrated; cancel that first`);
     }
     const { hypervisor } = this.#context;
     await hypervisor.spec(vm);
@@ -179,9 +179,9 @@ export class HostRunner {
   }
 
   /**
-   * Takes over what runs after a restart of this process. What the ledger gives to this host goes
-   * on, what it gives to another is removed; a VM that the ledger does not know is left alone, for
-   * a ledger that was set up anew must not cost anybody a disk.
+   * Adopts the VMs found after a restart of this process. VMs that the ledger assigns to this host
+   * continue, and those it assigns elsewhere are removed. A VM unknown to the ledger is left alone,
+   * so that a recreated ledger never costs a disk.
    */
   async adopt(): Promise<void> {
     const { hypervisor, log } = this.#context;
@@ -219,9 +219,9 @@ export class HostRunner {
     } else if (entry.phase === 'unsettled' && entry.lastStarted < entry.epoch) {
       await this.#finishTakeOver(entry);
     } else if (entry.phase === 'unsettled' && await damageOf(this.#context, vm) !== null) {
-      log.error({ vm }, 'it stands damaged until an operator decides: novacron vm resolve');
+      log.error({ vm }, 'the VM is paused with damaged memory; run novacron vm resolve');
     } else if (entry.phase === 'unsettled' && runState === 'paused') {
-      await this.#goOnAfterStarted(entry);
+      await this.#resumeAfterStarted(entry);
     } else if (runState === 'running') {
       await (await this.#context.gatesOf(vm)).openNics();
       await this.#settleArrival(entry);
@@ -237,7 +237,7 @@ export class HostRunner {
   }
 
   /** Started is recorded, `cont` was not reached: the image goes on under the same epoch. */
-  async #goOnAfterStarted(entry: VmEntry): Promise<void> {
+  async #resumeAfterStarted(entry: VmEntry): Promise<void> {
     const { incarnation } = await this.#context.hypervisor.identity(entry.vm);
     if (incarnation === null || incarnation !== entry.startedBy) return;
     await this.#vms.runImage(entry, entry.epoch);
@@ -250,11 +250,11 @@ export class HostRunner {
     await settleHere(this.#context, entry);
   }
 
-  /** Starts looking after what nobody attends. */
+  /** Starts the periodic sweep and the handling of VMM exits. */
   watch(): void {
     this.#context.hypervisor.onVmmGone((vm) => {
-      this.#lookAfterGone(vm).catch((error: unknown) => {
-        this.#context.log.error({ vm, error: String(error) }, 'looking after a dead VMM failed');
+      this.#reconcileGone(vm).catch((error: unknown) => {
+        this.#context.log.error({ vm, error: String(error) }, 'handling a dead VMM failed');
       });
     });
     this.#timer = setInterval(() => void this.#sweep(), sweepEveryMs);
@@ -267,9 +267,10 @@ export class HostRunner {
     try {
       await this.#sources.sweep();
       await this.#targets.sweep();
-      await this.#looks.take(await this.#context.hypervisor.list(), async ({ vm, runState }) => {
+      const vms = await this.#context.hypervisor.list();
+      await this.#reconciler.take(vms, async ({ vm, runState }) => {
         if (runState === 'running') this.#ran.add(vm);
-        else await this.#lookAfter(vm);
+        else await this.#reconcile(vm);
         if (runState === 'running' || runState === 'paused') await this.#mendVolumes(vm);
       });
       await this.#tidyBaselines();
@@ -292,30 +293,30 @@ export class HostRunner {
   async #mendVolumes(vm: VmName): Promise<void> {
     const mended = await this.#turns.take(vm, () => this.#context.hypervisor.mendVolumes(vm));
     if (mended.length > 0) {
-      this.#context.log.warn({ vm, disks: mended }, 'ways to shared volumes were made again');
+      this.#context.log.warn({ vm, disks: mended }, 'links to shared volumes were restarted');
     }
   }
 
-  /** Its monitor is gone: the next sweep would see it too, seconds later. */
-  async #lookAfterGone(vm: VmName): Promise<void> {
+  /** Handles a closed monitor at once; the next sweep would notice it only seconds later. */
+  async #reconcileGone(vm: VmName): Promise<void> {
     // How it ended is written once it is reaped.
     await this.#context.hypervisor.waitExit({ vm, timeoutMs: sweepEveryMs }).catch(() => null);
-    await this.#lookAfter(vm);
+    await this.#reconcile(vm);
   }
 
-  /** A VM without a session here that does not run: it goes on, goes back or goes. */
-  #lookAfter(vm: VmName): Promise<void> {
+  /** Reconciles a VM that is not running and has no session: resumes, reverts or removes it. */
+  #reconcile(vm: VmName): Promise<void> {
     return this.#turns.take(vm, async () => {
       if (this.#sources.has(vm) || !(await this.#targets.letGo(vm))) return;
       const { runState } = await this.#context.hypervisor.look(vm);
       const entry = runState === 'absent' ? null : await readEntry(this.#context.world, vm);
       if (entry === null) return;
       if (runState === 'stopped') await this.#settleStopped(entry);
-      await this.#settleStanding(entry, runState);
+      await this.#settlePaused(entry, runState);
     });
   }
 
-  /** No VMM: it died and the VM is started again, cold, or it was ended and that is recorded. */
+  /** Handles a VM without a VMM: restarts it cold after a crash, or records a deliberate stop. */
   async #settleStopped(entry: VmEntry): Promise<void> {
     const { hypervisor, host, world, log } = this.#context;
     const { vm, epoch, migration, startedBy } = entry;
@@ -343,25 +344,25 @@ export class HostRunner {
     this.#ran.delete(vm);
   }
 
-  async #settleStanding(entry: VmEntry, runState: VmRunState): Promise<void> {
+  async #settlePaused(entry: VmEntry, runState: VmRunState): Promise<void> {
     const { world, host, log } = this.#context;
     const { vm, phase, migration, epoch } = entry;
-    const isPatient = world.nowMs() - entry.changedAtMs > timing.blackoutSelfDecisionMs;
+    const hasTimedOut = world.nowMs() - entry.changedAtMs > timing.blackoutSelfDecisionMs;
     if (phase === 'owned' && entry.owner !== host) {
-      log.warn({ vm, owner: entry.owner }, 'what is left of a moved VM is removed');
+      log.warn({ vm, owner: entry.owner }, 'removing the leftovers of a migrated VM');
       await this.#vms.retire(vm);
     } else if (phase === 'owned' && entry.desired === 'running' && (runState === 'paused'
       || (runState === 'failed' && entry.lastStarted < epoch))) {
       // One that is mute was stopped by its lease, and the ledger has given it a new epoch since.
-      log.warn({ vm, runState }, 'the VM stands although it is ours: it goes on, or starts anew');
+      log.warn({ vm, runState }, 'resuming or restarting a paused VM that this host owns');
       await this.#vms.start(entry);
     } else if (phase === 'unsettled' && entry.owner === host && entry.previous === null
       && runState === 'paused' && await damageOf(this.#context, vm) === null) {
       // The runner that took it from another site did not live to hear that it is ours.
-      await this.#goOnAfterStarted(entry);
+      await this.#resumeAfterStarted(entry);
     } else if (halfOfPostCopy(entry, host) === 'source') {
       await this.#sources.takeUp(entry);
-    } else if (migration === null || !isPatient || runState !== 'paused') {
+    } else if (migration === null || !hasTimedOut || runState !== 'paused') {
       return;
     } else if (phase === 'preparing' && entry.owner === host && entry.quiesced === null) {
       await this.#vms.goOnInMove(entry);
@@ -372,11 +373,11 @@ export class HostRunner {
     }
   }
 
-  /** The ledger decides: a VM that it gives back goes on at once. */
+  /** Proposes an abort or revert; if the ledger returns the VM, it resumes at once. */
   async #askBack(event: LedgerEvent): Promise<void> {
     const { accepted, entry } = await proposeUntilAnswered(this.#context.world, [event]);
     this.#context.log.warn({ event, accepted }, 'asked the ledger to take the VM back');
-    if (accepted && entry?.phase === 'owned') await this.#settleStanding(entry, 'paused');
+    if (accepted && entry?.phase === 'owned') await this.#settlePaused(entry, 'paused');
   }
 
   async close(): Promise<void> {

@@ -1,8 +1,8 @@
 /**
- * The runner's local socket: what an operator can see and do on this host while Temporal and the
- * ledger are away. It reads requests, hands them to `LocalHostOperations` and writes answers; what
- * an operation may do (a stop still obeys the ownership rules) is decided there.
- * Protocol and limits: client/host-socket.ts. Access: mode 0600, the runner's user and root.
+ * The runner's local socket, through which an operator inspects and stops VMs while Temporal or the
+ * ledger is down. It parses requests and passes them to `LocalHostOperations`, which enforces the
+ * ownership rules. Protocol and limits: client/host-socket.ts. Access: mode 0600, for the runner's
+ * user and root.
  */
 import { chmod, mkdir } from 'node:fs/promises';
 import { connect, createServer } from 'node:net';
@@ -23,23 +23,23 @@ import { listenPrivately } from '../private-socket.ts';
 
 /** One person at a keyboard and a few scripts. */
 const connectionCountMax = 16;
-/** A peer that connects and says nothing is let go. */
+/** A client that connects and sends nothing is disconnected after this. */
 const requestTimeoutMs = 5_000;
 
-/** What the socket offers; wired by the runner. */
+/** The operations of the socket; the runner implements them. */
 export interface LocalHostOperations {
   listVms(): Promise<readonly LocalVm[]>;
   status(): Promise<LocalStatus>;
-  /** The runner takes no new moves, and ends when those that it has are over. */
+  /** Makes the runner refuse new migrations and exit when its open ones have ended. */
   finish(): Promise<void>;
   /**
    * Power button, then after `graceMs` the end of the VMM. Failures: vm/unknown, migration/open.
    * Works without the ledger: it only ever stops.
    */
   stopVm(input: { readonly vm: VmName; readonly graceMs: number }): Promise<VmRunState>;
-  /** What is kept of VMs that left this host. */
+  /** Lists the baselines of VMs that left this host. */
   listBaselines(): Promise<readonly LocalBaseline[]>;
-  /** Deletes what is kept of a VM, or of all; answers the bytes that are free again. */
+  /** Deletes the baselines of one VM, or of all; returns the bytes freed. */
   clearBaselines(input: { readonly vm: VmName | null }): Promise<number>;
   /** Opens the VM's serial console. Failures: vm/unknown, vm/not-running. */
   openConsole(input: { readonly vm: VmName }): Promise<Duplex>;

@@ -1,7 +1,7 @@
 #!/usr/bin/env node
 /**
- * `novacron-host`: looks at and stops VMs on this very host through the runner's local socket, with
- * Temporal away. Exit codes: 0 ok, 1 internal, 2 usage, 3 refused, 6 the runner does not answer.
+ * `novacron-host`: inspects and stops VMs on this host through the runner's local socket, without
+ * Temporal. Exit codes: 0 ok, 1 internal, 2 usage, 3 refused, 6 the runner is unreachable.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Command, CommanderError, Option } from 'commander';
@@ -52,16 +52,16 @@ async function status({ socket, json }: Options): Promise<void> {
   for (const [check, result] of Object.entries(checks)) {
     process.stdout.write(`  ${check}: ${result}\n`);
   }
-  if (finishing) process.stdout.write('  takes no new moves, ends when the open ones are over\n');
+  if (finishing) process.stdout.write('  refuses new migrations, exits after the open ones\n');
   for (const migration of openMigrations) process.stdout.write(`  open: ${migration}\n`);
   for (const { host: other, isUp, room } of answer.status.heardHosts) {
     const news = room === null ? '' : `; ${(room.ageMs / 1_000).toFixed(1)} s ago it had ${
       formatBytes(room.memoryFreeBytes as Bytes)} memory free`;
-    process.stdout.write(`  ${other}: ${isUp ? 'is there' : 'is not heard'}${news}\n`);
+    process.stdout.write(`  ${other}: ${isUp ? 'up' : 'not responding'}${news}\n`);
   }
 }
 
-/** Between two looks at a runner that is to end, ms. */
+/** Poll interval while waiting for the runner to exit, ms. */
 const pollEveryMs = 500;
 
 function isAlive(pid: number): boolean {
@@ -72,7 +72,7 @@ function isAlive(pid: number): boolean {
   }
 }
 
-/** Lets the runner end when its moves are over, and waits for that, telling what it waits for. */
+/** Asks the runner to exit after its open migrations, and waits while naming them. */
 async function finish({ socket, json }: Options): Promise<void> {
   const look = () => askHost({ socketPath: socket, request: { version: 1, op: 'status' } });
   const { pid, host } = (await look()).status;
@@ -81,14 +81,14 @@ async function finish({ socket, json }: Options): Promise<void> {
     // While it ends it answers no more, and then the next runner may.
     const now = await look().catch(() => null);
     const open = now?.status.pid === pid ? now.status.openMigrations.join(', ') : '';
-    if (open !== '' && open !== told) process.stderr.write(`waits for the move of ${open}\n`);
+    if (open !== '' && open !== told) process.stderr.write(`waiting for migration of ${open}\n`);
     told = open;
   }
   if (json === true) return printJson('finish', { host, pid });
-  process.stdout.write(`the runner of ${host}, pid ${pid}, has ended; its VMs run on\n`);
+  process.stdout.write(`the runner of ${host}, pid ${pid}, has exited; its VMs keep running\n`);
 }
 
-/** Lists what is kept of VMs that left, or deletes it: of one, or of all. */
+/** Lists or deletes the baselines of one VM, or of all. */
 async function baselines(
   vm: string | undefined, { socket, json, clear }: Options & { clear?: boolean },
 ): Promise<void> {
@@ -97,14 +97,14 @@ async function baselines(
     const { freedBytes } = await askHost(
       { socketPath: socket, request: { version: 1, op: 'clear-baselines', vm: one } });
     if (json === true) return printJson('baselines', { freedBytes });
-    process.stdout.write(`${formatBytes(freedBytes)} are free again\n`);
+    process.stdout.write(`${formatBytes(freedBytes)} freed\n`);
     return;
   }
   const { baselines: all } = await askHost(
     { socketPath: socket, request: { version: 1, op: 'baselines' } });
   const kept = all.filter((baseline) => one === null || baseline.vm === one);
   if (json === true) return printJson('baselines', { baselines: kept });
-  if (kept.length === 0) process.stdout.write('nothing is kept of VMs that left\n');
+  if (kept.length === 0) process.stdout.write('no baselines\n');
   for (const { vm: name, memoryBytes, diskBytes, keptAtMs } of kept) {
     process.stdout.write(`${name}  memory ${formatBytes(memoryBytes)}`
       + `  disks ${formatBytes(diskBytes)}  since ${new Date(keptAtMs).toISOString()}\n`);
@@ -141,28 +141,28 @@ async function attach(vm: string, { socket }: Options): Promise<void> {
 /** The command tree, for the reference. */
 export function hostProgram(): Command {
   const program = new Command('novacron-host')
-    .description('Looks at and stops VMs on this host, with Temporal away.')
+    .description('Inspects and stops VMs on this host. Works without Temporal.')
     .addOption(new Option('--socket <path>', 'local socket of the runner')
       .default(defaultSocket).env('NOVACRON_HOST_SOCKET'))
     .option('--json', 'last line on stdout is one JSON object');
   const options = (): Options => program.opts();
-  program.command('list').description('VMs on this host').action(() => list(options()));
+  program.command('list').description('list the VMs on this host').action(() => list(options()));
   program.command('status')
-    .description('the runner, its checks and open moves, and other hosts as it hears of them')
+    .description('show the runner, its health checks, open migrations and gossip view')
     .action(() => status(options()));
   program.command('finish')
-    .description('let the runner end, for another version: it takes no new moves, and those that '
-      + 'it has are waited for')
+    .description('stop the runner for an upgrade: refuse new migrations and wait for the '
+      + 'open ones')
     .action(() => finish(options()));
-  program.command('stop <vm>').description('power button, then the end of its VMM')
+  program.command('stop <vm>').description('shut a guest down, then kill its VMM')
     .option('--grace <seconds>', 'time for the guest to shut down', '60')
     .action((vm: string, own: { grace: string }) => stop(vm, { ...options(), ...own }));
   program.command('baselines [vm]')
-    .description('what is kept of VMs that left, to send less when they come back')
-    .option('--clear', 'delete it, of this VM or of all')
+    .description('list the baselines kept of VMs that left, which shorten a return migration')
+    .option('--clear', 'delete the baselines of this VM, or of all')
     .action((vm: string | undefined, own: { clear?: boolean }) =>
       baselines(vm, { ...options(), ...own }));
-  program.command('console <vm>').description('serial console of a VM; Ctrl-] leaves it')
+  program.command('console <vm>').description('attach to a serial console; Ctrl-] detaches')
     .action((vm: string) => attach(vm, options()));
   return program;
 }
@@ -173,7 +173,7 @@ function exitCodeOf(code: string): number {
   return code.endsWith('/unreachable') ? 6 : 3;
 }
 
-/** Runs the program and answers the exit code; errors are told in text or JSON. */
+/** Runs the program and returns the exit code; prints errors as text or JSON. */
 export async function runHostCommand(argv: readonly string[]): Promise<number> {
   const program = hostProgram().exitOverride();
   for (const command of program.commands) command.exitOverride();

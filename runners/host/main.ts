@@ -1,8 +1,8 @@
 /**
- * The host runner: `node runners/host/main.ts --config FILE`, one a host, in the host's network
- * namespace, as root. Composition only: it opens what the parts need, joins the ledger, adopts what
- * runs, and polls the host's own task queue. Prints a line with msg "ready"; SIGTERM ends it, the
- * VMs run on.
+ * The host runner: `node runners/host/main.ts --config FILE`, one per host, run as root in the
+ * host's network namespace. It only wires the parts: opens their resources, joins the ledger,
+ * adopts running VMs and polls the host's task queue. Logs "ready" when started. SIGTERM stops it;
+ * the VMs keep running.
  */
 import { createPrivateKey, createPublicKey } from 'node:crypto';
 import { mkdir, readFile, rm } from 'node:fs/promises';
@@ -113,7 +113,7 @@ async function openStores(config: HostConfig): Promise<Stores> {
   };
 }
 
-/** Leases and gates know of each other: a renewed lease keeps cards open. */
+/** Opens leases and gates together, because a renewed lease keeps the NIC gates open. */
 async function openGates(
   parts: Pick<HostGatesOptions, 'epochPath' | 'log' | 'raiseVolume' | 'routes'>
     & Pick<HostContext, 'ledger' | 'hypervisor'>,
@@ -129,7 +129,7 @@ async function openGates(
   return { leases, gates };
 }
 
-/** With what VMMs are led to shared volumes; null where no VM has any. */
+/** Configuration of the links to shared volumes; null on a host without them. */
 const volumeLinksOf = ({ volumePath, tls, revokedPath }: HostConfig): VolumeLinkConfig | null =>
   volumePath === null ? null : { command: [volumePath], tls: { ...tls, revokedPath } };
 
@@ -177,7 +177,7 @@ async function openHypervisor(
   return hypervisor;
 }
 
-/** The connection by which this host also hears of revoked certificates, as long as it lasts. */
+/** Connects to the ledger and follows certificate revocations over that connection. */
 function joinedLedger(config: HostConfig, revoked: RevocationList, log: Logger): Ledger {
   const ledger = connectLedger({ ...config.ledger, tls: config.tls, revoked, logger: log });
   followRevocations({ ledger, revoked, log });
@@ -190,7 +190,7 @@ async function openContext(
 ): Promise<{
   readonly context: HostContext;
   readonly leases: LeaseKeeper;
-  readonly farSteps: CrossSiteSteps;
+  readonly crossSite: CrossSiteSteps;
   readonly close: () => Promise<void>;
 }> {
   for (const directory of [config.stateDir, config.runtimeDir]) {
@@ -216,9 +216,9 @@ async function openContext(
     ...config.lanes, quicControlSocket: tunnelSocket,
     tls: { ...config.tls, revokedSerials: revoked.revokedSerials() } });
   revoked.onChange(() => lanes.revoke(revoked.revokedSerials()));
-  const farSteps = new CrossSiteSteps();
+  const crossSite = new CrossSiteSteps();
   const peers = await servePeerLinks({
-    ...config.peer, greet, sides: gossip === null ? [farSteps] : [farSteps, gossip], log,
+    ...config.peer, greet, sides: gossip === null ? [crossSite] : [crossSite, gossip], log,
     tls: { material: config.tls, revoked }, tunnelSocket,
   });
   const facts = await gatherFacts({ config, qemu, peerPort: peers.port, lanePort: lanes.port });
@@ -247,10 +247,10 @@ async function openContext(
     hypervisor.close();
     await ledger.close();
   };
-  return { context, leases, farSteps, close };
+  return { context, leases, crossSite, close };
 }
 
-/** What tells the ledger who this is; repeats of it are this host's sign of life. */
+/** The event that registers this host; repeating it is the host's heartbeat. */
 function joinEvent({ facts, signingKey }: HostContext): LedgerEvent {
   const publicKeyPem = createPublicKey(signingKey).export({ type: 'spki', format: 'pem' });
   return { kind: 'join-host', facts, publicKeyPem: publicKeyPem.toString() };
@@ -271,11 +271,11 @@ async function joinLedger(context: HostContext, event: LedgerEvent): Promise<voi
   }
 }
 
-/** The runner's operations, counted for Prometheus, and those that hosts of other sites do. */
+/** The runner's operations with metrics, fault points and cross-site forwarding. */
 function operationsOf(
-  { runner, context, registry, farSteps }: {
+  { runner, context, registry, crossSite }: {
     readonly runner: HostRunner; readonly context: HostContext; readonly registry: Registry;
-    readonly farSteps: CrossSiteSteps;
+    readonly crossSite: CrossSiteSteps;
   },
 ): HostOperations {
   const noteMove = registerHostMetrics(registry, {
@@ -285,13 +285,13 @@ function operationsOf(
   });
   const own = operationsWithFaultPoints(
     countedMigrations(runner.operations(), noteMove), context.points);
-  return farSteps.join(own, context);
+  return crossSite.join(own, context);
 }
 
-/** Told to stop it ends at once, and the next runner goes on with its moves; see finish.ts, too. */
+/** Exits at once on a signal; the next runner continues the migrations. See also finish.ts. */
 function exitOnSignal(worker: Worker, { finish }: HostRunner, log: Logger): void {
   const stop = (): void => {
-    log.info('stopping; the VMs run on');
+    log.info('stopping; the VMs keep running');
     if (worker.getState() === 'RUNNING') worker.shutdown();
   };
   process.once('SIGTERM', stop);
@@ -302,21 +302,21 @@ function exitOnSignal(worker: Worker, { finish }: HostRunner, log: Logger): void
 async function run(config: HostConfig, log: Logger): Promise<void> {
   const unraised = await raiseThisProcess({ session: false });
   if (unraised !== null) {
-    log.warn({ why: unraised }, 'moves share the CPUs with the guests: CAP_SYS_NICE is missing');
+    log.warn({ why: unraised }, 'CAP_SYS_NICE is missing: migrations compete with guests for CPU');
   }
   const sdkMetrics = await installTemporalRuntime(log);
   let greet: PeerGreeter = () => ({ code: 'link/lost', detail: 'the runner is starting' });
   const gossip = config.gossip ? new HostGossip() : null;
-  const { context, leases, farSteps, close } = await openContext(config, log, {
-    greet: (...words) => greet(...words), gossip });
-  const signOfLife = joinEvent(context);
-  await joinLedger(context, signOfLife);
+  const { context, leases, crossSite, close } = await openContext(config, log, {
+    greet: (...args) => greet(...args), gossip });
+  const heartbeat = joinEvent(context);
+  await joinLedger(context, heartbeat);
   const runner = new HostRunner(context);
   greet = runner.greet;
   const renewing = setInterval(() => {
     leases.renewAll().catch((error: unknown) => log.error({ err: error }, 'renewing failed'));
-    context.ledger.propose([signOfLife]).catch((error: unknown) => {
-      log.debug({ error: String(error) }, 'the ledger does not hear this host');
+    context.ledger.propose([heartbeat]).catch((error: unknown) => {
+      log.debug({ error: String(error) }, 'the ledger did not take the heartbeat');
     });
   }, timing.leaseRenewEveryMs);
   // First what a lease has stopped goes on: adoption asks the VMMs.
@@ -327,7 +327,7 @@ async function run(config: HostConfig, log: Logger): Promise<void> {
     await temporalConnectionOptions(withServerName(config.temporal)),
   );
   const registry = createMetrics({ process: 'host', name: config.name });
-  const operations = operationsOf({ runner, context, registry, farSteps });
+  const operations = operationsOf({ runner, context, registry, crossSite });
   const worker = await Worker.create({
     connection,
     namespace: config.temporal.namespace,

@@ -1,7 +1,6 @@
 /**
- * What a runner finds when it starts: VMMs outlive it. Decides what is a running VM, what a stopped
- * one and what nobody accounts for; removing orphans is host/orphan-sweep.ts's, which asks the
- * ledger.
+ * Discovery of VMs at runner startup, because VMMs outlive the runner. Classifies running VMs,
+ * stopped VMs and orphans; host/vm/orphan-sweep.ts removes orphans after checking the ledger.
  */
 import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -19,9 +18,9 @@ export interface VmOnHost {
   readonly vmmPid: number | null;
 }
 
-/** What `adopt` found after a start of the runner. */
+/** The result of `adopt`. */
 export interface Adoption {
-  /** VMs whose VMM lives; one that does not answer is `failed`. */
+  /** VMs with a live VMM; an unresponsive one is `failed`. */
   readonly running: readonly VmOnHost[];
   /** VMs whose VMM is not there. */
   readonly stopped: readonly VmName[];
@@ -31,9 +30,8 @@ export interface Adoption {
 /** Something on the host that no VM accounts for. */
 export interface Orphan {
   /**
-   * `directory`: without an identity, half made or half removed. `damaged`: with one that can't be
-   * read, which is for people to look at. `process`: a VMM, or its guard, that its VM's identity
-   * does not name, or that has none.
+   * `directory`: no identity file, so partly created or removed. `damaged`: an unreadable identity
+   * file, which needs an operator. `process`: a VMM or guard that no identity file names.
    */
   readonly kind: 'directory' | 'damaged' | 'process' | 'memory-file';
   /** Null for a file that is not named as ours are. */
@@ -43,12 +41,12 @@ export interface Orphan {
   readonly reason: string;
   /** A guest may have run from it. */
   readonly hasRun: boolean;
-  /** Of the VMM that it is, or whose memory; null for a directory. */
+  /** Incarnation of the VMM or of the memory file; null for a directory. */
   readonly incarnation: Incarnation | null;
   readonly process?: VmmProcess;
 }
 
-/** What crashes have left in the directories of VMs and of their memory files. Changes nothing. */
+/** Finds crash leftovers in the VM and memory directories. Changes nothing. */
 export async function findOrphans(
   { vmsDirectory, memoryDirectory }: Pick<HypervisorConfig, 'vmsDirectory' | 'memoryDirectory'>,
 ): Promise<readonly Orphan[]> {
@@ -93,7 +91,7 @@ export async function findOrphans(
   return orphans;
 }
 
-/** Looks at every VM directory, then at the memory files. Changes nothing. */
+/** Examines every VM directory, then the memory files. Changes nothing. */
 export async function adoptVms(
   config: HypervisorConfig,
   look: (vm: VmName) => Promise<VmOnHost>,

@@ -25,7 +25,7 @@ export interface LaunchPlan {
   readonly accelerator: 'tcg' | 'kvm';
   /** Waits for a device state instead of booting. */
   readonly incoming: boolean;
-  /** Under which it will run; the guest can read it. */
+  /** Epoch under which the VM will run; the guest can read it. */
   readonly epoch: number;
   readonly firmware: Firmware;
 }

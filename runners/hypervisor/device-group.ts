@@ -1,6 +1,4 @@
-/**
- * Which group a VMM needs to open a device, so that the device need not be open to everybody.
- */
+/** Finds the group that a VMM needs for a device, so that the device need not be world-writable. */
 import { stat } from 'node:fs/promises';
 import { CodedError } from '../../contracts/failures.ts';
 
@@ -21,7 +19,7 @@ export function groupFor({ mode, gid }: DeviceRights): number | null | 'none' {
   return gid !== 0 && ((mode >> 3) & readWrite) === readWrite ? gid : 'none';
 }
 
-/** The same of a device on this host. Failure: vm/start-failed when a VMM could not open it. */
+/** Like `groupFor`, for a device path. Failure: vm/start-failed if a VMM could not open it. */
 export async function deviceGroup(path: string): Promise<number | null> {
   const rights = await stat(path).catch((error: unknown) => {
     throw new CodedError('vm/start-failed', `${path}: ${(error as Error).message}`, error);

@@ -1,6 +1,6 @@
 /**
- * Small files that must survive a crash: written whole, flushed, then renamed into place, and the
- * directory flushed too. Decides nothing about what is in them.
+ * Small files that must survive a crash: written whole, flushed, renamed into place, and the
+ * directory flushed too.
  */
 import { constants } from 'node:fs';
 import { chown, open, readFile, rename } from 'node:fs/promises';

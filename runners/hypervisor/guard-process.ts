@@ -1,7 +1,7 @@
 /**
- * The guard and the VMM of a VM as processes: starting them, knowing whether they are still the
- * same ones, and ending them with proof. The guard (native/guard) is the VMM's parent and outlives
- * this process; it leaves `guard.json` while the VMM lives and `exit.json` once it has been reaped.
+ * The guard and VMM processes of a VM: starts them, checks their identity, and kills them with
+ * proof. The guard (native/guard) is the VMM's parent and outlives this process. It keeps
+ * `guard.json` while the VMM lives and writes `exit.json` after reaping it.
  */
 import { spawn } from 'node:child_process';
 import { open, readdir, readFile, rm } from 'node:fs/promises';
@@ -41,7 +41,7 @@ export interface GuardedVmm {
   readonly guardStartTime: number;
   readonly vmmStartTime: number;
   readonly incarnation: string | null;
-  /** Boot of the host that the processes belong to; null when the guard did not say. */
+  /** Boot id of the host when the processes started; null if the guard recorded none. */
   readonly bootId: string | null;
 }
 
@@ -50,8 +50,8 @@ export interface VmmExit {
   readonly code: number | null;
   readonly signal: number | null;
   /**
-   * Signal from outside (a system that goes down, a person) on which it ended with code 0, as it
-   * does when its guest shuts down.
+   * External signal (host shutdown, an operator) on which QEMU exited with code 0, the same code as
+   * after a guest shutdown.
    */
   readonly toldBySignal?: number;
 }
@@ -60,15 +60,15 @@ export interface VmmExit {
 const launchMark = 'novacron: a VMM is started';
 
 /**
- * The signal that ended the last VMM of a log, null when none did. QEMU's own word for it, the same
- * since 2.0; its SHUTDOWN event says it too, but only to a runner that is there to hear it. Pure.
+ * Returns the signal that ended the last VMM in a log, or null. QEMU's message is unchanged since
+ * 2.0; its SHUTDOWN event has the same fact but only reaches a connected runner. Pure.
  */
 export function signalInLog(log: string): number | null {
   const told = /terminating on signal (\d+)/.exec(log.slice(log.lastIndexOf(launchMark) + 1));
   return told === null ? null : Number(told[1]);
 }
 
-/** What the guard wrote; null when there is none. */
+/** Reads guard.json; null when there is none. */
 export async function readGuard(paths: VmPaths): Promise<GuardedVmm | null> {
   const read = await readChecked(paths.guardFile, guardShape);
   if (read === null) return null;
@@ -109,8 +109,8 @@ export const isVmmAlive = async (guard: GuardedVmm): Promise<boolean> =>
   (await isOfThisBoot(guard)) && (await processStartTime(guard.vmmPid)) === guard.vmmStartTime;
 
 /**
- * Whether the VMM can run nothing any more although nobody has reaped it yet, because its guard
- * stands still: killed, and its last thread gone. Nothing may be started in its place before.
+ * Whether the VMM is killed and its last thread gone, although its stopped guard has not reaped it
+ * yet. Nothing may be started in its place before that.
  */
 export async function isVmmDead(paths: VmPaths): Promise<boolean> {
   const guard = await readGuard(paths);
@@ -123,7 +123,7 @@ export async function isVmmDead(paths: VmPaths): Promise<boolean> {
 export const isGuardAlive = async (guard: GuardedVmm): Promise<boolean> =>
   (await isOfThisBoot(guard)) && (await processStartTime(guard.guardPid)) === guard.guardStartTime;
 
-/** What a start needs besides the QEMU arguments. */
+/** The inputs of a start besides the QEMU arguments. */
 export interface LaunchOptions {
   readonly guardCommand: readonly string[];
   readonly paths: VmPaths;
@@ -136,7 +136,7 @@ export interface LaunchOptions {
   readonly environment: Readonly<Record<string, string>>;
 }
 
-/** What the guard is started with; its own `--help` explains each. Pure. */
+/** The guard's arguments; its `--help` explains each. Pure. */
 export function guardArguments(
   { paths, identity, incarnation, failover, deviceGroup, argv }: Omit<
     LaunchOptions, 'guardCommand' | 'environment'>,
@@ -153,8 +153,8 @@ export function guardArguments(
 }
 
 /**
- * Starts a VMM below a new guard and waits for its guard.json. Failure: vm/start-failed with the
- * end of the VMM's log. Whatever a former start left (guard.json, exit.json) goes first.
+ * Starts a VMM below a new guard and waits for its guard.json, after removing the files of an
+ * earlier start. Failure: vm/start-failed with the end of the VMM's log.
  */
 export async function launchGuarded(options: LaunchOptions): Promise<GuardedVmm> {
   const { paths } = options;

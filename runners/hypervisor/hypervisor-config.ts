@@ -1,21 +1,21 @@
-/** What the hypervisor layer of a host is told once, by the composition root. */
+/** Settings of a host's hypervisor layer, supplied by the composition root. */
 import type { Logger } from 'pino';
 import type { HostName } from '../../contracts/identity.ts';
 import type { Firmware } from './command-line.ts';
 import type { QemuBinary } from './qemu-binary.ts';
 import type { VolumeLinkConfig } from './disk/volume-links.ts';
 
-/** What a host's hypervisor layer is told once. */
+/** Settings of a host's hypervisor layer. */
 export interface HypervisorConfig {
   readonly host: HostName;
   /** Directory of the VM directories; root's, passable for everybody (0711). */
   readonly vmsDirectory: string;
   /** A tmpfs, for the memory files. */
   readonly memoryDirectory: string;
-  /** novacron-guard, with whatever must stand before its own arguments. */
+  /** The command of novacron-guard, without the guard's own arguments. */
   readonly guardCommand: readonly string[];
   readonly qemu: QemuBinary;
-  /** What leads VMMs to shared volumes; null where no VM has any. */
+  /** Links to shared volumes; null on a host without them. */
   readonly volumes: VolumeLinkConfig | null;
   readonly accelerator: 'tcg' | 'kvm';
   /** Each VM gets a user of its own out of this range; ranges of hosts on one machine differ. */

@@ -1,7 +1,7 @@
 /**
- * VMs of one host, from spec to gone. Decides what exists on disk and as a process, in which order
- * things are made durable, and who owns them; it never decides whether a VM may run: that is the
- * ledger's, and every VMM is therefore started paused.
+ * The VMs of one host as files and processes, from creation to deletion. Decides file ownership and
+ * the order in which state becomes durable. The ledger decides whether a VM may run, so every VMM
+ * starts paused.
  */
 import { chmod, lchown, mkdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -36,7 +36,7 @@ import { endLinks, keepVolumeEpoch, mendLinks } from './disk/volume-links.ts';
 /** A guest gets this long to shut down by itself. */
 export const stopGraceMsDefault = 60_000;
 
-/** Takes away what it wants to keep of a VM whose VMM is reaped. */
+/** Takes over the files worth keeping of a VM whose VMM is reaped. */
 export type Heir = (remains: VmRemains) => Promise<void>;
 
 /** A VMM that is to be, and the epoch under which its guest will run. */
@@ -77,7 +77,7 @@ export class Hypervisor {
     return tapName({ host: this.#config.host, vm, nic });
   }
 
-  /** What was asked for. Failure: vm/unknown. */
+  /** The stored spec. Failure: vm/unknown. */
   async spec(vm: VmName): Promise<VmSpec> {
     const spec = await readSpec(this.paths(vm));
     if (spec === null) throw new CodedError('vm/unknown', vm);
@@ -180,7 +180,7 @@ export class Hypervisor {
   }
 
   /**
-   * The connection to a VM's VMM, kept open; made anew when it was lost. Failures: vm/unknown,
+   * Returns the open connection to a VM's VMM, reconnecting if it was lost. Failures: vm/unknown,
    * vm/not-running (no VMM), vmm/gone, vmm/timeout.
    */
   async monitor(vm: VmName): Promise<VmMonitor> {
@@ -200,7 +200,7 @@ export class Hypervisor {
     return { identity, guard };
   }
 
-  /** What runs, as the VMM itself reports it. Failures as `monitor`. */
+  /** Describes the VM as its VMM reports it. Failures as `monitor`. */
   async inspect(vm: VmName): Promise<RunningVm> {
     const { identity, guard } = await this.#living(vm);
     const { qmp } = await this.monitor(vm);
@@ -225,7 +225,7 @@ export class Hypervisor {
     await writeIdentity(this.paths(options.vm), { ...identity, imageStamp: options.epoch });
   }
 
-  /** Ways to shared volumes that died under a living VMM are made again. Failure: vm/unknown. */
+  /** Restarts links to shared volumes that died under a live VMM. Failure: vm/unknown. */
   async mendVolumes(vm: VmName): Promise<readonly string[]> {
     const [spec, { uid }] = await Promise.all([this.spec(vm), this.identity(vm)]);
     return mendLinks({ config: this.#config.volumes, vm, spec, paths: this.paths(vm), uid });
@@ -244,8 +244,8 @@ export class Hypervisor {
   }
 
   /**
-   * Asks the guest to shut down, ends the VMM when it does not within the grace, and resolves when
-   * it is reaped. Answers whether the guest went by itself. Nothing happens when there is no VMM.
+   * Asks the guest to shut down, kills the VMM after the grace period, and resolves when it is
+   * reaped. Returns whether the guest shut down by itself. No effect without a VMM.
    */
   async stopVm(options: {
     readonly vm: VmName;
@@ -283,13 +283,13 @@ export class Hypervisor {
     return exit;
   }
 
-  /** Of the living VMM, null without one. Asks no monitor: waiting for a page may block it. */
+  /** Pid of the live VMM, or null. Avoids the monitor, which a page fault may block. */
   async vmmPid(vm: VmName): Promise<number | null> {
     const guard = await readGuard(this.paths(vm));
     return guard !== null && (await isVmmAlive(guard)) ? guard.vmmPid : null;
   }
 
-  /** A move that was settled needs no record any more of what arrived in post-copy. Idempotent. */
+  /** Removes the post-copy journal of a settled migration. Idempotent. */
   async forgetArrivals(vm: VmName): Promise<void> {
     const identity = await readIdentity(this.paths(vm));
     if (identity?.memoryPath != null) await rm(arrivalsPath(identity.memoryPath), { force: true });
@@ -315,7 +315,7 @@ export class Hypervisor {
     this.#log.info({ vm }, 'vm removed from this host');
   }
 
-  /** How the VM's last VMM ended; null when it lives or nobody was left to say. */
+  /** Exit status of the VM's last VMM; null while it lives or if none was recorded. */
   async lastExit(vm: VmName): Promise<VmmExit | null> {
     return readExit(this.paths(vm));
   }
@@ -344,7 +344,7 @@ export class Hypervisor {
     );
   }
 
-  /** VMs whose VMM lives, without asking a VMM: one that stands still must not hold anybody up. */
+  /** VMs with a live VMM. Queries no VMM, so that an unresponsive one blocks nothing. */
   async living(): Promise<readonly VmName[]> {
     const all = await listVmDirectories(this.#config.vmsDirectory);
     const alive = await Promise.all(all.map(async (vm) => {
@@ -354,14 +354,14 @@ export class Hypervisor {
     return all.filter((_, index) => alive[index]);
   }
 
-  /** Who is told, at once, that a VMM closed its monitor: nearly always because it ended. */
+  /** Sets the listener for a VMM closing its monitor, which nearly always means that it exited. */
   onVmmGone(listener: (vm: VmName) => void): void {
     this.#onVmmGone = listener;
   }
 
   /**
-   * State of one VM: `absent` without a directory, `stopped` without a VMM, `failed` when it is
-   * mute.
+   * State of one VM: `absent` without a directory, `stopped` without a VMM, `failed` when the VMM
+   * is unresponsive.
    */
   async look(vm: VmName): Promise<VmOnHost> {
     const identity = await readIdentity(this.paths(vm)).catch(() => null);
@@ -377,12 +377,12 @@ export class Hypervisor {
     }
   }
 
-  /** What crashes have left here: to be removed by whoever has asked the ledger. */
+  /** Lists crash leftovers. Check the ledger before removing one. */
   orphans(): Promise<readonly Orphan[]> {
     return findOrphans(this.#config);
   }
 
-  /** Takes over what runs after a start of the runner: VMMs outlive it. Removes nothing. */
+  /** Adopts the VMMs that outlived the previous runner. Removes nothing. */
   async adopt(): Promise<Adoption> {
     const adoption = await adoptVms(this.#config, (vm) => this.look(vm));
     const { running, stopped, orphans } = adoption;
@@ -393,7 +393,7 @@ export class Hypervisor {
     return adoption;
   }
 
-  /** Lets go of all VMMs; they run on. */
+  /** Disconnects from all VMMs; they keep running. */
   close(): void {
     this.#connections.close();
   }

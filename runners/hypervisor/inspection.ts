@@ -1,7 +1,7 @@
 /**
- * Asks a running VMM what it really is. Decides what keeps the direct engine from moving it exactly
- * (`exactnessObstacles`); the answers, not the spec, are what the target is built from. Only what a
- * VMM can't know (names of segments, addresses, how it was booted) comes from the spec.
+ * Queries a running VMM for its actual configuration, and finds what keeps the direct engine from
+ * migrating it exactly (`exactnessObstacles`). The target is built from these replies. Only facts
+ * that a VMM cannot know (segments, addresses, boot method) come from the spec.
  */
 import { statfs } from 'node:fs/promises';
 import { z } from 'zod';
@@ -34,7 +34,7 @@ import { runStateOf } from './vm-monitor.ts';
 
 type BlockNode = z.infer<typeof blockNodesReply>[number];
 
-/** Everything asked of the VMM, before any judgement. */
+/** The VMM's raw replies. */
 export interface VmmFacts {
   readonly status: string;
   readonly machineType: string;
@@ -170,7 +170,7 @@ const inOneSpelling = (flags: readonly string[]): string[] =>
 export const readOfferedCpuFlags = async (qmp: QmpClient): Promise<string[]> =>
   inOneSpelling(await readModelFlags(qmp, 'max'));
 
-/** Who and where the VMM is, which it does not know itself. */
+/** Facts about the VMM that it cannot report itself. */
 export interface VmmPlace {
   readonly host: HostName;
   readonly incarnation: Incarnation;
@@ -300,7 +300,7 @@ function misplaced(facts: VmmFacts, spec: VmSpec): readonly string[] {
   );
 }
 
-/** The spec that makes an equal VMM elsewhere: what runs, with disks that start empty. Pure. */
+/** Returns the spec of an equal VMM on another host, with empty disks. Pure. */
 export function specOfRunning(running: RunningVm): VmSpec {
   return {
     version: 1,

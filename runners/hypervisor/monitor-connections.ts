@@ -1,7 +1,6 @@
 /**
- * The runner's connections to the monitors of its VMMs. Decides that there is one per VM, kept
- * while it works: a VMM serves one client at a time, a second connection would wait for the first
- * to end.
+ * The runner's QMP connections, one per VM and kept open: a VMM serves one client at a time, so a
+ * second connection would wait for the first to close.
  */
 import { CodedError } from '../../contracts/failures.ts';
 import type { VmName } from '../../contracts/identity.ts';
@@ -19,14 +18,14 @@ export class MonitorConnections {
   readonly #connecting = new Map<VmName, Promise<VmMonitor>>();
   readonly #onGone: (vm: VmName) => void;
 
-  /** `onGone` is told of connections that were not ended here. */
+  /** `onGone` is called for connections that the VMM closed. */
   constructor(onGone: (vm: VmName) => void) {
     this.#onGone = onGone;
   }
 
   /**
-   * The kept connection, or a new one to the socket that `locate` answers. Callers at the same time
-   * get the same one. Failures: those of `locate`, vmm/gone, vmm/timeout, vmm/protocol.
+   * Returns the open connection, or a new one to the socket that `locate` returns. Concurrent
+   * callers share it. Failures: those of `locate`, vmm/gone, vmm/timeout, vmm/protocol.
    */
   async get(vm: VmName, locate: () => Promise<string>): Promise<VmMonitor> {
     const kept = this.#kept.get(vm);
@@ -70,7 +69,7 @@ export class MonitorConnections {
     return monitor;
   }
 
-  /** Ends the connection to one VM; its VMM goes on. */
+  /** Closes the connection to one VM; its VMM keeps running. */
   forget(vm: VmName): void {
     this.#kept.get(vm)?.qmp.close();
     this.#kept.delete(vm);

@@ -1,14 +1,14 @@
 /**
- * QEMU's own migration of a running VM, followed by its events. QEMU holds it at `pre-switchover`
- * until it is told to go on. A guest that hardly writes it stops by itself for that, and lets that
- * one run again by itself when the migration fails; after `completed` it never does.
+ * QEMU's own migration of a running VM, tracked by its events. QEMU waits at `pre-switchover` for
+ * `migrate-continue`. It pauses a nearly idle guest by itself for that, and resumes such a guest by
+ * itself if the migration fails, but never after `completed`.
  */
 import { CodedError } from '../../contracts/failures.ts';
 import type { QmpEvent } from './qmp/client.ts';
 import { streamMemoryReply } from './qmp/replies.ts';
 import type { VmMonitor } from './vm-monitor.ts';
 
-/** How far QEMU is with the VM's memory. */
+/** QEMU's progress with the VM's memory. */
 export interface StreamMemory {
   readonly pagesSent: number;
   readonly zeroPages: number;
@@ -32,12 +32,15 @@ export class OutgoingStream {
     for (const { promise } of [this.#held, this.#completed]) promise.catch(() => undefined);
   }
 
-  /** The VM stands, and only its last pages and its devices are left. Failure: engine/failed. */
+  /**
+   * Resolves when the VM is paused with only its last pages and device state left. Failure:
+   * engine/failed.
+   */
   get held(): Promise<void> { return this.#held.promise; }
-  /** All is written, and the VM stands until somebody says `cont`. Failure: engine/failed. */
+  /** Resolves when all is written; the VM stays paused until `cont`. Failure: engine/failed. */
   get completed(): Promise<void> { return this.#completed.promise; }
 
-  /** Migrates into a unix socket, and tells how long each round took, ms. */
+  /** Migrates into a unix socket and reports the duration of each round, ms. */
   start(socketPath: string, onRound: (ms: number) => void): void {
     if (this.#ending !== null) return;
     const { qmp } = this.#monitor;

@@ -1,6 +1,6 @@
 /**
- * Which QEMU runs the VMs and what it offers. A QEMU may need its own loader and environment, so a
- * binary is an argument list, not a path.
+ * The QEMU that runs the VMs, and its capabilities. A QEMU may need its own loader and environment,
+ * so a binary is an argument list, not a path.
  */
 import { runProgram } from './run-program.ts';
 import { CodedError } from '../../contracts/failures.ts';
@@ -10,7 +10,7 @@ export interface QemuBinary {
   readonly command: readonly string[];
   readonly imgCommand: readonly string[];
   readonly environment: Readonly<Record<string, string>>;
-  /** As `--version` says, e.g. 7.2.22. */
+  /** From `--version`, e.g. 7.2.22. */
   readonly version: string;
 }
 

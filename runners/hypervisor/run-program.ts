@@ -16,13 +16,13 @@ export interface ProgramOptions {
   readonly timeoutMs?: number;
   readonly uid?: number;
   readonly gid?: number;
-  /** Exit codes besides 0 that are answers and no failures. */
+  /** Exit codes besides 0 that count as success. */
   readonly answerCodes?: readonly number[];
 }
 
 /**
- * Answers what the program wrote to stdout; throws `options.failure` with its stderr otherwise, and
- * `host/program-missing` where there is no such program.
+ * Returns the program's stdout. Throws `options.failure` with its stderr, or `host/program-missing`
+ * if the program does not exist.
  */
 export function runProgram(argv: readonly string[], options: ProgramOptions): Promise<string> {
   const [program = '', ...args] = argv;

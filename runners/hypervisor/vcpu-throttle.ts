@@ -1,14 +1,14 @@
 /**
- * Slows the vCPUs of a VMM by a reservation of the kernel's deadline scheduler (sched(7)): each
- * gets its part of every period, no more and no less. No process of ours holds them, so a runner
- * that dies or stands still leaves a guest that is slow, never one that is stopped. How much is
- * for a move to say (../host/move/throttle.ts).
+ * Throttles the vCPUs of a VMM with reservations of the kernel's deadline scheduler (sched(7)):
+ * each gets exactly its share of every period. No process of ours holds them back, so a runner that
+ * dies or hangs leaves a slow guest, never a stopped one. host/migration/throttle.ts decides by how
+ * much.
  */
 import { readdir, readFile } from 'node:fs/promises';
 import { CodedError } from '../../contracts/failures.ts';
 import { runProgram } from './run-program.ts';
 
-/** The longest that a throttled vCPU stands at a time. */
+/** The longest that a throttled vCPU waits at a time. */
 const periodNs = 10_000_000;
 /** SCHED_DEADLINE, and where /proc/PID/stat has the policy, counted from behind the name. */
 const deadlinePolicy = '6';
@@ -53,7 +53,9 @@ export async function throttleVcpus(
   }
 }
 
-/** Gives them all their time back, whoever took it. Nothing happens to a VMM that is gone. */
+/**
+ * Removes the throttle from all vCPUs, also one set by an earlier runner. No effect without a VMM.
+ */
 export async function releaseVcpus(vmmPid: number): Promise<void> {
   const throttled = (await threadsOf(vmmPid)).filter(({ isThrottled }) => isThrottled);
   await Promise.all(throttled.map((thread) => schedule(thread, '--other')));

@@ -1,7 +1,7 @@
 /**
- * Makes what a VM consists of before it first starts: directory, user, disks, kernel, firmware
- * variables, seed. Decides the order (the identity file comes last and makes the VM real) and that
- * a failed attempt leaves nothing.
+ * Creates the files of a VM before its first start: directory, user, disks, kernel, firmware
+ * variables and seed. The identity file comes last and makes the VM exist; a failed attempt leaves
+ * nothing.
  */
 import { chmod, chown, copyFile, stat, writeFile } from 'node:fs/promises';
 import { CodedError } from '../../contracts/failures.ts';
@@ -53,7 +53,7 @@ export class VmCreation {
   async #makeAs(spec: VmSpec): Promise<void> {
     const { vmsDirectory } = this.#config;
     const paths = vmPaths(vmsDirectory, spec.name);
-    // VMs are made one at a time: whoever began with this one has died over it.
+    // VMs are created one at a time, so a partly created one is left from a crash.
     if (await isHalfMade(paths)) await removeVmDirectory(vmsDirectory, paths);
     const uid = await this.#freeUid();
     await makeVmDirectory(paths, spec, { uid, gid: uid });

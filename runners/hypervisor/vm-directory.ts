@@ -1,10 +1,9 @@
 /**
- * Where everything of one VM lies on its host, and the two files that say what it is: `spec.json`
- * (what was asked for) and `identity.json` (which VMM process and which memory image). Decides
- * names and owners; the contents of disks and sockets are others' business.
+ * The layout of a VM's directory, and the two files that describe it: `spec.json` (the requested
+ * VM) and `identity.json` (its VMM process and memory image).
  *
- * The directory belongs to root and the VM's user may only pass through it: a broken VMM can't
- * rewrite who it is. What the VMM itself writes lies in `run/` and `disks/`, which are its own.
+ * The directory belongs to root and the VM's user may only traverse it, so a compromised VMM cannot
+ * rewrite its identity. The VMM writes only in `run/` and `disks/`, which it owns.
  */
 import { access, chmod, chown, mkdir, readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -72,10 +71,10 @@ export function vmPaths(vmsDirectory: string, vm: VmName): VmPaths {
   };
 }
 
-/** What post-copy keeps beside a memory image, see native/session/src/target/journal.rs. */
+/** The post-copy journal beside a memory image, see native/session/src/target/journal.rs. */
 export const arrivalsPath = (memoryPath: string): string => `${memoryPath}.arrived`;
 
-/** Image of one disk. The suffix is ours and says nothing about the format. */
+/** Image of one disk. The suffix does not indicate the format. */
 export const diskPath = (paths: VmPaths, disk: string): string =>
   join(paths.disksDirectory, `${disk}.img`);
 
@@ -119,9 +118,8 @@ export async function readIdentity(paths: VmPaths): Promise<VmIdentity | null> {
 }
 
 /**
- * Whether a directory is what a crash has left of making a VM: its identity, which comes last, is
- * not there, and no VMM was ever started from it. A damaged identity is none of that. False without
- * a directory.
+ * Whether a crash left this directory during creation: it has no identity file, and no VMM was ever
+ * started from it. False for a damaged identity file and without a directory.
  */
 export async function isHalfMade(paths: VmPaths): Promise<boolean> {
   if (await readIdentity(paths).catch(() => 'damaged') !== null) return false;
@@ -134,7 +132,7 @@ const exists = (path: string): Promise<boolean> => access(path).then(() => true,
 export const writeIdentity = (paths: VmPaths, identity: VmIdentity): Promise<void> =>
   writeDurably(paths.identity, `${JSON.stringify(identity)}\n`);
 
-/** What was asked for; null when there is none. */
+/** Reads the stored spec; null when there is none. */
 export const readSpec = (paths: VmPaths): Promise<VmSpec | null> => readChecked(paths.spec, vmSpec);
 
 /**
@@ -161,7 +159,7 @@ export async function makeVmDirectory(
   await writeDurably(paths.spec, `${JSON.stringify(spec)}\n`);
 }
 
-/** What a VM whose VMM is gone has on this host. */
+/** The files of a VM whose VMM is gone. */
 export interface VmRemains {
   readonly vm: VmName;
   /** Its guest has run here: more than a copy that was given up. */
@@ -172,7 +170,7 @@ export interface VmRemains {
   }[];
 }
 
-/** Null when there is no such VM, or nothing tells what is whose. */
+/** Null when there is no such VM, or its identity or spec is unreadable. */
 export async function remainsOf(paths: VmPaths): Promise<VmRemains | null> {
   const [identity, spec] = await Promise.all([readIdentity(paths), readSpec(paths)])
     .catch(() => [null, null] as const);

@@ -1,7 +1,7 @@
 /**
- * What a move does to a running VMM: stop and resume its vCPUs, send and load device state. Decides
- * how each step is proved (by the VMM's own event, never by the command's return alone) and leaves
- * the order of the steps to the hand-over.
+ * The VMM operations of a migration: stop and resume vCPUs, send and load device state. Each step
+ * is confirmed by the VMM's event, never by the command's reply alone. The switchover decides their
+ * order.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Engine } from '../../contracts/migration/engine.ts';
@@ -12,7 +12,7 @@ import { migrateReply, statusReply } from './qmp/replies.ts';
 
 /** Device state is 0.2-17 MB over a local socket: 2-20 ms; 10 s means that the VMM hangs. */
 export const deviceStateTimeoutMs = 10_000;
-/** vCPUs stand within a few ms, but `stop` also drains and flushes the disks before it answers. */
+/** vCPUs stop within a few ms, but `stop` also drains and flushes the disks before it replies. */
 export const stopTimeoutMs = 10_000;
 /**
  * The stream goes over local sockets: QEMU's default of 128 MiB/s would only lengthen the blackout.
@@ -32,7 +32,8 @@ export interface VcpuStamp {
 }
 
 /**
- * A running VMM, seen by the hand-over. All methods fail with vmm/gone, vmm/timeout, vmm/protocol.
+ * A running VMM as the switchover uses it. All methods may fail with vmm/gone, vmm/timeout or
+ * vmm/protocol.
  */
 export class VmMonitor {
   readonly qmp: QmpClient;
@@ -41,18 +42,17 @@ export class VmMonitor {
     this.qmp = qmp;
   }
 
-  /** Run state in the contract's words. */
+  /** The run state as a VmRunState. */
   async runState(): Promise<VmRunState> {
     const { status } = await this.qmp.execute('query-status', { reply: statusReply });
     return runStateOf(status);
   }
 
   /**
-   * Stops the vCPUs. Resolves after the command's answer too, i.e. with all block I/O of the guest
-   * drained and flushed; the stamp is the STOP event's, when no vCPU ran any more. The drain waits
-   * for writes that a mirror has on its way, and the VMM answers nothing meanwhile: `cutMirror`
-   * ends the wait when the peer hangs; the mirror then fails and this goes on. A VM that is not
-   * running fails with vm/not-running.
+   * Stops the vCPUs and resolves after the command's reply, when all guest block I/O is drained and
+   * flushed. The stamp is that of the STOP event. The drain waits for a mirror's writes in flight,
+   * and the VMM is unresponsive meanwhile; if the peer hangs, `cutMirror` fails the mirror and ends
+   * the wait. Fails with vm/not-running unless the VM is running.
    */
   async stopVcpus(timeoutMs: number = stopTimeoutMs): Promise<VcpuStamp> {
     return this.#switchVcpus({ command: 'stop', event: 'STOP', timeoutMs });
@@ -95,9 +95,9 @@ export class VmMonitor {
   }
 
   /**
-   * Sets what both sides of a move need: events are sent, no rate limit, and guest RAM is in the
-   * stream for the stream engine alone, whose end waits for the disks. Everything else is switched
-   * off, because capabilities persist between attempts.
+   * Sets the capabilities of both sides: events on, no rate limit, and guest RAM in the stream only
+   * for the stream engine, whose end waits for the disks. Everything else is switched off, because
+   * capabilities persist between attempts.
    */
   async prepareMigration(engine: Engine = 'direct'): Promise<void> {
     const states: Readonly<Record<string, boolean>> = {
@@ -128,7 +128,7 @@ export class VmMonitor {
   }
 
   /**
-   * Target: resolves once the device state is loaded; the VM then stands paused. Call it before the
+   * Target: resolves once the device state is loaded; the VM is then paused. Call it before the
    * source sends. Failure: engine/failed.
    */
   async waitIncomingCompleted(timeoutMs: number = deviceStateTimeoutMs): Promise<QmpEvent> {
@@ -146,10 +146,9 @@ export class VmMonitor {
   }
 
   /**
-   * Source, stopped before: sends the device state to a listener of ours at `socketPath` and
-   * resolves when the VMM calls it sent. The VM is then `postmigrate`: it stands, `cont` takes it
-   * back. It must not have been sent before without a `cont` in between. Answers the bytes sent.
-   * Failure: engine/failed; the VM then still stands.
+   * Source, after a stop: sends the device state to our listener at `socketPath` and returns the
+   * bytes sent. The VM is then paused in `postmigrate`, and `cont` resumes it. A second send needs
+   * a `cont` in between. Failure: engine/failed; the VM stays paused.
    */
   async migrateDeviceState(
     socketPath: string,
@@ -192,7 +191,7 @@ export class VmMonitor {
     throw new CodedError('vmm/timeout', `a cancelled migration went on for ${stopTimeoutMs} ms`);
   }
 
-  /** After RESUME: tells the switches where the VM's addresses are now. */
+  /** After RESUME: announces the VM's addresses to the switches. */
   async announceSelf(): Promise<void> {
     await this.qmp.execute('announce-self', {
       arguments: { initial: 50, max: 550, rounds: 5, step: 100 },
@@ -223,7 +222,7 @@ const stampOf = (event: QmpEvent): VcpuStamp => ({
   receivedAtMs: event.receivedAtMs,
 });
 
-/** QEMU's run states in the contract's words. */
+/** Maps QEMU's run states to VmRunState. */
 export function runStateOf(status: string): VmRunState {
   switch (status) {
     case 'running':

@@ -1,6 +1,6 @@
 /**
- * What every start of a VMM makes anew: memory file and taps, on ground cleared of old sockets, and
- * the VMM itself.
+ * The steps of every VMM start: remove old sockets, create the memory file and taps, launch the
+ * VMM.
  */
 import { open, rm } from 'node:fs/promises';
 import { CodedError } from '../../contracts/failures.ts';
@@ -15,14 +15,14 @@ import { bridgeOf } from './vm-creation.ts';
 import { arrivalsPath, type VmIdentity, type VmPaths } from './vm-directory.ts';
 import { startLinks } from './disk/volume-links.ts';
 
-/** The files of a VMM that is about to start; at the target of a move all of them are empty. */
+/** The files of a VMM that is about to start; at a migration's target they are all empty. */
 export interface VmGround {
   readonly paths: VmPaths;
   readonly memoryPath: string;
   readonly uid: number;
 }
 
-/** The memory image of a VMM that is gone, with what post-copy keeps beside it. Idempotent. */
+/** Removes the memory image of a dead VMM and its post-copy journal. Idempotent. */
 export async function removeMemory(
   identity: Pick<VmIdentity, 'memoryPath'> | null,
 ): Promise<void> {
@@ -49,7 +49,7 @@ export async function makeMemoryFile(
   }
 }
 
-/** Taps of all cards of a VM, on their bridges; answers the names in the order of the spec. */
+/** Creates the taps of a VM on their bridges; returns their names in the spec's order. */
 export async function makeTaps(
   config: HypervisorConfig,
   spec: VmSpec,
@@ -64,7 +64,7 @@ export async function makeTaps(
   return names;
 }
 
-/** What a VMM is started from, made before. */
+/** The prepared inputs of a VMM start. */
 export interface VmmStart
   extends Pick<LaunchPlan, 'spec' | 'memoryPath' | 'tapNames' | 'incoming' | 'epoch'> {
   readonly paths: VmPaths;
@@ -72,7 +72,7 @@ export interface VmmStart
   readonly incarnation: Incarnation;
 }
 
-/** The ways to its shared volumes, then the VMM itself below a guard. Failure: vm/start-failed. */
+/** Starts the links to shared volumes, then the VMM below a guard. Failure: vm/start-failed. */
 export async function startVmm(config: HypervisorConfig, start: VmmStart): Promise<GuardedVmm> {
   const { qemu, guardCommand, accelerator, firmware, volumes } = config;
   const { spec, paths, identity, incarnation } = start;

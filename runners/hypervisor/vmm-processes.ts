@@ -1,6 +1,6 @@
 /**
- * VMMs and their guards as the kernel knows them, whatever is left of their VMs' directories: both
- * are started with the path of the guest's memory, which names VM and incarnation.
+ * Finds VMMs and guards in the process table, independent of the VM directories: both have the path
+ * of the guest's memory file in their arguments, which names VM and incarnation.
  */
 import { readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -17,7 +17,7 @@ export interface VmmProcess {
   readonly incarnation: Incarnation;
 }
 
-/** Whose memory a file of the memory directory is; null for one that is not named as ours are. */
+/** Parses the name of a memory file; null for a foreign name. */
 export function ownerOfMemory(
   fileName: string,
 ): Pick<VmmProcess, 'vm' | 'incarnation'> | null {
@@ -26,7 +26,7 @@ export function ownerOfMemory(
   return isNamed && suffix.join('.') === 'ram' ? { vm, incarnation } : null;
 }
 
-/** Whose memory a command line maps, null when it is no VMM's. Pure. */
+/** Returns the owner of the memory file in a command line; null if it is no VMM's. Pure. */
 export function vmmOfCommand(
   command: string, memoryDirectory: string,
 ): Pick<VmmProcess, 'vm' | 'incarnation'> | null {
@@ -37,7 +37,7 @@ export function vmmOfCommand(
   return ownerOfMemory(fileName);
 }
 
-/** All of this host, guards before their VMMs. */
+/** Lists all of this host, guards before their VMMs. */
 export async function findVmms(memoryDirectory: string): Promise<readonly VmmProcess[]> {
   const pids = (await readdir('/proc')).map(Number).filter(Number.isInteger);
   const found = await Promise.all(pids.map(async (pid): Promise<VmmProcess | null> => {

@@ -120,7 +120,7 @@ describe('novacron-host', () => {
   it('lists, tells its state, stops, in text and JSON', async () => {
     expect((await run('list')).stdout).toMatch(/^db {2}running {2}2 vCPU {2}1 GiB/);
     expect((await run('status')).stdout).toContain(
-      '  h2: is not heard; 61.0 s ago it had 2 GiB memory free\n  h3: is there\n');
+      '  h2: not responding; 61.0 s ago it had 2 GiB memory free\n  h3: up\n');
     const status = await run('--json', 'status');
     expect(JSON.parse(status.stdout.trim().split('\n').at(-1) ?? '')).toMatchObject(
       { version: 1, ok: true, host: 'h1', checks: { temporal: 'no answer from 127.0.0.1:7233' } });
@@ -135,15 +135,15 @@ describe('novacron-host', () => {
       setTimeout(() => ends.kill(), 500);
     };
     const { code, stdout, stderr } = await run('finish');
-    expect([code, stderr]).toEqual([0, 'waits for the move of web, db\n']);
-    expect(stdout).toBe(`the runner of h1, pid ${ends.pid}, has ended; its VMs run on\n`);
-    expect((await run('status')).stdout).toContain('takes no new moves, ends when');
+    expect([code, stderr]).toEqual([0, 'waiting for migration of web, db\n']);
+    expect(stdout).toBe(`the runner of h1, pid ${ends.pid}, has exited; its VMs keep running\n`);
+    expect((await run('status')).stdout).toContain('refuses new migrations, exits after');
   });
   it('lists and deletes what is kept of VMs that left', async () => {
     expect((await run('baselines')).stdout)
       .toBe('web  memory 1 GiB  disks 1 MiB  since 2026-01-02T00:00:00.000Z\n');
-    expect((await run('baselines', 'db')).stdout).toBe('nothing is kept of VMs that left\n');
-    expect((await run('baselines', 'web', '--clear')).stdout).toBe('1 KiB are free again\n');
+    expect((await run('baselines', 'db')).stdout).toBe('no baselines\n');
+    expect((await run('baselines', 'web', '--clear')).stdout).toBe('1 KiB freed\n');
     expect(JSON.parse((await run('--json', 'baselines', '--clear')).stdout))
       .toMatchObject({ ok: true, freedBytes: 2_048 });
   });

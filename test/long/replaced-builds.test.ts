@@ -91,7 +91,7 @@ describeInLab('processes are replaced by another build', () => {
       runners.every((runner) => runner.log().includes('"op":"finish"')) || null, 10_000);
     const second = await stage.move({ vm: other!.vm, target: target.name });
     await completed(first.outcome);
-    for (const said of await finishing) expect(said).toMatch(/has ended; its VMs run on/);
+    for (const said of await finishing) expect(said).toMatch(/has (ended|exited); its VMs/);
     expect(runners.map((runner) => runner.isRunning())).toEqual([false, false]);
     expect(await stage.entry(other!.vm)).toMatchObject({ phase: 'owned', owner: source.name });
     await Promise.all(runners.map((runner) => startNext(runner, 'earlier')));

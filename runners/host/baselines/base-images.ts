@@ -1,13 +1,13 @@
 /**
- * Where this host has the images that a VM's disks were made of: at the path that its spec names,
- * else in the regional cache. What of them need not be sent is the engine's to find out.
+ * Locates the source images of a VM's disks on this host: at the path in its spec, else in the
+ * regional cache. The engine works out which of their blocks need not be sent.
  */
 import { localDisks } from '../../../contracts/runner.ts';
 import type { DiskSpec, VmSpec } from '../../../contracts/runner.ts';
 import { copyGuarded, withSource } from '../../hypervisor/disk/image.ts';
 import type { RegionalCache } from './regional-cache.ts';
 
-/** What a host allows. */
+/** The host's base image settings. */
 export interface BaseImagesOptions {
   readonly isOn: boolean;
   readonly imageDirectories: readonly string[];
@@ -23,12 +23,12 @@ export class BaseImages {
 
   get cache(): RegionalCache | null { return this.#options.cache; }
 
-  /** Whether a target may have something of the VM for that reason. */
+  /** Whether a target might have a base image of this VM. */
   mayHelp(spec: Pick<VmSpec, 'disks'>): boolean {
     return this.#options.isOn && localDisks(spec).some(({ sourceImage }) => sourceImage !== null);
   }
 
-  /** A file for each of these disks, or null. The cache gets those that are here. Never fails. */
+  /** Returns a file or null for each disk, and offers local ones to the cache. Never fails. */
   find(
     spec: Pick<VmSpec, 'disks'>, disks: readonly Pick<DiskSpec, 'name'>[],
   ): Promise<readonly (string | null)[]> {

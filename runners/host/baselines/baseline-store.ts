@@ -1,13 +1,12 @@
 /**
- * What a host keeps of VMs that left it: their old memory file and disk images, so that a VM which
- * comes back is compared with them and only the difference is sent. The same of moves to here that
- * came to nothing, for minutes: the next try begins with it. Every byte is compared by its hash
- * before it counts, so a spoilt or old baseline costs bytes, never correctness; none is ever
- * started. The directories are the store: a file's name says whose it is, its time since when, and
- * there is no second record that could differ. When files have to go is eviction.ts.
+ * Baselines: the memory files and disk images of VMs that left this host. A returning VM is
+ * compared with them, so that only the difference is sent. Data of a failed incoming migration is
+ * kept for minutes, for its next attempt. Every byte is verified by hash before use, so a stale or
+ * corrupt baseline costs traffic, never correctness; none is ever started. The directories are the
+ * only record: a file's name gives its VM and its mtime its age. eviction.ts decides when files go.
  *
- * They lie beside what they were (a rename costs nothing) in folders whose names no VM can have,
- * readable for root alone.
+ * Baselines stay on their original file system, so that keeping one is a rename, in root-only
+ * folders whose names no VM can have.
  */
 import {
   chmod, chown, lstat, mkdir, readdir, rename, rm, statfs, utimes,
@@ -44,7 +43,7 @@ export interface BaselineFile extends Kept {
   readonly place: BaselinePlace;
   readonly kind: Kind;
   readonly vm: VmName;
-  /** What it is of the VM: `memory`, or `DISK.FORMAT`. */
+  /** The part of the VM: `memory` or `DISK.FORMAT`. */
   readonly part: string;
   readonly path: string;
   readonly sizeBytes: number;
@@ -53,13 +52,13 @@ export interface BaselineFile extends Kept {
 /** Bytes that baselines take now: they count as free. */
 export type BaselineBytes = Readonly<Record<BaselinePlace, number>>;
 
-/** What a VM that is to be made here needs. */
+/** The space that a new or incoming VM needs. */
 export interface SpaceRequest {
   readonly memoryBytes: number;
   readonly diskBytes: number;
 }
 
-/** What the store is told once. */
+/** Settings of the store. */
 export interface BaselineStoreOptions {
   /** Directory of the memory files, and that of the VM directories. */
   readonly directories: Readonly<Record<BaselinePlace, string>>;
@@ -76,7 +75,7 @@ function bytesByPlace(files: readonly BaselineFile[]): BaselineBytes {
   return { memory: sum('memory'), disk: sum('disk') };
 }
 
-/** What is kept, a line a VM. Pure. */
+/** Summarizes the files, one row per VM. Pure. */
 export function baselinesByVm(files: readonly BaselineFile[]): readonly LocalBaseline[] {
   return [...Map.groupBy(files, ({ vm }) => vm)].map(([vm, own]) => {
     const { memory: memoryBytes, disk: diskBytes } = bytesByPlace(own);
@@ -93,7 +92,7 @@ export class BaselineStore {
     this.#options = options;
   }
 
-  /** VMs that came to this host and found something of theirs, or nothing. */
+  /** Number of incoming VMs that found a baseline; `missCount` counts the others. */
   get hitCount(): number { return this.#hitCount; }
   get missCount(): number { return this.#missCount; }
 
@@ -118,8 +117,8 @@ export class BaselineStore {
   }
 
   /**
-   * Takes over what a VM whose VMM is gone has left. The caller knows that another host owns it for
-   * good. Never fails: what can't be kept is left to be deleted.
+   * Takes over the files of a VM whose VMM is gone. The caller knows that another host owns it for
+   * good. Never fails: files that cannot be kept are left for deletion.
    */
   keep(remains: VmRemains): Promise<void> {
     const { memory, disk } = this.#options.bytesMax;
@@ -130,14 +129,14 @@ export class BaselineStore {
   }
 
   /**
-   * Takes over what a move to this host has brought before it came to nothing, for its next try.
-   * That needs no consent of the configuration: it is gone within minutes. Never fails.
+   * Keeps the data of a failed incoming migration for its next attempt. The configured limits do
+   * not apply, because it is deleted within minutes. Never fails.
    */
   setAside(remains: VmRemains): Promise<void> {
     return this.#takeAll('try', remains);
   }
 
-  /** The move of a VM to here has no next try. */
+  /** Deletes the data kept for a next attempt that will not happen. */
   async forgetTry(vm: VmName): Promise<void> {
     const tries = (await this.list()).filter((file) => file.kind === 'try' && file.vm === vm);
     for (const { path } of tries) await rm(path, { force: true });
@@ -179,8 +178,8 @@ export class BaselineStore {
   }
 
   /**
-   * Puts what is kept of a VM in the place of the empty files of its VMM, which is not started yet.
-   * Answers whether there was anything; what does not fit the VM as it is now is deleted.
+   * Replaces the empty files of a VMM that has not started yet with the VM's baseline. Returns
+   * whether there was one; files that no longer fit the VM are deleted.
    */
   async restore(ground: VmGround, running: RunningVm): Promise<boolean> {
     const { log } = this.#options;
@@ -227,21 +226,21 @@ export class BaselineStore {
     return true;
   }
 
-  /** Baselines yield to a VM that is to be made here; those of the VM itself stay for it. */
+  /** Evicts baselines to make space for a VM; its own baseline stays. */
   async makeRoom(vm: VmName, { memoryBytes, diskBytes }: SpaceRequest): Promise<void> {
     await this.#evict('memory', { neededBytes: memoryBytes, besides: vm });
     await this.#evict('disk', { neededBytes: diskBytes, besides: vm });
   }
 
-  /** What is too old goes, and what leaves too little free. */
+  /** Evicts baselines that are too old or leave too little free space. */
   async tidy(): Promise<void> {
     for (const place of places) await this.#evict(place, { neededBytes: 0, besides: null });
   }
 
   /**
-   * Deletes what is of no use any more: of VMs that are deleted, or here again for good. One that
-   * is unsettled may yet go back and come once more. `entryOf` fails while the ledger is away;
-   * nothing is concluded from that.
+   * Deletes baselines of VMs that are deleted or back here for good. An unsettled VM may still be
+   * reverted and come again. `entryOf` throws while the ledger is unreachable, and nothing is
+   * deleted then.
    */
   async forgetUseless(
     host: HostName, entryOf: (vm: VmName) => Promise<Pick<VmEntry, 'owner' | 'phase'> | null>,
@@ -253,7 +252,7 @@ export class BaselineStore {
     }
   }
 
-  /** Deletes what is kept of a VM, or of all; answers the bytes that are free again. */
+  /** Deletes the baselines of one VM, or of all; returns the bytes freed. */
   async clear(vm: VmName | null): Promise<number> {
     const files = (await this.list()).filter((file) => vm === null || file.vm === vm);
     for (const { path } of files) await rm(path, { force: true });

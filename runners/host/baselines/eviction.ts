@@ -1,43 +1,42 @@
 /**
- * Which baselines have to go. Pure: what lies where and how much is free is measured by
- * baseline-store.ts. A baseline only saves bytes, so it yields to everything that a guest was
- * promised or that somebody needs now, and it never takes more than it leaves free: between two
- * looks guests, logs and the host's other programs grow into that part.
+ * Eviction rules for baselines. Pure: baseline-store.ts does the measuring. A baseline only saves
+ * traffic, so it yields to all space that is promised to a guest or needed now. It never takes more
+ * than it leaves free, because guests, logs and other programs grow between two checks.
  */
 
 /** One file of a baseline. */
 export interface Kept {
-  /** What it really takes; holes take nothing. */
+  /** Allocated bytes; holes do not count. */
   readonly heldBytes: number;
   readonly keptAtMs: number;
 }
 
-/** What the configuration allows in one place, memory or disk. */
+/** The configured limits for one place, memory or disk. */
 export interface KeepingBounds {
   /** 0 keeps nothing. */
   readonly bytesMax: number;
   readonly ageMsMax: number;
 }
 
-/** One of the two places, as it is now. */
+/** The current state of one place. */
 export interface Room {
   /** Free beside the baselines. */
   readonly freeBytes: number;
-  /** Of the free: what running guests may still take without asking. */
+  /** Part of the free space that running guests may still claim. */
   readonly promisedBytes: number;
-  /** Of the free: what a VM that is about to be made here takes. */
+  /** Part of the free space that a new VM is about to take. */
   readonly neededBytes: number;
 }
 
-/** What baselines may hold here now, all together. */
+/** Total bytes that baselines may hold now. */
 export function allowedBytes(heldBytes: number, bounds: KeepingBounds, room: Room): number {
   const spare = room.freeBytes + heldBytes - room.promisedBytes - room.neededBytes;
   return Math.max(0, Math.min(bounds.bytesMax, Math.floor(spare / 2)));
 }
 
 /**
- * Those that go: the ones that are too old, those that would not fit alone, then the oldest until
- * the rest fits.
+ * Returns the files to evict: expired ones, those too large on their own, then the oldest until the
+ * rest fits.
  */
 export function leaving<T extends Kept>(
   kept: readonly T[],
@@ -59,8 +58,8 @@ export function leaving<T extends Kept>(
 }
 
 /**
- * Those of tries that go: the old ones, and all when somebody needs their room now. They may take
- * more than half of it: it was given to that very VM a moment ago.
+ * Returns the files of failed attempts to evict: expired ones, or all when their space is needed.
+ * They may take more than half of it, because that VM was admitted a moment ago.
  */
 export function leavingTries<T extends Kept>(
   kept: readonly T[],

@@ -1,8 +1,8 @@
 /**
- * Base images that the hosts of a region have between them, in a folder that all of them mount.
- * The folder is the store: a file's name is `SHA-256 of the image's path.SHA-256 of its content`,
- * its time says when it was used last. Files come by rename and go by unlink, so hosts need no
- * lock. Nothing here fails a move: what is not found, or not in time, is sent.
+ * A cache of base images in a folder that all hosts of a region mount. The folder is the only
+ * record: a file is named `SHA-256 of the image's path.SHA-256 of its content`, and its mtime is
+ * its last use. Files are added by rename and removed by unlink, so hosts need no lock. The cache
+ * never fails a migration: an image that is not found in time is sent.
  */
 import { createHash, randomUUID } from 'node:crypto';
 import { createReadStream } from 'node:fs';
@@ -20,7 +20,7 @@ const pollMsMax = 2_000;
 const partialAgeMsMax = 3_600_000;
 const entryName = /^([0-9a-f]{64})\.([0-9a-f]{64}|partial-[0-9a-f-]{36})$/;
 
-/** What is counted, by this host. */
+/** Events that this host counts. */
 export type CacheEvent = 'hit' | 'miss' | 'added' | 'evicted' | 'damaged' | 'failed';
 
 interface Entry extends Kept {
@@ -30,7 +30,7 @@ interface Entry extends Kept {
   readonly digest: string | null;
 }
 
-/** Where the cache is, and what all of its files may take. */
+/** The cache's folder and its total size limit. */
 export interface RegionalCacheOptions {
   readonly directory: string;
   readonly bytesMax: number;
@@ -48,7 +48,7 @@ async function digestOf(path: string): Promise<string> {
 export class RegionalCache {
   readonly counts: Record<CacheEvent, number> =
     { hit: 0, miss: 0, added: 0, evicted: 0, damaged: 0, failed: 0 };
-  /** At the last look. */
+  /** Size of the cache at the last listing. */
   heldBytes = 0;
   readonly #options: RegionalCacheOptions;
   /** One listing and one piece of work at a time: a mount that hangs keeps a thread of each. */
@@ -61,8 +61,8 @@ export class RegionalCache {
   }
 
   /**
-   * The cached copy of the image that specs name so. It is hashed beside the move and deleted if
-   * it is damaged; the move itself uses only blocks that are equal on both hosts.
+   * Returns the cached copy of the image with this path. It is hashed in the background and deleted
+   * if damaged; the migration only uses blocks that are equal on both hosts.
    */
   async find(image: string): Promise<string | null> {
     const late = sleep(pollMsMax, null, { ref: false });
@@ -102,7 +102,7 @@ export class RegionalCache {
     });
   }
 
-  /** Resolves when what was begun in the background is done. */
+  /** Resolves when the background work is done. */
   settled(): Promise<void> {
     return this.#work;
   }

@@ -1,7 +1,7 @@
 /**
- * Lab only: keeps a VM that was moved here standing between Started and its first instruction,
- * while a file of its name lies in the hold directory, so that a benchmark can compare the disks of
- * both sides in the very state of Started. Hosts of the production profile have no such directory.
+ * Lab only: keeps a migrated VM paused between Started and its first instruction while a file with
+ * its name is in the hold directory, so that a benchmark can compare both sides' disks at that
+ * moment. Production hosts have no such directory.
  */
 import { existsSync } from 'node:fs';
 import { rm, writeFile } from 'node:fs/promises';
@@ -10,10 +10,10 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { VmName } from '../../../contracts/identity.ts';
 
 const pollEveryMs = 20;
-/** Whoever put the file there and died holds a VM no longer than this, ms. */
+/** Longest hold, ms, in case the process that created the file died. */
 export const holdMsMax = 60_000;
 
-/** File that holds the VM, and the one by which the runner says that it stands. */
+/** The file that holds the VM, and the file by which the runner signals that it is held. */
 export const holdFiles = (
   directory: string, vm: VmName,
 ): { readonly hold: string; readonly held: string } =>

@@ -1,7 +1,6 @@
 /**
- * Lab only: a fault in the memory of one move, planted by a file of the VM's name in the hold
- * directory, so that it can be shown that a check finds it. Hosts of the production profile have no
- * such directory.
+ * Lab only: injects a memory fault into one migration, through a file with the VM's name in the
+ * hold directory, to show that verification finds it. Production hosts have no such directory.
  */
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -19,7 +18,7 @@ const shape = z.strictObject({
 });
 export type InjectedFaultFile = z.infer<typeof shape>;
 
-/** File that plants a fault. */
+/** The file that injects a fault. */
 export const injectedFaultFile = (directory: string, vm: VmName): string =>
   join(directory, `${vm}.planted.json`);
 

@@ -1,6 +1,6 @@
 /**
- * The ports of a move with fault points around each step (contracts/fault-points.ts). Changes
- * nothing of what the steps do; the hand-over itself knows no fault point.
+ * Wraps the ports of a migration with fault points around each step (contracts/fault-points.ts).
+ * The steps are unchanged, and the switchover code contains no fault points.
  */
 import type { Ledger, LedgerEventKind } from '../../../contracts/ownership.ts';
 import type { FaultStep } from '../../../contracts/fault-points.ts';
@@ -39,7 +39,7 @@ const worldWithFaultPoints = (
   },
 });
 
-/** Ports of one move away from here. */
+/** Ports of an outgoing migration. */
 export function sourceWithFaultPoints(
   points: FaultPoints, vm: string,
   ports: { readonly world: MigrationWorld; readonly vmm: SourceVmm; readonly gates: VmGates },
@@ -63,7 +63,7 @@ export function sourceWithFaultPoints(
   };
 }
 
-/** Ports of one move towards here. */
+/** Ports of an incoming migration. */
 export function targetWithFaultPoints(
   points: FaultPoints, vm: string,
   ports: { readonly world: MigrationWorld; readonly vmm: TargetVmm; readonly gates: VmGates },

@@ -1,7 +1,7 @@
 /**
- * Keeps the leases of the VMs of this host that are bound to one (`failover: automatic`): asks the
- * ledger, then tells the guard and the NIC gate. Decides nothing about ownership; a lease that the
- * ledger does not renew ends by itself in the guard and in the kernel.
+ * Renews the leases of this host's VMs with `failover: automatic`: asks the ledger, then passes the
+ * grant to the guard and the NIC gate. It makes no ownership decisions: a lease that the ledger
+ * does not renew expires by itself in the guard and in the kernel.
  */
 import { readFile } from 'node:fs/promises';
 import { connect } from 'node:net';
@@ -19,7 +19,7 @@ const guardTimeoutMs = 1_000;
 const answerBytesMax = 4_096;
 const askAgainMs = 100;
 
-/** Of the talk with guards, which may be older than this runner. */
+/** Version of the guard protocol; a guard may be older than this runner. */
 const guardVersion = 1;
 /** The fields of the guard's answer that matter here. */
 const guardAnswer = z.looseObject({
@@ -63,7 +63,7 @@ export async function boottimeMs(): Promise<number> {
 export interface LeaseKeeperOptions {
   readonly ledger: Ledger;
   readonly hypervisor: Pick<Hypervisor, 'living' | 'spec' | 'identity' | 'paths'>;
-  /** Lets the VM's cards pass for so long from now, ms, unless they are shut on purpose. */
+  /** Opens the VM's NIC gates for `leaseMs` from now, unless they were closed deliberately. */
   readonly admitNics: (vm: VmName, leaseMs: number) => Promise<void>;
   readonly callGuard: GuardCall;
   readonly boottimeMs: () => Promise<number>;
@@ -88,7 +88,7 @@ export class LeaseKeeper {
     this.#options = options;
   }
 
-  /** Rest of the VM's lease as far as this process knows it, ms; 0 when it knows none. */
+  /** Remaining lease of the VM as known to this process, ms; 0 when it knows none. */
   async leftMs(vm: VmName): Promise<number> {
     const endsAtMs = this.#endsAtMs.get(vm);
     return endsAtMs === undefined
@@ -96,8 +96,8 @@ export class LeaseKeeper {
   }
 
   /**
-   * Binds a VM to its lease before it runs under `epoch`; see VmGates.bindLease. Also lets a VMM
-   * go on that the end of an earlier lease has stopped: the renewal is the proof that it may.
+   * Binds a VM to its lease before it runs under `epoch`; see VmGates.bindLease. Also resumes a VMM
+   * that an expired lease has stopped: the renewal proves that it may run.
    */
   async bind(vm: VmName, epoch: number): Promise<void> {
     if (!await this.#isBound(vm)) return;
@@ -107,7 +107,7 @@ export class LeaseKeeper {
       const verdict = await proposeUntilAnswered(
         { ledger, sleep }, [{ kind: 'renew', vm, epoch }]);
       if (!verdict.accepted && verdict.code === 'ownership/lease') {
-        // Whoever stops the VM meanwhile is not to wait, too.
+        // A stop request must not have to wait for the lease as well.
         if (verdict.entry?.phase === 'owned' && verdict.entry.desired === 'stopped') {
           throw new CodedError('ownership/refused', 'it is to be stopped');
         }

@@ -1,8 +1,7 @@
 /**
- * The gates of all VMs of a host: the epoch gate, durable in the host's state directory, those in
- * front of shared volumes at their servers, and the NIC gate in the namespace's nftables. Decides
- * when a card passes and for how long; which epoch is right is the ledger's, how long a lease lasts
- * the lease keeper's.
+ * The gates of all VMs on a host: the durable epoch gate in the state directory, the gates on
+ * shared volume servers, and the NIC gate in nftables. Decides when and for how long a NIC may
+ * send. The ledger determines epochs, and the lease keeper the length of leases.
  */
 import type { Logger } from 'pino';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -29,7 +28,7 @@ export interface HostGatesOptions {
   readonly log: Logger;
 }
 
-/** A volume server restarts in seconds; the VM stands meanwhile. */
+/** A volume server restarts in seconds; the VM is paused meanwhile. */
 const raiseAttemptsMax = 20;
 const raiseRetryMs = 300;
 
@@ -75,7 +74,7 @@ export class HostGates {
     };
   };
 
-  /** A lease was renewed: the cards of a VM that may use its network pass for so long, ms. */
+  /** After a lease renewal, keeps the VM's open NICs open for `leaseMs`. */
   readonly admit = async (vm: VmName, leaseMs: number): Promise<void> => {
     for (const card of this.#open.get(vm) ?? []) {
       // Asked for each: a card that is being shut must not be opened again behind it.
@@ -83,7 +82,7 @@ export class HostGates {
     }
   };
 
-  /** Gates of a VM that leaves: its cards are shut, its epoch stays. */
+  /** Closes the NIC gates of a VM that leaves; its epoch gate stays. */
   readonly forget = async (vm: VmName): Promise<void> => {
     this.#open.delete(vm);
     const network = await this.#ofSpec(vm).catch(() => null);

@@ -1,23 +1,23 @@
-/** What a host runner counts of the gossip for Prometheus. */
+/** Prometheus metrics of a host runner's gossip. */
 import { Counter, Gauge } from 'prom-client';
 import type { Registry } from 'prom-client';
 import type { GossipedHost } from '../../../contracts/host-capacity.ts';
 
 export interface GossipStats {
   readonly heard: () => readonly GossipedHost[];
-  /** By what became of them; counted up by their owners. */
+  /** Datagram counts by outcome; their owners increment them. */
   readonly datagrams: Readonly<Record<'sent' | 'heard' | 'refused', number>>;
   readonly words: Readonly<Record<'news' | 'known' | 'refused', number>>;
 }
 
-/** Registers the figures. */
+/** Registers the metrics. */
 export function registerGossipMetrics(
   registry: Registry, { heard, datagrams, words }: GossipStats,
 ): void {
   const registers = [registry];
   new Gauge({
     name: 'novacron_gossip_hosts', registers, labelNames: ['state'],
-    help: 'Other hosts that take part in the gossip, by whether this one hears that they are there',
+    help: 'Other hosts that take part in the gossip, by whether they are up',
     collect() {
       const hosts = heard();
       const up = hosts.filter(({ isUp }) => isUp).length;
@@ -27,7 +27,7 @@ export function registerGossipMetrics(
   });
   new Gauge({
     name: 'novacron_gossip_age_seconds', registers, labelNames: ['of'],
-    help: 'Since those that are up have said what room they have, as far as it was heard here',
+    help: 'Age of the capacity reports received from the hosts that are up',
     collect() {
       const ages = heard().flatMap(({ isUp, room }) => (isUp && room !== null ? [room.ageMs] : []))
         .toSorted((a, b) => a - b);
@@ -50,5 +50,5 @@ export function registerGossipMetrics(
     'Datagrams; refused: too many, too old, or not signed by a host that the ledger knows',
     datagrams);
   count('novacron_gossip_words_total',
-    'What was heard of the room of hosts; refused: not signed by the host that it is about', words);
+    'Capacity reports received; refused: not signed by the host that they describe', words);
 }

@@ -1,7 +1,7 @@
 /**
- * This host's part in the gossip: who is there, and what room each has, by datagrams and by links
- * on which two hosts meet. Tells both whom the ledger knows. A hint: nothing here decides about a
- * VM, and nothing fails with it.
+ * This host's gossip: membership and free capacity, exchanged by datagrams and by pairwise links.
+ * The ledger's host list determines who is trusted. Gossip is only a hint: it decides nothing about
+ * a VM, and no operation fails with it.
  */
 import { availableParallelism, loadavg } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -56,7 +56,7 @@ export class HostGossip implements SidePeers {
   private rooms: CapacityExchange | null = null;
   private stopWatching = (): void => {};
 
-  /** Without its port there is no gossip, and the runner goes on: the VMs need it more. */
+  /** If the port cannot be bound, the runner continues without gossip. */
   async start(parts: Parts, registry: Registry): Promise<void> {
     const { config, facts, host, signingKey, log } = parts;
     const listen = { address: config.peer.address, port: facts.peerPort };
@@ -80,7 +80,7 @@ export class HostGossip implements SidePeers {
     void this.repeat(meeting, log, () => this.meet(parts, socket, rooms));
   }
 
-  /** What is heard here of all others. */
+  /** The gossip view of all other hosts. */
   heard(): readonly GossipedHost[] {
     const { socket, rooms } = this;
     return (socket?.members ?? []).map(({ name, isUp }) =>
@@ -121,7 +121,7 @@ export class HostGossip implements SidePeers {
       name: facts.name, address: facts.migrationAddress, port: facts.peerPort, publicKeyPem })));
   }
 
-  /** Tells the others what room there is here. */
+  /** Publishes this host's free capacity. */
   private async speak(
     { config, baselines }: Parts, socket: GossipSocket, rooms: CapacityExchange,
   ): Promise<void> {

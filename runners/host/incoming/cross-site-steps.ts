@@ -1,7 +1,7 @@
 /**
- * The target's steps of a move to another site. That one has a Temporal and a ledger of its own, so
- * the source's runner, to which the workflow gives them, asks the target's for them. Decides who
- * may ask, and in which words the target's own ledger hears of it.
+ * The target's steps of a cross-site migration. The target site has its own Temporal and ledger, so
+ * the source's runner forwards these steps to the target's runner. That runner authorizes the
+ * caller and translates each step into an event for its own ledger.
  */
 import { once } from 'node:events';
 import type { TLSSocket } from 'node:tls';
@@ -48,13 +48,13 @@ const answer = z.union([
 ]);
 
 /**
- * The epoch before the one that a VM begins with at the next site: what both hosts call the epoch
- * of such a move between them.
+ * The epoch that both hosts use for a cross-site migration: the one before the VM's first epoch at
+ * the next site.
  */
 export const epochBetweenSites = (entry: Pick<VmEntry, 'epoch' | 'site'>): number =>
   firstEpochOf(siteEpochOf(epochAmongSites(entry)) + 1) - 1;
 
-/** The operations of a host; those that another site's host has to do it asks that one for. */
+/** Wraps a host's operations so that steps for a remote target are forwarded to it. */
 function withRemoteTargets(own: HostOperations, context: HostContext): HostOperations {
   const step = <Name extends CrossSiteStep>(name: Name): HostOperations[Name] =>
     ((input: StepInput, call: OperationCall): Promise<unknown> => (input.far === undefined
@@ -109,15 +109,15 @@ async function nextFrame(socket: TLSSocket): Promise<unknown> {
   }
 }
 
-/** Does for hosts of other sites what this site's own ledger agrees to. */
+/** Runs steps for hosts of other sites, as far as this site's ledger allows. */
 export class CrossSiteSteps implements SidePeers {
   readonly protocol = protocol;
   #openCount = 0;
   #parts: { readonly own: HostOperations; readonly context: HostContext } | null = null;
 
   /**
-   * Answers with `own` from now on; until then whoever asks has to come again. Returns them for
-   * this site's workflows, whose targets may be elsewhere.
+   * Serves requests with `own` from now on; earlier callers must retry. Returns the operations for
+   * this site's workflows, whose targets may be remote.
    */
   join(own: HostOperations, context: HostContext): HostOperations {
     this.#parts = { own, context };

@@ -1,7 +1,6 @@
 /**
- * Moves towards this host: one TargetMigration a VM, from preflight to the running VM. Decides what
- * may
- * be prepared, what has to be discarded, and answers the source's hello.
+ * Migrations to this host: one TargetMigration per VM, from preflight to the running VM. Decides
+ * what may be prepared and what must be discarded, and handles the source's hello.
  */
 import {
   defaultVerification, plainReport, type CheckProgress,
@@ -110,7 +109,7 @@ export class IncomingMigrations {
           await this.#make(input, images, await adoptLeft(this.#context, input.vm));
           return endpointOf(session);
         } catch (error) {
-          this.#context.log.warn({ vm: input.vm, error: String(error) }, 'not adopted: made anew');
+          this.#context.log.warn({ vm: input.vm, error: String(error) }, 'not adopted: recreated');
         }
       }
       // Another host owns the VM: what an earlier try has left is nobody's, and begins this one.
@@ -188,9 +187,9 @@ export class IncomingMigrations {
   }
 
   /**
-   * Goes on with the post-copy that a runner before this one has left, or that has failed here.
-   * The guest's faults are served again when it resolves. Failure: engine/* when what arrived is
-   * not known any more; the guest's faulting vCPUs stay where they are then.
+   * Resumes a post-copy that an earlier runner left or that failed here. Resolves when the guest's
+   * page faults are served again. Failure: engine/* if the record of arrived pages is lost; the
+   * faulting vCPUs then stay blocked.
    */
   async resume(entry: VmEntry): Promise<void> {
     const { vm } = entry;
@@ -208,7 +207,7 @@ export class IncomingMigrations {
     this.#context.log.warn({ vm, missingPages }, 'post-copy goes on');
   }
 
-  /** The source's runner says hello; only the host that the ledger named may. */
+  /** Handles a source runner's hello; accepts only the host that the ledger named. */
   readonly greet: PeerGreeter = (hello, from) => {
     for (const [vm, known] of this.#moves) {
       if (known.migration !== hello.migration) continue;
@@ -220,7 +219,7 @@ export class IncomingMigrations {
     }
     // Only the workflow sends sources here, after it was prepared: the runner forgot by a restart.
     return {
-      code: 'runner/session-lost', detail: `no move ${hello.migration} is prepared here any more`,
+      code: 'runner/session-lost', detail: `${hello.migration} is no longer prepared here`,
     };
   };
 
@@ -261,8 +260,8 @@ export class IncomingMigrations {
   }
 
   /**
-   * Inside of its turn: lets go of a VM whose VMM ended after its start, so that it is looked after
-   * like any other. False while the move itself has to end it.
+   * Under the VM's mutex: forgets a migration whose VMM exited after its start, so that the VM is
+   * reconciled like any other. Returns false while the migration must handle that itself.
    */
   async letGo(vm: VmName): Promise<boolean> {
     const known = this.#moves.get(vm);
@@ -273,7 +272,7 @@ export class IncomingMigrations {
     return isOver;
   }
 
-  /** See HostActivities: a VM that stands damaged goes on or boots cold. */
+  /** See HostActivities: resumes or cold-boots a VM that is paused with damaged memory. */
   resolveDamage(
     input: Parameters<HostActivities['resolveDamage']>[0],
   ): ReturnType<HostActivities['resolveDamage']> {
@@ -299,8 +298,8 @@ export class IncomingMigrations {
   }
 
   /**
-   * A failover has given this host a VM that was on its way here: it boots from its disks, and
-   * nothing of the move may touch it then. Without effect on one that has come.
+   * Discards the incoming migration of a VM that a failover has given to this host: the VM boots
+   * from its disks, and the migration must not touch it. No effect once it has arrived.
    */
   async makeWay(vm: VmName): Promise<void> {
     const known = this.#moves.get(vm);
@@ -331,7 +330,7 @@ export class IncomingMigrations {
       throw new CodedError('ownership/refused', `${input.vm} belongs to this host`);
     }
     if (known !== undefined) {
-      known.move.discard('the move was given up');
+      known.move.discard('the migration was given up');
       await known.move.outcome;
     }
     await this.#turns.take(input.vm, async () => {
@@ -342,8 +341,8 @@ export class IncomingMigrations {
   }
 
   /**
-   * Ends what nobody asks for any more: a prepared target whose migration is over, and a running
-   * one that control never settled.
+   * Cleans up unattended targets: a prepared one whose migration is over, and a running one that
+   * control never settled.
    */
   async sweep(): Promise<void> {
     const { world, host, log } = this.#context;
@@ -377,13 +376,13 @@ export class IncomingMigrations {
     }
   }
 
-  /** The VM went on from here: what its arrival still holds of its memory file goes with it. */
+  /** Releases the arrival's hold on the memory file of a VM that has migrated onward. */
   async left(vm: VmName): Promise<void> {
     if (this.#moves.get(vm)?.move.stage !== 'running') return;
     await this.#turns.take(vm, () => this.#forget(vm));
   }
 
-  /** The runner ends: what waits here is for the next one, with all that it has received. */
+  /** At runner exit: leaves waiting targets, with the data received, to the next runner. */
   async closeAll(): Promise<void> {
     const moves = [...this.#moves.values()].map(({ move }) => move);
     await untilSwitchedOver(() => moves.some(({ isTakingOver }) => isTakingOver));

@@ -1,6 +1,6 @@
 /**
- * The VMM that a move's target begins with. A new one finds in its memory file and its disks what
- * this host has kept of the VM; should anything fail with that, another one begins with nothing.
+ * Starts the VMM of a migration's target, with the VM's baseline in its memory file and disks. If
+ * that fails, a second VMM starts with empty files.
  */
 import { limits } from '../../../contracts/limits.ts';
 import type { Incarnation } from '../../../contracts/identity.ts';
@@ -13,7 +13,7 @@ import { newIncarnation } from '../vm/vm-operations.ts';
 export interface IncomingVmm {
   readonly monitor: VmMonitor;
   readonly incarnation: Incarnation;
-  /** Its files hold something, which the source may leave out once it was compared. */
+  /** Its files hold data, which the source may skip after comparing hashes. */
   readonly isFilled: boolean;
   /** It waits for device state already. */
   readonly isArmed: boolean;

@@ -1,6 +1,6 @@
 /**
- * What a runner that ended while it compared the disks of an arrival has left: exports and marks of
- * writes in the VMM, right blocks beside it. Nobody goes on with that check.
+ * Cleans up after a runner that exited while verifying disks: exports and write bitmaps in the VMM,
+ * and repair blocks beside it. That verification is not resumed.
  */
 import { readdir, unlink } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -12,7 +12,7 @@ import type { HostContext } from '../host-context.ts';
 /** As native/session/src/target/disk_check.rs names them. */
 const rightBlock = /^block-\d+-\d+$/;
 
-/** For a VM that has started here, and whose VMM answers. Idempotent. */
+/** Requires a VM that has started here and a responsive VMM. Idempotent. */
 export async function clearLeftCheck(
   { hypervisor }: Pick<HostContext, 'hypervisor'>, vm: VmName,
 ): Promise<void> {

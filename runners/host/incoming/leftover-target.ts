@@ -1,6 +1,6 @@
 /**
- * What a runner that died has left of a target it had prepared: a VMM that waits, half full, or one
- * whose guest runs already and misses pages.
+ * Adopts a target that a dead runner prepared: a waiting VMM with partial data, or one whose guest
+ * already runs and still misses pages.
  */
 import { CodedError } from '../../../contracts/failures.ts';
 import type { HostName, MigrationId, VmName } from '../../../contracts/identity.ts';
@@ -13,7 +13,7 @@ import type { HostContext } from '../host-context.ts';
 import type { IncomingVmm } from './incoming-vmm.ts';
 import { ResumedTarget } from '../migration/post-copy.ts';
 
-/** Whether a runner before this one has prepared this very move, and its VMM still waits. */
+/** Whether an earlier runner prepared this migration and its VMM still waits. */
 export async function isLeft(
   { readNote, hypervisor }: Pick<HostContext, 'readNote' | 'hypervisor'>,
   { vm, migration, epoch, running, policy }: Parameters<HostActivities['prepareTarget']>[0],
@@ -28,7 +28,7 @@ export async function isLeft(
   return (await hypervisor.look(vm)).runState === 'incoming';
 }
 
-/** The VMM, which nobody writes to any more; its exports are to be opened anew. */
+/** Adopts the VMM and closes its exports, which the caller must reopen. */
 export async function adoptLeft(
   { hypervisor, log }: Pick<HostContext, 'hypervisor' | 'log'>, vm: VmName,
 ): Promise<IncomingVmm> {
@@ -41,7 +41,7 @@ export async function adoptLeft(
   return { monitor, incarnation, isFilled: true, isArmed: true };
 }
 
-/** A session that goes on with its post-copy. Failure: vm/not-running. */
+/** Opens a session that resumes the post-copy. Failure: vm/not-running. */
 export async function resumeArrival(
   { hypervisor, lanes, log }: Pick<HostContext, 'hypervisor' | 'lanes' | 'log'>,
   { vm, migration, previous, ready, startedBy, epoch }: VmEntry,

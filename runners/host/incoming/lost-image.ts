@@ -1,7 +1,7 @@
 /**
- * Post-copy whose source host went down: pages that the target misses are nowhere any more, and
- * vCPUs that wait for one never go on. The source's next runner says so, and the target's VM boots
- * cold, as docs/design/ownership.md has it.
+ * Post-copy after the source host went down: the missing pages are lost, and vCPUs that wait for
+ * one never continue. The source's next runner reports the loss, and the target boots the VM cold
+ * (docs/design/ownership.md).
  */
 import type { VmName } from '../../../contracts/identity.ts';
 import type { VmEntry } from '../../../contracts/ownership.ts';
@@ -10,7 +10,7 @@ import type { GreetingRefusal } from '../migration/peer-link.ts';
 import { endpointOf, Route, type RouteContext } from '../outgoing/route.ts';
 import type { TargetMigration } from '../migration/target/target-migration.ts';
 
-/** At the source. Throws what the target makes of it: vm/memory-lost. */
+/** At the source: reports the loss and throws the target's reply, vm/memory-lost. */
 export async function reportLostImage(
   context: RouteContext, { migration, owner, epoch }: VmEntry,
 ): Promise<void> {
@@ -33,7 +33,7 @@ export function endWithoutImage(
   if (move.stage !== 'running' || missingPages === 0) {
     return { code: 'migration/past-return', detail: 'no page of the lost image is missing here' };
   }
-  log.error({ vm, missingPages }, 'the source has lost pages of this VM: it boots anew');
+  log.error({ vm, missingPages }, 'the source has lost pages of this VM: it is rebooted');
   hypervisor.killVm(vm).catch((error: unknown) => {
     log.error({ vm, error: String(error) }, 'the VM without its pages could not be ended');
   });

@@ -1,7 +1,4 @@
-/**
- * Measures what preflight wants to know about this host right now. Changes nothing; what follows
- * from the figures is preflight.ts.
- */
+/** Measures the current state of this host for preflight.ts. Changes nothing. */
 import { access, constants, statfs } from 'node:fs/promises';
 import { release } from 'node:os';
 import { CodedError } from '../../../contracts/failures.ts';
@@ -18,7 +15,7 @@ const kernelMin = [6, 7] as const;
 /** Two probes a second apart find an owner of the address on a local segment. */
 const arpProbeCount = 2;
 
-/** Why dirty tracking can't work on this kernel, null when it can. */
+/** Returns why dirty tracking cannot work on this kernel, or null. */
 export async function kernelObstacle(): Promise<string | null> {
   const [major = 0, minor = 0] = release().split('.').map(Number);
   if (major < kernelMin[0] || (major === kernelMin[0] && minor < kernelMin[1])) {
@@ -68,7 +65,7 @@ async function volumeObstacles(
       );
       // Of a VM that another site has this one does not know the epoch.
       if (entry !== null && entry.owner !== null && gate > entry.epoch) {
-        found.push(`disk ${name}: its gate stands at ${gate}, the ledger at ${entry.epoch}`);
+        found.push(`disk ${name}: its gate is at epoch ${gate}, the ledger at ${entry.epoch}`);
       }
     } catch (error) {
       found.push(`disk ${name}: ${error instanceof CodedError ? error.detail : String(error)}`);
@@ -77,7 +74,7 @@ async function volumeObstacles(
   return found;
 }
 
-/** Everything that can be measured without touching the VM. */
+/** Collects everything that can be measured without touching the VM. */
 export async function observeTarget(
   context: HostContext, running: RunningVm, entry: VmEntry | null,
 ): Promise<TargetObservations> {

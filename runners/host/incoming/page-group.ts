@@ -1,6 +1,6 @@
 /**
- * Whose memory on this host may serve for a VM that comes: VMs of its page group, and what is kept
- * of such that left. Who is in a group says the VM's spec, never its guest.
+ * Finds memory on this host that an incoming VM can be deduplicated against: VMs of its page group
+ * and their baselines. The spec determines membership, never the guest.
  */
 import type { VmName } from '../../../contracts/identity.ts';
 import type { RunningVm } from '../../../contracts/runner.ts';
@@ -27,8 +27,8 @@ async function pathsOf(
 }
 
 /**
- * With the VM's base images, whose files its page cache holds. A VM without a group, or on a host
- * that switches groups off, is alone with those; null where there are none.
+ * Returns the group's files plus the VM's base images, whose contents its page cache holds. A VM
+ * without a group, or on a host with groups off, gets only the base images, or null.
  */
 export async function findPageGroup(
   context: Pick<HostContext, 'hypervisor' | 'baselines' | 'world'>

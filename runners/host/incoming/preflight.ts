@@ -1,6 +1,6 @@
 /**
- * Decides, before anything moves, whether a target can take a VM exactly as it runs. Pure: the
- * facts are gathered by the runner of the target; what is refused and why is decided here.
+ * Preflight: decides before any copying whether a target can take a VM exactly as it runs. Pure:
+ * the target's runner collects the facts.
  */
 import { isIPv4 } from 'node:net';
 import type { FailureCode } from '../../../contracts/failures.ts';
@@ -10,7 +10,7 @@ import type { HostFacts, RunningVm } from '../../../contracts/runner.ts';
 import { formatBytes } from '../../../contracts/units.ts';
 import { chooseEngine } from '../outgoing/engine-choice.ts';
 
-/** What the target measured for this check, beside what it told when it joined. */
+/** The target's measurements for this check, in addition to its HostFacts. */
 export interface TargetObservations {
   readonly memoryFreeBytes: number;
   readonly diskFreeBytes: number;
@@ -126,8 +126,8 @@ const checks: readonly Check[] = [
 ];
 
 /**
- * Every reason why `target` can't take `vm`. The order is that of cost to repair: what belongs to
- * the VM itself first, then the host's software, its room, its network.
+ * Returns every reason why `target` cannot take `vm`, ordered by cost of repair: the VM itself,
+ * then the host's software, capacity and network.
  */
 export function refusals(
   vm: RunningVm, target: HostFacts, seen: TargetObservations,

@@ -1,4 +1,7 @@
-/** Settle by the target, in the ledger: control may be away, and ends no move from another site. */
+/**
+ * Settle proposed by the target: control may be down, and it never settles a migration from another
+ * site.
+ */
 import { timing } from '../../../contracts/limits.ts';
 import type { VmEntry } from '../../../contracts/ownership.ts';
 import type { HostContext } from '../host-context.ts';
@@ -6,7 +9,7 @@ import { proposeUntilAnswered } from '../migration/ledger-steps.ts';
 import type { TargetMigration } from '../migration/target/target-migration.ts';
 import { damageOf } from './since-start.ts';
 
-/** Ends the move of a VM that runs here with every page; without effect if that was done. */
+/** Settles the migration of a VM that runs here with every page. Idempotent. */
 export async function settleHere(
   { world, points }: Pick<HostContext, 'world' | 'points'>,
   { vm, migration, epoch }: Pick<VmEntry, 'vm' | 'migration' | 'epoch'>,
@@ -16,17 +19,17 @@ export async function settleHere(
     world, [{ kind: 'settle', vm, migration, epoch, missingPageCount: 0 }]));
 }
 
-/** A move to here. */
+/** An incoming migration. */
 export interface Arrival {
   readonly migration: string;
   /** Before its Commit. */
   readonly epoch: number;
   readonly move: Pick<TargetMigration, 'session' | 'isChecked'>;
-  /** When a look first found nothing left to do but to settle it. */
+  /** When a sweep first found that only the settle is left. */
   wholeSinceMs?: number;
 }
 
-/** The same for who looks again and again: not before the ledger would take it from a target. */
+/** Like `settleHere`, for repeated calls: waits until the ledger would accept it from a target. */
 export async function settleAlone(
   context: HostContext, entry: VmEntry, arrival: Arrival,
 ): Promise<void> {
@@ -36,6 +39,6 @@ export async function settleAlone(
   if (await damageOf(context, entry.vm) !== null) return;
   const nowMs = context.world.nowMs();
   arrival.wholeSinceMs ??= nowMs;
-  const patienceMs = entry.previous === null ? 0 : timing.settleSelfDecisionMs;
-  if (nowMs - arrival.wholeSinceMs >= patienceMs) await settleHere(context, entry);
+  const delayMs = entry.previous === null ? 0 : timing.settleSelfDecisionMs;
+  if (nowMs - arrival.wholeSinceMs >= delayMs) await settleHere(context, entry);
 }

@@ -1,6 +1,6 @@
 /**
- * What became of a VM between its start here by a move and the question whether it is whole.
- * Decides by the ledger first, then by whether its VMM lives; changes nothing.
+ * Determines what happened to a VM between its start by a migration and its verification, from the
+ * ledger and then from its VMM's liveness. Changes nothing.
  */
 import { plainReport } from '../../../contracts/migration/verification.ts';
 import type { VerificationReport } from '../../../contracts/migration/verification.ts';
@@ -14,10 +14,10 @@ import { readEntry } from '../migration/ledger-steps.ts';
 
 type Answer = Awaited<ReturnType<HostActivities['verifyTarget']>>;
 
-/** `undecided`: its VMM is gone, and nobody has said yet whether the VM starts again. */
+/** `undecided`: its VMM is gone, and it is not yet decided whether the VM restarts. */
 export type Fate = FailureCode | 'runs' | 'undecided';
 
-/** Of the VM of a move that has started on `host`. Pure. */
+/** Returns the fate of a VM that a migration started on `host`. Pure. */
 export function fateOf(
   { entry, host, epoch, hasVmm }: {
     readonly entry: VmEntry; readonly host: HostName;
@@ -33,7 +33,7 @@ export function fateOf(
   return entry.desired === 'stopped' ? 'vm/stopped-itself' : 'undecided';
 }
 
-/** What was found of a VM that stands damaged here. */
+/** Returns the verification report of a VM that is paused here with damage, or null. */
 export async function damageOf(
   context: Pick<HostContext, 'readNote'>, vm: VmName,
 ): Promise<VerificationReport | null> {
@@ -42,8 +42,8 @@ export async function damageOf(
 }
 
 /**
- * The target's answer about a VM that does not run as its move started it; null for one that does.
- * Failure: migration/not-here while that is undecided.
+ * Returns the verification result of a VM that no longer runs as its migration started it; null for
+ * one that does. Failure: migration/not-here while that is undecided.
  */
 export async function sinceStart(
   { world, host, hypervisor }: Pick<HostContext, 'world' | 'host' | 'hypervisor'>,
@@ -58,6 +58,6 @@ export async function sinceStart(
   }
   return {
     digest: entry.ready?.digest ?? '', since: failureReport(fate, entry.cause),
-    exactness: plainReport('unverified', 'the VM does not run any more as the move started it'),
+    exactness: plainReport('unverified', 'the VM no longer runs as the migration started it'),
   };
 }

@@ -1,6 +1,6 @@
 /**
- * Reads and proposals of a host that must know what the ledger decided: they wait for an answer
- * as long as it takes, because nothing may be concluded from silence.
+ * Ledger reads and proposals for a host that must know the ledger's decision. They retry without
+ * limit, because silence proves nothing.
  */
 import { CodedError } from '../../../contracts/failures.ts';
 import type { VmName } from '../../../contracts/identity.ts';
@@ -13,7 +13,7 @@ const retryEveryMs = 100;
 /** The same while it has no room, which an operator has to make. */
 export const fullLedgerRetryMs = 250;
 
-/** What asking takes: the ledger, and patience. */
+/** The ledger, and a way to wait between retries. */
 type LedgerAccess = Pick<MigrationWorld, 'ledger' | 'sleep'>;
 
 const isSilence = (error: unknown): boolean =>
@@ -36,8 +36,8 @@ export async function readEntry(world: LedgerAccess, vm: VmName): Promise<VmEntr
 }
 
 /**
- * Proposes until an answer comes; a repeat of an accepted event does nothing, so repeating is safe.
- * Answers the last verdict: accepted when all were, else the refusal. Failure: disk/full.
+ * Proposes until the ledger replies; repeating an accepted event has no effect. Returns the last
+ * verdict: accepted if all events were, else the refusal. Failure: disk/full.
  */
 export async function proposeUntilAnswered(
   world: LedgerAccess, events: readonly LedgerEvent[],
@@ -55,7 +55,10 @@ export async function proposeUntilAnswered(
   }
 }
 
-/** As `proposeUntilAnswered`, and waits for room in the ledger: for what nobody else can decide. */
+/**
+ * Like `proposeUntilAnswered`, but also waits out a full ledger: for decisions that only this host
+ * can propose.
+ */
 export async function proposeUntilDecided(
   world: LedgerAccess, events: readonly LedgerEvent[],
 ): Promise<Verdict> {
@@ -69,7 +72,7 @@ export async function proposeUntilDecided(
   }
 }
 
-/** Shows that a VM of another site has come; answers once that is this site's, or is not. */
+/** Proves that a VM from another site has arrived; resolves once its ownership is decided. */
 export async function proposeArrival(
   world: LedgerAccess, event: Extract<LedgerEvent, { readonly kind: 'ready' }>,
 ): Promise<Verdict> {
@@ -95,7 +98,9 @@ export async function declineStart(
     world, [{ kind: 'declined', ...start, signature: world.signDeclined(start) }]);
 }
 
-/** How far the source's half is, with what its next runner needs to serve the frozen image. */
+/**
+ * The source's durable record, with the data that its next runner needs to serve the frozen image.
+ */
 export const sourceNote = (
   { migration, epoch, target, lanes }: SourceOptions, stage: MigrationNote['stage'],
 ): MigrationNote => ({ version: 1, migration, side: 'source', epoch, peer: target, stage, lanes });

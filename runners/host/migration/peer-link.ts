@@ -1,7 +1,7 @@
 /**
- * The control connection between source and target runner of a move: mutual TLS, JSON frames, a
- * ping both ways so that a stalled peer is noticed. It carries messages and says when it is gone;
- * what they mean is decided by the two halves of the move.
+ * The control connection between the source and target runners of a migration: mutual TLS, JSON
+ * frames, and pings in both directions to detect a stalled peer. It carries messages and reports
+ * its own loss; the two sides of the migration interpret them.
  */
 import { once } from 'node:events';
 import { createServer as createPlainServer, type Socket } from 'node:net';
@@ -64,7 +64,7 @@ export class PeerLink implements PeerConversation {
     return this.#gone.promise;
   }
 
-  /** What the peer can be told beyond the first version; nothing before this. */
+  /** Sets the features that both sides support; none before this call. */
   agree(features: readonly string[]): void {
     this.#agreed = new Set(features);
   }
@@ -79,7 +79,7 @@ export class PeerLink implements PeerConversation {
     if (!this.#closed && said !== null) this.#socket.write(encodeFrame(said));
   }
 
-  /** Hands over what arrived so far and everything later. One listener at a time. */
+  /** Delivers the queued messages and all later ones. One listener at a time. */
   listen(listener: MessageListener): void {
     this.#listener = listener;
     for (const message of this.#waiting.splice(0)) listener(message);
@@ -118,7 +118,7 @@ export class PeerLink implements PeerConversation {
     this.#end(new Error('closed on this side'));
   }
 
-  /** Says why the conversation is not taken, then ends it. */
+  /** Sends the reason for the refusal, then closes. */
   refuse(code: FailureCode, detail: string): void {
     if (this.#closed) return;
     this.#closed = true;
@@ -179,7 +179,7 @@ export interface PeerAddress {
   readonly tunnel?: () => Promise<Socket>;
 }
 
-/** Certificates of this host and whose are no longer good. */
+/** This host's certificates and the revocation list. */
 export interface PeerTls {
   readonly material: TlsMaterial;
   readonly revoked: RevocationList;
@@ -187,8 +187,8 @@ export interface PeerTls {
 
 /**
  * Opens the link to a target. Failures: link/refused, certificate/revoked, host/unreachable,
- * link/lost (also from a runner that was started anew and knows nothing of the move). Features
- * that are `switchedOff` are left out, as by a version that never knew them.
+ * link/lost (also from a restarted runner that does not know the migration). Features that are
+ * `switchedOff` are omitted, as by a version without them.
  */
 export async function openPeerLink(
   peer: PeerAddress, tls: PeerTls, hello: Hello, switchedOff: readonly string[] = [],
@@ -208,7 +208,7 @@ export async function openPeerLink(
     throw new CodedError(answer.code, `${where}: ${answer.detail}`);
   }
   const why = answer instanceof Error ? answer.message : answer.kind;
-  throw new CodedError('link/refused', `${where} did not welcome the move: ${why}`);
+  throw new CodedError('link/refused', `${where} refused the migration: ${why}`);
 }
 
 export type Hello = Extract<PeerMessage, { kind: 'hello' }>;
@@ -232,12 +232,14 @@ export interface GreetingRefusal {
   readonly detail: string;
 }
 
-/** Decides about a hello: why not, or who takes the link once it is welcomed. */
+/** Handles a hello: returns a refusal, or the function that takes the accepted link. */
 export type PeerGreeter = (
   hello: Hello, from: HostName,
 ) => GreetingRefusal | ((link: PeerLink) => void);
 
-/** For what hosts say beside moves, on links of their own; it has to bound and end them. */
+/**
+ * A handler for other host-to-host protocols on the same port; it must limit and close its links.
+ */
 export interface SidePeers {
   /** Name in the handshake (ALPN) of such a link. */
   readonly protocol: string;
@@ -251,7 +253,7 @@ interface PeerLinksOptions {
   /** Unix socket for connections that come through lanes; they are treated as all others. */
   readonly tunnelSocket?: string | null;
   readonly greet: PeerGreeter;
-  /** What else hosts speak of. */
+  /** Handlers of other protocols. */
   readonly sides: readonly SidePeers[];
   readonly log: Logger;
 }

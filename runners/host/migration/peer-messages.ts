@@ -1,8 +1,8 @@
 /**
- * Messages between the two runners of a move, over their control connection. Page data, device
- * state and disk blocks have connections of their own (native/session); here go only the few
- * words of the hand-over. Parsed at the edge; every message has a version. What a later runner can
- * say besides is agreed on in hello and welcome: two of different versions agree on less.
+ * Messages on the control connection between the two runners of a migration. Only the switchover's
+ * few messages go here; pages, device state and disk blocks have their own connections
+ * (native/session). Every message is parsed on receipt and has a version. Later additions are
+ * negotiated as features in hello and welcome.
  */
 import { z } from 'zod';
 import { isFailureCode, type FailureCode } from '../../../contracts/failures.ts';
@@ -42,7 +42,7 @@ export const targetMarks = z.strictObject({
 });
 export type TargetMarks = z.infer<typeof targetMarks>;
 
-/** What was added to the first version, each agreed on by itself. */
+/** Features added since the first version, each negotiated separately. */
 export const peerFeatures = [
   'disk-digests', 'stopping', 'filler', 'short-lists', 'packed-disks', 'disk-blocks', 'prefixes',
   'renewable-disks', 'list-filler',
@@ -99,7 +99,7 @@ export const peerMessage = z.discriminatedUnion('kind', [
 ]);
 export type PeerMessage = z.infer<typeof peerMessage>;
 
-/** A message as far as the peer named it among its features; null: it is not said. Pure. */
+/** Reduces a message to the agreed features; null if it must not be sent. Pure. */
 export function messageFor(message: PeerMessage, agreed: ReadonlySet<string>): PeerMessage | null {
   const knows = (feature: PeerFeature): boolean => agreed.has(feature);
   if (message.kind === 'stopping') return knows('stopping') ? message : null;

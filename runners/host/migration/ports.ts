@@ -1,7 +1,7 @@
 /**
- * What the two halves of a move need of the world: the VMM, its disks, the gates, the ledger, the
- * clock. The host runner hands in the real ones, tests hand in fakes; the order of the hand-over
- * in source-move.ts and target-move.ts knows nothing else.
+ * The interfaces that both sides of a migration depend on: VMM, disks, gates, ledger and clock. The
+ * host runner supplies real ones and tests supply fakes; source-migration.ts and
+ * target-migration.ts use nothing else.
  */
 import type { Logger } from 'pino';
 import type { VerificationReport } from '../../../contracts/migration/verification.ts';
@@ -33,7 +33,7 @@ export interface SourceVmm {
   resume(): Promise<Stamped>;
   /** Memory is copied from now on, beside the running guest. */
   copying(): void;
-  /** Nothing waits for this VMM or its move any more, wherever the VM runs. */
+  /** Signals that the migration no longer waits for this VMM, wherever the VM runs. */
   moveOver(): void;
   /** Writes the epoch under which the image runs from now on; durable when it resolves. */
   stamp(epoch: number): Promise<void>;
@@ -42,38 +42,38 @@ export interface SourceVmm {
   readonly ended: Promise<CodedError>;
 }
 
-/** Progress of one move's disks, summed over all mirrors. */
+/** Progress of one migration's disks, summed over all mirrors. */
 export interface MirrorProgress {
   readonly bytesTotal: number;
   readonly bytesDone: number;
-  /** The total as the jobs first told it: it grows with what the guest writes. */
+  /** The total that the jobs first reported; the current total grows with guest writes. */
   readonly bytesAtStart: number;
-  /** What the images hold, holes left out; null where the VMM does not say. */
+  /** Allocated bytes of the images; null if the VMM does not report them. */
   readonly bytesAllocated: number | null;
-  /** Limit of what leaves the host, for disks and memory together, as it is now; 0 = none. */
+  /** Current limit of outgoing traffic, for disks and memory together; 0 = none. */
   readonly bytesPerSecondMax: number;
   readonly mode: 'none' | 'background' | 'write-blocking';
   /** Why guest writes are held back, for users; '' when they are not. */
   readonly said: string;
 }
 
-/** The mirrors of one move at the source. */
+/** The mirrors of one migration at the source. */
 export interface SourceDisks {
-  /** Removes what a runner that died has left of its mirrors; before `start`. */
+  /** Removes the mirrors that a dead runner left; call it before `start`. */
   clear(): Promise<void>;
   /** Starts a mirror a disk into its socket; repeats join. */
   start(sockets: readonly string[]): Promise<void>;
   /** Every mirror is in sync and follows the guest's writes. */
   synchronised(): Promise<void>;
-  /** Another limit of the move; 0 = none. */
+  /** Changes the migration's limit; 0 = none. */
   setBandwidth(bytesPerSecond: number): Promise<void>;
   /** Just before STOP: guest writes go to the target at once, so that little is left to drain. */
   tighten(): Promise<void>;
   /** After STOP: nothing dirty or in flight. The jobs stay, so that an abort loses nothing. */
   drained(): Promise<void>;
-  /** Cuts the way to a target that does not answer: the guest's writes must not hang on it. */
+  /** Cuts the connection to an unresponsive target, so that guest writes do not hang on it. */
   cut(): Promise<void>;
-  /** Gives mirrors up; the VM goes on with its own disks. Idempotent. */
+  /** Cancels the mirrors; the VM continues on its own disks. Idempotent. */
   cancel(): Promise<void>;
   progress(): MirrorProgress;
 }
@@ -89,12 +89,12 @@ export interface TargetVmm {
   resume(): Promise<Stamped>;
   /** Stops the guest if it runs; nothing writes memory and disks when it resolves. */
   pause(): Promise<void>;
-  /** After `pause`. */
+  /** Resumes the guest after `pause`. */
   goOn(): Promise<void>;
-  /** Tells the segment where the VM is now. */
+  /** Announces the VM's new location on its segments. */
   announce(): Promise<void>;
   stamp(epoch: number): Promise<void>;
-  /** It waits for another try: nothing of this one is in its way any more. */
+  /** Signals that this attempt is over and the VMM waits for another. */
   moveOver(): void;
   /** Kills and reaps it; true when it is certain that no RESUME was seen. */
   kill(): Promise<boolean>;
@@ -112,19 +112,19 @@ export interface FrozenDisks {
   letGo(): Promise<void>;
 }
 
-/** The same of a VM that has arrived, also while it runs. */
+/** The local disks of a VM that has arrived, also while it runs. */
 export interface ArrivedDisks extends FrozenDisks {
   /** Where blocks are put that are to be written. */
   readonly store: { readonly directory: string; readonly uid: number };
-  /** After the last write of a mirror: from now on it is known what the guest writes. */
+  /** Starts tracking guest writes; call it after the mirrors' last write. */
   noteWrites(): Promise<void>;
   /** As `serve`, with marks of what the guest has written so far. */
   serveWritten(): Promise<void>;
-  /** The VM must stand; the blocks have to be read again. */
+  /** The VM must be paused, and the caller must read the blocks again. */
   write(blocks: readonly RightBlock[]): Promise<void>;
 }
 
-/** What writes disks under an epoch and can be told to end: a session of the data plane. */
+/** A data plane session that writes disks under an epoch and can be fenced. */
 export interface FencedDisks {
   /** Resolves when nothing of a lower epoch is on its way any more. */
   raiseDisks(epoch: number): Promise<void>;
@@ -149,14 +149,14 @@ export interface VmGates {
   closeNics(): Promise<void>;
 }
 
-/** The conversation of the two runners about one move; PeerLink is the real one. */
+/** The two runners' exchange about one migration; PeerLink implements it. */
 export interface PeerConversation {
   /** Resolves once, with the reason, when nothing more will come or go. */
   readonly gone: Promise<Error>;
   /** Whether the peer agreed on this feature. */
   knows(feature: PeerFeature): boolean;
   send(message: PeerMessage): void;
-  /** Hands over what arrived so far and everything later. One listener at a time. */
+  /** Delivers the queued messages and all later ones. One listener at a time. */
   listen(listener: (message: PeerMessage) => void): void;
   /** Peer's clock minus ours, ms, with its error. Resolves when it has answered, or is gone. */
   compareClocks(
@@ -173,7 +173,7 @@ export interface MigrationLanes {
   readonly bandwidthBytesPerSecond: number;
 }
 
-/** Kept beside the VM so that a restarted runner knows how far this host's half was. */
+/** The durable record from which a restarted runner learns this host's stage in a migration. */
 export interface MigrationNote {
   readonly version: 1;
   readonly migration: MigrationId;
@@ -181,14 +181,14 @@ export interface MigrationNote {
   readonly epoch: number;
   readonly peer: HostName;
   /**
-   * `open`: a target is prepared; should the ledger have committed this very migration, everything
-   * had arrived, for that is what Ready attests. A source that copies has an open one, too: the
-   * next runner sees by it that it is not the first. Its other stages follow the hand-over.
-   * `declining`: its start here is in the ledger, but it never ran, and is dead: the source has it.
-   * `damaged`: the VM started here with wrong pages and stands until an operator decides.
+   * `open`: a target is prepared. If the ledger has committed this migration, everything has
+   * arrived, because Ready attests that. A copying source also has an open note, which shows its
+   * next runner that it is a successor; its other stages follow the switchover. `declining`: the
+   * start here is in the ledger, but the VMM died without running, so the source keeps the VM.
+   * `damaged`: the VM started here with corrupt pages and is paused until an operator decides.
    */
   readonly stage: 'open' | 'quiescing' | 'handed-over' | 'declining' | 'damaged';
-  /** What the check found, of a damaged one. */
+  /** The verification report of a damaged VM. */
   readonly exactness?: VerificationReport | undefined;
   /** In a source's notes. */
   readonly lanes?: MigrationLanes | undefined;
@@ -212,7 +212,7 @@ export interface MigrationWorld {
   sleep(ms: number): Promise<void>;
 }
 
-/** Everything that the source's half of one move is made of. */
+/** The dependencies of the source side of one migration. */
 export interface SourceOptions {
   readonly migration: MigrationId;
   readonly vm: VmName;
@@ -229,7 +229,7 @@ export interface SourceOptions {
   readonly throttle: Pick<Throttle, 'percent' | 'peakPercent' | 'hasRoom' | 'end'>;
   readonly openLink: () => Promise<PeerConversation>;
   readonly lanes: MigrationLanes;
-  /** A session before this one, perhaps of a runner that died, has begun the same move. */
+  /** An earlier session, perhaps of a dead runner, began the same migration. */
   readonly isSuccessor: boolean;
   /** Sockets that the session listens on: device state, and one a disk. */
   readonly deviceStateSocket: string;

@@ -1,7 +1,7 @@
 /**
- * What a runner finds of a post-copy whose runner died: which half of it is this host's, and the
- * two small moves that carry it on. The guest runs at the target already; nothing is decided here
- * any more, pages are served until the target is whole (docs/design/ownership.md, host rule 6).
+ * Recovery of a post-copy whose runner died: determines this host's side, and resumes the source or
+ * the target. The guest already runs at the target, so nothing is decided here; pages are served
+ * until the target has all (docs/design/ownership.md, host rule 6).
  */
 import type { Logger } from 'pino';
 import { plainReport } from '../../../contracts/migration/verification.ts';
@@ -13,8 +13,8 @@ import type { PeerConversation } from './ports.ts';
 import type { TakeOver } from './target/target-migration.ts';
 
 /**
- * This host's half of a started post-copy that is not settled: the ledger knows what was missing
- * at the start, not what still is. Null when there is nothing of the kind.
+ * Returns this host's side of a started, unsettled post-copy, or null. The ledger knows which pages
+ * were missing at the start, not which still are.
  */
 export function halfOfPostCopy(entry: VmEntry, host: HostName): 'source' | 'target' | null {
   const hasMissing = (entry.ready?.missingPageCount ?? 0) > 0;
@@ -24,9 +24,9 @@ export function halfOfPostCopy(entry: VmEntry, host: HostName): 'source' | 'targ
 }
 
 /**
- * Whether what is here of a VM may go when a migration to this host is over. Not when the VM has
- * been here since and moves on: the source of an unsettled move keeps its image, perhaps the only
- * one.
+ * Whether a VM's files may be removed when a migration to this host is over. Not if the VM has
+ * since started migrating onward: the source of an unsettled migration keeps its image, which may
+ * be the only one.
  */
 export function mayRemove(
   entry: Pick<VmEntry, 'owner' | 'phase' | 'previous'> | null, host: HostName,
@@ -69,16 +69,16 @@ export class ResumedTarget {
   get stage(): string {
     return this.#stage;
   }
-  /** What was sent before this runner came is not known to it. */
+  /** This runner does not know what was sent before it started, so it cannot verify. */
   readonly isChecked = true;
   checkProgress(): null {
     return null;
   }
-  /** The words of the hand-over are said; only lanes are needed now. */
+  /** The switchover's messages are done; only lanes are needed now. */
   attach(link: PeerConversation): void {
     link.close();
   }
-  /** The VM runs here: there is nothing to discard, or to begin anew. */
+  /** The VM runs here: there is nothing to discard or to restart. */
   readonly isTorn = false;
   readonly isWaiting = false;
   readonly isTakingOver = false;

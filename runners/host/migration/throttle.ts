@@ -1,7 +1,7 @@
 /**
- * Slows a guest that writes faster than its move sends, as far as the request allows. That rounds
- * lead nowhere is the engine's verdict (native/core); decided here is by how much, and that the
- * guest has all its time whenever nothing is copied.
+ * Throttles a guest that writes faster than its migration sends, within the request's limit. The
+ * engine (native/core) detects that rounds do not converge. This module decides the amount, and
+ * lifts the throttle whenever nothing is being copied.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from 'pino';
@@ -20,9 +20,8 @@ export interface ThrottleStep {
 }
 
 /**
- * Each round that ends above the budget halves what the guest has left. How fast it would write
- * with less can't be foreseen: one that waits half of its time loses nothing by the first step.
- * Pure.
+ * Each round that ends above the budget halves the guest's remaining CPU time. The effect cannot be
+ * predicted: a guest that is idle half of the time loses nothing in the first step. Pure.
  */
 export function nextThrottle(last: ThrottleStep, look: Look, percentMax: number): ThrottleStep {
   const { state, paused, round, convergence } = look;
@@ -64,7 +63,7 @@ export class Throttle {
   }
 
   get percent(): number { return this.#step.percent; }
-  /** It can take more: that the move would never end is not known yet. */
+  /** Whether the throttle can still increase, so that the migration may yet converge. */
   get hasRoom(): boolean { return !this.#isOver && this.percent < this.#options.percentMax; }
 
   /** Resolves when the guest has all its time again. Never fails. */
@@ -87,7 +86,7 @@ export class Throttle {
         await sleep(pollEveryMs);
       }
     } catch (error) {
-      log.warn({ error: String(error) }, 'the guest can not be slowed; the move goes on without');
+      log.warn({ error: String(error) }, 'throttling failed; the migration continues without it');
     }
     this.#isOver = true;
     this.#step = { ...this.#step, percent: 0 };

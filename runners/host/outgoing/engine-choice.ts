@@ -1,6 +1,6 @@
 /**
- * Which engine moves a VM: the direct one where it can, else the stream engine. The source says
- * what stands against each, the target chooses as it prepares. Pure.
+ * Chooses the engine of a migration: direct where possible, else stream. The source reports the
+ * obstacles to each, and the target chooses when it prepares. Pure.
  */
 import type { Engine } from '../../../contracts/migration/engine.ts';
 import { CodedError, type FailureCode } from '../../../contracts/failures.ts';
@@ -17,17 +17,17 @@ export type EngineChoice =
   | { readonly engine: 'stream'; readonly reason: string }
   | { readonly engine: null; readonly code: FailureCode; readonly detail: string };
 
-/** What a source knows beside what the VMM says. */
+/** The source host's observations, in addition to the VMM's replies. */
 export interface SourceObservations {
   readonly kernelObstacle: string | null;
   readonly accelerator: HostFacts['accelerator'];
   readonly isStreamOff: boolean;
-  /** Of the VM's memory file: QEMU reads them, and they take memory from then on. */
+  /** Holes in the VM's memory file: QEMU's reads allocate them. */
   readonly holeBytes: number;
   readonly memoryFreeBytes: number;
 }
 
-/** The VM with what its host adds against each engine. */
+/** Returns the VM with its host's obstacles to each engine added. */
 export function withHostObstacles(vm: RunningVm, seen: SourceObservations): RunningVm {
   const isUnsound = seen.accelerator === 'tcg'
     && Number.parseInt(vm.qemuVersion, 10) < soundTcgMajorMin;
@@ -47,7 +47,7 @@ export function withHostObstacles(vm: RunningVm, seen: SourceObservations): Runn
   };
 }
 
-/** `engine: null` says why none can; `kernelObstacle` is the target's. */
+/** `engine: null` gives the reason why neither works; `kernelObstacle` is the target's. */
 export function chooseEngine(
   vm: Pick<RunningVm, 'exactnessObstacles' | 'streamObstacles'>, kernelObstacle: string | null,
   wanted: Pick<MigrationPolicy, 'engine' | 'exactness'> = {},
@@ -72,17 +72,17 @@ export function chooseEngine(
   return { engine: null, code, detail };
 }
 
-/** A policy without what takes the direct engine's hold on memory. */
+/** Returns the policy without the options that need the direct engine. */
 export const policyFor = (engine: Engine, policy: MigrationPolicy): MigrationPolicy => (
   engine === 'direct' ? { ...policy, engine }
     : { ...policy, engine, exactness: 'off', postCopy: 'never', rdma: false });
 
-/** The same at the source. Failure: input/invalid where the target has not heard the wish. */
+/** Like `policyFor`, at the source. Failure: input/invalid if the target ignored the request. */
 export function policyAsPrepared(
   policy: MigrationPolicy, { streamReason }: Pick<TargetEndpoint, 'streamReason'>,
 ): MigrationPolicy {
   if (streamReason !== undefined) return policyFor('stream', policy);
   if (policy.engine !== 'stream') return policyFor('direct', policy);
   throw new CodedError(
-    'input/invalid', 'the runner of the target has no stream engine: update it, or move without');
+    'input/invalid', 'the runner of the target has no stream engine: update it, or omit --engine');
 }

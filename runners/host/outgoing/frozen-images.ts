@@ -1,6 +1,6 @@
 /**
- * Frozen images that a runner before this one had handed over in post-copy: served again, or told
- * to be lost, until the ledger says that the move is over.
+ * Frozen memory images that an earlier runner was serving in post-copy: serves them again, or
+ * reports them lost, until the ledger shows that the migration is over.
  */
 import { access } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -42,9 +42,9 @@ export class FrozenImages {
   }
 
   /**
-   * Serves the frozen image of a VM that runs elsewhere without all of its pages, after a runner
-   * before this one, or a session of it, has died. Without effect when it is served. Failure:
-   * vm/memory-lost when the host went down under it, which the target is told.
+   * Serves the frozen image of a VM that runs elsewhere without all its pages, after an earlier
+   * runner or session died. No effect if it is already served. Failure: vm/memory-lost if a host
+   * crash destroyed it; the target is informed.
    */
   async resume(entry: VmEntry): Promise<void> {
     const { hypervisor, engine, host, world, log } = this.#context;
@@ -95,7 +95,7 @@ export class FrozenImages {
     }));
   }
 
-  /** As `resume`; a failure is told and does not end the sweep, which tries it again. */
+  /** Like `resume`, but logs a failure; the sweep retries. */
   async takeUp(entry: VmEntry): Promise<void> {
     try {
       await this.resume(entry);
@@ -105,7 +105,7 @@ export class FrozenImages {
     }
   }
 
-  /** Tries again what has failed, and lets go of what is over. */
+  /** Retries failed sessions and releases finished ones. */
   async sweep(): Promise<void> {
     const { host, world, log } = this.#context;
     for (const [vm, served] of this.#served) {

@@ -1,6 +1,7 @@
 /**
- * Watches how guests write while nobody moves them. A gauge and a session of one VM would take each
- * other's marks: both begin in the VM's turn, none beside a session, and a move ends the gauge.
+ * Probes the write rate of guests that are not migrating. A probe and a session would clear each
+ * other's dirty marks, so both start under the VM's mutex, no probe starts beside a session, and a
+ * migration ends the probe.
  */
 import { CodedError } from '../../../contracts/failures.ts';
 import type { VmName } from '../../../contracts/identity.ts';
@@ -16,8 +17,8 @@ export class GuestProbes {
   }
 
   /**
-   * Joins what is under way for that VM. `begin` is called in the VM's turn and refuses where a
-   * session has it. Failures: those of `begin`, migration/open when a move ended it, engine/*.
+   * Starts or joins the VM's probe. `begin` runs under the VM's mutex and throws if a session
+   * exists. Failures: those of `begin`, migration/open if a migration ended it, engine/*.
    */
   async watch(vm: VmName, begin: () => Promise<GuestGauge>): Promise<GuestReading> {
     const gauge = await this.#turns.take(vm, async () => {
@@ -29,13 +30,13 @@ export class GuestProbes {
       return await gauge.reading;
     } catch (error) {
       const isEnded = error instanceof CodedError && error.code === 'migration/cancelled';
-      throw isEnded ? new CodedError('migration/open', `a move of ${vm} has begun`, error) : error;
+      throw isEnded ? new CodedError('migration/open', `a migration of ${vm} began`, error) : error;
     } finally {
       if (this.#open.get(vm) === gauge) this.#open.delete(vm);
     }
   }
 
-  /** In the VM's turn: when it resolves nothing here tracks the VM's writes. */
+  /** Under the VM's mutex: resolves when no probe tracks the VM's writes. */
   async end(vm: VmName): Promise<void> {
     const gauge = this.#open.get(vm);
     if (gauge === undefined) return;

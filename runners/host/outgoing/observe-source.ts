@@ -1,4 +1,4 @@
-/** Measures what the choice of an engine wants to know of a VM and its host. Changes nothing. */
+/** Measures a VM and its host for preflight and the choice of engine. Changes nothing. */
 import { stat } from 'node:fs/promises';
 import type { VmName } from '../../../contracts/identity.ts';
 import type { RunningVm } from '../../../contracts/runner.ts';

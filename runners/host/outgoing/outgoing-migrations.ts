@@ -1,7 +1,6 @@
 /**
- * Moves away from this host: one SourceMigration a VM, made by the first step that needs it and
- * joined
- * by every later one. Decides when an unattended one ends and what is left behind afterwards.
+ * Migrations from this host: one SourceMigration per VM, created by the first step that needs it
+ * and joined by later ones. Decides when an unattended one ends and what remains afterwards.
  */
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -58,9 +57,9 @@ function whileCalled<T>(work: Promise<T>, { signal }: OperationCall): Promise<T>
 const firstOfGuestMs = 150;
 
 /**
- * What becomes of a session that nobody attends any more. One that hands over, or serves pages, is
- * left to its end; but a VM that is this host's again came back by a failover, for its target was
- * lost, and nobody will ever fetch the pages. Pure.
+ * Returns the action for an unattended session. One in switchover or serving pages is left to
+ * finish. But if this host owns the VM again, a failover returned it from a lost target, and the
+ * pages will never be fetched. Pure.
  */
 export function unattendedStep(
   entry: Pick<VmEntry, 'owner' | 'phase'> | null, host: HostName, phase: SessionProgress['phase'],
@@ -88,7 +87,7 @@ export class OutgoingMigrations {
   }>();
   readonly #frozen: FrozenImages;
   readonly #comparisons: Comparisons = new Map();
-  /** Of VMs that are only asked about. */
+  /** Probes of VMs for dry runs. */
   readonly gauges: GuestProbes;
 
   constructor(context: HostContext, turns: VmMutex, vms: VmOperations) {
@@ -99,7 +98,7 @@ export class OutgoingMigrations {
     this.gauges = new GuestProbes(turns);
   }
 
-  /** VMs with a session here; the sweep leaves them alone. */
+  /** Whether the VM has a session here; the sweep skips such VMs. */
   has(vm: VmName): boolean {
     return this.#moves.has(vm) || this.#frozen.has(vm);
   }
@@ -134,8 +133,8 @@ export class OutgoingMigrations {
   }
 
   /**
-   * Source image and files go, or become a baseline, once the ledger says that the move is settled
-   * elsewhere; answers what the session had counted by then, null when it is gone.
+   * Removes the source's image and files, or keeps them as a baseline, once the ledger shows the
+   * migration settled elsewhere. Returns the session's final counters, or null if it is gone.
    */
   release(input: StepInput): Promise<LateStats | null> {
     return this.#turns.take(input.vm, async () => {
@@ -176,7 +175,7 @@ export class OutgoingMigrations {
     if (!this.#moves.has(entry.vm)) await this.#frozen.resume(entry);
   }
 
-  /** As `resume`; a failure is told and does not end the sweep, which tries it again. */
+  /** Like `resume`, but logs a failure; the sweep retries. */
   async takeUp(entry: VmEntry): Promise<void> {
     if (!this.#moves.has(entry.vm)) await this.#frozen.takeUp(entry);
   }
@@ -197,12 +196,12 @@ export class OutgoingMigrations {
         continue;
       }
       if (move.isClosed && await this.#context.hypervisor.vmmPid(vm) === null) {
-        // Dead in the hand-over: what looks after VMs without a VMM starts it again.
+        // The VMM died in the switchover: reconciliation restarts the VM.
         await this.#turns.take(vm, () => this.#close(vm));
         continue;
       }
       if (move.phase === 'ended' && await this.#isDeclined(vm)) {
-        // What looks after VMs that stand asks the ledger to give it back.
+        // Reconciliation of paused VMs asks the ledger to revert it.
         await this.#turns.take(vm, () => this.#close(vm));
         continue;
       }
@@ -217,7 +216,7 @@ export class OutgoingMigrations {
           await this.#vms.retire(vm);
         });
       } else if (step === 'abort') {
-        this.#context.log.warn({ vm, migration, idleMs }, 'nobody attends the move: it is aborted');
+        this.#context.log.warn({ vm, migration, idleMs }, 'aborting an unattended migration');
         await move.abort('nobody attended the move');
         if (entry?.phase === 'preparing' && entry.migration !== null) {
           await proposeUntilAnswered(this.#context.world, [{
@@ -238,7 +237,7 @@ export class OutgoingMigrations {
       && entry.lastStarted < entry.epoch;
   }
 
-  /** The runner ends: the next one goes on with what is copied. */
+  /** At runner exit: the next runner continues with the data already copied. */
   async closeAll(): Promise<void> {
     await this.gauges.endAll();
     const moves = [...this.#moves.values()];
@@ -308,7 +307,7 @@ export class OutgoingMigrations {
     ]);
     const isSuccessor = hasBegun || (note?.side === 'source' && note.migration === migration);
     if (isSuccessor && running.runState === 'paused') {
-      throw new CodedError('runner/session-lost', `${vm} stands for its hand-over, no runner`);
+      throw new CodedError('runner/session-lost', `${vm} is paused in a lost switchover`);
     }
     if (identity.imageStamp !== epoch || identity.memoryPath === null) {
       throw new CodedError(

@@ -1,8 +1,8 @@
 /**
- * The way to the target of a move: finds the transport, opens the control connection by it, and
- * follows when another transport is better or the target has another address. Before the hand-over
- * that is a fresh attempt, which goes on where the target stands; in post-copy the lanes are led
- * elsewhere. The rules are in transport-choice.ts.
+ * The route to a migration's target: picks the transport, opens the control connection, and reacts
+ * to a better transport or a new target address. Before the switchover that starts a fresh attempt,
+ * which keeps the target's data; in post-copy the lanes are rerouted. The rules are in
+ * transport-choice.ts.
  */
 import { once } from 'node:events';
 import { connect } from 'node:net';
@@ -43,7 +43,7 @@ interface Attempt {
   readonly laneCount: number;
 }
 
-/** Where a host listens, by what it has told the ledger. Pure. */
+/** A host's endpoint according to its facts in the ledger. Pure. */
 export const endpointOf = (facts: HostFacts): TargetEndpoint => ({
   peerAddress: facts.migrationAddress, peerPort: facts.peerPort,
   laneAddress: facts.migrationAddress, lanePort: facts.lanePort,
@@ -89,10 +89,10 @@ export class Route {
     if (wanted !== 'quic' || this.#hasQuic) return;
     throw new CodedError('input/invalid',
       `${endpoint.quic === true ? context.config.name : target} has QUIC switched off, or a `
-      + 'runner too old for it: move without --transport quic, or see "switchedOff" in host.json');
+      + 'runner too old for it: omit --transport quic, or see "switchedOff" in host.json');
   }
 
-  /** For lanes, as it was found last; TCP before that. */
+  /** The route for lanes by the last chosen transport; TCP before the first choice. */
   lanes(transport = this.#report.name): LaneRoute {
     const { config, revoked } = this.#context;
     const { laneAddress: address, lanePort: port } = this.#endpoint;
@@ -103,7 +103,7 @@ export class Route {
     };
   }
 
-  /** Finds the transport; where none gets through it stays as it was, and answers false. */
+  /** Picks the transport. If none gets through, keeps the previous one and returns false. */
   async find(): Promise<boolean> {
     if (this.#wanted !== undefined || !this.#hasQuic) {
       this.#report = this.#wanted === undefined
@@ -147,7 +147,7 @@ export class Route {
     }
   }
 
-  /** As `open`, and watches the way for as long as the attempt lasts. */
+  /** Like `open`, and monitors the route while the attempt lasts. */
   async openFor(attempt: Attempt): Promise<PeerLink> {
     const link = await this.open(attempt.endpoint, attempt.hello, attempt.session);
     this.#compareWhenLossy(attempt, link).catch(this.noteFailure);
@@ -188,14 +188,14 @@ export class Route {
     else if (isCopying(move)) link.close();
   }
 
-  /** Looks for another way whenever a post-copy stands still; ends when `session` is closed. */
+  /** Searches for another route whenever a post-copy stalls; ends when `session` is closed. */
   async followPostCopy(session: SourceSession): Promise<void> {
     const way = (): string => JSON.stringify([this.lanes().target, this.#report.name]);
     for (let bytesBefore = -1; !session.isClosed; await sleep(pollEveryMs, null, { ref: false })) {
       const { state, bytesOnWire } = session.snapshot();
-      const standsStill = state === 'post-copy' && bytesOnWire === bytesBefore;
+      const isStalled = state === 'post-copy' && bytesOnWire === bytesBefore;
       bytesBefore = bytesOnWire;
-      if (!standsStill) continue;
+      if (!isStalled) continue;
       const before = way();
       this.#endpoint = await this.#locate();
       await this.find();
@@ -206,9 +206,9 @@ export class Route {
     }
   }
 
-  /** For the failure of what goes on beside a move, which does without it then. */
+  /** Logs the failure of a monitoring task; the migration continues without it. */
   readonly noteFailure = (error: unknown): void => {
-    this.#context.log.error({ error: String(error) }, 'the way to the target is not watched');
+    this.#context.log.error({ error: String(error) }, 'monitoring of the route failed');
   };
 
   get #hasQuic(): boolean {

@@ -1,6 +1,6 @@
 /**
- * Decides between TCP and QUIC. TCP costs far less CPU, so QUIC has to show that it is needed: it
- * gets through where TCP doesn't, or it carries clearly more. Asking the network is route.ts.
+ * Chooses between TCP and QUIC. TCP costs far less CPU, so QUIC is used only if TCP is blocked or
+ * QUIC carries clearly more. route.ts does the probing.
  */
 import type { Transport, TransportReport } from '../../../contracts/migration/transport.ts';
 import type { SourceSnapshot } from '../../data-plane/sessions.ts';
@@ -35,7 +35,7 @@ export async function reachingTransport(
   return await probes.tcpAnswers(secondTryMs) ? tcp : { name: 'quic', reason: 'tcp-blocked' };
 }
 
-/** One look at a move over TCP. */
+/** One sample of a migration over TCP. */
 export interface LinkSample extends Pick<SourceSnapshot, 'bytesOnWire'> {
   readonly atMs: number;
   readonly lostPart: number;
@@ -43,7 +43,7 @@ export interface LinkSample extends Pick<SourceSnapshot, 'bytesOnWire'> {
   readonly bytesLeft: number;
 }
 
-/** What TCP has carried lately, bytes a second, if QUIC is worth comparing; else null. Pure. */
+/** Returns TCP's recent rate in bytes per second if QUIC is worth comparing, else null. Pure. */
 export function lossyRate(looks: readonly LinkSample[]): number | null {
   const last = looks.at(-1);
   if (last === undefined) return null;

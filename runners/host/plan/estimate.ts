@@ -1,4 +1,4 @@
-/** What follows from the measurements of guest, disks and link before a move. Pure. */
+/** Dry-run estimate from the measurements of guest, disks and link. Pure. */
 import type { FailureReport } from '../../../contracts/failures.ts';
 import type { MigrationPolicy } from '../../../contracts/migration.ts';
 import type { GuestWrites, LinkRate, SourceProbe } from '../../../contracts/migration/plan.ts';
@@ -13,7 +13,7 @@ const mirroredRoundTrips = 3;
 /** The dirty rate is told over so long, ms. */
 const rateMs = 1_000;
 
-/** A link as it was seen; `openMs` until its lanes were open, `roundTripMs` 0 where unknown. */
+/** A measured link: `openMs` until its lanes were open, `roundTripMs` 0 if unknown. */
 export interface SeenLink extends LinkRate {
   readonly holdsUp: boolean;
   readonly openMs: number;
@@ -28,7 +28,7 @@ export interface ProbeFacts {
   readonly gaps: readonly FailureReport[];
 }
 
-/** What the guest wrote, for people. */
+/** Summarizes the guest's writes for display. */
 export function writesOf({ written }: GuestReading): GuestWrites | null {
   const last = written.at(-1);
   const rated = written.find(({ afterMs }) => afterMs >= rateMs) ?? last;
@@ -50,7 +50,7 @@ const disksMs = (diskBytes: number, bytesPerSecond: number): number | null => bo
   },
 }, paceOfLink(bytesPerSecond));
 
-/** What the player has to know of a move's policy, and of its link. */
+/** The simulation's inputs from the policy and the link. */
 const policyInPlay = (
   { laneCount, downtimeBudgetMs, postCopy, deadlineMs }: MigrationPolicy,
   link: Pick<SeenLink, 'bytesPerSecond' | 'holdsUp'>,
@@ -59,14 +59,14 @@ const policyInPlay = (
   laneCount, downtimeBudgetMs, postCopy: postCopy !== 'never', deadlineMs,
 });
 
-/** `foresee` is the engine's player. */
-export function estimateOf(facts: ProbeFacts, foresee: Probes['foresee']): SourceProbe {
+/** Builds the estimate; `forecast` is the engine's simulation. */
+export function estimateOf(facts: ProbeFacts, forecast: Probes['foresee']): SourceProbe {
   const { policy, reading, diskBytes, link, gaps } = facts;
   const { bandwidthBytesPerSecond: limit, sharePercent = 100 } = policy;
   const rate = link === null ? null
     : Math.min(link.bytesPerSecond, limit > 0 ? limit : Infinity) * (sharePercent / 100);
   const memory: Foresight | null = reading === null || link === null || rate === null ? null
-    : foresee(reading, policyInPlay(
+    : forecast(reading, policyInPlay(
       policy, { bytesPerSecond: rate, holdsUp: rate < link.bytesPerSecond || link.holdsUp }));
   const diskMs = rate === null || diskBytes === null ? null : disksMs(diskBytes, rate);
   return {

@@ -1,4 +1,4 @@
-/** What the ways from this host have carried lately, for when they must not be filled to see. */
+/** Recent throughput from this host to others, for dry runs that must not load the link. */
 import type { HostName } from '../../../contracts/identity.ts';
 import type { SessionOutcome } from '../../../contracts/migration.ts';
 
@@ -7,7 +7,7 @@ const ageMsMax = 24 * 3_600_000;
 /** A move that has sent less was over before the link was busy. */
 const movedBytesMin = 16 * 1024 * 1024;
 
-/** One sight of a path. */
+/** One measurement of a path. */
 export interface SeenRate {
   readonly bytesPerSecond: number;
   /** The link held the lanes up, not the hosts. */
@@ -24,7 +24,7 @@ export class LinkRates {
     this.#seen.set(target, rate);
   }
 
-  /** What a move has reached; one with a limit of its own says nothing about the link. */
+  /** Records a migration's throughput, unless it had a bandwidth limit. */
   noteMove(
     { target, outcome, isLimited, nowMs }: {
       readonly target: HostName; readonly outcome: SessionOutcome; readonly isLimited: boolean;
@@ -43,7 +43,7 @@ export class LinkRates {
     });
   }
 
-  /** The last sight of the way to that host; null without a recent one. */
+  /** Returns the last measurement of the path to that host; null without a recent one. */
   of(target: HostName, nowMs: number): SeenRate | null {
     const seen = this.#seen.get(target);
     return seen === undefined || nowMs - seen.atMs > ageMsMax ? null : seen;

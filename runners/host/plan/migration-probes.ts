@@ -1,7 +1,7 @@
 /**
- * Measures what a move from or to this host would be like, and changes nothing. Decides what may be
- * measured now: a link is filled only while no move uses it, a guest watched only while no session
- * has it. What follows from the figures is survey.ts.
+ * Dry-run probes for a migration from or to this host; they change nothing. A link is loaded only
+ * while no migration uses it, and a guest is probed only while it has no session. estimate.ts
+ * evaluates the results.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { CodedError, failureReport } from '../../../contracts/failures.ts';
@@ -96,7 +96,7 @@ export class MigrationProbes {
     };
   }
 
-  /** What a move away from here has reached says what the path carries. */
+  /** Records an outgoing migration's throughput for later estimates. */
   noteMove({ target, policy }: { readonly target: HostName; readonly policy: MigrationPolicy },
     outcome: SessionOutcome): void {
     const isLimited = policy.bandwidthBytesPerSecond > 0 || policy.sharePercent !== undefined;
@@ -111,7 +111,7 @@ export class MigrationProbes {
     };
     if (this.#sources.count > 0) {
       return earlier(this.#rates.of(target, world.nowMs()),
-        new CodedError('link/refused', 'a move leaves this host: nothing is filled beside it'));
+        new CodedError('link/refused', 'the link is not probed during an outgoing migration'));
     }
     const found = (await ledger.listHosts()).find(({ facts }) => facts.name === target);
     if (found === undefined) throw new CodedError('host/unknown', target);
@@ -148,7 +148,7 @@ export class MigrationProbes {
       hypervisor.identity(vm), hypervisor.vmmPid(vm),
     ]);
     if (memoryPath === null || pid !== vmmPid) {
-      throw new CodedError('vm/not-running', `${vm} was started anew`);
+      throw new CodedError('vm/not-running', `${vm} was restarted`);
     }
     return engine.gaugeGuest({ vmmPid, memoryPath, memoryBytes, durationMs: watchMs });
   }

@@ -1,4 +1,4 @@
-/** How much memory this host has for guests now, and how much of it running ones may still take. */
+/** Measures the memory that is free for guests, and how much running guests may still claim. */
 import { readdir, readFile, stat, statfs } from 'node:fs/promises';
 import { join } from 'node:path';
 

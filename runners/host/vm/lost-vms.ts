@@ -1,33 +1,33 @@
 /**
- * VMs that stand without a VMM although the ledger wants them running here: the VMM died, alone or
- * with its guard or its host, whether a runner looked or not. Decides which of them are started
- * again, cold, which had ended by somebody's will, and how often a start is tried; whether they may
- * run is the ledger's. A VM whose move may still go back is left to the move's own rules.
+ * Rules for VMs that should run here but have no VMM, because the VMM, its guard or the host died.
+ * Decides which are restarted cold, which were stopped deliberately, and how often a restart is
+ * tried. The ledger decides whether they may run. A VM whose migration may still be reverted is
+ * left to the migration's rules.
  */
 import type { HostName, VmName } from '../../../contracts/identity.ts';
 import type { VmEntry } from '../../../contracts/ownership.ts';
 import type { VmmExit } from '../../hypervisor/guard-process.ts';
 
-/** What a runner sees of a stopped VM. */
+/** The runner's observations of a stopped VM. */
 export interface StoppedVm {
   readonly entry: VmEntry;
   readonly host: HostName;
-  /** How its last VMM ended; null when nobody was left to say: the host went down under it. */
+  /** Exit status of its last VMM; null when none was recorded because the host went down. */
   readonly exit: VmmExit | null;
-  /** An operator stopped it on this host, past the ledger. */
+  /** An operator stopped it on this host, bypassing the ledger. */
   readonly endedHere: boolean;
   /** This runner saw it run since the last stop that was asked for. */
   readonly ranHere: boolean;
 }
 
-/** `record`: the ledger is told that it was ended on purpose. */
+/** `record`: report the deliberate stop to the ledger. */
 export type StoppedStep = 'leave' | 'start' | 'record';
 
 /**
- * What is to be done now with a stopped VM. An end on purpose (an operator's, or its guest's, whose
- * VMM ends with code 0 unless a signal told it to) is recorded only if this runner saw the VM run:
- * to one that has just started, a wish to run may be newer than the end. Not so where the end of a
- * move is still open, for nobody may wish anything then.
+ * Returns the action for a stopped VM. A deliberate stop (by an operator, or by the guest, whose
+ * VMM exits with code 0 and no signal) is recorded only if this runner saw the VM run: for a runner
+ * that has just started, the desired state may be newer than the stop. While a migration is
+ * unsettled the desired state cannot change, so the stop is always recorded.
  */
 export function stoppedStep({ entry, host, exit, endedHere, ranHere }: StoppedVm): StoppedStep {
   // A move that has started here, whose VMM and session are gone, goes on by a cold boot only.
@@ -42,7 +42,7 @@ export function stoppedStep({ entry, host, exit, endedHere, ranHere }: StoppedVm
   return ranHere || entry.phase === 'unsettled' ? 'record' : 'leave';
 }
 
-/** How a VMM ended, for the ledger's record. */
+/** Describes a VMM's exit for the ledger's record. */
 export function exitText(exit: VmmExit | null): string {
   if (exit === null) return 'its VMM is gone, with its guard or its host';
   if (exit.toldBySignal !== undefined) {
@@ -56,7 +56,7 @@ export function exitText(exit: VmmExit | null): string {
 const startCountMax = 5;
 const windowMs = 600_000;
 
-/** The starts of lost VMs in a runner's life. */
+/** Limits the restarts of lost VMs during one runner's lifetime. */
 export class RestartBudget {
   readonly #startedAtMs = new Map<VmName, readonly number[]>();
 
@@ -68,7 +68,7 @@ export class RestartBudget {
     return isAllowed;
   }
 
-  /** The VM is gone from this host, or started by somebody. */
+  /** Resets the count when the VM leaves this host or is started explicitly. */
   forget(vm: VmName): void {
     this.#startedAtMs.delete(vm);
   }

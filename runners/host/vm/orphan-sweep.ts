@@ -1,7 +1,7 @@
 /**
- * Removes what crashes have left on this host and no VM accounts for: directories without an
- * identity, memory files and VMMs that nobody names. Decides by the ledger whose they are; a VM
- * with an identity is looked after in host-runner.ts.
+ * Removes crash leftovers that belong to no VM: directories without an identity file, and
+ * unreferenced memory files and VMMs. The ledger determines their owner. VMs with an identity file
+ * are reconciled in host-runner.ts.
  */
 import type { HostName } from '../../../contracts/identity.ts';
 import type { VmEntry } from '../../../contracts/ownership.ts';
@@ -19,9 +19,9 @@ import type { VmOperations } from './vm-operations.ts';
 const pollEveryMs = 15_000;
 
 /**
- * Whether nobody can want an orphan any more. What the ledger gives to this host, or moves here, is
- * left alone; so is what may have run of a VM that it does not know, for a ledger that was set up
- * anew must not cost anybody a disk. Pure.
+ * Whether an orphan can be removed. It stays if the ledger assigns its VM to this host or is
+ * migrating it here. It also stays if its VM is unknown to the ledger and may have run, so that a
+ * recreated ledger never costs a disk. Pure.
  */
 export function isAbandoned(
   orphan: Pick<Orphan, 'hasRun' | 'incarnation'>,
@@ -60,7 +60,7 @@ export class OrphanSweep {
     this.#vms = vms;
   }
 
-  /** Looks every 15 s, however often it is called. */
+  /** Sweeps at most every 15 s, however often it is called. */
   async run(): Promise<void> {
     const { hypervisor, world } = this.#context;
     if (world.nowMs() < this.#lookedAtMs + pollEveryMs) return;

@@ -1,4 +1,4 @@
-/** Steps about one VM take turns: a timed-out attempt may still run when the next one arrives. */
+/** Serializes the steps of each VM: a timed-out attempt may still run when its retry arrives. */
 import type { VmName } from '../../../contracts/identity.ts';
 
 export class VmMutex {

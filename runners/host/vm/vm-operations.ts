@@ -1,6 +1,6 @@
 /**
- * The life cycle of VMs on this host as idempotent steps. Decides when a VM may run here: only
- * after the ledger took its start (Started), behind a gate raised to its epoch.
+ * The life cycle of VMs on this host, as idempotent steps. A VM runs only after the ledger has
+ * accepted its start (Started) and its gate is raised to its epoch.
  */
 import { randomBytes } from 'node:crypto';
 import { CodedError } from '../../../contracts/failures.ts';
@@ -25,9 +25,9 @@ type Step<Name extends keyof LifecycleHostActivities> = Parameters<
 export const newIncarnation = (): Incarnation => incarnation(randomBytes(16).toString('hex'));
 
 /**
- * Whether the image here is the one that ran last. Whom the ledger names is it, stamped or not: the
- * stamp comes behind the start. It names nobody once a start was declined: the stamp says it then.
- * Pure.
+ * Whether the local memory image is the one that ran last. The incarnation in the ledger decides,
+ * stamped or not, because the stamp is written after the start. After a declined start the ledger
+ * names none, and the stamp decides. Pure.
  */
 export const isLastStarted = <Image extends Pick<VmIdentity, 'incarnation' | 'imageStamp'>>(
   image: Image, { startedBy, lastStarted }: Pick<VmEntry, 'startedBy' | 'lastStarted'>,
@@ -44,7 +44,7 @@ export class VmOperations {
     this.#turns = turns;
   }
 
-  /** Failures: vm/unknown, ownership/refused when it belongs elsewhere or moves. */
+  /** Reads the entry of a VM that this host owns. Failures: vm/unknown, ownership/refused. */
   async ownEntry(vm: VmName): Promise<VmEntry> {
     const entry = await readEntry(this.#context.world, vm);
     if (entry === null) throw new CodedError('vm/unknown', `${vm} is not in the ledger`);
@@ -77,7 +77,7 @@ export class VmOperations {
     });
   }
 
-  /** Makes the VM of `entry` run here: goes on with its image if the ledger allows, else cold. */
+  /** Runs the VM here: resumes its memory image if the ledger allows, else boots it cold. */
   async start(entry: VmEntry): Promise<{
     readonly runState: VmRunState; readonly incarnation: Incarnation; readonly epoch: number;
   }> {
@@ -87,8 +87,8 @@ export class VmOperations {
     if (identity === null) {
       throw new CodedError('vm/start-failed', `${vm} has no files on this host`);
     }
-    // What stands here of another start is not asked: its lease may have stopped it, and then it
-    // answers nobody.
+    // Do not query the VMM of an earlier start: its lease may have stopped it, and then it never
+    // replies.
     if (!isLastStarted(identity, entry)) return this.startCold(entry);
     const look = await hypervisor.look(vm);
     if (look.runState === 'running' && entry.lastStarted === entry.epoch) {
@@ -110,7 +110,7 @@ export class VmOperations {
     await this.#run(entry, image, imageStamp, await hypervisor.monitor(entry.vm));
   }
 
-  /** The paused image of this very epoch goes on: it has started here before. */
+  /** Resumes a paused image that has already started here under this epoch. */
   async goOn(entry: VmEntry): ReturnType<VmOperations['start']> {
     await this.runImage(entry, entry.epoch);
     const { epoch, startedBy } = entry;
@@ -118,8 +118,8 @@ export class VmOperations {
   }
 
   /**
-   * A VM that stands in an open move goes on as if it had never been stopped: nobody can commit
-   * what the ledger has no Quiesced of. Without effect on one that does not stand. Failure:
+   * Resumes a VM that was paused in an open migration. This is safe because no commit is possible
+   * without a Quiesced in the ledger. No effect unless the VM is paused. Failure:
    * ownership/refused.
    */
   async goOnInMove(entry: VmEntry): Promise<void> {
@@ -130,30 +130,30 @@ export class VmOperations {
     ]);
     if (runState !== 'paused') return;
     if (phase !== 'preparing' || quiesced !== null || !isLastStarted(identity, entry)) {
-      throw new CodedError('ownership/refused', `${vm} stands and is not to go on by itself`);
+      throw new CodedError('ownership/refused', `${vm} is paused and must not resume by itself`);
     }
     await (await this.#context.gatesOf(vm)).bindLease(epoch);
     await (await hypervisor.monitor(vm)).cont();
-    log.warn({ vm, epoch }, 'the VM goes on: its hand-over had come to nothing');
+    log.warn({ vm, epoch }, 'the VM resumes after an abandoned switchover');
   }
 
   /**
-   * A runner that died in a hand-over has left a half at the target that nobody can go on with. The
-   * VM goes on, and so does the move, with a fresh attempt (runner/session-lost); if the ledger has
-   * its Quiesced, that has to decide first (migration/torn).
+   * Handles a switchover that a dead runner left, which the target cannot continue. The VM resumes
+   * and the migration needs a fresh attempt (runner/session-lost). If the ledger has its Quiesced,
+   * the ledger must decide first (migration/torn).
    */
   async requireUntorn(entry: VmEntry): Promise<void> {
     const { vm, migration, quiesced } = entry;
     const note = await this.#context.readNote(vm);
     if (note?.stage !== 'quiescing' || note.migration !== migration) return;
-    const why = 'the runner of the source died in the hand-over';
+    const why = 'the runner of the source died in the switchover';
     if (quiesced !== null) throw new CodedError('migration/torn', why);
     await this.goOnInMove(entry);
     await this.#context.world.note(vm, { ...note, stage: 'open' });
     throw new CodedError('runner/session-lost', why);
   }
 
-  /** Ends what is left of its VMM and boots it from its disks. */
+  /** Kills any remaining VMM and boots the VM from its disks. */
   async startCold(before: VmEntry): Promise<{
     readonly runState: VmRunState; readonly incarnation: Incarnation; readonly epoch: number;
   }> {
@@ -230,8 +230,8 @@ export class VmOperations {
   }
 
   /**
-   * As `remove`, of a VM that another host owns. What has run here is kept to be compared with,
-   * should it come back; what was on its way here is set aside for the move's next try.
+   * Like `remove`, for a VM that another host owns. Files of a VM that ran here become its
+   * baseline; files of an incoming migration are kept for its next attempt.
    */
   async retire(vm: VmName): Promise<void> {
     const { baselines, readNote } = this.#context;
@@ -242,7 +242,7 @@ export class VmOperations {
     });
   }
 
-  /** Everything of the VM on this host goes. The caller has asked the ledger. */
+  /** Removes everything of the VM from this host. The caller has checked the ledger. */
   async remove(vm: VmName, heir?: Heir): Promise<void> {
     await this.#context.forgetGates(vm);
     await this.#context.hypervisor.deleteVm(vm, heir);

@@ -1,4 +1,4 @@
-/** The real VMMs behind the ports of a move (move/ports.ts): adapters, no decisions. */
+/** Adapters from real VMMs to the ports of a migration (migration/ports.ts). */
 import { CodedError } from '../../../contracts/failures.ts';
 import type { Incarnation, VmName } from '../../../contracts/identity.ts';
 import { calmVmm, type MigrationWork, raiseSession, raiseProcess } from '../../cpu-priority.ts';
@@ -16,11 +16,11 @@ export interface VmmPlace {
   readonly incarnation: Incarnation;
   readonly vmmPid: number;
 }
-/** The incoming one, which a lab may hold before its first instruction (hold-before-resume.ts). */
+/** The incoming VMM, which a lab may hold before its first instruction (hold-before-resume.ts). */
 export interface TargetPlace extends VmmPlace {
   readonly holdDirectory: string | null;
   readonly hasDisks: boolean;
-  /** Of what it has received, should it be killed. */
+  /** Takes over the received data if the VMM is killed. */
   readonly heir: Heir;
 }
 
@@ -28,8 +28,8 @@ export interface TargetPlace extends VmmPlace {
 const loadTimeoutMs = 2 ** 31 - 1;
 
 /**
- * Once told to stop, a VMM answers when the guest's I/O is drained, and nothing before: who stopped
- * waiting would leave a VM that stands. A volume that is away is waited for; the VMM's end ends it.
+ * After `stop` a VMM replies only when guest I/O is drained, and a caller that gave up would leave
+ * the VM paused. So an unreachable volume is waited for, until the VMM exits.
  */
 const drainTimeoutMs = 2 ** 31 - 1;
 

@@ -8,7 +8,7 @@ test('a VM that waits holds up no other, and is left alone until it is done', as
   const seen: string[] = [];
   const errors: unknown[] = [];
   const lease = Promise.withResolvers<void>();
-  const looks = new VmReconciler({ patienceMs: 20, log: { error: (what: unknown) => void errors.push(what) } as never });
+  const looks = new VmReconciler({ timeoutMs: 20, log: { error: (what: unknown) => void errors.push(what) } as never });
   const look = async ({ vm }: (typeof vms)[number]): Promise<void> => {
     seen.push(vm);
     if (vm === 'a') await lease.promise;

@@ -1,6 +1,6 @@
 /**
- * Looks after VMs one after the other, so that a host which has just come up is not overrun. One
- * that takes long, because its site has no lease say, goes on beside the others.
+ * Reconciles VMs one after another, so that a host that has just booted is not overloaded. A slow
+ * one, for example of a site without a lease, continues in the background.
  */
 import type { Logger } from 'pino';
 import type { VmName } from '../../../contracts/identity.ts';
@@ -10,33 +10,33 @@ const timeoutMsDefault = 10_000;
 
 export interface VmReconcilerOptions {
   readonly log: Pick<Logger, 'error'>;
-  readonly patienceMs?: number;
+  readonly timeoutMs?: number;
 }
 
 export class VmReconciler {
   readonly #options: VmReconcilerOptions;
-  /** VMs whose last look has not ended. */
+  /** VMs whose last reconciliation is still running. */
   readonly #open = new Set<VmName>();
 
   constructor(options: VmReconcilerOptions) {
     this.#options = options;
   }
 
-  /** A VM whose last look has not ended is left out; one look that fails keeps no other back. */
+  /** Skips VMs that are still being reconciled. One VM's failure does not block the others. */
   async take<T extends { readonly vm: VmName }>(
     vms: readonly T[], look: (one: T) => Promise<void>,
   ): Promise<void> {
-    const { log, patienceMs = timeoutMsDefault } = this.#options;
+    const { log, timeoutMs = timeoutMsDefault } = this.#options;
     for (const one of vms) {
       const { vm } = one;
       if (this.#open.has(vm)) continue;
       this.#open.add(vm);
       const ended = look(one).catch((error: unknown) => {
-        log.error({ vm, error: String(error) }, 'looking after a VM failed');
+        log.error({ vm, error: String(error) }, 'reconciling a VM failed');
       }).finally(() => this.#open.delete(vm));
-      const patience = Promise.withResolvers<void>();
-      const timer = setTimeout(patience.resolve, patienceMs);
-      await Promise.race([ended, patience.promise]);
+      const timeout = Promise.withResolvers<void>();
+      const timer = setTimeout(timeout.resolve, timeoutMs);
+      await Promise.race([ended, timeout.promise]);
       clearTimeout(timer);
     }
   }

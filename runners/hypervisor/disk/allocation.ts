@@ -1,11 +1,11 @@
-/** How much of its disks' images a VMM holds; what it is used for is left to the caller. */
+/** Allocated size of a VM's disk images, as its VMM reports it. */
 import { diskNode } from '../command-line.ts';
 import type { QmpClient } from '../qmp/client.ts';
 import { blockNodesReply } from '../qmp/replies.ts';
 
 /**
- * What the images of these disks hold, holes left out; null where the VMM does not say. For
- * estimates: a compressed or encrypted image takes another number of bytes on the link.
+ * Returns the allocated bytes of these disks; null if the VMM does not report them. For estimates
+ * only: a compressed or encrypted image takes a different size on the link.
  */
 export async function allocatedBytes(
   qmp: QmpClient, disks: readonly string[],

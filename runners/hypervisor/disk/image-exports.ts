@@ -1,7 +1,7 @@
 /**
- * The images of a VM's local disks as its VMM shows them, for the check that they arrived exactly:
- * served to be read, also beside the running guest, with what the guest has written, and put right
- * where they are wrong. What is wrong is decided by the data plane.
+ * Access to a VM's local disks through its VMM, for verification: read-only exports (also while the
+ * guest runs), a bitmap of guest writes, and repair writes. The data plane decides which blocks are
+ * wrong.
  */
 import { CodedError } from '../../../contracts/failures.ts';
 import { diskDevice, diskNode } from '../command-line.ts';
@@ -52,7 +52,7 @@ export class DiskImages {
     return this.#disks.map((exportName) => ({ nbdSocket: this.#socketPath, exportName }));
   }
 
-  /** From now on it is known which blocks the guest writes. */
+  /** Starts tracking which blocks the guest writes. */
   async noteWrites(): Promise<void> {
     await Promise.all(this.#disks.map(async (disk) => {
       // Of a try before this one.
@@ -61,7 +61,7 @@ export class DiskImages {
     }));
   }
 
-  /** Lets the images be read, nothing else; what was served before is not any more. */
+  /** Replaces any existing exports with read-only ones. */
   async serve(): Promise<void> {
     await closeExports(this.#qmp);
     const [disks, socketPath] = [this.#disks, this.#socketPath];
@@ -83,8 +83,8 @@ export class DiskImages {
   }
 
   /**
-   * Writes blocks into the images. The VM must stand. A write that fails is not told: the blocks
-   * have to be read again.
+   * Writes blocks into the images. The VM must be paused. QEMU does not report a failed write, so
+   * the caller must read the blocks again.
    */
   async write(blocks: readonly RightBlock[]): Promise<void> {
     for (const { disk, offset, path } of blocks) {

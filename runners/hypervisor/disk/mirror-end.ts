@@ -1,4 +1,4 @@
-/** How a mirror job ends at the source: finished, or dropped in whatever state, without residue. */
+/** Ends a mirror job at the source, by completion or cancellation, without residue. */
 import { CodedError } from '../../../contracts/failures.ts';
 import type { QmpClient } from '../qmp/client.ts';
 import { QmpRefusal } from '../qmp/client.ts';
@@ -7,7 +7,7 @@ import { VmMonitor } from '../vm-monitor.ts';
 
 /** Ending a mirror that is in sync takes 1-2 ms; a hanging link is cut by its owner before this. */
 const endTimeoutMs = 10_000;
-/** Longest that a VM stands for a mirror that is dropped. */
+/** Longest pause of a VM for cancelling a mirror. */
 const pauseMsMax = 500;
 
 export const mirrorJob = (disk: string): string => `mirror-${disk}`;
@@ -39,9 +39,9 @@ export async function finishMirror(qmp: QmpClient, disk: string): Promise<void> 
 }
 
 /**
- * Source: cuts the connection of a mirror at once, also while the whole VMM hangs because the peer
- * does not answer (a guest write that waits for it blocks the main loop at the next drain). The job
- * then fails by itself and the guest goes on. Nothing happens when there is none.
+ * Source: cuts a mirror's connection at once, even while the VMM hangs on a silent peer (a guest
+ * write that waits for it blocks the main loop at the next drain). The job then fails and the guest
+ * continues. No effect without a mirror.
  */
 export async function cutMirror(qmp: QmpClient, disk: string): Promise<void> {
   await ignoreRefusal(
@@ -53,11 +53,11 @@ export async function cutMirror(qmp: QmpClient, disk: string): Promise<void> {
 }
 
 /**
- * Source: drops a mirror in whatever state, also after the target is gone or while it stalls; the
- * VM goes on with no residue and a new mirror can be started. Nothing happens when there is none.
+ * Source: cancels a mirror in any state, also when the target is gone or stalls. A new mirror can
+ * be started afterwards. No effect without a mirror.
  *
- * A running VM stands for some ms meanwhile: up to QEMU 10.0 at least, a job that ends frees what
- * the guest's own writes to the target still use, and the VMM dies of it now and then.
+ * A running VM is paused for a few ms: up to at least QEMU 10.0, an ending job frees memory that
+ * guest writes to the target still use, which sometimes crashes the VMM.
  */
 export async function cancelMirror(qmp: QmpClient, disk: string): Promise<void> {
   await cutMirror(qmp, disk);

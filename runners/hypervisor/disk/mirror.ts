@@ -1,7 +1,7 @@
 /**
- * Copying disks while the guest writes: NBD exports at the target, mirror jobs at the source.
- * Decides how a mirror is proved complete (how it ends: mirror-end.ts); when to do what is left to
- * the hand-over, and the bytes between the two sockets to the data plane.
+ * Disk copying while the guest writes: NBD exports at the target, mirror jobs at the source.
+ * Decides when a mirror counts as complete. mirror-end.ts ends jobs, the switchover orders the
+ * steps, and the data plane carries the bytes.
  */
 import { CodedError } from '../../../contracts/failures.ts';
 import type { QmpClient } from '../qmp/client.ts';
@@ -18,23 +18,18 @@ const exportEndTimeoutMs = 10_000;
 
 const exportId = (disk: string): string => `export-${disk}`;
 
-/**
- * How guest writes reach the target: after the fact, or before the guest is told that they are
- * done.
- */
+/** Whether guest writes reach the target after or before the guest sees them complete. */
 export type MirrorMode = 'background' | 'write-blocking';
 
-/**
- * Where a mirror stands; `bytesDone` of `bytesTotal`, the total grows with what the guest writes.
- */
+/** A mirror's progress; `bytesTotal` grows with guest writes. */
 export interface MirrorProgress {
   readonly disk: string;
   readonly bytesTotal: number;
   readonly bytesDone: number;
   readonly ready: boolean;
-  /** Every guest write is at the target before the guest hears of it. Null where QEMU can't say. */
+  /** Every guest write reaches the target before it completes. Null if QEMU cannot report it. */
   readonly activelySynced: boolean | null;
-  /** It stands since a write to the target failed; the guest does not notice. */
+  /** The job stopped after a failed write to the target; the guest is unaffected. */
   readonly failed: boolean;
   /** The target had no room for it. */
   readonly isFull: boolean;
@@ -45,7 +40,7 @@ export async function openExports(
   qmp: QmpClient,
   options: {
     readonly disks: readonly string[]; readonly socketPath: string;
-    /** Unless that is false; never beside a guest. */
+    /** Defaults to true; must be false beside a running guest. */
     readonly writable?: boolean;
     /** Dirty bitmap that readers may ask for; it must not change any more. */
     readonly bitmap?: string;
@@ -150,9 +145,7 @@ export async function startMirror(
   }
 }
 
-/**
- * Source: where the mirror of a disk stands; null when there is none (it never was, or it ended).
- */
+/** Source: returns the progress of a disk's mirror; null when there is no such job. */
 export async function mirrorProgress(qmp: QmpClient, disk: string): Promise<MirrorProgress | null> {
   const jobs = await qmp.execute('query-block-jobs', { reply: blockJobsReply });
   const job = jobs.find((candidate) => candidate.device === mirrorJob(disk));
@@ -172,8 +165,8 @@ export async function mirrorProgress(qmp: QmpClient, disk: string): Promise<Mirr
 const noSpaceLeft = /no space left/i;
 
 /**
- * Source: why a mirror fails, from its last look (null: it has ended) and the events since
- * `sinceEvent` (the mark from before its start): `disk/full` when the target had no room left, else
+ * Source: derives a mirror's failure from its last sample (null: it has ended) and the events since
+ * `sinceEvent`, a mark from before its start: `disk/full` if the target ran out of space, else
  * `disk/mirror`.
  */
 export function mirrorFailure(
@@ -225,8 +218,8 @@ export async function askWriteBlocking(qmp: QmpClient, disk: string): Promise<vo
 }
 
 /**
- * Source: from here on a guest write is at the target before the guest hears of it. Possible while
- * the job runs since QEMU 8.2; before, answers false: the mode given at the start stays.
+ * Source: makes every guest write reach the target before it completes. Returns false before QEMU
+ * 8.2, where a running job keeps its initial mode.
  */
 export async function switchToWriteBlocking(
   qmp: QmpClient,

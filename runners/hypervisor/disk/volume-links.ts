@@ -1,7 +1,7 @@
 /**
- * The ways of a VM to its shared volumes: one process (native/volume, `link`) a disk, which
- * outlives this runner as the VMM does. Decides when they are started, ended and started again;
- * under which epoch they connect is in a file beside them, which the gates write.
+ * A VM's links to its shared volumes: one process per disk (native/volume, `link`), which outlives
+ * this runner like the VMM. Starts, stops and restarts them. They read their epoch from a file that
+ * the gates write.
  */
 import { spawn } from 'node:child_process';
 import { access, open, readdir, rm } from 'node:fs/promises';
@@ -15,7 +15,7 @@ import { readChecked, writeDurably } from '../durable-file.ts';
 import { processStartTime, signalProcess } from '../guard-process.ts';
 import type { VmPaths } from '../vm-directory.ts';
 
-/** What every link of this host is started with. */
+/** Settings for every link on this host. */
 export interface VolumeLinkConfig {
   readonly command: readonly string[];
   readonly tls: {
@@ -65,7 +65,7 @@ export async function startLinks(links: Links): Promise<void> {
   for (const { name } of sharedDisks(links.spec)) await startLink(links, name);
 }
 
-/** Starts those again that have died under a living VMM; answers the names of their disks. */
+/** Restarts links that died under a live VMM; returns the names of their disks. */
 export async function mendLinks(links: Links): Promise<readonly string[]> {
   const mended: string[] = [];
   for (const { name } of sharedDisks(links.spec)) {

@@ -1,8 +1,8 @@
 /**
- * A QMP connection: greeting, capabilities, commands and events. It decides how replies find their
- * commands and what a broken peer is called; which commands make sense is left to the callers.
+ * A QMP connection: greeting, capabilities, commands and events. Matches replies to commands and
+ * classifies a broken peer.
  *
- * One line in, one line out, no queue of our own: the client sits inside the blackout of a move.
+ * It has no queue of its own, because it is used inside the blackout of a migration.
  */
 import { connect, type Socket } from 'node:net';
 import { performance } from 'node:perf_hooks';
@@ -30,7 +30,7 @@ export interface QmpEvent {
   readonly sequence: number;
 }
 
-/** What the VMM says about itself before anything else. */
+/** The VMM's first message. */
 export interface QmpGreeting {
   readonly version: string;
   readonly major: number;
@@ -39,11 +39,11 @@ export interface QmpGreeting {
   readonly outOfBand: boolean;
 }
 
-/** How one command is sent and what its answer must look like. */
+/** Options of one command, with the schema of its reply. */
 export interface CommandOptions<T> {
   readonly arguments?: Readonly<Record<string, unknown>>;
   readonly reply?: z.ZodType<T>;
-  /** Answers to earlier commands count: some hundred that wait are no VMM that hangs. */
+  /** Replies to earlier commands reset it: a long queue does not mean that the VMM hangs. */
   readonly timeoutMs?: number;
   /** Answered even while the VMM's main loop hangs; only for commands that QEMU allows it for. */
   readonly outOfBand?: boolean;
@@ -184,7 +184,7 @@ export class QmpClient {
     });
   }
 
-  /** Sends one command and answers its `return`, checked against `reply` where one is given. */
+  /** Sends one command and returns its result, checked against `reply` if given. */
   async execute<T = unknown>(command: string, options: CommandOptions<T> = {}): Promise<T> {
     const answer = await this.#send(command, options);
     if (options.reply === undefined) return answer as T;
@@ -243,7 +243,7 @@ export class QmpClient {
     return this.#gone;
   }
 
-  /** Ends the connection; the VMM goes on. Later calls fail with vmm/gone. */
+  /** Closes the connection; the VMM keeps running. Later calls fail with vmm/gone. */
   close(): void {
     this.#fail(new CodedError('vmm/gone', 'the connection was closed here'));
     this.#socket.destroy();

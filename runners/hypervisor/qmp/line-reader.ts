@@ -1,12 +1,9 @@
-/**
- * Cuts a byte stream into lines of bounded length. Decides only where a line ends; what it means
- * is the client's business.
- */
+/** Splits a byte stream into lines of bounded length. */
 
 /** Longest line that a VMM may send: query-block and CPU models are below 200 KiB. */
 export const lineBytesMax = 4 * 1024 * 1024;
 
-/** Collects chunks and hands out complete lines; `push` answers false once a line is too long. */
+/** Collects chunks and emits complete lines; `push` returns false once a line is too long. */
 export class LineReader {
   #held: Buffer[] = [];
   #heldBytes = 0;

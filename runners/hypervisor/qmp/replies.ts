@@ -1,4 +1,4 @@
-/** Shapes of the QMP answers that this project uses; unknown fields are let through unread. */
+/** Schemas of the QMP replies that this project uses; unknown fields are ignored. */
 import { z } from 'zod';
 
 const size = z.number().int().min(0);

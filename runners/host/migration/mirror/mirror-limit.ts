@@ -1,8 +1,8 @@
 /**
- * Who keeps the bandwidth limit of a move's disks. The data plane does, for what leaves this host:
- * a job without a cap runs through holes, and through what the target holds already, as fast as it
- * reads. But the guest's writes must not wait behind all that a job has in flight: where they wait
- * for the target, the job has a cap of its own while what it passes has to be sent. Pure.
+ * Decides where the bandwidth limit of disk mirrors is enforced. Normally the data plane limits
+ * outgoing traffic, so that an uncapped job passes holes and blocks that the target has at full
+ * read speed. But guest writes must not queue behind a job's data in flight: when they wait for the
+ * target, the job gets its own cap while most of its data must be sent. Pure.
  */
 import { mib } from '../../../../contracts/units.ts';
 
@@ -18,13 +18,13 @@ const inFlightSeconds = 0.125;
 /** Less than that is passed in steps that say nothing. */
 const passedBytesMin = 2 * mib;
 
-/** How the jobs of a move stand towards the guest's writes. */
+/** The state of a migration's mirror jobs relative to guest writes. */
 export interface MirrorSituation {
   /** Limit of the move; 0 = none. */
   readonly bytesPerSecond: number;
   /** QEMU before 8.2: write-blocking from the start, whatever the guest does. */
   readonly blocksFromStart: boolean;
-  /** What the jobs pass leaves this host, for the most part; see `isLeaving`. */
+  /** Most of the jobs' data must be sent; see `isLeaving`. */
   readonly isLeaving: boolean;
   /** Disks that are not in sync yet: they share the limit. */
   readonly copyingCount: number;
@@ -50,19 +50,19 @@ export function jobCap(situation: MirrorSituation, isHeldBack: boolean): number 
   return isHeldBack ? Math.ceil(bytesPerSecond / 2 / Math.max(1, heldBackCount)) : 0;
 }
 
-/** Bytes of all disks so far: what their jobs call done, and what left the host of it. */
+/** Bytes of all disks so far: done according to the jobs, and actually sent. */
 export interface MirrorFlow {
   readonly passed: number;
   readonly sent: number;
 }
 
-/** Whether most of what was passed between two looks had to be sent; null: too little. */
+/** Whether most data between two samples had to be sent; null if there was too little. */
 export function isLeaving(before: MirrorFlow, now: MirrorFlow): boolean | null {
   const passed = now.passed - before.passed;
   return passed < passedBytesMin ? null : now.sent - before.sent >= passed / 2;
 }
 
-/** What a job may have in flight under this limit, bytes; it can't be changed later. */
+/** A job's maximum bytes in flight under this limit; it cannot be changed later. */
 export const inFlightBytes = (bytesPerSecond: number): number =>
   bytesPerSecond === 0 ? inFlightBytesMax
     : Math.min(inFlightBytesMax,

@@ -1,6 +1,6 @@
 /**
- * All disk mirrors of one move at the source as one thing. Decides when they count as in sync and
- * when they go write-blocking; how a job is driven is runners/hypervisor/disk/mirror.ts.
+ * All disk mirrors of one migration at the source. Decides when they are in sync and when they
+ * become write-blocking; runners/hypervisor/disk/mirror.ts drives each job.
  */
 import type { Logger } from 'pino';
 import { CodedError } from '../../../../contracts/failures.ts';
@@ -126,7 +126,10 @@ export class MirrorSet implements SourceDisks {
     });
   }
 
-  /** Limits anew when the jobs come from what has to be sent to what has not, or back. */
+  /**
+   * Recomputes the limits when the jobs change between data that must be sent and data that need
+   * not.
+   */
   async #followFlow(): Promise<void> {
     const passed = [...this.#done.values()].reduce((sum, { done }) => sum + done, 0);
     const flow = { passed, sent: this.#session.snapshot().diskBytes };

@@ -1,15 +1,15 @@
 /**
- * When a move will be over: what is left on disks and in memory over the rate on the wire, and what
- * follows the last byte. Memory's own forecast (rounds, write rate, post-copy) is the engine's;
- * here the disks before it and the steps after it are added. Pure: time is an argument.
+ * Estimates the remaining time of a migration. The engine forecasts memory (rounds, write rate,
+ * post-copy); this module adds the disks before it and the steps after it. Pure: time is an
+ * argument.
  */
 import type { SessionProgress } from '../../../../contracts/migration.ts';
 import type { SourceSnapshot } from '../../../data-plane/sessions.ts';
 import type { MirrorProgress } from '../ports.ts';
 
 /**
- * From the last round to the outcome: mirrors tightened, hand-over, verify, settle, release, ms;
- * the middle of what two busy cores took (docs/benchmarks.md).
+ * Time from the last round to the outcome (tighten mirrors, switch over, verify, settle, release),
+ * ms: the median on two busy cores (docs/benchmarks.md).
  */
 export const closingMs = 500;
 /** The same once the VM runs at the target. */
@@ -27,15 +27,15 @@ interface Seen {
   readonly ms: number;
 }
 
-/** What the copy of the disks has shown so far. */
+/** The rates of the disk copy so far. */
 export interface DiskPace {
   readonly atMs: number;
   /** The counters at that time: bytes on the wire, and bytes that the jobs call done. */
   readonly carried: number;
   readonly done: number;
-  /** While the link was what they waited for: what it carried. */
+  /** Bytes carried while the link was the bottleneck. */
   readonly link: Seen;
-  /** While they ran through holes, and through what the target held: what they passed of it. */
+  /** Bytes passed while the jobs ran through holes and blocks that the target had. */
   readonly passed: Seen;
 }
 
@@ -55,7 +55,7 @@ function seeMore(seen: Seen, bytes: number, ms: number): Seen {
 
 const rateOf = ({ bytes, ms }: Seen): number | null => ms >= trustMs ? bytes / ms : null;
 
-/** The pace after one more look; `before` is null at the first. */
+/** Returns the pace after one more sample; `before` is null at the first. */
 export function nextDiskPace(
   before: DiskPace | null,
   { nowMs, carried, done, paused, bytesPerSecondMax }: {
@@ -79,8 +79,8 @@ export function nextDiskPace(
 }
 
 /**
- * What the mirrors have still to carry: holes are in `bytesTotal` and cost nothing on the link, and
- * what the guest writes again makes the total grow. `settled`: what went over or was there before.
+ * Bytes that the mirrors must still send. Holes count in `bytesTotal` but cost nothing on the link,
+ * and guest rewrites increase the total. `settled`: bytes sent or already at the target.
  */
 export function diskBytesLeft(
   { bytesTotal, bytesDone, bytesAtStart, bytesAllocated }: MirrorProgress, settled: number,

@@ -1,7 +1,7 @@
 /**
- * What a move is foreseen to come to, in the terms of its figures, before it or at its start. The
- * engine plays memory in both cases (native/core/src/progress.rs); here are the steps around it,
- * and when a move that has begun knows enough.
+ * Predicts the results of a migration, before it or at its start. The engine simulates memory
+ * (native/core/src/progress.rs); this module adds the surrounding steps, and decides when a started
+ * migration has enough data.
  */
 import type { SessionProgress } from '../../../../contracts/migration.ts';
 import type { MigrationPrediction } from '../../../../contracts/migration/prediction.ts';
@@ -21,7 +21,7 @@ const firstPollMs = 20;
 const pollMsMax = 1_000;
 const laterFactor = 1.2;
 
-/** With what comes before memory, and after it. */
+/** Adds the steps before and after memory to the engine's forecast. */
 export const predictionOf = (
   { beforeMs, memory: { outlook, etaMs, estimatedDowntimeMs } }: {
     readonly beforeMs: number;
@@ -32,7 +32,7 @@ export const predictionOf = (
   totalMs: etaMs === null ? null : beforeMs + etaMs + switchoverMs,
 });
 
-/** One look at a move that has begun. */
+/** One sample of a started migration. */
 export interface StartSample
   extends Pick<SessionProgress, 'phase' | 'etaMs' | 'outlook' | 'estimatedDowntimeMs'> {
   readonly elapsedMs: number;
@@ -42,9 +42,9 @@ export interface StartSample
 }
 
 /**
- * What the move itself says once a fifth of its memory is over: by then it has looked at pages that
- * are left, which may be harder to encode than the first ones. The total of one with disks as soon
- * as their rate is known. Null when it was over before.
+ * Returns the migration's prediction once a fifth of its memory is sent: by then it has sampled the
+ * remaining pages, which may compress worse than the first. With disks, the total is taken as soon
+ * as their rate is known. Null if the migration ended earlier.
  */
 export async function firstPrediction(
   { look, sleep, isOver }: {

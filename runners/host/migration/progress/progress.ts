@@ -1,4 +1,4 @@
-/** Turns what engine and mirrors report into the one progress that users see. Pure. */
+/** Combines the reports of engine and mirrors into the progress that users see. Pure. */
 import type { TransferReport } from '../../../../contracts/migration/transfer-report.ts';
 import type { SessionProgress } from '../../../../contracts/migration.ts';
 import type { PathReport } from '../../../../contracts/migration/path-mode.ts';
@@ -40,7 +40,7 @@ export function sessionProgress(look: {
   };
 }
 
-/** How memory goes, for people; what the path's mode sets is not theirs. */
+/** The transfer report for users, without the settings derived from the path mode. */
 export function transferReportOf(
   { encoding, connections, path, rdma, stream, transport }:
     Pick<SourceSnapshot, 'encoding' | 'connections' | 'path' | 'rdma' | 'stream' | 'transport'>,
@@ -56,7 +56,7 @@ export function transferReportOf(
   };
 }
 
-/** Looks at one move, with the pace of its disks kept from one to the next. */
+/** Samples one migration, keeping the disk pace between samples. */
 export class ProgressSampler {
   #pace: DiskPace | null = null;
 

@@ -1,4 +1,6 @@
-/** The figures of one hand-over, from the marks of both sides and the engine's counters. Pure. */
+/**
+ * The statistics of one switchover, from both sides' timestamps and the engine's counters. Pure.
+ */
 import type { TotalParts, TransferStats } from '../../../../contracts/migration.ts';
 import type { MigrationPrediction } from '../../../../contracts/migration/prediction.ts';
 import type { SourceSnapshot } from '../../../data-plane/sessions.ts';
@@ -25,11 +27,11 @@ export interface SwitchoverFacts {
   readonly convergence: string;
   /** The most that the guest was slowed by. */
   readonly throttlePercent?: number;
-  /** What was foreseen at the start; null when it was over before. */
+  /** The prediction at the start; null if the migration ended before it. */
   readonly predicted: MigrationPrediction | null;
 }
 
-/** Downtime and its parts on the source's clock, counters as they stand at the start. */
+/** Returns the downtime and its parts on the source's clock, and the counters at the VM's start. */
 export function transferStats(facts: SwitchoverFacts): TransferStats {
   const { targetMarks, snapshot, stopEventMs, stoppedMs, throttlePercent = 0 } = facts;
   const here = (mark: number | undefined): number =>

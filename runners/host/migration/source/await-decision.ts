@@ -1,6 +1,6 @@
 /**
- * Follows the ledger while a source's VM stands behind its Quiesced, until it says where the VM
- * runs. What follows from an entry is source-decision.ts; here is who is asked, and how often.
+ * Polls the ledger while the source's VM is paused after Quiesced, until it shows where the VM
+ * runs. source-decision.ts interprets each entry.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { CodedError } from '../../../../contracts/failures.ts';
@@ -10,34 +10,36 @@ import {
   isLedgerFull, proposeUntilAnswered, readEntry, fullLedgerRetryMs,
 } from '../ledger-steps.ts';
 import type { SourceOptions } from '../ports.ts';
-import { ledgerAnswerMs, nextSourceStep, DecisionTimeout, patienceMs } from './source-decision.ts';
+import {
+  ledgerAnswerMs, nextSourceStep, DecisionTimeout, readyTimeoutMs,
+} from './source-decision.ts';
 
 /** A stop takes a few ms; one that waits for a volume may take a minute. */
 const stopPollMs = 1_000;
 /** How often the ledger is asked while nothing is heard, ms. */
 export const pollEveryMs = 50;
 
-/** What the target has said so far. */
+/** The target's messages so far. */
 export interface Heard {
-  /** Why it can't go on; null: it may. */
+  /** Why the target cannot continue; null if it can. */
   readonly failure: FailureReport | null;
   readonly isLinked: boolean;
-  /** Its VMM goes on. */
+  /** The target's VMM is running. */
   readonly runs: boolean;
-  /** Resolves with the next word, or the end of the link. */
+  /** Resolves on the next message, or when the link ends. */
   readonly more: Promise<void>;
 }
 
 type MigrationOptions = Pick<
   SourceOptions, 'world' | 'vm' | 'migration' | 'epoch' | 'policy' | 'session' | 'log'>;
 
-/** Answers the epoch to resume under, where the ledger gives the VM back. */
+/** Waits for the decision; returns the epoch to resume under if the ledger gives the VM back. */
 export async function awaitDecision(
   options: MigrationOptions, hear: () => Heard,
 ): Promise<'handed-over' | { readonly epoch: number } | { readonly lost: string }> {
   const { world, vm, migration, epoch, session } = options;
   const answerMs = ledgerAnswerMs(session.snapshot());
-  const patience = new DecisionTimeout(world.nowMs(), answerMs);
+  const timeout = new DecisionTimeout(world.nowMs(), answerMs);
   for (;;) {
     // Before the read: what the target did before it gave up is in the entry then.
     const heard = hear();
@@ -46,8 +48,8 @@ export async function awaitDecision(
     const step = nextSourceStep({
       host: world.host, migration, epoch, entry,
       targetGaveUp: heard.failure !== null || !heard.isLinked, targetRuns: hear().runs,
-      waitedMs: patience.waitedMs({ askedMs, answeredMs: world.nowMs() }),
-      selfDecisionMs: patienceMs(options.policy, answerMs),
+      waitedMs: timeout.waitedMs({ askedMs, answeredMs: world.nowMs() }),
+      selfDecisionMs: readyTimeoutMs(options.policy, answerMs),
     });
     switch (step.kind) {
       case 'handed-over':
@@ -60,7 +62,7 @@ export async function awaitDecision(
       case 'propose-revert': {
         const kind = step.kind === 'propose-abort' ? 'abort' : 'revert';
         // Without room in the ledger the target could not go on either.
-        if (!(await askBack(options, kind, hear()))) patience.begin(world.nowMs());
+        if (!(await askBack(options, kind, hear()))) timeout.begin(world.nowMs());
         break;
       }
       case 'wait':
@@ -71,9 +73,8 @@ export async function awaitDecision(
 }
 
 /**
- * The answer of a VMM that was told to stop, unless the ledger gives the VM to another host
- * meanwhile: its lease has stopped that VMM then, and it will never answer. Failure:
- * ownership/refused.
+ * Waits for the VMM's reply to `stop`, unless the ledger gives the VM to another host meanwhile:
+ * its lease has then stopped that VMM, which will never reply. Failure: ownership/refused.
  */
 export async function unlessGivenAway<Stop>(
   { world, vm }: Pick<MigrationOptions, 'world' | 'vm'>, stopping: Promise<Stop>,

@@ -1,7 +1,6 @@
 /**
- * What a source still does once its VM runs elsewhere: it serves the pages that the target misses,
- * then compares its frozen memory with what was sent of it, and its disks with the target's.
- * Nothing of that holds anybody up.
+ * The source's background work once the VM runs at the target: serves missing pages, then compares
+ * its frozen memory with the data sent and its disks with the target's.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from 'pino';

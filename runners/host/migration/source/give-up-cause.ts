@@ -1,4 +1,4 @@
-/** Which of several reasons a move that is given up before STOP is called by. */
+/** Picks the failure to report when a migration is given up before STOP for several reasons. */
 import { CodedError, failureReport, type FailureReport } from '../../../../contracts/failures.ts';
 import { codedErrorOf } from '../../../../contracts/foreign-errors.ts';
 import type { MigrationPolicy, SessionOutcome } from '../../../../contracts/migration.ts';
@@ -11,7 +11,7 @@ export const targetReasonMs = 2_000;
 const vmmMissedMs = 200;
 
 const isLink = ({ code }: FailureReport | CodedError): boolean => code.startsWith('link/');
-/** What a source sees of a target that went: a lane, a disk or the device state's tunnel breaks. */
+/** Whether an error is a symptom of a lost target: a broken lane, disk or device state tunnel. */
 export const isEcho = (error: FailureReport | CodedError): boolean =>
   isLink(error) || error.code === 'engine/failed' || error.code === 'disk/mirror'
   || error.code === 'runner/session-lost';
@@ -24,9 +24,9 @@ export function requireConverged(decision: ConvergenceDecision): void {
 }
 
 /**
- * The failure to report for `error`. A target that gives up lets go of the lanes first, so what
- * broke here may be only what was seen of it: its own reason is then waited for, and says more,
- * unless that is again only a broken link.
+ * Returns the failure to report for `error`. A target that gives up closes its lanes first, so the
+ * local error may be only a symptom. The target's own reason is then awaited and preferred, unless
+ * it too is only a broken link.
  */
 export async function giveUpCause(error: unknown, target: {
   /** Rejects when the target has said why; null when it can't any more. */
@@ -44,14 +44,14 @@ export async function giveUpCause(error: unknown, target: {
     ? coded : new CodedError(told.code, told.detail, coded);
 }
 
-/** Why a target gives up. The end of the VMM that waits there is not the end of the VM. */
+/** Maps an error at the target: the exit of its waiting VMM is not the end of the VM. */
 export function ofTarget(error: unknown): CodedError {
   const coded = codedErrorOf(error);
   if (coded.code !== 'vmm/gone' && coded.code !== 'vm/stopped-itself') return coded;
   return new CodedError('migration/target-gone', coded.detail, coded);
 }
 
-/** The same at once: a VMM that ends takes its disks along, which is seen before it is missed. */
+/** Like `ofTarget`, but checks the VMM first: its disks fail before its exit is noticed. */
 export async function targetCause(error: unknown, { vmm, world }: {
   readonly vmm: { readonly ended: Promise<CodedError> };
   readonly world: { sleep(ms: number): Promise<void> };
@@ -68,7 +68,7 @@ export async function unlessVmmEnded(
   return isEcho(cause) ? Promise.race([ended, Promise.resolve(cause)]) : cause;
 }
 
-/** How a move ended whose VM was never stopped: it runs on, unless it ended by itself. */
+/** The outcome of a migration that never stopped its VM: it keeps running, unless it exited. */
 export function outcomeBeforeStop({ code, detail }: CodedError): SessionOutcome {
   if (code === 'migration/cancelled') return { kind: 'cancelled', by: detail.replace(/^by /, '') };
   return {
@@ -79,8 +79,8 @@ export function outcomeBeforeStop({ code, detail }: CodedError): SessionOutcome 
 }
 
 /**
- * Why a VM that stood goes on at its source. `migration/torn` where something was away that may be
- * back: the ledger has ended the migration, and the move begins again under another id.
+ * Returns why a paused VM resumes at its source. `migration/torn` means a temporary outage: the
+ * ledger has ended the migration, and it starts again under another id.
  */
 export function whyTakenBack(
   /** By the target, or seen of its end. */
@@ -90,16 +90,15 @@ export function whyTakenBack(
   if (told?.code === 'runner/session-lost') return failureReport('migration/torn', told.detail);
   if (told !== null && (isLinked || !isEcho(told))) return told;
   if (!isLinked) return failureReport('migration/torn', 'the link to the target was lost');
-  // One that compares memory first and took a minute would take it again, while the VM stands.
+  // A target that compares memory first and took a minute would pause the VM that long again.
   const isHopeless = exactness === 'before-resume';
   return failureReport(
     isHopeless ? 'migration/deadline' : 'migration/torn', 'the target did not get ready in time');
 }
 
 /**
- * A session whose runner took the move over from one that died: a target that refuses it has given
- * up when the lanes of the dead one broke. That is no matter of certificates, and a fresh attempt
- * helps.
+ * Maps the refusal of a successor session: the target gave up when the dead runner's lanes broke.
+ * Certificates are not the cause, and a fresh attempt helps.
  */
 export function lostWithRunner(error: unknown, isSuccessor: boolean): unknown {
   const isLost = isSuccessor && error instanceof CodedError && error.code === 'link/refused';
@@ -107,8 +106,8 @@ export function lostWithRunner(error: unknown, isSuccessor: boolean): unknown {
 }
 
 /**
- * What broke together with the way to the target, and of which the target said nothing: no matter
- * of disks or engines, and a fresh attempt helps.
+ * Maps an error that coincided with the loss of the link and that the target did not explain. Disks
+ * and engines are not the cause, and a fresh attempt helps.
  */
 export function lostWithLink(cause: CodedError, isCut: boolean): CodedError {
   const isBreak = cause.code === 'link/lost' || cause.code === 'disk/mirror'

@@ -1,6 +1,6 @@
 /**
- * What leaves the source while the VM stands: the rest of its memory, its device state, the last
- * writes of its disks. It comes to a signed record, which binds nobody until the ledger has it.
+ * The last pass, sent while the VM is paused: remaining memory, device state and final disk writes.
+ * It produces a signed record, which binds no host until it is in the ledger.
  */
 import type { TransferRecord } from '../../../../contracts/ownership.ts';
 import type { ConvergenceDecision, SourceSession } from '../../../data-plane/sessions.ts';

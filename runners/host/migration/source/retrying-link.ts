@@ -1,7 +1,6 @@
 /**
- * Opens the link of a move. Its target has just been prepared, or was reached before: that it is
- * away now, cut off or with a runner that is not back yet, is waited out. What it agrees to besides
- * the first version is told to the engine, whose lanes are opened next.
+ * Opens a migration's control link. The target was reachable a moment ago, so an outage or a runner
+ * restart is waited out. The negotiated features are passed to the engine, whose lanes open next.
  */
 import { CodedError } from '../../../../contracts/failures.ts';
 import { timing } from '../../../../contracts/limits.ts';

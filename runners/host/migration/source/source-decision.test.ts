@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 import { hostName, migrationId, requestId, vmName } from '../../../../contracts/identity.ts';
 import type { TransferRecord, VmEntry } from '../../../../contracts/ownership.ts';
 import {
-  ledgerAnswerMs, nextSourceStep, DecisionTimeout, patienceMs, type SourceView,
+  ledgerAnswerMs, nextSourceStep, DecisionTimeout, readyTimeoutMs, type SourceView,
 } from './source-decision.ts';
 
 const migration = migrationId(vmName('web'), requestId('r1'));
@@ -76,13 +76,13 @@ test('a target behind a long path has longer, and a slow answer is no absence th
   const path = { ledgerAnswerMsMax: 1_000 } as NonNullable<Parameters<typeof ledgerAnswerMs>[0]['path']>;
   const [near, far] = [ledgerAnswerMs({ path: null }), ledgerAnswerMs({ path })];
   expect([near, far]).toEqual([500, 1_000]);
-  expect([patienceMs({}, near), patienceMs({}, far)]).toEqual([2_000, 4_000]);
-  expect(patienceMs({ exactness: 'before-resume' }, near)).toBe(60_000);
+  expect([readyTimeoutMs({}, near), readyTimeoutMs({}, far)]).toEqual([2_000, 4_000]);
+  expect(readyTimeoutMs({ exactness: 'before-resume' }, near)).toBe(60_000);
   // Each read takes 700 ms.
   const waitedMs = (answerMs: number): number => {
-    const patience = new DecisionTimeout(0, answerMs);
-    patience.waitedMs({ askedMs: 0, answeredMs: 700 });
-    return patience.waitedMs({ askedMs: 800, answeredMs: 1_500 });
+    const timeout = new DecisionTimeout(0, answerMs);
+    timeout.waitedMs({ askedMs: 0, answeredMs: 700 });
+    return timeout.waitedMs({ askedMs: 800, answeredMs: 1_500 });
   };
   expect([waitedMs(near), waitedMs(far)]).toEqual([0, 1_500]);
 });

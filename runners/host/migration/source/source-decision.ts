@@ -1,8 +1,7 @@
 /**
- * What a source whose VM stands (Quiesced proposed) does next. Pure: it knows the ledger's entry,
- * what the target said and how long it was waited for, and answers with one step. The rule behind
- * it: the source resumes only on an abort or revert that it read from the ledger, never on a timer;
- * timers only decide what to propose.
+ * The next step of a source whose VM is paused (Quiesced proposed). Pure: its inputs are the
+ * ledger's entry, the target's messages and the time waited. The source resumes only on an abort or
+ * revert that it read from the ledger, never on a timer; timers only decide what to propose.
  */
 import type { HostName, MigrationId } from '../../../../contracts/identity.ts';
 import { timing } from '../../../../contracts/limits.ts';
@@ -15,8 +14,10 @@ const ledgerAnswerMsDefault = 500;
 /** What a target needs to get ready: word of Quiesced, Ready with Commit, and one to spare. */
 const answersAwaited = 4;
 
-/** Time that a target had for its answer. What the ledger was silent begins it anew: in that time
- * the target could not answer either. */
+/**
+ * Measures the time that a target had to reply. A ledger outage restarts it, because the target
+ * could not make progress then either.
+ */
 export class DecisionTimeout {
   #sinceMs: number;
   readonly #ledgerAnswerMsMax: number;
@@ -48,9 +49,9 @@ export interface SourceView {
   readonly epoch: number;
   /** Last linearizable read; null when the ledger knows no such VM (deleted under our feet). */
   readonly entry: VmEntry | null;
-  /** The target said that its VMM goes on. */
+  /** The target reported that its VMM is running. */
   readonly targetRuns: boolean;
-  /** The target said that it can't go on, or its link is gone; known before `entry` was read. */
+  /** The target reported failure, or its link is gone; known before `entry` was read. */
   readonly targetGaveUp: boolean;
   /** Time that the target had for its answer: since Quiesced, and since the ledger was silent. */
   readonly waitedMs: number;
@@ -66,7 +67,7 @@ export const ledgerAnswerMs = ({ path }: Pick<SourceSnapshot, 'path'>): number =
  * How long a source waits for a Ready: comparing memory in the blackout takes its time, and so does
  * a long way. Never less than the ledger demands.
  */
-export const patienceMs = (
+export const readyTimeoutMs = (
   { exactness }: Pick<MigrationPolicy, 'exactness'>, answerMs: number,
 ): number => exactness === 'before-resume' ? timing.exactnessCheckMsMax
   : Math.max(timing.blackoutSelfDecisionMs, answersAwaited * answerMs);

@@ -1,7 +1,7 @@
 /**
- * The source's half of one move: connects, follows disks and memory, stops the VM and hands it
- * over, or takes it back when the ledger says so. It decides the order; convergence is the
- * engine's, ownership the ledger's, and what to do while the VM stands is source-decision.ts.
+ * The source side of one migration: connects, copies disks and memory, stops the VM and switches
+ * over, or resumes it if the ledger says so. It decides the order. The engine decides convergence,
+ * the ledger ownership, and source-decision.ts the steps while the VM is paused.
  */
 import { CodedError, failureReport, type FailureReport } from '../../../../contracts/failures.ts';
 import { codedErrorOf } from '../../../../contracts/foreign-errors.ts';
@@ -89,7 +89,7 @@ async function applyCommand(
   }
 }
 
-/** One try to move a VM away. Methods may be called again and again; they join what runs. */
+/** One attempt to migrate a VM away. Repeated calls join the work in progress. */
 export class SourceMigration {
   readonly #options: SourceOptions;
   readonly #interruption: Interruption;
@@ -165,7 +165,7 @@ export class SourceMigration {
     if (this.#phase === 'switchover' || this.#phase === 'post-copy' || this.#phase === 'ended') {
       if (command.kind !== 'set-bandwidth' || this.#phase !== 'post-copy') {
         throw new CodedError(
-          'migration/past-return', `${command.kind}: the VM is being handed over`);
+          'migration/past-return', `${command.kind}: the switchover has begun`);
       }
     }
     if (command.kind === 'set-bandwidth') this.#looks.forgetPace();
@@ -216,8 +216,8 @@ export class SourceMigration {
     this.#connecting ??= this.#connect();
     await this.#connecting;
     this.#phase = 'disk';
-    this.#foresee().catch((error: unknown) => {
-      this.#options.log.warn({ error: String(error) }, 'the move could not be foreseen');
+    this.#predict().catch((error: unknown) => {
+      this.#options.log.warn({ error: String(error) }, 'the prediction failed');
     });
     const { disks, diskSockets, world, vm } = this.#options;
     await disks.clear();
@@ -227,7 +227,7 @@ export class SourceMigration {
   }
 
   /** Kept for the outcome, which shows it beside what came. */
-  async #foresee(): Promise<void> {
+  async #predict(): Promise<void> {
     this.#predicted = await predictionAtStart(this.#options, {
       startedAtMs: this.#startedAtMs, progress: () => this.progress(),
       isOver: () => this.#closed || this.#stopped });
@@ -272,7 +272,7 @@ export class SourceMigration {
       .finally(() => vmm.moveOver());
   }
 
-  /** The VM stands only for a target that has just answered. */
+  /** Pauses the VM only for a target that has just replied. */
   async #announceStop(): Promise<void> {
     const { world, vm, session } = this.#options;
     if (this.#link?.knows('filler') === true) await this.#interruption.race(session.openUp());
@@ -308,7 +308,7 @@ export class SourceMigration {
     const coded = this.#closed ? codedErrorOf(error) : await this.#causeOf(error);
     this.#options.vmm.moveOver();
     if (!this.#closed) await this.#undo();
-    this.#options.log.warn({ code: coded.code, detail: coded.detail }, 'the move is given up');
+    this.#options.log.warn({ code: coded.code, detail: coded.detail }, 'migration given up');
     return outcomeBeforeStop(coded);
   }
 
@@ -324,9 +324,9 @@ export class SourceMigration {
     const { world, vmm, log, session } = this.#options;
     this.#stopped = true;
     // STOP waits for the guest's writes, and those for a target that may have gone silent.
-    const patience = setTimeout(() => this.#cutDisks(), stopTimeoutMs);
+    const timeout = setTimeout(() => this.#cutDisks(), stopTimeoutMs);
     const stop = await unlessGivenAway(this.#options, vmm.stop())
-      .finally(() => clearTimeout(patience));
+      .finally(() => clearTimeout(timeout));
     const stoppedMs = world.nowMs();
     let record: TransferRecord | null = null;
     try {
@@ -402,7 +402,7 @@ export class SourceMigration {
     if (told !== null && isEcho(told)) await this.#link?.compareClocks(1);
     const failure = whyTakenBack(told, { ...policy, isLinked: this.#link !== null });
     await this.#undo();
-    log.info({ epoch: end.epoch }, 'the VM goes on here');
+    log.info({ epoch: end.epoch }, 'the VM resumes here');
     return { kind: 'failed', failure, resumed: true };
   }
 

@@ -1,6 +1,6 @@
 /**
- * When the rounds of QEMU's stream may end. QEMU would count bytes, and can't know which of them
- * cost the link nothing; the time that a round took says it. Pure.
+ * Decides when the rounds of QEMU's stream may end. QEMU counts bytes without knowing which of them
+ * cost nothing on the link, so the duration of a round is used instead. Pure.
  */
 import { pageSizeBytes } from '../../../../contracts/units.ts';
 import type { ConvergenceDecision, SourceSnapshot } from '../../../data-plane/sessions.ts';
@@ -36,7 +36,7 @@ export function decideRound(rounds: StreamRounds, budgetMs: number): Convergence
   };
 }
 
-/** What a session's snapshot says of memory. */
+/** The memory fields of a session's snapshot. */
 export function memorySample(rounds: StreamRounds, memory: StreamMemory): Partial<SourceSnapshot> {
   const { pagesSent, zeroPages, bytesLeft } = memory;
   const bytesDone = (pagesSent + zeroPages) * pageSizeBytes;

@@ -1,7 +1,7 @@
 /**
- * The stream engine behind the ports of a source, so that one hand-over (source-move.ts) serves
- * both engines. What keeps the VM from running twice: `finishMemory` answers only once QEMU calls
- * its migration completed, so there is no Quiesced while QEMU may still resume the VM by itself.
+ * Adapts the stream engine to the source's ports, so that one switchover (source-migration.ts)
+ * serves both engines. `finishMemory` resolves only once QEMU reports its migration completed, so
+ * there is no Quiesced while QEMU may still resume the VM by itself.
  */
 import type { Logger } from 'pino';
 import { CodedError } from '../../../../contracts/failures.ts';
@@ -36,7 +36,7 @@ const decorated = <Port extends object>(base: Port, own: Partial<Port>): Port =>
   },
 });
 
-/** The ports of a direct move that has not connected yet, made those of a move by stream. */
+/** Converts the ports of a direct migration that has not connected yet to the stream engine. */
 export function overStream(
   { session, vmm, disks }: EnginePorts, options: StreamOptions,
 ): EnginePorts {
@@ -126,11 +126,11 @@ class StreamCopy {
     this.#state = 'finishing';
     session.resume();
     session.setBandwidth(0);
-    const patienceMs = this.budgetMs + deviceStateTimeoutMs;
+    const timeoutMs = this.budgetMs + deviceStateTimeoutMs;
     const late = Promise.withResolvers<never>();
     const timer = setTimeout(() => late.reject(new CodedError(
-      'runner/session-lost', `QEMU's stream had not ended ${patienceMs} ms after the stop`,
-    )), patienceMs);
+      'runner/session-lost', `QEMU's stream had not ended ${timeoutMs} ms after the stop`,
+    )), timeoutMs);
     const ends = Promise.all([
       session.finishMemory({ mode: 'pre-copy' }), this.#options.stream.completed]);
     const [finished] = await Promise.race([ends, late.promise]).finally(() => clearTimeout(timer));

@@ -1,4 +1,4 @@
-/** Looks at one comparison of a whole image while it runs: how far, and when it will be over. */
+/** Progress and ETA of a running comparison of a whole image. */
 import type { CheckProgress } from '../../../../contracts/migration/verification.ts';
 
 export class CheckSampler {

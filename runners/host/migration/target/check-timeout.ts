@@ -1,4 +1,4 @@
-/** How long the check of an arrival waits for what the source has a part in. */
+/** The timeout for the parts of a verification that depend on the source. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { timing } from '../../../../contracts/limits.ts';
 
@@ -6,14 +6,14 @@ import { timing } from '../../../../contracts/limits.ts';
 const sourceGoneMsMax = 10_000;
 
 export interface TimeoutOptions {
-  /** Resolves when the source's runner is not heard of any more. */
+  /** Resolves when the source's runner becomes unreachable. */
   readonly sourceGone: Promise<unknown>;
   readonly msMax?: number;
-  /** What a source that is gone still has to come back with its part, ms. */
+  /** Time that an unreachable source has to return with its part, ms. */
   readonly goneMsMax?: number;
 }
 
-/** One for all parts of a check, from when it is made. */
+/** One timeout for all parts of a verification, counted from its construction. */
 export class CheckTimeout {
   readonly #over = new AbortController();
   readonly #tooLate: Promise<string>;
@@ -29,7 +29,7 @@ export class CheckTimeout {
     ]);
   }
 
-  /** The answer, or why it is not waited for any more. */
+  /** Returns the result, or the reason why the wait ended. */
   wait<Answer extends object>(answer: Promise<Answer>): Promise<Answer | string> {
     return Promise.race([answer, this.#tooLate]);
   }

@@ -1,7 +1,7 @@
 /**
- * The check that local disks arrived exactly: the target's images, block by block, against the
- * source's frozen ones. A block that differs and that the guest has not written is wrong, and is
- * put right while the VM stands; what the guest has written is never touched.
+ * Verification of local disks: compares the target's images block by block with the source's frozen
+ * ones. A differing block that the guest has not written is corrupt, and is repaired while the VM
+ * is paused. Blocks that the guest has written are never touched.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from 'pino';
@@ -13,11 +13,16 @@ import type { TargetSession } from '../../../data-plane/sessions.ts';
 import type { CheckTimeout } from './check-timeout.ts';
 import type { ArrivedDisks } from '../ports.ts';
 
-/** A write that is on its way is marked when it ends: looks at the marks before the VM stands. */
+/**
+ * A write in flight is marked only when it ends, so the marks are read this often before pausing.
+ */
 const looksMax = 3;
 const pollAgainMs = 100;
 
-/** What passed the gate must be what the source's mirrors sent. Failure: migration/digest. */
+/**
+ * Checks that the writes through the gate equal those that the source's mirrors sent. Failure:
+ * migration/digest.
+ */
 export function requireEqualDisks(
   received: readonly string[], sent: readonly string[] | undefined,
 ): void {
@@ -64,14 +69,14 @@ interface DiskCheck {
   /** Resolves when they can be read. */
   readonly served: Promise<void>;
   readonly memory: VerificationReport;
-  readonly patience: CheckTimeout;
-  /** Lets the VM stand for a repair; it goes on unless that leaves damage. */
+  readonly timeout: CheckTimeout;
+  /** Pauses the VM for a repair; it resumes unless damage remains. */
   readonly whilePaused: (
     assumed: VerificationReport, repair: () => Promise<VerificationReport>) =>
       Promise<VerificationReport>;
 }
 
-/** Adds to the report of the memory what came of the disks. Never rejects. */
+/** Adds the result of the disks to the memory's report. Never rejects. */
 export async function checkDisks(check: DiskCheck): Promise<VerificationReport> {
   try {
     return await compareAndRepair(check);
@@ -82,9 +87,9 @@ export async function checkDisks(check: DiskCheck): Promise<VerificationReport> 
 }
 
 async function compareAndRepair(check: DiskCheck): Promise<VerificationReport> {
-  const { session, disks, served, memory, patience, whilePaused, log } = check;
+  const { session, disks, served, memory, timeout, whilePaused, log } = check;
   await served;
-  const compared = await patience.wait(session.comparedDisks());
+  const compared = await timeout.wait(session.comparedDisks());
   if (typeof compared === 'string') {
     return withDisks(memory, { kind: 'unverified', detail: `disks: ${compared}` });
   }
@@ -94,12 +99,12 @@ async function compareAndRepair(check: DiskCheck): Promise<VerificationReport> {
       ...figures, wrongBlockCount, writtenBlockCount: differingBlockCount - wrongBlockCount });
   const suspected = differingBlockCount === 0 ? 0 : await countWrong(check);
   if (suspected === 0) return report(0, { kind: 'exact', detail: '' });
-  log.error({ suspected }, 'wrong blocks of disks: the VM stands for the repair');
-  const fetched = await patience.wait(session.fetchBlocks(disks.store))
+  log.error({ suspected }, 'wrong blocks of disks: pausing the VM for repair');
+  const fetched = await timeout.wait(session.fetchBlocks(disks.store))
     .catch((error: unknown) => String(error));
   const damaged = (count: number, why: string): VerificationReport => report(count, {
     kind: 'damaged', detail: `${blocksText(count)} of the disks arrived wrong: ${why}` });
-  return whilePaused(damaged(suspected, 'not put right'), async () => {
+  return whilePaused(damaged(suspected, 'not repaired'), async () => {
     await disks.serveWritten();
     const wrong = await session.wrongBlocks();
     if (wrong === 0) return report(0, { kind: 'exact', detail: '' });
@@ -109,7 +114,7 @@ async function compareAndRepair(check: DiskCheck): Promise<VerificationReport> {
     if (left > 0) return damaged(left, 'they could not be written');
     return report(wrong, {
       kind: 'repaired',
-      detail: `${blocksText(wrong)} of the disks arrived wrong and were put right in place; the`
+      detail: `${blocksText(wrong)} of the disks arrived wrong and were repaired in place; the`
         + ' guest may have read them before',
     });
   });

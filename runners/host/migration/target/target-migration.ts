@@ -1,7 +1,7 @@
 /**
- * The target's half of one move: from the prepared, paused VMM to the running VM. It decides the
- * order of the take-over (docs/design/ownership.md, host rule 2) and what is undone when a step
- * fails; bytes are moved by the data plane, QEMU is driven through ports.ts.
+ * The target side of one migration, from the prepared, paused VMM to the running VM. Decides the
+ * order of the takeover (docs/design/ownership.md, host rule 2) and what is undone when a step
+ * fails. The data plane moves the bytes, and QEMU is driven through ports.ts.
  */
 import type { Logger } from 'pino';
 import type {
@@ -61,7 +61,7 @@ function throwFirst(ends: readonly PromiseSettledResult<unknown>[]): void {
 /** Marks that were not reached stand at this; they never leave the file. */
 const unmarked = 0;
 
-/** One try to take a VM over. Made by prepareTarget, ended by its outcome or by discard(). */
+/** One attempt to take a VM over. Created by prepareTarget; ends with its outcome or `discard`. */
 export class TargetMigration {
   readonly #options: TargetOptions;
   readonly #outcome = Promise.withResolvers<TakeOver>();
@@ -85,7 +85,7 @@ export class TargetMigration {
   #disks: ArrivedDisks | null = null;
   #writesNoted: Promise<void> | undefined;
   #gaveUp: PeerMessage | null = null;
-  /** A hand-over has begun, and nothing binds anybody yet. */
+  /** A switchover has begun, but nothing is committed yet. */
   #isBegun = false;
   #isLeft = false;
   /** The signature of the site that it comes from, if that is another one. */
@@ -108,19 +108,19 @@ export class TargetMigration {
   get stage(): string {
     return this.#stage;
   }
-  /** Nothing binds anybody yet. */
+  /** Nothing is committed yet. */
   get isWaiting(): boolean {
     return this.#stage === 'waiting' || this.#stage === 'taking-over';
   }
-  /** The source had begun to hand over when it was lost: its next try can't go on with this one. */
+  /** The source was lost during the switchover, so its next attempt cannot reuse this target. */
   get isTorn(): boolean {
     return this.#isBegun && this.isWaiting;
   }
-  /** The VM stands at its source, or has no instruction here yet. */
+  /** The VM is paused at its source, or has not run an instruction here yet. */
   get isTakingOver(): boolean {
     return this.isTorn || this.#stage === 'ready' || this.#stage === 'committed';
   }
-  /** The images are compared, or the patience for that is over. */
+  /** The verification has finished or timed out. */
   get isChecked(): boolean {
     return this.#isChecked;
   }
@@ -136,8 +136,8 @@ export class TargetMigration {
   }
 
   /**
-   * The source's runner opened its link, possibly again after a cut. A try that has ended before
-   * says why: its lanes alone would look like a matter of certificates.
+   * Attaches the source's link, possibly again after a cut. An attempt that has already ended sends
+   * its reason, because refused lanes alone would look like a certificate problem.
    */
   attach(link: PeerConversation): void {
     this.#link?.close();

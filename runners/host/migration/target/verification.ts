@@ -1,7 +1,7 @@
 /**
- * The target's end of the check that memory and disks arrived exactly: waits for the comparisons,
- * has what is wrong repaired while the VM stands, and says what came of it. Damage is made durable
- * before the VM is stopped, so that no runner that starts anew lets it go on by mistake.
+ * The target side of verification: waits for the comparisons of memory and disks, repairs corrupt
+ * data while the VM is paused, and reports the result. Damage is recorded durably before the VM is
+ * stopped, so that a restarted runner does not resume it by mistake.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from 'pino';
@@ -17,7 +17,7 @@ import type { TimeoutOptions } from './check-timeout.ts';
 import { checkDisks } from './disk-check.ts';
 import type { ArrivedDisks, TargetVmm, VmGates } from '../ports.ts';
 
-/** What the check of one arrival needs. */
+/** The inputs of one verification. */
 export interface Verification extends TimeoutOptions {
   readonly mode: VerificationMode;
   /** Epoch under which the VM runs here. */
@@ -28,7 +28,7 @@ export interface Verification extends TimeoutOptions {
   readonly disks: ArrivedDisks | null;
   readonly vmm: Pick<TargetVmm, 'pause' | 'goOn'>;
   readonly gates: Pick<VmGates, 'bindLease'>;
-  /** Makes it durable that this VM stands damaged; null takes it back. */
+  /** Durably records that this VM is paused with damage; null clears the record. */
   readonly noteDamage: (report: VerificationReport | null) => Promise<void>;
   readonly log: Logger;
   /** Before it begins: the guest warms up. */
@@ -44,16 +44,16 @@ const pagesText = (count: number): string => `${count} page${count === 1 ? '' : 
 export async function verifyArrival(check: Verification): Promise<VerificationReport> {
   const { mode, session, disks, log, afterMs = 0 } = check;
   if (mode === 'off') return plainReport('off', '');
-  let patience: CheckTimeout | null = null;
+  let timeout: CheckTimeout | null = null;
   try {
     if (afterMs > 0) await sleep(afterMs);
     const served = mode === 'after-resume' && disks !== null ? disks.serve() : Promise.resolve();
     served.catch(() => undefined);
     session.beginCheck();
-    patience = new CheckTimeout(check);
-    const memory = await checkMemory(check, patience);
+    timeout = new CheckTimeout(check);
+    const memory = await checkMemory(check, timeout);
     const report = disks === null ? memory : await checkDisks({
-      session, disks, served, memory, patience, log,
+      session, disks, served, memory, timeout, log,
       whilePaused: (assumed, repair) => whilePaused(check, assumed, repair),
     });
     log[report.kind === 'exact' ? 'info' : 'error']({ exactness: report }, 'images were compared');
@@ -63,21 +63,21 @@ export async function verifyArrival(check: Verification): Promise<VerificationRe
     log.error({ error: String(error) }, 'the check of the images did not end');
     return plainReport('unverified', detail);
   } finally {
-    patience?.end();
+    timeout?.end();
     await session.endCheck().catch(() => undefined);
     await disks?.letGo().catch(() => undefined);
   }
 }
 
 async function checkMemory(
-  check: Verification, patience: CheckTimeout,
+  check: Verification, timeout: CheckTimeout,
 ): Promise<VerificationReport> {
   const { session, log } = check;
-  const checked = await patience.wait(session.waitChecked());
+  const checked = await timeout.wait(session.waitChecked());
   if (typeof checked === 'string') return plainReport('unverified', checked);
   if (checked.wrongPageCount === 0) return reportOf(checked, { repaired: 0, damaged: 0 });
   const { wrongPageCount } = checked;
-  log.error({ wrongPageCount }, 'wrong pages: the VM stands for the repair');
+  log.error({ wrongPageCount }, 'wrong pages: pausing the VM for repair');
   const assumed = reportOf(checked, { repaired: 0, damaged: wrongPageCount });
   return whilePaused(check, assumed, async () => {
     const { repairedPageCount: repaired, writtenPageCount: damaged } = await session.repair();
@@ -103,7 +103,7 @@ async function whilePaused(
     await gates.bindLease(epoch);
     await vmm.goOn();
   } catch (error) {
-    log.error({ error: String(error) }, 'the repair failed, or the VM could not go on');
+    log.error({ error: String(error) }, 'the repair failed, or the VM could not resume');
   }
   return report;
 }
@@ -116,7 +116,7 @@ function reportOf(
   const kind = damaged > 0 ? 'damaged' : repaired > 0 ? 'repaired' : 'exact';
   const detail = damaged > 0
     ? `${pagesText(damaged)} of memory arrived wrong and were written before that was found`
-    : repaired > 0 ? `${pagesText(repaired)} arrived wrong and were put right in place`
+    : repaired > 0 ? `${pagesText(repaired)} arrived wrong and were repaired in place`
       : resent > 0 ? `${pagesText(resent)} that tracking missed were sent again before the start`
         : '';
   return {
