@@ -1,18 +1,18 @@
 /**
- * The closed list of failures. Every error that leaves a process carries one of these codes; retry
- * policies take their non-retryable codes from here and docs/reference/failures.md is generated
+ * The closed list of failures. Every error that leaves a process carries one of these codes. Retry
+ * policies take their non-retryable codes from here, and docs/reference/failures.md is generated
  * from it.
  */
 
-/** Who has to do something about a failure. */
+/** The party that must act on a failure. */
 export type Actor = 'nobody' | 'requester' | 'operator' | 'developer';
 
 interface FailureRow {
-  /** What happened, for people; the instance adds names and figures. */
+  /** Description for people; each error adds its own names and numbers. */
   readonly message: string;
   readonly retryable: boolean;
   readonly actor: Actor;
-  /** What to do about it, one sentence. */
+  /** The action that resolves the failure. */
   readonly remedy: string;
 }
 
@@ -24,157 +24,157 @@ export const failures = {
   'input/invalid': row('The request is not valid', false, 'requester', 'Correct the named field.'),
   'vm/unknown': row('No VM of that name', false, 'requester', 'See `novacron vm list`.'),
   'vm/exists': row('A VM of that name exists', false, 'requester', 'Choose another name.'),
-  'vm/not-running': row('The VM is not running', false, 'requester', 'Start it first.'),
-  'vm/stopped-itself': row(
-    'The guest shut down during the move', false, 'nobody', 'Start it again on its owner.'),
+  'vm/not-running': row('The VM is not running', false, 'requester',
+    'Start it with `novacron vm start VM`.'),
+  'vm/stopped-itself': row('The guest shut down during the migration', false, 'nobody',
+    'Start it again with `novacron vm start VM`.'),
   'vm/memory-lost': row(
-    'Its VMM died after the start at the target, or its host was lost: the VM was booted cold',
+    'The VM was rebooted: its QEMU process died on the target, or its host was lost',
     false, 'operator',
-    'See why (`novacron why VM`, the log of its VMM); what was only in memory is gone.'),
-  'vm/start-failed': row(
-    'The VM could not be started', false, 'operator', 'Read its log with `novacron vm console`.'),
-  'vm/image-refused': row(
-    'The disk image is refused', false, 'requester',
-    'Use a raw or qcow2 image without backing file.'),
+    'Data that was only in memory is lost. See `novacron why VM` and the QEMU log for the cause.'),
+  'vm/start-failed': row('The VM could not be started', false, 'operator',
+    'Read its log with `novacron vm console`.'),
+  'vm/image-refused': row('The disk image is refused', false, 'requester',
+    'Correct the named problem. Images must be complete, have no backing file, and lie in '
+      + 'one of the host\'s `imageDirectories`.'),
   'host/unknown': row('No host of that name', false, 'requester', 'See `novacron host list`.'),
-  'host/unreachable': row(
-    'The host does not answer', true, 'operator', 'Check its runner and its network.'),
-  'host/alive': row(
-    'The host is heard from, so its VMs may run there', false, 'requester',
-    'Empty it with `novacron host drain`; a failover is for a host that is gone.'),
+  'host/unreachable': row('The host is unreachable', true, 'operator',
+    'Check its runner and its network.'),
+  'host/alive': row('The host is still reachable, so its VMs may be running', false, 'requester',
+    'Empty it with `novacron host drain`; failover is for a host that is down.'),
   'site/alive': row(
-    'The site may have a lease, so its VMs may run there', false, 'requester',
-    'Wait until it is gone for half a minute; a site that never had a lease can not fail over.'),
-  'host/program-missing': row(
-    'A program that the runner needs is missing', false, 'operator',
-    'Install the named program on that host, see `novacron doctor`.'),
-  'host/files': row(
-    'A file or local socket of the host cannot be used', false, 'operator',
-    'Check the named path, its disk and its rights on that host, then repeat.'),
+    'The site may still hold a lease, so its VMs may be running', false, 'requester',
+    'Wait until it has been down for 30 seconds. A site that never held a lease cannot fail over.'),
+  'host/program-missing': row('A program that the runner needs is missing', false, 'operator',
+    'Install the named program on that host; `novacron doctor` lists what is missing.'),
+  'host/files': row('A file or local socket on the host cannot be used', false, 'operator',
+    'Check the named path, its permissions and its disk on that host, then retry.'),
   'host/exhausted': row(
-    'The host has run out of memory, processes or descriptors', true, 'operator',
-    'Free some there or raise the limit of its runner; the step is repeated meanwhile.'),
-  'host/cordoned': row(
-    'The host takes no new VMs', false, 'requester',
-    'Choose another, or `novacron host uncordon`.'),
-  'preflight/memory': row(
-    'The target has too little free memory', false, 'requester', 'Choose another target.'),
-  'preflight/disk': row(
-    'The target has too little free disk', false, 'requester', 'Choose another target.'),
-  'preflight/cpu': row(
-    'The target lacks CPU flags that the guest uses', false, 'requester', 'Choose another target.'),
-  'preflight/machine': row(
-    'The target does not offer the machine type', false, 'operator', 'Upgrade QEMU on the target.'),
-  'preflight/qemu': row(
-    'The QEMU on the target is too old', false, 'operator', 'Upgrade QEMU on the target.'),
+    'The host has run out of memory, processes or file descriptors', true, 'operator',
+    'Free some or raise the runner\'s limits. The step is retried automatically.'),
+  'host/cordoned': row('The host is cordoned and accepts no new VMs', false, 'requester',
+    'Choose another host, or run `novacron host uncordon`.'),
+  'preflight/memory': row('The target has too little free memory', false, 'requester',
+    'Choose another target.'),
+  'preflight/disk': row('The target has too little free disk space', false, 'requester',
+    'Choose another target.'),
+  'preflight/cpu': row('The target lacks CPU flags that the guest uses', false, 'requester',
+    'Choose another target.'),
+  'preflight/machine': row('The target does not offer the machine type', false, 'operator',
+    'Upgrade QEMU on the target.'),
+  'preflight/qemu': row('The QEMU on the target is too old', false, 'operator',
+    'Upgrade QEMU on the target.'),
   'preflight/name-taken': row(
-    'Something of that VM already lives on the target', false, 'operator',
-    'See `novacron why VM`; leftovers are removed by the sweep of the runner.'),
+    'The target still has files or a process of that VM', false, 'operator',
+    'See `novacron why VM`. The runner removes leftovers automatically; retry afterwards.'),
   'preflight/address-taken': row(
-    'The address is answered on the target segment by another machine', false, 'operator',
-    'Find the machine that uses it.'),
+    'Another machine on the segment uses the address', false, 'operator',
+    'Find that machine, or give the VM another address.'),
   'preflight/segment': row(
-    'The target is not on the segment of the VM', false, 'requester', 'Choose another target.'),
-  'preflight/kernel': row(
-    'A kernel feature is missing', false, 'operator', 'Linux 6.7 or newer with userfaultfd.'),
+    'The target is not connected to the VM\'s network segment', false, 'requester',
+    'Choose another target, or add the segment to its `segments`.'),
+  'preflight/kernel': row('A kernel feature is missing', false, 'operator',
+    'Use Linux 6.7 or newer with userfaultfd.'),
   'preflight/layout': row(
-    'The engine cannot move this layout exactly', false, 'requester', 'Change the named device.'),
-  'preflight/volume': row(
-    'The volume server does not serve this host', true, 'operator',
+    'The engine cannot migrate this VM\'s device configuration', false, 'requester',
+    'Change the named device.'),
+  'preflight/volume': row('The volume server does not serve this host', true, 'operator',
     'Check the volume server, its gate and the network to it.'),
   'preflight/local-disk': row(
-    'The VM has a disk that only its own host holds', false, 'operator', 'Bring that host back.'),
-  'migration/open': row(
-    'The VM is already being moved', false, 'requester', 'Wait for it or cancel it.'),
+    'The VM has a local disk that exists only on its own host', false, 'operator',
+    'Bring that host back.'),
+  'migration/open': row('The VM is already being migrated', false, 'requester',
+    'Wait for that migration or cancel it.'),
   'migration/unknown': row('No such migration', false, 'requester',
     'See `novacron migration list`.'),
   'evacuation/open': row(
-    'The host is already being evacuated under another request', false, 'requester',
+    'The host is already being evacuated by another request', false, 'requester',
     'Wait for it, change it with `novacron evacuation set`, or cancel it.'),
   'evacuation/unknown': row('No evacuation of that host is known', false, 'requester',
     'Start one with `novacron host evacuate HOST`.'),
-  'evacuation/no-target': row(
-    'No host takes the VM now', false, 'operator',
-    'Free room on a host or name others; each host is listed with its reason.'),
-  'migration/same-host': row('The VM is already there', false, 'nobody', 'Nothing to do.'),
-  'migration/cancelled': row('The move was cancelled', false, 'nobody', 'Start a new one.'),
-  'migration/past-return': row(
-    'The point of no return is passed', false, 'nobody', 'The move goes on to its end.'),
-  'migration/deadline': row(
-    'The move did not end in time', false, 'requester', 'Allow post-copy or a larger budget.'),
+  'evacuation/no-target': row('No host can take the VM now', false, 'operator',
+    'Free capacity on a host or name other targets; each host is listed with its reason.'),
+  'migration/same-host': row('The VM is already on that host', false, 'nobody', 'Nothing to do.'),
+  'migration/cancelled': row('The migration was cancelled', false, 'nobody', 'Start a new one.'),
+  'migration/past-return': row('The migration has passed the point of no return', false, 'nobody',
+    'Wait for it to finish.'),
+  'migration/deadline': row('The migration did not finish before its deadline', false, 'requester',
+    'Allow post-copy, a larger downtime budget or a later deadline.'),
   'migration/not-converging': row(
-    'The guest writes faster than the link carries', false, 'requester',
+    'The guest writes faster than the link can transfer', false, 'requester',
     'Allow post-copy, a larger downtime budget or more bandwidth.'),
-  'migration/digest': row(
-    'Source and target disagree about the memory', false, 'developer',
-    'The VM runs on at the source; keep both logs and report it.'),
+  'migration/digest': row('The memory on source and target differs', false, 'developer',
+    'The VM keeps running on the source. Report this with the logs of both hosts.'),
   'migration/damaged': row(
-    'A wrong page was written at the target before it was found', false, 'operator',
-    'The VM stands, both images are kept: `novacron vm resolve VM --accept` or `--cold`.'),
+    'The guest wrote to a corrupt page before verification repaired it', false, 'operator',
+    'The VM is paused and both memory images are kept. Run `novacron vm resolve VM '
+      + '--accept` or `--cold`.'),
   'migration/taken-back': row(
-    'The target did not start the VM: it went back to its source', false, 'requester',
-    'Look at the target\'s log, then start the move again.'),
+    'The target did not start the VM, so it resumed on the source', false, 'requester',
+    'Check the target\'s log, then migrate again.'),
   'migration/torn': row(
-    'A runner or the link was away while the VM was handed over', false, 'operator',
-    'The VM goes on at its source, and the move begins again by itself a few times: check the '
-      + 'network and both runners, then start it again.'),
-  'migration/target-gone': row(
-    'The VMM that was to take the VM over has ended', false, 'operator',
-    'The VM goes on at its source, and the move begins again by itself once: look at the target\'s '
-      + 'log, then start it again.'),
-  'migration/not-here': row(
-    'This runner has no such session', true, 'nobody', 'The step is repeated.'),
+    'Switchover was interrupted: a runner or the network was unavailable', false, 'operator',
+    'The VM resumes on the source and the migration is retried a few times. If it still '
+      + 'fails, check the network and both runners.'),
+  'migration/target-gone': row('The QEMU process on the target exited', false, 'operator',
+    'The VM resumes on the source and the migration is retried once. If it still fails, '
+      + 'check the target\'s log.'),
+  'migration/not-here': row('This runner has no such migration session', true, 'nobody',
+    'The step is retried automatically.'),
   'runner/session-lost': row(
-    'A runner was started anew or out of reach, and its half of the move is gone', false, 'nobody',
-    'The move is tried afresh by itself; if it has ended, start it again.'),
+    'A runner restarted or was unreachable and lost its side of the migration', false, 'nobody',
+    'The migration is retried automatically. If it has ended, start it again.'),
   'runner/finishing': row(
-    'The runner ends for another version and takes no new moves', true, 'nobody',
-    'The step is repeated for two minutes; `novacron-host status` there says what it waits for.'),
-  'link/lost': row('The link between the hosts broke', true, 'operator', 'Check the network.'),
-  'link/refused': row(
-    'The peer refused the connection', false, 'operator', 'Check certificates and roles.'),
-  'vmm/protocol': row('The VMM answered unexpectedly', false, 'developer',
-    'Report it with its log.'),
-  'vmm/gone': row('The VMM process is gone', false, 'operator',
-    'See its log; the VM is started cold.'),
-  'vmm/timeout': row('The VMM did not answer in time', true, 'operator', 'Check the host load.'),
-  'engine/tracking': row(
-    'Dirty tracking is not possible', false, 'operator', 'Linux 6.7 or newer with userfaultfd.'),
-  'engine/failed': row('The memory engine failed', true, 'developer', 'Report it with its log.'),
-  'disk/mirror': row('The disk mirror failed', false, 'operator', 'Check disk and link.'),
-  'disk/full': row('A disk is full', false, 'operator', 'Free space, then repeat.'),
-  'ownership/refused': row(
-    'The ledger refused the step', false, 'nobody',
-    'The current state decides; see `novacron why`.'),
-  'ownership/role': row(
-    'The certificate does not allow that step', false, 'operator', 'Use the right identity.'),
+    'The runner is shutting down for an upgrade and accepts no new migrations', true, 'nobody',
+    'The step is retried for two minutes. `novacron-host status` on that host shows what '
+      + 'the runner is waiting for.'),
+  'link/lost': row('The connection between the hosts was lost', true, 'operator',
+    'Check the network.'),
+  'link/refused': row('The peer refused the connection', false, 'operator',
+    'Check certificates and roles.'),
+  'vmm/protocol': row('QEMU sent an unexpected reply', false, 'developer',
+    'Report this with the QEMU log.'),
+  'vmm/gone': row('The QEMU process exited', false, 'operator',
+    'Check the QEMU log. The VM is rebooted.'),
+  'vmm/timeout': row('QEMU did not reply in time', true, 'operator', 'Check the load on the host.'),
+  'engine/tracking': row('Dirty page tracking is not available', false, 'operator',
+    'Use Linux 6.7 or newer with userfaultfd.'),
+  'engine/failed': row('The memory engine failed', true, 'developer',
+    'Report this with the runner\'s log.'),
+  'disk/mirror': row('The disk mirror failed', false, 'operator',
+    'Check the disks and the network.'),
+  'disk/full': row('A disk is full', false, 'operator', 'Free some space, then retry.'),
+  'ownership/refused': row('The ledger refused the step', false, 'nobody',
+    'See `novacron why VM` for the VM\'s current state.'),
+  'ownership/role': row('The certificate does not allow that step', false, 'operator',
+    'Use a certificate with the required role.'),
   'ownership/lease': row(
-    'The owner may still run the VM: its lease has not run out', true, 'nobody',
-    'It is asked again; without a lease, say how the host was fenced (`--fence`).'),
-  'ownership/outdated': row(
-    'The ledger is older than this question', false, 'operator',
-    'Update the ledger, every member of it, and start it anew.'),
-  'ownership/unreachable': row('The ledger does not answer', true, 'operator', 'Start the ledger.'),
-  'temporal/unreachable': row(
-    'Temporal does not answer', true, 'operator', 'Start it, or correct its address.'),
-  'control/unreachable': row(
-    'No control worker answers', true, 'operator',
-    'Start a control worker; what was asked for waits for it.'),
-  'certificate/revoked': row(
-    'The certificate is revoked or expired', false, 'operator', 'Run `novacron cert rotate`.'),
-  'internal': row('A mistake of ours', false, 'developer', 'Report it with its log.'),
+    'The owner may still be running the VM: its lease has not expired', true, 'nobody',
+    'The step is retried automatically. For a VM without a lease, state how the host was '
+      + 'fenced (`--fence`).'),
+  'ownership/outdated': row('The ledger is too old for this request', false, 'operator',
+    'Upgrade and restart every ledger member.'),
+  'ownership/unreachable': row('The ledger is unreachable', true, 'operator',
+    'Start the ledger, or correct its address.'),
+  'temporal/unreachable': row('Temporal is unreachable', true, 'operator',
+    'Start it, or correct its address.'),
+  'control/unreachable': row('No control worker is running', true, 'operator',
+    'Start a control worker; the request stays queued until then.'),
+  'certificate/revoked': row('The certificate is revoked or expired', false, 'operator',
+    'Run `novacron cert rotate`.'),
+  'internal': row('Internal error', false, 'developer', 'Report this with the log.'),
 } as const satisfies Record<string, FailureRow>;
 
 export type FailureCode = keyof typeof failures;
 
 export const isFailureCode = (text: string): text is FailureCode => Object.hasOwn(failures, text);
 
-/** Codes that a retry can't help; Temporal's retry policies take theirs from here. */
+/** Codes that a retry cannot fix; Temporal's retry policies use this list. */
 export const nonRetryableCodes: readonly FailureCode[] = (
   Object.keys(failures) as FailureCode[]
 ).filter((code) => !failures[code].retryable);
 
-/** An error of the closed list. `detail` names what and where, never a secret. */
+/** An error with a failure code. `detail` names the object and the place, never a secret. */
 export class CodedError extends Error {
   override readonly name = 'CodedError';
   readonly code: FailureCode;
@@ -188,8 +188,8 @@ export class CodedError extends Error {
 }
 
 /**
- * A failure after which repeating the same step is pointless, whatever the table says of its code:
- * it would join the same ended try. A new request may well succeed.
+ * A failure that must not be retried, even if its code is retryable: the retry would join the same
+ * finished attempt. A new request may succeed.
  */
 export class FinalError extends CodedError {}
 
@@ -208,7 +208,7 @@ export const failureReport = (code: FailureCode, detail: string): FailureReport 
   remedy: failures[code].remedy,
 });
 
-/** Fields of the carrier that takes a CodedError through Temporal: its `type` is the code. */
+/** Fields of the ApplicationFailure that carries a CodedError; its `type` is the code. */
 export interface FailureFields {
   readonly type: FailureCode;
   readonly message: string;
@@ -228,8 +228,8 @@ export const failureFields = (code: FailureCode, detail: string): FailureFields 
 const causeDepthMax = 10;
 
 /**
- * The inverse of `failureFields`, by structure and not by class, so that workflows, clients and
- * tests may use it: the first coded failure on the chain of causes, else null.
+ * The inverse of `failureFields`. Returns the first coded failure in the chain of causes, or null.
+ * Matches by structure, not by class, so that workflows and clients can both use it.
  */
 export function readFailure(error: unknown): FailureReport | null {
   let current: unknown = error;

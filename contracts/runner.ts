@@ -1,6 +1,7 @@
 /**
- * What a host runner is asked to do with a VM and what it answers. Types only plus the parsers of
- * what comes from outside; hosts and VM specs are kept in the ownership ledger, nowhere else.
+ * VM specs as they are stored, host facts, and the description of a running VM. Hosts and specs are
+ * stored in the ownership ledger. These schemas read old logs, so they may only become more
+ * permissive; checks for new VMs belong in input/vm-request.ts.
  */
 import { z } from 'zod';
 import { limits } from './limits.ts';
@@ -17,8 +18,8 @@ const imagePath = z
   .refine((path) => !path.split('/').includes('..'), 'must not contain ..');
 
 /**
- * A disk on a volume server (docs/operations/storage.md): it outlives the VM's host, and a move
- * copies no block of it.
+ * A disk on a volume server (docs/operations/storage.md). It survives the loss of the VM's host,
+ * and a migration copies none of its blocks.
  */
 export const sharedVolume = z.strictObject({
   kind: z.literal('shared'),
@@ -33,7 +34,7 @@ export const sharedVolume = z.strictObject({
 });
 export type SharedVolume = z.infer<typeof sharedVolume>;
 
-/** One disk of a VM; `local` lives and dies with its host. */
+/** One disk of a VM. A `local` disk is lost with its host. */
 export const diskSpec = z.strictObject({
   name: z.string().regex(/^[a-z][a-z0-9]{0,15}$/),
   format: z.enum(['raw', 'qcow2']),
@@ -47,7 +48,7 @@ export const diskSpec = z.strictObject({
   'a shared volume is raw and was filled at its server: format raw, sourceImage null',
 );
 
-/** One network card; the address is what preflight compares with the target's segment. */
+/** One network card. Preflight checks that its address is free on the target's segment. */
 export const nicSpec = z.strictObject({
   name: z.string().regex(/^[a-z][a-z0-9]{0,7}$/),
   macAddress: z.string().regex(/^([0-9a-f]{2}:){5}[0-9a-f]{2}$/),
@@ -55,6 +56,10 @@ export const nicSpec = z.strictObject({
   address: z.string().regex(/^\d{1,3}(\.\d{1,3}){3}\/\d{1,2}$/),
   /** Name of the layer-2 segment; a host lists the segments it carries. */
   segment: z.string().regex(/^[a-z][a-z0-9-]{0,19}$/),
+  /** Default gateway, given to the guest by cloud-init. */
+  gateway: z.string().refine(isPlainAddress).optional(),
+  /** DNS servers, given to the guest by cloud-init. */
+  nameServers: z.array(z.string().refine(isPlainAddress)).max(8).optional(),
 });
 
 const kernelBoot = z.strictObject({
@@ -67,11 +72,13 @@ const kernelBoot = z.strictObject({
 const diskBoot = z.strictObject({
   kind: z.literal('disk'),
   firmware: z.enum(['bios', 'uefi']),
-  /** NoCloud seed image made by `vm create`, null without cloud-init. */
+  /** cloud-init user data for the NoCloud seed image; null without cloud-init. */
   cloudInitUserData: z.string().max(limits.cloudInitLengthMax).nullable(),
+  /** Whether the seed image also configures the network cards. */
+  cloudInitNetwork: z.boolean().optional(),
 });
 
-/** What a user asks for: `vm create --spec FILE` and the payload of `createVm`. */
+/** A complete VM spec, with every default resolved. */
 export const vmSpec = z.strictObject({
   version: z.literal(1),
   name: z.string().refine(isVmName, "1 to 40 of a-z, 0-9 and '-', starting with a letter"),
@@ -92,13 +99,12 @@ export const vmSpec = z.strictObject({
   nics: z.array(nicSpec).max(limits.nicCountMax),
   boot: z.discriminatedUnion('kind', [kernelBoot, diskBoot]),
   /**
-   * `automatic` binds the VM to its lease; `none` (the default) never pauses it for a silent
-   * ledger.
+   * `automatic` binds the VM to its lease; `none` never pauses it when the ledger is unreachable.
    */
   failover: z.enum(['none', 'automatic']),
   /**
-   * VMs with the same word here belong together: one that moves may be made of pages that its host
-   * has of the others (docs/guides/wan.md). Absent: of nobody's.
+   * Deduplication group: a migrating VM may reuse pages of the target's VMs in the same group
+   * (docs/guides/wan.md). Absent: no pages are shared.
    */
   pageGroup: z.string().regex(/^[a-z][a-z0-9-]{0,39}$/).optional(),
 });
@@ -112,23 +118,23 @@ export const sharedDisks = (
 /** The disks that are on the VM's host only, in the spec's order. */
 export const localDisks = ({ disks }: Pick<VmSpec, 'disks'>): readonly DiskSpec[] =>
   disks.filter(({ volume }) => volume === 'local');
-/** What disks take when they are full. */
+/** Total size of the disks when fully allocated. */
 export const fullDiskBytes = (disks: readonly Pick<DiskSpec, 'sizeBytes'>[]): number =>
   disks.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
 /**
- * Whether another host can start the VM when its own is gone: it has disks, all are shared, and no
- * firmware variables lie on its host.
+ * Whether another host can start the VM after its own is lost: it has disks, all are shared, and it
+ * keeps no firmware variables on its host.
  */
 export const outlivesItsHost = ({ disks, boot }: Pick<VmSpec, 'disks' | 'boot'>): boolean =>
   disks.length > 0 && disks.every(({ volume }) => volume !== 'local')
   && !(boot.kind === 'disk' && boot.firmware === 'uefi');
 export type NicSpec = z.infer<typeof nicSpec>;
 
-/** What a host told about itself when it joined and at each start of its runner. */
+/** The facts that a host reports when it joins and each time its runner starts. */
 export const hostFacts = z.strictObject({
   version: z.literal(1),
   name: z.string(),
-  /** Address and port where peers reach its migration listeners. */
+  /** IP address or DNS name at which peers reach the host's migration ports. */
   migrationAddress: z.string(),
   peerPort: z.int(),
   lanePort: z.int(),
@@ -155,15 +161,16 @@ export interface RunningDisk {
   readonly format: 'raw' | 'qcow2';
   readonly sizeBytes: number;
   readonly path: string;
-  /** Host cache in between: false for O_DIRECT, whose in-flight DMA dirty tracking can't see. */
+  /** Whether I/O uses the host's page cache. Dirty tracking misses O_DIRECT's in-flight DMA. */
   readonly buffered: boolean;
-  /** Where it is when it is on a volume server; absent for a local disk. */
+  /** Location on a volume server; absent for a local disk. */
   readonly shared?: SharedVolume;
 }
 
 /**
- * A VM as it runs, asked of its VMM; the target is built from this and not from what the VM was
- * started with. `exact` lists what keeps the direct engine from being exact; empty means none.
+ * A running VM as its VMM reports it. The target is built from this, not from the spec that the VM
+ * was started with. `exactnessObstacles` lists what prevents the direct engine from making an exact
+ * copy.
  */
 export interface RunningVm {
   readonly version: 1;
@@ -185,12 +192,12 @@ export interface RunningVm {
   /** Enabled CPU feature flags that the target must have. */
   readonly cpuFlags: readonly string[];
   readonly exactnessObstacles: readonly string[];
-  /** What keeps the stream engine from moving it; absent from runners that have none. */
+  /** Reasons why the stream engine cannot migrate it; absent from runners without that engine. */
   readonly streamObstacles?: readonly string[];
-  /** A balloon may take pages back without a trace, so holes are looked for in the blackout. */
+  /** A balloon can discard pages without dirtying them, so the blackout rescans for holes. */
   readonly balloon: boolean;
 }
-/** As `localDisks`, of a VM as it runs. */
+/** `localDisks` for a running VM. */
 export const runningLocalDisks = (
   { disks }: Pick<RunningVm, 'disks'>,
 ): readonly RunningDisk[] => disks.filter(({ shared }) => shared === undefined);

@@ -1,6 +1,4 @@
-/**
- * Checked constructors for quantities. A number that went through one is a whole, safe, sane one.
- */
+/** Quantities: checked constructors, and the parsers and formatters that every command uses. */
 declare const unit: unique symbol;
 type Quantity<U extends string> = number & { readonly [unit]?: U };
 
@@ -31,22 +29,88 @@ export function millis(value: number): Millis {
   throw new RangeError(`milliseconds must be a finite number of at least 0, got ${value}`);
 }
 
-const sizeFactors: Readonly<Record<string, number>> = {
-  '': 1, k: kib, m: mib, g: gib, t: 1024 * gib,
-  kb: 1e3, mb: 1e6, gb: 1e9, tb: 1e12, kib, mib, gib, tib: 1024 * gib,
-};
+const refusal = (text: string, problem: string): RangeError =>
+  new RangeError(`${JSON.stringify(text.slice(0, 40))} ${problem}`);
+
+/** K, Ki and KiB are 1024; KB is 1000. Likewise M, G and T. */
+function prefixFactor(prefix: string, isBinary: boolean): number {
+  return prefix === '' ? 1 : (isBinary ? 1024 : 1000) ** ('kmgt'.indexOf(prefix.toLowerCase()) + 1);
+}
+
+/** Rounds to whole bytes. Returns null if that is too large, or would turn a fraction into 0. */
+function wholeBytes(value: number): number | null {
+  return (value > 0 && value < 1) || !Number.isSafeInteger(Math.round(value))
+    ? null : Math.round(value);
+}
 
 /**
- * Reads "512M", "1GiB", "200MB", "1.5g": K/M/G/T and KiB.. are powers of 1024, KB.. of 1000.
- * Throws RangeError with what was expected.
+ * Parses a size such as "512M", "1GiB", "2Gi", "200MB" or "1.5g". K, Ki and KiB are powers of 1024,
+ * KB of 1000; a bare number is bytes. Throws a RangeError with examples.
  */
 export function parseBytes(text: string): Bytes {
-  const match = /^\s*(\d+(?:\.\d+)?)\s*([a-z]{0,3})\s*$/i.exec(text);
-  const factor = sizeFactors[(match?.[2] ?? '?').toLowerCase()];
-  if (match?.[1] === undefined || factor === undefined) {
-    throw new RangeError(`"${text.slice(0, 40)}" is not a size: write it like 512M, 1GiB or 200MB`);
+  const [, count, prefix = '', binary, byte] =
+    /^(\d+(?:\.\d+)?)\s*(?:([kmgt])(i)?)?(b)?$/i.exec(text.trim()) ?? [];
+  const value = wholeBytes(
+    Number(count) * prefixFactor(prefix, binary !== undefined || byte === undefined));
+  if (value !== null) return value;
+  throw refusal(text, 'is not a size: write it like 512M, 1.5GiB or 200MB');
+}
+
+const ratePattern = /^(\d+(?:\.\d+)?)\s*(?:([kmgt])(i)?)?(bits?|bps|bytes?|b)?(?:\/s(?:ec)?)?$/i;
+
+/** "Mbit", "Mbps" and "Mb" are bits; "MB" and "MBps" are bytes, and so is a lower-case "mb". */
+const isInBits = (prefix: string, unit: string): boolean =>
+  /^bit/i.test(unit) || /^b[pP]/.test(unit) || (unit === 'b' && prefix !== prefix.toLowerCase());
+
+/**
+ * Parses a rate such as "100MB/s", "12.5MiB", "1Gbit" or "100Mbps" into bytes per second. A bare
+ * number is bytes per second; "none" and "unlimited" are 0. Throws a RangeError with examples.
+ */
+export function parseRate(text: string): BytesPerSecond {
+  if (/^(none|unlimited)$/i.test(text.trim())) return 0;
+  const [, count, prefix = '', binary, unit = ''] = ratePattern.exec(text.trim()) ?? [];
+  const value = wholeBytes(Number(count) * prefixFactor(prefix, binary !== undefined || unit === '')
+    / (isInBits(prefix, unit) ? 8 : 1));
+  if (value !== null) return value;
+  throw refusal(text, 'is not a rate: write it like 100MB/s, 12.5MiB/s, 1Gbit/s or none');
+}
+
+/** Returns a warning for a valid rate that its author may have meant differently, or null. */
+export function rateWarning(text: string): string | null {
+  const rate = parseRate(text);
+  const [, count, prefix = '', binary, unit = ''] = ratePattern.exec(text.trim()) ?? [];
+  const isBareAndLow = prefix === '' && unit === '' && rate > 0 && rate < 64 * kib;
+  if (isBareAndLow) return `${text} is read as ${rate} bytes per second; for MiB/s write ${count}M`;
+  if (unit !== 'b' || prefix === '' || binary !== undefined) return null;
+  const [bits, octets] = ['bit', 'B'].map((name) => `${count}${prefix.toUpperCase()}${name}/s`);
+  return isInBits(prefix, unit) ? `${text} is read as ${bits}; for bytes write ${octets}`
+    : `${text} is read as ${octets}; for bits write ${bits}`;
+}
+
+/** A capital M is no unit: it could mean minutes or months. */
+const timeUnits: readonly (readonly [RegExp, number])[] = [
+  [/^(ms|msecs?|milliseconds?)$/i, 1], [/^(s|secs?|seconds?)$/i, 1_000], [/^m$/, 60_000],
+  [/^(mins?|minutes?)$/i, 60_000], [/^(h|hrs?|hours?)$/i, 3_600_000], [/^(d|days?)$/i, 86_400_000],
+  [/^(w|weeks?)$/i, 604_800_000],
+];
+
+/**
+ * Parses a duration such as "500ms", "90 s", "10min", "1h30m" or "1d" into whole milliseconds. A
+ * bare number is in `bareUnit`. A bare fraction of a millisecond is refused, because other tools
+ * read it as seconds. Throws a RangeError with examples.
+ */
+export function parseDurationMs(text: string, bareUnit: 'ms' | 's'): Millis {
+  const isBare = /^\s*\d+(\.\d+)?\s*$/.test(text);
+  if (isBare && bareUnit === 'ms' && !Number.isInteger(Number(text))) {
+    throw refusal(text, `needs a unit: write ${text.trim()}s or ${text.trim()}ms`);
   }
-  return bytes(Math.round(Number(match[1]) * factor));
+  const full = isBare ? text.trim() + bareUnit : text.trim();
+  const parts = [...full.matchAll(/(\d+(?:\.\d+)?)\s*([a-z]+)\s*/giy)];
+  const total = Math.round(parts.reduce((sum, [, count, name = '']) =>
+    sum + Number(count) * (timeUnits.find(([names]) => names.test(name))?.[1] ?? Number.NaN), 0));
+  const isAllRead = parts.length > 0 && parts.map(([part]) => part).join('') === full;
+  if (isAllRead && Number.isSafeInteger(total)) return total;
+  throw refusal(text, 'is not a duration: write it like 500ms, 90s, 10min, 1h30m or 1d');
 }
 
 /** "1.5 GiB": three significant digits, binary units. For people only. */

@@ -40,14 +40,14 @@ describe('loadConfig', () => {
     expect(config.logLevel).toBe('info');
   });
   it.each([
-    ['unknown field', { colour: 1 }, /unknown field colour; remove it/],
-    ['bad name', { name: '../x' }, /name: 1 to 30 of a-z/],
-    ['bad port', { peer: { address: '198.18.2.11', port: 70_000 } }, /peer\.port: a port from 0/],
-    ['bad address', { lanes: { address: 'h1', port: 1 } }, /lanes\.address: an IP address/],
-    ['bad accelerator', { accelerator: 'xen' }, /accelerator: .*write "tcg" or "kvm"/],
-    ['missing section', { ledger: undefined }, /ledger: missing or wrong; write object/],
-    ['wrong version', { version: 2 }, /version: .*write 1/],
-    ['root for QEMU', { uidBase: 0 }, /uidBase: a uid of at least 1000/],
+    ['unknown field', { colour: 1 }, /unknown field colour: remove it/],
+    ['bad name', { name: '../x' }, /name: found "..\/x", expected 1 to 30 of a-z/],
+    ['bad port', { peer: { address: '198.18.2.11', port: 70_000 } }, /peer\.port: found 70000, expected a port from 0/],
+    ['bad address', { lanes: { address: 'h1', port: 1 } }, /lanes\.address: found "h1", expected an IP address/],
+    ['bad accelerator', { accelerator: 'xen' }, /accelerator: found "xen", expected "tcg" or "kvm"/],
+    ['missing section', { ledger: undefined }, /ledger: missing, expected .*:7400/],
+    ['wrong version', { version: 2 }, /version: found 2, expected 1/],
+    ['root for QEMU', { uidBase: 0 }, /uidBase: found 0, expected a whole number from 1000/],
     ['lab habits in production', { profile: 'production' }, /temporal\.tls: null is for the lab.*payloadKeysPath/],
     ['fault points in production', { profile: 'production', faultSocket: '/run/faults.sock' },
       /faultSocket: it is for the lab; remove it/],
@@ -56,7 +56,7 @@ describe('loadConfig', () => {
     ['other clocks in production',
       { profile: 'production', qemu: { command: ['qemu'], environment: { LD_PRELOAD: '/clock.so' } } },
       /qemu\.environment\.LD_PRELOAD: it is for the lab; remove it/],
-    ['not JSON', '{"version":1,', /host\.json: not JSON/],
+    ['not JSON', '{"version":1,', /host\.json: line 1: not JSON/],
   ])('%s: says file, field and what to write', (_name, change, expected) => {
     expect(problem(change)).toMatch(expected);
     expect(problem(change)).toMatch(/^input\/invalid: /);
@@ -64,7 +64,7 @@ describe('loadConfig', () => {
   });
   it('names a file that is not there', () => {
     expect(() => loadConfig({ path: join(dir, 'none.json'), schema: hostConfig }))
-      .toThrow(/none\.json: can't be read \(ENOENT\)/);
+      .toThrow(/none\.json: cannot be read \(ENOENT/);
   });
 });
 
@@ -110,7 +110,7 @@ describe('a site', () => {
   it('belongs to 4, 7 or 10 and knows itself among them', () => {
     const config = JSON.parse(example) as { sites: { members: unknown[] } };
     config.sites.members.pop();
-    expect(() => read(JSON.stringify(config))).toThrow(/sites\.members: 4, 7 or 10 sites that vote/);
-    expect(() => read(example.replace('"self": "a"', '"self": "e"'))).toThrow(/sites\.self: not in sites\.members/);
+    expect(() => read(JSON.stringify(config))).toThrow(/sites\.members: .* 4, 7 or 10 sites that vote/);
+    expect(() => read(example.replace('"self": "a"', '"self": "e"'))).toThrow(/sites\.self: found "e", .* in sites\.members/);
   });
 });

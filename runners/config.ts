@@ -1,261 +1,315 @@
 /**
- * The configuration files of our processes: their shape, and errors that say which file, which
- * field, what is wrong and what to write. Decides nothing about what the fields do.
+ * Schemas of the runners' configuration files, and their loader. The doc comment of each key is
+ * its entry in docs/reference/configuration.md.
  */
-import { readFileSync, statSync } from 'node:fs';
 import { isIP } from 'node:net';
-import { dirname, isAbsolute, join, resolve } from 'node:path';
+import { resolve } from 'node:path';
 import { z } from 'zod';
 import { CodedError } from '../contracts/failures.ts';
 import { isHostName, isSiteName } from '../contracts/identity.ts';
+import {
+  countField, durationField, endpointField, endpointWith, ledgerField, pathField as path,
+  segmentField, sizeField, textField,
+} from '../contracts/input/fields.ts';
+import { addProblem } from '../contracts/input/problems.ts';
 import { limits, timing } from '../contracts/limits.ts';
 import { rdmaChoices } from '../contracts/migration/rdma.ts';
 import { temporalTarget } from '../client/temporal/connection.ts';
+import { readConfigFile } from '../lib/input-file.ts';
+import { nativeProgram } from '../lib/installation.ts';
+import { defaultUidBase } from '../lib/uid-range.ts';
 
-/** A configuration is written by hand or by the lab; more than this is not one. */
-const configBytesMax = 256 * 1024;
+const nameRule = "1 to 30 of a-z, 0-9 and '-', starting with a letter";
+const siteName = z.string(`${nameRule}, e.g. paris`).refine(isSiteName);
+const bridge = textField(/^[A-Za-z0-9_][A-Za-z0-9._-]{0,14}$/,
+  "a bridge name: 1 to 15 letters, digits, '.', '_' and '-', e.g. br0");
+const command = (example: string) => z.preprocess(
+  (value) => (typeof value === 'string' && !/\s/.test(value) ? [value] : value),
+  z.array(z.string().min(1), `a program and its arguments, e.g. ["${example}"]`).min(1).max(64))
+  .default([example]);
 
-const path = z.string().min(1).max(limits.pathLengthMax)
-  .refine((text) => !text.includes('\0'), 'a path without zero bytes');
-const portRule = 'a port from 0 to 65535';
-const port = z.int('a port number').min(0, portRule).max(65_535, portRule);
-const ipAddress = z.string().refine((text) => isIP(text) !== 0, 'an IP address, e.g. 198.18.2.11');
-const dnsOrIp = z.string().regex(/^[A-Za-z0-9.:_-]{1,253}$/, 'an IP address or a DNS name');
-const endpoint = z.strictObject({ address: dnsOrIp, port });
-const listener = z.strictObject({ address: ipAddress, port });
-/** The ledger, or the members that keep it together, in any order: clients find who decides. */
-const ledger = endpoint.extend({ others: z.array(endpoint).max(6).default([]) });
-const siteName = z.string().refine(
-  isSiteName, "1 to 30 of a-z, 0-9 and '-', starting with a letter");
-const bridge = z.string()
-  .regex(/^[a-z][a-z0-9._-]{0,14}$/, 'a bridge name of at most 15 characters');
-const segment = z.string().regex(/^[a-z][a-z0-9-]{0,19}$/);
-const tlsMaterial = z.strictObject({ certPath: path, keyPath: path, caPath: path });
+const listener = endpointWith({}).superRefine(({ address }, context) => {
+  if (isIP(address) !== 0) return;
+  addProblem(context, ['address'],
+    `found "${address}", expected an IP address to listen on, e.g. 192.0.2.11 or 0.0.0.0`);
+});
+
+const tlsMaterial = z.strictObject({
+  /** Certificate of this process (PEM). */
+  certPath: path,
+  /** Private key of that certificate (PEM). */
+  keyPath: path,
+  /** Certificate of the authority (PEM). */
+  caPath: path,
+});
 
 const temporal = temporalTarget.extend({
-  /** address:port of the frontend. */
-  address: z.string().regex(/^[^\s:]+:\d{1,5}$|^\[[0-9a-fA-F:]+\]:\d{1,5}$/,
+  /** Address and port of the Temporal frontend. */
+  address: textField(/^[^\s:]+:\d{1,5}$|^\[[0-9a-fA-F:]+\]:\d{1,5}$/,
     'address:port, e.g. 127.0.0.1:7233'),
 });
-const logLevel = z.enum(['trace', 'debug', 'info', 'warn', 'error', 'silent']);
 
-/** Fields that every process has. */
 const processFields = {
-  version: z.literal(1),
-  profile: z.enum(['lab', 'production']),
+  /** Version of the file format. */
+  version: z.literal(1).default(1),
+  /** `production` requires TLS to Temporal and payload keys, and refuses test-only keys. */
+  profile: z.enum(['lab', 'production']).default('production'),
+  /** Identity of this process for mutual TLS. */
   tls: tlsMaterial,
+  /** The list of revoked certificates. The process keeps it up to date. */
   revokedPath: path,
-  /** Management address for /metrics and /healthz; null switches them off. */
-  metrics: listener.nullable(),
-  logLevel: logLevel.default('info'),
+  /** Listen address for /metrics and /healthz; null turns them off. */
+  metrics: listener.nullable().default(null),
+  /** Least severe level that is logged. */
+  logLevel: z.enum(['trace', 'debug', 'info', 'warn', 'error', 'silent']).default('info'),
 };
 
-/** Lab only: socket at which fault points are armed (contracts/fault-points.ts). */
-const faultSocket = path.nullable().default(null);
-
-/** Host runner. Relative paths are taken from the folder of the file. */
-export const hostConfig = z.strictObject({
-  ...processFields,
-  name: z.string().refine(isHostName, "1 to 30 of a-z, 0-9 and '-', starting with a letter"),
-  /** Durable: VM directories, disks, records. */
-  stateDir: path,
-  /** Sockets and pid files; may vanish at a reboot. */
-  runtimeDir: path,
-  /** tmpfs where guest RAM files live. */
-  memoryDir: path,
+const workerFields = {
+  /** Connection to Temporal. */
   temporal,
-  ledger,
+  /** Address of the ownership ledger. */
+  ledger: ledgerField,
+  /** Keys that encrypt workflow payloads; null (lab only) leaves them unencrypted. */
   payloadKeysPath: path.nullable(),
-  /** Control connections of moves. */
+  /** Lab only: socket through which tests arm fault points. */
+  faultSocket: path.nullable().default(null),
+};
+
+const hostFields = z.strictObject({
+  ...processFields,
+  ...workerFields,
+  /** Name of this host; must match its certificate. */
+  name: z.string(`${nameRule}, e.g. h1`).refine(isHostName),
+  /** Folder for durable state: VM directories, disks and migration records. */
+  stateDir: path.default('/var/lib/novacron'),
+  /** Folder for sockets and pid files; may be emptied at a reboot. */
+  runtimeDir: path.default('/run/novacron'),
+  /** Folder on a tmpfs for the files that hold guest memory. */
+  memoryDir: path.default('/dev/shm/novacron'),
+  /** Listen address for the control connections of migrations. */
   peer: listener,
-  /** Byte lanes of moves. */
+  /** Listen address for the data connections (lanes) of migrations. */
   lanes: listener,
-  /** Bridge that VM network cards are plugged into; null for hosts without VM traffic. */
-  vmBridge: bridge.nullable(),
-  segments: z.array(segment).max(64),
-  /**
-   * One more segment, whose addresses follow their VMs by routes in a kernel table of their own
-   * (docs/operations/networking.md). Tables from 253 on are the system's.
-   */
-  routed: z.strictObject({ segment, bridge, table: z.int().min(1).max(252) })
-    .nullable().default(null),
+  /** Bridge for VM network cards; null for a host without VM traffic. */
+  vmBridge: bridge.nullable().default(null),
+  /** Network segments that this host carries. */
+  segments: z.array(segmentField).max(64).default([]),
+  /** One more segment, whose addresses follow their VMs by host routes. */
+  routed: z.strictObject({
+    /** Name of the routed segment. */
+    segment: segmentField,
+    /** Bridge for its network cards. */
+    bridge,
+    /** Kernel routing table for the host routes. Tables from 253 on belong to the system. */
+    table: countField(1, 252, 100),
+  }).nullable().default(null),
+  /** How QEMU is started. */
   qemu: z.strictObject({
-    command: z.array(z.string().min(1)).min(1).max(64),
-    environment: z.record(z.string().regex(/^[A-Z_][A-Z0-9_]*$/), z.string()),
-  }),
-  qemuImg: z.array(z.string().min(1)).min(1).max(64),
-  /** Source images and kernels of new VMs are taken from below these only. */
-  imageDirectories: z.array(path).max(16).default(['/var/lib/novacron/images']),
-  /** UEFI images for VMs that boot with it. */
-  firmware: z.strictObject({ uefiCode: path, uefiVars: path })
-    .default({ uefiCode: '/usr/share/OVMF/OVMF_CODE.fd',
-      uefiVars: '/usr/share/OVMF/OVMF_VARS.fd' }),
-  /** Guard program that ends a VMM at the end of its lease. */
-  guardPath: path,
-  /** Program that leads VMMs to shared volumes; null for a host without such VMs. */
-  volumePath: path.nullable().default(null),
-  accelerator: z.enum(['tcg', 'kvm']),
-  /**
-   * Memory and disks of VMs that left, to compare them with when they come back
-   * (docs/guides/wan.md); 0 bytes keeps none. Guests' memory is a secret: it is in them.
-   */
-  baselines: z.strictObject({
-    memoryBytesMax: z.int().min(0).default(limits.baselineMemoryBytesMax),
-    diskBytesMax: z.int().min(0).default(limits.baselineDiskBytesMax),
-    hoursMax: z.int().min(1).max(24 * 365).default(limits.baselineHoursMax),
+    /** The QEMU program and any leading arguments. */
+    command: command('/usr/bin/qemu-system-x86_64'),
+    /** Extra environment variables for QEMU. */
+    environment: z.record(textField(/^[A-Z_][A-Z0-9_]*$/, 'a name such as LD_LIBRARY_PATH'),
+      z.string()).default({}),
   }).prefault({}),
-  /** Whether moves leave out what the images of a VM's disks hold (docs/guides/wan.md). */
+  /** The qemu-img program and any leading arguments. */
+  qemuImg: command('/usr/bin/qemu-img'),
+  /** Folders from which new VMs may take source images and kernels. */
+  imageDirectories: z.array(path).max(16).default(['/var/lib/novacron/images']),
+  /** Firmware for VMs that boot with UEFI. */
+  firmware: z.strictObject({
+    /** UEFI code image. */
+    uefiCode: path,
+    /** Template of the UEFI variable store. */
+    uefiVars: path,
+  }).default({ uefiCode: '/usr/share/OVMF/OVMF_CODE.fd',
+    uefiVars: '/usr/share/OVMF/OVMF_VARS.fd' }),
+  /** The guard, which stops a VM when its lease expires. Default: the installed one. */
+  guardPath: path.default(() => nativeProgram('guard')),
+  /** The program that connects VMs to shared volumes, or null. Default: the installed one. */
+  volumePath: path.nullable().default(() => nativeProgram('volume')),
+  /** `kvm`, or `tcg` (emulation) where KVM does not work. `novacron doctor` shows which. */
+  accelerator: z.enum(['tcg', 'kvm']),
+  /** Memory and disks kept of VMs that left, so that a return sends only what changed. */
+  baselines: z.strictObject({
+    /** Most memory kept; 0 keeps none. It contains the guests' secrets. */
+    memoryBytesMax: sizeField({ example: '64GiB' }).default(limits.baselineMemoryBytesMax),
+    /** Most disk space kept; 0 keeps none. */
+    diskBytesMax: sizeField({ example: '1TiB' }).default(limits.baselineDiskBytesMax),
+    /** Hours after which a baseline is deleted. */
+    hoursMax: countField(1, 24 * 365, 24).default(limits.baselineHoursMax),
+  }).prefault({}),
+  /** Whether migrations skip disk blocks that the target has in the VM's source image. */
   baseImages: z.boolean().default(true),
-  /** A folder that the hosts of a region share for such images; null: none. */
-  regionalCache: z.strictObject({ directory: path, bytesMax: z.int().min(1) })
-    .nullable().default(null),
-  /** Whether VMs that come are made of pages of their group (docs/guides/wan.md). */
+  /** A cache of source images that the hosts of a region share; null for none. */
+  regionalCache: z.strictObject({
+    /** The shared folder. */
+    directory: path,
+    /** Size limit of the cache. */
+    bytesMax: sizeField({ min: 1, example: '100GiB' }),
+  }).nullable().default(null),
+  /** Whether incoming VMs may reuse memory pages of VMs in the same `pageGroup`. */
   pageGroups: z.boolean().default(true),
-  /**
-   * Over which kind of network moves may write memory past the encrypted lanes if they ask for it;
-   * null: over none (docs/operations/networking.md).
-   */
+  /** Kind of network over which migrations may use RDMA, which is not encrypted; null for none. */
   rdma: z.enum(rdmaChoices).nullable().default(null),
   /**
-   * Kill switches: what moves from this host do without (docs/operations/troubleshooting.md). Each
-   * costs time or bytes; what keeps a move exact has none.
+   * Kill switches: optimisations that migrations from this host do not use. Each costs time or
+   * bytes, never correctness.
    */
   switchedOff: z.array(z.enum([
     'encoding', 'prefixes', 'packed-disks', 'short-lists', 'filler', 'bundles', 'quic',
     'stream-engine', 'renewable-disks', 'list-filler',
   ])).default([]),
-  /** Whether this host and others tell each other who is there: by UDP at the port of `peer`. */
+  /** Whether this host exchanges liveness and capacity with others, by UDP on the `peer` port. */
   gossip: z.boolean().default(false),
-  /** First uid for QEMU processes, one per VM; below 1000 are system users. */
-  uidBase: z.int().min(1_000, 'a uid of at least 1000').max(2_000_000_000),
-  /** Lab only: a moved VM with a file of its name here waits before its first instruction. */
+  /** First of 1000 uids for QEMU processes, one per VM. Keep them out of /etc/subuid's ranges. */
+  uidBase: countField(1_000, 2_000_000_000, defaultUidBase).default(defaultUidBase),
+  /** Lab only: a migrated VM waits before it resumes while this folder has a file of its name. */
   holdDirectory: path.nullable().default(null),
-  faultSocket,
 });
+
+/** Whether a listen address stands for all addresses of the machine. */
+export const isWildcard = (address: string): boolean => /^[0.:]+$/.test(address);
+
+function checkPorts(config: z.infer<typeof hostFields>, context: z.core.$RefinementCtx): void {
+  const pairs = [['peer', 'lanes'], ['peer', 'metrics'], ['lanes', 'metrics']] as const;
+  for (const [first, second] of pairs) {
+    const [a, b] = [config[first], config[second]];
+    if (b === null || a.port === 0 || a.port !== b.port) continue;
+    if (a.address !== b.address && !isWildcard(a.address) && !isWildcard(b.address)) continue;
+    addProblem(context, [second, 'port'], `${first} and ${second} both use port ${a.port}: `
+      + `give each its own, e.g. ${a.port} and ${a.port + 1}`);
+  }
+}
+
+/** Host runner. */
+export const hostConfig = hostFields.superRefine(checkPorts);
 export type HostConfig = z.infer<typeof hostConfig>;
 
-/** The machines that may speak for this site in the group of sites (docs/operations/sites.md). */
-const ownSite = z.strictObject({ voices: z.array(endpoint).min(1).max(9) });
+const ownSite = z.strictObject({
+  /** Addresses of this site's replicas in the group of sites. */
+  voices: z.array(endpointField).min(1).max(9),
+});
 
-/** Machines that keep a log together, the same for each. */
 const memberGroup = z.strictObject({
-  /** This member among them. A machine that has lost its stateDir may not come back. */
+  /** Id of this member. A machine that has lost its `stateDir` must rejoin under a new id. */
   id: z.int().min(1),
-  /** `name` is that in the member's certificate; the port is for members only. */
-  members: z.array(endpoint.extend({ id: z.int().min(1), name: z.string().min(1).max(64) }))
-    .min(1).max(9),
+  /** All members, the same list on each. Their ports are for members only. */
+  members: z.array(endpointWith({
+    /** Id of the member. */
+    id: z.int().min(1),
+    /** Name in the member's certificate. */
+    name: z.string().min(1).max(64),
+  })).min(1).max(9),
   /**
-   * Who began the group: stays as it is when members come and go. One that is not among them
-   * waits until it is taken in (`novacron group members`).
+   * Ids of the members that started the group; never changes. Any other member waits until it is
+   * added with `novacron group members`.
    */
   founders: z.array(z.int().min(1)).min(1).max(7),
+  /** Listen address for the other members. */
   listen: listener,
 });
 
-/** Ledger process. */
+/** Ledger. */
 export const ledgerConfig = z.strictObject({
-  ...processFields, stateDir: path, listen: listener,
-  /** Length of leases, ms. Hosts learn it with each renewal; a guard believes at most a minute. */
-  leaseTtlMs: z.int().min(1_000).max(60_000).default(timing.leaseTtlMs),
-  /** The members that keep the ledger together; null where it is alone. */
+  ...processFields,
+  /** Folder for the ledger's log. */
+  stateDir: path,
+  /** Listen address for hosts, control workers and operators. */
+  listen: listener,
+  /** Lease length; only the lab may change it. Hosts learn it at each renewal. */
+  leaseTtlMs: durationField(1_000, 60_000, '12s').default(timing.leaseTtlMs),
+  /** The Raft group that replicates the ledger; null for a single process. */
   group: memberGroup.nullable().default(null),
-  /** Null: no other site may take over VMs of this ledger. */
+  /** This site's replicas; null if no other site may take over this ledger's VMs. */
   site: ownSite.nullable().default(null),
 });
 export type LedgerConfig = z.infer<typeof ledgerConfig>;
 
-/** 4, 7 or 10 vote; more are spare ones, at most one for each that may lie. */
+/** 4, 7 or 10 sites vote; the rest are spares, at most one per tolerated Byzantine site. */
 const siteCounts = [4, 5, 7, 8, 9, 10, 11, 12, 13];
 
-/** One machine of those that speak for a site in the group of sites. */
+/** Site replica. */
 export const siteConfig = z.strictObject({
-  ...processFields, stateDir: path,
-  /** This site's own: it lets no VM go that this has not let go of. Null: it has none. */
-  ledger: ledger.nullable().default(null),
-  /** For processes of this site; only the machine that speaks for it listens. */
+  ...processFields,
+  /** Folder for the replica's log. */
+  stateDir: path,
+  /** This site's ledger, or null. The site releases a VM only after its ledger has. */
+  ledger: ledgerField.nullable().default(null),
+  /** Listen address for this site's processes. Only the active replica listens. */
   listen: listener,
-  /** The machines that keep the site's promises together; one is enough to begin with. */
+  /** The Raft group that replicates this site's votes. One member is enough to start. */
   group: memberGroup,
+  /** The group of sites. */
   sites: z.strictObject({
-    /** Under each signature: the same for all sites, and another one for a group begun anew. */
-    group: z.string().regex(/^[a-z][a-z0-9-]{0,39}$/),
-    /** This site. */
+    /** Name of the group, part of every signature. The same at all sites; never reuse one. */
+    group: textField(/^[a-z][a-z0-9-]{0,39}$/, "1 to 40 of a-z, 0-9 and '-', e.g. europe-1"),
+    /** Name of this site. */
     self: siteName,
-    /** In the same order at every site. */
-    members: z.array(ledger.extend({
+    /** All sites, in the same order at every site. */
+    members: z.array(endpointWith({
+      /** The site's other replicas. */
+      others: z.array(endpointField).max(6).default([]),
+      /** Name of the site. */
       name: siteName,
-      /** Its certificate, or public key, from when the group began: votes are checked with it. */
+      /** The site's certificate or public key from when the group started; verifies its votes. */
       publicKeyPath: path,
     })).refine(({ length }) => siteCounts.includes(length),
       '4, 7 or 10 sites that vote, and at most 1, 2 or 3 spare ones'),
-    /** The key that belongs to this site's `publicKeyPath`. It outlives certificates. */
+    /** Private key for this site's `publicKeyPath`. It stays when certificates are renewed. */
     signingKeyPath: path,
+    /** Listen address for the other sites. */
     listen: listener,
-    /** Of an authority that all sites know; `tls` above is of this site's own. */
+    /** Identity from the authority that all sites share. The top-level `tls` is the site's own. */
     tls: tlsMaterial,
+    /** The shared authority's list of revoked certificates. */
     revokedPath: path,
   }).refine(({ self, members }) => members.some(({ name }) => name === self),
-    { path: ['self'], message: 'not in sites.members; write the name that this site has there' }),
+    { path: ['self'], message: 'the name that this site has in sites.members' }),
 });
 export type SiteConfig = z.infer<typeof siteConfig>;
 
-/** What anybody needs to know of a group of sites to check what they have signed. */
+/** The part of a site's configuration that is needed to verify the group's signatures. */
 export const sitesKnownConfig = z.looseObject({ sites: z.looseObject({
   group: z.string(),
   members: z.array(z.looseObject({ name: siteName, publicKeyPath: path })).min(1),
 }) });
 
-/** Of a volume server's gate (native/volume) what the program beside it needs. */
+/** Volume server: the keys that its revocation updater reads. */
 export const volumeConfig = z.looseObject({
-  version: z.literal(1), ledger, tls: tlsMaterial.extend({ revokedPath: path }),
+  /** Version of the file format. */
+  version: z.literal(1),
+  /** Address of the ownership ledger, which supplies revocation lists. */
+  ledger: ledgerField,
+  /** Identity of the volume server. */
+  tls: tlsMaterial.extend({
+    /** The list of revoked certificates. */
+    revokedPath: path,
+  }),
 });
 
 /** Control worker. */
 export const controlConfig = z.strictObject({
   ...processFields,
-  temporal,
-  ledger,
-  payloadKeysPath: path.nullable(),
-  /** Codec endpoint for Temporal's UI; null switches it off. */
-  codec: z.strictObject({ listen: listener, origins: z.array(z.string()).max(16) }).nullable(),
-  /** This site in the group of sites; null: no other site hears of its VMs. */
-  site: ownSite.extend({ name: siteName }).nullable().default(null),
-  /** Worker deployment version; a new one leaves running moves with the old workers. */
-  buildId: z.string().regex(/^[A-Za-z0-9._-]{1,64}$/),
-  faultSocket,
+  ...workerFields,
+  /** Codec server that lets Temporal's UI show payloads; null turns it off. */
+  codec: z.strictObject({
+    /** Listen address. */
+    listen: listener,
+    /** Origins of the UI that may call it. */
+    origins: z.array(z.string()).max(16),
+  }).nullable().default(null),
+  /** This site in the group of sites; null if no other site knows its VMs. */
+  site: ownSite.extend({
+    /** Name of this site. */
+    name: siteName,
+  }).nullable().default(null),
+  /** Worker deployment version. After a change, running migrations stay on the old workers. */
+  buildId: textField(/^[A-Za-z0-9._-]{1,64}$/,
+    "1 to 64 letters, digits, '.', '_' and '-', in quotes, e.g. \"0.1.0\""),
 });
 export type ControlConfig = z.infer<typeof controlConfig>;
 
-/** Names of fields that hold paths, resolved against the folder of the file. */
-const pathFields = new Set(['stateDir', 'runtimeDir', 'memoryDir', 'certPath', 'keyPath', 'caPath',
-  'revokedPath', 'payloadKeysPath', 'guardPath', 'volumePath', 'publicKeyPath', 'signingKeyPath',
-  'holdDirectory', 'faultSocket']);
-
-function resolvePaths(value: unknown, folder: string): unknown {
-  if (Array.isArray(value)) return value.map((item) => resolvePaths(item, folder));
-  if (typeof value !== 'object' || value === null) return value;
-  return Object.fromEntries(Object.entries(value).map(([field, inner]) => [field,
-    pathFields.has(field) && typeof inner === 'string' && !isAbsolute(inner)
-      ? join(folder, inner) : resolvePaths(inner, folder)]));
-}
-
-/** Problems as `field: what is wrong; write …`, one a line. */
-function describeIssues(error: z.ZodError): string {
-  return error.issues.map((issue) => {
-    const field = issue.path.length === 0 ? 'the file' : issue.path.join('.');
-    if (issue.code === 'unrecognized_keys') {
-      return `${field}: unknown field ${issue.keys.join(', ')}; remove it or correct its name`;
-    }
-    if (issue.code === 'invalid_value') {
-      const allowed = issue.values.map((value) => JSON.stringify(value)).join(' or ');
-      return `${field}: not one of the allowed values; write ${allowed}`;
-    }
-    if (issue.code === 'invalid_type') return `${field}: missing or wrong; write ${issue.expected}`;
-    return `${field}: ${issue.message}`;
-  }).join('; ');
-}
-
-/** The checks that single fields can't make; answers problems. */
+/** Returns the settings that only the lab profile allows. */
 function productionProblems(config: object): string[] {
   const {
     profile, temporal: server, payloadKeysPath, holdDirectory, faultSocket: faults, leaseTtlMs,
@@ -280,45 +334,17 @@ function productionProblems(config: object): string[] {
   ];
 }
 
-/**
- * Reads and checks a configuration file. `input/invalid` lists every problem at once, each with its
- * field and what to write; production refuses what only the lab may do (no TLS, no payload keys).
- */
+/** Reads a YAML or JSON configuration file. `input/invalid` lists every problem at once. */
 export function loadConfig<S extends z.ZodType<object>>(
-  { path: file, schema }: { readonly path: string; readonly schema: S },
+  file: { readonly path: string; readonly schema: S },
 ): z.infer<S> {
-  const where = resolve(file);
-  let text: string;
-  try {
-    if (statSync(where).size > configBytesMax) {
-      throw new CodedError('input/invalid', `${where}: larger than ${configBytesMax} bytes`);
-    }
-    text = readFileSync(where, 'utf8');
-  } catch (error) {
-    if (error instanceof CodedError) throw error;
-    throw new CodedError('input/invalid',
-      `${where}: can't be read (${(error as NodeJS.ErrnoException).code ?? 'unknown'})`, error);
-  }
-  let value: unknown;
-  try {
-    value = JSON.parse(text);
-  } catch (error) {
-    throw new CodedError('input/invalid', `${where}: not JSON: ${(error as Error).message}`, error);
-  }
-  const parsed = schema.safeParse(resolvePaths(value, dirname(where)));
-  if (!parsed.success) {
-    throw new CodedError('input/invalid', `${where}: ${describeIssues(parsed.error)}`);
-  }
-  const problems = productionProblems(parsed.data);
-  if (problems.length > 0) {
-    throw new CodedError('input/invalid', `${where}: ${problems.join('; ')}`);
-  }
-  return parsed.data;
+  const config = readConfigFile(file);
+  const problems = productionProblems(config);
+  if (problems.length === 0) return config;
+  throw new CodedError('input/invalid', `${resolve(file.path)}: ${problems.join('; ')}`);
 }
 
-/**
- * Path of the configuration from `--config FILE` or NOVACRON_CONFIG. `input/invalid` tells both.
- */
+/** Returns the path given by `--config FILE` or NOVACRON_CONFIG. Failure: input/invalid. */
 export function configPathOf(
   { argv, environment }: {
     readonly argv: readonly string[];

@@ -61,7 +61,7 @@ describe('host evacuate and drain', () => {
     expect(stderr.match(/^a → h2 in 4.0 s$/gm)).toHaveLength(1);
     expect(stderr).toMatch(/0 of 2 moved {2}2 waiting {2}ETA: estimating/);
     expect(stdout).toMatch(/1 VMs are still on h1, 1 moved/);
-    expect(stdout).toMatch(/b: No host takes the VM now .*h2: preflight\/memory \(full\)/);
+    expect(stdout).toMatch(/b: No host can take the VM now .*h2: preflight\/memory \(full\)/);
   });
 
   it.each<[Partial<EvacuationOutcome>, number]>([

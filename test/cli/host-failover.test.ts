@@ -61,7 +61,7 @@ describe('host failover', () => {
   it.each<[Partial<HostFailoverOutcome>, number, RegExp]>([
     [{ rows: [] }, 0, /^no VM to restart from h1$/m],
     [{ rows: [], kind: 'failed', failure: failureReport('host/alive', 'h1, 0.4 s ago') }, 3,
-      /^The host is heard from.*h1, 0.4 s ago$/m],
+      /^The host is still reachable.*h1, 0.4 s ago$/m],
   ])('ends as %j with %i', async (more, code, words) => {
     const seen = await novacron(scene({ failover: outcomeOf(more) }), 'host', 'failover', 'h1');
     expect(seen.code).toBe(code);

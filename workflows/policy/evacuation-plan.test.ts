@@ -215,6 +215,6 @@ describe('progress', () => {
     const text = evacuationDetails(status([...rows, rowOf('d', {
       state: 'skipped', failure: failureReport('preflight/layout', 'vfio') })]));
     expect(text).toContain('4 VMs: 1 moved, 1 moving, 1 waiting, 0 busy, 0 left, 1 skipped');
-    expect(text).toContain('- `d` **skipped**: The engine cannot move this layout exactly');
+    expect(text).toContain('- `d` **skipped**: The engine cannot migrate this VM');
   });
 });

@@ -1,0 +1,89 @@
+/**
+ * Schemas for the kinds of field that users write in specs and configuration files. Each message
+ * is a noun phrase with an example; problems.ts puts "found X, expected" in front of it.
+ */
+import { z } from 'zod';
+import { limits } from '../limits.ts';
+import { formatBytes, parseBytes, parseDurationMs } from '../units.ts';
+
+/** Converts text with `parse`. Text that does not parse is left for the schema to refuse. */
+const fromText = (parse: (text: string) => unknown) => (value: unknown): unknown => {
+  try {
+    return typeof value === 'string' ? parse(value) : value;
+  } catch {
+    return value;
+  }
+};
+
+export const textField = (pattern: RegExp, expected: string) => z.string(expected).regex(pattern);
+
+export const countField = (min: number, max: number, example: number) =>
+  z.int(`a whole number from ${min} to ${max}, e.g. ${example}`).min(min).max(max);
+
+/** A number of bytes, or text such as "2GiB". */
+export function sizeField(
+  { min = 0, max = Number.MAX_SAFE_INTEGER, example }: {
+    readonly min?: number; readonly max?: number; readonly example: string;
+  },
+) {
+  const range = max === Number.MAX_SAFE_INTEGER ? `of at least ${formatBytes(min)}`
+    : `from ${formatBytes(min)} to ${formatBytes(max)}`;
+  const expected = `a size ${range}, e.g. "${example}" (a number without a unit is bytes)`;
+  return z.preprocess(fromText(parseBytes), z.int(expected).min(min).max(max));
+}
+
+/** A number of milliseconds, or text such as "12s". */
+export const durationField = (min: number, max: number, example: string) => z.preprocess(
+  fromText((text) => parseDurationMs(text, 'ms')),
+  z.int(`a time from ${min} to ${max} ms, e.g. "${example}"`).min(min).max(max));
+
+export const pathField = z.string('a path, e.g. /etc/novacron/ca.pem')
+  .min(1).max(limits.pathLengthMax).refine((text) => !text.includes('\0'));
+
+export const portField = z.int('a port from 0 to 65535, e.g. 7410').min(0).max(65_535);
+
+export const isIpAddress = (text: string): boolean =>
+  z.ipv4().safeParse(text).success || z.ipv6().safeParse(text.replace(/%[\w.-]+$/, '')).success;
+
+/** Digits and dots alone are a mistyped IPv4 address, not a name. */
+export const isAddressOrName = (text: string): boolean =>
+  isIpAddress(text) || (/^[A-Za-z0-9._-]{1,253}$/.test(text) && !/^[\d.]+$/.test(text));
+
+export const addressOrNameField =
+  z.string('an IP address or a DNS name, e.g. 192.0.2.11 or h1.example.net')
+    .refine(isAddressOrName);
+
+export interface Endpoint {
+  readonly address: string;
+  readonly port: number;
+}
+
+/** Parses "host:7400" or "[::1]:7400"; returns null for anything else. */
+export function parseEndpoint(text: string): Endpoint | null {
+  const match = /^(?:\[([0-9a-fA-F:.]+)\]|([A-Za-z0-9._-]{1,253})):(\d{1,5})$/.exec(text);
+  const address = match?.[1] ?? match?.[2];
+  const port = Number(match?.[3]);
+  return address !== undefined && port <= 65_535 ? { address, port } : null;
+}
+
+/** An object with `address`, `port` and the keys of `shape`, or the text "address:port". */
+export const endpointWith = <Shape extends z.ZodRawShape>(shape: Shape) => z.preprocess(
+  fromText((text) => parseEndpoint(text) ?? text),
+  z.strictObject({
+    /** IP address or DNS name. The whole object may be written as the text "address:port". */
+    address: addressOrNameField,
+    /** Port number. */
+    port: portField,
+    ...shape,
+  }, { error: ({ code }) => (code === 'invalid_type'
+    ? 'an address and a port, e.g. "192.0.2.11:7400"' : undefined) }));
+
+export const endpointField = endpointWith({});
+
+export const ledgerField = endpointWith({
+  /** The other members of a replicated ledger, in any order. Clients find the leader. */
+  others: z.array(endpointField).max(6).default([]),
+});
+
+export const segmentField = textField(/^[a-z][a-z0-9-]{0,19}$/,
+  "1 to 20 of a-z, 0-9 and '-', starting with a letter, e.g. office");

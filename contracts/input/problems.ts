@@ -1,0 +1,83 @@
+/**
+ * Validation of user input against a schema. Every problem names the field, the value found and
+ * what is expected, and never shows a regular expression or a secret.
+ */
+import type { z } from 'zod';
+import { CodedError } from '../failures.ts';
+
+const problemCountMax = 20;
+const valueLengthMax = 80;
+const secretField = /(key|keys|secret|token|password|userdata)$/i;
+
+const typeNames: Readonly<Record<string, string>> = {
+  string: 'text (put numbers in quotes)', boolean: 'true or false', int: 'a whole number',
+  number: 'a number', array: 'a list', object: 'a group of keys', record: 'a group of keys',
+};
+
+const oneOf = (values: readonly unknown[]): string =>
+  values.map((value) => JSON.stringify(value)).join(' or ');
+
+/** The expectation for fields whose schema has no message of its own. */
+function defaultExpectation(issue: z.core.$ZodRawIssue): string | undefined {
+  const { origin, options } = issue as { origin?: string; options?: unknown };
+  const unit = origin === 'array' ? ' entries' : origin === 'string' ? ' characters' : '';
+  switch (issue.code) {
+    case 'invalid_type': return typeNames[issue.expected] ?? issue.expected;
+    case 'invalid_value': return oneOf(issue.values);
+    case 'too_small': return `at least ${issue.minimum}${unit}`;
+    case 'too_big': return `at most ${issue.maximum}${unit}`;
+    case 'invalid_format': return issue.format === 'regex'
+      ? 'another format (see docs/reference)' : `a valid ${issue.format}`;
+    case 'invalid_union': return Array.isArray(options) ? oneOf(options) : 'another value';
+    default: return undefined;
+  }
+}
+
+/** Reports a problem that involves several fields, as a complete sentence. */
+export function addProblem(
+  context: z.core.$RefinementCtx, path: readonly PropertyKey[], message: string,
+): void {
+  context.addIssue({ code: 'custom', path: [...path], message, params: { isSentence: true } });
+}
+
+const valueAt = (root: unknown, path: readonly PropertyKey[]): unknown => path.reduce<unknown>(
+  (value, key) => (typeof value === 'object' && value !== null
+    ? (value as Record<PropertyKey, unknown>)[key] : value), root);
+
+function shown(value: unknown, path: readonly PropertyKey[]): string {
+  if (value === undefined) return 'missing';
+  if (Array.isArray(value)) return `found a list of ${value.length}`;
+  if (typeof value === 'object' && value !== null) return 'found a group of keys';
+  if (path.some((key) => secretField.test(String(key)))) return 'not valid';
+  const text = typeof value === 'number' ? String(value) : JSON.stringify(value);
+  return `found ${text.length > valueLengthMax ? `${text.slice(0, valueLengthMax)}…` : text}`;
+}
+
+function problemsOf(issue: z.core.$ZodIssue, input: unknown): string[] {
+  const { path } = issue;
+  const at = path.length === 0 ? '' : `${path.join('.')}: `;
+  if (issue.code === 'unrecognized_keys') {
+    return [`${at}unknown field ${issue.keys.join(', ').slice(0, 4 * valueLengthMax)}: `
+      + 'remove it or correct its name'];
+  }
+  if (issue.code === 'custom' && issue.params?.['isSentence'] === true) return [at + issue.message];
+  // An alternative whose problems are all inside the value is the one that the user meant.
+  const meant = issue.code === 'invalid_union' ? issue.errors.find((issues) =>
+    issues.every((inner) => inner.path.length > 0 || inner.code === 'unrecognized_keys')) : null;
+  return meant?.flatMap((inner) => problemsOf({ ...inner, path: [...path, ...inner.path] }, input))
+    ?? [`${at}${shown(valueAt(input, path), path)}, expected ${issue.message}`];
+}
+
+/** Returns the parsed value, or throws `input/invalid` with `source` and every problem. */
+export function checkInput<S extends z.ZodType>(
+  { schema, value, source }: {
+    readonly schema: S; readonly value: unknown; readonly source: string;
+  },
+): z.infer<S> {
+  const parsed = schema.safeParse(value, { error: defaultExpectation });
+  if (parsed.success) return parsed.data;
+  const problems = [...new Set(parsed.error.issues.flatMap((issue) => problemsOf(issue, value)))];
+  const more = problems.length - problemCountMax;
+  throw new CodedError('input/invalid', `${source}: `
+    + problems.slice(0, problemCountMax).join('; ') + (more > 0 ? `; and ${more} more` : ''));
+}

@@ -1,0 +1,189 @@
+/**
+ * The reader of every file that users write: VM specs and configuration. It accepts YAML 1.2 and
+ * JSON with comments and trailing commas. Errors give a line number but never quote the line,
+ * which may hold a secret.
+ */
+import { closeSync, openSync, readSync } from 'node:fs';
+import { homedir } from 'node:os';
+import { dirname, isAbsolute, join, resolve } from 'node:path';
+import { getNodeValue, parseTree, printParseErrorCode } from 'jsonc-parser';
+import type { Node as JsonNode, ParseError } from 'jsonc-parser';
+import { isScalar, parseDocument, visit } from 'yaml';
+import type { z } from 'zod';
+import { CodedError } from '../contracts/failures.ts';
+import { checkInput } from '../contracts/input/problems.ts';
+
+/** Real files have a few KiB; a spec with the longest cloud-init data has about 40. */
+const fileBytesMax = 256 * 1024;
+
+/** Formats of other tools that users pass by mistake. The first match wins. */
+const foreignFormats: readonly (readonly [RegExp, string])[] = [
+  [/^\s*<[^]*<domain[\s>]|^\s*<domain[\s>]/, 'a libvirt domain XML file'],
+  [/^\s*<[^]*Envelope[\s>]/, 'an OVF descriptor'],
+  [/^\s*<(?!<)/, 'an XML file'],
+  [/^(scsi|virtio|ide|sata|net)\d+: *\S+[,=]/m, 'a Proxmox VM configuration (qemu-server .conf)'],
+  [/^(config\.version|virtualHW\.version) *=/m, 'a VMware .vmx file'],
+];
+
+const invalid = (file: string, problem: string, cause?: unknown): CodedError =>
+  new CodedError('input/invalid', `${file}: ${problem}`, cause);
+
+/** Reads one byte past the limit, so that pipes and devices are bounded as well. */
+function readBounded(file: string): Buffer {
+  const buffer = Buffer.alloc(fileBytesMax + 1);
+  const descriptor = openSync(file, 'r');
+  try {
+    let length = 0;
+    for (let count = 1; count > 0 && length < buffer.length; length += count) {
+      count = readSync(descriptor, buffer, length, buffer.length - length, null);
+    }
+    return buffer.subarray(0, length);
+  } finally {
+    closeSync(descriptor);
+  }
+}
+
+/** Returns the text of a UTF-8 file of at most 256 KiB, without its byte order mark. */
+export function readInputText(file: string): string {
+  let bytes: Buffer;
+  try {
+    bytes = readBounded(file);
+  } catch (error) {
+    const { code, message } = error as NodeJS.ErrnoException;
+    throw invalid(file, `cannot be read (${message.split(',')[0] ?? code})`, error);
+  }
+  const start = bytes.toString('latin1', 0, 4);
+  if (/^(\xff\xfe|\xfe\xff|[ -~]\0[\t-~]\0|\0[ -~]\0[\t-~])/.test(start)) {
+    throw invalid(file, 'the file is encoded as UTF-16; save it as UTF-8');
+  }
+  if (bytes.includes(0)) {
+    throw invalid(file, 'this is a binary file, such as a disk image or an OVA archive, not text');
+  }
+  if (bytes.length > fileBytesMax) throw invalid(file, `larger than ${fileBytesMax} bytes`);
+  try {
+    return new TextDecoder('utf-8', { fatal: true }).decode(bytes);
+  } catch (error) {
+    throw invalid(file, 'the file is not encoded as UTF-8; save it as UTF-8', error);
+  }
+}
+
+class SyntaxProblem extends Error {
+  readonly offset: number;
+
+  constructor(message: string, offset: number) {
+    super(message);
+    this.offset = offset;
+  }
+}
+
+const duplicateKey = (key: unknown, offset: number): SyntaxProblem =>
+  new SyntaxProblem(`the key ${JSON.stringify(key)} appears twice; keep one`, offset);
+
+function refuseDuplicateKeys({ type, children = [] }: JsonNode): void {
+  const seen = new Set<unknown>();
+  for (const child of children) {
+    const key: unknown = child.children?.[0]?.value;
+    if (type === 'object' && seen.has(key)) throw duplicateKey(key, child.offset);
+    seen.add(key);
+    refuseDuplicateKeys(child);
+  }
+}
+
+function parseJson(text: string): unknown {
+  const errors: ParseError[] = [];
+  const tree = parseTree(text, errors, { allowTrailingComma: true, allowEmptyContent: true });
+  const [first] = errors;
+  if (first !== undefined) {
+    const reason = printParseErrorCode(first.error).replace(/\B[A-Z]/g, ' $&').toLowerCase();
+    throw new SyntaxProblem(`not JSON: ${reason}`, first.offset);
+  }
+  if (tree === undefined) return null;
+  refuseDuplicateKeys(tree);
+  return getNodeValue(tree);
+}
+
+/** The core schema keeps `no` and 52:54:00:12:34:56 as text, even under a %YAML 1.1 directive. */
+function parseYaml(text: string): unknown {
+  const document = parseDocument(text, {
+    schema: 'core', merge: true, prettyErrors: false, uniqueKeys: false, stringKeys: true });
+  const [first] = [...document.errors, ...document.warnings];
+  if (first !== undefined) {
+    const reason = first.code === 'MULTIPLE_DOCS' ? 'only one document is allowed'
+      : first.message.replace(/: .*/s, '');
+    throw new SyntaxProblem(`not YAML or JSON: ${reason}`, first.pos[0]);
+  }
+  visit(document, {
+    Map: (_key, { items }) => {
+      const seen = new Set<unknown>();
+      for (const key of items.map((item) => item.key).filter(isScalar)) {
+        if (seen.has(key.value)) throw duplicateKey(key.value, key.range?.[0] ?? 0);
+        seen.add(key.value);
+      }
+    },
+    Scalar: (_key, { value, source = '', range }) => {
+      if (typeof value !== 'number' || !/^[-+]?0\d/.test(source)) return;
+      throw new SyntaxProblem('a number with a leading zero may be octal or decimal; '
+        + 'remove the zero, or use quotes if it is text', range?.[0] ?? 0);
+    },
+  });
+  // Rejects alias bombs, and aliases that contain themselves (JSON has no cycles).
+  return JSON.parse(JSON.stringify(document.toJS({ maxAliasCount: 100 }) ?? null));
+}
+
+function parseText(text: string, file: string): unknown {
+  const looksLikeJson = /^\s*(\/[/*]|\{\s*["/}])/.test(text);
+  let value: unknown;
+  try {
+    value = looksLikeJson ? parseJson(text) : parseYaml(text);
+  } catch (error) {
+    if (error instanceof SyntaxProblem) {
+      const line = text.slice(0, error.offset).split('\n').length;
+      throw invalid(file, `line ${line}: ${error.message}`);
+    }
+    throw invalid(file, `not YAML or JSON: ${(error as Error).message.split('\n')[0]}`);
+  }
+  if (value === null) throw invalid(file, 'the file is empty');
+  return value;
+}
+
+/** Returns the content of a YAML or JSON file. Failure: input/invalid. */
+export function readInputFile(file: string): unknown {
+  const text = readInputText(file).replace(/\r\n?/g, '\n');
+  const foreign = foreignFormats.find(([pattern]) => pattern.test(text));
+  if (foreign === undefined) return parseText(text, file);
+  throw invalid(file, `this is ${foreign[1]}, which NovaCron cannot read. Write a spec `
+    + '(docs/reference/vm-spec.md), or create the VM from its disk: '
+    + '`novacron vm create NAME --image DISK --memory 2G`');
+}
+
+/** Expands `~` and makes a relative path absolute, starting from `folder`. */
+export function absolutePath(path: string, folder: string): string {
+  if (path === '' || isAbsolute(path)) return path;
+  if (/^~(\/|$)/.test(path)) return join(homedir(), path.slice(1));
+  if (!path.startsWith('~')) return join(folder, path);
+  throw new CodedError('input/invalid', `${path}: ~USER is not expanded; write the full path`);
+}
+
+/** Configuration keys that hold paths are recognised by their names. */
+const pathKey = /(Path|Dir|Directory|Directories|Socket)$|^(directory|socket|uefiCode|uefiVars)$/;
+
+function withAbsolutePaths(value: unknown, folder: string, key = ''): unknown {
+  if (typeof value === 'string') return pathKey.test(key) ? absolutePath(value, folder) : value;
+  if (Array.isArray(value)) return value.map((item) => withAbsolutePaths(item, folder, key));
+  if (typeof value !== 'object' || value === null) return value;
+  return Object.fromEntries(Object.entries(value)
+    .filter(([name]) => key !== '' || (name !== '$schema' && name !== 'description'))
+    .map(([name, inner]) => [name, withAbsolutePaths(inner, folder, name)]));
+}
+
+/**
+ * Reads and validates a configuration file. Relative paths in it start from `folder`, by default
+ * the file's own. `$schema` and `description` are ignored. Failure: input/invalid.
+ */
+export function readConfigFile<S extends z.ZodType>(
+  { path, schema, folder }: { readonly path: string; readonly schema: S; readonly folder?: string },
+): z.infer<S> {
+  const source = resolve(path);
+  const value = withAbsolutePaths(readInputFile(source), folder ?? dirname(source));
+  return checkInput({ schema, value, source });
+}
