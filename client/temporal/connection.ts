@@ -1,93 +1,136 @@
 /**
- * Connection to Temporal (address, TLS, namespace, payload codec), shared by the control worker,
- * the host runners and the client.
+ * Connection to Temporal (address, TLS, API key, namespace, payload codec), shared by the control
+ * worker, the host runners and the client.
  */
 import { readFile } from 'node:fs/promises';
-import { fileURLToPath } from 'node:url';
 import { Client, Connection } from '@temporalio/client';
-import type { ConnectionOptions } from '@temporalio/client';
-import type { DataConverter } from '@temporalio/common';
+import type { ConnectionLike, ConnectionOptions, TLSConfig } from '@temporalio/client';
+import { defaultPayloadConverter } from '@temporalio/common';
+import type { DataConverter, LoadedDataConverter, PayloadCodec } from '@temporalio/common';
 import { z } from 'zod';
 import { CodedError } from '../../contracts/failures.ts';
+import { failureConverter } from '../../lib/codec/failure-converter.ts';
 import { createPayloadCodec } from '../../lib/codec/payload-codec.ts';
 import { openPayloadKeys } from '../../lib/codec/payload-keys.ts';
+import { scriptPath } from '../../lib/installation.ts';
 
-/** The `temporal` member of a process's configuration file; `tls` null only on loopback. */
+/** The `temporal` section of a configuration file. */
 export const temporalTarget = z.strictObject({
-  /** host:port of the frontend, or of the TLS front before a development server. */
-  address: z.string().regex(/^[^\s/]+:\d{1,5}$/),
-  namespace: z.string().regex(/^[a-zA-Z0-9][a-zA-Z0-9._-]{0,99}$/),
+  /** host:port of the frontend, or of the TLS proxy in front of it. */
+  address: z.string('address:port, e.g. 127.0.0.1:7233').regex(/^[^\s/]+:\d{1,5}$/),
+  /** Temporal namespace. */
+  namespace: z.string('a namespace, e.g. novacron').regex(/^[a-zA-Z0-9][a-zA-Z0-9._-]{0,99}$/),
+  /** TLS settings. `{}` trusts the public roots. Null is plain text, for loopback only. */
   tls: z.strictObject({
-    certPath: z.string(),
-    keyPath: z.string(),
-    caPath: z.string(),
-    /** Name in the server's certificate, null: the address's host part. */
+    /** Client certificate for mutual TLS; omit it with an API key. */
+    certPath: z.string().optional(),
+    /** Private key of the client certificate. */
+    keyPath: z.string().optional(),
+    /** Authority of the server's certificate. Default: the public roots. */
+    caPath: z.string().optional(),
+    /** Name in the server's certificate. Default: the host part of `address`. */
     serverName: z.string().nullable().default(null),
-  }).nullable(),
+  }).refine(({ certPath, keyPath }) => (certPath === undefined) === (keyPath === undefined),
+    'both certPath and keyPath, or neither').nullable(),
+  /** File with an API key, sent as a bearer token (Temporal Cloud). */
+  apiKeyPath: z.string().optional(),
 });
 export type TemporalTarget = z.infer<typeof temporalTarget>;
 
 /** How long a first connection may take before it counts as failed. */
 const connectTimeoutMs = 10_000;
+/** gRPC's default of two minutes would keep a client down long after Temporal is back. */
+const reconnectBackoffMsMax = 2_000;
+/** Shorter than the time that /healthz gives a check. */
+const healthTimeoutMs = 1_500;
 
 /** Path for `dataConverter.failureConverterPath` and the workflow bundle. */
-export const failureConverterPath =
-  fileURLToPath(new URL('../../lib/codec/failure-converter.ts', import.meta.url));
+export const failureConverterPath: string = scriptPath('lib/codec/failure-converter.ts');
 
 const isLoopback = (address: string): boolean =>
   /^(127\.\d{1,3}\.\d{1,3}\.\d{1,3}|localhost|\[::1\]):/.test(address);
 
-/**
- * Options that both `Connection.connect` and `NativeConnection.connect` take. Plain text is refused
- * to anything but loopback (`input/invalid`).
- */
-export async function temporalConnectionOptions(
-  target: TemporalTarget,
-): Promise<Pick<ConnectionOptions, 'address' | 'tls'>> {
-  const { address, tls } = target;
-  if (tls === null) {
-    if (isLoopback(address)) return { address };
-    throw new CodedError('input/invalid', `temporal.tls is needed to reach ${address}`);
-  }
-  const [crt, key, ca] = await Promise.all(
-    [tls.certPath, tls.keyPath, tls.caPath].map((path) => readFile(path)),
-  );
-  if (crt === undefined || key === undefined || ca === undefined) {
-    throw new CodedError('internal', 'three files were read');
-  }
+const readSetting = (key: string, path: string): Promise<Buffer> =>
+  readFile(path).catch((error: NodeJS.ErrnoException) => {
+    throw new CodedError('input/invalid',
+      `temporal.${key}: ${path} cannot be read (${error.code})`, error);
+  });
+
+async function readTls(
+  { certPath, keyPath, caPath, serverName }: NonNullable<TemporalTarget['tls']>,
+): Promise<TLSConfig> {
   return {
-    address,
-    tls: {
-      clientCertPair: { crt, key },
-      serverRootCACertificate: ca,
-      ...(tls.serverName === null ? {} : { serverNameOverride: tls.serverName }),
-    },
+    ...(certPath === undefined || keyPath === undefined ? {} : { clientCertPair: {
+      crt: await readSetting('tls.certPath', certPath),
+      key: await readSetting('tls.keyPath', keyPath),
+    } }),
+    ...(caPath === undefined
+      ? {} : { serverRootCACertificate: await readSetting('tls.caPath', caPath) }),
+    ...(serverName === null ? {} : { serverNameOverride: serverName }),
   };
 }
 
+async function readApiKey(path: string): Promise<string> {
+  const key = (await readSetting('apiKeyPath', path)).toString().trim();
+  // Checked here because gRPC quotes an invalid header value in its error.
+  if (/^[!-~]+$/.test(key)) return key;
+  throw new CodedError('input/invalid', `temporal.apiKeyPath: ${path} must hold only the API key`);
+}
+
+/** Options that both `Connection.connect` and `NativeConnection.connect` accept. */
+export type TemporalConnectionOptions = Pick<ConnectionOptions, 'address' | 'tls'>
+  & { readonly apiKey?: string; readonly metadata?: Record<string, string> };
+
+/** Reads a target's files. Throws `input/invalid`, also for plain text beyond loopback. */
+export async function temporalConnectionOptions(
+  { address, namespace, tls, apiKeyPath }: TemporalTarget,
+): Promise<TemporalConnectionOptions> {
+  if (tls === null && !isLoopback(address)) {
+    throw new CodedError('input/invalid', `temporal.tls is needed to reach ${address}`);
+  }
+  return {
+    address,
+    tls: tls === null ? false : await readTls(tls),
+    // Temporal Cloud's regional endpoints route by this header.
+    ...(apiKeyPath === undefined ? {}
+      : { apiKey: await readApiKey(apiKeyPath), metadata: { 'temporal-namespace': namespace } }),
+  };
+}
+
+const payloadCodecsOf = (payloadKeysPath: string | null): PayloadCodec[] =>
+  (payloadKeysPath === null ? [] : [createPayloadCodec(openPayloadKeys(payloadKeysPath))]);
+
 /** Data converter for workers, which load converters by path. Null keys: nothing is encrypted. */
-export const workerDataConverter = (payloadKeysPath: string | null): DataConverter => ({
-  failureConverterPath,
-  payloadCodecs: payloadKeysPath === null
-    ? [] : [createPayloadCodec(openPayloadKeys(payloadKeysPath))],
+export const workerDataConverter = (payloadKeysPath: string | null): DataConverter =>
+  ({ failureConverterPath, payloadCodecs: payloadCodecsOf(payloadKeysPath) });
+
+/** Already loaded, because loading by path needs a Node that can `require` an ES module. */
+const clientDataConverter = (payloadKeysPath: string | null): LoadedDataConverter => ({
+  payloadConverter: defaultPayloadConverter, failureConverter,
+  payloadCodecs: payloadCodecsOf(payloadKeysPath),
 });
 
-/** A client with its connection; `close` when done. Failure: temporal/unreachable. */
+/** Returns a connected client; close its connection when done. Throws temporal/unreachable. */
 export async function connectTemporal(
   target: TemporalTarget,
   payloadKeysPath: string | null,
 ): Promise<Client> {
   const options = await temporalConnectionOptions(target);
+  const dataConverter = clientDataConverter(payloadKeysPath);
   let connection: Connection;
   try {
-    connection = await Connection.connect({ ...options, connectTimeout: connectTimeoutMs });
+    connection = await Connection.connect({
+      ...options, connectTimeout: connectTimeoutMs,
+      channelArgs: { 'grpc.max_reconnect_backoff_ms': reconnectBackoffMsMax },
+    });
   } catch (cause) {
     throw new CodedError('temporal/unreachable', target.address, cause);
   }
-  return new Client({
-    connection,
-    namespace: target.namespace,
-    dataConverter: workerDataConverter(payloadKeysPath),
-  });
+  return new Client({ connection, namespace: target.namespace, dataConverter });
 }
 
+/** Health check: a round trip to the namespace. `ensureConnected` only repeats its first result. */
+export async function checkTemporal(connection: ConnectionLike, namespace: string): Promise<void> {
+  await connection.withDeadline(Date.now() + healthTimeoutMs,
+    () => connection.workflowService.describeNamespace({ namespace }));
+}

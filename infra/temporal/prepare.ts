@@ -24,18 +24,13 @@ const retryEveryMs = 500;
 const configFile = z.looseObject({ temporal: z.looseObject(temporalTarget.shape) });
 
 function readTarget(path: string): TemporalTarget {
-  const parsed = configFile.safeParse(JSON.parse(readFileSync(path, 'utf8')));
+  const parsed = configFile.safeParse(JSON.parse(readFileSync(path, 'utf8'),
+    (key, value: unknown) => (key.endsWith('Path') && typeof value === 'string'
+      ? resolve(dirname(path), value) : value)));
   if (!parsed.success) {
     throw new CodedError('input/invalid', `${path}: ${z.prettifyError(parsed.error)}`);
   }
-  const { address, namespace, tls } = parsed.data.temporal;
-  const at = (file: string): string => resolve(dirname(path), file);
-  return {
-    address, namespace,
-    tls: tls === null ? null : {
-      ...tls, certPath: at(tls.certPath), keyPath: at(tls.keyPath), caPath: at(tls.caPath),
-    },
-  };
+  return parsed.data.temporal;
 }
 
 /** Tries until it works; the last failure after `waitMsMax`. */

@@ -4,7 +4,9 @@
  */
 import { NativeConnection, Worker } from '@temporalio/worker';
 import type { Logger } from 'pino';
-import { connectTemporal, temporalConnectionOptions } from '../../client/temporal/connection.ts';
+import {
+  checkTemporal, connectTemporal, temporalConnectionOptions,
+} from '../../client/temporal/connection.ts';
 import { followRevocations } from '../../client/revocation-feed.ts';
 import { openRevocationList } from '../../lib/pki/revocation.ts';
 import { configPathOf, controlConfig, loadConfig } from '../config.ts';
@@ -61,7 +63,10 @@ async function run(config: ControlConfig, logger: Logger): Promise<void> {
         if (worker.getState() !== 'RUNNING') throw new Error(worker.getState());
       },
       ledger: async () => { await ledger.listHosts(); },
-      temporal: async () => { await client.connection.ensureConnected(); },
+      temporal: async () => {
+        await Promise.all([connection, client.connection]
+          .map((one) => checkTemporal(one, config.temporal.namespace)));
+      },
     },
   });
   const codec = config.codec === null ? null

@@ -24,7 +24,7 @@ import type { Ledger, LedgerEvent } from '../../contracts/ownership.ts';
 import { followRevocations } from '../../client/revocation-feed.ts';
 import { openRevocationList, type RevocationList } from '../../lib/pki/revocation.ts';
 import {
-  temporalConnectionOptions, workerDataConverter,
+  checkTemporal, temporalConnectionOptions, workerDataConverter,
 } from '../../client/temporal/connection.ts';
 import { configPathOf, hostConfig, loadConfig, type HostConfig } from '../config.ts';
 import { openMemoryEngine } from '../data-plane/memory-engine.ts';
@@ -324,8 +324,7 @@ async function run(config: HostConfig, log: Logger): Promise<void> {
   await runner.adopt();
   runner.watch();
   const connection = await NativeConnection.connect(
-    await temporalConnectionOptions(withServerName(config.temporal)),
-  );
+    await temporalConnectionOptions(config.temporal));
   const registry = createMetrics({ process: 'host', name: config.name });
   const operations = operationsOf({ runner, context, registry, crossSite });
   const worker = await Worker.create({
@@ -344,6 +343,7 @@ async function run(config: HostConfig, log: Logger): Promise<void> {
       if (worker.getState() !== 'RUNNING') throw new Error(worker.getState());
     },
     ledger: async (): Promise<void> => { await context.ledger.listHosts(); },
+    temporal: () => checkTemporal(connection, config.temporal.namespace),
   };
   const telemetry = config.metrics === null ? null : await serveTelemetry({
     ...config.metrics, logger: log, checks, extraMetrics: sdkMetrics, registry,
@@ -369,12 +369,6 @@ async function run(config: HostConfig, log: Logger): Promise<void> {
     await connection.close();
   }
 }
-
-/** The certificate's name decides which server it is, not the address that leads to it. */
-const withServerName = (temporal: HostConfig['temporal']) => ({
-  ...temporal,
-  tls: temporal.tls === null ? null : { ...temporal.tls, serverName: null },
-});
 
 const config = loadConfig({
   path: configPathOf({ argv: process.argv, environment: process.env }), schema: hostConfig,

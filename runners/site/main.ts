@@ -157,7 +157,8 @@ async function run(config: SiteConfig, logger: Logger): Promise<void> {
     const registry = createMetrics({ process: 'site', name: config.sites.self });
     addSiteMetrics([registry], member.voice);
     const telemetry = config.metrics === null ? null
-      : await serveTelemetry({ ...config.metrics, registry, logger, checks: {} });
+      : await serveTelemetry({ ...config.metrics, registry, logger,
+        checks: ledger === null ? {} : { ledger: async () => void await ledger.listHosts() } });
     for (const signal of ['SIGTERM', 'SIGINT'] as const) {
       process.once(signal, () => ended.resolve(null));
     }
