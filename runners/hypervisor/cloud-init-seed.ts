@@ -1,9 +1,11 @@
 /**
- * The NoCloud seed of a VM: an ISO 9660 image labelled CIDATA with `meta-data` and `user-data`.
- * Pure and deterministic, so that the target of a move makes the same bytes from the same spec.
- * Written here because no ISO tool belongs to a base system. Names follow ECMA-119 with the
- * Joliet tree beside it, which Linux prefers and which keeps the lower case.
+ * The NoCloud seed of a VM: an ISO 9660 image labelled CIDATA with `meta-data`, `user-data` and, if
+ * the spec asks for it, `network-config`. Every host rebuilds the seed from the spec while the
+ * guest may have it cached, so the bytes for a given spec must never change: new content needs a
+ * new spec field. The image is written here because a base system has no ISO tool. Names follow
+ * ECMA-119; Linux prefers the Joliet tree, which keeps them in lower case.
  */
+import type { NicSpec, VmSpec } from '../../contracts/runner.ts';
 
 const sectorBytes = 2048;
 const volumeLabel = 'CIDATA';
@@ -135,19 +137,39 @@ function descriptor(options: { readonly joliet: boolean; readonly sectorCount: n
   return out;
 }
 
-/** The bytes of a NoCloud seed; `instanceId` is what cloud-init runs its first boot for. */
-export function buildSeed(options: {
-  readonly instanceId: string;
-  readonly hostName: string;
-  readonly userData: string;
-}): Buffer {
-  const meta = `instance-id: ${options.instanceId}\nlocal-hostname: ${options.hostName}\n`;
+function subnetOf({ address, gateway, nameServers }: NicSpec): object {
+  const type = address === undefined ? 'dhcp4' : address.includes(':') ? 'static6' : 'static';
+  return { type, address, gateway, dns_nameservers: nameServers };
+}
+
+/**
+ * cloud-init's network configuration, version 1, which old images and CirrOS read too. It is JSON,
+ * a subset of YAML, because YAML 1.1 reads an unquoted MAC address of digits as a number.
+ */
+function networkConfig(nics: readonly NicSpec[]): string {
+  const config = nics.map((nic, index) => ({
+    type: 'physical', name: `eth${index}`, mac_address: nic.macAddress, subnets: [subnetOf(nic)],
+  }));
+  return `${JSON.stringify({ version: 1, config }, null, 2)}\n`;
+}
+
+/** The seed of a VM, or null when its spec has no cloud-init user data. */
+export function buildSeed(
+  { name: vm, nics, boot }: Pick<VmSpec, 'name' | 'nics' | 'boot'>,
+): Buffer | null {
+  if (boot.kind !== 'disk' || boot.cloudInitUserData === null) return null;
+  // cloud-init runs its first-boot modules once per instance id. Entries are sorted by name.
+  return isoImage({
+    'meta-data': `instance-id: novacron-${vm}\nlocal-hostname: ${vm}\n`,
+    ...(boot.cloudInitNetwork === true ? { 'network-config': networkConfig(nics) } : {}),
+    'user-data': boot.cloudInitUserData,
+  });
+}
+
+function isoImage(contents: Readonly<Record<string, string>>): Buffer {
   let sector = firstFileSector;
   const files: SeedFile[] = [];
-  for (const [name, text] of [
-    ['meta-data', meta],
-    ['user-data', options.userData],
-  ] as const) {
+  for (const [name, text] of Object.entries(contents)) {
     const content = Buffer.from(text, 'utf8');
     files.push({ name, content, sector });
     sector += sectorsOf(content.length);

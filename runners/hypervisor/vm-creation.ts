@@ -110,12 +110,8 @@ export class VmCreation {
       await chown(paths.firmwareVars, uid, uid);
       await chmod(paths.firmwareVars, 0o600);
     }
-    if (boot.cloudInitUserData !== null) {
-      const seed = buildSeed({
-        instanceId: `novacron-${spec.name}`,
-        hostName: spec.name,
-        userData: boot.cloudInitUserData,
-      });
+    const seed = buildSeed(spec);
+    if (seed !== null) {
       await writeFile(paths.seed, seed, { mode: 0o400, flag: 'wx' });
       await chown(paths.seed, uid, uid);
     }
