@@ -7,7 +7,7 @@ import { distribution } from './requirements.mjs';
 const base = [
   'build-essential', 'cmake', 'pkg-config', 'git', 'ca-certificates', 'python3',
   'qemu-system-x86', 'qemu-utils', 'seabios', 'ovmf', 'nftables', 'iproute2', 'cpio', 'e2fsprogs',
-  'mmdebstrap', 'debian-archive-keyring', 'openssl', 'busybox',
+  'mmdebstrap', 'debian-archive-keyring', 'openssl', 'busybox', 'openssh-client',
 ];
 /**
  * Only for tests: Temporal's time-skipping server, the production profile, Redis' tools, writes by
