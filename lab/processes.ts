@@ -7,8 +7,8 @@ import { spawn } from 'node:child_process';
 import {
   closeSync, existsSync, openSync, readFileSync, readdirSync, readlinkSync, statSync,
 } from 'node:fs';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { CodedError } from '../contracts/failures.ts';
+import { pollUntil } from '../lib/poll.ts';
 import { raiseProcess } from '../runners/cpu-priority.ts';
 import { isAlive, markOf } from './state.ts';
 import type { ProcessMark } from './state.ts';
@@ -139,15 +139,13 @@ export class LabProcess {
    */
   async whenReady(): Promise<Record<string, unknown>> {
     if (this.spec.ready === 'none') return {};
-    for (const end = performance.now() + readyMsMax; performance.now() < end;) {
+    const ready = await pollUntil(() => {
       const line = findReadyLine(this.log());
-      if (line !== null) return line;
-      if (!this.isRunning()) {
-        throw new CodedError('internal', `${this.spec.name} ended before it was ready: `
-          + `${this.log(1500)} (${this.logPath})`);
-      }
-      await sleep(pollEveryMs);
-    }
+      if (line !== null || this.isRunning()) return line;
+      throw new CodedError('internal', `${this.spec.name} ended before it was ready: `
+        + `${this.log(1500)} (${this.logPath})`);
+    }, { timeoutMs: readyMsMax, intervalMs: pollEveryMs });
+    if (ready !== null) return ready;
     throw new CodedError('internal',
       `${this.spec.name} was not ready within ${readyMsMax} ms: see ${this.logPath}`);
   }
@@ -190,11 +188,8 @@ export function sendSignal(mark: ProcessMark, signal: NodeJS.Signals): boolean {
 }
 
 async function waitUntilGone(marks: readonly ProcessMark[], timeoutMs: number): Promise<boolean> {
-  for (const end = performance.now() + timeoutMs; performance.now() < end;) {
-    if (!marks.some(isAlive)) return true;
-    await sleep(pollEveryMs);
-  }
-  return !marks.some(isAlive);
+  return await pollUntil(() => !marks.some(isAlive),
+    { timeoutMs, intervalMs: pollEveryMs }) ?? false;
 }
 
 /** SIGTERM to all, SIGKILL to those that are left after `graceMs`. */

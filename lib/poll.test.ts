@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { pollUntil } from './poll.ts';
+import { pollUntil, retryOnError } from './poll.ts';
 
 const options = { timeoutMs: 60_000, intervalMs: 1 };
 
@@ -19,4 +19,14 @@ test('ends on an error from the check and on abort', async () => {
   await expect(pollUntil(() => Promise.reject(new Error('gone')), options)).rejects.toThrow('gone');
   await expect(pollUntil(() => null, { ...options, signal: AbortSignal.abort() }))
     .rejects.toMatchObject({ name: 'AbortError' });
+});
+
+test('retries an action until it succeeds, times out or fails for good', async () => {
+  let calls = 0;
+  const thirdTime = (): Promise<null> =>
+    (++calls % 3 === 0 ? Promise.resolve(null) : Promise.reject(new Error(`call ${calls}`)));
+  expect(await retryOnError(thirdTime, options)).toBeNull();
+  await expect(retryOnError(thirdTime, { timeoutMs: 0 })).rejects.toThrow('call 4');
+  await expect(retryOnError(thirdTime, { ...options, isTransient: () => false }))
+    .rejects.toThrow('call 5');
 });

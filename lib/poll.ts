@@ -13,8 +13,7 @@ type Pending = null | undefined | false;
 
 /**
  * Calls `check` until it returns something other than null, undefined or false, and returns that.
- * Returns null on timeout; the last check runs after the deadline, so a process that was suspended
- * meanwhile does not time out wrongly. An error from `check` ends the poll.
+ * Returns null on timeout, after at least one check. An error from `check` ends the poll.
  */
 export async function pollUntil<T>(
   check: () => T | Pending | Promise<T | Pending>,
@@ -22,10 +21,31 @@ export async function pollUntil<T>(
 ): Promise<T | null> {
   const deadline = performance.now() + timeoutMs;
   for (;;) {
-    const isLast = performance.now() >= deadline;
     const result = await check();
     if (result !== null && result !== undefined && result !== false) return result;
-    if (isLast) return null;
+    if (performance.now() >= deadline) return null;
     await sleep(intervalMs, undefined, { signal });
   }
+}
+
+/**
+ * Calls `action` until it no longer throws, and returns its result. Throws its last error on
+ * timeout, and at once an error for which `isTransient` returns false.
+ */
+export async function retryOnError<T>(
+  action: () => Promise<T>,
+  options: PollOptions & { readonly isTransient?: (error: unknown) => boolean },
+): Promise<T> {
+  let lastError: unknown;
+  const done = await pollUntil(async () => {
+    try {
+      return { result: await action() };
+    } catch (error) {
+      if (options.isTransient?.(error) === false) throw error;
+      lastError = error;
+      return null;
+    }
+  }, options);
+  if (done === null) throw lastError;
+  return done.result;
 }

@@ -4,6 +4,7 @@
  */
 import { Command, InvalidArgumentError } from 'commander';
 import { CodedError } from '../../contracts/failures.ts';
+import { textTable } from '../../lib/table.ts';
 import { runCommandLine } from '../command-line.ts';
 import { seedOf } from '../faults/campaign-run.ts';
 import type { AttackResult } from './attack-run.ts';
@@ -57,16 +58,10 @@ const columns: readonly (readonly [string, (verdict: Verdict) => string])[] = [
   ['longest pause s', ({ longestPauseMs }) => secondsText(longestPauseMs)],
 ];
 
-function tableOf(verdicts: readonly Verdict[]): string {
-  const rows = [columns.map(([name]) => name),
-    ...verdicts.map((verdict) => columns.map(([, cell]) => cell(verdict)))];
-  const widths = columns.map((_, column) =>
-    Math.max(...rows.map((row) => row[column]?.length ?? 0)));
-  return rows.map((row) => row.map((cell, column) => {
-    const width = widths[column] ?? 0;
-    return column < 2 ? cell.padEnd(width) : cell.padStart(width);
-  }).join('  ').trimEnd()).join('\n');
-}
+const tableOf = (verdicts: readonly Verdict[]): string => textTable([
+  columns.map(([name]) => name),
+  ...verdicts.map((verdict) => columns.map(([, cell]) => cell(verdict))),
+], { right: [...columns.keys()].slice(2) }).join('\n');
 
 const percent = (share: number): string => `${(share * 100).toFixed(1)} %`;
 

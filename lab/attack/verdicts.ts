@@ -1,4 +1,5 @@
 /** Sums up the runs of each attack, for the table at the end. */
+import { medianOfKnown } from '../../lib/quantile.ts';
 import type { AttackResult } from './attack-run.ts';
 import type { Attack } from './catalogue.ts';
 
@@ -24,10 +25,8 @@ export interface Verdict {
 
 const sum = (numbers: readonly number[]): number => numbers.reduce((all, one) => all + one, 0);
 
-const median = (numbers: readonly (number | null)[]): number | null => {
-  const known = numbers.filter((one) => one !== null).toSorted((a, b) => a - b);
-  return known[known.length >> 1] ?? null;
-};
+const median = (numbers: readonly (number | null)[]): number | null =>
+  medianOfKnown(numbers, 'upper');
 
 export function verdictOn(
   attack: Attack | null, runs: readonly AttackResult[],

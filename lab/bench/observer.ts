@@ -3,8 +3,8 @@
  * engine is taken here, from the VMMs' own stamps, which come from one clock on one machine.
  */
 import { existsSync } from 'node:fs';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { CodedError } from '../../contracts/failures.ts';
+import { pollUntil, retryOnError } from '../../lib/poll.ts';
 import { QmpClient } from '../../runners/hypervisor/qmp/client.ts';
 import type { QmpEvent } from '../../runners/hypervisor/qmp/client.ts';
 import type { TotalPartsMs } from './engine.ts';
@@ -83,19 +83,12 @@ export class Observer {
 
   /** Connects as soon as the socket is there, at most after `waitMsMax`. */
   static async attach(socketPath: string, waitMsMax: number): Promise<Observer> {
-    for (const end = performance.now() + waitMsMax; ;) {
-      if (existsSync(socketPath)) {
-        try {
-          return new Observer(await QmpClient.connect({ socketPath, timeoutMs: 2_000 }));
-        } catch (error) {
-          if (performance.now() > end) throw error;
-        }
-      }
-      if (performance.now() > end) {
+    return await retryOnError(async () => {
+      if (!existsSync(socketPath)) {
         throw new CodedError('vmm/timeout', `${socketPath} is not there after ${waitMsMax} ms`);
       }
-      await sleep(5);
-    }
+      return new Observer(await QmpClient.connect({ socketPath, timeoutMs: 2_000 }));
+    }, { timeoutMs: waitMsMax, intervalMs: 5 });
   }
 
   /** Waits for an event of that name (and migration status) that came or comes. */
@@ -104,12 +97,9 @@ export class Observer {
   }): Promise<StampedEvent | null> {
     const wanted = (event: StampedEvent): boolean => event.name === wish.name
       && (wish.status === undefined || wish.status.includes(event.status ?? ''));
-    for (const end = performance.now() + wish.waitMs; ;) {
-      const found = this.events.find(wanted);
-      if (found !== undefined) return found;
-      if (performance.now() > end || this.client.failure !== null) return null;
-      await sleep(2);
-    }
+    await pollUntil(() => this.events.some(wanted) || this.client.failure !== null,
+      { timeoutMs: wish.waitMs, intervalMs: 2 });
+    return this.events.find(wanted) ?? null;
   }
 
   /** Forgets what was seen, before the next move. */

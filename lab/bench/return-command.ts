@@ -6,7 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Command } from 'commander';
 import { CodedError } from '../../contracts/failures.ts';
 import { formatBytes, parseBytes } from '../../contracts/units.ts';
-import { medianOfKnown } from '../client/gaps.ts';
+import { medianOfKnown } from '../../lib/quantile.ts';
 import { bootGuest, withDebian } from './debian-system.ts';
 import type { DebianKind } from './debian-system.ts';
 import { comparing, makeImages, withComparison } from './disk/series.ts';

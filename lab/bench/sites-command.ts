@@ -6,7 +6,8 @@ import type { Command } from 'commander';
 import { CodedError } from '../../contracts/failures.ts';
 import type { SiteName, SiteVm } from '../../contracts/identity.ts';
 import type { SiteClient } from '../../client/site-client.ts';
-import { medianOfKnown } from '../client/gaps.ts';
+import { medianOfKnown } from '../../lib/quantile.ts';
+import { tableRow } from '../../lib/table.ts';
 import { loopback, openPortForwards } from '../port-forwards.ts';
 import type { Lab } from '../lab.ts';
 import { joinSites, siteAddress } from '../network/site-links.ts';
@@ -16,6 +17,7 @@ import type { LoadSample } from './group/load.ts';
 import { LinkWatch } from './link/watch.ts';
 import { count, listOf, milliseconds, oneOf, share } from './options.ts';
 import { openOutput, tell, withLab } from './surroundings.ts';
+import { shown } from './table.ts';
 
 const explained = `
 Each site is a process in a namespace of its own, with mutual TLS, signatures on everything and a
@@ -74,14 +76,16 @@ export function summariseSites(records: readonly SitesRecord[]) {
   });
 }
 
-const header = 'rtt ms   loss  asked    p50 ms  beyond the ways    p99 ms    max ms';
+const layout = { widths: [6, 6, 6, 8, 15, 8, 8], right: [0, 1, 2, 3, 4, 5, 6] };
+const header = tableRow(
+  ['rtt ms', 'loss', 'asked', 'p50 ms', 'beyond the ways', 'p99 ms', 'max ms'], layout);
 const textOf = (
   { rttMs, lossShare, asked, p50Ms, p99Ms, maxMs, beyondMs }:
     Omit<ReturnType<typeof summariseSites>[number], 'runs' | 'unanswered'>,
-): string => [
-  String(rttMs).padStart(6), `${lossShare * 100} %`.padStart(6), asked.padStart(6),
-  ...[p50Ms, beyondMs, p99Ms, maxMs].map((value) => (value ?? Number.NaN).toFixed(1).padStart(9)),
-].join(' ');
+): string => tableRow([
+  rttMs, `${lossShare * 100} %`, asked,
+  ...[p50Ms, beyondMs, p99Ms, maxMs].map((value) => shown(value, 1)),
+], layout);
 
 /** Lets new VMs be entered, one after the other, and counts what is not answered. */
 async function measure(

@@ -1,5 +1,5 @@
 /** Medians, spreads and ratios of a series of runs. Pure. */
-import { quantile } from '../client/gaps.ts';
+import { quantile } from '../../lib/quantile.ts';
 import type { EngineName, TotalPartsMs } from './engine.ts';
 import type { RunRecord } from './measure.ts';
 

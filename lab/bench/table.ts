@@ -1,26 +1,27 @@
 /** Results as lines for people. Pure. */
 import { formatBytes } from '../../contracts/units.ts';
+import { tableRow } from '../../lib/table.ts';
 import type { RunRecord } from './measure.ts';
 import type { BenchSummary } from './summary.ts';
 
-const shown = (value: number | null, digits = 0): string =>
-  (value === null ? '-' : value.toFixed(digits)).padStart(9);
+/** A figure for a table; a dash when it was not measured. */
+export const shown = (value: number | null, digits = 0): string => value?.toFixed(digits) ?? '-';
+
+const runLayout = { widths: [18, 3, 13, 8, 8, 8, 8, 9, 6, 6], right: [1, 3, 4, 5, 6, 7, 8, 9] };
 
 /** One run. */
-export function tellRun(record: RunRecord): string {
-  return [
-    record.engine.padEnd(18), String(record.run).padStart(3), record.outcome.padEnd(13),
-    shown(record.totalMs), shown(record.downtimeMs, 1), shown(record.outsideGapMsMax, 1),
-    shown(record.redisGapMsMax, 1),
-    (record.wireBytes === null ? '-' : formatBytes(record.wireBytes)).padStart(9),
-    shown(record.cpuSeconds, 2), shown(record.rounds),
-    record.reason === null ? '' : `  ${record.reason}`,
-  ].join(' ');
-}
+export const tellRun = (record: RunRecord): string => tableRow([
+  record.engine, record.run, record.outcome, shown(record.totalMs), shown(record.downtimeMs, 1),
+  shown(record.outsideGapMsMax, 1), shown(record.redisGapMsMax, 1),
+  record.wireBytes === null ? '-' : formatBytes(record.wireBytes),
+  shown(record.cpuSeconds, 2), shown(record.rounds), record.reason ?? '',
+], runLayout);
 
 /** Names of the columns of `tellRun`. */
-export const runHeader = `${'engine'.padEnd(18)} run outcome         total ms   down ms    gap ms  `
-  + 'redis ms      wire     cpu s    rounds';
+export const runHeader = tableRow([
+  'engine', 'run', 'outcome', 'total ms', 'down ms', 'gap ms', 'redis ms', 'wire', 'cpu s',
+  'rounds',
+], runLayout);
 
 /** Medians and spread of a series. */
 export function tellSummary(summary: BenchSummary): string {

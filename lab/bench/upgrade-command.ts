@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import type { Command } from 'commander';
 import { z } from 'zod';
 import { formatBytes, mib } from '../../contracts/units.ts';
-import { medianOfKnown } from '../client/gaps.ts';
+import { medianOfKnown } from '../../lib/quantile.ts';
 import { runCommand } from '../command.ts';
 import { imageDirectory } from '../compose.ts';
 import { bootGuest, debianDiskBytes, upgradedDisks } from './debian-system.ts';

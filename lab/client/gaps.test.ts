@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { GapMeter, quantile } from './gaps.ts';
+import { GapMeter } from './gaps.ts';
 
 describe('GapMeter', () => {
   it('keeps the longest time between two answers', () => {
@@ -18,15 +18,5 @@ describe('GapMeter', () => {
     const meter = new GapMeter();
     meter.tick(10);
     expect(meter.report(510).gapMsMax).toBe(500);
-  });
-});
-
-describe('quantile', () => {
-  it('takes the nearest rank', () => {
-    const figures = Array.from({ length: 100 }, (_, index) => 100 - index);
-    expect(quantile(figures, 0.99)).toBe(99);
-    expect(quantile(figures, 0.5)).toBe(50);
-    expect(quantile([7], 0.99)).toBe(7);
-    expect(quantile([], 0.5)).toBe(0);
   });
 });

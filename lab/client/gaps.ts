@@ -1,4 +1,5 @@
 /** Gaps between consecutive answers, as arithmetic on the times that the caller hands in. */
+import { quantile } from '../../lib/quantile.ts';
 
 /** Monotonic, and ms since 1970, so that a gap can be held against the VMMs' events. */
 export const nowMs = (): number => performance.timeOrigin + performance.now();
@@ -15,19 +16,6 @@ export interface GapReport {
   readonly gapMaxBeganMs: number | null;
   readonly gapMsP99: number;
   readonly gapMsMedian: number;
-}
-
-/** Value at quantile `q` (0 to 1) of unsorted figures, by nearest rank; 0 for none. Pure. */
-export function quantile(figures: readonly number[], q: number): number {
-  const sorted = figures.toSorted((a, b) => a - b);
-  const rank = Math.max(0, Math.ceil(q * sorted.length) - 1);
-  return sorted[rank] ?? 0;
-}
-
-/** Of the figures that are known; null when none is. */
-export function medianOfKnown(figures: readonly (number | null | undefined)[]): number | null {
-  const known = figures.filter((figure) => typeof figure === 'number');
-  return known.length === 0 ? null : quantile(known, 0.5);
 }
 
 /** Collects the gaps between answers. Times are monotonic ms of the caller's. */

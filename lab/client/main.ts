@@ -11,8 +11,8 @@
 import { randomBytes } from 'node:crypto';
 import { spawn } from 'node:child_process';
 import { createInterface } from 'node:readline';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
+import { retryOnError } from '../../lib/poll.ts';
 import { raiseThisProcess } from '../../runners/cpu-priority.ts';
 import { GapMeter, nowMs } from './gaps.ts';
 import { RedisWriter } from './redis-writer.ts';
@@ -109,22 +109,12 @@ async function probe({ address, witnessPort: port }: ClientSettings): Promise<ob
   }
 }
 
-/** Tries until a booting guest answers; afterwards no connection is ever made again. */
-async function meetGuest(settings: ClientSettings, meter: GapMeter): Promise<Guest> {
-  for (const end = performance.now() + settings.waitMs; ;) {
-    try {
-      return await connectGuest(settings, meter);
-    } catch (error) {
-      if (performance.now() > end) throw error;
-      await sleep(200);
-    }
-  }
-}
-
 async function run(settings: ClientSettings): Promise<void> {
   const echo = new GapMeter();
   const redis = new GapMeter();
-  const { writer, witness } = await meetGuest(settings, redis);
+  // Retries only while the guest boots: a connection that breaks later is a finding.
+  const { writer, witness } = await retryOnError(() => connectGuest(settings, redis),
+    { timeoutMs: settings.waitMs, intervalMs: 200 });
   const stopEcho = startEcho(settings, echo);
   const report = (): object => {
     const now = nowMs();

@@ -3,6 +3,7 @@
  * and reads it back. A connection that breaks is never made again: that is the finding.
  */
 import { createClient } from '@redis/client';
+import { pollUntil } from '../../lib/poll.ts';
 import { nowMs } from './gaps.ts';
 import type { GapMeter } from './gaps.ts';
 
@@ -69,9 +70,7 @@ export class RedisWriter {
   async stop(): Promise<void> {
     if (this.#timer !== null) clearInterval(this.#timer);
     this.#timer = null;
-    for (const end = performance.now() + 10_000; this.#open > 0 && performance.now() < end;) {
-      await new Promise((resolve) => setTimeout(resolve, 5));
-    }
+    await pollUntil(() => this.#open === 0, { timeoutMs: 10_000, intervalMs: 5 });
   }
 
   /** Reads back every acknowledged write, removes the keys, and starts a new count. */

@@ -3,10 +3,10 @@
  * the kernel's abstract socket space, which goes with the process that holds it, however it ends.
  */
 import { connect, createServer } from 'node:net';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { z } from 'zod';
 import { CodedError } from '../../contracts/failures.ts';
 import { commandName, scriptPath } from '../../lib/installation.ts';
+import { pollUntil } from '../../lib/poll.ts';
 import { endProcesses } from '../processes.ts';
 import { markOf, processMark } from '../state.ts';
 
@@ -85,13 +85,12 @@ export async function takeTurn(demo: string, project: string): Promise<Turn> {
 
 /** Ends the demo that has the turn, if one does, and takes it over. */
 export async function seizeTurn(demo: string, project: string): Promise<Turn> {
-  for (const end = performance.now() + endMsMax; performance.now() < end;) {
-    const turn = await tryTurn(demo, project);
-    if (turn !== null) return turn;
+  const turn = await pollUntil(async () => {
     const holder = await turnHolder(demo);
     if (holder !== null) await endProcesses([holder.process], endMsMax);
-    else await sleep(retryEveryMs);
-  }
+    return await tryTurn(demo, project);
+  }, { timeoutMs: endMsMax, intervalMs: retryEveryMs });
+  if (turn !== null) return turn;
   throw new CodedError('input/invalid', 'a demo is running but does not respond: stop its process '
     + `(${scriptPath('lab/demo/main.ts')}) and try again`);
 }

@@ -2,7 +2,7 @@
  * The page that sums up the campaign's kept results: what was covered, how it ended, what is left.
  * Of several runs of a cell the last one counts. Pure.
  */
-import { quantile } from '../client/gaps.ts';
+import { quantile } from '../../lib/quantile.ts';
 import { cellsOf, nameOfCell, obstacleOf, wayTo } from './cells.ts';
 import { coveredBy, isCell, known, linesOf, resultLine, wasTried } from './results.ts';
 import type { ResultLine } from './results.ts';

@@ -6,7 +6,8 @@ import type { Client } from '@temporalio/client';
 import type { MigrationId } from '../../contracts/identity.ts';
 import { viewMigration } from '../../client/temporal/migration.ts';
 import type { MigrationView } from '../../client/temporal/migration.ts';
-import { until, within } from './waiting.ts';
+import { pollUntil } from '../../lib/poll.ts';
+import { within } from './waiting.ts';
 
 const pollMsMax = 2_000;
 
@@ -23,7 +24,7 @@ export const placeOfMove = (client: Client, migration: MigrationId): Promise<str
 export const movedOn = (
   client: Client, migration: MigrationId,
   { place, msMax }: { readonly place: string | null; readonly msMax: number },
-): Promise<string | null> => until(async () => {
+): Promise<string | null> => pollUntil(async () => {
   const now = await placeOfMove(client, migration);
   return now === place ? null : now;
-}, msMax);
+}, { timeoutMs: msMax });

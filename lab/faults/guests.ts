@@ -5,6 +5,7 @@ import { vmName } from '../../contracts/identity.ts';
 import type { VmName } from '../../contracts/identity.ts';
 import type { VmSpec } from '../../contracts/runner.ts';
 import { mib } from '../../contracts/units.ts';
+import { pollUntil } from '../../lib/poll.ts';
 import { specOf } from '../bench/engines/direct.ts';
 import { loadRequest } from '../bench/measure.ts';
 import type { GuestLoad } from '../bench/measure.ts';
@@ -14,7 +15,7 @@ import type { GuestImage } from '../guest-image.ts';
 import type { Lab } from '../lab.ts';
 import { sharedDisk } from '../volumes.ts';
 import type { GuestKind } from './cells.ts';
-import { until, within } from './waiting.ts';
+import { within } from './waiting.ts';
 
 /** Small, so that a run is short; Redis in it writes every acknowledged write to its disk. */
 const guestMemoryBytes = 160 * mib;
@@ -100,7 +101,8 @@ export async function lookAt(
   await outside.stopWriting();
   if (now.bootId !== before.bootId) {
     // The witness of a booting guest answers before its Redis does.
-    const anew = await until(() => within(outside.readBackAnew(), readMsMax), readMsMax);
+    const anew = await pollUntil(() => within(outside.readBackAnew(), readMsMax),
+      { timeoutMs: readMsMax });
     // It has stamped its disk meanwhile, which the copy before it may have had as well.
     const last = await within(outside.probe(), readMsMax);
     return {

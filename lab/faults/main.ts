@@ -4,6 +4,7 @@
  */
 import { randomInt } from 'node:crypto';
 import { Command, InvalidArgumentError } from 'commander';
+import { tableRow } from '../../lib/table.ts';
 import { count, listOf } from '../bench/options.ts';
 import { runCommandLine } from '../command-line.ts';
 import { resultsFile } from '../installed-files.ts';
@@ -63,14 +64,13 @@ function cellOf(text: string): Cell {
 
 const textOf = (line: ResultLine): string => {
   const cell = line.fault === ('-' as Fault) ? 'nothing is done' : nameOfCell(line);
-  const words = [
-    cell.padEnd(52), line.outcome.padEnd(12), `answers ${secondsText(line.recoveredMs)}`.padEnd(16),
-    `over ${secondsText(line.endedMs)}`.padEnd(14), `copies ${line.runningCopiesMax}`,
+  return tableRow([
+    cell, line.outcome, `answers ${secondsText(line.recoveredMs)}`,
+    `over ${secondsText(line.endedMs)}`, `copies ${line.runningCopiesMax}`,
     `again ${line.bytesSentAgain === null ? '-' : (line.bytesSentAgain / 1e6).toFixed(1)} MB`,
     ...(line.outcome === 'lab-failed' ? [line.told] : []),
     ...line.violations.map((what) => `\n    ! ${what}`),
-  ];
-  return words.join('  ');
+  ], { widths: [52, 12, 16, 14] });
 };
 
 function textOfSummary(

@@ -6,12 +6,13 @@ import type { MigrationId } from '../../contracts/identity.ts';
 import type { MigrationOutcome } from '../../contracts/migration.ts';
 import { migrationOutcome } from '../../client/temporal/migration.ts';
 import type { VmEntry } from '../../contracts/ownership.ts';
+import { pollUntil } from '../../lib/poll.ts';
 import type { WitnessStatus } from '../client/witness-line.ts';
 import { movedOn } from './going-on.ts';
 import type { CampaignGuest } from './guests.ts';
 import type { Cluster } from './inject/inject-fault.ts';
 import { remainsOn, twiceOn } from './traces.ts';
-import { until, within } from './waiting.ts';
+import { within } from './waiting.ts';
 
 /** From the fault's end until the move has to be over and the guest to answer, ms. */
 export const recoveryMsMax = 90_000;
@@ -54,8 +55,9 @@ export const wordsOf = (outcome: MigrationOutcome | null): string => {
 async function outcomeOf({ cluster, migration }: Order, msMax: number,
 ): Promise<MigrationOutcome | null> {
   const end = performance.now() + msMax;
-  return await until(
-    () => within(migrationOutcome(cluster.client, migration), end - performance.now()), msMax);
+  return await pollUntil(
+    () => within(migrationOutcome(cluster.client, migration), end - performance.now()),
+    { timeoutMs: msMax });
 }
 
 /** Follows the move to its end, at most 90 s from the fault's end. */
@@ -67,15 +69,15 @@ export async function recover(order: Order): Promise<Recovery> {
   const ended = async (): Promise<[MigrationOutcome | null, VmEntry | null, number | null]> => {
     const outcome = await outcomeOf(order, leftMs());
     // Afterwards: before the move is reserved the entry looks as if it were over.
-    const entry = await until(async () => {
+    const entry = await pollUntil(async () => {
       const seen = await cluster.entry(guest.vm);
       return seen?.phase === 'owned' && seen.lastStarted === seen.epoch ? seen : null;
-    }, leftMs());
+    }, { timeoutMs: leftMs() });
     return [outcome, entry, outcome === null || entry === null ? null : sinceMs()];
   };
   const over = ended();
   const [recoveredMs, [outcome, entry, endedMs], goesOnMs] = await Promise.all([
-    until(probe, leftMs()).then((status) => (status === null ? null : sinceMs())), over,
+    pollUntil(probe, { timeoutMs: leftMs() }).then((status) => status && sinceMs()), over,
     Promise.race([
       over.then(([, , ms]) => ms),
       movedOn(cluster.client, order.migration, { place: order.place, msMax: leftMs() })
@@ -83,16 +85,16 @@ export async function recover(order: Order): Promise<Recovery> {
     ]),
   ]);
   // It answered once; what counts is that it still does.
-  const status = await until(probe, Math.min(leftMs(), 15_000));
+  const status = await pollUntil(probe, { timeoutMs: Math.min(leftMs(), 15_000) });
   const { hosts } = cluster.lab.plan;
   let orphans: string[] = [];
-  await until(async () => {
+  await pollUntil(async () => {
     orphans = (await Promise.all(hosts.map(async (host) => {
       const at = { lab: cluster.lab, host, vm: guest.vm };
       return host.name === entry?.owner ? twiceOn(at) : await remainsOn(at);
     }))).flat();
     return orphans.length === 0 ? true : null;
-  }, entry === null ? 0 : cleanMsMax);
+  }, { timeoutMs: entry === null ? 0 : cleanMsMax });
   return {
     status, recoveredMs, endedMs, goesOnMs, owner: entry?.owner ?? null, told: wordsOf(outcome),
     orphans: entry === null ? [] : orphans,

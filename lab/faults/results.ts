@@ -6,7 +6,7 @@ import { appendFileSync, existsSync, mkdirSync, readFileSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { z } from 'zod';
 import { CodedError } from '../../contracts/failures.ts';
-import { quantile } from '../client/gaps.ts';
+import { medianOfKnown, quantile } from '../../lib/quantile.ts';
 import { nameOfCell, obstacleOf } from './cells.ts';
 import type { Cell, Fault, Phase, Victim } from './cells.ts';
 import type { RunRecord } from './run.ts';
@@ -130,8 +130,6 @@ export interface Summary {
 
 const largest = (figures: readonly number[]): number | null =>
   (figures.length === 0 ? null : Math.max(...figures));
-const middle = (figures: readonly number[]): number | null =>
-  (figures.length === 0 ? null : quantile(figures, 0.5));
 /** Without those that could not be measured. */
 export const known = (figures: readonly (number | null)[]): number[] =>
   figures.filter((figure) => figure !== null);
@@ -170,7 +168,7 @@ export function summarise(
       lostWrites: runs.reduce((sum, { lostWrites }) => sum + (lostWrites ?? 0), 0),
       recoveredMs: largest(recovered), bytesSentAgain: largest(again),
     },
-    median: { recoveredMs: middle(recovered), bytesSentAgain: middle(again) },
+    median: { recoveredMs: medianOfKnown(recovered), bytesSentAgain: medianOfKnown(again) },
     medianPartsMs: medianParts(runs),
     violations: runs.filter(({ violations }) => violations.length > 0)
       .map((line) => ({ cell: nameOfCell(line), what: line.violations })),

@@ -11,6 +11,7 @@ import type { ArmedPoint } from '../../client/fault-points-client.ts';
 import {
   commandMigration, startMigration, viewMigration,
 } from '../../client/temporal/migration.ts';
+import { pollUntil } from '../../lib/poll.ts';
 import type { GuestLoad } from '../bench/measure.ts';
 import { namespaceBytes } from '../network/network.ts';
 import { Beacons } from './beacons.ts';
@@ -27,7 +28,7 @@ import { sayLate, sayTwice } from './repeats.ts';
 import { judge } from './verdict.ts';
 import type { Judgement } from './verdict.ts';
 import { StepClock } from './step-clock.ts';
-import { until, within } from './waiting.ts';
+import { within } from './waiting.ts';
 import { Watch } from './watch.ts';
 
 /** Until a move comes to its phase, ms. */
@@ -245,18 +246,18 @@ export class FaultRun {
   ): Promise<boolean> {
     if (held !== null) return await within(held.reached, reachMsMax) === true;
     const { client } = this.#cluster;
-    const sends = await until(async () => {
+    const sends = await pollUntil(async () => {
       const view = await within(viewMigration(client, migration), 5_000);
       const { phase, bytesOnWire = 0 } = view?.status.progress ?? {};
       return phase === 'memory' && bytesOnWire >= mib ? true : null;
-    }, reachMsMax);
+    }, { timeoutMs: reachMsMax });
     if (sends === null || this.#cell?.phase === 'memory') return sends === true;
     await commandMigration(client, migration, { kind: 'post-copy-now' });
-    return await until(async () => {
+    return await pollUntil(async () => {
       const entry = await this.#cluster.entry(guest.vm);
       const hasStarted = entry?.owner === this.#cluster.target.name
         && entry.lastStarted === entry.epoch;
       return hasStarted && (entry.ready?.missingPageCount ?? 0) > 0 ? true : null;
-    }, reachMsMax) === true;
+    }, { timeoutMs: reachMsMax }) === true;
   }
 }

@@ -9,6 +9,7 @@ import { vmName } from '../../contracts/identity.ts';
 import type { HostName, VmName } from '../../contracts/identity.ts';
 import type { Ledger, LedgerEvent } from '../../contracts/ownership.ts';
 import { mib } from '../../contracts/units.ts';
+import { retryOnError } from '../../lib/poll.ts';
 import { bareFacts } from '../bare-facts.ts';
 import type { LedgerProcesses } from './ledger-processes.ts';
 import { Workload } from './workload.ts';
@@ -86,7 +87,7 @@ async function strike(
 }
 
 async function untilAnswered(ledger: Ledger): Promise<void> {
-  while (!(await ledger.listHosts().then(() => true, () => false))) await sleep(100);
+  await retryOnError(() => ledger.listHosts(), { timeoutMs: Infinity });
 }
 
 const creation = (vm: VmName, host: HostName): LedgerEvent => ({

@@ -7,6 +7,7 @@ import { renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { CodedError } from '../../contracts/failures.ts';
 import { nativeProgram } from '../../lib/installation.ts';
+import { pollUntil } from '../../lib/poll.ts';
 import { runCommand } from '../command.ts';
 import { requireBuilt } from '../installed-files.ts';
 import type { Lab } from '../lab.ts';
@@ -65,11 +66,8 @@ export async function readWanCounters(emulator: LabProcess): Promise<WanCounters
   const lines = (): string[] => emulator.log().split('\n').filter((line) => line.endsWith('}'));
   const before = lines().length;
   emulator.signal('SIGUSR1');
-  for (const end = performance.now() + countersMsMax; performance.now() < end;) {
-    const line = lines()[before];
-    if (line !== undefined) return wanCounters.parse(JSON.parse(line));
-    await new Promise((resolve) => setTimeout(resolve, 5));
-  }
+  const line = await pollUntil(() => lines()[before], { timeoutMs: countersMsMax, intervalMs: 5 });
+  if (line !== null) return wanCounters.parse(JSON.parse(line));
   throw new CodedError('internal', `the link emulator is silent: ${emulator.log(400)}`);
 }
 
@@ -81,13 +79,10 @@ export async function startEmulator(
   const emulator = await lab.start({
     name, namespace: null, ready: 'none', command: [program, ...settings],
   });
-  for (const end = performance.now() + 5_000; !emulator.log().includes('ready');) {
-    if (!emulator.isRunning() || performance.now() > end) {
-      throw new CodedError('internal', `the link emulator did not start: ${emulator.log(400)}`);
-    }
-    await new Promise((resolve) => setTimeout(resolve, 20));
-  }
-  return emulator;
+  const isReady = (): boolean => emulator.log().includes('ready');
+  await pollUntil(() => isReady() || !emulator.isRunning(), { timeoutMs: 5_000, intervalMs: 20 });
+  if (isReady()) return emulator;
+  throw new CodedError('internal', `the link emulator did not start: ${emulator.log(400)}`);
 }
 
 const changeFile = (lab: Lab): string => join(lab.directories.runtime, 'wan-change');

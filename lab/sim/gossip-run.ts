@@ -3,6 +3,7 @@
  * believe is compared with what is true. Datagrams get lost and take their time.
  */
 import { setImmediate as rest } from 'node:timers/promises';
+import { quantile } from '../../lib/quantile.ts';
 import type { GossipCommand, GossipReport } from '../../runners/gossip/member.ts';
 import { GossipMember, tickEveryMs } from '../../runners/gossip/member.ts';
 import { sealBytes } from '../../runners/gossip/sealed-datagrams.ts';
@@ -57,9 +58,6 @@ interface Place {
   isRunning: boolean;
   diedAtMs: number | null;
 }
-
-const quantile = (sorted: readonly number[], share: number): number =>
-  sorted[Math.min(sorted.length - 1, Math.floor(share * sorted.length))] ?? 0;
 
 export class GossipRun {
   private readonly options: GossipRunOptions;
@@ -155,8 +153,8 @@ export class GossipRun {
       lossShare: options.lossShare,
       metAfterMs: this.metAtMs === null ? null : Math.round(this.metAtMs - startsWithinMs),
       falseDeaths: this.falseDeaths, dead: dead.length, unnoticed,
-      detectionMsP50: Math.round(quantile(sorted, 0.5)),
-      detectionMsP99: Math.round(quantile(sorted, 0.99)),
+      detectionMsP50: Math.round(quantile(sorted, 0.5, 'upper')),
+      detectionMsP99: Math.round(quantile(sorted, 0.99, 'upper')),
       detectionMsMax: Math.round(sorted.at(-1) ?? 0),
       calmBytesPerSecond: perSecond(this.calmBytes, diesFromMs - calmAtMs),
       bytesPerSecond: perSecond(this.sentBytes, endsAtMs),

@@ -4,7 +4,7 @@
  * process that was started again begins a new life, and each life counts from its middle on, when
  * caches are full.
  */
-import { quantile } from '../client/gaps.ts';
+import { quantile } from '../../lib/quantile.ts';
 
 /** What is read of a process, or of the lab as a whole. */
 export const measures = [

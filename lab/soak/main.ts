@@ -6,6 +6,7 @@ import { randomInt } from 'node:crypto';
 import { cpSync } from 'node:fs';
 import { join } from 'node:path';
 import { Command } from 'commander';
+import { tableRow } from '../../lib/table.ts';
 import { count } from '../bench/options.ts';
 import { runCommandLine } from '../command-line.ts';
 import { keepLogs } from '../faults/campaign.ts';
@@ -29,11 +30,11 @@ interface Flags {
   readonly json: boolean;
 }
 
-const textOf = (line: SoakLine): string => [
-  (line.fault ?? 'nothing is done').padEnd(52), line.outcome.padEnd(12),
+const textOf = (line: SoakLine): string => tableRow([
+  line.fault ?? 'nothing is done', line.outcome,
   `${(line.wholeMs / 1000).toFixed(1)} s`,
   ...line.violations.map((what) => `\n    ! ${what}`),
-].join('  ');
+], { widths: [52, 12] });
 
 const figure = (value: number): string =>
   (Math.abs(value) >= 100_000 ? `${(value / 1e6).toFixed(1)} M` : String(Math.round(value)));

@@ -13,6 +13,7 @@ import { hostName, vmName } from '../../contracts/identity.ts';
 import { mib } from '../../contracts/units.ts';
 import { installationRoot } from '../../lib/installation.ts';
 import { createAuthority, issueCertificate } from '../../lib/pki/certificates.ts';
+import { pollUntil } from '../../lib/poll.ts';
 import { openMemoryEngine } from '../../runners/data-plane/memory-engine.ts';
 import type {
   LaneListener, LaneTls, SourceSession, TargetSession,
@@ -33,10 +34,7 @@ const pattern = 0x5a;
 
 /** Tries until it is so; a busy machine takes longer, never for ever. */
 async function until(what: string, isSo: () => boolean): Promise<void> {
-  for (const end = performance.now() + 30_000; performance.now() < end;) {
-    if (isSo()) return;
-    await sleep(20);
-  }
+  if (await pollUntil(isSo, { timeoutMs: 30_000, intervalMs: 20 })) return;
   throw new Error(`it did not come to pass: ${what}`);
 }
 

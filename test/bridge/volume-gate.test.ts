@@ -14,6 +14,7 @@ import { storageCommand, volumeProgram } from '../../lab/volumes.ts';
 import { createAuthority, issueCertificate } from '../../lib/pki/certificates.ts';
 import type { TlsMaterial } from '../../lib/pki/certificates.ts';
 import { createRevocationList, openRevocationList } from '../../lib/pki/revocation.ts';
+import { pollUntil } from '../../lib/poll.ts';
 import { askVolumeGate } from '../../runners/gates/volume-gate.ts';
 import { describeWith } from '../support/lab-needs.ts';
 
@@ -26,12 +27,8 @@ const block = 65_536;
 const vm = vmName('guarded');
 
 async function until<T>(look: () => T | null | Promise<T | null>, what: string): Promise<T> {
-  const end = Date.now() + 20_000;
-  while (Date.now() < end) {
-    const seen = await look();
-    if (seen !== null) return seen;
-    await new Promise((resolve) => setTimeout(resolve, 20));
-  }
+  const seen = await pollUntil(look, { timeoutMs: 20_000, intervalMs: 20 });
+  if (seen !== null) return seen;
   throw new Error(`not in time: ${what}`);
 }
 

@@ -5,7 +5,6 @@
 import { execFileSync } from 'node:child_process';
 import { chownSync, existsSync, mkdirSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { runCommand } from '../../lab/command.ts';
 import { labPorts } from '../../lab/ports.ts';
 import type { LabTemporal } from '../../lab/compose.ts';
@@ -16,6 +15,7 @@ import { commandIn } from '../../lab/processes.ts';
 import type { ProcessSpec } from '../../lab/processes.ts';
 import { cacheDirectory, scriptPath } from '../../lib/installation.ts';
 import type { TlsMaterial } from '../../lib/pki/certificates.ts';
+import { retryOnError } from '../../lib/poll.ts';
 
 const programs = join(cacheDirectory, 'temporal-server');
 const postgresFolder = '/usr/lib/postgresql';
@@ -46,15 +46,7 @@ const idOf = (flag: '-u' | '-g'): number =>
 
 /** Repeats a command until it succeeds. */
 async function until(command: readonly string[]): Promise<void> {
-  for (const end = performance.now() + startMsMax;;) {
-    try {
-      await runCommand(command);
-      return;
-    } catch (error) {
-      if (performance.now() > end) throw error;
-      await sleep(200);
-    }
-  }
+  await retryOnError(() => runCommand(command), { timeoutMs: startMsMax, intervalMs: 200 });
 }
 
 /** PostgreSQL refuses to run as root: its own user, its own folder. */

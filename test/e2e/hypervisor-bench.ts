@@ -21,6 +21,7 @@ import { pino } from 'pino';
 import { hostName, incarnation, vmName, type Incarnation } from '../../contracts/identity.ts';
 import type { VmSpec } from '../../contracts/runner.ts';
 import { mib } from '../../contracts/units.ts';
+import { pollUntil } from '../../lib/poll.ts';
 import {
   closeExports,
   flushDisks,
@@ -223,14 +224,10 @@ export const bootIds = (host: Hypervisor, name: string): readonly string[] =>
 /** Waits until the guest has counted that far on this host. */
 export async function awaitTick(host: Hypervisor, name: string, count: number): Promise<void> {
   // 3 s on a quiet machine; ten times that with a load of 20 on two cores.
-  const until = Date.now() + 120_000;
-  while ((ticks(host, name).at(-1) ?? 0) < count) {
-    if (Date.now() > until) {
-      const log = readFileSync(host.paths(vmName(name)).serialLog, 'utf8');
-      throw new Error(`the guest did not count to ${count}: ${log.slice(-300)}`);
-    }
-    await pause(50);
-  }
+  const hasCounted = (): boolean => (ticks(host, name).at(-1) ?? 0) >= count;
+  if (await pollUntil(hasCounted, { timeoutMs: 120_000, intervalMs: 50 })) return;
+  const log = readFileSync(host.paths(vmName(name)).serialLog, 'utf8');
+  throw new Error(`the guest did not count to ${count}: ${log.slice(-300)}`);
 }
 
 /** Cold start up to a running guest. */

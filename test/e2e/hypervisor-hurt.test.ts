@@ -2,6 +2,7 @@
 import { chmodSync, readFileSync } from 'node:fs';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { vmName } from '../../contracts/identity.ts';
+import { pollUntil } from '../../lib/poll.ts';
 import {
   mirrorProgress,
   openExports,
@@ -47,11 +48,8 @@ const blocksWritten = (host: Hypervisor, name: string): number =>
   );
 async function awaitMoreBlocks(host: Hypervisor, name: string): Promise<void> {
   const before = blocksWritten(host, name);
-  const until = Date.now() + 10_000;
-  while (blocksWritten(host, name) < before + 5) {
-    if (Date.now() > until) throw new Error(`the guest's disk stands still at block ${before}`);
-    await pause(50);
-  }
+  if (await pollUntil(() => blocksWritten(host, name) >= before + 5, { timeoutMs: 10_000, intervalMs: 50 })) return;
+  throw new Error(`the guest's disk is stuck at block ${before}`);
 }
 
 describe.skipIf(lacking !== null).each(qemus)('QEMU $name', ({ qemu }) => {

@@ -10,6 +10,7 @@ import { hostName } from '../../contracts/identity.ts';
 import type { HostName } from '../../contracts/identity.ts';
 import { Random } from '../../lab/sim/random.ts';
 import { revokeCertificates } from '../../lib/pki/revocation.ts';
+import { quantile } from '../../lib/quantile.ts';
 import type { HostContext } from '../../runners/host/host-context.ts';
 import { HostGossip } from '../../runners/host/gossip/host-gossip.ts';
 import { servePeerLinks } from '../../runners/host/migration/peer-link.ts';
@@ -75,8 +76,7 @@ test('over a bad WAN hosts find each other by the list of the ledger, and know o
     await sleep(100);
   }
   const { user, system } = process.cpuUsage(before);
-  ages.sort((a, b) => a - b);
-  const [median, p99, worst] = [0.5, 0.99, 1].map((part) => ages[Math.ceil(part * ages.length) - 1] ?? Infinity);
+  const [median, p99, worst] = [0.5, 0.99, 1].map((part) => (ages.length === 0 ? Infinity : quantile(ages, part)));
   process.stdout.write(`what hosts know of each other's room is ${median} ms old, P99 ${p99}, at worst ${worst}; `
     + `${((user + system) / 10 / (performance.now() - startedAtMs) / names.length).toFixed(2)} % of a core a host\n`);
   expect(p99).toBeLessThan(5_000);

@@ -17,6 +17,7 @@ import { volumeProcesses, volumeProgram } from '../../lab/volumes.ts';
 import { commandIn } from '../../lab/processes.ts';
 import type { LabHost } from '../../lab/network/plan.ts';
 import { failoverOutcome } from '../../client/temporal/lifecycle.ts';
+import { medianOfKnown } from '../../lib/quantile.ts';
 import { describeInLab } from '../support/lab-needs.ts';
 import { askOperator } from '../support/operator.ts';
 import { MoveStage, stageMsMax, until } from '../support/move-stage.ts';
@@ -36,8 +37,7 @@ interface OutsideParts {
   readonly serviceMs: number;
 }
 const partNames = ['detectMs', 'decideMs', 'startMs', 'serviceMs'] as const;
-const medianOf = (values: readonly number[]): number | undefined =>
-  values.toSorted((a, b) => a - b)[Math.floor(values.length / 2)];
+const medianOf = (values: readonly number[]): number | null => medianOfKnown(values, 'upper');
 
 describeInLab('failover of a VM on a shared volume', () => {
   let stage: MoveStage;

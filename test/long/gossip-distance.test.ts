@@ -5,6 +5,7 @@ import type { GossipView } from '../../contracts/gossip-view.ts';
 import { hostName } from '../../contracts/identity.ts';
 import { startWan } from '../../lab/network/wan.ts';
 import { hearHosts } from '../../client/temporal/gossip-view.ts';
+import { quantile } from '../../lib/quantile.ts';
 import { describeInLab } from '../support/lab-needs.ts';
 import { MoveStage, stageMsMax, until } from '../support/move-stage.ts';
 
@@ -33,8 +34,7 @@ describeInLab('two hosts with a long way between them', () => {
       ages.push(...found, ...Array.from({ length: 2 - found.length }, () => Infinity));
       await sleep(100);
     }
-    ages.sort((a, b) => a - b);
-    const [median, p99, worst] = [0.5, 0.99, 1].map((part) => ages[Math.ceil(part * ages.length) - 1] ?? Infinity);
+    const [median, p99, worst] = [0.5, 0.99, 1].map((part) => (ages.length === 0 ? Infinity : quantile(ages, part)));
     console.log(`150 ms apart, 5 % lost: news are ${median} ms old, P99 ${p99}, at worst ${worst}`);
     expect(p99).toBeLessThan(5_000);
     expect(worst).toBeLessThan(30_000);

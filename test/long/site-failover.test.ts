@@ -12,6 +12,7 @@ import { nonRetryableCodes } from '../../contracts/failures.ts';
 import { siteVm, vmName } from '../../contracts/identity.ts';
 import type { SiteName } from '../../contracts/identity.ts';
 import { SiteProcesses } from '../../lab/sites.ts';
+import { retryOnError } from '../../lib/poll.ts';
 import { must } from '../support/ledger-fixtures.ts';
 import { sharedSpec, siteLedger } from '../support/site-ledger.ts';
 import type { SiteLedger } from '../support/site-ledger.ts';
@@ -36,16 +37,10 @@ async function untilNoLease({ asHost }: SiteLedger, epoch: number): Promise<numb
 }
 
 /** As Temporal repeats a step. */
-async function until<T>(act: () => Promise<T>): Promise<T> {
-  for (;;) {
-    try {
-      return await act();
-    } catch (error) {
-      if (nonRetryableCodes.includes((error as CodedError).code)) throw error;
-      await sleep(200);
-    }
-  }
-}
+const until = <T>(act: () => Promise<T>): Promise<T> => retryOnError(act, {
+  timeoutMs: Infinity, intervalMs: 200,
+  isTransient: (error) => !nonRetryableCodes.includes((error as CodedError).code),
+});
 
 test('a VM goes to another site when the lease of its own is over, and comes back', { timeout: 240_000 }, async () => {
   const all = await SiteProcesses.prepare(4);

@@ -2,11 +2,11 @@
  * Measures one proposal at a time through the real server (loopback TLS, real disk) and prints one
  * JSON line: `node test/ownership/ledger-latency.ts [count]`.
  */
+import { quantile } from '../../lib/quantile.ts';
 import { asHost, control, hostA, hostB, runningVm, servedLedger, vm } from '../support/ledger-fixtures.ts';
 
 const count = Number(process.argv[2] ?? 2_000);
-const quantile = (sorted: readonly number[], part: number): number =>
-  Number((sorted[Math.floor((sorted.length - 1) * part)] ?? NaN).toFixed(3));
+const rounded = (times: readonly number[], q: number): number => Number(quantile(times, q).toFixed(3));
 
 const ledger = await servedLedger([control, asHost(hostA), asHost(hostB)]);
 try {
@@ -19,8 +19,7 @@ try {
       await action(index);
       times.push(performance.now() - startedMs);
     }
-    times.sort((x, y) => x - y);
-    return { p50Ms: quantile(times, 0.5), p99Ms: quantile(times, 0.99), maxMs: quantile(times, 1) };
+    return { p50Ms: rounded(times, 0.5), p99Ms: rounded(times, 0.99), maxMs: rounded(times, 1) };
   };
   await sample(() => client.readVm(vm));
   const read = await sample(() => client.readVm(vm));

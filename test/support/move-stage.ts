@@ -41,6 +41,7 @@ import {
   commandMigration, migrationOutcome, startMigration, viewMigration,
 } from '../../client/temporal/migration.ts';
 import type { MigrationView } from '../../client/temporal/migration.ts';
+import { pollUntil } from '../../lib/poll.ts';
 import { tapName } from '../../runners/hypervisor/tap.ts';
 import { vmPaths } from '../../runners/hypervisor/vm-directory.ts';
 
@@ -54,15 +55,12 @@ export const lightLoad: GuestLoad = {
   dirtyBytesPerSecond: 500_000, workingSetBytes: 4 * mib, order: 'random', pages: 'partial',
 };
 
-/** Tries until `look` answers something; fails with what was waited for. */
+/** `pollUntil` that fails on timeout, naming what it waited for. */
 export async function until<T>(
   what: string, look: () => Promise<T | null> | T | null, timeoutMs: number,
 ): Promise<T> {
-  for (const end = performance.now() + timeoutMs; performance.now() < end;) {
-    const seen = await look();
-    if (seen !== null) return seen;
-    await sleep(pollEveryMs);
-  }
+  const seen = await pollUntil(look, { timeoutMs, intervalMs: pollEveryMs });
+  if (seen !== null) return seen;
   throw new Error(`not within ${timeoutMs} ms: ${what}`);
 }
 

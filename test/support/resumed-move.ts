@@ -14,6 +14,7 @@ import { faultSocketOf, imageDirectory, credentialsOf } from '../../lab/compose.
 import type { LabHost } from '../../lab/network/plan.ts';
 import { armFaultPoint } from '../../client/fault-points-client.ts';
 import type { ArmedPoint } from '../../client/fault-points-client.ts';
+import { quantile } from '../../lib/quantile.ts';
 import { completed, until } from './move-stage.ts';
 import type { MoveStage, StageGuest } from './move-stage.ts';
 
@@ -177,9 +178,8 @@ export class ResumedMoves {
 /** For people: the figures of one move, or median and worst of several. */
 function told(fault: string, results: readonly ResumedMove[]): string {
   const of = (field: Exclude<keyof ResumedMove, 'isSameAttempt'>, scale: number): string => {
-    const sorted = results.map((result) => result[field] * scale).toSorted((a, b) => a - b);
-    const [median, worst] = [sorted[Math.floor((sorted.length - 1) / 2)], sorted.at(-1)]
-      .map((value) => (value ?? NaN).toFixed(1));
+    const values = results.map((result) => result[field] * scale);
+    const [median, worst] = [0.5, 1].map((q) => quantile(values, q).toFixed(1));
     return results.length === 1 ? `${worst}` : `${median} (worst ${worst})`;
   };
   const times = results.length === 1 ? '' : `, ${results.length} times`;

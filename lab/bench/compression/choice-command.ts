@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import type { Command } from 'commander';
 import { z } from 'zod';
 import { formatBytes, parseBytes } from '../../../contracts/units.ts';
-import { quantile } from '../../client/gaps.ts';
+import { quantile } from '../../../lib/quantile.ts';
 import { runCommand } from '../../command.ts';
 import type { Lab } from '../../lab.ts';
 import { limitRate } from '../../network/network.ts';

@@ -5,6 +5,7 @@ import type { Command } from 'commander';
 import { z } from 'zod';
 import { formatBytes, parseBytes } from '../../../contracts/units.ts';
 import { installationRoot } from '../../../lib/installation.ts';
+import { tableRow } from '../../../lib/table.ts';
 import { runCommand } from '../../command.ts';
 import { placeGuestImage, readQemuProgram } from '../../guest-image.ts';
 import { requireCheckout } from '../../installed-files.ts';
@@ -125,13 +126,11 @@ interface CodecFlags {
   readonly out?: string;
 }
 
-const tellRecord = (record: CodecRecord): string => {
-  const { way, ratio, encodedBytes } = record;
-  const rate = (value: number | null): string => String(value ?? '-').padStart(6);
-  return `${way.padEnd(22)} ${formatBytes(encodedBytes).padStart(9)}  ${ratio.toFixed(2)} to 1  `
-    + `${rate(record.encodedMegabytesPerCpuSecond)} MB/s  `
-    + `${rate(record.decodedMegabytesPerCpuSecond)} MB/s back`;
-};
+const tellRecord = (record: CodecRecord): string => tableRow([
+  record.way, formatBytes(record.encodedBytes), `${record.ratio.toFixed(2)} to 1`,
+  `${record.encodedMegabytesPerCpuSecond ?? '-'} MB/s`,
+  `${record.decodedMegabytesPerCpuSecond ?? '-'} MB/s back`,
+], { widths: [22, 9, 10, 11, 16], right: [1, 2, 3, 4] });
 
 async function benchCodec(flags: CodecFlags): Promise<void> {
   const output = openOutput(flags);

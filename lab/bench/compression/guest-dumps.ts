@@ -9,6 +9,7 @@ import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { CodedError } from '../../../contracts/failures.ts';
+import { pollUntil } from '../../../lib/poll.ts';
 import { runCommand } from '../../command.ts';
 import type { GuestImage, QemuProgram } from '../../guest-image.ts';
 import { benchCpuModel, benchMachineType } from '../engines/qemu-process.ts';
@@ -58,12 +59,11 @@ function start({ program, image, folder, memoryBytes }: DumpOrder, name: string)
 
 /** The witness counts on the console once everything that it was told to hold is there. */
 async function whenItCounts({ process, consolePath }: Guest): Promise<void> {
-  const untilMs = performance.now() + bootMsMax;
-  while (!existsSync(consolePath) || !/^tick \d+/m.test(readFileSync(consolePath, 'utf8'))) {
-    if (process.exitCode !== null || performance.now() > untilMs) {
-      throw new CodedError('vm/start-failed', `a guest did not boot: see ${consolePath}`);
-    }
-    await sleep(200);
+  const counts = (): boolean =>
+    existsSync(consolePath) && /^tick \d+/m.test(readFileSync(consolePath, 'utf8'));
+  await pollUntil(() => counts() || process.exitCode !== null, { timeoutMs: bootMsMax });
+  if (!counts()) {
+    throw new CodedError('vm/start-failed', `a guest did not boot: see ${consolePath}`);
   }
 }
 

@@ -1,7 +1,7 @@
 /** `npm run bench -- disk`: moves of a guest whose disk is in use, beside a plain copy. */
 import type { Command } from 'commander';
 import { formatBytes, parseBytes } from '../../../contracts/units.ts';
-import { quantile } from '../../client/gaps.ts';
+import { quantile } from '../../../lib/quantile.ts';
 import { runDiskSeries } from './series.ts';
 import type { DiskRecord } from './series.ts';
 import { shapeLink } from '../link/shape.ts';

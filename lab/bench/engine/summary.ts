@@ -1,6 +1,7 @@
 /** Sums up the engine's parts beside the prototype's figures and beside memcpy. Pure. */
 import { z } from 'zod';
-import { quantile } from '../../client/gaps.ts';
+import { quantile } from '../../../lib/quantile.ts';
+import { textTable } from '../../../lib/table.ts';
 
 /** One measurement of one part; `bytes` is null where the figure is the time. */
 export const partSample = z.strictObject({
@@ -66,12 +67,12 @@ export function summariseParts(samples: readonly PartSample[]): PartSummary[] {
 /** A table for people. */
 export function tellParts(parts: readonly PartSummary[]): string {
   const cell = (value: number | null): string =>
-    (value === null ? '-' : String(Number(value.toPrecision(3)))).padStart(7);
-  const lines = parts.map(({ part, unit, median, min, max, prototype, ofMemcpy }) => [
-    part.padEnd(24), unit.padEnd(4), cell(median), cell(min), cell(max), cell(ofMemcpy),
-    (prototype === null ? '-' : [...new Set(prototype)].join('-')).padStart(10),
-  ].join(' '));
-  return [
-    `${'part'.padEnd(24)} unit  median     min     max  of memcpy  prototype`, ...lines,
-  ].join('\n');
+    (value === null ? '-' : String(Number(value.toPrecision(3))));
+  return textTable([
+    ['part', 'unit', 'median', 'min', 'max', 'of memcpy', 'prototype'],
+    ...parts.map(({ part, unit, median, min, max, prototype, ofMemcpy }) => [
+      part, unit, ...[median, min, max, ofMemcpy].map(cell),
+      prototype === null ? '-' : [...new Set(prototype)].join('-'),
+    ]),
+  ], { right: [2, 3, 4, 5, 6] }).join('\n');
 }

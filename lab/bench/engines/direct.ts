@@ -19,6 +19,7 @@ import { runLifecycle } from '../../../client/temporal/lifecycle.ts';
 import {
   commandMigration, migrationOutcome, startMigration,
 } from '../../../client/temporal/migration.ts';
+import { pollUntil } from '../../../lib/poll.ts';
 import type { HostConfig } from '../../../runners/config.ts';
 import { holdFiles } from '../../../runners/host/fault-injection/hold-before-resume.ts';
 import { vmPaths } from '../../../runners/hypervisor/vm-directory.ts';
@@ -266,10 +267,9 @@ class DirectEngine implements BenchEngine {
     writeFileSync(hold, '');
     let isOver = false;
     const work = (async (): Promise<Readonly<Record<string, unknown>>> => {
-      while (!existsSync(held)) {
-        if (isOver) return {};
-        await sleep(heldLookMs);
-      }
+      await pollUntil(() => isOver || existsSync(held),
+        { timeoutMs: Infinity, intervalMs: heldLookMs });
+      if (!existsSync(held)) return {};
       const beganMs = performance.now();
       try {
         const found = await atStarted({ ...hosts, vm });

@@ -6,8 +6,8 @@
  */
 import { truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { z } from 'zod';
+import { pollUntil } from '../../../lib/poll.ts';
 import type { GuestImage, QemuProgram } from '../../guest-image.ts';
 import type { Lab } from '../../lab.ts';
 import type { LabHost } from '../../network/plan.ts';
@@ -257,14 +257,12 @@ export class QemuEngine implements BenchEngine {
 
   /** One pass, then the target runs: the count of dirty syncs is 2 when the first pass is over. */
   async #startPostCopy(source: RunningQemu, endMs: number): Promise<void> {
-    while (performance.now() < endMs) {
+    const reached = await pollUntil(async () => {
       const info = await this.#look(source);
-      if ((info.ram?.['dirty-sync-count'] ?? 0) >= 2) break;
-      if (info.status !== undefined && ['completed', 'failed', 'cancelled'].includes(info.status)) {
-        return;
-      }
-      await sleep(3);
-    }
+      if ((info.ram?.['dirty-sync-count'] ?? 0) >= 2) return 'second pass';
+      return ['completed', 'failed', 'cancelled'].includes(info.status ?? '') && 'end';
+    }, { timeoutMs: endMs - performance.now(), intervalMs: 3 });
+    if (reached === 'end') return;
     await source.control.client.execute('migrate-start-postcopy').catch(() => undefined);
   }
 }

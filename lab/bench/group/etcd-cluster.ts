@@ -4,16 +4,16 @@ import type { ChildProcess } from 'node:child_process';
 import { connect } from 'node:http2';
 import type { ClientHttp2Session } from 'node:http2';
 import { join } from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { connect as connectTls } from 'node:tls';
 import { CodedError } from '../../../contracts/failures.ts';
 import { secureContextOptions } from '../../../lib/pki/tls.ts';
 import type { TlsMaterial } from '../../../lib/pki/tls.ts';
+import { pollUntil } from '../../../lib/poll.ts';
 import { raisedNice } from '../../../runners/cpu-priority.ts';
 import { freePort } from '../../../runners/free-port.ts';
 import type { Commit } from './load.ts';
 
-const startPatienceMs = 30_000;
+const startTimeoutMs = 30_000;
 
 /** Version of an etcd program; null where there is none. */
 export function etcdVersion(program: string): string | null {
@@ -122,22 +122,21 @@ export class EtcdCluster {
   }
 
   async #findLeader(ports: readonly number[]): Promise<void> {
-    const endMs = performance.now() + startPatienceMs;
-    for (let turn = 0; performance.now() < endMs; turn += 1) {
-      const port = ports[turn % ports.length] as number;
+    let turn = 0;
+    const isFound = await pollUntil(async () => {
+      const port = ports[turn++ % ports.length] as number;
       const answer = await ask(this.#session(port), {
         path: '/v3/maintenance/status', type: 'application/json', body: Buffer.from('{}'),
       }).catch(() => null);
-      if (answer !== null) {
-        const status = JSON.parse(answer.toString()) as {
-          header?: { member_id?: string }; leader?: string;
-        };
-        this.#leaderPort = port;
-        if (status.leader !== undefined && status.leader === status.header?.member_id) return;
-      }
-      await sleep(50);
-    }
-    throw new CodedError('internal', `etcd has no leader after ${startPatienceMs} ms`);
+      if (answer === null) return false;
+      const status = JSON.parse(answer.toString()) as {
+        header?: { member_id?: string }; leader?: string;
+      };
+      this.#leaderPort = port;
+      return status.leader !== undefined && status.leader === status.header?.member_id;
+    }, { timeoutMs: startTimeoutMs, intervalMs: 50 });
+    if (isFound) return;
+    throw new CodedError('internal', `etcd has no leader after ${startTimeoutMs} ms`);
   }
 
   /** A connection of its own to the leader, with one key that it writes again and again. */

@@ -1,5 +1,5 @@
 /** Clients that commit one thing after the other, all at once, and what they see of it. */
-import { quantile } from '../../client/gaps.ts';
+import { quantile } from '../../../lib/quantile.ts';
 import { cpuSecondsOf } from '../../processes.ts';
 
 /** Returns when so many bytes are safe. */

@@ -6,7 +6,8 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { scriptPath } from '../../../lib/installation.ts';
-import { quantile } from '../../client/gaps.ts';
+import { pollUntil } from '../../../lib/poll.ts';
+import { quantile } from '../../../lib/quantile.ts';
 import { LedgerProcesses } from '../../histories/ledger-processes.ts';
 import { cpuSecondsOf } from '../../processes.ts';
 import type { GroupsLook, GroupsWork, Order } from './many-groups-member.ts';
@@ -14,7 +15,7 @@ import type { GroupsLook, GroupsWork, Order } from './many-groups-member.ts';
 const memberIds = [1, 2, 3];
 const program = scriptPath('lab/bench/group/many-groups-member.ts');
 /** Until every group has a leader, and once more the time of an election. */
-const settlePatienceMs = 60_000;
+const settleTimeoutMs = 60_000;
 const settledMs = 3_000;
 
 /** Groups with nothing to decide. */
@@ -111,11 +112,9 @@ export async function measureManyGroups({ groupCount, sizes, seconds, dir, inter
       await ledgers.configure(id, memberIds);
       members.push(fork(program, [join(ledgers.dir, `${id}.json`), String(groupCount)]));
     }
-    const endMs = performance.now() + settlePatienceMs;
-    while ((await lookAt(members)).leaderless > 0) {
-      if (performance.now() > endMs) return null;
-      await sleep(200, undefined, { signal: interrupted });
-    }
+    const isLed = await pollUntil(async () => (await lookAt(members)).leaderless === 0,
+      { timeoutMs: settleTimeoutMs, intervalMs: 200, signal: interrupted });
+    if (!isLed) return null;
     await sleep(settledMs, undefined, { signal: interrupted });
     const idle = await measureIdle(members, seconds, interrupted);
     const busy: BusySample[] = [];

@@ -1,5 +1,7 @@
 /** Medians of the group's benchmark, and what they are beside etcd and the floors. Pure. */
-import { medianOfKnown } from '../../client/gaps.ts';
+import { medianOfKnown } from '../../../lib/quantile.ts';
+import { tableRow } from '../../../lib/table.ts';
+import { shown } from '../table.ts';
 import type { ContenderName } from './contenders.ts';
 import type { LoadSample } from './load.ts';
 import type { BusySample, IdleSample } from './many-groups.ts';
@@ -48,19 +50,18 @@ export function summariseLoads(records: readonly LoadRecord[]): LoadFigure[] {
   }));
 }
 
-const cell = (value: number | null, digits: number): string =>
-  (value === null ? '-' : value.toFixed(digits)).padStart(9);
+const loadLayout = { widths: [5, 7, 7, 9, 8, 8, 8, 15], right: [1, 2, 3, 4, 5, 6, 7] };
 
 /** Names of the columns of `tellLoad`. */
-export const loadHeader = 'what  clients    bytes  commits/s    p50 ms    p99 ms    max ms  '
-  + 'CPU ms a commit';
+export const loadHeader = tableRow([
+  'what', 'clients', 'bytes', 'commits/s', 'p50 ms', 'p99 ms', 'max ms', 'CPU ms a commit',
+], loadLayout);
 
 /** One load as a line for people. */
-export const tellLoad = (load: Omit<LoadRecord, 'run'>): string => [
-  load.contender.padEnd(5), String(load.clients).padStart(7), String(load.bytes).padStart(8),
-  cell(load.commitsPerSecond, 0).padStart(10), cell(load.p50Ms, 3), cell(load.p99Ms, 3),
-  cell(load.maxMs, 1), cell(load.cpuMsPerCommit, 3),
-].join(' ');
+export const tellLoad = (load: Omit<LoadRecord, 'run'>): string => tableRow([
+  load.contender, load.clients, load.bytes, shown(load.commitsPerSecond), shown(load.p50Ms, 3),
+  shown(load.p99Ms, 3), shown(load.maxMs, 1), shown(load.cpuMsPerCommit, 3),
+], loadLayout);
 
 /** Many groups as lines for people. */
 export const tellGroups = (

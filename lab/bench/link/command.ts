@@ -5,6 +5,7 @@ import type { Command } from 'commander';
 import { pathModes } from '../../../contracts/migration/path-mode.ts';
 import type { PathMode } from '../../../contracts/migration/path-mode.ts';
 import { formatBytes } from '../../../contracts/units.ts';
+import { tableRow } from '../../../lib/table.ts';
 import type { Lab } from '../../lab.ts';
 import { buildExample } from '../../rust-example.ts';
 import { keepLink, linkTable } from './kept-links.ts';
@@ -51,10 +52,11 @@ interface GoodputFlags extends LinkFlags {
   readonly out?: string;
 }
 
-const textOf = (record: LinkRecord): string =>
-  `${nameOf(record).padEnd(26)}${formatBytes(Math.round(record.bytesPerSecond)).padStart(9)}/s  `
-    + `${record.cpuSecondsPerGigabyte.toFixed(2)} CPU s a GB`
-    + (record.distrust === null ? '' : `  (${record.distrust})`);
+const textOf = (record: LinkRecord): string => tableRow([
+  nameOf(record), `${formatBytes(Math.round(record.bytesPerSecond))}/s`,
+  `${record.cpuSecondsPerGigabyte.toFixed(2)} CPU s a GB`,
+  record.distrust === null ? '' : `(${record.distrust})`,
+], { widths: [24, 11], right: [1] });
 
 /** The turns of one run; says who is left out. */
 function fillsOf(lab: Lab, flags: GoodputFlags): LinkFill[] {

@@ -4,7 +4,7 @@ import type { Command } from 'commander';
 import { CodedError } from '../../../contracts/failures.ts';
 import { mib, parseBytes } from '../../../contracts/units.ts';
 import { installationRoot } from '../../../lib/installation.ts';
-import { quantile } from '../../client/gaps.ts';
+import { quantile } from '../../../lib/quantile.ts';
 import { runCommand } from '../../command.ts';
 import { buildExample } from '../../rust-example.ts';
 import { count, listOf, oneOf, size } from '../options.ts';

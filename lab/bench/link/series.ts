@@ -6,7 +6,7 @@ import { execFileSync, spawn } from 'node:child_process';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { z } from 'zod';
 import type { PathMode } from '../../../contracts/migration/path-mode.ts';
-import { quantile } from '../../client/gaps.ts';
+import { quantile } from '../../../lib/quantile.ts';
 import { runCommand } from '../../command.ts';
 import type { Lab } from '../../lab.ts';
 import { fillByOpenssl } from './openssl-fill.ts';

@@ -1,6 +1,6 @@
 /** The runs of `npm run bench -- link`, summed up. Pure. */
 import { z } from 'zod';
-import { quantile } from '../../client/gaps.ts';
+import { quantile } from '../../../lib/quantile.ts';
 import type { LinkContender, LinkSample } from './series.ts';
 
 /** One line of the results. */

@@ -2,7 +2,7 @@
  * Waves: several guests of one image leave a host for another, one after the other or together.
  * Each move is measured as any other; the wave adds what went over the link for all of them.
  */
-import { medianOfKnown } from '../../client/gaps.ts';
+import { medianOfKnown } from '../../../lib/quantile.ts';
 import { bootGuest } from '../debian-system.ts';
 import type { DebianKind } from '../debian-system.ts';
 import type { BenchEngine, EngineName } from '../engine.ts';

@@ -15,6 +15,7 @@ import { armFaultPoint } from '../../../client/fault-points-client.ts';
 import type { ArmedPoint } from '../../../client/fault-points-client.ts';
 import type { FaultPoint } from '../../../contracts/fault-points.ts';
 import { runLifecycle } from '../../../client/temporal/lifecycle.ts';
+import { pollUntil } from '../../../lib/poll.ts';
 import {
   composeLab, connectLabLedger, connectLabTemporal, faultSocketOf, imageDirectory, credentialsOf,
 } from '../../compose.ts';
@@ -35,7 +36,6 @@ import { closeLater, greet, guestDiskBytes, guestOf } from '../guests.ts';
 import type { CampaignGuest } from '../guests.ts';
 import { mountSmallDisks } from './small-disks.ts';
 import { memoryOn, parentOf, pathsOn } from '../traces.ts';
-import { until } from '../waiting.ts';
 import { vmmPidIn } from '../watch.ts';
 
 /** Guests on the volume server that a lab has room for. */
@@ -156,12 +156,12 @@ export class Cluster {
 
   /** Moves of a guest that has come to rest go on from where it is. Failure: internal. */
   async settle({ vm }: CampaignGuest): Promise<void> {
-    const owner = await until(async () => {
+    const owner = await pollUntil(async () => {
       const entry = await this.entry(vm);
       if (entry?.phase !== 'owned' || entry.owner === null) return null;
       this.turnTo({ source: entry.owner });
       return this.pidsOf('source-vmm', vm).length > 0 ? entry.owner : null;
-    }, restMsMax);
+    }, { timeoutMs: restMsMax });
     if (owner === null) throw new CodedError('internal', `${vm} is nowhere`);
   }
 

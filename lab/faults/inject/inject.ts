@@ -6,6 +6,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { CodedError } from '../../../contracts/failures.ts';
 import type { VmName } from '../../../contracts/identity.ts';
+import { pollUntil } from '../../../lib/poll.ts';
 import { processesIn } from '../../network/network.ts';
 import { sendSignal } from '../../processes.ts';
 import { isAlive, markOf } from '../../state.ts';
@@ -18,7 +19,6 @@ import { freeze } from './freeze.ts';
 import { cutLink, powerOff, powerOn } from './power.ts';
 import { fillDisk, hostDisk, ledgerDisk } from './small-disks.ts';
 import { starve } from './starve.ts';
-import { until } from '../waiting.ts';
 
 /** A dead process is started again after so long, as its system would do. */
 const outageMs = 1_000;
@@ -52,7 +52,7 @@ function marksOf({ cluster, vm, victim }: Hurt): ProcessMark[] {
 export async function kill(hurt: Hurt): Promise<void> {
   const marks = marksOf(hurt);
   for (const mark of marks) sendSignal(mark, 'SIGKILL');
-  await until(() => (marks.some(isAlive) ? null : true), deathMsMax);
+  await pollUntil(() => !marks.some(isAlive), { timeoutMs: deathMsMax });
 }
 
 async function killAndRestart(hurt: Hurt): Promise<void> {
@@ -82,9 +82,9 @@ async function starveAndRestart(order: Hurt): Promise<boolean> {
   let hasDied: true | null = null;
   try {
     release();
-    hasDied = await until(() => (marks.every(isAlive) ? null : true), starvedMs);
+    hasDied = await pollUntil(() => !marks.every(isAlive), { timeoutMs: starvedMs });
     if (hasDied !== null) for (const mark of marks) sendSignal(mark, 'SIGKILL');
-    await until(() => (hasDied === null || !marks.some(isAlive) ? true : null), deathMsMax);
+    await pollUntil(() => hasDied === null || !marks.some(isAlive), { timeoutMs: deathMsMax });
   } finally {
     await starving.end();
   }

@@ -5,6 +5,7 @@
  */
 import { existsSync, readdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
+import { pollUntil } from '../../../lib/poll.ts';
 import { runCommand } from '../../command.ts';
 import { hostStateDirectory } from '../../compose.ts';
 import { labPorts } from '../../ports.ts';
@@ -29,14 +30,13 @@ async function setPorts(
 
 /** Stops all first, so that none sees another one end. */
 async function killEverything(namespace: string): Promise<void> {
-  for (let round = 0; round < 50; round += 1) {
+  await pollUntil(async () => {
     const marks = (await processesIn(namespace))
       .filter((pid) => startTicksOf(pid) !== null).map((pid) => markOf('inside', pid));
-    if (marks.length === 0) return;
     for (const mark of marks) sendSignal(mark, 'SIGSTOP');
     for (const mark of marks) sendSignal(mark, 'SIGKILL');
-    await new Promise((resolve) => setTimeout(resolve, 20));
-  }
+    return marks.length === 0;
+  }, { timeoutMs: 10_000, intervalMs: 20 });
 }
 
 /** Cards of VMs and rules of gates are the kernel's memory: they go with the power. */

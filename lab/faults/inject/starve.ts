@@ -5,7 +5,7 @@
 import { existsSync, mkdirSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { CodedError } from '../../../contracts/failures.ts';
-import { until } from '../waiting.ts';
+import { pollUntil } from '../../../lib/poll.ts';
 
 /** Names of version 1, and of version 2, where the memory controller has to be on at the root. */
 const versions = [
@@ -61,7 +61,7 @@ export function starve(pids: readonly number[], name: string): Starving {
  * the group, and who has just died belongs to it a little longer.
  */
 export async function emptyGroup(group: string, to: string): Promise<void> {
-  const isGone = await until(() => {
+  const isGone = await pollUntil(() => {
     for (const pid of readFileSync(join(group, 'cgroup.procs'), 'utf8').match(/\d+/g) ?? []) {
       try {
         writeFileSync(join(to, 'cgroup.procs'), pid);
@@ -75,6 +75,6 @@ export async function emptyGroup(group: string, to: string): Promise<void> {
     } catch {
       return null;
     }
-  }, emptyMsMax);
+  }, { timeoutMs: emptyMsMax });
   if (isGone === null) throw new CodedError('internal', `${group} does not empty`);
 }

@@ -3,6 +3,7 @@ import { randomInt } from 'node:crypto';
 import { join } from 'node:path';
 import type { Command } from 'commander';
 import { CodedError } from '../../../contracts/failures.ts';
+import { tableRow } from '../../../lib/table.ts';
 import { count, listOf, oneOf } from '../../bench/options.ts';
 import { resultsFile } from '../../installed-files.ts';
 import type { Lab } from '../../lab.ts';
@@ -29,12 +30,12 @@ interface Flags {
   readonly json: boolean;
 }
 
-const textOf = (line: LinkRunLine): string => [
-  `${line.run} ${nameOfLinkCell(line)}`.padEnd(30), line.told.padEnd(10),
-  `over ${secondsText(line.endedMs)}`.padEnd(12), `sent ${megabytes(line.bytesSent)}`,
+const textOf = (line: LinkRunLine): string => tableRow([
+  `${line.run} ${nameOfLinkCell(line)}`, line.told,
+  `over ${secondsText(line.endedMs)}`, `sent ${megabytes(line.bytesSent)}`,
   `lost ${megabytes(line.bytesLost)}`, ...(hasHit(line) ? [] : ['(not counted)']),
   ...line.violations.map((what) => `\n    ! ${what}`),
-].join('  ');
+], { widths: [30, 10, 12] });
 
 /** The chosen cells, round and round. Failure: input/invalid when none of them has a fault. */
 function* cellsOf({ phase, fault }: Flags, skipped: number): Generator<LinkCell> {

@@ -1,6 +1,6 @@
 /** Results of the link campaign: a JSON line a run, which of them count, and their page. Pure. */
 import { z } from 'zod';
-import { quantile } from '../../client/gaps.ts';
+import { quantile } from '../../../lib/quantile.ts';
 import { endsOf, groupedBy, medianAndWorst, megabytes, seconds } from '../coverage-page.ts';
 import { known, linesOf } from '../results.ts';
 import { linkFaults, linkPhases, nameOfLinkCell } from './cells.ts';

@@ -11,6 +11,7 @@ import { mib } from '../../../contracts/units.ts';
 import {
   commandMigration, migrationOutcome, startMigration,
 } from '../../../client/temporal/migration.ts';
+import { pollUntil } from '../../../lib/poll.ts';
 import { loadRequest } from '../../bench/measure.ts';
 import type { GuestLoad } from '../../bench/measure.ts';
 import type { Lab } from '../../lab.ts';
@@ -23,7 +24,7 @@ import type { CampaignGuest } from '../guests.ts';
 import { Cluster } from '../inject/inject-fault.ts';
 import { recover } from '../recovery.ts';
 import { judge } from '../verdict.ts';
-import { until, within } from '../waiting.ts';
+import { within } from '../waiting.ts';
 import { Watch } from '../watch.ts';
 import { healthyLink } from './cells.ts';
 import type { LinkPhase, LinkPlan } from './cells.ts';
@@ -158,7 +159,8 @@ export class LinkRuns {
     if (plan.afterBytes > 0) {
       const goal = this.#sentBytes() + plan.afterBytes;
       begin.release();
-      await until(() => isOver || this.#sentBytes() >= goal || null, reachMsMax, countEveryMs);
+      await pollUntil(() => isOver || this.#sentBytes() >= goal,
+        { timeoutMs: reachMsMax, intervalMs: countEveryMs });
     }
     const letGo = (): Pick<Harm, 'wasInPhase' | 'sentByFault'> => {
       const found = { wasInPhase: hasBegun && !isOver, sentByFault: this.#sentBytes() };

@@ -2,6 +2,7 @@
 import { randomInt } from 'node:crypto';
 import { join } from 'node:path';
 import type { Command } from 'commander';
+import { tableRow } from '../../../lib/table.ts';
 import { count, listOf, milliseconds, oneOf, share } from '../../bench/options.ts';
 import { resultsFile } from '../../installed-files.ts';
 import type { Lab } from '../../lab.ts';
@@ -38,14 +39,14 @@ interface Flags {
   readonly json: boolean;
 }
 
-const textOf = (line: SiteRunLine): string => [
-  nameOfSiteCell(line).padEnd(52), line.outcome.padEnd(12),
-  `answers ${secondsText(line.recoveredMs)}`.padEnd(16),
-  `over ${secondsText(line.endedMs)}`.padEnd(14), `${line.from} to ${line.to ?? '-'}`,
+const textOf = (line: SiteRunLine): string => tableRow([
+  nameOfSiteCell(line), line.outcome,
+  `answers ${secondsText(line.recoveredMs)}`,
+  `over ${secondsText(line.endedMs)}`, `${line.from} to ${line.to ?? '-'}`,
   `copies ${line.vcpuRunningMax}`,
   ...(line.outcome === 'lab-failed' ? [line.told] : []),
   ...line.violations.map((what) => `\n    ! ${what}`),
-].join('  ');
+], { widths: [52, 12, 16, 14] });
 
 /** A run that the lab, not the product, has spoilt. */
 const spoilt = (cell: SiteCell, error: unknown, wholeMs: number): SiteRunRecord => ({

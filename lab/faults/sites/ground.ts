@@ -14,6 +14,7 @@ import { armFaultPoint } from '../../../client/fault-points-client.ts';
 import type { ArmedPoint } from '../../../client/fault-points-client.ts';
 import { runLifecycle } from '../../../client/temporal/lifecycle.ts';
 import { migrationOutcome, startMigration } from '../../../client/temporal/migration.ts';
+import { pollUntil } from '../../../lib/poll.ts';
 import { faultSocketOf, credentialsOf } from '../../compose.ts';
 import { RemoteSites } from '../../remote-sites.ts';
 import type { LargeSite } from '../../remote-sites.ts';
@@ -26,7 +27,7 @@ import { ProcessClock } from '../inject/clocks.ts';
 import { closeLater, greet, guestDiskBytes, guestOf } from '../guests.ts';
 import type { CampaignGuest } from '../guests.ts';
 import { pathsOn, remainsOn, twiceOn } from '../traces.ts';
-import { until, within } from '../waiting.ts';
+import { within } from '../waiting.ts';
 import { vmmPidIn } from '../watch.ts';
 import type { SiteVictim } from './cells.ts';
 
@@ -119,7 +120,7 @@ export class SitesGround {
 
   /** Failure: internal when the VM does not come to rest. */
   async sides(): Promise<Sides> {
-    const source = await until(() => this.whereRuns(), restMsMax);
+    const source = await pollUntil(() => this.whereRuns(), { timeoutMs: restMsMax });
     const site = this.sites.large.find((one) => one !== source?.site);
     if (source === null || site === undefined) {
       throw new CodedError('internal', `${this.guest.vm} is at no one site`);

@@ -4,6 +4,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { CodedError } from '../../../contracts/failures.ts';
+import { pollUntil } from '../../../lib/poll.ts';
 import { cutSite } from '../../network/far-networks.ts';
 import { processesIn } from '../../network/network.ts';
 import { sendSignal } from '../../processes.ts';
@@ -11,7 +12,6 @@ import { isAlive, markOf } from '../../state.ts';
 import type { ProcessMark } from '../../state.ts';
 import { freeze } from '../inject/freeze.ts';
 import { powerOff, powerOffAll, powerOn } from '../inject/power.ts';
-import { until } from '../waiting.ts';
 import { harmOf } from './cells.ts';
 import type { SiteCell } from './cells.ts';
 import { sideOf } from './ground.ts';
@@ -64,7 +64,7 @@ export async function harm(order: HarmOrder): Promise<void> {
     return void sendSignal(mark, 'SIGCONT');
   }
   sendSignal(mark, 'SIGKILL');
-  await until(() => (isAlive(mark) ? null : true), deathMsMax);
+  await pollUntil(() => !isAlive(mark), { timeoutMs: deathMsMax });
   release();
   await sleep(outageMs);
   if (process !== null && running !== null) await process.lab.start(running.spec);
@@ -87,9 +87,10 @@ async function cutPower({ ground, sides, cell: { victim }, release }: HarmOrder)
   const on = await powerOffAll(site.lab);
   release();
   await sleep(outageMs);
-  await on(() => until(() => site.ledger.listHosts().catch(() => null), ledgerMsMax));
+  await on(() =>
+    pollUntil(() => site.ledger.listHosts().catch(() => null), { timeoutMs: ledgerMsMax }));
   // Points, and connections to its Temporal, are made anew by whoever wants them.
-  await until(() => ground.entryAt(site), ledgerMsMax);
+  await pollUntil(() => ground.entryAt(site), { timeoutMs: ledgerMsMax });
 }
 
 /** All processes of a host or site stand, guards too, and go on together. */

@@ -8,6 +8,7 @@ import { defaultHostFailoverPolicy } from '../../../contracts/host-failover.ts';
 import type { MigrationOutcome } from '../../../contracts/migration.ts';
 import { outcomeOfFailover, startFailover } from '../../../client/temporal/host-failover.ts';
 import { runFailback } from '../../../client/temporal/site-failback.ts';
+import { pollUntil } from '../../../lib/poll.ts';
 import type { WitnessStatus } from '../../client/witness-line.ts';
 import type { LargeSite } from '../../remote-sites.ts';
 import { cutSite, portsOfSite } from '../../network/far-networks.ts';
@@ -18,7 +19,7 @@ import { contradictionOf, wordsOf } from '../recovery.ts';
 import { StepClock } from '../step-clock.ts';
 import { judgeBy } from '../verdict.ts';
 import type { Judgement } from '../verdict.ts';
-import { until, within } from '../waiting.ts';
+import { within } from '../waiting.ts';
 import { Watch } from '../watch.ts';
 import type { Copies } from '../watch.ts';
 import { allowedIn, nameOfSiteCell } from './cells.ts';
@@ -163,7 +164,7 @@ export class SiteRun {
       first.release();
     }
     // Asked again while Temporal is away; before the move is reserved it looks as if it were over.
-    const outcome = until(() => within(ended(), moveMsMax), moveMsMax);
+    const outcome = pollUntil(() => within(ended(), moveMsMax), { timeoutMs: moveMsMax });
     const reached = await within(
       Promise.race([held.reached, outcome.then(() => false)]), reachMsMax) === true;
     const faultEndMs = reached
@@ -228,7 +229,7 @@ export class SiteRun {
     const { source, target: { site: { client } } } = sides;
     const of = { site: source.site.name };
     let [count, kind] = [0, 'no answer'];
-    await until(async () => {
+    await pollUntil(async () => {
       if (count > 0 && offeredOnly) await this.#offer(sides);
       count += 1;
       const outcome = await within((async () => {
@@ -239,7 +240,7 @@ export class SiteRun {
       })(), reachMsMax);
       kind = outcome?.kind ?? 'no answer';
       return await this.#runsAt(sides.target.site) ? true : null;
-    }, recoveryMsMax);
+    }, { timeoutMs: recoveryMsMax });
     return `${kind}, asked for ${count} times`;
   }
 
@@ -265,7 +266,7 @@ export class SiteRun {
   }
 
   async #until(isSo: () => Promise<boolean>): Promise<boolean> {
-    return await until(async () => (await isSo() ? true : null), reachMsMax) === true;
+    return await pollUntil(isSo, { timeoutMs: reachMsMax }) === true;
   }
 
   #probe(): Promise<WitnessStatus | null> {
@@ -277,26 +278,26 @@ export class SiteRun {
     const sinceMs = (): number => Math.round(performance.now() - faultEndMs);
     // Who is cut off answers until its lease is over.
     const isTakenOver = this.#cell.phase.startsWith('failover-');
-    const answers = until(async () => {
+    const answers = pollUntil(async () => {
       const status = await this.#probe();
       return status === null || (isTakenOver && status.bootId === bootId) ? null : sinceMs();
-    }, leftMs());
+    }, { timeoutMs: leftMs() });
     await goOn();
-    const where = await until(() => this.#ground.whereRuns(), leftMs());
+    const where = await pollUntil(() => this.#ground.whereRuns(), { timeoutMs: leftMs() });
     const endedMs = where === null ? null : sinceMs();
     const recoveredMs = await answers;
     // It answered once; what counts is that it still does.
-    const status = await until(() => this.#probe(), Math.max(15_000, leftMs()));
+    const status = await pollUntil(() => this.#probe(), { timeoutMs: Math.max(15_000, leftMs()) });
     return { where: await this.#ground.whereRuns() ?? where, endedMs, recoveredMs, status };
   }
 
   async #orphans(owner: string | null): Promise<string[]> {
     let orphans: string[] = [];
     if (owner === null) return orphans;
-    await until(async () => {
+    await pollUntil(async () => {
       orphans = await this.#ground.orphansBut(owner);
       return orphans.length === 0 ? true : null;
-    }, cleanMsMax);
+    }, { timeoutMs: cleanMsMax });
     return orphans;
   }
 }
