@@ -7,7 +7,7 @@
 import { availableParallelism } from 'node:os';
 import { defineConfig } from 'vitest/config';
 
-const exclude = ['**/node_modules/**', 'build/**', 'native/**', '.cache/**'];
+const exclude = ['**/node_modules/**', 'build/**', 'dist/**', 'native/**', '.cache/**'];
 /** These start servers, VMs or network namespaces. */
 const heavy = ['test/e2e/**/*.test.ts', 'test/workflows/**/*.test.ts', 'test/cluster/**/*.test.ts',
   'test/long/**/*.test.ts', 'test/models/**/*.test.ts'];

@@ -9,7 +9,7 @@ import { text } from 'node:stream/consumers';
 import { setTimeout as delay } from 'node:timers/promises';
 import { CodedError } from '../contracts/failures.ts';
 import { attachConsole } from '../client/host-socket.ts';
-import { commandName, scriptPath } from '../lib/installation.ts';
+import { cacheDirectory, commandName, scriptPath } from '../lib/installation.ts';
 import type { Backend } from '../client/backend.ts';
 import type { World } from './context.ts';
 import type { ConfigPlaces } from '../client/operator-config.ts';
@@ -30,7 +30,9 @@ async function runProgram(
   if (!existsSync(path)) {
     throw new CodedError('input/invalid', `${path} is not part of this installation`);
   }
-  const child = spawn(process.execPath, [path, ...argv], { stdio: 'inherit' });
+  const child = spawn(process.execPath, [path, ...argv], {
+    stdio: 'inherit', env: { ...process.env, NOVACRON_CACHE_DIR: cacheDirectory },
+  });
   const { promise, resolve, reject } = Promise.withResolvers<number>();
   child.once('error', reject);
   child.once('exit', (code, signal) => resolve(code ?? (signal === 'SIGINT' ? 130 : 1)));

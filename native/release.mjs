@@ -39,3 +39,9 @@ export const placeRelease = (triple, file) => {
   renameSync(`${place}.new`, place);
   return true;
 };
+
+/** Links the guest's witness statically, so that the guest's C library may differ from ours. */
+export const witnessWords = [
+  'rustc', '--quiet', ...releaseWords, '-p', 'novacron-witness', '--bin', 'novacron-witness', '--',
+  '-C', 'target-feature=+crt-static', '-C', 'strip=symbols',
+];

@@ -1,5 +1,6 @@
 /** Commands that run as separate programs: `demo`, `doctor` and the test programs. */
 import type { Command } from 'commander';
+import { isCheckout } from '../../lib/installation.ts';
 import type { Context } from '../context.ts';
 
 /** Source path of each program. They print their own results, also with `--json`. */
@@ -41,7 +42,10 @@ export function addChildCommands(
       .allowUnknownOption().helpOption(false)
       .action(async (argv: string[]) => {
         const given = context.json() && !argv.includes('--json') ? [...argv, '--json'] : argv;
-        onExit(await context.world.runProgram({ script, argv: given }));
+        // A checkout is set up by `npm run demo`; a package gets QEMU, Temporal and a guest here.
+        onExit(await context.world.runProgram(name === 'demo' && !isCheckout
+          ? { script: 'infra/bootstrap/main.mjs', argv: ['--then', name, '--', ...given] }
+          : { script, argv: given }));
       });
   }
 }

@@ -2,10 +2,10 @@ import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { checkDigest } from './checksum.mjs';
 import { runProgram } from './process.mjs';
 import { checkKernel, isAtLeast, parseVersion } from './requirements.mjs';
 import { Stamps, digestOf, takeLock } from './stamps.mjs';
-import { checkDigest } from './steps.mjs';
 import { systemPackages } from './system-packages.mjs';
 
 let folder = '';
@@ -44,7 +44,7 @@ describe('a file from elsewhere', () => {
     const right = 'ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad';
     checkDigest(path, right);
     writeFileSync(path, 'abd');
-    expect(() => checkDigest(path, right)).toThrow(/is not what it should be/);
+    expect(() => checkDigest(path, right)).toThrow(/wrong checksum/);
     expect(existsSync(path)).toBe(false);
   });
 });

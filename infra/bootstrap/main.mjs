@@ -1,24 +1,21 @@
-// `node infra/bootstrap/main.mjs [--json] [--then THING] [-- ARGUMENTS]`, THING one of
-// demo, test, cluster, long, bench, faults, soak, sim, histories, attack, fuzz, models, ready
+// The bootstrap: `node infra/bootstrap/main.mjs [--json] [--then PROGRAM] [-- ARGUMENTS]`.
 //
-// Makes a fresh machine ready and then runs the next thing on Node 24. Runs on Node 20 or newer
-// with nothing installed. Decides the order of the set-up; what a step does is in steps.mjs.
-// Progress goes to stderr; with --json the last line on stdout is one object. Exit status: the
-// next thing's own, 1 when the set-up failed, 130 when it was interrupted.
+// Sets up a fresh machine (steps.mjs), then runs one of `nextPrograms` on Node 24. It runs on Node
+// 20 or newer with nothing installed. Progress goes to stderr; with --json the last line on stdout
+// is one object. Exit status: the program's own, 1 if the set-up failed, 130 if it was interrupted.
 import { spawn } from 'node:child_process';
 import { existsSync, mkdirSync } from 'node:fs';
 import { constants } from 'node:os';
 import { join, resolve } from 'node:path';
+import { cache, isCheckout, root } from './paths.mjs';
 import { SetupError, endChildren } from './process.mjs';
 import { Progress } from './progress.mjs';
 import { Stamps, digestOf, takeLock } from './stamps.mjs';
 import { stepsFor } from './steps.mjs';
 
-const root = resolve(import.meta.dirname ?? new URL('.', import.meta.url).pathname, '../..');
-const cache = join(root, '.cache');
-
-const nextThings = {
-  demo: ['cli/main.ts', 'demo'],
+const nextPrograms = {
+  demo: [isCheckout ? 'lab/demo/main.ts' : 'lab/demo/main.js'],
+  package: ['infra/package/main.ts'],
   bench: ['cli/main.ts', 'bench'],
   faults: ['cli/main.ts', 'faults'],
   soak: ['cli/main.ts', 'soak'],
@@ -42,13 +39,13 @@ const parseArguments = (words) => {
     else if (word === '--then') options.then = words.shift();
     else if (options.then) options.rest.push(word);
     else {
-      throw new SetupError(`unknown word ${word}; usage: main.mjs [--json] [--then THING] [-- …]`);
+      throw new SetupError(`unknown argument ${word}; usage: [--json] [--then PROGRAM] [-- …]`);
     }
   }
   // `npm test -- X` and `--then test -- -- X` both mean X.
   if (options.rest[0] === '--') options.rest.shift();
-  if (options.then !== null && !Object.hasOwn(nextThings, options.then)) {
-    throw new SetupError(`--then takes one of ${Object.keys(nextThings).join(', ')}`);
+  if (options.then !== null && !Object.hasOwn(nextPrograms, options.then)) {
+    throw new SetupError(`--then takes one of ${Object.keys(nextPrograms).join(', ')}`);
   }
   return options;
 };
@@ -61,7 +58,7 @@ const environment = () => {
 const runStep = async (step, { stamps, progress, env }) => {
   const started = Date.now();
   const digest = step.inputs ? digestOf({ root, ...step.inputs }) : null;
-  const isMade = (step.outputs ?? []).every((path) => existsSync(join(root, path)));
+  const isMade = (step.outputs ?? []).every((path) => existsSync(resolve(root, path)));
   const log = join(cache, 'log', `${step.name.replaceAll(/[^A-Za-z0-9]+/g, '-')}.log`);
   const stamp = step.name.replaceAll(/[^A-Za-z0-9]+/g, '-');
   let outcome = 'cached';
@@ -112,7 +109,7 @@ const setUp = async (options) => {
   process.once('exit', release);
   try {
     const context = { stamps: new Stamps(join(cache, 'stamps')), progress, env: environment() };
-    const wanted = stepsFor({ purpose: options.then, root, words: options.rest });
+    const wanted = stepsFor({ purpose: options.then, args: options.rest });
     const steps = await runSteps(wanted, context);
     const ms = Date.now() - started;
     progress.note(`  set up in ${(ms / 1000).toFixed(1)} s`);
@@ -125,11 +122,11 @@ const setUp = async (options) => {
 
 const runNext = (options) => new Promise((done) => {
   const node = join(root, 'node_modules/.bin/node');
-  const [program, ...words] = nextThings[options.then];
+  const [program, ...words] = nextPrograms[options.then];
   const given = [...words, ...options.rest, ...(options.json ? ['--json'] : [])];
   const child = spawn(node, [join(root, program), ...given], {
-    stdio: 'inherit', cwd: root,
-    // Dozens of processes of ours start on one machine: compiled code is half of their start.
+    stdio: 'inherit', cwd: isCheckout ? root : undefined,
+    // A lab starts dozens of Node processes, and compiling is half of their start-up time.
     env: { ...environment(), NODE_COMPILE_CACHE: join(cache, 'compiled') },
   });
   const pass = (signal) => child.kill(signal);
@@ -147,12 +144,13 @@ const main = async () => {
   const options = parseArguments(process.argv.slice(2));
   const interrupted = (signal) => {
     endChildren('SIGTERM');
-    process.stderr.write('\ninterrupted: run it again, it goes on where it stopped\n');
+    process.stderr.write('\ninterrupted: run it again to resume\n');
     process.exit(128 + constants.signals[signal]);
   };
   const signals = ['SIGINT', 'SIGTERM', 'SIGHUP'];
   for (const signal of signals) process.on(signal, interrupted);
-  const result = await setUp(options);
+  const needsNothing = !isCheckout && options.rest.some((arg) => /^(--down|--help|-h)$/.test(arg));
+  const result = needsNothing ? null : await setUp(options);
   for (const signal of signals) process.off(signal, interrupted);
   if (options.then === null) {
     if (options.json) process.stdout.write(`${JSON.stringify(result)}\n`);

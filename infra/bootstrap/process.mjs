@@ -1,5 +1,5 @@
-// Runs programs for the bootstrap: output to a log file, the last line as progress, and failures
-// of the world (network, full disk) told apart from ours. Works on Node 20 with nothing installed.
+// Runs programs for the bootstrap: output goes to a log file, the last line is shown as progress,
+// and network or disk failures are explained. Works on Node 20 with nothing installed.
 import { spawn } from 'node:child_process';
 import { accessSync, constants, createWriteStream, mkdirSync } from 'node:fs';
 import { dirname, join } from 'node:path';

@@ -1,4 +1,4 @@
-// The first checks: kernel and tools, each answer one sentence that says what and how.
+// Checks of the kernel and the build tools. Each failure says what is missing and how to get it.
 import { execFileSync } from 'node:child_process';
 import { existsSync, readFileSync } from 'node:fs';
 import { release } from 'node:os';
@@ -19,10 +19,10 @@ export const parseVersion = (text) =>
 
 /** PAGEMAP_SCAN, which dirty tracking needs, came with 6.7. */
 const kernelLeast = [6, 7];
-/** /dev/userfaultfd, which every VMM is given, came with 6.1. */
+/** /dev/userfaultfd, which every VMM gets, came with 6.1. */
 const guardKernelLeast = [6, 1];
 
-/** `needsTracking`: false where nothing is run, for a host's moves can do without. */
+/** `needsTracking` is false for a host, which can fall back to the stream engine. */
 export const checkKernel = (
   kernelRelease = release(), platform = process.platform, { needsTracking = true } = {},
 ) => {
@@ -32,7 +32,7 @@ export const checkKernel = (
   }
   if (isAtLeast(parseVersion(kernelRelease), kernelLeast)) return kernelRelease;
   if (!needsTracking && isAtLeast(parseVersion(kernelRelease), guardKernelLeast)) {
-    return `${kernelRelease}: before 6.7, so moves take the stream engine`;
+    return `${kernelRelease}: before 6.7, so migrations use the stream engine`;
   }
   throw new SetupError(
     `Linux ${kernelRelease} is too old: the memory engine needs 6.7 or newer (PAGEMAP_SCAN); `
@@ -55,24 +55,30 @@ const versionOf = (tool) => {
   }
 };
 
-/** Tools that no Debian package brings in the needed version. */
+const toolProblem = (name) => {
+  const tool = tools.find((one) => one.name === name);
+  const text = versionOf(tool);
+  if (text === null) return `${name} is missing: ${tool.how}`;
+  if (isAtLeast(parseVersion(text), tool.least)) return null;
+  const [found, least] = [parseVersion(text).join('.'), tool.least.join('.')];
+  return `${name} ${found} is too old (${least} is needed): ${tool.how}`;
+};
+
+/** Throws unless `cargo` or `go` is there in the needed version. */
+export const requireTool = (name) => {
+  const problem = toolProblem(name);
+  if (problem !== null) throw new SetupError(problem);
+};
+
+/** Checks the tools that no Debian package has in the needed version. */
 export const checkTools = ({ needsGo }) => {
-  const problems = [];
-  if (!isAtLeast(parseVersion(process.version), [20, 0, 0])) {
-    problems.push(`Node ${process.version} is too old: install Node 20 or newer`);
-  }
-  if (!findProgram('npm')) {
-    problems.push('npm is missing: install it with Node (`apt install npm`)');
-  }
-  for (const tool of tools) {
-    if (tool.name === 'go' && !needsGo) continue;
-    const text = versionOf(tool);
-    if (text === null) problems.push(`${tool.name} is missing: ${tool.how}`);
-    else if (!isAtLeast(parseVersion(text), tool.least)) {
-      const [found, least] = [parseVersion(text).join('.'), tool.least.join('.')];
-      problems.push(`${tool.name} ${found} is too old (${least} is needed): ${tool.how}`);
-    }
-  }
+  const problems = [
+    isAtLeast(parseVersion(process.version), [20, 0, 0])
+      ? null : `Node ${process.version} is too old: install Node 20 or newer`,
+    findProgram('npm') ? null : 'npm is missing: install it with Node (`apt install npm`)',
+    toolProblem('cargo'),
+    needsGo ? toolProblem('go') : null,
+  ].filter((problem) => problem !== null);
   if (problems.length > 0) throw new SetupError(problems.join('\n'));
 };
 

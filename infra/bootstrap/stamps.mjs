@@ -1,4 +1,4 @@
-// Remembers what each step was done for: a digest of its inputs beside its output. A step is
+// Stamps record a digest of each finished step's inputs, so that it can be skipped. A step is
 // repeated when an input changed or its output is gone; a half-done step has no stamp.
 import { createHash } from 'node:crypto';
 import {
@@ -16,7 +16,7 @@ const filesUnder = (path) => {
     .flatMap((name) => filesUnder(join(path, name)));
 };
 
-/** Digest of files and folders (by content) and of plain words. */
+/** Digest of files and folders (by content) and of strings. */
 export const digestOf = ({ root, paths = [], words = [] }) => {
   const hash = createHash('sha256');
   for (const word of words) hash.update(`${word}\0`);
@@ -50,7 +50,7 @@ export class Stamps {
   }
 }
 
-/** When a process began, in clock ticks since boot: tells a reused id from its old owner. */
+/** When a process began, in clock ticks since boot: distinguishes a reused process id. */
 const startOf = (pid) => {
   try {
     return readFileSync(`/proc/${pid}/stat`, 'utf8').split(') ')[1].split(' ')[19];

@@ -1,54 +1,27 @@
-// What the set-up consists of: each step with its inputs, its output, and what must come before.
-// Steps without a bond between them run at the same time: downloads beside compilers.
-import { createHash } from 'node:crypto';
-import {
-  chmodSync, existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync,
-} from 'node:fs';
+// The steps of the set-up, each with its inputs, outputs and prerequisites. Independent steps run
+// in parallel, so that downloads overlap with compilers.
+import { chmodSync, mkdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { platform, release } from 'node:os';
 import { join } from 'node:path';
 import {
   hostTriple, packageWords, placeRelease, programs, releaseWords,
 } from '../../native/release.mjs';
-import { buildZstd, ensureNode, installNodePackages } from './node-packages.mjs';
-import { SetupError, findProgram, runProgram } from './process.mjs';
-import { checkKernel, checkTools, isAtLeast, parseVersion } from './requirements.mjs';
+import { checkDigest } from './checksum.mjs';
+import { buildZstd, installNodePackages } from './node-packages.mjs';
+import { cache, isCheckout, root } from './paths.mjs';
+import { SetupError, runProgram } from './process.mjs';
+import { checkKernel, checkTools, parseVersion } from './requirements.mjs';
 import { installSystemPackages } from './system-packages.mjs';
+import { ensureTemporal, goInstall } from './temporal.mjs';
 
-const temporalModule = 'github.com/temporalio/cli/cmd/temporal@v1.5.1';
 /** The server of the production profile, and its schema tool. */
 const clusterModule = 'go.temporal.io/server/cmd';
 const clusterVersion = 'v1.32.1';
 const clusterPrograms = { server: 'server', sql: 'tools/sql' };
 const clusterFolder = '.cache/temporal-server';
-/** Oldest server with the updates and search attributes that the workflows use. */
-const temporalServerLeast = [1, 28];
-
-/**
- * Builds a program from its Go module. Compiling is most of a first set-up: there are no tables for
- * debuggers (stack traces stay), and the compiler collects its garbage less often.
- */
-const goInstall = (module, folder, { env, log, onLine }) => runProgram('go', [
-  'install', '-v', '-trimpath', '-gcflags=all=-dwarf=false', '-ldflags=-s -w', module,
-], { log, onLine, env: { ...env, GOBIN: folder, GOGC: '800', GOMEMLIMIT: '1500MiB' } });
-
-/** A CLI built from its Go module calls itself 0.0.0-DEV; the server inside has its version. */
-const temporalWorks = async (program) => {
-  const text = await runProgram(program, ['--version']).catch(() => '');
-  const server = /Server (\d[\d.]*)/.exec(text)?.[1] ?? '0.0';
-  return isAtLeast(parseVersion(server), temporalServerLeast);
-};
-
-const ensureTemporal = async ({ cache, env, log, onLine }) => {
-  const onPath = findProgram('temporal');
-  if (onPath && await temporalWorks(onPath)) return `found ${onPath}`;
-  const built = join(cache, 'bin/temporal');
-  if (existsSync(built) && await temporalWorks(built)) return 'cached';
-  await goInstall(temporalModule, join(cache, 'bin'), { env, log, onLine });
-  return 'done';
-};
 
 /** Minutes on two cores, once. */
-const buildCluster = async ({ root, log, onLine, env }) => {
+const buildCluster = async ({ log, onLine, env }) => {
   for (const path of Object.values(clusterPrograms)) {
     await goInstall(`${clusterModule}/${path}@${clusterVersion}`, join(root, clusterFolder), {
       env, log, onLine });
@@ -63,17 +36,8 @@ const tlc = {
 };
 const tlcJar = join('.cache/tlc', `${tlc.name}-${tlc.version}.jar`);
 
-/** Throws unless a file is the one whose digest was written down. */
-export const checkDigest = (path, sha256) => {
-  const found = createHash('sha256').update(readFileSync(path)).digest('hex');
-  if (found === sha256) return;
-  rmSync(path);
-  throw new SetupError(`${path} is not what it should be (SHA-256 ${found}, not ${sha256}): it was `
-    + 'removed; find out who changed it before you run this again');
-};
-
-/** Through Maven, so that a mirror in somebody's settings is used. */
-const fetchTlc = async ({ root, env, log, onLine }) => {
+/** Fetches through Maven, so that a configured mirror is used. */
+const fetchTlc = async ({ env, log, onLine }) => {
   const folder = join(root, '.cache/tlc');
   mkdirSync(folder, { recursive: true });
   const pom = join(folder, 'pom.xml');
@@ -95,7 +59,7 @@ const tlcStep = {
   inputs: { paths: [], words: Object.values(tlc) }, outputs: [tlcJar], run: fetchTlc,
 };
 
-const buildPrograms = async ({ root, log, onLine, env }) => {
+const buildPrograms = async ({ log, onLine, env }) => {
   const triple = hostTriple();
   await runProgram('cargo', ['build', ...releaseWords, ...packageWords], {
     cwd: join(root, 'native'), env, log, onLine,
@@ -109,14 +73,14 @@ const buildPrograms = async ({ root, log, onLine, env }) => {
   return 'done';
 };
 
-const buildAddon = async ({ root, env, log, onLine }) => {
+const buildAddon = async ({ env, log, onLine }) => {
   const script = join(root, 'native/build.mjs');
   await runProgram(join(root, 'node_modules/.bin/node'), [script], { cwd: root, env, log, onLine });
   return 'done';
 };
 
 /** QEMU of Debian 13, unpacked and started through its own loader: no chroot, nothing installed. */
-const unpackQemu = async ({ cache, log, onLine }) => {
+const unpackQemu = async ({ log, onLine }) => {
   const folder = join(cache, 'qemu-10');
   const partial = `${folder}.partial`;
   rmSync(partial, { recursive: true, force: true });
@@ -133,33 +97,32 @@ const unpackQemu = async ({ cache, log, onLine }) => {
     '--exclude=./usr/share/man', '--exclude=./var',
   ], { log, onLine });
   rmSync(tar);
-  const root = join(folder, 'root');
-  const libraries = `${root}/usr/lib/x86_64-linux-gnu`;
-  const loader = [`${root}/usr/lib64/ld-linux-x86-64.so.2`, '--library-path', libraries];
+  const tree = join(folder, 'root');
+  const libraries = `${tree}/usr/lib/x86_64-linux-gnu`;
+  const loader = [`${tree}/usr/lib64/ld-linux-x86-64.so.2`, '--library-path', libraries];
   const command = [
-    ...loader, `${root}/usr/bin/qemu-system-x86_64`,
-    // Both, or it takes the ROMs of the machine's own QEMU without a word.
-    '-L', `${root}/usr/share/qemu`, '-L', `${root}/usr/share/seabios`,
+    ...loader, `${tree}/usr/bin/qemu-system-x86_64`,
+    // Both, or it silently takes the ROMs of the machine's own QEMU.
+    '-L', `${tree}/usr/share/qemu`, '-L', `${tree}/usr/share/seabios`,
   ];
   rmSync(folder, { recursive: true, force: true });
   renameSync(partial, folder);
   // VMs run as users of their own, whatever the umask here is.
-  for (const path of [cache, folder, root]) chmodSync(path, 0o755);
+  for (const path of [cache, folder, tree]) chmodSync(path, 0o755);
   const environment = { QEMU_MODULE_DIR: `${libraries}/qemu` };
   const said = await runProgram(command[0], [...command.slice(1), '--version'], {
     env: { ...process.env, ...environment }, log,
   });
   const description = {
     command, environment, version: parseVersion(said).join('.'),
-    qemuImg: [...loader, `${root}/usr/bin/qemu-img`],
+    qemuImg: [...loader, `${tree}/usr/bin/qemu-img`],
   };
   writeFileSync(join(folder, 'qemu.json'), `${JSON.stringify(description, null, 2)}\n`);
   return 'done';
 };
 
-const bundleWorkflows = async ({ root, env, log, onLine }) => {
+const bundleWorkflows = async ({ env, log, onLine }) => {
   const module = join(root, 'runners/control/workflow-bundle.ts');
-  if (!existsSync(module)) return 'nothing to build yet';
   await runProgram(join(root, 'node_modules/.bin/node'), [
     '--input-type=module', '-e', `await (await import(${JSON.stringify(module)})).workflowBundle()`,
   ], { cwd: root, env, log, onLine });
@@ -169,45 +132,50 @@ const bundleWorkflows = async ({ root, env, log, onLine }) => {
 /** Whether a purpose needs QEMU of Debian 13 beside the machine's own. */
 const needsSecondQemu = (purpose) => ['test', 'long', 'bench', 'ready'].includes(purpose);
 
-/** The simulators are TypeScript alone (no VM, no system package) but for the native engines. */
-const scriptSteps = ['npm packages', 'Node 24'];
-const addonSteps = [
-  ...scriptSteps, 'kernel', 'tools', 'system packages', 'native programs', 'native addon'];
-/** Of the purposes that need only a part of the steps. */
+/** The simulators need no VM and no system package, except for their native engines. */
+const scriptSteps = ['npm packages'];
+const compilerSteps = [...scriptSteps, 'kernel', 'tools', 'system packages'];
+const addonSteps = [...compilerSteps, 'native programs', 'native addon'];
+/** Purposes that need only some of the steps. */
 const stepsOfPart = {
-  sim: (words) =>
-    (words.some((word) => /\b(raft|ledger|gossip)$/.test(word)) ? addonSteps : scriptSteps),
+  sim: (args) =>
+    (args.some((arg) => /\b(raft|ledger|gossip)$/.test(arg)) ? addonSteps : scriptSteps),
   attack: () => scriptSteps,
-  fuzz: () => [...scriptSteps, 'kernel', 'tools', 'system packages'],
+  fuzz: () => compilerSteps,
   histories: () => addonSteps,
+  package: () => [...compilerSteps, 'zstd binding', 'workflow bundle'],
 };
+/** A package comes with everything that is compiled. */
+const installedSteps = ['kernel', 'system packages', 'Temporal', 'guest image'];
 
 /**
- * The steps in the order in which they are told. `inputs` are digested (absent: the step looks for
- * itself, in a moment), `outputs` must exist, `after` names what it waits for. `words` are those of
- * what comes next.
+ * The steps of a purpose, in display order. A step is skipped while the digest of its `inputs` is
+ * unchanged and its `outputs` exist; one without inputs checks for itself. `after` names its
+ * prerequisites. `args` are those of the program that runs next.
  */
-export const stepsFor = ({ purpose, root, words = [] }) => allSteps({ purpose, root })
-  .filter(({ name }) => stepsOfPart[purpose]?.(words).includes(name) ?? true);
+export const stepsFor = ({ purpose, args = [] }) => {
+  const names = isCheckout ? stepsOfPart[purpose]?.(args) : installedSteps;
+  return allSteps(purpose).filter(({ name }) => names?.includes(name) ?? true);
+};
 
-/** Without a purpose it is a host's set-up, which runs nothing. */
+/** A set-up that runs no VM afterwards accepts a kernel without dirty tracking. */
 const kernelStep = (purpose) => ({
   name: 'kernel', after: [],
-  run: () => `Linux ${checkKernel(release(), platform(), { needsTracking: purpose !== null })}`,
+  run: () => `Linux ${checkKernel(release(), platform(), {
+    needsTracking: purpose !== null && purpose !== 'package' })}`,
 });
 
-const allSteps = ({ purpose, root }) => [
+const allSteps = (purpose) => [
   kernelStep(purpose),
   {
     name: 'tools', after: ['kernel'],
     run: () => {
-      const isGoUsed = ['cluster', 'histories'].includes(purpose);
-      checkTools({ needsGo: isGoUsed || !findProgram('temporal') });
+      checkTools({ needsGo: ['cluster', 'histories'].includes(purpose) });
       return 'found';
     },
   },
   {
-    name: 'system packages', after: ['tools'],
+    name: 'system packages', after: ['kernel', 'tools'],
     run: (context) => installSystemPackages({ purpose, ...context }),
   },
   {
@@ -217,11 +185,10 @@ const allSteps = ({ purpose, root }) => [
     run: installNodePackages,
   },
   ...(purpose === 'models' ? [tlcStep] : []),
-  { name: 'Node 24', after: ['npm packages'], run: ensureNode },
-  { name: 'zstd binding', after: ['Node 24', 'system packages'], run: buildZstd },
+  { name: 'zstd binding', after: ['npm packages', 'system packages'], run: buildZstd },
   {
-    name: 'Temporal dev server', after: ['system packages'],
-    run: ensureTemporal,
+    name: 'Temporal', after: ['system packages'],
+    run: async (context) => (await ensureTemporal(context)).source,
   },
   ...(purpose === 'cluster' ? [{
     name: `Temporal server ${clusterVersion.slice(1)}`, after: ['system packages'],
@@ -235,14 +202,16 @@ const allSteps = ({ purpose, root }) => [
     outputs: ['native/target/release/novacron-probe'], run: buildPrograms,
   },
   {
-    name: 'native addon', after: ['Node 24', 'native programs'],
+    name: 'native addon', after: ['npm packages', 'native programs'],
     inputs: { paths: ['native'], words: ['addon'] },
     outputs: ['native/generated/novacron.linux-x64-gnu.node'], run: buildAddon,
   },
   {
     name: 'guest image', after: ['system packages', 'native addon'],
-    inputs: { paths: ['lab/guest', 'native/witness', 'native/Cargo.toml'], words: [] },
-    outputs: ['.cache/guest/guest.json'],
+    inputs: {
+      paths: ['lab/guest', 'native/witness', 'native/Cargo.toml', 'package.json'], words: [],
+    },
+    outputs: [join(cache, 'guest/guest.json')],
     run: async ({ log, onLine, env }) => {
       await runProgram(process.execPath, [join(root, 'lab/guest/build.mjs')], {
         cwd: root, env, log, onLine,
@@ -260,8 +229,7 @@ const allSteps = ({ purpose, root }) => [
     inputs: {
       paths: ['workflows', 'contracts', 'lib', 'package-lock.json'], words: [],
     },
-    outputs: existsSync(join(root, 'runners/control/workflow-bundle.ts'))
-      ? ['build/workflows.js'] : [],
+    outputs: ['build/workflows.js'],
     run: bundleWorkflows,
   },
 ];

@@ -1,11 +1,13 @@
 // Debian and Ubuntu packages: asks dpkg what is missing, installs as root, else prints the line.
 import { spawnSync } from 'node:child_process';
+import { isCheckout } from './paths.mjs';
 import { SetupError, runProgram } from './process.mjs';
 import { distribution } from './requirements.mjs';
 
-/** What running VMs and building the project need. */
+const forBuilding = ['build-essential', 'cmake', 'pkg-config', 'git', 'python3'];
+/** For running VMs and making the lab's guests. */
 const base = [
-  'build-essential', 'cmake', 'pkg-config', 'git', 'ca-certificates', 'python3',
+  'ca-certificates',
   'qemu-system-x86', 'qemu-utils', 'seabios', 'ovmf', 'nftables', 'iproute2', 'cpio', 'e2fsprogs',
   'mmdebstrap', 'debian-archive-keyring', 'openssl', 'busybox', 'openssh-client',
 ];
@@ -31,7 +33,8 @@ const forPurpose = {
 const supported = { debian: ['12', '13'], ubuntu: ['24.04'] };
 
 /** Packages of a purpose. */
-export const systemPackages = (purpose) => [...base, ...forPurpose[purpose] ?? []];
+export const systemPackages = (purpose) => (purpose === 'package' ? forBuilding
+  : [...(isCheckout ? forBuilding : []), ...base, ...forPurpose[purpose] ?? []]);
 
 const missingOf = (packages) => {
   const format = '${Package} ${db:Status-Status}\n';

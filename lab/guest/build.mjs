@@ -165,14 +165,10 @@ const makeDisks = (tree, work) => {
   run('qemu-img', ['convert', '-f', 'raw', '-O', 'qcow2', raw, join(work, 'data.qcow2')]);
 };
 
-/** Statically linked, so that the guest's C library need not be the one of this machine. */
 const buildWitness = async () => {
-  const { hostTriple, placeRelease, releaseWords } = await import('../../native/release.mjs');
+  const { hostTriple, placeRelease, witnessWords } = await import('../../native/release.mjs');
   const triple = hostTriple();
-  run('cargo', [
-    'rustc', '--quiet', ...releaseWords, '-p', 'novacron-witness',
-    '--bin', 'novacron-witness', '--', '-C', 'target-feature=+crt-static', '-C', 'strip=symbols',
-  ], { cwd: join(root, 'native') });
+  run('cargo', witnessWords, { cwd: join(root, 'native') });
   placeRelease(triple, 'novacron-witness');
   return join(root, 'native/target/release/novacron-witness');
 };

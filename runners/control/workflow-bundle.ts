@@ -4,12 +4,11 @@
  */
 import { glob, readFile, stat } from 'node:fs/promises';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { bundleWorkflowCode, DefaultLogger } from '@temporalio/worker';
 import { failureConverterPath } from '../../client/temporal/connection.ts';
 import { writeFileAtomically } from '../../lib/atomic-file.ts';
+import { installationRoot as root, isCheckout } from '../../lib/installation.ts';
 
-const root = fileURLToPath(new URL('../..', import.meta.url));
 const workflowsPath = join(root, 'workflows/index.ts');
 /** Where the prebuilt script lies. */
 export const bundlePath = join(root, 'build/workflows.js');
@@ -24,9 +23,9 @@ async function isFresh(): Promise<boolean> {
   return true;
 }
 
-/** The script's text. Where build/ can't be written (a read-only image) it is made each time. */
+/** Returns the script. A package ships it; a read-only checkout rebuilds it each time. */
 export async function workflowBundle(): Promise<{ readonly code: string }> {
-  if (await isFresh()) return { code: await readFile(bundlePath, 'utf8') };
+  if (!isCheckout || await isFresh()) return { code: await readFile(bundlePath, 'utf8') };
   const { code } = await bundleWorkflowCode({
     workflowsPath,
     failureConverterPath,

@@ -1,0 +1,38 @@
+/** `npm run package`: builds dist/, then the npm tarball and the .deb in build/packages. */
+import { mkdirSync } from 'node:fs';
+import { join } from 'node:path';
+import { Command } from 'commander';
+import { installationRoot, version } from '../../lib/installation.ts';
+import { buildDeb } from './deb.ts';
+import { buildNative } from './native.ts';
+import { run } from './run.ts';
+import { stageTree } from './tree.ts';
+
+const options = new Command('npm run package --')
+  .description('Builds the npm tarball and the Debian package.')
+  .option('--tree-only', 'build only dist/, the tree that both packages hold')
+  .option('--json', 'last line on stdout is one JSON object')
+  .parse().opts<{ treeOnly?: true; json?: true }>();
+
+function step<T>(name: string, work: () => T): T {
+  process.stderr.write(`  … ${name}\n`);
+  return work();
+}
+
+function buildPackages(tree: string): Record<string, string> {
+  const output = join(installationRoot, 'build/packages');
+  mkdirSync(output, { recursive: true });
+  // npm runs `prepare` even with --ignore-scripts.
+  step('npm tarball', () => run('npm', ['pack', '--silent', '--pack-destination', output], {
+    environment: { NOVACRON_TREE_IS_BUILT: '1' } }));
+  return {
+    tarball: join(output, `novacron-${version}.tgz`),
+    deb: step('Debian package', () => buildDeb({ tree, output })),
+  };
+}
+
+const tree = join(installationRoot, 'dist');
+const nativeDirectory = step('native programs', buildNative);
+step('JavaScript and dependencies', () => stageTree({ tree, nativeDirectory }));
+const built = { tree, ...(options.treeOnly ? {} : buildPackages(tree)) };
+process.stdout.write(`${options.json ? JSON.stringify(built) : Object.values(built).join('\n')}\n`);
