@@ -1,13 +1,13 @@
 /**
- * Pages of the documentation that are generated from the sources: the failure list and the command
- * reference. Pure; infra/docs/generate.mjs writes them, a test compares them.
+ * Generates the failure list and the command reference. Pure: infra/docs/generate.mjs writes the
+ * pages, and a test checks that they are up to date.
  */
 import type { Argument, Command, Option } from 'commander';
 import { failures } from '../contracts/failures.ts';
 import { exitCodeMeanings, exitCodeOfFailure } from './exit-codes.ts';
 
 const cell = (text: string): string => text.replaceAll('|', '\\|').replaceAll('\n', ' ');
-const notice = (source: string): string =>
+export const notice = (source: string): string =>
   `<!-- Generated from ${source} by \`node infra/docs/generate.mjs\`. Do not edit. -->`;
 
 /** docs/reference/failures.md: every code, what it means, who acts, what to do. */
@@ -17,12 +17,15 @@ export function failuresPage(): string {
       + `${exitCodeOfFailure(code as keyof typeof failures)} | ${cell(remedy)} |`);
   return [
     notice('contracts/failures.ts'), '', '# Failures', '',
-    'Every error that leaves a process carries one of these codes. Retryable ones are repeated by',
-    'Temporal; "exit" is the exit code of `novacron` (docs/reference/cli.md).', '',
-    '| code | what happened | retried | who acts | exit | what to do |',
+    'Every error that a process reports has one of these codes. Temporal retries those marked so.',
+    'See also [exit codes](cli.md#exit-codes) and',
+    '[troubleshooting](../operations/troubleshooting.md).', '',
+    '| Code | Meaning | Retried | Who acts | Exit code | Remedy |',
     '|---|---|---|---|---|---|', ...rows, '',
   ].join('\n');
 }
+
+const tableHead = '| Argument or option | Description | Default |';
 
 const isShown = (command: Command): boolean =>
   command.name() !== 'help' && !(command as Command & { _hidden?: boolean })._hidden;
@@ -49,7 +52,7 @@ function sections(command: Command, path: string): string[] {
     return [
       `${isGroup ? '##' : '###'} ${name}`, '',
       `${cell(one.description())}.`.replace(/\.\.$/, '.'), '',
-      ...(rows.length === 0 ? [] : ['| | | default |', '|---|---|---|', ...rows, '']),
+      ...(rows.length === 0 ? [] : [tableHead, '|---|---|---|', ...rows, '']),
       ...sections(one, name),
     ];
   });
@@ -64,20 +67,22 @@ export function programPage(
   const rows = argumentRows(program);
   return [
     notice(source), '', `# ${program.name()}`, '', program.description(), '', ...preface,
-    '## Options of every command', '', '| | | default |', '|---|---|---|', ...rows, '',
+    '## Global options', '', tableHead, '|---|---|---|', ...rows, '',
     ...sections(program, program.name()),
   ].join('\n');
 }
 
-/** What docs/reference/cli.md says before the commands. */
+/** The introduction of docs/reference/cli.md. */
 export const cliPreface: readonly string[] = [
-  'Answers go to stdout, progress and hints to stderr. With `--json` the last line of stdout is',
-  'one JSON object `{version, command, ok, exitCode, …}`, in success and in failure; a failure has',
-  '`failure: {code, message, detail, remedy}` with a code of [failures.md](failures.md).', '',
-  '## Exit codes', '', '| code | meaning |', '|---|---|',
+  'Results go to stdout; progress and hints go to stderr. With `--json`, the last line of stdout',
+  'is always one JSON object, `{version, command, ok, exitCode, …}`. After a failure it includes',
+  '`failure: {code, message, detail, remedy}` with a [failure code](failures.md).', '',
+  '## Exit codes', '', '| Code | Meaning |', '|---|---|',
   ...Object.entries(exitCodeMeanings).map(([code, meaning]) => `| ${code} | ${cell(meaning)} |`),
     '',
-  'A move is named by its id `migrate/VM/REQUEST`, or by the name of its VM: then its open move,',
-  'else its last one. Rates and sizes: `100MB` is 100 000 000 bytes, `100M` and `100MiB` are',
-  '104 857 600. Times: `500ms`, `90s`, `10m`, `2h`.', '',
+  '## Values', '',
+  '- A migration is named by its id, `migrate/VM/REQUEST`, or by its VM. A VM name means the',
+  '  running migration, or else the last one.',
+  '- Sizes and rates: `100MB` is 100,000,000 bytes; `100M` and `100MiB` are 104,857,600.',
+  '- Durations: `500ms`, `90s`, `10m`, `2h`.', '',
 ];

@@ -69,9 +69,9 @@ const seconds = (ms: number): string => `${(ms / 1000).toFixed(2)} s`;
 const millis = (ms: number): string => `${ms.toFixed(0)} ms`;
 interface Column { name: FigureName; title: string; text: (value: number) => string }
 const columns: readonly Column[] = [
-  { name: 'totalMs', title: 'total', text: seconds },
+  { name: 'totalMs', title: 'transfer time', text: seconds },
   { name: 'downtimeMs', title: 'downtime', text: millis },
-  { name: 'outsideGapMsMax', title: 'gap seen outside', text: millis },
+  { name: 'outsideGapMsMax', title: 'outside gap', text: millis },
   { name: 'wireBytes', title: 'on the wire', text: formatBytes },
   { name: 'cpuSeconds', title: 'CPU', text: (value) => `${value.toFixed(1)} s` },
 ];
@@ -109,7 +109,7 @@ function overviewRows({ command, date, engines }: KeptSeries, index: number): st
   const kindOf = ({ engine }: Kept): string | undefined => engine.split(', ')[1];
   return engines.filter(isOwn).map((own, row) => {
     const peers = engines.filter((one) => !isOwn(one) && kindOf(one) === kindOf(own));
-    const series = `[${index + 1}](measurements/${chartOf(index)}), ${date}: \`${command}\``;
+    const series = `[${index + 1}](${chartOf(index)}), ${date}: \`${command}\``;
     return `| ${row === 0 ? series : ''} | ${kindOf(own) ?? ''} | ${goodRunsOf(own)} | ${
       compared.map((column) => beside(own, peers, column)).join(' | ')} |`;
   });
@@ -123,7 +123,7 @@ export function withOverview(page: string, text: string): string {
   return [
     page.slice(0, page.indexOf(begin) + begin.length), '',
     `Machines: ${[...new Set(latest.map(({ machine }) => machine))].join('; ')}.`, '',
-    `| chart, date, \`npm run bench --\` | move | good runs | ${
+    `| chart, date, \`npm run bench --\` | trip | good runs | ${
       compared.map(({ title }) => title).join(' | ')} |`,
     `|---|---|---|${compared.map(() => '---|').join('')}`,
     ...latest.flatMap(overviewRows), '', page.slice(page.indexOf(end)),
@@ -143,10 +143,10 @@ export function seriesPages(text: string): Record<string, string> {
   ]);
   return {
     'docs/measurements/moves.md': [
-      '# Moves, measured', '',
+      '# Migration series', '',
       'Generated from [moves.jsonl](moves.jsonl) by `node infra/docs/generate.mjs`; a benchmark',
-      'adds to it with `--keep`. Medians of verified runs, with the least and the most; what a',
-      'figure means says `npm run bench -- migrate --help`. direct is this project\'s own engine.',
+      'adds to it with `--keep`. Figures are medians of verified runs, with their range; see the',
+      '[method](../benchmarks.md#method). `direct` is NovaCron.',
       '', ...sections,
     ].join('\n'),
     ...Object.fromEntries(latest.map((one, index) =>

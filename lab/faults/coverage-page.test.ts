@@ -26,20 +26,20 @@ describe('the page of coverage', () => {
   });
   it('says in how many runs less was looked at', () => {
     const page = pageOf(line, { ...line, beaconCount: 7 });
-    expect(page).toContain('In 1 of all runs nobody looked yet');
-    expect(page).toContain('0 cells were last run so');
-    expect(pageOf({ ...line, beaconCount: 0 })).not.toContain('nobody looked');
+    expect(page).toContain('1 runs did not check for orphaned');
+    expect(page).toContain('the latest run of 0 cells');
+    expect(pageOf({ ...line, beaconCount: 0 })).not.toContain('did not check');
   });
   it('counts what must not be, in all runs and in the last of each cell', () => {
     const page = pageOf({ ...bad, effectiveMax: 2 },
       { ...line, phase: 'post-copy', violations: ['left behind: a VMM on h1'] }, line);
     expect(page).toMatch(/\| copies effective at once, at most \| 1 \| 2 \|/);
-    expect(page).toMatch(/\| guests or moves that did not recover \| 0 \| 1 \|/);
+    expect(page).toMatch(/\| guests or migrations that did not recover \| 0 \| 1 \|/);
     expect(page).toMatch(/\| runs that left something .* \| 1 \| 1 \|/);
   });
   it('leaves out what can not be tried any more', () => {
     const impossible = { ...line, victim: 'volume-server', phase: 'source/copy-disk/before' };
-    expect(sectionOf(pageOf({ ...impossible, wholeMs: 95_000 }), 'Runs of more'))
+    expect(sectionOf(pageOf({ ...impossible, wholeMs: 95_000 }), 'Runs longer'))
       .toContain('None.');
   });
   it('names completed moves that sent too much again, and no others', () => {
@@ -47,15 +47,15 @@ describe('the page of coverage', () => {
     const stayed = { ...again, victim: 'temporal', outcome: 'stayed' };
     const gone = { ...again, victim: 'target-host' };
     const page = pageOf(line, { ...again, commit: 'def' }, stayed, gone);
-    expect(sectionOf(page, 'Completed moves').trim().split('\n').slice(4))
+    expect(sectionOf(page, 'Completed migrations').trim().split('\n').slice(5))
       .toEqual(['- ledger sigkill at memory (def): 36.0 %, 36.0 MB']);
-    expect(sectionOf(pageOf(again, line), 'Completed moves'), 'not again').toContain('None.');
+    expect(sectionOf(pageOf(again, line), 'Completed migrations'), 'not again').toContain('None.');
   });
   it('names moves that ended although nothing of them was lost, with their reason', () => {
     const stayed = { ...line, outcome: 'stayed', told: 'failed: migration/deadline' };
     const page = pageOf(stayed, { ...stayed, victim: 'target-vmm' },
       { ...stayed, phase: 'source/undo/before' });
-    expect(sectionOf(page, 'Moves that ended').trim().split('\n').slice(2))
+    expect(sectionOf(page, 'Migrations that were aborted').trim().split('\n').slice(2))
       .toEqual(['- ledger sigkill at memory (abc): failed: migration/deadline; 102.0 MB sent']);
   });
   it('says how soon moves go on, and which runs took long', () => {
@@ -63,18 +63,18 @@ describe('the page of coverage', () => {
     const slow = { ...restart, victim: 'control-worker', goesOnMs: 7_000 };
     const page = pageOf({ ...line, goesOnMs: 9_000 }, restart,
       { ...slow, wholeMs: 95_000, partsMs: { boot: 9_000, fault: 60_000, reach: 5_000 } });
-    expect(sectionOf(page, 'How soon')).toContain('2 runs know it: 0.9 s, 7.0 s');
-    expect(sectionOf(page, 'How soon').trim().split('\n').slice(4))
+    expect(sectionOf(page, 'Time to resume')).toContain('2 runs measured: 0.9 s, 7.0 s');
+    expect(sectionOf(page, 'Time to resume').trim().split('\n').slice(4))
       .toEqual(['- control-worker sigkill at memory (abc): 7.0 s']);
-    expect(sectionOf(page, 'Runs of more')).toContain(
-      '(abc): 95.0 s, of these fault 60.0 s, boot 9.0 s');
+    expect(sectionOf(page, 'Runs longer')).toContain(
+      '(abc): 95.0 s, including fault 60.0 s, boot 9.0 s');
   });
   it('tells what went wrong last from what was mended', () => {
     const open = pageOf(line, bad);
-    expect(sectionOf(open, 'What must not')).toContain('ledger sigkill at memory (abc)');
-    expect(sectionOf(open, 'What did happen')).toContain('None.');
+    expect(sectionOf(open, 'Violations in the latest')).toContain('ledger sigkill at memory (abc)');
+    expect(sectionOf(open, 'Violations that did not')).toContain('None.');
     const mended = pageOf(bad, { ...line, commit: 'def' });
-    expect(sectionOf(mended, 'What must not')).toContain('None.');
-    expect(sectionOf(mended, 'What did happen')).toContain('(abc): the move does not end');
+    expect(sectionOf(mended, 'Violations in the latest')).toContain('None.');
+    expect(sectionOf(mended, 'Violations that did not')).toContain('(abc): the move does not end');
   });
 });

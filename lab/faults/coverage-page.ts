@@ -57,7 +57,7 @@ function tableBy(
   name: string, lines: readonly ResultLine[], nameOf: (line: ResultLine) => string,
 ): string[] {
   return [
-    `| ${name} | cells | ended as | answers again | move over | sent again if completed |`,
+    `| ${name} | cells | outcomes | guest answers after | ended after | sent again if completed |`,
     '|---|---|---|---|---|---|',
     ...groupedBy(lines, nameOf).map(([group, of]) =>
       `| ${group} | ${of.length} | ${endsOf(of)} | ${
@@ -79,14 +79,14 @@ const largest = (figures: readonly number[]): number => Math.max(0, ...figures);
 const counted: Readonly<Record<string, (runs: readonly ResultLine[]) => number>> = {
   'copies effective at once, at most': (runs) =>
     largest(runs.map(({ effectiveMax }) => effectiveMax)),
-  'copies running at once, at most (zombies left out)': (runs) =>
+  'copies running at once, at most (except beyond a frozen or skewed lease)': (runs) =>
     largest(runs.map(({ runningCopiesMax }) => runningCopiesMax)),
-  'guests or moves that did not recover': (runs) =>
+  'guests or migrations that did not recover': (runs) =>
     runs.filter(({ outcome }) => outcome === 'stuck' || outcome === 'down').length,
   'acknowledged writes lost': (runs) =>
     runs.reduce((sum, { lostWrites }) => sum + (lostWrites ?? 0), 0),
   'guests damaged': (runs) => withViolation(runs, 'damaged'),
-  'runs that left something of the VM behind on another host': (runs) =>
+  'runs that left something of the VM on another host': (runs) =>
     withViolation(runs, 'left behind'),
 };
 const withViolation = (runs: readonly ResultLine[], words: string): number =>
@@ -102,7 +102,7 @@ function goalsText({ kind, open, impossible }: GoalCount): string[] {
   const reasons = Map.groupBy(impossible, ({ reason }) => reason);
   return [
     `### ${kind}`, '',
-    open.length === 0 ? 'Nothing is left.'
+    open.length === 0 ? 'All covered.'
       : `Never run, ${open.length}: ${firstOf(open, openListedMax)}.`,
     '',
     ...[...reasons].map(([reason, goals]) =>
@@ -136,10 +136,10 @@ function goingOn(runs: readonly ResultLine[]): string[] {
       && ['sigkill', 'oom'].includes(line.fault) && line.took !== false;
     return isRestart && typeof line.goesOnMs === 'number' ? [{ line, ms: line.goesOnMs }] : [];
   });
-  if (known.length === 0) return ['No run knows it yet.'];
+  if (known.length === 0) return ['Not measured.'];
   const slow = known.filter(({ ms }) => ms > goesOnMsMax).toSorted((a, b) => b.ms - a.ms);
   return [
-    `${known.length} runs know it: ${medianAndWorst(known.map(({ ms }) => ms), seconds)} (median, `
+    `${known.length} runs measured: ${medianAndWorst(known.map(({ ms }) => ms), seconds)} (median, `
       + `worst). Longer than ${seconds(goesOnMsMax)}:`, '',
     ...(slow.length === 0 ? ['None.'] : slow.map(({ line, ms }) =>
       `- ${nameOfCell(line)} (${line.commit}): ${seconds(ms)}`)),
@@ -152,7 +152,7 @@ function longRuns(runs: readonly ResultLine[]): string[] {
     .toSorted((a, b) => b.wholeMs - a.wholeMs);
   return found.length === 0 ? ['None.'] : found.map((line) => {
     const parts = Object.entries(line.partsMs ?? {}).toSorted(([, a], [, b]) => b - a).slice(0, 2);
-    return `- ${nameOfCell(line)} (${line.commit}): ${seconds(line.wholeMs)}, of these ${
+    return `- ${nameOfCell(line)} (${line.commit}): ${seconds(line.wholeMs)}, including ${
       parts.map(([part, ms]) => `${part} ${seconds(ms)}`).join(', ')}`;
   });
 }
@@ -176,47 +176,44 @@ export function coveragePage(
   const halfSeen = runs.filter((line) => !isWholeSeen(line)).length;
   return [
     `# ${title}`, '',
-    `Generated from [${name}.jsonl](${name}.jsonl) by \`node infra/docs/generate.mjs\`; what the`,
-    'words mean says [the guide](../testing/faults.md).', '',
+    `Generated from [${name}.jsonl](${name}.jsonl) by \`node infra/docs/generate.mjs\`;`,
+    '[the guide](../testing/faults.md) explains the terms.', '',
     `${runs.length} runs with a fault on ${commits.size} commits, ${coveredBy(runs).size} cells; `
-      + `${endsOf(runs)}. Beside these ${untried} runs in which the phase was not reached or the `
-      + `lab failed: they count for nothing. In ${idle} of the first ones the victim needed no `
-      + 'memory while it had none to get.', '',
-    '| what must not be | last run of each cell | all runs |', '|---|---|---|',
+      + `${endsOf(runs)}. Not counted: ${untried} runs in which the phase was not reached or `
+      + `the lab failed. In ${idle} of the counted runs, the victim of \`oom\` allocated nothing `
+      + 'and survived.', '',
+    '| check | latest run of each cell | all runs |', '|---|---|---|',
     ...Object.entries(counted).map(([what, count]) =>
       `| ${what} | ${count(latest)} | ${count(runs)} |`), '',
     ...(halfSeen === 0 ? [] : [
-      `In ${halfSeen} of all runs nobody looked yet for VMMs and guards that a host had forgotten, `
-        + 'nor whether the guest\'s counter fell in between; '
-        + `${coveredBy(latest).size - coveredBy(latest.filter(isWholeSeen)).size} cells were last `
-        + 'run so.', '']),
-    '| every | covered | of | impossible |', '|---|---|---|---|',
+      `${halfSeen} runs did not check for orphaned VMMs and guards, or for a guest counter that `
+        + 'went backwards. That includes the latest run of '
+        + `${coveredBy(latest).size - coveredBy(latest.filter(isWholeSeen)).size} cells.`, '']),
+    '| combination | covered | of | impossible |', '|---|---|---|---|',
     ...counts.map(({ kind, covered, possible, impossible }) =>
       `| ${kind} | ${covered} | ${possible} | ${impossible.length} |`), '',
-    '## What must not happen, in the last run of its cell', '',
+    '## Violations in the latest run of a cell', '',
     ...(bad.length === 0 ? ['None.'] : bad.map(badRun)), '',
-    '## What did happen and did not again when the cell was run once more', '',
+    '## Violations that did not recur when the cell was rerun', '',
     ...(mended.length === 0 ? ['None.'] : mended.map(badRun)), '',
-    `## Completed moves that sent more than ${percent(sentAgainShareMax)} again, `
-      + 'in the last run of their cell', '',
-    'Left out: faults that took along what the target had received.', '',
+    `## Completed migrations that resent more than ${percent(sentAgainShareMax)}`, '',
+    'From here on, only the latest run of each cell counts. Figures of resent data leave out',
+    'faults that destroyed what the target had received.', '',
     ...sentTooMuch(latest), '',
-    '## Moves that ended at their source, although both memory files survived, '
-      + 'in the last run of their cell', '',
+    '## Migrations that were aborted although both memory files survived', '',
     ...stayedInVain(latest), '',
-    '## How soon a move goes on after a restart of Temporal or of a control worker', '',
+    '## Time to resume after a restart of Temporal or a control worker', '',
     ...goingOn(latest), '',
-    `## Runs of more than ${seconds(runMsMax)}, in the last run of their cell`, '',
+    `## Runs longer than ${seconds(runMsMax)}`, '',
     ...longRuns(latest), '',
-    '## How the last run of each cell ended', '',
-    'Times begin when the fault is over. Each is median and worst; what is sent again is counted',
-    'by what a move without a fault sends, faults left out that took along what the target had',
-    'received. Lines of results without `bytesChanged` also count what guests wrote anew',
-    'meanwhile, and what a move sends while it is held at a fault point.', '',
+    '## Outcomes', '',
+    'Figures are median and worst. Times count from the end of the fault, and resent data is',
+    'relative to an undisturbed migration. For records without `bytesChanged` it includes new',
+    'guest writes and data sent while the migration was held at a fault point.', '',
     ...tableBy('fault', latest, ({ fault }) => fault),
     ...tableBy('victim', latest, ({ victim }) => victim),
     ...tableBy('stage', latest, ({ phase }) => stageOf(phase)),
-    '## What is left', '',
+    '## Coverage gaps', '',
     ...counts.flatMap(goalsText),
   ].join('\n');
 }

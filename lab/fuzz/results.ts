@@ -57,9 +57,9 @@ export function fuzzPage(results: string): string {
   const crashes = lines.filter(({ crash }) => crash !== null)
     .map(({ target, commit, crash }) => `- ${target} (${commit}): ${crash}`);
   return [
-    '# What has been fuzzed', '',
+    '# Fuzzing results', '',
     'Generated from [fuzz.jsonl](fuzz.jsonl) by `node infra/docs/generate.mjs`;',
-    '[the guide](../testing/fuzzing.md) says what each target is, and what was found.', '',
+    '[the guide](../testing/fuzzing.md) describes the targets.', '',
     '| target | CPU minutes | inputs | edges reached | peak memory, MiB | crashes |',
     '|---|---|---|---|---|---|',
     ...[...Map.groupBy(lines, ({ target }) => target)]

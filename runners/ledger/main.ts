@@ -6,8 +6,6 @@ import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { Command, CommanderError } from 'commander';
 import type { Logger } from 'pino';
-import { Counter, Gauge } from 'prom-client';
-import type { Registry } from 'prom-client';
 import { CodedError, failureReport } from '../../contracts/failures.ts';
 import { openRevocationList } from '../../lib/pki/revocation.ts';
 import { ledgerConfig, loadConfig } from '../config.ts';
@@ -19,11 +17,11 @@ import { directoryStorage } from '../group/ledger-log/log-storage.ts';
 import { verifyLedger } from '../group/ledger-log/verify.ts';
 import { LedgerState } from '../ownership/state.ts';
 import { createLogger, createMetrics, serveTelemetry } from '../telemetry.ts';
-import type { CoreStats } from './core.ts';
+import { registerLedgerMetrics } from './ledger-metrics.ts';
 import { memberForm } from './member-form.ts';
 import { entryDigest } from './owner-proof.ts';
 import { serveAlone, serveMember } from './served-ledger.ts';
-import type { ServedLedger, ServedLedgerOptions } from './served-ledger.ts';
+import type { ServedLedgerOptions } from './served-ledger.ts';
 
 const configOf = (path: string) => loadConfig({ path, schema: ledgerConfig });
 /** Of a ledger that is alone: `verify` reads its log, and knows nothing of a group's. */
@@ -47,46 +45,6 @@ async function existingStorage(dir: string) {
     throw new CodedError('input/invalid', `${dir} can't be read`, error);
   });
   return directoryStorage(dir);
-}
-
-/** Figures of who decides: 0 for a member of a group that only follows. */
-function addStats(registry: Registry, { deciding }: ServedLedger): void {
-  const figure = (read: (figures: CoreStats) => number) => (): number => {
-    const present = deciding();
-    return present === null ? 0 : read(present.core.figures);
-  };
-  const counters = [
-    ['proposals', figure(({ proposals }) => proposals)],
-    ['refusals', figure(({ refusals }) => refusals)],
-    ['syncs', figure(({ syncs }) => syncs)], ['disk_full', figure(({ diskFull }) => diskFull)],
-    ['decide_milliseconds', figure(({ decideMs }) => decideMs)],
-    ['sync_milliseconds', figure(({ syncMs }) => syncMs)],
-  ] as const;
-  for (const [name, read] of counters) {
-    new Counter({
-      name: `novacron_ledger_${name}_total`, help: `Ledger: ${name.replaceAll('_', ' ')}`,
-      registers: [registry],
-      collect() {
-        this.reset();
-        this.inc(read());
-      },
-    });
-  }
-  const gauges = [
-    ['index', () => deciding()?.core.state.index ?? 0],
-    ['vms', () => deciding()?.core.state.vmCount ?? 0],
-    ['hosts', () => deciding()?.core.state.hostCount ?? 0],
-    ['connections', () => deciding()?.server.connectionCount() ?? 0],
-    ['site_lease_milliseconds', () => deciding()?.siteLeaseMs() ?? 0],
-  ] as const;
-  for (const [name, read] of gauges) {
-    new Gauge({
-      name: `novacron_ledger_${name}`, help: `Ledger: ${name}`, registers: [registry],
-      collect() {
-        this.set(read());
-      },
-    });
-  }
 }
 
 /** Serves until SIGTERM or SIGINT; answers the exit code. */
@@ -118,7 +76,7 @@ async function serve(configPath: string): Promise<number> {
     const served = config.group === null
       ? await serveAlone(options) : await serveMember(options, config.group);
     const registry = createMetrics({ process: 'ledger', name: 'ledger' });
-    addStats(registry, served);
+    registerLedgerMetrics(registry, served);
     const telemetry = config.metrics === null ? null : await serveTelemetry({
       ...config.metrics, registry, logger,
       checks: { disk: () => void served.deciding()?.core.listHosts() },

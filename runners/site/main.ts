@@ -26,7 +26,7 @@ import type { OwnLedger } from './permits.ts';
 import { serveSite } from './server.ts';
 import type { SitePromises } from './site-log.ts';
 import { SiteLog } from './site-log.ts';
-import { addSiteMetrics } from './site-metrics.ts';
+import { registerSiteMetrics } from './site-metrics.ts';
 import { SiteReplica } from './replica.ts';
 
 /** Routes change seldom; each look is a TCP connection to every other site. */
@@ -155,7 +155,7 @@ async function run(config: SiteConfig, logger: Logger): Promise<void> {
     const member = await takePart(
       { config, logger, onBroken: ended.resolve, revoked, ledger }, storage);
     const registry = createMetrics({ process: 'site', name: config.sites.self });
-    addSiteMetrics([registry], member.voice);
+    registerSiteMetrics(registry, member.voice);
     const telemetry = config.metrics === null ? null
       : await serveTelemetry({ ...config.metrics, registry, logger,
         checks: ledger === null ? {} : { ledger: async () => void await ledger.listHosts() } });

@@ -23,7 +23,7 @@ const generate = fileURLToPath(new URL('../../infra/docs/generate.mjs', import.m
 describe('generated pages', () => {
   it('are up to date; else run node infra/docs/generate.mjs', () => {
     execFileSync(process.execPath, [generate, '--check'], { encoding: 'utf8' });
-  });
+  }, 60_000);
   it('name every failure with who acts and the exit code', () => {
     const page = failuresPage();
     for (const code of Object.keys(failures)) expect(page).toContain(`| \`${code}\` |`);

@@ -73,12 +73,12 @@ export function linkPages(text: string): Record<string, string> {
   const series = latestOf(text, keptLink);
   return {
     'docs/measurements/links.md': [
-      '# Links, measured', '',
+      '# Link series', '',
       'Generated from [links.jsonl](links.jsonl) by `node infra/docs/generate.mjs`; the benchmark',
-      'adds to it with `--keep`. Medians, with the least and the most;',
-      '`npm run bench -- link --help` explains the figures. Runs in which the link emulator was',
-      'late are left out; a contender that has no others is marked `late`, for its link had more',
-      'jitter than was asked for.', '',
+      'adds to it with `--keep`. Figures are medians, with their range;',
+      '`npm run bench -- link --help` explains them. Runs in which the link emulator was',
+      'late are left out. A contender with only such runs is marked `late`: its link had more',
+      'jitter than configured.', '',
       ...series.flatMap((one) => [
         `## \`npm run bench -- ${one.command}\``, '',
         `${one.date}, commit ${one.commit}, ${one.machine}, load ${one.load}.${one.lateRuns === 0

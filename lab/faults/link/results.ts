@@ -65,7 +65,7 @@ function table(runs: readonly LinkRunLine[], all: readonly LinkRunLine[]): strin
       bytes((line) => bytesSentAgain(line, all)),
     ];
   });
-  const head = ['fault', 'runs', 'ended as', 'over after', 'sent', 'lost', 'sent again'];
+  const head = ['fault', 'runs', 'outcomes', 'ended after', 'sent', 'lost', 'sent again'];
   return [head, head.map(() => '---'), ...rows].map((row) => `| ${row.join(' | ')} |`);
 }
 
@@ -81,21 +81,22 @@ export function linkPage(results: string): string {
     [...Map.groupBy(hits, nameOf)].filter(([name]) => name !== null)
       .map(([name, of]) => `${name} (${of.length})`).join(', ');
   return [
-    '# What the link campaign has covered', '',
+    '# Link fault results', '',
     'Generated from [faults-link.jsonl](faults-link.jsonl) by `node infra/docs/generate.mjs`;',
-    '[the guide](../testing/faults.md#the-link) explains the words.', '',
+    '[the guide](../testing/faults.md#the-link) explains the faults.', '',
     `${hits.length} runs in which a fault hit a copy under way: ${endsOf(hits)}. The guest was `
       + `verified in ${hits.filter(({ guestVerified }) => guestVerified).length}. Not counted: `
       + `${controls.length} controls, and ${all.length - hits.length - controls.length} runs in `
-      + 'which the fault came too late or left no mark.', '',
-    `The moves' own comparison of both images: ${tally(({ exactness }) => exactness)}.`, '',
+      + 'which the fault came too late or had no effect.', '',
+    `Outcome of verification: ${tally(({ exactness }) => exactness)}.`, '',
     `Commits: ${tally(({ commit }) => commit)}.`, '',
-    '## What must not happen, in any run', '',
+    '## Violations in any run', '',
     ...listOf(all.filter(({ violations }) => violations.length > 0)), '',
-    '## Moves that were undone although nobody cancelled them', '',
+    '## Migrations that were aborted without being cancelled', '',
     ...listOf(all.filter(({ outcome, told }) => outcome === 'stayed' && told !== 'cancelled')), '',
-    '## How runs ended', '',
-    'Median and worst. The rows of `none` show how much moves differ without any fault.', '',
+    '## Outcomes', '',
+    'Figures are median and worst; `none` rows are controls. *Sent* includes headers, *lost* is',
+    'what the link dropped, and *sent again* is the excess over the controls\' median.', '',
     ...table([...hits, ...controls], all), '',
   ].join('\n');
 }

@@ -46,7 +46,8 @@ export const wasSiteTried = ({ outcome }: SiteRunLine): boolean =>
 const tableBy = (
   name: keyof SiteCell, lines: readonly SiteRunLine[],
 ): string[] => [
-  `| ${name} | runs | ended as | answers again | one site runs it |`, '|---|---|---|---|---|',
+  `| ${name} | runs | outcomes | guest answers after | one site owns it after |`,
+  '|---|---|---|---|---|',
   ...groupedBy(lines, (line) => line[name]).map(([group, of]) =>
     `| ${group} | ${of.length} | ${endsOf(of)} | ${
       medianAndWorst(known(of.map(({ recoveredMs }) => recoveredMs)), seconds)} | ${
@@ -81,9 +82,9 @@ export function sitesPage(results: string): string {
   const all = linesOf(results, siteRunLine);
   const runs = all.filter(wasSiteTried);
   const head = [
-    '# What the fault campaign between sites has covered', '',
+    '# Fault results between sites', '',
     'Generated from [faults-sites.jsonl](faults-sites.jsonl) by `node infra/docs/generate.mjs`;',
-    'what the words mean says [the guide](../testing/faults.md#between-sites).', '',
+    '[the guide](../testing/faults.md#between-sites) explains the terms.', '',
   ];
   if (runs.length === 0) return [...head, 'No run yet.', ''].join('\n');
   const last = new Map(runs.map((line) => [nameOfSiteCell(line), line]));
@@ -97,17 +98,17 @@ export function sitesPage(results: string): string {
     `${counted(runs.length, 'run')} with a fault, of ${counted(last.size, 'cell')} and ${
       counted(commits.size, 'commit')}: ${endsOf(runs)}. Round trip and loss between any two `
       + `sites: ${distancesOf(runs)}. Not counted: ${counted(all.length - runs.length, 'run')} in `
-      + 'which the moment was not reached or the lab failed.', '',
-    `Worst of all: ${largest((line) => line.vcpuRunningMax)} running and `
+      + 'which the phase was not reached or the lab failed.', '',
+    `Worst case: ${largest((line) => line.vcpuRunningMax)} copy running and `
       + `${largest((line) => line.effectiveMax)} effective at once, `
       + `${runs.reduce((sum, line) => sum + (line.lostWrites ?? 0), 0)} acknowledged writes lost.`,
-    '', '| every | covered | of |', '|---|---|---|', ...openGoals(runs), '',
-    '## What must not happen, in the last run of its cell', '',
+    '', '| combination | covered | of |', '|---|---|---|', ...openGoals(runs), '',
+    '## Violations in the latest run of a cell', '',
     ...(bad.length === 0 ? ['None.'] : bad.map(badRun)), '',
-    '## What did happen and did not again when the cell was run once more', '',
+    '## Violations that did not recur when the cell was rerun', '',
     ...(mended.length === 0 ? ['None.'] : mended.map(badRun)), '',
-    '## How runs ended', '',
-    'Times begin when the fault is over: median and worst.', '',
+    '## Outcomes', '',
+    'Times are median and worst, counted from the end of the fault.', '',
     ...tableBy('phase', runs), ...tableBy('victim', runs), ...tableBy('fault', runs),
   ].join('\n');
 }
