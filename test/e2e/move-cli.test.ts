@@ -147,7 +147,7 @@ describeInLab('the command line in the lab', () => {
     const { totalMs, predicted } = summary as { totalMs: number; predicted: MigrationPrediction };
     console.info(`planned ${plannedMs.toFixed(0)} ms, foreseen at the start `
       + `${predicted.totalMs?.toFixed(0)} ms, it took ${totalMs.toFixed(0)} ms`);
-    // What constant loads come to is measured (docs/benchmarks.md); other work runs beside tests.
+    // What constant loads come to is measured (docs/measurements/components.md); other work runs beside tests.
     expect(Math.abs(plannedMs / totalMs - 1)).toBeLessThan(0.5);
     await guest.expectAt(stage.lab.host(2), before, 1);
   });

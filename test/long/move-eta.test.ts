@@ -1,7 +1,7 @@
 /**
  * What a move says of itself while it runs, held against what came: percent never falls, the ETA
  * after a fifth of the move is within a fifth of it, the foreseen downtime is near the real one.
- * The link is constant: the request caps it. Figures are printed; docs/benchmarks.md quotes them.
+ * The link is constant: the request caps it. Results: docs/measurements/components.md.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, expect, it } from 'vitest';

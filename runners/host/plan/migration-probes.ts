@@ -34,7 +34,7 @@ const arrivalPollMs = 200;
 
 /**
  * Where the hosts are what is slow, a move gets this part of what bare lanes carry: its pages are
- * read, hashed and stored as well (docs/benchmarks.md, "The engine alone").
+ * read, hashed and stored as well (docs/measurements/components.md).
  */
 const movedPart = 0.7;
 

@@ -9,7 +9,7 @@ import type { MirrorProgress } from '../ports.ts';
 
 /**
  * Time from the last round to the outcome (tighten mirrors, switch over, verify, settle, release),
- * ms: the median on two busy cores (docs/benchmarks.md).
+ * ms: the median on two busy cores (docs/measurements/components.md).
  */
 export const closingMs = 500;
 /** The same once the VM runs at the target. */
