@@ -21,6 +21,7 @@ import { addSiteCommands } from './commands/site.ts';
 import { addVmCommands } from './commands/vm.ts';
 import { addWhyCommand } from './commands/why.ts';
 import type { Backend } from '../client/backend.ts';
+import { createClient } from '../client/novacron.ts';
 import type { Context, World } from './context.ts';
 import { exitCodeOfFailure, exitCodes } from './exit-codes.ts';
 import { failureOfError } from '../client/failure-of-error.ts';
@@ -43,6 +44,7 @@ interface Run {
 
 /** Builds the tree. `run` collects the result of the chosen command. */
 function buildTree({ world, run, backend }: { world: World; run: Run; backend: Backend }): Command {
+  const optionName = (key: string): string => `--${key.replace(/[A-Z]/g, '-$&').toLowerCase()}`;
   const program = new Command('novacron')
     .description('Live migration and failover of virtual machines, as durable workflows.')
     .version(version, '-V, --version', 'print the version')
@@ -52,7 +54,7 @@ function buildTree({ world, run, backend }: { world: World; run: Run; backend: B
     .enablePositionalOptions(false)
     .showSuggestionAfterError();
   const context: Context = {
-    world, backend,
+    ...createClient({ world, backend, optionName }), world,
     json: () => program.opts<{ json?: boolean }>().json === true,
     act: (command, action) => command.action(async (...args: unknown[]) => {
       run.command = pathOf(command);

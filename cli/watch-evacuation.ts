@@ -1,19 +1,11 @@
-/** Follows an evacuation until it ends: one overall line, and one for each finished VM. */
-import type { EvacuationOutcome, EvacuationRow } from '../contracts/evacuation.ts';
-import { CodedError } from '../contracts/failures.ts';
-import { evacuationId } from '../contracts/identity.ts';
-import type { HostName } from '../contracts/identity.ts';
+/** Progress display of an evacuation: one overall line, and one for each finished VM. */
+import type { EvacuationRow } from '../contracts/evacuation.ts';
 import { formatMillis } from '../contracts/units.ts';
 import type { EvacuationView } from '../client/temporal/evacuation.ts';
-import type { Workflows } from '../client/backend.ts';
 import { printable } from './output.ts';
 import type { TextSink } from './output.ts';
 import { percentBar } from './progress.ts';
-import { plainLineEveryMs, silenceSince } from './watch.ts';
-import type { WatchClock } from './watch.ts';
-
-/** A poll costs two calls per running migration. */
-const pollEveryMs = 1_000;
+import { plainLineEveryMs } from './watch.ts';
 
 const hasEnded = ({ state }: EvacuationRow): boolean =>
   state === 'moved' || state === 'left' || state === 'skipped';
@@ -49,7 +41,7 @@ export function evacuationLine({ status, progress }: EvacuationView, percent: nu
   ].join('  ');
 }
 
-class EvacuationDisplay {
+export class EvacuationDisplay {
   readonly #sink: TextSink;
   readonly #now: () => number;
   readonly #printed = new Set<string>();
@@ -83,36 +75,5 @@ class EvacuationDisplay {
   /** Ends the redrawn line. */
   end(): void {
     if (this.#sink.columns !== null) this.#sink.write('\r\u001b[2K');
-  }
-}
-
-/**
- * Watches until the evacuation ends. Throws evacuation/unknown, or temporal/unreachable after a
- * two-minute outage, which does not stop the evacuation.
- */
-export async function watchEvacuation({ workflows, host, sink, clock }: {
-  readonly workflows: Workflows; readonly host: HostName; readonly sink: TextSink;
-  readonly clock: WatchClock;
-}): Promise<EvacuationOutcome> {
-  const display = new EvacuationDisplay(sink, clock.now);
-  let sinceMs: number | null = null;
-  try {
-    for (;;) {
-      try {
-        const view = await workflows.viewEvacuation(host);
-        sinceMs = null;
-        display.show(view);
-        if (view.status.outcome !== null) return view.status.outcome;
-        if (view.closedAs !== null) {
-          throw new CodedError('migration/cancelled', `${evacuationId(host)} is `
-            + `${view.closedAs}; its migrations continue; repeat the command for the rest`);
-        }
-      } catch (error) {
-        sinceMs = silenceSince({ error, sinceMs, clock });
-      }
-      await clock.sleep(pollEveryMs);
-    }
-  } finally {
-    display.end();
   }
 }

@@ -1,37 +1,31 @@
 /**
- * Follows a migration until it ends. A terminal gets one redrawn line; other outputs get a line per
- * significant change. Ctrl-C stops watching, never the migration.
+ * Progress display of a watched migration. A terminal gets one redrawn line; other outputs get a
+ * line per significant change.
  */
-import { CodedError } from '../contracts/failures.ts';
-import type { FailureCode } from '../contracts/failures.ts';
-import type { MigrationId } from '../contracts/identity.ts';
-import type { MigrationOutcome } from '../contracts/migration.ts';
-import type { MigrationView, Workflows } from '../client/backend.ts';
-import { failureOfError } from '../client/failure-of-error.ts';
+import type { MigrationView } from '../client/backend.ts';
+import { adviceLines, convergenceAdvice } from '../client/convergence-advice.ts';
+import type { ConvergenceAdvice } from '../client/convergence-advice.ts';
+import type { Context } from './context.ts';
 import type { TextSink } from './output.ts';
 import { printable } from './output.ts';
-import {
-  adviceLines, convergenceAdvice, type ConvergenceAdvice,
-} from '../client/convergence-advice.ts';
 import { nextView, progressLine } from './progress.ts';
 import type { ProgressView } from './progress.ts';
 
-/** Fast enough to read; a query costs the worker a few milliseconds. */
-const pollEveryMs = 500;
 /** Plain lines: one at each change of phase, and one this often. */
 export const plainLineEveryMs = 5_000;
-/** Polling survives an outage of Temporal or the worker for this long. */
-const silenceMsMax = 120_000;
 /** Guests have busy moments, so advice appears only after this many polls in a row. */
 const adviseAfterPolls = 4;
-/** Failure codes that indicate an outage. */
-const silentCodes: readonly FailureCode[] = [
-  'temporal/unreachable', 'control/unreachable', 'host/unreachable', 'internal'];
 
-/** The clock, replaceable in tests. */
-export interface WatchClock {
-  readonly now: () => number;
-  readonly sleep: (ms: number) => Promise<void>;
+/** Returns the result of `wait`, or null at Ctrl-C, which stops only the waiting. */
+export async function untilInterrupted<T>(
+  { world }: Context, wait: (signal: AbortSignal) => Promise<T>,
+): Promise<T | null> {
+  const stop = new AbortController();
+  try {
+    return await Promise.race([wait(stop.signal), world.interrupted.then(() => null)]);
+  } finally {
+    stop.abort();
+  }
 }
 
 /** Draws views on a sink. */
@@ -84,67 +78,5 @@ export class ProgressDisplay {
   end(): void {
     if (this.#drawn) this.#sink.write('\r\u001b[2K');
     this.#drawn = false;
-  }
-}
-
-/** Rethrows unless the error is an outage within the time limit; returns when that began. */
-export function silenceSince(
-  { error, sinceMs, clock }: { error: unknown; sinceMs: number | null; clock: WatchClock },
-): number {
-  const { code, detail } = failureOfError(error);
-  if (!silentCodes.includes(code)) throw error;
-  const since = sinceMs ?? clock.now();
-  if (clock.now() - since <= silenceMsMax) return since;
-  throw new CodedError('temporal/unreachable', `${detail}; the operation continues`, error);
-}
-
-/** Waits for the end, through restarts of Temporal. */
-async function outcomeThroughSilence(
-  { workflows, migration, clock }:
-    { workflows: Workflows; migration: MigrationId; clock: WatchClock },
-): Promise<MigrationOutcome> {
-  let sinceMs: number | null = null;
-  for (;;) {
-    const askedAtMs = clock.now();
-    try {
-      return await workflows.outcomeOf(migration);
-    } catch (error) {
-      // A long poll that stayed open shows that Temporal was reachable meanwhile.
-      if (clock.now() - askedAtMs > silenceMsMax / 2) sinceMs = null;
-      sinceMs = silenceSince({ error, sinceMs, clock });
-      await clock.sleep(pollEveryMs);
-    }
-  }
-}
-
-/**
- * Watches until the migration ends. Throws migration/unknown, migration/cancelled (terminated
- * externally), or temporal/unreachable after a two-minute outage, which does not stop the
- * migration.
- */
-export async function watchMigration({ workflows, migration, sink, clock }: {
-  readonly workflows: Workflows; readonly migration: MigrationId; readonly sink: TextSink;
-  readonly clock: WatchClock;
-}): Promise<MigrationOutcome> {
-  const display = new ProgressDisplay(sink, clock.now);
-  const ended = outcomeThroughSilence({ workflows, migration, clock }).then(
-    (outcome) => ({ outcome }), (error: unknown) => ({ error }));
-  let sinceMs: number | null = null;
-  try {
-    for (;;) {
-      const seen = await Promise.race([ended, workflows.viewMigration(migration).then(
-        (view) => ({ view }), (failure: unknown) => ({ failure }))]);
-      if ('outcome' in seen) return seen.outcome;
-      if ('error' in seen) throw seen.error;
-      if ('view' in seen) {
-        sinceMs = null;
-        display.show(seen.view, migration);
-      } else {
-        sinceMs = silenceSince({ error: seen.failure, sinceMs, clock });
-      }
-      await Promise.race([clock.sleep(pollEveryMs), ended]);
-    }
-  } finally {
-    display.end();
   }
 }

@@ -61,8 +61,8 @@ export interface Workflows {
   commandMigration(input: {
     readonly migration: MigrationId; readonly command: SessionCommand;
   }): Promise<MigrationStatus>;
-  /** Waits for the end. */
-  outcomeOf(migration: MigrationId): Promise<MigrationOutcome>;
+  /** Waits for the end. `signal` ends the long poll. */
+  outcomeOf(migration: MigrationId, signal: AbortSignal): Promise<MigrationOutcome>;
   /** `joined` is true if the same request was already running. */
   startEvacuation(input: EvacuateHostInput): Promise<{
     readonly runId: string | null; readonly joined: boolean;

@@ -3,8 +3,6 @@ import { connect } from 'node:net';
 import type { Client } from '@temporalio/client';
 import { CodedError } from '../contracts/failures.ts';
 import { evacuationId } from '../contracts/identity.ts';
-import type { LedgerKeeping } from '../contracts/ledger-group.ts';
-import type { Ledger } from '../contracts/ownership.ts';
 import { commandEvacuation, startEvacuation, viewEvacuation,
 } from './temporal/evacuation.ts';
 import { hearHosts } from './temporal/gossip-view.ts';
@@ -19,13 +17,13 @@ import { commandMigration, migrationOutcome, startMigration, viewMigration,
 import { planMigration } from './temporal/plan.ts';
 import { runReprotection } from './temporal/reprotection.ts';
 import { openRevocationList } from '../lib/pki/revocation.ts';
-import { openSite } from './site-client.ts';
+import { connectSite } from './site-client.ts';
 import type { SiteClient } from './site-client.ts';
 import { runFailback } from './temporal/site-failback.ts';
 import { connectTemporal } from './temporal/connection.ts';
 import { migrateVmType, migrationSearchAttributes } from '../contracts/migration.ts';
-import type { Backend, LedgerView, MigrationRow, Workflows } from './backend.ts';
-import { isUnworked } from './failure-of-error.ts';
+import type { Backend, MigrationRow, Workflows } from './backend.ts';
+import { codedOf, isUnworked } from './failure-of-error.ts';
 import { loadOperatorConfig } from './operator-config.ts';
 import type { ConfigPlaces, OperatorConfig } from './operator-config.ts';
 import { workflowUrl } from './temporal/workflow-url.ts';
@@ -112,7 +110,8 @@ function workflowsOf(client: Client, config: OperatorConfig): Workflows {
     outcomeOfFailover: (of) => outcomeOfFailover(client, of),
     runFailback: (input) => runFailback(client, input),
     runReprotection: (input) => runReprotection(client, input),
-    outcomeOf: (migration) => migrationOutcome(client, migration),
+    outcomeOf: (migration, signal) =>
+      client.withAbortSignal(signal, () => migrationOutcome(client, migration)),
     listMigrations: (input) => listMigrations(client, input),
     runLifecycle: (request) => runLifecycle(client, request),
     workflowUrl: ({ workflowId, runId }) =>
@@ -147,39 +146,61 @@ async function openClient(config: OperatorConfig): Promise<Client> {
   return connectTemporal(target, payloadKeysPath);
 }
 
+/** Makes every method that rejects do so with a CodedError. */
+const withCodedErrors = <T extends object>(methods: T): T => Object.fromEntries(
+  Object.entries(methods).map(([name, method]) => [name, (...args: unknown[]) => {
+    const result: unknown = (method as (...args: unknown[]) => unknown)(...args);
+    return result instanceof Promise
+      ? result.catch((error: unknown) => { throw codedOf(error); }) : result;
+  }])) as T;
+
+/** A connection that opens on first use, and again after it failed or `open` reported it lost. */
+function onDemand<T>(open: (onLost: () => void) => Promise<T> | T, close: (opened: T) => unknown) {
+  let opened: Promise<T> | null = null;
+  let isClosed = false;
+  const forget = (): void => { opened = null; };
+  return {
+    get: async (): Promise<T> => {
+      if (isClosed) throw new CodedError('input/invalid', 'the client is closed');
+      return opened ??= Promise.resolve(forget).then(open).catch((error: unknown) => {
+        forget();
+        throw codedOf(error);
+      });
+    },
+    close: async (): Promise<void> => {
+      isClosed = true;
+      const last = opened;
+      forget();
+      await last?.then(close, () => undefined);
+    },
+  };
+}
+
 /** Connects lazily. A failure appears on first use and names the unreachable service. */
 export function connectedBackend(places: ConfigPlaces): Backend {
   let config: OperatorConfig | null = null;
-  let client: Promise<Client> | null = null;
-  let ledger: Promise<LedgerView> | null = null;
-  let keeping: Ledger & LedgerKeeping | null = null;
-  let site: Promise<SiteClient> | null = null;
   const configuration = (): OperatorConfig => config ??= loadOperatorConfig(places);
   const credentials = (): Pick<LedgerConnection, 'tls' | 'revoked'> => {
     const { tls, revokedPath } = configuration();
     return { tls, revoked: openRevocationList({ path: revokedPath, caPath: tls.caPath }) };
   };
   const connection = (): LedgerConnection => ({ ...configuration().ledger, ...credentials() });
-  const openOwnSite = async (): Promise<SiteClient> => {
+  const connectOwnSite = (): SiteClient => {
     const places = configuration().site?.voices;
-    if (places !== undefined) return openSite({ places, ...credentials() });
+    if (places !== undefined) return connectSite({ places, ...credentials() });
     throw new CodedError('input/invalid', 'the configuration lists no site replicas: '
       + 'write "site": { "voices": [{ "address": …, "port": 7500 }] }');
   };
+  const temporal = onDemand(() => openClient(configuration()), (one) => one.connection.close());
+  const ledger = onDemand((onLost) => openLedger(connection(), onLost), (one) => one.close());
+  const keeping = onDemand(() => connectLedger(connection()), (one) => one.close());
+  const site = onDemand(connectOwnSite, (one) => one.close());
   return {
     config: async () => configuration(),
-    workflows: async () => {
-      client ??= openClient(configuration());
-      return workflowsOf(await client, configuration());
-    },
-    ledger: () => ledger ??= Promise.resolve().then(() => openLedger(connection())),
-    keeping: async () => keeping ??= connectLedger(connection()),
-    site: () => site ??= openOwnSite(),
+    workflows: async () => withCodedErrors(workflowsOf(await temporal.get(), configuration())),
+    ledger: ledger.get, keeping: keeping.get, site: site.get,
     close: async () => {
-      (await site?.catch(() => null))?.close();
-      await keeping?.close();
-      await (await ledger?.catch(() => null))?.close();
-      await (await client?.catch(() => null))?.connection.close();
+      await Promise.all([site, keeping, ledger, temporal].map((one) => one.close()));
     },
   };
 }

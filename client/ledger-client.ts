@@ -104,10 +104,10 @@ export function connectLedger(connection: LedgerConnection): Ledger & LedgerKeep
  * `ownership/role` or `certificate/revoked`; a refused proposal is returned as a verdict.
  */
 export async function openLedger(
-  connection: LedgerConnection,
+  connection: LedgerConnection, onLost: () => void = () => {},
 ): Promise<Ledger & LedgerKeeping> {
   const client = new LedgerClient(connection);
-  await client.connectOnce();
+  await client.connectOnce(onLost);
   return ledgerOf(client);
 }
 
@@ -202,7 +202,7 @@ class LedgerClient {
   }
 
   /** One connection, whose end is the end of this client; throws when there is none to be had. */
-  async connectOnce(): Promise<void> {
+  async connectOnce(onLost: () => void): Promise<void> {
     let socket: TLSSocket;
     try {
       socket = await this.connect();
@@ -211,6 +211,7 @@ class LedgerClient {
         && (error.code === 'host/unreachable' || error.code === 'link/lost');
       throw silent ? new CodedError('ownership/unreachable', error.detail, error) : error;
     }
+    socket.once('close', onLost);
     this.serve(socket, () => this.end(this.lastProblem instanceof CodedError
       ? this.lastProblem : this.unreachable('it closed the connection, as it does to '
         + 'certificates that are revoked, expired or of another role')));

@@ -4,15 +4,13 @@
  */
 import type { Command } from 'commander';
 import { CodedError } from '../../contracts/failures.ts';
-import { failoverRequest } from '../../contracts/identity.ts';
 import type { VmEntry } from '../../contracts/ownership.ts';
 import { timing } from '../../contracts/limits.ts';
-import { outlivesItsHost } from '../../contracts/runner.ts';
-import { readHostName } from '../context.ts';
+import { readEntry } from '../../client/vms.ts';
 import type { Context } from '../context.ts';
 import type { CommandResult } from '../output.ts';
 import { migrate } from './migrate.ts';
-import { lifecycle, readEntry } from './vm.ts';
+import { lifecycle } from './vm.ts';
 
 interface FailoverOptions {
   readonly to?: string;
@@ -53,21 +51,9 @@ async function revert(
 async function failover(
   context: Context, name: string, options: FailoverOptions,
 ): Promise<CommandResult> {
-  const entry = await readEntry(context, name);
-  if (options.revert === true) return revert(context, entry, options);
-  const { vm, epoch, spec, diskHolder } = entry;
-  // Checked here too, so that the refusal needs no worker.
-  if (!outlivesItsHost(spec)) {
-    throw new CodedError('preflight/local-disk', `${vm} waits for ${diskHolder} to come back`);
-  }
-  return lifecycle(context, {
-    step: 'failover',
-    input: {
-      version: 1, vm, epoch, request: failoverRequest(epoch),
-      to: options.to === undefined ? null : readHostName(options.to),
-      fenceProof: options.fence ?? null,
-    },
-  });
+  if (options.revert === true) return revert(context, await readEntry(context, name), options);
+  const { to, fence } = options;
+  return lifecycle(context, (more) => context.client.vms.failover(name, { to, fence, ...more }));
 }
 
 export function addFailoverCommand(program: Command, context: Context): void {

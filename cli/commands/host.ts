@@ -1,29 +1,21 @@
 /** `novacron host …`: list, show, cordon and enrol hosts. */
 import { join, resolve } from 'node:path';
 import type { Command } from 'commander';
-import { CodedError } from '../../contracts/failures.ts';
-import { hostStatusOf } from '../../contracts/gossip-view.ts';
 import type { HostStatus } from '../../contracts/gossip-view.ts';
-import { timing } from '../../contracts/limits.ts';
-import type { HostView, VmEntry } from '../../contracts/ownership.ts';
 import { formatBytes, formatMillis } from '../../contracts/units.ts';
 import type { Bytes } from '../../contracts/units.ts';
 import { enrolHost } from '../../lib/pki/enrolment.ts';
-import { readHostName } from '../context.ts';
+import type { Host } from '../../client/hosts.ts';
 import type { Context } from '../context.ts';
 import { exitCodes } from '../exit-codes.ts';
-import { hearHosts } from '../gossip-view.ts';
 import { table } from '../output.ts';
 import type { CommandResult } from '../output.ts';
-import { proposeOne } from '../propose-one.ts';
 import { addEvacuateCommands } from './evacuation.ts';
 import { addHostFailoverCommand } from './host-failover.ts';
-import { waitingVms } from '../../client/vm-state.ts';
 
-const isSilent = ({ silentForMs }: HostView): boolean => silentForMs > timing.hostSilentMsMax;
-const stateOf = (host: HostView, status: HostStatus | null): string => [
-  host.cordoned ? 'cordoned' : 'open', ...(isSilent(host) ? ['silent'] : []),
-  ...(status?.suspected === true ? ['suspected'] : []),
+const stateOf = ({ cordoned, silent, gossip }: Host): string => [
+  cordoned ? 'cordoned' : 'open', ...(silent ? ['silent'] : []),
+  ...(gossip?.suspected === true ? ['suspected'] : []),
 ].join(', ');
 
 /** Free memory and the age of that report, from gossip. */
@@ -42,63 +34,34 @@ const statusFields = (status: HostStatus | null): Record<string, unknown> => ({
 });
 
 async function list(context: Context): Promise<CommandResult> {
-  const ledger = await context.backend.ledger();
-  const [found, vms] = await Promise.all([ledger.listHosts(), ledger.listVms()]);
-  const gossip = await hearHosts(context, found);
-  // The ledger lists hosts in join order.
-  const hosts = found.toSorted((a, b) => (a.facts.name < b.facts.name ? -1 : 1))
-    .map((host) => ({ ...host, status: hostStatusOf(gossip, host.facts.name) }));
-  const vmsOf = (host: string): readonly VmEntry[] => vms.filter(({ owner }) => owner === host);
-  const startingOf = (host: string): readonly string[] =>
-    waitingVms(vmsOf(host)).map(({ vm }) => vm);
-  const countOf = (host: string): string => {
-    const starting = startingOf(host).length;
-    return `${vmsOf(host).length}${starting === 0 ? '' : ` (${starting} starting)`}`;
-  };
+  const hosts = await context.client.hosts.list();
+  const countOf = ({ vms, vmsStarting }: Host): string =>
+    `${vms.length}${vmsStarting.length === 0 ? '' : ` (${vmsStarting.length} starting)`}`;
   return {
     exitCode: exitCodes.ok,
-    fields: { hosts: hosts.map(({ facts, cordoned, joinedAtMs, silentForMs, status }) => ({
-      host: facts.name, cordoned, joinedAtMs, silentForMs, vmCount: vmsOf(facts.name).length,
-      vmsStarting: startingOf(facts.name),
-      accelerator: facts.accelerator, qemuVersion: facts.qemuVersion,
-      memoryBytes: facts.memoryBytes, ...statusFields(status) })) },
+    fields: { hosts: hosts.map(({ facts, vms, gossip, silent: _silent, ...host }) => ({
+      ...host, vmCount: vms.length, accelerator: facts.accelerator, qemuVersion: facts.qemuVersion,
+      memoryBytes: facts.memoryBytes, ...statusFields(gossip) })) },
     lines: hosts.length === 0 ? ['no hosts; see `novacron cert join-token`'] : table(
       ['HOST', 'STATE', 'VMS', 'MEMORY', 'FREE', 'UPDATED', 'QEMU', 'ACCEL', 'KERNEL', 'ADDRESS'],
-      hosts.map((host) => [host.facts.name, stateOf(host, host.status),
-        countOf(host.facts.name), formatBytes(host.facts.memoryBytes), ...statusCells(host.status),
+      hosts.map((host) => [host.facts.name, stateOf(host),
+        countOf(host), formatBytes(host.facts.memoryBytes), ...statusCells(host.gossip),
         host.facts.qemuVersion, host.facts.accelerator, host.facts.kernelRelease,
         host.facts.migrationAddress])),
   };
 }
 
-async function findHost(
-  context: Context, text: string,
-): Promise<{ readonly host: HostView; readonly hosts: readonly HostView[] }> {
-  const name = readHostName(text);
-  const hosts = await (await context.backend.ledger()).listHosts();
-  const host = hosts.find(({ facts }) => facts.name === name);
-  if (host === undefined) throw new CodedError('host/unknown', name);
-  return { host, hosts };
-}
-
 async function show(context: Context, text: string): Promise<CommandResult> {
-  const { host, hosts } = await findHost(context, text);
-  const { facts, cordoned, joinedAtMs, silentForMs } = host;
-  const status = hostStatusOf(await hearHosts(context, hosts), facts.name);
-  const vms = (await (await context.backend.ledger()).listVms())
-    .filter(({ owner }) => owner === facts.name);
-  const starting = waitingVms(vms);
-  const named = vms.map((entry) =>
-    (starting.includes(entry) ? `${entry.vm} (starting)` : entry.vm));
+  const { gossip: status, silent, ...host } = await context.client.hosts.get(text);
+  const { facts, cordoned, joinedAtMs, silentForMs, vms, vmsStarting } = host;
+  const named = vms.map((vm) => (vmsStarting.includes(vm) ? `${vm} (starting)` : vm));
   return {
     exitCode: exitCodes.ok,
-    fields: { host: facts.name, cordoned, joinedAtMs, silentForMs, facts,
-      vms: vms.map(({ vm }) => vm), vmsStarting: starting.map(({ vm }) => vm),
-      ...statusFields(status) },
+    fields: { ...host, ...statusFields(status) },
     lines: [
       `${facts.name}: ${cordoned ? 'cordoned (takes no new VMs)' : 'open'}, `
         + `joined ${new Date(joinedAtMs).toISOString()}`,
-      ...(isSilent(host)
+      ...(silent
         ? [`  its runner has not been heard from for ${formatMillis(silentForMs)}; its VMs wait `
           + 'for it: their disks are there. On the host: systemctl status novacron-runner'] : []),
       ...(status === null ? [] : [statusLine(status)]),
@@ -114,11 +77,9 @@ async function show(context: Context, text: string): Promise<CommandResult> {
 }
 
 async function cordon(
-  { context, text, cordoned }: { context: Context; text: string; cordoned: boolean },
+  { client }: Context, host: string, cordoned: boolean,
 ): Promise<CommandResult> {
-  const { host: { facts } } = await findHost(context, text);
-  const host = readHostName(facts.name);
-  const changed = await proposeOne(context, { kind: 'cordon-host', host, cordoned });
+  const changed = await (cordoned ? client.hosts.cordon(host) : client.hosts.uncordon(host));
   return {
     exitCode: exitCodes.ok,
     fields: { host, cordoned, changed },
@@ -153,9 +114,9 @@ export function addHostCommands(program: Command, context: Context): void {
   act(host.command('show <host>').description('show a host\'s resources and VMs'),
     (name: string) => show(context, name));
   act(host.command('cordon <host>').description('place no new VMs on a host; its VMs stay'),
-    (name: string) => cordon({ context, text: name, cordoned: true }));
+    (name: string) => cordon(context, name, true));
   act(host.command('uncordon <host>').description('let a host accept VMs again'),
-    (name: string) => cordon({ context, text: name, cordoned: false }));
+    (name: string) => cordon(context, name, false));
   addEvacuateCommands(host, context);
   addHostFailoverCommand(host, context);
   act(host.command('join').description('on a new machine: get its certificate with a join token')

@@ -9,7 +9,7 @@ import { exitCodes } from '../exit-codes.ts';
 import { ofNewerLedger } from '../../client/failure-of-error.ts';
 import type { CommandResult } from '../output.ts';
 import { siteProof, siteProofLine } from '../site-proof.ts';
-import { readEntry } from './vm.ts';
+import { readEntry } from '../../client/vms.ts';
 
 async function readProof(context: Context, name: string): Promise<OwnerProof> {
   const { vm } = await readEntry(context, name);

@@ -1,12 +1,13 @@
 /** `novacron migrate VM --to HOST --plan`: a dry run that estimates duration and downtime. */
-import { CodedError } from '../../contracts/failures.ts';
 import type { FailureReport } from '../../contracts/failures.ts';
 import type { MigrationPolicy } from '../../contracts/migration.ts';
 import type {
-  LinkRate, MigrationPlan, SourceProbe, PlanMigrationInput,
+  LinkRate, MigrationPlan, SourceProbe,
 } from '../../contracts/migration/plan.ts';
 import type { MigrationForecast } from '../../contracts/migration/prediction.ts';
 import { formatBytes, formatMillis } from '../../contracts/units.ts';
+import { policyOf } from '../../client/migration-options.ts';
+import type { MigrateOptions } from '../../client/migration-options.ts';
 import type { Context } from '../context.ts';
 import { exitCodeOfPlan } from '../exit-codes.ts';
 import type { CommandResult } from '../output.ts';
@@ -82,16 +83,14 @@ function linesOf(plan: Answered, policy: MigrationPolicy): readonly string[] {
 }
 
 /** Runs the plan. The exit code is the one that the migration would have. */
-export async function planMove(
-  context: Context, input: PlanMigrationInput,
+export async function planCommand(
+  context: Context, vm: string, options: MigrateOptions,
 ): Promise<CommandResult> {
-  const workflows = await context.backend.workflows();
-  const plan = await workflows.planMove(input);
-  if (plan.kind === 'failed') throw new CodedError(plan.failure.code, plan.failure.detail);
+  const plan = await context.client.migrations.plan(vm, options);
   const { kind, ...fields } = plan;
   return {
     exitCode: exitCodeOfPlan(plan),
     fields: { outcome: kind, ...fields },
-    lines: linesOf(plan, input.policy),
+    lines: linesOf(plan, policyOf(options, context.optionName)),
   };
 }

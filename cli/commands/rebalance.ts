@@ -6,7 +6,7 @@ import { placementHosts, placementVm, planRebalance } from '../../contracts/plac
 import { readCount } from '../context.ts';
 import type { Context } from '../context.ts';
 import { exitCodes } from '../exit-codes.ts';
-import { hearHosts } from '../gossip-view.ts';
+import { hearHosts } from '../../client/gossip-view.ts';
 import { table } from '../output.ts';
 import type { CommandResult } from '../output.ts';
 

@@ -10,12 +10,13 @@ import type { Context } from '../context.ts';
 import { exitCodeOfFailure, exitCodes } from '../exit-codes.ts';
 import { failureLines, table } from '../output.ts';
 import type { CommandResult } from '../output.ts';
-import { proposeOne } from '../propose-one.ts';
+import { proposeOne } from '../../client/propose-one.ts';
 import { siteProof, siteProofLine } from '../site-proof.ts';
 import type { SiteProof } from '../site-proof.ts';
 import { addSiteFailoverCommand } from './host-failover.ts';
 import { siteStatus } from './site-status.ts';
-import { readEntry, readSpec } from './vm.ts';
+import { readEntry } from '../../client/vms.ts';
+import { readSpec } from './vm.ts';
 
 async function expect(
   context: Context, text: string, options: { readonly spec: string },

@@ -3,65 +3,44 @@ import type { Command } from 'commander';
 import { z } from 'zod';
 import { epochText } from '../../contracts/epoch.ts';
 import { CodedError } from '../../contracts/failures.ts';
-import type { VmEntry } from '../../contracts/ownership.ts';
 import { vmSpec } from '../../contracts/runner.ts';
 import type { VmSpec } from '../../contracts/runner.ts';
 import { formatBytes } from '../../contracts/units.ts';
-import type { LifecycleOutcome } from '../../contracts/vm-lifecycle.ts';
-import type { LifecycleRequest } from '../../client/temporal/lifecycle.ts';
-import {
-  listOf, readDurationMs, readHostName, readRequestId, readSiteName, readVmName,
-} from '../context.ts';
+import { OutcomeError } from '../../client/outcome-error.ts';
+import { readEntry } from '../../client/vms.ts';
+import type {
+  CreateVmOptions, StopVmOptions, VmRequestOptions, VmResult,
+} from '../../client/vms.ts';
+import { listOf, readVmName } from '../context.ts';
 import type { Context } from '../context.ts';
-import { explainEntry, explanationLines, silenceOf } from '../../client/explain.ts';
+import { explainEntry, explanationLines } from '../../client/explain.ts';
 import { exitCodeOfFailure, exitCodes } from '../exit-codes.ts';
 import { failoverPartsText } from '../failover-parts.ts';
 import { failureLines, table } from '../output.ts';
 import type { CommandResult } from '../output.ts';
-import { vmState } from '../../client/vm-state.ts';
 import { addReprotectCommand } from './reprotect.ts';
 
 async function list(context: Context): Promise<CommandResult> {
-  const ledger = await context.backend.ledger();
-  const [all, hosts] = await Promise.all([ledger.listVms(), ledger.listHosts()]);
-  const nowMs = context.world.now();
-  const state = (entry: VmEntry): string =>
-    vmState(entry, silenceOf({ hosts, host: entry.owner, nowMs }));
-  const entries = all
-    .filter(({ phase }) => phase !== 'absent')
-    .toSorted((a, b) => a.vm.localeCompare(b.vm));
+  const vms = await context.client.vms.list();
   return {
     exitCode: exitCodes.ok,
-    fields: { vms: entries.map((entry) => ({ vm: entry.vm, state: state(entry),
-      host: entry.owner, target: entry.target, epoch: entry.epoch, migration: entry.migration,
-      vcpuCount: entry.spec.vcpuCount, memoryBytes: entry.spec.memoryBytes })) },
-    lines: entries.length === 0 ? ['no VMs; create one with `novacron vm create`'] : table(
+    fields: { vms: vms.map(({ entry: _entry, hostSilentSinceMs: _since, ...row }) => row) },
+    lines: vms.length === 0 ? ['no VMs; create one with `novacron vm create`'] : table(
       ['VM', 'STATE', 'HOST', 'VCPUS', 'MEMORY', 'EPOCH'],
-      entries.map((entry) => [entry.vm, state(entry), entry.owner ?? '-',
-        String(entry.spec.vcpuCount), formatBytes(entry.spec.memoryBytes),
-        epochText(entry.epoch)])),
+      vms.map(({ vm, state, host, vcpuCount, memoryBytes, epoch }) => [vm, state, host ?? '-',
+        String(vcpuCount), formatBytes(memoryBytes), epochText(epoch)])),
   };
 }
 
-export async function readEntry(context: Context, text: string): Promise<VmEntry> {
-  const vm = readVmName(text);
-  const entry = await (await context.backend.ledger()).readVm(vm);
-  if (entry === null || entry.phase === 'absent') throw new CodedError('vm/unknown', vm);
-  return entry;
-}
-
 async function show(context: Context, text: string): Promise<CommandResult> {
-  const entry = await readEntry(context, text);
+  const { vm, state, host, entry, hostSilentSinceMs } = await context.client.vms.get(text);
   const { spec } = entry;
-  const hosts = await (await context.backend.ledger()).listHosts();
-  const silence = silenceOf({ hosts, host: entry.owner, nowMs: context.world.now() });
+  const silence = host === null || hostSilentSinceMs === null
+    ? null : { host, sinceMs: hostSilentSinceMs };
   const explanation = explainEntry(entry, silence);
   return {
     exitCode: exitCodes.ok,
-    fields: {
-      vm: entry.vm, state: vmState(entry, silence), entry,
-      hostSilentSinceMs: silence?.sinceMs ?? null,
-    },
+    fields: { vm, state, entry, hostSilentSinceMs },
     lines: [
       ...(silence === null ? [explanation.state]
         : explanationLines({ explanation, nowMs: context.world.now() })),
@@ -96,12 +75,9 @@ export async function readSpec(context: Context, path: string): Promise<VmSpec> 
   throw new CodedError('input/invalid', `${path}: ${problems.join('; ')}`);
 }
 
-function lifecycleResult(
-  { step, workflowId, workflowUrl, outcome }: {
-    step: string; workflowId: string; workflowUrl: string | null; outcome: LifecycleOutcome;
-  },
-): CommandResult {
-  const fields = { workflowId, workflowUrl, step, ...outcome };
+function lifecycleResult(outcome: VmResult): CommandResult {
+  const { step } = outcome;
+  const fields = { ...outcome };
   switch (outcome.kind) {
     case 'completed':
       return { exitCode: exitCodes.ok, fields, lines: [
@@ -120,54 +96,46 @@ function lifecycleResult(
   }
 }
 
-/** Starts or joins a life-cycle request and waits for its outcome. */
+/** Runs a life-cycle request of the client and prints its outcome, whatever it is. */
 export async function lifecycle(
-  context: Context, request: LifecycleRequest,
+  { world }: Context, run: (options: Pick<VmRequestOptions, 'onWaiting'>) => Promise<VmResult>,
 ): Promise<CommandResult> {
-  const workflows = await context.backend.workflows();
-  context.world.stderr.write(
-    `${request.step}: waiting for the workers; Ctrl-C leaves it running\n`);
-  const { workflowId, outcome } = await workflows.runLifecycle(request);
-  const workflowUrl = workflows.workflowUrl({ workflowId, runId: null });
-  return lifecycleResult({ step: request.step, workflowId, workflowUrl, outcome });
+  const onWaiting = (step: string): void =>
+    world.stderr.write(`${step}: waiting for the workers; Ctrl-C leaves it running\n`);
+  return lifecycleResult(await run({ onWaiting }).catch((error: unknown) => {
+    if (error instanceof OutcomeError) return error.outcome as VmResult;
+    throw error;
+  }));
 }
 
-async function create(context: Context, options: {
-  readonly spec: string; readonly host: string; readonly start: boolean; readonly request?: string;
-  readonly recovery?: string;
-}): Promise<CommandResult> {
-  const { world } = context;
-  const host = readHostName(options.host);
-  const spec = await readSpec(context, options.spec);
-  const request = readRequestId({ text: options.request, world });
-  return lifecycle(context, { step: 'create',
-    input: { version: 1, spec, host, request, start: options.start,
-      ...(options.recovery === undefined ? {}
-        : { recovery: listOf(options.recovery).map(readSiteName) }) } });
+async function create(
+  context: Context, { spec: path, ...options }: CreateVmOptions & { readonly spec: string },
+): Promise<CommandResult> {
+  const spec = await readSpec(context, path);
+  return lifecycle(context, (more) => context.client.vms.create(spec, { ...options, ...more }));
 }
 
 async function remove(
-  context: Context, text: string, options: { readonly yes?: boolean; readonly request?: string },
+  context: Context, vm: string, { yes, ...options }: VmRequestOptions & { readonly yes?: boolean },
 ): Promise<CommandResult> {
-  const vm = readVmName(text);
-  if (options.yes !== true) {
-    throw new CodedError('input/invalid', `this deletes the disks of ${vm}; confirm with --yes`);
+  if (yes !== true) {
+    throw new CodedError('input/invalid',
+      `this deletes the disks of ${readVmName(vm)}; confirm with --yes`);
   }
-  const request = readRequestId({ text: options.request, world: context.world });
-  return lifecycle(context, { step: 'delete', input: { version: 1, vm, request } });
+  return lifecycle(context, (more) => context.client.vms.delete(vm, { ...options, ...more }));
 }
 
 async function resolve(
-  context: Context, text: string,
-  options: { readonly accept?: boolean; readonly cold?: boolean; readonly request?: string },
+  context: Context, vm: string,
+  { accept, cold, ...options }: VmRequestOptions & { accept?: boolean; cold?: boolean },
 ): Promise<CommandResult> {
-  const vm = readVmName(text);
-  if ((options.accept === true) === (options.cold === true)) {
-    throw new CodedError('input/invalid', `choose how to resolve ${vm}: --accept or --cold`);
+  if ((accept === true) === (cold === true)) {
+    throw new CodedError('input/invalid',
+      `choose how to resolve ${readVmName(vm)}: --accept or --cold`);
   }
-  const request = readRequestId({ text: options.request, world: context.world });
-  const choice = options.cold === true ? 'cold' : 'accept';
-  return lifecycle(context, { step: 'resolve', input: { version: 1, vm, request, choice } });
+  const choice = cold === true ? 'cold' : 'accept';
+  return lifecycle(context, (more) =>
+    context.client.vms.resolve(vm, { choice, ...options, ...more }));
 }
 
 async function console(context: Context, text: string): Promise<CommandResult> {
@@ -186,7 +154,7 @@ async function console(context: Context, text: string): Promise<CommandResult> {
 }
 
 export function addVmCommands(program: Command, context: Context): void {
-  const { act, world } = context;
+  const { act, client } = context;
   const vm = program.command('vm').description('create, start, stop and inspect VMs');
   const requestOption = ['--request <id>',
     'request id; repeating it starts nothing new'] as const;
@@ -196,20 +164,17 @@ export function addVmCommands(program: Command, context: Context): void {
   act(vm.command('create').description('create a VM from a spec file (JSON) on a host')
     .requiredOption('--spec <file>', 'spec of the VM, see docs/reference/vm-spec.md')
     .requiredOption('--host <host>', 'host to create it on')
-    .option('--recovery <sites>', 'recovery sites that may take it over, comma-separated')
+    .option('--recovery <sites>', 'recovery sites that may take it over, comma-separated', listOf)
     .option('--no-start', 'leave it stopped').option(...requestOption),
   (options: Parameters<typeof create>[1]) => create(context, options));
   act(vm.command('start <vm>').description('boot a VM on its host').option(...requestOption),
-    async (name: string, options: { request?: string }) => lifecycle(context, { step: 'start',
-      input: { version: 1, vm: readVmName(name),
-        request: readRequestId({ text: options.request, world }) } }));
+    (name: string, options: VmRequestOptions) =>
+      lifecycle(context, (more) => client.vms.start(name, { ...options, ...more })));
   act(vm.command('stop <vm>').description('shut a VM down')
     .option('--grace <time>', 'time for the guest to shut down; 0 powers it off', '60s')
     .option(...requestOption),
-  async (name: string, options: { grace: string; request?: string }) =>
-    lifecycle(context, { step: 'stop', input: { version: 1, vm: readVmName(name),
-      request: readRequestId({ text: options.request, world }),
-      graceMs: readDurationMs({ text: options.grace, option: '--grace', bareUnit: 's' }) } }));
+  (name: string, options: StopVmOptions) =>
+    lifecycle(context, (more) => client.vms.stop(name, { ...options, ...more })));
   act(vm.command('delete <vm>').description('delete a VM and its disks')
     .option('--yes', 'confirm that the disks are deleted').option(...requestOption),
   (name: string, options: { yes?: boolean; request?: string }) => remove(context, name, options));

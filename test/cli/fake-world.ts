@@ -5,6 +5,8 @@ import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Backend, MigrationRow, Workflows } from '../../client/backend.ts';
+import { createClient } from '../../client/novacron.ts';
+import type { NovaCron } from '../../client/novacron.ts';
 import type { World } from '../../cli/context.ts';
 import { runCommandLine } from '../../cli/program.ts';
 import { defaultEvacuationPolicy } from '../../contracts/evacuation.ts';
@@ -350,6 +352,17 @@ function backendOf(on: Scene): Backend {
     }),
     close: async () => {},
   };
+}
+
+/** The typed client in a scene, on a clock that each sleep advances. */
+export function clientIn(on: Scene): NovaCron {
+  let nowMs = 2_000_000;
+  const sleep = async (ms: number): Promise<void> => {
+    nowMs += ms;
+    await delay(0);
+  };
+  const world = { environment: { USER: 'ada' }, now: () => nowMs, sleep, randomText: () => 'abc123' };
+  return createClient({ backend: backendOf(on), world, optionName: (key) => key }).client;
 }
 
 /** Runs a command line in a scene. `last` is the parsed last line of stdout. */

@@ -248,6 +248,22 @@ describeInLab('the command line in the lab', () => {
     expect((await run(novacronHost, ['--socket', `${socket}.not`, 'list'])).code).toBe(6);
   });
 
+  it('migrates with the example, which imports the package and exits by itself', async () => {
+    const example = scriptPath('examples/migrate.ts');
+    // Users load the client into their own Node, which may be 20 and lack these.
+    const asNode20 = '--import=data:text/javascript,delete Promise.withResolvers;'
+      + 'delete Object.groupBy;delete Map.groupBy;delete Array.fromAsync';
+    for (const host of (await stage.entry(vm)).owner === 'h1' ? [2] : [1, 2]) {
+      const before = await guest.begin();
+      const { code, out, err } = await run('--conditions=source', [asNode20, example, vm, `h${host}`]);
+      expect(code, err).toBe(0);
+      expect(out).toMatch(new RegExp(`^${vm} runs on h${host} after [\\d.]+ ms of downtime$`, 'm'));
+      await guest.expectAt(stage.lab.host(host), before, 1);
+    }
+    const refused = await run('--conditions=source', [example, vm, 'h9']);
+    expect(refused).toMatchObject({ code: 1, err: expect.stringContaining('host/unknown') as string });
+  });
+
   it('lets a machine join with a token, and moves a VM to it', async () => {
     const machine = stage.lab.host(3);
     await stage.process('host-h3').stop();

@@ -2,12 +2,12 @@
 import { whomToAsk } from '../contracts/gossip-view.ts';
 import type { GossipView } from '../contracts/gossip-view.ts';
 import type { HostView } from '../contracts/ownership.ts';
-import { readRequestId } from './context.ts';
-import type { Context } from './context.ts';
+import type { ClientContext } from './context.ts';
+import { readRequestId } from './parse.ts';
 
 /** Queries a few hosts. Returns no views when gossip or Temporal is unavailable. */
 export async function hearHosts(
-  context: Context, all: readonly HostView[],
+  context: ClientContext, all: readonly HostView[],
 ): Promise<readonly GossipView[]> {
   const hosts = whomToAsk(all);
   if (hosts.length === 0) return [];

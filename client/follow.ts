@@ -1,0 +1,80 @@
+/** Waits for long operations, with progress, through restarts of Temporal and its workers. */
+import { CodedError } from '../contracts/failures.ts';
+import type { FailureCode } from '../contracts/failures.ts';
+import type { ClientContext } from './context.ts';
+import { failureOfError } from './failure-of-error.ts';
+
+/** Waiting survives an outage of Temporal or the worker for this long. */
+const outageMsMax = 120_000;
+const retryEveryMs = 500;
+const outageCodes: readonly FailureCode[] = [
+  'temporal/unreachable', 'control/unreachable', 'host/unreachable', 'internal'];
+
+export interface WaitOptions<Progress> {
+  /** Called about once or twice a second. If it throws, the wait ends with that error. */
+  readonly onProgress?: ((progress: Progress) => void) | undefined;
+  /** Stops the waiting, with the signal's reason. The operation itself continues. */
+  readonly signal?: AbortSignal | undefined;
+}
+
+type Waiter = Pick<ClientContext, 'world' | 'closed'>;
+
+/** Repeats `call` during an outage. Throws temporal/unreachable after two minutes of it. */
+export async function throughOutage<T>(
+  { world }: Waiter, signal: AbortSignal, call: () => Promise<T>,
+): Promise<T> {
+  for (let sinceMs: number | null = null; ; await world.sleep(retryEveryMs)) {
+    signal.throwIfAborted();
+    const calledAtMs = world.now();
+    try {
+      return await call();
+    } catch (error) {
+      const { code, detail } = failureOfError(error);
+      if (!outageCodes.includes(code)) throw error;
+      // A long poll that stayed open shows that Temporal was reachable meanwhile.
+      if (sinceMs === null || world.now() - calledAtMs > outageMsMax / 2) sinceMs = world.now();
+      if (world.now() - sinceMs <= outageMsMax) continue;
+      throw new CodedError('temporal/unreachable', `${detail}; the operation continues`, error);
+    }
+  }
+}
+
+/**
+ * Runs `work` until it ends, the caller aborts or the client is closed. The signal that `work`
+ * gets is aborted in each of these cases, so that no poll outlives the wait.
+ */
+export async function abortably<T>(
+  { closed }: Waiter, signal: AbortSignal | undefined, work: (signal: AbortSignal) => Promise<T>,
+): Promise<T> {
+  const ended = new AbortController();
+  const sources = signal === undefined ? [closed] : [closed, signal];
+  try {
+    return await new Promise<T>((resolve, reject) => {
+      for (const source of sources) {
+        source.throwIfAborted();
+        source.addEventListener('abort', () => reject(source.reason), { signal: ended.signal });
+      }
+      work(ended.signal).then(resolve, reject);
+    });
+  } finally {
+    ended.abort();
+  }
+}
+
+/** Polls `read` and reports each value, until `outcomeOf` finds the outcome in one. */
+export async function pollProgress<Progress, Outcome>(
+  context: Waiter, { read, outcomeOf, everyMs, onProgress, signal }: WaitOptions<Progress> & {
+    readonly read: () => Promise<Progress>;
+    readonly outcomeOf: (progress: Progress) => Outcome | null;
+    readonly everyMs: number;
+    readonly signal: AbortSignal;
+  },
+): Promise<Outcome> {
+  for (;; await context.world.sleep(everyMs)) {
+    const progress = await throughOutage(context, signal, read);
+    signal.throwIfAborted();
+    onProgress?.(progress);
+    const outcome = outcomeOf(progress);
+    if (outcome !== null) return outcome;
+  }
+}

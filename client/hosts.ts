@@ -1,0 +1,69 @@
+/** Hosts: their state in the ledger and in gossip, and cordons. */
+import { CodedError } from '../contracts/failures.ts';
+import { hostStatusOf } from '../contracts/gossip-view.ts';
+import type { HostStatus } from '../contracts/gossip-view.ts';
+import { timing } from '../contracts/limits.ts';
+import type { HostView } from '../contracts/ownership.ts';
+import type { ClientContext } from './context.ts';
+import { hearHosts } from './gossip-view.ts';
+import { readHostName } from './parse.ts';
+import { proposeOne } from './propose-one.ts';
+import { waitingVms } from './vm-state.ts';
+
+export interface Host extends Pick<HostView, 'facts' | 'cordoned' | 'joinedAtMs' | 'silentForMs'> {
+  /** The host's name. */
+  readonly host: string;
+  /** True if the ledger has had no heartbeat for longer than a restart of the runner takes. */
+  readonly silent: boolean;
+  readonly vms: readonly string[];
+  /** Those of `vms` that should be running but are not yet. */
+  readonly vmsStarting: readonly string[];
+  /** Free capacity and reachability as other hosts see them; null without gossip. */
+  readonly gossip: HostStatus | null;
+}
+
+export interface Hosts {
+  /** All hosts, sorted by name. */
+  list(): Promise<readonly Host[]>;
+  get(host: string): Promise<Host>;
+  /** Places no new VMs on a host. Returns false if it was cordoned already. */
+  cordon(host: string): Promise<boolean>;
+  /** Lets a host accept VMs again. Returns false if it was not cordoned. */
+  uncordon(host: string): Promise<boolean>;
+}
+
+async function list(context: ClientContext): Promise<readonly Host[]> {
+  const ledger = await context.backend.ledger();
+  const [hosts, entries] = await Promise.all([ledger.listHosts(), ledger.listVms()]);
+  const gossip = await hearHosts(context, hosts);
+  return hosts.map(({ facts, cordoned, joinedAtMs, silentForMs }) => {
+    const owned = entries.filter(({ owner }) => owner === facts.name);
+    return {
+      host: facts.name, cordoned, joinedAtMs, silentForMs, facts,
+      silent: silentForMs > timing.hostSilentMsMax,
+      vms: owned.map(({ vm }) => vm), vmsStarting: waitingVms(owned).map(({ vm }) => vm),
+      gossip: hostStatusOf(gossip, facts.name),
+    };
+  }).toSorted((a, b) => (a.host < b.host ? -1 : 1));
+}
+
+function findHost<T extends Pick<HostView, 'facts'>>(name: string, hosts: readonly T[]): T {
+  const host = hosts.find(({ facts }) => facts.name === name);
+  if (host === undefined) throw new CodedError('host/unknown', name);
+  return host;
+}
+
+async function setCordon(
+  context: ClientContext, name: string, cordoned: boolean,
+): Promise<boolean> {
+  const host = readHostName(name);
+  findHost(host, await (await context.backend.ledger()).listHosts());
+  return proposeOne(context, { kind: 'cordon-host', host, cordoned });
+}
+
+export const hostsOf = (context: ClientContext): Hosts => ({
+  list: () => list(context),
+  get: async (name) => findHost(readHostName(name), await list(context)),
+  cordon: (name) => setCordon(context, name, true),
+  uncordon: (name) => setCordon(context, name, false),
+});

@@ -1,0 +1,55 @@
+/** The package's entry point: `import { connect } from 'novacron'` (docs/guides/client.md). */
+import './node-20.ts';
+import { randomBytes } from 'node:crypto';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { connectedBackend } from './connected-backend.ts';
+import { createClient } from './novacron.ts';
+import type { NovaCron } from './novacron.ts';
+import { refuseUnknownOptions } from './parse.ts';
+
+export { CodedError } from '../contracts/failures.ts';
+export { failureOfError } from './failure-of-error.ts';
+export { OutcomeError } from './outcome-error.ts';
+export type { EvacuationOutcome, EvacuationStatus } from '../contracts/evacuation.ts';
+export type { FailureCode, FailureReport } from '../contracts/failures.ts';
+export type {
+  MigrationCompleted, MigrationOutcome, MigrationPhase, MigrationStatus,
+} from '../contracts/migration.ts';
+export type { MigrationPlan } from '../contracts/migration/plan.ts';
+export type { MigrationRow } from './backend.ts';
+export type {
+  EvacuateOptions, Evacuation, Evacuations, EvacuationSettings, StartedEvacuation,
+} from './evacuations.ts';
+export type { WaitOptions } from './follow.ts';
+export type { Host, Hosts } from './hosts.ts';
+export type { MigrateOptions, PolicyOptions } from './migration-options.ts';
+export type {
+  Migration, MigrationFilter, MigrationProgress, Migrations, MigrationSettings,
+} from './migrations.ts';
+export type { NovaCron } from './novacron.ts';
+export type { Duration, Rate } from './parse.ts';
+export type { EvacuationView } from './temporal/evacuation.ts';
+export type {
+  CreateVmOptions, FailoverVmOptions, StopVmOptions, Vm, VmRequestOptions, VmResult, Vms,
+  VmSpecInput,
+} from './vms.ts';
+
+export interface ConnectOptions {
+  /** Path of the operator's configuration. Default: the file that the CLI would use. */
+  readonly config?: string | undefined;
+}
+
+/**
+ * Reads the configuration and returns a client. It connects to Temporal and to the ledger when a
+ * call first needs them, and again after an outage. Close it when done.
+ */
+export async function connect(options: ConnectOptions = {}): Promise<NovaCron> {
+  refuseUnknownOptions(options, ['config']);
+  const environment = process.env;
+  const backend = connectedBackend(
+    { flag: options.config ?? null, environment, workingDirectory: process.cwd() });
+  await backend.config();
+  const randomText = (): string => randomBytes(3).toString('hex');
+  const world = { environment, now: Date.now, sleep: (ms: number) => sleep(ms), randomText };
+  return createClient({ backend, world, optionName: (key) => key }).client;
+}

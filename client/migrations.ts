@@ -1,0 +1,213 @@
+/** Live migrations: start, estimate, list, follow and control. */
+import { CodedError } from '../contracts/failures.ts';
+import { parseMigrationId } from '../contracts/identity.ts';
+import type { MigrationId } from '../contracts/identity.ts';
+import type {
+  MigrateVmInput, MigrationCompleted, MigrationOutcome, MigrationPhase, MigrationStatus,
+  SessionCommand,
+} from '../contracts/migration.ts';
+import type { MigrationPlan } from '../contracts/migration/plan.ts';
+import type { MigrationRow, MigrationView, Workflows } from './backend.ts';
+import { operatorName } from './context.ts';
+import type { ClientContext, OptionName } from './context.ts';
+import { failureOfError } from './failure-of-error.ts';
+import { abortably, pollProgress, throughOutage } from './follow.ts';
+import type { WaitOptions } from './follow.ts';
+import {
+  policyOf, policyOptionNames, readDowntimeBudgetMs, readTarget,
+} from './migration-options.ts';
+import type { MigrateOptions, PolicyOptions } from './migration-options.ts';
+import { OutcomeError } from './outcome-error.ts';
+import {
+  invalid, readBandwidth, readCount, readRequestId, readVmName, refuseUnknownOptions,
+} from './parse.ts';
+
+/** Fast enough for a display; a query costs the worker a few milliseconds. */
+const pollEveryMs = 500;
+const listCountMax = 1_000;
+
+/** The state of a migration. `status` has every detail. */
+export interface MigrationProgress extends MigrationView {
+  readonly phase: MigrationPhase;
+  /** 0 to 100. It never decreases for one `Migration` object. */
+  readonly percent: number;
+  /** Estimated time left; null while there is no estimate. */
+  readonly etaMs: number | null;
+}
+
+/** The limits that can change while a migration runs. */
+export type MigrationSettings = Pick<PolicyOptions, 'bandwidth' | 'downtimeBudget'>;
+
+/** A running or finished migration. Each command returns the status after it took effect. */
+export interface Migration {
+  /** The workflow id in Temporal. */
+  readonly id: string;
+  readonly runId: string | null;
+  /** Its page in Temporal's UI, if the configuration names one. */
+  readonly url: string | null;
+  progress(): Promise<MigrationProgress>;
+  /** Waits for the end and returns the outcome, also a failed or cancelled one. */
+  wait(options?: WaitOptions<MigrationProgress>): Promise<MigrationOutcome>;
+  /** Pauses the copy. The VM keeps running. */
+  pause(): Promise<MigrationStatus>;
+  resume(): Promise<MigrationStatus>;
+  /** Refused after the point of no return. */
+  cancel(): Promise<MigrationStatus>;
+  set(settings: MigrationSettings): Promise<MigrationStatus>;
+  /** Switches over now and fetches the rest afterwards. Needs `postCopy: 'when-needed'`. */
+  postCopy(): Promise<MigrationStatus>;
+}
+
+export interface MigrationFilter {
+  readonly vm?: string | undefined;
+  /** Only running migrations. */
+  readonly open?: boolean | undefined;
+  /** Default 50, at most 1,000. */
+  readonly limit?: number | string | undefined;
+}
+
+export interface Migrations {
+  /** Starts a migration and returns without waiting for its end. */
+  start(vm: string, options: MigrateOptions): Promise<Migration>;
+  /** Dry run: estimates duration and downtime, and lists what would be refused. */
+  plan(vm: string, options: MigrateOptions): Promise<Exclude<MigrationPlan, { kind: 'failed' }>>;
+  /** Finds a migration by id, or by VM name: that VM's running migration, else its latest. */
+  get(idOrVm: string): Promise<Migration>;
+  /** Newest first. The list lags by a few seconds. */
+  list(filter?: MigrationFilter): Promise<readonly MigrationRow[]>;
+}
+
+/** Translates settings into commands. Throws `input/invalid` if there are none. */
+export function settingCommands(settings: MigrationSettings, name: OptionName): SessionCommand[] {
+  refuseUnknownOptions(settings, ['bandwidth', 'downtimeBudget']);
+  const { bandwidth, downtimeBudget } = settings;
+  const commands: SessionCommand[] = [
+    ...(bandwidth === undefined ? [] : [{ kind: 'set-bandwidth' as const,
+      bandwidthBytesPerSecond: readBandwidth(String(bandwidth)) }]),
+    ...(downtimeBudget === undefined ? [] : [{ kind: 'set-downtime-budget' as const,
+      downtimeBudgetMs: readDowntimeBudgetMs(downtimeBudget, name('downtimeBudget')) }]),
+  ];
+  if (commands.length > 0) return commands;
+  throw new CodedError('input/invalid',
+    `nothing to set: write ${name('bandwidth')} or ${name('downtimeBudget')}`);
+}
+
+async function sendCommand(
+  workflows: Workflows, migration: MigrationId, command: SessionCommand,
+): Promise<MigrationStatus> {
+  try {
+    return await workflows.commandMigration({ migration, command });
+  } catch (error) {
+    // Temporal reports a finished run as not found when it gets an update.
+    if (failureOfError(error).code !== 'migration/unknown') throw error;
+    const { outcome } = (await workflows.viewMigration(migration)).status;
+    throw outcome === null ? error
+      : new CodedError('migration/unknown', `${migration} has ended: ${outcome.kind}`, error);
+  }
+}
+
+async function migrationOf(
+  context: ClientContext, id: MigrationId, runId: string | null,
+): Promise<Migration> {
+  const workflows = await context.backend.workflows();
+  const send = (command: SessionCommand) => sendCommand(workflows, id, command);
+  let percent = 0;
+  const progress = async (): Promise<MigrationProgress> => {
+    const view = await workflows.viewMigration(id);
+    const { status, check } = view;
+    percent = Math.max(percent, status.percent);
+    const etaMs = (check ?? status.progress)?.etaMs ?? null;
+    return { ...view, phase: status.phase, percent, etaMs };
+  };
+  return {
+    id, runId, url: workflows.workflowUrl({ workflowId: id, runId }), progress,
+    wait: ({ onProgress, signal: given } = {}) => abortably(context, given, (signal) => {
+      const outcome = throughOutage(context, signal, () => workflows.outcomeOf(id, signal));
+      return onProgress === undefined ? outcome : Promise.race([outcome, pollProgress(context, {
+        read: progress, outcomeOf: (): MigrationOutcome | null => null,
+        everyMs: pollEveryMs, onProgress, signal,
+      })]);
+    }),
+    pause: () => send({ kind: 'pause' }),
+    resume: () => send({ kind: 'resume' }),
+    cancel: () => send({ kind: 'cancel', by: operatorName(context.world) }),
+    postCopy: () => send({ kind: 'post-copy-now' }),
+    set: async (settings) => {
+      let status: MigrationStatus | undefined;
+      for (const one of settingCommands(settings, context.optionName)) status = await send(one);
+      return status as MigrationStatus;
+    },
+  };
+}
+
+async function findMigration({ backend }: ClientContext, text: string): Promise<MigrationId> {
+  if (parseMigrationId(text) !== null) return text as MigrationId;
+  if (text.includes('/')) throw invalid(text, 'write migrate/VM/REQUEST or the name of a VM');
+  const vm = readVmName(text);
+  const workflows = await backend.workflows();
+  const running = (await workflows.listMigrations({ vm, openOnly: true, countMax: 1 }))[0];
+  const last = running ?? (await workflows.listMigrations({ vm, openOnly: false, countMax: 1 }))[0];
+  if (last !== undefined && parseMigrationId(last.migration) !== null) {
+    return last.migration as MigrationId;
+  }
+  // Temporal's list lags by seconds; the ledger knows a running migration at once.
+  const entry = await backend.ledger().then((ledger) => ledger.readVm(vm)).catch(() => null);
+  if (entry?.migration !== undefined && entry.migration !== null) return entry.migration;
+  throw new CodedError('migration/unknown', `no migration of ${vm} is known`);
+}
+
+function inputOf(
+  { world, optionName }: ClientContext, vm: string, options: Partial<MigrateOptions> = {},
+): MigrateVmInput {
+  refuseUnknownOptions(options, ['to', 'at', 'request', ...policyOptionNames]);
+  return {
+    version: 1, vm: readVmName(vm), ...readTarget(options as MigrateOptions, optionName),
+    request: readRequestId({ text: options.request, world }), policy: policyOf(options, optionName),
+  };
+}
+
+export const migrationsOf = (context: ClientContext): Migrations => ({
+  start: async (name, options) => {
+    const input = inputOf(context, name, options);
+    const workflows = await context.backend.workflows();
+    const { migration, runId, target } = await workflows.startMigration(input);
+    // An explicit request id may already belong to a migration to another host.
+    if (target !== null && target !== input.target) {
+      throw new CodedError('migration/open',
+        `${migration} is the request to migrate ${input.vm} to ${target}, not to ${input.target}`);
+    }
+    return migrationOf(context, migration, runId);
+  },
+  plan: async (name, options) => {
+    const input = inputOf(context, name, options);
+    if (input.far !== undefined) {
+      throw new CodedError('input/invalid',
+        `${context.optionName('plan')} works only for hosts of this site`);
+    }
+    const plan = await (await context.backend.workflows()).planMove(input);
+    if (plan.kind === 'failed') throw new CodedError(plan.failure.code, plan.failure.detail);
+    return plan;
+  },
+  get: async (text) => migrationOf(context, await findMigration(context, text), null),
+  list: async ({ vm, open = false, limit = 50 } = {}) => {
+    const filter = {
+      vm: vm === undefined ? null : readVmName(vm), openOnly: open,
+      countMax: readCount({
+        text: String(limit), option: context.optionName('limit'), min: 1, max: listCountMax }),
+    };
+    return (await context.backend.workflows()).listMigrations(filter);
+  },
+});
+
+/** Returns a completed outcome; throws an OutcomeError for any other. */
+export function completedMigration(outcome: MigrationOutcome): MigrationCompleted {
+  switch (outcome.kind) {
+    case 'completed': return outcome;
+    case 'failed': throw new OutcomeError(outcome.failure, outcome);
+    case 'cancelled':
+      throw new OutcomeError({ code: 'migration/cancelled', detail: `by ${outcome.by}` }, outcome);
+    case 'damaged':
+      throw new OutcomeError(
+        { code: 'migration/damaged', detail: outcome.exactness.detail }, outcome);
+  }
+}

@@ -1,0 +1,68 @@
+/**
+ * The typed client, assembled from its parts. It does not import Temporal's SDK, so that the CLI
+ * loads that only for commands that need it.
+ */
+import { setMaxListeners } from 'node:events';
+import type { EvacuationOutcome } from '../contracts/evacuation.ts';
+import { CodedError } from '../contracts/failures.ts';
+import type { MigrationCompleted } from '../contracts/migration.ts';
+import type { ClientContext } from './context.ts';
+import { completedEvacuation, evacuationsOf } from './evacuations.ts';
+import type { EvacuateOptions, Evacuations } from './evacuations.ts';
+import type { WaitOptions } from './follow.ts';
+import { hostsOf } from './hosts.ts';
+import type { Hosts } from './hosts.ts';
+import type { MigrateOptions } from './migration-options.ts';
+import { completedMigration, migrationsOf } from './migrations.ts';
+import type { MigrationProgress, Migrations } from './migrations.ts';
+import type { EvacuationView } from './temporal/evacuation.ts';
+import { vmsOf } from './vms.ts';
+import type { Vms } from './vms.ts';
+
+/** A connection to a NovaCron cluster. Its methods reject with a CodedError. */
+export interface NovaCron {
+  /** Live-migrates a VM and waits for the end. Throws an OutcomeError unless it completed. */
+  migrate(
+    vm: string, options: MigrateOptions & WaitOptions<MigrationProgress>,
+  ): Promise<MigrationCompleted>;
+  /** Migrates all VMs off a host and waits for the end. Throws an OutcomeError if any is left. */
+  evacuate(
+    host: string, options?: EvacuateOptions & WaitOptions<EvacuationView>,
+  ): Promise<EvacuationOutcome>;
+  readonly migrations: Migrations;
+  readonly evacuations: Evacuations;
+  readonly vms: Vms;
+  readonly hosts: Hosts;
+  /** Closes the connections and ends every wait. Running operations continue in the cluster. */
+  close(): Promise<void>;
+}
+
+/** Returns the client, and the context that it runs in. */
+export function createClient(
+  parts: Omit<ClientContext, 'closed'>,
+): ClientContext & { readonly client: NovaCron } {
+  const closing = new AbortController();
+  // Each running wait listens, and a caller may have hundreds.
+  setMaxListeners(0, closing.signal);
+  const context = { ...parts, closed: closing.signal };
+  const [migrations, evacuations] = [migrationsOf(context), evacuationsOf(context)];
+  const client: NovaCron = {
+    migrations, evacuations, vms: vmsOf(context), hosts: hostsOf(context),
+    migrate: async (vm, given) => {
+      const { onProgress, signal, ...options } = { ...given };
+      signal?.throwIfAborted();
+      const migration = await migrations.start(vm, options);
+      return completedMigration(await migration.wait({ onProgress, signal }));
+    },
+    evacuate: async (host, { onProgress, signal, ...options } = {}) => {
+      signal?.throwIfAborted();
+      const evacuation = await evacuations.start(host, options);
+      return completedEvacuation(await evacuation.wait({ onProgress, signal }));
+    },
+    close: async () => {
+      closing.abort(new CodedError('input/invalid', 'the client is closed'));
+      await parts.backend.close();
+    },
+  };
+  return { ...context, client };
+}

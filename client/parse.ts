@@ -1,0 +1,116 @@
+/** Parsers for the names and quantities that users pass to the client and the CLI. */
+import { CodedError } from '../contracts/failures.ts';
+import { isHostName, isRequestId, isSiteName, isVmName } from '../contracts/identity.ts';
+import type { HostName, RequestId, SiteName, VmName } from '../contracts/identity.ts';
+import { parseBytes } from '../contracts/units.ts';
+import type { ClientWorld } from './context.ts';
+
+const quoted = (text: string): string => JSON.stringify(String(text).slice(0, 80));
+export const invalid = (text: string, what: string): CodedError =>
+  new CodedError('input/invalid', `${quoted(text)}: ${what}`);
+
+/** Parses a VM name. */
+export function readVmName(text: string): VmName {
+  if (typeof text === 'string' && isVmName(text)) return text;
+  throw invalid(text, "a VM name is 1 to 40 of a-z, 0-9 and '-', starting with a letter");
+}
+
+/** Parses a host name. */
+export function readHostName(text: string): HostName {
+  if (typeof text === 'string' && isHostName(text)) return text;
+  throw invalid(text, "a host name is 1 to 30 of a-z, 0-9 and '-', starting with a letter");
+}
+
+/** Splits a comma-separated list. */
+export const listOf = (text: string | undefined): string[] =>
+  (text === undefined ? [] : text.split(',').map((word) => word.trim()));
+
+/** Parses a site name. */
+export function readSiteName(text: string): SiteName {
+  if (typeof text === 'string' && isSiteName(text)) return text;
+  throw invalid(text, "a site name is 1 to 30 of a-z, 0-9 and '-', starting with a letter");
+}
+
+/** Parses a request id, or generates one from the time. */
+export function readRequestId(
+  { text, world }: { readonly text: string | undefined; readonly world: ClientWorld },
+): RequestId {
+  const time = new Date(world.now()).toISOString().replace(/[-:]|\.\d+Z/g, '');
+  const made = `${time}-${world.randomText()}`;
+  const id = text ?? made;
+  if (isRequestId(id)) return id;
+  throw invalid(id, "a request id is 1 to 64 of A-Z a-z 0-9 '.' '_' '-', the first alphanumeric");
+}
+
+/** Parses "500ms", "90s", "10m", "2h" or a number of `bareUnit` into whole milliseconds. */
+export function readDurationMs(
+  { text, option, bareUnit }: {
+    readonly text: string; readonly option: string; readonly bareUnit: 'ms' | 's';
+  },
+): number {
+  const match = /^(\d+(?:\.\d+)?)(ms|s|m|h)?$/.exec(text);
+  const factors = { ms: 1, s: 1_000, m: 60_000, h: 3_600_000 } as const;
+  if (match?.[1] === undefined) {
+    throw invalid(text, `${option} takes a time like 500ms, 90s, 10m or 2h`);
+  }
+  return Math.round(Number(match[1]) * factors[(match[2] ?? bareUnit) as keyof typeof factors]);
+}
+
+/** "100MB", "12.5MiB/s", "0" or "none". */
+export function readBandwidth(text: string): number {
+  if (text === 'none') return 0;
+  try {
+    return parseBytes(text.replace(/\/s$/, ''));
+  } catch {
+    throw invalid(text, 'write a rate like 100MB, 12.5MiB/s, or none');
+  }
+}
+
+/** A whole number within bounds. */
+export function readCount(
+  { text, option, min, max }: {
+    readonly text: string; readonly option: string; readonly min: number; readonly max: number;
+  },
+): number {
+  const value = /^\d{1,15}$/.test(text) ? Number(text) : Number.NaN;
+  if (value >= min && value <= max) return value;
+  throw invalid(text, `${option} takes a whole number from ${min} to ${max}`);
+}
+
+/** "198.18.0.2:7420" or "[::1]:7420". */
+export function readEndpoint(
+  { text, option }: { readonly text: string; readonly option: string },
+): { readonly address: string; readonly port: number } {
+  const match = /^(?:\[([0-9a-fA-F:]+)\]|([A-Za-z0-9._-]{1,253})):(\d{1,5})$/.exec(text);
+  const address = match?.[1] ?? match?.[2];
+  const port = Number(match?.[3]);
+  if (address !== undefined && port <= 65_535) return { address, port };
+  throw invalid(text, `${option} takes ADDRESS:PORT`);
+}
+
+/** Text such as "90s" or "10m", or a number of milliseconds. */
+export type Duration = string | number;
+/** Text such as "100MB/s" or "none", or a number of bytes per second (0: no limit). */
+export type Rate = string | number;
+
+/** A duration as the text that `readDurationMs` takes. */
+export const durationText = (value: Duration): string =>
+  (typeof value === 'number' ? `${value}ms` : value);
+
+/** Parses one of a fixed set of words. */
+export function readChoice<T extends string>(
+  { text, option, choices }: {
+    readonly text: string; readonly option: string; readonly choices: readonly T[];
+  },
+): T {
+  const choice = choices.find((one) => one === text);
+  if (choice !== undefined) return choice;
+  throw invalid(text, `${option} takes one of ${choices.join(', ')}`);
+}
+
+/** Refuses a misspelt option, which JavaScript callers would otherwise lose silently. */
+export function refuseUnknownOptions(options: object, known: readonly string[]): void {
+  const unknown = Object.keys(options).find((key) => !known.includes(key));
+  if (unknown === undefined) return;
+  throw invalid(unknown, `no such option; the options are ${known.join(', ')}`);
+}

@@ -1,0 +1,182 @@
+/** VMs: their state in the ledger, and their life cycle. */
+import { CodedError } from '../contracts/failures.ts';
+import { failoverRequest } from '../contracts/identity.ts';
+import { checkInput } from '../contracts/input/problems.ts';
+import type { DamageChoice } from '../contracts/migration/verification.ts';
+import type { HostView, VmEntry } from '../contracts/ownership.ts';
+import { outlivesItsHost, vmSpec } from '../contracts/runner.ts';
+import type { VmSpec } from '../contracts/runner.ts';
+import type { LifecycleOutcome, VmInput } from '../contracts/vm-lifecycle.ts';
+import type { ClientContext } from './context.ts';
+import { silenceOf } from './explain.ts';
+import { OutcomeError } from './outcome-error.ts';
+import {
+  durationText, readChoice, readDurationMs, readHostName, readRequestId, readSiteName, readVmName,
+  refuseUnknownOptions,
+} from './parse.ts';
+import type { Duration } from './parse.ts';
+import type { LifecycleRequest } from './temporal/lifecycle.ts';
+import { vmState } from './vm-state.ts';
+
+export interface Vm {
+  /** The VM's name. */
+  readonly vm: string;
+  /** As in `novacron vm list`, such as `running` or `stopped`. */
+  readonly state: string;
+  /** The owning host; null if another site has the VM. */
+  readonly host: string | null;
+  /** Target of the running migration. */
+  readonly target: string | null;
+  readonly epoch: number;
+  /** Id of the running or latest migration. */
+  readonly migration: string | null;
+  readonly vcpuCount: number;
+  readonly memoryBytes: number;
+  /** Time of the host's last heartbeat, if it has gone silent. */
+  readonly hostSilentSinceMs: number | null;
+  /** The whole ledger entry, with the spec. */
+  readonly entry: VmEntry;
+}
+
+/** The outcome of a life-cycle request, with its workflow. */
+export type VmResult = LifecycleOutcome & {
+  readonly step: LifecycleRequest['step'];
+  readonly workflowId: string;
+  readonly workflowUrl: string | null;
+};
+
+export interface VmRequestOptions {
+  /** Request id. Repeating it starts nothing new. Default: a new one. */
+  readonly request?: string | undefined;
+  /** Called once the request is valid and Temporal is connected. */
+  readonly onWaiting?: ((step: string) => void) | undefined;
+}
+export interface CreateVmOptions extends VmRequestOptions {
+  readonly host: string;
+  /** Default: true. */
+  readonly start?: boolean | undefined;
+  /** Sites that may take the VM over. */
+  readonly recovery?: readonly string[] | undefined;
+}
+export interface StopVmOptions extends VmRequestOptions {
+  /** Time for the guest to shut down; 0 powers it off. Default: 60 s. */
+  readonly grace?: Duration | undefined;
+}
+export interface FailoverVmOptions extends Pick<VmRequestOptions, 'onWaiting'> {
+  /** New host. Default: the least loaded one that fits. */
+  readonly to?: string | undefined;
+  /** How the old host was fenced. Default: wait for the lease to expire. */
+  readonly fence?: string | undefined;
+}
+
+/** Each life-cycle method waits for its end, and throws an OutcomeError unless it completed. */
+export interface Vms {
+  /** All VMs, sorted by name. */
+  list(): Promise<readonly Vm[]>;
+  get(vm: string): Promise<Vm>;
+  create(spec: VmSpecInput, options: CreateVmOptions): Promise<VmResult>;
+  start(vm: string, options?: VmRequestOptions): Promise<VmResult>;
+  stop(vm: string, options?: StopVmOptions): Promise<VmResult>;
+  /** Deletes a VM and its disks. */
+  delete(vm: string, options?: VmRequestOptions): Promise<VmResult>;
+  /** Resolves a VM that a migration left damaged: resume it (`accept`) or boot it (`cold`). */
+  resolve(vm: string, options: VmRequestOptions & { choice: DamageChoice }): Promise<VmResult>;
+  /** Restarts a VM with shared volumes on another host after its host has failed. */
+  failover(vm: string, options?: FailoverVmOptions): Promise<VmResult>;
+}
+
+/** A VM spec as users write it (docs/reference/vm-spec.md). */
+export type VmSpecInput = Omit<VmSpec, 'name'> & { readonly name: string };
+
+/** Returns a VM's ledger entry. Throws `vm/unknown`. */
+export async function readEntry({ backend }: ClientContext, text: string): Promise<VmEntry> {
+  const vm = readVmName(text);
+  const entry = await (await backend.ledger()).readVm(vm);
+  if (entry === null || entry.phase === 'absent') throw new CodedError('vm/unknown', vm);
+  return entry;
+}
+
+function vmOf({ world }: ClientContext, entry: VmEntry, hosts: readonly HostView[]): Vm {
+  const { vm, owner: host, target, epoch, migration, spec: { vcpuCount, memoryBytes } } = entry;
+  const silence = silenceOf({ hosts, host, nowMs: world.now() });
+  return {
+    vm, state: vmState(entry, silence), host, target, epoch, migration, vcpuCount, memoryBytes,
+    hostSilentSinceMs: silence?.sinceMs ?? null, entry,
+  };
+}
+
+async function run(
+  { backend }: ClientContext, { onWaiting }: VmRequestOptions, request: LifecycleRequest,
+): Promise<VmResult> {
+  const { step } = request;
+  const workflows = await backend.workflows();
+  onWaiting?.(step);
+  const { workflowId, outcome } = await workflows.runLifecycle(request);
+  const workflowUrl = workflows.workflowUrl({ workflowId, runId: null });
+  const result = { workflowId, workflowUrl, step, ...outcome };
+  if (outcome.kind === 'completed') return result;
+  throw new OutcomeError(outcome.kind === 'failed' ? outcome.failure
+    : { code: 'migration/cancelled', detail: `${step} of ${outcome.vm}` }, result);
+}
+
+function inputOf(
+  { world }: ClientContext, vm: string, options: VmRequestOptions, ...otherOptions: string[]
+): VmInput {
+  refuseUnknownOptions(options, ['request', 'onWaiting', ...otherOptions]);
+  const request = readRequestId({ text: options.request, world });
+  return { version: 1, vm: readVmName(vm), request };
+}
+
+async function create(
+  context: ClientContext, given: VmSpecInput, options: CreateVmOptions,
+): Promise<VmResult> {
+  const spec = checkInput({ schema: vmSpec, value: given, source: 'the spec' });
+  const { request } = inputOf(context, spec.name, options, 'host', 'start', 'recovery');
+  const { host, start = true, recovery } = options;
+  return run(context, options, { step: 'create', input: {
+    version: 1, spec, host: readHostName(host), request, start,
+    ...(recovery === undefined ? {} : { recovery: recovery.map(readSiteName) }),
+  } });
+}
+
+async function failover(
+  context: ClientContext, name: string, options: FailoverVmOptions,
+): Promise<VmResult> {
+  refuseUnknownOptions(options, ['to', 'fence', 'onWaiting']);
+  const { vm, epoch, spec, diskHolder } = await readEntry(context, name);
+  // Checked here too, so that the refusal needs no worker.
+  if (!outlivesItsHost(spec)) {
+    throw new CodedError('preflight/local-disk', `${vm} waits for ${diskHolder} to come back`);
+  }
+  return run(context, options, { step: 'failover', input: {
+    version: 1, vm, epoch, request: failoverRequest(epoch),
+    to: options.to === undefined ? null : readHostName(options.to),
+    fenceProof: options.fence ?? null,
+  } });
+}
+
+export const vmsOf = (context: ClientContext): Vms => ({
+  list: async () => {
+    const ledger = await context.backend.ledger();
+    const [entries, hosts] = await Promise.all([ledger.listVms(), ledger.listHosts()]);
+    return entries.filter(({ phase }) => phase !== 'absent')
+      .toSorted((a, b) => a.vm.localeCompare(b.vm)).map((entry) => vmOf(context, entry, hosts));
+  },
+  get: async (vm) => vmOf(
+    context, await readEntry(context, vm), await (await context.backend.ledger()).listHosts()),
+  create: (spec, options) => create(context, spec, options),
+  start: async (vm, options = {}) =>
+    run(context, options, { step: 'start', input: inputOf(context, vm, options) }),
+  stop: async (vm, options = {}) => run(context, options, { step: 'stop', input: {
+    ...inputOf(context, vm, options, 'grace'),
+    graceMs: readDurationMs({ text: durationText(options.grace ?? '60s'),
+      option: context.optionName('grace'), bareUnit: 's' }),
+  } }),
+  delete: async (vm, options = {}) =>
+    run(context, options, { step: 'delete', input: inputOf(context, vm, options) }),
+  resolve: async (vm, options) => run(context, options, { step: 'resolve', input: {
+    ...inputOf(context, vm, options, 'choice'),
+    choice: readChoice({ text: options.choice, option: 'choice', choices: ['accept', 'cold'] }),
+  } }),
+  failover: (vm, options = {}) => failover(context, vm, options),
+});
