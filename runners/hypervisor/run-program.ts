@@ -13,7 +13,12 @@ const outputBytesMax = 4 * 1024 * 1024;
 export interface ProgramOptions {
   readonly failure: FailureCode;
   readonly environment?: Readonly<Record<string, string>>;
+  /** 0 means no limit. */
   readonly timeoutMs?: number;
+  /** Kills the program; the call then throws the signal's reason. */
+  readonly signal?: AbortSignal | undefined;
+  /** Receives stdout as it is written. */
+  readonly onOutput?: (text: string) => void;
   readonly uid?: number;
   readonly gid?: number;
   /** Exit codes besides 0 that count as success. */
@@ -33,6 +38,8 @@ export function runProgram(argv: readonly string[], options: ProgramOptions): Pr
       {
         timeout: options.timeoutMs ?? programTimeoutMsDefault,
         maxBuffer: outputBytesMax,
+        signal: options.signal,
+        killSignal: 'SIGKILL',
         env: { ...process.env, ...options.environment },
         ...(options.uid === undefined ? {} : { uid: options.uid, gid: options.gid ?? options.uid }),
       },
@@ -42,6 +49,7 @@ export function runProgram(argv: readonly string[], options: ProgramOptions): Pr
           typeof error.code === 'number' &&
           options.answerCodes?.includes(error.code) === true;
         if (error === null || isAnswer) return resolve(stdout);
+        if (options.signal?.aborted === true) return reject(options.signal.reason as Error);
         if (error.code === 'ENOENT') {
           return reject(new CodedError('host/program-missing', program));
         }
@@ -54,6 +62,7 @@ export function runProgram(argv: readonly string[], options: ProgramOptions): Pr
         );
       },
     );
+    if (options.onOutput !== undefined) child.stdout?.on('data', options.onOutput);
     // A conversion of an image is not in a hurry, as what this process itself does is.
     if (child.pid !== undefined) takeOrdinaryPriority(child.pid);
   });

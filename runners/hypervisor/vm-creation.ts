@@ -7,7 +7,8 @@ import { chmod, chown, copyFile, stat, writeFile } from 'node:fs/promises';
 import { CodedError } from '../../contracts/failures.ts';
 import { localDisks, type VmSpec } from '../../contracts/runner.ts';
 import { buildSeed } from './cloud-init-seed.ts';
-import { copyGuarded, makeDisk, type ImageContext } from './disk/image.ts';
+import { makeDisk, type ImageContext } from './disk/image.ts';
+import { copyGuarded } from './disk/source-image.ts';
 import type { HypervisorConfig } from './hypervisor-config.ts';
 import {
   diskPath,

@@ -4,7 +4,7 @@
  */
 import { localDisks } from '../../../contracts/runner.ts';
 import type { DiskSpec, VmSpec } from '../../../contracts/runner.ts';
-import { copyGuarded, withSource } from '../../hypervisor/disk/image.ts';
+import { copyGuarded, withSource } from '../../hypervisor/disk/source-image.ts';
 import type { RegionalCache } from './regional-cache.ts';
 
 /** The host's base image settings. */

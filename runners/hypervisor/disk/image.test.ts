@@ -1,8 +1,10 @@
 import { execFileSync } from 'node:child_process';
+import { randomBytes } from 'node:crypto';
 import {
   chmodSync,
   mkdirSync,
   mkdtempSync,
+  readdirSync,
   readFileSync,
   rmSync,
   statSync,
@@ -10,13 +12,16 @@ import {
   truncateSync,
   writeFileSync,
 } from 'node:fs';
+import { createServer, type AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import fc from 'fast-check';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import type { DiskSpec } from '../../../contracts/runner.ts';
 import { missingForImages } from '../../testing/disk-image-needs.ts';
-import { makeDisk, refusalOfHeader, type ImageContext } from './image.ts';
+import { qcow2Header } from './image-format.ts';
+import { makeDisk, measureQcow2, type ImageContext } from './image.ts';
+import { inspectImage } from './source-image.ts';
 
 const lacking = missingForImages();
 if (lacking !== null) console.warn(`disk image tests are skipped: ${lacking} missing`);
@@ -139,9 +144,7 @@ describe.skipIf(lacking !== null)('disk images', () => {
     await refused('external.qcow2');
     await refused('luks.qcow2');
     await refused('large.qcow2');
-    await refused('base.qcow2', { format: 'raw' });
-    writeFileSync(join(images, 'plain.raw'), Buffer.alloc(4096));
-    await refused('plain.raw');
+    await refused('backed.qcow2', { format: 'raw' });
   }, 30_000);
 
   test('paths that leave the image directories are refused', async () => {
@@ -173,9 +176,119 @@ describe.skipIf(lacking !== null)('disk images', () => {
     );
   });
 
+  const data = Buffer.concat([randomBytes(1 << 20), Buffer.alloc(2 << 20), randomBytes(1 << 20)]);
+  const converted = (name: string, ...options: readonly string[]): string => {
+    writeFileSync(join(images, 'data.raw'), data);
+    img('convert', '-f', 'raw', ...options, join(images, 'data.raw'), join(images, name));
+    return join(images, name);
+  };
+  const reason = (name: string, changes: Partial<DiskSpec> = {}): Promise<string> => makeDisk(
+    { disk: disk({ sourceImage: join(images, name), ...changes }), path: target() }, context,
+  ).then(() => 'accepted', (error: { code: string; detail: string }) => `${error.code} ${error.detail}`);
+  const descriptor = (name: string, ...lines: readonly string[]): void => writeFileSync(
+    join(images, name), ['# Disk DescriptorFile', 'version=1', 'CID=1', 'parentCID=ffffffff',
+      'createType="monolithicFlat"', ...lines, ''].join('\r\n'));
+
+  test.each([
+    ['vmdk', 'stream.vmdk', 'raw', ['-O', 'vmdk', '-o', 'subformat=streamOptimized']],
+    ['vmdk', 'sparse.vmdk', 'qcow2', ['-O', 'vmdk']],
+    ['vmdk', 'flat.vmdk', 'raw', ['-O', 'vmdk', '-o', 'subformat=monolithicFlat']],
+    ['vmdk', 'split.vmdk', 'raw', ['-O', 'vmdk', '-o', 'subformat=twoGbMaxExtentSparse']],
+    ['vhdx', 'disk.vhdx', 'raw', ['-O', 'vhdx']],
+    ['vdi', 'disk.vdi', 'qcow2', ['-O', 'vdi']],
+    ['vhd', 'dynamic.vhd', 'raw', ['-O', 'vpc', '-o', 'force_size=on']],
+    ['vhd', 'fixed.vhd', 'raw', ['-O', 'vpc', '-o', 'subformat=fixed,force_size=on']],
+    ['qcow2', 'as-raw.qcow2', 'raw', ['-O', 'qcow2']],
+    ['raw', 'as-qcow2.raw', 'qcow2', ['-O', 'raw']],
+  ] as const)('%s image %s becomes a thin %s disk with the same data', async (kind, name, format, options) => {
+    const sourceImage = converted(name, ...options);
+    // Only root can read it: qemu-img works on a copy.
+    chmodSync(sourceImage, 0o600);
+    expect(await inspectImage(sourceImage, [images]))
+      .toMatchObject({ format: kind, virtualBytes: data.length });
+    const [path, parts] = [target(), [] as number[]];
+    await makeDisk({ disk: disk({ sourceImage, format }), path },
+      { ...context, onProgress: (part) => parts.push(part) });
+    expect(img('compare', '-f', 'raw', '-F', format, join(images, 'data.raw'), path)).toContain('identical');
+    expect(JSON.parse(img('info', '--output=json', '-f', format, path))).toMatchObject({ 'virtual-size': 8 << 20 });
+    expect(statSync(path).blocks * 512).toBeLessThan(3 << 20);
+    expect(parts.at(-1)).toBe(1);
+    expect(readdirSync(join(directory, 'out')).filter((one) => one.startsWith('import-'))).toEqual([]);
+  });
+
+  test('a raw image that is a little larger than its disk is refused with the size it needs', async () => {
+    writeFileSync(join(images, 'one-gib.raw'), '');
+    truncateSync(join(images, 'one-gib.raw'), 2 ** 30);
+    expect(await reason('one-gib.raw', { format: 'raw', sizeBytes: 1e9 }))
+      .toMatch(/^vm\/image-refused .* at least 1073741824 bytes \(1 GiB\)/);
+  });
+
+  test('archives are refused by name, with the command that unpacks them', async () => {
+    converted('inner.vmdk', '-O', 'vmdk');
+    execFileSync('tar', ['-C', images, '-cf', join(images, 'a.ova'), 'inner.vmdk']);
+    execFileSync('gzip', [join(images, 'inner.vmdk')]);
+    expect(await reason('a.ova', { format: 'raw' })).toMatch(/tar archive \(OVA\).*tar -xf/);
+    expect(await reason('inner.vmdk.gz', { format: 'raw' })).toMatch(/gzip.*gunzip/);
+  });
+
+  test('a file outside the image directories is refused with the folders and the setting', async () => {
+    expect(await reason('../outside.raw')).toContain(`(${images}); move it there, or add its folder to "imageDirectories"`);
+  });
+
+  test('a VMDK reaches no URL and no file outside the image directories', async () => {
+    let connectionCount = 0;
+    const server = createServer((socket) => { connectionCount += 1; socket.destroy(); });
+    await new Promise<void>((resolve) => { server.listen(0, '127.0.0.1', resolve); });
+    const { port } = server.address() as AddressInfo;
+    const outside = join(directory, 'outside.raw');
+    writeFileSync(outside, Buffer.alloc(4096));
+    symlinkSync(outside, join(images, 'extent-link.raw'));
+    // A sparse extent without capacity, whose embedded descriptor names the outside file.
+    const nested = readFileSync(converted('nested.vmdk', '-O', 'vmdk'));
+    nested.writeBigUInt64LE(0n, 12);
+    nested.fill(0, 512, 10_240).write(`createType="monolithicFlat"\nRW 8 FLAT "${outside}" 0\n`, 512);
+    writeFileSync(join(images, 'nested.vmdk'), nested);
+    for (const [line, why] of [
+      [`RW 8 FLAT "nbd://127.0.0.1:${port}/x" 0`, 'is a URL'],
+      [`RW 8 FLAT "http://127.0.0.1:${port}/x" 0`, 'is a URL'],
+      [`RW 8 FLAT "${outside}" 0`, 'outside the image directories'],
+      ['RW 8 VMFS "../outside.raw"', 'outside the image directories'],
+      ['RW 8 FLAT "extent-link.raw" 0', 'symbolic link'],
+      ['RW 8 SPARSE "nested.vmdk"', 'does not match'],
+      ['RW 16000 FLAT "data.raw" 0', 'cut off'],
+      [`parentFileNameHint="${outside}"`, 'parent image'],
+    ] as const) {
+      descriptor('hostile.vmdk', line);
+      expect(await reason('hostile.vmdk')).toMatch(new RegExp(`^vm/image-refused .*${why}`));
+    }
+    expect(await reason('nested.vmdk')).toContain('refers to other files');
+    server.close();
+    expect(connectionCount).toBe(0);
+  });
+
+  test('images that are only a part of a disk are refused', async () => {
+    img('create', '-q', '-f', 'vmdk', '-b', converted('parent.vmdk', '-O', 'vmdk'), '-F', 'vmdk',
+      join(images, 'child.vmdk'));
+    const vhd = readFileSync(converted('child.vhd', '-O', 'vpc'));
+    vhd.writeUInt32BE(4, 60);
+    writeFileSync(join(images, 'child.vhd'), vhd);
+    converted('parts.vmdk', '-O', 'vmdk', '-o', 'subformat=twoGbMaxExtentSparse');
+    expect(await reason('child.vmdk')).toContain('parent image');
+    expect(await reason('child.vhd')).toContain('parent image');
+    expect(await reason('parts-s001.vmdk')).toContain('descriptor file');
+  });
+
+  test('a compressed image is measured by the space that its copy takes', async () => {
+    writeFileSync(join(images, 'text.raw'), Buffer.alloc(4 << 20, 'novacron'));
+    const path = join(images, 'compressed.qcow2');
+    img('convert', '-c', '-O', 'qcow2', join(images, 'text.raw'), path);
+    expect(statSync(path).size).toBeLessThan(1 << 20);
+    expect(await measureQcow2(path, context)).toBeGreaterThan(4 << 20);
+  });
+
   test('whatever is damaged in a header, the verdict is a verdict', () => {
     const good = readFileSync(join(images, 'good.qcow2')).subarray(0, 512);
-    expect(refusalOfHeader(good, disk())).toBeNull();
+    expect(qcow2Header(good)).toMatchObject({ format: 'qcow2' });
     fc.assert(
       fc.property(
         fc.array(fc.tuple(fc.integer({ min: 0, max: 120 }), fc.integer({ min: 0, max: 255 })), {
@@ -185,9 +298,9 @@ describe.skipIf(lacking !== null)('disk images', () => {
         (edits, length) => {
           const bytes = Buffer.from(good);
           for (const [at, value] of edits) bytes[at] = value;
-          const verdict = refusalOfHeader(bytes.subarray(0, length), disk());
+          const verdict = qcow2Header(bytes.subarray(0, length));
           const accepted = bytes.subarray(0, length);
-          if (verdict !== null) return;
+          if (typeof verdict === 'string') return;
           expect(accepted.length).toBeGreaterThanOrEqual(104);
           expect(accepted.readBigUInt64BE(8)).toBe(0n);
           expect(accepted.readUInt32BE(32)).toBe(0);

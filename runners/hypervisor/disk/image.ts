@@ -1,201 +1,211 @@
 /**
- * Disk images: empty ones, and copies of a source image after it was checked. Decides which images
- * are refused: the declared format must be the real one, and an image must not reach for another
- * file (backing, data) or a key. The check reads the copy, so nobody can change it in between.
+ * Creates disk images: empty, or from a source image in any supported format. qemu-img only ever
+ * opens private copies that were checked after copying, as the VM's user and with an explicit
+ * format, so a source image cannot make it read another file or a URL.
  */
-import { constants } from 'node:fs';
-import {
-  chmod, chown, open, readlink, rm, stat, truncate, type FileHandle,
-} from 'node:fs/promises';
+import { chown, mkdtemp, open, rename, rm, stat, truncate, writeFile } from 'node:fs/promises';
+import { dirname, join } from 'node:path';
 import { CodedError } from '../../../contracts/failures.ts';
 import type { DiskSpec } from '../../../contracts/runner.ts';
+import { formatBytes } from '../../../contracts/units.ts';
 import type { QemuBinary } from '../qemu-binary.ts';
-import { runProgram } from '../run-program.ts';
+import { runProgram, type ProgramOptions } from '../run-program.ts';
+import { qcow2Header, readImageHeader, type ImageHeader } from './image-format.ts';
+import {
+  copyGuarded, imageRefused, inspectImage, type CopyControl, type SourceImage,
+} from './source-image.ts';
 
-/** "QFI\xfb": first four bytes of every qcow2 image. */
-const qcow2Magic = 0x514649fb;
-/**
- * Incompatible features that only change how the same file is laid out: compression, extended L2.
- */
-const qcow2FeaturesAllowed = 0b11000n;
-/** How `qemu-img check` ends when clusters are only lost, not wrong. */
+/** Exit code of `qemu-img check` when clusters are only leaked, not corrupt. */
 const leaksOnly = 3;
-/** Copying a disk at `vm create`, ms: 100 GB at 30 MB/s. */
-const copyTimeoutMs = 3600_000;
+const measureTimeoutMs = 30_000;
 
-/** The facts of a qcow2 header that decide; null when the bytes are not qcow2. */
-export function refusalOfHeader(
-  header: Buffer, disk: Pick<DiskSpec, 'format' | 'sizeBytes'>,
-): string | null {
-  const isQcow2 = header.length >= 4 && header.readUInt32BE(0) === qcow2Magic;
-  if (disk.format === 'raw') {
-    return isQcow2 ? 'declared raw, but it begins like a qcow2 image' : null;
-  }
-  if (!isQcow2) return 'declared qcow2, but it is not';
-  if (header.length < 72) return 'its header is cut off';
-  const version = header.readUInt32BE(4);
-  if (version !== 2 && version !== 3) return `qcow2 version ${version} is unknown`;
-  if (header.readBigUInt64BE(8) !== 0n || header.readUInt32BE(16) !== 0)
-    return 'it has a backing file';
-  if (header.readUInt32BE(32) !== 0) return 'it is encrypted';
-  if (header.readBigUInt64BE(24) > BigInt(disk.sizeBytes)) return 'it is larger than the disk';
-  if (version === 2) return null;
-  if (header.length < 104) return 'its header is cut off';
-  const features = header.readBigUInt64BE(72);
-  if ((features & 1n) !== 0n) return 'it was not closed cleanly';
-  if ((features & 2n) !== 0n) return 'it is marked as corrupt';
-  if ((features & 4n) !== 0n) return 'it has an external data file';
-  return (features & ~qcow2FeaturesAllowed) === 0n ? null : 'it uses features unknown here';
-}
-
-/** What images are made with, and for whom. */
-export interface ImageContext {
+/** The qemu-img to use, and the user that it runs as and that owns the images. */
+export interface ImageTool extends CopyControl {
   readonly qemu: QemuBinary;
   readonly uid: number;
   readonly gid: number;
-  /** Source images and kernels are taken from below these directories only. */
+}
+/** The same, with the directories that source images and kernels must be in. */
+export interface ImageContext extends ImageTool {
   readonly imageDirectories: readonly string[];
 }
 
-/** Makes the image of a disk at `path`: a copy of its source image, or empty. */
-export async function makeDisk(
-  options: { readonly disk: DiskSpec; readonly path: string },
-  context: ImageContext,
-): Promise<void> {
-  const { disk, path } = options;
-  if (disk.sourceImage === null) return makeEmptyDisk(options, context);
-  await copyGuarded(
-    { sourcePath: disk.sourceImage, path, bytesMax: disk.sizeBytes * 1.1 },
-    context,
-  );
-  const refusal = refusalOfHeader(await readHeader(path), disk);
-  if (refusal !== null) {
-    await rm(path, { force: true });
-    throw new CodedError('vm/image-refused', `${disk.sourceImage}: ${refusal}`);
-  }
-  if (disk.format === 'raw') return truncate(path, disk.sizeBytes);
-  try {
-    // As the VM's own user: a header that passed may still hold surprises for the parser. Tables
-    // that point beyond the file are found by the check alone: resizing would mend them into zeros.
-    await runImg(context, ['check', '-q', '-f', 'qcow2', path], [leaksOnly]);
-    await runImg(context, ['resize', '-q', '-f', 'qcow2', path, String(disk.sizeBytes)]);
-  } catch (error) {
-    await rm(path, { force: true });
-    throw error;
-  }
-}
-
-/**
- * Checks an image that the same disk had on this host before: its size, and of qcow2 the header and
- * all tables, because two clusters at one place would change together. What the guest's blocks hold
- * is not looked at. Failure: vm/image-refused.
- */
-export async function checkLeftImage(
-  { disk, path }: { readonly disk: Pick<DiskSpec, 'format' | 'sizeBytes'>; readonly path: string },
-  context: Omit<ImageContext, 'imageDirectories'>,
-): Promise<void> {
-  const header = await readHeader(path);
-  const sizeBytes = disk.format === 'raw'
-    ? (await stat(path)).size : Number(header.length < 32 ? 0 : header.readBigUInt64BE(24));
-  const refusal = disk.format === 'qcow2' ? refusalOfHeader(header, disk) : null;
-  if (refusal !== null || sizeBytes !== disk.sizeBytes) {
-    const why = refusal ?? `it is of ${sizeBytes} bytes`;
-    throw new CodedError('vm/image-refused', `${path}: ${why}`);
-  }
-  if (disk.format === 'raw') return;
-  await runImg(context, ['check', '-q', '-f', 'qcow2', path], [leaksOnly]);
-}
-
-/** An empty image of the disk's virtual size and format, owned by the VM's user. */
-export async function makeEmptyDisk(
-  options: { readonly disk: Pick<DiskSpec, 'format' | 'sizeBytes'>; readonly path: string },
-  context: ImageContext,
-): Promise<void> {
-  const { disk, path } = options;
-  const handle = await open(path, 'wx', 0o600);
-  try {
-    if (disk.format === 'raw') await handle.truncate(disk.sizeBytes);
-    await handle.chown(context.uid, context.gid);
-  } finally {
-    await handle.close();
-  }
-  if (disk.format === 'raw') return;
-  await runImg(context, ['create', '-q', '-f', 'qcow2', path, String(disk.sizeBytes)]);
+interface NewDisk {
+  readonly disk: Pick<DiskSpec, 'format' | 'sizeBytes'>;
+  readonly path: string;
 }
 
 const runImg = (
-  context: Omit<ImageContext, 'imageDirectories'>,
-  args: readonly string[],
-  answerCodes: readonly number[] = [],
-): Promise<string> =>
-  runProgram([...context.qemu.imgCommand, ...args], {
-    answerCodes,
-    failure: 'vm/image-refused',
-    environment: context.qemu.environment,
-    uid: context.uid,
-    gid: context.gid,
-    timeoutMs: copyTimeoutMs,
-  });
+  { qemu, uid, gid, signal }: ImageTool, args: readonly string[],
+  options: Partial<ProgramOptions> = {},
+): Promise<string> => runProgram([...qemu.imgCommand, ...args], {
+  failure: 'vm/image-refused', environment: qemu.environment, uid, gid, signal, timeoutMs: 0,
+  ...options,
+});
 
-/** A file that the requester named. */
-interface NamedSource {
-  readonly sourcePath: string;
-  readonly bytesMax: number;
+const checkQcow2 = (tool: ImageTool, path: string): Promise<string> =>
+  runImg(tool, ['check', '-q', '-f', 'qcow2', path], { answerCodes: [leaksOnly] });
+
+/** A qemu-img file name that fixes the format and rules out a backing file. */
+const explicitly = (format: ImageHeader['format'], filename: string): string => `json:${
+  JSON.stringify({
+    driver: format === 'vhd' ? 'vpc' : format, file: { driver: 'file', filename },
+    ...(format === 'qcow2' || format === 'vmdk' ? { backing: null } : {}),
+    // By its geometry, a VHD can be a few sectors shorter than its data.
+    ...(format === 'vhd' ? { force_size_calc: 'current_size' } : {}),
+  })}`;
+
+/** Inspects a disk's source image and checks that it fits. Failure: vm/image-refused. */
+export async function sourceOf(
+  { sourceImage, sizeBytes }: DiskSpec, imageDirectories: readonly string[],
+): Promise<SourceImage | null> {
+  if (sourceImage === null) return null;
+  const image = await inspectImage(sourceImage, imageDirectories);
+  if (image.virtualBytes <= sizeBytes) return image;
+  throw imageRefused(sourceImage, `it needs a disk of at least ${image.virtualBytes} bytes `
+    + `(${formatBytes(image.virtualBytes)}), but sizeBytes is ${sizeBytes}`);
+}
+
+/** Whether the disk is a plain copy of the image. Converting leaves internal snapshots behind. */
+export const isCopiedAsIs = (image: ImageHeader, { format }: Pick<DiskSpec, 'format'>): boolean =>
+  image.format === format && (image.snapshotCount ?? 0) === 0;
+
+/** Creates the image of a disk at `path`. A failed attempt leaves nothing. */
+export async function makeDisk(
+  { disk, path }: { readonly disk: DiskSpec; readonly path: string }, context: ImageContext,
+): Promise<void> {
+  const image = await sourceOf(disk, context.imageDirectories);
+  if (image === null || disk.sourceImage === null) return makeEmptyDisk({ disk, path }, context);
+  const asIs = isCopiedAsIs(image, disk);
+  const phase = (from: number, to: number): ImageContext =>
+    ({ ...context, onProgress: (part) => context.onProgress?.(from + part * (to - from)) });
+  const staging = await mkdtemp(join(dirname(path), 'import-'));
+  try {
+    const copy = join(staging, 'image');
+    await stage({ sourcePath: disk.sourceImage, image, copy }, phase(0, asIs ? 1 : 0.5));
+    await chown(staging, context.uid, context.gid);
+    // Only the check finds tables that point beyond the file; reading them would give zeros.
+    if (image.format === 'qcow2') await checkQcow2(context, copy);
+    if (asIs) {
+      await rename(copy, path);
+      await grow({ disk, path }, context);
+    } else {
+      await convert({ disk, path, from: explicitly(image.format, copy) }, phase(0.5, 1));
+    }
+    await flush(path);
+  } catch (error) {
+    await rm(path, { force: true });
+    if (!(error instanceof CodedError) || error.detail.startsWith(disk.sourceImage)) throw error;
+    const code = /no space left/i.test(error.detail) ? 'disk/full' : error.code;
+    throw new CodedError(code, `${disk.sourceImage}: ${error.detail}`, error);
+  } finally {
+    await rm(staging, { recursive: true, force: true });
+  }
+}
+
+/** Copies the image's files. A VMDK gets a new descriptor that names only those copies. */
+async function stage(
+  { sourcePath, image, copy }: {
+    readonly sourcePath: string; readonly image: SourceImage; readonly copy: string;
+  },
+  context: ImageContext,
+): Promise<void> {
+  const { extents } = image;
+  if (extents === undefined) {
+    await copyGuarded({ sourcePath, path: copy, bytesMax: Infinity }, context);
+    const file = await open(copy);
+    const copied = await readImageHeader(file).finally(() => file.close());
+    if (typeof copied !== 'string' && copied.format === image.format
+      && copied.virtualBytes === image.virtualBytes && copied.extents === undefined) return;
+    throw imageRefused(sourcePath, 'it changed while it was copied');
+  }
+  const lines = ['version=1', 'CID=fffffffe', 'parentCID=ffffffff', 'createType="monolithicFlat"'];
+  for (const [index, { sectors, type, file, offset }] of extents.entries()) {
+    const path = `${copy}-${index}`;
+    const onProgress = (part: number): void =>
+      context.onProgress?.((index + part) / extents.length);
+    if (file === null) {
+      await makeEmptyDisk({ disk: { format: 'raw', sizeBytes: sectors * 512 }, path }, context);
+    } else {
+      await copyGuarded({ sourcePath: file, path, bytesMax: Infinity }, { ...context, onProgress });
+    }
+    // QEMU reads an extent without capacity as another descriptor, and opens what that names.
+    const head = await readHead(path);
+    const holdsData = head.length >= 20 && head.toString('latin1', 0, 4) === 'KDMV'
+      && head.readBigUInt64LE(12) === BigInt(sectors) && sectors > 0;
+    if (type === 'SPARSE' && !holdsData) {
+      throw imageRefused(sourcePath, `its extent ${file} does not match the descriptor`);
+    }
+    lines.push(type === 'SPARSE' ? `RW ${sectors} SPARSE "image-${index}"`
+      : `RW ${sectors} FLAT "image-${index}" ${offset}`);
+  }
+  await writeFile(copy, `${lines.join('\n')}\n`, { mode: 0o600 });
+  await chown(copy, context.uid, context.gid);
+}
+
+async function grow({ disk, path }: NewDisk, tool: ImageTool): Promise<void> {
+  if (disk.format === 'raw') await truncate(path, disk.sizeBytes);
+  else await runImg(tool, ['resize', '-q', '-f', 'qcow2', path, String(disk.sizeBytes)]);
+}
+
+/** Converts into an existing disk, so qemu-img itself refuses an image that does not fit. */
+async function convert(
+  { disk, path, from }: NewDisk & { readonly from: string }, tool: ImageTool,
+): Promise<void> {
+  await makeEmptyDisk({ disk, path }, tool);
+  await runImg(tool, ['convert', '-p', '-n', '--target-is-zero', '-O', disk.format, from, path], {
+    onOutput: (text) => {
+      const percent = [...text.matchAll(/\(([\d.]+)\/100%\)/g)].at(-1)?.[1];
+      if (percent !== undefined) tool.onProgress?.(Number(percent) / 100);
+    },
+  });
+}
+
+/** Creates an empty image of the disk's virtual size and format, owned by the VM's user. */
+export async function makeEmptyDisk({ disk, path }: NewDisk, tool: ImageTool): Promise<void> {
+  const handle = await open(path, 'wx', 0o600);
+  try {
+    if (disk.format === 'raw') await handle.truncate(disk.sizeBytes);
+    await handle.chown(tool.uid, tool.gid);
+  } finally {
+    await handle.close();
+  }
+  if (disk.format === 'raw') return;
+  await runImg(tool, ['create', '-q', '-f', 'qcow2', path, String(disk.sizeBytes)]);
 }
 
 /**
- * Opens it for `use` if it is a regular file, below an allowed directory, reached by no symbolic
- * link, not larger than `bytesMax`. Failure: vm/image-refused.
+ * Checks an image that the same disk had on this host before: its size, and for qcow2 the header
+ * and all tables, because two clusters at one offset would change together. The guest's data is
+ * not checked. Failure: vm/image-refused.
  */
-export async function withSource<T>(
-  { sourcePath, bytesMax }: NamedSource, imageDirectories: readonly string[],
-  use: (handle: FileHandle) => Promise<T>,
-): Promise<T> {
-  const handle = await openSource(sourcePath);
-  try {
-    const fact = await handle.stat();
-    const real = await readlink(`/proc/self/fd/${handle.fd}`);
-    const refuse = (why: string): never => {
-      throw new CodedError('vm/image-refused', `${sourcePath}: ${why}`);
-    };
-    if (!fact.isFile()) refuse('it is not a regular file');
-    if (real !== sourcePath) refuse('it is reached through a link');
-    if (!imageDirectories.some((root) => real.startsWith(`${root.replace(/\/+$/, '')}/`))) {
-      refuse('it is outside the image directories of this host');
-    }
-    if (fact.size > bytesMax) refuse(`${fact.size} bytes are more than allowed`);
-    return await use(handle);
-  } finally {
-    await handle.close();
+export async function checkLeftImage({ disk, path }: NewDisk, tool: ImageTool): Promise<void> {
+  const header = disk.format === 'qcow2' ? qcow2Header(await readHead(path))
+    : { virtualBytes: (await stat(path)).size };
+  if (typeof header === 'string') throw imageRefused(path, header);
+  if (header.virtualBytes !== disk.sizeBytes) {
+    throw imageRefused(path, `it has ${header.virtualBytes} bytes`);
   }
+  if (disk.format === 'qcow2') await checkQcow2(tool, path);
 }
 
-/** Copies such a file. Failures: vm/image-refused, disk/full. */
-export async function copyGuarded(
-  { path, ...source }: NamedSource & { readonly path: string }, context: Omit<ImageContext, 'qemu'>,
-): Promise<void> {
-  await withSource(source, context.imageDirectories, ({ fd }) => runProgram(
-    ['cp', '--sparse=always', '--reflink=auto', '--', `/proc/${process.pid}/fd/${fd}`, path],
-    { failure: 'disk/full', timeoutMs: copyTimeoutMs },
-  ));
-  await chown(path, context.uid, context.gid);
-  await chmod(path, 0o600);
+/** Returns the space that an uncompressed copy of a qcow2 image takes. The image may be in use. */
+export async function measureQcow2(path: string, tool: ImageTool): Promise<number> {
+  const text = await runImg(tool,
+    ['measure', '-U', '--output=json', '-O', 'qcow2', explicitly('qcow2', path)],
+    { timeoutMs: measureTimeoutMs });
+  return (JSON.parse(text) as { readonly required: number }).required;
 }
 
-async function openSource(sourcePath: string): Promise<FileHandle> {
-  try {
-    return await open(sourcePath, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK);
-  } catch (error) {
-    throw new CodedError('vm/image-refused', `${sourcePath}: ${(error as Error).message}`, error);
-  }
-}
-
-async function readHeader(path: string): Promise<Buffer> {
+async function readHead(path: string): Promise<Buffer> {
   const handle = await open(path, 'r');
-  try {
-    const { buffer, bytesRead } = await handle.read(Buffer.alloc(4096), 0, 4096, 0);
-    return buffer.subarray(0, bytesRead);
-  } finally {
-    await handle.close();
-  }
+  const { buffer, bytesRead } = await handle.read(Buffer.alloc(4096), 0, 4096, 0)
+    .finally(() => handle.close());
+  return buffer.subarray(0, bytesRead);
+}
+
+/** Neither cp nor qemu-img flushes, and the VM must not exist before its disk is durable. */
+async function flush(path: string): Promise<void> {
+  const handle = await open(path, 'r');
+  await handle.sync().finally(() => handle.close());
 }

@@ -1,0 +1,177 @@
+/**
+ * Identifies a disk image from its content and reads its virtual size. It runs no image parser and
+ * follows no reference, so it is safe on any file. It refuses archives, and images that depend on
+ * a parent, a data file or a key.
+ */
+import type { FileHandle } from 'node:fs/promises';
+
+/** The formats that a new disk can be made from. */
+export type ImageFormat = 'raw' | 'qcow2' | 'vmdk' | 'vhdx' | 'vhd' | 'vdi';
+
+/** One line of a VMDK descriptor. `file` is as written there, and null for an extent of zeros. */
+export interface VmdkExtent {
+  readonly sectors: number;
+  readonly type: string;
+  readonly file: string | null;
+  readonly offset: number;
+}
+
+/** The facts in an image's header. */
+export interface ImageHeader {
+  readonly format: ImageFormat;
+  readonly virtualBytes: number;
+  /** Internal snapshots of a qcow2 image. */
+  readonly snapshotCount?: number;
+  /** The data files of a VMDK descriptor. */
+  readonly extents?: readonly VmdkExtent[];
+}
+
+/** Covers every header read here, and the longest VMDK descriptor that QEMU accepts. */
+const headBytes = 1 << 20;
+const sectorBytes = 512;
+const qcow2Magic = 'QFI\xfb';
+/** Incompatible features that only change the layout of the same file: compression, extended L2. */
+const qcow2FeaturesAllowed = 0b11000n;
+
+const flatten = 'flatten it with `qemu-img convert -O qcow2 IMAGE NEW.qcow2`';
+const hasParent = 'it holds only changes to a parent image; merge them in the tool that made it';
+const cutOff = 'its header is cut off';
+
+/** Offset, signature, name and remedy of files that are often mistaken for disk images. */
+const notImages: readonly (readonly [number, string, string, string])[] = [
+  [257, 'ustar', 'a tar archive (OVA)', 'unpack it with `tar -xf` and use the disk image inside'],
+  [0, '\x1f\x8b\x08', 'gzip-compressed', 'unpack it with `gunzip`'],
+  [0, '\xfd7zXZ\0', 'xz-compressed', 'unpack it with `unxz`'],
+  [0, '\x28\xb5\x2f\xfd', 'zstd-compressed', 'unpack it with `unzstd`'],
+  [0, '\x04\x22\x4d\x18', 'lz4-compressed', 'unpack it with `unlz4`'],
+  [0, '\x89LZO\0', 'lzo-compressed', 'unpack it with `lzop -d`'],
+  [4, '1AY&SY', 'bzip2-compressed', 'unpack it with `bunzip2`'],
+  [0, 'PK\x03\x04', 'a zip archive', 'unpack it with `unzip`'],
+  [0, '7z\xbc\xaf\x27\x1c', 'a 7z archive', 'unpack it with `7z x`'],
+  [0, 'Rar!\x1a\x07', 'a RAR archive', 'unpack it with `unrar x`'],
+  [0, 'VMA\0', 'a Proxmox backup (VMA)', 'unpack it with `vma extract`'],
+  [0, '<?xml', 'an XML document (OVF)', 'use the disk image that it names'],
+  [0, 'QED\0', 'a QED image', flatten],
+  [0, 'WithoutFreeSpace', 'a Parallels image', flatten],
+  [0, 'WithouFreSpacExt', 'a Parallels image', flatten],
+  [0, 'COWD', 'an ESXi snapshot (VMDK)', flatten],
+  [0, '\xbe\xba\xfe\xca\0\0\0\0', 'an ESXi snapshot (VMDK)', flatten],
+];
+
+const has = (bytes: Buffer, offset: number, signature: string): boolean =>
+  bytes.toString('latin1', offset, offset + signature.length) === signature;
+
+async function read(file: FileHandle, position: number, length: number): Promise<Buffer> {
+  const { buffer, bytesRead } = await file.read(Buffer.alloc(length), 0, length, position);
+  return buffer.subarray(0, bytesRead);
+}
+
+/** Returns the facts of a qcow2 header, or the reason to refuse the image. Pure. */
+export function qcow2Header(head: Buffer): ImageHeader | string {
+  if (!has(head, 0, qcow2Magic)) return 'it is not a qcow2 image';
+  if (head.length < 104) return cutOff;
+  const version = head.readUInt32BE(4);
+  if (version !== 2 && version !== 3) return `qcow version ${version} is not supported; ${flatten}`;
+  if (head.readBigUInt64BE(8) !== 0n || head.readUInt32BE(16) !== 0) {
+    return `it has a backing file; ${flatten}`;
+  }
+  if (head.readUInt32BE(32) !== 0) return 'it is encrypted';
+  const features = version === 2 ? 0n : head.readBigUInt64BE(72);
+  if ((features & 1n) !== 0n) return 'it was not closed cleanly; run `qemu-img check -r all`';
+  if ((features & 2n) !== 0n) return 'it is marked as corrupt; run `qemu-img check -r all`';
+  if ((features & 4n) !== 0n) return `it has an external data file; ${flatten}`;
+  if ((features & ~qcow2FeaturesAllowed) !== 0n) return 'it uses unknown qcow2 features';
+  const virtualBytes = Number(head.readBigUInt64BE(24));
+  return { format: 'qcow2', virtualBytes, snapshotCount: head.readUInt32BE(60) };
+}
+
+const namesParent = (descriptor: string): boolean =>
+  /parentFileNameHint|parentCID\s*=\s*(?!ffffffff)[0-9a-f]/i.test(descriptor);
+
+function sparseVmdkHeader(head: Buffer): ImageHeader | string {
+  const sectors = Number(head.readBigUInt64LE(12));
+  // QEMU would open the files that the embedded descriptor names.
+  if (sectors === 0) return 'it is a VMDK without data of its own, which refers to other files';
+  const start = Number(head.readBigUInt64LE(28)) * sectorBytes;
+  const end = start + Number(head.readBigUInt64LE(36)) * sectorBytes;
+  const descriptor = head.toString('latin1', start, end);
+  if (namesParent(descriptor)) return hasParent;
+  if (!descriptor.includes('createType')) {
+    return 'it is one part of a split VMDK; use the small descriptor file beside it';
+  }
+  return { format: 'vmdk', virtualBytes: sectors * sectorBytes };
+}
+
+const extentLine =
+  /^(?:RW|RDONLY)\s+(\d+)\s+(?:ZERO|(FLAT|VMFS|SPARSE)\s+"([^"]+)"(?:\s+(\d+))?)$/;
+
+function vmdkDescriptor(text: string): ImageHeader | string {
+  if (text.length >= headBytes) return 'its VMDK descriptor is too long';
+  if (namesParent(text)) return hasParent;
+  const extents: VmdkExtent[] = [];
+  for (const line of text.split(/[\r\n\0]+/).map((one) => one.trim())) {
+    if (!/^(RW|RDONLY|NOACCESS)\s/.test(line)) continue;
+    const [, sectors, type = 'ZERO', file = null, offset = 0] = extentLine.exec(line) ?? [];
+    if (sectors === undefined) return `the VMDK extent ${line.slice(0, 120)} is not supported`;
+    extents.push({ sectors: Number(sectors), type, file, offset: Number(offset) });
+  }
+  if (extents.length === 0) return 'its VMDK descriptor names no extent';
+  const virtualBytes = extents.reduce((sum, { sectors }) => sum + sectors * sectorBytes, 0);
+  return { format: 'vmdk', virtualBytes, extents };
+}
+
+function vhdFooter(footer: Buffer): ImageHeader | string {
+  // QEMU ignores the parent of a differencing VHD and would read its blocks as zeros.
+  if (footer.readUInt32BE(60) === 4) return hasParent;
+  return { format: 'vhd', virtualBytes: Number(footer.readBigUInt64BE(48)) };
+}
+
+/** GUIDs of the VHDX specification, in their byte order on disk. */
+const vhdx = {
+  regionTableOffset: 192 << 10,
+  metadataRegion: Buffer.from('06a27c8b90479a4bb8fe575f050f886e', 'hex'),
+  fileParameters: Buffer.from('3767a1ca36fa434db3b633f0aa44e76b', 'hex'),
+  virtualSize: Buffer.from('2442a52f1bcd7648b2115dbed83bf4b8', 'hex'),
+};
+
+async function vhdxHeader(file: FileHandle, head: Buffer): Promise<ImageHeader | string> {
+  const region = head.indexOf(vhdx.metadataRegion, vhdx.regionTableOffset);
+  if (region < 0) return cutOff;
+  const metadata = await read(file, Number(head.readBigUInt64LE(region + 16)), headBytes);
+  const [parameters = -1, size = -1] = [vhdx.fileParameters, vhdx.virtualSize].map((id) =>
+    (metadata.includes(id) ? metadata.readUInt32LE(metadata.indexOf(id) + 16) : -1));
+  if (parameters < 0 || size < 0) return cutOff;
+  if ((metadata.readUInt32LE(parameters + 4) & 2) !== 0) return hasParent;
+  return { format: 'vhdx', virtualBytes: Number(metadata.readBigUInt64LE(size)) };
+}
+
+async function identify(file: FileHandle): Promise<ImageHeader | string> {
+  const [{ size }, head] = await Promise.all([file.stat(), read(file, 0, headBytes)]);
+  if (has(head, 0, qcow2Magic)) return qcow2Header(head);
+  if (has(head, 0, 'KDMV')) return sparseVmdkHeader(head);
+  if (has(head, 0, 'vhdxfile')) return vhdxHeader(file, head);
+  if (has(head, 0, 'conectix')) return vhdFooter(head);
+  if (has(head, 64, '\x7f\x10\xda\xbe')) {
+    return head.readUInt32LE(76) > 2 ? hasParent
+      : { format: 'vdi', virtualBytes: Number(head.readBigUInt64LE(368)) };
+  }
+  const text = head.toString('utf8');
+  if (/^(\s*#.*\n)*\s*(version|encoding)\s*=/.test(text.slice(0, 1024).replaceAll('\r', ''))
+    && text.includes('createType')) return vmdkDescriptor(text);
+  const other = notImages.find(([offset, signature]) => has(head, offset, signature));
+  if (other !== undefined) return `it is ${other[2]}, not a usable disk image; ${other[3]}`;
+  // A fixed VHD is a raw disk followed by a footer.
+  const footer = await read(file, Math.max(0, size - sectorBytes), sectorBytes);
+  const isFixedVhd = has(footer, 0, 'conectix') && footer.readUInt32BE(60) === 2;
+  return isFixedVhd ? vhdFooter(footer) : { format: 'raw', virtualBytes: size };
+}
+
+/** Returns the facts of an open image, or the reason to refuse it with what to do. */
+export async function readImageHeader(file: FileHandle): Promise<ImageHeader | string> {
+  try {
+    return await identify(file);
+  } catch (error) {
+    if (error instanceof RangeError) return cutOff;
+    throw error;
+  }
+}
