@@ -14,7 +14,8 @@ const buildOnly = new Set(['@swc/core', 'swc-loader', 'prebuild-install', 'node-
 
 /** Paths below node_modules that nothing loads. */
 const unused = new RegExp([
-  '\\.map$',
+  '(\\.map|(?<!\\.d)\\.ts)$',
+  '^(rxjs/dist/(esm|esm5|bundles|types)|bintrees/(test|bench)|@jsonjoy\\.com/.*\\.d\\.ts)$',
   '^@temporalio/[^/]+/src$',
   '^@temporalio/core-bridge/(sdk-core|bridge-macros|releases/(?!x86_64-unknown-linux-gnu))',
   '^zstd-napi/(deps|src|build/(?!Release(/binding\\.node)?$))',
