@@ -1,30 +1,31 @@
-// The gate: `npm test`, `npm run ready`, `npm run test:cluster`, `npm run test:long` and
-// `npm run models`, on Node 24, after the set-up.
+// The gate: runs the checks and tests of `npm test`, `npm run ready`, `npm run test:cluster`,
+// `npm run test:long` and `npm run models`, after the set-up.
 //
-// Types, lint, Rust's tests, unit tests, tests of workflows, end-to-end tests; each runs even when
-// an earlier one failed, so that one run tells all. Words given are file filters for vitest and
-// leave out the rest (`npm test -- runners/ledger`). `npm test` runs the few files that failed once
-// more, alone, and names those that then pass: each of them is a defect, and fails `npm run ready`,
-// which runs nothing twice. Closes with what took long, the reasons of all skips, what failed, and
-// one line `N passed, N failed, N skipped`; types and lint count as one check each.
+// Every stage runs even if an earlier one failed. Arguments are file filters for vitest and skip
+// the other stages (`npm test -- runners/ledger`). `npm test` gives failed tests with real VMs a
+// second try and names those that then pass; `npm run ready` runs nothing twice. The summary lists
+// durations, the reasons for skips and all failures, and ends with `N passed, N failed, N skipped`.
 import { spawn } from 'node:child_process';
 import { existsSync, mkdirSync, readFileSync, rmSync } from 'node:fs';
-import { join, resolve } from 'node:path';
+import { join } from 'node:path';
 import { releaseWords } from '../../native/release.mjs';
+import { cache, root } from './paths.mjs';
 
-const root = resolve(import.meta.dirname, '../..');
-const reports = join(root, '.cache/reports');
+const native = join(root, 'native');
+const reports = join(cache, 'reports');
 /** Slowest tests that are listed. */
 const slowestCount = 10;
-/** More failed files than these are no accident, and are not run again. */
+/** More failed files than this indicate a real fault, and none is run again. */
 const secondTriesMax = 4;
+/** End-to-end files that start no VM, and so get no second try. */
+const withoutVms = /\/(lab-network|gossip)\.test\.ts$/;
 /** The line that a test prints when something it needs is missing. */
 const skipPattern = /\b(?:skipped:|are skipped|is skipped)/i;
 
 const run = (command, args, cwd = root) => new Promise((done) => {
   const child = spawn(command, args, {
     cwd, stdio: ['ignore', 'pipe', 'pipe'],
-    env: { ...process.env, FORCE_COLOR: '0' },
+    env: { ...process.env, FORCE_COLOR: '0', NO_COLOR: '1' },
   });
   let text = '';
   const take = (chunk) => {
@@ -37,18 +38,19 @@ const run = (command, args, cwd = root) => new Promise((done) => {
   child.on('close', (code) => done({ code: code ?? 1, text }));
 });
 
-const check = async (command, args) => {
-  const { code } = await run(command, args);
+const check = async (command, args, cwd = root) => {
+  const { code } = await run(command, args, cwd);
   const failed = code === 0 ? 0 : 1;
   const failures = failed === 0 ? [] : [[command, ...args].join(' ')];
   return { passed: 1 - failed, failed, skipped: 0, tests: [], reasons: [], failures };
 };
 
-/** Runs what failed once more, alone, and books what passes then apart. */
+/** Runs the failed files again, and lists the tests that then pass as `unsteady`. */
 const withSecondTry = async (first, runAgain) => {
   const { broken } = first;
   if (first.failed === 0 || broken.length === 0 || broken.length > secondTriesMax) return first;
-  console.log(`\n── once more, alone: ${broken.join(', ')}`);
+  if (broken.some((file) => withoutVms.test(file))) return first;
+  console.log(`\n── second try: ${broken.join(', ')}`);
   const second = await runAgain(broken);
   const failed = Math.min(second.failed, first.failed);
   const repaired = first.failed - failed;
@@ -61,10 +63,9 @@ const withSecondTry = async (first, runAgain) => {
 const reasonsIn = (text) =>
   text.split('\n').filter((line) => skipPattern.test(line)).map((line) => line.trim());
 
-const cargoTests = async (which) => {
-  const native = join(root, 'native');
-  const words = ['test', ...releaseWords, ...which, '--quiet', '--no-fail-fast'];
-  const { code, text } = await run('cargo', words, native);
+const cargoTests = async () => {
+  const args = ['test', ...releaseWords, '--workspace', '--quiet', '--no-fail-fast'];
+  const { code, text } = await run('cargo', args, native);
   const sum = (pattern) =>
     [...text.matchAll(pattern)].reduce((total, [, count]) => total + Number(count), 0);
   const failed = sum(/(\d+) failed;/g);
@@ -72,20 +73,7 @@ const cargoTests = async (which) => {
     passed: sum(/test result: .* (\d+) passed;/g), skipped: sum(/(\d+) ignored;/g),
     // A crate that does not compile reports no failed test.
     failed: code !== 0 && failed === 0 ? 1 : failed, tests: [], reasons: reasonsIn(text),
-    broken: [...text.matchAll(/^ {4}`(-p [^`]+)`$/gm)].map(([, words]) => words),
     failures: [...text.matchAll(/^---- (\S+) stdout ----$/gm)].map(([, name]) => name),
-  };
-};
-
-const allCargoTests = () => cargoTests(['--workspace']);
-
-/** Each target by itself: cargo's words for one leave out the others. */
-const cargoTestsAgain = async (broken) => {
-  const results = [];
-  for (const target of broken) results.push(await cargoTests(target.split(' ')));
-  return {
-    failed: results.reduce((total, one) => total + one.failed, 0),
-    failures: results.flatMap((one) => one.failures),
   };
 };
 
@@ -121,7 +109,7 @@ const vitest = async (project, filters) => {
   };
 };
 
-/** Generated files are made anew and must be what is committed. */
+/** Generated files must equal what their generators produce now. */
 const generatedFiles = async () => {
   const pages = await check('node', ['infra/docs/generate.mjs', '--check']);
   const addon = await check('node', ['native/build.mjs', '--check']);
@@ -133,28 +121,27 @@ const generatedFiles = async () => {
 
 const stagesFor = (gate, filters) => {
   if (gate === 'cluster') return [['production profile', () => vitest('cluster', filters)]];
-  if (gate === 'long') return [['what takes minutes', () => vitest('long', filters)]];
+  if (gate === 'long') return [['long tests', () => vitest('long', filters)]];
   if (gate === 'models') return [['models and traces', () => vitest('models', filters)]];
-  const tried = async (once, again) =>
-    (gate === 'ready' ? once() : withSecondTry(await once(), again));
-  const project = (name) => () =>
-    tried(() => vitest(name, filters), (broken) => vitest(name, broken));
+  const endToEnd = async () => {
+    const first = await vitest('e2e', filters);
+    return gate === 'ready' ? first : withSecondTry(first, (broken) => vitest('e2e', broken));
+  };
   const tests = [
-    ['unit tests', project('unit')], ['workflow tests', project('workflows')],
-    ['end-to-end tests', project('e2e')],
+    ['unit tests', () => vitest('unit', filters)],
+    ['workflow tests', () => vitest('workflows', filters)],
+    ['end-to-end tests', endToEnd],
   ];
   if (filters.length > 0) return tests;
   return [
     ['types', () => check('tsc', ['-b'])],
     ['lint', () => check('oxlint', ['--type-aware', '.'])],
-    ['Rust tests', () => tried(allCargoTests, cargoTestsAgain)],
+    ['generated files', generatedFiles],
+    ['Rust lint', () => check('cargo', [
+      'clippy', ...releaseWords, '--workspace', '--all-targets', '--quiet', '--', '-D', 'warnings',
+    ], native)],
+    ['Rust tests', cargoTests],
     ...tests,
-    ...(gate === 'ready' ? [
-      ['Rust lint', () => check('cargo', [
-        'clippy', '--workspace', '--quiet', '--manifest-path', 'native/Cargo.toml',
-      ])],
-      ['generated files', generatedFiles],
-    ] : []),
   ];
 };
 
@@ -178,7 +165,7 @@ const summarise = (results) => {
   const unsteady = results.flatMap(({ result }) => result.unsteady ?? []);
   if (unsteady.length > 0) {
     const names = unsteady.join('\n  ');
-    console.log(`Failed, then passed alone (each is a defect to be found):\n  ${names}`);
+    console.log(`Failed, then passed on the second try (each is a defect to fix):\n  ${names}`);
   }
   const failures = results.flatMap(({ result }) => result.failures);
   if (failures.length > 0) console.log(`Failed:\n  ${failures.join('\n  ')}`);

@@ -24,7 +24,7 @@ import type { QemuBinary } from '../../runners/hypervisor/qemu-binary.ts';
 import { QmpClient } from '../../runners/hypervisor/qmp/client.ts';
 import { FakeVmm } from '../../runners/testing/fake-vmm.ts';
 import { VmMonitor } from '../../runners/hypervisor/vm-monitor.ts';
-import { probeQemu10, qemu7 } from '../e2e/hypervisor-bench.ts';
+import { probeQemu10, qemu7 } from '../support/hypervisor-bench.ts';
 
 const diskBytes = 1 << 20;
 

@@ -24,7 +24,7 @@ import {
   qemu7,
   startGuest,
   ticks,
-} from './hypervisor-bench.ts';
+} from '../support/hypervisor-bench.ts';
 
 const lacking = missingParts();
 if (lacking !== null) console.warn(`hypervisor life cycle is skipped: ${lacking} missing`);

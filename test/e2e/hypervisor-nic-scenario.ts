@@ -14,7 +14,7 @@ import {
   qemu7,
   startGuest,
   ticks,
-} from './hypervisor-bench.ts';
+} from '../support/hypervisor-bench.ts';
 
 const ip = (...args: readonly string[]): string => execFileSync('ip', args, { encoding: 'utf8' });
 function pings(): boolean {

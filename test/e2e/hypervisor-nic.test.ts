@@ -2,7 +2,7 @@
 import { execFileSync } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { describe, expect, test } from 'vitest';
-import { missingParts } from './hypervisor-bench.ts';
+import { missingParts } from '../support/hypervisor-bench.ts';
 
 const lacking = missingParts();
 if (lacking !== null) console.warn(`the move with a network card is skipped: ${lacking} missing`);

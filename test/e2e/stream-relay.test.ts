@@ -13,8 +13,8 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { mib } from '../../contracts/units.ts';
 import { relayProgram } from '../../lab/bench/engines/relay.ts';
 import { Relays } from '../support/relays.ts';
-import { EngineLab, missingParts } from './engine-lab.ts';
-import type { Vmm } from './engine-lab.ts';
+import { EngineLab, missingParts } from '../support/engine-lab.ts';
+import type { Vmm } from '../support/engine-lab.ts';
 
 const lacking = existsSync(relayProgram) ? missingParts() : relayProgram;
 if (lacking !== null) console.warn(`moves through the relay are skipped: ${lacking} missing`);

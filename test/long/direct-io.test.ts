@@ -12,8 +12,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { mib } from '../../contracts/units.ts';
-import { EngineLab, missingParts } from '../e2e/engine-lab.ts';
-import type { LabDisk } from '../e2e/engine-lab.ts';
+import { EngineLab, missingParts } from '../support/engine-lab.ts';
+import type { LabDisk } from '../support/engine-lab.ts';
 import { obstaclesOf } from '../support/obstacles.ts';
 import { checkedBytes, missedBy } from '../support/checked-move.ts';
 

@@ -7,8 +7,8 @@ import { existsSync, readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, describe, expect, test } from 'vitest';
 import { mib } from '../../contracts/units.ts';
-import { EngineLab, missingParts, uefi } from '../e2e/engine-lab.ts';
-import type { Vmm } from '../e2e/engine-lab.ts';
+import { EngineLab, missingParts, uefi } from '../support/engine-lab.ts';
+import type { Vmm } from '../support/engine-lab.ts';
 import { checkedBytes, missedBy } from '../support/checked-move.ts';
 
 const lacking = missingParts();

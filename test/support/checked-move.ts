@@ -5,7 +5,7 @@
 import { readFileSync } from 'node:fs';
 import { expect } from 'vitest';
 import { mib } from '../../contracts/units.ts';
-import type { EngineLab, LabDisk, Vmm } from '../e2e/engine-lab.ts';
+import type { EngineLab, LabDisk, Vmm } from './engine-lab.ts';
 
 /** Memory of the guests that are moved so. */
 export const checkedBytes = 256 * mib;

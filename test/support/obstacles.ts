@@ -2,7 +2,7 @@
 import { hostName, incarnation, vmName } from '../../contracts/identity.ts';
 import { describeRunning, readFacts } from '../../runners/hypervisor/inspection.ts';
 import { QmpClient } from '../../runners/hypervisor/qmp/client.ts';
-import type { Vmm } from '../e2e/engine-lab.ts';
+import type { Vmm } from './engine-lab.ts';
 
 export async function obstaclesOf(
   vmm: Pick<Vmm, 'inspectionPath' | 'pid'>,

@@ -16,7 +16,7 @@ import {
   qemu7,
   startGuest,
   ticks,
-} from './hypervisor-bench.ts';
+} from '../support/hypervisor-bench.ts';
 
 const lacking = missingParts();
 const qemu10 = lacking === null ? await probeQemu10() : null;

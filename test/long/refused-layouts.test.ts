@@ -9,7 +9,7 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, describe, expect, test } from 'vitest';
 import { obstaclesOf } from '../support/obstacles.ts';
-import { missingParts } from './engine-lab.ts';
+import { missingParts } from '../support/engine-lab.ts';
 
 const lacking = missingParts();
 if (lacking !== null) console.warn(`refused layouts are skipped: ${lacking} missing`);

@@ -3,8 +3,8 @@ import { createHash } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { mib } from '../../contracts/units.ts';
-import { EngineLab, missingParts } from './engine-lab.ts';
-import type { MoveFigures, Vmm } from './engine-lab.ts';
+import { EngineLab, missingParts } from '../support/engine-lab.ts';
+import type { MoveFigures, Vmm } from '../support/engine-lab.ts';
 
 const lacking = missingParts();
 if (lacking !== null) console.warn(`moves of the direct engine are skipped: ${lacking} missing`);
