@@ -1,7 +1,6 @@
 /**
- * How hosts hear what room the others have: each says it for itself, and two that meet on a link
- * tell each other what is new to them. Decides what is said on the link and for how long; who meets
- * whom, and by what link, is left to its users.
+ * Exchange of free capacity between hosts. Each host signs its own statement, and two connected
+ * hosts send each other what the other lacks. The caller chooses the peers and the link.
  */
 import { randomInt } from 'node:crypto';
 import type { KeyObject } from 'node:crypto';
@@ -28,7 +27,7 @@ const meetingMsMax = 5_000;
 const messageForm = syncMessageOf(z.array(z.unknown()).max(capacityLimits.hostCountMax));
 
 export class CapacityExchange {
-  /** What was said of hosts, by what it was here. */
+  /** Received statements, counted by result. */
   readonly counts = { news: 0, known: 0, refused: 0 };
   private readonly host: string;
   private readonly key: KeyObject;
@@ -37,7 +36,7 @@ export class CapacityExchange {
   private readonly sync = new AntiEntropy<readonly Written[], LWWMap>({
     create: () => new LWWMap(capacityLimits.hostCountMax), log: randomInt(2 ** 48 - 1) });
 
-  /** `key` signs for `host`; `keyOf` answers the public key (SPKI) of a host that may be heard. */
+  /** `key` signs for `host`; `keyOf` returns the public key (SPKI) of a known host. */
   constructor({ host, key, keyOf }: {
     readonly host: string; readonly key: KeyObject;
     readonly keyOf: (host: string) => string | undefined;
@@ -52,7 +51,7 @@ export class CapacityExchange {
     return gossipedCapacity(this.sync.state.get(host), nowMs);
   }
 
-  /** Says what room this host has now; answers it as a datagram for `hearDatagram` of others. */
+  /** Publishes this host's free capacity; returns the datagram for other hosts' `hearDatagram`. */
   say(room: HostCapacity, nowMs = Date.now()): Buffer {
     // An earlier life may have said something by a clock that was ahead.
     const before = this.sync.state.get(this.host);
@@ -62,7 +61,7 @@ export class CapacityExchange {
     return Buffer.from(JSON.stringify(words));
   }
 
-  /** Whoever sent it, and however often: what it says was signed by the host that it is about. */
+  /** Accepts a datagram from any sender, repeatedly: the host that it describes has signed it. */
   async hearDatagram(datagram: Buffer): Promise<void> {
     let words: unknown;
     try {
@@ -74,8 +73,8 @@ export class CapacityExchange {
   }
 
   /**
-   * Tells and hears what is new, then ends the link; both ends do the same. `from` is who is at the
-   * other end, as its certificate says. Resolves when the link has ended, however.
+   * Exchanges new statements, then closes the link; both ends call it. `from` is the peer's
+   * certified name. Resolves when the link has closed, for any reason.
    */
   async meet(link: Duplex, from: string): Promise<void> {
     const timer = setTimeout(() => link.destroy(), meetingMsMax);

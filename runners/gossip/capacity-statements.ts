@@ -1,6 +1,6 @@
 /**
- * What a host says of its room, as it is written into its register and passed on by others: signed,
- * so that nobody speaks for another. Decides what is believed; who carries it is left to its users.
+ * A host's capacity statement, stored in its register and relayed by other hosts. It is signed, so
+ * that no host can forge another's. This module verifies statements; callers transport them.
  */
 import { sign, verify } from 'node:crypto';
 import type { KeyObject } from 'node:crypto';
@@ -13,9 +13,9 @@ import type { Timestamp, Written } from './crdt/lww-register.ts';
 import { publicKey } from '../ownership/signing.ts';
 
 export const capacityLimits = {
-  /** Hosts of whom a host keeps what they say: all of it always fits one frame. */
+  /** Hosts whose statements are kept: together they always fit one frame. */
   hostCountMax: 1_000,
-  /** A signature and the room; later versions may say more. */
+  /** A signature and the capacity; later versions may add fields. */
   valueLengthMax: 160,
 } as const;
 
@@ -51,9 +51,8 @@ async function isSigned({ timestamp, value }: Written, pem: string): Promise<boo
 }
 
 /**
- * Of what somebody passes on only what is news here and was said by the host that it is about; and
- * how much of the rest is known here already. `keyOf` answers the key of a host that the ledger
- * knows.
+ * Filters relayed statements to those that are new here and signed by the host they describe, and
+ * counts those already known. `keyOf` returns the key of a host that the ledger knows.
  */
 export async function verifiedCapacities(
   words: readonly unknown[], { nowMs, known, keyOf }: {
@@ -83,7 +82,7 @@ export async function verifiedCapacities(
   return { news, knownCount };
 }
 
-/** Null where nothing is heard of the host, or nothing that this version understands. */
+/** Returns null without a statement from the host that this version can parse. */
 export function gossipedCapacity(written: Written | null, nowMs: number): GossipedCapacity | null {
   if (written === null) return null;
   const { timestamp, value } = written;

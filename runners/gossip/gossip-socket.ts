@@ -1,7 +1,7 @@
 /**
- * The engine of member.ts on a UDP socket: lends it time and datagrams, and does what it answers.
- * Who may be there, where and with which key is for its user to say, again and again; what comes
- * from anybody else does nothing. It is a hint: whatever goes wrong here ends no process.
+ * Runs the gossip engine of member.ts on a UDP socket and a clock. The caller supplies the known
+ * runners and their keys periodically; datagrams from others are ignored. Gossip is only a hint, so
+ * no failure here ends the process.
  */
 import { createHash, createPublicKey, randomInt } from 'node:crypto';
 import type { KeyObject } from 'node:crypto';
@@ -16,12 +16,12 @@ import { openDatagram, sealDatagram } from './sealed-datagrams.ts';
 /** The engine makes none that is longer; its time is added. */
 const datagramBytesMax = 1_408;
 /**
- * Each costs the check of a signature. One of 1,000 members gets some 120 a second: whoever sends
- * more is not heard, and takes no more than a twentieth of a core.
+ * Each datagram costs a signature check. One of 1,000 members receives about 120 a second; the
+ * excess is dropped, so a flood takes at most a twentieth of a core.
  */
 const datagramsPerTickMax = 20;
 const datagramsAtOnceMax = 200;
-/** An engine that begins anew has heard of all others by then. */
+/** A restarted engine has heard from all other members after this long. */
 const settleMs = 15_000;
 /**
  * The engine calls those of whom it has never heard, and while there are any, nobody else: one that
@@ -50,12 +50,12 @@ export interface GossipSocketOptions {
   readonly signingKey: KeyObject;
   readonly listen: { readonly address: string; readonly port: number };
   readonly log: Logger;
-  /** Takes what `tell` said elsewhere; anybody may have sent it, again and again. */
-  readonly onWords?: (words: Buffer) => void;
+  /** Receives payloads of remote `tell` calls; they are unauthenticated and may repeat. */
+  readonly onPayload?: (words: Buffer) => void;
   /** Steady, ms. With a faster clock all goes faster, and `everyMs` has to be shorter. */
   readonly nowMs?: () => number;
   readonly everyMs?: number;
-  /** Time of day, ms; datagrams of another time are not believed. */
+  /** Wall clock, ms; datagrams with a distant timestamp are rejected. */
   readonly timeMs?: () => number;
 }
 
@@ -72,7 +72,7 @@ export class GossipSocket {
   readonly counts = { sent: 0, heard: 0, refused: 0 };
   private readonly socket: Socket;
   private readonly log: Logger;
-  private readonly onWords: (words: Buffer) => void;
+  private readonly onPayload: (words: Buffer) => void;
   private readonly nowMs: () => number;
   private readonly timer: NodeJS.Timeout;
   private readonly timeMs: () => number;
@@ -81,10 +81,10 @@ export class GossipSocket {
   private begunAtMs = 0;
   private spokeAtMs = 0;
   private life = 0;
-  /** All others that may be there, and those that are. */
+  /** All other known runners, and those that are up. */
   private places: ReadonlyMap<number, Place> = new Map();
   private readonly up = new Set<number>();
-  /** Who was there when the engine began anew, and until when that is believed. */
+  /** Runners that were up when the engine restarted, and until when that is assumed. */
   private readonly unsettled = new Map<number, number>();
   private allowance = datagramsAtOnceMax;
   private toldCount = 0;
@@ -94,11 +94,11 @@ export class GossipSocket {
     this.own = { id: numberOf(signingKey), key: signingKey };
     this.timeMs = options.timeMs ?? Date.now;
     this.log = log;
-    this.onWords = options.onWords ?? (() => undefined);
+    this.onPayload = options.onPayload ?? (() => undefined);
     this.nowMs = () => Math.floor(nowMs());
     this.socket = socket;
     socket.on('message', (datagram) => this.receive(datagram));
-    socket.on('error', (error) => log.warn({ err: error }, 'the socket for gossip'));
+    socket.on('error', (error) => log.warn({ err: error }, 'the gossip socket failed'));
     this.timer = setInterval(() => this.tick(), everyMs);
     this.timer.unref();
   }
@@ -119,14 +119,14 @@ export class GossipSocket {
     return this.socket.address().port;
   }
 
-  /** Names of all others that may be there; `isUp`: it has answered somebody within seconds. */
+  /** Names of all other known runners; `isUp`: it replied to some member within seconds. */
   get members(): readonly { readonly name: string; readonly isUp: boolean }[] {
     return [...this.places].map(([id, { name }]) => ({ name, isUp: this.up.has(id) }));
   }
 
   /**
-   * Who may be there from now on, this runner among them or not. The engine keeps to the list that
-   * it began with: where somebody comes, leaves or has another key it begins anew, in a new life.
+   * Sets the known runners, with or without this one. The engine's list is fixed, so it restarts
+   * with a new life number when a runner joins, leaves or changes its key.
    */
   know(runners: readonly KnownRunner[]): void {
     const places = new Map<number, Place>();
@@ -143,7 +143,7 @@ export class GossipSocket {
     if (!isSame || isParted || this.engine === null) this.begin();
   }
 
-  /** Says something in one datagram to the next `count` of those that may be there, in turn. */
+  /** Sends one datagram to the next `count` known runners, round robin. */
   tell(words: Buffer, count: number): void {
     const ids = [...this.places.keys()];
     for (let said = 0; said < Math.min(count, ids.length); said += 1) {
@@ -184,10 +184,10 @@ export class GossipSocket {
     this.counts[!isTooMuch && this.hear(datagram) ? 'heard' : 'refused'] += 1;
   }
 
-  /** False for what is not believed. */
+  /** Returns false for a rejected datagram. */
   private hear(datagram: Buffer): boolean {
     if (statementMark.equals(datagram.subarray(0, statementMark.length))) {
-      this.onWords(datagram.subarray(statementMark.length));
+      this.onPayload(datagram.subarray(statementMark.length));
       return true;
     }
     const keyOf = (id: number): KeyObject | undefined => this.places.get(id)?.key;
@@ -209,7 +209,7 @@ export class GossipSocket {
         if (command.kind === 'report') this.note(command.report.id, command.report.kind);
       }
     } catch (error) {
-      this.log.error({ err: error }, 'gossip begins anew with the next list of hosts');
+      this.log.error({ err: error }, 'gossip restarts with the next list of hosts');
       this.engine = null;
       this.up.clear();
     }

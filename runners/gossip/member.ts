@@ -1,7 +1,7 @@
 /**
- * What one runner hears by gossip of which others are there: the engine of native/gossip behind the
- * words of ../turns.ts. Pure like any engine there. A hint: it comes seconds late, and a runner
- * that lies can spoil it; that a VM may start elsewhere is said by the ledger alone.
+ * Gossip membership of one runner: the pure engine of native/gossip behind the interface of
+ * ../group/engine-driver.ts. It is only a hint: it lags by seconds, and a Byzantine runner can
+ * corrupt it. Only the ledger lets a VM start elsewhere.
  */
 import { guarded, loadAddon } from '../data-plane/addon.ts';
 import type { Addon } from '../data-plane/addon.ts';
@@ -14,13 +14,13 @@ export interface GossipOptions {
   readonly id: number;
   /** Higher than in any earlier life of this runner: the time of its start in seconds will do. */
   readonly life: number;
-  /** All runners that may be there; how many they are decides how patient the members are. */
+  /** All known runners; the failure timeouts grow with their number. */
   readonly known: readonly number[];
   readonly seed: number;
 }
 
 export interface GossipReport {
-  /** `down`: it has not answered anybody for seconds. */
+  /** `down`: it has not replied to any member for seconds. */
   readonly kind: 'up' | 'down';
   readonly id: number;
 }

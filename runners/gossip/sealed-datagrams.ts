@@ -1,6 +1,6 @@
 /**
- * What makes a datagram of the engine that of its sender, and of now: its time, and a signature
- * under both. One that somebody repeats later is nothing.
+ * Authenticates gossip datagrams with a timestamp and a signature, so that a late replay is
+ * rejected.
  *
  * ```text
  * u64 time of day, ms   packet, begins with the u32 number of its sender   64 signature
@@ -12,7 +12,7 @@ import { crdtLimits } from './crdt/limits.ts';
 
 const timeBytes = 8;
 const signatureBytes = 64;
-/** That a sealed datagram is longer. */
+/** Bytes that sealing adds to a datagram. */
 export const sealBytes = timeBytes + signatureBytes;
 /** So that no signature of a runner for something else is good here. */
 const purpose = Buffer.from('novacron gossip 2\0');
@@ -28,7 +28,9 @@ export function sealDatagram(
   return Buffer.concat([timed, sign(null, Buffer.concat([purpose, timed]), key)]);
 }
 
-/** As it was before; null for what is old, spoilt, or of nobody whose key `keyOf` answers. */
+/**
+ * Returns the original packet; null if it is stale, corrupt or from a sender unknown to `keyOf`.
+ */
 export function openDatagram(
   sealed: Buffer, { keyOf, nowMs }: {
     readonly keyOf: (runner: number) => KeyObject | undefined; readonly nowMs: number;

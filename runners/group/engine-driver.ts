@@ -1,25 +1,24 @@
 /**
- * What stands between a pure consensus engine and the world. An engine answers each event with
- * commands; `EngineDriver` obeys them in order and lets nothing out before what it rests on is
- * durable.
- * Network, disk and clock are behind `Shell`, which the simulator replaces, and nothing else.
+ * Connects a pure consensus engine to I/O. The engine returns commands for each event;
+ * `EngineDriver` executes them in order and sends nothing before the writes it depends on are
+ * durable. Network, disk and clock are behind `Shell`, the only part that the simulator replaces.
  */
 
 /** A member of a group, by its place in the list of members. */
 export type MemberId = number;
 
-/** What an engine wants done, in the order in which it wants it. */
+/** A command from an engine; commands are executed in order. */
 export type Command<Message, Entry, Report> =
   /** Add to the durable entries. */
   | { readonly kind: 'persist'; readonly entry: Entry }
-  /** Put these in the place of all durable entries so far, at once or not at all. */
+  /** Replace all durable entries atomically. */
   | { readonly kind: 'compact'; readonly entries: readonly Entry[] }
   | { readonly kind: 'send'; readonly to: MemberId; readonly message: Message } & Word
-  /** Tell whoever runs the engine; counts as said to the world. */
+  /** Report to the engine's caller; counts as externally visible. */
   | { readonly kind: 'report'; readonly report: Report } & Word;
 
 interface Word {
-  /** It rests on nothing that is still being written, and does not wait for the disk. */
+  /** Depends on no pending write, so it does not wait for the disk. */
   readonly isEarly?: boolean;
 }
 
@@ -27,7 +26,7 @@ type DiskCommand<Entry> = Extract<
   Command<never, Entry, never>, { readonly kind: 'persist' | 'compact' }
 >;
 
-/** Network, disk and whoever listens, of one member. */
+/** One member's network, disk and report listener. */
 export interface Shell<Message, Entry, Report> {
   /**
    * Writes in order, and calls back when these and all earlier ones are durable. It never calls
@@ -39,10 +38,10 @@ export interface Shell<Message, Entry, Report> {
   report(report: Report): void;
 }
 
-/** Obeys one engine's commands: what was said in a turn waits for the disk's part of that turn. */
+/** Executes one engine's commands; a turn's output waits for that turn's writes. */
 export class EngineDriver<Message, Entry, Report> {
   private readonly shell: Shell<Message, Entry, Report>;
-  /** Words of turns that wait for the disk, oldest first. */
+  /** Output of turns that wait for the disk, oldest first. */
   private readonly waiting: Command<Message, Entry, Report>[][] = [];
 
   constructor(shell: Shell<Message, Entry, Report>) {
@@ -67,7 +66,7 @@ export class EngineDriver<Message, Entry, Report> {
     } else {
       this.say(words);
     }
-    // Last: whoever hears them may give the engine its next event at once.
+    // Last: a listener may give the engine its next event at once.
     this.say(early);
   }
 

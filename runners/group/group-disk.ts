@@ -1,7 +1,7 @@
 /**
- * The disk of all groups that this process is a member of: one log, one sync for everything that
- * waits, whatever the number of groups. Cuts a torn tail, refuses damage, waits while there is no
- * room, and writes the log anew when most of it is of no use any more.
+ * Storage for all groups of this process: one log, and one sync for all pending writes. It
+ * truncates a torn tail, refuses damage, waits while the disk is full, and compacts the log when
+ * most of it is obsolete.
  *
  *     file     header ("NVGROUPS"), record*            as in ledger-log/log-format.ts
  *     payload  0x47  item*                             all items of one sync
@@ -20,7 +20,7 @@ import { isDiskFull } from './ledger-log/log-storage.ts';
 import type { AppendFile, LogStorage } from './ledger-log/log-storage.ts';
 import type { Shell } from './engine-driver.ts';
 
-/** The log is written anew when it is so long and twice what the last one began with. */
+/** The log is rewritten when it has this size and twice its size after the last rewrite. */
 const rewriteBytesMin = 64 * 1024 * 1024;
 /** How often a full disk is tried again. */
 const retryEveryMs = 1_000;
@@ -96,10 +96,10 @@ async function load(storage: LogStorage): Promise<Loaded | null> {
   return { generation, groups, validBytes, tornBytes: tornBytesAfter(validBytes, bytes) };
 }
 
-/** The log may be written anew while it is read; then it is looked for again, this often. */
+/** Attempts to read the log, which may be rewritten meanwhile. */
 const readAttemptsMax = 10;
 
-/** What a group has written, in order; its process may run. */
+/** Reads a group's entries in order; its process may be running. */
 export async function readGroup(storage: LogStorage, group: number): Promise<readonly Buffer[]> {
   for (let attempt = 1; ; attempt += 1) {
     try {
@@ -125,7 +125,7 @@ interface Waiting {
 }
 
 export class GroupDisk {
-  /** No room: nothing becomes durable until there is some. */
+  /** The disk is full: nothing becomes durable until space is freed. */
   isFull = false;
   syncCount = 0;
   private readonly options: GroupDiskOptions;
@@ -159,21 +159,21 @@ export class GroupDisk {
     const file = await storage.openAppend(nameOf(loaded.generation));
     if (loaded.tornBytes > 0) {
       logger.warn({ droppedBytes: loaded.tornBytes },
-        "the end of the groups' log was torn by a crash and is cut; nothing was said of it");
+        "the end of the groups' log was torn by a crash and is cut; it was never acknowledged");
     }
     // Zeros go as well: the next record follows the last one.
     await file.truncate(loaded.validBytes);
     return new GroupDisk(options, file, loaded);
   }
 
-  /** What a group had written when the disk was opened, in order; can be taken once. */
+  /** Returns a group's entries as of opening, in order; only once. */
   take(group: number): readonly Buffer[] {
     const entries = this.groups.get(group) ?? [];
     this.groups.delete(group);
     return entries;
   }
 
-  /** Groups of which something is here that nobody has taken. */
+  /** Groups with stored entries that no member has taken. */
   get untaken(): readonly number[] {
     return [...this.groups.keys()];
   }
@@ -254,7 +254,7 @@ export class GroupDisk {
       await storage.writeWhole(nameOf(generation), bytes);
     } catch (error) {
       if (!isDiskFull(error)) throw error;
-      logger.error({ err: error }, "no room to write the groups' log anew; it goes on growing");
+      logger.error({ err: error }, "no space to compact the groups' log; it keeps growing");
       return;
     }
     await this.file.close();
@@ -264,7 +264,7 @@ export class GroupDisk {
     this.sizeBytes = bytes.length;
   }
 
-  /** What was not durable by then never is. */
+  /** Closes the log; pending writes are lost. */
   async close(): Promise<void> {
     this.isClosed = true;
     this.wake();

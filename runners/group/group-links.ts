@@ -1,7 +1,7 @@
 /**
- * Frames between the members of groups: a connection of mutual TLS 1.3 from each member to each
- * other one, made again for as long as it is wanted. It promises nothing: a frame that can't go now
- * is dropped, and the engines ask again.
+ * Frames between group members, over one mutual TLS 1.3 connection from each member to each other,
+ * reconnected as needed. Delivery is best effort: a frame that cannot be sent now is dropped, and
+ * the engines retransmit.
  *
  *     stream  (u32 length  frame)*      the other way a byte 0 within 100 ms: it is still there
  *
@@ -26,8 +26,8 @@ const connectTimeoutMs = 1_000;
 const reconnectEveryMs = 200;
 const keepAliveAfterMs = 1_000;
 /**
- * After a cut the kernel would try an old connection again only when as much time has passed once
- * more; one that says nothing for so long is made anew.
+ * A connection that is silent this long is replaced: after an outage, TCP backoff would wait as
+ * long again before retrying.
  */
 const silentMsMax = 1_000;
 /** What a peer may cost at a time before a wary member rests from it, for so many times as long. */
@@ -47,7 +47,7 @@ interface Place {
 export interface Peer extends Place {
   readonly id: number;
   readonly name: string;
-  /** Where else it may be: whichever of its machines speaks for it listens. */
+  /** Alternative addresses: the member listens on whichever of its machines leads. */
   readonly others?: readonly Place[];
 }
 
@@ -59,10 +59,10 @@ export interface GroupLinksOptions {
   readonly tls: TlsMaterial;
   readonly revoked: RevocationList;
   readonly logger: Logger;
-  /** One that throws has found garbage: the connection that it came by ends. */
+  /** If it throws, the frame is invalid and its connection is closed. */
   readonly onFrame: (frame: Buffer, from: number) => void;
   readonly frameBytesMax?: number;
-  /** Members are of one authority, and tell each other whose certificates it has taken back. */
+  /** The members share one authority and exchange its revocation list. */
   readonly sharesRevocations?: boolean;
   /** Peers may be hostile: none takes more than a quarter of this process's time for long. */
   readonly isWary?: boolean;
@@ -162,7 +162,7 @@ export class GroupLinks {
         this.connectLater(peer, attempt + 1);
       });
     } catch (error) {
-      logger.debug({ member: peer.name, reason: (error as Error).message }, 'no way to a member');
+      logger.debug({ member: peer.name, reason: (error as Error).message }, 'member unreachable');
       this.connectLater(peer, attempt + 1);
     }
   }
@@ -195,7 +195,7 @@ export class GroupLinks {
     socket.write(frame);
   }
 
-  /** How far a member's machine is; null while there is no connection, or no answer. */
+  /** Round-trip time to a member's machine; null without a connection or a reply. */
   async roundTripMs(to: number): Promise<number | null> {
     const place = this.outgoing.get(to)?.place;
     return place === undefined ? null : kernelRoundTripMs(place);

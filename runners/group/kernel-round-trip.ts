@@ -1,13 +1,13 @@
 /**
- * How long a message to a machine and its answer are on their way: the time that a TCP connection
- * takes to open, which the machine's kernel answers, so that no program there can stretch it.
+ * Measures the round-trip time to a machine as the time to open a TCP connection. The remote kernel
+ * replies, so no program there can inflate it.
  */
 import { connect } from 'node:net';
 
 /** A first packet that was lost is sent again after a second: that says nothing of the path. */
 const answerMsMax = 900;
 
-/** Null when nothing answers there. */
+/** Returns null when the machine does not reply. */
 export function kernelRoundTripMs(
   { address: host, port }: { readonly address: string; readonly port: number },
 ): Promise<number | null> {

@@ -1,8 +1,8 @@
 /**
- * The authority's list of revoked certificates between the members of a ledger. Only who decides
- * hears of a new one from an operator; the others, and who was away, get it from each member that
- * has it. It goes back on the connections of the group, between the bytes 0 that say "still there",
- * as a line of text: members of earlier versions pay no heed to what comes that way.
+ * Spreads the authority's revocation list among ledger members. Only the leader receives a new list
+ * from an operator; the others get it from any member that has it. It travels as a line of text on
+ * the reverse direction of the group's connections, between the keep-alive bytes, which members of
+ * earlier versions ignore.
  */
 import type { TLSSocket } from 'node:tls';
 import type { Logger } from 'pino';
@@ -11,14 +11,14 @@ import type { RevocationList } from '../../lib/pki/revocation.ts';
 
 const lineEnd = 0x0a;
 
-/** Says which list is in force here, now and after each change. */
+/** Announces the current list, now and after each change. */
 export function announceRevocations(socket: TLSSocket, revoked: RevocationList): void {
   const tell = (): void => void socket.write(`${revoked.packed()}\n`);
   tell();
   socket.once('close', revoked.onChange(tell));
 }
 
-/** Takes the lists that the member at the other end has, as they come; garbage changes nothing. */
+/** Reads lists from the peer as they arrive; invalid input changes nothing. */
 export function revocationReader(
   socket: TLSSocket, { revoked, logger }: {
     readonly revoked: RevocationList; readonly logger: Logger;

@@ -1,7 +1,7 @@
 /**
- * The ledger in one process: orders proposals, decides them on top of each other, makes them
- * durable with one sync for all that wait, and only then shows and answers them.
- * It decides order and visibility; the rules are group/ownership's, the bytes group/ledger-log's.
+ * The ledger's core: orders proposals, decides each on top of the previous ones, makes a batch
+ * durable with one sync, and only then publishes it and replies. The rules are in ../ownership, the
+ * storage in ../group/ledger-log.
  */
 import { setImmediate as nextRound } from 'node:timers/promises';
 import type { Logger } from 'pino';
@@ -98,12 +98,12 @@ export class LedgerCore {
     return new LedgerCore(log, options);
   }
 
-  /** Durable state; what a reader may see. */
+  /** The durable state, which readers may see. */
   get state(): LedgerState {
     return this.log.state;
   }
 
-  /** See contracts' `Ledger.propose`; the proposer is whoever the connection has proved to be. */
+  /** See contracts' `Ledger.propose`; the proposer is the connection's authenticated identity. */
   propose(events: readonly LedgerEvent[], proposer: Identity): Promise<readonly Verdict[]> {
     if (this.closed) return Promise.reject(new CodedError('ownership/unreachable', 'closing'));
     if (this.waiting.length >= waitingProposalsMax) {

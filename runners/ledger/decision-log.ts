@@ -1,8 +1,8 @@
-/** Where decisions of the ledger become final: one durable log, or a group of members. */
+/** The interface that makes the ledger's decisions final: one durable log, or a Raft group. */
 import type { LedgerGroupView } from '../../contracts/ledger-group.ts';
 import type { LedgerState, LogLine } from '../ownership/state.ts';
 
-/** Who keeps the log together, and how operators change that. */
+/** The members that replicate the log, and the operations that change them. */
 export interface LogKeepers {
   view(): LedgerGroupView;
   /** Up to where the group's log is in the state, and the term in which this member leads. */
@@ -16,9 +16,9 @@ export interface LogKeepers {
 export interface DecisionLog {
   /** Absent where one process keeps it. */
   readonly keepers?: LogKeepers;
-  /** What is final, and what a reader may see. */
+  /** The final state, which readers may see. */
   readonly state: LedgerState;
-  /** Why nothing may be answered any more; null while it may. */
+  /** Why the ledger must stop replying; null while it is healthy. */
   readonly failure: Error | null;
   readonly wantsCheckpoint: boolean;
   /**

@@ -1,8 +1,7 @@
 /**
- * A member of a group that keeps the ledger together. Every member applies the same log lines; the
- * leader, once it has applied all that was decided before it, decides on top of them through a
- * `DecisionLog` that lasts as long as its term. What is proposed and how it is decided is core.ts's
- * matter, how a line becomes final that of ../group/raft.
+ * A member of a replicated ledger. Every member applies the same log lines. Once the leader has
+ * applied all earlier decisions, it decides through a `DecisionLog` that lasts for its term.
+ * core.ts decides proposals; ../group/raft makes lines final.
  */
 import type { Logger } from 'pino';
 import { CodedError } from '../../contracts/failures.ts';
@@ -24,8 +23,8 @@ import type { DecisionLog, LogKeepers } from './decision-log.ts';
 /** Bytes of lines after which the log is compacted: a start applies them again in about 0.2 s. */
 const compactEveryBytes = 16 * 1024 * 1024;
 
-/** A leader with a full disk tries another successor after so many ticks: a hand-over takes 10. */
-const handOverTicks = 20;
+/** A leader with a full disk tries another successor after this many ticks; a transfer takes 10. */
+const transferTicks = 20;
 /** So often the next step to the wanted members is taken. */
 const changeTicks = 5;
 
@@ -40,13 +39,13 @@ export interface LedgerGroupOptions {
   readonly loop: Pick<RaftLoop, 'join'>;
   readonly id: number;
   readonly group: number;
-  /** Who may ever be a member; the group itself knows who is. */
+  /** All configured members; the group's log records the actual ones. */
   readonly known: readonly KnownMember[];
-  /** Who began the group; empty for a member that it takes in later. */
+  /** The founding members; empty for a member that is added later. */
   readonly founders: readonly number[];
   readonly now: () => Moment;
   readonly logger: Logger;
-  /** No room on this member's disk; it does not go on leading then. */
+  /** True when this member's disk is full; it then gives up leadership. */
   readonly isDiskFull: () => boolean;
   /** Default 16 MiB. */
   readonly compactEveryBytes?: number;
@@ -182,9 +181,9 @@ export class LedgerGroup {
       if (isHeard || !this.heardAt.has(id)) this.heardAt.set(id, this.ticks);
     }
     if (leading !== null && this.ticks % changeTicks === 0) this.changeMembers();
-    if (leading !== null && options.isDiskFull() && this.ticks % handOverTicks === 0) {
+    if (leading !== null && options.isDiskFull() && this.ticks % transferTicks === 0) {
       const others = this.members.voters.filter((id) => id !== options.id);
-      const next = others[this.ticks / handOverTicks % others.length];
+      const next = others[this.ticks / transferTicks % others.length];
       if (next !== undefined) this.member.give((member) => member.transfer(next));
     }
     if (this.bytesSinceState < (options.compactEveryBytes ?? compactEveryBytes)) return;
@@ -213,7 +212,7 @@ export class LedgerGroup {
     if (unknown !== undefined) {
       throw new CodedError('input/invalid', `\`group.members\` of member ${this.options.id}, which `
         + `decides, does not name ${unknown}: write it there, in every member's configuration, and `
-        + 'start them anew, one after the other');
+        + 'restart them one at a time');
     }
     this.wanted = voters;
     this.changeMembers();

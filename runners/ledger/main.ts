@@ -129,7 +129,7 @@ function program(exit: (code: number) => void): Command {
   command('restore', 'make the state directory (empty) from a backup')
     .requiredOption('--from <dir>')
     .option('--complete', 'the ledger decided nothing after this backup')
-    .option('--rolled-back', 'it may have: raise epochs, stop every VM until someone has looked')
+    .option('--rolled-back', 'decisions may be lost: raise epochs and keep every VM stopped')
     .action(async ({ config, from, complete, rolledBack }) => {
       if (Boolean(complete) === Boolean(rolledBack)) {
         throw new CodedError('input/invalid', 'write either --complete or --rolled-back');
@@ -145,7 +145,7 @@ function program(exit: (code: number) => void): Command {
       printJson(report);
       exit(report.problems.length === 0 ? 0 : 1);
     });
-  command('dump', 'print hosts and VMs as this ledger or member has them')
+  command('dump', 'print the hosts and VMs in this ledger or member')
     .option('--json', 'one JSON object')
     .action(({ config, json }) => dump(config, Boolean(json)));
   return top;

@@ -1,6 +1,6 @@
 /**
- * The directory of a group's member as backup and restore see it. A group begins from a backup with
- * one member; the others are taken in afterwards, so that no two can begin with different states.
+ * Backup and restore of a group member's directory. A group is restored with one member and the
+ * others are added afterwards, so that no two can start from different states.
  */
 import type { Logger } from 'pino';
 import { CodedError } from '../../contracts/failures.ts';

@@ -1,4 +1,4 @@
-/** What the ledger can show of who owns a VM: pure, from its state and from who keeps its log. */
+/** Builds the proof of a VM's owner from the ledger's state and members. Pure. */
 import { createHash } from 'node:crypto';
 import type { VmName } from '../../contracts/identity.ts';
 import type { OwnerProof } from '../../contracts/ledger-group.ts';

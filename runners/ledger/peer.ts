@@ -1,7 +1,7 @@
 /**
- * One connection to the ledger: reads requests, answers them in any order, keeps watches.
- * A peer that sends garbage loses its connection and nothing else; one that reads slowly is not
- * read from until it catches up, its long answers wait, and its watches skip to the newest entry.
+ * One connection to the ledger: reads requests, replies in any order, and serves watches. A peer
+ * that sends invalid data loses only its connection. A slow reader gets backpressure: its long
+ * replies wait, and its watches skip to the newest entry.
  */
 import type { TLSSocket } from 'node:tls';
 import type { Logger } from 'pino';

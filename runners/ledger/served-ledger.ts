@@ -29,11 +29,11 @@ export interface ServedLedgerOptions {
   readonly onBroken: (error: Error) => void;
 }
 
-/** What decides and answers. */
+/** The running core and its server. */
 export interface Deciding {
   readonly core: LedgerCore;
   readonly server: LedgerServer;
-  /** What is left of the site's lease, ms; 0 also where no other site takes over VMs. */
+  /** Remaining time of the site's lease, ms; 0 also without a group of sites. */
   readonly siteLeaseMs: () => number;
   /** Leaves the log open. */
   close(): Promise<void>;
@@ -50,11 +50,11 @@ async function beginToDecide(
   { config: { tls, listen, leaseTtlMs, site }, revoked, logger }: ServedLedgerOptions,
   open: (options: DeciderOptions) => LedgerCore | Promise<LedgerCore>,
 ): Promise<Deciding> {
-  const voice = site === null ? null : connectSite({ places: site.voices, tls, revoked });
-  const lease = voice === null ? null : new SiteLease({ site: voice, logger });
-  const moves = voice === null || lease === null ? null
-    : new SiteMigrations({ site: voice, learn: (tenure) => lease.learn(tenure), logger });
-  const standbys = voice === null ? null : new Standbys({ site: voice, logger });
+  const client = site === null ? null : connectSite({ places: site.voices, tls, revoked });
+  const lease = client === null ? null : new SiteLease({ site: client, logger });
+  const moves = client === null || lease === null ? null
+    : new SiteMigrations({ site: client, learn: (tenure) => lease.learn(tenure), logger });
+  const standbys = client === null ? null : new Standbys({ site: client, logger });
   const core = await open({
     logger, leaseTtlMs,
     ...(lease === null ? {} : { siteLeaseMs: (tenure) => lease.leftMs(tenure) }),
@@ -71,13 +71,13 @@ async function beginToDecide(
       keeping?.close();
       moves?.close();
       standbys?.close();
-      voice?.close();
+      client?.close();
       await server.close();
     },
   };
 }
 
-/** A ledger that began anew beside the log of another kind would forget every owner. */
+/** Refuses a directory with the other kind of log: starting empty would forget every owner. */
 async function refuseOthersLog(storage: LogStorage, prefix: string): Promise<void> {
   const found = (await storage.list()).find((name) => name.startsWith(prefix));
   if (found === undefined) return;
@@ -102,8 +102,7 @@ export async function serveAlone(options: ServedLedgerOptions): Promise<ServedLe
 }
 
 /**
- * A member of a group. It listens to clients only while it decides, which is how they find it: the
- * others refuse the connection.
+ * Serves a group member. It accepts clients only while it leads, which is how they find the leader.
  */
 export async function serveMember(
   options: ServedLedgerOptions, group: GroupConfig,

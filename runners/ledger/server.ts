@@ -1,4 +1,4 @@
-/** The ledger on the network: framed JSON, pipelined. Answers come from core.ts. */
+/** The ledger's network server: framed JSON, pipelined. core.ts produces the replies. */
 import type { TlsServer, TlsServerOptions } from '../tls-server.ts';
 import { serveTls } from '../tls-server.ts';
 import { LedgerPeer } from './peer.ts';

@@ -1,10 +1,8 @@
 /**
- * The lease that the group of sites gives to this site, as the ledger that obeys it has it: how
- * long it still lasts, and for which VMs. A ledger that starts, or begins to lead, has none until
- * it has renewed it: what the one before it knew of its end is lost.
- *
- * Nothing is durable here but what the ledger writes of VMs that are gone. Whatever this file has
- * not learnt is no lease, so a mistake in time only lets VMs stand.
+ * The ledger's view of the lease that the group of sites grants this site: how long it lasts, and
+ * for which VMs. A ledger that starts or becomes leader has no lease until it renews it. Only the
+ * ledger's entries for lost VMs are durable. Anything unknown counts as no lease, so a timing error
+ * can only pause VMs.
  */
 import { randomBytes } from 'node:crypto';
 import { uptime } from 'node:os';
@@ -26,7 +24,7 @@ export interface SiteLeaseOptions {
   readonly logger: Pick<Logger, 'warn' | 'error'>;
 }
 
-/** What it takes of the ledger. */
+/** The part of the ledger that the lease needs. */
 export type LeasedLedger = Pick<LedgerCore, 'propose'> & {
   readonly state: { readonly vms: ReadonlyMap<unknown, { readonly entry: VmEntry }> };
 };
@@ -52,7 +50,7 @@ export class SiteLease {
     this.#boottimeMs = options.boottimeMs ?? (() => uptime() * 1_000);
   }
 
-  /** What is left of it, ms. */
+  /** Remaining time of the lease, ms. */
   get restMs(): number {
     return Math.max(0, this.#endsAtMs - this.#boottimeMs());
   }
@@ -66,7 +64,7 @@ export class SiteLease {
     return 0;
   }
 
-  /** The group has answered so: as if it had been looked at. */
+  /** Records a verdict of the group as if it had been polled. */
   learn({ vm, epoch }: SiteTenure): void {
     this.#epochs = new Map([...this.#epochs, [vm, epoch]]);
   }
@@ -91,8 +89,8 @@ export class SiteLease {
   }
 
   /**
-   * Renews it, after it has learnt what the group has decided since; then the ledger lets go of VMs
-   * that are not this site's any more. Failure: ownership/unreachable.
+   * Learns the group's decisions since the last renewal, renews the lease, and makes the ledger
+   * release VMs that this site has lost. Failure: ownership/unreachable.
    */
   async renew(ledger: LeasedLedger): Promise<void> {
     const tenants = [...ledger.state.vms.values()].map(({ entry }) => entry).filter(isTenant);
@@ -157,7 +155,7 @@ export class SiteLease {
     const known = this.#epochs.get(site.vm);
     if (known === site.epoch || known === undefined) return;
     if (known === null) {
-      logger.error({ vm, site }, 'the group of sites does not know this VM: it stands until then');
+      logger.error({ vm, site }, 'the group of sites does not know this VM: it stays paused');
       return;
     }
     if (known > site.epoch && isLeaving(entry)) {

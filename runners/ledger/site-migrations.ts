@@ -1,8 +1,7 @@
 /**
- * Brings live moves between sites to their end: of a VM that has left a host of this site, or has
- * come to one, only the group of sites can say whose it is. It is asked until it has answered, also
- * by the next ledger, for whatever is open stands in the log. What is prepared here for a VM that
- * can't come any more is given up.
+ * Completes cross-site migrations. Only the group of sites can decide who owns a VM that has left
+ * or reached a host of this site. The ledger retries until the group replies, and a successor
+ * continues from the log. Preparations for a VM that can no longer arrive are aborted.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from 'pino';
@@ -22,7 +21,7 @@ const outcomeMsMax = 3_000;
 
 export interface SiteMigrationsOptions {
   readonly site: Pick<SiteClient, 'ask' | 'quiesced'>;
-  /** The group has just said that this site has it. */
+  /** Called when the group has confirmed that this site owns the VM. */
   readonly learn: (tenure: SiteTenure) => void;
   readonly logger: Pick<Logger, 'warn'>;
   /** Between two questions while the group does not answer. */
@@ -53,13 +52,13 @@ export class SiteMigrations {
     this.#options = options;
   }
 
-  /** Goes on with what the ledger before this one has left open. */
+  /** Resumes the migrations that the previous ledger left open. */
   begin(ledger: Asked): void {
     this.#ledger = ledger;
     for (const { entry } of ledger.state.vms.values()) this.note(entry);
     this.#sweeping = setInterval(() => {
       this.sweep().catch((error: unknown) => {
-        this.#options.logger.warn({ error: String(error) }, 'not known whether VMs still come');
+        this.#options.logger.warn({ error: String(error) }, 'cannot check incoming migrations');
       });
     }, sweepEveryMs);
   }
@@ -69,7 +68,7 @@ export class SiteMigrations {
     this.#ledger = null;
   }
 
-  /** An entry as it is now; asks the group where only that can decide. */
+  /** Takes a VM's current entry, and queries the group if only the group can decide. */
   readonly note = (entry: VmEntry): void => {
     if (!isOpen(entry) || this.#asking.has(entry.vm)) return;
     this.#asking.add(entry.vm);
@@ -80,33 +79,32 @@ export class SiteMigrations {
   readonly attested = (verdicts: readonly Verdict[]): Promise<readonly Verdict[]> =>
     Promise.all(verdicts.map(async (verdict) => {
       const { accepted, entry } = verdict;
-      const handOver = accepted && entry !== null ? switchoverOf(entry) : null;
-      return handOver === null ? verdict
-        : { ...verdict, evidence: await this.#options.site.quiesced(handOver) };
+      const switchover = accepted && entry !== null ? switchoverOf(entry) : null;
+      return switchover === null ? verdict
+        : { ...verdict, evidence: await this.#options.site.quiesced(switchover) };
     }));
 
-  /** Whose the VM is, as the sites have signed it; null when they don't answer in time. */
+  /** Returns the owner as the sites have signed it; null when they do not reply in time. */
   readonly outcomeOf = (vm: SiteVm): Promise<SiteOutcome | null> => Promise.race([
     this.#options.site.ask({ kind: 'read', vm }).then(({ outcome }) => outcome, () => null),
     sleep(outcomeMsMax, null, { ref: false }),
   ]);
 
   /**
-   * Gives up moves to this site that have come to nothing without a word from the other one: the
-   * group has decided about the VM since, so that what that site signs for them counts no more.
-   * Failure: ownership/unreachable.
+   * Aborts incoming migrations that the source site abandoned silently: the group has since decided
+   * about the VM, so that site's signature no longer counts. Failure: ownership/unreachable.
    */
   async sweep(): Promise<void> {
     const entries = [...this.#ledger?.state.vms.values() ?? []].map(({ entry }) => entry);
     for (const { vm, site } of entries.filter(isComing)) {
       const known = (await this.#options.site.ask({ kind: 'read', vm: site.vm })).verdict.entry;
-      // It may have come meanwhile, or be prepared anew.
+      // It may have arrived meanwhile, or been prepared again.
       const entry = this.#ledger?.state.vms.get(vm)?.entry;
       if (known === null || entry === undefined || !isComing(entry)) continue;
       if (known.epoch <= entry.siteEpoch) continue;
       const { epoch, migration } = entry;
       const reason = `${known.owner} has it under a newer epoch`;
-      this.#options.logger.warn({ vm, migration, reason }, 'it does not come any more');
+      this.#options.logger.warn({ vm, migration, reason }, 'incoming migration abandoned');
       await this.#ledger?.propose([{ kind: 'abort', vm, epoch, migration, reason }], itself);
     }
   }
@@ -119,7 +117,7 @@ export class SiteMigrations {
         const event = await this.#decided(entry);
         await this.#ledger?.propose([event], itself);
       } catch (error) {
-        this.#options.logger.warn({ vm, error: String(error) }, 'whose VM it is is not known yet');
+        this.#options.logger.warn({ vm, error: String(error) }, 'the VM\'s owner is not known yet');
         await sleep(this.#options.retryEveryMs ?? 300);
       }
     }

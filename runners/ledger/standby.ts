@@ -1,7 +1,7 @@
 /**
- * Tells the group of sites whether this one could begin the VMs that it expects: some host has the
- * networks of their specs, the machine and the room. Each VM is looked at as if it came alone. A
- * hint for whoever names recovery sites, which promises nothing.
+ * Reports to the group of sites whether this site could start each VM that it expects: some host
+ * has the spec's networks, machine type and capacity. Each VM is assessed alone. The result is a
+ * hint for choosing recovery sites, not a reservation.
  */
 import type { Logger } from 'pino';
 import type { HostView, SiteTenure, VmEntry } from '../../contracts/ownership.ts';
@@ -28,7 +28,7 @@ type Expected = VmEntry & { readonly site: SiteTenure };
 const isExpected = (entry: VmEntry): entry is Expected =>
   isElsewhere(entry) && entry.site !== undefined;
 
-/** What the best host lacks: who has no room has all the rest. */
+/** Returns what the best host lacks; a host that lacks capacity has everything else. */
 export function standbyOf(entry: VmEntry, hosts: readonly PlacementHost[]): Standby {
   const codes = hosts.map((host) => refusalOf(placementVm(entry), host)?.code ?? null);
   if (codes.includes(null)) return 'ready';
@@ -52,7 +52,7 @@ export class Standbys {
       if (isLooking) return;
       isLooking = true;
       this.tell(ledger).catch((error: unknown) => {
-        this.#options.logger.warn({ error: String(error) }, 'other sites do not hear of room here');
+        this.#options.logger.warn({ error: String(error) }, 'cannot report standby capacity');
       }).finally(() => { isLooking = false; });
     }, pollEveryMs);
   }
@@ -61,7 +61,7 @@ export class Standbys {
     clearInterval(this.#timer);
   }
 
-  /** Says what is not as the group has it. Failure: ownership/unreachable. */
+  /** Reports changed assessments to the group. Failure: ownership/unreachable. */
   async tell(ledger: Known): Promise<void> {
     const { site, logger } = this.#options;
     const entries = ledger.listVms();
@@ -76,7 +76,7 @@ export class Standbys {
         if (verdict.epochs?.[index] !== 0 || verdict.standbys?.[index] === is) continue;
         const { vm } = entry.site;
         const { accepted } = (await site.ask({ kind: 'standby', vm, is })).verdict;
-        if (accepted) logger.info({ vm, is }, 'other sites hear whether it could begin here');
+        if (accepted) logger.info({ vm, is }, 'standby capacity reported');
       }
     }
   }

@@ -1,7 +1,7 @@
 /**
- * Rules of live moves between sites (docs/models/VmSites.tla): the VM leaves one ledger and arrives
- * in another one. From the source's Quiesced until the group of sites has decided neither ledger
- * gives the VM to anybody; what the group has decided the ledger itself tells (`given`, `cede`).
+ * Rules of cross-site migrations (docs/models/VmSites.tla), in which a VM leaves one ledger and
+ * arrives in another. From the source's Quiesced until the group of sites decides, neither ledger
+ * assigns the VM. The ledger itself records the group's decision (`given`, `cede`).
  */
 import type { LedgerEvent } from '../../contracts/ownership.ts';
 import { parseMigrationId } from '../../contracts/identity.ts';
@@ -17,18 +17,18 @@ import { firstEpochAfter } from './site-events.ts';
 type Of<K extends LedgerEvent['kind']> = Extract<LedgerEvent, { readonly kind: K }>;
 type ArrivalEvent = Of<'prepare' | 'ready' | 'abort'>;
 
-/** Why this VM can't leave the site alive; null when it can. */
+/** Returns the refusal if this VM cannot be live-migrated to another site, or null. */
 export function refusedDeparture({ record, event }: VmCase<Of<'prepare'>>): Decision | null {
   const { site, spec } = record.entry;
   if (site === undefined) {
-    return refused(record, 'ownership/refused', 'no other site knows it: it was made without');
+    return refused(record, 'ownership/refused', 'the VM has no recovery sites');
   }
   return !event.postCopyAllowed && outlivesItsHost(spec) ? null : refused(
     record, 'ownership/refused', 'only what has all disks on volume servers moves to another site, '
       + 'and not by post-copy');
 }
 
-/** Its host wants it back. The group of sites is asked, and `given` or `cede` is the answer. */
+/** The source host requests the VM back; the group of sites decides with `given` or `cede`. */
 export function decideRecall(context: VmCase<Of<'abort'>>): Decision {
   const { view, record, event } = context;
   return record.entry.isRecalled === true ? repeated(view, record) : decided(view, record, {
@@ -39,7 +39,7 @@ export function decideRecall(context: VmCase<Of<'abort'>>): Decision {
 export const isOfArrival = (event: LedgerEvent): event is ArrivalEvent =>
   event.kind === 'prepare' || event.kind === 'ready' || event.kind === 'abort';
 
-/** A VM that another site has comes to a host of this one, which asks for itself. */
+/** A VM of another site arrives at a local host, which proposes the events itself. */
 export function decideArrival(context: VmCase<ArrivalEvent>): Decision {
   const { view, event, record, proposer } = context;
   const { entry } = record;
@@ -68,7 +68,7 @@ export function decideArrival(context: VmCase<ArrivalEvent>): Decision {
       record, 'ownership/refused', `${event.migration} has ended, or is of another VM`);
   }
   if (event.siteEpoch === undefined) {
-    return refused(record, 'input/invalid', 'under which epoch another site has it is not said');
+    return refused(record, 'input/invalid', 'the source site\'s epoch is missing');
   }
   return refusedHost(context, host) ?? decided(view, record, {
     vm: changedRecord(context, {
@@ -79,7 +79,7 @@ export function decideArrival(context: VmCase<ArrivalEvent>): Decision {
   });
 }
 
-/** All of it is here: the group of sites is asked for it from now on, whoever dies. */
+/** The VM has arrived completely; from now on the ledger claims it, even after a crash. */
 function decideArrived(context: VmCase<Of<'ready'>>): Decision {
   const { view, event, record, checks } = context;
   const { entry } = record;
@@ -101,7 +101,7 @@ function decideArrived(context: VmCase<Of<'ready'>>): Decision {
     vm: changedRecord(context, { ready: event.record, arrival: event.arrival }) });
 }
 
-/** The ledger has learnt that the group gave the VM to this site in a live move, or back. */
+/** Records that the group gave the VM to this site, or back to it, in a migration. */
 export function decideGiven(context: VmCase<Of<'given'>>): Decision {
   const { view, event, record, proposer, now } = context;
   const { entry, move } = record;
@@ -122,7 +122,7 @@ export function decideGiven(context: VmCase<Of<'given'>>): Decision {
   }
   const { arrival, migration, target } = entry;
   if (!isElsewhere(entry) || arrival === undefined || migration === null || target === null) {
-    return refused(record, 'ownership/refused', 'no live move has brought it here');
+    return refused(record, 'ownership/refused', 'no migration has brought it here');
   }
   // Commit and Started in one: nothing is reverted between sites.
   return decided(view, record, { lease, vm: changedRecord(context, {

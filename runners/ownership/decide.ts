@@ -1,7 +1,7 @@
 /**
- * The ownership ledger's decision: pure, from the state, one event, who proposes it and the time.
- * It decides the whole table of docs/design/ownership.md; it leaves durability to ../ledger-log,
- * order and transport to runners/ledger, and what hosts do with an answer to the host runner.
+ * The ledger's decision function: pure in the state, the event, the proposer and the time. It
+ * implements the table in docs/design/ownership.md. Durability is in ../group/ledger-log, ordering
+ * and transport in ../ledger.
  */
 import type { LedgerEvent } from '../../contracts/ownership.ts';
 import type { Circumstances, Decision, VmCase } from './decision.ts';

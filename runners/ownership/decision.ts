@@ -1,4 +1,4 @@
-/** What every rule of the ledger gets and gives: the proposal with its context, the decision. */
+/** The input and output types of the ledger's rules, and the functions that they share. */
 import type { HostName, Identity, MigrationId, VmName } from '../../contracts/identity.ts';
 import type {
   Acceptance, LedgerEvent, MigrationEnd, Refusal, SiteTenure, VmEntry,
@@ -9,7 +9,7 @@ import type {
 } from './state.ts';
 import { ledgerBounds } from './state.ts';
 
-/** Who proposes, when the ledger looks at it, and how signatures are checked. */
+/** The proposer, the time of the decision and the signature checks. */
 export interface Circumstances {
   readonly proposer: Identity;
   readonly now: Moment;
@@ -17,8 +17,8 @@ export interface Circumstances {
   /** Length of leases; timing.leaseTtlMs unless a lab wants shorter ones. */
   readonly leaseTtlMs?: number;
   /**
-   * What is left of the lease under which this site has a VM, 0 for one that it does not have.
-   * Absent where the ledger belongs to no group of sites: then there is none.
+   * Remaining site lease for a VM, ms; 0 for one that this site does not own. Absent when the
+   * ledger belongs to no group of sites.
    */
   readonly siteLeaseMs?: (tenure: SiteTenure) => number;
 }
@@ -36,20 +36,20 @@ export interface VmCase<E extends LedgerEvent = LedgerEvent> extends Circumstanc
   readonly record: VmRecord;
 }
 
-type Whereabouts = Pick<VmEntry, 'phase' | 'owner'>;
-/** Another site has it. */
-export const isElsewhere = ({ phase, owner }: Whereabouts): boolean =>
+type Location = Pick<VmEntry, 'phase' | 'owner'>;
+/** True when another site owns the VM. */
+export const isElsewhere = ({ phase, owner }: Location): boolean =>
   phase !== 'absent' && owner === null;
 /**
- * Its host has stopped it for another site, which may have it by now: from here on only the group
- * of sites can say.
+ * True when the source has paused the VM for another site, which may own it by now. Only the group
+ * of sites can decide.
  */
 export const isLeaving = (
   { phase, owner, far, quiesced }: Pick<VmEntry, 'phase' | 'owner' | 'far' | 'quiesced'>,
 ): boolean =>
   phase === 'preparing' && owner !== null && far !== undefined && quiesced !== null;
-/** No host of this site has it. */
-export const isGone = (entry: Whereabouts): boolean =>
+/** True when no host of this site owns the VM. */
+export const isGone = (entry: Location): boolean =>
   entry.phase === 'absent' || isElsewhere(entry);
 
 /** The entry as readers see it: a tombstone is no VM. */
@@ -63,7 +63,7 @@ export const refused = (
   change: null,
 });
 
-/** Why a VM can't go to a host of this site; null when it can. */
+/** Returns the refusal if a host of this site cannot take a VM, or null. */
 export function refusedHost({ view, record }: VmCase, name: HostName): Decision | null {
   const host = view.host(name);
   if (host === undefined) return refused(record, 'host/unknown', name);
@@ -108,7 +108,7 @@ export function causeText(event: LedgerEvent, proposer: Identity, reason?: strin
   return reason ? `${text}: ${reason.slice(0, ledgerBounds.reasonLengthMax)}` : text;
 }
 
-/** The record of a VM that begins; a name that was used before keeps its epoch in `given`. */
+/** Returns the record of a new VM; `given` carries the epoch of a reused name. */
 export const firstRecord = (
   old: VmRecord | undefined,
   event: Extract<LedgerEvent, { readonly kind: 'create' | 'expect' }>,
@@ -128,7 +128,7 @@ export const firstRecord = (
   abortsAtEpoch: 0,
 });
 
-/** Why no VM of that name can begin; null when one can. */
+/** Returns the refusal if no VM of that name can be created, or null. */
 export function refusedName(
   view: LedgerView, { vm, spec }: Extract<LedgerEvent, { readonly kind: 'create' | 'expect' }>,
 ): Decision | null {

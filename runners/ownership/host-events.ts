@@ -11,8 +11,8 @@ import { ledgerBounds } from './state.ts';
 type Of<K extends LedgerEvent['kind']> = Extract<LedgerEvent, { readonly kind: K }>;
 
 /**
- * A host makes itself known, or an operator does it for it; a host that joins again brings its
- * present facts and the key of its present certificate.
+ * Registers a host, proposed by itself or an operator. A repeated join updates its facts and its
+ * certificate's key.
  */
 export function decideJoinHost(
   view: LedgerView, event: Of<'join-host'>, { proposer, now, checks }: Circumstances,

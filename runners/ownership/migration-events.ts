@@ -23,7 +23,7 @@ type Of<K extends LedgerEvent['kind']> = Extract<LedgerEvent, { readonly kind: K
 type MigrationEvent = Of<'quiesced' | 'ready' | 'commit' | 'abort' | 'revert' | 'declined'
   | 'settle'>;
 
-/** Everything that source and target must agree about. */
+/** Compares every field that source and target must agree on. */
 export const sameTransfer = (a: TransferRecord, b: TransferRecord): boolean =>
   a.migration === b.migration && a.epoch === b.epoch && a.digest === b.digest
   && a.missingDigest === b.missingDigest && a.missingPageCount === b.missingPageCount
@@ -59,7 +59,7 @@ export function decidePrepare(context: VmCase<Of<'prepare'>>): Decision {
   if (refusal !== null) return refusal;
   if (record.abortsAtEpoch >= ledgerBounds.abortsPerEpochMax) {
     return refused(
-      record, 'ownership/refused', 'too many aborted moves under one epoch; restart the VM once',
+      record, 'ownership/refused', 'too many aborted migrations in one epoch; restart the VM',
     );
   }
   const move: MigrationRecord = {
@@ -176,7 +176,7 @@ export function decideCommit(context: VmCase<Of<'commit'>>): Decision {
   }
   const waitedMs = now.wallMs - (move.quiescedAtMs ?? now.wallMs);
   if (isTarget && !entry.commitDelegated && waitedMs < timing.blackoutSelfDecisionMs) {
-    return wrongRole(record, proposer, event, 'control (the target after its patience)');
+    return wrongRole(record, proposer, event, 'control (the target after its timeout)');
   }
   const { epoch, rest } = nextEpoch(record, 'commit');
   return decided(view, record, {
@@ -189,7 +189,7 @@ export function decideCommit(context: VmCase<Of<'commit'>>): Decision {
   });
 }
 
-/** Gives the migration up before its commit: the source goes on, under the same epoch. */
+/** Aborts a migration before its commit: the source resumes under the same epoch. */
 export function decideAbort(context: VmCase<Of<'abort'>>): Decision {
   const { view, event, record, proposer, now } = context;
   const { entry } = record;
@@ -202,11 +202,11 @@ export function decideAbort(context: VmCase<Of<'abort'>>): Decision {
   if (move.end === 'aborted' && move.epoch === event.epoch) return repeated(view, record);
   if (record.move !== move || entry.phase !== 'preparing') return notNow(context, move);
   if (entry.epoch !== event.epoch) return wrongEpoch(record, event.epoch);
-  // Without its Quiesced nothing can commit, so the source needs no patience before it.
+  // Nothing can commit without Quiesced, so the source need not wait before it.
   if (isSource && entry.quiesced !== null) {
     const waitedMs = now.wallMs - (move.quiescedAtMs ?? now.wallMs);
     if (waitedMs < timing.blackoutSelfDecisionMs) {
-      return wrongRole(record, proposer, event, 'control (the source after its patience)');
+      return wrongRole(record, proposer, event, 'control (the source after its timeout)');
     }
   }
   if (isLeaving(entry)) return decideRecall(context);
@@ -304,7 +304,7 @@ export function decideSettle(context: VmCase<Of<'settle'>>): Decision {
   // What has come from another site has left nothing here that waits for control.
   const isAlone = entry.previous === null;
   if (isTarget && !isAlone && waitedMs < timing.settleSelfDecisionMs) {
-    return wrongRole(record, proposer, event, 'control (the target after its patience)');
+    return wrongRole(record, proposer, event, 'control (the target after its timeout)');
   }
   const ended = endMigration(move, 'committed');
   return decided(view, record, {

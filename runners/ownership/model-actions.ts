@@ -1,7 +1,7 @@
 /**
- * The ledger's part of the model-checked specification (docs/models/VmLedgerLocal.tla) as
- * predicates over two entries of one VM, before and after. Written from the specification and not
- * from decide.ts: tests and the `verify` command hold the two against each other.
+ * The ledger's part of the model-checked specification (docs/models/VmLedgerLocal.tla), as
+ * predicates over a VM's entry before and after a step. Written from the specification, not from
+ * decide.ts: tests and the `verify` command compare the two.
  */
 import { siteEpochOf } from '../../contracts/epoch.ts';
 import type { HostName } from '../../contracts/identity.ts';
@@ -16,7 +16,7 @@ export type ModelAction =
   | 'Stutter'
   /** Outside the specification: the VM ends. */
   | 'Delete'
-  /** That of another one (VmSites): another site has it. */
+  /** An action of VmSites.tla: another site owns the VM. */
   | 'Learn';
 
 /** The variables st, ep, own, prev, started, lastst, hold of the specification. */

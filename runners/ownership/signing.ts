@@ -1,7 +1,7 @@
 /**
- * Signatures of what hosts attest to the ledger: Quiesced, Ready (TransferRecord) and Declined.
- * Ed25519 by the host's certificate key over canonical JSON; used by hosts to sign, by the ledger
- * to verify. Which host has to have signed is decided by move-events.ts.
+ * Signatures on what hosts attest to the ledger: Quiesced, Ready (TransferRecord) and Declined.
+ * Ed25519 with the host's certificate key over canonical JSON. migration-events.ts determines which
+ * host must have signed.
  */
 import type { KeyObject } from 'node:crypto';
 import { createPublicKey, sign, verify } from 'node:crypto';
@@ -22,7 +22,7 @@ export function canonicalJson(value: unknown): string {
 /** A transfer record before its signature. */
 export type UnsignedTransferRecord = Omit<TransferRecord, 'signature'>;
 
-/** What a target signs when it declines: its VMM is dead and no RESUME was seen. */
+/** The statement that a declining target signs: its VMM is dead and never reported RESUME. */
 export interface DeclinedStatement {
   readonly vm: VmName;
   readonly migration: MigrationId;
@@ -77,7 +77,7 @@ function verifies(bytes: Buffer, signature: string, pem: string): boolean {
   return key !== null && signatureBytes.length === 64 && verify(null, bytes, key, signatureBytes);
 }
 
-/** Checks that the rules ask for; an argument, so that explorers need no cryptography. */
+/** Signature checks, injected so that the explorer needs no cryptography. */
 export interface SignatureChecks {
   isPublicKey(pem: string): boolean;
   transferRecord(record: TransferRecord, publicKeyPem: string): boolean;

@@ -1,6 +1,7 @@
 /**
- * Rules for VMs that other sites may take over. Whether this site has such a VM is decided by the
- * group of sites (../site-ownership.ts); the ledger gives its hosts no more than the site has.
+ * Rules for VMs that other sites may take over. The group of sites decides whether this site owns
+ * such a VM (../group/sites/site-ownership.ts); the ledger grants its hosts no more than the site
+ * has.
  */
 import { firstEpochOf, siteEpochMax, siteEpochOf } from '../../contracts/epoch.ts';
 import { timing } from '../../contracts/limits.ts';
@@ -85,8 +86,8 @@ export const leaseMsOf = (
   site === undefined ? Infinity : Math.floor(siteLeaseMs?.(site) ?? 0));
 
 /**
- * The ledger itself has learnt that the group of sites has decided past this entry; or control lets
- * another site have the VM, which nobody may run here any more.
+ * Releases a VM to another site: the ledger has learnt of a newer decision of the group of sites,
+ * or control gives up a VM that no local host can still run.
  */
 export function decideCede(
   context: VmCase<Extract<LedgerEvent, { readonly kind: 'cede' }>>,
@@ -118,8 +119,8 @@ export function decideCede(
 }
 
 /**
- * A running VM comes under the group of sites, or leaves it (docs/models/VmShared.tla). Whoever is
- * late with either must not undo what somebody else has begun since: `naming` tells.
+ * Adds a running VM to the group of sites or removes it (docs/models/VmShared.tla). `naming` keeps
+ * a late request from undoing a newer one.
  */
 export function decideShare(
   context: VmCase<Extract<LedgerEvent, { readonly kind: 'share' }>>,
@@ -128,11 +129,11 @@ export function decideShare(
   const { phase, epoch, site, spec, naming = 0 } = record.entry;
   if (proposer.role !== 'control') return wrongRole(record, proposer, event, 'control');
   if (epoch !== event.epoch) return wrongEpoch(record, event.epoch);
-  if (phase !== 'owned') return refused(record, 'migration/open', 'it is on its way');
+  if (phase !== 'owned') return refused(record, 'migration/open', 'the VM is being migrated');
   if (event.site === null) {
     if (site === undefined) return repeated(view, record);
     return naming > event.naming
-      ? refused(record, 'ownership/refused', 'recovery sites are being named anew')
+      ? refused(record, 'ownership/refused', 'recovery sites are being changed')
       : decided(view, record, {
         vm: changedRecord(context, { site: undefined, naming: undefined, knownAs: site.vm }) });
   }

@@ -1,6 +1,6 @@
 /**
- * The state that the ownership ledger keeps, and how a decided change is applied to it.
- * Decides only retention; what may change is decided by decide.ts, durability by ../ledger-log.
+ * The ledger's state, and how a decided change is applied to it. This module decides only
+ * retention: decide.ts has the rules, ../group/ledger-log the durability.
  */
 import type {
   HostName, Identity, Incarnation, MigrationId, VmName,
@@ -41,14 +41,14 @@ export interface MigrationRecord {
   readonly declinedBy: Incarnation | null;
 }
 
-/** What made the present epoch; it is how a repeat of that event is recognised. */
+/** The event that made the current epoch, kept to recognize its repetition. */
 export interface EpochOrigin {
   readonly kind: 'create' | 'commit' | 'revert' | 'failover' | 'restart';
   readonly fromEpoch: number;
   readonly incarnation: Incarnation | null;
 }
 
-/** A VM as the ledger keeps it: what everyone sees, and what only the rules need. */
+/** A VM's record: its public entry, and the fields that only the rules need. */
 export interface VmRecord {
   readonly version: 1;
   readonly entry: VmEntry;
@@ -58,7 +58,7 @@ export interface VmRecord {
   readonly abortsAtEpoch: number;
 }
 
-/** What the rules may look at. */
+/** The read-only state that the rules use. */
 export interface LedgerView {
   /** Log index of the last applied change. */
   readonly index: number;
@@ -85,10 +85,10 @@ export interface Change {
 export const isDurable = (change: Change): boolean =>
   change.vm !== null || change.host !== null || change.ended !== null;
 
-/** Wall clock for people and the blackout's patience; steady clock for leases. */
+/** Wall clock for display and switchover timeouts; monotonic clock for leases. */
 export interface Moment {
   readonly wallMs: number;
-  /** Never jumps; a ledger that was suspended sees it stand, which only makes leases longer. */
+  /** Never jumps. It stops while the machine is suspended, which only lengthens leases. */
   readonly steadyMs: number;
 }
 

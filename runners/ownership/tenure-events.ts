@@ -19,8 +19,8 @@ import type { LedgerView, VmRecord } from './state.ts';
 type Of<K extends LedgerEvent['kind']> = Extract<LedgerEvent, { readonly kind: K }>;
 
 /**
- * Makes a VM, stopped, or refuses because the name is taken; a tombstone's epoch goes on. One that
- * comes from another site is to run if it was to.
+ * Creates a stopped VM unless the name is taken; a tombstone's epoch continues. A VM from another
+ * site keeps its desired state.
  */
 export function decideCreate(
   view: LedgerView, event: Of<'create'>, circumstances: Circumstances,
@@ -76,7 +76,7 @@ export function decideDelete(
   return decided(view, record, { vm: changedRecord(context, { phase: 'absent', owner: null }) });
 }
 
-/** Says whether the VM shall run; the owner may report that its guest shut down by itself. */
+/** Sets the desired state; the owner may report that its guest shut itself down. */
 export function decideDesire(context: VmCase<Of<'desire'>>): Decision {
   const { view, event, record, proposer } = context;
   const isOwner = proposingHost(proposer) === record.entry.owner;

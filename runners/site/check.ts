@@ -1,8 +1,7 @@
 /**
- * Whether the sites have signed an answer: `node runners/site/check.ts --config FILE ANSWER`, the
- * answer as JSON (contracts/sites/ownership.ts, SiteOutcome). It asks nobody. Of the configuration,
- * which may be any site's, it reads who the sites are and their public keys. Exit code 0: they
- * have, 1: not, or it can't be told.
+ * Verifies the sites' signatures on an outcome, offline: `node runners/site/check.ts --config FILE
+ * ANSWER`. ANSWER is a SiteOutcome as JSON (contracts/sites/ownership.ts). Any site's configuration
+ * supplies the sites and their public keys. Exit code 0: verified; 1: invalid or undecidable.
  */
 import { z } from 'zod';
 import { CodedError } from '../../contracts/failures.ts';

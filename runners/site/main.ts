@@ -1,7 +1,7 @@
 /**
- * One machine of a site in the group of sites: `node runners/site/main.ts --config FILE`. Prints a
- * line with msg "ready" once it takes part, and "this machine speaks for the site" when it leads.
- * Composition only; SIGTERM ends it.
+ * One machine of a site in the group of sites: `node runners/site/main.ts --config FILE`. Logs
+ * "ready" once it takes part, and "this machine speaks for the site" when it leads. Composition
+ * only; SIGTERM ends it.
  */
 import { join } from 'node:path';
 import type { Logger } from 'pino';
@@ -56,7 +56,7 @@ function revocationsOf(
 }
 
 interface Speaking {
-  readonly voice: SiteReplica;
+  readonly replica: SiteReplica;
   close(): Promise<void>;
 }
 
@@ -68,7 +68,7 @@ async function speak(
   const { sites, tls, listen } = config;
   const self = sites.members.findIndex(({ name }) => name === sites.self);
   let opened: GroupLinks | null = null;
-  const voice = new SiteReplica({
+  const replica = new SiteReplica({
     self, sites: sites.members.map(({ name }) => name as SiteName), signatures, promises, logger,
     onBroken, send: (to, frame) => opened?.send(to, frame),
   });
@@ -76,25 +76,25 @@ async function speak(
     peers: sites.members.map((member, id) => ({ ...member, id })).filter(({ id }) => id !== self),
     listen: sites.listen, role: 'site', tls: sites.tls, revoked: revoked.between, logger,
     isWary: true, sharesRevocations: true, frameBytesMax: pbftLimits.frameBytesMax,
-    onFrame: (frame, from) => voice.receive(frame, from),
+    onFrame: (frame, from) => replica.receive(frame, from),
   });
   opened = links;
   const measuring = setInterval(() => {
     for (const member of sites.members.keys()) {
       void links.roundTripMs(member).then((ms) => {
-        if (ms !== null) voice.notePath(member, ms);
+        if (ms !== null) replica.notePath(member, ms);
       });
     }
   }, measurePathsEveryMs);
   const server = await serveSite({
-    voice, signatures, site: { name: sites.self as SiteName, ledger }, ...listen, tls,
+    replica, signatures, site: { name: sites.self as SiteName, ledger }, ...listen, tls,
     revoked: revoked.own, logger });
-  logger.info({ site: sites.self, sequence: voice.sequence }, 'this machine speaks for the site');
+  logger.info({ site: sites.self, sequence: replica.sequence }, 'this machine speaks for the site');
   return {
-    voice,
+    replica,
     close: async () => {
       clearInterval(measuring);
-      voice.close();
+      replica.close();
       await Promise.all([links.close(), server.close()]);
     },
   };
@@ -129,7 +129,7 @@ async function takePart(parts: Parts, storage: LogStorage) {
     }),
   });
   return {
-    voice: () => speaking?.voice ?? null,
+    replica: () => speaking?.replica ?? null,
     close: async () => {
       loop.close();
       change(follow);
@@ -155,7 +155,7 @@ async function run(config: SiteConfig, logger: Logger): Promise<void> {
     const member = await takePart(
       { config, logger, onBroken: ended.resolve, revoked, ledger }, storage);
     const registry = createMetrics({ process: 'site', name: config.sites.self });
-    registerSiteMetrics(registry, member.voice);
+    registerSiteMetrics(registry, member.replica);
     const telemetry = config.metrics === null ? null
       : await serveTelemetry({ ...config.metrics, registry, logger,
         checks: ledger === null ? {} : { ledger: async () => void await ledger.listHosts() } });
@@ -181,7 +181,7 @@ try {
   await run(config, logger);
   logger.info('stopped');
 } catch (error) {
-  logger.fatal({ err: error }, 'the voice of the site has to end');
+  logger.fatal({ err: error }, 'the site replica must stop');
   // Whatever still runs here may not go on.
   process.exit(1);
 }

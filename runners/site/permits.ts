@@ -1,10 +1,10 @@
 /**
- * Which of a site's own processes may bring what before the group of sites, and what the site's
- * ledger has to have decided first. A change leaves a VM with the site that proposes it, but for
- * four: a signature under a hand-over, an offer, a deletion, after which its maker may begin the
- * name anew, and a naming of recovery sites. Whoever could have those for the asking could start a
- * running VM twice. What a ledger has let go of under an epoch never begins there under it again,
- * so however late the group decides, the answer still holds.
+ * Authorizes the events that a site's own processes submit to the group of sites. A change leaves a
+ * VM with the proposing site, with four exceptions: a switchover signature, an offer, a deletion
+ * (after which the name can be reused) and a naming of recovery sites. Unchecked, these could start
+ * a running VM twice, so the site's ledger must have decided first. A VM that a ledger has released
+ * under an epoch never starts there under it again, so the permit stays valid however late the
+ * group decides.
  */
 import { CodedError } from '../../contracts/failures.ts';
 import { parseSiteVm } from '../../contracts/identity.ts';
@@ -16,10 +16,10 @@ import { canonicalJson } from '../ownership/signing.ts';
 
 export type OwnLedger = Pick<Ledger, 'readVm'>;
 
-/** The site that is asked. */
+/** The site that receives the request. */
 export interface AskedSite {
   readonly name: SiteName;
-  /** Null where it has none, and lets no VM go. */
+  /** Null when the site has no ledger; it then releases no VM. */
   readonly ledger: OwnLedger | null;
 }
 
@@ -72,14 +72,14 @@ export async function assertMayPropose(
     'ownership/refused', `the ledger of this site has not let go of ${event.vm}`);
 }
 
-/** Failures as above; the VM has to stand, for that very site and with that digest. */
+/** Failures as above; the VM must be paused for that target site with that digest. */
 export async function assertPaused(
-  handOver: SiteSwitchover, identity: Identity, { ledger }: AskedSite,
+  switchover: SiteSwitchover, identity: Identity, { ledger }: AskedSite,
 ): Promise<void> {
-  assertRole(identity, ['ledger'], 'a signature under a hand-over');
-  const entry = await entryOf(handOver.vm, ledger);
+  assertRole(identity, ['ledger'], 'signing a switchover');
+  const entry = await entryOf(switchover.vm, ledger);
   const recorded = entry === null ? null : switchoverOf(entry);
-  if (recorded !== null && canonicalJson(recorded) === canonicalJson(handOver)) return;
+  if (recorded !== null && canonicalJson(recorded) === canonicalJson(switchover)) return;
   throw new CodedError('ownership/refused',
-    `the ledger of this site has not recorded that ${handOver.vm} stands for ${handOver.target}`);
+    `this site's ledger has not recorded that ${switchover.vm} is paused for ${switchover.target}`);
 }

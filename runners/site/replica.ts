@@ -1,6 +1,6 @@
 /**
- * A site's voice among the sites: its member of the PBFT group on a real clock, and what this site
- * asks of the group. There is one at a time, on the machine that leads the site's own log.
+ * The site's PBFT replica. Drives the engine in real time and submits this site's requests. Only
+ * the machine that leads the site's own log runs it.
  */
 import type { Logger } from 'pino';
 import { CodedError } from '../../contracts/failures.ts';
@@ -45,7 +45,7 @@ export interface SiteReplicaOptions {
   /** May lose what it is given. */
   readonly send: (to: MemberId, frame: Buffer) => void;
   readonly logger: Logger;
-  /** The group's history or our own code is broken: nothing more may be said. */
+  /** The group's history or this code is broken: the replica must stop sending. */
   readonly onBroken: (error: Error) => void;
 }
 
@@ -161,7 +161,7 @@ export class SiteReplica {
     return this.engine.view;
   }
 
-  /** The group as this site sees it. */
+  /** Returns this site's view of the group. */
   look(): SiteGroupView {
     const { options: { self, sites }, engine, watched } = this;
     const { era: { voters }, barred, view, group, isChanging, executed } = engine;
@@ -190,7 +190,7 @@ export class SiteReplica {
     }
   }
 
-  /** What another site sends. Throws FrameError when it is nothing that an honest one says. */
+  /** Takes another site's message. Throws FrameError if no honest site would send it. */
   receive(frame: Buffer, from: MemberId): void {
     const message = this.read(frame);
     // Votes for checkpoints are passed on; any other word of a third one is old, and costs work.
@@ -209,8 +209,8 @@ export class SiteReplica {
   }
 
   /**
-   * Puts an event of this site before the group, and answers what came of it. Throws
-   * `ownership/unreachable` when no answer came: the event may have happened.
+   * Submits an event to the group and returns its outcome. Throws `ownership/unreachable` without a
+   * reply: the event may have happened.
    */
   ask(event: SiteEvent): Promise<SiteOutcome> {
     return this.put(JSON.stringify(event));

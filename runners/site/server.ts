@@ -1,6 +1,6 @@
 /**
- * Where this site's own processes ask the group of sites. Garbage ends its own connection; one that
- * asks too much at once is not read from until it has its answers.
+ * The server through which this site's processes reach the group of sites. Invalid input closes
+ * only its own connection, and a client with too many open requests gets backpressure.
  */
 import type { TLSSocket } from 'node:tls';
 import { CodedError } from '../../contracts/failures.ts';
@@ -20,12 +20,12 @@ import type { SiteReplica } from './replica.ts';
 const inWorkMax = 64;
 
 export interface SiteServerOptions extends Omit<TlsServerOptions, 'expected' | 'serve'> {
-  readonly voice: Pick<SiteReplica, 'ask' | 'lapseOf' | 'look'>;
+  readonly replica: Pick<SiteReplica, 'ask' | 'lapseOf' | 'look'>;
   readonly signatures: Pick<Signatures, 'sign'>;
   readonly site: AskedSite;
 }
 
-type Speaker = Pick<SiteServerOptions, 'voice' | 'signatures' | 'site'>;
+type Speaker = Pick<SiteServerOptions, 'replica' | 'signatures' | 'site'>;
 
 export const serveSite = (options: SiteServerOptions): Promise<TlsServer> => serveTls({
   ...options, expected: clientRoles.map((role) => ({ role })),
@@ -33,7 +33,7 @@ export const serveSite = (options: SiteServerOptions): Promise<TlsServer> => ser
 });
 
 async function answerTo(
-  message: SiteClientMessage, identity: Identity, { voice, signatures, site }: Speaker,
+  message: SiteClientMessage, identity: Identity, { replica, signatures, site }: Speaker,
 ): Promise<unknown> {
   if (message.op === 'ask') {
     const event = parseSiteEvent(message.event);
@@ -41,16 +41,16 @@ async function answerTo(
       throw new CodedError('input/invalid', 'this is no event of contracts/sites/ownership.ts');
     }
     await assertMayPropose(event, identity, site);
-    return await voice.ask(event);
+    return await replica.ask(event);
   }
-  if (message.op === 'lapse') return voice.lapseOf(message.site as SiteName);
-  if (message.op === 'look') return voice.look();
-  const handOver = parseSwitchover(message.handOver);
-  if (handOver === null) {
-    throw new CodedError('input/invalid', 'a hand-over has vm, epoch, target and digest');
+  if (message.op === 'lapse') return replica.lapseOf(message.site as SiteName);
+  if (message.op === 'look') return replica.look();
+  const switchover = parseSwitchover(message.handOver);
+  if (switchover === null) {
+    throw new CodedError('input/invalid', 'a switchover needs vm, epoch, target and digest');
   }
-  await assertPaused(handOver, identity, site);
-  return signatures.sign(quiescedText(handOver));
+  await assertPaused(switchover, identity, site);
+  return signatures.sign(quiescedText(switchover));
 }
 
 function serve(socket: TLSSocket, answer: (message: SiteClientMessage) => Promise<unknown>): void {

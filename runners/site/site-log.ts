@@ -1,7 +1,7 @@
 /**
- * What a site has promised to the group of sites, in the log that its own machines keep together: a
- * vote is decided there before anybody hears of it. So the machine that leads can speak for the
- * site, and its successor keeps the same promises: a change of leader never looks like a lie.
+ * Replicates the site's PBFT state in the Raft log of its own machines. A vote is committed there
+ * before it is sent, so a new leader honours its predecessor's votes and a leader change never
+ * looks like equivocation.
  */
 import type { DurableEntry } from '../group/pbft/durable-entries.ts';
 import type { MemberPlace, RaftLoop, RunningMember } from '../group/raft/loop.ts';
@@ -18,14 +18,14 @@ type Changes = Parameters<Write>[0];
 /** One entry of the log, JSON. */
 interface SiteRecord {
   /**
-   * In which its writer led. A machine that leads again before it has heard that another one did
-   * in between may write once more as if nothing had happened: no machine takes that.
+   * The writer's term. A machine that is re-elected before it learns of an intervening leader may
+   * write one stale record; every machine ignores it.
    */
   readonly term: number;
   readonly changes: Changes;
 }
 
-/** What the machine that leads has of it, until another one does. */
+/** The leader's access to the log, valid for its term. */
 export interface SitePromises {
   readonly entries: readonly DurableEntry[];
   readonly write: Write;
@@ -34,7 +34,7 @@ export interface SitePromises {
 export interface SiteLogOptions {
   readonly loop: Pick<RaftLoop, 'join'>;
   readonly place: MemberPlace;
-  /** This machine speaks for the site from now on, until `onFollow`. */
+  /** This machine represents the site from now until `onFollow`. */
   readonly onLead: (promises: SitePromises) => void;
   readonly onFollow: () => void;
 }

@@ -1,6 +1,6 @@
 /**
- * What the operators of a site read in its log about the other sites: who was found to do what, who
- * is proven to lie, and what to do about it (docs/testing/attacks.md).
+ * Logs the detector's findings about other sites for operators, with what to do about them
+ * (docs/testing/attacks.md).
  */
 import type { Logger } from 'pino';
 import type { SiteName } from '../../contracts/identity.ts';

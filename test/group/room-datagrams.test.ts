@@ -30,7 +30,7 @@ test('spoilt, truncated, forged and repeated datagrams change nothing, nor does 
   const listen = { address, port: 0 };
   const from = await GossipSocket.open({ signingKey: h1.privateKey, listen, log });
   const to = await GossipSocket.open({ signingKey: h2.privateKey, listen, log,
-    onWords: (words) => void hearer.hearDatagram(words) });
+    onPayload: (words) => void hearer.hearDatagram(words) });
   // All that h1 says comes here first.
   const between = createSocket('udp4');
   between.bind({ address, port: 0 });

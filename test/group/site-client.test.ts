@@ -1,4 +1,4 @@
-/** A client of a site's voice outlives machines that fall silent, and finds the next one. */
+/** A client of a site's replica outlives machines that fall silent, and finds the next one. */
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -51,7 +51,7 @@ test('a machine that says nothing is left, and the next one is asked', async () 
   const still = await serveTls({ ...listen, expected: [{ role: 'ledger' }],
     serve: (socket) => void socket.on('data', () => { heardCount += 1; }) });
   const asked: SiteEvent[] = [];
-  const speaks = await serveSite({ ...listen, signatures: { sign: () => '' }, site: { name: 'a' as SiteName, ledger: null }, voice: {
+  const speaks = await serveSite({ ...listen, signatures: { sign: () => '' }, site: { name: 'a' as SiteName, ledger: null }, replica: {
     lapseOf: () => null, look: () => { throw new Error('nobody asks'); },
     ask: async (event) => {
       asked.push(event);
@@ -72,7 +72,7 @@ test('any number of questions at once is answered, for each waits for its own an
   const { ledger, revoked, listen } = await surroundings();
   let [inWork, mostInWork] = [0, 0];
   let last = Promise.resolve();
-  const speaks = await serveSite({ ...listen, signatures: { sign: () => '' }, site: { name: 'a' as SiteName, ledger: null }, voice: {
+  const speaks = await serveSite({ ...listen, signatures: { sign: () => '' }, site: { name: 'a' as SiteName, ledger: null }, replica: {
     lapseOf: () => null, look: () => { throw new Error('nobody asks'); },
     ask: async () => {
       inWork += 1;

@@ -1,6 +1,6 @@
 /**
  * A site lies, and has stolen certificates of another one: it gets no VM that runs there. What a
- * site's voice answers to whom, with a real ledger behind it.
+ * site's replica answers to whom, with a real ledger behind it.
  */
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -34,7 +34,7 @@ const group = (member: number, event: SiteEvent): SiteVerdict =>
 
 let dir: string;
 let ledger: LocalLedger;
-let voice: TlsServer;
+let replica: TlsServer;
 /** Whoever has a certificate of site a with that role. */
 const thieves = new Map<Role, SiteClient>();
 
@@ -47,20 +47,20 @@ beforeAll(async () => {
   const tls = await issue('site');
   const revoked = openRevocationList({ path, caPath: tls.caPath });
   ledger = await openLocalLedger({ dir: null });
-  voice = await serveSite({
+  replica = await serveSite({
     address: '127.0.0.1', port: 0, tls, revoked, logger: silent, signatures: cheapSignatures(0),
     site: { name: a, ledger: ledger.as({ role: 'site', name: 'one' }) },
-    voice: { lapseOf: () => null, look: () => { throw new Error('nobody asks'); },
+    replica: { lapseOf: () => null, look: () => { throw new Error('nobody asks'); },
       ask: async (event) => ({ result: JSON.stringify(group(0, event)) }) as SiteOutcome },
   });
   for (const role of ['control', 'ledger', 'operator', 'host'] as const) {
-    thieves.set(role, connectSite({ places: [voice], tls: await issue(role), revoked }));
+    thieves.set(role, connectSite({ places: [replica], tls: await issue(role), revoked }));
   }
   await must(ledger.as(asHost(hostA)).propose([joinHost(hostA)]));
 });
 afterAll(async () => {
   for (const client of thieves.values()) client.close();
-  await voice.close();
+  await replica.close();
   await ledger.close();
   await rm(dir, { recursive: true, force: true });
 });

@@ -88,8 +88,8 @@ export const decisionMutants: readonly Mutant[] = [
   },
   {
     name: 'abort after the commit', file: `${ownership}/migration-events.ts`,
-    find: "  if (record.move !== move || entry.phase !== 'preparing') return notNow(context, move);\n  if (entry.epoch !== event.epoch) return wrongEpoch(record, event.epoch);\n  // Without",
-    replace: '  // Without',
+    find: "  if (record.move !== move || entry.phase !== 'preparing') return notNow(context, move);\n  if (entry.epoch !== event.epoch) return wrongEpoch(record, event.epoch);\n  // Nothing",
+    replace: '  // Nothing',
   },
   {
     name: 'anyone may commit', file: `${ownership}/migration-events.ts`,

@@ -1,37 +1,36 @@
 /**
- * How replicas of a CRDT become equal over links that lose, repeat and reorder: each tells the
- * others what is new to it, and who notices a gap asks for the rest. Pure: messages in, messages
- * out. Who sends them, to whom and how often is the carrier's matter, and so is to know who speaks.
- *
- * What replicas agree on is a hint, for routing and placement: it may be late, and a member that
- * lies can spoil it. Who owns a VM is said by the ledger alone (../ownership).
+ * Anti-entropy for CRDT replicas over links that lose, repeat and reorder messages. Each replica
+ * sends its new deltas, and requests the rest when it detects a gap. Pure: the caller transports,
+ * schedules and authenticates the messages. The converged state is only a hint for routing and
+ * placement: it may be stale, and a Byzantine member can corrupt it. Only the ledger decides who
+ * owns a VM (../ownership).
  */
 import { z } from 'zod';
 import { crdtLimits } from './limits.ts';
 
-/** The state of a CRDT. A delta is what has changed in one, as plain data that can be sent. */
+/** The state of a CRDT. A delta is a change to it, as plain data that can be sent. */
 export interface Replica<Delta> {
   /**
-   * Takes in what another replica knows; any delta, at any time, any number of times. Answers the
-   * part that was news here, null when there was none. Throws RangeError when it has no room.
+   * Merges any delta, at any time, any number of times. Returns the part that was new, or null.
+   * Throws RangeError when the state is full.
    */
   merge(delta: Delta): Delta | null;
-  /** All there is, as one delta; null when there is nothing. */
+  /** The whole state as one delta; null when it is empty. */
   whole(): Delta | null;
 }
 
 /**
- * Every replica keeps a log of its news, from 1. `after` and `upTo` are places in it; a log begins
- * anew, under another number, with each life of its replica.
+ * Every replica keeps a log of its deltas, numbered from 1. `after` and `upTo` are positions in it.
+ * Each restart of a replica begins a new log with another number.
  */
 export type SyncMessage<Delta> =
-  /** Who has had all up to `after` has all up to `upTo` with this; null for nothing new. */
+  /** Brings a replica that is at `after` up to `upTo`; null when nothing is new. */
   | { readonly kind: 'news'; readonly log: number; readonly after: number; readonly upTo: number;
     readonly delta: Delta | null }
-  /** The answer of who has less: where it wants to go on. */
+  /** Reply of a replica that lags: the position to resume from. */
   | { readonly kind: 'want'; readonly log: number; readonly after: number };
 
-/** Reads a message of others; its bytes are bounded by the frame that it came in. */
+/** Parses a peer's message; its frame bounds its size. */
 export function syncMessageOf<Delta>(delta: z.ZodType<Delta>): z.ZodType<SyncMessage<Delta>> {
   const place = z.int().min(0);
   return z.discriminatedUnion('kind', [
@@ -52,7 +51,7 @@ interface Heard {
 }
 
 export class AntiEntropy<Delta, State extends Replica<Delta>> {
-  /** To be read and changed; what a change answers is for `note`. */
+  /** Read and change it directly; pass the delta that a change returns to `note`. */
   readonly state: State;
   private readonly create: () => State;
   private readonly log: number;
@@ -70,7 +69,7 @@ export class AntiEntropy<Delta, State extends Replica<Delta>> {
     this.log = log;
   }
 
-  /** Takes note of what has changed here; null for nothing. */
+  /** Records a local change; null means none. */
   note(delta: Delta | null): void {
     if (delta === null) return;
     this.upTo += 1;
@@ -81,7 +80,7 @@ export class AntiEntropy<Delta, State extends Replica<Delta>> {
     }
   }
 
-  /** What the others should hear now; null for nothing. To be called again and again. */
+  /** Returns the message to broadcast now, or null. Call it periodically. */
   beat(): SyncMessage<Delta> | null {
     this.quietBeats += 1;
     if (this.upTo === this.toldUpTo && this.quietBeats < quietBeatsMax) return null;
@@ -91,7 +90,7 @@ export class AntiEntropy<Delta, State extends Replica<Delta>> {
     return this.newsAfter(after);
   }
 
-  /** How far it is, for one that it meets: who has less asks for the rest. */
+  /** Returns this replica's position; a peer that lags then requests the rest. */
   mark(): SyncMessage<Delta> {
     const { log, upTo } = this;
     return { kind: 'news', log, after: upTo, upTo, delta: null };
@@ -108,7 +107,7 @@ export class AntiEntropy<Delta, State extends Replica<Delta>> {
     return { kind: 'news', log, after, upTo, delta: news.whole() };
   }
 
-  /** Answers what `from` should hear at once. Throws RangeError when the state has no room. */
+  /** Returns the reply for `from`. Throws RangeError when the state is full. */
   receive(from: string, message: SyncMessage<Delta>): SyncMessage<Delta> | null {
     const { log, after } = message;
     if (message.kind === 'want') {

@@ -1,6 +1,6 @@
 /**
- * What is counted by each member for itself: vector clocks, and counters that grow, or go up and
- * down. Members merge by the higher count.
+ * CRDTs with one count per member: vector clocks, grow-only counters and up-down counters. A merge
+ * takes the higher count.
  */
 import { z } from 'zod';
 import type { Replica } from './anti-entropy.ts';
@@ -12,7 +12,7 @@ export type Counts = readonly (readonly [member: string, count: number])[];
 export const countsDelta: z.ZodType<Counts> =
   z.array(z.tuple([memberName, countFromOne])).max(crdtLimits.counterCountMax);
 
-/** Which events of which members somebody knows of. */
+/** A vector clock: the number of known events of each member. */
 export class VectorClock implements Replica<Counts> {
   private readonly counts = new Map<string, number>();
 
@@ -43,7 +43,7 @@ export class VectorClock implements Replica<Counts> {
     return this.counts.size === 0 ? null : [...this.counts];
   }
 
-  /** Whether all that one knows is known to the other: then it came before, or is the same. */
+  /** Compares causally: a clock precedes or equals another that knows all of its events. */
   compare(other: VectorClock): 'same' | 'before' | 'after' | 'concurrent' {
     const isAhead = (one: VectorClock, than: VectorClock): boolean =>
       [...one.counts].some(([member, count]) => count > than.countOf(member));

@@ -1,7 +1,7 @@
 /**
- * Sets of dots. A dot is one event of one member: its name and a number from 1. They are kept as
- * runs of numbers, for nearly always everything up to some number is there; no operation takes
- * longer than sorting, whatever runs others have sent.
+ * Sets of dots. A dot identifies one event: a member's name and a number from 1. They are stored as
+ * runs, because the numbers are almost always contiguous. No operation is slower than sorting,
+ * whatever runs a peer sends.
  */
 import { z } from 'zod';
 import { countFromOne, memberName } from './limits.ts';

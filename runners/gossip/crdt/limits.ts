@@ -1,6 +1,6 @@
 /**
- * Bounds of what members tell each other in CRDTs, and of what they keep: a state is sent whole to
- * who lags, so it always has to fit a message.
+ * Limits on CRDT messages and states. A lagging replica receives the whole state, so it must always
+ * fit one message.
  */
 import { z } from 'zod';
 
@@ -13,20 +13,20 @@ export const crdtLimits = {
   counterCountMax: 4_096,
   /** What one member may count to: so many of all members still add up exactly (2^53). */
   countMax: 2 ** 41,
-  /** Deltas that are kept for who lags; who lags by more gets the whole state. */
+  /** Deltas kept for lagging replicas; one that lags further receives the whole state. */
   deltaCountMax: 1_024,
-  /** Others whose progress is remembered; who is forgotten sends its whole state once more. */
+  /** Peers whose progress is remembered; a forgotten peer resends its whole state. */
   otherCountMax: 4_096,
   /**
-   * How far a timestamp may be ahead of the clock here. Hosts that keep time differ by
-   * milliseconds; one that is further ahead would win against everybody until its time has come.
+   * How far a timestamp may be ahead of the local clock. Synchronized hosts differ by milliseconds;
+   * a timestamp far ahead would win every merge until that time.
    */
   skewMsMax: 10_000,
 } as const;
 
 /**
- * Who has said something. A member that starts anew without what it knew needs another name: its
- * old words are still on their way, and would count as the new ones.
+ * Name of a writer. A member that restarts without its state needs a new name, or its old messages
+ * still in flight would count as new ones.
  */
 export const memberName = z.string().min(1).max(crdtLimits.nameLengthMax);
 export const countFromOne = z.int().min(1).max(crdtLimits.countMax);

@@ -1,4 +1,4 @@
-/** A register for each member, in which it alone writes: so its timestamps name it. */
+/** A map with one last-writer-wins register per member, written only by that member. */
 import type { Replica } from './anti-entropy.ts';
 import { checkRoom, crdtLimits } from './limits.ts';
 import { LWWRegister } from './lww-register.ts';
@@ -16,7 +16,7 @@ export class LWWMap implements Replica<readonly Written[]> {
     return this.registers.size;
   }
 
-  /** What the member has written last; null for nothing. */
+  /** Returns the member's latest value, or null. */
   get(member: string): Written | null {
     return this.registers.get(member)?.whole() ?? null;
   }

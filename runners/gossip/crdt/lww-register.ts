@@ -1,13 +1,13 @@
 /**
- * A value of which the last one written counts, by a hybrid logical clock: the time of day, made
- * such that whoever has seen a timestamp gives only later ones (Kulkarni and others, "Logical
- * Physical Clocks", 2014). So what follows from a write comes after it, whatever the clocks say.
+ * A last-writer-wins register on a hybrid logical clock (Kulkarni and others, "Logical Physical
+ * Clocks", 2014). A member that has seen a timestamp issues only later ones, so causal order holds
+ * despite clock skew.
  */
 import { z } from 'zod';
 import type { Replica } from './anti-entropy.ts';
 import { crdtLimits, elementText, memberName } from './limits.ts';
 
-/** `turn` tells timestamps of one millisecond apart. */
+/** `turn` orders timestamps within one millisecond. */
 export interface Timestamp {
   readonly ms: number;
   readonly turn: number;
@@ -22,7 +22,7 @@ const orderOfTexts = (one: string, other: string): number =>
 const orderOf = (one: Timestamp, other: Timestamp): number =>
   one.ms - other.ms || one.turn - other.turn || orderOfTexts(one.member, other.member);
 
-/** Gives timestamps in the name of one member. */
+/** Issues one member's timestamps. */
 export class HybridClock {
   private readonly member: string;
   private last = { ms: 0, turn: 0 };
@@ -40,7 +40,7 @@ export class HybridClock {
     return { ...this.last, member: this.member };
   }
 
-  /** Takes note of a timestamp of others, which `registerDelta` has let in. */
+  /** Advances past a remote timestamp that `registerDelta` has accepted. */
   see({ ms, turn }: Timestamp): void {
     if (ms > this.last.ms || (ms === this.last.ms && turn > this.last.turn)) {
       this.last = { ms, turn };
@@ -53,7 +53,7 @@ export interface Written {
   readonly value: string;
 }
 
-/** Refuses timestamps that are further ahead than clocks differ: they may come again, in time. */
+/** Rejects timestamps further ahead than the allowed skew; they can be resent later. */
 export const registerDelta = (nowMs: number): z.ZodType<Written> => z.strictObject({
   timestamp: z.strictObject({
     ms: z.int().min(0).max(nowMs + crdtLimits.skewMsMax),
@@ -70,7 +70,7 @@ export class LWWRegister implements Replica<Written> {
     return this.written?.value ?? null;
   }
 
-  /** `clock` has to know of what was read here, so that this is later. */
+  /** `clock` must have seen the current value's timestamp, so that this write is later. */
   write(value: string, { clock, nowMs }: {
     readonly clock: HybridClock; readonly nowMs: number;
   }): Written | null {

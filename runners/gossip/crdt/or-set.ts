@@ -1,8 +1,7 @@
 /**
- * A set to which elements are added and from which they are taken. Every adding has a dot of its
- * own, and who takes an element out takes the dots that it has seen: an adding that it had not seen
- * stays. What was taken out leaves nothing behind but that its dots were seen (Almeida, Shoker and
- * Baquero, "Delta state replicated data types", 2018).
+ * An observed-remove set. Every add has its own dot, and a remove deletes only the dots it has
+ * seen, so a concurrent add wins. Removed elements leave no tombstones, only seen dots (Almeida,
+ * Shoker and Baquero, "Delta state replicated data types", 2018).
  */
 import { z } from 'zod';
 import type { Replica } from './anti-entropy.ts';

@@ -1,6 +1,7 @@
 /**
- * How soon members answer what this one has said to them itself: only there nobody else can be the
- * cause. A primary answers a request with its proposal, a backup a proposal with its vote.
+ * Measures how fast members respond to this member's own messages, where no third member can cause
+ * the delay. A primary responds to a request with its proposal, a backup to a proposal with its
+ * vote.
  */
 import type { MemberId } from '../engine-driver.ts';
 import type { PbftMessage } from '../pbft/messages.ts';
@@ -19,7 +20,7 @@ interface Said {
 }
 
 export class AnswerTimes {
-  /** What this member has said and what now waits for an answer, by what the answer names. */
+  /** Sent messages that await a response, keyed by what the response names. */
   private readonly said = new Recent<Said>(openCountMax);
   private readonly roundTripMs: number[] = [];
   private readonly proposals: Lateness[] = [];
@@ -38,7 +39,7 @@ export class AnswerTimes {
     this.viewSinceMs = nowMs;
   }
 
-  /** This member has said it, to everybody. */
+  /** Records that this member broadcast the message. */
   noteSaid(message: PbftMessage, nowMs: number): void {
     const name = questionIn(message);
     if (name === null || this.said.has(name)) return;
@@ -47,7 +48,7 @@ export class AnswerTimes {
     this.said.set(name, { atMs: nowMs, hasLeft: false });
   }
 
-  /** It is on its way only now: this member's own disk came first. */
+  /** Records the actual send time, after this member's own disk write. */
   noteSent(message: PbftMessage, nowMs: number): void {
     const said = this.said.get(questionIn(message) ?? '');
     if (said?.hasLeft !== false) return;
@@ -55,12 +56,12 @@ export class AnswerTimes {
     said.hasLeft = true;
   }
 
-  /** This member has not listened for a while: what waits for an answer may have had it. */
+  /** Drops pending measurements after a local stall, in which responses may have arrived. */
   forget(): void {
     this.said.clear();
   }
 
-  /** Whether this is one late answer too many. */
+  /** Returns true when this response makes the member habitually late. */
   hear(from: MemberId, message: PbftMessage, nowMs: number): Offence | null {
     const roundTripMs = this.roundTripMs[from];
     const name = answerIn(message);

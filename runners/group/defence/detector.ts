@@ -1,12 +1,12 @@
 /**
- * Finds members that do what honest ones don't: events and the time in, findings out. What it can
- * prove comes with evidence; the rest is one member's opinion. It changes nothing in how the engine
- * works: a group bears its liars without it.
+ * Detects Byzantine behaviour: events and the time in, findings out. Provable findings carry
+ * evidence; the rest are one member's opinion. The engine does not depend on it: a group tolerates
+ * Byzantine members without detection.
  */
 import type { MemberId } from '../engine-driver.ts';
 import { isMember } from '../pbft/certificates.ts';
 import type { Evidence, SignedStatement } from '../pbft/evidence.ts';
-import { viewChangeStatement, wordsOf } from '../pbft/evidence.ts';
+import { viewChangeStatement, statementOf } from '../pbft/evidence.ts';
 import type { PbftMessage } from '../pbft/messages.ts';
 import { AnswerTimes } from './answer-times.ts';
 import type { Horizon } from './hearing.ts';
@@ -17,8 +17,8 @@ import { Recent } from './recent.ts';
 import { Testimony } from './testimony.ts';
 
 /**
- * Words of members on which there are several answers, or that came in a spoilt message: shown to
- * all, because a liar may have told each something else.
+ * Signed statements that conflict or came in a corrupt message. They are relayed to all members,
+ * because a Byzantine member may have sent each a different one.
  */
 export interface RelayedStatement {
   readonly kind: 'shown';
@@ -27,13 +27,13 @@ export interface RelayedStatement {
 
 export interface Heard {
   readonly findings: readonly Finding[];
-  /** To be shown to all others; each is about one question. */
+  /** Statements to relay to all other members; each batch concerns one question. */
   readonly toShow: readonly RelayedStatement[];
 }
 
 const nothing: Heard = { findings: [], toShow: [] };
 
-/** No word of a member for so long: twenty of its statuses. */
+/** Silence after which a member is reported: twenty status intervals. */
 export const silenceMs = 6_000;
 /** Between two ticks, which come ten times a second: longer, and this member itself was away. */
 const awayMs = 500;
@@ -64,7 +64,7 @@ export class Detector {
   /** A message that came by a member's link, before or after the engine has had it. */
   hear(from: MemberId, message: PbftMessage, horizon: Horizon, nowMs: number): Heard {
     if (!isAuthorKnown(message, horizon)) return nothing;
-    const words = wordsOf(message, horizon);
+    const words = statementOf(message, horizon);
     const isKnown = words !== null && this.testimony.knows(words);
     const offence = (words === null ? null
       : judgeAuthor({ from, message, words, isKnown }, horizon))
@@ -86,7 +86,7 @@ export class Detector {
     return { findings, toShow: this.choose(words, isFalse) };
   }
 
-  /** What another member shows: its own words are in none of them, so that each is checked. */
+  /** Takes statements relayed by another member; none is its own, so each is verified. */
   hearShown(from: MemberId, { words }: RelayedStatement, horizon: Horizon): Heard {
     const findings: Finding[] = [];
     // One answer of each, and the one that began it.
@@ -106,7 +106,7 @@ export class Detector {
     return this.testimony.settle(against).flatMap((evidence) => this.convict(evidence));
   }
 
-  /** Members that are not heard of. */
+  /** Reports silent members. */
   tick(nowMs: number): readonly Finding[] {
     if (nowMs - this.tickedAtMs > awayMs) {
       this.sinceMs = nowMs;
@@ -119,7 +119,7 @@ export class Detector {
       .map((member) => accuse(member, 'slow'));
   }
 
-  /** Words that a third one has passed on; null when their author has not signed them. */
+  /** Verifies a relayed statement; null when its author has not signed it. */
   private check(
     words: SignedStatement, { memberCount, signatures }: Horizon,
   ): readonly Finding[] | null {

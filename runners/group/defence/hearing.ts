@@ -1,7 +1,7 @@
 /**
- * Judges single messages: whether they can come from an honest member, given by which link they
- * came. A link is its member's own (mutual TLS), so that its owner answers for all that comes by
- * it, and honest members pass on nothing that they have not checked.
+ * Checks whether a single message can come from an honest member, given its link. Links use mutual
+ * TLS and honest members relay only what they have verified, so a link's owner is responsible for
+ * everything on it.
  */
 import type { MemberId } from '../engine-driver.ts';
 import type { Group } from '../pbft/certificates.ts';
@@ -14,7 +14,7 @@ import type { PbftMessage } from '../pbft/messages.ts';
 import { isNewView } from '../pbft/new-view.ts';
 import type { Offence } from './offences.ts';
 
-/** What the listener itself knows; what lies beyond it can't be judged. */
+/** The receiver's own knowledge; messages beyond it cannot be judged. */
 export interface Horizon extends Group {
   readonly view: number;
   /** Its last stable checkpoint. */
@@ -25,7 +25,7 @@ export interface Horizon extends Group {
 /** Kinds that members pass on for others. All else comes from its author or from a liar. */
 const passedOn: ReadonlySet<PbftMessage['kind']> = new Set(['request', 'checkpoint', 'new-view']);
 
-/** Judges who speaks. */
+/** Checks the message's author. */
 export function judgeAuthor(
   { from, message, words, isKnown }: {
     readonly from: MemberId; readonly message: PbftMessage; readonly words: SignedStatement;

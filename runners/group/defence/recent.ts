@@ -1,4 +1,4 @@
-/** A map that forgets what it learned first, so that peers can't fill the memory. */
+/** A bounded map that evicts its oldest entry, so that peers cannot exhaust memory. */
 export class Recent<T> extends Map<string, T> {
   private readonly sizeMax: number;
 

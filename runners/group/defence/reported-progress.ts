@@ -1,4 +1,4 @@
-/** What members have told of themselves, and which of their words that has overtaken. */
+/** Progress that members have reported, used to recognize their obsolete messages. */
 import type { MemberId } from '../engine-driver.ts';
 import type { PbftMessage, Status } from '../pbft/messages.ts';
 
@@ -33,7 +33,7 @@ export class ReportedProgress {
     return this.young[member]?.at(-1)?.atMs ?? null;
   }
 
-  /** True when whoever sends this has itself left it behind: an honest member never goes back. */
+  /** True when the sender has reported progress past this message: honest members never go back. */
   hasOvertaken(from: MemberId, message: PbftMessage): boolean {
     const { view, isChanging, executed, stable } = this.old[from] ?? nothingTold;
     // Up to here it remembers no votes.

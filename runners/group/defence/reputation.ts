@@ -1,7 +1,7 @@
 /**
- * What a member thinks of the others, from its own findings: a score from 0 to 1 with exponential
- * decay, so that old deeds fade. It is a hint, for placement and for people. No vote depends on it:
- * that takes evidence and the group's decision (../pbft/voter-changes.ts).
+ * A member's local reputation scores of the others: 0 to 1, with exponential decay. They are hints
+ * for placement and operators. Votes do not depend on them: removing a voter takes evidence and a
+ * group decision (../pbft/voter-changes.ts).
  */
 import type { MemberId } from '../engine-driver.ts';
 import type { Finding, Offence } from './offences.ts';
@@ -12,7 +12,7 @@ export type Standing = 'trusted' | 'suspect' | 'quarantined';
 export const reputationLimits = {
   /** Weight of the newest second: half of a deed is forgotten after seven. */
   alpha: 0.1,
-  /** Below `enter` it stands so; above `leave` no more, so that it does not flicker. */
+  /** Hysteresis: the state begins below `enter` and ends above `leave`. */
   suspect: { enter: 0.5, leave: 0.6 },
   quarantined: { enter: 0.3, leave: 0.4 },
   secondMs: 1_000,
@@ -28,7 +28,7 @@ interface Reputation {
   readonly offences: Set<Offence>;
 }
 
-/** What this member thinks of another one, and why. */
+/** This member's assessment of another, with its reasons. */
 export interface Opinion {
   readonly standing: Standing;
   readonly score: number;
@@ -59,7 +59,7 @@ export class Reputations {
     if (evidence !== null) of.isConvicted = true;
   }
 
-  /** The group has seen the proof, whoever had it. */
+  /** Records that the group has accepted evidence against the member. */
   noteConvicted(member: MemberId): void {
     const of = this.members[member];
     if (of !== undefined) of.isConvicted = true;
@@ -70,7 +70,7 @@ export class Reputations {
       ({ standing, score, offences: [...all] }));
   }
 
-  /** Ends a second when it is over; answers whose standing has changed. */
+  /** Closes an elapsed second; returns the members whose status changed. */
   tick(nowMs: number): StandingChange[] {
     if (nowMs < this.nextMs) return [];
     this.nextMs = nowMs + reputationLimits.secondMs;

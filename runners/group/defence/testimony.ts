@@ -1,6 +1,6 @@
 /**
- * What members have signed for good, and what quorums have settled; finds who contradicts either.
- * Each member's words push out its own older ones only, so that nobody can make others forget.
+ * Stores members' binding statements and quorums' decisions, and detects contradictions. A member's
+ * statements evict only its own older ones, so it cannot flush evidence against others.
  */
 import type { MemberId } from '../engine-driver.ts';
 import type { Evidence, SignedStatement } from '../pbft/evidence.ts';
@@ -18,13 +18,13 @@ export class Testimony {
     this.answers = Array.from({ length: memberCount }, () => new Recent(answerCountMax));
   }
 
-  /** True for words that are remembered as they are: they were checked before. */
+  /** True for a statement that is stored, and so already verified. */
   knows({ member, text, signature }: SignedStatement): boolean {
     const known = this.answers[member]?.get(questionOf(text) ?? '');
     return known?.text === text && known.signature === signature;
   }
 
-  /** Remembers words whose signature holds; answers what they prove against their author. */
+  /** Stores a verified statement; returns any evidence against its author. */
   note(words: SignedStatement): Evidence | null {
     const { member, text } = words;
     const question = questionOf(text);
@@ -40,7 +40,7 @@ export class Testimony {
     return settled !== undefined && settled.text !== text ? { ...words, against: settled } : null;
   }
 
-  /** A quorum has signed this; answers what it proves against those who had signed otherwise. */
+  /** Stores a quorum's decision; returns evidence against members that signed otherwise. */
   settle(against: Evidence['against']): Evidence[] {
     const question = questionOf(against.text) ?? '';
     this.settled.set(question, against);
@@ -50,7 +50,7 @@ export class Testimony {
     });
   }
 
-  /** All answers to the question of this text when they differ; else none. */
+  /** Returns all statements on this text's question if they conflict; otherwise none. */
   dispute(text: string, except: (member: MemberId) => boolean): readonly SignedStatement[] {
     const question = questionOf(text) ?? '';
     const all = this.answers.flatMap((answers) => answers.get(question) ?? [])

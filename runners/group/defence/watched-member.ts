@@ -1,7 +1,7 @@
 /**
- * A PBFT member that watches the others while it works. It is driven like ../pbft/engine.ts alone,
- * but for the link by which each message came; what the engine does is not changed by it. Who is
- * proven to lie loses its vote by a request that any member may submit, and the group decides.
+ * A PBFT member with Byzantine detection. It is driven like ../pbft/engine.ts, plus the link of
+ * each message, and does not change the engine's behaviour. Any member may submit a request to
+ * remove a proven Byzantine voter; the group decides.
  */
 import type { Command, MemberId } from '../engine-driver.ts';
 import { memberOfClient } from '../pbft/certificates.ts';
@@ -23,9 +23,9 @@ import { Reputations } from './reputation.ts';
 export type WatchedMessage = PbftMessage | RelayedStatement;
 export type WatchReport =
   | PbftReport
-  /** Told once a minute of each member and offence. */
+  /** Reported once a minute per member and offence. */
   | { readonly kind: 'found'; readonly finding: Finding }
-  /** To be submitted, so that the group decides on a voter that is proven to lie. */
+  /** A request to submit, so that the group decides on a proven Byzantine voter. */
   | { readonly kind: 'quarantine'; readonly member: MemberId; readonly operation: string }
   | ({ readonly kind: 'standing' } & StandingChange);
 export type WatchedCommand = Command<WatchedMessage, DurableEntry, WatchReport>;
@@ -52,7 +52,7 @@ export class WatchedMember {
   private settled = 0;
   private view = 0;
 
-  /** `Engine` may be a copy with seeded mistakes. */
+  /** `Engine` may be a mutant. */
   constructor(options: PbftOptions, Engine: typeof PbftMember = PbftMember) {
     const { self, settings: { memberCount } } = options;
     this.options = options;

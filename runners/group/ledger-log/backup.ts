@@ -1,13 +1,12 @@
 /**
  * Backup and restore of the ledger. A backup is one checkpoint with a manifest. It is made from the
- * files alone, which works while the ledger runs, or by the ledger itself for an operator who asks;
- * it holds everything acknowledged before it began, unless its manifest says otherwise.
+ * files, also while the ledger runs, or by the ledger on an operator's request. It holds everything
+ * acknowledged before it began, unless its manifest states otherwise.
  *
- * Restoring is the one operation that can break the promise of one owner: what the ledger decided
- * after the backup is forgotten. So a restore says which it is: `complete` (nothing was decided
- * since, e.g. the ledger was stopped before) keeps every entry; `rolled-back` raises every epoch
- * beyond what any gate can hold, forbids every memory image, and leaves all VMs to be stopped until
- * an operator has looked where they run.
+ * Restore is the only operation that can break single ownership, because later decisions are lost.
+ * The operator therefore chooses a mode. `complete` (nothing was decided since) keeps every entry.
+ * `rolled-back` raises every epoch beyond what any gate can hold, forbids every memory image, and
+ * leaves all VMs stopped until an operator has checked where they run.
  */
 import { readdir } from 'node:fs/promises';
 import { siteEpochMax } from '../../../contracts/epoch.ts';
@@ -28,7 +27,7 @@ export const rolledBackEpochStep = 1_000_000;
 
 export type RestoreKind = 'complete' | 'rolled-back';
 
-/** How a state is found in a directory, and how a directory is begun with one. */
+/** Reads a state from a directory, and initializes a directory with one. */
 export interface LedgerForm {
   /** Whether `read` may miss the newest decisions. */
   readonly mayLack: boolean;

@@ -1,6 +1,6 @@
 /**
  * CRC-32C (Castagnoli, RFC 3720 appendix B.4), which node:zlib does not have. Eight bytes a step
- * ("slicing-by-8"): a member answers nobody while it checks its log to write it anew.
+ * ("slicing-by-8"): a member cannot reply while it checks its log for compaction.
  */
 const sliceCount = 8;
 /** At 256 * n + byte: what that byte adds when n bytes follow it. */

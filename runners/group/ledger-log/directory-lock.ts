@@ -1,7 +1,7 @@
 /**
- * One writer a directory: a lock file that names its holder (pid, start time, boot). A holder that
- * died leaves a file that the next one recognises as stale. It guards against a second ledger by
- * mistake on the same machine and pid namespace, not against a shared network file system.
+ * A lock file that allows one writer per directory and names its holder (pid, start time, boot), so
+ * that a stale lock is recognized. It guards against a second ledger on the same machine and pid
+ * namespace, not on a shared network file system.
  */
 import { link, readFile, rename, unlink, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -30,7 +30,7 @@ async function isAlive(holder: string, me: string): Promise<boolean> {
   return me.endsWith(` ${boot}`) && /^\d+$/.test(pid) && await startTicks(pid) === ticks;
 }
 
-/** Takes the directory or throws `ownership/refused`; answers how to give it back. */
+/** Locks the directory and returns the unlock function. Throws `ownership/refused`. */
 export async function lockDirectory(dir: string): Promise<() => Promise<void>> {
   const lock = join(dir, lockName);
   const me = await whoAmI();

@@ -1,6 +1,6 @@
 /**
- * The ledger's durable log: loads checkpoint and segments, appends lines with one sync for all of
- * them, cuts a torn tail, refuses damage, and compacts. What the lines mean is ../ownership's.
+ * The ledger's durable log: loads the checkpoint and segments, appends lines with one sync per
+ * batch, truncates a torn tail, refuses damage, and compacts. ../../ownership interprets the lines.
  */
 import type { Logger } from 'pino';
 import { CodedError } from '../../../contracts/failures.ts';
@@ -29,7 +29,7 @@ interface SegmentTail {
   readonly tornBytes: number;
 }
 
-/** What is on disk. */
+/** The log as loaded from disk. */
 export interface LoadedLog {
   readonly state: LedgerState;
   /** Newest segment and how many of its bytes are valid; null when there is none. */
@@ -88,7 +88,7 @@ export async function loadLog(
   return { state, tail, checkpoint, segments, lineCount };
 }
 
-/** Compaction may remove a file while it is read; then the files are listed anew, this often. */
+/** Attempts to list and read the files, which compaction may remove meanwhile. */
 const liveAttemptsMax = 10;
 
 /** `loadLog` for a directory whose ledger may be running: what it read is a prefix of the log. */
@@ -121,7 +121,7 @@ export class DurableLog {
   private file: AppendFile;
   private name: string;
   private sizeBytes: number;
-  /** Set when it is not known what is durable; nothing may be answered any more. */
+  /** Set when durability is unknown; the ledger must stop replying. */
   private broken: Error | null = null;
 
   private constructor(
@@ -169,9 +169,9 @@ export class DurableLog {
   }
 
   /**
-   * Makes the lines durable, all or none, with one sync. Throws `disk/full` when there is no room:
-   * then none of them will ever be read back. Any other failure breaks the log for good, because
-   * the kernel does not say what a failed sync has kept. `apply` makes the lines part of `state`.
+   * Makes the lines durable atomically, with one sync; `apply` adds them to `state`. Throws
+   * `disk/full` when out of space, and then none is ever read back. Any other failure breaks the
+   * log permanently, because the kernel does not report what a failed sync kept.
    */
   async append(lines: readonly LogLine[], apply: () => void): Promise<void> {
     if (this.broken !== null) throw this.brokenError();
@@ -186,7 +186,7 @@ export class DurableLog {
     apply();
   }
 
-  /** Nobody else decides. */
+  /** No effect: a single log has no other leader. */
   async confirm(): Promise<void> {}
 
   private async takeBack(error: unknown): Promise<never> {

@@ -79,13 +79,15 @@ function parseLines(payload: Buffer): readonly LogLine[] | null {
     ? (value.lines as LogLine[]) : null;
 }
 
-/** The lines of one record that stands alone; null when it is none. */
+/** Decodes the lines of one standalone record; null if it is invalid. */
 export function decodeLines(record: Buffer): readonly LogLine[] | null {
   const payload = recordAt(record, 0);
   return payload === null ? null : parseLines(payload);
 }
 
-/** What follows a header. `validBytes` < size means a torn tail, or room; `problem` damage. */
+/**
+ * The records after a header. `validBytes` < size: a torn tail or preallocation. `problem`: damage.
+ */
 export interface RecordScan {
   readonly payloads: readonly Buffer[];
   readonly validBytes: number;
@@ -93,8 +95,8 @@ export interface RecordScan {
 }
 
 /**
- * Reads all records after a header, and says whether what follows the last valid one is torn or
- * damage. Every payload begins with `firstByte`, which keeps the search linear in practice.
+ * Reads all records after a header and classifies the remainder as torn or damaged. Every payload
+ * begins with `firstByte`, which keeps the search linear in practice.
  */
 export function scanRecords(bytes: Buffer, firstByte: number): RecordScan {
   const payloads: Buffer[] = [];
@@ -113,13 +115,13 @@ export function scanRecords(bytes: Buffer, firstByte: number): RecordScan {
   return { payloads, validBytes: offset, problem: null };
 }
 
-/** How much behind the valid bytes a crash has torn; zeros are room that was made ahead. */
+/** Counts torn bytes after the valid ones; zeros are preallocated space. */
 export function tornBytesAfter(validBytes: number, bytes: Buffer): number {
   const rest = bytes.subarray(validBytes);
   return rest.equals(Buffer.alloc(rest.length)) ? 0 : rest.length;
 }
 
-/** What a segment holds. `validBytes` < size means a torn tail, or room; `problem` damage. */
+/** A segment's content. `validBytes` < size: a torn tail or preallocation. `problem`: damage. */
 export interface SegmentScan {
   readonly firstIndex: number;
   readonly lines: readonly LogLine[];
@@ -127,7 +129,7 @@ export interface SegmentScan {
   readonly problem: string | null;
 }
 
-/** Reads a whole segment and says whether what follows its last valid record is torn or damage. */
+/** Reads a whole segment and classifies what follows its last valid record as torn or damaged. */
 export function scanSegment(bytes: Buffer): SegmentScan {
   const header = decodeHeader('segment', bytes);
   if ('problem' in header) {

@@ -1,6 +1,6 @@
 /**
- * The few file operations that the ledger's log needs, and their form on a real directory.
- * Decides how something becomes durable; what is written is durable-log.ts's business.
+ * File operations of the ledger's log, and their implementation on a real directory. This module
+ * makes writes durable; durable-log.ts chooses their content.
  */
 import { close, constants, fstat, fsync, ftruncate, open, write } from 'node:fs';
 import { mkdir, open as openHandle, readFile, readdir, rename, unlink } from 'node:fs/promises';
@@ -15,8 +15,8 @@ import { promisify } from 'node:util';
 const roomBytes = 1024 * 1024;
 
 /**
- * A file that only grows; `append` has no effect that counts before `sync` has returned. Zeros may
- * stand behind what was written, until it is closed.
+ * An append-only file; an `append` counts only after `sync` returns. Zeros may follow the written
+ * bytes until it is closed.
  */
 export interface AppendFile {
   append(bytes: Buffer): Promise<void>;

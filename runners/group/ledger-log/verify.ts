@@ -1,6 +1,6 @@
 /**
- * Checks a ledger's directory without changing it: checksums and order of the log, and every step
- * in it against the specification, so that a mistake of ours would show too.
+ * Read-only check of a ledger's directory: the log's checksums and order, and every step against
+ * the specification, which also exposes bugs in the rules.
  */
 import type { VmName } from '../../../contracts/identity.ts';
 import { actionsOfEvent, modelActions } from '../../ownership/model-actions.ts';
@@ -23,7 +23,7 @@ export interface VerifyReport {
   readonly problems: readonly string[];
 }
 
-/** What is wrong with a line that follows `before`; null when nothing is. */
+/** Returns the problem with a line that follows `before`, or null. */
 export function lineProblem(line: LogLine, before: LedgerState): string | null {
   const { vm: record, ended } = line.change;
   if (ended !== null) {

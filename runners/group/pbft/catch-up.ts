@@ -1,7 +1,7 @@
 /**
- * Repairs what a network loses. Each member says now and then how far it is, and the others repeat
- * what it lacks: small things all of them, whole requests and states only the one that is asked,
- * which is another one each time. Nothing else is ever sent twice.
+ * Recovers from message loss. Each member periodically sends its status. All others resend the
+ * small messages that it lacks; one member, chosen in rotation, resends requests and states.
+ * Nothing else is ever sent twice.
  */
 import { isMember, memberOfClient } from './certificates.ts';
 import { checkpointVote } from './checkpoints.ts';

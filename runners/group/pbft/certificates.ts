@@ -1,6 +1,6 @@
 /**
- * Quorums and certificates: pure checks that need the members' keys and nothing else, so that
- * anybody can make them later, without asking a member.
+ * Quorums and certificates: pure checks that need only the members' public keys, so anyone can
+ * repeat them offline.
  */
 import type { MemberId } from '../engine-driver.ts';
 import type { Era, Succession } from './eras.ts';
@@ -13,16 +13,16 @@ import {
   ballotText, checkpointText, requestDigest, requestText, viewChangeText,
 } from './messages.ts';
 
-/** Voters that may lie without harm. */
+/** Number of Byzantine voters that the group tolerates. */
 export const faultyMax = (voterCount: number): number => Math.floor((voterCount - 1) / 3);
 
-/** Who votes at the beginning of a group of so many members; the others are spare ones. */
+/** Number of initial voters in a group of this size; the rest are spares. */
 export const founderCountOf = (memberCount: number): number =>
   pbftLimits.memberCounts.findLast((count) => count <= memberCount) ?? memberCount;
 
 /**
- * Members that may have lied by now: those that are borne among the voters, and one for each spare
- * member, which may have got the vote of another liar. One more word than that is an honest one.
+ * Upper bound on members that may have been Byzantine so far: the tolerated voters, plus one per
+ * spare, which may have replaced another. Among one more signatures than this, one is honest.
  */
 export const liarCountMax = (memberCount: number): number => {
   const founderCount = founderCountOf(memberCount);
@@ -39,11 +39,11 @@ export const quorum = (voterCount: number): number =>
 export const memberOfClient = (client: number, memberCount: number): MemberId =>
   client % memberCount;
 
-/** What the checks need to know of a group. */
+/** The facts about a group that the checks need. */
 export interface Group {
   readonly memberCount: number;
   readonly signatures: SignatureChecks;
-  /** Who votes from when on, oldest first; absent: all members, and always. */
+  /** Voter sets in order, oldest first; absent: all members always vote. */
   readonly eras?: readonly Era[];
 }
 
@@ -78,8 +78,8 @@ export const provesCheckpoint = (certificate: CheckpointCertificate, group: Grou
     votersAt(certificate.sequence, group), group);
 
 /**
- * Adds what a row of certificates proves, oldest first: each is judged by the voters that the ones
- * before it have told of. So one who was away, or who knows only the founders, learns who votes.
+ * Applies a chain of certificates, oldest first, each checked against the voters that the earlier
+ * ones establish. A member that knows only the founders thus learns the current voters.
  */
 export function provenSuccession(
   known: Succession, certificates: readonly CheckpointCertificate[],
@@ -104,7 +104,7 @@ export function isRequest(request: Request, { memberCount, signatures }: Group):
 
 /**
  * True when every part of a VIEW-CHANGE proves itself. One bad certificate spoils the whole: an
- * honest member has none, and if only that one were left out, whoever passes the VIEW-CHANGE on
+ * honest member has none, and if only that one were left out, a member relaying the VIEW-CHANGE
  * could spoil the certificate of a request that has been executed.
  */
 export function isViewChange(change: ViewChange, windowSize: number, group: Group): boolean {

@@ -1,6 +1,6 @@
 /**
- * Checkpoints: a quorum's signatures under the state after a sequence. They let a member forget
- * what came before, and another one load the state instead of all requests.
+ * Checkpoints: a quorum's signatures on the state after a sequence. They let a member discard
+ * earlier entries, and a lagging member load the state instead of all requests.
  */
 import type {
   Checkpoint, CheckpointCertificate, CheckpointVote, ProvenState,

@@ -1,7 +1,7 @@
 /**
- * What a member must not forget, and the only code that changes it. A running member records an
- * entry, which writes and applies it; one that starts anew applies what it finds on its disk. So
- * what it does after a crash rests on the same code as what it did before.
+ * A member's durable state, and the only code that changes it. A running member writes and applies
+ * each entry; a restarted one applies the entries on its disk. Recovery thus uses the same code as
+ * normal operation.
  */
 import { eraAt, primaryOf, succeededBy } from './eras.ts';
 import type {
@@ -17,8 +17,8 @@ export type DurableEntry =
   /** A proven state; all before it is forgotten. */
   | ({ readonly kind: 'base' } & ProvenState)
   /**
-   * It knows of a later stable checkpoint than its own state has reached, and may have dropped what
-   * it voted for up to there: it must not vote there again, nor say that it has prepared nothing.
+   * The member knows a stable checkpoint beyond its own state and may have dropped its votes up to
+   * it. It must not vote there again, nor claim to have prepared nothing.
    */
   | { readonly kind: 'stable'; readonly certificate: CheckpointCertificate }
   /** This member votes for a proposal; it never votes for another one of that view and sequence. */
@@ -28,7 +28,7 @@ export type DurableEntry =
   | { readonly kind: 'left'; readonly viewChange: ViewChange }
   | { readonly kind: 'entered'; readonly newView: NewView };
 
-/** Writes and applies an entry. What follows from it may be said in the same turn. */
+/** Writes and applies an entry. Messages that depend on it may be sent in the same turn. */
 export function record(member: Member, entry: DurableEntry): void {
   member.commands.push({ kind: 'persist', entry });
   apply(member, entry);
@@ -151,7 +151,7 @@ function applyEntered(member: Member, newView: NewView): void {
   }
 }
 
-/** The state that others can load, with all that it takes to believe it. */
+/** Returns the state that others can load, with its proof. */
 export const provenState = ({ state: { base, succession } }: Member): ProvenState => {
   const { certificates } = succession;
   return certificates.length === 0 ? base : { ...base, succession: certificates };

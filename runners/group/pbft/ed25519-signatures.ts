@@ -1,6 +1,6 @@
 /**
- * The production form of `Signatures`: Ed25519 by the sites' certificate keys, SHA-256. The group's
- * name is under each signature, so that nothing signed for one group counts in another.
+ * Production `Signatures`: Ed25519 with the sites' certificate keys, and SHA-256. Each signature
+ * covers the group's name, so it is invalid in any other group.
  */
 import type { KeyObject } from 'node:crypto';
 import { createHash, sign, verify } from 'node:crypto';
@@ -16,7 +16,7 @@ export interface GroupKeys {
 const bytesOf = (group: string, text: string): Buffer =>
   Buffer.from(`novacron pbft 1 ${JSON.stringify(group)} ${text}`);
 
-/** For whoever is no member. */
+/** Signature checks for a caller that is not a member. */
 export const ed25519Checks = ({ group, members }: GroupKeys): SignatureChecks => ({
   verifies: (member, text, signature) => {
     const key = members[member];
@@ -27,7 +27,7 @@ export const ed25519Checks = ({ group, members }: GroupKeys): SignatureChecks =>
   digest: (text) => createHash('sha256').update(text).digest('hex'),
 });
 
-/** Signatures that were found good lately: the engine and whoever watches others ask for each. */
+/** Size of the cache of verified signatures; the engine and the detector both check each one. */
 const goodCountMax = 4_096;
 const rememberedLengthMax = 1_024;
 

@@ -1,7 +1,7 @@
 /**
- * One member of a PBFT group (Castro and Liskov 1999, the form with signatures), pure: events and
- * the time in, commands out. What may survive a crash is in durable-entries.ts; persistence before
- * speech is up to ../turns.ts.
+ * One member of a PBFT group (Castro and Liskov 1999, the variant with signatures). Pure: events
+ * and the time in, commands out. durable-entries.ts defines what survives a crash;
+ * ../engine-driver.ts persists it before sending.
  */
 import type { MemberId } from '../engine-driver.ts';
 import { receiveCheckpointVote } from './checkpoints.ts';
@@ -28,15 +28,14 @@ export interface PbftOptions {
   readonly signatures: Signatures;
   /** In its first state; the durable entries bring it to where it was. */
   readonly replicated: Replicated;
-  /** What the disk holds, in order; empty for a member that never ran. */
+  /** The entries on disk, in order; empty for a member that never ran. */
   readonly entries: readonly DurableEntry[];
 }
 
 /**
- * The caller gives the local steady clock's time and obeys the commands through `EngineDriver`. A
- * call
- * that throws has found the group's history or its own code broken: the member must end, and what
- * it had not handed out by then was never said.
+ * The caller supplies the monotonic time and executes the commands through `EngineDriver`. If a
+ * call throws, the group's history or this code is broken: the member must stop, and its unsent
+ * output is discarded.
  */
 export class PbftMember {
   private readonly member: Member;
@@ -83,8 +82,8 @@ export class PbftMember {
   }
 
   /**
-   * Whoever reads the network has parsed the message: its fields are there, its numbers are whole
-   * and not negative. Everything else about it is doubted here.
+   * Takes a message that the caller has parsed (fields present, numbers whole and not negative).
+   * Everything else is verified here.
    */
   receive(message: PbftMessage, nowMs: number): PbftCommand[] {
     return this.turn(() => this.judge(message, nowMs));
@@ -128,12 +127,12 @@ export class PbftMember {
     return this.member.state.view;
   }
 
-  /** Who votes on what is proposed now. */
+  /** The current voters. */
   get era(): Era {
     return eraAt(this.member.state.stable.sequence + 1, this.member);
   }
 
-  /** Members that the group knows for liars, as of `executed`. */
+  /** Members proven Byzantine, as of `executed`. */
   get barred(): readonly MemberId[] {
     return this.member.state.electorate.barred;
   }
@@ -148,7 +147,7 @@ export class PbftMember {
     return this.member.state.stable;
   }
 
-  /** What it takes to check the group's certificates, as far as this member knows. */
+  /** The data needed to check the group's certificates, as far as this member knows it. */
   get group(): Group {
     const { memberCount, signatures, state: { succession: { eras } } } = this.member;
     return { memberCount, signatures, eras };

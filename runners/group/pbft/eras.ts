@@ -1,7 +1,7 @@
 /**
- * Who votes where. A group's members are a fixed list; some of them vote, and a change of these is
- * ordered like any request. It begins after a checkpoint that lies far enough ahead for everybody
- * who has a vote there to know of it: certificates of checkpoints say who votes next.
+ * Eras: the voter set of each range of sequences. The member list is fixed; a change of voters is
+ * ordered like any request. It takes effect after a checkpoint far enough ahead for all its voters
+ * to know of it: checkpoint certificates name the next voters.
  */
 import type { MemberId } from '../engine-driver.ts';
 import type { Group } from './certificates.ts';
@@ -39,14 +39,14 @@ export const primaryOf = (view: number, group: Group): MemberId => {
   return voters[view % voters.length] ?? 0;
 };
 
-/** What somebody knows of the voters so far, and the certificates that prove it. */
+/** The known voter sets and the certificates that prove them. */
 export interface Succession {
   /** From the founders' on. */
   readonly eras: readonly Era[];
   readonly certificates: readonly CheckpointCertificate[];
 }
 
-/** Adds what a certificate tells, whose proof has been checked. */
+/** Adds the eras of a verified certificate. */
 export function succeededBy(known: Succession, certificate: CheckpointCertificate): Succession {
   const lastAfter = known.eras.at(-1)?.after ?? -1;
   const news = certificate.eras?.filter(({ after }) => after > lastAfter) ?? [];

@@ -1,7 +1,7 @@
 /**
- * Proof that a member lies, for anybody who has the members' keys: words under its signature, and
- * others that answer the same question in another way. An honest member writes its answer down
- * before it says it, so that not even a crash makes it give another one.
+ * Evidence that a member is Byzantine, verifiable with the members' public keys: its signed
+ * statement, and a conflicting one on the same question. An honest member persists each statement
+ * before sending it, so even a crash cannot make it equivocate.
  */
 import type { MemberId } from '../engine-driver.ts';
 import type { Group } from './certificates.ts';
@@ -18,16 +18,16 @@ export interface SignedStatement extends SignedBy {
 }
 
 export interface Evidence extends SignedStatement {
-  /** Other words of the same member, or what a quorum has committed or has as its state. */
+  /** A conflicting statement of the same member, or a quorum's commit or checkpoint. */
   readonly against: { readonly text: string; readonly signatures: readonly SignedBy[] };
 }
 
 const question = /^(?:(prepare|commit) \d+ (\d+)|(checkpoint) (\d+)|(?:view-change|new-view) \d+) /;
 
-/** What a member answers once and for all; null for words that may change, like a status. */
+/** Returns the question that a statement settles for good; null if it may change, like a status. */
 export const questionOf = (text: string): string | null => question.exec(text)?.[0] ?? null;
 
-/** Whom the evidence convicts; null when it proves nothing. */
+/** Returns the member that the evidence convicts, or null. */
 export function convictedBy(
   { member, text, signature, against }: Evidence, group: Group,
 ): MemberId | null {
@@ -55,8 +55,8 @@ function isSettled(
     && signedByQuorum(text, signatures, votersAt(Number(sequence), group), group);
 }
 
-/** What a message's author has signed in it; null for messages that consist of proofs. */
-export function wordsOf(message: PbftMessage, group: Group): SignedStatement | null {
+/** Returns the statement that the author signed; null for messages that consist of proofs. */
+export function statementOf(message: PbftMessage, group: Group): SignedStatement | null {
   switch (message.kind) {
     case 'request': {
       const { client, signature } = message.request;

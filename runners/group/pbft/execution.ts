@@ -37,7 +37,7 @@ function executeOnce(member: Member, request: Request | null): string | null {
   });
 }
 
-/** What another member has seen decided: believed for its certificate alone. */
+/** Takes another member's decision, trusting only its certificate. */
 export function receiveDecided(member: Member, { certificate, request }: Decided): void {
   const { state, settings } = member;
   const { phase, sequence } = certificate;
@@ -48,9 +48,7 @@ export function receiveDecided(member: Member, { certificate, request }: Decided
   if (proves({ certificate, request }, member)) decide(member, { certificate, request });
 }
 
-/**
- * A state from another member, for one that has come too far behind: believed for the same reason.
- */
+/** Takes another member's state when this one lags too far, trusting only its certificate. */
 export function receiveState(
   member: Member, { certificate, snapshot, succession = [] }: StateCopy,
 ): void {

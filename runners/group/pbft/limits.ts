@@ -3,11 +3,11 @@
 export const pbftLimits = {
   /** 3f+1 for f of 1, 2, 3; each vote goes to everybody, so ten sites send 90 messages a phase. */
   memberCounts: [4, 7, 10],
-  /** With fewer voters nobody may lie. */
+  /** Fewer voters tolerate no Byzantine member. */
   voterCountMin: 4,
   /**
-   * Members with a vote or without: at most one spare for each voter that may lie. With more the
-   * honest ones could be too few to convince anybody (`liarCountMax`).
+   * Voters and spares: at most one spare per tolerated fault. With more, the honest members could
+   * be too few to prove an outcome (`liarCountMax`).
    */
   memberCountMax: 13,
   /** Changes of the voters: their proofs, a kilobyte each, go with every state that is sent. */
@@ -43,7 +43,7 @@ export interface PbftSettings {
   readonly checkpointEvery: number;
   /** Sequences that may be open above the last stable checkpoint; at least two checkpoints. */
   readonly windowSize: number;
-  /** How often a member tells how far it is; what was lost is repeated then. */
+  /** Interval of status messages, which trigger retransmission. */
   readonly statusEveryMs: number;
   /** A request that is not executed for so long is the primary's fault; doubles with each view. */
   readonly requestTimeoutMs: number;

@@ -1,6 +1,6 @@
 /**
- * What members send each other as bytes: a version, then JSON of exactly the shape of messages.ts.
- * Nothing else of a peer's bytes comes further in; who has signed what is the engine's matter.
+ * PBFT wire format: a version, then JSON of exactly the shape in messages.ts. Anything else is
+ * rejected here; the engine checks signatures.
  */
 import { z } from 'zod';
 import { FrameError } from '../../../lib/rpc/frames.ts';
@@ -13,8 +13,9 @@ import type { LapseVote, OutcomeVote } from './outcomes.ts';
 export type GroupMessage = PbftMessage | OutcomeVote | LapseVote | RelayedStatement;
 
 /**
- * One more with each change of the messages, and of what ../site-ownership.ts answers or keeps: a
- * site that is updated before the others is not heard then, and would pass for a liar otherwise.
+ * Increment on every change to the messages or to the results or state of
+ * ../sites/site-ownership.ts. A site that is upgraded first is then ignored instead of being taken
+ * for Byzantine.
  */
 export const groupVersion = 2;
 

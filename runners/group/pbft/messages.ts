@@ -1,12 +1,12 @@
 /**
- * What members say to each other, and the exact text under each signature. A text holds numbers,
- * digests and JSON strings in a fixed order, so that a value has one text and a text one value.
- * The group's name is in front of every text (signatures.ts).
+ * PBFT messages, and the exact text that each signature covers. A text holds numbers, digests and
+ * JSON strings in a fixed order, so values and texts correspond one to one. The group's name
+ * precedes every text (ed25519-signatures.ts).
  */
 import type { MemberId } from '../engine-driver.ts';
 import type { Era } from './eras.ts';
 
-/** What anybody can check who has the members' public keys. */
+/** Checks that need only the members' public keys. */
 export interface SignatureChecks {
   verifies(member: MemberId, text: string, signature: string): boolean;
   digest(text: string): string;
@@ -34,7 +34,7 @@ export const nullRequest = null;
 
 export type Phase = 'prepare' | 'commit';
 
-/** What is voted on. */
+/** The subject of a vote. */
 export interface Ballot {
   readonly phase: Phase;
   readonly view: number;
@@ -109,7 +109,7 @@ export interface NewView {
   readonly signature: string;
 }
 
-/** How far a member is; the others repeat what it lacks, one of them (`asks`) the large parts. */
+/** A member's progress. The others resend what it lacks; member `asks` sends the large parts. */
 export interface Status extends SignedBy {
   readonly kind: 'status';
   readonly view: number;
@@ -119,7 +119,7 @@ export interface Status extends SignedBy {
   readonly asks: MemberId;
 }
 
-/** For a member that lags. Certificates speak for themselves, whoever sends them. */
+/** Decisions for a lagging member. Their certificates prove them, regardless of the sender. */
 export interface Decided extends Proof {
   readonly kind: 'decided';
 }
@@ -142,7 +142,7 @@ export type PbftMessage =
   | { readonly kind: 'request'; readonly request: Request }
   | PrePrepare | Vote | CheckpointVote | ViewChange | NewView | Status | Decided | StateCopy;
 
-/** What a request's digest is taken of, and what its client signs. */
+/** The text that a request's digest and its client's signature cover. */
 export const requestText = (
   { client, number, operation }: Omit<Request, 'signature'>,
 ): string => `request ${client} ${number} ${JSON.stringify(operation)}`;
@@ -155,8 +155,8 @@ export const checkpointText = ({ sequence, digest, eras }: Checkpoint): string =
     `${after} ${view} ${voters.join(',')}`)].join(' ');
 
 /**
- * Covers which certificates there are, so that nobody can leave one out; each proves itself, and a
- * VIEW-CHANGE with one that does not is refused as a whole, whoever has spoilt it.
+ * Covers the list of certificates, so that none can be omitted. A VIEW-CHANGE with an invalid
+ * certificate is rejected as a whole, regardless of who corrupted it.
  */
 export const viewChangeText = (
   { view, stable, prepared }: Pick<ViewChange, 'view' | 'stable' | 'prepared'>,

@@ -1,6 +1,6 @@
 /**
- * What a new view begins with, from the VIEW-CHANGEs that open it: pure, so that every member comes
- * to the same answer and a primary can't choose it.
+ * Computes the start of a new view from its VIEW-CHANGEs. Pure, so every member gets the same
+ * result and the primary cannot choose it.
  */
 import type { Group } from './certificates.ts';
 import { isViewChange, quorum } from './certificates.ts';

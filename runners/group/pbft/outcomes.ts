@@ -1,7 +1,7 @@
 /**
- * What a request did, as each member that has executed it says and signs. A commit certificate says
- * where a request stands and not what came of it; so many equal words that one of them is honest
- * say both. They go to the member whose request it was, for whoever asked there.
+ * Signed results of executed requests. A commit certificate proves a request's position but not its
+ * result; enough equal votes to include an honest one prove both. They are sent to the member that
+ * submitted the request.
  */
 import type { SiteOutcome } from '../../../contracts/sites/ownership.ts';
 import type { Group } from './certificates.ts';
@@ -19,7 +19,7 @@ export interface Outcome {
 
 export type OutcomeVote = Outcome & SignedBy & { readonly kind: 'outcome' };
 
-/** What sites tell each other of a lease that is over; ../site-lapses.ts. */
+/** A site's signed statement that a lease has expired; see ../sites/site-lapses.ts. */
 export interface LapseVote extends SignedBy {
   readonly kind: 'lapse';
   /** Whose lease. */
@@ -30,7 +30,7 @@ export interface LapseVote extends SignedBy {
 export const outcomeText = ({ sequence, digest, result }: Outcome): string =>
   `outcome ${sequence} ${digest} ${JSON.stringify(result)}`;
 
-/** Words about one request, one of each member, until enough of them agree. */
+/** Collects one vote per member on a request until enough agree. */
 export class OutcomeCount {
   readonly digest: string;
   private readonly request: SiteOutcome['request'];

@@ -1,4 +1,4 @@
-/** Requests on their way: who waits, what the primary proposes, and what a backup accepts. */
+/** Pending requests: their queue, the primary's proposals and a backup's acceptance. */
 import { isRequest, memberOfClient } from './certificates.ts';
 import { record, voteFor } from './durable-entries.ts';
 import { primaryOf } from './eras.ts';

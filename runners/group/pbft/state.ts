@@ -1,7 +1,7 @@
 /**
- * What a member keeps, as plain data, and how it asks for something to be done. The rules are in
- * proposals.ts, votes.ts, execution.ts, view-change.ts and catch-up.ts; only durable-entries.ts
- * changes what has to survive a crash.
+ * A PBFT member's state as plain data, and its output commands. The rules are in proposals.ts,
+ * votes.ts, execution.ts, view-change.ts and catch-up.ts; only durable-entries.ts changes state
+ * that must survive a crash.
  */
 import type { Command, MemberId } from '../engine-driver.ts';
 import type { Group } from './certificates.ts';
@@ -14,7 +14,7 @@ import type {
   Request, Signatures, Vote, ViewChange,
 } from './messages.ts';
 
-/** Where an operation stands in the group's order, and whose it is. */
+/** An operation's position in the group's order, and its submitter. */
 export interface Place {
   readonly sequence: number;
   readonly member: MemberId;
@@ -22,7 +22,7 @@ export interface Place {
 
 /** The state machine that the group replicates: the same requests in order, the same state. */
 export interface Replicated {
-  /** Answers the result; must not fail, and must not look at anything but the state. */
+  /** Returns the result; must not fail, and must depend only on the state. */
   execute(operation: string, place: Place): string;
   /** The whole state as text, equal for equal states. */
   snapshot(): string;
@@ -50,7 +50,7 @@ export interface Slot {
 /** A request that waits to be executed, one at most for each client. */
 export interface Pending {
   readonly request: Request;
-  /** The primary's patience counts from here, or from the beginning of the view. */
+  /** The primary's timeout counts from here, or from the start of the view. */
   sinceMs: number;
   /** The view in which this member, as primary, has proposed it. */
   proposedIn: number | null;
@@ -60,7 +60,7 @@ export interface Pending {
 export interface Electorate {
   /** From the founders' on, the next one included once it is ordered. */
   readonly eras: readonly Era[];
-  /** Members that were proven to lie, with a vote or without: no spare for others. */
+  /** Members proven Byzantine, voting or not; they cannot serve as spares. */
   readonly barred: readonly MemberId[];
 }
 
@@ -68,7 +68,7 @@ export interface PbftState {
   view: number;
   /** This member's VIEW-CHANGE while it waits for `view` to open; null while it takes part. */
   leaving: ViewChange | null;
-  /** What opened the present view; null in view 0. */
+  /** The message that opened the current view; null in view 0. */
   opening: NewView | null;
   /** Newest VIEW-CHANGE of each member. */
   viewChanges: (ViewChange | undefined)[];
@@ -98,11 +98,11 @@ export interface PbftState {
   /** Since when the way to the next era has not got on; null while there is none to go. */
   stall: { readonly view: number; readonly stable: number; readonly sinceMs: number } | null;
   statusAtMs: number;
-  /** Whom the next status asks for what is large. */
+  /** The member that the next status asks for large retransmissions. */
   asks: MemberId;
 }
 
-/** What a member tells whoever runs it. */
+/** A member's reports to its caller. */
 export type PbftReport =
   | ({ readonly kind: 'executed'; readonly sequence: number; readonly result: string | null }
     & Proof)
@@ -176,10 +176,7 @@ export function slotOf(state: PbftState, sequence: number): Slot {
   return slot;
 }
 
-/**
- * What the digest of a checkpoint is taken of: who was executed up to where, who votes, and the
- * state.
- */
+/** Returns the input of a checkpoint's digest: executed client numbers, voters and state. */
 export const snapshotOf = ({ state, replicated }: Member): string =>
   JSON.stringify({ lastNumbers: state.lastNumbers, electorate: state.electorate,
     state: replicated.snapshot() });

@@ -1,7 +1,7 @@
 /**
- * Changes of the voters, as operations that are ordered like any other. Each carries its own
- * authority: the signatures of a quorum, or evidence that a voter lies. Everybody judges it alike,
- * from the ordered state and the members' keys, so that no member can remove another one.
+ * Voter changes, ordered like any other operation. Each carries its own authority: a quorum's
+ * signatures, or evidence that a voter is Byzantine. All members judge it alike from the ordered
+ * state and the keys, so no single member can remove another.
  */
 import { z } from 'zod';
 import type { MemberId } from '../engine-driver.ts';
@@ -44,7 +44,7 @@ const voterChange: z.ZodType<VoterChange> = z.discriminatedUnion('kind', [
   }),
 ]);
 
-/** What a member signs to agree; good for one change only, the next one after this era. */
+/** The text that a member signs to agree; valid only for the next change after this era. */
 export const agreementText = ({ after }: Pick<Era, 'after'>, { remove, add }: Exchange): string =>
   `voters after ${after}: ${remove ?? '-'} goes, ${add ?? '-'} comes`;
 
@@ -56,10 +56,10 @@ export const isVoterChange = (operation: string): boolean => operation.startsWit
 
 const refused = (why: string): string => `refused: ${why}`;
 
-/** Whoever has asked for such a quarantine accuses somebody falsely. */
+/** Result of a quarantine request with invalid evidence, which is a false accusation. */
 export const falselyAccused = refused('the evidence proves nothing');
 
-/** Executes such an operation; the answer is `ordered`, or why not. */
+/** Executes a voter change; returns `ordered` or the reason for refusal. */
 export function changeVoters(of: Member, operation: string): string {
   const { state } = of;
   const change = parse(operation);

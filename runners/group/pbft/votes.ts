@@ -9,8 +9,8 @@ import type { Member, Slot } from './state.ts';
 import { isVoter, report, sendToAll, slotOf } from './state.ts';
 
 /**
- * Counts a vote. The first one of a member stands; a second one for something else, validly signed,
- * proves that the member lies. Nothing but such a pair may ever be held against it.
+ * Counts a vote. A member's first vote counts; a second, different and validly signed one proves it
+ * Byzantine. Only such a pair may be held against it.
  */
 export function receiveVote(member: Member, vote: Vote): void {
   const { state, settings, signatures } = member;

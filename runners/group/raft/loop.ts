@@ -20,8 +20,8 @@ export interface MemberPlace {
 }
 
 /**
- * The number of a group follows from who began it: one that was begun again from a backup never
- * hears what is left of the one before.
+ * A group's number derives from its founders, so a group restored from a backup ignores the remains
+ * of its predecessor.
  */
 export const placeIn = ({ id, founders }: Omit<MemberPlace, 'group'>): MemberPlace => ({
   id, group: crc32c(Buffer.from(founders.toSorted((a, b) => a - b).join())),
@@ -97,7 +97,7 @@ export class RaftLoop {
     return place;
   }
 
-  /** A frame from another member; its group stands after the version. */
+  /** Takes a frame from another member; the group number follows the version. */
   receive(frame: Buffer): void {
     if (frame.length < 5) return;
     this.places.get(frame.readUInt32BE(1))?.give((member) => member.receive({ frame }));

@@ -1,7 +1,7 @@
 /**
- * One member of a Raft group: the engine of native/raft behind the words of ../turns.ts. Pure like
- * any engine there: events in, commands out. What makes its entries durable is given by `Shell`;
- * the number in a `written` report goes back to `durable` as soon as that report is told.
+ * One member of a Raft group: the pure engine of native/raft behind the interface of
+ * ../engine-driver.ts. `Shell` makes its entries durable; pass the number of each `written` report
+ * to `durable` as soon as it is reported.
  */
 import { guarded, loadAddon } from '../../data-plane/addon.ts';
 import type { Addon } from '../../data-plane/addon.ts';
@@ -19,9 +19,11 @@ export interface RaftOptions {
   readonly founders: readonly number[];
   /** Spreads the moments at which members campaign. */
   readonly seed: number;
-  /** Entries that stay below a log snapshot: who lags by less gets those, and not the state. */
+  /**
+   * Entries kept below a snapshot: a member that lags by less receives them instead of the state.
+   */
   readonly keptEntryCount: number;
-  /** What its disk holds, in order; empty for a member that never ran. */
+  /** The entries on disk, in order; empty for a member that never ran. */
   readonly entries: readonly Buffer[];
 }
 
@@ -31,7 +33,7 @@ export interface RaftMessage {
   readonly frame: Buffer;
 }
 
-/** Who belongs to a group. While there are members `leaving`, decisions need their majority too. */
+/** A group's membership. While members are `leaving`, decisions need their majority too. */
 export interface RaftMembers {
   readonly voters: readonly number[];
   readonly learners: readonly number[];
@@ -54,9 +56,9 @@ export type RaftReport =
     readonly data: Buffer }
   /** It lagged too far: this state takes the place of all that was applied. */
   | { readonly kind: 'restored'; readonly index: number; readonly state: Buffer }
-  /** Somebody who has joined needs the state as it is now: to be given to `compact`. */
+  /** A new member needs the current state: pass it to `compact`. */
   | { readonly kind: 'state-wanted' }
-  /** Who belongs to the group since the entry at this index; told whenever it is news here. */
+  /** The membership as of this index; reported on every change. */
   | ({ readonly kind: 'members'; readonly index: number; readonly leaving: readonly number[] }
     & RaftMembers)
   /**
@@ -66,8 +68,8 @@ export type RaftReport =
   | { readonly kind: 'role'; readonly term: number; readonly leader: number;
     readonly isSettled: boolean }
   /**
-   * Where a proposal stands in the leader's log: decided when an entry of this term is applied
-   * there, lost when one of another term is.
+   * A proposal's position in the leader's log: decided if an entry of this term is applied there,
+   * lost if one of another term is.
    */
   | { readonly kind: 'accepted'; readonly number: number; readonly index: number;
     readonly term: number }
@@ -121,7 +123,10 @@ export class RaftMember {
     return guarded(() => this.native.read(number));
   }
 
-  /** Jointly, in one step; the leader must be among the voters. Answered like a proposal. */
+  /**
+   * Changes the membership by joint consensus; the leader must remain a voter. Reported like a
+   * proposal.
+   */
   changeMembers(number: number, { voters, learners }: RaftMembers): RaftCommand[] {
     return guarded(() => this.native.changeMembers(number, [...voters], [...learners]));
   }

@@ -1,7 +1,6 @@
 /**
- * The way from the members of a group to those that are wanted: pure. Who is new follows the log
- * without a vote until it has caught up, so that no majority depends on an empty disk; a leader
- * that is to go lets another one lead first.
+ * Pure planner of Raft membership changes. A new member is a learner until it has caught up, so
+ * that no majority depends on an empty disk; a leader that is to leave transfers leadership first.
  */
 import type { RaftMembers } from './member.ts';
 
@@ -18,7 +17,7 @@ export type MembersStep =
 const isSame = (some: readonly number[], others: readonly number[]): boolean =>
   some.length === others.length && some.every((id) => others.includes(id));
 
-/** `caughtUp`: those who have all that was decided. `self` leads. */
+/** `caughtUp`: members that have every decided entry. `self` is the leader. */
 export function nextStep({ now, wanted, caughtUp, self }: {
   readonly now: MembersNow; readonly wanted: readonly number[];
   readonly caughtUp: readonly number[]; readonly self: number;

@@ -1,4 +1,4 @@
-/** What a leader adds to its group's log in one term, one record at a time. */
+/** A leader's appends to its group's log in one term, one record at a time. */
 import type { RunningMember } from './loop.ts';
 import type { RaftReport } from './member.ts';
 
@@ -35,7 +35,7 @@ export class TermAppends {
     this.proposeAgain();
   }
 
-  /** What was refused is in nobody's log: it can be proposed until it is taken or the term ends. */
+  /** Proposes a refused record again. It is in no log, so this is safe until the term ends. */
   proposeAgain(): void {
     const { pending } = this;
     if (pending === null || pending.place !== null) return;

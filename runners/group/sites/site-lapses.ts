@@ -1,6 +1,6 @@
 /**
- * Which sites' leases are over, as far as this site has seen it and the others have said it: pure,
- * the time is an argument. What enough of them have signed is the evidence for a failover.
+ * Tracks which sites' leases have expired, by this site's clock and the other sites' votes. Pure:
+ * time is an argument. Enough signed votes are the evidence for a failover.
  */
 import type { SiteName } from '../../../contracts/identity.ts';
 import { timing } from '../../../contracts/limits.ts';
@@ -12,7 +12,7 @@ import type { LapseVote } from '../pbft/outcomes.ts';
 import { lapseText } from './site-ownership.ts';
 import type { MemberId } from '../engine-driver.ts';
 
-/** Whoever takes over waits for the first word, which comes at once; this is for lost ones. */
+/** Resend interval for lost votes; the first vote is sent at once. */
 const sayEveryMs = 3_000;
 
 export interface LapsesOptions {
@@ -43,7 +43,7 @@ export class Lapses {
     this.votes = options.sites.map(() => []);
   }
 
-  /** To be called often, with the steady clock: what is to be said to all others now. */
+  /** Call often with the monotonic time; returns the votes to broadcast. */
   tick(nowMs: number): LapseVote[] {
     const { sites, leaseOf } = this.options;
     return sites.flatMap((name, site) => {
@@ -68,7 +68,7 @@ export class Lapses {
     return { kind: 'lapse', site, lease, member: self, signature };
   }
 
-  /** Another site's word; one that has not signed it is not listened to. */
+  /** Takes another site's vote; an unsigned one is ignored. */
   take(vote: LapseVote): void {
     const { sites, signatures } = this.options;
     const [of, known] = [sites[vote.site], this.votes[vote.site]];

@@ -1,13 +1,12 @@
 /**
- * Which site owns which VM: the state that a group of sites replicates, and all of its rules. A
- * change leaves the VM with the site that proposes it, so nobody makes another site start one; and
- * it takes the owner's own event or signature, or its silence where it has named who may follow it,
- * so nobody makes another site stop or delete one.
+ * The replicated state machine of which site owns which VM. A change leaves the VM with the
+ * proposing site, so no site can make another start a VM. It needs the owner's event or signature,
+ * or the owner's silence if it has named recovery sites, so no site can make another stop or delete
+ * one.
  *
- * No clock is looked at here. That a lease is over is what sites sign that have waited
- * (site-lapses.ts); leases are only counted, and a renewal makes void what was signed before.
- *
- * Every site has to come to the same verdicts: no text here may depend on a library's version.
+ * It reads no clock. Sites that have waited sign that a lease has expired (site-lapses.ts); leases
+ * are only counted, and a renewal voids earlier signatures. All sites must reach the same verdicts,
+ * so no text here may depend on a library's version.
  */
 import { z } from 'zod';
 import { siteEpochMax } from '../../../contracts/epoch.ts';
@@ -31,7 +30,7 @@ export const namesOfSiteMax = 10_000;
 /** A site's place in a snapshot is one character. */
 const placeBase = 36;
 
-/** VMs in one look: their names have to fit into an operation of the group. */
+/** VMs per `look` event: their names must fit one operation of the group. */
 export const lookedAtMax = 48;
 
 const vm = z.custom<SiteVm>((value) => typeof value === 'string' && parseSiteVm(value) !== null);
@@ -85,11 +84,11 @@ const switchoverSchema: z.ZodType<SiteSwitchover> = z.strictObject({
 export const parseSwitchover = (value: unknown): SiteSwitchover | null =>
   switchoverSchema.safeParse(value).data ?? null;
 
-/** What the owner signs; the next change of the entry makes it void. */
+/** The text that the owner signs; the next change of the entry voids it. */
 export const quiescedText = ({ vm: of, epoch, target, digest }: SiteSwitchover): string =>
   `quiesced ${of} ${epoch} ${target} ${digest}`;
 
-/** What sites sign that have seen a lease end. */
+/** The text that sites sign when they have seen a lease expire. */
 export const lapseText = ({ site: of, lease }: Pick<SiteLapse, 'site' | 'lease'>): string =>
   `lapsed ${of} ${lease}`;
 

@@ -62,10 +62,10 @@ export class HostGossip implements SidePeers {
     const listen = { address: config.peer.address, port: facts.peerPort };
     const rooms = new CapacityExchange({
       host, key: signingKey, keyOf: (name) => this.hosts.get(name)?.publicKeyPem });
-    const onWords = (words: Buffer): void => void rooms.hearDatagram(words).catch(() => null);
+    const onPayload = (words: Buffer): void => void rooms.hearDatagram(words).catch(() => null);
     let socket: GossipSocket;
     try {
-      socket = await GossipSocket.open({ signingKey, listen, log, onWords });
+      socket = await GossipSocket.open({ signingKey, listen, log, onPayload });
     } catch (error) {
       log.error({ err: error, ...listen }, 'no gossip: its UDP port can not be had');
       return;
