@@ -68,7 +68,9 @@ export function createHostActivities(operations: HostOperations): AllHostActivit
     surveyMove: step((input, call) => operations.surveyMove(input, call)),
     surveyTarget: step((input, call) => operations.surveyTarget(input, call)),
     tellHeardHosts: async () => operations.heardHosts(),
-    createVmFiles: step((input, call) => operations.createVmFiles(input, call)),
+    createVmFiles: (input) => withHeartbeat(
+      (signal) => operations.createVmFiles(input, { signal }),
+      () => operations.peekCreation(input)),
     startVm: step((input, call) => operations.startVm(input, call)),
     stopVm: step((input, call) => operations.stopVm(input, call)),
     destroyVmFiles: step((input, call) => operations.destroyVmFiles(input, call)),

@@ -26,7 +26,7 @@ import type {
 } from '../contracts/migration.ts';
 import type { TargetEndpoint } from '../contracts/migration/transport.ts';
 import type { PlanHostActivities } from '../contracts/migration/plan.ts';
-import type { LifecycleHostActivities } from '../contracts/vm-lifecycle.ts';
+import type { CreateProgress, LifecycleHostActivities, VmStep } from '../contracts/vm-lifecycle.ts';
 
 /** One call of an operation. */
 export interface OperationCall {
@@ -89,6 +89,8 @@ export interface HostOperations {
   heardHosts(): readonly GossipedHost[];
 
   readonly createVmFiles: ShortStep<LifecycleHostActivities['createVmFiles']>;
+  /** Progress of `createVmFiles`; null unless it is copying an image. */
+  peekCreation(step: VmStep): CreateProgress | null;
   readonly startVm: ShortStep<LifecycleHostActivities['startVm']>;
   readonly stopVm: ShortStep<LifecycleHostActivities['stopVm']>;
   readonly destroyVmFiles: ShortStep<LifecycleHostActivities['destroyVmFiles']>;

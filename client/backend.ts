@@ -19,7 +19,7 @@ import type { ReprotectionOutcome, ReprotectVmInput } from '../contracts/sites/r
 import type { FailbackOutcome, FailbackSiteInput } from '../contracts/sites/failback.ts';
 import type { EvacuationView } from './temporal/evacuation.ts';
 import type { LifecycleRequest } from './temporal/lifecycle.ts';
-import type { LifecycleOutcome } from '../contracts/vm-lifecycle.ts';
+import type { CreateProgress, LifecycleOutcome } from '../contracts/vm-lifecycle.ts';
 import type { SiteClient } from './site-client.ts';
 import type { OperatorConfig } from './operator-config.ts';
 
@@ -85,7 +85,9 @@ export interface Workflows {
   listMigrations(input: {
     readonly vm: VmName | null; readonly openOnly: boolean; readonly countMax: number;
   }): Promise<readonly MigrationRow[]>;
-  runLifecycle(request: LifecycleRequest): Promise<{
+  runLifecycle(
+    request: LifecycleRequest, onProgress?: (progress: CreateProgress) => void,
+  ): Promise<{
     readonly workflowId: string; readonly outcome: LifecycleOutcome;
   }>;
   /** Page of a workflow in Temporal's UI; null where the configuration names none. */

@@ -113,7 +113,7 @@ function workflowsOf(client: Client, config: OperatorConfig): Workflows {
     outcomeOf: (migration, signal) =>
       client.withAbortSignal(signal, () => migrationOutcome(client, migration)),
     listMigrations: (input) => listMigrations(client, input),
-    runLifecycle: (request) => runLifecycle(client, request),
+    runLifecycle: (request, onProgress) => runLifecycle(client, request, onProgress),
     workflowUrl: ({ workflowId, runId }) =>
       uiUrl === null ? null : workflowUrl({ uiUrl, namespace, workflowId, runId }),
   };

@@ -6,7 +6,7 @@ import type { DamageChoice } from '../contracts/migration/verification.ts';
 import type { HostView, VmEntry } from '../contracts/ownership.ts';
 import { outlivesItsHost, vmSpec } from '../contracts/runner.ts';
 import type { VmSpec } from '../contracts/runner.ts';
-import type { LifecycleOutcome, VmInput } from '../contracts/vm-lifecycle.ts';
+import type { CreateProgress, LifecycleOutcome, VmInput } from '../contracts/vm-lifecycle.ts';
 import type { ClientContext } from './context.ts';
 import { silenceOf } from './explain.ts';
 import { OutcomeError } from './outcome-error.ts';
@@ -50,6 +50,8 @@ export interface VmRequestOptions {
   readonly request?: string | undefined;
   /** Called once the request is valid and Temporal is connected. */
   readonly onWaiting?: ((step: string) => void) | undefined;
+  /** Called about once a second while a creation copies or converts a source image. */
+  readonly onProgress?: ((progress: CreateProgress) => void) | undefined;
 }
 export interface CreateVmOptions extends VmRequestOptions {
   readonly host: string;
@@ -106,12 +108,13 @@ function vmOf({ world }: ClientContext, entry: VmEntry, hosts: readonly HostView
 }
 
 async function run(
-  { backend }: ClientContext, { onWaiting }: VmRequestOptions, request: LifecycleRequest,
+  { backend }: ClientContext, { onWaiting, onProgress }: VmRequestOptions,
+  request: LifecycleRequest,
 ): Promise<VmResult> {
   const { step } = request;
   const workflows = await backend.workflows();
   onWaiting?.(step);
-  const { workflowId, outcome } = await workflows.runLifecycle(request);
+  const { workflowId, outcome } = await workflows.runLifecycle(request, onProgress);
   const workflowUrl = workflows.workflowUrl({ workflowId, runId: null });
   const result = { workflowId, workflowUrl, step, ...outcome };
   if (outcome.kind === 'completed') return result;
@@ -122,7 +125,7 @@ async function run(
 function inputOf(
   { world }: ClientContext, vm: string, options: VmRequestOptions, ...otherOptions: string[]
 ): VmInput {
-  refuseUnknownOptions(options, ['request', 'onWaiting', ...otherOptions]);
+  refuseUnknownOptions(options, ['request', 'onWaiting', 'onProgress', ...otherOptions]);
   const request = readRequestId({ text: options.request, world });
   return { version: 1, vm: readVmName(vm), request };
 }
@@ -142,7 +145,7 @@ async function create(
 async function failover(
   context: ClientContext, name: string, options: FailoverVmOptions,
 ): Promise<VmResult> {
-  refuseUnknownOptions(options, ['to', 'fence', 'onWaiting']);
+  refuseUnknownOptions(options, ['to', 'fence', 'onWaiting', 'onProgress']);
   const { vm, epoch, spec, diskHolder } = await readEntry(context, name);
   // Checked here too, so that the refusal needs no worker.
   if (!outlivesItsHost(spec)) {

@@ -35,7 +35,10 @@ export interface PlacementHost {
   /** Memory that VMs may have in all, and what is left of it. */
   readonly memoryBytes: number;
   readonly memoryFreeBytes: number;
+  /** Free disk space if all VMs that came since the host's report filled their disks. */
   readonly diskFreeBytes: number;
+  /** Free disk space in that report. */
+  readonly diskReportedBytes?: number;
 }
 
 /** A VM as something to be placed. */
@@ -43,7 +46,13 @@ export interface PlacementVm {
   readonly vm: VmName;
   readonly host: HostName;
   readonly memoryBytes: number;
+  /** Size of its local disks when they are full. */
   readonly diskBytes: number;
+  /**
+   * The disks may hold far less, which only the target's preflight knows. So `diskBytes` ranks
+   * hosts but excludes none. Absent in the histories of earlier versions.
+   */
+  readonly isThin?: boolean;
   readonly machineType: string;
   readonly segments: readonly string[];
 }
@@ -78,7 +87,7 @@ const elsewhere = '' as HostName;
 /** The VM of a ledger's entry. */
 export const placementVm = (entry: VmEntry): PlacementVm => ({
   vm: entry.vm, host: entry.owner ?? elsewhere, memoryBytes: entry.spec.memoryBytes,
-  diskBytes: diskBytesOf(entry), machineType: entry.spec.machineType,
+  diskBytes: diskBytesOf(entry), isThin: true, machineType: entry.spec.machineType,
   segments: [...new Set(entry.spec.nics.map(({ segment }) => segment))],
 });
 
@@ -110,6 +119,7 @@ export function placementHosts(
       tracks: facts.features.includes('direct-engine'), memoryBytes,
       memoryFreeBytes: Math.max(0, Math.min(memoryBytes - usedBytes, heardFreeBytes)),
       diskFreeBytes: Math.max(0, facts.diskFreeBytes - addedBytes),
+      diskReportedBytes: facts.diskFreeBytes,
     };
   });
 }
@@ -136,10 +146,11 @@ export function refusalOf(vm: PlacementVm, host: PlacementHost): PlacementRefusa
     return refusal(host, 'preflight/memory',
       `${size(memoryNeed(vm))} needed, ${size(host.memoryFreeBytes)} left`);
   }
-  if (vm.diskBytes > 0 && vm.diskBytes + limits.diskReserveBytes > host.diskFreeBytes) {
-    const needed = vm.diskBytes + limits.diskReserveBytes;
-    return refusal(host, 'preflight/disk',
-      `${size(needed)} needed, ${size(host.diskFreeBytes)} left`);
+  const [heldBytes, freeBytes] = vm.isThin === true
+    ? [0, host.diskReportedBytes ?? host.diskFreeBytes] : [vm.diskBytes, host.diskFreeBytes];
+  const neededBytes = heldBytes + limits.diskReserveBytes;
+  if (vm.diskBytes > 0 && neededBytes > freeBytes) {
+    return refusal(host, 'preflight/disk', `${size(neededBytes)} needed, ${size(freeBytes)} left`);
   }
   return null;
 }
@@ -164,15 +175,19 @@ const freePart = ({ memoryFreeBytes, memoryBytes }: PlacementHost): number =>
 const surelyFits = (host: PlacementHost, source: PlacementHost | undefined): boolean =>
   source === undefined || source.cpuFlags.every((flag) => host.cpuFlags.includes(flag));
 
+const fitsWhenFull = ({ diskFreeBytes }: PlacementHost, { diskBytes }: PlacementVm): boolean =>
+  diskBytes === 0 || diskBytes + limits.diskReserveBytes <= diskFreeBytes;
+
 /**
- * The best of some hosts: unsuspected before suspected, sure before likely, then the emptiest after
- * it, then by name.
+ * Picks a host: unsuspected first, then with space for the full disks, then with a surely matching
+ * CPU, then the emptiest afterwards, then by name.
  */
 function bestOf(
   candidates: readonly PlacementHost[], vm: PlacementVm, source: PlacementHost | undefined,
 ): PlacementHost | undefined {
   return candidates.toSorted((a, b) =>
     Number(a.suspected === true) - Number(b.suspected === true)
+    || Number(fitsWhenFull(b, vm)) - Number(fitsWhenFull(a, vm))
     || Number(surelyFits(b, source)) - Number(surelyFits(a, source))
     || freePart(hostWith(b, vm)) - freePart(hostWith(a, vm))
     || (a.host < b.host ? -1 : 1))[0];

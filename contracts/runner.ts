@@ -118,9 +118,6 @@ export const sharedDisks = (
 /** The disks that are on the VM's host only, in the spec's order. */
 export const localDisks = ({ disks }: Pick<VmSpec, 'disks'>): readonly DiskSpec[] =>
   disks.filter(({ volume }) => volume === 'local');
-/** Total size of the disks when fully allocated. */
-export const fullDiskBytes = (disks: readonly Pick<DiskSpec, 'sizeBytes'>[]): number =>
-  disks.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
 /**
  * Whether another host can start the VM after its own is lost: it has disks, all are shared, and it
  * keeps no firmware variables on its host.
@@ -143,6 +140,7 @@ export const hostFacts = z.strictObject({
   qemuVersion: z.string(),
   machineTypes: z.array(z.string()),
   kernelRelease: z.string(),
+  /** Memory for guests: RAM times the allowed overcommit, at most the size of their tmpfs. */
   memoryBytes: z.int(),
   diskFreeBytes: z.int(),
   cpuFlags: z.array(z.string()),
@@ -165,6 +163,17 @@ export interface RunningDisk {
   readonly buffered: boolean;
   /** Location on a volume server; absent for a local disk. */
   readonly shared?: SharedVolume;
+  /** Space that a copy of a local disk takes, holes left out; absent when it is not known. */
+  readonly allocatedBytes?: number;
+  /** Names of the snapshots inside a qcow2 image; absent when there are none. */
+  readonly snapshots?: readonly string[];
+}
+
+/** A file that a VM boots from, identified by its content. */
+export interface BootFile {
+  readonly name: 'kernel' | 'initrd' | 'firmware';
+  readonly sizeBytes: number;
+  readonly sha256: string;
 }
 
 /**
@@ -191,6 +200,16 @@ export interface RunningVm {
   readonly pageGroup?: VmSpec['pageGroup'];
   /** Enabled CPU feature flags that the target must have. */
   readonly cpuFlags: readonly string[];
+  /** Flags of the CPU model that the guest did not get, and must not gain at the target. */
+  readonly cpuFlagsOff?: readonly string[];
+  /** The CPU vendor that the guest sees. Older runners omit this and the next four fields. */
+  readonly cpuVendor?: string;
+  readonly accelerator?: HostFacts['accelerator'];
+  /** Offloads of its network cards that depend on the host's kernel. */
+  readonly nicOffloads?: readonly string[];
+  readonly bootFiles?: readonly BootFile[];
+  /** Size of the UEFI variable store. */
+  readonly firmwareVarsBytes?: number;
   readonly exactnessObstacles: readonly string[];
   /** Reasons why the stream engine cannot migrate it; absent from runners without that engine. */
   readonly streamObstacles?: readonly string[];
@@ -201,3 +220,6 @@ export interface RunningVm {
 export const runningLocalDisks = (
   { disks }: Pick<RunningVm, 'disks'>,
 ): readonly RunningDisk[] => disks.filter(({ shared }) => shared === undefined);
+/** Space that the local disks of a running VM take at a target. */
+export const neededDiskBytes = (vm: Pick<RunningVm, 'disks'>): number => runningLocalDisks(vm)
+  .reduce((sum, { allocatedBytes, sizeBytes }) => sum + (allocatedBytes ?? sizeBytes), 0);

@@ -81,6 +81,8 @@ export interface LifecycleCompleted extends OutcomeCommon {
   readonly incarnation: Incarnation | null;
   /** Set for a failover, unless the ledger had reassigned the VM before this run. */
   readonly parts?: FailoverParts;
+  /** For a creation: anything in a source image that its disk does not have. */
+  readonly warnings?: readonly FailureReport[];
 }
 export interface LifecycleFailed extends OutcomeCommon {
   readonly kind: 'failed';
@@ -171,10 +173,20 @@ export interface VmStep {
   readonly epoch: number;
 }
 
+/** Heartbeat detail of `createVmFiles` while it copies or converts a source image. */
+export interface CreateProgress {
+  readonly disk: string;
+  readonly percent: number;
+}
+/** Result of `createVmFiles`; older runners return nothing. */
+export interface CreatedFiles {
+  readonly warnings: readonly FailureReport[];
+}
+
 /** Steps on the owner's queue. All heartbeat (without detail). */
 export interface LifecycleHostActivities {
   /** Directory and disks. Failures: disk/full, vm/image-refused, preflight/*, input/invalid. */
-  createVmFiles(input: VmStep & { readonly spec: VmSpec }): Promise<void>;
+  createVmFiles(input: VmStep & { readonly spec: VmSpec }): Promise<CreatedFiles | void>;
   /**
    * Starts the VM, or returns the running one. The host records Started (or Restart) in the ledger
    * before the first instruction. Failures: vm/start-failed, ownership/refused.

@@ -86,6 +86,8 @@ const hostFields = z.strictObject({
   runtimeDir: path.default('/run/novacron'),
   /** Folder on a tmpfs for the files that hold guest memory. */
   memoryDir: path.default('/dev/shm/novacron'),
+  /** How many times its RAM this host may promise to guests. They must still fit in `memoryDir`. */
+  memoryOvercommit: z.number('a factor from 1 to 100, e.g. 1.5').min(1).max(100).default(1),
   /** Listen address for the control connections of migrations. */
   peer: listener,
   /** Listen address for the data connections (lanes) of migrations. */
@@ -115,7 +117,7 @@ const hostFields = z.strictObject({
   qemuImg: command('/usr/bin/qemu-img'),
   /** Folders from which new VMs may take source images and kernels. */
   imageDirectories: z.array(path).max(16).default(['/var/lib/novacron/images']),
-  /** Firmware for VMs that boot with UEFI. */
+  /** Firmware for new UEFI VMs. If it is missing, the distribution's OVMF is used. */
   firmware: z.strictObject({
     /** UEFI code image. */
     uefiCode: path,

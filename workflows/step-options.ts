@@ -57,6 +57,14 @@ export const hostSteps = (host: HostName): HostSteps =>
   onHost(host, { startToCloseTimeout: shortStepMs, scheduleToCloseTimeout: shortStepMs });
 
 /**
+ * Creating a VM's disks takes as long as its images need. The heartbeat detects a dead host, and
+ * the attempts cover about two minutes of failures.
+ */
+export const creationSteps = (host: HostName): HostSteps => onHost(host, {
+  retry: { ...retry, maximumAttempts: 45 }, startToCloseTimeout: '30 days',
+});
+
+/**
  * Steps of a migration in progress. Its hosts were reachable, so a silent one is cut off from
  * Temporal or is restarting its runner, and gets more time.
  */

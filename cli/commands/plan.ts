@@ -58,12 +58,13 @@ const obstacleLines = ({ code, message, detail, remedy }: FailureReport): string
   line('refused', `${message} (${code}): ${detail}`), line('', remedy)];
 
 function plannedLines(plan: Planned, policy: MigrationPolicy): string[] {
-  const { vm, source, target, survey, obstacles, keptBytes } = plan;
+  const { vm, source, target, survey, obstacles, keptBytes, warnings = [] } = plan;
   return [
     `${vm} from ${source} to ${target}: dry run, nothing was migrated`,
     ...(survey === null ? [] : probeLines(survey, policy)),
     ...(keptBytes === 0 ? [] : [line('kept', `${target} still has ${formatBytes(keptBytes)} of it: `
       + 'only what differs would be sent')]),
+    ...warnings.map(({ code, detail }) => line('warning', `${code}: ${detail}`)),
     ...obstacles.flatMap(obstacleLines),
   ];
 }

@@ -84,6 +84,7 @@ function lifecycleResult(outcome: VmResult): CommandResult {
         step === 'delete' ? `${outcome.vm} is deleted`
           : `${outcome.vm} is ${outcome.runState} on ${outcome.host ?? '?'}, `
             + `epoch ${epochText(outcome.epoch)}`,
+        ...(outcome.warnings ?? []).map(({ code, detail }) => `  warning: ${code}: ${detail}`),
         ...(outcome.parts === undefined ? [] : [`  ${failoverPartsText(outcome.parts)}`])] };
     case 'cancelled':
       return { exitCode: exitCodes.cancelled, fields,
@@ -98,11 +99,19 @@ function lifecycleResult(outcome: VmResult): CommandResult {
 
 /** Runs a life-cycle request of the client and prints its outcome, whatever it is. */
 export async function lifecycle(
-  { world }: Context, run: (options: Pick<VmRequestOptions, 'onWaiting'>) => Promise<VmResult>,
+  { world }: Context,
+  run: (options: Pick<VmRequestOptions, 'onWaiting' | 'onProgress'>) => Promise<VmResult>,
 ): Promise<CommandResult> {
   const onWaiting = (step: string): void =>
     world.stderr.write(`${step}: waiting for the workers; Ctrl-C leaves it running\n`);
-  return lifecycleResult(await run({ onWaiting }).catch((error: unknown) => {
+  let shown = '';
+  const onProgress: VmRequestOptions['onProgress'] = ({ disk, percent }) => {
+    const line = `  disk ${disk}: ${percent} %\n`;
+    if (shown === '') world.stderr.write('  to cancel, delete the VM\n');
+    if (line !== shown) world.stderr.write(line);
+    shown = line;
+  };
+  return lifecycleResult(await run({ onWaiting, onProgress }).catch((error: unknown) => {
     if (error instanceof OutcomeError) return error.outcome as VmResult;
     throw error;
   }));

@@ -10,8 +10,11 @@ import {
   createVmType, deleteVmType, failoverVmType, resolveVmType, startVmType, stopVmType,
 } from '../../contracts/vm-lifecycle.ts';
 import type {
-  CreateVmInput, FailoverVmInput, LifecycleOutcome, ResolveVmInput, StopVmInput, VmInput,
+  CreateProgress, CreateVmInput, FailoverVmInput, LifecycleOutcome, ResolveVmInput, StopVmInput,
+  VmInput,
 } from '../../contracts/vm-lifecycle.ts';
+import { pollUntil } from '../../lib/poll.ts';
+import { heartbeatDetail } from './heartbeat.ts';
 import { codedError } from './migration.ts';
 
 const types = {
@@ -68,16 +71,40 @@ export async function failoverOutcome(
   }
 }
 
+/** Reports the progress of a creation's image copy every second, until `signal` aborts. */
+async function followCreation(
+  client: Client, workflowId: string,
+  { onProgress, signal }: { onProgress: (progress: CreateProgress) => void; signal: AbortSignal },
+): Promise<void> {
+  const report = async (): Promise<null> => {
+    const { raw } = await client.workflow.getHandle(workflowId).describe();
+    const copy = raw.pendingActivities?.find((one) => one.activityType?.name === 'createVmFiles');
+    const progress = await heartbeatDetail<CreateProgress>(client, copy);
+    if (progress !== null && !signal.aborted) onProgress(progress);
+    return null;
+  };
+  // Progress is only a hint: the wait for the outcome reports errors.
+  await pollUntil(() => report().catch(() => null),
+    { timeoutMs: Infinity, intervalMs: 1_000, signal }).catch(() => null);
+}
+
 /** Runs or joins the request; a finished one returns its recorded outcome. */
 export async function runLifecycle(
   client: Client,
   request: LifecycleRequest,
+  onProgress?: (progress: CreateProgress) => void,
 ): Promise<{ readonly workflowId: string; readonly outcome: LifecycleOutcome }> {
   const workflowId = await startLifecycle(client, request);
   const join = client.workflow.getHandle<() => Promise<LifecycleOutcome>>(workflowId);
+  const ended = new AbortController();
+  if (onProgress !== undefined && request.step === 'create') {
+    void followCreation(client, workflowId, { onProgress, signal: ended.signal });
+  }
   try {
     return { workflowId, outcome: await join.result() };
   } catch (error) {
     throw codedError(error, workflowId);
+  } finally {
+    ended.abort();
   }
 }

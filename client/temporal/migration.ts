@@ -12,7 +12,6 @@ import type { Client, WorkflowHandle } from '@temporalio/client';
 import {
   defineSearchAttributeKey, SearchAttributeType, TypedSearchAttributes,
 } from '@temporalio/common';
-import type { Payload } from '@temporalio/common';
 import { CodedError, readFailure } from '../../contracts/failures.ts';
 import { controlTaskQueue, migrationId, moveWorkflowId } from '../../contracts/identity.ts';
 import type { MigrationId } from '../../contracts/identity.ts';
@@ -27,6 +26,7 @@ import {
 import type {
   MigrateVmInput, MigrationOutcome, MigrationStatus, SessionCommand, SessionProgress,
 } from '../../contracts/migration.ts';
+import { heartbeatDetail, type PendingActivity } from './heartbeat.ts';
 
 type MigrationHandle = WorkflowHandle<(input: MigrateVmInput) => Promise<MigrationOutcome>>;
 
@@ -130,20 +130,11 @@ export interface MigrationView {
   readonly lastFailure: string | null;
 }
 
-type PendingActivity = NonNullable<
-  Awaited<ReturnType<MigrationHandle['describe']>>['raw']['pendingActivities']>[number];
-
 /** What the last heartbeat said, with the estimate as it stands now. */
 async function lastTold<Told extends { readonly etaMs: number | null }>(
   client: Client, step: PendingActivity | undefined,
 ): Promise<Told | null> {
-  const [first] = step?.heartbeatDetails?.payloads ?? [];
-  if (first === undefined) return null;
-  const { payloadCodecs, payloadConverter } = client.options.loadedDataConverter;
-  let decoded: Payload[] = [first];
-  for (const codec of payloadCodecs.toReversed()) decoded = await codec.decode(decoded);
-  const [payload] = decoded;
-  const told = payload === undefined ? null : payloadConverter.fromPayload<Told | null>(payload);
+  const told = await heartbeatDetail<Told>(client, step);
   const { seconds, nanos } = step?.lastHeartbeatTime ?? {};
   const toldAtMs = Number(seconds ?? 0) * 1e3 + (nanos ?? 0) / 1e6;
   return told === null || toldAtMs === 0 ? told : agedEta(told, Date.now() - toldAtMs);

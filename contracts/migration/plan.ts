@@ -56,6 +56,8 @@ export interface TargetProbe {
   readonly obstacles: readonly FailureReport[];
   /** It keeps memory or disks of this VM from before: only what differs would be sent. */
   readonly keptBytes: number;
+  /** What the migration would leave behind; absent from older runners. */
+  readonly warnings?: readonly FailureReport[];
 }
 
 interface PlanCommon {

@@ -16,6 +16,7 @@ const good: Observations = {
   congestionControls: ['bbr', 'cubic'], rdmaDevices: [], hasCgroup2: true, bridgeSetProblem: null,
   programsMissing: [], isRoot: true, syncMsP50: 0.2, memoryBytes: 2 ** 34, memoryFreeBytes: 2 ** 33,
   diskFreeBytes: 2 ** 36, clockSource: 'tsc',
+  guestMemory: { path: '/dev/shm', isTmpfs: true, sizeBytes: 2 ** 34 },
 };
 const stateOf = (seen: Observations, subject: string): string | undefined =>
   findingsOf(seen).find((finding) => finding.subject.startsWith(subject))?.state;
@@ -60,4 +61,10 @@ it('a KVM device that is open to its group is enough, one that is root\'s alone 
   expect(isOpenToVmms({ mode: 0o020666, gid: 0 })).toBe(true);
   expect(isOpenToVmms({ mode: 0o020660, gid: 0 })).toBe(false);
   expect(isOpenToVmms({ mode: 0o020640, gid: 108 })).toBe(false);
+});
+
+it('guest memory is limited by a tmpfs of half the RAM, or by no tmpfs', () => {
+  for (const [isTmpfs, sizeBytes] of [[true, 2 ** 33], [false, 2 ** 40]] as const) {
+    expect(stateOf({ ...good, guestMemory: { path: '/dev/shm', isTmpfs, sizeBytes } }, 'guest memory')).toBe('limited');
+  }
 });

@@ -19,6 +19,10 @@ export interface Observations {
   readonly syncMsP50: number | null;
   readonly memoryBytes: number;
   readonly memoryFreeBytes: number;
+  /** The file system that holds guest memory; null if it could not be measured. */
+  readonly guestMemory: {
+    readonly path: string; readonly isTmpfs: boolean; readonly sizeBytes: number;
+  } | null;
   readonly diskFreeBytes: number | null;
   readonly clockSource: string;
 }
@@ -146,12 +150,28 @@ function hostFindings(seen: Observations): Finding[] {
     { subject: 'memory', state: 'good',
       found: `${gibibytes(memoryFreeBytes)} free of ${gibibytes(memoryBytes)}`,
       follows: 'A move needs the guest\'s memory at the target.' },
+    guestMemoryFinding(seen),
     { subject: 'disk', state: diskFreeBytes === null ? 'limited' : 'good',
       found: diskFreeBytes === null ? 'unknown' : `${gibibytes(diskFreeBytes)} free`,
       follows: 'A move copies local disks to the target.' },
     { subject: 'clock', state: 'good',
       found: seen.clockSource, follows: 'Leases use the monotonic clock.' },
   ];
+}
+
+function guestMemoryFinding({ guestMemory, memoryBytes }: Observations): Finding {
+  const subject = 'guest memory';
+  if (guestMemory?.isTmpfs !== true) {
+    return { subject, state: 'limited', found: `${guestMemory?.path ?? 'memoryDir'} is not a tmpfs`,
+      follows: 'Mount a tmpfs and set memoryDir to it; migrations need one.' };
+  }
+  const { path, sizeBytes } = guestMemory;
+  const isSmall = sizeBytes > 0 && sizeBytes < 0.75 * memoryBytes;
+  return { subject, state: isSmall ? 'limited' : 'good',
+    found: `tmpfs of ${sizeBytes === 0 ? 'unlimited size' : gibibytes(sizeBytes)} at ${path}`,
+    follows: isSmall
+      ? `VMs get only this much of the RAM. For more: mount -o remount,size=90% ${path}`
+      : 'A VM starts or arrives only if all of its memory fits here and in RAM.' };
 }
 
 /** All findings, the ones that decide most first. */

@@ -2,10 +2,10 @@
 import { execFile } from 'node:child_process';
 import {
   closeSync, existsSync, fdatasyncSync, mkdtempSync, openSync, readFileSync, readdirSync, rmSync,
-  statfsSync, writeSync,
+  statfsSync, statSync, writeSync,
 } from 'node:fs';
 import { freemem, release, totalmem } from 'node:os';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { probeAccelerator, proveEmulation } from './accelerator.ts';
@@ -15,6 +15,21 @@ const run = promisify(execFile);
 const root = fileURLToPath(new URL('../..', import.meta.url));
 const programMsMax = 10_000;
 const syncCount = 50;
+
+const tmpfsType = 0x01021994;
+
+/** The file system of this host's `memoryDir`, or of the default one. */
+function observeGuestMemory(): Observations['guestMemory'] {
+  const config = tryOrNull(() => JSON.parse(readFileSync('/etc/novacron/host.json', 'utf8')) as {
+    readonly memoryDir?: string;
+  });
+  let path = config?.memoryDir ?? '/dev/shm/novacron';
+  const isMountPoint = (): boolean =>
+    existsSync(path) && statSync(path).dev !== statSync(dirname(path)).dev;
+  while (path !== dirname(path) && !isMountPoint()) path = dirname(path);
+  const { type, blocks, bsize } = statfsSync(path);
+  return { path, isTmpfs: type === tmpfsType, sizeBytes: blocks * bsize };
+}
 
 async function outputOf(command: string, words: readonly string[]): Promise<string | null> {
   try {
@@ -111,6 +126,7 @@ export async function observeHost({ fresh }: { readonly fresh: boolean }): Promi
     syncMsP50: tryOrNull(measureSync),
     memoryBytes: totalmem(),
     memoryFreeBytes: freemem(),
+    guestMemory: tryOrNull(observeGuestMemory),
     diskFreeBytes: tryOrNull(() => {
       const disk = statfsSync(root);
       return disk.bavail * disk.bsize;

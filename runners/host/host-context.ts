@@ -10,15 +10,19 @@ import type { HostConfig } from '../config.ts';
 import type { FaultPoints } from '../fault-injection/fault-points.ts';
 import type { LaneListener, MemoryEngine } from '../data-plane/sessions.ts';
 import type { Hypervisor } from '../hypervisor/hypervisor.ts';
+import type { QemuOffer } from '../hypervisor/qemu-offer.ts';
 import type { BaseImages } from './baselines/base-images.ts';
 import type { BaselineStore } from './baselines/baseline-store.ts';
 import type { MigrationNote, MigrationWorld, VmGates } from './migration/ports.ts';
+import type { MemoryAdmission } from './vm/memory-admission.ts';
 
 export interface HostContext {
   readonly config: HostConfig;
   readonly host: HostName;
   readonly facts: HostFacts;
   readonly hypervisor: Hypervisor;
+  readonly offer: QemuOffer;
+  readonly memory: MemoryAdmission;
   readonly baselines: BaselineStore;
   readonly baseImages: BaseImages;
   readonly ledger: Ledger;

@@ -12,6 +12,7 @@ import { timing } from '../../contracts/limits.ts';
 import type { LedgerEvent, VmEntry } from '../../contracts/ownership.ts';
 import type { VmRunState } from '../../contracts/runner.ts';
 import type { LocalStatus, LocalVm } from '../../client/host-socket.ts';
+import { rotateLogs } from '../hypervisor/log-rotation.ts';
 import { baselinesByVm } from './baselines/baseline-store.ts';
 import { Finish } from './finish.ts';
 import type { HostContext } from './host-context.ts';
@@ -55,6 +56,7 @@ export class HostRunner {
   #baselinesAskedMs = -Infinity;
   #timer: NodeJS.Timeout | null = null;
   #sweeping = false;
+  #isTmpfsShort = false;
 
   constructor(context: HostContext) {
     this.#context = context;
@@ -107,8 +109,9 @@ export class HostRunner {
       heardHosts: () => this.#context.heardHosts(),
       createVmFiles: async (step) => {
         await this.#targets.makeWay(step.vm);
-        await this.#vms.createVmFiles(step);
+        return this.#vms.createVmFiles(step);
       },
+      peekCreation: ({ vm }) => this.#vms.creations.progress(vm),
       startVm: (step) => {
         this.#restarts.forget(step.vm);
         return this.#vms.startVm(step);
@@ -269,11 +272,15 @@ export class HostRunner {
       await this.#targets.sweep();
       const vms = await this.#context.hypervisor.list();
       await this.#reconciler.take(vms, async ({ vm, runState }) => {
+        if (this.#vms.creations.has(vm)) return;
         if (runState === 'running') this.#ran.add(vm);
         else await this.#reconcile(vm);
-        if (runState === 'running' || runState === 'paused') await this.#mendVolumes(vm);
+        if (runState !== 'running' && runState !== 'paused') return;
+        await this.#mendVolumes(vm);
+        await rotateLogs(this.#context.hypervisor.paths(vm));
       });
       await this.#tidyBaselines();
+      await this.#watchMemory();
       await this.#orphans.run();
     } catch (error) {
       this.#context.log.error({ error: String(error) }, 'sweep failed');
@@ -288,6 +295,16 @@ export class HostRunner {
     if (world.nowMs() < this.#baselinesAskedMs + baselinesAskEveryMs) return;
     this.#baselinesAskedMs = world.nowMs();
     await baselines.forgetUseless(host, (vm) => world.ledger.readVm(vm));
+  }
+
+  /** Admission cannot keep other programs from filling a shared tmpfs. */
+  async #watchMemory(): Promise<void> {
+    const { memory, config: { memoryDir }, log } = this.#context;
+    const missingBytes = -(await memory.room()).tmpfsBytes;
+    if (missingBytes > 0 && !this.#isTmpfsShort) {
+      log.error({ memoryDir, missingBytes }, 'guests no longer fit in their tmpfs; enlarge it');
+    }
+    this.#isTmpfsShort = missingBytes > 0;
   }
 
   async #mendVolumes(vm: VmName): Promise<void> {
@@ -382,6 +399,7 @@ export class HostRunner {
 
   async close(): Promise<void> {
     if (this.#timer !== null) clearInterval(this.#timer);
-    await Promise.all([this.#sources.closeAll(), this.#targets.closeAll()]);
+    await Promise.all([
+      this.#sources.closeAll(), this.#targets.closeAll(), this.#vms.creations.close()]);
   }
 }

@@ -38,6 +38,7 @@ import { raiseThisProcess } from '../cpu-priority.ts';
 import { readChecked, writeDurably } from '../hypervisor/durable-file.ts';
 import { Hypervisor } from '../hypervisor/hypervisor.ts';
 import { probeQemu, type QemuBinary } from '../hypervisor/qemu-binary.ts';
+import { QemuOffer } from '../hypervisor/qemu-offer.ts';
 import { tapPrefix } from '../hypervisor/tap.ts';
 import type { VolumeLinkConfig } from '../hypervisor/disk/volume-links.ts';
 import { connectLedger } from '../../client/ledger-client.ts';
@@ -46,6 +47,7 @@ import { installTemporalRuntime } from '../temporal-runtime.ts';
 import { BaseImages } from './baselines/base-images.ts';
 import { BaselineStore } from './baselines/baseline-store.ts';
 import { RegionalCache } from './baselines/regional-cache.ts';
+import { bootFileServer } from './incoming/boot-file-transfer.ts';
 import { CrossSiteSteps } from './incoming/cross-site-steps.ts';
 import type { HostContext } from './host-context.ts';
 import { gatherFacts } from './host-facts.ts';
@@ -58,6 +60,7 @@ import { nowMs, servePeerLinks, type PeerGreeter } from './migration/peer-link.t
 import { operationsWithFaultPoints } from './fault-injection/ports-with-fault-points.ts';
 import type { MigrationNote } from './migration/ports.ts';
 import { HostGates, type HostGatesOptions } from './fencing/vm-gates.ts';
+import { MemoryAdmission } from './vm/memory-admission.ts';
 
 /** VM users of one host; more VMs than this do not fit a host. */
 const uidCount = 1_000;
@@ -159,6 +162,21 @@ const baseImagesOf = (
   isOn, imageDirectories, cache: regionalCache && new RegionalCache({ ...regionalCache, log }),
 });
 
+/** The host's facts, and the parts that account for its CPUs, memory and cached images. */
+async function openResources(options: {
+  readonly config: HostConfig; readonly qemu: QemuBinary; readonly log: Logger;
+  readonly peerPort: number; readonly lanePort: number;
+}): Promise<Pick<HostContext, 'facts' | 'offer' | 'memory' | 'baselines' | 'baseImages'>> {
+  const { config, qemu, log } = options;
+  const offer = await QemuOffer.probe(
+    { qemu, accelerator: config.accelerator, runtimeDirectory: config.runtimeDir });
+  const baselines = await openBaselines(config, qemu, log);
+  return {
+    offer, baselines, facts: await gatherFacts({ ...options, offer }),
+    memory: new MemoryAdmission(config, baselines), baseImages: baseImagesOf(config, log),
+  };
+}
+
 async function openHypervisor(
   config: HostConfig, qemu: QemuBinary, log: Logger,
 ): Promise<Hypervisor> {
@@ -218,15 +236,15 @@ async function openContext(
   revoked.onChange(() => lanes.revoke(revoked.revokedSerials()));
   const crossSite = new CrossSiteSteps();
   const peers = await servePeerLinks({
-    ...config.peer, greet, sides: gossip === null ? [crossSite] : [crossSite, gossip], log,
-    tls: { material: config.tls, revoked }, tunnelSocket,
+    ...config.peer, greet, log, tls: { material: config.tls, revoked }, tunnelSocket,
+    sides: [crossSite, bootFileServer({ hypervisor, ledger }), ...gossip === null ? [] : [gossip]],
   });
-  const facts = await gatherFacts({ config, qemu, peerPort: peers.port, lanePort: lanes.port });
+  const { facts, ...resources } = await openResources(
+    { config, qemu, log, peerPort: peers.port, lanePort: lanes.port });
   const signingKey = createPrivateKey(await readFile(config.tls.keyPath));
   const context: HostContext = {
     config, host, facts, hypervisor, ledger, engine, lanes, revoked, signingKey, log,
-    baselines: await openBaselines(config, qemu, log), baseImages: baseImagesOf(config, log),
-    points: new FaultPoints(),
+    ...resources, points: new FaultPoints(),
     world: {
       host, ledger, nowMs,
       sign: (record) => signTransferRecord(record, signingKey),

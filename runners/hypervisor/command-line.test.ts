@@ -29,7 +29,8 @@ const plan = (changes: Partial<LaunchPlan> = {}): LaunchPlan => ({
   accelerator: 'tcg',
   incoming: false,
   epoch: 1,
-  firmware: { uefiCode: '/fw/code.fd', uefiVars: '/fw/vars.fd' },
+  qemuVersion: '7.2.22',
+  cpuFlagsOff: [],
   ...changes,
 });
 const jsonOptions = (argv: readonly string[]): readonly Record<string, unknown>[] =>
@@ -38,6 +39,14 @@ const jsonOptions = (argv: readonly string[]): readonly Record<string, unknown>[
     .map((word) => JSON.parse(word) as Record<string, unknown>);
 
 describe('the command line', () => {
+  test.each([
+    ['7.2.22', 'web,debug-threads=on'], ['10.0.13', 'web,debug-threads=on'], ['11.2.0', 'web'],
+  ])('uses only options that QEMU %s has', (qemuVersion, name) => {
+    const argv = buildArguments(plan({ qemuVersion }));
+    expect(argv[argv.indexOf('-name') + 1]).toBe(name);
+    expect(argv).not.toContain('-mon');
+  });
+
   test('is hardened, paused, and keeps guest memory in a shared named file', () => {
     const argv = buildArguments(plan());
     expect(argv).toContain('-S');

@@ -27,13 +27,9 @@ export interface LaunchPlan {
   readonly incoming: boolean;
   /** Epoch under which the VM will run; the guest can read it. */
   readonly epoch: number;
-  readonly firmware: Firmware;
-}
-
-/** UEFI images of the host; the variables are copied per VM. */
-export interface Firmware {
-  readonly uefiCode: string;
-  readonly uefiVars: string;
+  readonly qemuVersion: string;
+  /** Flags of the CPU model that the guest must not get. */
+  readonly cpuFlagsOff: readonly string[];
 }
 
 /** Block node of a disk, and of the file below it. */
@@ -57,8 +53,8 @@ export function buildArguments(plan: LaunchPlan): readonly string[] {
   const bus = spec.machineType.startsWith('pc-q35') ? 'pcie.0' : 'pci.0';
   return [
     '-name',
-    // vCPU threads are told apart by their names then, in /proc and for people.
-    `${spec.name},debug-threads=on`,
+    // The throttle finds vCPU threads by name. QEMU 11 always names them, and drops the option.
+    Number.parseInt(plan.qemuVersion, 10) < 11 ? `${spec.name},debug-threads=on` : spec.name,
     '-nodefaults',
     '-no-user-config',
     '-display',
@@ -78,7 +74,7 @@ export function buildArguments(plan: LaunchPlan): readonly string[] {
     '-accel',
     plan.accelerator === 'kvm' ? 'kvm' : 'tcg,thread=multi',
     '-cpu',
-    spec.cpuModel,
+    [spec.cpuModel, ...plan.cpuFlagsOff.map((flag) => `${flag}=off`)].join(','),
     '-smp',
     `cpus=${spec.vcpuCount},sockets=${spec.vcpuCount},cores=1,threads=1`,
     '-m',
@@ -109,12 +105,12 @@ function monitor(id: string, path: string): readonly string[] {
   return [
     '-chardev',
     `socket,id=${id},path=${escaped(path)},server=on,wait=off`,
-    '-mon',
-    `chardev=${id},mode=control`,
+    '-qmp',
+    `chardev:${id}`,
   ];
 }
 
-function machine({ spec, paths, firmware }: LaunchPlan): readonly string[] {
+function machine({ spec, paths }: LaunchPlan): readonly string[] {
   const type = `${spec.machineType},memory-backend=ram0`;
   if (spec.boot.kind === 'kernel') {
     return [
@@ -133,7 +129,7 @@ function machine({ spec, paths, firmware }: LaunchPlan): readonly string[] {
     json({
       driver: 'file',
       'node-name': 'firmware-code',
-      filename: firmware.uefiCode,
+      filename: paths.firmware,
       'read-only': true,
     }),
     '-blockdev',

@@ -28,7 +28,7 @@ export async function flushDirectory(path: string): Promise<void> {
  */
 export async function writeDurably(
   path: string,
-  text: string,
+  text: string | Buffer,
   options: { readonly mode?: number; readonly uid?: number; readonly gid?: number } = {},
 ): Promise<void> {
   temporaryCount += 1;
@@ -63,13 +63,17 @@ export async function readChecked<T>(path: string, shape: z.ZodType<T>): Promise
 }
 
 /** Last bytes of a regular file, '' when there is none; never follows a link, never waits. */
-export async function readTail(path: string, bytesMax: number): Promise<string> {
+export const readTail = async (path: string, bytesMax: number): Promise<string> =>
+  (await readTailBytes(path, bytesMax)).toString('utf8');
+
+/** Like `readTail`, as bytes. */
+export async function readTailBytes(path: string, bytesMax: number): Promise<Buffer> {
   const flags = constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK;
   let handle;
   try {
     handle = await open(path, flags);
   } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return '';
+    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return Buffer.alloc(0);
     throw new CodedError('host/files', String(error), error);
   }
   try {
@@ -82,7 +86,7 @@ export async function readTail(path: string, bytesMax: number): Promise<string> 
       length,
       fact.size - length,
     );
-    return buffer.toString('utf8', 0, bytesRead);
+    return buffer.subarray(0, bytesRead);
   } finally {
     await handle.close();
   }

@@ -1,9 +1,14 @@
 /** Settings of a host's hypervisor layer, supplied by the composition root. */
 import type { Logger } from 'pino';
 import type { HostName } from '../../contracts/identity.ts';
-import type { Firmware } from './command-line.ts';
 import type { QemuBinary } from './qemu-binary.ts';
 import type { VolumeLinkConfig } from './disk/volume-links.ts';
+
+/** UEFI images on the host; each new VM gets its own copies. */
+export interface Firmware {
+  readonly uefiCode: string;
+  readonly uefiVars: string;
+}
 
 /** Settings of a host's hypervisor layer. */
 export interface HypervisorConfig {

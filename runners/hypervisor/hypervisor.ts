@@ -8,27 +8,36 @@ import { join } from 'node:path';
 import type { Logger } from 'pino';
 import { CodedError } from '../../contracts/failures.ts';
 import type { Incarnation, VmName } from '../../contracts/identity.ts';
-import { vmSpec, type RunningVm, type VmRunState, type VmSpec } from '../../contracts/runner.ts';
+import {
+  vmSpec, type RunningDisk, type RunningVm, type VmRunState, type VmSpec,
+} from '../../contracts/runner.ts';
 import { calmVmm } from '../cpu-priority.ts';
 import {
   adoptVms, findOrphans, type Adoption, type Orphan, type VmOnHost,
 } from './adoption.ts';
+import {
+  describeBootFiles, findBootFile, keepInstalledFirmware, keepRunningFirmware, receiveBootFiles,
+  requireBootFiles, usesUefi, type FetchBootFile,
+} from './boot-files.ts';
+import { measureQcow2 } from './disk/image.ts';
+import { keepSnapshotDisks } from './disk/snapshot-disks.ts';
 import { readTail } from './durable-file.ts';
 import {
   awaitReaped, isVmmAlive, killAndReap, readExit, readGuard, type GuardedVmm, type VmmExit,
 } from './guard-process.ts';
 import type { HypervisorConfig } from './hypervisor-config.ts';
 import { describeRunning, readFacts, specOfRunning } from './inspection.ts';
+import { previousLog } from './log-rotation.ts';
 import { MonitorConnections } from './monitor-connections.ts';
 import { removeTap, tapName } from './tap.ts';
 import { releaseVcpus } from './vcpu-throttle.ts';
-import { VmCreation } from './vm-creation.ts';
+import { VmCreation, type CreationOptions } from './vm-creation.ts';
 import {
   makeMemoryFile, makeTaps, removeMemory, removeSockets, startVmm, type VmGround,
 } from './vm-start.ts';
 import {
-  arrivalsPath, listVmDirectories, readIdentity, readSpec, remainsOf, removeVmDirectory, vmPaths,
-  writeIdentity, type VmIdentity, type VmPaths, type VmRemains,
+  arrivalsPath, diskPath, listVmDirectories, readIdentity, readSpec, remainsOf, removeVmDirectory,
+  vmPaths, writeIdentity, type VmIdentity, type VmPaths, type VmRemains,
 } from './vm-directory.ts';
 import { VmMonitor } from './vm-monitor.ts';
 import { endLinks, keepVolumeEpoch, mendLinks } from './disk/volume-links.ts';
@@ -44,6 +53,8 @@ interface Launch {
   readonly vm: VmName;
   readonly incarnation: Incarnation;
   readonly epoch: number;
+  /** Flags of the CPU model that the guest must not get. */
+  readonly cpuFlagsOff?: readonly string[];
 }
 
 /** The VMs of one host. All failures are CodedErrors. One instance per host process. */
@@ -95,11 +106,16 @@ export class Hypervisor {
    * Makes directory and disks of a new VM; starts nothing. A failed attempt leaves nothing.
    * Failures: input/invalid, vm/exists, vm/image-refused, disk/full.
    */
-  async createVm(input: VmSpec): Promise<void> {
+  async createVm(input: VmSpec, options: CreationOptions = {}): Promise<void> {
+    await this.#creation.make(this.checkedSpec(input), options);
+    this.#log.info({ vm: input.name }, 'vm created');
+  }
+
+  /** Validates a spec from outside. Failure: input/invalid. */
+  checkedSpec(input: VmSpec): VmSpec {
     const parsed = vmSpec.safeParse(input);
     if (!parsed.success) throw new CodedError('input/invalid', parsed.error.message.slice(0, 400));
-    await this.#creation.make(parsed.data);
-    this.#log.info({ vm: input.name }, 'vm created');
+    return parsed.data;
   }
 
   /**
@@ -108,7 +124,21 @@ export class Hypervisor {
    * vm/start-failed, vm/exists (its VMM lives).
    */
   async startCold(launch: Launch): Promise<VmMonitor> {
+    const [{ boot }, { uid }] = await Promise.all([this.spec(launch.vm), this.identity(launch.vm)]);
+    const home = { paths: this.paths(launch.vm), uid };
+    if (usesUefi(boot)) await keepInstalledFirmware(this.#config, home);
     return this.#launch({ ...launch, role: 'cold' });
+  }
+
+  /**
+   * Names the boot files of an incoming VM that must come from its source. Failures for a source
+   * that cannot send them: vm/image-refused, host/files.
+   */
+  async missingBootFiles({ boot, bootFiles }: RunningVm): Promise<readonly string[]> {
+    if (bootFiles === undefined) await requireBootFiles(this.#config, boot);
+    const missing = await Promise.all((bootFiles ?? []).map(async (file) =>
+      (await findBootFile(this.#config, boot, file) === null ? [file.name] : [])));
+    return missing.flat();
   }
 
   /**
@@ -118,14 +148,17 @@ export class Hypervisor {
    * vm/start-failed. A failed attempt leaves nothing. `fill` may put other files of the same sizes
    * in the place of the empty ones.
    */
-  async createTarget({ running, ...launch }: Omit<Launch, 'vm'> & {
+  async createTarget({ running, fetchBootFile, ...launch }: Omit<Launch, 'vm'> & {
     readonly running: RunningVm;
+    readonly fetchBootFile?: FetchBootFile;
     readonly fill?: (ground: VmGround) => Promise<void>;
   }): Promise<VmMonitor> {
     const spec = vmSpec.safeParse(specOfRunning(running));
     if (!spec.success) throw new CodedError('preflight/layout', spec.error.message.slice(0, 400));
     try {
-      await this.#creation.make(spec.data);
+      await this.#creation.make(spec.data, {
+        placeBootFiles: (home) => receiveBootFiles(this.#config, running, home, fetchBootFile),
+      });
     } catch (error) {
       if (!(error instanceof CodedError && error.code === 'vm/exists')) throw error;
       throw new CodedError(
@@ -146,7 +179,7 @@ export class Hypervisor {
     }
   }
 
-  async #launch({ vm, incarnation, epoch, role, fill }: Launch & {
+  async #launch({ vm, incarnation, epoch, role, fill, cpuFlagsOff = [] }: Launch & {
     readonly role: 'cold' | 'incoming';
     readonly fill?: (ground: VmGround) => Promise<void>;
   }): Promise<VmMonitor> {
@@ -167,7 +200,7 @@ export class Hypervisor {
     const tapNames = await makeTaps(this.#config, spec, identity.uid);
     try {
       const guard = await startVmm(this.#config, {
-        spec, paths, identity: next, memoryPath, tapNames, incarnation, epoch,
+        spec, paths, identity: next, memoryPath, tapNames, incarnation, epoch, cpuFlagsOff,
         incoming: role === 'incoming',
       });
       const monitor = await this.#connections.awaitFresh(vm, paths, guard);
@@ -198,6 +231,33 @@ export class Hypervisor {
       throw new CodedError('vm/not-running', `${vm}: its VMM is of another incarnation`);
     }
     return { identity, guard };
+  }
+
+  /** Like `inspect`, with what preflight needs from the VM's files. */
+  async describe(vm: VmName): Promise<RunningVm> {
+    const running = await this.inspect(vm);
+    await this.#keepFirmware(vm);
+    const [bootFiles, disks] = await Promise.all([
+      describeBootFiles(this.paths(vm), running.boot),
+      Promise.all(running.disks.map((disk) => this.#measured(vm, disk))),
+    ]);
+    return { ...running, bootFiles, disks, accelerator: this.#config.accelerator };
+  }
+
+  /** Compressed qcow2 clusters arrive uncompressed, so the size of the file is not enough. */
+  async #measured(vm: VmName, disk: RunningDisk): Promise<RunningDisk> {
+    if (disk.format === 'raw' || disk.allocatedBytes === undefined) return disk;
+    const tool = { ...await this.identity(vm), qemu: this.#config.qemu };
+    const requiredBytes = await measureQcow2(diskPath(this.paths(vm), disk.name), tool)
+      .catch(() => disk.sizeBytes);
+    return { ...disk, allocatedBytes: Math.max(disk.allocatedBytes, requiredBytes) };
+  }
+
+  /** Earlier versions ran VMs on the host's firmware file, which an upgrade may replace. */
+  async #keepFirmware(vm: VmName): Promise<void> {
+    if (!usesUefi((await this.spec(vm)).boot)) return;
+    const [{ qmp }, { uid }] = await Promise.all([this.monitor(vm), this.identity(vm)]);
+    await keepRunningFirmware(qmp, { paths: this.paths(vm), uid });
   }
 
   /** Describes the VM as its VMM reports it. Failures as `monitor`. */
@@ -315,6 +375,12 @@ export class Hypervisor {
     this.#log.info({ vm }, 'vm removed from this host');
   }
 
+  /** Sets aside the disks with internal snapshots of a VM that has migrated away. */
+  async keepSnapshots(remains: VmRemains): Promise<void> {
+    const kept = await keepSnapshotDisks(this.#config.vmsDirectory, remains);
+    if (kept.length > 0) this.#log.warn({ vm: remains.vm, kept }, 'disks with snapshots are kept');
+  }
+
   /** Exit status of the VM's last VMM; null while it lives or if none was recorded. */
   async lastExit(vm: VmName): Promise<VmmExit | null> {
     return readExit(this.paths(vm));
@@ -334,7 +400,10 @@ export class Hypervisor {
    */
   async consoleTail(options: { readonly vm: VmName; readonly bytesMax: number }): Promise<string> {
     await this.identity(options.vm);
-    return readTail(this.paths(options.vm).serialLog, options.bytesMax);
+    const paths = this.paths(options.vm);
+    const tail = await readTail(paths.serialLog, options.bytesMax);
+    const restBytes = Math.max(0, options.bytesMax - Buffer.byteLength(tail));
+    return await readTail(previousLog(paths, paths.serialLog), restBytes) + tail;
   }
 
   /** All VMs with a directory here and the state of their VMMs. */
@@ -389,6 +458,8 @@ export class Hypervisor {
     // The runner may have died while a VMM was raised for its blackout, or its guest was slowed.
     await Promise.allSettled(running.flatMap(({ vmmPid }) =>
       (vmmPid === null ? [] : [calmVmm(vmmPid), releaseVcpus(vmmPid)])));
+    await Promise.allSettled(running.filter(({ runState }) => runState === 'running')
+      .map(({ vm }) => this.#keepFirmware(vm)));
     this.#log.info({ running: running.length, stopped: stopped.length, orphans }, 'vms adopted');
     return adoption;
   }

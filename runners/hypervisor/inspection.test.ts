@@ -28,6 +28,7 @@ const devices = [
 ];
 const facts: VmmFacts = {
   status: 'running', machineType: 'pc-i440fx-7.2', cpuTypes: ['qemu64'], cpuFlags: [],
+  cpuFlagsOff: [], cpuVendor: 'AuthenticAMD', nicOffloads: [],
   backends: [ram], machineBackend: 'ram0',
   nodes: [node('disk-data', 'raw'), node('file-data', 'file')], devices,
   slots: { 'blk-data': 4, 'nic-eth0': 16 }, macs: {},

@@ -18,7 +18,7 @@ import {
   firstNicSlot,
   nicDevice,
 } from './command-line.ts';
-import type { QmpClient } from './qmp/client.ts';
+import { QmpRefusal, type QmpClient } from './qmp/client.ts';
 import {
   blockNodesReply,
   cpuExpansionReply,
@@ -29,6 +29,7 @@ import {
   rxFilterReply,
   statusReply,
   textReply,
+  virtioStatusReply,
 } from './qmp/replies.ts';
 import { runStateOf } from './vm-monitor.ts';
 
@@ -40,6 +41,9 @@ export interface VmmFacts {
   readonly machineType: string;
   readonly cpuTypes: readonly string[];
   readonly cpuFlags: readonly string[];
+  readonly cpuFlagsOff: readonly string[];
+  readonly cpuVendor: string;
+  readonly nicOffloads: readonly string[];
   readonly backends: readonly MemoryBackend[];
   readonly machineBackend: string;
   readonly nodes: readonly BlockNode[];
@@ -87,12 +91,16 @@ export async function readFacts(qmp: QmpClient): Promise<VmmFacts> {
     ]);
   const cpuTypes = (await Promise.all(cpus.map((cpu) => get(cpu['qom-path'], 'type'))))
     .map((type) => type.replace(/-x86_64-cpu$/, ''));
+  const cpuPath = cpus[0]?.['qom-path'] ?? '';
+  const nic = named.find(({ type }) => type === 'child<virtio-net-pci>');
   return {
     status: status.status,
     machineType: machine.replace(/-machine$/, ''),
     machineBackend: machineBackend.split('/').at(-1) ?? '',
     cpuTypes,
-    cpuFlags: await readCpuFlags(qmp, cpuTypes[0] ?? '', cpus[0]?.['qom-path'] ?? ''),
+    ...await readCpuFlags(qmp, cpuTypes[0] ?? '', cpuPath),
+    cpuVendor: await get(cpuPath, 'vendor'),
+    nicOffloads: nic === undefined ? [] : await readNicOffloads(qmp, nic.name),
     backends: await Promise.all(memory.map((backend) => readBackend(qmp, backend))),
     nodes,
     devices: [...named, ...anonymous].flatMap(({ name, type }) => {
@@ -143,32 +151,49 @@ const notFlags = new RegExp(
  * Flags that the CPU really has. Only those of its model are asked for: our VMMs are started with a
  * named model and nothing added, and QEMU takes a millisecond of the guest's time for each answer.
  */
-async function readCpuFlags(qmp: QmpClient, model: string, path: string): Promise<string[]> {
-  const flags = await readModelFlags(qmp, model);
+async function readCpuFlags(
+  qmp: QmpClient, model: string, path: string,
+): Promise<Pick<VmmFacts, 'cpuFlags' | 'cpuFlagsOff'>> {
+  const { flags } = await readModel(qmp, model);
   const values = await Promise.all(flags.map((property) =>
     qmp.execute('qom-get', { arguments: { path, property }, reply: anyProperty })));
-  return inOneSpelling(flags.filter((_, index) => values[index] === true));
+  return {
+    cpuFlags: flags.filter((_, index) => values[index] === true),
+    cpuFlagsOff: flags.filter((_, index) => values[index] === false),
+  };
 }
 
-async function readModelFlags(qmp: QmpClient, name: string): Promise<string[]> {
-  const { model } = await qmp.execute('query-cpu-model-expansion', {
+/** The flags and vendor of a CPU model. For `max`, those that the host supports. */
+export async function readModel(
+  qmp: QmpClient, name: string,
+): Promise<{ readonly flags: readonly string[]; readonly vendor: string | null }> {
+  const { model: { props = {} } } = await qmp.execute('query-cpu-model-expansion', {
     arguments: { type: 'full', model: { name } },
     reply: cpuExpansionReply,
   });
-  return Object.entries(model.props ?? {})
-    .flatMap(([flag, value]) => (value === true && !notFlags.test(flag) ? [flag] : []));
+  return {
+    flags: inOneSpelling(Object.keys(props)
+      .filter((flag) => props[flag] === true && !notFlags.test(flag))),
+    vendor: typeof props['vendor'] === 'string' ? props['vendor'] : null,
+  };
 }
 
 /** QEMU keeps old spellings with '_' as aliases. */
 const inOneSpelling = (flags: readonly string[]): string[] =>
   [...new Set(flags.map((flag) => flag.replaceAll('_', '-')))].sort();
 
-/**
- * Flags that a host's QEMU can give a guest under its accelerator, in the same spelling; asked of a
- * VMM that was started with `-machine none` or any other.
- */
-export const readOfferedCpuFlags = async (qmp: QmpClient): Promise<string[]> =>
-  inOneSpelling(await readModelFlags(qmp, 'max'));
+/** The offloads that a network card offers its guest only if the host's tap supports them. */
+export async function readNicOffloads(qmp: QmpClient, device: string): Promise<string[]> {
+  const status = await qmp.execute('x-query-virtio-status', {
+    arguments: { path: `/machine/peripheral/${device}/virtio-backend` }, reply: virtioStatusReply,
+  }).catch((error: unknown) => {
+    // The command is marked unstable, and a later QEMU may drop it.
+    if (error instanceof QmpRefusal) return null;
+    throw error;
+  });
+  return (status?.['host-features']['dev-features'] ?? [])
+    .flatMap((text) => /^VIRTIO_NET_F_(\w*(?:USO|TUNNEL)\w*)/.exec(text)?.[1] ?? []);
+}
 
 /** Facts about the VMM that it cannot report itself. */
 export interface VmmPlace {
@@ -182,6 +207,7 @@ export interface VmmPlace {
 /** The running VM in the contract's form. Pure. */
 export function describeRunning(facts: VmmFacts, place: VmmPlace): RunningVm {
   const { spec } = place;
+  const variables = facts.nodes.find((node) => node['node-name'] === 'firmware-vars');
   const backend = facts.backends.find((candidate) => candidate.id === facts.machineBackend);
   return {
     version: 1,
@@ -204,6 +230,10 @@ export function describeRunning(facts: VmmFacts, place: VmmPlace): RunningVm {
     failover: spec.failover,
     ...(spec.pageGroup === undefined ? {} : { pageGroup: spec.pageGroup }),
     cpuFlags: facts.cpuFlags,
+    cpuFlagsOff: facts.cpuFlagsOff,
+    cpuVendor: facts.cpuVendor,
+    nicOffloads: facts.nicOffloads,
+    ...(variables === undefined ? {} : { firmwareVarsBytes: variables.image['virtual-size'] }),
     exactnessObstacles: [...directIo(facts), ...obstacles(facts, spec)],
     streamObstacles: obstacles(facts, spec),
     balloon: hasBalloon(facts),
@@ -217,6 +247,7 @@ function describeDisks(facts: VmmFacts): readonly RunningDisk[] {
     const name = /^disk-([a-z][a-z0-9]*)$/.exec(node['node-name'])?.[1];
     if (name === undefined) return [];
     const file = nodes.get(diskFileNode(name));
+    const { 'actual-size': actualBytes, 'virtual-size': sizeBytes, snapshots = [] } = node.image;
     if (node.drv !== 'raw' && node.drv !== 'qcow2') {
       throw new CodedError('preflight/layout', `disk ${name} is ${node.drv}`);
     }
@@ -225,7 +256,9 @@ function describeDisks(facts: VmmFacts): readonly RunningDisk[] {
         name,
         nodeName: diskNode(name),
         format: node.drv,
-        sizeBytes: node.image['virtual-size'],
+        sizeBytes,
+        ...(actualBytes === undefined ? {} : { allocatedBytes: Math.min(actualBytes, sizeBytes) }),
+        ...(snapshots.length === 0 ? {} : { snapshots: snapshots.map((one) => one.name) }),
         path: file?.file ?? node.file,
         buffered: file !== undefined && !file.cache.direct,
         slot: facts.slots[diskDevice(name)] ?? 0,

@@ -3,12 +3,13 @@
  * variables and seed. The identity file comes last and makes the VM exist; a failed attempt leaves
  * nothing.
  */
-import { chmod, chown, copyFile, stat, writeFile } from 'node:fs/promises';
+import { chown, stat, writeFile } from 'node:fs/promises';
 import { CodedError } from '../../contracts/failures.ts';
 import { localDisks, type VmSpec } from '../../contracts/runner.ts';
+import type { CreateProgress } from '../../contracts/vm-lifecycle.ts';
+import { installBootFiles } from './boot-files.ts';
 import { buildSeed } from './cloud-init-seed.ts';
-import { makeDisk, type ImageContext } from './disk/image.ts';
-import { copyGuarded } from './disk/source-image.ts';
+import { makeDisk } from './disk/image.ts';
 import type { HypervisorConfig } from './hypervisor-config.ts';
 import {
   diskPath,
@@ -21,8 +22,14 @@ import {
   type VmPaths,
 } from './vm-directory.ts';
 
-/** Kernels are copied into the VM's directory; distribution initrds reach 200 MB. */
-const kernelBytesMax = 512 * 1024 * 1024;
+/** Options of one creation. */
+export interface CreationOptions {
+  /** Aborts the copy of a source image; the creation then throws the signal's reason. */
+  readonly signal?: AbortSignal;
+  readonly onProgress?: (progress: CreateProgress) => void;
+  /** Provides the boot files; by default they come from this host. */
+  readonly placeBootFiles?: (home: { paths: VmPaths; uid: number }) => Promise<void>;
+}
 
 /** Bridge of a segment on this host. Failure: preflight/segment. */
 export function bridgeOf(config: HypervisorConfig, segment: string): string {
@@ -31,9 +38,10 @@ export function bridgeOf(config: HypervisorConfig, segment: string): string {
   return bridge;
 }
 
-/** Makes VMs one at a time, so that two never get one user. */
+/** Creates VMs in parallel. Only their users are assigned one at a time. */
 export class VmCreation {
   readonly #config: HypervisorConfig;
+  readonly #creating = new Set<string>();
   #turn: Promise<unknown> = Promise.resolve();
 
   constructor(config: HypervisorConfig) {
@@ -44,22 +52,27 @@ export class VmCreation {
    * Makes everything of a VM, which must be valid. Failures: vm/exists, preflight/segment,
    * vm/image-refused, disk/full, vm/start-failed (no user left).
    */
-  async make(spec: VmSpec): Promise<void> {
+  async make(spec: VmSpec, options: CreationOptions = {}): Promise<void> {
     for (const nic of spec.nics) bridgeOf(this.#config, nic.segment);
-    const turn = this.#turn.then(() => this.#makeAs(spec));
-    this.#turn = turn.catch(() => undefined);
-    return turn;
+    if (this.#creating.has(spec.name)) throw new CodedError('vm/exists', spec.name);
+    this.#creating.add(spec.name);
+    await this.#makeAs(spec, options).finally(() => this.#creating.delete(spec.name));
   }
 
-  async #makeAs(spec: VmSpec): Promise<void> {
+  async #makeAs(spec: VmSpec, options: CreationOptions): Promise<void> {
     const { vmsDirectory } = this.#config;
     const paths = vmPaths(vmsDirectory, spec.name);
-    // VMs are created one at a time, so a partly created one is left from a crash.
+    // No other creation of this VM is running, so a partly created one is left from a crash.
     if (await isHalfMade(paths)) await removeVmDirectory(vmsDirectory, paths);
-    const uid = await this.#freeUid();
-    await makeVmDirectory(paths, spec, { uid, gid: uid });
+    const assigned = this.#turn.then(async () => {
+      const free = await this.#freeUid();
+      await makeVmDirectory(paths, spec, { uid: free, gid: free });
+      return free;
+    });
+    this.#turn = assigned.catch(() => undefined);
+    const uid = await assigned;
     try {
-      await this.#fill(spec, paths, uid);
+      await this.#fill(spec, paths, uid, options);
       await writeIdentity(paths, {
         version: 1,
         vm: spec.name,
@@ -92,24 +105,17 @@ export class VmCreation {
     throw new CodedError('vm/start-failed', `all ${count} users for VMs are taken`);
   }
 
-  async #fill(spec: VmSpec, paths: VmPaths, uid: number): Promise<void> {
-    const { qemu, imageDirectories, firmware } = this.#config;
-    const context: ImageContext = { qemu, uid, gid: uid, imageDirectories };
+  async #fill(spec: VmSpec, paths: VmPaths, uid: number, options: CreationOptions): Promise<void> {
+    const { qemu, imageDirectories } = this.#config;
+    const { signal, onProgress, placeBootFiles } = options;
+    const home = { paths, uid };
+    // First, so that a missing kernel or firmware does not waste a long copy.
+    await (placeBootFiles?.(home) ?? installBootFiles(this.#config, spec.boot, home));
     for (const disk of localDisks(spec)) {
-      await makeDisk({ disk, path: diskPath(paths, disk.name) }, context);
-    }
-    const { boot } = spec;
-    if (boot.kind === 'kernel') {
-      const copy = (sourcePath: string, path: string): Promise<void> =>
-        copyGuarded({ sourcePath, path, bytesMax: kernelBytesMax }, context);
-      await copy(boot.kernel, paths.kernel);
-      if (boot.initrd !== null) await copy(boot.initrd, paths.initrd);
-      return;
-    }
-    if (boot.firmware === 'uefi') {
-      await copyFile(firmware.uefiVars, paths.firmwareVars);
-      await chown(paths.firmwareVars, uid, uid);
-      await chmod(paths.firmwareVars, 0o600);
+      await makeDisk({ disk, path: diskPath(paths, disk.name) }, {
+        qemu, uid, gid: uid, imageDirectories, signal,
+        onProgress: (part) => onProgress?.({ disk: disk.name, percent: Math.floor(part * 100) }),
+      });
     }
     const seed = buildSeed(spec);
     if (seed !== null) {

@@ -31,6 +31,8 @@ export interface VmPaths {
   readonly kernel: string;
   readonly initrd: string;
   readonly seed: string;
+  /** The VM's copy of the UEFI code. */
+  readonly firmware: string;
   readonly firmwareVars: string;
   readonly disksDirectory: string;
   /** Sockets that the VMM makes, and those of ours that it connects to. */
@@ -59,6 +61,7 @@ export function vmPaths(vmsDirectory: string, vm: VmName): VmPaths {
     kernel: join(directory, 'kernel'),
     initrd: join(directory, 'initrd'),
     seed: join(directory, 'seed.iso'),
+    firmware: join(directory, 'firmware-code.fd'),
     disksDirectory: join(directory, 'disks'),
     firmwareVars: join(directory, 'disks', 'firmware-vars.fd'),
     runDirectory: run,

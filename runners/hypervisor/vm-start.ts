@@ -65,18 +65,17 @@ export async function makeTaps(
 }
 
 /** The prepared inputs of a VMM start. */
-export interface VmmStart
-  extends Pick<LaunchPlan, 'spec' | 'memoryPath' | 'tapNames' | 'incoming' | 'epoch'> {
-  readonly paths: VmPaths;
+export interface VmmStart extends Omit<LaunchPlan, 'accelerator' | 'qemuVersion'> {
   readonly identity: VmIdentity;
   readonly incarnation: Incarnation;
 }
 
 /** Starts the links to shared volumes, then the VMM below a guard. Failure: vm/start-failed. */
 export async function startVmm(config: HypervisorConfig, start: VmmStart): Promise<GuardedVmm> {
-  const { qemu, guardCommand, accelerator, firmware, volumes } = config;
+  const { qemu, guardCommand, accelerator, volumes } = config;
   const { spec, paths, identity, incarnation } = start;
-  const argv = [...qemu.command, ...buildArguments({ ...start, accelerator, firmware })];
+  const argv = [
+    ...qemu.command, ...buildArguments({ ...start, accelerator, qemuVersion: qemu.version })];
   await startLinks({ config: volumes, vm: identity.vm, spec, paths, uid: identity.uid });
   return launchGuarded({
     guardCommand, paths, identity, incarnation, argv,

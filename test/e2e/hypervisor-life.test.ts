@@ -10,7 +10,8 @@ import { mib } from '../../contracts/units.ts';
 import { openExports } from '../../runners/hypervisor/disk/mirror.ts';
 import { readGuard } from '../../runners/hypervisor/guard-process.ts';
 import type { Hypervisor } from '../../runners/hypervisor/hypervisor.ts';
-import { readFacts, readOfferedCpuFlags } from '../../runners/hypervisor/inspection.ts';
+import { readFacts } from '../../runners/hypervisor/inspection.ts';
+import { readCpuOffer } from '../../runners/hypervisor/qemu-offer.ts';
 import { diskPath } from '../../runners/hypervisor/vm-directory.ts';
 import type { VmRemains } from '../../runners/hypervisor/vm-directory.ts';
 import type { VmGround } from '../../runners/hypervisor/vm-start.ts';
@@ -108,7 +109,7 @@ describe.skipIf(lacking !== null).each(guards)('with $name', ({ command }) => {
       disks: [{ name: 'root', format: 'raw', sizeBytes: 8 * mib, buffered: true }],
     });
     const { qmp } = await host.monitor(one);
-    const offered = await readOfferedCpuFlags(qmp);
+    const { flags: offered } = await readCpuOffer(qmp, 'tcg');
     expect(running.cpuFlags.length).toBeGreaterThan(15);
     const path = '/machine/unattached/device[0]';
     const has = await Promise.all(offered.map((property) =>

@@ -97,7 +97,6 @@ describeInLab('bad input', () => {
     expect(await refusalOfMove(vmName('nobody'), 'h2')).toBe('vm/unknown');
     expect(await refusalOfMove(idle, 'h9')).toBe('host/unknown');
     expect(await refusalOfMove(idle, 'h1')).toBe('migration/same-host');
-    expect(await refusalOfMove(idle, 'h2'), 'half a TiB does not fit').toBe('preflight/disk');
     expect(await stage.entry(idle)).toEqual(before);
     await stage.expectClean(stage.lab.host(2), idle);
   });

@@ -11,6 +11,7 @@ import type { HostName } from '../../contracts/identity.ts';
 import { Random } from '../../lab/sim/random.ts';
 import { revokeCertificates } from '../../lib/pki/revocation.ts';
 import { quantile } from '../../lib/quantile.ts';
+import { MemoryAdmission } from '../../runners/host/vm/memory-admission.ts';
 import type { HostContext } from '../../runners/host/host-context.ts';
 import { HostGossip } from '../../runners/host/gossip/host-gossip.ts';
 import { servePeerLinks } from '../../runners/host/migration/peer-link.ts';
@@ -46,9 +47,10 @@ async function start(name: HostName): Promise<{ readonly gossip: HostGossip; rea
   await must(seat.propose([{ kind: 'join-host', facts: { ...own, peerPort: path.port },
     publicKeyPem: hostKey(name).publicKeyPem }]));
   await gossip.start({
-    config: { peer: { address }, memoryDir: tmpdir(), tls } as unknown as HostContext['config'],
+    config: { peer: { address }, tls } as unknown as HostContext['config'],
     facts: { ...own, peerPort: peers.port },
-    baselines: { heldBytes: async () => ({ memory: 0, disk: 0 }) } as unknown as HostContext['baselines'],
+    memory: new MemoryAdmission({ name, memoryDir: tmpdir(), memoryOvercommit: 1 },
+      { heldBytes: async () => ({ memory: 0 }), makeRoom: async () => undefined }),
     host: name, ledger: seat, revoked, log: silent,
     signingKey: createPrivateKey(await readFile(tls.keyPath)),
   }, registry);

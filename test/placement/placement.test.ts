@@ -114,6 +114,16 @@ describe('placement', () => {
       .toMatchObject([{ target: 'h2' }]);
   });
 
+  it('places a thin terabyte where it would fit when full, else where preflight may take it', () => {
+    const vms = [vmOf(1, { diskBytes: 1024 * gib, isThin: true })];
+    const large = hostOf(2, { diskFreeBytes: 2048 * gib, memoryFreeBytes: 4 * gib });
+    const targetAmong = (...some: ReturnType<typeof hostOf>[]): string | undefined =>
+      placeVms({ hosts: [hostOf(0), ...some], vms, targets: null }).moves[0]?.target;
+    expect(targetAmong(hostOf(1), large)).toBe('h2');
+    expect(targetAmong(hostOf(1, { diskFreeBytes: 0, diskReportedBytes: gib }))).toBe('h1');
+    expect(targetAmong(hostOf(1, { diskFreeBytes: 0, diskReportedBytes: 0 }))).toBeUndefined();
+  });
+
   it('names each reason', () => {
     const reasons = [
       hostOf(0), hostOf(1, { cordoned: true }), hostOf(1, { silent: true }),

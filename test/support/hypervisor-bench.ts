@@ -251,7 +251,7 @@ export async function moveVm(options: {
 }): Promise<{ readonly downtimeMs: number; readonly stateBytes: number }> {
   const { source, target } = options;
   const vm = vmName(options.name);
-  const running = await source.inspect(vm);
+  const running = await source.describe(vm);
   const disks = running.disks.map(({ name }) => name);
   const from = await source.monitor(vm);
   const to = await target.createTarget({ running, incarnation: freshIncarnation(), epoch: 1 });

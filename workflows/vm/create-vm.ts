@@ -3,7 +3,7 @@ import { setWorkflowOptions } from '@temporalio/workflow';
 import type { VmName } from '../../contracts/identity.ts';
 import type { CreateVmInput, LifecycleOutcome } from '../../contracts/vm-lifecycle.ts';
 import { LifecycleRun } from './lifecycle-run.ts';
-import { controlSteps, hostSteps } from '../step-options.ts';
+import { controlSteps, creationSteps, hostSteps } from '../step-options.ts';
 
 /** Workflow `createVm`, id `create/<vm>/<request>`. A failed creation leaves nothing behind. */
 export async function createVm(input: CreateVmInput): Promise<LifecycleOutcome> {
@@ -20,15 +20,16 @@ export async function createVm(input: CreateVmInput): Promise<LifecycleOutcome> 
     run.undo.push('destroyVmFiles', () => hostSteps(host).destroyVmFiles(step));
     run.undo.push('deleteEntry', () => controlSteps.deleteEntry({ vm, epoch }));
     run.enter('host');
-    await hostSteps(host).createVmFiles({ ...step, spec });
-    if (!input.start) return { host, runState: 'stopped', epoch, incarnation: null };
+    const { warnings = [] } = await creationSteps(host).createVmFiles({ ...step, spec }) ?? {};
+    const created = { host, ...(warnings.length === 0 ? {} : { warnings }) };
+    if (!input.start) return { ...created, runState: 'stopped', epoch, incarnation: null };
     run.enter('start');
     run.undo.push('stopVm', () => hostSteps(host).stopVm({ ...step, graceMs: 0 }));
     run.undo.push('desire stopped', async () => {
       await controlSteps.desire({ vm, desired: 'stopped' });
     });
     await controlSteps.desire({ vm, desired: 'running' });
-    return { host, ...(await hostSteps(host).startVm(step)) };
+    return { ...created, ...(await hostSteps(host).startVm(step)) };
   });
 }
 setWorkflowOptions({ versioningBehavior: 'AUTO_UPGRADE' }, createVm);

@@ -14,7 +14,7 @@ const statusQuery = defineQuery<LifecycleStatus>(lifecycleMessages.status);
 
 /** The part of a completed outcome that the steps return. */
 export type Reached =
-  Pick<LifecycleCompleted, 'host' | 'runState' | 'epoch' | 'incarnation' | 'parts'>;
+  Pick<LifecycleCompleted, 'host' | 'runState' | 'epoch' | 'incarnation' | 'parts' | 'warnings'>;
 
 /** One lifecycle workflow in progress. */
 export class LifecycleRun {

@@ -24,7 +24,7 @@ import { diskPath } from '../../hypervisor/vm-directory.ts';
 import type { QemuBinary } from '../../hypervisor/qemu-binary.ts';
 import type { VmRemains } from '../../hypervisor/vm-directory.ts';
 import type { VmGround } from '../../hypervisor/vm-start.ts';
-import { memoryFreeBytes, promisedMemoryBytes } from '../vm/free-memory.ts';
+import { memoryFreeBytes, promisedMemoryBytes } from '../vm/memory-admission.ts';
 import { leaving, leavingTries } from './eviction.ts';
 import type { Kept, Room } from './eviction.ts';
 
@@ -226,8 +226,8 @@ export class BaselineStore {
     return true;
   }
 
-  /** Evicts baselines to make space for a VM; its own baseline stays. */
-  async makeRoom(vm: VmName, { memoryBytes, diskBytes }: SpaceRequest): Promise<void> {
+  /** Evicts baselines to make space. That of `vm` stays, and counts towards the space. */
+  async makeRoom(vm: VmName | null, { memoryBytes, diskBytes }: SpaceRequest): Promise<void> {
     await this.#evict('memory', { neededBytes: memoryBytes, besides: vm });
     await this.#evict('disk', { neededBytes: diskBytes, besides: vm });
   }

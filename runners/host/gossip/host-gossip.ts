@@ -14,7 +14,6 @@ import type { HostView } from '../../../contracts/ownership.ts';
 import { connectTls } from '../../../lib/pki/tls.ts';
 import { GossipSocket } from '../../gossip/gossip-socket.ts';
 import { CapacityExchange } from '../../gossip/capacity-exchange.ts';
-import { memoryFreeBytes } from '../vm/free-memory.ts';
 import { registerGossipMetrics } from './gossip-metrics.ts';
 import type { HostContext } from '../host-context.ts';
 import type { SidePeers } from '../migration/peer-link.ts';
@@ -41,7 +40,7 @@ const breathMs = 5;
 const meeting: Rhythm = { everyMsMin: 5_000, everyMsAHost: 20 };
 
 type Parts = Pick<HostContext,
-  'baselines' | 'config' | 'facts' | 'host' | 'ledger' | 'revoked' | 'signingKey' | 'log'>;
+  'memory' | 'config' | 'facts' | 'host' | 'ledger' | 'revoked' | 'signingKey' | 'log'>;
 
 export class HostGossip implements SidePeers {
   readonly protocol = 'novacron-gossip';
@@ -123,13 +122,12 @@ export class HostGossip implements SidePeers {
 
   /** Publishes this host's free capacity. */
   private async speak(
-    { config, baselines }: Parts, socket: GossipSocket, rooms: CapacityExchange,
+    { memory }: Parts, socket: GossipSocket, rooms: CapacityExchange,
   ): Promise<void> {
-    const [freeBytes, kept] = await Promise.all([
-      memoryFreeBytes(config.memoryDir), baselines.heldBytes()]);
+    const { tmpfsBytes, ramBytes } = await memory.room();
     const words = rooms.say({
-      // Baselines yield to a VM that comes.
-      memoryFreeBytes: freeBytes + kept.memory, coreCount: availableParallelism(),
+      memoryFreeBytes: Math.max(0, Math.min(tmpfsBytes, ramBytes)),
+      coreCount: availableParallelism(),
       load: Math.round((loadavg()[0] ?? 0) * 100) / 100,
     });
     let left = Math.min(toldEachTimeMax, socket.members.length);

@@ -188,5 +188,7 @@ function asExpected(running: RunningVm, { spec }: VmEntry): RunningVm {
       `this site expects ${spec.name} as another machine than it is: novacron site expect`);
   }
   const { nics, boot, failover } = spec;
-  return { ...running, nics, boot, failover };
+  // Each site boots the VM from its own files.
+  const { bootFiles: _ofSource, ...machine } = running;
+  return { ...machine, nics, boot, failover };
 }

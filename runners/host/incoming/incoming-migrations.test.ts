@@ -58,7 +58,8 @@ describe('a target whose move is over', () => {
       },
       lanes: { expect: () => ({
         waitMemoryIn: () => never, snapshot: () => ({ failure: null }), close: nothing }) },
-      baselines: { makeRoom: nothing, setAside: nothing, forgetTry: nothing },
+      memory: { admit: (_guest: unknown, launch: () => unknown) => launch() },
+    baselines: { makeRoom: nothing, setAside: nothing, forgetTry: nothing },
       baseImages: { find: () => Promise.resolve([]) },
       gatesOf: async () => ({ enter: () => ({ leave: () => undefined }) }),
       forgetGates: nothing, readNote: async () => null, noteEnded: nothing,

@@ -2,14 +2,13 @@ import { pino } from 'pino';
 import { describe, expect, it } from 'vitest';
 import { CodedError } from '../../../contracts/failures.ts';
 import { vmName } from '../../../contracts/identity.ts';
-import { limits } from '../../../contracts/limits.ts';
 import type { RunningVm } from '../../../contracts/runner.ts';
 import type { HostContext } from '../host-context.ts';
 import { withNewVmm } from './incoming-vmm.ts';
 
 const running = {
   name: vmName('web'), memoryBytes: 1_000,
-  disks: [{ sizeBytes: 7 }, { sizeBytes: 9, shared: {} }],
+  disks: [{ sizeBytes: 70, allocatedBytes: 7 }, { sizeBytes: 9, shared: {} }],
 } as unknown as RunningVm;
 
 /** A host that has kept something of the VM, or not; what is restored is gone afterwards. */
@@ -18,6 +17,9 @@ function hostWith(options: { kept: boolean; startsWithBaseline?: boolean }) {
   let { kept } = options;
   const context = {
     log: pino({ level: 'silent' }),
+    memory: {
+      admit: (wish: unknown, launch: () => unknown) => { wishes.push(wish); return launch(); },
+    },
     baselines: {
       makeRoom: async (_vm: unknown, wish: unknown) => { wishes.push(wish); },
       restore: async () => {
@@ -46,7 +48,8 @@ describe('a new VMM for a VM that comes', () => {
     const seen: boolean[] = [];
     await withNewVmm(context, { running, epoch: 2 }, async ({ isFilled }) => { seen.push(isFilled); });
     expect(seen).toEqual([kept]);
-    expect(wishes).toEqual([{ memoryBytes: 1_000 + limits.vmmOverheadBytes, diskBytes: 7 }]);
+    expect(wishes).toEqual([
+      { memoryBytes: 0, diskBytes: 7 }, { vm: 'web', memoryBytes: 1_000, isArrival: true }]);
   });
 
   it('is another, empty one when the filled one does not start', async () => {

@@ -2,13 +2,13 @@
  * Starts the VMM of a migration's target, with the VM's baseline in its memory file and disks. If
  * that fails, a second VMM starts with empty files.
  */
-import { limits } from '../../../contracts/limits.ts';
 import type { Incarnation } from '../../../contracts/identity.ts';
-import { fullDiskBytes, runningLocalDisks } from '../../../contracts/runner.ts';
+import { neededDiskBytes } from '../../../contracts/runner.ts';
 import type { RunningVm } from '../../../contracts/runner.ts';
 import type { VmMonitor } from '../../hypervisor/vm-monitor.ts';
 import type { HostContext } from '../host-context.ts';
 import { newIncarnation } from '../vm/vm-operations.ts';
+import { bootFileFetcher } from './boot-file-transfer.ts';
 
 export interface IncomingVmm {
   readonly monitor: VmMonitor;
@@ -24,22 +24,23 @@ export interface IncomingVmm {
  * baseline and failed.
  */
 export async function withNewVmm(
-  { hypervisor, baselines, log }: Pick<HostContext, 'hypervisor' | 'baselines' | 'log'>,
+  context: HostContext,
   { running, epoch }: { readonly running: RunningVm; readonly epoch: number },
   prepare: (vmm: IncomingVmm) => Promise<void>,
 ): Promise<void> {
+  const { hypervisor, baselines, memory, facts, log } = context;
   const { name: vm, memoryBytes } = running;
-  await baselines.makeRoom(vm, {
-    memoryBytes: memoryBytes + limits.vmmOverheadBytes,
-    diskBytes: fullDiskBytes(runningLocalDisks(running)),
-  });
+  await baselines.makeRoom(vm, { memoryBytes: 0, diskBytes: neededDiskBytes(running) });
+  // This QEMU may not know a flag that it cannot offer.
+  const cpuFlagsOff = (running.cpuFlagsOff ?? []).filter((flag) => facts.cpuFlags.includes(flag));
   let isFilled = false;
   const attempt = async (): Promise<void> => {
     const incarnation = newIncarnation();
-    const monitor = await hypervisor.createTarget({
-      running, incarnation, epoch,
+    const launch = (): Promise<VmMonitor> => hypervisor.createTarget({
+      running, incarnation, epoch, cpuFlagsOff, fetchBootFile: bootFileFetcher(context, running),
       fill: async (ground) => { isFilled = await baselines.restore(ground, running); },
     });
+    const monitor = await memory.admit({ vm, memoryBytes, isArrival: true }, launch);
     await prepare({ monitor, incarnation, isFilled, isArmed: false });
   };
   try {

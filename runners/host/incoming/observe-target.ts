@@ -6,8 +6,8 @@ import type { VmEntry } from '../../../contracts/ownership.ts';
 import type { RunningVm } from '../../../contracts/runner.ts';
 import { askVolumeGate } from '../../gates/volume-gate.ts';
 import { runProgram } from '../../hypervisor/run-program.ts';
-import { memoryFreeBytes } from '../vm/free-memory.ts';
 import type { HostContext } from '../host-context.ts';
+import { bootFileObstacle } from './boot-file-transfer.ts';
 import { plainAddress, type TargetObservations } from './preflight.ts';
 
 /** First Linux with PAGEMAP_SCAN. */
@@ -78,10 +78,12 @@ async function volumeObstacles(
 export async function observeTarget(
   context: HostContext, running: RunningVm, entry: VmEntry | null,
 ): Promise<TargetObservations> {
-  const { config, hypervisor, host, baselines } = context;
+  const { config, hypervisor, host, baselines, memory, offer } = context;
   const [disk, kept] = await Promise.all([statfs(config.stateDir), baselines.heldBytes()]);
   const look = await hypervisor.look(running.name);
   const isOurs = entry?.owner === host;
+  const hasOffloads = (running.nicOffloads ?? []).length > 0
+    && context.facts.machineTypes.includes(running.machineType);
   const addressesAnswered: string[] = [];
   for (const { address, macAddress, segment } of running.nics) {
     const plain = plainAddress(address);
@@ -90,12 +92,15 @@ export async function observeTarget(
     if (await isAnswered(probe)) addressesAnswered.push(plain);
   }
   return {
-    // Baselines yield to a VM that comes.
-    memoryFreeBytes: await memoryFreeBytes(config.memoryDir) + kept.memory,
+    memory: await memory.room(running.name),
+    // Baselines are evicted for an incoming VM.
     diskFreeBytes: disk.bavail * disk.bsize + kept.disk,
     namesTaken: isOurs || look.runState === 'running'
       ? [hypervisor.paths(running.name).directory] : [],
     addressesAnswered,
+    cpu: offer.cpu,
+    nicOffloads: hasOffloads ? await offer.nicOffloads(running.machineType) : [],
+    bootFileObstacle: await bootFileObstacle(context, running),
     kernelObstacle: await kernelObstacle(),
     volumeObstacles: await volumeObstacles(context, running, entry),
   };

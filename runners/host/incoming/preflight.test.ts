@@ -1,6 +1,8 @@
 import { describe, expect, test } from 'vitest';
 import { hostName, incarnation, vmName } from '../../../contracts/identity.ts';
 import type { HostFacts, RunningVm } from '../../../contracts/runner.ts';
+import { readCpuOffer } from '../../hypervisor/qemu-offer.ts';
+import type { QmpClient } from '../../hypervisor/qmp/client.ts';
 import { plainAddress, preflight, refusals, type TargetObservations } from './preflight.ts';
 
 const vm: RunningVm = {
@@ -24,7 +26,9 @@ const target: HostFacts = {
   cpuFlags: ['sse2', 'avx'], features: [],
 };
 const seen: TargetObservations = {
-  memoryFreeBytes: 4 * 2 ** 30, diskFreeBytes: 9 * 2 ** 30, namesTaken: [], addressesAnswered: [],
+  memory: { tmpfsBytes: 4 * 2 ** 30, ramBytes: 4 * 2 ** 30 }, nicOffloads: [], bootFileObstacle: null,
+  cpu: { models: ['qemu64', 'EPYC'], vendor: 'GenuineIntel' },
+  diskFreeBytes: 9 * 2 ** 30, namesTaken: [], addressesAnswered: [],
   kernelObstacle: null, volumeObstacles: [],
 };
 
@@ -41,7 +45,13 @@ describe('preflight', () => {
     ['preflight/qemu', { machineType: 'pc-i440fx-10.0' }, {}, {}],
     ['preflight/machine', {}, { machineTypes: ['pc-q35-7.2'] }, {}],
     ['preflight/cpu', { cpuFlags: ['avx512f'] }, {}, {}],
-    ['preflight/memory', {}, {}, { memoryFreeBytes: 1 << 30 }],
+    ['preflight/cpu', { cpuModel: 'SierraForest' }, {}, {}],
+    ['preflight/cpu', { cpuVendor: 'AuthenticAMD' }, {}, {}],
+    ['preflight/cpu', { accelerator: 'kvm' as const }, {}, {}],
+    ['preflight/offload', { nicOffloads: ['GUEST_USO4'] }, {}, {}],
+    ['preflight/boot-file', {}, {}, { bootFileObstacle: 'h2 does not have the firmware' }],
+    ['preflight/memory', {}, {}, { memory: { tmpfsBytes: 2 ** 29, ramBytes: 2 ** 40 } }],
+    ['preflight/memory', {}, {}, { memory: { tmpfsBytes: 2 ** 40, ramBytes: 2 ** 30 } }],
     ['preflight/disk', {}, {}, { diskFreeBytes: 2 * 2 ** 30 }],
     ['preflight/segment', {}, { segments: ['other'] }, {}],
     ['preflight/name-taken', {}, {}, { namesTaken: ['/dev/shm/web.ram'] }],
@@ -57,10 +67,31 @@ describe('preflight', () => {
   test('tells a plan every reason, and nothing more of a VM that is there already', () => {
     const poor = { ...target, segments: ['other'], cpuFlags: [] };
     const codes = (of: RunningVm): string[] =>
-      refusals(of, poor, { ...seen, memoryFreeBytes: 1 }).map(({ code }) => code);
+      refusals(of, poor, { ...seen, memory: { tmpfsBytes: 1, ramBytes: 1 } }).map(({ code }) => code);
     expect(codes(vm)).toEqual(['preflight/cpu', 'preflight/memory', 'preflight/segment']);
     expect(codes({ ...vm, host: hostName('h2') })).toEqual(['migration/same-host']);
   });
+
+  test('admits a thin disk by what it holds', () => {
+    const thin = (allocatedBytes: number): RunningVm =>
+      ({ ...vm, disks: vm.disks.map((disk) => ({ ...disk, sizeBytes: 2 ** 40, allocatedBytes })) });
+    expect(preflight(thin(8 << 20), target, seen)).toBeNull();
+    expect(preflight(thin(2 ** 34), target, seen)?.code).toBe('preflight/disk');
+  });
+
+  // The shape of an EPYC 7502 under KVM: `max` has no topoext, although the host grants it.
+  test.each([[[], null], [['topoext'], 'preflight/cpu']])(
+    'takes an EPYC guest unless the model lacks %j there', async (unavailable, code) => {
+      const replies: Record<string, unknown> = {
+        'query-cpu-model-expansion': {
+          model: { name: 'max', props: { sse2: true, topoext: false, vendor: 'AuthenticAMD' } } },
+        'query-cpu-definitions': [{ name: 'EPYC', 'unavailable-features': unavailable }],
+      };
+      const qmp = { execute: async (command: string) => replies[command] } as QmpClient;
+      const cpu = await readCpuOffer(qmp, 'kvm');
+      const epyc = { ...vm, cpuModel: 'EPYC', cpuVendor: 'AuthenticAMD', cpuFlags: ['sse2', 'topoext'] };
+      expect(preflight(epyc, { ...target, cpuFlags: [...cpu.flags] }, { ...seen, cpu })?.code ?? null).toBe(code);
+    });
 
   test('compares versions as numbers, not as text', () => {
     const newer = { ...target, qemuVersion: '10.0.13', machineTypes: ['pc-i440fx-9.2'] };

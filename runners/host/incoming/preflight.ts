@@ -5,14 +5,21 @@
 import { isIPv4 } from 'node:net';
 import type { FailureCode } from '../../../contracts/failures.ts';
 import { limits } from '../../../contracts/limits.ts';
-import { fullDiskBytes, runningLocalDisks } from '../../../contracts/runner.ts';
+import { neededDiskBytes, runningLocalDisks } from '../../../contracts/runner.ts';
 import type { HostFacts, RunningVm } from '../../../contracts/runner.ts';
 import { formatBytes } from '../../../contracts/units.ts';
+import type { QemuOffer } from '../../hypervisor/qemu-offer.ts';
 import { chooseEngine } from '../outgoing/engine-choice.ts';
+import { memoryShortage, type MemoryRoom } from '../vm/memory-admission.ts';
 
 /** The target's measurements for this check, in addition to its HostFacts. */
 export interface TargetObservations {
-  readonly memoryFreeBytes: number;
+  readonly cpu: Pick<QemuOffer['cpu'], 'models' | 'vendor'>;
+  /** Kernel-dependent offloads that the VM's network cards would get. */
+  readonly nicOffloads: readonly string[];
+  /** Why the target cannot get the VM's kernel, initrd or firmware; null if it can. */
+  readonly bootFileObstacle: string | null;
+  readonly memory: MemoryRoom;
   readonly diskFreeBytes: number;
   /** Names that something on the target uses already: VM directories, memory files, taps. */
   readonly namesTaken: readonly string[];
@@ -46,6 +53,32 @@ type Check = (
   vm: RunningVm, target: HostFacts, seen: TargetObservations,
 ) => PreflightRefusal | null;
 
+const refusal = (code: FailureCode, detail: string | null): PreflightRefusal | null =>
+  (detail === null ? null : { code, detail });
+
+/** Returns how the guest's CPU would change at the target, or null. */
+function cpuDifference(
+  vm: RunningVm, target: HostFacts, { cpu }: TargetObservations,
+): string | null {
+  if ((vm.accelerator ?? target.accelerator) !== target.accelerator) {
+    return `${vm.name} runs under ${vm.accelerator}, ${target.name} uses ${target.accelerator}`;
+  }
+  if (!cpu.models.includes(vm.cpuModel)) {
+    return `QEMU ${target.qemuVersion} on ${target.name} has no CPU model ${vm.cpuModel}`;
+  }
+  if (cpu.vendor !== null && (vm.cpuVendor ?? cpu.vendor) !== cpu.vendor) {
+    return `the guest's CPU is ${vm.cpuVendor}, that of ${target.name} is ${cpu.vendor}`;
+  }
+  return lacking(target, vm.cpuFlags, target.cpuFlags);
+}
+
+function lacking(
+  target: HostFacts, needed: readonly string[], offered: readonly string[],
+): string | null {
+  const missing = needed.filter((name) => !offered.includes(name));
+  return missing.length === 0 ? null : `${target.name} lacks ${missing.slice(0, 8).join(', ')}`;
+}
+
 const checks: readonly Check[] = [
   (vm, _target, seen) => {
     const choice = chooseEngine(vm, seen.kernelObstacle);
@@ -73,25 +106,16 @@ const checks: readonly Check[] = [
           code: 'preflight/volume',
           detail: `${seen.volumeObstacles.join('; ')} (${vm.name} from ${target.name})`,
         },
-  (vm, target) => {
-    const missing = vm.cpuFlags.filter((flag) => !target.cpuFlags.includes(flag));
-    return missing.length === 0
-      ? null
-      : { code: 'preflight/cpu', detail: `${target.name} lacks ${missing.slice(0, 8).join(', ')}` };
-  },
+  (vm, target, seen) => refusal('preflight/cpu', cpuDifference(vm, target, seen)),
+  (vm, target, seen) =>
+    refusal('preflight/offload', lacking(target, vm.nicOffloads ?? [], seen.nicOffloads)),
+  (_vm, _target, seen) => refusal('preflight/boot-file', seen.bootFileObstacle),
+  (vm, target, seen) =>
+    refusal('preflight/memory', memoryShortage(vm.memoryBytes, seen.memory, target.name)),
   (vm, target, seen) => {
-    const needed = vm.memoryBytes + limits.vmmOverheadBytes;
-    return needed <= seen.memoryFreeBytes
-      ? null
-      : {
-          code: 'preflight/memory',
-          detail: `${formatBytes(needed)} needed, ${formatBytes(seen.memoryFreeBytes)} free`
-            + ` on ${target.name}`,
-        };
-  },
-  (vm, target, seen) => {
-    const needed = fullDiskBytes(runningLocalDisks(vm));
-    return needed === 0 || needed + limits.diskReserveBytes <= seen.diskFreeBytes
+    const needed = neededDiskBytes(vm);
+    return runningLocalDisks(vm).length === 0
+      || needed + limits.diskReserveBytes <= seen.diskFreeBytes
       ? null
       : {
           code: 'preflight/disk',
@@ -138,7 +162,7 @@ export function refusals(
   if (vm.runState !== 'running' && vm.runState !== 'paused') {
     return [{ code: 'vm/not-running', detail: `${vm.name} is ${vm.runState} on ${vm.host}` }];
   }
-  return checks.map((check) => check(vm, target, seen)).filter((refusal) => refusal !== null);
+  return checks.map((check) => check(vm, target, seen)).filter((found) => found !== null);
 }
 
 /** The first of them, or null. */

@@ -3,7 +3,7 @@ import { stat } from 'node:fs/promises';
 import type { VmName } from '../../../contracts/identity.ts';
 import type { RunningVm } from '../../../contracts/runner.ts';
 import { withHostObstacles } from './engine-choice.ts';
-import { memoryFreeBytes } from '../vm/free-memory.ts';
+import { memoryFreeBytes } from '../vm/memory-admission.ts';
 import type { HostContext } from '../host-context.ts';
 import { kernelObstacle } from '../incoming/observe-target.ts';
 
@@ -14,7 +14,7 @@ const blockBytes = 512;
 export async function observeSource(
   { hypervisor, config }: Pick<HostContext, 'hypervisor' | 'config'>, vm: VmName,
 ): Promise<RunningVm> {
-  const running = await hypervisor.inspect(vm);
+  const running = await hypervisor.describe(vm);
   const { memoryPath } = await hypervisor.identity(vm);
   const file = memoryPath === null ? null : await stat(memoryPath).catch(() => null);
   return withHostObstacles(running, {

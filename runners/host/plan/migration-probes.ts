@@ -12,6 +12,7 @@ import type { MigrationPolicy, SessionOutcome, StepInput } from '../../../contra
 import type {
   SourceProbe, PlanHostActivities, TargetProbe,
 } from '../../../contracts/migration/plan.ts';
+import { migrationWarnings } from '../../../contracts/migration/warnings.ts';
 import { runningLocalDisks } from '../../../contracts/runner.ts';
 import type { RunningVm } from '../../../contracts/runner.ts';
 import type { GuestGauge, GuestReading } from '../../data-plane/probes.ts';
@@ -91,6 +92,7 @@ export class MigrationProbes {
         ...found.map(({ code, detail }) => failureReport(code, detail)),
         ...(isCordoned ? [failureReport('host/cordoned', host)] : []),
       ],
+      warnings: migrationWarnings(running),
       keptBytes: kept.filter((file) => file.vm === vm)
         .reduce((sum, { heldBytes }) => sum + heldBytes, 0),
     };

@@ -66,7 +66,8 @@ export class OrphanSweep {
     if (world.nowMs() < this.#lookedAtMs + pollEveryMs) return;
     this.#lookedAtMs = world.nowMs();
     for (const { vm, kind, what } of await hypervisor.orphans()) {
-      if (vm === null || kind === 'damaged') continue;
+      // A VM whose disks are being copied looks like an orphan, and is busy for a long time.
+      if (vm === null || kind === 'damaged' || this.#turns.isBusy(vm)) continue;
       await this.#turns.take(vm, async () => {
         // A VM that was just being made has its identity by now.
         const left = (await hypervisor.orphans()).find((orphan) => orphan.what === what);

@@ -4,6 +4,9 @@ import type { VmName } from '../../../contracts/identity.ts';
 export class VmMutex {
   readonly #last = new Map<VmName, Promise<unknown>>();
 
+  /** Whether a step of `vm` is running or waiting. */
+  isBusy(vm: VmName): boolean { return this.#last.has(vm); }
+
   /** Runs `step` after every earlier step about `vm` has ended, however it ended. */
   async take<T>(vm: VmName, step: () => Promise<T>): Promise<T> {
     const before = this.#last.get(vm) ?? Promise.resolve();

@@ -28,7 +28,8 @@ test('a VM that ran elsewhere boots here at once, whatever is left of it and ans
     vm, phase: 'owned', owner: hostName('h1'), epoch: 3, lastStarted: 2, startedBy: other,
   } as VmEntry;
   const vms = new VmOperations({
-    log: pino({ level: 'silent' }), baselines: { makeRoom: note('room') }, noteEnded: note('noted'),
+    log: pino({ level: 'silent' }), noteEnded: note('noted'),
+    memory: { admit: (_guest: unknown, launch: () => unknown) => { done.push('room'); return launch(); } },
     gatesOf: async () => ({
       raise: note('raise'), bindLease: note('lease'), openNics: note('network') }),
     hypervisor: {

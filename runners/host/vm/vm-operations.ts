@@ -6,15 +6,15 @@ import { randomBytes } from 'node:crypto';
 import { CodedError } from '../../../contracts/failures.ts';
 import { incarnation, type Incarnation, type VmName } from '../../../contracts/identity.ts';
 import type { VmEntry } from '../../../contracts/ownership.ts';
-import { fullDiskBytes, localDisks } from '../../../contracts/runner.ts';
 import type { VmRunState } from '../../../contracts/runner.ts';
-import type { LifecycleHostActivities } from '../../../contracts/vm-lifecycle.ts';
+import type { CreatedFiles, LifecycleHostActivities } from '../../../contracts/vm-lifecycle.ts';
 import type { Heir } from '../../hypervisor/hypervisor.ts';
 import type { VmIdentity } from '../../hypervisor/vm-directory.ts';
 import type { VmMonitor } from '../../hypervisor/vm-monitor.ts';
 import type { HostContext } from '../host-context.ts';
 import { exitText } from './lost-vms.ts';
 import { proposeUntilAnswered, readEntry } from '../migration/ledger-steps.ts';
+import { VmCreations } from './vm-creations.ts';
 import type { VmMutex } from './vm-mutex.ts';
 
 type Step<Name extends keyof LifecycleHostActivities> = Parameters<
@@ -36,12 +36,14 @@ export const isLastStarted = <Image extends Pick<VmIdentity, 'incarnation' | 'im
     && (startedBy === null ? image.imageStamp === lastStarted : startedBy === image.incarnation);
 
 export class VmOperations {
+  readonly creations: VmCreations;
   readonly #context: HostContext;
   readonly #turns: VmMutex;
 
   constructor(context: HostContext, turns: VmMutex) {
     this.#context = context;
     this.#turns = turns;
+    this.creations = new VmCreations(context);
   }
 
   /** Reads the entry of a VM that this host owns. Failures: vm/unknown, ownership/refused. */
@@ -54,17 +56,11 @@ export class VmOperations {
     return entry;
   }
 
-  createVmFiles(step: Step<'createVmFiles'>): Promise<void> {
-    return this.#turns.take(step.vm, async () => {
+  createVmFiles(step: Step<'createVmFiles'>): Promise<CreatedFiles> {
+    return this.creations.create(step.spec, (work) => this.#turns.take(step.vm, async () => {
       await this.ownEntry(step.vm);
-      const { hypervisor, baselines, baseImages } = this.#context;
-      if (await hypervisor.identity(step.vm).catch(() => null) !== null) return;
-      const diskBytes = fullDiskBytes(localDisks(step.spec));
-      await baselines.makeRoom(step.vm, { memoryBytes: 0, diskBytes });
-      await hypervisor.createVm(step.spec);
-      // So the region has them before the first VM of theirs comes from elsewhere.
-      await baseImages.find(step.spec, step.spec.disks);
-    });
+      return work();
+    }));
   }
 
   startVm(step: Step<'startVm'>): ReturnType<LifecycleHostActivities['startVm']> {
@@ -171,10 +167,10 @@ export class VmOperations {
     // The VMM opens the disks when it starts: nobody of before may write them any more.
     await (await this.#context.gatesOf(entry.vm)).raise(entry.epoch);
     const { memoryBytes } = await hypervisor.spec(entry.vm);
-    await this.#context.baselines.makeRoom(entry.vm, { memoryBytes, diskBytes: 0 });
     const fresh = newIncarnation();
-    const monitor = await hypervisor.startCold(
-      { vm: entry.vm, incarnation: fresh, epoch: entry.epoch });
+    const { vm, epoch } = entry;
+    const monitor = await this.#context.memory.admit({ vm, memoryBytes, isArrival: false },
+      () => hypervisor.startCold({ vm, incarnation: fresh, epoch }));
     try {
       return await this.#run(entry, fresh, null, monitor);
     } catch (error) {
@@ -210,14 +206,21 @@ export class VmOperations {
     return { runState: 'running', incarnation: running, epoch };
   }
 
-  stopVm(step: Step<'stopVm'>): Promise<void> {
+  async stopVm(step: Step<'stopVm'>): Promise<void> {
+    // A VM has no VMM before it is created, and its copy may hold the mutex for hours.
+    const { creations } = this;
+    if (creations.has(step.vm) && await this.#context.hypervisor.vmmPid(step.vm) === null) return;
     return this.#turns.take(step.vm, async () => {
       await this.#context.hypervisor.stopVm({ vm: step.vm, graceMs: step.graceMs });
       await (await this.#context.gatesOf(step.vm)).closeNics();
     });
   }
 
-  destroyVmFiles(step: Step<'destroyVmFiles'>): Promise<void> {
+  async destroyVmFiles(step: Step<'destroyVmFiles'>): Promise<void> {
+    if (this.creations.has(step.vm)) {
+      const entry = await readEntry(this.#context.world, step.vm);
+      if (entry?.owner !== this.#context.host) this.creations.cancel(step.vm);
+    }
     return this.#turns.take(step.vm, async () => {
       const entry = await readEntry(this.#context.world, step.vm);
       if (entry?.owner === this.#context.host || entry?.target === this.#context.host) {
@@ -234,9 +237,10 @@ export class VmOperations {
    * baseline; files of an incoming migration are kept for its next attempt.
    */
   async retire(vm: VmName): Promise<void> {
-    const { baselines, readNote } = this.#context;
+    const { baselines, hypervisor, readNote } = this.#context;
     const wasComing = (await readNote(vm))?.side === 'target';
     await this.remove(vm, async (remains) => {
+      if (remains.hasRun) await hypervisor.keepSnapshots(remains);
       if (wasComing) await baselines.setAside(remains);
       else if (remains.hasRun) await baselines.keep(remains);
     });

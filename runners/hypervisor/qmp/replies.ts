@@ -32,6 +32,7 @@ export const blockNodesReply = z.array(
       'virtual-size': size,
       'actual-size': size.optional(),
       'backing-filename': z.string().optional(),
+      snapshots: z.array(z.object({ name: z.string() })).optional(),
     }),
     'dirty-bitmaps': z.array(
       z.object({ name: z.string().optional(), count: size, recording: z.boolean() })).optional(),
@@ -62,5 +63,10 @@ export const pciReply = z.array(
 export const rxFilterReply = z.array(z.object({ name: z.string(), 'main-mac': z.string() }));
 export const cpuExpansionReply = z.object({
   model: z.object({ name: z.string(), props: z.record(z.string(), z.unknown()).optional() }),
+});
+export const cpuDefinitionsReply = z.array(
+  z.object({ name: z.string(), 'unavailable-features': z.array(z.string()).optional() }));
+export const virtioStatusReply = z.object({
+  'host-features': z.object({ 'dev-features': z.array(z.string()).default([]) }),
 });
 export const exportsReply = z.array(z.object({ id: z.string(), 'shutting-down': z.boolean() }));

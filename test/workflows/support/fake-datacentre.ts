@@ -494,6 +494,7 @@ export class FakeDatacentre {
         return { obstacles: this.obstacles.map((code) => failureReport(code, host)), keptBytes: 0 };
       },
       heardHosts: () => this.heard.get(host) ?? [],
+      peekCreation: () => null,
       createVmFiles: async (step) => {
         await this.#fault('createVmFiles', step, host);
         this.files.add(`${host}/${step.vm}`);
