@@ -15,11 +15,17 @@ export const releaseWords = ['--release', '--target', 'host-tuple'];
 /** What the workspace has beside the addon and the guest's witness. */
 export const programs = ['guard', 'volume', 'relay', 'wan', 'probe', 'image-digest', 'lab-clock'];
 
+/** A checkout's addon can corrupt guest data on request, for tests; a package's cannot. */
+const featureArguments = process.env['NOVACRON_PACKAGE_BUILD'] === '1'
+  ? [] : ['--features', 'novacron-node/fault-injection'];
+
 /**
  * Programs and addon are always asked for together: apart, cargo would give the crates that they
  * share other features, and compile those twice.
  */
-export const packageWords = ['node', ...programs].flatMap((name) => ['-p', `novacron-${name}`]);
+export const packageWords = [
+  ...['node', ...programs].flatMap((name) => ['-p', `novacron-${name}`]), ...featureArguments,
+];
 
 /** As cargo calls this machine, for example x86_64-unknown-linux-gnu. */
 export const hostTriple = () => {

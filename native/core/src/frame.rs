@@ -43,9 +43,9 @@ const PAGES: u8 = 1;
 const ROUND_END: u8 = 2;
 const MISSING: u8 = 3;
 const FINAL: u8 = 4;
-const RECALL: u8 = 5;
-const RECALL_SHORT: u8 = 6;
-const RECALL_FILLED: u8 = 7;
+const RESYNC: u8 = 5;
+const RESYNC_SHORT: u8 = 6;
+const RESYNC_PADDED: u8 = 7;
 const ENCODED: u8 = 8;
 const RESUME: u8 = 16;
 const APPLIED: u8 = 17;
@@ -71,8 +71,8 @@ pub const ENDPOINT_BYTES_MAX: usize = 256;
 pub const WINDOWS_MAX: usize = 16;
 /// Bytes of a window: address and key, 8 each.
 pub const WINDOW_BYTES: usize = 16;
-/// Most filler that follows a `RecallFilled`.
-pub const FILLER_BYTES_MAX: u32 = 512 * 1024;
+/// Most filler that follows a `ResyncPadded`.
+pub const PADDING_BYTES_MAX: u32 = 512 * 1024;
 /// Contributions of a `Held` frame, one for each page of the chunk.
 const HELD_BYTES: usize = CHUNK_PAGES * 16;
 
@@ -137,12 +137,12 @@ pub enum Frame<'a> {
     /// Nothing follows on this lane before the target runs; `digest` is the lane's sum.
     Final { digest: u128 },
     /// A source that knows nothing of what its predecessor has sent asks what the target holds.
-    Recall,
+    Resync,
     /// The same, for an answer in `HeldShort`: what not every target knows.
-    RecallShort,
-    /// `RecallShort`, followed by so many bytes that are no frame: the target drops them while it
+    ResyncShort,
+    /// `ResyncShort`, followed by so many bytes that are no frame: the target drops them while it
     /// answers. They open up a long path, which would lie idle meanwhile.
-    RecallFilled { filler_bytes: u32 },
+    ResyncPadded { padding_bytes: u32 },
     /// First frame of the target: its lane goes on after the header's sequence, and this is what
     /// contributions are made with.
     Resume { key: DigestKey },
@@ -218,12 +218,12 @@ impl Header {
         let allowed = match kind {
             PAGES => PAGES_HEAD_BYTES..=BODY_BYTES_MAX,
             ENCODED => PAGES_HEAD_BYTES + HELD_SET_BYTES + 1..=BODY_BYTES_MAX - 1,
-            ROUND_END | RECALL_FILLED => 4..=4,
+            ROUND_END | RESYNC_PADDED => 4..=4,
             MISSING => 40..=40,
             FINAL | WHOLE | RESUME => 16..=16,
             LISTED | TAKEN => 72..=72,
             CHECKED => 32..=32,
-            APPLIED | LIST_END | RECALL | RECALL_SHORT => 0..=0,
+            APPLIED | LIST_END | RESYNC | RESYNC_SHORT => 0..=0,
             HELD => 8 + HELD_BYTES..=8 + HELD_BYTES,
             OFFERED => digests_body(CONTENT_BYTES),
             HELD_SHORT => digests_body(SHORT_BYTES),
@@ -270,10 +270,10 @@ impl Header {
                 wall_micros: take_checked(&body[16..])?,
                 cpu_micros: take_checked(&body[24..])?,
             }),
-            RECALL => Frame::Recall,
-            RECALL_SHORT => Frame::RecallShort,
-            RECALL_FILLED => match take_u32(body)? {
-                filler_bytes @ ..=FILLER_BYTES_MAX => Frame::RecallFilled { filler_bytes },
+            RESYNC => Frame::Resync,
+            RESYNC_SHORT => Frame::ResyncShort,
+            RESYNC_PADDED => match take_u32(body)? {
+                padding_bytes @ ..=PADDING_BYTES_MAX => Frame::ResyncPadded { padding_bytes },
                 _ => return Err(FrameError::Malformed),
             },
             HELD => Frame::Held {
@@ -471,10 +471,10 @@ impl Frame<'_> {
                     out.extend_from_slice(&value.to_le_bytes());
                 }
             }
-            Frame::Recall => put_header(out, RECALL, 0, sequence),
-            Frame::RecallShort => put_header(out, RECALL_SHORT, 0, sequence),
-            Frame::RecallFilled { filler_bytes } => {
-                put_body(out, RECALL_FILLED, sequence, &filler_bytes.to_le_bytes());
+            Frame::Resync => put_header(out, RESYNC, 0, sequence),
+            Frame::ResyncShort => put_header(out, RESYNC_SHORT, 0, sequence),
+            Frame::ResyncPadded { padding_bytes } => {
+                put_body(out, RESYNC_PADDED, sequence, &padding_bytes.to_le_bytes());
             }
             Frame::Held { chunk, values } => put_chunk(out, HELD, sequence, (chunk, values)),
             Frame::Windows { chunk, windows } => {
@@ -568,9 +568,9 @@ mod tests {
         round_trip(5, Frame::Windows { chunk: 9, windows: &[3; 2 * WINDOW_BYTES] });
         round_trip(5, Frame::Endpoint { address: &[3; 16] });
         let key = DigestKey([9; 16]);
-        let short = [Frame::Applied, Frame::ListEnd, Frame::Recall, Frame::RecallShort];
+        let short = [Frame::Applied, Frame::ListEnd, Frame::Resync, Frame::ResyncShort];
         short.into_iter().chain([Frame::Resume { key }]).for_each(|frame| round_trip(6, frame));
-        round_trip(6, Frame::RecallFilled { filler_bytes: FILLER_BYTES_MAX });
+        round_trip(6, Frame::ResyncPadded { padding_bytes: PADDING_BYTES_MAX });
         round_trip(7, Frame::Fault { page: 262_143 });
         let checked = Checked { pages: 1 << 28, wrong: 3, wall_micros: 7, cpu_micros: u64::MAX };
         round_trip(7, Frame::Checked(checked));

@@ -33,7 +33,7 @@ pub enum LaneRole {
     /// What the target has of the image that disk `index` was made of.
     BaseImage { index: u16 },
     /// Belongs to no move: bytes that are counted and dropped, to learn what the link carries.
-    Gauge,
+    Probe,
     /// Belongs to no move: the runners' control connection, where it has no way of its own.
     Control,
     /// Pages by digests of what they hold, for a target that may have them elsewhere. A target that
@@ -69,7 +69,7 @@ impl Hello {
             LaneRole::Disk { index } => (4, index, 0),
             LaneRole::Check => (5, 0, 0),
             LaneRole::HeldDisk { index } => (6, index, 0),
-            LaneRole::Gauge => (7, 0, 0),
+            LaneRole::Probe => (7, 0, 0),
             LaneRole::Control => (16, 0, 0),
             LaneRole::KnownPages => (8, 0, 0),
             LaneRole::Fabric { provider } => (9, provider, 0),
@@ -106,7 +106,7 @@ impl Hello {
             4 if index < DISK_COUNT_MAX && count == 0 => LaneRole::Disk { index },
             5 if (index, count) == (0, 0) => LaneRole::Check,
             6 if index < DISK_COUNT_MAX && count == 0 => LaneRole::HeldDisk { index },
-            7 if (index, count) == (0, 0) => LaneRole::Gauge,
+            7 if (index, count) == (0, 0) => LaneRole::Probe,
             8 if (index, count) == (0, 0) => LaneRole::KnownPages,
             9 if count == 0 => LaneRole::Fabric { provider: index },
             11 if index < DISK_COUNT_MAX && count == 0 => LaneRole::PackedDisk { index },
@@ -143,7 +143,7 @@ mod tests {
                 2 => LaneRole::Device,
                 3 => LaneRole::Check,
                 4 => LaneRole::HeldDisk { index },
-                5 => LaneRole::Gauge,
+                5 => LaneRole::Probe,
                 6 => LaneRole::KnownPages,
                 7 => LaneRole::Fabric { provider: index },
                 8 => LaneRole::PackedDisk { index },

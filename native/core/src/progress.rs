@@ -13,7 +13,7 @@ const TRUST_PART: f64 = 0.02;
 
 /// Figures of one look.
 #[derive(Clone, Copy, Debug)]
-pub struct Figures<'a> {
+pub struct Stats<'a> {
     /// Bytes of pages that had to be sent so far, pages dirtied again counted again.
     pub planned_bytes: f64,
     /// How many of them are applied at the target.
@@ -39,7 +39,7 @@ pub struct Figures<'a> {
 
 /// Where a move leads if link and guest go on as they are.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Outlook {
+pub enum Forecast {
     /// Nothing honest can be said.
     Unknown,
     /// Memory is over in `eta_ms`, after a last pass of `last_pass_ms` in the blackout.
@@ -48,7 +48,7 @@ pub enum Outlook {
     GivenUp { reason: Reason, last_pass_ms: f64 },
 }
 
-impl Outlook {
+impl Forecast {
     /// Stable name for records and users.
     pub fn name(&self) -> &'static str {
         match self {
@@ -80,58 +80,58 @@ impl Outlook {
 }
 
 /// Plays the rest of the move.
-pub fn outlook(figures: &Figures<'_>) -> Outlook {
-    let ends = |eta_ms| Outlook::Ends { eta_ms, last_pass_ms: 0.0, post_copy: false };
-    if figures.ended {
+pub fn outlook(stats: &Stats<'_>) -> Forecast {
+    let ends = |eta_ms| Forecast::Ends { eta_ms, last_pass_ms: 0.0, post_copy: false };
+    if stats.ended {
         return ends(0.0);
     }
-    let known = figures.send_bytes_per_second.filter(|rate| *rate > 0.0);
-    let Some(rate) = known.filter(|_| !figures.paused) else { return Outlook::Unknown };
-    if figures.decided {
-        return ends(figures.left_bytes / rate * 1e3);
+    let known = stats.send_bytes_per_second.filter(|rate| *rate > 0.0);
+    let Some(rate) = known.filter(|_| !stats.paused) else { return Forecast::Unknown };
+    if stats.decided {
+        return ends(stats.left_bytes / rate * 1e3);
     }
-    if figures.done_bytes < figures.planned_bytes * TRUST_PART {
-        return Outlook::Unknown;
+    if stats.done_bytes < stats.planned_bytes * TRUST_PART {
+        return Forecast::Unknown;
     }
-    forecast(figures, rate)
+    forecast(stats, rate)
 }
 
-fn forecast(figures: &Figures<'_>, rate: f64) -> Outlook {
-    let mut next = Situation { send_bytes_per_second: Some(rate), ..figures.situation };
-    let (mut left, mut dirtying_ms) = (figures.left_bytes, figures.dirtying_ms);
+fn forecast(stats: &Stats<'_>, rate: f64) -> Forecast {
+    let mut next = Situation { send_bytes_per_second: Some(rate), ..stats.situation };
+    let (mut left, mut dirtying_ms) = (stats.left_bytes, stats.dirtying_ms);
     let mut total_ms = 0.0;
     let mut shortest_ms = f64::INFINITY;
     for _ in 0..FORECAST_ROUNDS_MAX {
         let round_ms = left / rate * 1e3;
         total_ms += round_ms;
         dirtying_ms += round_ms;
-        left = figures.curve.after(dirtying_ms / 1e3);
+        left = stats.curve.after(dirtying_ms / 1e3);
         next.rounds_sent += 1;
         next.elapsed_ms += round_ms;
         next.remaining_bytes = left;
-        next.dirty_bytes_per_second = figures.curve.rate();
+        next.dirty_bytes_per_second = stats.curve.rate();
         let pass_ms = left / rate * 1e3;
         shortest_ms = shortest_ms.min(pass_ms);
         match convergence::decide(&next) {
             Decision::SwitchOver { .. } => {
-                return Outlook::Ends {
+                return Forecast::Ends {
                     eta_ms: total_ms + pass_ms, last_pass_ms: pass_ms, post_copy: false,
                 };
             }
             Decision::PostCopy { .. } => {
-                return Outlook::Ends {
+                return Forecast::Ends {
                     eta_ms: total_ms + pass_ms, last_pass_ms: 0.0, post_copy: true,
                 };
             }
             Decision::GiveUp { reason } => {
-                return Outlook::GivenUp { reason, last_pass_ms: shortest_ms };
+                return Forecast::GivenUp { reason, last_pass_ms: shortest_ms };
             }
             Decision::NextRound { .. } => {}
         }
         next.trend = next.trend.after(left);
         dirtying_ms = 0.0;
     }
-    Outlook::GivenUp { reason: Reason::NotConverging, last_pass_ms: shortest_ms }
+    Forecast::GivenUp { reason: Reason::NotConverging, last_pass_ms: shortest_ms }
 }
 
 /// Percent that never falls, and reaches 100 only at the end.
@@ -143,9 +143,9 @@ pub struct Percent {
 impl Percent {
     /// The share of time that seems to be over: elapsed against elapsed plus what is left; the
     /// share of bytes while there is no estimate.
-    pub fn update(&mut self, figures: &Figures<'_>, outlook: &Outlook, elapsed_ms: f64) -> f64 {
-        let bytes_share = if figures.planned_bytes > 0.0 {
-            figures.done_bytes / figures.planned_bytes
+    pub fn update(&mut self, stats: &Stats<'_>, outlook: &Forecast, elapsed_ms: f64) -> f64 {
+        let bytes_share = if stats.planned_bytes > 0.0 {
+            stats.done_bytes / stats.planned_bytes
         } else {
             0.0
         };
@@ -153,7 +153,7 @@ impl Percent {
             Some(left) if elapsed_ms + left > 0.0 => elapsed_ms / (elapsed_ms + left),
             _ => bytes_share,
         };
-        let percent = if figures.ended { 100.0 } else { (share * 100.0).clamp(0.0, 99.0) };
+        let percent = if stats.ended { 100.0 } else { (share * 100.0).clamp(0.0, 99.0) };
         self.highest = self.highest.max(percent);
         self.highest
     }

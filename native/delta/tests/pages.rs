@@ -138,14 +138,14 @@ fn a_bomb_fills_one_chunk_at_most() {
 }
 
 /// Takes valid encodings, breaks them anywhere, and decodes what is left.
-fn break_encodings(seed: u64, mut goes_on: impl FnMut(u64) -> bool) -> u64 {
+fn break_encodings(seed: u64, mut continues: impl FnMut(u64) -> bool) -> u64 {
     let mut state = seed;
     let mut random = move |below: usize| {
         state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (state >> 33) as usize % below
     };
     let (mut encoder, mut decoder, mut count) = (Encoder::default(), Decoder::default(), 0);
-    while goes_on(count) {
+    while continues(count) {
         let number_max = if random(8) == 0 { CHUNK_PAGES } else { 8 };
         let number = 1 + random(number_max);
         let pages: Vec<u8> = (0..number)

@@ -13,18 +13,21 @@
 //!   (source QEMU)    counts, sums               counts, sums, flushes, fences (target QEMU)
 //! ```
 
-mod books;
 mod error;
 mod gate;
 mod held;
 mod image;
 mod negotiation;
+mod options;
 mod protocol;
 mod replies;
 mod requests;
+mod shared;
+mod state;
 
-pub use books::GateCounts;
 pub use error::GateError;
-pub use gate::{Flushed, GateOptions, NbdGate, Stream};
+pub use gate::{NbdGate, Stream};
 pub use held::{HELD_BLOCK_BYTES, HeldBlocks, block_digest, zeros_digest};
 pub use image::{Image, Marks};
+pub use options::GateOptions;
+pub use state::{Flushed, GateCounts};

@@ -41,6 +41,9 @@ pub(crate) const COMMAND_CACHE: u16 = 5;
 pub(crate) const COMMAND_WRITE_ZEROES: u16 = 6;
 pub(crate) const COMMAND_BLOCK_STATUS: u16 = 7;
 
+/// Flag of a write of zeroes: the server must allocate the range.
+pub(crate) const COMMAND_FLAG_NO_HOLE: u16 = 1 << 1;
+
 pub(crate) const CHUNK_DONE: u16 = 1;
 pub(crate) const CHUNK_OFFSET_DATA: u16 = 1;
 pub(crate) const CHUNK_BLOCK_STATUS: u16 = 5;

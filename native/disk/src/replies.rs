@@ -3,13 +3,13 @@
 //! counts a write that the target has not counted.
 
 use crate::GateError;
-use crate::gate::Shared;
 use crate::negotiation::{Agreed, check_greeting, follow_option_reply};
 use crate::protocol::{
-    CHUNK_DONE, CHUNK_ERROR_BIT, CHUNK_HEADER_BYTES, GREETING_BYTES, OPTION_REPLY_BYTES,
-    OWN_COOKIE, OWN_COOKIE_MASK, PAYLOAD_BYTES_MAX, SIMPLE_REPLY_BYTES, SIMPLE_REPLY_MAGIC,
+    CHUNK_DONE, CHUNK_ERROR_BIT, CHUNK_HEADER_BYTES, GREETING_BYTES, OPTION_REPLY_BYTES, OWN_COOKIE,
+    OWN_COOKIE_MASK, PAYLOAD_BYTES_MAX, SIMPLE_REPLY_BYTES, SIMPLE_REPLY_MAGIC,
     STRUCTURED_REPLY_MAGIC, be16, be32, be64,
 };
+use crate::shared::Shared;
 use std::io::{BufReader, Read, Write};
 use std::sync::{Mutex, PoisonError};
 

@@ -1,17 +1,17 @@
 //! From the client to the server: options, then requests, each looked at before it passes.
 
 use crate::GateError;
-use crate::books::InFlight;
-use crate::gate::Shared;
 use crate::held::HeldBlocks;
 use crate::negotiation::{check_client_flags, follow_option};
 use crate::protocol::{
-    COMMAND_BLOCK_STATUS, COMMAND_CACHE, COMMAND_DISCONNECT, COMMAND_FLUSH, COMMAND_READ,
-    COMMAND_TRIM, COMMAND_WRITE, COMMAND_WRITE_ZEROES, OPTION_BYTES, OWN_COOKIE, OWN_COOKIE_MASK,
-    PAYLOAD_BYTES_MAX, REQUEST_BYTES, REQUEST_MAGIC, SIMPLE_REPLY_BYTES, SIMPLE_REPLY_MAGIC, be16,
-    be32, be64,
+    COMMAND_BLOCK_STATUS, COMMAND_CACHE, COMMAND_DISCONNECT, COMMAND_FLAG_NO_HOLE, COMMAND_FLUSH,
+    COMMAND_READ, COMMAND_TRIM, COMMAND_WRITE, COMMAND_WRITE_ZEROES, OPTION_BYTES, OWN_COOKIE,
+    OWN_COOKIE_MASK, PAYLOAD_BYTES_MAX, REQUEST_BYTES, REQUEST_MAGIC, SIMPLE_REPLY_BYTES,
+    SIMPLE_REPLY_MAGIC, be16, be32, be64,
 };
 use crate::replies::{ToClient, send};
+use crate::shared::Shared;
+use crate::state::InFlight;
 use std::io::{BufReader, ErrorKind, Read};
 
 /// Data of a write that is in memory at once.
@@ -46,12 +46,12 @@ pub(crate) fn pass_requests(
     let mut piece = vec![0; PIECE_BYTES];
     let mut magic = [0; 4];
     while read_or_end(&mut client, &mut magic)? {
-        let goes_on = if u32::from_be_bytes(magic) == REQUEST_MAGIC {
+        let continues = if u32::from_be_bytes(magic) == REQUEST_MAGIC {
             pass_request(shared, id, &mut client, &mut piece, to_client)?
         } else {
             pass_option(shared, id, &mut client, &mut piece, magic)?
         };
-        if !goes_on {
+        if !continues {
             return Ok(Leave::Disconnected);
         }
     }
@@ -120,32 +120,53 @@ fn pass_request(
         shared.check_writer(id)?;
     }
     if is_compared(shared, command, offset, length) {
-        return pass_news(shared, id, client, piece, to_client);
+        return pass_changed(shared, id, client, piece, to_client);
     }
+    let request = InFlight { is_write, digest: 0, reply_bytes, failed: false };
+    forward_request(shared, id, client, piece, request, data_bytes)?;
+    Ok(true)
+}
+
+/// Forwards the request whose header is at the start of `piece`, and its data in pieces.
+fn forward_request(
+    shared: &Shared,
+    id: u64,
+    client: &mut impl Read,
+    piece: &mut [u8],
+    request: InFlight,
+    data_bytes: u32,
+) -> Result<(), GateError> {
+    let (command, cookie) = (be16(piece, 6), be64(piece, 8));
+    #[cfg(feature = "fault-injection")]
+    let end = be64(piece, 16).wrapping_add(u64::from(data_bytes));
     let mut digest = blake3::Hasher::new();
     digest.update(&piece[4..8]).update(&piece[16..REQUEST_BYTES]);
+    // After the digest, which must equal the source's.
+    if command == COMMAND_WRITE_ZEROES && shared.options.punches_holes {
+        let flags = be16(piece, 4) & !COMMAND_FLAG_NO_HOLE;
+        piece[4..6].copy_from_slice(&flags.to_be_bytes());
+    }
     let mut left = data_bytes as usize;
     let mut filled = REQUEST_BYTES;
     shared.begin_request(id)?;
     loop {
         let count = left.min(piece.len() - filled);
         client.read_exact(&mut piece[filled..filled + count])?;
-        if is_write {
+        if request.is_write {
             let data = &mut piece[filled..filled + count];
             digest.update(data);
-            shared.spoil(offset + u64::from(data_bytes) - left as u64, data);
+            #[cfg(feature = "fault-injection")]
+            shared.corrupt(end.wrapping_sub(left as u64), data);
         }
         left -= count;
         let last = (left == 0).then(|| {
             let digest = first_half(&digest.finalize());
-            let request = InFlight { is_write, digest, reply_bytes, failed: false };
-            (cookie, request, u64::from(data_bytes))
+            (cookie, InFlight { digest, ..request }, u64::from(data_bytes))
         });
         shared.forward(id, &piece[..filled + count], last)?;
         filled = 0;
         if left == 0 {
-            shared.end_request(id)?;
-            return Ok(true);
+            return shared.end_request(id);
         }
     }
 }
@@ -166,7 +187,7 @@ fn is_compared(shared: &Shared, command: u16, offset: u64, length: u32) -> bool 
 }
 
 /// Passes of a write what the image does not hold; all of it held, the answer is ours.
-fn pass_news(
+fn pass_changed(
     shared: &Shared,
     id: u64,
     client: &mut impl Read,
@@ -177,30 +198,30 @@ fn pass_news(
     let mut whole = vec![0; REQUEST_BYTES + length];
     whole[..REQUEST_BYTES].copy_from_slice(&piece[..REQUEST_BYTES]);
     client.read_exact(&mut whole[REQUEST_BYTES..])?;
-    let news = shared.held().differing(offset, &whole[REQUEST_BYTES..]);
-    shared.note_spared((length - news.len()) as u64);
-    if news.is_empty() {
+    let changed = shared.held().differing(offset, &whole[REQUEST_BYTES..]);
+    shared.note_spared((length - changed.len()) as u64);
+    if changed.is_empty() {
         let mut reply = [0; SIMPLE_REPLY_BYTES];
         reply[..4].copy_from_slice(&SIMPLE_REPLY_MAGIC.to_be_bytes());
         reply[8..].copy_from_slice(&cookie.to_be_bytes());
         send(to_client, &reply);
         return Ok(true);
     }
-    let offset = offset.wrapping_add(news.start as u64);
-    shared.held().forget(offset, news.len() as u64);
+    let offset = offset.wrapping_add(changed.start as u64);
+    shared.held().forget(offset, changed.len() as u64);
     // The header moves up to the first byte that is news: a reply names only its cookie.
     let mut header = [0; REQUEST_BYTES];
     header.copy_from_slice(&whole[..REQUEST_BYTES]);
     header[16..24].copy_from_slice(&offset.to_be_bytes());
-    header[24..].copy_from_slice(&(news.len() as u32).to_be_bytes());
-    whole[news.start..news.start + REQUEST_BYTES].copy_from_slice(&header);
-    let request = &whole[news.start..REQUEST_BYTES + news.end];
+    header[24..].copy_from_slice(&(changed.len() as u32).to_be_bytes());
+    whole[changed.start..changed.start + REQUEST_BYTES].copy_from_slice(&header);
+    let request = &whole[changed.start..REQUEST_BYTES + changed.end];
     let mut digest = blake3::Hasher::new();
     digest.update(&request[4..8]).update(&request[16..]);
     let digest = first_half(&digest.finalize());
     shared.begin_request(id)?;
     let in_flight = InFlight { is_write: true, digest, reply_bytes: 0, failed: false };
-    shared.forward(id, request, Some((cookie, in_flight, news.len() as u64)))?;
+    shared.forward(id, request, Some((cookie, in_flight, changed.len() as u64)))?;
     shared.end_request(id)?;
     Ok(true)
 }

@@ -1,19 +1,18 @@
 //! The gate between real QEMU programs: qemu-io and qemu-img as clients, qemu-nbd as the server.
 
-use novacron_disk::{
-    GateCounts, GateError, GateOptions, HeldBlocks, Image, Marks, NbdGate, Stream,
-};
+use novacron_disk::{GateCounts, GateError, GateOptions, HeldBlocks, Image, Marks, NbdGate, Stream};
 use std::fs;
 use std::io::{Read, Write};
+use std::os::unix::fs::MetadataExt;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output};
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 fn run(program: &str, arguments: &[&str]) -> Output {
     Command::new(program).args(arguments).output().expect(program)
@@ -62,7 +61,7 @@ impl Bench {
             .arg(&image)
             .spawn()
             .expect("qemu-nbd");
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + TIMEOUT;
         while UnixStream::connect(&socket).is_err() {
             assert!(Instant::now() < until, "qemu-nbd does not listen");
             thread::sleep(Duration::from_millis(10));
@@ -106,7 +105,7 @@ impl Bench {
 
     fn connect(&self) -> UnixStream {
         let stream = UnixStream::connect(self.directory.join("gate.sock")).expect("the gate");
-        stream.set_read_timeout(Some(PATIENCE)).expect("a time-out");
+        stream.set_read_timeout(Some(TIMEOUT)).expect("a time-out");
         stream
     }
 
@@ -122,7 +121,7 @@ impl Bench {
 
     /// Waits for as many connections to have ended.
     fn await_ends(&self, count: usize) -> Vec<String> {
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + TIMEOUT;
         loop {
             let ends = self.ends.lock().expect("ends");
             if ends.len() >= count {
@@ -184,7 +183,7 @@ fn converted_images_are_equal_counted_and_flushed() {
         // Every 4 MiB, but never two at once: a busy disk merges them.
         assert!(counts.flushes >= 1, "{counts:?}");
         // The client has left; the gate still flushes.
-        let flushed = bench.gate.flush(PATIENCE).expect("flushed");
+        let flushed = bench.gate.flush(TIMEOUT).expect("flushed");
         assert_eq!((flushed.io_sequence, flushed.complete), (counts.writes_completed, true));
         let image = bench.image();
         let compare = ["compare", "-U", "-f", "raw", "-F", format, &source, &image];
@@ -193,7 +192,7 @@ fn converted_images_are_equal_counted_and_flushed() {
 }
 
 #[test]
-fn a_copy_that_begins_anew_sends_only_what_the_image_does_not_hold() {
+fn a_restarted_copy_sends_only_what_the_image_does_not_hold() {
     if !has_qemu() {
         return;
     }
@@ -214,7 +213,7 @@ fn a_copy_that_begins_anew_sends_only_what_the_image_does_not_hold() {
         bytes[400 * 65_536..401 * 65_536].fill(0);
         fs::write(&path, bytes).expect("the source");
 
-        assert!(bench.gate.restart(PATIENCE).expect("nothing is in flight"), "it has written");
+        assert!(bench.gate.restart(TIMEOUT).expect("nothing is in flight"), "it has written");
         let counts = bench.gate.counts();
         assert_eq!((counts.writes_completed, counts.writes_digest), (0, 0));
         let mut held = HeldBlocks::default();
@@ -224,7 +223,7 @@ fn a_copy_that_begins_anew_sends_only_what_the_image_does_not_hold() {
             let (number, digest) = block.expect("the image is read");
             held.put(number, digest);
         }
-        bench.gate.pass_only_news(held);
+        bench.gate.skip_held_blocks(held);
         run_well("qemu-img", &convert);
         let again = bench.gate.counts().write_bytes - first.write_bytes;
         println!("{format}: {} bytes, then {again}", first.write_bytes);
@@ -232,7 +231,7 @@ fn a_copy_that_begins_anew_sends_only_what_the_image_does_not_hold() {
         let held = bench.gate.counts().spared_bytes;
         assert!(held + again >= 40 << 20, "{held} bytes were held, {again} were not");
         bench.await_ends(2);
-        bench.gate.flush(PATIENCE).expect("flushed");
+        bench.gate.flush(TIMEOUT).expect("flushed");
         let image = bench.image();
         let compare = ["compare", "-U", "-f", "raw", "-F", format, &source, &image];
         assert!(run_well("qemu-img", &compare).contains("identical"));
@@ -290,8 +289,8 @@ fn tap_and_gate_count_the_same() {
     let (ours, theirs) = (tap.counts(), bench.gate.counts());
     assert!(ours.writes_completed >= 2);
     assert_eq!(ours.writes_completed, theirs.writes_completed);
-    assert!(bench.gate.flush(PATIENCE).expect("flushed").complete);
-    assert!(matches!(tap.flush(PATIENCE), Err(GateError::NotConnected)));
+    assert!(bench.gate.flush(TIMEOUT).expect("flushed").complete);
+    assert!(matches!(tap.flush(TIMEOUT), Err(GateError::NotConnected)));
 }
 
 /// A lane as one end of a gate's connection.
@@ -333,7 +332,7 @@ fn a_lane_carries_it_from_tap_to_gate() {
     tapping.join().expect("the tap").expect("a clean end");
     gating.join().expect("the gate").expect("a clean end");
     assert_eq!(tap.counts().writes_completed, bench.gate.counts().writes_completed);
-    assert!(bench.gate.flush(PATIENCE).expect("flushed").complete);
+    assert!(bench.gate.flush(TIMEOUT).expect("flushed").complete);
     let compare = ["compare", "-U", "-f", "raw", "-F", "raw", &source, &image];
     assert!(run_well("qemu-img", &compare).contains("identical"));
 }
@@ -402,14 +401,14 @@ fn a_raised_gate_refuses_writers_of_before() {
             output.status.success()
         }
     });
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     while bench.gate.counts().writes_completed < 200 {
         assert!(Instant::now() < until, "nothing is written: {:?}", bench.gate.counts());
         thread::sleep(Duration::from_millis(5));
     }
     assert_eq!(stop.load(Ordering::SeqCst), 0);
     let began = Instant::now();
-    bench.gate.raise(2, PATIENCE).expect("raised");
+    bench.gate.raise(2, TIMEOUT).expect("raised");
     println!("raised in {} us", began.elapsed().as_micros());
     let settled = bench.gate.counts();
     assert_eq!((settled.writes_in_flight, settled.writes_lost, settled.epoch), (0, 0, 2));
@@ -423,8 +422,8 @@ fn a_raised_gate_refuses_writers_of_before() {
     assert!(bench.await_ends(2)[1].contains("Fenced { writer: 1, gate: 2 }"));
     bench.epoch.store(2, Ordering::SeqCst);
     assert!(bench.qemu_io(&["write 0 4k"]).status.success());
-    assert!(matches!(bench.gate.raise(1, PATIENCE), Err(GateError::Fenced { .. })));
-    bench.gate.raise(2, PATIENCE).expect("a repeat");
+    assert!(matches!(bench.gate.raise(1, TIMEOUT), Err(GateError::Fenced { .. })));
+    bench.gate.raise(2, TIMEOUT).expect("a repeat");
 }
 
 #[test]
@@ -447,7 +446,7 @@ fn flushes_work_beside_a_writer() {
     let mut last = 0;
     let mut flushed = 0;
     while !writer.is_finished() {
-        match bench.gate.flush(PATIENCE) {
+        match bench.gate.flush(TIMEOUT) {
             Ok(done) => {
                 assert!(done.io_sequence >= last);
                 last = done.io_sequence;
@@ -460,8 +459,75 @@ fn flushes_work_beside_a_writer() {
     writer.join().expect("the writer");
     assert!(flushed > 5, "{flushed}");
     bench.await_ends(1);
-    let done = bench.gate.flush(PATIENCE).expect("flushed");
+    let done = bench.gate.flush(TIMEOUT).expect("flushed");
     assert_eq!((done.io_sequence, done.complete), (3000, true));
+}
+
+/// A server connection that reports the gate's first flush request and holds it until released.
+struct HeldFlush {
+    server: UnixStream,
+    reached: mpsc::Sender<()>,
+    release: mpsc::Receiver<()>,
+}
+
+impl Write for HeldFlush {
+    fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
+        if bytes.starts_with(&request(3, 0, 0, 0)[..8]) && self.reached.send(()).is_ok() {
+            let _ = self.release.recv_timeout(TIMEOUT);
+        }
+        self.server.write(bytes)
+    }
+
+    fn flush(&mut self) -> std::io::Result<()> {
+        self.server.flush()
+    }
+}
+
+#[test]
+fn a_client_that_leaves_while_a_flush_is_sent_leaves_the_server_connected() {
+    if !has_qemu() {
+        return;
+    }
+    let bench = Bench::new("raw", "32M", GateOptions::TARGET);
+    let socket = UnixStream::connect(bench.directory.join("server.sock")).expect("the server");
+    let mut server = Stream::from_unix(socket.try_clone().expect("a clone")).expect("a server");
+    let ((reached, has_reached), (released, release)) = (mpsc::channel(), mpsc::channel());
+    server.writer = Box::new(HeldFlush { server: socket, reached, release });
+    let (mut client, served) = UnixStream::pair().expect("a pair");
+    let served = Stream::from_unix(served).expect("a client");
+    thread::scope(|scope| {
+        let serving = scope.spawn(|| bench.gate.serve(1, served, server));
+        negotiate(&mut client);
+        let flushing = scope.spawn(|| bench.gate.flush(TIMEOUT));
+        has_reached.recv_timeout(TIMEOUT).expect("the flush is being sent");
+        client.write_all(&request(2, 1, 0, 0)).expect("a disconnect");
+        serving.join().expect("no panic").expect("a proper end");
+        drop(released);
+        flushing.join().expect("no panic").expect("the flush that was under way");
+    });
+    assert!(bench.gate.flush(TIMEOUT).expect("the last flush").complete);
+}
+
+#[test]
+fn zeroes_of_a_mirror_stay_holes_and_those_of_a_guest_are_allocated() {
+    if !has_qemu() {
+        return;
+    }
+    // Without -u, qemu-io forbids holes, as a mirror does.
+    let commands = ["write -P 7 0 8M", "write -z 1M 63M", "read -P 7 0 1M", "read -P 0 1M 63M"];
+    for format in ["raw", "qcow2"] {
+        let [target, tap, volume] =
+            [GateOptions::TARGET, GateOptions::TAP, GateOptions::VOLUME].map(|options| {
+                let bench = Bench::new(format, "64M", options);
+                assert!(bench.qemu_io(&commands).status.success());
+                bench.await_ends(1);
+                let bytes = fs::metadata(bench.image()).expect("the image").blocks() * 512;
+                (bytes, bench.gate.counts().writes_digest)
+            });
+        assert!(target.0 < 2 << 20, "{format}: {} bytes are allocated", target.0);
+        assert!(volume.0 >= 8 << 20, "{format}: {} bytes are allocated", volume.0);
+        assert_eq!(target.1, tap.1, "source and target agree on the writes");
+    }
 }
 
 #[test]
@@ -475,7 +541,7 @@ fn a_client_that_is_cut_in_the_middle_of_a_write_leaves_nothing_in_flight() {
     client.write_all(&request(1, 7, 0, 1 << 20)).expect("a header");
     client.write_all(&vec![1; 300_000]).expect("part of the data");
     // As soon as the gate has begun with it, a flush has to wait for its end.
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     while !matches!(bench.gate.flush(Duration::from_millis(100)), Err(GateError::Deadline)) {
         assert!(Instant::now() < until, "the request is never begun");
     }
@@ -499,7 +565,7 @@ fn a_server_that_dies_with_writes_is_not_proof() {
     let mut write = request(1, 7, 0, 4096).to_vec();
     write.extend_from_slice(&[1; 4096]);
     client.write_all(&write).expect("a write");
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     while bench.gate.counts().writes_in_flight == 0 {
         assert!(Instant::now() < until);
         thread::sleep(Duration::from_millis(1));
@@ -508,11 +574,11 @@ fn a_server_that_dies_with_writes_is_not_proof() {
     assert!(matches!(raised, Err(GateError::Deadline)), "{raised:?}");
     bench.server.kill().expect("killed");
     bench.server.wait().expect("reaped");
-    let raised = bench.gate.raise(2, PATIENCE);
+    let raised = bench.gate.raise(2, TIMEOUT);
     assert!(matches!(raised, Err(GateError::NotConnected)), "{raised:?}");
     assert_eq!(bench.gate.counts().writes_lost, 1);
     bench.gate.settle_lost();
-    bench.gate.raise(2, PATIENCE).expect("raised");
+    bench.gate.raise(2, TIMEOUT).expect("raised");
 }
 
 const SIGSTOP: i32 = 19;

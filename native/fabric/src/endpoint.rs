@@ -17,7 +17,7 @@ use crate::{ADDRESS_BYTES_MAX, FabricError};
 /// Completions taken at once.
 const BATCH: usize = 16;
 /// Pause between looks into a queue that can't be waited for (shared memory).
-const LOOK_EVERY: Duration = Duration::from_micros(50);
+const POLL_EVERY: Duration = Duration::from_micros(50);
 
 /// Where memory is registered; it outlives all that is registered there.
 pub(crate) struct Domain {
@@ -222,7 +222,7 @@ impl Endpoint {
             0 => Ok(()),
             count if count == -ffi::EAGAIN || count == -ffi::EINTR => {
                 if !self.can_wait {
-                    thread::sleep(patience.min(LOOK_EVERY));
+                    thread::sleep(patience.min(POLL_EVERY));
                 }
                 Ok(())
             }

@@ -48,10 +48,10 @@ impl Provider {
     pub const ALL: [Self; 4] = [Self::Verbs, Self::Efa, Self::Tcp, Self::SharedMemory];
 
     /// What moves may use, the best first. Shared memory joins no two hosts, and is not safe.
-    pub const FOR_MOVES: &[Self] = &[Self::Verbs, Self::Efa, Self::Tcp];
+    pub const FOR_MIGRATIONS: &[Self] = &[Self::Verbs, Self::Efa, Self::Tcp];
 
     /// Whether this host has it; an error says what is missing.
-    pub fn look_for(self) -> Result<(), FabricError> {
+    pub fn poll_for(self) -> Result<(), FabricError> {
         Library::get()?.offer(self, None).map(drop)
     }
 
@@ -93,7 +93,7 @@ impl Provider {
 /// What can be used on this host, those with cards first; an error says that libfabric is missing.
 pub fn providers() -> Result<Vec<Provider>, FabricError> {
     Library::get()?;
-    Ok(Provider::ALL.into_iter().filter(|provider| provider.look_for().is_ok()).collect())
+    Ok(Provider::ALL.into_iter().filter(|provider| provider.poll_for().is_ok()).collect())
 }
 
 impl Library {

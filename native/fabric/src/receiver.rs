@@ -14,7 +14,7 @@ use crate::library::Provider;
 use crate::region::{Access, Region};
 
 /// How long the thread may sleep after the receiver was dropped.
-const LOOK_EVERY: Duration = Duration::from_millis(10);
+const POLL_EVERY: Duration = Duration::from_millis(10);
 
 /// A part of the target's memory that the source may write. Whoever knows it can do that: it is for
 /// an encrypted lane only.
@@ -48,8 +48,8 @@ impl Receiver {
         let work = move || {
             while !over.load(Ordering::Acquire) {
                 // The source sees its own errors; a peer that went leaves some here, too.
-                if working.progress(LOOK_EVERY, |_| {}).is_err() {
-                    thread::sleep(LOOK_EVERY);
+                if working.progress(POLL_EVERY, |_| {}).is_err() {
+                    thread::sleep(POLL_EVERY);
                 }
             }
         };

@@ -94,14 +94,14 @@ impl Writer {
         self.wait_until(|writer| (!writer.flying.iter().any(is_flying)).then_some(()))
     }
 
-    /// Takes deliveries until `look` finds what it looks for.
+    /// Takes deliveries until `inspect` finds what it looks for.
     fn wait_until<T>(
         &mut self,
-        mut look: impl FnMut(&Self) -> Option<T>,
+        mut inspect: impl FnMut(&Self) -> Option<T>,
     ) -> Result<T, FabricError> {
         let (mut heard_at, mut patience) = (Instant::now(), Duration::ZERO);
         loop {
-            if let Some(found) = look(self) {
+            if let Some(found) = inspect(self) {
                 return Ok(found);
             }
             let (notes, flying) = (self.notes.as_ptr(), &mut self.flying);

@@ -1,6 +1,6 @@
 //! Encoded pages, streams and packed disks.
 
-#[path = "../../session/src/packed.rs"]
+#[path = "../../session/src/disk/packed.rs"]
 mod packed;
 
 use std::io;

@@ -11,7 +11,7 @@ use novacron_core::frame::{Checked, Frame, Header, Refusal};
 use novacron_core::hello::{Hello, LaneRole};
 use novacron_core::pages::PageSet;
 use novacron_core::{CHUNK_BYTES, PAGE_BYTES};
-use novacron_session::{Exactness, LaneListener, PageGroup, PlantedFaults, TargetOptions};
+use novacron_session::{InjectedFaults, LaneListener, PageGroup, TargetOptions, VerificationMode};
 use novacron_transport::memory::{MemoryLink, link_pair};
 use novacron_transport::{Link, PeerIdentity};
 
@@ -120,8 +120,8 @@ pub(crate) fn session(input: &[u8]) -> Option<()> {
         adopted: false,
         page_group: Some(PageGroup { name: "fuzz".into(), files: Vec::new() }),
         rdma: None,
-        exactness: Exactness::Off,
-        planted: PlantedFaults::default(),
+        verification: VerificationMode::Off,
+        injected: InjectedFaults::default(),
     });
     let target = target.expect("a session");
     for (role, bytes) in messages(input) {
@@ -144,9 +144,9 @@ pub(crate) fn session_seeds() -> Vec<Vec<u8>> {
         let zeros = Frame::Pages { chunk, data: NONE, zero: pages, bytes: &[] };
         let offer = Frame::Offered { chunk: 0, pages, digests: &[1; 16] };
         input_of([
-            (0, bytes_of(1, &[encoded(NONE), Frame::Recall, Frame::RecallShort, encoded(pages)])),
-            (1, bytes_of(1, &[offer, Frame::Recall])),
-            (0, [bytes_of(5, &[Frame::RecallFilled { filler_bytes: 3 }]), vec![9; 3]].concat()),
+            (0, bytes_of(1, &[encoded(NONE), Frame::Resync, Frame::ResyncShort, encoded(pages)])),
+            (1, bytes_of(1, &[offer, Frame::Resync])),
+            (0, [bytes_of(5, &[Frame::ResyncPadded { padding_bytes: 3 }]), vec![9; 3]].concat()),
             (0, bytes_of(6, &[zeros, Frame::RoundEnd { round: 1 }, Frame::Final { digest: 0 }])),
             (2, bytes_of(0, &[zeros])),
         ])

@@ -5,8 +5,10 @@ use crate::arguments::Arguments;
 use crate::clock::{boottime_ms, unix_ms};
 use crate::launch::{Plan, pipe};
 use crate::lease::{Action, Failover, Lease};
+use crate::protocol::{
+    Answer, Command, LINE_BYTES_MAX, PROTOCOL_VERSION, StopSignal, failover_name, parse,
+};
 use crate::record::{ExitRecord, GuardRecord, boot_id, start_time, write_durably};
-use crate::talk::{Answer, Command, LINE_BYTES_MAX, StopSignal, TALK_VERSION, failover_name, parse};
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd, RawFd};
@@ -18,16 +20,16 @@ const CLIENTS_MAX: usize = 8;
 
 /// Leaves the calling process and runs the guard in a new one; returns when the VMM runs.
 pub fn start(arguments: &Arguments) -> Result<(), String> {
-    let (report, told) = pipe().map_err(|e| e.to_string())?;
+    let (report, starter) = pipe().map_err(|e| e.to_string())?;
     // SAFETY: this process has one thread; the child goes on with ordinary code.
     match unsafe { libc::fork() } {
         -1 => Err(io::Error::last_os_error().to_string()),
         0 => {
             drop(report);
-            std::process::exit(run(arguments, told));
+            std::process::exit(run(arguments, starter));
         }
         _ => {
-            drop(told);
+            drop(starter);
             let mut text = String::new();
             File::from(report).read_to_string(&mut text).map_err(|e| e.to_string())?;
             match text.as_str() {
@@ -39,18 +41,18 @@ pub fn start(arguments: &Arguments) -> Result<(), String> {
     }
 }
 
-/// The guard's life; answers its exit code. `told` closes when the starter has been answered.
-fn run(arguments: &Arguments, told: OwnedFd) -> i32 {
-    let mut told = File::from(told);
+/// The guard's life; answers its exit code. `starter` closes when the starter has been answered.
+fn run(arguments: &Arguments, starter: OwnedFd) -> i32 {
+    let mut starter = File::from(starter);
     match Guard::start(arguments) {
         Ok(mut guard) => {
             // The starter may be gone already; the VMM runs all the same.
-            let _ = told.write_all(b"ok");
-            drop(told);
+            let _ = starter.write_all(b"ok");
+            drop(starter);
             guard.watch()
         }
         Err(why) => {
-            let _ = told.write_all(why.as_bytes());
+            let _ = starter.write_all(why.as_bytes());
             1
         }
     }
@@ -87,7 +89,7 @@ impl Guard {
         let held = plan.fork().map_err(|e| format!("fork: {e}"))?;
         let vmm_pid = held.pid;
         let vmm = pidfd(vmm_pid).map_err(|e| format!("pidfd: {e}"))?;
-        let started = introduce(arguments, &plan, vmm_pid).and_then(|()| held.release());
+        let started = write_guard_record(arguments, &plan, vmm_pid).and_then(|()| held.release());
         let guard = Self {
             lease: Lease::new(arguments.failover, arguments.lease_ends_at_ms),
             arguments: arguments.clone(),
@@ -99,7 +101,7 @@ impl Guard {
         };
         if let Err(why) = started {
             guard.signal(libc::SIGKILL);
-            guard.bury();
+            guard.reap();
             return Err(why);
         }
         for &fd in &arguments.kept_fds {
@@ -123,17 +125,17 @@ impl Guard {
             // SAFETY: a valid array of that length, of descriptors that are open.
             unsafe { libc::poll(entries.as_mut_ptr(), entries.len() as libc::nfds_t, -1) };
             if entries[0].revents != 0 {
-                return self.bury();
+                return self.reap();
             }
             if entries[1].revents != 0 {
                 let mut expirations = [0; 8];
                 // SAFETY: a timerfd gives eight bytes; it is non-blocking.
                 unsafe { libc::read(self.timer.as_raw_fd(), expirations.as_mut_ptr().cast(), 8) };
             }
-            let talkative: Vec<bool> = entries[3..].iter().map(|e| e.revents != 0).collect();
-            self.hear(&talkative);
+            let readable: Vec<bool> = entries[3..].iter().map(|e| e.revents != 0).collect();
+            self.serve_clients(&readable);
             if entries[2].revents != 0 {
-                self.welcome();
+                self.accept_client();
             }
         }
     }
@@ -181,7 +183,7 @@ impl Guard {
         };
     }
 
-    fn welcome(&mut self) {
+    fn accept_client(&mut self) {
         let Ok((stream, _)) = self.listener.accept() else { return };
         if stream.set_nonblocking(true).is_err() {
             return;
@@ -192,17 +194,17 @@ impl Guard {
         self.clients.push(Client { stream, received: Vec::new() });
     }
 
-    fn hear(&mut self, talkative: &[bool]) {
+    fn serve_clients(&mut self, readable: &[bool]) {
         let clients = std::mem::take(&mut self.clients);
-        for (mut client, &talks) in clients.into_iter().zip(talkative) {
-            if !talks || self.converse(&mut client) {
+        for (mut client, &is_readable) in clients.into_iter().zip(readable) {
+            if !is_readable || self.serve_client(&mut client) {
                 self.clients.push(client);
             }
         }
     }
 
     /// Answers every whole line; false when the client is to be forgotten.
-    fn converse(&mut self, client: &mut Client) -> bool {
+    fn serve_client(&mut self, client: &mut Client) -> bool {
         let mut buffer = [0; LINE_BYTES_MAX];
         match client.stream.read(&mut buffer) {
             Ok(0) => return false,
@@ -211,7 +213,7 @@ impl Guard {
         }
         while let Some(end) = client.received.iter().position(|&byte| byte == b'\n') {
             let line: Vec<u8> = client.received.drain(..=end).collect();
-            let answer = self.obey(&line[..end]);
+            let answer = self.execute(&line[..end]);
             // One that does not read its answers is no runner of ours.
             if client.stream.write_all(&answer).is_err() {
                 return false;
@@ -220,7 +222,7 @@ impl Guard {
         client.received.len() < LINE_BYTES_MAX
     }
 
-    fn obey(&mut self, line: &[u8]) -> Vec<u8> {
+    fn execute(&mut self, line: &[u8]) -> Vec<u8> {
         let now_ms = boottime_ms();
         let outcome = parse(line).and_then(|command| match command {
             Command::Status(_) => Ok(()),
@@ -250,7 +252,7 @@ impl Guard {
     }
 
     /// Reaps the VMM and leaves its last record.
-    fn bury(&self) -> i32 {
+    fn reap(&self) -> i32 {
         let mut status = 0;
         // SAFETY: our own child, a valid pointer.
         while unsafe { libc::waitpid(self.vmm_pid, &raw mut status, 0) } < 0 {
@@ -259,7 +261,7 @@ impl Guard {
             }
         }
         let record = ExitRecord {
-            version: TALK_VERSION,
+            version: PROTOCOL_VERSION,
             incarnation: self.arguments.incarnation.clone(),
             vmm_pid: self.vmm_pid,
             code: libc::WIFEXITED(status).then(|| libc::WEXITSTATUS(status)),
@@ -274,11 +276,11 @@ impl Guard {
 }
 
 /// `guard.json`, durable while the VMM still waits: no VMM ever runs that nobody knows of.
-fn introduce(arguments: &Arguments, plan: &Plan, vmm_pid: libc::pid_t) -> Result<(), String> {
+fn write_guard_record(arguments: &Arguments, plan: &Plan, vmm_pid: libc::pid_t) -> Result<(), String> {
     let guard_pid = std::process::id() as i32;
     let written = start_time(guard_pid).and_then(|guard_start_time| {
         let record = GuardRecord {
-            version: TALK_VERSION,
+            version: PROTOCOL_VERSION,
             incarnation: arguments.incarnation.clone(),
             guard_pid,
             vmm_pid,

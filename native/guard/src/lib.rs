@@ -17,5 +17,5 @@ pub mod clock;
 pub mod daemon;
 pub mod launch;
 pub mod lease;
+pub mod protocol;
 pub mod record;
-pub mod talk;

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 const UID: u32 = 61_234;
 const GID: u32 = 61_235;
 const INCARNATION: &str = "00112233445566778899aabbccddeeff";
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Directory of one VM; what still runs in it ends with it.
 struct Vm {
@@ -57,7 +57,7 @@ impl Vm {
     }
 
     fn exit(&self) -> Value {
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + TIMEOUT;
         loop {
             if let Some(record) = self.record("exit.json") {
                 return record;
@@ -67,10 +67,10 @@ impl Vm {
         }
     }
 
-    fn connect(&self) -> Talk {
+    fn connect(&self) -> Client {
         let stream = UnixStream::connect(self.directory.join("guard.sock")).expect("the socket");
-        stream.set_read_timeout(Some(PATIENCE)).expect("a time-out");
-        Talk(BufReader::new(stream))
+        stream.set_read_timeout(Some(TIMEOUT)).expect("a time-out");
+        Client(BufReader::new(stream))
     }
 }
 
@@ -88,9 +88,9 @@ impl Drop for Vm {
     }
 }
 
-struct Talk(BufReader<UnixStream>);
+struct Client(BufReader<UnixStream>);
 
-impl Talk {
+impl Client {
     /// Sends a command in the version that the guard speaks.
     fn ask(&mut self, command: &str) -> Value {
         let line = command.replacen('{', r#"{"version":1,"#, 1);
@@ -127,6 +127,21 @@ fn await_state(pid: &Value, states: &str, at_most: Duration) {
         assert!(Instant::now() < until, "{pid} is {}, not {states}", state_of(pid));
         thread::sleep(Duration::from_millis(1));
     }
+}
+
+fn until(what: &str, mut is_so: impl FnMut() -> bool) {
+    let deadline = Instant::now() + TIMEOUT;
+    while !is_so() {
+        assert!(Instant::now() < deadline, "timed out: {what}");
+        thread::sleep(Duration::from_millis(2));
+    }
+}
+
+/// True once the process has a handler for the signal.
+fn catches(pid: &Value, signal: i32) -> bool {
+    let status = fs::read_to_string(format!("/proc/{pid}/status")).expect("alive");
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigCgt:")).expect("a mask");
+    u64::from_str_radix(mask.trim(), 16).expect("hexadecimal") & (1 << (signal - 1)) != 0
 }
 
 /// Descriptors of a process as (number, what it is), in order.
@@ -178,7 +193,7 @@ fn the_vmm_has_no_rights_and_a_session_of_its_own() {
     // A program that has just begun may still have a library or its locale open.
     let began = Instant::now();
     let mut fds = descriptors(pid);
-    while fds != expected && began.elapsed() < PATIENCE {
+    while fds != expected && began.elapsed() < TIMEOUT {
         thread::sleep(Duration::from_millis(5));
         fds = descriptors(pid);
     }
@@ -304,34 +319,35 @@ fn the_lease_stops_it_and_only_a_fresh_resume_lets_it_go_on() {
     let options = ["--failover", "automatic", "--lease-ends-at-ms", &end.to_string()];
     let guard = vm.started(&options, &["sleep", "60"]);
     let pid = &guard["vmmPid"];
-    let mut talk = vm.connect();
-    assert_eq!(talk.ask(r#"{"status":{}}"#)["leasePaused"], false);
+    let mut client = vm.connect();
+    assert_eq!(client.ask(r#"{"status":{}}"#)["leasePaused"], false);
     // Renewed once, counted from when it was sent.
     let sent = boottime_ms() - 200;
     let renew = format!(r#"{{"renew":{{"ttlMs":1200,"sentAtBoottimeMs":{sent}}}}}"#);
-    assert_eq!(talk.ask(&renew)["leaseEndsAtBoottimeMs"], sent + 1200);
+    assert_eq!(client.ask(&renew)["leaseEndsAtBoottimeMs"], sent + 1200);
     while boottime_ms() < sent + 1150 {
-        assert_ne!(state_of(pid), 'T', "stopped too early");
+        // The clock is read second: this thread may have waited for a core since the last time.
+        assert!(state_of(pid) != 'T' || boottime_ms() >= sent + 1200, "stopped too early");
         thread::sleep(Duration::from_millis(5));
     }
-    await_state(pid, "T", Duration::from_millis(500));
-    let status = talk.ask(r#"{"status":{}}"#);
+    await_state(pid, "T", TIMEOUT);
+    let status = client.ask(r#"{"status":{}}"#);
     assert_eq!(status["leasePaused"], true);
     let paused_at = status["leasePausedAtBoottimeMs"].as_u64().expect("a time");
     assert!((sent + 1200..sent + 1500).contains(&paused_at), "{}", paused_at - sent);
 
     let now = boottime_ms();
     let renew = format!(r#"{{"renew":{{"ttlMs":12000,"sentAtBoottimeMs":{now}}}}}"#);
-    assert_eq!(talk.ask(&renew)["ok"], false);
+    assert_eq!(client.ask(&renew)["ok"], false);
     let early = paused_at - 1;
     let stale = format!(r#"{{"resume":{{"ttlMs":12000,"sentAtBoottimeMs":{early}}}}}"#);
-    assert_eq!(talk.ask(&stale)["ok"], false);
-    assert_eq!(talk.ask(r#"{"stop-vmm":{}}"#)["ok"], false);
+    assert_eq!(client.ask(&stale)["ok"], false);
+    assert_eq!(client.ask(r#"{"stop-vmm":{}}"#)["ok"], false);
     assert_eq!(state_of(pid), 'T');
     let fresh = format!(r#"{{"resume":{{"ttlMs":400,"sentAtBoottimeMs":{now}}}}}"#);
-    assert_eq!(talk.ask(&fresh)["leasePaused"], false);
-    await_state(pid, "SR", Duration::from_millis(500));
-    drop(talk);
+    assert_eq!(client.ask(&fresh)["leasePaused"], false);
+    await_state(pid, "SR", TIMEOUT);
+    drop(client);
     // Nobody is connected any more, as after the runner's death: it ends all the same.
     await_state(pid, "T", Duration::from_secs(2));
     vm.connect().ask(r#"{"stop-vmm":{"signal":"kill"}}"#);
@@ -367,7 +383,7 @@ fn a_dead_guard_takes_a_lease_bound_vmm_with_it() {
     assert_eq!((&status["ok"], &status["version"]), (&json!(true), &json!(1)), "SIGTERM ends none");
     // SAFETY: as above.
     unsafe { libc::kill(pid, libc::SIGKILL) };
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     let stat = format!("/proc/{}/stat", guard["vmmPid"]);
     while fs::read_to_string(&stat).is_ok_and(|stat| !stat.contains(") Z ")) {
         assert!(Instant::now() < until, "the VMM outlived its guard");
@@ -385,12 +401,12 @@ fn garbage_on_the_socket_harms_nobody() {
     let guard = vm.started(&[], &["sleep", "60"]);
     let mut crowd = Vec::new();
     for number in 0..40_u8 {
-        let mut talk = vm.connect();
+        let mut client = vm.connect();
         let garbage: Vec<u8> =
             (0..6000_u32).map(|i| (i.wrapping_mul(2_654_435_761) >> 24) as u8 ^ number).collect();
         // It may be cut off in the middle, or never read an answer.
-        let _ = talk.0.get_mut().write_all(&garbage);
-        crowd.push(talk);
+        let _ = client.0.get_mut().write_all(&garbage);
+        crowd.push(client);
     }
     let answer = vm.connect().ask("nonsense");
     assert_eq!(answer["ok"], false);
@@ -423,18 +439,22 @@ fn a_real_vmm_runs_below_it() {
         "on,obsolete=deny,elevateprivileges=deny,spawn=deny,resourcecontrol=deny",
     ];
     let guard = vm.started(&["--failover", "automatic"], &arguments);
-    thread::sleep(Duration::from_millis(300));
-    assert!(vm.record("exit.json").is_none(), "{:?}", vm.record("exit.json"));
-    let sent = boottime_ms();
-    let renew = format!(r#"{{"renew":{{"ttlMs":150,"sentAtBoottimeMs":{sent}}}}}"#);
-    assert_eq!(vm.connect().ask(&renew)["ok"], true);
-    await_state(&guard["vmmPid"], "T", Duration::from_secs(2));
-    // Every thread of it stands, vCPUs included.
-    for task in fs::read_dir(format!("/proc/{}/task", guard["vmmPid"])).expect("threads") {
-        let path = task.expect("a thread").path().join("stat");
-        let stat = fs::read_to_string(path).expect("alive");
-        assert!(stat.contains(") T "), "{stat}");
-    }
+    let pid = &guard["vmmPid"];
+    // Until QEMU has installed its handler, SIGTERM kills it.
+    until("QEMU handles SIGTERM", || catches(pid, libc::SIGTERM));
+    // A lease this short may be over before the guard reads it, and is refused then.
+    until("a short lease is granted", || {
+        let sent = boottime_ms();
+        let renew = format!(r#"{{"renew":{{"ttlMs":150,"sentAtBoottimeMs":{sent}}}}}"#);
+        vm.connect().ask(&renew)["ok"] == true
+    });
+    // Each thread stops when it is next scheduled, not together with the first.
+    until("every thread is stopped, vCPUs included", || {
+        fs::read_dir(format!("/proc/{pid}/task")).expect("threads").all(|task| {
+            let stat = fs::read_to_string(task.expect("a thread").path().join("stat"));
+            stat.is_ok_and(|stat| stat.contains(") T "))
+        })
+    });
     let now = boottime_ms();
     let resume = format!(r#"{{"resume":{{"ttlMs":20000,"sentAtBoottimeMs":{now}}}}}"#);
     assert_eq!(vm.connect().ask(&resume)["ok"], true);

@@ -3,8 +3,8 @@
 use napi::Result;
 use napi_derive::napi;
 use novacron_session::{
-    Checked, CheckedMemory, ComparedDisks, Exactness, MARK_BYTES, PlantedFaults, Repair,
-    RightBlock, Skipped,
+    Checked, CheckedMemory, ComparedDisks, InjectedFaults, MARK_BYTES, Repair, RepairBlock, Skipped,
+    VerificationMode,
 };
 
 use crate::convert::{invalid, whole};
@@ -93,8 +93,8 @@ impl From<ComparedDisks> for NativeComparedDisks {
     }
 }
 
-impl From<RightBlock> for NativeRightBlock {
-    fn from(block: RightBlock) -> Self {
+impl From<RepairBlock> for NativeRightBlock {
+    fn from(block: RepairBlock) -> Self {
         Self {
             disk: block.disk as f64,
             offset: block.offset as f64,
@@ -112,26 +112,26 @@ impl From<Repair> for NativeRepair {
     }
 }
 
-pub(crate) fn exactness(text: &str) -> Result<Exactness> {
+pub(crate) fn verification_mode(text: &str) -> Result<VerificationMode> {
     match text {
-        "before-resume" => Ok(Exactness::BeforeResume),
-        "after-resume" => Ok(Exactness::AfterResume),
-        "off" => Ok(Exactness::Off),
+        "before-resume" => Ok(VerificationMode::BeforeResume),
+        "after-resume" => Ok(VerificationMode::AfterResume),
+        "off" => Ok(VerificationMode::Off),
         _ => Err(invalid("exactness is before-resume, after-resume or off")),
     }
 }
 
-pub(crate) fn planted(planted: Option<NativePlanted>) -> Result<PlantedFaults> {
-    let Some(planted) = planted else { return Ok(PlantedFaults::default()) };
-    let none = PlantedFaults::default();
+pub(crate) fn injected_faults(planted: Option<NativePlanted>) -> Result<InjectedFaults> {
+    let Some(planted) = planted else { return Ok(InjectedFaults::default()) };
+    let none = InjectedFaults::default();
     let page = planted.page.map(|page| whole(page, "page")).transpose()?;
     Ok(match planted.fault.as_str() {
-        "read" => PlantedFaults { read: page, ..none },
-        "received" => PlantedFaults { received: true, ..none },
-        "decoded" => PlantedFaults { decoded: page, ..none },
-        "block" => PlantedFaults { block: page, ..none },
-        "stored" => PlantedFaults { stored: page, ..none },
-        "skipped" => PlantedFaults { skipped: Some(skipped(page, planted.mark)?), ..none },
+        "read" => InjectedFaults { read: page, ..none },
+        "received" => InjectedFaults { received: true, ..none },
+        "decoded" => InjectedFaults { decoded: page, ..none },
+        "block" => InjectedFaults { block: page, ..none },
+        "stored" => InjectedFaults { stored: page, ..none },
+        "skipped" => InjectedFaults { skipped: Some(skipped(page, planted.mark)?), ..none },
         _ => return Err(invalid("no such planted fault")),
     })
 }

@@ -1,11 +1,12 @@
 //! Numbers, credentials and errors on their way between JavaScript and `session`.
 
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use napi::{Error, Result, Status};
 use napi_derive::napi;
-use novacron_session::{Failure, FailureCode};
+use novacron_session::{DiskEndpoint, Failure, FailureCode, Provider};
 use novacron_transport::tls::{CredentialFiles, Credentials};
 
 /// 2^53 - 1, the largest whole number that JavaScript keeps exactly.
@@ -30,6 +31,23 @@ pub struct NativeFailure {
 impl From<Failure> for NativeFailure {
     fn from(failure: Failure) -> Self {
         Self { code: failure.code.name().into(), detail: failure.detail }
+    }
+}
+
+#[napi(object, use_nullable = true)]
+pub struct NativeDigest {
+    pub digest: String,
+}
+
+#[napi(object, use_nullable = true)]
+pub struct NativeDiskEndpoint {
+    pub nbd_socket: String,
+    pub export_name: String,
+}
+
+impl From<NativeDiskEndpoint> for DiskEndpoint {
+    fn from(disk: NativeDiskEndpoint) -> Self {
+        Self { nbd_socket: PathBuf::from(disk.nbd_socket), export_name: disk.export_name }
     }
 }
 
@@ -93,4 +111,19 @@ pub(crate) fn credentials(tls: &NativeTls) -> Result<Credentials> {
     let serials = tls.revoked_serials.join("\n");
     credentials.revoked().replace(&serials).map_err(|error| invalid(&error.to_string()))?;
     Ok(credentials)
+}
+
+/// The kinds of network for one-sided writes, the best first; `None` for none.
+pub(crate) fn providers(name: Option<String>) -> Result<Option<&'static [Provider]>> {
+    let known = |name: String| {
+        let named = Provider::FOR_MIGRATIONS.chunks(1).find(|one| one[0].name() == name);
+        let all = (name == "auto").then_some(Provider::FOR_MIGRATIONS);
+        named.or(all).ok_or_else(|| invalid("rdma is auto, verbs, efa or tcp"))
+    };
+    name.map(known).transpose()
+}
+
+pub(crate) fn format_address(address: &str, port: f64) -> Result<SocketAddr> {
+    let address = address.parse().map_err(|_| invalid("the address is no IP address"))?;
+    Ok(SocketAddr::new(address, small(port, "port")?))
 }

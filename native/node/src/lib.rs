@@ -9,8 +9,8 @@
 
 mod check;
 mod convert;
-mod gauge;
 mod gossip;
+mod probe;
 mod promise;
 mod raft;
 mod route;

@@ -10,9 +10,8 @@ use novacron_session::open_control_tunnel;
 use novacron_transport::tls::{Connector, SocketOptions};
 use novacron_transport::{Link, LinkError, PeerIdentity, quic};
 
-use crate::convert::{NativeTls, credentials, invalid};
+use crate::convert::{NativeTls, credentials, format_address, invalid};
 use crate::promise::promise;
-use crate::source::format_address;
 
 /// See LaneRoute in runners/data-plane/routes.ts.
 #[napi(object, use_nullable = true)]

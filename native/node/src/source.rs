@@ -1,6 +1,5 @@
 //! The source's handle.
 
-use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -9,17 +8,17 @@ use napi::{Env, Result};
 use napi_derive::napi;
 use novacron_session::{
     Codec, ConvergenceAnswer, Encoding, FabricView, Failure, FinishMode, FinishedMemory, PathMode,
-    PathView, Provider, SourceOptions, SourceSession, SourceSnapshot, TargetKnows,
+    PathView, SourceOptions, SourceSession, SourceSnapshot, TargetKnows,
 };
 use novacron_transport::SwitchedLink;
 
+use crate::check::{NativeChecked, NativePlanted, injected_faults, verification_mode};
 use crate::convert::{
-    NativeFailure, closed, digest_hex, invalid, millis, small, timeout, to_error, whole,
+    NativeDigest, NativeDiskEndpoint, NativeFailure, closed, digest_hex, invalid, millis, providers,
+    small, timeout, to_error, whole,
 };
-use crate::check::{NativeChecked, NativePlanted, exactness, planted};
 use crate::promise::promise;
 use crate::route::{NativeRoute, link};
-use crate::target::NativeDiskEndpoint;
 
 /// Options of a source; see SourceOptions in runners/data-plane/sessions.ts.
 #[napi(object, use_nullable = true)]
@@ -64,11 +63,6 @@ pub struct NativeFinishedMemory {
     pub scan_ms: f64,
     pub send_ms: f64,
     pub holes_ms: f64,
-}
-
-#[napi(object, use_nullable = true)]
-pub struct NativeDigest {
-    pub digest: String,
 }
 
 /// See PageEncoding in contracts/migration/compression.ts.
@@ -170,49 +164,49 @@ pub struct NativeSourceSnapshot {
 }
 
 impl From<SourceSnapshot> for NativeSourceSnapshot {
-    fn from(look: SourceSnapshot) -> Self {
+    fn from(view: SourceSnapshot) -> Self {
         Self {
-            state: look.state.into(),
-            paused: look.paused,
-            round: f64::from(look.round),
-            bytes_planned: look.planned_bytes as f64,
-            bytes_done: look.done_bytes as f64,
-            bytes_on_wire: look.wire_bytes as f64,
-            bytes_resent: look.resent_bytes as f64,
-            pages_sent: look.sent_pages as f64,
-            zero_pages: look.zero_pages as f64,
-            bytes_held: look.held_bytes as f64,
-            dirty_bytes_per_second: look.dirty_bytes_per_second.round(),
-            send_bytes_per_second: look.send_bytes_per_second.round(),
-            percent: look.percent,
-            eta_ms: look.eta_ms,
-            outlook: look.outlook.into(),
-            bytes_left: look.left_bytes as f64,
-            estimated_downtime_ms: look.estimated_downtime_ms,
-            convergence: look.convergence.into(),
-            lanes_connected: look.lanes_connected as f64,
-            connections: look.connections.map(|(count, reason)| NativeConnections {
+            state: view.state.into(),
+            paused: view.paused,
+            round: f64::from(view.round),
+            bytes_planned: view.planned_bytes as f64,
+            bytes_done: view.done_bytes as f64,
+            bytes_on_wire: view.wire_bytes as f64,
+            bytes_resent: view.resent_bytes as f64,
+            pages_sent: view.sent_pages as f64,
+            zero_pages: view.zero_pages as f64,
+            bytes_held: view.held_bytes as f64,
+            dirty_bytes_per_second: view.dirty_bytes_per_second.round(),
+            send_bytes_per_second: view.send_bytes_per_second.round(),
+            percent: view.percent,
+            eta_ms: view.eta_ms,
+            outlook: view.outlook.into(),
+            bytes_left: view.left_bytes as f64,
+            estimated_downtime_ms: view.estimated_downtime_ms,
+            convergence: view.convergence.into(),
+            lanes_connected: view.lanes_connected as f64,
+            connections: view.connections.map(|(count, reason)| NativeConnections {
                 count: count as f64,
                 reason: reason.into(),
             }),
-            lane_reconnects: look.lane_reconnects as f64,
-            device_state_bytes: look.device_bytes as f64,
-            disk_bytes: look.disk_bytes as f64,
-            disk_held_bytes: look.disk_held_bytes as f64,
-            has_lost_disk_lane: look.has_lost_disk_lane,
-            io_sequence: look.io_sequence.into_iter().map(|count| count as f64).collect(),
-            missing_pages: look.missing_pages as f64,
-            post_copy_faults: look.faults as f64,
-            disk_digests: look.disk_digests.into_iter().map(digest_hex).collect(),
-            pages_compared: look.compared_pages as f64,
-            encoding: look.encoding.map(|(codec, reason)| NativeEncoding {
+            lane_reconnects: view.lane_reconnects as f64,
+            device_state_bytes: view.device_bytes as f64,
+            disk_bytes: view.disk_bytes as f64,
+            disk_held_bytes: view.disk_held_bytes as f64,
+            has_lost_disk_lane: view.has_lost_disk_lane,
+            io_sequence: view.io_sequence.into_iter().map(|count| count as f64).collect(),
+            missing_pages: view.missing_pages as f64,
+            post_copy_faults: view.faults as f64,
+            disk_digests: view.disk_digests.into_iter().map(digest_hex).collect(),
+            pages_compared: view.compared_pages as f64,
+            encoding: view.encoding.map(|(codec, reason)| NativeEncoding {
                 codec: codec.into(),
                 reason: reason.into(),
-                ratio: look.encoding_ratio,
+                ratio: view.encoding_ratio,
             }),
-            path: look.path.map(NativePath::from),
-            rdma: look.fabric.map(NativeRdma::from),
-            failure: look.failure.map(NativeFailure::from),
+            path: view.path.map(NativePath::from),
+            rdma: view.fabric.map(NativeRdma::from),
+            failure: view.failure.map(NativeFailure::from),
         }
     }
 }
@@ -323,11 +317,11 @@ impl NativeSource {
     pub fn agree(&self, target: NativeTargetKnows) -> Result<()> {
         self.session()?.agree(TargetKnows {
             short_lists: target.short_lists,
-            list_filler: target.list_filler,
+            list_padding: target.list_filler,
             packed_disks: target.packed_disks,
             renewable_disks: target.renewable_disks,
             prefixes: target.prefixes,
-            filler: target.filler,
+            padding: target.filler,
         });
         Ok(())
     }
@@ -342,7 +336,7 @@ impl NativeSource {
     pub fn connect<'env>(&self, env: &'env Env) -> Result<Object<'env>> {
         let session = self.session()?;
         promise(env, |settle| {
-            session.connect().tell(settle);
+            session.connect().on_ready(settle);
             Ok(())
         })
     }
@@ -368,7 +362,7 @@ impl NativeSource {
     pub fn wait_converged<'env>(&self, env: &'env Env) -> Result<Object<'env>> {
         let session = self.session()?;
         promise::<NativeDecision>(env, |settle| {
-            session.converged().tell(|answer| settle(answer.map(NativeDecision::from)));
+            session.converged().on_ready(|answer| settle(answer.map(NativeDecision::from)));
             Ok(())
         })
     }
@@ -377,7 +371,7 @@ impl NativeSource {
     pub fn open_up<'env>(&self, env: &'env Env) -> Result<Object<'env>> {
         let session = self.session()?;
         promise(env, |settle| {
-            session.open_up().tell(settle);
+            session.warm_up().on_ready(settle);
             Ok(())
         })
     }
@@ -388,7 +382,7 @@ impl NativeSource {
         let mode = if post_copy { FinishMode::PostCopy } else { FinishMode::PreCopy };
         promise::<NativeFinishedMemory>(env, |settle| {
             let answer = session.finish_memory(mode).map_err(|failure| to_error(&failure))?;
-            answer.tell(|answer| settle(answer.map(NativeFinishedMemory::from)));
+            answer.on_ready(|answer| settle(answer.map(NativeFinishedMemory::from)));
             Ok(())
         })
     }
@@ -398,7 +392,7 @@ impl NativeSource {
         let session = self.session()?;
         promise::<NativeDigest>(env, |settle| {
             let to_digest = |digest| NativeDigest { digest: digest_hex(digest) };
-            session.serve_post_copy().tell(move |answer| settle(answer.map(to_digest)));
+            session.serve_post_copy().on_ready(move |answer| settle(answer.map(to_digest)));
             Ok(())
         })
     }
@@ -407,7 +401,7 @@ impl NativeSource {
     pub fn check_image<'env>(&self, env: &'env Env) -> Result<Object<'env>> {
         let session = self.session()?;
         promise::<NativeChecked>(env, |settle| {
-            session.check_image().tell(|answer| settle(answer.map(NativeChecked::from)));
+            session.check_image().on_ready(|answer| settle(answer.map(NativeChecked::from)));
             Ok(())
         })
     }
@@ -422,7 +416,7 @@ impl NativeSource {
         let session = self.session()?;
         promise::<()>(env, |settle| {
             let images = images.into_iter().map(Into::into).collect();
-            session.check_disks(images).tell(|answer| settle(answer.map(drop)));
+            session.check_disks(images).on_ready(|answer| settle(answer.map(drop)));
             Ok(())
         })
     }
@@ -550,27 +544,12 @@ fn to_options(options: NativeSourceOptions, link: Arc<SwitchedLink>) -> Result<S
         deadline_ms: millis(options.deadline_ms, "deadlineMs")?,
         offers_pages: options.offers_pages,
         rdma: providers(options.rdma)?,
-        exactness: exactness(&options.exactness)?,
+        verification: verification_mode(&options.exactness)?,
         path_mode: options.path_mode.map(|name| path_mode(&name)).transpose()?,
-        planted: planted(options.planted)?,
+        injected: injected_faults(options.planted)?,
     })
-}
-
-/// The kinds of network for one-sided writes, the best first; `None` for none.
-pub(crate) fn providers(name: Option<String>) -> Result<Option<&'static [Provider]>> {
-    let known = |name: String| {
-        let named = Provider::FOR_MOVES.chunks(1).find(|one| one[0].name() == name);
-        let all = (name == "auto").then_some(Provider::FOR_MOVES);
-        named.or(all).ok_or_else(|| invalid("rdma is auto, verbs, efa or tcp"))
-    };
-    name.map(known).transpose()
 }
 
 fn path_mode(name: &str) -> Result<PathMode> {
     PathMode::from_name(name).ok_or_else(|| invalid("there is no such mode of a path"))
-}
-
-pub(crate) fn format_address(address: &str, port: f64) -> Result<SocketAddr> {
-    let address = address.parse().map_err(|_| invalid("the address is no IP address"))?;
-    Ok(SocketAddr::new(address, small(port, "port")?))
 }

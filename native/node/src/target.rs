@@ -7,21 +7,20 @@ use napi::bindgen_prelude::Object;
 use napi::{Env, Result};
 use napi_derive::napi;
 use novacron_session::{
-    BlockStore, DiskEndpoint, Failure, LaneListener, MemoryRecord, PageGroup, TargetOptions,
-    TargetSession, TargetSnapshot,
+    BlockStore, Failure, LaneListener, MemoryRecord, PageGroup, TargetOptions, TargetSession,
+    TargetSnapshot,
 };
 use novacron_transport::tls::{Acceptor, AcceptorOptions, RevokedSerials};
 
 use crate::check::{
     NativeCheckedMemory, NativeComparedDisks, NativePlanted, NativeRepair, NativeRightBlock,
-    exactness, planted,
+    injected_faults, verification_mode,
 };
 use crate::convert::{
-    NativeFailure, NativeTls, closed, credentials, digest_hex, invalid, small, timeout,
-    to_error, whole,
+    NativeDigest, NativeDiskEndpoint, NativeFailure, NativeTls, closed, credentials, digest_hex,
+    format_address, invalid, providers, small, timeout, to_error, whole,
 };
 use crate::promise::promise;
-use crate::source::{NativeDigest, format_address, providers};
 
 type Outcome<T> = std::result::Result<T, Failure>;
 
@@ -31,18 +30,6 @@ pub struct NativeListenerOptions {
     pub port: f64,
     pub tls: NativeTls,
     pub quic_control_socket: Option<String>,
-}
-
-#[napi(object, use_nullable = true)]
-pub struct NativeDiskEndpoint {
-    pub nbd_socket: String,
-    pub export_name: String,
-}
-
-impl From<NativeDiskEndpoint> for DiskEndpoint {
-    fn from(disk: NativeDiskEndpoint) -> Self {
-        Self { nbd_socket: PathBuf::from(disk.nbd_socket), export_name: disk.export_name }
-    }
 }
 
 /// See PageGroup in runners/data-plane/sessions.ts.
@@ -117,24 +104,24 @@ impl From<MemoryRecord> for NativeMemoryRecord {
 }
 
 impl From<TargetSnapshot> for NativeTargetSnapshot {
-    fn from(look: TargetSnapshot) -> Self {
+    fn from(view: TargetSnapshot) -> Self {
         Self {
-            state: look.state.into(),
-            lanes_connected: look.lanes_connected as f64,
-            pages_received: look.received_pages as f64,
-            bytes_on_wire: look.wire_bytes as f64,
-            device_state_bytes: look.device_bytes as f64,
-            io_sequence: look.io_sequence.into_iter().map(|count| count as f64).collect(),
-            missing_pages: look.missing_pages as f64,
-            stalls: look.stalls.map(|stalls| {
+            state: view.state.into(),
+            lanes_connected: view.lanes_connected as f64,
+            pages_received: view.received_pages as f64,
+            bytes_on_wire: view.wire_bytes as f64,
+            device_state_bytes: view.device_bytes as f64,
+            io_sequence: view.io_sequence.into_iter().map(|count| count as f64).collect(),
+            missing_pages: view.missing_pages as f64,
+            stalls: view.stalls.map(|stalls| {
                 let [p50_ms, p99_ms, longest_ms] = [stalls.p50, stalls.p99, stalls.longest]
                     .map(|time| time.as_micros() as f64 / 1e3);
                 NativeStalls { count: stalls.count as f64, p50_ms, p99_ms, longest_ms }
             }),
-            post_copy_faults: look.faults as f64,
-            disk_digests: look.disk_digests.into_iter().map(digest_hex).collect(),
-            pages_compared: look.compared_pages as f64,
-            failure: look.failure.map(NativeFailure::from),
+            post_copy_faults: view.faults as f64,
+            disk_digests: view.disk_digests.into_iter().map(digest_hex).collect(),
+            pages_compared: view.compared_pages as f64,
+            failure: view.failure.map(NativeFailure::from),
         }
     }
 }
@@ -209,13 +196,13 @@ impl NativeListener {
             device_state_socket: PathBuf::from(options.device_state_socket),
             disks: options.disks.into_iter().map(Into::into).collect(),
             base_images: options.base_images.into_iter().map(|path| path.map(Into::into)).collect(),
-        post_copy_allowed: options.post_copy_allowed,
+            post_copy_allowed: options.post_copy_allowed,
             balloon: options.balloon,
             adopted: options.adopted,
             page_group: options.page_group.map(to_group),
             rdma: providers(options.rdma)?,
-            exactness: exactness(&options.exactness)?,
-            planted: planted(options.planted)?,
+            verification: verification_mode(&options.exactness)?,
+            injected: injected_faults(options.planted)?,
         };
         let listener = self.listener.lock().unwrap_or_else(PoisonError::into_inner);
         let session = open(listener.as_ref().ok_or_else(closed)?, options);
@@ -247,7 +234,7 @@ impl NativeTarget {
     pub fn wait_memory_in<'env>(&self, env: &'env Env) -> Result<Object<'env>> {
         let session = self.session()?;
         promise::<NativeMemoryRecord>(env, |settle| {
-            session.memory_in().tell(|answer| settle(answer.map(NativeMemoryRecord::from)));
+            session.memory_in().on_ready(|answer| settle(answer.map(NativeMemoryRecord::from)));
             Ok(())
         })
     }
@@ -282,7 +269,7 @@ impl NativeTarget {
         let session = self.session()?;
         promise::<NativeDigest>(env, |settle| {
             let to_digest = |digest| NativeDigest { digest: digest_hex(digest) };
-            session.whole().tell(move |answer| settle(answer.map(to_digest)));
+            session.whole().on_ready(move |answer| settle(answer.map(to_digest)));
             Ok(())
         })
     }
@@ -302,7 +289,7 @@ impl NativeTarget {
     pub fn wait_checked<'env>(&self, env: &'env Env) -> Result<Object<'env>> {
         let session = self.session()?;
         promise::<NativeCheckedMemory>(env, |settle| {
-            session.checked().tell(|answer| settle(answer.map(NativeCheckedMemory::from)));
+            session.checked().on_ready(|answer| settle(answer.map(NativeCheckedMemory::from)));
             Ok(())
         })
     }
@@ -320,7 +307,7 @@ impl NativeTarget {
     pub fn compared_disks<'env>(&self, env: &'env Env) -> Result<Object<'env>> {
         let session = self.session()?;
         promise::<NativeComparedDisks>(env, |settle| {
-            session.compared_disks().tell(|answer| settle(answer.map(NativeComparedDisks::from)));
+            session.compared_disks().on_ready(|answer| settle(answer.map(NativeComparedDisks::from)));
             Ok(())
         })
     }

@@ -131,7 +131,7 @@ impl Log {
         self.members.last().cloned().unwrap_or_default()
     }
 
-    pub(crate) fn takes_wish_for_state(&self) -> bool {
+    pub(crate) fn takes_snapshot_request(&self) -> bool {
         self.wants_state.take()
     }
 

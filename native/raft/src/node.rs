@@ -24,7 +24,7 @@ const IN_FLIGHT_MAX: usize = 64;
 /// What has been proposed and not decided; beyond it proposals are refused.
 const UNDECIDED_BYTES_MAX: u64 = 2 * PROPOSAL_BYTES_MAX as u64;
 /// A log snapshot that was not answered for so long is sent again.
-const SNAPSHOT_PATIENCE_TICKS: u64 = 50;
+const SNAPSHOT_TIMEOUT_TICKS: u64 = 50;
 
 /// What a member has to be told once.
 #[derive(Clone, Debug)]
@@ -176,7 +176,7 @@ impl Node {
             snapshots: Vec::new(),
             broken: false,
         };
-        node.draw_patience();
+        node.draw_election_timeout();
         Ok(node)
     }
 
@@ -326,14 +326,14 @@ impl Node {
             while self.raw.has_ready() {
                 self.draw_commands()?;
             }
-            self.tell_members();
-            self.tell_role();
-            if self.raw.store().takes_wish_for_state() {
+            self.report_members();
+            self.report_role();
+            if self.raw.store().takes_snapshot_request() {
                 self.report(Report::StateWanted, true);
             }
             // Last: its answer leads to news that must not overtake what is told here.
-            self.tell_written();
-            self.draw_patience();
+            self.report_written();
+            self.draw_election_timeout();
             Ok(core::mem::take(&mut self.commands))
         }));
         let turn = done.unwrap_or(Err(Broken("see the panic's message")));
@@ -466,7 +466,7 @@ impl Node {
         self.snapshots.retain(|(to, since)| {
             let progress = raw.raft.prs().get(*to);
             let waits = progress.is_some_and(|one| one.state == ProgressState::Snapshot);
-            let is_late = ticks - since > SNAPSHOT_PATIENCE_TICKS;
+            let is_late = ticks - since > SNAPSHOT_TIMEOUT_TICKS;
             if waits && is_late {
                 raw.report_snapshot(*to, SnapshotStatus::Failure);
             }
@@ -476,7 +476,7 @@ impl Node {
 
     /// `raft` draws a time-out by chance whenever it resets one; this puts one in its place that
     /// follows from the settings, before the next event can meet it.
-    fn draw_patience(&mut self) {
+    fn draw_election_timeout(&mut self) {
         let Settings { id, seed, .. } = self.settings;
         // SplitMix64's finaliser.
         let term = self.raw.raft.term;
@@ -488,14 +488,14 @@ impl Node {
         self.raw.raft.set_randomized_election_timeout(ticks);
     }
 
-    fn tell_written(&mut self) {
+    fn report_written(&mut self) {
         if self.written > self.told_written {
             self.told_written = self.written;
             self.report(Report::Written { number: self.written }, false);
         }
     }
 
-    fn tell_members(&mut self) {
+    fn report_members(&mut self) {
         let (since, members) = self.raw.store().present_members();
         if since != self.told_members {
             self.told_members = since;
@@ -503,7 +503,7 @@ impl Node {
         }
     }
 
-    fn tell_role(&mut self) {
+    fn report_role(&mut self) {
         let raft = &self.raw.raft;
         let role = (raft.term, raft.leader_id, self.leads() && raft.apply_to_current_term());
         if role != self.role {

@@ -54,9 +54,9 @@ pub(crate) struct TargetOptions {
 }
 
 /// Words of the command line, taken one by one.
-struct Words<'a>(Vec<(&'a str, &'a str)>);
+struct NamedOptions<'a>(Vec<(&'a str, &'a str)>);
 
-impl<'a> Words<'a> {
+impl<'a> NamedOptions<'a> {
     fn take(&mut self, name: &str) -> Option<&'a str> {
         let at = self.0.iter().position(|(known, _)| *known == name)?;
         Some(self.0.remove(at).1)
@@ -76,9 +76,9 @@ fn address(text: &str) -> Result<SocketAddr, String> {
 }
 
 impl Arguments {
-    pub fn parse(words: &[String]) -> Result<Self, String> {
-        let (end, rest) = words.split_first().ok_or("source or target?")?;
-        let (mut named, mut json) = (Words(Vec::new()), false);
+    pub fn parse(given: &[String]) -> Result<Self, String> {
+        let (end, rest) = given.split_first().ok_or("source or target?")?;
+        let (mut named, mut json) = (NamedOptions(Vec::new()), false);
         let mut rest = rest.iter().map(String::as_str);
         while let Some(name) = rest.next() {
             if name == "--json" {
@@ -123,13 +123,13 @@ impl Arguments {
 }
 
 impl SourceOptions {
-    fn take(words: &mut Words) -> Result<Self, String> {
-        let (to, at) = words.need("--to")?.split_once('=').ok_or("--to wants HOST=ADDRESS:PORT")?;
-        let limit = words.take("--limit").map(|text| {
+    fn take(given: &mut NamedOptions) -> Result<Self, String> {
+        let (to, at) = given.need("--to")?.split_once('=').ok_or("--to wants HOST=ADDRESS:PORT")?;
+        let limit = given.take("--limit").map(|text| {
             let megabytes = text.parse::<f64>().ok().filter(|number| (0.1..=1e6).contains(number));
             megabytes.ok_or_else(|| format!("--limit is 0.1 to 1000000 MB a second, not {text:?}"))
         });
-        let user = words.take("--user").map(|text| {
+        let user = given.take("--user").map(|text| {
             text.parse().map_err(|_| format!("--user wants the number of a user, not {text:?}"))
         });
         Ok(Self {

@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use novacron_transport::{LaneControl, LaneError, LaneReader};
 
-use crate::{CHANNELS_MAX, Figures};
+use crate::{CHANNELS_MAX, Stats};
 
 /// What the target says on a lane, each a little-endian u32: a frame was taken; QEMU says nothing
 /// more; or so many bytes of the return path follow.
 pub(crate) const TAKEN: u32 = 0;
-pub(crate) const SAID_ALL: u32 = u32::MAX;
+pub(crate) const END_OF_ANSWERS: u32 = u32::MAX;
 /// A lane's hello is the number of its channel, or this: it is opened before QEMU has connected,
 /// and its first byte will be the number.
 pub(crate) const AHEAD: u8 = u8::MAX;
@@ -23,7 +23,7 @@ pub(crate) const BACK_BYTES_MAX: usize = 64 * 1024;
 /// What is known of a channel.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Channel {
-    pub(crate) figures: Figures,
+    pub(crate) stats: Stats,
     pub(crate) lost: Option<&'static str>,
 }
 
@@ -65,7 +65,7 @@ impl Channels {
         Ok(())
     }
 
-    pub(crate) fn tell(&self, number: usize, channel: Channel) {
+    pub(crate) fn update(&self, number: usize, channel: Channel) {
         self.lock().channels[number] = channel;
     }
 

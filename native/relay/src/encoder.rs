@@ -16,7 +16,7 @@ const PLACES_BYTES_MAX: usize = KNOWN_BYTES_MAX / PAGE_BYTES * 16;
 
 /// What a channel was made of. Pages are counted, the rest is bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Figures {
+pub struct Stats {
     /// As QEMU wrote it.
     pub stream_bytes: u64,
     /// On the lane, without what TLS adds.
@@ -48,7 +48,7 @@ pub struct Encoder {
     /// Of the last step.
     page: u64,
     frame_count: u64,
-    figures: Figures,
+    stats: Stats,
 }
 
 impl Encoder {
@@ -67,12 +67,12 @@ impl Encoder {
             copied: 0,
             page: 0,
             frame_count: 0,
-            figures: Figures::default(),
+            stats: Stats::default(),
         })
     }
 
-    pub fn figures(&self) -> Figures {
-        self.figures
+    pub fn stats(&self) -> Stats {
+        self.stats
     }
 
     /// Why a part of the channel could not be read, if so; it went as it was.
@@ -119,7 +119,7 @@ impl Encoder {
         match element {
             Element::Other(_) => self.copy(bytes),
             Element::ZeroRecord { page } => {
-                self.figures.zero_pages += 1;
+                self.stats.zero_pages += 1;
                 self.step(Step::ZeroRecord, page, false);
             }
             Element::Page { head, page } => {
@@ -136,7 +136,7 @@ impl Encoder {
 
     fn add_page(&mut self, page: u64, content: &[u8; PAGE_BYTES], is_headed: bool) {
         if content.as_chunks::<64>().0.iter().all(|part| *part == [0; 64]) {
-            self.figures.zero_pages += 1;
+            self.stats.zero_pages += 1;
             return self.step(Step::Zero, page, is_headed);
         }
         let digest = self.hasher.content(content);
@@ -144,10 +144,10 @@ impl Encoder {
         let twin = self.places.get(digest).map(number_at);
         let twin = twin.filter(|twin| self.known.peek(*twin) == Some(content));
         if before == Some(content) {
-            self.figures.known_pages += 1;
+            self.stats.known_pages += 1;
             self.step(Step::Same, page, is_headed);
         } else if let Some(twin) = twin {
-            self.figures.known_pages += 1;
+            self.stats.known_pages += 1;
             self.step(Step::Twin, page, is_headed);
             write_number(way(page, twin), &mut self.steps);
         } else {
@@ -156,10 +156,10 @@ impl Encoder {
             let before = before.filter(|before| is_alike(before, content));
             if let Some(before) = before {
                 differ(&mut self.data[begin..], before);
-                self.figures.changed_pages += 1;
+                self.stats.changed_pages += 1;
                 self.step(Step::Changed, page, is_headed);
             } else {
-                self.figures.new_pages += 1;
+                self.stats.new_pages += 1;
                 self.step(Step::New, page, is_headed);
             }
         }
@@ -172,7 +172,7 @@ impl Encoder {
     fn copy(&mut self, bytes: &[u8]) {
         self.data.extend_from_slice(bytes);
         self.copied += bytes.len();
-        self.figures.other_bytes += bytes.len() as u64;
+        self.stats.other_bytes += bytes.len() as u64;
     }
 
     fn step(&mut self, step: Step, page: u64, is_headed: bool) {
@@ -203,8 +203,8 @@ impl Encoder {
         let head = FrameHead { encoded, data, steps, stretch: stretch.len(), check };
         out[begin..begin + HEAD_BYTES].copy_from_slice(&head.encode());
         self.frame_count += 1;
-        self.figures.stream_bytes += stretch.len() as u64;
-        self.figures.lane_bytes += (out.len() - begin) as u64;
+        self.stats.stream_bytes += stretch.len() as u64;
+        self.stats.lane_bytes += (out.len() - begin) as u64;
         Some(())
     }
 }

@@ -29,7 +29,7 @@ mod window;
 
 pub use arguments::{Arguments, USAGE};
 pub use decoder::Decoder;
-pub use encoder::{Encoder, Figures};
+pub use encoder::{Encoder, Stats};
 pub use frame::{FrameHead, HEAD_BYTES, Malformed};
 pub use pump::{decode_channel, encode_channel};
 pub use window::Window;

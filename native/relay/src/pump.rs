@@ -7,7 +7,7 @@ use std::time::Duration;
 use novacron_transport::LaneReader;
 
 use crate::channels::read_next;
-use crate::{Decoder, Encoder, Figures, FrameHead, HEAD_BYTES, READ_BYTES};
+use crate::{Decoder, Encoder, FrameHead, HEAD_BYTES, READ_BYTES, Stats};
 
 /// Longest that bytes are held back because the rest of a page may follow.
 const HOLD_MAX: Duration = Duration::from_millis(1);
@@ -47,20 +47,20 @@ pub fn encode_channel(
 /// malformed frame.
 pub fn decode_channel(
     lane: &mut LaneReader,
-    mut take: impl FnMut(&[u8], Figures) -> Result<(), String>,
+    mut take: impl FnMut(&[u8], Stats) -> Result<(), String>,
 ) -> Result<u128, String> {
     let mut decoder = Decoder::new().ok_or("there is no memory to decode it")?;
     let (mut head, mut encoded) = ([0; HEAD_BYTES], Vec::new());
-    let (mut figures, mut digest) = (Figures::default(), 0);
+    let (mut stats, mut digest) = (Stats::default(), 0);
     while read_next(lane, &mut head).map_err(|error| error.to_string())? {
         let head = FrameHead::decode(&head).map_err(|error| error.to_string())?;
         encoded.resize(head.encoded, 0);
         lane.read_exact(&mut encoded).map_err(|error| error.to_string())?;
         let stretch = decoder.decode(&head, &encoded).map_err(|error| error.to_string())?;
-        figures.stream_bytes += stretch.len() as u64;
-        figures.lane_bytes += (HEAD_BYTES + encoded.len()) as u64;
+        stats.stream_bytes += stretch.len() as u64;
+        stats.lane_bytes += (HEAD_BYTES + encoded.len()) as u64;
         digest = with_frame(digest, &head);
-        take(stretch, figures)?;
+        take(stretch, stats)?;
     }
     Ok(digest)
 }

@@ -5,11 +5,11 @@ use std::time::{Duration, Instant};
 
 use serde_json::json;
 
-use crate::Figures;
+use crate::Stats;
 use crate::channels::{Channel, Channels};
 use crate::window::Window;
 
-const TELL_EVERY: Duration = Duration::from_secs(1);
+const REPORT_EVERY: Duration = Duration::from_secs(1);
 /// A guest may stand still for its last pages, and only a broken connection makes its QEMU let it
 /// go on: waiting for longer helps nobody.
 const STILL_MAX: Duration = Duration::from_secs(15);
@@ -25,10 +25,10 @@ impl Report {
     }
 
     pub(crate) fn ready(&self, what: &str) {
-        self.say("ready", what);
+        self.log("ready", what);
     }
 
-    fn say(&self, message: &str, what: &str) {
+    fn log(&self, message: &str, what: &str) {
         if self.json {
             print(&json!({ "msg": message, "what": what }).to_string());
         } else {
@@ -36,9 +36,9 @@ impl Report {
         }
     }
 
-    fn tell(&self, what: &str, channels: &[Channel], bytes_under_way: u64) {
-        let sum = |part: fn(&Figures) -> u64| -> u64 {
-            channels.iter().map(|channel| part(&channel.figures)).sum()
+    fn log_progress(&self, what: &str, channels: &[Channel], bytes_under_way: u64) {
+        let sum = |part: fn(&Stats) -> u64| -> u64 {
+            channels.iter().map(|channel| part(&channel.stats)).sum()
         };
         let (stream, lane) = (sum(|one| one.stream_bytes), sum(|one| one.lane_bytes));
         if !self.json {
@@ -60,10 +60,10 @@ impl Report {
     }
 
     /// Says which channels went as they were, in part or whole.
-    fn confess(&self, channels: &[Channel]) {
+    fn report_opaque(&self, channels: &[Channel]) {
         for (number, channel) in channels.iter().enumerate() {
             if let Some(why) = channel.lost {
-                self.say("note", &format!("channel {number} went in part as it was: {why}"));
+                self.log("note", &format!("channel {number} went in part as it was: {why}"));
             }
         }
     }
@@ -81,17 +81,17 @@ pub(crate) fn follow(
     window: Option<&Window>,
 ) -> Result<(), String> {
     loop {
-        let ended = channels.wait(TELL_EVERY);
+        let ended = channels.wait(REPORT_EVERY);
         let (all, under_way) = (channels.all(), window.map_or(0, Window::bytes));
         if let Some(ended) = ended {
-            report.confess(&all);
-            report.tell(if ended.is_ok() { "ended" } else { "failed" }, &all, under_way);
+            report.report_opaque(&all);
+            report.log_progress(if ended.is_ok() { "ended" } else { "failed" }, &all, under_way);
             return ended;
         }
         if !all.is_empty() {
-            report.tell("under way", &all, under_way);
+            report.log_progress("under way", &all, under_way);
         }
-        if window.is_some_and(|window| window.stands_still(STILL_MAX)) {
+        if window.is_some_and(|window| window.is_stalled(STILL_MAX)) {
             channels.fail("the other end has taken nothing for 15 s".to_owned());
         }
     }

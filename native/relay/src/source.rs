@@ -14,7 +14,7 @@ use novacron_transport::tls::{Connector, SocketOptions};
 use novacron_transport::{Lane, LaneReader, LaneWriter, Link};
 
 use crate::arguments::{Arguments, SourceOptions};
-use crate::channels::{AHEAD, BACK_BYTES_MAX, Channel, Channels, SAID_ALL, TAKEN, read_next};
+use crate::channels::{AHEAD, BACK_BYTES_MAX, Channel, Channels, END_OF_ANSWERS, TAKEN, read_next};
 use crate::pump::encode_channel;
 use crate::report::{Report, follow};
 use crate::window::Window;
@@ -30,8 +30,8 @@ struct Source {
 }
 
 pub(crate) fn run(arguments: &Arguments, options: &SourceOptions) -> Result<(), String> {
-    let papers = arguments.credentials()?;
-    let connector = Connector::new(options.address, &papers, &options.to, SocketOptions::default());
+    let credentials = arguments.credentials()?;
+    let connector = Connector::new(options.address, &credentials, &options.to, SocketOptions::default());
     let connector = connector.map_err(|error| error.to_string())?;
     let window = Window::new(options.bytes_per_second);
     let source = Arc::new(Source { connector, channels: Channels::default(), window });
@@ -117,8 +117,8 @@ fn outward(
         if !source.window.enter(number, frame.len() as u64) {
             return Err("the migration has ended".to_owned());
         }
-        let (figures, lost) = (encoder.figures(), encoder.lost());
-        source.channels.tell(number, Channel { figures, lost });
+        let (stats, lost) = (encoder.stats(), encoder.lost());
+        source.channels.update(number, Channel { stats, lost });
         lane.write_all(frame).and_then(|()| lane.flush()).map_err(|error| error.to_string())
     })?;
     lane.finish().map_err(|error| error.to_string())
@@ -136,7 +136,7 @@ fn inward(
     while read_next(&mut lane, &mut word).map_err(|error| error.to_string())? {
         match u32::from_le_bytes(word) {
             TAKEN if source.window.taken(number) => {}
-            SAID_ALL => {
+            END_OF_ANSWERS => {
                 // QEMU may have closed it.
                 let _ = socket.shutdown(Shutdown::Write);
             }

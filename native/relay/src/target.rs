@@ -14,18 +14,18 @@ use novacron_transport::tls::{Acceptor, AcceptorOptions};
 use novacron_transport::{Incoming, Lane, LaneError, LaneReader, LaneWriter, LinkError, Listener};
 
 use crate::arguments::{Arguments, TargetOptions};
-use crate::channels::{AHEAD, BACK_BYTES_MAX, Channel, Channels, SAID_ALL, TAKEN};
+use crate::channels::{AHEAD, BACK_BYTES_MAX, Channel, Channels, END_OF_ANSWERS, TAKEN};
 use crate::report::{Report, follow};
 use crate::{CHANNELS_MAX, decode_channel};
 
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_EVERY: Duration = Duration::from_secs(1);
 /// QEMU listens a moment after it was told to.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_EVERY: Duration = Duration::from_millis(20);
 
 pub(crate) fn run(arguments: &Arguments, options: &TargetOptions) -> Result<(), String> {
-    let papers = arguments.credentials()?;
-    let acceptor = Acceptor::bind(options.listen, &papers, AcceptorOptions::default())
+    let credentials = arguments.credentials()?;
+    let acceptor = Acceptor::bind(options.listen, &credentials, AcceptorOptions::default())
         .map_err(|error| format!("{}: {error}", options.listen))?;
     let channels = Arc::new(Channels::default());
     let report = Report::new(arguments.json);
@@ -47,7 +47,7 @@ fn accept(
 ) {
     let mut ahead: Option<JoinHandle<()>> = None;
     loop {
-        let incoming = match acceptor.accept(LOOK_EVERY) {
+        let incoming = match acceptor.accept(POLL_EVERY) {
             Ok(incoming) => incoming,
             Err(LinkError::Deadline) => {
                 for refusal in acceptor.take_refusals() {
@@ -114,7 +114,7 @@ fn begin(channels: &Arc<Channels>, number: usize, path: &Path, lane: Lane) {
 }
 
 fn connect(path: &Path) -> Result<UnixStream, String> {
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     loop {
         match UnixStream::connect(path) {
             Ok(socket) => return Ok(socket),
@@ -153,10 +153,10 @@ fn inward(
     mut socket: &UnixStream,
     answers: &Mutex<LaneWriter>,
 ) -> Result<(), String> {
-    decode_channel(&mut lane, |stretch, figures| {
+    decode_channel(&mut lane, |stretch, stats| {
         socket.write_all(stretch).map_err(|error| format!("QEMU took no more: {error}"))?;
-        channels.tell(number, Channel { figures, lost: None });
-        say(answers, TAKEN, &[]).map_err(|error| error.to_string())
+        channels.update(number, Channel { stats, lost: None });
+        send_answer(answers, TAKEN, &[]).map_err(|error| error.to_string())
     })?;
     // QEMU may have closed it.
     let _ = socket.shutdown(Shutdown::Write);
@@ -172,15 +172,15 @@ fn outward(mut socket: &UnixStream, answers: &Mutex<LaneWriter>) -> Result<(), S
             Err(error) if error.kind() == std::io::ErrorKind::Interrupted => continue,
             Err(_) => 0,
         };
-        let word = if count == 0 { SAID_ALL } else { count as u32 };
-        say(answers, word, &bytes[..count]).map_err(|error| error.to_string())?;
+        let word = if count == 0 { END_OF_ANSWERS } else { count as u32 };
+        send_answer(answers, word, &bytes[..count]).map_err(|error| error.to_string())?;
         if count == 0 {
             return Ok(());
         }
     }
 }
 
-fn say(answers: &Mutex<LaneWriter>, word: u32, bytes: &[u8]) -> Result<(), LaneError> {
+fn send_answer(answers: &Mutex<LaneWriter>, word: u32, bytes: &[u8]) -> Result<(), LaneError> {
     let mut lane = answers.lock().unwrap_or_else(PoisonError::into_inner);
     lane.write_all(&word.to_le_bytes())?;
     lane.write_all(bytes)?;

@@ -18,7 +18,7 @@ use crate::CHANNELS_MAX;
 /// What a channel may always have on its way: some urgent pages.
 const OWN_BYTES: u64 = 32 * 1024;
 /// How often somebody who waits looks again, at the latest.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const POLL_EVERY: Duration = Duration::from_millis(50);
 
 /// Counts encoded bytes from when they are sent until the other QEMU has taken them.
 pub struct Window {
@@ -67,7 +67,7 @@ impl Window {
         let mut state = self.lock();
         while !state.is_ended {
             let now = self.nanos();
-            let mut nap = LOOK_EVERY;
+            let mut nap = POLL_EVERY;
             if state.admits(channel, bytes) {
                 let Err(nanos) = state.bucket.take(bytes, now) else {
                     if state.bytes == 0 {
@@ -105,7 +105,7 @@ impl Window {
     }
 
     /// Whether something has been on its way for so long without anything being taken.
-    pub(crate) fn stands_still(&self, time: Duration) -> bool {
+    pub(crate) fn is_stalled(&self, time: Duration) -> bool {
         let state = self.lock();
         state.bytes > 0 && self.nanos() - state.moved_nanos > time.as_nanos() as u64
     }
@@ -148,8 +148,8 @@ mod tests {
         assert_eq!(window.bytes(), (1 << 20) + 100_000 + 4096);
         assert!(window.taken(0) && !window.taken(0), "one frame was on its way");
         assert!(admits(0, 1) && admits(1, 1));
-        assert!(!window.stands_still(Duration::from_secs(1)));
-        assert!(window.stands_still(Duration::ZERO));
+        assert!(!window.is_stalled(Duration::from_secs(1)));
+        assert!(window.is_stalled(Duration::ZERO));
         window.end();
         assert!(!window.enter(3, 1));
     }

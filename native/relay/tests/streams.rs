@@ -1,6 +1,6 @@
 //! Channels as QEMU writes them, cut at any place, hurt and shifted: they come out as they went in.
 
-use novacron_relay::{Decoder, Encoder, Figures, FrameHead, HEAD_BYTES, READ_BYTES};
+use novacron_relay::{Decoder, Encoder, FrameHead, HEAD_BYTES, READ_BYTES, Stats};
 use proptest::prelude::*;
 
 const PAGE: usize = 4096;
@@ -126,7 +126,7 @@ impl Guest {
 }
 
 /// Encodes in reads of any length, with silences between some of them.
-fn encode(stream: &[u8], dice: &mut Dice) -> (Vec<Vec<u8>>, Figures) {
+fn encode(stream: &[u8], dice: &mut Dice) -> (Vec<Vec<u8>>, Stats) {
     let mut encoder = Encoder::new().expect("memory");
     let (mut frames, mut rest) = (Vec::new(), stream);
     while !rest.is_empty() {
@@ -138,18 +138,18 @@ fn encode(stream: &[u8], dice: &mut Dice) -> (Vec<Vec<u8>>, Figures) {
         assert!(encoder.holds() || frame.len() >= HEAD_BYTES, "nothing is kept in secret");
         frames.extend((!frame.is_empty()).then_some(frame));
     }
-    (frames, encoder.figures())
+    (frames, encoder.stats())
 }
 
 /// Encodes as fast as QEMU writes: without a silence within a record.
-fn encode_at_once(stream: &[u8]) -> (Vec<Vec<u8>>, Figures) {
+fn encode_at_once(stream: &[u8]) -> (Vec<Vec<u8>>, Stats) {
     let (mut encoder, mut frames) = (Encoder::new().expect("memory"), Vec::new());
     for bytes in stream.chunks(30_000).chain([&[][..]]) {
         let mut frame = Vec::new();
         encoder.encode(bytes, bytes.is_empty(), &mut frame).expect("memory");
         frames.extend((!frame.is_empty()).then_some(frame));
     }
-    (frames, encoder.figures())
+    (frames, encoder.stats())
 }
 
 fn decode(frames: &[Vec<u8>]) -> Result<Vec<u8>, String> {
@@ -228,9 +228,9 @@ fn every_page_is_recognised_in_every_kind_of_channel() {
         let streams = [guest.main_channel(), guest.multifd_channel(), guest.urgent_channel()];
         let mut found = 0;
         for stream in streams {
-            let (_, figures) = encode_at_once(&stream);
-            assert_eq!(figures.stream_bytes, stream.len() as u64);
-            let Figures { new_pages, changed_pages, known_pages, zero_pages, .. } = figures;
+            let (_, stats) = encode_at_once(&stream);
+            assert_eq!(stats.stream_bytes, stream.len() as u64);
+            let Stats { new_pages, changed_pages, known_pages, zero_pages, .. } = stats;
             found += new_pages + changed_pages + known_pages + zero_pages;
         }
         // Zero pages that name their block go as they are, and a part may be one of them.
@@ -251,7 +251,7 @@ fn pages_that_come_again_cost_next_to_nothing() {
         stream.extend(((1 + number % 2 * number) << 12 | 0x28).to_be_bytes());
         stream.extend(page);
     }
-    let (frames, figures) = encode_at_once(&stream);
+    let (frames, stats) = encode_at_once(&stream);
     assert_eq!(decode(&frames), Ok(stream));
-    assert!(figures.lane_bytes < 2 * PAGE as u64 + 100 * frames.len() as u64, "{figures:?}");
+    assert!(stats.lane_bytes < 2 * PAGE as u64 + 100 * frames.len() as u64, "{stats:?}");
 }

@@ -24,7 +24,7 @@ impl<T: Clone> Default for Answer<T> {
 
 impl<T: Clone> Answer<T> {
     /// Calls `waiter` with the answer: now if it is there, else from the thread that gives it.
-    pub fn tell(&self, waiter: impl FnOnce(Result<T, Failure>) + Send + 'static) {
+    pub fn on_ready(&self, waiter: impl FnOnce(Result<T, Failure>) + Send + 'static) {
         let value = {
             let mut state = self.lock();
             match &state.value {
@@ -61,7 +61,7 @@ impl<T: Clone> Answer<T> {
         T: Send + 'static,
     {
         let (sender, receiver) = std::sync::mpsc::channel();
-        self.tell(move |value| {
+        self.on_ready(move |value| {
             // The receiver is gone only when this thread is.
             let _ = sender.send(value);
         });

@@ -22,48 +22,37 @@
 //! What the rules are is `core`'s matter, how bytes travel is `transport`'s, what a
 //! VMM's memory is is `guest-memory`'s. Nothing here stops or starts a VM.
 
-mod base_image;
-mod block_list;
 mod completion;
-mod control_tunnel;
-mod disks;
+mod disk;
 mod failure;
-mod frames;
-mod host_pages;
-mod image_check;
-mod link_gauge;
+mod injected_faults;
+mod link;
 mod listener;
-mod pacer;
-mod packed;
-mod page_bits;
-mod planted;
-mod renewable_lane;
+mod memory;
+mod random_key;
 mod source;
 mod target;
 mod threads;
-mod tunnel;
-mod vmm_image;
-mod wire;
 
 pub use completion::Answer;
-pub use control_tunnel::open_control_tunnel;
+pub use link::control_tunnel::open_control_tunnel;
+pub use disk::vmm_image::DiskEndpoint;
 pub use failure::{Failure, FailureCode};
-pub use host_pages::PageGroup;
-pub use image_check::Exactness;
+pub use memory::verification::VerificationMode;
 pub use novacron_core::frame::Checked;
 pub use novacron_core::path_mode::{PathMode, PathView};
 pub use novacron_delta::{Codec, Trial};
 pub use novacron_fabric::Provider;
-pub use link_gauge::{LinkReading, gauge_link};
+pub use link::probe::{LinkReading, probe_link};
 pub use listener::LaneListener;
-pub use planted::{MARK_BYTES, PlantedFaults, Skipped};
+pub use injected_faults::{InjectedFaults, MARK_BYTES, Skipped};
 pub use source::{
-    ConvergenceAnswer, Encoding, FabricView, FinishMode, FinishedMemory, Foresight, GaugeOptions,
-    GuestGauge, GuestReading, MovePolicy, SourceOptions, SourceSession, SourceSnapshot, StreamView,
-    TargetKnows, foresee,
+    ConvergenceAnswer, Encoding, Estimate, FabricView, FinishMode, FinishedMemory, GuestProbe,
+    GuestReading, MigrationPolicy, ProbeOptions, SourceOptions, SourceSession, SourceSnapshot,
+    StreamView, TargetKnows, estimate,
 };
 pub use target::{
-    BlockStore, CheckedMemory, ComparedDisks, DiskEndpoint, MemoryRecord, Repair, RightBlock,
+    BlockStore, CheckedMemory, ComparedDisks, MemoryRecord, PageGroup, Repair, RepairBlock,
     TargetOptions, TargetSession, TargetSnapshot, journal_path,
 };
 

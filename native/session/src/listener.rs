@@ -10,11 +10,11 @@ use novacron_core::hello::{Hello, LaneRole};
 use novacron_transport::{Incoming, LinkError, Listener};
 
 use crate::completion::lock;
-use crate::control_tunnel::take_control;
 use crate::failure::{Failure, FailureCode};
-use crate::host_pages::HostPages;
-use crate::link_gauge::take_gauge;
-use crate::target::{self, Shared, TargetOptions, TargetSession, refuse};
+use crate::link::control_tunnel::take_control;
+use crate::link::frames::refuse;
+use crate::link::probe::serve_probe;
+use crate::target::{self, HostPages, Shared, TargetOptions, TargetSession};
 use crate::threads::start;
 
 /// How often the accepting thread looks up although nobody came.
@@ -109,12 +109,12 @@ fn take(expected: &Expected, control: Option<PathBuf>, incoming: Incoming) {
     let key = (hello.migration.clone(), hello.epoch);
     let named = lock(expected).get(&key).and_then(Weak::upgrade);
     let own = named.filter(|shared| shared.options.source == incoming.identity);
-    if hello.role == LaneRole::Gauge && incoming.identity.role() == "host" {
+    if hello.role == LaneRole::Probe && incoming.identity.role() == "host" {
         let is_live = |shared: &Weak<Shared>| shared.upgrade().is_some_and(|one| !one.ended());
         // The source of a move may measure beside it; that does not keep the session alive.
         let is_source = own.is_some();
         drop(own);
-        return take_gauge(incoming.lane, || !is_source && lock(expected).values().any(is_live));
+        return serve_probe(incoming.lane, || !is_source && lock(expected).values().any(is_live));
     }
     match own.filter(|own| own.options.memory_bytes == hello.memory_bytes && !own.ended()) {
         Some(shared) => target::take_lane(&shared, &hello, incoming.lane),

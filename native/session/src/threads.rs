@@ -25,10 +25,10 @@ pub(crate) fn in_thread<T>(
     done: impl FnOnce(Result<T, Failure>) + Send + 'static,
 ) {
     let done = Arc::new(Mutex::new(Some(done)));
-    let tell = done.clone();
+    let on_ready = done.clone();
     let started = start(name, move || {
         let outcome = work();
-        if let Some(done) = lock(&tell).take() {
+        if let Some(done) = lock(&on_ready).take() {
             done(outcome);
         }
     });

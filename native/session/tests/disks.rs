@@ -15,8 +15,8 @@ use novacron_core::hello::{Hello, LaneRole};
 use novacron_core::pages::PageSet;
 use novacron_disk::block_digest;
 use novacron_session::{
-    BlockStore, DiskEndpoint, Encoding, Exactness, Failure, FailureCode, SourceOptions,
-    SourceSession, TargetKnows,
+    BlockStore, DiskEndpoint, Encoding, Failure, FailureCode, SourceOptions, SourceSession,
+    TargetKnows, VerificationMode,
 };
 use novacron_transport::memory::link_pair;
 use novacron_transport::{Lane, Link, Listener};
@@ -104,8 +104,8 @@ fn answer<T: Send + 'static>(
     receiver.recv().expect("an answer")
 }
 
-fn attempt(lab: &Lab, exactness: Exactness, disks: Vec<DiskEndpoint>) -> Try {
-    lab.start(&Wanted { bytes: BYTES, exactness, disks, ..Wanted::default() })
+fn attempt(lab: &Lab, verification: VerificationMode, disks: Vec<DiskEndpoint>) -> Try {
+    lab.start(&Wanted { bytes: BYTES, verification, disks, ..Wanted::default() })
 }
 
 /// Both images, the target's as qcow2 with a bitmap that grows from now on.
@@ -130,13 +130,13 @@ fn equal_images_are_equal_however_they_lie() {
     let [source, target] = [("raw", "source"), ("qcow2", "target")]
         .map(|(format, name)| images.serve(format, name, &[]));
     let lab = Lab::new(BYTES);
-    for exactness in [Exactness::AfterResume, Exactness::BeforeResume] {
-        let attempt = attempt(&lab, exactness, vec![target.clone(), target.clone()]);
+    for verification in [VerificationMode::AfterResume, VerificationMode::BeforeResume] {
+        let attempt = attempt(&lab, verification, vec![target.clone(), target.clone()]);
         let told = attempt.source.check_disks(vec![source.clone(), source.clone()]);
         let compared = attempt.target.compared_disks().wait().expect("compared");
         assert_eq!((compared.target.wrong, compared.target.pages), (0, 2 * 601), "{compared:?}");
         assert!(compared.source.cpu_micros > 0 && compared.target.wall_micros > 0);
-        if exactness == Exactness::AfterResume {
+        if verification == VerificationMode::AfterResume {
             assert!(told.peek().is_none(), "the target may still have questions");
             answer(|done| attempt.target.end_check(done)).expect("ended");
         }
@@ -165,7 +165,7 @@ fn a_wrong_block_is_told_from_a_written_one_and_fetched() {
     let source = images.serve("raw", "source", &[]);
     let target = images.serve("qcow2", "target", &["-B", "written"]);
     let lab = Lab::new(BYTES);
-    let attempt = attempt(&lab, Exactness::AfterResume, vec![target]);
+    let attempt = attempt(&lab, VerificationMode::AfterResume, vec![target]);
     attempt.source.check_disks(vec![source]);
     let compared = attempt.target.compared_disks().wait().expect("compared");
     assert_eq!(compared.target.wrong, 6);
@@ -220,7 +220,7 @@ fn what_a_source_claims_has_bounds() {
     // 1,310,720 blocks, 5,120 frames of them.
     let target = empty_disk(&mut images, "80G");
     let lab = Lab::new(BYTES);
-    let start = || attempt(&lab, Exactness::AfterResume, vec![target.clone()]);
+    let start = || attempt(&lab, VerificationMode::AfterResume, vec![target.clone()]);
     let claim = [7; 256 * 16];
     for chunks in [[0, 5_120], [3, 3], [4, 2]] {
         let attempt = start();
@@ -248,7 +248,7 @@ fn figures_of_a_source_that_overflow_stop_no_check() {
     }
     let mut images = Images::new("figures");
     let (lab, target) = (Lab::new(BYTES), empty_disk(&mut images, "16M"));
-    let attempt = attempt(&lab, Exactness::AfterResume, vec![target.clone(), target]);
+    let attempt = attempt(&lab, VerificationMode::AfterResume, vec![target.clone(), target]);
     let (mut lane, most) = (liar(&lab, &attempt), u64::MAX);
     let claim = Checked { pages: 256, wrong: most, wall_micros: most, cpu_micros: most };
     (0..2).for_each(|disk| send(&mut lane, disk, &Frame::Checked(claim)));
@@ -266,7 +266,7 @@ fn no_right_block_is_left_behind_by_a_source_that_breaks_its_word() {
     let target = empty_disk(&mut images, "16M");
     let (lab, block) = (Lab::new(BYTES), [3; BLOCK]);
     for ends_session in [false, true] {
-        let attempt = attempt(&lab, Exactness::AfterResume, vec![target.clone()]);
+        let attempt = attempt(&lab, VerificationMode::AfterResume, vec![target.clone()]);
         let mut lane = liar(&lab, &attempt);
         let mut values = [0; 256 * 16];
         values[..32].copy_from_slice(&block_digest(&block).to_le_bytes().repeat(2));
@@ -330,7 +330,7 @@ fn an_export_that_comes_after_its_server_is_waited_for() {
     let source = images.serve("raw", "source", &[]);
     let target = images.serve("qcow2", "target", &["-x", "another"]);
     let lab = Lab::new(BYTES);
-    let attempt = attempt(&lab, Exactness::AfterResume, vec![target]);
+    let attempt = attempt(&lab, VerificationMode::AfterResume, vec![target]);
     attempt.source.check_disks(vec![source]);
     std::thread::sleep(Duration::from_millis(300));
     assert!(attempt.target.compared_disks().peek().is_none());
@@ -354,7 +354,7 @@ fn a_vmm_that_never_answers_ends_the_check() {
     // SAFETY: the server is a child of ours that was not waited for.
     assert_eq!(unsafe { libc::kill(mute, libc::SIGSTOP) }, 0);
     let lab = Lab::new(BYTES);
-    let attempt = attempt(&lab, Exactness::BeforeResume, vec![target]);
+    let attempt = attempt(&lab, VerificationMode::BeforeResume, vec![target]);
     let began = Instant::now();
     let told = attempt.source.check_disks(vec![source]);
     attempt.target.compared_disks().wait().expect_err("its VMM is mute");
@@ -384,14 +384,14 @@ fn cost_of_a_gibibyte_of_disk() {
     let (source, target) =
         (images.serve("raw", "source", &[]), images.serve("qcow2", "target", &[]));
     let lab = Lab::new(BYTES);
-    for exactness in [Exactness::AfterResume, Exactness::BeforeResume] {
+    for verification in [VerificationMode::AfterResume, VerificationMode::BeforeResume] {
         let before: Vec<_> = images.servers.iter().map(cpu_seconds).collect();
-        let attempt = attempt(&lab, exactness, vec![target.clone()]);
+        let attempt = attempt(&lab, verification, vec![target.clone()]);
         attempt.source.check_disks(vec![source.clone()]);
         let compared = attempt.target.compared_disks().wait().expect("compared");
         let servers = images.servers.iter().zip(before);
         let served: Vec<_> = servers.map(|(server, cpu)| cpu_seconds(server) - cpu).collect();
-        println!("{exactness:?}: {compared:?}, CPU of the servers {served:.2?} s");
+        println!("{verification:?}: {compared:?}, CPU of the servers {served:.2?} s");
         assert_eq!(compared.target.wrong, 0);
     }
 }
@@ -477,7 +477,7 @@ fn a_mirror_goes_on_when_its_connection_is_cut_at_either_end() {
 #[test]
 fn a_connection_that_names_no_lane_is_dropped() {
     let lab = Lab::new(BYTES);
-    let attempt = attempt(&lab, Exactness::Off, Vec::new());
+    let attempt = attempt(&lab, VerificationMode::Off, Vec::new());
     let SourceOptions { migration, epoch, memory_bytes, link, .. } = attempt.source_options.clone();
     let hello = Hello { migration, epoch, memory_bytes, role: LaneRole::Renewal };
     let mut lane = link.open(&hello.encode(), Duration::from_secs(5)).expect("a lane");

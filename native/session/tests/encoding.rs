@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use novacron_guest_process::REPETITIVE;
-use novacron_session::{Codec, Encoding, FailureCode, FinishMode, PlantedFaults, TargetKnows};
+use novacron_session::{Codec, Encoding, FailureCode, FinishMode, InjectedFaults, TargetKnows};
 use support::{Lab, Try, Wanted, assert_equal, until};
 
 const BYTES: u64 = 32 << 20;
@@ -57,12 +57,12 @@ fn the_way_of_the_device_state_is_opened_up_beside_the_last_rounds() {
     let lab = lab();
     let encoding = Encoding::Always(Codec::Zstd1);
     let attempt = lab.start(&Wanted { bytes: BYTES, encoding, ..Wanted::default() });
-    attempt.source.agree(TargetKnows { filler: true, ..TargetKnows::default() });
+    attempt.source.agree(TargetKnows { padding: true, ..TargetKnows::default() });
     attempt.source.connect().wait().expect("connected");
     attempt.source.start_pre_copy().expect("started");
     attempt.source.converged().wait().expect("converged");
     std::thread::sleep(Duration::from_secs(1));
-    assert!(attempt.source.open_up().peek().is_some(), "it began only when it was asked for");
+    assert!(attempt.source.warm_up().peek().is_some(), "it began only when it was asked for");
     finish(&lab, &attempt);
 }
 
@@ -161,19 +161,19 @@ fn post_copy_pushes_and_serves_encoded_pages() {
 #[test]
 fn a_bit_that_was_wrong_before_or_after_decoding_is_found() {
     let faults = [
-        PlantedFaults { received: true, ..Default::default() },
-        PlantedFaults { decoded: Some(1000), ..Default::default() },
+        InjectedFaults { received: true, ..Default::default() },
+        InjectedFaults { decoded: Some(1000), ..Default::default() },
     ];
-    for planted in faults {
+    for injected in faults {
         let lab = lab();
         let encoding = Encoding::Always(Codec::Zstd1);
-        let attempt = begin(&lab, Wanted { planted, encoding, ..Wanted::default() });
+        let attempt = begin(&lab, Wanted { injected, encoding, ..Wanted::default() });
         let asked = attempt.source.converged().wait().and_then(|_| {
             attempt.source.finish_memory(FinishMode::PreCopy)?.wait()
         });
         // The last pass may have left before the target has told.
         drop(asked);
         let failure = attempt.target.memory_in().wait().expect_err("it is found");
-        assert_eq!(failure.code, FailureCode::MigrationDigest, "{planted:?}: {failure}");
+        assert_eq!(failure.code, FailureCode::MigrationDigest, "{injected:?}: {failure}");
     }
 }

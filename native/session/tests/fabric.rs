@@ -6,7 +6,7 @@ use std::os::unix::fs::MetadataExt;
 use std::time::{Duration, Instant};
 
 use novacron_guest_process::GuestProcess;
-use novacron_session::{FinishMode, PlantedFaults, Provider};
+use novacron_session::{FinishMode, InjectedFaults, Provider};
 use support::{Lab, PAGE, Try, Wanted, assert_equal, until};
 
 const BYTES: u64 = 128 << 20;
@@ -62,8 +62,8 @@ fn a_fabric_that_breaks_is_tried_again_and_the_lanes_carry_the_rest() {
         let lab = Lab::new(BYTES);
         lab.guest.write_pages(0, PAGES, 7);
         lab.guest.run(1000, 300, 9, 2000);
-        let planted = PlantedFaults { fabric_chunks: Some(chunks), ..PlantedFaults::default() };
-        let attempt = lab.start(&Wanted { planted, ..wanted() });
+        let injected = InjectedFaults { fabric_chunks: Some(chunks), ..InjectedFaults::default() };
+        let attempt = lab.start(&Wanted { injected, ..wanted() });
         let began = Instant::now();
         begin(&attempt);
         let (written, problem) = finish(&lab, &attempt);
@@ -104,7 +104,7 @@ fn the_first_network_that_both_have_and_allow_is_found() {
     let rdma = Some(&[Provider::Verbs, Provider::SharedMemory, Provider::Tcp, Provider::Efa][..]);
     let lab = Lab::new(BYTES);
     lab.guest.write_pages(0, PAGES, 7);
-    let attempt = lab.start(&Wanted { rdma, rdma_allowed: Some(Provider::FOR_MOVES), ..wanted() });
+    let attempt = lab.start(&Wanted { rdma, rdma_allowed: Some(Provider::FOR_MIGRATIONS), ..wanted() });
     begin(&attempt);
     let (written, problem) = finish(&lab, &attempt);
     assert_eq!((written > 0, problem), (true, None));

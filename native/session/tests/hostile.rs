@@ -21,7 +21,7 @@ use novacron_transport::{Lane, Link, Listener};
 use support::{Lab, Try, Wanted, assert_equal, credentials_of, host, next_frame, until};
 
 const BYTES: u64 = 32 << 20;
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 const MEMORY: LaneRole = LaneRole::Memory { index: 0, count: 1 };
 const NONE: PageSet = PageSet::EMPTY;
 
@@ -38,8 +38,8 @@ fn lab() -> Lab {
 /// Fails where a session hangs.
 fn soon<T: Clone + Send + 'static>(answer: &Answer<T>) -> Result<T, Failure> {
     let (sender, receiver) = mpsc::channel();
-    answer.tell(move |value| drop(sender.send(value)));
-    receiver.recv_timeout(PATIENCE).expect("an answer")
+    answer.on_ready(move |value| drop(sender.send(value)));
+    receiver.recv_timeout(TIMEOUT).expect("an answer")
 }
 
 /// Waits until bytes have flowed and flow no more.
@@ -67,8 +67,8 @@ fn hello(attempt: &Try, role: LaneRole) -> Hello {
 
 /// A lane as the source would open it, and what its digests are made with.
 fn open(lab: &Lab, attempt: &Try, role: LaneRole) -> (Lane, PageHasher) {
-    let mut lane = lab.connector().open(&hello(attempt, role).encode(), PATIENCE).expect("a lane");
-    lane.reader.set_deadline(Some(Instant::now() + PATIENCE));
+    let mut lane = lab.connector().open(&hello(attempt, role).encode(), TIMEOUT).expect("a lane");
+    lane.reader.set_deadline(Some(Instant::now() + TIMEOUT));
     let hasher = next_frame(&mut lane.reader, |frame| match frame {
         Frame::Resume { key } => PageHasher::new(key),
         other => panic!("{other:?}"),
@@ -126,7 +126,7 @@ fn wrong_epochs_sizes_and_hosts_get_no_lane_and_disturb_no_move() {
         (lab.connector(), hello(&attempt, LaneRole::Memory { index: 0, count: 2 })),
         (other.expect("a connector"), right),
     ] {
-        let mut lane = connector.open(&hello.encode(), PATIENCE).expect("its certificate is good");
+        let mut lane = connector.open(&hello.encode(), TIMEOUT).expect("its certificate is good");
         let refused = Frame::Refused { reason: Refusal::Unknown };
         next_frame(&mut lane.reader, |frame| assert_eq!(frame, refused, "{hello:?}"));
     }
@@ -196,7 +196,7 @@ fn a_window_that_was_kept_open_takes_nothing_once_the_guest_may_run() {
     let attempt = lab.start(&Wanted { rdma_allowed: Some(&[Provider::Tcp]), ..wanted() });
     let (mut memory, hasher) = open(&lab, &attempt, MEMORY);
     let role = LaneRole::Fabric { provider: Provider::Tcp.number() };
-    let mut lane = lab.connector().open(&hello(&attempt, role).encode(), PATIENCE).expect("a lane");
+    let mut lane = lab.connector().open(&hello(&attempt, role).encode(), TIMEOUT).expect("a lane");
     let local = lane.control.local_address();
     let mut writer = next_frame(&mut lane.reader, |frame| match frame {
         Frame::Endpoint { address } => Writer::open(Provider::Tcp, local, address, || true),
@@ -227,7 +227,7 @@ fn a_peer_that_reads_no_answers_gives_way_to_the_next_lane() {
     let attempt = lab.start(&wanted());
     let (mut deaf, _) = open(&lab, &attempt, MEMORY);
     // Each is answered with 4 KiB: far more than the sockets hold.
-    let asked = (2..5_000).flat_map(|sequence| bytes_of(sequence, Frame::Recall));
+    let asked = (2..5_000).flat_map(|sequence| bytes_of(sequence, Frame::Resync));
     send(&mut deaf, &page(1, 0, 1).into_iter().chain(asked).collect::<Vec<_>>());
     until_held_up(|| attempt.target.snapshot().wire_bytes);
     move_honestly(&lab, &attempt);
@@ -250,7 +250,7 @@ impl FalseTarget {
         let (connected, began) = (attempt.source.connect(), Instant::now());
         let mut lanes = Vec::new();
         while connected.peek().is_none() {
-            assert!(began.elapsed() < PATIENCE, "the source neither connects nor fails");
+            assert!(began.elapsed() < TIMEOUT, "the source neither connects nor fails");
             let Ok(mut incoming) = acceptor.accept(Duration::from_millis(10)) else { continue };
             let role = Hello::decode(&incoming.hello).expect("a hello").role;
             if matches!(role, LaneRole::Memory { .. } | LaneRole::Fault) {

@@ -165,7 +165,7 @@ fn begin_echoes(arguments: &Arguments) {
 fn steer(watch: &PathWatch, lanes: &[(u64, LaneControl)], seconds: f64) -> Vec<String> {
     let (began, mut looks) = (Instant::now(), Vec::new());
     while began.elapsed().as_secs_f64() < seconds {
-        thread::sleep(PathWatch::LOOK_EVERY);
+        thread::sleep(PathWatch::POLL_EVERY);
         watch.look(lanes);
         let limit = watch.share_bytes_per_second().unwrap_or(0);
         BUCKET.lock().expect("no panic").set_rate(limit, nanos());

@@ -22,7 +22,7 @@ pub(crate) const PEER_PART_MAX: f64 = 0.2;
 const BACKLOG_SECONDS: f64 = 0.05;
 const BACKLOG_BYTES_MIN: u32 = 256 * 1024;
 
-/// What is known of one path. One thread calls [`Self::look`]; any may ask.
+/// What is known of one path. One thread calls [`Self::observe`]; any may ask.
 #[derive(Debug)]
 pub struct PathWatch(Mutex<Watched>);
 
@@ -37,7 +37,7 @@ struct Watched {
 
 impl PathWatch {
     /// Ten looks are a mean, and as many again decide: in less than two seconds, busy hosts or not.
-    pub const LOOK_EVERY: Duration = Duration::from_millis(75);
+    pub const POLL_EVERY: Duration = Duration::from_millis(75);
 
     /// `fixed`: whatever the path is like.
     pub fn new(fixed: Option<PathMode>) -> Self {
@@ -67,7 +67,7 @@ impl PathWatch {
     }
 
     /// Samples the open lanes, each known by a number of its own, and tells them the rules.
-    pub fn look(&self, lanes: &[(u64, LaneControl)]) {
+    pub fn observe(&self, lanes: &[(u64, LaneControl)]) {
         let now = lanes.iter().filter_map(|(ticket, lane)| Some((*ticket, lane.path()?))).collect();
         lock(&self.0).take(now);
         let rules = self.rules();

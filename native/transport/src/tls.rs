@@ -23,6 +23,7 @@ mod congestion;
 mod connector;
 mod credentials;
 mod handshake;
+mod own_certificate;
 mod record;
 mod socket;
 mod stream;

@@ -1,5 +1,7 @@
 //! Who is kept out, and that keeping them out harms nobody else.
 
+#[path = "refusals/rotation.rs"]
+mod rotation;
 #[path = "refusals/udp.rs"]
 mod udp;
 

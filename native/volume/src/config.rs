@@ -114,7 +114,7 @@ impl Revoked {
     }
 
     /// Makes handshakes with these credentials obey the list.
-    pub fn put_in_force(&self, credentials: &Credentials) -> Result<(), LinkError> {
+    pub fn apply_to(&self, credentials: &Credentials) -> Result<(), LinkError> {
         credentials.revoked().replace(&self.serials.join("\n"))
     }
 }
@@ -127,6 +127,6 @@ pub fn credentials(tls: &Tls) -> Result<Credentials, LinkError> {
         key: tls.key_path.clone(),
         revoked: None,
     })?;
-    Revoked::read(tls)?.put_in_force(&credentials)?;
+    Revoked::read(tls)?.apply_to(&credentials)?;
     Ok(credentials)
 }

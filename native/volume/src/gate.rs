@@ -5,7 +5,7 @@
 
 use crate::config::{GateConfig, Revoked, VolumeConfig, credentials};
 use crate::epoch::{EpochFile, NotKept};
-use crate::words::{Answer, Request, Wish, say};
+use crate::protocol::{Answer, Operation, Request, send_answer};
 use novacron_disk::{GateError, GateOptions, NbdGate, Stream};
 use novacron_transport::tls::{Acceptor, AcceptorOptions, Credentials};
 use novacron_transport::{Incoming, Lane, LaneControl, LinkError, Listener, PeerIdentity};
@@ -21,7 +21,7 @@ use std::time::{Duration, Instant};
 /// How long writes in flight may take before a raise is answered `failed`; it is asked again.
 const DRAIN_MAX: Duration = Duration::from_secs(8);
 /// How often the revocation list is read again.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_EVERY: Duration = Duration::from_secs(1);
 
 struct Volume {
     config: VolumeConfig,
@@ -38,24 +38,24 @@ type OpenLanes = Mutex<HashMap<u64, (PeerIdentity, LaneControl)>>;
 pub fn run(config: &GateConfig) -> Result<(), String> {
     let volumes = Arc::new(open_volumes(config)?);
     let lanes = Arc::new(OpenLanes::default());
-    let papers = credentials(&config.tls).map_err(|error| error.to_string())?;
-    let acceptor = Acceptor::bind(config.listen.socket(), &papers, AcceptorOptions::default())
+    let credentials = credentials(&config.tls).map_err(|error| error.to_string())?;
+    let acceptor = Acceptor::bind(config.listen.socket(), &credentials, AcceptorOptions::default())
         .map_err(|error| error.to_string())?;
     println!("{{\"level\":\"info\",\"msg\":\"ready\",\"port\":{}}}", acceptor.address().port());
-    let mut follower = Follower::new(config, papers);
+    let mut watcher = RevocationWatcher::new(config, credentials);
     for number in 0.. {
         // However many come: whose certificate is stolen may be the one that comes so often.
-        follower.look(&lanes);
-        match acceptor.accept(LOOK_EVERY) {
+        watcher.poll(&lanes);
+        match acceptor.accept(POLL_EVERY) {
             // It may have been let in before the list was read; its host opens it again.
-            Ok(incoming) if follower.just_revoked.contains(&incoming.identity) => {}
+            Ok(incoming) if watcher.just_revoked.contains(&incoming.identity) => {}
             Ok(incoming) => {
                 let volumes = Arc::clone(&volumes);
                 let entry = (incoming.identity.clone(), incoming.lane.control.clone());
                 locked(&lanes).insert(number, entry);
                 let all = Arc::clone(&lanes);
                 let begun = thread::Builder::new().name("volume-lane".to_owned()).spawn(move || {
-                    attend(&volumes, incoming);
+                    serve_lane(&volumes, incoming);
                     locked(&all).remove(&number);
                 });
                 // A lane that finds no thread is dropped; its host opens it again.
@@ -78,30 +78,30 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 /// Keeps to the authority's list of revoked certificates as it changes.
-struct Follower<'a> {
+struct RevocationWatcher<'a> {
     config: &'a GateConfig,
-    papers: Credentials,
+    credentials: Credentials,
     known: Revoked,
-    looked_at: Instant,
+    polled_at: Instant,
     /// Whose certificates the last look has found in the list for the first time.
     just_revoked: HashSet<PeerIdentity>,
 }
 
-impl<'a> Follower<'a> {
-    fn new(config: &'a GateConfig, papers: Credentials) -> Self {
+impl<'a> RevocationWatcher<'a> {
+    fn new(config: &'a GateConfig, credentials: Credentials) -> Self {
         let known = Revoked::read(&config.tls).unwrap_or_default();
-        Self { config, papers, known, looked_at: Instant::now(), just_revoked: HashSet::new() }
+        Self { config, credentials, known, polled_at: Instant::now(), just_revoked: HashSet::new() }
     }
 
     /// A list that can't be read leaves the last one in force.
-    fn look(&mut self, lanes: &OpenLanes) {
-        if self.looked_at.elapsed() < LOOK_EVERY {
+    fn poll(&mut self, lanes: &OpenLanes) {
+        if self.polled_at.elapsed() < POLL_EVERY {
             return;
         }
-        self.looked_at = Instant::now();
+        self.polled_at = Instant::now();
         self.just_revoked.clear();
         let read = Revoked::read(&self.config.tls)
-            .and_then(|list| list.put_in_force(&self.papers).map(|()| list));
+            .and_then(|list| list.apply_to(&self.credentials).map(|()| list));
         match read {
             Ok(list) => {
                 self.just_revoked = list.since(&self.known);
@@ -137,18 +137,18 @@ fn open_volumes(config: &GateConfig) -> Result<HashMap<String, Volume>, String> 
     Ok(volumes)
 }
 
-fn attend(volumes: &HashMap<String, Volume>, incoming: Incoming) {
+fn serve_lane(volumes: &HashMap<String, Volume>, incoming: Incoming) {
     let Incoming { mut lane, identity, hello } = incoming;
     let Some(request) = Request::decode(&hello) else {
         log(&format!("{identity} says nothing that a gate knows"));
         return lane.control.shutdown();
     };
     let volume = volumes.get(&request.volume).filter(|one| one.config.vm == request.vm);
-    let answer = match (volume, request.wish) {
+    let answer = match (volume, request.operation) {
         (None, _) => refused(0, format!("{} of {} is not served here", request.volume, request.vm)),
-        (Some(volume), Wish::Look) => Answer::Ok { epoch: volume.epochs.epoch() },
-        (Some(volume), Wish::Raise) => volume.raise(request.epoch),
-        (Some(volume), Wish::Open | Wish::View) => match volume.connect(&request) {
+        (Some(volume), Operation::Look) => Answer::Ok { epoch: volume.epochs.epoch() },
+        (Some(volume), Operation::Raise) => volume.raise(request.epoch),
+        (Some(volume), Operation::Open | Operation::View) => match volume.connect(&request) {
             Ok(server) => {
                 log_request(&identity, &request, "connected");
                 let ended = volume.serve(&request, lane, server);
@@ -158,11 +158,11 @@ fn attend(volumes: &HashMap<String, Volume>, incoming: Incoming) {
             Err(answer) => answer,
         },
     };
-    if request.wish != Wish::Look || !matches!(answer, Answer::Ok { .. }) {
+    if request.operation != Operation::Look || !matches!(answer, Answer::Ok { .. }) {
         log_request(&identity, &request, &format!("{answer:?}"));
     }
     // Who does not wait for the answer asks again.
-    let _ = say(&mut lane.writer, &answer).and_then(|()| lane.writer.finish());
+    let _ = send_answer(&mut lane.writer, &answer).and_then(|()| lane.writer.finish());
 }
 
 fn refused(epoch: u64, why: String) -> Answer {
@@ -206,7 +206,7 @@ impl Volume {
 
     fn connect(&self, request: &Request) -> Result<UnixStream, Answer> {
         let (kept, epoch) = (self.epochs.epoch(), request.epoch);
-        if request.wish == Wish::Open && epoch != kept {
+        if request.operation == Operation::Open && epoch != kept {
             let why = format!("epoch {epoch} at a gate of {kept}");
             // A raise to it may be on its way.
             let is_early = epoch > kept;
@@ -230,7 +230,7 @@ impl Volume {
         server: UnixStream,
     ) -> Result<(), GateError> {
         let answer = Answer::Ok { epoch: self.epochs.epoch() };
-        say(&mut lane.writer, &answer).map_err(io::Error::from)?;
+        send_answer(&mut lane.writer, &answer).map_err(io::Error::from)?;
         let Lane { reader, writer, control } = lane;
         let client = Stream {
             reader: Box::new(reader),
@@ -238,8 +238,8 @@ impl Volume {
             cut: Box::new(move || control.shutdown()),
         };
         let server = Stream::from_unix(server)?;
-        match request.wish {
-            Wish::Open => self.gate.serve(request.epoch, client, server),
+        match request.operation {
+            Operation::Open => self.gate.serve(request.epoch, client, server),
             _ => self.gate.serve_reader(client, server),
         }
     }
@@ -263,8 +263,8 @@ fn peer_pid(stream: &UnixStream) -> io::Result<i32> {
 }
 
 fn log_request(identity: &PeerIdentity, request: &Request, what: &str) {
-    let Request { wish, vm, volume, epoch } = request;
-    log(&format!("{identity} {wish:?} {vm} {volume} epoch {epoch}: {what}"));
+    let Request { operation, vm, volume, epoch } = request;
+    log(&format!("{identity} {operation:?} {vm} {volume} epoch {epoch}: {what}"));
 }
 
 fn log(text: &str) {

@@ -13,4 +13,4 @@ pub mod config;
 pub mod epoch;
 pub mod gate;
 pub mod link;
-pub mod words;
+pub mod protocol;

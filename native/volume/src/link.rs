@@ -4,7 +4,7 @@
 //! breaks is made again when the VMM asks, which holds its requests meanwhile (reconnect-delay).
 
 use crate::config::{LinkConfig, credentials};
-use crate::words::{Answer, Request, Wish, hear};
+use crate::protocol::{Answer, Operation, Request, read_answer};
 use novacron_transport::tls::{Connector, SocketOptions};
 use novacron_transport::{Lane, LaneReader, LaneWriter, Link, PeerIdentity};
 use serde_json::json;
@@ -20,9 +20,9 @@ use std::time::{Duration, Instant};
 /// One attempt to reach the gate.
 const ATTEMPT_MAX: Duration = Duration::from_secs(5);
 /// A VMM that asks is held so long while nobody answers; it asks again by itself afterwards.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_EVERY: Duration = Duration::from_millis(50);
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_EVERY: Duration = Duration::from_secs(1);
 /// Said in place of an epoch while the VMM waits for its guest.
 const VIEW: &str = "view";
 const PIECE_BYTES: usize = 256 * 1024;
@@ -53,11 +53,11 @@ pub fn run(config: &LinkConfig) -> Result<(), String> {
         for client in listener.incoming().flatten() {
             let config = Arc::clone(&accepting);
             // A VMM that finds no thread is closed on, and asks again.
-            let _ = thread::Builder::new().spawn(move || lead(&config, &client));
+            let _ = thread::Builder::new().spawn(move || forward(&config, &client));
         }
     });
     while fs::read_to_string(&shared.record_path).is_ok_and(|kept| kept == text) {
-        thread::sleep(LOOK_EVERY);
+        thread::sleep(POLL_EVERY);
     }
     Ok(())
 }
@@ -70,7 +70,7 @@ fn start_time() -> Result<u64, String> {
     field.ok_or_else(|| "/proc/self/stat has no start time".to_owned())
 }
 
-fn lead(config: &LinkConfig, client: &UnixStream) {
+fn forward(config: &LinkConfig, client: &UnixStream) {
     let Some(lane) = reach(config) else { return };
     let Lane { reader, writer, control } = lane;
     let both = || {
@@ -90,7 +90,7 @@ fn lead(config: &LinkConfig, client: &UnixStream) {
 
 /// The gate, under the epoch of now; `None` when it refuses or nobody answers in time.
 fn reach(config: &LinkConfig) -> Option<Lane> {
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     loop {
         match attempt(config) {
             Ok(Ok(lane)) => return Some(lane),
@@ -110,22 +110,22 @@ fn reach(config: &LinkConfig) -> Option<Lane> {
 }
 
 fn attempt(config: &LinkConfig) -> Result<Result<Lane, Answer>, String> {
-    let said = fs::read_to_string(&config.epoch_path).map_err(|error| error.to_string())?;
-    let (wish, epoch) = match said.trim() {
-        VIEW => (Wish::View, 0),
-        text => (Wish::Open, text.parse().map_err(|_| format!("{said:?} is no epoch"))?),
+    let content = fs::read_to_string(&config.epoch_path).map_err(|error| error.to_string())?;
+    let (operation, epoch) = match content.trim() {
+        VIEW => (Operation::View, 0),
+        text => (Operation::Open, text.parse().map_err(|_| format!("{content:?} is no epoch"))?),
     };
     let server: PeerIdentity = config.server_identity.parse().map_err(|()| "no identity")?;
-    let papers = credentials(&config.tls).map_err(|error| error.to_string())?;
+    let credentials = credentials(&config.tls).map_err(|error| error.to_string())?;
     let to = config.server.socket();
-    let connector = Connector::new(to, &papers, &server, SocketOptions::default())
+    let connector = Connector::new(to, &credentials, &server, SocketOptions::default())
         .map_err(|error| error.to_string())?;
     let (vm, volume) = (config.vm.clone(), config.volume.clone());
-    let request = Request { wish, vm, volume, epoch };
+    let request = Request { operation, vm, volume, epoch };
     let mut lane =
         connector.open(&request.encode(), ATTEMPT_MAX).map_err(|error| error.to_string())?;
     lane.reader.set_deadline(Some(Instant::now() + ATTEMPT_MAX));
-    let answer = hear(&mut lane.reader).map_err(|error| error.to_string())?;
+    let answer = read_answer(&mut lane.reader).map_err(|error| error.to_string())?;
     lane.reader.set_deadline(None);
     Ok(if matches!(answer, Answer::Ok { .. }) { Ok(lane) } else { Err(answer) })
 }

@@ -3,7 +3,7 @@ use crate::convergence::{AIM_MS, Trend, decide};
 use proptest::prelude::*;
 
 /// How often a long round is looked at, as in the driver, seconds.
-const LOOK_S: f64 = 0.2;
+const SAMPLE_S: f64 = 0.2;
 
 /// A guest by the distinct bytes that it writes in a time.
 #[derive(Clone, Copy, Debug)]
@@ -62,7 +62,7 @@ impl Noise {
 /// When which estimate was seen, ms; and what it came to.
 #[derive(Debug)]
 struct Story {
-    looks: Vec<(f64, Outlook)>,
+    looks: Vec<(f64, Forecast)>,
     /// End of memory and its last pass; `None` when the move was given up.
     end: Option<(f64, f64)>,
 }
@@ -97,10 +97,10 @@ fn play(scene: &Scene) -> Story {
     loop {
         let round_s = left / scene.rate;
         done += std::mem::take(&mut zeros);
-        let mut into = LOOK_S;
+        let mut into = SAMPLE_S;
         while into < round_s {
             curve.observe(into, noise.of(scene.guest.dirtied(into, scene.memory)));
-            let figures = Figures {
+            let stats = Stats {
                 planned_bytes: planned,
                 done_bytes: done + scene.rate * into,
                 left_bytes: noise.of(left - scene.rate * into),
@@ -112,12 +112,12 @@ fn play(scene: &Scene) -> Story {
                 paused: false,
                 ended: false,
             };
-            let told = outlook(&figures);
-            let value = percent.update(&figures, &told, now + into * 1e3);
+            let told = outlook(&stats);
+            let value = percent.update(&stats, &told, now + into * 1e3);
             assert!((shown..=99.0).contains(&value), "{value} % after {shown} %");
             shown = value;
             looks.push((now + into * 1e3, told));
-            into += LOOK_S;
+            into += SAMPLE_S;
         }
         now += round_s * 1e3;
         sent_s += round_s;
@@ -212,7 +212,7 @@ proptest! {
 }
 
 #[test]
-fn table_of_moves() {
+fn table_of_migrations() {
     let random = |part: f64, set| Guest::Random { bytes_per_second: part * 10e6, set };
     let scenes = [
         ("idle", SCENE),
@@ -259,7 +259,7 @@ fn a_move_that_will_be_given_up_says_so_and_what_would_help() {
 #[test]
 fn no_estimate_without_a_rate_while_paused_or_at_the_very_start() {
     let curve = DirtyCurve::default();
-    let figures = Figures {
+    let stats = Stats {
         planned_bytes: 1e9,
         done_bytes: 5e8,
         left_bytes: 5e8,
@@ -271,15 +271,15 @@ fn no_estimate_without_a_rate_while_paused_or_at_the_very_start() {
         paused: false,
         ended: false,
     };
-    assert!(outlook(&figures).eta_ms().is_some_and(|eta| (eta - 5e3).abs() < AIM_MS));
+    assert!(outlook(&stats).eta_ms().is_some_and(|eta| (eta - 5e3).abs() < AIM_MS));
     for silent in [
-        Figures { send_bytes_per_second: None, ..figures },
-        Figures { paused: true, ..figures },
-        Figures { done_bytes: 1e6, ..figures },
+        Stats { send_bytes_per_second: None, ..stats },
+        Stats { paused: true, ..stats },
+        Stats { done_bytes: 1e6, ..stats },
     ] {
-        assert_eq!(outlook(&silent), Outlook::Unknown, "{silent:?}");
+        assert_eq!(outlook(&silent), Forecast::Unknown, "{silent:?}");
     }
-    let decided = Figures { decided: true, left_bytes: 1e6, done_bytes: 0.0, ..figures };
+    let decided = Stats { decided: true, left_bytes: 1e6, done_bytes: 0.0, ..stats };
     assert_eq!(outlook(&decided).eta_ms(), Some(10.0));
-    assert_eq!(outlook(&Figures { ended: true, ..figures }).eta_ms(), Some(0.0));
+    assert_eq!(outlook(&Stats { ended: true, ..stats }).eta_ms(), Some(0.0));
 }

@@ -241,18 +241,18 @@ fn a_connection_that_is_still_opening_up_is_not_taken_for_a_slow_link() {
 
 proptest! {
     #[test]
-    fn no_figures_confuse_it(
+    fn no_inputs_confuse_it(
         steps in proptest::collection::vec((any::<[u32; 7]>(), 0_u32..32), 0..200),
     ) {
         let mut choice = Choice::new(1);
-        for (figures @ [page, wire, _, _, encode, ..], shift) in steps {
+        for (stats @ [page, wire, _, _, encode, ..], shift) in steps {
             for row in 0..=COUNT {
                 let Some(codec) = choice.trial() else { break };
                 prop_assert!(row < COUNT, "a row of trials ends");
                 choice.tried(codec, 1 + u64::from(page >> shift), wire.into(), encode.into());
             }
             let [page_bytes, wire_bytes, applied_bytes, backlog_bytes, times @ ..] =
-                figures.map(|figure| u64::from(figure >> shift));
+                stats.map(|figure| u64::from(figure >> shift));
             let [encode_nanos, wait_nanos, total_nanos] = times;
             choice.sent(&Sent {
                 page_bytes, wire_bytes, applied_bytes, backlog_bytes, encode_nanos, wait_nanos,

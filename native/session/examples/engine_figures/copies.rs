@@ -56,22 +56,22 @@ impl Copies {
         Self { guest, bytes, target: settings.directory.join("copy") }
     }
 
-    pub(crate) fn measure(&self, mut tell: impl FnMut(&str, Figure)) {
-        tell("memcpy", self.memcpy());
-        tell("pread", self.file_copy(false, false));
-        tell("pread-pwrite", self.file_copy(true, false));
-        tell("pread-pwrite-digest", self.file_copy(true, true));
-        tell("digest", self.digest());
+    pub(crate) fn measure(&self, mut on_ready: impl FnMut(&str, Figure)) {
+        on_ready("memcpy", self.memcpy());
+        on_ready("pread", self.file_copy(false, false));
+        on_ready("pread-pwrite", self.file_copy(true, false));
+        on_ready("pread-pwrite-digest", self.file_copy(true, true));
+        on_ready("digest", self.digest());
         let (sealed, opened) = self.seal_and_open();
-        tell("aes-256-gcm-seal", sealed);
-        tell("aes-256-gcm-open", opened);
+        on_ready("aes-256-gcm-seal", sealed);
+        on_ready("aes-256-gcm-open", opened);
         for kind in Kind::ALL {
             let (link, listener) = kind.open();
             for lanes in [1, 2] {
                 for digest in [false, true] {
                     let suffix = if digest { "-digest" } else { "" };
                     let part = format!("lane-{}-{lanes}{suffix}", kind.name());
-                    tell(&part, self.over_lanes((&*link, &*listener), lanes, digest));
+                    on_ready(&part, self.over_lanes((&*link, &*listener), lanes, digest));
                 }
             }
             listener.close();

@@ -75,7 +75,7 @@ impl Figure {
     }
 }
 
-fn tell(part: &str, run: u32, figure: &Figure) {
+fn on_ready(part: &str, run: u32, figure: &Figure) {
     let bytes = figure.bytes.map_or_else(|| "null".to_owned(), |bytes| bytes.to_string());
     let ms = figure.took.as_secs_f64() * 1e3;
     println!("{{\"part\":\"{part}\",\"run\":{run},\"ms\":{ms:.4},\"bytes\":{bytes}}}");
@@ -88,11 +88,11 @@ fn main() -> Result<(), String> {
     let rounds: Vec<Rounds> =
         Kind::ALL.into_iter().map(|kind| Rounds::new(&settings, kind)).collect();
     for run in 1..=settings.runs {
-        scans.measure(|part, figure| tell(part, run, &figure));
-        copies.measure(|part, figure| tell(part, run, &figure));
+        scans.measure(|part, figure| on_ready(part, run, &figure));
+        copies.measure(|part, figure| on_ready(part, run, &figure));
         for rounds in &rounds {
             for lanes in [1, 2, 4] {
-                rounds.measure(lanes, |part, figure| tell(part, run, &figure));
+                rounds.measure(lanes, |part, figure| on_ready(part, run, &figure));
             }
         }
     }

@@ -17,7 +17,7 @@ use novacron_transport::{
 use crate::support::{credentials, host};
 
 /// How often a listener that waits looks whether it was closed.
-const LOOK_EVERY: Duration = Duration::from_millis(2);
+const POLL_EVERY: Duration = Duration::from_millis(2);
 
 #[derive(Clone, Copy)]
 pub(crate) enum Kind {
@@ -101,7 +101,7 @@ impl Listener for PlainListener {
             if Instant::now() > until {
                 return Err(LinkError::Deadline);
             }
-            std::thread::sleep(LOOK_EVERY);
+            std::thread::sleep(POLL_EVERY);
         }
         Err(LinkError::Closed)
     }

@@ -7,8 +7,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use novacron_guest_process::GuestProcess;
-use novacron_session::{Exactness, PlantedFaults, 
-    FinishMode, LaneListener, SourceOptions, SourceSession, TargetOptions, TargetSession,
+use novacron_session::{
+    FinishMode, InjectedFaults, LaneListener, SourceOptions, SourceSession, TargetOptions,
+    TargetSession, VerificationMode,
 };
 use novacron_transport::Link;
 
@@ -49,14 +50,14 @@ impl Rounds {
     }
 
     /// Round 0 with the rounds after it until the engine says that it is done, then a last pass.
-    pub(crate) fn measure(&self, lanes: u16, mut tell: impl FnMut(&str, Figure)) {
+    pub(crate) fn measure(&self, lanes: u16, mut on_ready: impl FnMut(&str, Figure)) {
         let (source, target, _kept) = self.start(lanes);
         source.connect().wait().expect("connected");
         let began = Instant::now();
         source.start_pre_copy().expect("started");
         source.converged().wait().expect("converged");
         let name = format!("{}-{lanes}", self.kind.name());
-        tell(&format!("rounds-{name}"), Figure::since(began, self.data_bytes));
+        on_ready(&format!("rounds-{name}"), Figure::since(began, self.data_bytes));
         let pages = LAST_PAGES.min(self.data_bytes / PAGE);
         self.guest.write_pages(0, pages, self.tries.load(Ordering::Relaxed));
         let began = Instant::now();
@@ -65,9 +66,9 @@ impl Rounds {
         let record = target.memory_in().wait().expect("memory is in");
         let took = began.elapsed();
         assert_eq!(record.digest, finished.digest, "both sides hold the same memory");
-        tell(&format!("last-pass-{name}"), Figure { took, bytes: None });
+        on_ready(&format!("last-pass-{name}"), Figure { took, bytes: None });
         let scan = Duration::from_secs_f64(finished.scan_ms / 1e3);
-        tell(&format!("last-scan-{name}"), Figure { took: scan, bytes: None });
+        on_ready(&format!("last-scan-{name}"), Figure { took: scan, bytes: None });
         let (ended, wait) = std::sync::mpsc::channel();
         source.end(move || ended.send(()).expect("somebody waits"));
         wait.recv().expect("the session ends");
@@ -95,8 +96,8 @@ impl Rounds {
             adopted: false,
             page_group: None,
             rdma: None,
-            exactness: Exactness::Off,
-            planted: PlantedFaults::default(),
+            verification: VerificationMode::Off,
+            injected: InjectedFaults::default(),
         });
         let source = SourceSession::open(SourceOptions {
             migration,
@@ -117,9 +118,9 @@ impl Rounds {
             deadline_ms: 60_000.0,
             offers_pages: false,
             rdma: None,
-            exactness: Exactness::Off,
+            verification: VerificationMode::Off,
             path_mode: None,
-            planted: PlantedFaults::default(),
+            injected: InjectedFaults::default(),
         });
         (source.expect("a source"), target.expect("a target"), (incoming, device))
     }

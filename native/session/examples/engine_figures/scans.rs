@@ -29,17 +29,17 @@ impl Scans {
         Self { guest, tracker, pages }
     }
 
-    pub(crate) fn measure(&mut self, mut tell: impl FnMut(&str, Figure)) {
+    pub(crate) fn measure(&mut self, mut on_ready: impl FnMut(&str, Figure)) {
         for (part, dirty) in [
             ("scan-clean", 0),
             ("scan-500", 500.min(self.pages)),
             ("scan-5-percent", self.pages / 20),
         ] {
             (0..dirty).for_each(|n| self.guest.write_pages(n * STRIDE % self.pages, 1, n));
-            tell(part, self.collect(dirty));
+            on_ready(part, self.collect(dirty));
         }
         self.guest.write_pages(0, self.pages, 2);
-        tell("scan-all", self.collect(self.pages));
+        on_ready("scan-all", self.collect(self.pages));
     }
 
     fn collect(&mut self, dirty: u64) -> Figure {

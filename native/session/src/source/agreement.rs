@@ -19,7 +19,7 @@ pub struct TargetKnows {
     /// It says what it holds in few bytes a page.
     pub short_lists: bool,
     /// It drops filler while it does.
-    pub list_filler: bool,
+    pub list_padding: bool,
     /// It takes what its disks' mirrors write also encoded.
     pub packed_disks: bool,
     /// It lets the lane of such a mirror go on over another connection.
@@ -27,7 +27,7 @@ pub struct TargetKnows {
     /// It decodes after a prefix, and tells what it has of base images.
     pub prefixes: bool,
     /// It drops filler before the device state.
-    pub filler: bool,
+    pub padding: bool,
 }
 
 impl SourceSession {

@@ -13,17 +13,17 @@ use novacron_guest_memory::DirtyTracker;
 
 use crate::completion::lock;
 use crate::failure::Failure;
-use crate::image_check::Exactness;
+use crate::memory::verification::VerificationMode;
+use crate::source::memory::{check, sampling};
 use crate::source::rates::Applied;
 use crate::source::snapshot::remaining_bytes;
-use crate::source::{check, survey};
 use crate::source::{ConvergenceAnswer, FinishMode, FinishedMemory, Shared};
 
 /// How often a long round looks at rates; the first look comes as early as a rate is worth it.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
-const FIRST_LOOK: Duration = Duration::from_millis(25);
+const POLL_EVERY: Duration = Duration::from_millis(200);
+const FIRST_SAMPLE: Duration = Duration::from_millis(25);
 /// Looking may take this part of the driver's time: scanning 1 TiB takes a second.
-const LOOK_COST: u32 = 10;
+const POLL_COST: u32 = 10;
 /// Blackout beside the last pass, as measured with a small machine: device state, ledger, start.
 pub(crate) const FIXED_DOWNTIME_MS: f64 = 6.0;
 /// After the decision rounds go on, so that the last pass stays short; a nearly clean guest is
@@ -38,10 +38,10 @@ const FLYING_BYTES_MAX: u64 = 512 * 1024;
 /// would lie idle between any two.
 const FLYING_ROUND_TRIPS: f64 = 1.5;
 /// How often the flight is looked at while it empties.
-const FLIGHT_LOOK_EVERY: Duration = Duration::from_micros(300);
+const FLIGHT_POLL_EVERY: Duration = Duration::from_micros(300);
 
 /// How often lanes look for what should have come beside them and is to be sent after all.
-const BYPASS_LOOK_EVERY: Duration = Duration::from_millis(10);
+const BYPASS_POLL_EVERY: Duration = Duration::from_millis(10);
 
 /// Runs one try; the tracker ends with the session, whatever happens.
 pub(crate) fn run(shared: &Arc<Shared>) {
@@ -78,7 +78,7 @@ impl<'a> Driver<'a> {
         }
         let now = Instant::now();
         shared.dirty.insert_data(&shared.memory)?;
-        let data_part = survey::data_part(&shared.memory, &survey::left(shared))?;
+        let data_part = sampling::data_part(&shared.memory, &sampling::left(shared))?;
         if shared.held.count() == 0 {
             shared.known.allow();
             shared.fabric.pages.allow();
@@ -145,7 +145,7 @@ impl<'a> Driver<'a> {
                 let situation = self.situation();
                 let decision = convergence::decide(&situation);
                 self.take_note(&situation, decision);
-                self.open_up_ahead(&situation);
+                self.warm_up_ahead(&situation);
                 if !matches!(decision, Decision::NextRound { .. }) {
                     self.answer(&situation, decision);
                     decided = Some(decision);
@@ -163,10 +163,10 @@ impl<'a> Driver<'a> {
                 let since = (self.swept_at - self.began).as_secs_f64();
                 view.rates.skip_idle(since, self.began.elapsed().as_secs_f64());
             }
-            view.rates.begin_round(Applied::read(&self.shared.figures));
+            view.rates.begin_round(Applied::read(&self.shared.stats));
         }
         let mut sweep = self.shared.orders.start_sweep();
-        let mut patience = FIRST_LOOK;
+        let mut patience = FIRST_SAMPLE;
         loop {
             match self.shared.orders.wait_swept(sweep, patience) {
                 None => return Ok(None),
@@ -174,7 +174,7 @@ impl<'a> Driver<'a> {
                 Some(true)
                     if self.shared.known.hold_up() | self.shared.fabric.pages.hold_up() =>
                 {
-                    if self.shared.orders.wait_finish(BYPASS_LOOK_EVERY).is_err() {
+                    if self.shared.orders.wait_finish(BYPASS_POLL_EVERY).is_err() {
                         return Ok(None);
                     }
                     self.measure_sending();
@@ -183,8 +183,8 @@ impl<'a> Driver<'a> {
                 Some(true) => break,
                 Some(false) => {
                     let began = Instant::now();
-                    self.look()?;
-                    patience = (patience * 2).min(LOOK_EVERY).max(began.elapsed() * LOOK_COST);
+                    self.sample_remaining()?;
+                    patience = (patience * 2).min(POLL_EVERY).max(began.elapsed() * POLL_COST);
                 }
             }
         }
@@ -202,7 +202,7 @@ impl<'a> Driver<'a> {
     fn let_land(&mut self) -> Option<()> {
         let loans = self.shared.prefixes.call_in();
         while loans.strong_count() > 0 {
-            if self.shared.orders.ends_within(FLIGHT_LOOK_EVERY) {
+            if self.shared.orders.ends_within(FLIGHT_POLL_EVERY) {
                 return None;
             }
             self.measure_sending();
@@ -210,7 +210,7 @@ impl<'a> Driver<'a> {
         let flights = &self.shared.flights;
         let bytes_max = self.flying_bytes_max();
         while flights.iter().map(|flight| flight.flying_bytes()).sum::<u64>() > bytes_max {
-            match self.shared.orders.wait_finish(FLIGHT_LOOK_EVERY) {
+            match self.shared.orders.wait_finish(FLIGHT_POLL_EVERY) {
                 Err(()) => return None,
                 Ok(Some(_)) => break,
                 Ok(None) => self.measure_sending(),
@@ -232,14 +232,14 @@ impl<'a> Driver<'a> {
 
     /// Rates in the middle of a long round: sending from acknowledgements, writing from a scan
     /// that leaves the marks.
-    fn look(&mut self) -> Result<(), Failure> {
+    fn sample_remaining(&mut self) -> Result<(), Failure> {
         self.measure_sending();
         let dirty = self.tracker.peek()?.pages * PAGE_BYTES as u64;
         let seconds = self.collected_at.elapsed().as_secs_f64();
-        let news_part = if self.rounds_sent == 0 { survey::news_part(self.shared) } else { 1.0 };
-        let left = survey::left(self.shared);
-        let data_part = survey::data_part(&self.shared.memory, &left)? * news_part;
-        let wire_part = survey::wire_part(self.shared, &left, &mut self.encoder)?;
+        let changed_part = if self.rounds_sent == 0 { sampling::changed_part(self.shared) } else { 1.0 };
+        let left = sampling::left(self.shared);
+        let data_part = sampling::data_part(&self.shared.memory, &left)? * changed_part;
+        let wire_part = sampling::wire_part(self.shared, &left, &mut self.encoder)?;
         let mut view = lock(&self.shared.view);
         view.rates.dirtied(dirty as f64, seconds);
         view.data_part = data_part;
@@ -248,7 +248,7 @@ impl<'a> Driver<'a> {
     }
 
     fn measure_sending(&self) {
-        let applied = Applied::read(&self.shared.figures);
+        let applied = Applied::read(&self.shared.stats);
         let paused = self.shared.pacer.paused();
         lock(&self.shared.view).rates.sent(self.began.elapsed().as_secs_f64(), applied, paused);
     }
@@ -257,16 +257,15 @@ impl<'a> Driver<'a> {
     fn collect(&mut self) -> Result<u64, Failure> {
         let dirty = &self.shared.dirty;
         let mut added = 0;
-        let planted = &self.shared.planted;
         let totals = self.tracker.collect(|first, count| {
-            if planted.faults().skipped.is_none() {
-                added += dirty.insert_run(first, count);
+            #[cfg(feature = "fault-injection")]
+            if self.shared.injector.faults().skipped.is_some() {
+                let is_seen = |page: &u64| !self.shared.injector.skips(&self.shared.memory, *page);
+                let seen = (first..first + count).filter(is_seen);
+                added += seen.map(|page| dirty.insert_run(page, 1)).sum::<u64>();
                 return;
             }
-            for page in first..first + count {
-                let missed = planted.skips(&self.shared.memory, page);
-                added += if missed { 0 } else { dirty.insert_run(page, 1) };
-            }
+            added += dirty.insert_run(first, count);
         })?;
         let seconds = self.collected_at.elapsed().as_secs_f64();
         self.collected_at = Instant::now();
@@ -313,11 +312,11 @@ impl<'a> Driver<'a> {
 
     /// Opening up takes six round trips. Once the rest fits the budget only a few short rounds
     /// follow, and those have room for them.
-    fn open_up_ahead(&self, situation: &Situation) {
+    fn warm_up_ahead(&self, situation: &Situation) {
         let is_near = convergence::estimated_downtime_ms(situation)
             .is_some_and(|ms| ms <= situation.downtime_budget_ms);
-        if is_near && self.shared.target_knows().filler {
-            self.shared.ask_to_open_up();
+        if is_near && self.shared.target_knows().padding {
+            self.shared.request_warm_up();
         }
     }
 
@@ -359,7 +358,7 @@ impl<'a> Driver<'a> {
         } else {
             shared.orders.start_last(mode, false);
             self.find_new_holes()?;
-            if shared.options.exactness == Exactness::BeforeResume && shared.orders.wait_lanes() {
+            if shared.options.verification == VerificationMode::BeforeResume && shared.orders.wait_lanes() {
                 check::before_start(shared)?;
             }
             holes_ms = millis(scanned);

@@ -1,32 +1,16 @@
 //! The source of one try: shared state, and the handle that the runner holds.
 
-mod acknowledgements;
 mod agreement;
-mod bypass;
-mod check;
-mod disk_check;
-mod disk_prefixes;
-mod disk_writer;
+mod disk;
 mod driver;
-mod fabric;
-mod faults;
-mod figures;
-mod flight;
-mod guest_gauge;
-mod known_pages;
-mod lane;
-mod link_encoder;
+mod link;
+mod memory;
 mod options;
 mod orders;
-mod page_encoder;
-mod path_watch;
-mod prefixes;
-mod push_window;
 mod rates;
 mod snapshot;
+mod stats;
 mod stream;
-mod survey;
-mod tunnels;
 
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, OnceLock};
@@ -43,38 +27,40 @@ use novacron_disk::GateOptions;
 use novacron_guest_memory::{MemoryFile, WriteMarks};
 use novacron_transport::Lane;
 
-use crate::base_image::BaseImages;
 use crate::completion::{Answer, lock};
-use crate::disks::Disks;
+use crate::disk::base_image::BaseImages;
+use crate::disk::gates::Disks;
 use crate::failure::{Failure, FailureCode, is_refusal};
-use crate::image_check::{Exactness, LaneTable};
-use crate::pacer::Pacer;
-use crate::page_bits::PageBits;
-use crate::planted::Planted;
+use crate::link::pacer::Pacer;
+use crate::link::tunnel::{self, TunnelStats};
+use crate::link::wire::Wire;
+use crate::memory::page_bits::PageBits;
+use crate::memory::verification::{LaneTable, VerificationMode};
 use crate::threads::{in_thread, start};
-use crate::tunnel::{self, TunnelFigures};
-use crate::wire::Wire;
 use crate::{LINK_LOST_MAX, REOPEN_PAUSE_MAX, REOPEN_PAUSE_MIN};
+#[cfg(feature = "fault-injection")]
+use crate::injected_faults::Injector;
 pub use agreement::TargetKnows;
-use bypass::Bypass;
-pub(crate) use check::WRONG_PAGES_MAX;
-pub(crate) use disk_writer::DiskWriter;
-pub use fabric::FabricView;
-use figures::Figures;
-use flight::Flight;
-pub use guest_gauge::{Foresight, GaugeOptions, GuestGauge, GuestReading, MovePolicy, foresee};
-use lane::LaneSender;
-pub use link_encoder::Encoding;
+use memory::bypass::Bypass;
+pub use memory::fabric::FabricView;
+use stats::Stats;
+use memory::flight::Flight;
+pub use memory::guest_probe::{
+    Estimate, GuestProbe, GuestReading, MigrationPolicy, ProbeOptions, estimate,
+};
+use memory::lane::LaneSender;
+pub use link::encoder::Encoding;
 pub use options::SourceOptions;
+use memory::{check, fabric, faults, known_pages, sampling};
 use orders::{Orders, Phase};
-use push_window::PushWindow;
-use page_encoder::EncodingFigures;
-use path_watch::PathWatch;
-use prefixes::Prefixes;
+use memory::push_window::PushWindow;
+use memory::page_encoder::EncodingStats;
+use link::path_watch::{self, PathWatch};
+use memory::prefixes::Prefixes;
 pub use snapshot::SourceSnapshot;
 use snapshot::View;
 pub use stream::StreamView;
-use tunnels::{device_tunnel, disk_tunnel};
+use link::tunnels::{device_tunnel, disk_tunnel};
 
 /// What goes over while the VM stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -137,7 +123,8 @@ pub(crate) struct Shared {
     checked_disks: Answer<Checked>,
     /// Pages of the frozen image that were sent otherwise.
     pub(crate) wrong: PageBits,
-    pub(crate) planted: Planted,
+    #[cfg(feature = "fault-injection")]
+    pub(crate) injector: Injector,
     pub(crate) push_window: PushWindow,
     pub(crate) known: Bypass,
     pub(crate) fabric: fabric::FabricState,
@@ -146,13 +133,13 @@ pub(crate) struct Shared {
     pub(crate) pacer: Arc<Pacer>,
     pub(crate) wire: Wire,
     pub(crate) path: PathWatch,
-    pub(crate) figures: Figures,
-    pub(crate) encoding: EncodingFigures,
+    pub(crate) stats: Stats,
+    pub(crate) encoding: EncodingStats,
     /// Of all memory lanes.
     choice: Arc<Mutex<Choice>>,
     prefixes: Prefixes,
     images: BaseImages,
-    device: TunnelFigures,
+    device: TunnelStats,
     /// `None` for the direct engine.
     stream: Mutex<Option<StreamView>>,
     /// Whether the device tunnel's path is to be opened up, and that it was.
@@ -346,7 +333,8 @@ impl SourceSession {
             checked: Answer::default(),
             checked_disks: Answer::default(),
             wrong: bits(),
-            planted: Planted::new(options.planted),
+            #[cfg(feature = "fault-injection")]
+            injector: Injector::new(options.injected),
             push_window: PushWindow::default(),
             known: Bypass::default(),
             fabric: fabric::FabricState::default(),
@@ -355,12 +343,12 @@ impl SourceSession {
             pacer: Arc::new(Pacer::new(options.bandwidth_bytes_per_second)),
             wire: Wire::default(),
             path: PathWatch::new(options.path_mode),
-            figures: Figures::default(),
-            encoding: EncodingFigures::default(),
+            stats: Stats::default(),
+            encoding: EncodingStats::default(),
             choice: Arc::new(Mutex::new(Choice::new(lane_count))),
             prefixes: Prefixes::new(options.memory_bytes),
             images: BaseImages::open(&options.base_images),
-            device: TunnelFigures::default(),
+            device: TunnelStats::default(),
             stream: Mutex::new(None),
             opens_up: AtomicBool::new(false),
             opened_up: Answer::default(),
@@ -429,8 +417,8 @@ impl SourceSession {
         let shared = self.shared.clone();
         // An estimate alone: without it there is none until the first round.
         start("survey", move || {
-            if let Ok((bytes, _)) = survey::data_bytes(&shared.memory) {
-                lock(&shared.view).surveyed_bytes = bytes;
+            if let Ok((bytes, _)) = sampling::data_bytes(&shared.memory) {
+                lock(&shared.view).sampled_bytes = bytes;
             }
         })?;
         let shared = self.shared.clone();
@@ -464,8 +452,8 @@ impl SourceSession {
 
     /// Shortly before the VM is stopped: lets the path of its device state carry much at once. The
     /// target has to have agreed to drop filler. Takes some round trips; on a short path nothing.
-    pub fn open_up(&self) -> &Answer<()> {
-        self.shared.ask_to_open_up();
+    pub fn warm_up(&self) -> &Answer<()> {
+        self.shared.request_warm_up();
         &self.shared.opened_up
     }
 
@@ -498,7 +486,7 @@ impl SourceSession {
     /// that was done before the start, and tells the target. The image must stay until it is told.
     pub fn check_image(&self) -> &Answer<Checked> {
         let begun = std::mem::replace(&mut *lock(&self.checking), true);
-        if !begun && !self.shared.resumed && self.shared.options.exactness != Exactness::Off {
+        if !begun && !self.shared.resumed && self.shared.options.verification != VerificationMode::Off {
             let shared = self.shared.clone();
             if let Err(failure) = start("check", move || check::after_start(&shared)) {
                 self.shared.checked.give(Err(failure));

@@ -9,8 +9,8 @@ use novacron_fabric::Provider;
 use novacron_transport::Link;
 
 use crate::failure::{Failure, FailureCode};
-use crate::image_check::Exactness;
-use crate::planted::PlantedFaults;
+use crate::injected_faults::InjectedFaults;
+use crate::memory::verification::VerificationMode;
 
 /// What a source needs for one try.
 #[derive(Clone)]
@@ -40,11 +40,11 @@ pub struct SourceOptions {
     /// Pages of the first round go by one-sided writes over the first of these kinds of network
     /// that both hosts have and the target allows: NOT encrypted.
     pub rdma: Option<&'static [Provider]>,
-    pub exactness: Exactness,
+    pub verification: VerificationMode,
     /// Whatever the path is like; `None`: by what is measured of it.
     pub path_mode: Option<PathMode>,
     /// None but in tests.
-    pub planted: PlantedFaults,
+    pub injected: InjectedFaults,
 }
 
 impl SourceOptions {
@@ -64,6 +64,6 @@ impl SourceOptions {
         {
             return invalid("the migration id or the number of disks is out of range");
         }
-        Ok(())
+        self.injected.check_available()
     }
 }

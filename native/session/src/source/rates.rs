@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use novacron_core::PAGE_BYTES;
 use novacron_core::dirtying::DirtyCurve;
 
-use crate::source::Figures;
+use crate::source::Stats;
 
 /// Bytes of a sample that says something about the link and not about one wake-up.
 const SAMPLE_BYTES_MIN: f64 = 4_194_304.0;
@@ -30,12 +30,12 @@ pub(crate) struct Applied {
 }
 
 impl Applied {
-    pub(crate) fn read(figures: &Figures) -> Self {
+    pub(crate) fn read(stats: &Stats) -> Self {
         let load = |counter: &AtomicU64| counter.load(Ordering::Relaxed) as f64;
         Self {
-            wire: load(&figures.applied_bytes),
-            plain: load(&figures.applied_plain_bytes),
-            same: load(&figures.same_pages) * PAGE_BYTES as f64,
+            wire: load(&stats.applied_bytes),
+            plain: load(&stats.applied_plain_bytes),
+            same: load(&stats.same_pages) * PAGE_BYTES as f64,
         }
     }
 

@@ -6,12 +6,12 @@ use std::time::Instant;
 use novacron_core::PAGE_BYTES;
 use novacron_core::convergence::{Situation, Trend};
 use novacron_core::path_mode::PathView;
-use novacron_core::progress::{self, Outlook, Percent};
+use novacron_core::progress::{self, Forecast, Percent};
 
 use crate::completion::lock;
 use crate::failure::Failure;
 use crate::source::driver::FIXED_DOWNTIME_MS;
-use crate::source::fabric::FabricView;
+use crate::source::memory::fabric::FabricView;
 use crate::source::orders::Phase;
 use crate::source::rates::Rates;
 use crate::source::{FinishMode, Shared};
@@ -19,7 +19,7 @@ use crate::source::{FinishMode, Shared};
 /// What a blackout takes beside the last pass: device state, flush, ledger, gate and start, as
 /// measured with small machines on two cores (docs/benchmarks.md). The rule in the driver counts
 /// with less, so that a small budget is tried rather than refused.
-pub(crate) const HAND_OVER_MS: f64 = 25.0;
+pub(crate) const SWITCHOVER_MS: f64 = 25.0;
 /// The last pages and the record of them take half a round trip each, one after the other. STOP
 /// waits for writes that disks mirror, and they are flushed before the device state leaves. As in
 /// runners/host/plan/estimate.ts.
@@ -41,7 +41,7 @@ pub(crate) struct View {
     /// When the dirty set was last emptied.
     pub(crate) collected_at: Instant,
     /// Bytes of pages with data when the session connected: what the first round will be.
-    pub(crate) surveyed_bytes: f64,
+    pub(crate) sampled_bytes: f64,
     pub(crate) convergence: &'static str,
     pub(crate) post_copy_requested: bool,
     pub(crate) device_failure: Option<Failure>,
@@ -59,7 +59,7 @@ impl View {
             situation: None,
             decided: false,
             collected_at: Instant::now(),
-            surveyed_bytes: 0.0,
+            sampled_bytes: 0.0,
             convergence: "measuring",
             post_copy_requested: false,
             device_failure: None,
@@ -86,7 +86,7 @@ pub struct SourceSnapshot {
     pub send_bytes_per_second: f64,
     pub percent: f64,
     pub eta_ms: Option<f64>,
-    /// Where it leads: see `novacron_core::progress::Outlook`.
+    /// Where it leads: see `novacron_core::progress::Forecast`.
     pub outlook: &'static str,
     /// Bytes of pages with data that have still to get over, as memory is now; before the first
     /// round what a survey found.
@@ -141,15 +141,15 @@ pub(crate) fn remaining_bytes(shared: &Shared) -> u64 {
 
 pub(crate) fn take(shared: &Shared, aborted: bool) -> SourceSnapshot {
     let load = |counter: &std::sync::atomic::AtomicU64| counter.load(Ordering::Relaxed);
-    let done_bytes = load(&shared.figures.done_pages) * PAGE_BYTES as u64;
+    let done_bytes = load(&shared.stats.done_pages) * PAGE_BYTES as u64;
     let planned_bytes = done_bytes + remaining_bytes(shared);
     let state = state(shared, aborted);
     let failure = lock(&shared.failure).clone();
     let mut view = lock(&shared.view);
     let elapsed_ms = view.began.map_or(0.0, |began| began.elapsed().as_secs_f64() * 1e3);
     let under_way = view.began.is_some();
-    let left = if under_way { left_bytes(shared, view.data_part) } else { view.surveyed_bytes };
-    let figures = progress::Figures {
+    let left = if under_way { left_bytes(shared, view.data_part) } else { view.sampled_bytes };
+    let stats = progress::Stats {
         planned_bytes: planned_bytes as f64,
         done_bytes: done_bytes as f64,
         left_bytes: left,
@@ -161,34 +161,34 @@ pub(crate) fn take(shared: &Shared, aborted: bool) -> SourceSnapshot {
         paused: shared.pacer.paused(),
         ended: matches!(state, "finished" | "ended"),
     };
-    let outlook = if under_way { progress::outlook(&figures) } else { Outlook::Unknown };
+    let outlook = if under_way { progress::outlook(&stats) } else { Forecast::Unknown };
     let mirrored = !shared.options.disk_sockets.is_empty();
     let round_trips = if mirrored { MIRRORED_ROUND_TRIPS } else { ROUND_TRIPS };
     let path_ms = shared.path.view().map_or(0.0, |path| path.round_trip_ms * round_trips);
     SourceSnapshot {
         state,
-        paused: figures.paused,
+        paused: stats.paused,
         round: view.round,
         planned_bytes,
         done_bytes,
         wire_bytes: shared.wire.bytes(),
-        resent_bytes: load(&shared.figures.resent_bytes),
-        sent_pages: load(&shared.figures.sent_pages),
-        zero_pages: load(&shared.figures.zero_pages),
-        held_bytes: (load(&shared.figures.same_pages) + load(&shared.known.arrived_pages))
+        resent_bytes: load(&shared.stats.resent_bytes),
+        sent_pages: load(&shared.stats.sent_pages),
+        zero_pages: load(&shared.stats.zero_pages),
+        held_bytes: (load(&shared.stats.same_pages) + load(&shared.known.arrived_pages))
             * PAGE_BYTES as u64
             + shared.disks.spared_bytes(),
         dirty_bytes_per_second: view.rates.dirty(),
         send_bytes_per_second: view.rates.send().unwrap_or(0.0),
-        percent: if under_way { view.percent.update(&figures, &outlook, elapsed_ms) } else { 0.0 },
+        percent: if under_way { view.percent.update(&stats, &outlook, elapsed_ms) } else { 0.0 },
         eta_ms: outlook.eta_ms(),
         outlook: outlook.name(),
         left_bytes: left as u64,
-        estimated_downtime_ms: outlook.last_pass_ms().map(|pass| pass + HAND_OVER_MS + path_ms),
+        estimated_downtime_ms: outlook.last_pass_ms().map(|pass| pass + SWITCHOVER_MS + path_ms),
         convergence: view.convergence,
-        lanes_connected: load(&shared.figures.lanes_open),
+        lanes_connected: load(&shared.stats.lanes_open),
         connections: shared.wire.connections().map(|(count, path)| (count, path.name())),
-        lane_reconnects: load(&shared.figures.reconnects),
+        lane_reconnects: load(&shared.stats.reconnects),
         device_bytes: shared.device.bytes(),
         disk_bytes: shared.disks.write_bytes(),
         disk_held_bytes: shared.disks.held_bytes(),
@@ -196,8 +196,8 @@ pub(crate) fn take(shared: &Shared, aborted: bool) -> SourceSnapshot {
         io_sequence: shared.disks.io_sequence(),
         disk_digests: shared.disks.digests(),
         missing_pages: shared.missing.count(),
-        faults: load(&shared.figures.faults),
-        compared_pages: load(&shared.figures.compared_pages),
+        faults: load(&shared.stats.faults),
+        compared_pages: load(&shared.stats.compared_pages),
         encoding: shared.encoding.present().map(|(codec, reason)| (codec.name(), reason.name())),
         encoding_ratio: shared.encoding.ratio(),
         path: shared.path.view(),

@@ -13,10 +13,10 @@ use novacron_transport::{Lane, LaneReader, LaneWriter};
 
 use crate::completion::lock;
 use crate::failure::Failure;
-use crate::pacer::Flow;
+use crate::link::pacer::Flow;
+use crate::link::tunnel::SocketListener;
 use crate::source::{FinishedMemory, Shared, SourceSession};
 use crate::take_ordinary_priority;
-use crate::tunnel::SocketListener;
 
 /// The only one: multifd and post-copy are off.
 const CHANNEL: usize = 0;
@@ -90,13 +90,13 @@ fn send(
     window: &Window,
 ) -> Result<(), String> {
     let digest = encode_channel(socket, |frame, encoder| {
-        let (bytes, figures) = (frame.len() as u64, encoder.figures());
+        let (bytes, stats) = (frame.len() as u64, encoder.stats());
         if !shared.pacer.acquire(Flow::Memory, bytes) || !window.enter(CHANNEL, bytes) {
             return Err("the session has ended".to_owned());
         }
         *lock(&shared.stream) = Some(StreamView {
-            stream_bytes: figures.stream_bytes,
-            encoded_bytes: figures.lane_bytes,
+            stream_bytes: stats.stream_bytes,
+            encoded_bytes: stats.lane_bytes,
             opaque: encoder.lost(),
         });
         lane.write_all(frame).and_then(|()| lane.flush()).map_err(|error| error.to_string())

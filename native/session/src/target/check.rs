@@ -18,11 +18,10 @@ use novacron_transport::Lane;
 
 use crate::completion::{Answer, lock};
 use crate::failure::{Failure, FailureCode};
-use crate::frames::{FrameReader, send_now};
-use crate::image_check::{Comparison, Exactness, Pace};
-use crate::page_bits::pages_of_chunk;
-use crate::source::WRONG_PAGES_MAX;
-use crate::target::{Shared, refuse};
+use crate::link::frames::{FrameReader, refuse, send_now};
+use crate::memory::page_bits::pages_of_chunk;
+use crate::memory::verification::{Comparison, Pace, VerificationMode, WRONG_PAGES_MAX};
+use crate::target::Shared;
 use crate::threads::{in_thread, start};
 
 /// What both comparisons came to.
@@ -108,7 +107,7 @@ impl CheckState {
 /// passes by the VMM's mapping and leaves no mark.
 pub(crate) fn arm(shared: &Shared) -> Result<(), Failure> {
     let options = &shared.options;
-    if options.exactness == Exactness::Off {
+    if options.verification == VerificationMode::Off {
         return Ok(());
     }
     let mut tracker =
@@ -128,7 +127,7 @@ fn is_written(tracked: &mut Option<Tracked>, page: u64) -> bool {
 
 /// In the blackout, before the target may be Ready.
 pub(crate) fn before_start(shared: &Shared) -> Result<(), Failure> {
-    if shared.options.exactness != Exactness::BeforeResume {
+    if shared.options.verification != VerificationMode::BeforeResume {
         return Ok(());
     }
     let first = AtomicU64::new(u64::MAX);
@@ -148,7 +147,7 @@ pub(crate) fn before_start(shared: &Shared) -> Result<(), Failure> {
 
 /// Beside the running guest; repeating it does nothing.
 pub(crate) fn after_start(shared: &Arc<Shared>) {
-    if shared.options.exactness != Exactness::AfterResume {
+    if shared.options.verification != VerificationMode::AfterResume {
         return;
     }
     let checking = shared.clone();
@@ -209,7 +208,7 @@ fn compare(
 
 /// Serves the source's check lane until both comparisons are told.
 pub(crate) fn serve_lane(shared: &Arc<Shared>, lane: Lane) {
-    if shared.resumed || shared.options.exactness == Exactness::Off {
+    if shared.resumed || shared.options.verification == VerificationMode::Off {
         return refuse(lane, Refusal::Unknown);
     }
     // A lane that breaks is opened again by the source; what came is kept.
@@ -238,7 +237,7 @@ fn converse(shared: &Shared, lane: Lane) -> Result<(), Failure> {
     send_now(&mut writer, 0, Frame::Applied)?;
     let at_hand = lock(&shared.check.right).len() as u64;
     // Before its start the source has sent again what it found.
-    let still_wrong = if shared.options.exactness == Exactness::AfterResume {
+    let still_wrong = if shared.options.verification == VerificationMode::AfterResume {
         source.wrong
     } else {
         0

@@ -20,14 +20,14 @@ use novacron_core::frame::{Checked, Frame, Refusal};
 use novacron_disk::{GateError, HELD_BLOCK_BYTES, Marks, block_digest, zeros_digest};
 use novacron_transport::{Lane, LaneWriter};
 
-use crate::block_list::GROUP;
 use crate::completion::{Answer, lock};
+use crate::disk::block_list::GROUP;
+use crate::disk::vmm_image::{DiskEndpoint, block_count, open_image};
 use crate::failure::{Failure, FailureCode};
-use crate::frames::{FrameReader, send_now};
-use crate::image_check::{Exactness, be_nice, thread_cpu_time};
-use crate::target::{DiskEndpoint, Shared, TargetSession, refuse};
+use crate::link::frames::{FrameReader, refuse, send_now};
+use crate::memory::verification::{VerificationMode, be_nice, thread_cpu_time};
+use crate::target::{Shared, TargetSession};
 use crate::threads::in_thread;
-use crate::vmm_image::{block_count, open_image};
 
 /// Wrong blocks that are fetched, 64 MiB: where more are wrong the copy as a whole is.
 const FETCHED_MAX: usize = 1024;
@@ -46,14 +46,14 @@ pub struct ComparedDisks {
 
 /// A block as it ought to be, in a file of its own.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RightBlock {
+pub struct RepairBlock {
     /// By the order of the session's disks.
     pub disk: usize,
     pub offset: u64,
     pub path: PathBuf,
 }
 
-impl RightBlock {
+impl RepairBlock {
     fn place(&self) -> (u64, u64) {
         (self.disk as u64, self.offset / HELD_BLOCK_BYTES as u64)
     }
@@ -75,7 +75,7 @@ pub(crate) struct DiskCheck {
     differing: Mutex<Expected>,
     /// Where wrong blocks are to be put; `None`: nothing is wrong.
     wanted: Answer<Option<BlockStore>>,
-    fetched: Answer<Vec<RightBlock>>,
+    fetched: Answer<Vec<RepairBlock>>,
     files: Mutex<Files>,
 }
 
@@ -136,14 +136,14 @@ impl TargetSession {
     pub fn fetch_blocks(
         &self,
         store: BlockStore,
-        done: impl FnOnce(Result<Vec<RightBlock>, Failure>) + Send + 'static,
+        done: impl FnOnce(Result<Vec<RepairBlock>, Failure>) + Send + 'static,
     ) {
         let shared = self.shared.clone();
         self.shared.disk_check.wanted.give(Ok(Some(store)));
-        self.shared.disk_check.fetched.tell(move |fetched| {
+        self.shared.disk_check.fetched.on_ready(move |fetched| {
             done(fetched.map(|blocks| {
                 let differing = lock(&shared.disk_check.differing);
-                let is_wrong = |block: &RightBlock| differing.contains_key(&block.place());
+                let is_wrong = |block: &RepairBlock| differing.contains_key(&block.place());
                 blocks.into_iter().filter(is_wrong).collect()
             }));
         });
@@ -159,7 +159,7 @@ impl TargetSession {
 /// Serves the source's lane until nothing more is needed of it.
 pub(crate) fn serve_lane(shared: &Shared, lane: Lane) {
     let has_failed = matches!(shared.disk_check.compared.peek(), Some(Err(_)));
-    if shared.resumed || has_failed || shared.options.exactness == Exactness::Off {
+    if shared.resumed || has_failed || shared.options.verification == VerificationMode::Off {
         return refuse(lane, Refusal::Unknown);
     }
     // A lane that breaks is opened again by the source.
@@ -195,7 +195,7 @@ fn converse(shared: &Shared, lane: Lane) -> Result<(), Failure> {
         check.compared.give(Ok(sum));
     }
     // Before its start the VM goes back to the source if anything differs.
-    if shared.options.exactness == Exactness::AfterResume
+    if shared.options.verification == VerificationMode::AfterResume
         && let Some(store) = check.wanted.wait()?
     {
         let fetched = fetch(shared, &mut frames, &mut writer, &store)?;
@@ -215,7 +215,7 @@ fn compare(
     let mut image = open_image(disk, Marks::Data, || shared.ended())?;
     let (pages, mut wrong) = (block_count(&image), 0);
     let groups = pages.div_ceil(GROUP);
-    let pauses = shared.options.exactness.pace().pauses(image.marked_bytes()?);
+    let pauses = shared.options.verification.pace().pauses(image.marked_bytes()?);
     let mut own = image.blocks(pauses).peekable();
     let mut differ = |block, digest| {
         wrong += 1;
@@ -300,7 +300,7 @@ fn fetch(
     frames: &mut FrameReader,
     writer: &mut LaneWriter,
     store: &BlockStore,
-) -> Result<Vec<RightBlock>, Failure> {
+) -> Result<Vec<RepairBlock>, Failure> {
     let wrong: Vec<_> = lock(&shared.disk_check.differing).clone().into_iter().collect();
     if wrong.len() > FETCHED_MAX {
         let detail = format!("{} blocks are wrong, more than are repaired", wrong.len());
@@ -319,7 +319,7 @@ fn fetch(
         let path = store.directory.join(format!("block-{disk}-{block}"));
         shared.disk_check.put(&path, store.uid, bytes)?;
         let offset = block * HELD_BLOCK_BYTES as u64;
-        fetched.push(RightBlock { disk: disk as usize, offset, path });
+        fetched.push(RepairBlock { disk: disk as usize, offset, path });
     }
     Ok(fetched)
 }

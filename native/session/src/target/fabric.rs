@@ -20,11 +20,11 @@ use novacron_transport::{Lane, LaneControl};
 
 use crate::completion::lock;
 use crate::failure::{Failure, FailureCode};
-use crate::frames::{FrameReader, send_now};
-use crate::image_check::{NO_PAGE, contributions_of};
-use crate::page_bits::pages_of_chunk;
+use crate::link::frames::{FrameReader, refuse, send_now};
+use crate::memory::page_bits::pages_of_chunk;
+use crate::memory::verification::{NO_PAGE, contributions_of};
 use crate::take_ordinary_priority;
-use crate::target::{Shared, refuse};
+use crate::target::Shared;
 
 /// The lane over all its connections.
 #[derive(Default)]
@@ -96,17 +96,19 @@ struct Lender<'a> {
 
 impl Lender<'_> {
     fn serve(mut self, lane: Lane, address: &[u8]) -> Result<(), Failure> {
-        let Lane { reader, writer: mut say, .. } = lane;
-        send_now(&mut say, 0, Frame::Endpoint { address })?;
+        let Lane { reader, writer: mut writer, .. } = lane;
+        send_now(&mut writer, 0, Frame::Endpoint { address })?;
         let (mut frames, mut buffer) = (FrameReader::new(reader), vec![0; CHUNK_BYTES]);
         let fabric = &self.shared.fabric;
-        let mut chunks_left = self.shared.planted.faults().fabric_chunks;
+        #[cfg(feature = "fault-injection")]
+        let mut chunks_left = self.shared.injector.faults().fabric_chunks;
         loop {
             match frames.next()?.1 {
                 Frame::Missing { chunk, pages } => {
                     self.shared.wait_prepared()?;
                     let windows = fabric.with(|end| self.lend(end, chunk, pages))?;
-                    send_now(&mut say, 0, Frame::Windows { chunk, windows: &windows })?;
+                    send_now(&mut writer, 0, Frame::Windows { chunk, windows: &windows })?;
+                    #[cfg(feature = "fault-injection")]
                     match &mut chunks_left {
                         Some(0) => return Ok(()),
                         Some(left) => *left -= 1,
@@ -116,7 +118,7 @@ impl Lender<'_> {
                 Frame::Held { chunk, values } => {
                     let taken = fabric.with(|end| self.compare(end, chunk, values, &mut buffer))?;
                     let awaited = PageSet::EMPTY;
-                    send_now(&mut say, 0, Frame::Taken { chunk, taken, awaited })?;
+                    send_now(&mut writer, 0, Frame::Taken { chunk, taken, awaited })?;
                 }
                 _ => return Err(unexpected()),
             }
@@ -176,7 +178,7 @@ impl Lender<'_> {
                 taken.insert(page);
             }
         }
-        shared.figures.received_pages.fetch_add(taken.count() as u64, Ordering::Relaxed);
+        shared.stats.received_pages.fetch_add(taken.count() as u64, Ordering::Relaxed);
         Ok(taken)
     }
 }

@@ -17,21 +17,19 @@ use novacron_core::frame::{Frame, Refusal};
 use novacron_core::pages::PageSet;
 use novacron_core::stalls::{StallHistogram, StallSummary};
 use novacron_core::{CHUNK_BYTES, CHUNK_PAGES, PAGE_BYTES};
-use novacron_guest_memory::{
-    FaultMode, GuestMapping, Marks, Resolution, Userfault, pages_mapped_by,
-};
+use novacron_guest_memory::{FaultMode, GuestMapping, Marks, Resolution, Userfault, pages_mapped_by};
 use novacron_transport::{Lane, LaneError, LaneWriter};
 
 use crate::completion::lock;
 use crate::failure::{Failure, FailureCode};
-use crate::frames::{FrameReader, send_now};
-use crate::page_bits::{PageBits, pages_of_chunk};
+use crate::link::frames::{FrameReader, refuse, send_now};
+use crate::memory::page_bits::{PageBits, pages_of_chunk};
 use crate::target::journal::{Journal, JournalKey};
-use crate::target::{MemoryRecord, Shared, check, premap, refuse};
+use crate::target::{MemoryRecord, Shared, check, premap};
 use crate::threads::start;
 
 /// How often a fault server without faults looks whether it is still needed.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const POLL_EVERY: Duration = Duration::from_millis(50);
 /// The list of missing pages is written in pieces of about this size.
 const LIST_PIECE_BYTES: usize = 64 * 1024;
 
@@ -232,7 +230,7 @@ fn serve_faults(shared: &Arc<Shared>, active: &Active) {
     let server = &shared.faults;
     while faults_are_on(shared) {
         let mut wanted = Vec::new();
-        let waited = active.userfault.wait_faults(LOOK_EVERY, |fault| {
+        let waited = active.userfault.wait_faults(POLL_EVERY, |fault| {
             if let Some(page) = active.mapping.page_of(fault.address) {
                 wanted.push((page, fault.address));
             }
@@ -240,7 +238,7 @@ fn serve_faults(shared: &Arc<Shared>, active: &Active) {
         if let Err(error) = waited {
             return shared.fail(error.into());
         }
-        shared.figures.faults.fetch_add(wanted.len() as u64, Ordering::Relaxed);
+        shared.stats.faults.fetch_add(wanted.len() as u64, Ordering::Relaxed);
         for (page, address) in wanted {
             if !server.present.contains(page) && server.requested.insert(page) {
                 lock(&server.waiting).insert(page, Instant::now());
@@ -307,7 +305,7 @@ pub(crate) fn serve_lane(shared: &Arc<Shared>, lane: Lane) {
         let open = server.requested.get(chunk).difference(&server.present.get(chunk));
         open.iter().for_each(|page| request(server, (chunk * CHUNK_PAGES + page) as u64));
     }
-    tell_whole(shared);
+    report_whole(shared);
     let mut frames = FrameReader::new(reader);
     loop {
         let frame = match frames.next() {
@@ -405,7 +403,7 @@ pub(crate) fn install(
     }
     server.end_stalls(new.iter().map(|page| first_page + page as u64));
     let count = new.count() as u64;
-    shared.figures.received_pages.fetch_add(count, Ordering::Relaxed);
+    shared.stats.received_pages.fetch_add(count, Ordering::Relaxed);
     if server.left.fetch_sub(count, Ordering::AcqRel) == count {
         become_whole(shared, &active)?;
     }
@@ -444,11 +442,11 @@ fn become_whole(shared: &Arc<Shared>, active: &Active) -> Result<(), Failure> {
     }
     let digest = shared.final_sum().wrapping_add(*lock(&shared.faults.late_sum));
     shared.whole.give(Ok(digest));
-    tell_whole(shared);
+    report_whole(shared);
     Ok(())
 }
 
-fn tell_whole(shared: &Shared) {
+fn report_whole(shared: &Shared) {
     if let Some(Ok(digest)) = shared.whole.peek()
         && shared.faults.active().is_some()
         && let Some(writer) = lock(&shared.faults.lane).as_mut()

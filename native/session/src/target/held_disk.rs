@@ -5,22 +5,22 @@ use novacron_core::frame::{Frame, Refusal};
 use novacron_disk::{Marks, block_digest, zeros_digest};
 use novacron_transport::{Lane, LaneWriter};
 
-use crate::block_list::BlockList;
+use crate::disk::block_list::BlockList;
+use crate::disk::vmm_image::open_image;
 use crate::failure::{Failure, FailureCode};
-use crate::frames::send_now;
+use crate::link::frames::{refuse, send_now};
 use crate::take_ordinary_priority;
-use crate::target::{Shared, refuse};
-use crate::vmm_image::open_image;
+use crate::target::Shared;
 
 pub(crate) fn serve_lane(shared: &Shared, mut lane: Lane, index: u16) {
     // Whatever ends the list early, the source sends what it does not know of.
-    match tell(shared, &mut lane.writer, index) {
+    match send_digests(shared, &mut lane.writer, index) {
         Ok(()) => drop(lane.writer.finish()),
         Err(_) => refuse(lane, Refusal::Failed),
     }
 }
 
-fn tell(shared: &Shared, writer: &mut LaneWriter, index: u16) -> Result<(), Failure> {
+fn send_digests(shared: &Shared, writer: &mut LaneWriter, index: u16) -> Result<(), Failure> {
     let unknown = || Failure::new(FailureCode::LinkRefused, "no such disk");
     let disk = shared.options.disks.get(usize::from(index)).ok_or_else(unknown)?;
     let was_written = shared.disks.restart(usize::from(index))?;

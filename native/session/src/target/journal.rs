@@ -22,7 +22,7 @@ use novacron_core::digest::DigestKey;
 use novacron_core::pages::PageSet;
 
 use crate::failure::{Failure, FailureCode};
-use crate::page_bits::chunk_count;
+use crate::memory::page_bits::chunk_count;
 
 const MAGIC: u64 = u64::from_le_bytes(*b"nvcnpc\x00\x02");
 const HEADER_BYTES: u64 = 4096;

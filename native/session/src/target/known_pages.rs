@@ -19,11 +19,11 @@ use novacron_transport::{Lane, LaneControl};
 
 use crate::completion::lock;
 use crate::failure::{Failure, FailureCode};
-use crate::frames::{FrameReader, send_now};
-use crate::host_pages::{HostPages, OpenFile};
-use crate::page_bits::pages_of_chunk;
+use crate::link::frames::{FrameReader, refuse, send_now};
+use crate::memory::page_bits::pages_of_chunk;
 use crate::take_ordinary_priority;
-use crate::target::{Shared, refuse};
+use crate::target::Shared;
+use crate::target::host_pages::{HostPages, OpenFile};
 
 /// Pages of a chunk, with their digests.
 type Offer = Vec<(usize, u64)>;
@@ -80,7 +80,7 @@ fn serve(
                     awaited.insert(chunk, rest);
                 }
             }
-            (sequence, Frame::Recall) => {
+            (sequence, Frame::Resync) => {
                 for (chunk, offer) in std::mem::take(awaited) {
                     let count = offer.len();
                     let (taken, rest) = taker.take(chunk, offer)?;
@@ -143,7 +143,7 @@ impl Taker<'_> {
             let here = Place { file: self.own, page: chunk * CHUNK_PAGES as u64 + page as u64 };
             let found = place.map_or(Found::Nothing, |place| {
                 let file = files.entry(place.file).or_insert_with(|| self.host.open(place.file));
-                self.look(file.as_ref(), place, digest, &mut bytes)
+                self.read_matching(file.as_ref(), place, digest, &mut bytes)
             });
             match found {
                 Found::Page => {
@@ -163,7 +163,7 @@ impl Taker<'_> {
     }
 
     /// Looks for a page at a place, and puts what it finds into `bytes`.
-    fn look(
+    fn read_matching(
         &self,
         file: Option<&OpenFile>,
         place: Place,

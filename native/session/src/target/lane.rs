@@ -11,11 +11,11 @@ use novacron_transport::{Lane, LaneReader, LaneWriter};
 
 use crate::completion::lock;
 use crate::failure::{Failure, FailureCode};
-use crate::frames::{FrameReader, ReceiveError, send_now};
-use crate::image_check::contributions_of;
-use crate::page_bits::{PageBits, pages_of_chunk};
+use crate::link::frames::{FrameReader, ReceiveError, refuse, send_now};
+use crate::memory::page_bits::{PageBits, pages_of_chunk};
+use crate::memory::verification::contributions_of;
 use crate::take_ordinary_priority;
-use crate::target::{LaneState, Shared, faults, refuse};
+use crate::target::{LaneState, Shared, faults};
 use crate::threads::beside;
 
 /// An acknowledgement goes back after this much, so that windows and rates follow the link.
@@ -34,7 +34,7 @@ pub(crate) fn serve(shared: &Arc<Shared>, lane: Lane, index: u16, count: u16) {
         return refuse(lane, Refusal::Failed);
     }
     let mut state = lock(&slot.state);
-    shared.figures.lanes_open.fetch_add(1, Ordering::Relaxed);
+    shared.stats.lanes_open.fetch_add(1, Ordering::Relaxed);
     let receiver =
         Receiver { shared, index: usize::from(index), count: usize::from(count) };
     let served = receiver.run(&mut state, lane);
@@ -44,7 +44,7 @@ pub(crate) fn serve(shared: &Arc<Shared>, lane: Lane, index: u16, count: u16) {
     {
         shared.fail(failure);
     }
-    shared.figures.lanes_open.fetch_sub(1, Ordering::Relaxed);
+    shared.stats.lanes_open.fetch_sub(1, Ordering::Relaxed);
 }
 
 struct Receiver<'a> {
@@ -57,10 +57,9 @@ impl Receiver<'_> {
     fn frames(&self, reader: LaneReader) -> FrameReader {
         let shared = self.shared.clone();
         let read = move |chunk, pages, held: &mut [u8]| shared.read_pages(chunk, pages, held);
-        let mut frames = FrameReader::over(reader, Box::new(read));
-        if self.shared.planted.faults().received {
-            frames.spoil_once();
-        }
+        let frames = FrameReader::over(reader, Box::new(read));
+        #[cfg(feature = "fault-injection")]
+        let frames = frames.corrupting(self.shared.injector.faults().received);
         frames
     }
 
@@ -83,14 +82,14 @@ impl Receiver<'_> {
                 return Err(Failure::new(FailureCode::LinkRefused, "frames are not in order"));
             }
             let answer_now = match frame {
-                Frame::Recall | Frame::RecallShort if !state.last => {
-                    self.tell_held(state, &mut writer, sequence, frame == Frame::RecallShort)?;
+                Frame::Resync | Frame::ResyncShort if !state.last => {
+                    self.send_held(state, &mut writer, sequence, frame == Frame::ResyncShort)?;
                     true
                 }
-                Frame::RecallFilled { filler_bytes } if !state.last => {
-                    let tell = || self.tell_held(state, &mut writer, sequence, true);
-                    let drop_filler = || frames.drop_filler(filler_bytes);
-                    let (told, dropped) = beside("filler", tell, drop_filler)?;
+                Frame::ResyncPadded { padding_bytes } if !state.last => {
+                    let send = || self.send_held(state, &mut writer, sequence, true);
+                    let skip_padding = || frames.skip_padding(padding_bytes);
+                    let (told, dropped) = beside("filler", send, skip_padding)?;
                     told.and(dropped.map_err(Failure::from))?;
                     true
                 }
@@ -156,7 +155,7 @@ impl Receiver<'_> {
     /// What this lane holds, for a source that did not send it itself. Of memory that a target
     /// before this one has received nothing is known yet: it is hashed on the way, so that the
     /// source, which has no patience for a silent lane, hears of each chunk.
-    fn tell_held(
+    fn send_held(
         &self,
         state: &mut LaneState,
         writer: &mut LaneWriter,
@@ -223,9 +222,10 @@ impl Receiver<'_> {
         bytes: &[u8],
     ) -> Result<(), Failure> {
         let base = (chunk * CHUNK_BYTES) as u64;
-        let planted = &self.shared.planted;
-        let mut spoilt = Vec::new();
-        let bytes = planted.decoded(chunk, &data, bytes, &mut spoilt);
+        #[cfg(feature = "fault-injection")]
+        let mut corrupted = Vec::new();
+        #[cfg(feature = "fault-injection")]
+        let bytes = self.shared.injector.decoded(chunk, &data, bytes, &mut corrupted);
         let mut numbers = [0; CHUNK_PAGES];
         let mut at = 0;
         for (first, count) in data.runs() {
@@ -249,9 +249,10 @@ impl Receiver<'_> {
             let page = numbers[index] as usize % CHUNK_PAGES;
             state.table.replace(self.index_of(chunk, page), value);
         });
-        planted.flip_stored(&self.shared.memory, chunk, &data);
+        #[cfg(feature = "fault-injection")]
+        self.shared.injector.flip_stored(&self.shared.memory, chunk, &data);
         let count = data.count() as u64;
-        self.shared.figures.received_pages.fetch_add(count, Ordering::Relaxed);
+        self.shared.stats.received_pages.fetch_add(count, Ordering::Relaxed);
         Ok(())
     }
 }

@@ -5,6 +5,7 @@ mod disk_check;
 mod fabric;
 mod faults;
 mod held_disk;
+mod host_pages;
 mod journal;
 mod known_pages;
 mod lane;
@@ -24,41 +25,39 @@ use novacron_core::hello::{Hello, LaneRole};
 use novacron_core::pages::{PageSet, lane_of_chunk};
 use novacron_core::stalls::StallSummary;
 use novacron_core::{CHUNK_BYTES, CHUNK_PAGES, MEMORY_BYTES_MAX, PAGE_BYTES};
-use novacron_disk::{GateOptions, HELD_BLOCK_BYTES};
+use novacron_disk::GateOptions;
 use novacron_fabric::Provider;
 use novacron_guest_memory::MemoryFile;
 use novacron_transport::{Lane, LaneControl, PeerIdentity};
 
-use crate::base_image::BaseImages;
 use crate::completion::{Answer, lock};
-use crate::disks::Disks;
+use crate::disk::base_image::BaseImages;
+use crate::disk::gates::Disks;
+use crate::disk::vmm_image::DiskEndpoint;
 use crate::failure::{Failure, FailureCode};
-use crate::frames::send_now;
-use crate::host_pages::{HostPages, PageGroup};
-use crate::image_check::{Exactness, LaneTable};
-use crate::page_bits::{PageBits, pages_of_chunk};
-use crate::planted::{Planted, PlantedFaults};
+use crate::injected_faults::InjectedFaults;
+use crate::link::frames::{refuse, send_now};
+use crate::link::tunnel::TunnelStats;
+use crate::link::wire::Wire;
+use crate::memory::page_bits::{PageBits, pages_of_chunk};
+use crate::memory::verification::{LaneTable, VerificationMode};
+use crate::random_key::fresh_key;
 use crate::threads::{in_thread, start};
-use crate::tunnel::TunnelFigures;
-use crate::wire::Wire;
+#[cfg(feature = "fault-injection")]
+use crate::injected_faults::Injector;
 use check::CheckState;
 pub use check::{CheckedMemory, Repair};
 use disk_check::DiskCheck;
-pub use disk_check::{BlockStore, ComparedDisks, RightBlock};
+pub use disk_check::{BlockStore, ComparedDisks, RepairBlock};
 use faults::{FaultServer, Prepared};
+pub(crate) use host_pages::HostPages;
+pub use host_pages::PageGroup;
 use known_pages::KnownPages;
 pub use journal::journal_path;
 use tunnels::{device_tunnel, disk_tunnel};
 
 /// How long the VMM may take to make the socket that its incoming state is sent to.
 const DEVICE_SOCKET_WAIT_MAX: Duration = Duration::from_secs(10);
-
-/// One disk of the incoming VMM.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DiskEndpoint {
-    pub nbd_socket: PathBuf,
-    pub export_name: String,
-}
 
 /// What a target knows before anything arrives.
 #[derive(Clone, Debug)]
@@ -82,9 +81,9 @@ pub struct TargetOptions {
     pub page_group: Option<PageGroup>,
     /// The source may write memory by itself over these kinds of network: NOT encrypted.
     pub rdma: Option<&'static [Provider]>,
-    pub exactness: Exactness,
+    pub verification: VerificationMode,
     /// None but in tests.
-    pub planted: PlantedFaults,
+    pub injected: InjectedFaults,
 }
 
 /// What the target holds when the final markers are in.
@@ -116,7 +115,7 @@ pub struct TargetSnapshot {
 }
 
 #[derive(Default)]
-pub(crate) struct Figures {
+pub(crate) struct Stats {
     pub(crate) lanes_open: AtomicU64,
     pub(crate) received_pages: AtomicU64,
     pub(crate) faults: AtomicU64,
@@ -157,10 +156,11 @@ pub(crate) struct Shared {
     pub(crate) known: KnownPages,
     fabric: fabric::FabricLane,
     pub(crate) host_pages: Arc<HostPages>,
-    pub(crate) planted: Planted,
+    #[cfg(feature = "fault-injection")]
+    pub(crate) injector: Injector,
     pub(crate) wire: Wire,
-    pub(crate) figures: Figures,
-    device: TunnelFigures,
+    pub(crate) stats: Stats,
+    device: TunnelStats,
     expects_stream: AtomicBool,
     /// The present device lane: a new one ends it.
     device_lane: Mutex<Option<LaneControl>>,
@@ -328,14 +328,6 @@ impl Shared {
     }
 }
 
-/// Of the kernel's random bytes; a kernel without any leaves zeros, which differ as well.
-pub(crate) fn fresh_key() -> DigestKey {
-    let mut key = [0; 16];
-    // SAFETY: `key` lives across the call, which writes at most its length.
-    unsafe { libc::getrandom(key.as_mut_ptr().cast(), key.len(), 0) };
-    DigestKey(key)
-}
-
 /// The target of one try. Dropping it ends it.
 pub struct TargetSession {
     shared: Arc<Shared>,
@@ -385,6 +377,7 @@ impl TargetSession {
         if bytes == 0 || bytes > MEMORY_BYTES_MAX || !bytes.is_multiple_of(PAGE_BYTES as u64) {
             return Err(invalid("the memory size is out of range".into()));
         }
+        options.injected.check_available()?;
         let memory = MemoryFile::open_target(&options.memory_path, bytes)
             .map_err(|error| invalid(error.to_string()))?;
         Ok(Arc::new(Shared {
@@ -400,14 +393,17 @@ impl TargetSession {
             known: KnownPages::default(),
             fabric: fabric::FabricLane::default(),
             host_pages,
-            planted: Planted::new(options.planted),
+            #[cfg(feature = "fault-injection")]
+            injector: Injector::new(options.injected),
             wire: Wire::default(),
-            figures: Figures::default(),
-            device: TunnelFigures::default(),
+            stats: Stats::default(),
+            device: TunnelStats::default(),
             expects_stream: AtomicBool::new(false),
             device_lane: Mutex::new(None),
             disks: Disks::new(options.disks.len(), options.epoch, GateOptions {
-                spoils: options.planted.block.map(|block| block * HELD_BLOCK_BYTES as u64),
+                #[cfg(feature = "fault-injection")]
+                corrupt_offset: options.injected.block
+                    .map(|block| block * novacron_disk::HELD_BLOCK_BYTES as u64),
                 ..GateOptions::TARGET
             }),
             renewals: renewals::Renewals::default(),
@@ -484,8 +480,8 @@ impl TargetSession {
     pub fn snapshot(&self) -> TargetSnapshot {
         let shared = &self.shared;
         let failure = lock(&shared.failure).clone();
-        let received_pages = shared.figures.received_pages.load(Ordering::Relaxed);
-        let lanes_connected = shared.figures.lanes_open.load(Ordering::Relaxed);
+        let received_pages = shared.stats.received_pages.load(Ordering::Relaxed);
+        let lanes_connected = shared.stats.lanes_open.load(Ordering::Relaxed);
         let missing_pages = shared.faults.left();
         let memory_in = matches!(shared.memory_in.peek(), Some(Ok(_)));
         let state = match () {
@@ -506,7 +502,7 @@ impl TargetSession {
             io_sequence: shared.disks.io_sequence(),
             disk_digests: shared.disks.digests(),
             missing_pages,
-            faults: shared.figures.faults.load(Ordering::Relaxed),
+            faults: shared.stats.faults.load(Ordering::Relaxed),
             stalls: shared.faults.stalls(),
             compared_pages: shared.check.compared_pages(),
             failure,
@@ -559,16 +555,9 @@ pub(crate) fn take_lane(shared: &Arc<Shared>, hello: &Hello, lane: Lane) {
         LaneRole::HeldDisk { index } => held_disk::serve_lane(shared, lane, index),
         LaneRole::BaseImage { index } => held_disk::serve_base_image(shared, lane, index),
         // They belong to no session.
-        LaneRole::Gauge | LaneRole::Control => refuse(lane, Refusal::Unknown),
+        LaneRole::Probe | LaneRole::Control => refuse(lane, Refusal::Unknown),
         LaneRole::KnownPages => known_pages::serve_lane(shared, lane),
         LaneRole::Fabric { provider } => fabric::serve_lane(shared, lane, provider),
     }
     shared.wire.remove(ticket);
-}
-
-/// Tells a peer why its lane is not taken.
-pub(crate) fn refuse(mut lane: Lane, reason: Refusal) {
-    // The peer may be gone; it learns from the closed lane then.
-    let _ = send_now(&mut lane.writer, 0, Frame::Refused { reason });
-    let _ = lane.writer.finish();
 }

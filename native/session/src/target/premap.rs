@@ -9,7 +9,7 @@
 use novacron_core::CHUNK_PAGES;
 
 use crate::failure::Failure;
-use crate::page_bits::PageBits;
+use crate::memory::page_bits::PageBits;
 use crate::target::Shared;
 use crate::target::faults::{Active, faults_are_on, marks_of_held};
 

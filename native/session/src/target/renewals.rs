@@ -9,7 +9,7 @@ use novacron_transport::{Lane, LaneControl};
 
 use crate::OPEN_WAIT_MAX;
 use crate::completion::lock;
-use crate::renewable_lane::{LaneName, RENEWAL_WAIT_MAX, renewable};
+use crate::link::renewable_lane::{LaneName, RENEWAL_WAIT_MAX, renewable};
 use crate::target::Shared;
 use crate::target::tunnels::disk_tunnel;
 

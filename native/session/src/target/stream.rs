@@ -8,8 +8,10 @@ use novacron_relay::decode_channel;
 use novacron_transport::Lane;
 
 use crate::failure::Failure;
-use crate::target::{DEVICE_SOCKET_WAIT_MAX, MemoryRecord, Shared, TargetSession, refuse};
-use crate::{take_ordinary_priority, tunnel};
+use crate::link::frames::refuse;
+use crate::link::tunnel;
+use crate::take_ordinary_priority;
+use crate::target::{DEVICE_SOCKET_WAIT_MAX, MemoryRecord, Shared, TargetSession};
 
 impl TargetSession {
     /// All of the VM comes as one stream of QEMU; memory is in when that has ended.
@@ -26,7 +28,7 @@ pub(super) fn serve_lane(shared: &Shared, mut lane: Lane) {
     take_ordinary_priority();
     shared.fabric.close();
     let path = &shared.options.device_state_socket;
-    let connect = |_| tunnel::connect_patiently(path, DEVICE_SOCKET_WAIT_MAX, || shared.ended());
+    let connect = |_| tunnel::connect_with_retries(path, DEVICE_SOCKET_WAIT_MAX, || shared.ended());
     // Open until a failure is known: the VMM ends with it, and that would be taken for the cause.
     let mut vmm = match shared.wait_prepared().and_then(connect) {
         Ok(socket) => socket,

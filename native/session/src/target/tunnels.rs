@@ -7,8 +7,9 @@ use novacron_transport::Lane;
 
 use crate::completion::lock;
 use crate::failure::FailureCode;
-use crate::target::{DEVICE_SOCKET_WAIT_MAX, Shared, refuse};
-use crate::tunnel::{self, Ways};
+use crate::link::frames::refuse;
+use crate::link::tunnel::{self, Ways};
+use crate::target::{DEVICE_SOCKET_WAIT_MAX, Shared};
 
 /// Connects to the VMM when the first byte is there, and holds the bytes until memory is in. A VMM
 /// that loses this connection ends: until then there is none, so lanes and runners may come and go.
@@ -19,7 +20,7 @@ pub(super) fn device_tunnel(shared: &Arc<Shared>, mut lane: Lane) {
     let relayed = tunnel::first_length(&mut lane).and_then(|first| {
         let path = &shared.options.device_state_socket;
         let ended = || shared.ended();
-        let local = tunnel::connect_patiently(path, DEVICE_SOCKET_WAIT_MAX, ended)?;
+        let local = tunnel::connect_with_retries(path, DEVICE_SOCKET_WAIT_MAX, ended)?;
         shared.wait_memory_in()?;
         tunnel::relay(local, lane, &shared.device, Ways { first: Some(first), ..Ways::default() })
     });
@@ -36,7 +37,7 @@ pub(super) fn disk_tunnel(shared: &Arc<Shared>, lane: Lane, index: u16, is_packe
         return refuse(lane, Refusal::Unknown);
     };
     let ended = || shared.ended();
-    let connected = tunnel::connect_patiently(&disk.nbd_socket, DEVICE_SOCKET_WAIT_MAX, ended);
+    let connected = tunnel::connect_with_retries(&disk.nbd_socket, DEVICE_SOCKET_WAIT_MAX, ended);
     if let Ok(server) = connected {
         let image = shared.images.of_disk(index);
         shared.disks.relay_in(usize::from(index), lane, (is_packed, image), server);

@@ -13,8 +13,8 @@ use std::time::{Duration, Instant};
 use novacron_core::frame::{Frame, HEADER_BYTES, Header};
 use novacron_guest_process::GuestProcess;
 use novacron_session::{
-    DiskEndpoint, Encoding, Exactness, LaneListener, PageGroup, PathMode, PlantedFaults, Provider,
-    SourceOptions, SourceSession, TargetOptions, TargetSession, journal_path,
+    DiskEndpoint, Encoding, InjectedFaults, LaneListener, PageGroup, PathMode, Provider,
+    SourceOptions, SourceSession, TargetOptions, TargetSession, VerificationMode, journal_path,
 };
 use novacron_transport::{LaneReader, PeerIdentity};
 use novacron_transport::tls::{Acceptor, AcceptorOptions, Connector, Credentials, SocketOptions};
@@ -66,9 +66,9 @@ pub(crate) struct Wanted {
     pub(crate) deadline_ms: f64,
     /// Another way to the target than the straight one.
     pub(crate) way: Option<std::net::SocketAddr>,
-    pub(crate) exactness: Exactness,
+    pub(crate) verification: VerificationMode,
     pub(crate) path_mode: Option<PathMode>,
-    pub(crate) planted: PlantedFaults,
+    pub(crate) injected: InjectedFaults,
     pub(crate) encoding: Encoding,
     pub(crate) page_group: Option<PageGroup>,
     /// What the source asks for, and what the target allows.
@@ -90,9 +90,9 @@ impl Default for Wanted {
             budget_ms: 100.0,
             deadline_ms: 60_000.0,
             way: None,
-            exactness: Exactness::default(),
+            verification: VerificationMode::default(),
             path_mode: None,
-            planted: PlantedFaults::default(),
+            injected: InjectedFaults::default(),
             encoding: Encoding::default(),
             page_group: None,
             rdma: None,
@@ -198,9 +198,9 @@ impl Lab {
             deadline_ms: wanted.deadline_ms,
             offers_pages: wanted.page_group.is_some(),
             rdma: wanted.rdma,
-            exactness: wanted.exactness,
+            verification: wanted.verification,
             path_mode: wanted.path_mode,
-            planted: wanted.planted,
+            injected: wanted.injected,
         }
     }
 
@@ -243,8 +243,8 @@ impl Lab {
             adopted: fill.is_some(),
             page_group: wanted.page_group.clone(),
             rdma: wanted.rdma_allowed,
-            exactness: wanted.exactness,
-            planted: wanted.planted,
+            verification: wanted.verification,
+            injected: wanted.injected,
         };
         let target = self.listener.expect(target_options.clone()).expect("a target");
         let source_options = SourceOptions {

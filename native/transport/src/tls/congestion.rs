@@ -5,7 +5,7 @@
 //! arrives and fills it. Inside a datacenter a lane begins with the system's choice, and tries the
 //! other one when the path holds it up (`bundle/tuner.rs`).
 
-use super::tcp_info::TcpFigures;
+use super::tcp_info::TcpStats;
 use crate::PathKind;
 use socket2::SockRef;
 use std::net::TcpStream;
@@ -44,16 +44,16 @@ impl Control {
 
 /// Takes BBR on a long path.
 pub(super) fn choose(stream: &TcpStream) {
-    let figures = TcpFigures::of(stream.as_raw_fd());
-    if figures.is_ok_and(|found| found.round_trip >= LONG_PATH_MIN) {
+    let stats = TcpStats::of(stream.as_raw_fd());
+    if stats.is_ok_and(|found| found.round_trip >= LONG_PATH_MIN) {
         Control::Bbr.apply(stream);
     }
 }
 
 /// What the connection goes over, as far as that decides how many of them fill it.
 pub(super) fn path_kind(stream: &TcpStream) -> PathKind {
-    let figures = TcpFigures::of(stream.as_raw_fd());
-    if !figures.is_ok_and(|found| found.round_trip >= LONG_PATH_MIN) {
+    let stats = TcpStats::of(stream.as_raw_fd());
+    if !stats.is_ok_and(|found| found.round_trip >= LONG_PATH_MIN) {
         return PathKind::Short;
     }
     let has_bbr = Control::of(stream) == Some(Control::Bbr);
@@ -71,7 +71,7 @@ mod tests {
         let stream = TcpStream::connect(listener.local_addr().expect("bound")).expect("connected");
         let control = || SockRef::from(&stream).tcp_congestion().expect("its name");
         let before = control();
-        let time = TcpFigures::of(stream.as_raw_fd()).expect("measured").round_trip;
+        let time = TcpStats::of(stream.as_raw_fd()).expect("measured").round_trip;
         assert!(time < LONG_PATH_MIN, "loopback took {time:?}");
         choose(&stream);
         assert_eq!(control(), before);

@@ -1,18 +1,16 @@
 //! What a process brings to a handshake: its CA, certificate, key, and the list of revoked serials.
 
 use super::{BUNDLE_PROTOCOL, ELASTIC_PROTOCOL, LANE_PROTOCOL};
-use super::verify::{Expected, PeerVerifier, identity_of};
+use super::own_certificate::{OwnCertificate, certificates, unreadable};
+use super::verify::{Expected, PeerVerifier};
 use crate::{LinkError, PeerIdentity};
 use rustls::client::Resumption;
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::{ClientConfig, RootCertStore, ServerConfig, version};
 use std::collections::HashSet;
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::{Arc, PoisonError, RwLock};
 
 /// Where the credentials of a process lie.
@@ -82,29 +80,16 @@ fn serial_from_hex(text: &str) -> Option<Vec<u8>> {
 pub struct Credentials {
     provider: Arc<CryptoProvider>,
     roots: Arc<RootCertStore>,
-    chain: Vec<CertificateDer<'static>>,
-    key: Arc<PrivateKeyDer<'static>>,
+    own: Arc<OwnCertificate>,
     revoked: RevokedSerials,
-    identity: PeerIdentity,
 }
 
 impl Credentials {
     /// Reads the files. Fails with `Credentials` when one is missing, malformed, does not fit the
     /// others, or when the key can be read by group or others.
     pub fn load(files: &CredentialFiles) -> Result<Self, LinkError> {
-        let mode = fs::metadata(&files.key).map_err(unreadable(&files.key))?.permissions().mode();
-        if mode & 0o077 != 0 {
-            return Err(LinkError::Credentials(format!(
-                "{} may be read by others (mode {:o}); it must be 0600",
-                files.key.display(),
-                mode & 0o777,
-            )));
-        }
-        let credentials = Self::from_pem(
-            &fs::read(&files.ca).map_err(unreadable(&files.ca))?,
-            &fs::read(&files.certificate).map_err(unreadable(&files.certificate))?,
-            &fs::read(&files.key).map_err(unreadable(&files.key))?,
-        )?;
+        let own = OwnCertificate::load(&files.certificate, &files.key)?;
+        let credentials = Self::new(&fs::read(&files.ca).map_err(unreadable(&files.ca))?, own)?;
         if let Some(path) = &files.revoked {
             let list = fs::read_to_string(path).map_err(unreadable(path))?;
             credentials.revoked.replace(&list)?;
@@ -114,31 +99,21 @@ impl Credentials {
 
     /// The same from PEM texts; nothing is revoked.
     pub fn from_pem(ca: &[u8], certificate: &[u8], key: &[u8]) -> Result<Self, LinkError> {
+        Self::new(ca, OwnCertificate::from_pem(certificate, key)?)
+    }
+
+    fn new(ca: &[u8], own: Arc<OwnCertificate>) -> Result<Self, LinkError> {
         let mut roots = RootCertStore::empty();
         for root in certificates(ca, "the CA")? {
             roots.add(root).map_err(|e| LinkError::Credentials(format!("the CA: {e}")))?;
         }
-        let chain = certificates(certificate, "the certificate")?;
-        let identity = identity_of(&chain[0])
-            .map_err(|why| LinkError::Credentials(format!("our own certificate: {why}")))?;
-        let key = PrivateKeyDer::from_pem_slice(key)
-            .map_err(|e| LinkError::Credentials(format!("the key: {e}")))?;
-        let credentials = Self {
-            provider: Arc::new(provider()),
-            roots: Arc::new(roots),
-            chain,
-            key: Arc::new(key),
-            revoked: RevokedSerials::default(),
-            identity,
-        };
-        // Certificate and key that do not belong together are found now, not at the first peer.
-        credentials.server_config(Vec::new())?;
-        Ok(credentials)
+        let (provider, roots) = (Arc::new(provider()), Arc::new(roots));
+        Ok(Self { provider, roots, own, revoked: RevokedSerials::default() })
     }
 
     /// Whom our own certificate names.
     pub fn identity(&self) -> &PeerIdentity {
-        &self.identity
+        &self.own.identity
     }
 
     /// The list of revoked serials that handshakes with these credentials obey.
@@ -177,8 +152,7 @@ impl Credentials {
             .map_err(|e| unusable(&e))?
             .dangerous()
             .with_custom_certificate_verifier(self.verifier(Expected::Exactly(expected))?)
-            .with_client_auth_cert(self.chain.clone(), self.key.clone_key())
-            .map_err(|e| unusable(&e))?;
+            .with_client_cert_resolver(self.own.clone());
         config.alpn_protocols = vec![LANE_PROTOCOL.to_vec()];
         config.resumption = Resumption::disabled();
         config.enable_sni = false;
@@ -191,8 +165,7 @@ impl Credentials {
             .with_protocol_versions(&[&version::TLS13])
             .map_err(|e| unusable(&e))?
             .with_client_cert_verifier(self.verifier(Expected::Roles(roles))?)
-            .with_single_cert(self.chain.clone(), self.key.clone_key())
-            .map_err(|e| unusable(&e))?;
+            .with_cert_resolver(self.own.clone());
         config.alpn_protocols =
             vec![ELASTIC_PROTOCOL.to_vec(), BUNDLE_PROTOCOL.to_vec(), LANE_PROTOCOL.to_vec()];
         // A resumed session would skip the look at dates and revocation.
@@ -218,20 +191,6 @@ fn provider() -> CryptoProvider {
 
 fn unusable(cause: &rustls::Error) -> LinkError {
     LinkError::Credentials(cause.to_string())
-}
-
-fn unreadable(path: &Path) -> impl FnOnce(std::io::Error) -> LinkError {
-    move |cause| LinkError::Credentials(format!("{}: {cause}", path.display()))
-}
-
-fn certificates(pem: &[u8], what: &str) -> Result<Vec<CertificateDer<'static>>, LinkError> {
-    let found = CertificateDer::pem_slice_iter(pem)
-        .collect::<Result<Vec<_>, _>>()
-        .map_err(|e| LinkError::Credentials(format!("{what}: {e}")))?;
-    if found.is_empty() {
-        return Err(LinkError::Credentials(format!("{what}: no certificate in the file")));
-    }
-    Ok(found)
 }
 
 #[cfg(test)]

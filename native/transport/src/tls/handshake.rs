@@ -109,12 +109,12 @@ impl Handshake {
 
     fn step(&mut self) -> Result<Step, rustls::Error> {
         let (discard, step) = match &mut self.machine {
-            Machine::Client(connection) => look(
+            Machine::Client(connection) => inspect(
                 connection.process_tls_records(&mut self.incoming),
                 &mut self.outgoing,
                 &mut self.plain,
             ),
-            Machine::Server(connection) => look(
+            Machine::Server(connection) => inspect(
                 connection.process_tls_records(&mut self.incoming),
                 &mut self.outgoing,
                 &mut self.plain,
@@ -220,7 +220,7 @@ impl Handshake {
 }
 
 /// Does what one state of the connection asks for; answers how much of the input is used up.
-fn look<Data>(
+fn inspect<Data>(
     status: UnbufferedStatus<'_, '_, Data>,
     outgoing: &mut Vec<u8>,
     plain: &mut Vec<u8>,

@@ -1,7 +1,7 @@
 //! The socket below a lane: options, waiting with a deadline, counting, ending it from anywhere.
 
 use super::congestion::{self, Control, LONG_PATH_MIN};
-use super::tcp_info::{PeerTime, TcpFigures};
+use super::tcp_info::{PeerTime, TcpStats};
 use crate::{LaneError, PathCounters, PathKind, lock};
 use socket2::{Domain, Protocol, SockRef, Socket as RawSocket, TcpKeepalive, Type};
 use std::io;
@@ -222,13 +222,13 @@ impl Socket {
 
     /// See [`crate::lane::WriteHalf::link_was_busy`].
     pub(crate) fn link_was_busy(&self) -> Option<Duration> {
-        let found = TcpFigures::of(self.fd()).ok()?;
+        let found = TcpStats::of(self.fd()).ok()?;
         Some(found.busy.saturating_sub(lock(&self.peer_time).after(&found)))
     }
 
     /// See [`crate::lane::WireControl::path`].
     pub(crate) fn path(&self) -> Option<PathCounters> {
-        let found = TcpFigures::of(self.fd()).ok()?;
+        let found = TcpStats::of(self.fd()).ok()?;
         Some(PathCounters {
             round_trip: found.smooth_round_trip,
             shortest_round_trip: found.round_trip,
@@ -243,7 +243,7 @@ impl Socket {
 
     /// Takes BBR. What began on a long path has chosen then.
     pub(crate) fn go_by_rate(&self) {
-        if TcpFigures::of(self.fd()).is_ok_and(|found| found.round_trip < LONG_PATH_MIN) {
+        if TcpStats::of(self.fd()).is_ok_and(|found| found.round_trip < LONG_PATH_MIN) {
             self.set_control(Control::Bbr);
         }
     }

@@ -11,7 +11,7 @@ const QUEUED_MIN: Duration = Duration::from_millis(5);
 
 /// Figures of one look.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct TcpFigures {
+pub(super) struct TcpStats {
     /// The shortest so far: of the path alone, whatever waits in its buffers.
     pub(super) round_trip: Duration,
     /// The same as of late, with what waits in them.
@@ -39,7 +39,7 @@ pub(super) struct PeerTime {
 
 impl PeerTime {
     /// Since the connection began, as far as these looks tell.
-    pub(super) fn after(&mut self, found: &TcpFigures) -> Duration {
+    pub(super) fn after(&mut self, found: &TcpStats) -> Duration {
         let since = found.peer_was_full.saturating_sub(self.blamed);
         let queued = found.smooth_round_trip.saturating_sub(found.round_trip);
         self.blamed += since;
@@ -50,7 +50,7 @@ impl PeerTime {
     }
 }
 
-impl TcpFigures {
+impl TcpStats {
     pub(super) fn of(socket: RawFd) -> io::Result<Self> {
         // SAFETY: the structure is plain numbers, for which zeros are valid. An older kernel fills
         // less of it.
@@ -89,10 +89,10 @@ mod tests {
     fn the_peer_is_not_blamed_for_a_queue() {
         let mut time = PeerTime::default();
         for (queued_ms, blamed_ms, expected_ms) in [(0, 10, 10), (40, 50, 10), (1, 60, 20)] {
-            let found = TcpFigures {
+            let found = TcpStats {
                 smooth_round_trip: Duration::from_millis(queued_ms),
                 peer_was_full: Duration::from_millis(blamed_ms),
-                ..TcpFigures::default()
+                ..TcpStats::default()
             };
             assert_eq!(time.after(&found), Duration::from_millis(expected_ms));
         }
@@ -103,7 +103,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a listener");
         let mut near = TcpStream::connect(listener.local_addr().expect("bound")).expect("up");
         let (_far, _) = listener.accept().expect("accepted");
-        let before = TcpFigures::of(near.as_raw_fd()).expect("figures");
+        let before = TcpStats::of(near.as_raw_fd()).expect("figures");
         assert!(before.round_trip > Duration::ZERO, "{before:?}");
         assert_eq!(before.peer_was_full, Duration::ZERO);
         near.set_nonblocking(true).expect("set");
@@ -111,7 +111,7 @@ mod tests {
         while near.write(&bytes).is_ok() {}
         let mut after = before;
         for _ in 0..1000 {
-            after = TcpFigures::of(near.as_raw_fd()).expect("figures");
+            after = TcpStats::of(near.as_raw_fd()).expect("figures");
             if after.peer_was_full > Duration::from_millis(20) {
                 return;
             }

@@ -181,7 +181,7 @@ impl Outbox {
     }
 
     /// Looks at the last `period`, and sizes what waits in each connection to its rate.
-    pub(super) fn look(&self, period: Duration) -> Progress {
+    pub(super) fn sample(&self, period: Duration) -> Progress {
         let Some(now) = self.wires.path() else { return Progress::default() };
         let mut queue = lock(&self.queue);
         let before = std::mem::replace(&mut queue.counters, now);

@@ -1,7 +1,7 @@
 //! Watches the bundles of one connector, and gives all of them the same setting: they share a link.
 
 use super::outbox::{Outbox, start};
-use super::tuner::{Look, Start, Tuner};
+use super::tuner::{Sample, Start, Tuner};
 use super::{Framing, lock};
 use crate::PathKind;
 use crate::tls::congestion::Control;
@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, Weak};
 use std::thread;
 use std::time::{Duration, Instant};
 
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const POLL_EVERY: Duration = Duration::from_millis(200);
 /// Connections that are opened at one look: half of what a listener takes at once.
 const JOINS_MAX: usize = 64;
 /// For lanes that begin with all connections that they may have, whether those are needed or not.
@@ -70,7 +70,7 @@ impl Spread {
 
     fn watch(&self) {
         let (began, mut tuner) = (Instant::now(), Tuner::new(Start::Narrow));
-        let mut look = Look::default();
+        let mut sample = Sample::default();
         while let Some(mut lanes) = self.lanes() {
             let is_wide = lanes.iter().any(|lane| lane.framing == Framing::Always);
             let start = if is_wide { Start::Wide } else { Start::Narrow };
@@ -78,27 +78,27 @@ impl Spread {
                 tuner = Tuner::new(start);
             }
             let rules = lock(&self.0).rules.filter(|_| !is_wide).unwrap_or(CAUTIOUS_RULES);
-            let progress: Vec<_> = lanes.iter().map(|lane| lane.look(LOOK_EVERY)).collect();
+            let progress: Vec<_> = lanes.iter().map(|lane| lane.sample(POLL_EVERY)).collect();
             // One that never has more to send than one connection takes needs no others.
             lanes.retain(|lane| lane.has_waited());
             let part_of = |all: usize| (all / lanes.len().max(1)).max(1);
-            look.at = began.elapsed();
-            look.arrived_bytes += progress.iter().map(|lane| lane.arrived_bytes).sum::<u64>();
-            look.is_waiting = progress.iter().any(|lane| lane.is_waiting);
-            look.has_queue = progress.iter().any(|lane| lane.is_waiting && lane.has_queue);
-            look.round_trip = progress.iter().map(|lane| lane.round_trip).max().unwrap_or_default();
-            look.width_max = part_of(rules.connections_max);
-            look.may_swap = !rules.by_rate && lanes.iter().all(|lane| lane.control.is_some());
-            tuner.look(look);
+            sample.at = began.elapsed();
+            sample.arrived_bytes += progress.iter().map(|lane| lane.arrived_bytes).sum::<u64>();
+            sample.is_waiting = progress.iter().any(|lane| lane.is_waiting);
+            sample.has_queue = progress.iter().any(|lane| lane.is_waiting && lane.has_queue);
+            sample.round_trip = progress.iter().map(|lane| lane.round_trip).max().unwrap_or_default();
+            sample.width_max = part_of(rules.connections_max);
+            sample.may_swap = !rules.by_rate && lanes.iter().all(|lane| lane.control.is_some());
+            tuner.observe(sample);
             for lane in &lanes {
-                if !lane.set_width(tuner.width(look.width_max), part_of(JOINS_MAX)) {
-                    tuner.settle_from(look.at);
+                if !lane.set_width(tuner.width(sample.width_max), part_of(JOINS_MAX)) {
+                    tuner.settle_from(sample.at);
                 }
                 let faster = choose_control(lane, tuner.is_swapped(), rules);
                 lane.set_finding(tuner.finding().or(faster));
             }
             drop(lanes);
-            thread::sleep(LOOK_EVERY);
+            thread::sleep(POLL_EVERY);
         }
     }
 }

@@ -46,7 +46,7 @@ pub(super) enum Start {
 
 /// What is seen of the lanes of a link at one moment.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Look {
+pub(super) struct Sample {
     /// Since the first look.
     pub(super) at: Duration,
     /// Bytes that have arrived since then, of all lanes.
@@ -139,33 +139,33 @@ impl Tuner {
         self.window = Window { began: at, ..Window::default() };
     }
 
-    pub(super) fn look(&mut self, look: Look) {
+    pub(super) fn observe(&mut self, sample: Sample) {
         let window = &mut self.window;
         window.looks += 1;
-        window.waiting_looks += u32::from(look.is_waiting);
-        let settling = SETTLING_MIN.max(look.round_trip * SETTLING_TRIPS);
-        let measuring = MEASURING_MIN.max(look.round_trip * MEASURING_TRIPS);
+        window.waiting_looks += u32::from(sample.is_waiting);
+        let settling = SETTLING_MIN.max(sample.round_trip * SETTLING_TRIPS);
+        let measuring = MEASURING_MIN.max(sample.round_trip * MEASURING_TRIPS);
         match window.settled {
-            None if look.at >= window.began + settling => {
-                window.settled = Some((look.at, look.arrived_bytes));
+            None if sample.at >= window.began + settling => {
+                window.settled = Some((sample.at, sample.arrived_bytes));
             }
-            Some((from, bytes)) if look.at >= from + measuring / 4 => {
-                let seconds = look.at.saturating_sub(from).as_secs_f64();
-                let rate = (look.arrived_bytes - bytes) as f64 / seconds;
+            Some((from, bytes)) if sample.at >= from + measuring / 4 => {
+                let seconds = sample.at.saturating_sub(from).as_secs_f64();
+                let rate = (sample.arrived_bytes - bytes) as f64 / seconds;
                 let is_hopeless = self.trial.is_some() && rate < self.before * HOPELESS_PART;
-                if !is_hopeless && look.at < from + measuring {
+                if !is_hopeless && sample.at < from + measuring {
                     return;
                 }
                 let is_held_up =
                     f64::from(window.waiting_looks) >= f64::from(window.looks) * WAITING_PART_MIN;
-                self.settle_from(look.at);
-                self.judge(rate, is_held_up, look);
+                self.settle_from(sample.at);
+                self.judge(rate, is_held_up, sample);
             }
             _ => {}
         }
     }
 
-    fn judge(&mut self, mut rate: f64, is_held_up: bool, look: Look) {
+    fn judge(&mut self, mut rate: f64, is_held_up: bool, sample: Sample) {
         if let Some((change, before)) = self.trial.take() {
             let needed = match change {
                 Change::Narrower => NARROWER_PART_MIN,
@@ -174,26 +174,26 @@ impl Tuner {
             };
             if rate < self.before * needed {
                 self.setting = before;
-                return self.back_off(change, look.at);
+                return self.back_off(change, sample.at);
             }
             let opposite = match change {
                 Change::Swap => Change::Swap,
                 Change::Wider => Change::Narrower,
                 Change::Narrower => Change::Wider,
             };
-            self.backoffs[opposite as usize].due = look.at + REST;
+            self.backoffs[opposite as usize].due = sample.at + REST;
             // Small losses of several halvings must not add up.
             rate = rate.max(self.before);
         }
         if !is_held_up {
             return;
         }
-        let was_narrowed = self.start == Start::Wide && self.setting.width < look.width_max;
+        let was_narrowed = self.start == Start::Wide && self.setting.width < sample.width_max;
         if was_narrowed && rate < self.before * CHANGED_PART {
             self.setting.width = usize::MAX;
-            self.back_off(Change::Narrower, look.at);
+            self.back_off(Change::Narrower, sample.at);
         } else {
-            self.begin_trial(rate, look);
+            self.begin_trial(rate, sample);
         }
     }
 
@@ -203,15 +203,15 @@ impl Tuner {
     }
 
     /// Of the first change that is possible and due, if there is one.
-    fn begin_trial(&mut self, rate: f64, look: Look) {
-        let (before, width) = (self.setting, self.width(look.width_max));
-        let may_widen = width < look.width_max && look.at >= look.round_trip * FIRST_REST_TRIPS;
+    fn begin_trial(&mut self, rate: f64, sample: Sample) {
+        let (before, width) = (self.setting, self.width(sample.width_max));
+        let may_widen = width < sample.width_max && sample.at >= sample.round_trip * FIRST_REST_TRIPS;
         let changes = [
             (Change::Wider, may_widen, Setting { width: width * 2, ..before }),
-            (Change::Swap, look.may_swap, Setting { is_swapped: !before.is_swapped, ..before }),
-            (Change::Narrower, width > 1 && look.has_queue, Setting { width: width / 2, ..before }),
+            (Change::Swap, sample.may_swap, Setting { is_swapped: !before.is_swapped, ..before }),
+            (Change::Narrower, width > 1 && sample.has_queue, Setting { width: width / 2, ..before }),
         ];
-        let is_due = |change: Change| rate > 0.0 && look.at >= self.backoffs[change as usize].due;
+        let is_due = |change: Change| rate > 0.0 && sample.at >= self.backoffs[change as usize].due;
         let next = changes.into_iter().find(|&(change, may, _)| may && is_due(change));
         if let Some((change, _, setting)) = next {
             (self.trial, self.setting, self.before) = (Some((change, before)), setting, rate);
@@ -231,13 +231,13 @@ mod tests {
     #[derive(Clone)]
     struct Job {
         tuner: Tuner,
-        look: Look,
+        sample: Sample,
     }
 
     impl Job {
         fn new(start: Start, round_trip: Duration, width_max: usize) -> Self {
-            let look = Look { is_waiting: true, round_trip, width_max, ..Look::default() };
-            Self { tuner: Tuner::new(start), look }
+            let sample = Sample { is_waiting: true, round_trip, width_max, ..Sample::default() };
+            Self { tuner: Tuner::new(start), sample }
         }
 
         fn far() -> Self {
@@ -249,19 +249,19 @@ mod tests {
         }
 
         fn width(&self) -> usize {
-            self.tuner.width(self.look.width_max)
+            self.tuner.width(self.sample.width_max)
         }
 
         fn carry(&mut self, rate: f64) {
-            self.look.at += EVERY;
-            self.look.has_queue = rate > 0.99 * LINK;
-            self.look.arrived_bytes += (rate * EVERY.as_secs_f64()) as u64;
-            self.tuner.look(self.look);
+            self.sample.at += EVERY;
+            self.sample.has_queue = rate > 0.99 * LINK;
+            self.sample.arrived_bytes += (rate * EVERY.as_secs_f64()) as u64;
+            self.tuner.observe(self.sample);
         }
 
         /// Of the link, so far.
         fn part(&self) -> f64 {
-            self.look.arrived_bytes as f64 / self.look.at.as_secs_f64() / LINK
+            self.sample.arrived_bytes as f64 / self.sample.at.as_secs_f64() / LINK
         }
     }
 
@@ -343,7 +343,7 @@ mod tests {
             [(true, 1.3, true), (true, 1.03, false), (true, 0.5, false), (false, 1.3, false)]
         {
             let mut job = Job::near();
-            job.look.may_swap = may_swap;
+            job.sample.may_swap = may_swap;
             for _ in 0..80 {
                 job.carry(if job.tuner.is_swapped() { LINK * gain } else { LINK });
             }
@@ -372,7 +372,7 @@ mod tests {
     #[test]
     fn lanes_that_do_not_wait_for_the_link_say_nothing_about_it() {
         for (mut job, width) in [(Job::far(), MOST), (Job::near(), 1)] {
-            job.look.is_waiting = false;
+            job.sample.is_waiting = false;
             for _ in 0..400 {
                 job.carry(1e3);
                 assert_eq!(job.width(), width);

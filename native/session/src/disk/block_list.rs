@@ -1,0 +1,46 @@
+//! Digests of an image's blocks on a lane, as many in a frame as a chunk of memory has pages.
+
+use novacron_core::CHUNK_PAGES;
+use novacron_core::frame::Frame;
+use novacron_transport::{LaneError, LaneWriter};
+
+use crate::link::frames::send_now;
+
+/// Blocks of one frame.
+pub(crate) const GROUP: u64 = CHUNK_PAGES as u64;
+
+/// Blocks of one disk, ascending; those that are left out have a digest of 0.
+pub(crate) struct BlockList {
+    disk: u64,
+    group: u64,
+    values: [u8; CHUNK_PAGES * 16],
+}
+
+impl BlockList {
+    pub(crate) fn of(disk: u64) -> Self {
+        Self { disk, group: 0, values: [0; CHUNK_PAGES * 16] }
+    }
+
+    pub(crate) fn put(
+        &mut self,
+        writer: &mut LaneWriter,
+        block: u64,
+        digest: u128,
+    ) -> Result<(), LaneError> {
+        if block / GROUP != self.group {
+            self.send(writer)?;
+            *self = Self { group: block / GROUP, ..Self::of(self.disk) };
+        }
+        let at = (block % GROUP) as usize * 16;
+        self.values[at..at + 16].copy_from_slice(&digest.to_le_bytes());
+        Ok(())
+    }
+
+    /// What was put since the last frame.
+    pub(crate) fn send(&self, writer: &mut LaneWriter) -> Result<(), LaneError> {
+        if self.values.iter().all(|byte| *byte == 0) {
+            return Ok(());
+        }
+        send_now(writer, self.disk, Frame::Held { chunk: self.group, values: &self.values })
+    }
+}

@@ -1,0 +1,134 @@
+//! The source's part of the check of the disks: tells the target what the blocks of its frozen
+//! images are, and sends those that the target asks for.
+
+use std::thread;
+use std::time::{Duration, Instant};
+
+use novacron_core::PAGE_BYTES;
+use novacron_core::frame::{Checked, Frame};
+use novacron_core::hello::LaneRole;
+use novacron_core::pages::PageSet;
+use novacron_disk::{HELD_BLOCK_BYTES, Marks, zeros_digest};
+use novacron_transport::{Lane, LaneWriter};
+
+use crate::completion::{Answer, lock};
+use crate::disk::block_list::BlockList;
+use crate::disk::vmm_image::{DiskEndpoint, VmmImage, block_count, open_image};
+use crate::failure::{Failure, FailureCode};
+use crate::link::frames::{FrameReader, send_now};
+use crate::memory::verification::{VerificationMode, be_nice, thread_cpu_time};
+use crate::source::memory::check::{SEND_RETRY_PAUSE, SEND_WAIT_MAX, on_lane};
+use crate::source::{Shared, SourceSession};
+use crate::threads::start;
+
+/// How long a target may leave the source waiting. Both read at the same time, and before the start
+/// the VM stands for it; after that the target may have to let it stand itself, for a repair.
+const PAUSED_WAIT_MAX: Duration = Duration::from_secs(15);
+const RUNNING_WAIT_MAX: Duration = Duration::from_mins(2);
+
+impl SourceSession {
+    /// Tells the target what the blocks of the disks are, in their order, once nothing writes them
+    /// any more; ends when the target has no questions left. Repeating it only waits again.
+    pub fn check_disks(&self, images: Vec<DiskEndpoint>) -> &Answer<Checked> {
+        if !std::mem::replace(&mut *lock(&self.checking_disks), true) {
+            let shared = self.shared.clone();
+            let check = move || shared.checked_disks.give(run(&shared, &images));
+            if let Err(failure) = start("disk-check", check) {
+                self.shared.checked_disks.give(Err(failure));
+            }
+        }
+        &self.shared.checked_disks
+    }
+}
+
+/// Ends when the target has no more questions. A lane that breaks begins anew.
+fn run(shared: &Shared, images: &[DiskEndpoint]) -> Result<Checked, Failure> {
+    be_nice();
+    let began = Instant::now();
+    let stands = shared.options.verification == VerificationMode::BeforeResume;
+    let patience = if stands { PAUSED_WAIT_MAX } else { RUNNING_WAIT_MAX };
+    loop {
+        let converse = |lane| converse(shared, lane, images, patience);
+        match on_lane(shared, LaneRole::CheckDisks, converse) {
+            Err(failure)
+                if failure.code == FailureCode::LinkLost
+                    && !shared.ended()
+                    && began.elapsed() < SEND_WAIT_MAX.min(patience) => thread::sleep(SEND_RETRY_PAUSE),
+            ended => return ended,
+        }
+    }
+}
+
+fn converse(
+    shared: &Shared,
+    lane: Lane,
+    images: &[DiskEndpoint],
+    patience: Duration,
+) -> Result<Checked, Failure> {
+    let Lane { reader, mut writer, .. } = lane;
+    let mut frames = FrameReader::new(reader);
+    let (mut open, mut sum) = (Vec::new(), Checked::default());
+    for (disk, image) in (0..).zip(images) {
+        let mut image = open_image(image, Marks::Data, || shared.ended())?;
+        let checked = list(shared, &mut image, &mut writer, (disk, patience))?;
+        sum.pages += checked.pages;
+        sum.wall_micros += checked.wall_micros;
+        sum.cpu_micros += checked.cpu_micros;
+        open.push(image);
+    }
+    let until = Instant::now() + patience;
+    frames.wait_until(until);
+    writer.set_deadline(Some(until));
+    loop {
+        let (disk, block) = match frames.next()? {
+            (disk, Frame::Fault { page }) => (disk as usize, page),
+            (_, Frame::Applied) => return Ok(sum),
+            _ => return Err(Failure::new(FailureCode::LinkRefused, "an unexpected answer")),
+        };
+        let image = open.get_mut(disk).filter(|image| block < block_count(image));
+        let unknown = || Failure::new(FailureCode::LinkRefused, "a block of no disk");
+        send_block(image.ok_or_else(unknown)?, &mut writer, block)?;
+    }
+}
+
+/// Every block of an image that is not all zeros, then the figures.
+fn list(
+    shared: &Shared,
+    image: &mut VmmImage,
+    writer: &mut LaneWriter,
+    (disk, patience): (u64, Duration),
+) -> Result<Checked, Failure> {
+    let (began, cpu) = (Instant::now(), thread_cpu_time());
+    let pauses = shared.options.verification.pace().pauses(image.marked_bytes()?);
+    let (zeros, mut list) = (zeros_digest(), BlockList::of(disk));
+    for block in image.blocks(pauses) {
+        let (number, digest) = block?;
+        if shared.ended() {
+            return Err(Failure::cancelled());
+        }
+        writer.set_deadline(Some(Instant::now() + patience));
+        if digest != zeros {
+            list.put(writer, number, digest)?;
+        }
+    }
+    list.send(writer)?;
+    let checked = Checked {
+        pages: block_count(image),
+        wrong: 0,
+        wall_micros: began.elapsed().as_micros() as u64,
+        cpu_micros: (thread_cpu_time() - cpu).as_micros() as u64,
+    };
+    send_now(writer, disk, Frame::Checked(checked))?;
+    Ok(checked)
+}
+
+fn send_block(
+    image: &mut VmmImage,
+    writer: &mut LaneWriter,
+    block: u64,
+) -> Result<(), Failure> {
+    let bytes = image.read(block * HELD_BLOCK_BYTES as u64, HELD_BLOCK_BYTES)?;
+    let mut data = PageSet::EMPTY;
+    (0..HELD_BLOCK_BYTES / PAGE_BYTES).for_each(|page| data.insert(page));
+    Ok(send_now(writer, 0, Frame::Pages { chunk: 0, data, zero: PageSet::EMPTY, bytes: &bytes })?)
+}

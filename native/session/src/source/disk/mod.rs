@@ -1,0 +1,8 @@
+//! The source's disk path: compression, base-image prefixes and verification.
+
+pub(crate) mod check;
+pub(crate) mod prefixes;
+pub(crate) mod writer;
+
+#[cfg(test)]
+mod tests;
