@@ -9,7 +9,7 @@
  */
 export declare const __napiBindingTarget: 'native' | 'wasm32-wasi' | 'wasm32-wasip1'
 
-/** Every event answers what is to be done. */
+/** Gossip member. Every event method returns the commands to execute. */
 export declare class NativeGossip {
   static open(options: NativeGossipOptions): NativeGossip
   tick(nowMs: number): Array<NativeGossipCommand>
@@ -19,7 +19,7 @@ export declare class NativeGossip {
 /** A measurement of a running guest. */
 export declare class NativeGuestGauge {
   static begin(options: NativeGaugeOptions): NativeGuestGauge
-  /** Settles when tracking is off again, whatever happened. */
+  /** Settles once tracking is off again, on success or failure. */
   reading(): Promise<NativeGuestReading>
   end(): void
 }
@@ -27,7 +27,7 @@ export declare class NativeGuestGauge {
 /** A listener for lanes. */
 export declare class NativeListener {
   static open(options: NativeListenerOptions): NativeListener
-  /** Serials of the certificates that are refused from now on, in place of those named before. */
+  /** Replaces the list of revoked certificate serials. */
   revoke(serials: Array<string>): void
   get port(): number
   expect(options: NativeTargetOptions): NativeTarget
@@ -37,13 +37,16 @@ export declare class NativeListener {
   close(): void
 }
 
-/** One member. Every event answers what is to be done; an error means that the member must end. */
+/**
+ * Raft member. Every event method returns the commands to execute; after an error the member must
+ * stop.
+ */
 export declare class NativeRaft {
-  /** The member that has written these entries, in this order. */
+  /** Restores a member from the records it wrote, in order. */
   static open(options: NativeRaftOptions, entries: Array<Buffer>): NativeRaft
   /** The state with which the member begins. */
   get base(): NativeRaftState
-  /** Of all members while this one leads; empty otherwise. */
+  /** Progress of all members while this one leads; empty otherwise. */
   get progress(): Array<NativeRaftProgress>
   tick(): Array<NativeRaftCommand>
   receive(frame: Uint8Array): Array<NativeRaftCommand>
@@ -58,7 +61,7 @@ export declare class NativeRaft {
 /** A source session. */
 export declare class NativeSource {
   static open(options: NativeSourceOptions): NativeSource
-  /** Takes over the post-copy of a runner that died after the hand-over. */
+  /** Takes over the post-copy of a runner that died after the switchover. */
   static resume(options: NativeSourceOptions, record: NativeFrozenRecord): NativeSource
   /** As in sessions.ts. */
   reroute(route: NativeRoute): void
@@ -81,14 +84,19 @@ export declare class NativeSource {
   setShare(percent: number): void
   setDisksFree(free: boolean): void
   setDowntimeBudget(budgetMs: number): void
-  /** `auto`, or the name of a codec; `none` is what every target understands. */
+  /**
+   * Moves the deadline to `remainingMs` from now, or from the start of pre-copy if that is still
+   * to come.
+   */
+  setDeadline(remainingMs: number): void
+  /** `auto` or a codec name; every target supports `none`. */
   setEncoding(encoding: string): void
   setPaused(paused: boolean): void
   postCopyNow(): void
   snapshot(): NativeSourceSnapshot
   /** Cuts every lane as a broken link would; for tests. */
   cutLanes(): void
-  /** Resolves when tracking is off; the handle still answers `snapshot`. */
+  /** Resolves when tracking is off; `snapshot` still works afterwards. */
   abort(): Promise<void>
   /** As abort, and the handle is closed at once. Repeating it resolves. */
   close(): Promise<void>
@@ -117,13 +125,13 @@ export declare class NativeTarget {
   close(): void
 }
 
-/** Plays the move with what was measured; a pure function. */
+/** Simulates the migration from the measurements; a pure function. */
 export declare function foreseeNative(reading: NativeGuestReading, policy: NativeMovePolicy): NativeForesight
 
-/** Fills the link for a moment; see `link_gauge` in session. */
+/** Measures the link by filling it briefly; see `link::probe` in `session`. */
 export declare function gaugeNativeLink(options: NativeLinkGaugeOptions): Promise<NativeLinkReading>
 
-/** One comparison of an image; see CheckedImage in runners/data-plane/sessions.ts. */
+/** Result of verifying one image; see runners/data-plane/sessions.ts. */
 export interface NativeChecked {
   pageCount: number
   wrongPageCount: number
@@ -138,7 +146,7 @@ export interface NativeCheckedMemory {
   wrongPageCount: number
 }
 
-/** What comparing all disks came to, both sides together. */
+/** Result of verifying all disks, both sides together. */
 export interface NativeComparedDisks {
   blockCount: number
   differingBlockCount: number
@@ -146,7 +154,7 @@ export interface NativeComparedDisks {
   cpuMs: number
 }
 
-/** See LinkConnections in contracts/migration/link-connections.ts. */
+/** See `LinkConnections` in contracts/migration/link-connections.ts. */
 export interface NativeConnections {
   count: number
   reason: string
@@ -167,14 +175,14 @@ export interface NativeDiskEndpoint {
   exportName: string
 }
 
-/** See PageEncoding in contracts/migration/compression.ts. */
+/** The codec in use; see contracts/migration/compression.ts. */
 export interface NativeEncoding {
   codec: string
   reason: string
   ratio: number
 }
 
-/** What ended a session. */
+/** The failure that ended a session. */
 export interface NativeFailure {
   code: string
   detail: string
@@ -199,7 +207,7 @@ export interface NativeForesight {
   sendBytesPerSecond: number
 }
 
-/** What the ledger keeps of a last pass whose missing pages are still to be served. */
+/** The ledger's record of a last pass whose missing pages are still to be served. */
 export interface NativeFrozenRecord {
   digest: string
   missingDigest: string
@@ -278,13 +286,13 @@ export interface NativeMovePolicy {
   deadlineMs: number
 }
 
-/** See PageGroup in runners/data-plane/sessions.ts. */
+/** See `PageGroup` in runners/data-plane/sessions.ts. */
 export interface NativePageGroup {
   name: string
   memoryPaths: Array<string>
 }
 
-/** See PathReport in contracts/migration/path-mode.ts. */
+/** See `PathReport` in contracts/migration/path-mode.ts. */
 export interface NativePath {
   mode: string
   isFixed: boolean
@@ -297,13 +305,13 @@ export interface NativePath {
   ledgerAnswerMsMax: number
 }
 
-/** A fault that a lab plants; `null` where hosts are real. */
+/** An injected fault, for tests. Needs a build with the Cargo feature `fault-injection`. */
 export interface NativePlanted {
   /** read, skipped, received, decoded, stored or block. */
   fault: string
-  /** Of read, decoded and stored; of block the number of the block. */
+  /** Page number for read, decoded and stored; block number for block. */
   page: number | null
-  /** Of skipped: 16 bytes in hex that every skipped page contains. */
+  /** For skipped: 16 bytes in hex that every skipped page contains. */
   mark: string | null
 }
 
@@ -315,22 +323,22 @@ export type NativeRaftCommand =
   | { kind: 'report'; report: NativeRaftReport; isEarly: boolean }
 
 /**
- * What a durable entry says about the log: with `start`, all before is forgotten and the next ones
- * follow that place; `entries` take the place of all from the first one on.
+ * Effect of a durable record on the log. With `start`, all earlier entries are dropped and the
+ * next ones follow that position; `entries` replace all from their first index on.
  */
 export interface NativeRaftEntries {
   start: NativeRaftEntry | null
   entries: Array<NativeRaftEntry>
 }
 
-/** An entry of the log without what it says; `digest` tells two of them apart. */
+/** A log entry without its data; `digest` distinguishes entries. */
 export interface NativeRaftEntry {
   index: number
   term: number
   digest: number
 }
 
-/** A frame for another member; `kind` is for people. */
+/** A frame for another member; `kind` is for logs. */
 export interface NativeRaftMessage {
   kind: string
   frame: Buffer
@@ -369,7 +377,7 @@ export interface NativeRaftState {
   state: Buffer
 }
 
-/** See RdmaReport in contracts/migration/rdma.ts. */
+/** See `RdmaReport` in contracts/migration/rdma.ts. */
 export interface NativeRdma {
   network: string
   bytes: number
@@ -381,14 +389,14 @@ export interface NativeRepair {
   writtenPageCount: number
 }
 
-/** A block as it ought to be, in a file. */
+/** A file with the correct content of a block that needs repair. */
 export interface NativeRightBlock {
   disk: number
   offset: number
   path: string
 }
 
-/** See LaneRoute in runners/data-plane/routes.ts. */
+/** See `LaneRoute` in runners/data-plane/routes.ts. */
 export interface NativeRoute {
   address: string
   port: number
@@ -398,7 +406,7 @@ export interface NativeRoute {
   tls: NativeTls
 }
 
-/** Options of a source; see SourceOptions in runners/data-plane/sessions.ts. */
+/** Options of a source; see `SourceOptions` in runners/data-plane/sessions.ts. */
 export interface NativeSourceOptions {
   migration: string
   epoch: number
@@ -467,14 +475,14 @@ export interface NativeStalls {
   longestMs: number
 }
 
-/** See StreamFigures in contracts/migration/engine.ts. */
+/** Statistics of the stream engine; see contracts/migration/engine.ts. */
 export interface NativeStreamFigures {
   streamBytes: number
   encodedBytes: number
   opaque: string | null
 }
 
-/** What a target has agreed to, as in sessions.ts. */
+/** Optional capabilities that the target has agreed to; see sessions.ts. */
 export interface NativeTargetKnows {
   shortLists: boolean
   listFiller: boolean
@@ -484,7 +492,7 @@ export interface NativeTargetKnows {
   filler: boolean
 }
 
-/** Options of a target; see TargetOptions in runners/data-plane/sessions.ts. */
+/** Options of a target; see `TargetOptions` in runners/data-plane/sessions.ts. */
 export interface NativeTargetOptions {
   migration: string
   epoch: number
@@ -519,7 +527,7 @@ export interface NativeTargetSnapshot {
   failure: NativeFailure | null
 }
 
-/** Certificate files of a host and what it refuses. */
+/** A host's certificate files and the revoked serial numbers. */
 export interface NativeTls {
   certPath: string
   keyPath: string
@@ -527,22 +535,22 @@ export interface NativeTls {
   revokedSerials: Array<string>
 }
 
-/** What a codec does to this guest's pages. */
+/** Result of trying a codec on this guest's pages. */
 export interface NativeTrial {
   codec: string
-  /** Of one core, for a byte. */
+  /** CPU time of one core per byte. */
   nanos: number
   part: number
 }
 
-/** Distinct bytes that were written so long after there were none. */
+/** Distinct bytes written within `afterMs` of the probe's start. */
 export interface NativeWritten {
   afterMs: number
   bytes: number
 }
 
-/** Answers the descriptor of a socket, which is the caller's to close. */
+/** Resolves to a socket descriptor, which the caller must close. */
 export declare function openNativeTunnel(route: NativeRoute): Promise<number>
 
-/** What a durable record says about the log, for checks and for people. */
+/** Decodes a durable record's effect on the log, for checks and diagnostics. */
 export declare function raftEntriesOf(record: Uint8Array): NativeRaftEntries

@@ -1,6 +1,6 @@
 /**
  * What the data plane measures and foresees of a move that has not begun. What each measurement
- * costs and how it is bounded is in native/session (guest_gauge.rs, link_gauge.rs).
+ * costs and how it is bounded is in native/session (guest_probe.rs, link/probe.rs).
  */
 import type { MigrationForecast } from '../../contracts/migration/prediction.ts';
 import type { LaneRoute } from './routes.ts';

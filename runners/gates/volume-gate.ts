@@ -1,6 +1,6 @@
 /**
- * A host's words to the gate in front of a shared volume (native/volume/src/words.rs): raise it, or
- * look where it stands. Which epoch is right is the ledger's; NBD goes another way, by links.
+ * Client of a shared volume's gate (native/volume/src/protocol.rs): raises or queries its epoch.
+ * The ledger decides which epoch is right; NBD traffic takes the volume links instead.
  */
 import { CodedError } from '../../contracts/failures.ts';
 import type { VmName } from '../../contracts/identity.ts';

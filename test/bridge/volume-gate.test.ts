@@ -11,9 +11,11 @@ import { afterAll, beforeAll, expect, it } from 'vitest';
 import { vmName } from '../../contracts/identity.ts';
 import type { SharedVolume } from '../../contracts/runner.ts';
 import { storageCommand, volumeProgram } from '../../lab/volumes.ts';
-import { createAuthority, issueCertificate } from '../../lib/pki/certificates.ts';
+import { createAuthority, issueCertificate, rotateCertificate } from '../../lib/pki/certificates.ts';
 import type { TlsMaterial } from '../../lib/pki/certificates.ts';
-import { createRevocationList, openRevocationList } from '../../lib/pki/revocation.ts';
+import {
+  createRevocationList, openRevocationList, revokeCertificates,
+} from '../../lib/pki/revocation.ts';
 import { pollUntil } from '../../lib/poll.ts';
 import { askVolumeGate } from '../../runners/gates/volume-gate.ts';
 import { describeWith } from '../support/lab-needs.ts';
@@ -183,5 +185,23 @@ describeWith('the gate of a shared volume', missing, () => {
       `driver=nbd,server.type=unix,server.path=${await link('foreign', 5, 'other')},export=data`]);
     expect(foreign.status).not.toBe(0);
     expect(await ask('look', 0)).toBe(2);
+  }, 60_000);
+
+  it('presents a rotated certificate without a restart, and keeps open connections', async () => {
+    const socket = join(folder, 'next.sock');
+    const open = new Client(socket);
+    expect(await open.ask(`write -P 4 0 ${block}`)).toMatch(/1 ops/);
+    const identity = { role: 'volume', name: 'store' } as const;
+    const { serial } = await rotateCertificate({ dir: folder, identity, nowMs: Date.now() });
+    await revokeCertificates({
+      dir: folder, of: { identity: 'volume/store' }, except: [serial], reason: 'rotated',
+      nowMs: Date.now(),
+    });
+    expect(await ask('look', 0)).toBe(2);
+    const fresh = new Client(socket);
+    expect(await fresh.ask(`read -P 4 0 ${block}`)).toMatch(/1 ops/);
+    expect(await open.ask(`write -P 5 0 ${block}`)).toMatch(/1 ops/);
+    fresh.close();
+    open.close();
   }, 60_000);
 });

@@ -1,16 +1,17 @@
-//! The closed list of codecs.
+//! The page compression codecs.
 
 use crate::coding::Coding;
 
-/// What a batch of pages may be encoded with, from the lightest to the heaviest.
+/// Codec for a batch of pages, ordered from the lightest to the heaviest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Codec {
-    /// Pages go as they are.
+    /// Pages are sent uncompressed.
     None,
     Lz4,
     Zstd1,
     Zstd3,
-    /// From here on after a prefix: pages like those of the batch, however far away they lie.
+    /// This codec and heavier ones use a prefix: pages similar to the batch, from anywhere in
+    /// memory.
     Zstd3Long,
     Zstd9Long,
     Brotli,
@@ -23,7 +24,7 @@ impl Codec {
         Self::Brotli,
     ];
 
-    /// The heavier ones take milliseconds for any batch, and a tenth of a second for a full one.
+    /// Heaviest fast codec. Heavier ones take milliseconds for any batch, and 0.1 s for a full one.
     pub const QUICK_MAX: Self = Self::Zstd3Long;
 
     /// Stable name for records and users.
@@ -44,7 +45,7 @@ impl Codec {
         Self::ALL.into_iter().find(|codec| codec.name() == name)
     }
 
-    /// What a decoder has to know; `None` where there is nothing to decode.
+    /// Wire format for the decoder; `None` for uncompressed pages.
     pub fn coding(self) -> Option<Coding> {
         match self {
             Self::None => None,
@@ -55,7 +56,7 @@ impl Codec {
         }
     }
 
-    /// Whether it encodes after a prefix, which a target has to have agreed to.
+    /// True if the codec uses a prefix, which the target must have agreed to.
     pub fn takes_prefix(self) -> bool {
         self >= Self::Zstd3Long
     }

@@ -1,7 +1,7 @@
-//! How encoded pages are written: the closed list that both ends of a lane know by number.
+//! Wire formats of compressed pages. Both ends of a lane identify them by number.
 
-/// The format of encoded pages. Levels of one format are the encoder's matter: any decoder of the
-/// format reads them all.
+/// Wire format of compressed pages. The level concerns only the encoder: a format's decoder reads
+/// every level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Coding {
@@ -19,7 +19,7 @@ impl Coding {
     /// Every format.
     pub const ALL: [Self; 4] = [Self::Lz4, Self::Zstd, Self::ZstdLong, Self::Brotli];
 
-    /// Inverse of `as u8`; `None` for a number that no version has given out yet.
+    /// Inverse of `as u8`; `None` for an unassigned number.
     pub fn from_number(number: u8) -> Option<Self> {
         Self::ALL.into_iter().find(|coding| *coding as u8 == number)
     }

@@ -1,27 +1,26 @@
-//! When a move may leave its rounds: one pure function over what the rounds measured.
+//! Convergence rule: a pure function that decides from the rounds' measurements when pre-copy ends.
 //!
-//! The aim is lower than the budget: as long as rounds make the last pass clearly shorter, they are
-//! cheaper than downtime. Once they no longer do, the budget decides, at a quiet moment if the
-//! guest has any: its writes may come in waves, so a round is held against the best one so far.
+//! The rule aims below the downtime budget: while rounds clearly shorten the last pass, they are
+//! cheaper than downtime. Once they stop shrinking, the budget decides, preferably at a quiet
+//! moment. Guests may write in waves, so each round is compared with the best one so far.
 
 /// A last pass this short is not worth another round: stopping and starting a VM takes as long.
 pub const AIM_MS: f64 = 3.0;
-/// A round counts as flat unless it leaves less than this part of the least that one has left.
+/// A round is flat unless it leaves less than this fraction of the smallest remainder so far.
 pub const FLAT_RATIO: f64 = 0.8;
 /// Flat rounds before the budget decides; one may be chance, two are a trend.
 pub const FLAT_ROUNDS_MIN: u32 = 2;
-/// Flat rounds for which a moment as quiet as the best one is waited for. Guests change: it may
-/// never come again.
+/// Flat rounds spent waiting for a moment as quiet as the best one, which may never come again.
 pub const LULL_ROUNDS_MAX: u32 = 8;
-/// Flat rounds after which a move without consent to post-copy is given up.
+/// Flat rounds after which a migration that may not use post-copy fails.
 pub const FLAT_ROUNDS_MAX: u32 = 64;
-/// And the time that it must have tried before: guests get quieter, too.
+/// Minimum time before such a migration fails, because the guest may still become quieter.
 pub const GIVE_UP_AFTER_MS: f64 = 30_000.0;
 
-/// Where the rounds lead, by what they have left.
+/// Trend of the bytes that remain after each round.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Trend {
-    /// The least that a round has left, bytes, as of the last time that it clearly fell.
+    /// Smallest remainder after a round, in bytes, as of its last clear decrease.
     pub least_bytes: f64,
     /// Rounds since then.
     pub flat_rounds: u32,
@@ -31,8 +30,8 @@ impl Trend {
     /// Before any round.
     pub const UNKNOWN: Self = Self { least_bytes: f64::INFINITY, flat_rounds: 0 };
 
-    /// With one more round. The least only falls, a clear part each time: whatever the guest does,
-    /// it can't end the flat rounds for ever.
+    /// Returns the trend after one more round. The minimum only falls, by a clear fraction each
+    /// time, so no guest can reset the count of flat rounds for ever.
     #[must_use]
     pub fn after(self, remaining_bytes: f64) -> Self {
         if remaining_bytes < self.least_bytes * FLAT_RATIO {
@@ -48,38 +47,38 @@ impl Trend {
     }
 }
 
-/// What is known when a round has been sent and the next dirty set is counted.
+/// Input of the convergence rule, taken after a round once the next dirty set is counted.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Situation {
     /// Rounds that were sent, round 0 included.
     pub rounds_sent: u32,
-    /// Bytes that are dirty or on their way now.
+    /// Bytes that are dirty or in flight.
     pub remaining_bytes: f64,
-    /// Of the rounds before this one.
+    /// Trend of the earlier rounds.
     pub trend: Trend,
-    /// What the link takes, bytes per second; `None` while unknown.
+    /// Link throughput; `None` while unknown.
     pub send_bytes_per_second: Option<f64>,
-    /// What the guest writes, bytes of distinct pages per second.
+    /// Guest write rate, counting distinct pages.
     pub dirty_bytes_per_second: f64,
     /// Budget of the whole blackout.
     pub downtime_budget_ms: f64,
-    /// What the blackout takes beside the last pass.
+    /// Blackout time apart from the last pass.
     pub fixed_downtime_ms: f64,
-    /// Consent to post-copy.
+    /// True if the migration may use post-copy.
     pub post_copy_allowed: bool,
-    /// Rounds that have to be flat before it; see `path_mode`.
+    /// Flat rounds required before post-copy; see `path_mode`.
     pub post_copy_after_rounds: u32,
-    /// Somebody asked for post-copy now.
+    /// An operator has requested post-copy now.
     pub post_copy_requested: bool,
     /// Since round 0 began.
     pub elapsed_ms: f64,
     pub deadline_ms: f64,
 }
 
-/// Why it was decided.
+/// Reason for a `Decision`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reason {
-    /// The last pass would be as short as it is worth.
+    /// The last pass would be no longer than `AIM_MS`.
     MetAim,
     /// Rounds no longer shrink, and what is left fits the budget.
     FlatWithinBudget,
@@ -91,9 +90,9 @@ pub enum Reason {
     AwaitingLull,
     /// No rate is known yet.
     Measuring,
-    /// Post-copy was asked for.
+    /// Post-copy was requested.
     Requested,
-    /// The deadline is over.
+    /// The deadline has passed.
     Deadline,
     /// The guest has written faster than the link carries for too long.
     NotConverging,
@@ -116,7 +115,7 @@ impl Reason {
     }
 }
 
-/// How the move goes on.
+/// Next step of the migration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Decision {
     SwitchOver { reason: Reason },
@@ -136,7 +135,7 @@ impl Decision {
         }
     }
 
-    /// Why.
+    /// The reason for this decision.
     pub fn reason(self) -> Reason {
         match self {
             Self::SwitchOver { reason }
@@ -261,7 +260,7 @@ mod tests {
         }
     }
 
-    /// Plays rounds that leave these MB, over and over, at 1 GB/s. Answers the round that ended
+    /// Plays rounds that leave these MB, over and over, at 1 GB/s. Returns the round that ended
     /// them, how, and what was left.
     fn play(series: &[f64], base: &Situation) -> (usize, Decision, f64) {
         let mut situation = Situation { trend: Trend::UNKNOWN, ..*base };

@@ -1,11 +1,11 @@
-//! The digest of guest memory: a multiset hash over (page number, page).
+//! Guest memory digest: a multiset hash over (page number, page).
 //!
-//! Each page that is not all zero contributes its AEGIS-128L tag, with the page's number as nonce;
-//! the digest is the sum of the contributions modulo 2^128. A page that is sent again takes back
-//! its old contribution, so that both sides keep the digest as pages pass and the blackout hashes
-//! only the last round. It detects faults, not forgers: lanes are authenticated, and a peer that
-//! lies about memory could lie about anything. The key is there for those inside the guest: pages
-//! that the target holds already are told apart by their contributions.
+//! Each non-zero page contributes its AEGIS-128L tag, with the page number as nonce; the digest is
+//! the sum of the contributions modulo 2^128. A resent page replaces its old contribution, so both
+//! sides update the digest as pages pass and the blackout hashes only the last round. The digest
+//! detects faults, not forgery: lanes are authenticated, and a peer that lies about memory could
+//! lie about anything. The key protects against code inside the guest, because contributions also
+//! decide which pages the target already holds.
 
 use core::fmt;
 
@@ -16,12 +16,12 @@ use crate::PAGE_BYTES;
 /// The nonce of digests that don't say where a page lies: no page has this number.
 const ANYWHERE: u128 = u128::MAX;
 
-/// Bytes at the beginning of a contribution by which pages are compared that the target may hold.
-/// Once in 2^48 another page passes for the one that it holds; the sums differ then.
+/// Length of the contribution prefix that is compared for pages the target may hold. A different
+/// page matches once in 2^48; the sums then differ.
 pub const SHORT_BYTES: usize = 6;
 
-/// A contribution of which nothing is known but its beginning: never 0, and as good as never a
-/// whole one, which are above it.
+/// Placeholder for a contribution of which only the prefix is known. It is never 0, and practically
+/// never equals a full contribution, which is larger.
 pub fn known_beginning(short: [u8; SHORT_BYTES]) -> u128 {
     let mut bytes = [0; 16];
     bytes[..SHORT_BYTES].copy_from_slice(&short);
@@ -34,8 +34,8 @@ pub fn beginning(contribution: u128) -> [u8; SHORT_BYTES] {
     core::array::from_fn(|at| contribution.to_le_bytes()[at])
 }
 
-/// Key of the digests of one move. The target draws it, its source learns it from the first frame
-/// of every lane.
+/// Digest key of one migration. The target generates it and sends it in the first frame of every
+/// lane.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub struct DigestKey(pub [u8; 16]);
 
@@ -52,7 +52,7 @@ pub struct PageHasher {
 }
 
 impl PageHasher {
-    /// For the pages of the move with this key.
+    /// Creates a hasher for the migration with this key.
     pub fn new(key: DigestKey) -> Self {
         Self { key }
     }
@@ -74,19 +74,19 @@ impl PageHasher {
         mut each: impl FnMut(usize, u128),
     ) {
         let (pages, rest) = bytes.as_chunks::<PAGE_BYTES>();
-        assert!(rest.is_empty() && pages.len() == numbers.len(), "one number a page");
+        assert!(rest.is_empty() && pages.len() == numbers.len(), "one number per page");
         for (index, (page, number)) in pages.iter().zip(numbers).enumerate() {
             each(index, self.tag(page, u128::from(*number)));
         }
     }
 
-    /// What a page holds, wherever it lies: equal for two pages only if they are. 8 bytes are
-    /// enough to find a page by; what was found is checked by its contribution.
+    /// Returns a position-independent digest of a page's content. 8 bytes suffice to look a page
+    /// up, because a match is then checked by its contribution.
     pub fn content(&self, page: &[u8; PAGE_BYTES]) -> u64 {
         self.tag(page, ANYWHERE) as u64
     }
 
-    /// Any bytes that are the `number`th of their kind.
+    /// Returns the digest of arbitrary bytes at position `number` of a sequence.
     pub fn piece(&self, bytes: &[u8], number: u64) -> u64 {
         self.tag(bytes, u128::from(number)) as u64
     }
@@ -111,14 +111,13 @@ impl DigestTable {
         Self { entries: vec![0; page_count].into_boxed_slice(), sum: 0 }
     }
 
-    /// Puts a page's new contribution in the place of its old one; 0 for a page that is all zero
-    /// or missing.
+    /// Replaces a page's contribution; use 0 for a zero or missing page.
     pub fn replace(&mut self, index: usize, contribution: u128) {
         let old = core::mem::replace(&mut self.entries[index], contribution);
         self.sum = self.sum.wrapping_sub(old).wrapping_add(contribution);
     }
 
-    /// Whether the page contributes nothing: the other side holds zeros there.
+    /// True if the page contributes nothing, so the peer holds zeros there.
     pub fn is_zero(&self, index: usize) -> bool {
         self.entries[index] == 0
     }

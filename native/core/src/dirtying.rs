@@ -1,7 +1,7 @@
-//! How many distinct bytes a guest writes in a given time: a curve that is learned from counts.
+//! Dirtying curve: distinct bytes that a guest writes in a given time, learned from counts.
 //!
-//! Guests write the same pages again, so the curve bends: a rate alone foretells too much for long
-//! rounds, a working set alone too much for short ones.
+//! Guests rewrite the same pages, so the curve flattens. A rate alone overestimates long rounds,
+//! and a working set alone overestimates short ones.
 
 /// Points a doubling of time; between two of them the curve is taken as straight.
 const POINTS_A_DOUBLING: f64 = 2.0;
@@ -16,7 +16,7 @@ const LEVEL_RANGE: (f64, f64) = (0.25, 4.0);
 /// A curve that still grows by this part of its earlier half counts as straight.
 const STRAIGHT: f64 = 0.999;
 
-/// Counts by the time that had passed since the dirty set was last emptied.
+/// Dirty byte counts, by the time since the dirty set was last cleared.
 #[derive(Clone, Debug)]
 pub struct DirtyCurve {
     points: [Option<(f64, f64)>; POINTS_MAX],
@@ -30,7 +30,7 @@ impl Default for DirtyCurve {
 }
 
 impl DirtyCurve {
-    /// Takes a count: this many distinct bytes were dirty, `seconds` after there were none.
+    /// Records that this many distinct bytes were dirty `seconds` after the set was cleared.
     pub fn observe(&mut self, seconds: f64, bytes: f64) {
         if seconds < FIRST_SECONDS || !seconds.is_finite() {
             return;
@@ -52,7 +52,7 @@ impl DirtyCurve {
         self.newest.map_or(0.0, |(seconds, bytes)| bytes / seconds)
     }
 
-    /// Distinct bytes that will be dirty `seconds` after there were none.
+    /// Predicts the distinct dirty bytes `seconds` after the set is cleared.
     pub fn after(&self, seconds: f64) -> f64 {
         let (mut before, mut highest) = ((0.0, 0.0), 0.0_f64);
         for (at, bytes) in self.points.iter().flatten().copied() {
@@ -134,7 +134,9 @@ mod tests {
             times in proptest::collection::vec(0.0..1e4_f64, 2..20),
         ) {
             let mut curve = DirtyCurve::default();
-            counts.iter().for_each(|(seconds, bytes)| curve.observe(*seconds, *bytes));
+            for (seconds, bytes) in counts {
+                curve.observe(seconds, bytes);
+            }
             let mut times = times;
             times.sort_by(f64::total_cmp);
             let mut before = 0.0;

@@ -1,28 +1,28 @@
-//! What a move would be like that has not begun: the player of `progress`, fed with what was
-//! measured of a guest that runs and of a link that is idle.
+//! Dry-run estimate: runs the `progress` simulation on measurements of the running guest and the
+//! idle link.
 
 use crate::convergence::{Situation, Trend};
 use crate::dirtying::DirtyCurve;
 use crate::path_mode::PathMode;
 use crate::progress::{Forecast, Stats, outlook};
 
-/// What has to be known of guest, link and policy.
+/// Measurements of guest and link, and the migration policy.
 #[derive(Clone, Debug)]
 pub struct DryRun {
     /// Bytes of pages with data: the first round.
     pub data_bytes: f64,
-    /// What the guest writes in a time.
+    /// The guest's dirtying curve.
     pub curve: DirtyCurve,
-    /// Guest memory that gets over in a second, however few bytes that takes on the link.
+    /// Guest memory transferred per second, before compression.
     pub send_bytes_per_second: f64,
     pub downtime_budget_ms: f64,
-    /// What the blackout takes beside the last pass.
+    /// Blackout time apart from the last pass.
     pub fixed_downtime_ms: f64,
     pub post_copy_allowed: bool,
     pub deadline_ms: f64,
 }
 
-/// Plays the whole move, from round 0 on.
+/// Simulates the whole migration from round 0.
 pub fn estimate(dry_run: &DryRun) -> Forecast {
     outlook(&Stats {
         // Nothing has to be sent before these rates are trusted.
@@ -87,7 +87,7 @@ mod tests {
 
     #[test]
     fn a_working_set_adds_its_rounds_and_a_fast_writer_does_not_converge() {
-        // 20 MB that are written anew in 0.1 s: 0.2 s a round, and never less than some 18 MB.
+        // 20 MB that are rewritten in 0.1 s: 0.2 s a round, and never less than some 18 MB.
         let busy = dry_run(20e6, 0.1);
         assert!(matches!(estimate(&busy), Forecast::GivenUp { reason: Reason::NotConverging, .. }));
         let patient = DryRun { downtime_budget_ms: 250.0, ..busy.clone() };

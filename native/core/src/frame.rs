@@ -1,4 +1,4 @@
-//! Frames of a lane: a fixed header with a version, then a bounded body.
+//! Lane frames: a fixed, versioned header followed by a bounded body.
 //!
 //! ```text
 //! source ─► target   Pages* RoundEnd Pages* … Missing* Final    (memory lane i)
@@ -8,20 +8,20 @@
 //! source ◄─ target   Listed* ListEnd, where a fault lane opens in mid-post-copy, before Fault*
 //! source ─► target   Pages* Checked, then Pages for each Fault   (check lane, after the start)
 //! source ◄─ target   Resume, then Fault* Applied                 (check lane)
-//! source ─► target   Recall, RecallShort or RecallFilled, first  (memory lane, new source)
+//! source ─► target   Resync, ResyncShort or ResyncPadded, first  (memory lane, new source)
 //! source ◄─ target   Held* or HeldShort*, then ListEnd           (memory lane, to that)
 //! source ◄─ target   Held* ListEnd, blocks for pages             (held-disk, base-image lanes)
 //! source ─► target   Held* Checked a disk, then Pages, a block for each Fault (disk-check lane)
 //! source ◄─ target   Fault* Applied                              (disk-check lane)
-//! source ─► target   Offered*, now and then Recall               (known-pages lane)
-//! source ◄─ target   Resume, Taken for each Offered; after Recall Taken* ListEnd
+//! source ─► target   Offered*, now and then Resync               (known-pages lane)
+//! source ◄─ target   Resume, Taken for each Offered; after Resync Taken* ListEnd
 //! source ─► target   Missing asks for Windows; Held when they are written (fabric lane)
 //! source ◄─ target   Resume Endpoint, Windows for each Missing, Taken for each Held
 //! ```
-//! A frame of the source carries a sequence that grows by one on its lane and goes on after a
-//! reconnect; `Applied` and `Resume` name the last one that was applied, so that a source resends
-//! only what comes after. Decoding is total: any bytes give a frame or an error. `Encoded` stands
-//! in for `Pages` where that is sooner over.
+//! Each frame of the source carries a sequence number that grows by one per lane and continues
+//! after a reconnect. `Applied` and `Resume` name the last applied number, so the source resends
+//! only later frames. Decoding never panics: any bytes yield a frame or an error. `Encoded`
+//! replaces `Pages` where compression is faster.
 
 use crate::coding::Coding;
 use crate::digest::{DigestKey, SHORT_BYTES};
@@ -34,7 +34,7 @@ pub const FRAME_VERSION: u8 = 2;
 pub const HEADER_BYTES: usize = 16;
 /// Bytes of a `Pages` body before the pages.
 pub const PAGES_HEAD_BYTES: usize = 8 + 32 + 32;
-/// Bytes of an `Encoded` body between that and the encoding: which pages are differences.
+/// Bytes of an `Encoded` body between its head and the encoding: the set of pages sent as deltas.
 pub const HELD_SET_BYTES: usize = 32;
 /// Longest body: one full chunk.
 pub const BODY_BYTES_MAX: usize = PAGES_HEAD_BYTES + CHUNK_BYTES;
@@ -67,19 +67,19 @@ const DIGESTS_HEAD_BYTES: usize = 8 + 32;
 const CONTENT_BYTES: usize = 8;
 /// Longest address of a fabric's endpoint.
 pub const ENDPOINT_BYTES_MAX: usize = 256;
-/// Windows of one chunk: a page needs a long run of neighbours to be worth one.
+/// Most windows per chunk: only a long run of pages is worth a window.
 pub const WINDOWS_MAX: usize = 16;
 /// Bytes of a window: address and key, 8 each.
 pub const WINDOW_BYTES: usize = 16;
-/// Most filler that follows a `ResyncPadded`.
+/// Most padding bytes after a `ResyncPadded`.
 pub const PADDING_BYTES_MAX: u32 = 512 * 1024;
 /// Contributions of a `Held` frame, one for each page of the chunk.
 const HELD_BYTES: usize = CHUNK_PAGES * 16;
 
-/// Why bytes are not a frame.
+/// Reason why bytes are not a valid frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FrameError {
-    /// The peer speaks another version.
+    /// The peer uses another protocol version.
     Version(u8),
     /// The kind is not known in this version.
     Kind(u8),
@@ -94,7 +94,7 @@ impl core::fmt::Display for FrameError {
         match self {
             Self::Version(version) => write!(f, "frame version {version}, not {FRAME_VERSION}"),
             Self::Kind(kind) => write!(f, "unknown frame kind {kind}"),
-            Self::TooLong(length) => write!(f, "frame body of {length} bytes"),
+            Self::TooLong(length) => write!(f, "frame body of {length} bytes is too long"),
             Self::Malformed => write!(f, "malformed frame body"),
         }
     }
@@ -108,7 +108,7 @@ pub struct Header {
     kind: u8,
     /// Bytes of the body that follows, at most `BODY_BYTES_MAX`.
     pub body_bytes: usize,
-    /// Sequence of the frame on its lane (source), or the one it talks about (target).
+    /// The frame's sequence number on its lane (source), or the number it refers to (target).
     pub sequence: u64,
     /// Of an `Encoded` frame; the byte is 0 in all others.
     coding: Option<Coding>,
@@ -119,8 +119,8 @@ pub struct Header {
 pub enum Frame<'a> {
     /// Pages of one chunk: those in `data` follow back to back, those in `zero` are all zero.
     Pages { chunk: u64, data: PageSet, zero: PageSet, bytes: &'a [u8] },
-    /// The same with `data` encoded, all pages together and shorter than they are. Of those in
-    /// `held` the target has what was sent last: they come as the difference from it (xor).
+    /// Like `Pages`, with the `data` pages compressed together. Pages in `held` are XOR deltas
+    /// against the version sent last, which the target holds.
     Encoded {
         chunk: u64,
         coding: Coding,
@@ -129,22 +129,22 @@ pub enum Frame<'a> {
         held: PageSet,
         bytes: &'a [u8],
     },
-    /// A round is sent; figures only.
+    /// End of a round; used for statistics only.
     RoundEnd { round: u32 },
     /// Pages of a chunk that the target does not hold when it starts (post-copy), or that are about
     /// to be written by the source itself (fabric lane).
     Missing { chunk: u64, pages: PageSet },
     /// Nothing follows on this lane before the target runs; `digest` is the lane's sum.
     Final { digest: u128 },
-    /// A source that knows nothing of what its predecessor has sent asks what the target holds.
+    /// Asks which pages the target holds, on behalf of a source that replaces an earlier one.
     Resync,
-    /// The same, for an answer in `HeldShort`: what not every target knows.
+    /// Like `Resync`, but requests `HeldShort` replies, which not every target supports.
     ResyncShort,
-    /// `ResyncShort`, followed by so many bytes that are no frame: the target drops them while it
-    /// answers. They open up a long path, which would lie idle meanwhile.
+    /// `ResyncShort`, followed by this many padding bytes, which the target discards while it
+    /// replies. They warm up a long path that would otherwise be idle.
     ResyncPadded { padding_bytes: u32 },
-    /// First frame of the target: its lane goes on after the header's sequence, and this is what
-    /// contributions are made with.
+    /// First frame of the target: the lane resumes after the header's sequence number, with this
+    /// digest key.
     Resume { key: DigestKey },
     /// Everything up to the header's sequence is applied.
     Applied,
@@ -152,27 +152,26 @@ pub enum Frame<'a> {
     Fault { page: u64 },
     /// Every page is present at the target; its digest.
     Whole { digest: u128 },
-    /// Pages of a chunk that were missing when the target started, and those that still are:
-    /// either side may have lost what it knew.
+    /// Pages of a chunk that were missing when the target started, and those still missing. Either
+    /// side may have restarted and lost its list.
     Listed { chunk: u64, listed: PageSet, open: PageSet },
-    /// What the target holds of a chunk, or ought to (fabric lane): 16 bytes for each page, its
-    /// contribution to the digest.
+    /// Contributions (16 bytes a page) of the pages of a chunk that the target holds, or should
+    /// hold (fabric lane).
     Held { chunk: u64, values: &'a [u8] },
-    /// Pages of a chunk that the target holds data of, and the beginnings of their contributions,
-    /// `SHORT_BYTES` each.
+    /// Pages of a chunk for which the target holds data, with the first `SHORT_BYTES` of each
+    /// contribution.
     HeldShort { chunk: u64, pages: PageSet, values: &'a [u8] },
-    /// Every chunk with missing pages, or of which something is held, was listed.
+    /// End of a list of missing or held pages.
     ListEnd,
-    /// What pages of a chunk hold, by digests that say nothing of where a page lies
-    /// (`PageHasher::content`), 8 bytes each. The target may have the same elsewhere.
+    /// Content digests (`PageHasher::content`, 8 bytes each) of pages of a chunk, for deduplication
+    /// at the target.
     Offered { chunk: u64, pages: PageSet, digests: &'a [u8] },
-    /// Of the pages of a chunk that were offered and not answered for good: those that the target
-    /// has now, and those that are on their way to it in another page or move. The others it holds
-    /// zeros of.
+    /// Reply about the open offers of a chunk: the pages that the target now has, and those it
+    /// awaits through another page or migration. It holds zeros for the rest.
     Taken { chunk: u64, taken: PageSet, awaited: PageSet },
-    /// Where the source's one-sided writes reach the target.
+    /// The target's address for one-sided writes.
     Endpoint { address: &'a [u8] },
-    /// Memory that the source may write: a window for each run of the pages that it asked for.
+    /// Memory that the source may write: one window for each run of the requested pages.
     Windows { chunk: u64, windows: &'a [u8] },
     /// The source has compared its frozen image with what was sent.
     Checked(Checked),
@@ -180,20 +179,20 @@ pub enum Frame<'a> {
     Refused { reason: Refusal },
 }
 
-/// What comparing an image came to.
+/// Result of verifying an image.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Checked {
     /// Pages that were compared, zero pages among them.
     pub pages: u64,
-    /// Pages that are not what they ought to be.
+    /// Pages that differ from the expected content.
     pub wrong: u64,
-    /// From begin to end, microseconds.
+    /// Elapsed time in microseconds.
     pub wall_micros: u64,
     /// CPU time of all threads together, microseconds.
     pub cpu_micros: u64,
 }
 
-/// Why a target ends a session.
+/// Reason why a target ends a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Refusal {
@@ -201,7 +200,7 @@ pub enum Refusal {
     Unknown = 1,
     /// The sums of a lane differ.
     Digest = 2,
-    /// The target could not apply what came.
+    /// The target could not apply the received data.
     Failed = 3,
     /// The session was closed.
     Closed = 4,
@@ -498,9 +497,9 @@ impl Frame<'_> {
     }
 }
 
-/// Header and head of a frame whose pages lie behind it already: the sender reads guest memory
-/// straight into the send buffer and fills this in afterwards. `encoded` says how the pages were
-/// encoded and to how many bytes, where they were.
+/// Builds the header and head of a frame whose pages are already in place: the sender reads guest
+/// memory straight into the send buffer and adds this afterwards. `encoded` gives the format and
+/// length of compressed pages.
 pub fn pages_head(
     sequence: u64,
     chunk: u64,

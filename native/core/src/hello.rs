@@ -1,15 +1,16 @@
-//! What a source says when it opens a lane: which migration, which epoch, what the lane is for.
+//! Lane hello: the source's first message, which names the migration, the epoch and the lane's
+//! role.
 
 use crate::{LANE_COUNT_MAX, MEMORY_BYTES_MAX, PAGE_BYTES};
 
 /// Version of the hello; changes together with the frames.
 pub const HELLO_VERSION: u8 = 2;
-/// Longest migration id taken; ids are workflow ids of about 80 characters.
+/// Longest accepted migration id; ids are workflow ids of about 80 characters.
 pub const MIGRATION_BYTES_MAX: usize = 512;
-/// Most disks of a VM, as contracts/limits.ts says.
+/// Most disks of a VM; equal to the limit in contracts/limits.ts.
 pub const DISK_COUNT_MAX: u16 = 8;
 
-/// What a lane carries.
+/// Purpose of a lane.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LaneRole {
     /// Memory lane `index` of `count`.
@@ -22,34 +23,34 @@ pub enum LaneRole {
     Disk { index: u16 },
     /// The same for a target that agreed to unpack it.
     PackedDisk { index: u16 },
-    /// As `PackedDisk`, and it outlives its connection. Its name comes first, 16 bytes.
+    /// Like `PackedDisk`, but the lane survives a reconnect. It begins with its 16-byte name.
     RenewableDisk { index: u16 },
-    /// The next connection of the lane that it names; a target that has it says the name back.
+    /// Replacement connection of the named lane; a target that knows the lane echoes the name.
     Renewal,
-    /// Pages that a check of the images found wrong, and what the check came to.
+    /// Result of memory verification, and the pages that need repair.
     Check,
-    /// What the image of disk `index` holds, before its mirror begins anew.
+    /// Block digests of the target's image of disk `index`, before its mirror restarts.
     HeldDisk { index: u16 },
-    /// What the target has of the image that disk `index` was made of.
+    /// Block digests of the target's copy of the base image of disk `index`.
     BaseImage { index: u16 },
-    /// Belongs to no move: bytes that are counted and dropped, to learn what the link carries.
+    /// Link probe, outside any migration: the target counts and discards the bytes.
     Probe,
-    /// Belongs to no move: the runners' control connection, where it has no way of its own.
+    /// The runners' control connection, outside any migration, where it has no direct route.
     Control,
-    /// Pages by digests of what they hold, for a target that may have them elsewhere. A target that
-    /// does not know this role, or may not look, refuses the lane, and every page is sent.
+    /// Deduplication: pages offered by content digest. A target that does not support or allow it
+    /// refuses the lane, and every page is sent.
     KnownPages,
-    /// Says where the source may write memory by itself, past all lanes (RDMA), and what came of
-    /// it. `provider` is the kind of network, by its number in `fabric`. A target that does not
-    /// know this role, or does not allow it, refuses the lane.
+    /// RDMA control: the windows that the source may write directly, and the results. `provider` is
+    /// the network type's number in `fabric`. A target that does not support or allow it refuses
+    /// the lane.
     Fabric { provider: u16 },
-    /// Digests of the frozen images of all disks, and blocks that a check found wrong.
+    /// Disk verification: digests of all frozen images, and the blocks that need repair.
     CheckDisks,
     /// QEMU's own migration stream, memory included, for a target that was prepared for it.
     Stream,
 }
 
-/// The opening words of a lane.
+/// First message on a lane.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hello {
     pub migration: String,

@@ -1,7 +1,7 @@
-//! Pure rules of a move: frames, convergence, pacing, progress and the digest of guest memory.
+//! Pure rules of a migration: frames, convergence, pacing, progress and the guest memory digest.
 //!
-//! Nothing here reads a clock, opens a file or starts a thread: time, bytes and figures come in
-//! as arguments, decisions and bytes go out. What is done with them is `session`'s matter.
+//! Nothing here reads a clock, opens a file or starts a thread. Times, bytes and measurements come
+//! in as arguments; decisions and bytes are returned, and `session` acts on them.
 
 pub mod codec;
 pub mod coding;
@@ -28,5 +28,5 @@ pub const CHUNK_PAGES: usize = 256;
 pub const CHUNK_BYTES: usize = PAGE_BYTES * CHUNK_PAGES;
 /// Largest guest: the digest table takes 16 bytes a page, so 4 GiB of it for 1 TiB.
 pub const MEMORY_BYTES_MAX: u64 = 1 << 40;
-/// Most lanes of one move: cores, not links, are the bound on one machine.
+/// Most lanes of one migration: on one machine the cores limit throughput, not the links.
 pub const LANE_COUNT_MAX: u16 = 16;

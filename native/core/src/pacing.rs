@@ -1,4 +1,4 @@
-//! The bandwidth limit: a token bucket that all lanes of a move share.
+//! Bandwidth limit: a token bucket shared by all lanes of a migration.
 
 /// Longest burst in time: long enough that a timer's lateness costs nothing, short enough that a
 /// shaped link in the path does not drop it.
@@ -20,7 +20,7 @@ impl TokenBucket {
         Self { bytes_per_second, tokens: 0.0, filled_at_nanos: now_nanos }
     }
 
-    /// Changes the rate; what was saved or owed at the old rate is kept up to the new burst.
+    /// Changes the rate; saved or owed tokens are kept, up to the new burst size.
     pub fn set_rate(&mut self, bytes_per_second: u64, now_nanos: u64) {
         self.fill(now_nanos);
         self.bytes_per_second = bytes_per_second;
@@ -35,8 +35,8 @@ impl TokenBucket {
         self.bytes_per_second
     }
 
-    /// Takes `bytes` when nothing is owed, else says how many nanoseconds to wait before asking
-    /// again. A grant may go into debt, so that slices of any size pass.
+    /// Takes `bytes` if the bucket has no debt, else returns the nanoseconds to wait before
+    /// retrying. A grant may create debt, so that slices of any size pass.
     pub fn take(&mut self, bytes: u64, now_nanos: u64) -> Result<(), u64> {
         if self.bytes_per_second == 0 {
             return Ok(());
@@ -49,7 +49,7 @@ impl TokenBucket {
         Err((-self.tokens / self.bytes_per_second as f64 * 1e9).ceil() as u64 + 1)
     }
 
-    /// Takes `bytes` that can't wait; whoever may wait pays for them.
+    /// Takes `bytes` that cannot wait; later callers of `take` pay off the debt.
     pub fn spend(&mut self, bytes: u64, now_nanos: u64) {
         if self.bytes_per_second > 0 {
             self.fill(now_nanos);

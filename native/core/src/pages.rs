@@ -1,4 +1,4 @@
-//! Which pages of a chunk: a fixed set of 256 bits, and the rule that binds a chunk to a lane.
+//! Page sets within a chunk (256 bits), and the assignment of chunks to lanes.
 
 use crate::CHUNK_PAGES;
 
@@ -97,7 +97,8 @@ impl PageSet {
     }
 }
 
-/// The lane that carries a chunk for the whole move: a page never overtakes itself.
+/// Returns the lane that carries a chunk throughout the migration, so that two versions of a page
+/// are never reordered.
 pub fn lane_of_chunk(chunk: usize, lane_count: usize) -> usize {
     chunk % lane_count
 }

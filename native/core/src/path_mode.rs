@@ -1,15 +1,15 @@
-//! What kind of path a move has, and everything that follows from it: the table in `rules`.
+//! Path modes: classifies a migration's network path and derives its settings (`rules`).
 //!
-//! Round trip and rate each speak for a datacenter, for the internet or for neither; a path is what
-//! both say, and hybrid where they disagree. The mean of the last ten samples counts, and a mode
-//! changes when more means in a row than that clearly ask for another one. So a single odd sample
-//! changes nothing, and a step of the path is one change at most, whatever lies between the levels.
+//! Round-trip time and rate each indicate a datacenter, the internet or neither; the path is hybrid
+//! where they disagree. The mean of the last ten samples counts, and the mode changes only when
+//! more than ten consecutive means clearly indicate another one. A single outlier therefore changes
+//! nothing, and a step change of the path causes at most one mode change.
 
 use std::collections::VecDeque;
 
 use crate::codec::Codec;
 
-/// Samples of a mean. Each is in so many means: one more has to agree.
+/// Samples per mean. One sample affects this many means, so a mode change needs one more to agree.
 pub const SAMPLES: usize = 10;
 /// Shorter round trips speak for a datacenter.
 const DATACENTER_MS_MAX: f64 = 10.0;
@@ -28,30 +28,30 @@ pub enum PathMode {
     Internet,
 }
 
-/// What a mode sets; everything else follows what is measured of the path itself.
+/// Settings that depend on the mode; all others follow the path's measurements.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Rules {
-    /// TCP connections of all busy lanes together; they take as many as carry more. On a path that
-    /// is shared with strangers more would only crowd those out.
+    /// Most TCP connections of all busy lanes together; lanes add connections while throughput
+    /// grows. On a shared path more would only displace other traffic.
     pub connections_max: usize,
-    /// Lanes are paced by the rate that arrives (BBR) and not by what is lost. Else they try BBR
-    /// and CUBIC, and keep the faster one.
+    /// Lanes use rate-based congestion control (BBR). Otherwise they try BBR and CUBIC and keep the
+    /// faster one.
     pub by_rate: bool,
-    /// Rounds that have to be flat before post-copy, where that is allowed. Over a long path each
-    /// page that a vCPU misses costs it a round trip: there a quieter moment is waited for longer.
+    /// Flat rounds required before post-copy, where allowed. On a long path every missing page
+    /// costs a vCPU a round trip, so the source waits longer for a quiet moment.
     pub post_copy_after_rounds: u32,
-    /// An answer of the ledger that takes longer means that it was away. A target that has been
-    /// silent for four of them, in the blackout, is given up.
+    /// A slower ledger reply counts as an outage. During the blackout, the source gives up on a
+    /// target that is silent for four times as long.
     pub ledger_answer_ms_max: f64,
-    /// The lightest and the heaviest codec that a lane may choose. With any but `None` pages that
-    /// come again go as deltas. A long path shows its rate too late for a short move.
+    /// Lightest and heaviest codec that a lane may choose. Every codec but `None` sends repeated
+    /// pages as deltas. A long path reveals its rate too late for a short migration.
     pub codecs: (Codec, Codec),
 }
 
 impl PathMode {
     pub const ALL: [Self; 3] = [Self::Datacenter, Self::Hybrid, Self::Internet];
 
-    /// The table.
+    /// Returns the settings of this mode.
     pub const fn rules(self) -> Rules {
         let (by_rate, post_copy_after_rounds, ledger_answer_ms_max) = match self {
             Self::Datacenter => (false, 2, 500.0),
@@ -98,31 +98,31 @@ impl PathMode {
     }
 }
 
-/// A path as it was for a moment.
+/// One measurement of a path.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct PathSample {
     pub round_trip_ms: f64,
-    /// What arrived.
+    /// Delivered throughput.
     pub bytes_per_second: f64,
-    /// More was waiting for the path: that is what it carries, and not what it was given.
+    /// More data was waiting, so the rate is the path's capacity and not the offered load.
     pub is_full: bool,
-    /// Of the packets.
+    /// Fraction of packets lost.
     pub lost_part: f64,
 }
 
-/// A path as it is known.
+/// Current estimate of a path.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct PathView {
     pub mode: PathMode,
-    /// The mode was asked for.
+    /// The mode was configured, not measured.
     pub is_fixed: bool,
     pub round_trip_ms: f64,
     /// Mean difference between the round trips of successive samples.
     pub jitter_ms: f64,
     pub lost_part: f64,
-    /// What it carries; `None` while it was never full.
+    /// Capacity; `None` until the path has been saturated.
     pub bytes_per_second: Option<f64>,
-    /// What a share limit comes to (`share_limit`); `None` without one, and during its probes.
+    /// Current share limit (`share_limit`); `None` without one, and during its probes.
     pub share_bytes_per_second: Option<u64>,
     /// How often the mode has changed.
     pub changes: u32,
@@ -147,7 +147,7 @@ pub struct PathModes {
 }
 
 impl PathModes {
-    /// `fixed`: whatever the path is like.
+    /// `fixed` overrides the measured mode.
     pub fn new(fixed: Option<PathMode>) -> Self {
         Self { fixed, mode: fixed, ..Self::default() }
     }
@@ -157,7 +157,7 @@ impl PathModes {
         self.mode
     }
 
-    /// Takes a sample; answers the mode if it is another one from now on.
+    /// Adds a sample; returns the new mode if it changed.
     pub fn add(&mut self, sample: &PathSample) -> Option<PathMode> {
         let rate = sample.bytes_per_second;
         let known = self.samples.back().and_then(|last| last.bytes_per_second);

@@ -1,8 +1,8 @@
-//! Which pages follow one that a vCPU has asked for in post-copy.
+//! Post-copy prefetch: chooses the pages to send after one that a vCPU faulted on.
 //!
-//! Every fault costs a round trip, and every page sent on a guess delays the next fault's. So a
-//! fault brings a few neighbours, and a guest that walks through its memory gets a window that
-//! doubles, as in the readahead of a file system.
+//! Every fault costs a round trip, and every speculative page delays the next fault's page. A fault
+//! therefore brings a few neighbours, and sequential access doubles the window, as in file system
+//! readahead.
 
 use std::collections::VecDeque;
 use std::ops::Range;

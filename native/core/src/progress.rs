@@ -1,7 +1,7 @@
-//! How far a move is and when it will end: honest or silent.
+//! Progress and time to completion of a migration; no estimate is given where none is reliable.
 //!
-//! The forecast plays the rest of the move: it sends what is left at the rate of the link, lets the
-//! guest dirty what its curve says, and asks the same rule that will really decide.
+//! The forecast simulates the rest of the migration: it sends the remainder at the link's rate,
+//! lets the guest dirty memory according to its curve, and applies the real convergence rule.
 
 use crate::convergence::{self, Decision, Reason, Situation};
 use crate::dirtying::DirtyCurve;
@@ -11,40 +11,40 @@ const FORECAST_ROUNDS_MAX: usize = 400;
 /// Part of the first pass that must have been sent before a rate is trusted.
 const TRUST_PART: f64 = 0.02;
 
-/// Figures of one look.
+/// Measurements of a migration at one moment.
 #[derive(Clone, Copy, Debug)]
 pub struct Stats<'a> {
     /// Bytes of pages that had to be sent so far, pages dirtied again counted again.
     pub planned_bytes: f64,
     /// How many of them are applied at the target.
     pub done_bytes: f64,
-    /// Bytes that the link has still to carry for what is dirty, missing or on its way: pages that
-    /// cost nothing are not in it.
+    /// Bytes still to send for pages that are dirty, missing or in flight, without the pages that
+    /// cost nothing.
     pub left_bytes: f64,
     /// On the wire, averaged over seconds.
     pub send_bytes_per_second: Option<f64>,
-    /// Since the dirty set was last emptied: what the guest wrote since then is still to come.
+    /// Time since the dirty set was last cleared; writes since then are not counted yet.
     pub dirtying_ms: f64,
-    /// What the guest writes in a time.
+    /// The guest's dirtying curve.
     pub curve: &'a DirtyCurve,
-    /// As after the last round; rates and what remains are the forecast's own.
+    /// State after the last round; the forecast supplies its own rates and remainder.
     pub situation: Situation,
-    /// The rounds are over: nothing is counted but what is left.
+    /// Pre-copy has ended: only the remainder counts.
     pub decided: bool,
-    /// Sending stands still on request.
+    /// Sending is paused on request.
     pub paused: bool,
-    /// Every byte is over.
+    /// Every byte has been transferred.
     pub ended: bool,
 }
 
-/// Where a move leads if link and guest go on as they are.
+/// Predicted outcome of a migration if link and guest stay as they are.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Forecast {
-    /// Nothing honest can be said.
+    /// No reliable prediction is possible.
     Unknown,
-    /// Memory is over in `eta_ms`, after a last pass of `last_pass_ms` in the blackout.
+    /// Memory is transferred in `eta_ms`, including a last pass of `last_pass_ms` in the blackout.
     Ends { eta_ms: f64, last_pass_ms: f64, post_copy: bool },
-    /// It will be given up for this reason; switching over would take at least `last_pass_ms`.
+    /// The migration will fail for this reason; a switchover would take at least `last_pass_ms`.
     GivenUp { reason: Reason, last_pass_ms: f64 },
 }
 
@@ -60,7 +60,7 @@ impl Forecast {
         }
     }
 
-    /// Milliseconds until memory is over, `None` when that is not known or will not be.
+    /// Milliseconds until memory is transferred; `None` if unknown or never.
     pub fn eta_ms(&self) -> Option<f64> {
         match self {
             Self::Ends { eta_ms, .. } => Some(*eta_ms),
@@ -68,7 +68,7 @@ impl Forecast {
         }
     }
 
-    /// What the last pass takes, or would take at the least.
+    /// Duration of the last pass, or its lower bound.
     pub fn last_pass_ms(&self) -> Option<f64> {
         match self {
             Self::Ends { last_pass_ms, .. } | Self::GivenUp { last_pass_ms, .. } => {
@@ -79,7 +79,7 @@ impl Forecast {
     }
 }
 
-/// Plays the rest of the move.
+/// Simulates the rest of the migration.
 pub fn outlook(stats: &Stats<'_>) -> Forecast {
     let ends = |eta_ms| Forecast::Ends { eta_ms, last_pass_ms: 0.0, post_copy: false };
     if stats.ended {
@@ -141,8 +141,8 @@ pub struct Percent {
 }
 
 impl Percent {
-    /// The share of time that seems to be over: elapsed against elapsed plus what is left; the
-    /// share of bytes while there is no estimate.
+    /// Updates the percentage: elapsed time over elapsed plus remaining time, or the fraction of
+    /// bytes while there is no estimate.
     pub fn update(&mut self, stats: &Stats<'_>, outlook: &Forecast, elapsed_ms: f64) -> f64 {
         let bytes_share = if stats.planned_bytes > 0.0 {
             stats.done_bytes / stats.planned_bytes

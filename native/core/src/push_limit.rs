@@ -1,9 +1,8 @@
-//! How many bytes post-copy may push ahead of what the target has applied.
+//! Post-copy push limit: the bytes that the source may send ahead of what the target has applied.
 //!
-//! A page that a vCPU waits for queues behind everything that lies in the path already, whatever
-//! lane it takes. So no more is pushed than keeps the path busy: what the link has lately carried
-//! in one round trip, a quarter more so that a faster link is found out, and some milliseconds for
-//! the scheduling of both sides.
+//! A faulted page queues behind everything already on the path, whichever lane it takes. The source
+//! therefore pushes only enough to keep the path busy: the recent throughput of one round trip, a
+//! quarter more to discover a faster link, and a few milliseconds for scheduling on both sides.
 
 /// Least limit: below it frames and acknowledgements are most of what is sent.
 const LIMIT_BYTES_MIN: u64 = 256 * 1024;
@@ -83,7 +82,7 @@ mod tests {
     const FRAME: u64 = 128 * 1024;
 
     /// Pushes over a link of `rate` bytes a second and `way` nanoseconds there and back for
-    /// `seconds`; answers (bytes carried in the last second, longest queue in it).
+    /// `seconds`; returns (bytes carried in the last second, longest queue in it).
     fn push_over(rate: u64, way: u64, seconds: u64) -> (u64, u64) {
         let mut limit = PushLimit::default();
         let (mut now, mut link_free, mut carried, mut longest) = (0_u64, 0_u64, 0, 0);

@@ -1,10 +1,10 @@
-//! The share limit: a move takes only a part of what its path carries, and leaves the rest, and an
-//! empty queue, to other traffic.
+//! Share limit: restricts a migration to a fraction of its path's capacity, leaving the rest and an
+//! empty queue to other traffic.
 //!
-//! What a path carries is known only by filling it. So the move probes: it sends freely until its
-//! rate stops growing (the rule by which BBR leaves its start-up), then keeps to its part of that
-//! rate, and probes again once a minute. Beside other bulk traffic a probe finds the move's fair
-//! share rather than the whole path, so the limit errs on the low side.
+//! Capacity can be measured only by filling the path. The migration therefore probes: it sends
+//! freely until its rate stops growing (BBR's start-up exit rule), keeps to its fraction of that
+//! rate, and probes again once a minute. Beside other bulk traffic a probe finds the migration's
+//! fair share rather than the whole capacity, so the limit errs on the low side.
 
 use crate::path_mode::PathSample;
 
@@ -20,7 +20,7 @@ const UNSURE_HOLD_SECONDS: f64 = 5.0;
 /// A path that is full for so many seconds with less than this part of the limit has shrunk.
 const SHRUNK_SECONDS: f64 = 3.0;
 const SHRUNK_PART: f64 = 0.8;
-/// No limit is lower, bytes a second: the move goes on, and with it the samples.
+/// No limit is lower, bytes a second: the migration goes on, and with it the samples.
 const LIMIT_MIN: f64 = 32_768.0;
 
 /// Samples, summed.
@@ -109,8 +109,8 @@ impl ShareLimit {
     }
 
     fn probe(&mut self, mut plateau: Plateau, window: Span) -> Phase {
-        // Acknowledgements that a lost packet has held back come all at once, and look like growth:
-        // so a plateau that has lasted is not begun anew, or a lossy path would be probed for ever.
+        // Acknowledgements delayed by a lost packet arrive at once and look like growth. A plateau
+        // that has lasted is therefore not restarted, or a lossy path would be probed for ever.
         if plateau.flat_windows == 0 && window.rate() >= plateau.span.rate() * GROWTH {
             return Phase::Probing(Plateau { span: window, flat_windows: 0 });
         }
@@ -132,7 +132,7 @@ impl ShareLimit {
 mod tests {
     use super::*;
 
-    /// A sender that has `offered` bytes a second, and starts slowly; answers its mean rate.
+    /// A sender that has `offered` bytes a second, and starts slowly; returns its mean rate.
     fn play(limit: &mut ShareLimit, offered: f64, path: f64, seconds: u32) -> f64 {
         let (mut sum, mut rate) = (0.0, 1e5_f64);
         for _ in 0..seconds * 10 {

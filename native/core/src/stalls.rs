@@ -1,9 +1,9 @@
-//! How long a guest has waited for missing pages in post-copy.
+//! Post-copy stalls: how long the guest waited for missing pages.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The waits of one move; each time is rounded up to two digits.
+/// Stalls of one migration; each time is rounded up to two significant digits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StallSummary {
     pub count: u64,

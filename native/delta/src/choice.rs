@@ -1,14 +1,14 @@
-//! Which codec pays on a link, from what the last batches of its lanes measured.
+//! Codec selection from the measurements of a link's recent batches.
 //!
-//! A lane reads, hashes and encodes a batch while the link still carries the one before. So a byte
-//! of guest memory takes the longer of two times: what the CPU does for it, or what its encoded
-//! part takes on the link. The codec with the shortest of these is chosen, the lightest of equals.
-//! What still waits for the link is time in hand, which the next batches may spend on the CPU.
-//! How fast the link is shows only while it holds the lane up: as long as it never does, nothing
-//! is tried, and the lightest that is allowed is taken.
+//! A lane reads, hashes and encodes a batch while the link still carries the previous one. A byte
+//! of guest memory therefore costs the longer of two times: its CPU time, or the link time of its
+//! encoded size. The codec with the lowest cost wins, the lightest among equals. Data queued for
+//! the link is slack that the next batches may spend on the CPU. The link's rate is visible only
+//! while it is the bottleneck; until then no codec is tried and the lightest allowed one is used.
 //!
-//! Lanes that share a link and cores choose together, as one average lane. Apart they would drift:
-//! one with whole pages takes the link from the other, which then takes the cores from the first.
+//! Lanes that share a link and cores choose together, as one average lane. Separate choices would
+//! diverge: an uncompressed lane takes the link from the other, which then takes the cores from the
+//! first.
 
 use crate::{Codec, TRIED_MAX, Trial};
 
@@ -53,7 +53,7 @@ const TRIAL_WEIGHT: f64 = 0.15;
 /// A link that is taken to be so many times as fast as what it is given is not known any more.
 const FORGOTTEN_FACTOR: f64 = 8.0;
 /// Another codec has to save this part of the time, or much more where the present one is new:
-/// figures that are as good as equal would make the choice flap.
+/// statistics that are as good as equal would make the choice flap.
 const GAIN_PART_MIN: f64 = 0.04;
 const EARLY_GAIN_PART_MIN: f64 = 0.4;
 const NEW_NANOS: f64 = 150e6;
@@ -74,27 +74,27 @@ const JUDGED_AFTER_NANOS: f64 = 15e6;
 const SETTLED_BYTES: f64 = 8e6;
 /// Pages of which more is left by every codec are called incompressible.
 const SHRUNK_PART_MAX: f64 = 0.9;
-/// No codec does better: keeps figures finite.
+/// No codec does better: keeps statistics finite.
 const PART_MIN: f64 = 1e-4;
 const NANOS_MIN: f64 = 1e-3;
 
 /// So much of a burst says nothing about the link, unless it has to be waited for.
 const BURST_BYTES: f64 = 4e6;
 
-/// Why a codec is in use.
+/// Reason why a codec is in use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reason {
-    /// It was asked for, or the peer knows no other.
+    /// The codec was configured, or the peer supports no other.
     Fixed,
     /// The link's rate is not known yet.
     Measuring,
     /// The link carries pages faster than they could be encoded.
     FastLink,
-    /// Fewer bytes are sooner over.
+    /// The link is slow enough for compression to save time.
     SlowLink,
-    /// The link is slow, but these pages do not get shorter.
+    /// The link is slow, but these pages do not compress.
     Incompressible,
-    /// No lighter one is allowed: by the mode of the path, or because the target has most pages.
+    /// No lighter codec is allowed, because of the path mode or because the target has most pages.
     Lightest,
 }
 
@@ -112,22 +112,22 @@ impl Reason {
     }
 }
 
-/// What a lane measured of one batch; times in nanoseconds.
+/// A lane's measurements of one batch; times in nanoseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Sent {
-    /// Bytes of the pages as the guest has them.
+    /// Uncompressed size of the pages.
     pub page_bytes: u64,
-    /// What was handed to the link for them.
+    /// Bytes written to the link for them.
     pub wire_bytes: u64,
-    /// What the target has applied meanwhile, of any batch: the link's buffers hide how slow it is
-    /// from who only looks at what they take.
+    /// Bytes of any batch that the target applied meanwhile. Accepted bytes alone would hide a slow
+    /// link behind its buffers.
     pub applied_bytes: u64,
-    /// What earlier batches still have waiting for the link.
+    /// Bytes of earlier batches still queued for the link.
     pub backlog_bytes: u64,
     pub encode_nanos: u64,
-    /// The lane waited for the link, a limit or the target.
+    /// Time spent waiting for the link, a limit or the target.
     pub wait_nanos: u64,
-    /// Everything from reading the pages on, waiting and encoding too.
+    /// Total time from reading the pages on, including waiting and encoding.
     pub total_nanos: u64,
 }
 
@@ -205,7 +205,7 @@ struct Cost {
 
 const COUNT: usize = Codec::ALL.len();
 
-/// The choice of the lanes of one link.
+/// Codec selection shared by the lanes of one link.
 #[derive(Clone, Debug)]
 pub struct Choice {
     lanes: u64,
@@ -246,8 +246,8 @@ pub struct Choice {
 }
 
 impl Choice {
-    /// Until something is known pages are encoded lightly: that costs a fast link some milliseconds
-    /// and spares a slow one a second.
+    /// Starts with a light codec, which costs a fast link some milliseconds and saves a slow one a
+    /// second.
     pub fn new(lane_count: usize) -> Self {
         let mut costs = [None; COUNT];
         costs[Codec::None as usize] = Some(Cost { nanos: 0.0, part: 1.0 });
@@ -276,28 +276,28 @@ impl Choice {
         }
     }
 
-    /// For the next batch.
+    /// Codec for the next batch.
     pub fn codec(&self) -> Codec {
         self.codec
     }
 
-    /// Why.
+    /// Reason for the current codec.
     pub fn reason(&self) -> Reason {
         self.reason
     }
 
-    /// For one lane; `None` while it has held none up.
+    /// Link rate per lane; `None` until the link has been the bottleneck.
     pub fn link_bytes_per_second(&self) -> Option<f64> {
         self.link.map(|link| link * 1e9)
     }
 
-    /// From now on only codecs from the first to the second are taken.
+    /// Restricts future choices to this inclusive range of codecs.
     pub fn keep_within(&mut self, range: (Codec, Codec)) {
         self.range = range;
         self.take(self.codec, self.reason);
     }
 
-    /// What should be tried now on some of the pages that are to be sent; `tried` has to follow.
+    /// Returns a codec to try now on some of the pending pages; the caller must then call `tried`.
     pub fn trial(&mut self) -> Option<Codec> {
         if self.trial.is_none() && self.link.is_some() && self.owed_nanos <= 0.0 {
             self.trial = Some(Codec::None as usize + 1);
@@ -305,7 +305,7 @@ impl Choice {
         self.trial.map(|index| Codec::ALL[index])
     }
 
-    /// What a trial came to.
+    /// Records the result of a trial.
     pub fn tried(&mut self, codec: Codec, page_bytes: u64, encoded_bytes: u64, nanos: u64) {
         let (page, nanos) = (page_bytes as f64, nanos as f64);
         let found = Trial { codec, nanos: nanos / page, part: encoded_bytes as f64 / page };
@@ -335,13 +335,13 @@ impl Choice {
         }
     }
 
-    /// The link was idle: its buffers are empty, and the first that is sent only fills them.
+    /// Notes that the link was idle: the first bytes sent only fill its empty buffers.
     pub fn begin(&mut self) {
         (self.burst, self.backlog, self.has_waited) = (0.0, 0.0, false);
         self.take(self.codec.min(Codec::QUICK_MAX), self.reason);
     }
 
-    /// Takes what a lane measured of its last batch, which went with `codec()`.
+    /// Records the measurements of a lane's last batch, which was sent with `codec()`.
     pub fn sent(&mut self, sent: &Sent) {
         let sent = &sent.part_of(self.lanes);
         if sent.page_bytes == 0 || sent.total_nanos == 0 {

@@ -1,4 +1,4 @@
-//! Decodes what a peer has sent: any bytes give the pages that were announced, or an error.
+//! Page decoder. Any input from a peer yields the announced pages or an error.
 
 use brotli::enc::StandardAlloc;
 use brotli::{BrotliDecompressStream, BrotliResult, BrotliState};
@@ -9,16 +9,16 @@ use zstd_safe::DCtx;
 
 use crate::{Page, Prefix};
 
-/// Why bytes are not the pages that they should be.
+/// Reason why bytes do not decode to the announced pages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DecodeError {
     /// More pages than a chunk has, or none.
     PageCount(usize),
     /// The bytes are not of this format, or hold more than they should.
     Malformed,
-    /// They hold less than they should.
+    /// The bytes decode to fewer pages than announced.
     Short { expected: usize, found: usize },
-    /// Their prefix names a page that is not here, or one too many.
+    /// The prefix names an unavailable page, or too many pages.
     Prefix(u64),
     /// There was no memory for the decoder.
     Memory,
@@ -27,12 +27,12 @@ pub enum DecodeError {
 impl core::fmt::Display for DecodeError {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
         match self {
-            Self::PageCount(count) => write!(f, "{count} encoded pages of one chunk"),
+            Self::PageCount(count) => write!(f, "invalid count of encoded pages: {count}"),
             Self::Malformed => write!(f, "malformed encoded pages"),
             Self::Short { expected, found } => {
                 write!(f, "encoded pages of {found} bytes, not {expected}")
             }
-            Self::Prefix(page) => write!(f, "pages encoded after page {page}, which is not here"),
+            Self::Prefix(page) => write!(f, "prefix page {page} is not available"),
             Self::Memory => write!(f, "no memory to decode pages"),
         }
     }
@@ -49,7 +49,7 @@ pub struct Decoder {
 }
 
 impl Decoder {
-    /// The `page_count` pages that `encoded` holds, back to back, for the caller to finish.
+    /// Decodes `page_count` pages and returns them back to back, for the caller to apply deltas.
     pub fn decode(
         &mut self,
         coding: Coding,
@@ -59,8 +59,8 @@ impl Decoder {
         self.decode_after(|_, _| false, coding, encoded, page_count)
     }
 
-    /// The same where they may name a prefix: `read` gives a page by its number, which is the
-    /// peer's word, or says that there is none.
+    /// Like `decode`, for input that may name a prefix. `read` fetches a page by its number, which
+    /// is untrusted, and returns false if there is none.
     pub fn decode_after(
         &mut self,
         read: impl Fn(u64, &mut Page) -> bool,
@@ -100,7 +100,7 @@ impl Decoder {
     }
 }
 
-/// Answers how many bytes came out.
+/// Returns how many bytes came out.
 fn brotli_after(prefix: &Prefix, stream: &[u8], pages: &mut [u8]) -> Option<usize> {
     let (heap, prefix) = (StandardAlloc::default(), prefix.bytes().to_vec().into());
     let mut state = BrotliState::new_with_custom_dictionary(heap, heap, heap, prefix);

@@ -18,7 +18,7 @@ const SAVED_PART_MIN: usize = 32;
 const HASH_LOG: u32 = 19;
 const BROTLI_QUALITY: i32 = 6;
 
-/// Encodes one batch after the other; none needs another, so any of them may be lost or repeated.
+/// Encodes batches independently of each other, so any batch may be lost or repeated.
 #[derive(Default)]
 pub struct Encoder {
     zstd: Option<CCtx<'static>>,
@@ -27,13 +27,13 @@ pub struct Encoder {
 }
 
 impl Encoder {
-    /// Encodes pages that lie back to back, at most one chunk of them, in `codec.coding()`. `None`
-    /// where that would not make them shorter: they go as they are then.
+    /// Encodes contiguous pages, at most one chunk, in `codec.coding()`. Returns `None` if the
+    /// result would not be shorter; the caller then sends them uncompressed.
     pub fn encode(&mut self, codec: Codec, pages: &[u8]) -> Option<&[u8]> {
         self.encode_after(&Prefix::default(), codec, pages).map(|(_, bytes)| bytes)
     }
 
-    /// The same after pages that the decoder has, for the codecs that take a prefix.
+    /// Like `encode`, with a prefix of pages that the decoder has, for the codecs that use one.
     pub fn encode_after(
         &mut self,
         prefix: &Prefix,

@@ -1,14 +1,14 @@
-//! Pages in fewer bytes: encoders, decoders, and the choice between them.
+//! Page compression: encoders, decoders and codec selection.
 //!
-//! What comes in is a batch of pages of one chunk that are not all zero, what goes out is shorter
-//! or nothing. A decoder knows beforehand how many pages come out, so lengths that lie and bombs
-//! are errors. Which codec pays is decided from measurements that somebody else takes: nothing
-//! here reads a clock. Memory: an encoder takes 1 MiB for what comes out, 3 MiB for a prefix and
-//! about 20 MiB while its heaviest codec works; a decoder as much at worst. What was sent is
-//! remembered in as much as its owner allows, so that a page which comes again costs what has
-//! changed in it. Where else on a host the same page lies is remembered by its digest, where a
-//! similar one lies by its anchors. Bytes that are no batch of pages have a stream, whose pieces
-//! share what came before them.
+//! The input is a batch of non-zero pages of one chunk; the output is shorter, or absent. A decoder
+//! knows the page count beforehand, so false lengths and decompression bombs are errors. Codec
+//! selection uses the caller's measurements: nothing here reads a clock. An encoder needs 1 MiB for
+//! output, 3 MiB for a prefix and about 20 MiB while its heaviest codec runs; a decoder needs as
+//! much at worst.
+//!
+//! Sent pages are cached within a limit that the caller sets, so that a resent page costs only its
+//! changes. Identical pages on a host are indexed by digest, similar ones by anchors. Other data
+//! uses a stream codec, whose pieces share their history.
 
 mod choice;
 mod decoder;

@@ -1,18 +1,18 @@
-//! How fast guest memory will get over a link, before any of it is sent.
+//! Estimate of the rate at which guest memory will cross a link, before any of it is sent.
 
 use crate::Codec;
 
-/// What a codec did to a few pages of a guest.
+/// Result of trying a codec on a few guest pages.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Trial {
     pub codec: Codec,
-    /// Of one core, for a byte of a page.
+    /// CPU time of one core per input byte.
     pub nanos: f64,
-    /// Encoded bytes for a byte of a page.
+    /// Encoded bytes per input byte.
     pub part: f64,
 }
 
-/// The heaviest codec that is tried: a few pages don't show what a prefix saves.
+/// Heaviest codec that is tried: a few pages cannot show what a prefix saves.
 pub const TRIED_MAX: Codec = Codec::Zstd3;
 /// The others beside it, as factors, with the time that it takes to find and read a prefix. That
 /// saves 10 to 25 %.
@@ -23,7 +23,7 @@ const UNTRIED: [Trial; 3] = [
 ];
 
 impl Trial {
-    /// Itself, and what follows from it for codecs that are not tried.
+    /// Returns this trial and the results extrapolated from it for untried codecs.
     pub fn with_untried(self) -> impl Iterator<Item = Self> {
         let untried = UNTRIED.into_iter().filter(move |_| self.codec == TRIED_MAX);
         std::iter::once(self).chain(untried.map(move |Self { codec, nanos, part }| Self {
@@ -34,8 +34,8 @@ impl Trial {
     }
 }
 
-/// Bytes of guest memory a second over a link that is what holds the lanes up. As for the choice of
-/// a lane, a byte takes the longer of two times, and the codec with the shortest of these is taken.
+/// Returns guest memory bytes per second over a link that is the bottleneck. As in `Choice`, a byte
+/// costs the longer of CPU and link time, and the cheapest codec wins.
 pub fn memory_rate(link_bytes_per_second: f64, lane_count: u16, trials: &[Trial]) -> f64 {
     let plain = 1e9 / link_bytes_per_second;
     let shortest = trials

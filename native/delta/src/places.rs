@@ -1,6 +1,6 @@
-//! Where on a host a page can be found, by the digest of what it holds. Every answer is a hint: the
-//! page may hold something else by now, or the digests of two pages look alike. Bounded: a table of
-//! 8 bytes a page, in which new places take the room of old ones.
+//! Index from a page's content digest to its location on this host. Every result is a hint: the
+//! page may have changed, or two digests may collide. The table takes 8 bytes a page and is
+//! bounded: new entries evict old ones.
 
 use novacron_core::{MEMORY_BYTES_MAX, PAGE_BYTES};
 
@@ -19,14 +19,14 @@ pub struct Place {
     pub page: u64,
 }
 
-/// Remembers the last place of as many digests as there is room for.
+/// Bounded table of the latest location of each digest.
 pub struct Places {
     /// Each: the first bits of the digest, the file's number from 1 on, the page's; 0 is empty.
     slots: Box<[u64]>,
 }
 
 impl Places {
-    /// Takes at most `bytes_max`, and of that only what is used.
+    /// Reserves at most `bytes_max`; only used parts take memory.
     pub fn new(bytes_max: usize) -> Self {
         let buckets = (bytes_max / (BUCKET_SLOTS * 8)).max(1);
         // Rounded down to a power of two, so that the last bits of a digest name a bucket.
@@ -34,7 +34,7 @@ impl Places {
         Self { slots: vec![0; buckets * BUCKET_SLOTS].into_boxed_slice() }
     }
 
-    /// Where a page with this digest was last.
+    /// Returns the latest location of a page with this digest.
     pub fn get(&self, digest: u64) -> Option<Place> {
         let bucket = &self.slots[self.bucket(digest)];
         let slot = bucket.iter().find(|slot| is_of(**slot, digest))?;
@@ -42,10 +42,10 @@ impl Places {
         Some(Place { file: file - 1, page: slot & ((1 << PAGE_BITS) - 1) })
     }
 
-    /// A page with this digest is there.
+    /// Records the location of a page with this digest.
     ///
     /// # Panics
-    /// When the file's number is too large.
+    /// If the file's number is too large.
     pub fn put(&mut self, digest: u64, place: Place) {
         assert!(usize::from(place.file) < FILES_MAX, "files are numbered below {FILES_MAX}");
         let range = self.bucket(digest);

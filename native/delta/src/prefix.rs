@@ -1,12 +1,12 @@
-//! Pages that both ends have, and that a batch is encoded after: what it has in common with them
-//! costs a few bytes. Only their numbers go over, before the encoding: a count, then each number's
-//! distance from the one before (zigzag), all as LEB128.
+//! Compression prefix: pages that both ends have, so that content a batch shares with them costs a
+//! few bytes. Only their numbers are sent, before the encoding: a count, then each number's
+//! distance from the previous one (zigzag), all as LEB128.
 
 use novacron_core::PAGE_BYTES;
 
 use crate::{DecodeError, Page};
 
-/// With a chunk that is the 4 MiB of a window.
+/// Most pages of a prefix; with one chunk they fill the 4 MiB compression window.
 pub(crate) const PREFIX_PAGES_MAX: usize = 768;
 pub(crate) const WINDOW_LOG: u32 = 22;
 
@@ -23,7 +23,7 @@ impl Prefix {
         self.bytes.clear();
     }
 
-    /// Adds a page, unless the prefix is full or `read` can't give it; says whether it did.
+    /// Adds a page unless the prefix is full or `read` fails; returns true if it was added.
     pub fn add(&mut self, number: u64, read: impl FnOnce(&mut Page) -> bool) -> bool {
         let mut page = [0; PAGE_BYTES];
         let is_read = self.numbers.len() < PREFIX_PAGES_MAX && read(&mut page);
@@ -47,7 +47,7 @@ impl Prefix {
         }
     }
 
-    /// Becomes what the list at the beginning of `bytes` names; answers what follows it.
+    /// Loads the pages named by the list at the start of `bytes`; returns the bytes after the list.
     pub(crate) fn read_list<'a>(
         &mut self,
         mut bytes: &'a [u8],

@@ -1,5 +1,5 @@
-//! Pages as they were sent last: what the target holds of them. A page that comes again goes as its
-//! difference from that (xor), which is mostly zeros and encodes six times as well as the page.
+//! Cache of pages as they were last sent, which is how the target holds them. A resent page travels
+//! as its XOR delta, which is mostly zeros and compresses six times as well as the page.
 
 use std::collections::HashMap;
 
@@ -7,7 +7,7 @@ use novacron_core::PAGE_BYTES;
 
 use crate::Page;
 
-/// Makes `page` its difference from another version, or the other version again.
+/// XORs `page` with another version, which makes a delta or applies one.
 pub fn differ(page: &mut [u8], other: &[u8]) {
     for (byte, other) in page.iter_mut().zip(other) {
         *byte ^= other;
@@ -21,8 +21,8 @@ struct Slot {
     is_used: bool,
 }
 
-/// Remembers as many pages as there is room for. Those that are sent again and again stay: a hand
-/// goes round, and takes the room of the first page that nobody has used since its last visit.
+/// Bounded page cache with clock eviction: a new page replaces the first one unused since the hand
+/// last passed, so frequently resent pages stay.
 pub struct SentPages {
     slots: Vec<Slot>,
     places: HashMap<u64, usize>,
@@ -31,7 +31,7 @@ pub struct SentPages {
 }
 
 impl SentPages {
-    /// Takes memory as pages come, at most `bytes_max` and a fiftieth more.
+    /// Allocates as pages arrive, at most `bytes_max` plus 2 %.
     pub fn new(bytes_max: usize) -> Self {
         let slots_max = bytes_max / PAGE_BYTES;
         Self { slots: Vec::new(), places: HashMap::new(), slots_max, hand: 0 }
@@ -44,12 +44,13 @@ impl SentPages {
         Some(&slot.page)
     }
 
-    /// The same without a trace: two that are asked alike hold alike, however often one looks.
+    /// Like `get`, without marking the page as used, so that two caches stay in step however often
+    /// one is read.
     pub fn peek(&self, number: u64) -> Option<&Page> {
         Some(&self.slots[*self.places.get(&number)?].page)
     }
 
-    /// The page is on its way like this.
+    /// Records the page as it is being sent.
     pub fn put(&mut self, number: u64, page: &Page) {
         if let Some(place) = self.places.get(&number) {
             let slot = &mut self.slots[*place];
@@ -70,7 +71,7 @@ impl SentPages {
         }
     }
 
-    /// What the target holds of the page is not what was put here.
+    /// Drops a page because the target may hold another version.
     pub fn forget(&mut self, number: u64) {
         // Its room is taken when the hand comes by.
         if let Some(place) = self.places.remove(&number) {
@@ -79,7 +80,7 @@ impl SentPages {
         }
     }
 
-    /// Nothing is known any more. The memory is kept for what comes.
+    /// Drops all pages and keeps the memory for reuse.
     pub fn clear(&mut self) {
         if self.places.is_empty() {
             return;

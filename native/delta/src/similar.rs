@@ -33,12 +33,12 @@ static GEAR: [u64; 256] = {
     table
 };
 
-/// What a page is found by; one of few different runs has fewer, or none.
+/// Search keys of a page; a page with little variety has fewer, or none.
 #[derive(Clone, Copy, Debug)]
 pub struct Anchors([u64; ANCHORS]);
 
 impl Anchors {
-    /// Of each of the pages that lie back to back.
+    /// Returns the anchors of each of the contiguous pages.
     pub fn of_pages(pages: &[u8]) -> Vec<Self> {
         pages.chunks(PAGE_BYTES).map(Self::of).collect()
     }
@@ -61,7 +61,7 @@ impl Anchors {
     }
 }
 
-/// Remembers the last page that had an anchor, for as many as there is room.
+/// Bounded index from an anchor to the latest page that had it.
 pub struct SimilarPages {
     /// The first bits of a key, and a page's number; 0 is empty.
     slots: Box<[u64]>,
@@ -69,7 +69,7 @@ pub struct SimilarPages {
 }
 
 impl SimilarPages {
-    /// For so many pages: takes 128 bytes for each, 64 MiB at most, and of that only what is used.
+    /// Reserves 128 bytes a page, 64 MiB at most; only used parts take memory.
     pub fn new(page_count: usize) -> Self {
         let page_count = page_count.max(1);
         let count = (page_count * ANCHORS * 2).min(TABLE_BYTES_MAX / 8);
@@ -77,15 +77,15 @@ impl SimilarPages {
         Self { slots: vec![0; count].into_boxed_slice(), anchors_kept }
     }
 
-    /// The page of this number has these anchors.
+    /// Records the anchors of a page.
     pub fn put(&mut self, number: u64, anchors: &Anchors) {
         for key in anchors.keys().take(self.anchors_kept) {
             self.slots[key as usize % self.slots.len()] = key >> PAGE_BITS << PAGE_BITS | number;
         }
     }
 
-    /// Pages that share anchors with any of the batch, ascending; of more than a prefix holds,
-    /// those that share most.
+    /// Returns pages that share anchors with the batch, ascending. If they exceed a prefix, it
+    /// keeps those that share most.
     pub fn find(&self, batch: &[Anchors]) -> Vec<u64> {
         let page_of = |key: u64| {
             let slot = self.slots[key as usize % self.slots.len()];

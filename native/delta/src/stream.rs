@@ -1,5 +1,5 @@
-//! Bytes that come in pieces and go on: each piece can be decoded as soon as it is here, and is
-//! shorter for what came before it. Nothing may be lost, repeated or taken in another order.
+//! Streaming compression. Each piece can be decoded on arrival and uses earlier pieces as history,
+//! so none may be lost, repeated or reordered.
 
 use zstd_safe::zstd_sys::ZSTD_EndDirective;
 use zstd_safe::{CCtx, CParameter, DCtx, DParameter, InBuffer, OutBuffer, compress_bound};
@@ -17,7 +17,7 @@ pub struct StreamEncoder {
 }
 
 impl StreamEncoder {
-    /// `None` without memory for it.
+    /// Returns `None` if allocation fails.
     pub fn new() -> Option<Self> {
         let mut context = CCtx::try_create()?;
         context.set_parameter(CParameter::CompressionLevel(LEVEL)).ok()?;
@@ -25,7 +25,8 @@ impl StreamEncoder {
         Some(Self { context })
     }
 
-    /// Appends the encoded piece to `out`. `None` without memory: nothing can follow then.
+    /// Appends the encoded piece to `out`. Returns `None` if allocation fails, which ends the
+    /// stream.
     pub fn encode(&mut self, piece: &[u8], out: &mut Vec<u8>) -> Option<()> {
         let mut input = InBuffer::around(piece);
         loop {
@@ -41,20 +42,20 @@ impl StreamEncoder {
     }
 }
 
-/// The receiving end; takes less than 2 MiB, whatever comes.
+/// The receiving end; takes less than 2 MiB for any input.
 pub struct StreamDecoder {
     context: DCtx<'static>,
 }
 
 impl StreamDecoder {
-    /// `None` without memory for it.
+    /// Returns `None` if allocation fails.
     pub fn new() -> Option<Self> {
         let mut context = DCtx::try_create()?;
         context.set_parameter(DParameter::WindowLogMax(WINDOW_LOG)).ok()?;
         Some(Self { context })
     }
 
-    /// Fills `piece` with what `encoded` holds. Nothing can follow an error.
+    /// Decodes `encoded` into `piece`. An error ends the stream.
     pub fn decode(&mut self, encoded: &[u8], piece: &mut [u8]) -> Result<(), DecodeError> {
         let expected = piece.len();
         let mut input = InBuffer::around(encoded);

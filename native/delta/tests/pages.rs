@@ -96,7 +96,7 @@ fn shifted_bytes_are_found_and_cost_little_after_their_prefix() {
     (0..).zip(&Anchors::of_pages(&old)).for_each(|(number, anchors)| similar.put(number, anchors));
     let pages = &old[10 * PAGE_BYTES + 2000..][..8 * PAGE_BYTES];
     let found = similar.find(&Anchors::of_pages(pages));
-    assert_eq!(found, Vec::from_iter(10..19));
+    assert_eq!(found, (10..19).collect::<Vec<_>>());
     let read = |number: u64, page: &mut Page| {
         *page = old.as_chunks().0[number as usize];
         true

@@ -1,4 +1,4 @@
-//! Why the gate ended a connection or did not do what it was asked.
+//! Errors of the NBD gate.
 
 use std::error::Error;
 use std::fmt;
@@ -7,20 +7,20 @@ use std::io;
 /// Failures of [`crate::NbdGate`].
 #[derive(Debug)]
 pub enum GateError {
-    /// The bytes are not NBD, or of a kind that the gate can't follow; the connection ends.
+    /// The bytes are not NBD, or use a feature that the gate does not support; the connection ends.
     Protocol(&'static str),
     /// The writer's epoch is lower than the gate's.
     Fenced {
         writer: u64,
         gate: u64,
     },
-    /// A write on a connection that is only for reading.
+    /// A write arrived on a read-only connection.
     ReadsOnly,
-    /// It did not happen in time; it may still happen.
+    /// The operation timed out; it may still complete.
     Deadline,
     /// The server does not have that export, or not yet.
     NoExport,
-    /// There is no connection to the server that could do it.
+    /// No usable connection to the server exists.
     NotConnected,
     /// The server answered a flush with this error number.
     FlushFailed(u32),
@@ -32,12 +32,12 @@ pub enum GateError {
 impl fmt::Display for GateError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Protocol(what) => write!(f, "not the NBD that the gate can follow: {what}"),
+            Self::Protocol(what) => write!(f, "NBD protocol error: {what}"),
             Self::Fenced { writer, gate } => {
-                write!(f, "epoch {writer} may not write any more, the gate is at {gate}")
+                write!(f, "write with stale epoch {writer} refused: the gate is at epoch {gate}")
             }
-            Self::ReadsOnly => f.write_str("a write on a connection that is only for reading"),
-            Self::Deadline => f.write_str("not in time"),
+            Self::ReadsOnly => f.write_str("write refused on a read-only connection"),
+            Self::Deadline => f.write_str("timed out"),
             Self::NoExport => f.write_str("the NBD server has no such export"),
             Self::NotConnected => f.write_str("no connection to the NBD server"),
             Self::FlushFailed(code) => write!(f, "the NBD server could not flush: error {code}"),

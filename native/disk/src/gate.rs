@@ -1,8 +1,7 @@
-//! The gate itself: what is in flight on which connection, who may write, and who waits for what.
+//! The NBD gate's public interface: serves connections, flushes and fences.
 //!
-//! One lock guards the bookkeeping and is never held across a read or a write. Each connection has
-//! a thread for each direction (`requests`, `replies`); a request is begun, forwarded piece by
-//! piece and completed here.
+//! Each connection has one thread per direction (`requests`, `replies`); both update the state in
+//! `shared`.
 
 use crate::GateError;
 use crate::held::HeldBlocks;
@@ -52,15 +51,14 @@ impl NbdGate {
         Self(Arc::new(Shared::new(epoch, options)))
     }
 
-    /// Carries one client's connection, on this thread and one more, until the client leaves or
-    /// either side fails. The epoch is the one that the client was authenticated with; a lower one
-    /// than the gate's is `Fenced` before a byte passes.
+    /// Serves one client, on this thread and one more, until it leaves or either side fails.
+    /// `epoch` is the one that the client authenticated with; if it is below the gate's, the call
+    /// fails with `Fenced` before any byte passes.
     pub fn serve(&self, epoch: u64, client: Stream, server: Stream) -> Result<(), GateError> {
         self.carry(epoch, client, server)
     }
 
-    /// As `serve`, for a client that may only read, as long as the gate stands where it does: a
-    /// write ends the connection, and so does a raise.
+    /// Like `serve`, for a read-only client. A write or a raise of the gate ends the connection.
     pub fn serve_reader(&self, client: Stream, server: Stream) -> Result<(), GateError> {
         self.carry(None, client, server)
     }
@@ -126,23 +124,22 @@ impl NbdGate {
         self.0.flush(Instant::now() + timeout)
     }
 
-    /// Refuses every writer below `epoch` from now on, and returns once none of their writes is in
-    /// flight or queued. Make the epoch durable first. The gate is raised even when this fails:
-    /// with `Deadline` (repeat it), or with `NotConnected` when the server went away with writes
-    /// that it never answered (remove its export, then `settle_lost`). A tap cuts its writers and
-    /// waits for nothing: what became of their writes is the matter of the gate at the target.
+    /// Refuses every writer below `epoch`, and returns once none of their writes is in flight or
+    /// queued. Make the epoch durable first. The gate is raised even if this fails with `Deadline`
+    /// (repeat the call), or with `NotConnected` because the server left writes unanswered (remove
+    /// its export, then call `settle_lost`). A tap disconnects its writers without waiting: the
+    /// target's gate accounts for their writes.
     pub fn raise(&self, epoch: u64, timeout: Duration) -> Result<(), GateError> {
         self.0.raise(epoch, Instant::now() + timeout)
     }
 
-    /// Ends every connection and counts anew from nothing, for a client that begins anew: returns
-    /// once none of their writes is in flight, and says whether any was ever sent. Failures as of
-    /// `raise`.
+    /// Ends every connection and resets the write counters for a restarted client. Returns once no
+    /// write is in flight, with true if any was ever sent. Fails like `raise`.
     pub fn restart(&self, timeout: Duration) -> Result<bool, GateError> {
         self.0.restart(Instant::now() + timeout)
     }
 
-    /// Of writes from now on only what the image does not hold is passed.
+    /// From now on, forwards only those parts of writes that the image does not already hold.
     pub fn skip_held_blocks(&self, held: HeldBlocks) {
         *self.0.held() = held;
     }
@@ -151,8 +148,8 @@ impl NbdGate {
         self.0.counts()
     }
 
-    /// Says that the server can't apply the lost writes any more, because its export is gone or it
-    /// was restarted since.
+    /// Declares that the server can no longer apply the lost writes, because its export is gone or
+    /// it has restarted.
     pub fn settle_lost(&self) {
         self.0.lock().counts.writes_lost = 0;
     }

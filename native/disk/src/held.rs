@@ -1,39 +1,39 @@
-//! What a server's image holds already, so that a mirror which begins anew need not send it again:
-//! digests of blocks, told by the side of the image and compared at the tap.
+//! Digests of the blocks that the target's image already holds, so that a restarted mirror need not
+//! resend them. The target reports them and the source's tap compares them.
 
 use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::LazyLock;
 
-/// Blocks that are compared; QEMU's mirrors copy in multiples of it, aligned.
+/// Size of a compared block; QEMU's mirrors copy aligned multiples of it.
 pub const HELD_BLOCK_BYTES: usize = 64 * 1024;
 
-/// The first half of blake3; 0 stands for "not known".
+/// Returns the first half of the block's BLAKE3 hash; 0 means unknown.
 pub fn block_digest(block: &[u8]) -> u128 {
     let mut half = [0; 16];
     half.copy_from_slice(&blake3::hash(block).as_bytes()[..16]);
     u128::from_le_bytes(half)
 }
 
-/// That of a block of zeros.
+/// Returns the digest of a block of zeros.
 pub fn zeros_digest() -> u128 {
     static DIGEST: LazyLock<u128> = LazyLock::new(|| block_digest(&[0; HELD_BLOCK_BYTES]));
     *DIGEST
 }
 
-/// Digests by the number of the block; a block that is missing has to be sent.
+/// Digests by block number; a block without one must be sent.
 #[derive(Debug, Default)]
 pub struct HeldBlocks(HashMap<u64, u128>);
 
 impl HeldBlocks {
-    /// Notes what the image holds in a block; a digest of 0 says nothing.
+    /// Records a block's digest; 0 (unknown) is ignored.
     pub fn put(&mut self, block: u64, digest: u128) {
         if digest != 0 {
             self.0.insert(block, digest);
         }
     }
 
-    /// How much of the image is known.
+    /// Bytes of the image with a known digest.
     pub fn bytes(&self) -> u64 {
         self.0.len() as u64 * HELD_BLOCK_BYTES as u64
     }
@@ -42,7 +42,7 @@ impl HeldBlocks {
         self.0.is_empty()
     }
 
-    /// A write to these bytes is on its way: what they held is no matter any more.
+    /// Drops the digests of a range that is being written.
     pub(crate) fn forget(&mut self, offset: u64, length: u64) {
         let size = HELD_BLOCK_BYTES as u64;
         let (first, end) = (offset / size, offset.saturating_add(length).div_ceil(size));

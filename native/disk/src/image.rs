@@ -1,5 +1,5 @@
-//! A small NBD client that reads an image through its export: where it has data, what was written
-//! of it, and the digests of its blocks.
+//! Minimal NBD client that reads an exported image: its allocated ranges, its dirty ranges and its
+//! block digests.
 
 use std::collections::VecDeque;
 use std::io::{Error, ErrorKind, Read, Write};
@@ -25,12 +25,12 @@ const READ_BYTES: u64 = 16 * BLOCK;
 /// Parts of an image that one question is about; lengths have 32 bits.
 const STATUS_BYTES: u64 = 1 << 31;
 
-/// Which parts of an image are marked.
+/// Selects the ranges of an image that count as marked.
 #[derive(Clone, Copy, Debug)]
 pub enum Marks<'a> {
     /// Those with data: neither holes nor known to be zeros.
     Data,
-    /// Those that the dirty bitmap of this name has; its export has to show it.
+    /// Ranges in the dirty bitmap of this name, which the export must expose.
     Written(&'a str),
 }
 
@@ -56,7 +56,7 @@ impl<S: Read + Write> Image<S> {
         Ok(Self { server, bytes, mark, parts: Vec::new() })
     }
 
-    /// The first marked part from `from` on, or what of it lies there; `None` where none follows.
+    /// Returns the first marked range at or after `from`, clipped to it; `None` if there is none.
     pub fn next_marked(&mut self, from: u64) -> Result<Option<Range<u64>>, GateError> {
         let mut at = from;
         while at < self.bytes {
@@ -75,7 +75,7 @@ impl<S: Read + Write> Image<S> {
         self.bytes
     }
 
-    /// All that is marked.
+    /// Total size of the marked ranges.
     pub fn marked_bytes(&mut self) -> Result<u64, GateError> {
         let (mut at, mut sum) = (0, 0);
         while let Some(part) = self.next_marked(at)? {
@@ -85,9 +85,9 @@ impl<S: Read + Write> Image<S> {
         Ok(sum)
     }
 
-    /// Number and digest of every block that has marked bytes, ascending; over at the first error.
-    /// What the last block lacks counts as zeros. `pause` is called after each read, a MiB at most,
-    /// with its bytes and what it took.
+    /// Yields number and digest of every block with marked bytes, ascending, until the first error.
+    /// A short last block is padded with zeros. `pause` is called after each read (1 MiB at most)
+    /// with its size and duration.
     pub fn blocks(
         &mut self,
         mut pause: impl FnMut(u64, Duration),
@@ -128,7 +128,7 @@ impl<S: Read + Write> Image<S> {
             if kind == CHUNK_OFFSET_DATA && data.len() >= 8 {
                 let from = be64(data, 0).wrapping_sub(offset) as usize;
                 let part = bytes.get_mut(from..from.saturating_add(data.len() - 8));
-                part.ok_or(GateError::Protocol("data of another place"))?
+                part.ok_or(GateError::Protocol("read reply for another offset"))?
                     .copy_from_slice(&data[8..]);
             }
             Ok(())
@@ -153,14 +153,14 @@ impl<S: Read + Write> Image<S> {
             Ok(())
         })?;
         if end == at {
-            return Err(GateError::Protocol("no answer about a part of the image"));
+            return Err(GateError::Protocol("empty block status reply"));
         }
         self.parts = parts;
         Ok(())
     }
 }
 
-/// Negotiates; answers the size of the image.
+/// Negotiates; returns the size of the image.
 fn agree(
     server: &mut (impl Read + Write),
     export: &str,
@@ -183,7 +183,7 @@ fn agree(
     match kind {
         REPLY_META_CONTEXT => {}
         REPLY_ERROR_UNKNOWN => return Err(GateError::NoExport),
-        _ => return Err(GateError::Protocol("an export that does not tell its parts")),
+        _ => return Err(GateError::Protocol("the export does not support block status")),
     }
     option_reply(server, OPTION_SET_META_CONTEXT)?;
     option(server, OPTION_GO, &[named(export), vec![0, 0]].concat())?;
@@ -213,10 +213,10 @@ fn option_reply(server: &mut impl Read, number: u32) -> Result<(u32, Vec<u8>), G
     server.read_exact(&mut header)?;
     let data_bytes = be32(&header, 16);
     if be64(&header, 0) != OPTION_REPLY_MAGIC || be32(&header, 8) != number {
-        return Err(GateError::Protocol("no answer to the option"));
+        return Err(GateError::Protocol("invalid option reply"));
     }
     if data_bytes > OPTION_DATA_BYTES_MAX {
-        return Err(GateError::Protocol("an answer with too much data"));
+        return Err(GateError::Protocol("option reply too long"));
     }
     let mut data = vec![0; data_bytes as usize];
     server.read_exact(&mut data)?;

@@ -1,12 +1,11 @@
-//! The gate in front of a disk.
+//! NBD gate: counts, flushes and fences the writes to a disk.
 //!
-//! A mirror job at the source writes over NBD into the target's image. This crate stands in
-//! between: it follows the protocol in both directions, counts the writes (that is ioSequence)
-//! and sums up what they were,
-//! asks the server to flush without the client's help, and refuses every write whose epoch is
-//! lower than the gate's. Of a mirror that begins anew a tap lets only pass what the image does not
-//! hold already. It leaves the sockets, the lanes and the mirror to others, and so the
-//! epoch's durability: a file beside the disk holds it before `raise` is called.
+//! A mirror job at the source writes over NBD into the target's image. The gate sits in between and
+//! parses both directions. It counts the writes (ioSequence) and sums their digests, flushes the
+//! server independently of the client, and refuses every write below its epoch. At the target it
+//! turns writes of zeroes into holes. For a restarted mirror, a tap forwards only what the image
+//! does not already hold. The caller provides sockets, lanes and the mirror, and stores the epoch
+//! durably before it calls `raise`.
 //!
 //! ```text
 //!   mirror ─ unix ─► NbdGate as a tap ─ lane ─► NbdGate as the gate ─ unix ─► NBD server

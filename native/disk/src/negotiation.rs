@@ -1,4 +1,4 @@
-//! The part of both directions before the first request: greeting, options, their answers.
+//! NBD handshake, in both directions: greeting, options and option replies.
 
 use crate::GateError;
 use crate::protocol::{
@@ -25,22 +25,22 @@ pub(crate) fn check_client_flags(flags: [u8; 4]) -> Result<(), GateError> {
     }
 }
 
-/// Checks the header of an option, hides it if the gate could not follow what comes of it, and
-/// answers the length of its data.
+/// Checks an option's header, hides the option if the gate does not support its effect, and returns
+/// its data length.
 pub(crate) fn follow_option(header: &mut [u8; OPTION_BYTES]) -> Result<u32, GateError> {
     if be64(header, 0) != OPTION_MAGIC {
         return Err(GateError::Protocol("neither an option nor a request"));
     }
     let (option, data_bytes) = (be32(header, 8), be32(header, 12));
     if data_bytes > OPTION_DATA_BYTES_MAX {
-        return Err(GateError::Protocol("an option with too much data"));
+        return Err(GateError::Protocol("option too long"));
     }
-    // Hidden already by a gate nearer to the client: a tap and a gate stand in one way.
+    // Already hidden by a gate nearer to the client: a tap and a gate are in series.
     if option & !OPTION_NUMBER_MAX == OPTION_HIDDEN {
         return Ok(data_bytes);
     }
     if option == OPTION_EXPORT_NAME || option > OPTION_NUMBER_MAX {
-        return Err(GateError::Protocol("an option that can't be followed"));
+        return Err(GateError::Protocol("unsupported option"));
     }
     if !OPTIONS_FOLLOWED.contains(&option) {
         header[8..12].copy_from_slice(&(OPTION_HIDDEN | option).to_be_bytes());
@@ -48,7 +48,7 @@ pub(crate) fn follow_option(header: &mut [u8; OPTION_BYTES]) -> Result<u32, Gate
     Ok(data_bytes)
 }
 
-/// What an answer to an option means for the connection.
+/// Effect of an option reply on the connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Agreed {
     Nothing,
@@ -56,24 +56,23 @@ pub(crate) enum Agreed {
     Transmission,
 }
 
-/// Checks the header of an answer, gives a hidden option its number back, and answers the length
-/// of its data.
+/// Checks an option reply's header, restores a hidden option's number, and returns the data length.
 pub(crate) fn follow_option_reply(
     header: &mut [u8; OPTION_REPLY_BYTES],
 ) -> Result<(u32, Agreed), GateError> {
     if be64(header, 0) != OPTION_REPLY_MAGIC {
-        return Err(GateError::Protocol("no answer to an option"));
+        return Err(GateError::Protocol("invalid option reply"));
     }
     let (option, kind, data_bytes) = (be32(header, 8), be32(header, 12), be32(header, 16));
     if data_bytes > OPTION_DATA_BYTES_MAX {
-        return Err(GateError::Protocol("an answer with too much data"));
+        return Err(GateError::Protocol("option reply too long"));
     }
     let agreed = match (option, kind) {
         (OPTION_STRUCTURED_REPLY, REPLY_ACK) => Agreed::StructuredReplies,
         (OPTION_GO, REPLY_ACK) => Agreed::Transmission,
         (hidden, _) if hidden & !OPTION_NUMBER_MAX == OPTION_HIDDEN => {
             if kind & REPLY_ERROR_BIT == 0 {
-                return Err(GateError::Protocol("a server that takes every option"));
+                return Err(GateError::Protocol("the server accepted an unassigned option"));
             }
             header[8..12].copy_from_slice(&(hidden & OPTION_NUMBER_MAX).to_be_bytes());
             Agreed::Nothing

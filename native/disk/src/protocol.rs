@@ -1,4 +1,4 @@
-//! Numbers of the NBD protocol (doc/proto.md of the NBD project), as far as the gate follows it.
+//! Constants of the NBD protocol (doc/proto.md of the NBD project), as far as the gate supports it.
 
 pub(crate) const GREETING_MAGIC: u64 = 0x4e42_444d_4147_4943; // NBDMAGIC
 pub(crate) const OPTION_MAGIC: u64 = 0x4948_4156_454f_5054; // IHAVEOPT
@@ -20,8 +20,8 @@ pub(crate) const OPTIONS_FOLLOWED: [u32; 7] = [
     2, 3, 6, OPTION_GO, OPTION_STRUCTURED_REPLY, 9, OPTION_SET_META_CONTEXT,
 ];
 pub(crate) const OPTION_EXPORT_NAME: u32 = 1;
-/// Options that are not followed reach the server under a number that none knows, so that it
-/// refuses them itself; the answer gets its number back.
+/// Unsupported options reach the server under an unassigned number, so that it refuses them itself;
+/// the gate restores the number in the reply.
 pub(crate) const OPTION_HIDDEN: u32 = 0x6e00_0000;
 /// Highest option number that can be hidden and brought back.
 pub(crate) const OPTION_NUMBER_MAX: u32 = 0x00ff_ffff;
@@ -49,9 +49,9 @@ pub(crate) const CHUNK_OFFSET_DATA: u16 = 1;
 pub(crate) const CHUNK_BLOCK_STATUS: u16 = 5;
 pub(crate) const CHUNK_ERROR_BIT: u16 = 1 << 15;
 
-/// Of a part, by `base:allocation`: it reads as zeros.
+/// Extent flag of `base:allocation`: the range reads as zeros.
 pub(crate) const STATUS_ZERO: u32 = 2;
-/// Of a part, by a dirty bitmap.
+/// Extent flag of a dirty bitmap.
 pub(crate) const STATUS_DIRTY: u32 = 1;
 
 pub(crate) const REQUEST_BYTES: usize = 28;

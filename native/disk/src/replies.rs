@@ -1,6 +1,6 @@
-//! From the server to the client: greeting and answers, then replies; those to the gate's own
-//! flushes stay here. A completion is booked before the client can read it, so the source never
-//! counts a write that the target has not counted.
+//! Server-to-client direction: greeting, option replies, then command replies. Replies to the
+//! gate's own flushes are consumed here. A completion is counted before the client can read it, so
+//! the source never counts a write that the target has not counted.
 
 use crate::GateError;
 use crate::negotiation::{Agreed, check_greeting, follow_option_reply};
@@ -100,7 +100,7 @@ fn pass_chunk(
     let (flags, kind) = (be16(header, 4), be16(header, 6));
     let (cookie, data_bytes) = (be64(header, 8), be32(header, 16));
     if data_bytes > PAYLOAD_BYTES_MAX {
-        return Err(GateError::Protocol("a chunk of too many bytes"));
+        return Err(GateError::Protocol("reply chunk too long"));
     }
     let (failed, done) = (kind & CHUNK_ERROR_BIT != 0, flags & CHUNK_DONE != 0);
     if cookie & OWN_COOKIE_MASK == OWN_COOKIE {
@@ -130,7 +130,7 @@ fn swallow_flush(
     shared.complete_flush(id, number, if failed { error.max(1) } else { 0 })
 }
 
-/// Passes the header that stands at the start of `piece` and the bytes that follow it.
+/// Forwards the header at the start of `piece` and the bytes that follow it.
 fn pass_bytes(
     server: &mut impl Read,
     to_client: &ToClient,
@@ -151,7 +151,7 @@ fn pass_bytes(
     }
 }
 
-/// To the client, if it is still there; that it left is noticed by the other direction.
+/// Writes to the client if it is still connected; the other direction detects its departure.
 pub(crate) fn send(to_client: &ToClient, bytes: &[u8]) {
     let mut slot = to_client.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some(client) = slot.as_mut()

@@ -1,4 +1,4 @@
-//! From the client to the server: options, then requests, each looked at before it passes.
+//! Client-to-server direction: options, then requests, each checked before it is forwarded.
 
 use crate::GateError;
 use crate::held::HeldBlocks;
@@ -23,7 +23,7 @@ const COMPARED_BYTES_MAX: usize = 4 << 20;
 /// How a client left.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Leave {
-    /// It said that it disconnects, so the server may end from then on, in whatever way.
+    /// It sent a disconnect request, so the server may now close in any way.
     Disconnected,
     /// Its stream ended between two requests.
     Ended,
@@ -113,7 +113,7 @@ fn pass_request(
         _ => return Err(GateError::Protocol("an unknown command")),
     };
     if data_bytes.max(reply_bytes) > PAYLOAD_BYTES_MAX {
-        return Err(GateError::Protocol("a request for too many bytes"));
+        return Err(GateError::Protocol("request too long"));
     }
     let offset = be64(header, 16);
     if is_write {
@@ -209,7 +209,7 @@ fn pass_changed(
     }
     let offset = offset.wrapping_add(changed.start as u64);
     shared.held().forget(offset, changed.len() as u64);
-    // The header moves up to the first byte that is news: a reply names only its cookie.
+    // The header moves up to the first byte that has changed: a reply names only its cookie.
     let mut header = [0; REQUEST_BYTES];
     header.copy_from_slice(&whole[..REQUEST_BYTES]);
     header[16..24].copy_from_slice(&offset.to_be_bytes());

@@ -61,7 +61,7 @@ impl Shared {
         self.held.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A planted fault in the data of a write that go to `offset`.
+    /// Applies the injected fault, if any, to write data that starts at `offset`.
     #[cfg(feature = "fault-injection")]
     pub(crate) fn corrupt(&self, offset: u64, data: &mut [u8]) {
         let place = self.options.corrupt_offset.and_then(|at| at.checked_sub(offset));
@@ -70,7 +70,7 @@ impl Shared {
         }
     }
 
-    /// Data of a write that the image holds, and that is not passed therefore.
+    /// Counts write data that was skipped because the image holds it.
     pub(crate) fn note_spared(&self, bytes: u64) {
         self.lock().counts.spared_bytes += bytes;
     }
@@ -154,7 +154,7 @@ impl Shared {
         !self.options.keeps_server
     }
 
-    /// The client has left; false when the server has too.
+    /// Notes that the client has left; returns true if the connection can stay for a last flush.
     pub(crate) fn leave_to_flush(&self, id: u64) -> bool {
         let mut state = self.lock();
         let gate = state.counts.epoch;
@@ -228,8 +228,8 @@ impl Shared {
         }
     }
 
-    /// Hands a piece to the server; `last` with the request that it completes, from which moment
-    /// on it is in flight. Refused as soon as the gate is above the connection's epoch.
+    /// Writes a piece to the server. `last` describes the request that the piece completes, which
+    /// is in flight from then on. Fails once the gate is above the connection's epoch.
     pub(crate) fn forward(
         &self,
         id: u64,
@@ -264,8 +264,8 @@ impl Shared {
         Ok(written?)
     }
 
-    /// The request is with the server in full; the stream is free for the next one. Sends a flush
-    /// of our own when enough has been written.
+    /// Frees the server's stream after a complete request, and sends a flush if enough has been
+    /// written.
     pub(crate) fn end_request(&self, id: u64) -> Result<(), GateError> {
         let limit = self.options.flush_every_bytes.unwrap_or(u64::MAX);
         let flush = self.with(id, |connection, counts| {
@@ -286,11 +286,11 @@ impl Shared {
         Ok(written?)
     }
 
-    /// What the reply to this cookie belongs to.
+    /// Returns the request that a reply with this cookie belongs to.
     pub(crate) fn look_up(&self, id: u64, cookie: u64) -> Result<InFlight, GateError> {
         self.with(id, |connection, _| {
             let found = connection.in_flight.get(&cookie).copied();
-            found.ok_or(GateError::Protocol("a reply that nobody asked for"))
+            found.ok_or(GateError::Protocol("reply to an unknown request"))
         })
     }
 
@@ -303,13 +303,13 @@ impl Shared {
         })
     }
 
-    /// The server has answered the request for good.
+    /// Records the server's final reply to a request.
     pub(crate) fn complete(&self, id: u64, cookie: u64, failed: bool) -> Result<(), GateError> {
         self.with(id, |connection, counts| {
             let request = connection
                 .in_flight
                 .remove(&cookie)
-                .ok_or(GateError::Protocol("a reply that nobody asked for"))?;
+                .ok_or(GateError::Protocol("reply to an unknown request"))?;
             match (request.is_write, failed || request.failed) {
                 (true, false) => {
                     counts.writes_completed += 1;
@@ -322,11 +322,11 @@ impl Shared {
         })
     }
 
-    /// The server has answered a flush of our own.
+    /// Records the server's reply to one of the gate's own flushes.
     pub(crate) fn complete_flush(&self, id: u64, number: u32, error: u32) -> Result<(), GateError> {
         self.with(id, |connection, counts| {
             if !connection.flush_open || connection.flush_sent != number {
-                return Err(GateError::Protocol("an answer to a flush that was not sent"));
+                return Err(GateError::Protocol("reply to a flush that was not sent"));
             }
             connection.flush_open = false;
             connection.flush_error = error;

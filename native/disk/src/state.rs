@@ -1,11 +1,11 @@
-//! What the gate knows: its connections, and what is in flight on each. No waiting, no I/O but the
-//! cutting of a connection that must not go on.
+//! Gate state: its connections and their requests in flight. Nothing here waits, and the only I/O
+//! is closing a connection.
 
 use std::collections::{BTreeMap, HashMap};
 use std::io::Write;
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// What has passed so far, over all connections of the disk.
+/// Counters over all connections of the disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct GateCounts {
     /// Writes (data, zeroes, trims) handed to the server in full.
@@ -28,7 +28,7 @@ pub struct GateCounts {
     pub epoch: u64,
 }
 
-/// What a flush has made durable.
+/// Result of a flush.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Flushed {
     /// Every write up to this ioSequence is on disk.
@@ -41,7 +41,7 @@ pub struct Flushed {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct InFlight {
     pub(crate) is_write: bool,
-    /// Of a write: what it is and what it writes, without its cookie.
+    /// Digest of a write's command, range and data, without its cookie.
     pub(crate) digest: u128,
     /// Bytes that a simple reply without error carries: those of a read.
     pub(crate) reply_bytes: u32,
@@ -81,7 +81,7 @@ impl Connection {
         self.in_flight.values().filter(|request| request.is_write).count() as u64
     }
 
-    /// The server has something of it that it has not answered.
+    /// True if the server may still apply a write of this connection.
     pub(crate) fn may_still_write(&self) -> bool {
         !self.server_gone && (self.forwarding || self.writes_in_flight() > 0)
     }
@@ -100,7 +100,7 @@ impl Connection {
         (self.cut_server)();
     }
 
-    /// Books a flush that is about to be sent; answers its number.
+    /// Records a flush that is about to be sent; returns its number.
     pub(crate) fn start_flush(&mut self, covers: Flushed) -> u32 {
         self.flush_sent = self.flush_sent.wrapping_add(1);
         self.flush_open = true;
@@ -143,7 +143,7 @@ impl GateState {
     }
 }
 
-/// One piece, at once.
+/// Writes and flushes one piece.
 pub(crate) fn write_to(server: &Mutex<Box<dyn Write + Send>>, bytes: &[u8]) -> std::io::Result<()> {
     let mut server = server.lock().unwrap_or_else(PoisonError::into_inner);
     server.write_all(bytes)?;

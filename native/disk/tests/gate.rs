@@ -2,11 +2,11 @@
 
 use novacron_disk::{GateCounts, GateError, GateOptions, HeldBlocks, Image, Marks, NbdGate, Stream};
 use std::fs;
-use std::io::{Read, Write};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::os::unix::fs::MetadataExt;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output};
+use std::process::{Child, Command, Output, Stdio};
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, mpsc};
 use std::thread;
@@ -27,11 +27,11 @@ fn run_well(program: &str, arguments: &[&str]) -> String {
 }
 
 fn has_qemu() -> bool {
-    let has = ["qemu-nbd", "qemu-io", "qemu-img"]
+    let has = ["qemu-nbd", "qemu-io", "qemu-img", "qemu-storage-daemon"]
         .iter()
         .all(|program| Command::new(program).arg("--version").output().is_ok());
     if !has {
-        println!("skipped: qemu-nbd, qemu-io or qemu-img is missing");
+        println!("skipped: qemu-nbd, qemu-io, qemu-img or qemu-storage-daemon is missing");
     }
     has
 }
@@ -527,6 +527,55 @@ fn zeroes_of_a_mirror_stay_holes_and_those_of_a_guest_are_allocated() {
         assert!(target.0 < 2 << 20, "{format}: {} bytes are allocated", target.0);
         assert!(volume.0 >= 8 << 20, "{format}: {} bytes are allocated", volume.0);
         assert_eq!(target.1, tap.1, "source and target agree on the writes");
+    }
+}
+
+/// Runs QEMU's mirror job from an image into the gate, with the options of a migration.
+fn mirror(bench: &Bench, format: &str, source: &str) {
+    let from = format!("{format},node-name=from,file.driver=file,file.filename={source}");
+    let socket = bench.directory.join("gate.sock");
+    let to = format!("nbd,node-name=to,server.type=unix,server.path={}", socket.display());
+    let mut daemon = Command::new("qemu-storage-daemon")
+        .args(["--blockdev", &from, "--blockdev", &to])
+        .args(["--chardev", "stdio,id=qmp", "--monitor", "chardev=qmp"])
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .spawn()
+        .expect("qemu-storage-daemon");
+    let mut commands = daemon.stdin.take().expect("its input");
+    let mut lines = BufReader::new(daemon.stdout.take().expect("its output")).lines();
+    let job = r#"{"job-id":"job","device":"from","target":"to","sync":"full"}"#;
+    for (command, arguments, awaited) in [
+        ("qmp_capabilities", "{}", "return"),
+        ("blockdev-mirror", job, "BLOCK_JOB_READY"),
+        ("block-job-cancel", r#"{"device":"job"}"#, "BLOCK_JOB_COMPLETED"),
+    ] {
+        writeln!(commands, r#"{{"execute":"{command}","arguments":{arguments}}}"#).expect("sent");
+        let is_last = |line: &String| line.contains(awaited) || line.contains("error");
+        let line = lines.by_ref().map_while(Result::ok).find(is_last).expect("a reply");
+        assert!(!line.contains("error"), "{command}: {line}");
+    }
+    writeln!(commands, r#"{{"execute":"quit"}}"#).expect("sent");
+    assert!(daemon.wait().expect("its end").success());
+}
+
+#[test]
+fn a_mirrored_sparse_disk_stays_sparse() {
+    if !has_qemu() {
+        return;
+    }
+    for format in ["raw", "qcow2"] {
+        let bench = Bench::new(format, "1G", GateOptions::TARGET);
+        let source = bench.directory.join("source.img").display().to_string();
+        run_well("qemu-img", &["create", "-q", "-f", format, &source, "1G"]);
+        let writes = ["-c", "write -P 7 0 1M", "-c", "write -P 8 700M 2M"];
+        run_well("qemu-io", &[&["-f", format], &writes[..], &[&source]].concat());
+        mirror(&bench, format, &source);
+        assert!(bench.gate.flush(TIMEOUT).expect("flushed").complete);
+        let image = bench.image();
+        run_well("qemu-img", &["compare", "-U", "-f", format, "-F", format, &source, &image]);
+        let bytes = fs::metadata(&image).expect("the image").blocks() * 512;
+        assert!(bytes < 4 << 20, "{format}: {bytes} bytes are allocated for 3 MiB of data");
     }
 }
 

@@ -1,5 +1,5 @@
-//! An endpoint with what it needs: a domain, in which memory is registered, a table of peers, and a
-//! queue that says what has been delivered.
+//! A libfabric endpoint with its domain (memory registration), address vector (peers) and
+//! completion queue.
 
 use std::ffi::{c_int, c_void};
 use std::net::IpAddr;
@@ -19,7 +19,7 @@ const BATCH: usize = 16;
 /// Pause between looks into a queue that can't be waited for (shared memory).
 const POLL_EVERY: Duration = Duration::from_micros(50);
 
-/// Where memory is registered; it outlives all that is registered there.
+/// Memory registration domain; it outlives all its registrations.
 pub(crate) struct Domain {
     pub(crate) libfabric: &'static Library,
     pub(crate) offer: Offer,
@@ -75,7 +75,7 @@ impl Drop for Domain {
     }
 }
 
-/// Closes an object that was opened; nobody uses it any more.
+/// Closes an open object that is no longer in use.
 pub(crate) fn close(object: *mut Fid) {
     if !object.is_null() {
         // SAFETY: every object begins with a `Fid`, and its owner calls this once, when dropped.
@@ -145,7 +145,7 @@ impl Endpoint {
         }
     }
 
-    /// What a peer needs to reach it.
+    /// The address by which a peer reaches this endpoint.
     pub(crate) fn address(&self) -> Result<Vec<u8>, FabricError> {
         let (mut bytes, mut length) = (vec![0; ADDRESS_BYTES_MAX], ADDRESS_BYTES_MAX);
         // SAFETY: the endpoint is enabled; at most `length` bytes are written.
@@ -153,18 +153,18 @@ impl Endpoint {
             let getname = (*(*self.handle).cm).getname;
             getname(self.handle.cast(), bytes.as_mut_ptr().cast(), &raw mut length)
         };
-        self.domain.libfabric.check("asking for the endpoint's address", code.into())?;
+        self.domain.libfabric.check("reading the endpoint's address", code.into())?;
         bytes.truncate(length);
         Ok(bytes)
     }
 
-    /// Takes a peer's address; answers its number here.
+    /// Adds a peer's address; returns its local number.
     pub(crate) fn add_peer(&self, address: &[u8]) -> Result<u64, FabricError> {
         // Whatever kind of address is expected, it is no longer than this.
         let mut bytes = [0_u8; ADDRESS_BYTES_MAX + 1];
         let room = bytes.get_mut(..address.len()).filter(|room| room.len() <= ADDRESS_BYTES_MAX);
         let invalid = |reason: &str| FabricError::Call {
-            what: "taking the peer's address", reason: reason.into(),
+            what: "adding the peer's address", reason: reason.into(),
         };
         room.ok_or_else(|| invalid("it is too long"))?.copy_from_slice(address);
         let mut peer = 0;
@@ -176,11 +176,11 @@ impl Endpoint {
         if taken == 1 { Ok(peer) } else { Err(invalid("it is not one of this provider")) }
     }
 
-    /// Begins a write; `false` when there is no room for it now.
+    /// Starts a write; returns `false` if the queue is full.
     ///
     /// # Safety
-    /// `bytes` must stay mapped, and `notes` alone with this write, until its completion came or
-    /// this endpoint is gone.
+    /// `bytes` must stay mapped, and `notes` reserved for this write, until it completes or this
+    /// endpoint is dropped.
     pub(crate) unsafe fn write(
         &self,
         (bytes, length): (*const c_void, usize),
@@ -199,11 +199,11 @@ impl Endpoint {
         self.domain.libfabric.check("writing", code as i64).map(|()| true)
     }
 
-    /// Lets the provider work for `patience` at most, and calls `each` for every write that was
-    /// delivered, with its notes.
+    /// Drives the provider for at most `timeout`, and calls `each` with the notes of every
+    /// delivered write.
     pub(crate) fn progress(
         &self,
-        patience: Duration,
+        timeout: Duration,
         mut each: impl FnMut(*mut c_void),
     ) -> Result<(), FabricError> {
         let mut done = [ptr::null_mut::<c_void>(); BATCH];
@@ -211,8 +211,8 @@ impl Endpoint {
         let count = unsafe {
             let ops = (*self.queue).ops;
             let entries = done.as_mut_ptr().cast();
-            if self.can_wait && !patience.is_zero() {
-                let millis = patience.as_millis().clamp(1, 1000) as c_int;
+            if self.can_wait && !timeout.is_zero() {
+                let millis = timeout.as_millis().clamp(1, 1000) as c_int;
                 ((*ops).sread)(self.queue, entries, BATCH, ptr::null(), millis)
             } else {
                 ((*ops).read)(self.queue, entries, BATCH)
@@ -222,7 +222,7 @@ impl Endpoint {
             0 => Ok(()),
             count if count == -ffi::EAGAIN || count == -ffi::EINTR => {
                 if !self.can_wait {
-                    thread::sleep(patience.min(POLL_EVERY));
+                    thread::sleep(timeout.min(POLL_EVERY));
                 }
                 Ok(())
             }

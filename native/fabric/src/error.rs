@@ -1,4 +1,4 @@
-//! What can go wrong on a fabric.
+//! Errors of the RDMA fabric.
 
 use std::io;
 
@@ -13,7 +13,7 @@ pub enum FabricError {
     Memory(io::Error),
     /// Nothing was delivered for too long.
     TimedOut,
-    /// The caller did not want to wait any longer.
+    /// The caller cancelled the wait.
     Unwanted,
 }
 
@@ -24,7 +24,7 @@ impl std::fmt::Display for FabricError {
             Self::Call { what, reason } => write!(f, "{what}: {reason}"),
             Self::Memory(error) => write!(f, "mapping guest memory: {error}"),
             Self::TimedOut => f.write_str("writes were not delivered in time"),
-            Self::Unwanted => f.write_str("writes were given up"),
+            Self::Unwanted => f.write_str("the writes were cancelled"),
         }
     }
 }

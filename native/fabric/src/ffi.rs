@@ -1,12 +1,12 @@
-//! What is used of libfabric's C interface, version 1.14 and later: structures as its headers have
-//! them (`rdma/*.h`), without the fields behind the last one that is used where libfabric makes the
-//! structure. Functions of objects are in tables that each object points to.
+//! Bindings to the used part of libfabric's C interface, version 1.14 and later. Structures follow
+//! its headers (`rdma/*.h`); those that libfabric allocates omit unused trailing fields. Each
+//! object points to a table of its functions.
 
 use std::ffi::{c_char, c_int, c_void};
 
 pub(crate) const API_VERSION: u32 = 0x1_000e;
 
-/// What an endpoint can do, and which way of it is bound.
+/// Endpoint capabilities and bind directions.
 pub(crate) const RMA: u64 = 1 << 2;
 pub(crate) const WRITE: u64 = 1 << 9;
 pub(crate) const RECV: u64 = 1 << 10;
@@ -16,7 +16,7 @@ pub(crate) const REMOTE_WRITE: u64 = 1 << 13;
 pub(crate) const DELIVERY_COMPLETE: u64 = 1 << 28;
 /// The node given to `fi_getinfo` is an address of this host.
 pub(crate) const SOURCE: u64 = 1 << 57;
-/// Each operation brings room for the provider's own notes.
+/// Each operation provides scratch space for the provider.
 pub(crate) const CONTEXT: u64 = 1 << 59;
 pub(crate) const CONTEXT2: u64 = 1 << 52;
 

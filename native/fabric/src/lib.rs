@@ -1,4 +1,4 @@
-//! One-sided writes (RDMA) from one memory file straight into another host's, by libfabric.
+//! One-sided writes (RDMA) from a memory file straight into another host's, through libfabric.
 //!
 //! ```text
 //!  source: Writer                                  target: Receiver
@@ -9,14 +9,13 @@
 //!                      ════ the bytes ══════════►  into the file's pages, no system call
 //!  wait: delivered     ──── it is over ─────────►  take_back
 //! ```
-//! The thin arrows are the caller's: they belong on an authenticated, encrypted lane, for whoever
-//! has a window's key may write there. The bytes themselves are NOT encrypted.
+//! The caller carries the thin arrows, and must use an authenticated, encrypted lane: any holder of
+//! a window's key can write to it. The data itself is NOT encrypted.
 //!
-//! Only parts that are asked for are mapped, and registered only as long as they are in use:
-//! a registered page is pinned, and one that was a hole takes memory from then on. The rules are
-//! those of InfiniBand and RoCE (provider "verbs"), the strictest, also where another provider
-//! needs less. libfabric is looked for when it is first needed: without it every call says so, and
-//! nothing else changes.
+//! Only requested ranges are mapped, and they stay registered only while in use: a registered page
+//! is pinned, and a former hole takes memory from then on. The crate follows the rules of
+//! InfiniBand and RoCE (provider "verbs"), the strictest, for every provider. libfabric is loaded
+//! on first use; without it every call fails with `Unavailable` and nothing else is affected.
 
 mod endpoint;
 mod error;

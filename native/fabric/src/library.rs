@@ -1,4 +1,4 @@
-//! libfabric itself, opened when it is first needed, and what it offers on this host.
+//! Loads libfabric on first use and lists its providers on this host.
 
 use std::ffi::{CStr, CString, c_char, c_int, c_void};
 use std::net::IpAddr;
@@ -20,7 +20,7 @@ type DupInfo = unsafe extern "C" fn(*const Info) -> *mut Info;
 type OpenFabric = unsafe extern "C" fn(*mut FabricAttr, *mut *mut Fabric, *mut c_void) -> c_int;
 type StrError = unsafe extern "C" fn(c_int) -> *const c_char;
 
-/// Its functions that are not in an object's table.
+/// The library's global functions.
 pub(crate) struct Library {
     getinfo: GetInfo,
     freeinfo: FreeInfo,
@@ -29,14 +29,14 @@ pub(crate) struct Library {
     strerror: StrError,
 }
 
-/// Which kind of network libfabric writes through.
+/// Network type that libfabric writes through.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Provider {
     /// InfiniBand and RoCE.
     Verbs,
     /// Amazon's Elastic Fabric Adapter.
     Efa,
-    /// Any network; it takes the CPU of both hosts and no card. For tests and comparisons.
+    /// Any network; uses the CPU of both hosts and no RDMA card. For tests and comparisons.
     Tcp,
     /// Two processes of one host: for tests alone. A write to a target that has gone may end the
     /// process that writes.
@@ -44,18 +44,19 @@ pub enum Provider {
 }
 
 impl Provider {
-    /// Those with cards first; hosts name them by their place here.
+    /// All providers, hardware first; hosts identify them by their index here.
     pub const ALL: [Self; 4] = [Self::Verbs, Self::Efa, Self::Tcp, Self::SharedMemory];
 
-    /// What moves may use, the best first. Shared memory joins no two hosts, and is not safe.
+    /// Providers that migrations may use, best first. Shared memory cannot join two hosts and is
+    /// unsafe.
     pub const FOR_MIGRATIONS: &[Self] = &[Self::Verbs, Self::Efa, Self::Tcp];
 
-    /// Whether this host has it; an error says what is missing.
-    pub fn poll_for(self) -> Result<(), FabricError> {
+    /// Checks that this host has the provider; the error names what is missing.
+    pub fn check_available(self) -> Result<(), FabricError> {
         Library::get()?.offer(self, None).map(drop)
     }
 
-    /// As people write it.
+    /// Name in configuration and reports.
     pub fn name(self) -> &'static str {
         match self {
             Self::Verbs => "verbs",
@@ -79,7 +80,7 @@ impl Provider {
         Self::ALL.into_iter().find(|provider| provider.name() == name)
     }
 
-    /// As hosts name it to each other.
+    /// Number on the wire.
     pub fn number(self) -> u16 {
         Self::ALL.iter().position(|provider| *provider == self).map_or(u16::MAX, |at| at as u16)
     }
@@ -90,10 +91,10 @@ impl Provider {
     }
 }
 
-/// What can be used on this host, those with cards first; an error says that libfabric is missing.
+/// Returns the usable providers of this host, hardware first; fails if libfabric is missing.
 pub fn providers() -> Result<Vec<Provider>, FabricError> {
     Library::get()?;
-    Ok(Provider::ALL.into_iter().filter(|provider| provider.poll_for().is_ok()).collect())
+    Ok(Provider::ALL.into_iter().filter(|provider| provider.check_available().is_ok()).collect())
 }
 
 impl Library {
@@ -133,8 +134,8 @@ impl Library {
         }
     }
 
-    /// What the provider offers for one-sided writes; `local` is the address of this host that the
-    /// peer reaches.
+    /// Queries the provider's support for one-sided writes; `local` is this host's address as the
+    /// peer reaches it.
     pub(crate) fn offer(
         &self,
         provider: Provider,
@@ -181,12 +182,12 @@ impl Library {
 
     /// Words for an error number of either sign.
     fn text(&self, code: i64) -> String {
-        // SAFETY: it answers a constant string for any number.
+        // SAFETY: it returns a constant string for any number.
         let text = unsafe { CStr::from_ptr((self.strerror)(code.unsigned_abs() as c_int)) };
         text.to_string_lossy().into_owned()
     }
 
-    /// The error of a step that answered `code`, unless that means success.
+    /// Converts a libfabric return code into a result.
     pub(crate) fn check(&self, what: &'static str, code: i64) -> Result<(), FabricError> {
         if code >= 0 { Ok(()) } else { Err(self.error(what, code)) }
     }
@@ -197,7 +198,7 @@ impl Library {
 }
 
 fn load_error() -> String {
-    // SAFETY: dlerror answers a string or nothing, valid until the next call of this thread.
+    // SAFETY: dlerror returns a string or nothing, valid until the next call of this thread.
     let text = unsafe { libc::dlerror() };
     if text.is_null() {
         return format!("{} can't be loaded", NAME.to_string_lossy());

@@ -1,4 +1,4 @@
-//! The target's end: lends parts of its memory file to a peer that writes there.
+//! RDMA target: opens ranges of its memory file for a peer to write.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -16,8 +16,8 @@ use crate::region::{Access, Region};
 /// How long the thread may sleep after the receiver was dropped.
 const POLL_EVERY: Duration = Duration::from_millis(10);
 
-/// A part of the target's memory that the source may write. Whoever knows it can do that: it is for
-/// an encrypted lane only.
+/// A range of the target's memory that the source may write. Any holder of it can write, so send it
+/// only over an encrypted lane.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Window {
     pub key: u64,
@@ -59,7 +59,7 @@ impl Receiver {
         Ok(Self { endpoint, windows, spare, ended, worker: Some(worker) })
     }
 
-    /// What the source's `Writer` needs, `ADDRESS_BYTES_MAX` at most.
+    /// The address that the source's `Writer` needs, `ADDRESS_BYTES_MAX` at most.
     pub fn address(&self) -> Result<Vec<u8>, FabricError> {
         self.endpoint.address()
     }
@@ -85,8 +85,8 @@ impl Receiver {
         Ok(Window { key, address, length })
     }
 
-    /// Ends a window into which nothing is written any more: the source has said so. If that was a
-    /// lie, the rest of its write may reach what was or will be lent, until this is dropped.
+    /// Closes a window after the source has reported its writes complete. If that report was false,
+    /// the rest of its write may reach earlier or later windows until the receiver is dropped.
     pub fn take_back(&mut self, window: &Window) {
         if let Some(mut region) = self.windows.remove(&window.key) {
             region.unregister();

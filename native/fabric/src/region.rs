@@ -1,4 +1,4 @@
-//! A part of a memory file, mapped here and registered: the network card may use it.
+//! A mapped range of a memory file, registered for use by the network card.
 
 use std::ffi::{c_int, c_void};
 use std::fs::File;
@@ -16,7 +16,7 @@ use crate::ffi::{self, Mr};
 const TARGET_MAPPING: (c_int, c_int) =
     (libc::PROT_READ | libc::PROT_WRITE, libc::MAP_SHARED | libc::MAP_POPULATE);
 
-/// What is done with a region.
+/// Use of a region.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Access {
     /// This host's writes read it.
@@ -38,9 +38,9 @@ pub(crate) struct Region {
 unsafe impl Send for Region {}
 
 impl Region {
-    /// Maps `length` bytes from `offset` of a shared file, both whole pages. A target's pages are
-    /// all made now: each of them is about to be written. A source's are read as they are, and
-    /// one that becomes a hole before it is read takes memory again.
+    /// Maps `length` bytes from `offset` of a shared file, both page-aligned. A target's pages are
+    /// allocated now, since each is about to be written. A source's are read as they are, and one
+    /// that becomes a hole before it is read takes memory again.
     pub(crate) fn new(
         domain: &Arc<Domain>,
         file: BorrowedFd<'_>,
@@ -73,7 +73,7 @@ impl Region {
         Ok(region)
     }
 
-    /// No write to it begins from now on; its addresses stay its own.
+    /// Blocks new writes to the region; its address range stays reserved.
     pub(crate) fn unregister(&mut self) {
         close(std::mem::replace(&mut self.registration, ptr::null_mut()).cast());
     }
@@ -82,7 +82,7 @@ impl Region {
         length <= self.room
     }
 
-    /// Makes a target's region that was unregistered one of another part, at the same address.
+    /// Reuses an unregistered target region for another range, at the same address.
     pub(crate) fn renew(
         &mut self,
         file: BorrowedFd<'_>,
@@ -117,14 +117,14 @@ impl Region {
         (self.start.cast_const(), self.length)
     }
 
-    /// What a write from here has to name; nothing where sources need no registration.
+    /// Local descriptor for writes from this region; null where sources need no registration.
     pub(crate) fn descriptor(&self) -> *mut c_void {
         // SAFETY: a registration that was made is open until this is dropped.
         let registration = unsafe { self.registration.as_ref() };
         registration.map_or(ptr::null_mut(), |registration| registration.descriptor)
     }
 
-    /// What a peer has to name: (address, key).
+    /// The (address, key) that a peer writes to.
     pub(crate) fn remote(&self) -> (u64, u64) {
         let address = if self.domain.needs(ffi::MR_VIRT_ADDR) { self.start as u64 } else { 0 };
         // SAFETY: a target's region is registered.

@@ -1,4 +1,4 @@
-//! Signals stay whose they were: libfabric's providers catch some for themselves.
+//! Preserves the process's signal handlers, some of which libfabric's providers replace.
 
 use std::ffi::c_int;
 use std::ptr;
@@ -7,7 +7,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 /// Two threads that kept and restored at once would leave what they saw of each other.
 static KEEPING: Mutex<()> = Mutex::new(());
 
-/// What the process does on each signal; dropping it makes that true again.
+/// Saved signal handlers of the process; dropping it restores them.
 pub(crate) struct Signals {
     kept: Vec<(c_int, libc::sigaction)>,
     _alone: MutexGuard<'static, ()>,

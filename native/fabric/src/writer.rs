@@ -1,4 +1,4 @@
-//! The source's end: writes parts of its memory file into windows of the target.
+//! RDMA source: writes ranges of its memory file into the target's windows.
 
 use std::cell::UnsafeCell;
 use std::ffi::c_void;
@@ -29,7 +29,7 @@ struct Flying {
     _region: Region,
 }
 
-/// After an error it is good for nothing but to be dropped, which ends all that is on its way.
+/// After an error it can only be dropped, which aborts all writes in flight.
 pub struct Writer {
     /// The first field: it goes before memory and notes that it uses.
     endpoint: Endpoint,
@@ -44,8 +44,8 @@ pub struct Writer {
 unsafe impl Send for Writer {}
 
 impl Writer {
-    /// `address` is what the target's receiver of the same provider said; `local` is the address of
-    /// this host that the target reaches. Waiting ends soon after `is_wanted` says no.
+    /// `address` comes from the target's receiver of the same provider; `local` is this host's
+    /// address as the target reaches it. Waits end soon after `is_wanted` returns false.
     pub fn open(
         provider: Provider,
         local: Option<IpAddr>,
@@ -59,9 +59,9 @@ impl Writer {
         Ok(Self { endpoint, peer, notes, flying, ticket: 0, is_wanted: Box::new(is_wanted) })
     }
 
-    /// Begins to write what stands at `offset` of a shared memory file into a window, all of it;
-    /// waits when much is on its way already. Pages that change meanwhile arrive in either state,
-    /// or half in each. Answers a ticket for `wait`; tickets grow.
+    /// Starts filling a window from `offset` of a shared memory file; waits if too much is in
+    /// flight. Pages that change meanwhile arrive old, new or mixed. Returns a ticket for `wait`;
+    /// tickets increase.
     pub fn write(
         &mut self,
         file: BorrowedFd<'_>,
@@ -99,14 +99,14 @@ impl Writer {
         &mut self,
         mut inspect: impl FnMut(&Self) -> Option<T>,
     ) -> Result<T, FabricError> {
-        let (mut heard_at, mut patience) = (Instant::now(), Duration::ZERO);
+        let (mut heard_at, mut timeout) = (Instant::now(), Duration::ZERO);
         loop {
             if let Some(found) = inspect(self) {
                 return Ok(found);
             }
             let (notes, flying) = (self.notes.as_ptr(), &mut self.flying);
             let mut delivered = false;
-            self.endpoint.progress(patience, |done| {
+            self.endpoint.progress(timeout, |done| {
                 let slot = (done as usize - notes as usize) / size_of::<Notes>();
                 flying[slot] = None;
                 delivered = true;
@@ -118,7 +118,7 @@ impl Writer {
             } else if !(self.is_wanted)() {
                 return Err(FabricError::Unwanted);
             }
-            patience = if delivered { Duration::ZERO } else { WAIT };
+            timeout = if delivered { Duration::ZERO } else { WAIT };
         }
     }
 }

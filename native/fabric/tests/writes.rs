@@ -133,7 +133,7 @@ fn a_silent_target_is_waited_for_as_long_as_somebody_wants_it() {
     let source = memory(MIB);
     fill(&source, 0, MIB, 5);
     let window = Window { key: 1, address: 0, length: MIB };
-    for (wanted, end) in [(Duration::from_millis(300), "given up"), (Duration::MAX, "in time")] {
+    for (wanted, end) in [(Duration::from_millis(300), "cancelled"), (Duration::MAX, "in time")] {
         let began = Instant::now();
         let is_wanted = move || began.elapsed() < wanted;
         let mut writer = Writer::open(Provider::Tcp, LOCAL, &address, is_wanted).expect("a writer");

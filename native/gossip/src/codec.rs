@@ -1,4 +1,4 @@
-//! What runners tell each other as bytes: big-endian, and total in reading.
+//! Wire format of gossip datagrams: big-endian; decoding never panics.
 //!
 //! ```text
 //! header   runner from  u16 incarnation  runner to  u8 kind  [runner other  u8 probe] [u8 probe]
@@ -11,7 +11,7 @@ use foca::{Codec, Header, Member, Message, State};
 
 use crate::runner::Runner;
 
-/// Bytes are not what they should be, or there is no room for more.
+/// The input is malformed, or the output buffer is full.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Malformed;
 
@@ -30,7 +30,7 @@ impl From<bytes::TryGetError> for Malformed {
 }
 
 const RUNNER_BYTES: usize = 8;
-/// With the longest message.
+/// Size of the longest header.
 pub(crate) const HEADER_BYTES_MAX: usize = 3 * RUNNER_BYTES + 4;
 pub(crate) const UPDATE_BYTES: usize = RUNNER_BYTES + 3;
 

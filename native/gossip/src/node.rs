@@ -1,4 +1,4 @@
-//! The member: gives events to `foca`, and keeps its timers.
+//! Gossip member: feeds events to `foca` and keeps its timers.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -17,15 +17,15 @@ const DATAGRAM_BYTES_MAX: NonZeroUsize = NonZeroUsize::new(1_328).unwrap();
 /// So often a member thinks of one known runner, and calls it if it does not seem to be there.
 const CALL_EVERY_MS: u64 = 1_000;
 
-/// What a member has to be told once.
+/// Configuration of a member.
 #[derive(Clone, Debug)]
 pub struct Settings {
     pub id: u32,
-    /// Higher than in any earlier life of this runner: the time of its start in seconds will do.
+    /// Incarnation, higher than any earlier one of this runner; its start time in seconds suffices.
     pub life: u32,
-    /// All runners that may be there; how many they are decides how patient the members are.
+    /// All runners that may exist; their number scales the members' timeouts.
     pub known: Vec<u32>,
-    /// Of all that a member does by chance.
+    /// Seed of the member's random choices.
     pub seed: u64,
 }
 
@@ -35,11 +35,11 @@ pub enum Command {
     Report(Report),
 }
 
-/// What a member has come to believe of another runner.
+/// A member's changed view of another runner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Report {
     Up(u32),
-    /// It has not answered anybody for seconds, or has said that it leaves.
+    /// It has not replied to any member for seconds, or has announced that it leaves.
     Down(u32),
 }
 
@@ -81,7 +81,7 @@ impl Node {
         }
     }
 
-    /// Time has passed; to be called every tenth of a second or so.
+    /// Advances time; call it about every 100 ms.
     pub fn tick(&mut self, now_ms: u64) -> Vec<Command> {
         self.now_ms = self.now_ms.max(now_ms);
         while let Some(Reverse((at_ms, ..))) = self.timers.peek()
@@ -95,7 +95,7 @@ impl Node {
         self.commands()
     }
 
-    /// A datagram of another runner, as that one made it.
+    /// Processes a datagram of another runner.
     pub fn receive(&mut self, now_ms: u64, datagram: &[u8]) -> Vec<Command> {
         self.now_ms = self.now_ms.max(now_ms);
         if datagram.len() > DATAGRAM_BYTES_MAX.get() {

@@ -1,8 +1,8 @@
-//! Who is spoken of: one life of a runner.
+//! Identity of a gossip member: one incarnation of a runner.
 
 use foca::Identity;
 
-/// A runner that was taken to be gone, or has started anew, comes back with a higher life.
+/// A runner that was declared down, or has restarted, rejoins with a higher `life`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Runner {
     pub(crate) id: u32,

@@ -8,17 +8,17 @@ use std::path::PathBuf;
 pub const HELP: &str = "\
 usage: novacron-guard --dir DIR --uid N --gid N [options] -- PROGRAM [ARGUMENT...]
 
-Runs PROGRAM (a VMM) as uid:gid without any rights, outlives the process that started it, and
+Runs PROGRAM (a VMM) as uid:gid without any privileges, outlives the process that started it, and
 returns 0 once PROGRAM runs. DIR receives guard.json, vmm.log, and exit.json at the end.
 
   --dir DIR                  absolute directory of the VM
-  --uid N, --gid N           who the VMM runs as; not 0
+  --uid N, --gid N           user and group of the VMM; not 0
   --incarnation HEX32        identity of this VMM process, 32 hex digits
-  --lease-socket PATH        where commands are taken (default DIR/guard.sock)
+  --lease-socket PATH        socket for commands (default DIR/guard.sock)
   --failover none|automatic  automatic binds the VMM to its lease (default none)
   --lease-ends-at-ms N       CLOCK_BOOTTIME ms at which the first lease ends; without it the lease
                              binds from the first renewal on
-  --group N                  group that the VMM has besides --gid, e.g. that of /dev/kvm; not 0;
+  --group N                  supplementary group of the VMM, e.g. that of /dev/kvm; not 0;
                              repeatable, none by default
   --keep-fd N                descriptor that the VMM inherits under its number; repeatable
   --cgroup DIR               cgroup (v2) that guard and VMM join
@@ -31,7 +31,7 @@ Commands on the socket, one JSON object a line, each answered by one line:
                              after a pause by the lease, with proof of ownership
   {\"version\":1,\"stop-vmm\":{\"signal\":\"term\"|\"kill\"}}";
 
-/// What is to be done.
+/// Action that the command line requests.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Parsed {
     Help,
@@ -119,8 +119,8 @@ impl Draft {
         if !known.contains(&name) {
             return Err(format!("unknown option {name:?}"));
         }
-        let value = value.ok_or_else(|| format!("{name} wants a value"))?;
-        let text = value.to_str().ok_or_else(|| format!("{name} wants UTF-8"))?;
+        let value = value.ok_or_else(|| format!("{name} needs a value"))?;
+        let text = value.to_str().ok_or_else(|| format!("{name} must be UTF-8"))?;
         match name {
             "--dir" => self.directory = Some(absolute(name, text)?),
             "--uid" => self.uid = Some(unprivileged_id(name, text)?),
@@ -176,13 +176,13 @@ impl Draft {
 }
 
 fn number<T: std::str::FromStr>(name: &str, text: &str) -> Result<T, String> {
-    text.parse().map_err(|_| format!("{name} wants a number, not {text:?}"))
+    text.parse().map_err(|_| format!("{name} must be a number, not {text:?}"))
 }
 
 fn unprivileged_id(name: &str, text: &str) -> Result<u32, String> {
     match number(name, text)? {
         0 => Err(format!("{name} is 0: a VMM never runs as root")),
-        u32::MAX => Err(format!("{name} is no valid id")),
+        u32::MAX => Err(format!("{name} is not a valid id")),
         id => Ok(id),
     }
 }
@@ -191,14 +191,14 @@ fn absolute(name: &str, text: &str) -> Result<PathBuf, String> {
     if text.starts_with('/') {
         Ok(PathBuf::from(text))
     } else {
-        Err(format!("{name} wants an absolute path, not {text:?}"))
+        Err(format!("{name} must be an absolute path, not {text:?}"))
     }
 }
 
 fn incarnation(text: &str) -> Result<String, String> {
     let fits =
         text.len() == 32 && text.bytes().all(|b| b.is_ascii_digit() || (b'a'..=b'f').contains(&b));
-    if fits { Ok(text.to_owned()) } else { Err("--incarnation wants 32 hex digits".to_owned()) }
+    if fits { Ok(text.to_owned()) } else { Err("--incarnation must be 32 hex digits".to_owned()) }
 }
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
-//! The guard as a process: it leaves its starter, starts the VMM, then waits for three things at
-//! once: the VMM's end, the lease's end, and commands.
+//! The guard process: detaches from its starter, starts the VMM, then waits for the VMM's exit, the
+//! lease's expiry and commands.
 
 use crate::arguments::Arguments;
 use crate::clock::{boottime_ms, unix_ms};
@@ -41,7 +41,7 @@ pub fn start(arguments: &Arguments) -> Result<(), String> {
     }
 }
 
-/// The guard's life; answers its exit code. `starter` closes when the starter has been answered.
+/// The guard's life; returns its exit code. `starter` closes when the starter has been answered.
 fn run(arguments: &Arguments, starter: OwnedFd) -> i32 {
     let mut starter = File::from(starter);
     match Guard::start(arguments) {
@@ -89,7 +89,7 @@ impl Guard {
         let held = plan.fork().map_err(|e| format!("fork: {e}"))?;
         let vmm_pid = held.pid;
         let vmm = pidfd(vmm_pid).map_err(|e| format!("pidfd: {e}"))?;
-        let started = write_guard_record(arguments, &plan, vmm_pid).and_then(|()| held.release());
+        let started = write_record(arguments, &plan, vmm_pid).and_then(|()| held.release());
         let guard = Self {
             lease: Lease::new(arguments.failover, arguments.lease_ends_at_ms),
             arguments: arguments.clone(),
@@ -240,7 +240,7 @@ impl Guard {
                 match order.signal {
                     StopSignal::Kill => self.signal(libc::SIGKILL),
                     StopSignal::Term if self.lease.paused_at_ms().is_some() => {
-                        return Err("paused by its lease, it can't end by itself; use kill".into());
+                        return Err("paused by its lease, it cannot handle term; use kill".into());
                     }
                     StopSignal::Term => self.signal(libc::SIGTERM),
                 }
@@ -276,7 +276,7 @@ impl Guard {
 }
 
 /// `guard.json`, durable while the VMM still waits: no VMM ever runs that nobody knows of.
-fn write_guard_record(arguments: &Arguments, plan: &Plan, vmm_pid: libc::pid_t) -> Result<(), String> {
+fn write_record(arguments: &Arguments, plan: &Plan, vmm_pid: libc::pid_t) -> Result<(), String> {
     let guard_pid = std::process::id() as i32;
     let written = start_time(guard_pid).and_then(|guard_start_time| {
         let record = GuardRecord {

@@ -1,4 +1,5 @@
-//! Starting the VMM: what it inherits and which rights it loses before its first instruction.
+//! VMM launch: the descriptors it inherits and the privileges it drops before its first
+//! instruction.
 
 use std::ffi::{CString, OsString};
 use std::fs::OpenOptions;
@@ -14,7 +15,7 @@ const CAPABILITY_MAX: libc::c_int = 63;
 const USERFAULTFD_FD: RawFd = 1023;
 const EXEC_FAILED: libc::c_int = 127;
 
-/// What the VMM is started with.
+/// Launch parameters of the VMM.
 pub struct Plan {
     argv: Vec<CString>,
     uid: libc::uid_t,
@@ -148,7 +149,7 @@ impl Plan {
             if let Some(device) = &self.userfaultfd
                 && libc::dup2(device.as_raw_fd(), USERFAULTFD_FD) < 0
             {
-                return "handing over /dev/userfaultfd";
+                return "passing /dev/userfaultfd";
             }
             if libc::close_range(3, libc::c_uint::MAX, libc::CLOSE_RANGE_CLOEXEC as _) < 0 {
                 return "closing descriptors";
@@ -165,7 +166,7 @@ impl Plan {
             libc::umask(0o077);
             // Guests share the host's ordinary priority, whatever the runner has given itself.
             if libc::setpriority(libc::PRIO_PROCESS, 0, 0) < 0 {
-                return "taking the ordinary priority";
+                return "resetting the priority";
             }
             if let Some(step) = self.drop_rights() {
                 return step;
@@ -210,7 +211,7 @@ impl Plan {
 }
 
 impl Held {
-    /// Lets it start; returns when the program runs or could not be started.
+    /// Lets the child exec; returns once the program runs or has failed to start.
     pub fn release(mut self) -> Result<(), String> {
         self.gate.write_all(&[1]).map_err(|e| format!("the VMM ended before its start: {e}"))?;
         let mut report = Vec::new();

@@ -1,21 +1,21 @@
-//! The lease of one VMM as a state machine: events and a time in, an action out.
+//! The lease of one VMM as a state machine: an event and a time in, an action out.
 //!
-//! Rules: a lease counts from when its renewal was sent, not from when it arrived; a renewal never
-//! shortens it; once it ended the VMM stands, whatever arrives, until an explicit resume whose
-//! question to the ledger was sent after the pause began. VMs without automatic fail-over are never
-//! stopped. Who owns the VM is not decided here: the runner reads that from the ledger.
+//! A lease counts from when its renewal was sent, not from when it arrived, and a renewal never
+//! shortens it. After expiry the VMM stays paused until an explicit resume whose ledger query was
+//! sent after the pause began. VMs without automatic failover are never paused. Ownership is not
+//! decided here: the runner reads it from the ledger.
 
-/// Whether a silent ledger stops this VM.
+/// Whether lease expiry pauses this VM.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Failover {
     None,
     Automatic,
 }
 
-/// Longest lease that is believed: five times the lease of the ledger; more is a mistake of units.
+/// Longest accepted lease: five times the ledger's. A longer one indicates wrong units.
 pub const TTL_MS_MAX: u64 = 60_000;
 
-/// What a renewal or a resume carries.
+/// Lease term in a renewal or a resume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Grant {
     pub ttl_ms: u64,
@@ -23,7 +23,7 @@ pub struct Grant {
     pub sent_at_ms: u64,
 }
 
-/// What has to be done to the VMM now.
+/// Action to apply to the VMM now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
     Nothing,
@@ -31,7 +31,7 @@ pub enum Action {
     Continue,
 }
 
-/// Why a grant was not taken; the text is for the runner's log.
+/// Reason why a grant was refused; the text is for the runner's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
     TtlOutOfRange,
@@ -45,12 +45,12 @@ pub enum Refusal {
 impl Refusal {
     pub fn reason(self) -> &'static str {
         match self {
-            Self::TtlOutOfRange => "ttlMs is 1 to 60000",
+            Self::TtlOutOfRange => "ttlMs must be 1 to 60000",
             Self::SentInTheFuture => "sentAtBoottimeMs lies in the future",
-            Self::AlreadyOver => "that lease is over already",
+            Self::AlreadyOver => "the lease has already expired",
             Self::NotPaused => "the VMM is not paused by its lease",
-            Self::Paused => "the lease ended and the VMM is paused; only a resume lets it go on",
-            Self::SentBeforeThePause => "the ledger was asked before the pause began",
+            Self::Paused => "the lease expired and the VMM is paused until a resume command",
+            Self::SentBeforeThePause => "the ledger was queried before the pause began",
         }
     }
 }
@@ -81,7 +81,7 @@ impl Lease {
         self.paused_at_ms
     }
 
-    /// When to look again: the end of a lease that can stop something.
+    /// Time of the next `tick`: the expiry of a lease that can pause the VMM.
     pub fn wakes_at_ms(&self) -> Option<u64> {
         match (self.failover, self.paused_at_ms) {
             (Failover::Automatic, None) => self.ends_at_ms,
@@ -89,7 +89,7 @@ impl Lease {
         }
     }
 
-    /// Time passed.
+    /// Advances time.
     pub fn tick(&mut self, now_ms: u64) -> Action {
         match self.wakes_at_ms() {
             Some(end) if now_ms >= end => {
@@ -100,7 +100,7 @@ impl Lease {
         }
     }
 
-    /// A renewal arrived. A lease that is over is not saved by it: the action may be `Stop`.
+    /// Applies a renewal. It does not revive an expired lease, so the action may be `Stop`.
     pub fn renew(&mut self, grant: Grant, now_ms: u64) -> (Action, Result<(), Refusal>) {
         let action = self.tick(now_ms);
         if self.paused_at_ms.is_some() {
@@ -112,7 +112,8 @@ impl Lease {
         (action, taken)
     }
 
-    /// The runner has read, after the pause began, that the VM is still its host's.
+    /// Resumes the VMM after the runner has confirmed, since the pause began, that this host still
+    /// owns the VM.
     pub fn resume(&mut self, grant: Grant, now_ms: u64) -> (Action, Result<(), Refusal>) {
         let action = self.tick(now_ms);
         let Some(paused_at_ms) = self.paused_at_ms else {

@@ -1,8 +1,8 @@
-//! The guard: parent process of one VMM, so small that nothing in it has a reason to fail.
+//! The guard: the parent process of one VMM, kept minimal so that it does not fail.
 //!
-//! It decides two things only: under which rights the VMM runs, and when it must stop because its
-//! lease ended. It leaves everything else to the runner, whose death it outlives: the runner finds
-//! `guard.json` again and talks to `guard.sock`. One thread, no locks, all waiting in one `poll`.
+//! It decides only the VMM's privileges, and when to pause it because its lease expired. The runner
+//! does everything else. The guard outlives the runner, which finds it again through `guard.json`
+//! and `guard.sock`. It has one thread, no locks, and waits in one `poll`.
 //!
 //! ```text
 //!   runner ─ exec ─► guard ─ fork ─► daemon (session of its own) ─ fork ─► VMM (uid, no rights)

@@ -1,11 +1,11 @@
-//! What is said on the guard's socket: one JSON object a line in, one line out.
+//! Protocol of the guard's socket: one JSON line per command and per reply.
 
 use crate::lease::{Failover, Grant, Lease};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-/// Version of commands, answers and records. A guard lives as long as its VM and so meets runners
-/// of later builds: they tell by this what it understands.
+/// Version of commands, replies and records. A guard lives as long as its VM, so runners of later
+/// builds use this to learn what it supports.
 pub const PROTOCOL_VERSION: u32 = 1;
 /// Longest line; a command is below 200 bytes.
 pub const LINE_BYTES_MAX: usize = 4096;
@@ -39,7 +39,7 @@ impl From<GrantOrder> for Grant {
     }
 }
 
-/// How the VMM is asked to go.
+/// Parameters of the command that stops the VMM.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct StopOrder {
@@ -59,14 +59,14 @@ pub enum StopSignal {
 pub fn parse(line: &[u8]) -> Result<Command, String> {
     let wrong = |cause| format!("not a command: {cause}");
     let mut fields: Map<String, Value> = serde_json::from_slice(line).map_err(wrong)?;
-    let version = fields.remove("version").ok_or("a command has a version")?;
+    let version = fields.remove("version").ok_or("the command has no version")?;
     if version != PROTOCOL_VERSION {
-        return Err(format!("version {version} is not spoken here, but {PROTOCOL_VERSION}"));
+        return Err(format!("unsupported version {version}, expected {PROTOCOL_VERSION}"));
     }
     serde_json::from_value(Value::Object(fields)).map_err(wrong)
 }
 
-/// The answer to every command: what was refused, if anything, and how things stand.
+/// Reply to every command: the error, if any, and the current state.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Answer<'a> {

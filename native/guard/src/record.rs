@@ -1,5 +1,5 @@
-//! The two files that a guard leaves: who lives, and how it ended. Atomic and durable, so that a
-//! runner that starts at any moment reads one whole record or none.
+//! The guard's two record files: the running processes, and the VMM's exit. Both are written
+//! atomically and durably, so a runner that starts at any moment reads a whole record or none.
 
 use serde::Serialize;
 use std::fs::{self, File, OpenOptions};
@@ -19,7 +19,7 @@ pub struct GuardRecord {
     /// Field 22 of /proc/PID/stat, clock ticks since boot: a pid alone may have a new owner.
     pub guard_start_time: u64,
     pub vmm_start_time: u64,
-    /// A record of an earlier boot names nobody.
+    /// The pids of a record from an earlier boot are meaningless.
     pub boot_id: String,
     /// Descriptor of /dev/userfaultfd inside the VMM, which has no right to open it.
     pub userfaultfd_device_fd: Option<RawFd>,
@@ -38,12 +38,12 @@ pub struct ExitRecord {
     /// Exit code, `null` when a signal ended it.
     pub code: Option<i32>,
     pub signal: Option<i32>,
-    /// The lease had ended and the VMM stood still.
+    /// The lease had expired and the VMM was paused.
     pub lease_paused: bool,
     pub at_ms: u64,
 }
 
-/// Puts `record` at `path`: whole and on disk, or not at all.
+/// Writes `record` to `path` atomically and durably.
 pub fn write_durably(path: &Path, record: &impl Serialize) -> io::Result<()> {
     let folder = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
     let draft = path.with_extension("json.new");

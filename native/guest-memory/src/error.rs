@@ -1,4 +1,4 @@
-//! What can go wrong with another process's memory.
+//! Errors in accessing another process's memory.
 
 use std::io;
 

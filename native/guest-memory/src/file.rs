@@ -1,4 +1,4 @@
-//! The memory file itself: reads without a mapping, writes, holes.
+//! The guest memory file: reads without a mapping, writes and holes.
 
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -8,7 +8,7 @@ use std::path::Path;
 
 use crate::MemoryError;
 
-/// A guest's memory file, opened for one side of a move.
+/// A guest's memory file, opened for one side of a migration.
 #[derive(Debug)]
 pub struct MemoryFile {
     file: File,
@@ -21,7 +21,7 @@ impl MemoryFile {
         Self::open(OpenOptions::new().read(true), path, memory_bytes)
     }
 
-    /// The target's side. The caller empties it with `discard_all` before a move.
+    /// The target's side. The caller empties it with `discard_all` before a migration.
     pub fn open_target(path: &Path, memory_bytes: u64) -> Result<Self, MemoryError> {
         Self::open(OpenOptions::new().read(true).write(true), path, memory_bytes)
     }
@@ -61,14 +61,14 @@ impl MemoryFile {
         self.file.write_all_at(bytes, offset).map_err(MemoryError::system("writing guest memory"))
     }
 
-    /// Gives a page of zeros to every hole of a part; what is there stays, also what a guest writes
-    /// at this very moment.
+    /// Allocates a zero page for every hole in a range. Existing data stays, including concurrent
+    /// guest writes.
     pub fn fill_holes(&self, offset: u64, length: u64) -> Result<(), MemoryError> {
         allocate(&self.file, libc::FALLOC_FL_KEEP_SIZE, (offset, length))
             .map_err(MemoryError::system("filling a hole of guest memory"))
     }
 
-    /// Makes a part a hole again, also where a process has it mapped; it reads as zeros.
+    /// Punches a hole, even where a process has the range mapped; it then reads as zeros.
     pub fn discard(&self, offset: u64, length: u64) -> Result<(), MemoryError> {
         discard_range(&self.file, offset, length)
     }

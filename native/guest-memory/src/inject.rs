@@ -1,13 +1,12 @@
-//! Runs one system call inside another process, by `ptrace`, and leaves no trace of it.
+//! Runs one system call inside another process, by `ptrace`, and restores the process afterwards.
 //!
-//! One thread is seized and interrupted; its registers are saved, a `syscall` instruction that the
-//! process has anyway (vdso, libc) is executed with our arguments, and the registers are put back
-//! at a stop inside signal handling, where the kernel restarts a system call that was interrupted.
-//! Signals that arrive meanwhile stay pending behind a full signal mask; a stop signal, which no
-//! mask holds, is sent again afterwards. Everything happens in one thread of ours that ends with
-//! it: if that thread failed midway, the kernel would detach by itself. Stops are seen by asking
-//! for their cause, never by waitpid(2): where the VMM is a child of this process, whoever reaps
-//! its children would take the reports away.
+//! One thread is seized and interrupted, and its registers are saved. An existing `syscall`
+//! instruction (vdso, libc) is executed with our arguments. The registers are restored at a stop
+//! inside signal handling, where the kernel restarts an interrupted system call. Signals that
+//! arrive meanwhile stay pending behind a full mask; a stop signal, which cannot be masked, is
+//! resent afterwards. A dedicated thread does all this, so the kernel detaches by itself if that
+//! thread fails midway. Stops are detected by querying their cause, never by waitpid(2): if the VMM
+//! is a child of this process, the code that reaps children would consume the reports.
 
 use std::fs::{self, File};
 use std::io;
@@ -34,8 +33,8 @@ pub struct SyscallCall {
     pub arguments: [i64; 3],
 }
 
-/// Runs the call in the main thread of the process; answers what the kernel returned (a negative
-/// error number for a refusal).
+/// Runs the call in the process's main thread; returns the kernel's result (a negative error number
+/// on failure).
 pub fn run_in_process(pid: i32, call: &SyscallCall) -> Result<i64, MemoryError> {
     let call = *call;
     let worker = std::thread::Builder::new()
@@ -81,7 +80,7 @@ fn executable_span(line: &str) -> Option<(u64, u64)> {
     Some((u64::from_str_radix(start, 16).ok()?, u64::from_str_radix(end, 16).ok()?))
 }
 
-/// Why a seized thread stands.
+/// Reason why a seized thread is stopped.
 enum Stop {
     /// At the beginning or the end of a system call.
     Syscall,
@@ -122,8 +121,8 @@ impl Tracee {
         self.set_registers(&changed)?;
         let result = self.step_over_syscall();
         self.set_registers(&saved)?;
-        // It stands at the end of a system call: from here the kernel would not restart the one
-        // that was interrupted, from the next stop it does. No instruction runs in between.
+        // The thread is stopped at a system call's exit. The kernel would not restart the
+        // interrupted call from here, but does from the next stop. No instruction runs in between.
         self.request(libc::PTRACE_INTERRUPT, 0, 0, "interrupting")?;
         self.request(libc::PTRACE_CONT, 0, 0, "going on")?;
         self.reach_event_stop()?;
@@ -144,7 +143,7 @@ impl Tracee {
                 Stop::Event => return Ok(()),
                 Stop::Syscall => self.request(libc::PTRACE_CONT, 0, 0, "going on")?,
                 Stop::Signal(signal) => {
-                    self.request(libc::PTRACE_CONT, 0, signal as usize, "handing on a signal")?;
+                    self.request(libc::PTRACE_CONT, 0, signal as usize, "forwarding a signal")?;
                 }
             }
         }
@@ -171,7 +170,7 @@ impl Tracee {
             // SAFETY: all-zero is a valid value of this struct.
             let mut cause: libc::siginfo_t = unsafe { std::mem::zeroed() };
             let at = (&raw mut cause) as usize;
-            if self.request(libc::PTRACE_GETSIGINFO, 0, at, "asking for the stop").is_ok() {
+            if self.request(libc::PTRACE_GETSIGINFO, 0, at, "querying the stop reason").is_ok() {
                 return Ok(match cause.si_code {
                     SYSCALL_STOP => Stop::Syscall,
                     code if code >> 8 == EVENT_STOP => Stop::Event,

@@ -1,13 +1,12 @@
-//! Guest RAM of a VMM process: where it is mapped, what is dirty in it, and userfaultfd.
+//! Guest RAM of a VMM process: its mapping, dirty tracking and userfaultfd.
 //!
-//! Guest RAM is a shared file. The source reads it only by `pread`: a mapping of ours would refill
-//! holes and hide the guest's own writes from nobody but would also not be tracked. What is dirty
-//! comes from userfaultfd write-protection in async mode, collected by `PAGEMAP_SCAN`; what is
-//! missing at the target of a post-copy comes from minor and missing faults of the same
-//! userfaultfd. The VMM needs no part in it: the userfaultfd is made inside it by `ptrace`
-//! (`inject`), which works for VMMs that were started before this program and under other names.
-//! A preloaded library would need control over how each VMM is started, and adopted VMs have none.
-//! What is done with pages and faults is left to `session`. Linux 6.7 on x86-64.
+//! Guest RAM is a shared file. The source reads it only by `pread`, because a mapping of its own
+//! would fill holes and would not be tracked. Dirty pages come from asynchronous userfaultfd write
+//! protection, collected by `PAGEMAP_SCAN`. A post-copy target learns of missing pages from minor
+//! and missing faults of the same userfaultfd. The VMM need not cooperate: the userfaultfd is
+//! created inside it by `ptrace` (`inject`), which also works for VMMs that another program
+//! started. A preloaded library would need control over each VMM's start, which adopted VMs rule
+//! out. `session` decides what to do with pages and faults. Requires Linux 6.7 on x86-64.
 
 mod error;
 mod file;

@@ -1,4 +1,4 @@
-//! Where a process maps a memory file.
+//! Locates a memory file in a process's address space.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;

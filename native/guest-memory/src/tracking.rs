@@ -1,4 +1,4 @@
-//! Which pages a guest has written: write-protection in async mode, collected by `PAGEMAP_SCAN`.
+//! Dirty page tracking: asynchronous write protection, collected by `PAGEMAP_SCAN`.
 
 use std::fs::File;
 use std::os::fd::AsRawFd;
@@ -59,7 +59,7 @@ impl Wanted {
     }
 }
 
-/// What one pass found.
+/// Totals of one scan.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ScanTotals {
     pub pages: u64,
@@ -76,8 +76,8 @@ pub struct DirtyTracker {
 }
 
 impl DirtyTracker {
-    /// Registers the guest's memory for write tracking; nothing is armed before the first
-    /// `collect`, which reports every page and means nothing but "armed".
+    /// Registers the guest's memory for write tracking. The first `collect` arms it and reports
+    /// every page, so its result is meaningless.
     pub fn start(pid: i32, path: &Path, memory_bytes: u64) -> Result<Self, MemoryError> {
         let mapping = GuestMapping::find(pid, path, memory_bytes)?;
         let pagemap = open_pagemap(pid)?;
@@ -121,7 +121,7 @@ impl DirtyTracker {
         Ok(())
     }
 
-    /// Leaves the registration to whoever waits for missing pages by it.
+    /// Stops tracking but keeps the registration, which post-copy fault handling still uses.
     pub fn leave(&mut self) {
         self.registered = false;
     }
@@ -161,7 +161,7 @@ impl DirtyTracker {
     }
 }
 
-/// What the guest has written since the last `collect`, for a thread beside the tracker's.
+/// Read-only view of the pages written since the last `collect`, for another thread.
 pub struct WriteMarks {
     pagemap: File,
     mapping: GuestMapping,

@@ -1,7 +1,7 @@
-//! The userfaultfd of a VMM: made inside it, kept open there, used from here.
+//! The userfaultfd of a VMM: created inside it, kept open there, and used from this process.
 //!
-//! The VMM keeps its own copy. If the mover held the only one, its death would release blocked
-//! vCPUs onto stale pages; as it is, they stay blocked until a new mover takes the copy again.
+//! The VMM keeps its own copy. If the runner held the only one, its death would release blocked
+//! vCPUs onto stale pages. Instead they stay blocked until a new runner takes the copy again.
 
 use std::fs;
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
@@ -47,7 +47,7 @@ const MESSAGES_MAX: usize = 64;
 /// Only one injection at a time: two tracers of one process would refuse each other.
 static INJECTION: Mutex<()> = Mutex::new(());
 
-/// What accesses to the range do.
+/// Effect of accesses to a registered range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FaultMode {
     /// Writes are recorded by the kernel and cost the guest one fault a page and round.
@@ -65,7 +65,7 @@ pub struct Fault {
     pub minor: bool,
 }
 
-/// What write tracking, where it is armed, is to know of pages that are mapped.
+/// Initial write-tracking state of newly mapped pages, where tracking is armed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Marks {
     Written,
@@ -82,10 +82,10 @@ impl Marks {
     }
 }
 
-/// What came of mapping a page.
+/// Result of mapping a page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Resolution {
-    /// Mapped, waiting threads go on.
+    /// Mapped; waiting threads resume.
     Mapped,
     /// It was mapped before; threads that wait are to be woken.
     AlreadyMapped,
@@ -126,18 +126,18 @@ impl Userfault {
         steal(pid, number)
     }
 
-    /// Takes the one that a mover before us has left in the process. It never makes one: threads
-    /// that wait do so on that very one.
+    /// Takes the userfaultfd that an earlier runner left in the process. It never creates one,
+    /// because blocked threads wait on the existing one.
     pub fn adopt(pid: i32) -> Result<Self, MemoryError> {
         let _one_at_a_time = INJECTION.lock().unwrap_or_else(PoisonError::into_inner);
         match find_descriptor(pid, is_ours)? {
             Some(number) => steal(pid, number),
-            None => Err(MemoryError::Mapping("the VMM holds no userfaultfd of a mover".into())),
+            None => Err(MemoryError::Mapping("the VMM has no userfaultfd to take over".into())),
         }
     }
 
-    /// Registers the whole guest. The kernel only ever adds to what a registration does: one that
-    /// waits for pages tracks writes, too, and ends by `unregister` alone.
+    /// Registers the whole guest. The kernel only adds modes to a registration: one that waits for
+    /// pages also tracks writes, and only `unregister` ends it.
     pub fn register(&self, mapping: &GuestMapping, mode: FaultMode) -> Result<(), MemoryError> {
         let mode = match mode {
             FaultMode::TrackWrites => MODE_WP,
@@ -151,7 +151,7 @@ impl Userfault {
         Ok(())
     }
 
-    /// Ends tracking or waiting for the whole guest; threads that wait go on.
+    /// Ends tracking and fault handling for the whole guest; waiting threads resume.
     pub fn unregister(&self, mapping: &GuestMapping) -> Result<(), MemoryError> {
         for range in mapping.ranges() {
             self.ioctl(IOCTL_UNREGISTER, &mut [range.address, range.length])
@@ -162,7 +162,7 @@ impl Userfault {
         self.wake_all(mapping)
     }
 
-    /// Maps pages that are in the file and lets their waiting threads go on.
+    /// Maps pages that are in the file and resumes their waiting threads.
     pub fn resolve(
         &self,
         address: u64,
@@ -216,13 +216,13 @@ impl Userfault {
             .map_err(MemoryError::system("waking a thread of the VMM"))
     }
 
-    /// Lets every thread that waits anywhere in the guest try again: faults that a dead mover had
-    /// read are told anew.
+    /// Makes every waiting thread of the guest retry, so that faults read by a dead runner are
+    /// reported again.
     pub fn wake_all(&self, mapping: &GuestMapping) -> Result<(), MemoryError> {
         mapping.ranges().iter().try_for_each(|range| self.wake(range.address, range.length))
     }
 
-    /// Waits for faults; calls `each` for every one, answers how many came.
+    /// Waits for faults, calls `each` for every one, and returns their count.
     pub fn wait_faults(
         &self,
         timeout: Duration,
@@ -292,7 +292,7 @@ fn steal(pid: i32, number: i32) -> Result<Userfault, MemoryError> {
     Ok(userfault)
 }
 
-/// A userfaultfd that a mover made: fresh, or with all features that we ask for.
+/// A userfaultfd that a runner made: fresh, or with all features that we ask for.
 fn is_ours(pid: i32, number: i32, target: &str) -> bool {
     target == "anon_inode:[userfaultfd]"
         && features_of(pid, number).is_some_and(|features| {

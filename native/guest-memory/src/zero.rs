@@ -1,8 +1,8 @@
-//! Whether a page is all zero.
+//! Zero page detection.
 
 use novacron_core::PAGE_BYTES;
 
-/// Whether every byte is zero; most pages that are not are known after their first bytes.
+/// True if every byte is zero; most other pages are rejected after their first bytes.
 pub fn is_zero_page(page: &[u8; PAGE_BYTES]) -> bool {
     let (blocks, _) = page.as_chunks::<256>();
     blocks.iter().all(|block| {

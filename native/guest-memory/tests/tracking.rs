@@ -179,8 +179,7 @@ fn a_missing_page_waits_until_it_is_there_and_then_reads_right() {
 
 #[test]
 fn nobody_waits_on_after_faults_are_off() {
-    // So large that clearing the marks takes a while: whoever comes to a page meanwhile waits for
-    // it.
+    // So large that clearing the marks takes a while: a thread that touches a page meanwhile waits.
     let bytes = 1 << 30;
     let guest = guest_of("off", bytes);
     for round in 0..30 {

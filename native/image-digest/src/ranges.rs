@@ -123,20 +123,20 @@ mod tests {
         fn new(name: &str, bytes: u64, writes: &[(u64, &[u8])]) -> Self {
             let path = std::env::temp_dir()
                 .join(format!("image-digest-{}-{name}", std::process::id()));
-            let file = File::create(&path).unwrap();
-            file.set_len(bytes).unwrap();
+            let file = File::create(&path).expect("a scratch file");
+            file.set_len(bytes).expect("a scratch file");
             for (offset, data) in writes {
-                file.write_all_at(data, *offset).unwrap();
+                file.write_all_at(data, *offset).expect("a scratch file");
             }
             Self(path)
         }
         fn digest(&self) -> ImageDigest {
-            digest_image(&self.0, RANGE).unwrap()
+            digest_image(&self.0, RANGE).expect("a scratch file")
         }
     }
     impl Drop for Image {
         fn drop(&mut self) {
-            std::fs::remove_file(&self.0).unwrap();
+            std::fs::remove_file(&self.0).expect("a scratch file");
         }
     }
 

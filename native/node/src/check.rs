@@ -1,4 +1,4 @@
-//! What the checks of an image ask and answer.
+//! Arguments and results of memory and disk verification.
 
 use napi::Result;
 use napi_derive::napi;
@@ -9,7 +9,7 @@ use novacron_session::{
 
 use crate::convert::{invalid, whole};
 
-/// One comparison of an image; see CheckedImage in runners/data-plane/sessions.ts.
+/// Result of verifying one image; see runners/data-plane/sessions.ts.
 #[napi(object, use_nullable = true)]
 pub struct NativeChecked {
     pub page_count: f64,
@@ -32,7 +32,7 @@ pub struct NativeRepair {
     pub written_page_count: f64,
 }
 
-/// What comparing all disks came to, both sides together.
+/// Result of verifying all disks, both sides together.
 #[napi(object, use_nullable = true)]
 pub struct NativeComparedDisks {
     pub block_count: f64,
@@ -41,7 +41,7 @@ pub struct NativeComparedDisks {
     pub cpu_ms: f64,
 }
 
-/// A block as it ought to be, in a file.
+/// A file with the correct content of a block that needs repair.
 #[napi(object, use_nullable = true)]
 pub struct NativeRightBlock {
     pub disk: f64,
@@ -49,14 +49,14 @@ pub struct NativeRightBlock {
     pub path: String,
 }
 
-/// A fault that a lab plants; `null` where hosts are real.
+/// An injected fault, for tests. Needs a build with the Cargo feature `fault-injection`.
 #[napi(object, use_nullable = true)]
 pub struct NativePlanted {
     /// read, skipped, received, decoded, stored or block.
     pub fault: String,
-    /// Of read, decoded and stored; of block the number of the block.
+    /// Page number for read, decoded and stored; block number for block.
     pub page: Option<f64>,
-    /// Of skipped: 16 bytes in hex that every skipped page contains.
+    /// For skipped: 16 bytes in hex that every skipped page contains.
     pub mark: Option<String>,
 }
 
@@ -117,7 +117,7 @@ pub(crate) fn verification_mode(text: &str) -> Result<VerificationMode> {
         "before-resume" => Ok(VerificationMode::BeforeResume),
         "after-resume" => Ok(VerificationMode::AfterResume),
         "off" => Ok(VerificationMode::Off),
-        _ => Err(invalid("exactness is before-resume, after-resume or off")),
+        _ => Err(invalid("exactness must be before-resume, after-resume or off")),
     }
 }
 
@@ -132,15 +132,15 @@ pub(crate) fn injected_faults(planted: Option<NativePlanted>) -> Result<Injected
         "block" => InjectedFaults { block: page, ..none },
         "stored" => InjectedFaults { stored: page, ..none },
         "skipped" => InjectedFaults { skipped: Some(skipped(page, planted.mark)?), ..none },
-        _ => return Err(invalid("no such planted fault")),
+        _ => return Err(invalid("unknown injected fault")),
     })
 }
 
 fn skipped(page: Option<u64>, mark: Option<String>) -> Result<Skipped> {
     let Some(mark) = mark else {
-        return page.map(Skipped::Page).ok_or_else(|| invalid("a page or a mark is skipped"));
+        return page.map(Skipped::Page).ok_or_else(|| invalid("skipped needs a page or a mark"));
     };
     let number = u128::from_str_radix(&mark, 16).ok().filter(|_| mark.len() == MARK_BYTES * 2);
     number.map(|number| Skipped::Marked(number.to_be_bytes()))
-        .ok_or_else(|| invalid("a mark is 16 bytes in hex"))
+        .ok_or_else(|| invalid("the mark must be 16 bytes in hex"))
 }

@@ -1,4 +1,4 @@
-//! Numbers, credentials and errors on their way between JavaScript and `session`.
+//! Conversions of numbers, addresses, credentials and errors between JavaScript and `session`.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -12,7 +12,7 @@ use novacron_transport::tls::{CredentialFiles, Credentials};
 /// 2^53 - 1, the largest whole number that JavaScript keeps exactly.
 const WHOLE_MAX: f64 = 9_007_199_254_740_991.0;
 
-/// Certificate files of a host and what it refuses.
+/// A host's certificate files and the revoked serial numbers.
 #[napi(object, use_nullable = true)]
 pub struct NativeTls {
     pub cert_path: String,
@@ -21,7 +21,7 @@ pub struct NativeTls {
     pub revoked_serials: Vec<String>,
 }
 
-/// What ended a session.
+/// The failure that ended a session.
 #[napi(object, use_nullable = true)]
 pub struct NativeFailure {
     pub code: String,
@@ -99,7 +99,7 @@ pub(crate) fn digest_hex(digest: u128) -> String {
     format!("{digest:032x}")
 }
 
-/// Reads the files; unusable ones are the caller's mistake.
+/// Loads the credential files; unusable ones are an input error.
 pub(crate) fn credentials(tls: &NativeTls) -> Result<Credentials> {
     let files = CredentialFiles {
         ca: PathBuf::from(&tls.ca_path),
@@ -113,17 +113,17 @@ pub(crate) fn credentials(tls: &NativeTls) -> Result<Credentials> {
     Ok(credentials)
 }
 
-/// The kinds of network for one-sided writes, the best first; `None` for none.
+/// Parses the RDMA setting into providers, best first; `None` disables RDMA.
 pub(crate) fn providers(name: Option<String>) -> Result<Option<&'static [Provider]>> {
     let known = |name: String| {
         let named = Provider::FOR_MIGRATIONS.chunks(1).find(|one| one[0].name() == name);
         let all = (name == "auto").then_some(Provider::FOR_MIGRATIONS);
-        named.or(all).ok_or_else(|| invalid("rdma is auto, verbs, efa or tcp"))
+        named.or(all).ok_or_else(|| invalid("rdma must be auto, verbs, efa or tcp"))
     };
     name.map(known).transpose()
 }
 
 pub(crate) fn format_address(address: &str, port: f64) -> Result<SocketAddr> {
-    let address = address.parse().map_err(|_| invalid("the address is no IP address"))?;
+    let address = address.parse().map_err(|_| invalid("the address is not an IP address"))?;
     Ok(SocketAddr::new(address, small(port, "port")?))
 }

@@ -1,4 +1,4 @@
-//! The handle of one runner's part in the gossip.
+//! Handle of a runner's gossip member.
 
 use std::sync::{Mutex, PoisonError};
 
@@ -32,7 +32,7 @@ pub enum NativeGossipReport {
     Down { id: f64 },
 }
 
-/// Every event answers what is to be done.
+/// Gossip member. Every event method returns the commands to execute.
 #[napi]
 pub struct NativeGossip {
     node: Mutex<Node>,

@@ -1,4 +1,4 @@
-//! What a move that has not begun would be like: measurements of guest and link, and the forecast.
+//! Dry-run support: the guest probe, the link probe and the estimate.
 
 use std::path::PathBuf;
 
@@ -22,18 +22,18 @@ pub struct NativeGaugeOptions {
     pub duration_ms: f64,
 }
 
-/// Distinct bytes that were written so long after there were none.
+/// Distinct bytes written within `afterMs` of the probe's start.
 #[napi(object, use_nullable = true)]
 pub struct NativeWritten {
     pub after_ms: f64,
     pub bytes: f64,
 }
 
-/// What a codec does to this guest's pages.
+/// Result of trying a codec on this guest's pages.
 #[napi(object, use_nullable = true)]
 pub struct NativeTrial {
     pub codec: String,
-    /// Of one core, for a byte.
+    /// CPU time of one core per byte.
     pub nanos: f64,
     pub part: f64,
 }
@@ -78,7 +78,7 @@ impl NativeGuestGauge {
         Ok(Self { probe: probe.map_err(|failure| to_error(&failure))? })
     }
 
-    /// Settles when tracking is off again, whatever happened.
+    /// Settles once tracking is off again, on success or failure.
     #[napi(ts_return_type = "Promise<NativeGuestReading>")]
     pub fn reading<'env>(&self, env: &'env Env) -> Result<Object<'env>> {
         promise::<NativeGuestReading>(env, |settle| {
@@ -121,7 +121,7 @@ impl From<LinkReading> for NativeLinkReading {
     }
 }
 
-/// Fills the link for a moment; see `link_gauge` in session.
+/// Measures the link by filling it briefly; see `link::probe` in `session`.
 #[napi(ts_return_type = "Promise<NativeLinkReading>")]
 pub fn gauge_native_link(env: &Env, options: NativeLinkGaugeOptions) -> Result<Object<'_>> {
     let link = link(&options.route)?;
@@ -165,7 +165,7 @@ impl From<Estimate> for NativeForesight {
     }
 }
 
-/// Plays the move with what was measured; a pure function.
+/// Simulates the migration from the measurements; a pure function.
 #[napi]
 pub fn foresee_native(
     reading: NativeGuestReading,

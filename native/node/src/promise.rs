@@ -8,11 +8,11 @@ use crate::convert::to_error;
 
 type Resolver<T> = Box<dyn FnOnce(Env) -> Result<T> + Send>;
 
-/// Makes a promise and hands `begin` the function that settles it, from any thread.
-pub(crate) fn promise<'env, T: ToNapiValue + Send + 'static>(
-    env: &'env Env,
+/// Creates a promise and passes `begin` a function that settles it from any thread.
+pub(crate) fn promise<T: ToNapiValue + Send + 'static>(
+    env: &Env,
     begin: impl FnOnce(Box<dyn FnOnce(std::result::Result<T, Failure>) + Send>) -> Result<()>,
-) -> Result<Object<'env>> {
+) -> Result<Object<'_>> {
     let (deferred, promise) = env.create_deferred::<T, Resolver<T>>()?;
     let unused = deferred.clone();
     let begun = begin(Box::new(move |answer| match answer {

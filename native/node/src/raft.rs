@@ -20,7 +20,7 @@ pub struct NativeRaftOptions {
     pub kept_entry_count: f64,
 }
 
-/// A frame for another member; `kind` is for people.
+/// A frame for another member; `kind` is for logs.
 #[napi(object, use_nullable = true, object_from_js = false)]
 pub struct NativeRaftMessage {
     pub kind: String,
@@ -64,7 +64,7 @@ pub struct NativeRaftProgress {
     pub is_heard: bool,
 }
 
-/// An entry of the log without what it says; `digest` tells two of them apart.
+/// A log entry without its data; `digest` distinguishes entries.
 #[napi(object, use_nullable = true, object_from_js = false)]
 pub struct NativeRaftEntry {
     pub index: f64,
@@ -72,15 +72,16 @@ pub struct NativeRaftEntry {
     pub digest: f64,
 }
 
-/// What a durable entry says about the log: with `start`, all before is forgotten and the next ones
-/// follow that place; `entries` take the place of all from the first one on.
+/// Effect of a durable record on the log. With `start`, all earlier entries are dropped and the
+/// next ones follow that position; `entries` replace all from their first index on.
 #[napi(object, use_nullable = true, object_from_js = false)]
 pub struct NativeRaftEntries {
     pub start: Option<NativeRaftEntry>,
     pub entries: Vec<NativeRaftEntry>,
 }
 
-/// One member. Every event answers what is to be done; an error means that the member must end.
+/// Raft member. Every event method returns the commands to execute; after an error the member must
+/// stop.
 #[napi]
 pub struct NativeRaft {
     node: Mutex<Node>,
@@ -88,7 +89,7 @@ pub struct NativeRaft {
 
 #[napi]
 impl NativeRaft {
-    /// The member that has written these entries, in this order.
+    /// Restores a member from the records it wrote, in order.
     #[napi(factory)]
     pub fn open(options: NativeRaftOptions, entries: Vec<Buffer>) -> Result<Self> {
         let settings = Settings {
@@ -120,7 +121,7 @@ impl NativeRaft {
         NativeRaftState { index: index as f64, state: state.to_vec().into() }
     }
 
-    /// Of all members while this one leads; empty otherwise.
+    /// Progress of all members while this one leads; empty otherwise.
     #[napi(getter)]
     pub fn progress(&self) -> Vec<NativeRaftProgress> {
         let node = self.node.lock().unwrap_or_else(PoisonError::into_inner);
@@ -185,7 +186,7 @@ impl NativeRaft {
     }
 }
 
-/// What a durable record says about the log, for checks and for people.
+/// Decodes a durable record's effect on the log, for checks and diagnostics.
 #[napi]
 pub fn raft_entries_of(record: &[u8]) -> Result<NativeRaftEntries> {
     let known = entries_of(record).map_err(|error| invalid(&error.to_string()))?;

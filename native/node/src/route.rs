@@ -1,4 +1,4 @@
-//! Where lanes go and by what, and the tunnel of the runners' control connection.
+//! Lane routes (address and transport), and the tunnel for the runners' control connection.
 
 use std::os::fd::IntoRawFd;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use novacron_transport::{Link, LinkError, PeerIdentity, quic};
 use crate::convert::{NativeTls, credentials, format_address, invalid};
 use crate::promise::promise;
 
-/// See LaneRoute in runners/data-plane/routes.ts.
+/// See `LaneRoute` in runners/data-plane/routes.ts.
 #[napi(object, use_nullable = true)]
 pub struct NativeRoute {
     pub address: String,
@@ -35,11 +35,11 @@ pub(crate) fn link(route: &NativeRoute) -> Result<Arc<dyn Link>> {
     Ok(match route.transport.as_str() {
         "tcp" => Arc::new(Connector::new(address, &ours, &identity, socket).map_err(unusable)?),
         "quic" => Arc::new(quic::Connector::new(address, &ours, &identity).map_err(unusable)?),
-        _ => return Err(invalid("the transport is tcp or quic")),
+        _ => return Err(invalid("the transport must be tcp or quic")),
     })
 }
 
-/// Answers the descriptor of a socket, which is the caller's to close.
+/// Resolves to a socket descriptor, which the caller must close.
 #[napi(ts_return_type = "Promise<number>")]
 pub fn open_native_tunnel(env: &Env, route: NativeRoute) -> Result<Object<'_>> {
     let link = link(&route)?;

@@ -1,4 +1,4 @@
-//! The source's handle.
+//! Handle of a source session.
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -20,7 +20,7 @@ use crate::convert::{
 use crate::promise::promise;
 use crate::route::{NativeRoute, link};
 
-/// Options of a source; see SourceOptions in runners/data-plane/sessions.ts.
+/// Options of a source; see `SourceOptions` in runners/data-plane/sessions.ts.
 #[napi(object, use_nullable = true)]
 pub struct NativeSourceOptions {
     pub migration: String,
@@ -65,7 +65,7 @@ pub struct NativeFinishedMemory {
     pub holes_ms: f64,
 }
 
-/// See PageEncoding in contracts/migration/compression.ts.
+/// The codec in use; see contracts/migration/compression.ts.
 #[napi(object, use_nullable = true)]
 pub struct NativeEncoding {
     pub codec: String,
@@ -73,14 +73,14 @@ pub struct NativeEncoding {
     pub ratio: f64,
 }
 
-/// See LinkConnections in contracts/migration/link-connections.ts.
+/// See `LinkConnections` in contracts/migration/link-connections.ts.
 #[napi(object, use_nullable = true)]
 pub struct NativeConnections {
     pub count: f64,
     pub reason: String,
 }
 
-/// See RdmaReport in contracts/migration/rdma.ts.
+/// See `RdmaReport` in contracts/migration/rdma.ts.
 #[napi(object, use_nullable = true)]
 pub struct NativeRdma {
     pub network: String,
@@ -95,7 +95,7 @@ impl From<FabricView> for NativeRdma {
     }
 }
 
-/// See PathReport in contracts/migration/path-mode.ts.
+/// See `PathReport` in contracts/migration/path-mode.ts.
 #[napi(object, use_nullable = true)]
 pub struct NativePath {
     pub mode: String,
@@ -236,7 +236,7 @@ impl From<ConvergenceAnswer> for NativeDecision {
     }
 }
 
-/// What a target has agreed to, as in sessions.ts.
+/// Optional capabilities that the target has agreed to; see sessions.ts.
 #[napi(object, use_nullable = true)]
 #[allow(clippy::struct_excessive_bools, reason = "independent facts, in every combination")]
 pub struct NativeTargetKnows {
@@ -248,7 +248,7 @@ pub struct NativeTargetKnows {
     pub filler: bool,
 }
 
-/// What the ledger keeps of a last pass whose missing pages are still to be served.
+/// The ledger's record of a last pass whose missing pages are still to be served.
 #[napi(object, use_nullable = true)]
 pub struct NativeFrozenRecord {
     pub digest: String,
@@ -256,7 +256,7 @@ pub struct NativeFrozenRecord {
     pub missing_page_count: f64,
 }
 
-/// See StreamFigures in contracts/migration/engine.ts.
+/// Statistics of the stream engine; see contracts/migration/engine.ts.
 #[napi(object, use_nullable = true)]
 pub struct NativeStreamFigures {
     pub stream_bytes: f64,
@@ -278,7 +278,7 @@ impl NativeSource {
         Self::hold(options, SourceSession::open)
     }
 
-    /// Takes over the post-copy of a runner that died after the hand-over.
+    /// Takes over the post-copy of a runner that died after the switchover.
     #[napi(factory)]
     pub fn resume(options: NativeSourceOptions, record: NativeFrozenRecord) -> Result<Self> {
         let digest = u128::from_str_radix(&record.digest, 16)
@@ -446,7 +446,7 @@ impl NativeSource {
     #[napi]
     pub fn set_share(&self, percent: f64) -> Result<()> {
         if !(1.0..100.0).contains(&percent) {
-            return Err(invalid("sharePercent is 1 to 99"));
+            return Err(invalid("sharePercent must be 1 to 99"));
         }
         self.session()?.set_share(percent / 100.0);
         Ok(())
@@ -464,7 +464,15 @@ impl NativeSource {
         Ok(())
     }
 
-    /// `auto`, or the name of a codec; `none` is what every target understands.
+    /// Moves the deadline to `remainingMs` from now, or from the start of pre-copy if that is still
+    /// to come.
+    #[napi]
+    pub fn set_deadline(&self, remaining_ms: f64) -> Result<()> {
+        self.session()?.set_deadline(millis(remaining_ms, "remainingMs")?);
+        Ok(())
+    }
+
+    /// `auto` or a codec name; every target supports `none`.
     #[napi]
     pub fn set_encoding(&self, encoding: String) -> Result<()> {
         let fixed = || Codec::from_name(&encoding).map(Encoding::Always);
@@ -496,7 +504,7 @@ impl NativeSource {
         Ok(())
     }
 
-    /// Resolves when tracking is off; the handle still answers `snapshot`.
+    /// Resolves when tracking is off; `snapshot` still works afterwards.
     #[napi(ts_return_type = "Promise<void>")]
     pub fn abort<'env>(&self, env: &'env Env) -> Result<Object<'env>> {
         let session = self.session()?;
@@ -551,5 +559,5 @@ fn to_options(options: NativeSourceOptions, link: Arc<SwitchedLink>) -> Result<S
 }
 
 fn path_mode(name: &str) -> Result<PathMode> {
-    PathMode::from_name(name).ok_or_else(|| invalid("there is no such mode of a path"))
+    PathMode::from_name(name).ok_or_else(|| invalid("unknown path mode"))
 }

@@ -1,4 +1,4 @@
-//! The listener's and the target's handles.
+//! Handles of the lane listener and of a target session.
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -32,14 +32,14 @@ pub struct NativeListenerOptions {
     pub quic_control_socket: Option<String>,
 }
 
-/// See PageGroup in runners/data-plane/sessions.ts.
+/// See `PageGroup` in runners/data-plane/sessions.ts.
 #[napi(object, use_nullable = true)]
 pub struct NativePageGroup {
     pub name: String,
     pub memory_paths: Vec<String>,
 }
 
-/// Options of a target; see TargetOptions in runners/data-plane/sessions.ts.
+/// Options of a target; see `TargetOptions` in runners/data-plane/sessions.ts.
 #[napi(object, use_nullable = true)]
 pub struct NativeTargetOptions {
     pub migration: String,
@@ -151,7 +151,7 @@ impl NativeListener {
         Ok(Self { listener: Mutex::new(Some(listener)), port, revoked })
     }
 
-    /// Serials of the certificates that are refused from now on, in place of those named before.
+    /// Replaces the list of revoked certificate serials.
     #[napi]
     pub fn revoke(&self, serials: Vec<String>) -> Result<()> {
         self.revoked.replace(&serials.join("\n")).map_err(|error| invalid(&error.to_string()))
@@ -307,7 +307,8 @@ impl NativeTarget {
     pub fn compared_disks<'env>(&self, env: &'env Env) -> Result<Object<'env>> {
         let session = self.session()?;
         promise::<NativeComparedDisks>(env, |settle| {
-            session.compared_disks().on_ready(|answer| settle(answer.map(NativeComparedDisks::from)));
+            session.compared_disks()
+                .on_ready(|answer| settle(answer.map(NativeComparedDisks::from)));
             Ok(())
         })
     }

@@ -1,5 +1,5 @@
-//! `novacron-probe`: tries the kernel features that the memory engine needs, on memory of its own,
-//! and prints one JSON object. Decides nothing; `novacron doctor` says what follows.
+//! `novacron-probe`: tests the kernel features that the memory engine needs on its own memory, and
+//! prints one JSON object. `novacron doctor` interprets the result.
 
 use std::ffi::c_void;
 use std::os::fd::RawFd;
@@ -24,7 +24,7 @@ const CATEGORY_WRITTEN: u64 = 1 << 1;
 
 #[repr(C)]
 #[derive(Default)]
-struct Api { api: u64, features: u64, ioctls: u64 }
+struct Api { version: u64, features: u64, ioctls: u64 }
 #[repr(C)]
 #[derive(Default)]
 struct Register { start: u64, len: u64, mode: u64, ioctls: u64 }
@@ -113,7 +113,7 @@ fn track(uffd: RawFd) -> Result<(), String> {
 
 fn features(uffd: RawFd) -> Result<u64, String> {
     let wanted = FEATURE_WP_ASYNC | FEATURE_WP_UNPOPULATED | FEATURE_WP_HUGETLBFS_SHMEM;
-    let mut api = Api { api: UFFD_API, features: wanted, ..Api::default() };
+    let mut api = Api { version: UFFD_API, features: wanted, ..Api::default() };
     ioctl(uffd, UFFDIO_API, &mut api).map_err(|error| format!("api: {error}"))?;
     Ok(api.features)
 }

@@ -1,7 +1,7 @@
-//! Whole numbers and byte strings in frames and records: big-endian, and total in reading. Any
-//! bytes give a value or `Malformed`, and no length is believed before the bytes are there.
+//! Encoding of integers and byte strings in frames and records: big-endian. Any input yields a
+//! value or `Malformed`, and no length is trusted before its bytes are present.
 
-/// Bytes are not what they should be.
+/// The input is malformed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Malformed;
 
@@ -71,7 +71,7 @@ impl<'a> Reader<'a> {
         (0..count).map(|_| item(self)).collect()
     }
 
-    /// Nothing may be left.
+    /// Fails if input is left over.
     pub(crate) fn end(self) -> Result<(), Malformed> {
         if self.rest.is_empty() { Ok(()) } else { Err(Malformed) }
     }

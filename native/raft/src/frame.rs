@@ -1,5 +1,5 @@
-//! Messages between the members of a group as bytes. Peers' bytes meet this reader and nothing
-//! else: the protobuf runtime under `raft` is old, and sees only what this process has made.
+//! Wire format of messages between members. Only this reader sees peers' bytes: the protobuf
+//! runtime under `raft` is old, and receives only what this process has encoded.
 //!
 //! ```text
 //! u8 version  u32 group  u8 kind  u64 from  u64 to  u64 term  u64 log term  u64 index
@@ -104,7 +104,7 @@ pub(crate) fn write_entry(writer: &mut Writer, entry: &Entry) {
         .bytes(&entry.context);
 }
 
-/// An entry; one that changes the members says so in a form that can be read.
+/// Reads an entry, and checks that a membership change in it can be decoded.
 pub(crate) fn read_entry(reader: &mut Reader<'_>) -> Result<Entry, Malformed> {
     let mut entry = Entry::default();
     let changes_members = reader.flag()?;

@@ -1,10 +1,10 @@
-//! One member of a Raft group, pure: events in (time, frames of other members, work, what has
-//! become durable), commands out (write, send, report). It has no clock, disk, network or
-//! randomness of its own; whoever runs it lends them, in a simulation as in a runner.
+//! One member of a Raft group as a pure state machine: events in (time, frames, requests, completed
+//! writes), commands out (write, send, report). The caller supplies clock, disk, network and
+//! randomness, in a simulation as in a runner.
 //!
-//! The rules are those of the `raft` crate (Ongaro 2014, with pre-vote, check-quorum, learners and
-//! joint changes of members). This crate adds what `raft` leaves to its users: the log, its form on
-//! disk and in frames, and the order in which commands are safe to obey.
+//! The protocol is the `raft` crate's (Ongaro 2014, with pre-vote, check-quorum, learners and joint
+//! consensus). This crate adds what `raft` leaves to its users: the log, its disk and wire formats,
+//! and a safe order of commands.
 
 mod coding;
 mod frame;

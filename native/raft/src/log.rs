@@ -1,4 +1,4 @@
-//! The log of one member in memory, as `raft` reads it: what the disk has or is being given.
+//! A member's in-memory log, as `raft` reads it: the entries that are durable or being written.
 
 use core::cell::Cell;
 
@@ -28,8 +28,8 @@ pub(crate) struct Log {
 }
 
 impl Log {
-    /// The log of a member that has written these records. `founders` begin with a first entry that
-    /// nobody has proposed; others are empty until a leader sends them a log snapshot.
+    /// Rebuilds the log from a member's records. `founders` start with a first entry that nobody
+    /// proposed; other members are empty until a leader sends them a log snapshot.
     pub(crate) fn load<'a>(
         founders: &[u64],
         records: impl IntoIterator<Item = &'a [u8]>,
@@ -64,12 +64,12 @@ impl Log {
         Ok(log)
     }
 
-    /// All records that this log needs, in the place of those that made it.
+    /// Returns records that describe the whole log, to replace those written so far.
     pub(crate) fn records(&self) -> Vec<Vec<u8>> {
         vec![encode_base(self.start, &self.snapshot), encode_turn(&self.vote, &self.entries)]
     }
 
-    /// Adds entries in the place of all from the first one's index on.
+    /// Appends entries, replacing all from the first one's index on.
     pub(crate) fn append(&mut self, entries: Vec<Entry>) -> Result<(), Malformed> {
         let Some(first) = entries.first() else { return Ok(()) };
         let kept = first.index.checked_sub(self.start.index + 1).ok_or(Malformed)? as usize;
@@ -81,7 +81,7 @@ impl Log {
         Ok(())
     }
 
-    /// Forgets everything for a state that a leader has sent.
+    /// Replaces the whole log with a snapshot from the leader.
     pub(crate) fn restore(&mut self, snapshot: Snapshot) {
         let metadata = snapshot.get_metadata();
         self.start = Place { index: metadata.index, term: metadata.term };
@@ -90,8 +90,8 @@ impl Log {
         self.snapshot = snapshot;
     }
 
-    /// Puts the state after `index` in the place of entries, but for the last `kept_entries` of
-    /// them; false when it is not newer.
+    /// Replaces entries up to `index` with the state after it, keeping the last `kept_entries` of
+    /// them. Returns false if the state is not newer.
     pub(crate) fn compact(&mut self, index: u64, state: &[u8], kept_entries: u64) -> bool {
         if index <= self.snapshot.get_metadata().index || index > self.last_place().index {
             return false;
@@ -126,7 +126,7 @@ impl Log {
         self.members.push((index, state));
     }
 
-    /// The members, and since which index at least they are so; 0 for who knows of none.
+    /// Returns the members and an index since which they are unchanged; 0 if none are known.
     pub(crate) fn present_members(&self) -> (u64, ConfState) {
         self.members.last().cloned().unwrap_or_default()
     }

@@ -1,5 +1,5 @@
-//! Who belongs to a group, and how that changes: jointly, so that at no moment a majority of the
-//! old members and one of the new ones could decide different things.
+//! Group membership. It changes by joint consensus, so that majorities of the old and the new
+//! members can never decide differently.
 
 use raft::eraftpb::{
     ConfChangeSingle, ConfChangeTransition, ConfChangeType, ConfChangeV2, ConfState,
@@ -13,7 +13,7 @@ pub struct Members {
     pub voters: Vec<u64>,
     /// They follow the log and have no vote.
     pub learners: Vec<u64>,
-    /// Voters of the members before: while there are any, a decision needs both majorities.
+    /// Voters of the previous membership: while there are any, a decision needs both majorities.
     pub leaving: Vec<u64>,
 }
 
@@ -32,7 +32,7 @@ impl From<&ConfState> for Members {
     }
 }
 
-/// What leads from the present members to the wanted ones; without changes if they are the same.
+/// Returns the change from the current to the wanted members; it is empty if they are equal.
 pub(crate) fn change_to(present: &ConfState, voters: &[u64], learners: &[u64]) -> ConfChangeV2 {
     let mut change = ConfChangeV2::default();
     change.set_transition(ConfChangeTransition::Auto);
@@ -61,7 +61,7 @@ const KINDS: [ConfChangeType; 3] =
 const TRANSITIONS: [ConfChangeTransition; 3] =
     [ConfChangeTransition::Auto, ConfChangeTransition::Implicit, ConfChangeTransition::Explicit];
 
-/// The form in which a change stands in the log.
+/// Encodes a change for the log.
 pub(crate) fn encode_change(change: &ConfChangeV2) -> Vec<u8> {
     let mut writer = Writer::default();
     writer.byte(change.get_transition() as u8).list(change.get_changes(), |writer, single| {
@@ -70,7 +70,7 @@ pub(crate) fn encode_change(change: &ConfChangeV2) -> Vec<u8> {
     writer.end()
 }
 
-/// No bytes are the change that ends a joint membership.
+/// Decodes a change; empty input is the change that ends a joint membership.
 pub(crate) fn decode_change(bytes: &[u8]) -> Result<ConfChangeV2, Malformed> {
     let mut change = ConfChangeV2::default();
     if bytes.is_empty() {

@@ -1,4 +1,4 @@
-//! The member: gives events to `raft` and draws the commands from what it is then ready for.
+//! Raft member: feeds events to `raft` and turns its ready state into commands.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -26,46 +26,46 @@ const UNDECIDED_BYTES_MAX: u64 = 2 * PROPOSAL_BYTES_MAX as u64;
 /// A log snapshot that was not answered for so long is sent again.
 const SNAPSHOT_TIMEOUT_TICKS: u64 = 50;
 
-/// What a member has to be told once.
+/// Configuration of a member.
 #[derive(Clone, Debug)]
 pub struct Settings {
     /// Its number, from 1; a machine that comes back without its disk needs a new one.
     pub id: u64,
     /// Frames of other groups are not read.
     pub group: u32,
-    /// The first voters, the same for each of them. Empty for who joins later.
+    /// The initial voters, identical on each of them. Empty for a member that joins later.
     pub founders: Vec<u64>,
     /// Spreads the moments at which members campaign.
     pub seed: u64,
-    /// Entries that stay below a log snapshot: a member that lags by less gets those instead of
-    /// the whole state. Fewer stay where they would be more than 1 MiB.
+    /// Entries kept below a log snapshot, so that a member that lags by less gets those instead of
+    /// the whole state. Fewer are kept if they exceed 1 MiB.
     pub kept_entries: u64,
 }
 
-/// What a member wants done, in the order in which it wants it.
+/// An action for the caller to execute, in the order given.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Command {
     /// Add to the durable records.
     Persist(Vec<u8>),
-    /// Put these in the place of all durable records so far, at once or not at all.
+    /// Atomically replace all durable records with these.
     Compact(Vec<Vec<u8>>),
-    /// `early` rests on nothing that is still being written; all else waits for the disk.
+    /// Send a frame. An `early` one depends on no pending write; all others wait for the disk.
     Send { to: u64, kind: &'static str, frame: Vec<u8>, early: bool },
-    /// For whoever runs the member; `early` as in `Send`.
+    /// An event for the caller; `early` as in `Send`.
     Report { report: Report, early: bool },
 }
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Report {
-    /// Everything up to this number is durable: to be given back to `Node::durable`.
+    /// Everything up to this number is durable; pass it to `Node::durable`.
     Written { number: u64 },
-    /// Decided for ever. `data` is empty for entries that the group makes for itself.
+    /// A committed entry. `data` is empty for the group's internal entries.
     Applied { place: Place, data: Bytes },
-    /// The member lagged too far: this state takes the place of all that was applied.
+    /// The member lagged too far: this state replaces everything applied so far.
     Restored { index: u64, state: Bytes },
-    /// Somebody who has joined needs the state as it is now: to be given to `Node::compact`.
+    /// A new member needs the current state; pass it to `Node::compact`.
     StateWanted,
-    /// Who belongs to the group since the entry at this index; told whenever it is news here.
+    /// The membership since the entry at this index; reported whenever it changes here.
     Members { index: u64, members: Members },
     /// `leader` is 0 when none is known. A leader is settled when it has applied everything that
     /// was decided before its term; only then its state is good for decisions and reads.
@@ -73,25 +73,25 @@ pub enum Report {
     /// A proposal has this place in the leader's log. It is decided when an entry with the same
     /// term is applied there, and lost when one of another term is.
     Accepted { number: u64, place: Place },
-    /// Whatever was decided before the read was asked for is applied here.
+    /// Everything committed before the read was requested is applied here.
     Readable { number: u64 },
-    /// A proposal, read or change that this member can't take now: another one leads, or it is not
-    /// settled, has too much to do, or is changing members.
+    /// A proposal, read or change was refused: this member is not the leader, is not settled, is
+    /// overloaded, or is changing members.
     Refused { number: u64 },
 }
 
-/// How far a member is, as the leader knows.
+/// Replication progress of a member, as the leader knows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Progress {
     pub id: u64,
     /// Decided entries that it is not known to have.
     pub behind: u64,
-    /// It has answered within the last second.
+    /// It has replied within the last second.
     pub heard: bool,
 }
 
-/// The member has found its history or its own code broken. It must end: nothing that it would say
-/// from now on could be relied upon.
+/// The member has detected a corrupt history or an internal error. It must stop, because none of
+/// its later output could be trusted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Broken(pub &'static str);
 
@@ -134,8 +134,8 @@ pub struct Node {
 type Turn = Result<Vec<Command>, Broken>;
 
 impl Node {
-    /// The member that has written `records`, none for one that never ran. Its first state is that
-    /// of `base`; what was decided later is applied again.
+    /// Restores a member from its `records`, which are empty for a new one. It starts from the
+    /// state of `base` and reapplies later committed entries.
     pub fn open<'a>(
         settings: Settings,
         records: impl IntoIterator<Item = &'a [u8]>,
@@ -180,7 +180,7 @@ impl Node {
         Ok(node)
     }
 
-    /// What this member knows of the others while it leads.
+    /// Progress of the members while this one leads.
     pub fn progress(&self) -> Vec<Progress> {
         let decided = self.raw.raft.raft_log.committed;
         let of = |(id, one): (&u64, &raft::Progress)| Progress {
@@ -197,7 +197,7 @@ impl Node {
         (base.get_metadata().index, base.data.clone())
     }
 
-    /// A tenth of a second has passed.
+    /// Advances time by 100 ms.
     pub fn tick(&mut self) -> Turn {
         self.turn(|node| {
             node.ticks += 1;
@@ -211,7 +211,7 @@ impl Node {
         })
     }
 
-    /// A frame of another member. One that is none of this group and version does nothing.
+    /// Processes a frame of another member; frames of another group or version are ignored.
     pub fn receive(&mut self, frame: &[u8]) -> Turn {
         let Ok(message) = decode(self.settings.group, frame) else {
             return Ok(Vec::new());
@@ -243,7 +243,7 @@ impl Node {
         })
     }
 
-    /// Puts `data` before the group; the number comes back in `Accepted` or `Refused`.
+    /// Proposes `data`; the number comes back in `Accepted` or `Refused`.
     pub fn propose(&mut self, number: u64, data: &[u8]) -> Turn {
         self.turn(|node| {
             let fits = !data.is_empty() && data.len() <= PROPOSAL_BYTES_MAX;
@@ -256,7 +256,7 @@ impl Node {
         })
     }
 
-    /// Asks for a moment at which this member's state holds all that was decided before now.
+    /// Requests a linearizable read: `Readable` follows once all earlier commits are applied.
     pub fn read(&mut self, number: u64) -> Turn {
         self.turn(|node| {
             if node.leads() && node.raw.raft.commit_to_current_term() {
@@ -268,8 +268,8 @@ impl Node {
         })
     }
 
-    /// Makes these the members, in one joint step. The leader has to be one of the voters: it hands
-    /// over before it goes.
+    /// Changes the membership in one joint step. The leader must remain a voter: transfer
+    /// leadership before removing it.
     pub fn change_members(&mut self, number: u64, voters: &[u64], learners: &[u64]) -> Turn {
         self.turn(|node| {
             let (_, present) = node.raw.store().present_members();
@@ -292,7 +292,7 @@ impl Node {
         })
     }
 
-    /// As leader: lets another voter lead, if it answers within an election's time.
+    /// Transfers leadership to another voter, if it replies within an election timeout.
     pub fn transfer(&mut self, to: u64) -> Turn {
         self.turn(|node| {
             if node.leads() {
@@ -302,7 +302,7 @@ impl Node {
         })
     }
 
-    /// Puts the state after the entry at `index`, which was applied, in the place of older entries.
+    /// Replaces older entries with the state after the applied entry at `index`.
     pub fn compact(&mut self, index: u64, state: &[u8]) -> Turn {
         self.turn(|node| {
             let is_applied = index <= node.raw.raft.raft_log.applied();
@@ -319,7 +319,7 @@ impl Node {
     /// `raft` ends with a panic when it finds that a majority's word was broken.
     fn turn(&mut self, event: impl FnOnce(&mut Self) -> Result<(), Broken>) -> Turn {
         if self.broken {
-            return Err(Broken("it had to end before"));
+            return Err(Broken("it has failed earlier"));
         }
         let done = catch_unwind(AssertUnwindSafe(|| {
             event(self)?;

@@ -1,5 +1,5 @@
-//! What a member has on its disk: records in the order of writing. Each is there as a whole or not
-//! at all, which whoever writes them sees to with checksums.
+//! A member's durable records, in write order. The caller uses checksums to ensure that each is
+//! stored whole or not at all.
 
 use raft::eraftpb::{Entry, HardState, Snapshot};
 
@@ -14,10 +14,10 @@ pub struct Place {
 }
 
 pub(crate) enum Record {
-    /// The present term and vote, what is committed at least, and entries that take the place of
-    /// all from the first one on. An entry that changes the members never stands here without the
-    /// news that the change before it is committed: a member that starts anew is behind by one
-    /// change at most, and majorities of neighbouring memberships share a member.
+    /// The current term and vote, a lower bound of the commit index, and entries that replace all
+    /// from the first one's index on. A membership change is never stored without the commit of the
+    /// previous one. A restarted member is therefore at most one change behind, and majorities of
+    /// consecutive memberships overlap.
     Turn { vote: HardState, entries: Vec<Entry> },
     /// The state after its index; entries follow from the place after `start`, which may be lower,
     /// so that members that lag a little need no log snapshot.
@@ -62,15 +62,15 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Record, Malformed> {
     Ok(record)
 }
 
-/// What a record says about the log.
+/// Effect of a record on the log.
 pub struct Entries {
-    /// All entries before are forgotten, and the next ones follow this place.
+    /// All earlier entries are dropped, and the next ones follow this position.
     pub start: Option<Place>,
-    /// They take the place of all from the first one on. The digests tell different ones apart.
+    /// Entries that replace all from the first one's index on, with digests to distinguish them.
     pub entries: Vec<(Place, u32)>,
 }
 
-/// For checks of a member from outside, and for people.
+/// Decodes a record's effect on the log, for external checks and diagnostics.
 pub fn entries_of(record: &[u8]) -> Result<Entries, Malformed> {
     Ok(match decode(record)? {
         Record::Turn { entries, .. } => {

@@ -1,4 +1,4 @@
-//! The command line, and the papers of the host that it names.
+//! The command line, and the host credentials that it names.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -12,21 +12,21 @@ pub const USAGE: &str = "\
 usage: novacron-relay target --socket PATH --from HOST --listen ADDRESS:PORT [option ...]
        novacron-relay source --socket PATH --to HOST=ADDRESS:PORT [option ...]
 
-Carries one migration of QEMU, then ends. The source's QEMU migrates to unix:PATH there, the
-target's waits at unix:PATH here; start the target first.
+Relays one QEMU migration, then exits. The source's QEMU migrates to unix:PATH on its host, and
+the target's listens at unix:PATH on its own. Start the target first.
 
   --host FILE   configuration of this host's runner, or any JSON file with its \"tls\" and
                 \"revokedPath\"; default /etc/novacron/host.json
-  --limit MB    source: most that leaves this host in a second, in megabytes
-  --user UID    source: user of QEMU, who gets the socket; default: this one
-  --json        figures as JSON lines, one a second";
+  --limit MB    source: bandwidth limit in megabytes a second
+  --user UID    source: QEMU's user, who will own the socket; default: the current user
+  --json        statistics as JSON lines, one a second";
 
 const HOST_FILE: &str = "/etc/novacron/host.json";
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Arguments {
     pub(crate) end: End,
-    /// Of the QEMU on this host.
+    /// Migration socket of the QEMU on this host.
     pub(crate) socket: PathBuf,
     host_file: PathBuf,
     pub(crate) json: bool,
@@ -68,23 +68,23 @@ impl<'a> NamedOptions<'a> {
 }
 
 fn host(name: &str) -> Result<PeerIdentity, String> {
-    PeerIdentity::host(name).ok_or_else(|| format!("{name:?} is no name of a host"))
+    PeerIdentity::host(name).ok_or_else(|| format!("{name:?} is not a valid host name"))
 }
 
 fn address(text: &str) -> Result<SocketAddr, String> {
-    text.parse().map_err(|_| format!("{text:?} is no ADDRESS:PORT"))
+    text.parse().map_err(|_| format!("{text:?} is not ADDRESS:PORT"))
 }
 
 impl Arguments {
     pub fn parse(given: &[String]) -> Result<Self, String> {
-        let (end, rest) = given.split_first().ok_or("source or target?")?;
+        let (end, rest) = given.split_first().ok_or("the first argument must be source or target")?;
         let (mut named, mut json) = (NamedOptions(Vec::new()), false);
         let mut rest = rest.iter().map(String::as_str);
         while let Some(name) = rest.next() {
             if name == "--json" {
                 json = true;
             } else {
-                named.0.push((name, rest.next().ok_or_else(|| format!("{name} wants a value"))?));
+                named.0.push((name, rest.next().ok_or_else(|| format!("{name} needs a value"))?));
             }
         }
         let end = match end.as_str() {
@@ -102,7 +102,7 @@ impl Arguments {
             json,
         };
         match named.0.first() {
-            Some((name, _)) => Err(format!("{name} is not known here, or said twice")),
+            Some((name, _)) => Err(format!("{name} is unknown here, or given twice")),
             None => Ok(arguments),
         }
     }
@@ -124,13 +124,14 @@ impl Arguments {
 
 impl SourceOptions {
     fn take(given: &mut NamedOptions) -> Result<Self, String> {
-        let (to, at) = given.need("--to")?.split_once('=').ok_or("--to wants HOST=ADDRESS:PORT")?;
+        let (to, at) = given.need("--to")?.split_once('=').ok_or("--to must be HOST=ADDRESS:PORT")?;
         let limit = given.take("--limit").map(|text| {
             let megabytes = text.parse::<f64>().ok().filter(|number| (0.1..=1e6).contains(number));
-            megabytes.ok_or_else(|| format!("--limit is 0.1 to 1000000 MB a second, not {text:?}"))
+            megabytes
+                .ok_or_else(|| format!("--limit must be 0.1 to 1000000 MB a second, not {text:?}"))
         });
         let user = given.take("--user").map(|text| {
-            text.parse().map_err(|_| format!("--user wants the number of a user, not {text:?}"))
+            text.parse().map_err(|_| format!("--user must be a numeric user id, not {text:?}"))
         });
         Ok(Self {
             to: host(to)?,
@@ -174,11 +175,11 @@ mod tests {
             ("", "source or target"),
             ("source --to host-b=10.0.0.2:7450", "--socket is missing"),
             ("source --socket a --to host-b", "HOST=ADDRESS:PORT"),
-            ("source --socket a --to host-b=here:1", "no ADDRESS:PORT"),
+            ("source --socket a --to host-b=here:1", "not ADDRESS:PORT"),
             ("source --socket a --to host-b=[::1]:1 --limit -1", "--limit"),
-            ("target --socket a --from Host! --listen [::1]:1", "no name of a host"),
-            ("target --socket a --from a --listen [::1]:1 --limit 1", "--limit is not known"),
-            ("target --socket", "--socket wants a value"),
+            ("target --socket a --from Host! --listen [::1]:1", "not a valid host name"),
+            ("target --socket a --from a --listen [::1]:1 --limit 1", "--limit is unknown"),
+            ("target --socket", "--socket needs a value"),
         ] {
             let said = parse(line).expect_err(line);
             assert!(said.contains(why), "{line}: {said}");

@@ -1,5 +1,5 @@
-//! The channels of one end: their figures, and one hand to end them all. A migration that has lost
-//! one channel has lost all of them; QEMU says what that means for the VM.
+//! The channels of one end, with their statistics and a common shutdown. Losing one channel ends
+//! them all; QEMU decides what that means for the VM.
 
 use std::net::Shutdown;
 use std::os::unix::net::UnixStream;
@@ -10,8 +10,8 @@ use novacron_transport::{LaneControl, LaneError, LaneReader};
 
 use crate::{CHANNELS_MAX, Stats};
 
-/// What the target says on a lane, each a little-endian u32: a frame was taken; QEMU says nothing
-/// more; or so many bytes of the return path follow.
+/// The target's messages on a lane, each a little-endian u32: a frame was accepted, QEMU has closed
+/// its side, or this many return-path bytes follow.
 pub(crate) const TAKEN: u32 = 0;
 pub(crate) const END_OF_ANSWERS: u32 = u32::MAX;
 /// A lane's hello is the number of its channel, or this: it is opened before QEMU has connected,
@@ -20,7 +20,7 @@ pub(crate) const AHEAD: u8 = u8::MAX;
 /// Longest piece of the return path.
 pub(crate) const BACK_BYTES_MAX: usize = 64 * 1024;
 
-/// What is known of a channel.
+/// State of a channel.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Channel {
     pub(crate) stats: Stats,
@@ -54,7 +54,7 @@ impl Channels {
         })
     }
 
-    /// Both sides of a channel are there; they are cut at once when the migration has failed.
+    /// Registers both sides of a channel; they are closed at once if the migration has failed.
     pub(crate) fn join(&self, socket: &UnixStream, lane: &LaneControl) -> Result<(), String> {
         let socket = socket.try_clone().map_err(|error| error.to_string())?;
         let mut state = self.lock();
@@ -69,7 +69,7 @@ impl Channels {
         self.lock().channels[number] = channel;
     }
 
-    /// A channel is over; when it was not by QEMU's own end, all are.
+    /// Ends a channel; any end but QEMU's own close ends all channels.
     pub(crate) fn end(&self, number: usize, ended: Result<(), String>) {
         if let Err(why) = ended {
             self.fail(format!("channel {number}: {why}"));
@@ -87,7 +87,7 @@ impl Channels {
         self.changed.notify_all();
     }
 
-    /// Waits so long at most; answers how the migration's channels ended once they have.
+    /// Waits up to the timeout; returns the result once all channels have ended.
     pub(crate) fn wait(&self, time: Duration) -> Option<Result<(), String>> {
         let is_busy = |state: &mut State| {
             state.failure.is_none() && (state.open > 0 || state.channels.is_empty())
@@ -116,7 +116,7 @@ impl State {
     }
 }
 
-/// Fills the buffer; `false` when the peer has said goodbye instead.
+/// Fills the buffer; returns `false` if the peer has closed the lane instead.
 pub(crate) fn read_next(lane: &mut LaneReader, buffer: &mut [u8]) -> Result<bool, LaneError> {
     let count = lane.read(buffer)?;
     if count > 0 {

@@ -1,4 +1,4 @@
-//! The receiving end of a channel: frames become what QEMU wrote.
+//! Receiving end of a channel: decodes frames into the bytes that QEMU wrote.
 
 use novacron_core::PAGE_BYTES;
 use novacron_delta::{SentPages, StreamDecoder, differ};
@@ -18,7 +18,7 @@ pub struct Decoder {
 }
 
 impl Decoder {
-    /// `None` without memory for it.
+    /// Returns `None` if allocation fails.
     pub fn new() -> Option<Self> {
         Some(Self {
             known: SentPages::new(KNOWN_BYTES_MAX),
@@ -30,7 +30,7 @@ impl Decoder {
         })
     }
 
-    /// The stretch that a frame stands for. Nothing can follow an error.
+    /// Decodes a frame into its stream segment. An error ends the channel.
     pub fn decode(&mut self, head: &FrameHead, encoded: &[u8]) -> Result<&[u8], Malformed> {
         let mut plan = std::mem::take(&mut self.plan);
         plan.resize(head.data + head.steps, 0);

@@ -1,4 +1,4 @@
-//! The sending end of a channel: stretches of what QEMU writes become frames.
+//! Sending end of a channel: encodes segments of QEMU's stream into frames.
 
 use novacron_core::PAGE_BYTES;
 use novacron_core::digest::PageHasher;
@@ -14,19 +14,19 @@ const SAME_WORDS_MIN: usize = PAGE_BYTES / 8 / 2;
 /// 16 bytes for each page that is known.
 const PLACES_BYTES_MAX: usize = KNOWN_BYTES_MAX / PAGE_BYTES * 16;
 
-/// What a channel was made of. Pages are counted, the rest is bytes.
+/// Composition of a channel. Pages are counts, the rest is bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stats {
-    /// As QEMU wrote it.
+    /// Bytes that QEMU wrote.
     pub stream_bytes: u64,
-    /// On the lane, without what TLS adds.
+    /// Bytes on the lane, without TLS overhead.
     pub lane_bytes: u64,
-    /// Of the stream: what was not recognised as a guest's page.
+    /// Stream bytes not recognised as guest pages.
     pub other_bytes: u64,
     pub new_pages: u64,
-    /// Sent as what has changed in them.
+    /// Pages sent as deltas.
     pub changed_pages: u64,
-    /// Not sent: the other end had them, there or elsewhere.
+    /// Pages not sent because the other end had them, at this or another address.
     pub known_pages: u64,
     pub zero_pages: u64,
 }
@@ -52,7 +52,7 @@ pub struct Encoder {
 }
 
 impl Encoder {
-    /// `None` without memory for it.
+    /// Returns `None` if allocation fails.
     pub fn new() -> Option<Self> {
         Some(Self {
             recogniser: Recogniser::default(),
@@ -75,13 +75,13 @@ impl Encoder {
         self.stats
     }
 
-    /// Why a part of the channel could not be read, if so; it went as it was.
+    /// Reason why part of the channel could not be parsed, if any; that part passed unchanged.
     pub fn lost(&self) -> Option<&'static str> {
         self.recogniser.lost()
     }
 
-    /// Whether bytes wait for more. QEMU may wait for them at the other end: when none come, they
-    /// have to go, by `encode` of nothing with `is_idle`.
+    /// True if bytes are buffered until more arrive. The other QEMU may be waiting for them, so if
+    /// no more come, flush them by calling `encode` with no input and `is_idle`.
     pub fn holds(&self) -> bool {
         self.held.len() > self.gone
     }

@@ -1,7 +1,8 @@
-//! What goes over a lane for a stretch of a channel: a head, and the encoded plan to make it from.
+//! Frame format for one segment of a channel: a head, and the compressed plan that rebuilds the
+//! segment.
 //!
 //! ```text
-//! head   u32 encoded bytes  u32 data bytes  u32 step bytes  u32 stretch bytes  u64 check
+//! head   u32 encoded bytes  u32 data bytes  u32 step bytes  u32 segment bytes  u64 check
 //! plan   data, then steps; each step is a byte, and a number of 7 bits a byte
 //! ```
 //! All numbers of the head are little-endian.
@@ -13,10 +14,10 @@ use novacron_core::digest::PageHasher;
 use crate::READ_BYTES;
 
 pub const HEAD_BYTES: usize = 24;
-/// Longest stretch, plan or encoded plan: three times what is read from QEMU at once.
+/// Longest segment, plan or encoded plan: three times the read size from QEMU.
 pub(crate) const FRAME_BYTES_MAX: usize = 3 * READ_BYTES;
 
-/// What comes before each encoded plan.
+/// Head of a frame, before the encoded plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FrameHead {
     /// Bytes that follow the head.
@@ -24,7 +25,7 @@ pub struct FrameHead {
     pub(crate) data: usize,
     pub(crate) steps: usize,
     pub(crate) stretch: usize,
-    /// Of the stretch, as QEMU wrote it.
+    /// Checksum of the segment as QEMU wrote it.
     pub(crate) check: u64,
 }
 
@@ -55,21 +56,21 @@ impl FrameHead {
     }
 }
 
-/// The check of the `number`th stretch of a channel.
+/// Returns the checksum of the `number`th segment of a channel.
 pub(crate) fn check(stretch: &[u8], number: u64) -> u64 {
     PageHasher::default().piece(stretch, number)
 }
 
-/// Why a frame can't be made into the stretch that it stands for.
+/// Reason why a frame does not decode to its segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Malformed {
     /// A length beyond the limits.
     Length,
     /// The plan could not be decoded.
     Encoding,
-    /// The plan asks for what is not there, or is of another form.
+    /// The plan is malformed or refers to unavailable data.
     Plan,
-    /// What came out is not what went in.
+    /// The decoded segment does not match its checksum.
     Check,
 }
 
@@ -78,26 +79,26 @@ impl fmt::Display for Malformed {
         f.write_str(match self {
             Self::Length => "a frame is too long",
             Self::Encoding => "a frame can't be decoded",
-            Self::Plan => "a frame asks for what is not there",
-            Self::Check => "a stretch did not come out as it went in",
+            Self::Plan => "a frame refers to data that is not available",
+            Self::Check => "decoded data does not match its checksum",
         })
     }
 }
 
 impl std::error::Error for Malformed {}
 
-/// How the next bytes of a stretch are made.
+/// Instruction that produces the next bytes of a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
     /// So many bytes of the data.
     Copy,
     /// A page of the data.
     New,
-    /// What the page has become since it came last: the data hold the difference.
+    /// A page sent before: the data holds its delta.
     Changed,
-    /// As it came last.
+    /// A page that is unchanged since it was last sent.
     Same,
-    /// As another page came last, whose number follows.
+    /// A copy of another sent page, whose number follows.
     Twin,
     Zero,
     /// The record of a page that is all zero.
@@ -150,7 +151,8 @@ pub(crate) fn read_number(bytes: &mut &[u8]) -> Result<u64, Malformed> {
     Err(Malformed::Plan)
 }
 
-/// The way from one page to another: small for neighbours in both directions, 0 for the next one.
+/// Encodes the distance between two pages: small for neighbours in both directions, 0 for the next
+/// page.
 pub(crate) fn way(from: u64, to: u64) -> u64 {
     let way = to.wrapping_sub(from).wrapping_sub(1) as i64;
     (way << 1 ^ way >> 63) as u64

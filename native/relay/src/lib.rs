@@ -1,19 +1,20 @@
-//! QEMU's own migration, carried between two hosts in fewer bytes and reproduced bit for bit.
+//! Relay for QEMU's own migration stream: compresses it between two hosts and reproduces it bit for
+//! bit.
 //!
 //! ```text
 //!   source QEMU ─ unix ─► relay ══ TLS, a lane a channel ══► relay ─ unix ─► target QEMU
 //!               ◄──────────────────── return path ─────────────────────────
 //! ```
 //!
-//! For VMs whose memory the project's own engine can't reach: those started by others, without a
-//! shared memory file, on older kernels. The encoder only cuts a channel into pieces: "this is page
-//! K", "these bytes are as they are". The decoder follows, and compares what came out. So a wrong
-//! guess costs bytes, never correctness, and what is not understood passes as it is.
+//! It serves VMs whose memory the memory engine cannot reach: those started by other programs,
+//! without a shared memory file, or on older kernels. The encoder only splits a channel into pages
+//! and opaque bytes. The decoder rebuilds the channel and verifies the result. A wrong guess
+//! therefore costs bytes, never correctness, and unrecognised data passes unchanged.
 //!
-//! [`Encoder`] and [`Decoder`] are pure. The rest is the program: sockets, lanes, and how much may
-//! be on its way. Each channel of QEMU has its own lane, encoder and threads, so that none waits
-//! behind another, urgent pages of post-copy least of all. The price: a page that QEMU sends over
-//! another multifd channel than last time goes whole.
+//! [`Encoder`] and [`Decoder`] are pure. The rest is the program: sockets, lanes and flow control.
+//! Each QEMU channel has its own lane, encoder and threads, so none waits behind another, which
+//! matters most for urgent post-copy pages. The cost is that a page goes whole when QEMU resends it
+//! over another multifd channel.
 
 mod arguments;
 mod channels;
@@ -34,7 +35,7 @@ pub use frame::{FrameHead, HEAD_BYTES, Malformed};
 pub use pump::{decode_channel, encode_channel};
 pub use window::Window;
 
-/// Read from QEMU at once, and so the most that waits for another page's sake.
+/// Bytes read from QEMU at once, and so the most that one page waits for.
 pub const READ_BYTES: usize = 128 * 1024;
 /// Pages that both ends of a channel remember as they came last.
 const KNOWN_BYTES_MAX: usize = 128 << 20;

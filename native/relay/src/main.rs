@@ -1,4 +1,4 @@
-//! `novacron-relay source|target`: see the crate's head.
+//! `novacron-relay source|target`: see the crate documentation.
 
 use novacron_relay::{Arguments, USAGE, run};
 use std::process::ExitCode;

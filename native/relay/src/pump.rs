@@ -1,4 +1,5 @@
-//! Between a socket of QEMU and a lane: what the program and the runners' stream engine share.
+//! Copy loops between a QEMU socket and a lane, shared by the relay program and the runners' stream
+//! engine.
 
 use std::io::{ErrorKind, Read};
 use std::os::unix::net::UnixStream;
@@ -12,8 +13,8 @@ use crate::{Decoder, Encoder, FrameHead, HEAD_BYTES, READ_BYTES, Stats};
 /// Longest that bytes are held back because the rest of a page may follow.
 const HOLD_MAX: Duration = Duration::from_millis(1);
 
-/// Hands `send` each frame of what QEMU writes, until it closes the socket. Answers the digest of
-/// the channel; an error is that of `send`, or a lack of memory.
+/// Encodes what QEMU writes and passes each frame to `send`, until QEMU closes the socket. Returns
+/// the channel's digest; fails if `send` or an allocation does.
 pub fn encode_channel(
     mut socket: &UnixStream,
     mut send: impl FnMut(&[u8], &Encoder) -> Result<(), String>,
@@ -23,8 +24,8 @@ pub fn encode_channel(
     let (mut bytes, mut frame) = (vec![0; READ_BYTES], Vec::new());
     let (mut is_over, mut digest) = (false, 0);
     while !is_over {
-        let patience = encoder.holds().then_some(HOLD_MAX);
-        socket.set_read_timeout(patience).map_err(|error| error.to_string())?;
+        let timeout = encoder.holds().then_some(HOLD_MAX);
+        socket.set_read_timeout(timeout).map_err(|error| error.to_string())?;
         let count = match socket.read(&mut bytes) {
             Ok(count) => count,
             Err(error) if error.kind() == ErrorKind::Interrupted => continue,
@@ -42,9 +43,8 @@ pub fn encode_channel(
     Ok(digest)
 }
 
-/// Hands `take` each stretch of a channel once it is checked, with the bytes so far, until the peer
-/// says goodbye. Answers the digest of the channel; an error is that of `take`, of the lane, or a
-/// malformed frame.
+/// Passes each verified segment to `take`, with the byte count so far, until the peer closes the
+/// lane. Returns the channel's digest; fails if `take` or the lane does, or on a malformed frame.
 pub fn decode_channel(
     lane: &mut LaneReader,
     mut take: impl FnMut(&[u8], Stats) -> Result<(), String>,

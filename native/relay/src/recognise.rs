@@ -1,4 +1,4 @@
-//! Finds guest pages in a channel of QEMU's migration.
+//! Finds guest pages in a channel of QEMU's migration stream.
 //!
 //! ```text
 //! stream   anything, then parts of RAM:  u8 2|3, u32 section, records, u64 0x10
@@ -6,10 +6,10 @@
 //! multifd  64 bytes, then packets: a head of 1344 bytes that lists pages, and these pages
 //! ```
 //!
-//! What lies between parts of RAM (configuration, commands, device state) has no common form and
-//! differs between versions, so none of it is read: the next part is looked for. All numbers are
-//! big-endian. A wrong guess costs bytes on the link and nothing else, for whoever asks only cuts
-//! the stream into pieces. No answer needs more than a record with the longest name, 4.3 KiB.
+//! The data between RAM sections (configuration, commands, device state) has no common form and
+//! differs between versions, so the recogniser skips it and searches for the next section. All
+//! numbers are big-endian. A wrong guess only costs bytes on the link, because the caller merely
+//! splits the stream. No decision needs more input than a record with the longest name, 4.3 KiB.
 
 use std::collections::VecDeque;
 
@@ -79,7 +79,7 @@ enum State {
     Packets,
 }
 
-/// What one channel is made of.
+/// Parser state of one channel.
 #[derive(Debug)]
 pub(crate) struct Recogniser {
     state: State,
@@ -111,7 +111,7 @@ impl Default for Recogniser {
 }
 
 impl Recogniser {
-    /// What comes next; `None` when it can't be told from so few bytes.
+    /// Returns the next element; `None` if more bytes are needed to decide.
     pub(crate) fn next(&mut self, bytes: &[u8]) -> Option<Element> {
         if self.skip > 0 {
             let length = self.skip.min(bytes.len());
@@ -126,7 +126,7 @@ impl Recogniser {
         }
     }
 
-    /// Why something could not be read, if so.
+    /// Reason why parsing failed, if it did.
     pub(crate) fn lost(&self) -> Option<&'static str> {
         self.lost
     }
@@ -197,14 +197,14 @@ impl Recogniser {
         }
         let kind = flags & !SAME_BLOCK;
         if address >= MEMORY_BYTES_MAX || ![ZERO, PAGE, XBZRLE].contains(&kind) {
-            return self.lose("a record of memory of an unknown kind", bytes);
+            return self.lose("a RAM record of an unknown kind", bytes);
         }
         let mut length = 8;
         if flags & SAME_BLOCK == 0 {
             let name = bytes.get(9..9 + usize::from(*bytes.get(8)?))?;
             length += 1 + name.len();
             let Some(block) = self.block_number(name) else {
-                return self.lose("a block of memory without a proper name", bytes);
+                return self.lose("a RAM block with an invalid name", bytes);
             };
             self.block = block;
         }

@@ -1,4 +1,4 @@
-//! What a user sees: a line when QEMU may begin, figures while it migrates, and how it ended.
+//! User output: a line when QEMU may start, statistics during the migration, and the result.
 
 use std::io::{Write, stdout};
 use std::time::{Duration, Instant};
@@ -10,8 +10,8 @@ use crate::channels::{Channel, Channels};
 use crate::window::Window;
 
 const REPORT_EVERY: Duration = Duration::from_secs(1);
-/// A guest may stand still for its last pages, and only a broken connection makes its QEMU let it
-/// go on: waiting for longer helps nobody.
+/// The guest may be paused for its last pages, and only a broken connection makes QEMU resume it,
+/// so a longer wait would only add downtime.
 const STILL_MAX: Duration = Duration::from_secs(15);
 
 pub(crate) struct Report {
@@ -63,18 +63,18 @@ impl Report {
     fn report_opaque(&self, channels: &[Channel]) {
         for (number, channel) in channels.iter().enumerate() {
             if let Some(why) = channel.lost {
-                self.log("note", &format!("channel {number} went in part as it was: {why}"));
+                self.log("note", &format!("channel {number} was partly not recognised: {why}"));
             }
         }
     }
 }
 
-/// Whoever reads may have gone; the migration goes on.
+/// Ignores write errors: the migration continues if the reader has gone.
 fn print(line: &str) {
     let _ = writeln!(stdout(), "{line}");
 }
 
-/// Tells how it goes until all channels have ended.
+/// Reports progress until all channels have ended.
 pub(crate) fn follow(
     report: &Report,
     channels: &Channels,
@@ -92,7 +92,7 @@ pub(crate) fn follow(
             report.log_progress("under way", &all, under_way);
         }
         if window.is_some_and(|window| window.is_stalled(STILL_MAX)) {
-            channels.fail("the other end has taken nothing for 15 s".to_owned());
+            channels.fail("the other end has accepted no data for 15 s".to_owned());
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The end beside the QEMU that the VM leaves: it listens where that migrates to.
+//! The relay's source end: listens on the socket that the source QEMU migrates to.
 
 use std::fs;
 use std::io::{ErrorKind, Write};
@@ -31,7 +31,8 @@ struct Source {
 
 pub(crate) fn run(arguments: &Arguments, options: &SourceOptions) -> Result<(), String> {
     let credentials = arguments.credentials()?;
-    let connector = Connector::new(options.address, &credentials, &options.to, SocketOptions::default());
+    let connector =
+        Connector::new(options.address, &credentials, &options.to, SocketOptions::default());
     let connector = connector.map_err(|error| error.to_string())?;
     let window = Window::new(options.bytes_per_second);
     let source = Arc::new(Source { connector, channels: Channels::default(), window });

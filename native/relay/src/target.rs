@@ -1,4 +1,4 @@
-//! The end beside the QEMU that the VM reaches: it connects where that listens.
+//! The relay's target end: connects to the socket on which the target QEMU listens.
 
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
@@ -154,7 +154,7 @@ fn inward(
     answers: &Mutex<LaneWriter>,
 ) -> Result<(), String> {
     decode_channel(&mut lane, |stretch, stats| {
-        socket.write_all(stretch).map_err(|error| format!("QEMU took no more: {error}"))?;
+        socket.write_all(stretch).map_err(|error| format!("QEMU stopped reading: {error}"))?;
         channels.update(number, Channel { stats, lost: None });
         send_answer(answers, TAKEN, &[]).map_err(|error| error.to_string())
     })?;

@@ -1,10 +1,11 @@
-//! How much may be on its way, over all channels, and how fast it may go.
+//! Flow control: limits the bytes in flight over all channels, and their rate.
 //!
-//! A guest stands still while its last pages wait behind everything that was sent before them, and
-//! QEMU can't see that queue. So it holds no more than keeps the link busy. A channel with next to
-//! nothing on its way may always send: QEMU's channels wait for each other, and an urgent page for
-//! nobody. Until the other QEMU has taken something, that is all that goes: a guest that shrinks
-//! well fits into the window, and its QEMU would call completed what nobody has listened to.
+//! The guest is paused while its last pages wait behind everything sent before them, and QEMU
+//! cannot see that queue. The window therefore holds only enough to keep the link busy. A channel
+//! with almost nothing in flight may always send, because QEMU's channels wait for each other and
+//! urgent pages must not wait. Until the target QEMU has accepted data, nothing beyond that is
+//! sent: a guest that compresses well fits into the window, and the source QEMU would report
+//! completion although no target had listened.
 
 use std::collections::VecDeque;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
@@ -62,7 +63,7 @@ impl Window {
         Self { began: Instant::now(), state: Mutex::new(state), changed: Condvar::new() }
     }
 
-    /// Waits until a frame of `bytes` may go; `false` when nothing goes any more.
+    /// Waits until a frame of `bytes` may be sent; returns `false` once the window has ended.
     pub fn enter(&self, channel: usize, bytes: u64) -> bool {
         let mut state = self.lock();
         while !state.is_ended {
@@ -99,18 +100,18 @@ impl Window {
         true
     }
 
-    /// Bytes on their way.
+    /// Bytes in flight.
     pub(crate) fn bytes(&self) -> u64 {
         self.lock().bytes
     }
 
-    /// Whether something has been on its way for so long without anything being taken.
+    /// True if data has been in flight this long without any being accepted.
     pub(crate) fn is_stalled(&self, time: Duration) -> bool {
         let state = self.lock();
         state.bytes > 0 && self.nanos() - state.moved_nanos > time.as_nanos() as u64
     }
 
-    /// Everybody who waits goes on, with the answer `false`.
+    /// Wakes all waiters, whose `enter` returns `false`.
     pub fn end(&self) {
         self.lock().is_ended = true;
         self.changed.notify_all();

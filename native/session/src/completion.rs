@@ -1,4 +1,4 @@
-//! An answer that comes once and is told to everybody who asks, before or after.
+//! A write-once result that any number of callers can wait for, before or after it is set.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -6,7 +6,7 @@ use crate::failure::Failure;
 
 type Waiter<T> = Box<dyn FnOnce(Result<T, Failure>) + Send>;
 
-/// A cell for one answer.
+/// A write-once result cell.
 pub struct Answer<T> {
     state: Mutex<State<T>>,
 }
@@ -23,7 +23,7 @@ impl<T: Clone> Default for Answer<T> {
 }
 
 impl<T: Clone> Answer<T> {
-    /// Calls `waiter` with the answer: now if it is there, else from the thread that gives it.
+    /// Calls `waiter` with the result: now if it is set, else from the thread that sets it.
     pub fn on_ready(&self, waiter: impl FnOnce(Result<T, Failure>) + Send + 'static) {
         let value = {
             let mut state = self.lock();
@@ -35,7 +35,7 @@ impl<T: Clone> Answer<T> {
         waiter(value);
     }
 
-    /// Gives the answer; later ones are dropped.
+    /// Sets the result; later ones are dropped.
     pub(crate) fn give(&self, value: Result<T, Failure>) {
         let waiters = {
             let mut state = self.lock();
@@ -45,17 +45,18 @@ impl<T: Clone> Answer<T> {
             state.value = Some(value.clone());
             std::mem::take(&mut state.waiters)
         };
-        for waiter in waiters {
-            waiter(value.clone());
+        let copies = std::iter::repeat_n(value, waiters.len());
+        for (waiter, value) in waiters.into_iter().zip(copies) {
+            waiter(value);
         }
     }
 
-    /// The answer if it is there.
+    /// Returns the result if it is set.
     pub fn peek(&self) -> Option<Result<T, Failure>> {
         self.lock().value.clone()
     }
 
-    /// Waits for the answer; for tests and threads of our own.
+    /// Blocks until the result is set; for tests and the session's own threads.
     pub fn wait(&self) -> Result<T, Failure>
     where
         T: Send + 'static,

@@ -1,4 +1,4 @@
-//! What ends a session, in the words of the project's closed failure list.
+//! Session failures, with codes from the project's failure list.
 
 use std::fmt;
 use std::io::ErrorKind;
@@ -28,7 +28,7 @@ pub enum FailureCode {
 }
 
 impl FailureCode {
-    /// The code as it is written in the list.
+    /// The code as spelled in contracts/failures.ts.
     pub fn name(self) -> &'static str {
         match self {
             Self::InputInvalid => "input/invalid",
@@ -48,7 +48,7 @@ impl FailureCode {
     }
 }
 
-/// A failure with what and where; copied to everybody who waits.
+/// A failure code with its detail; every waiter gets a copy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
     pub code: FailureCode,
@@ -60,12 +60,12 @@ impl Failure {
         Self { code, detail: detail.into() }
     }
 
-    /// QEMU's stream can't be taken up again; a fresh attempt helps.
+    /// QEMU's stream broke and cannot be resumed; a new attempt may succeed.
     pub(crate) fn stream_broke(why: &str) -> Self {
         Self::new(FailureCode::SessionLost, format!("QEMU's stream broke: {why}"))
     }
 
-    /// The session was closed or aborted before an answer came.
+    /// The session was closed or aborted before it produced a result.
     pub(crate) fn cancelled() -> Self {
         Self::new(FailureCode::MigrationCancelled, "the session was ended")
     }
@@ -119,7 +119,7 @@ impl From<LinkError> for Failure {
     }
 }
 
-/// Whether trying again is pointless: the peer or its certificate is the problem, not the path.
+/// True if retrying is pointless: the problem is the peer or its certificate, not the path.
 pub(crate) fn is_refusal(error: &LinkError) -> bool {
     matches!(error, LinkError::Refused(_) | LinkError::Credentials(_))
 }

@@ -13,7 +13,7 @@ pub(crate) use injector::Injector;
 /// Bytes that mark the pages of `Skipped::Marked`.
 pub const MARK_BYTES: usize = 16;
 
-/// Pages that a scan misses: the kernel has reported them, nobody takes note.
+/// Pages that the dirty scan drops although the kernel reported them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Skipped {
     Page(u64),
@@ -21,22 +21,23 @@ pub enum Skipped {
     Marked([u8; MARK_BYTES]),
 }
 
-/// One fault: a page is hit once, when it first comes by; skipped ones are always.
+/// A fault to inject. A page is corrupted once, when it first passes; skipped pages are always
+/// skipped.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct InjectedFaults {
-    /// At the source: a bit is wrong in what was read.
+    /// At the source: flips a bit of this page after reading it.
     pub read: Option<u64>,
-    /// At the source: the scan misses it.
+    /// At the source: the dirty scan drops these pages.
     pub skipped: Option<Skipped>,
-    /// At the target: a bit is wrong in what was decrypted, in each lane's first pages.
+    /// At the target: flips a bit of each lane's first pages after decryption.
     pub received: bool,
-    /// At the target: a bit is wrong in what came out of the decoder, before it is written.
+    /// At the target: flips a bit of this page between decoding and writing.
     pub decoded: Option<u64>,
-    /// At the target: a bit is wrong in the memory file.
+    /// At the target: flips a bit of this page in the memory file.
     pub stored: Option<u64>,
-    /// At the target: the endpoint for one-sided writes goes after so many chunks, each time.
+    /// At the target: closes the RDMA endpoint after this many chunks, every time.
     pub fabric_chunks: Option<u32>,
-    /// At the target: a bit is wrong in what the disks' images are given of this block, always.
+    /// At the target: flips a bit in every write of this disk block.
     pub block: Option<u64>,
 }
 

@@ -1,4 +1,4 @@
-//! One migration: the threads and the driving loop of its source and of its target.
+//! One migration: the threads and the driver loop of its source and its target.
 //!
 //! ```text
 //!  source                                         target
@@ -10,17 +10,17 @@
 //!   one-sided writes            ◄── fabric lane ───►  windows of the memory file (RDMA)
 //!   image check                 ◄── check lane ────►  image check, once the target runs
 //!   device tunnel               ◄── device lane ───►  device tunnel, held until memory is in
-//!   or QEMU's whole stream      ◄── stream lane ───►  made anew, instead of all of the above
+//!   or QEMU's whole stream      ◄── stream lane ───►  rebuilt, instead of all of the above
 //!   disk taps                   ◄── held-disk lanes ─ digests of what the images hold
 //!   disk tunnels                ◄── disk lanes ────►  disk tunnels, through the gate
-//!   link gauge, of no session   ── gauge lanes ────►  counted and dropped
+//!   link probe, of no session   ── probe lanes ────►  counted and dropped
 //!   runner, over QUIC only      ◄── control lane ──►  runner
 //! ```
-//! A chunk of memory always travels on the same lane, so a page never overtakes itself and rounds
-//! need no barrier. A lane that breaks is opened again; what the target had not applied becomes
-//! dirty again, or is written again from what a disk's lane has kept (`renewable_lane`).
-//! What the rules are is `core`'s matter, how bytes travel is `transport`'s, what a
-//! VMM's memory is is `guest-memory`'s. Nothing here stops or starts a VM.
+//! A memory chunk always travels on the same lane, so versions of a page stay in order and rounds
+//! need no barrier. A broken lane is reopened. Pages that the target had not applied become dirty
+//! again; disk data is resent from the lane's buffer (`link::renewable_lane`). The rules are in
+//! `core`, the byte transport in `transport`, and access to a VMM's memory in `guest-memory`.
+//! Nothing here stops or starts a VM.
 
 mod completion;
 mod disk;
@@ -63,14 +63,15 @@ pub(crate) const OPEN_WAIT_MAX: Duration = Duration::from_secs(5);
 /// Pauses between attempts to open a broken lane again.
 pub(crate) const REOPEN_PAUSE_MIN: Duration = Duration::from_millis(20);
 pub(crate) const REOPEN_PAUSE_MAX: Duration = Duration::from_secs(1);
-/// How long a move survives without a lane before the target runs; afterwards it waits for ever.
+/// Time that a migration survives without a lane before the target runs; afterwards it waits for
+/// ever.
 pub(crate) const LINK_LOST_MAX: Duration = Duration::from_secs(30);
-/// Pause before a target that refused a lane in post-copy is asked again: one that is being
-/// restarted does until it has found the VM.
+/// Pause before retrying a lane that the target refused in post-copy: a restarting target refuses
+/// until it has found the VM.
 pub(crate) const REFUSED_PAUSE: Duration = Duration::from_millis(200);
 
-/// A runner's threads go before the vCPUs of the guests; one that moves bulk takes its turn with
-/// them, or a move would starve the guest that it moves.
+/// Resets the calling thread to normal priority. A runner's threads outrank the guests' vCPUs, and
+/// a bulk transfer at that priority would starve the guest that it migrates.
 pub(crate) fn take_ordinary_priority() {
     // SAFETY: no memory is involved; 0 is the calling thread. A level that can't be set stays.
     unsafe { libc::setpriority(libc::PRIO_PROCESS, 0, 0) };

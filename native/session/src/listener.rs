@@ -1,4 +1,4 @@
-//! One listener a runner: lanes of all incoming moves arrive here and find their session.
+//! The runner's lane listener: routes the lanes of all incoming migrations to their sessions.
 
 use std::collections::HashMap;
 use std::path::PathBuf;
@@ -36,7 +36,7 @@ impl LaneListener {
         Self::with_control(listener, None)
     }
 
-    /// The same, and leads control connections that come through lanes to this unix socket.
+    /// Like `open`, and forwards tunnelled control connections to this unix socket.
     pub fn with_control(
         listener: Arc<dyn Listener>,
         control: Option<PathBuf>,
@@ -47,12 +47,12 @@ impl LaneListener {
         Ok(Self { listener, expected, host_pages: Arc::default() })
     }
 
-    /// Registers a move; its lanes are taken from now on.
+    /// Registers a migration; its lanes are accepted from now on.
     pub fn expect(&self, options: TargetOptions) -> Result<TargetSession, Failure> {
         self.register(options, TargetSession::open)
     }
 
-    /// Registers a move whose post-copy a mover before this one has left unfinished.
+    /// Registers a migration whose post-copy an earlier runner process left unfinished.
     pub fn resume(&self, options: TargetOptions) -> Result<TargetSession, Failure> {
         self.register(options, TargetSession::resume)
     }
@@ -66,14 +66,14 @@ impl LaneListener {
         let mut expected = lock(&self.expected);
         expected.retain(|_, shared| shared.upgrade().is_some_and(|shared| !shared.ended()));
         if expected.contains_key(&key) {
-            return Err(Failure::new(FailureCode::InputInvalid, "the move is expected already"));
+            return Err(Failure::new(FailureCode::InputInvalid, "the migration is known already"));
         }
         let session = open(options, self.host_pages.clone())?;
         expected.insert(key, Arc::downgrade(session.shared()));
         Ok(session)
     }
 
-    /// Stops accepting; sessions go on.
+    /// Stops accepting; sessions continue.
     pub fn close(&self) {
         self.listener.close();
     }
@@ -111,7 +111,7 @@ fn take(expected: &Expected, control: Option<PathBuf>, incoming: Incoming) {
     let own = named.filter(|shared| shared.options.source == incoming.identity);
     if hello.role == LaneRole::Probe && incoming.identity.role() == "host" {
         let is_live = |shared: &Weak<Shared>| shared.upgrade().is_some_and(|one| !one.ended());
-        // The source of a move may measure beside it; that does not keep the session alive.
+        // The source of a migration may measure beside it; that does not keep the session alive.
         let is_source = own.is_some();
         drop(own);
         return serve_probe(incoming.lane, || !is_source && lock(expected).values().any(is_live));

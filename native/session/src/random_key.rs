@@ -2,7 +2,8 @@
 
 use novacron_core::digest::DigestKey;
 
-/// Of the kernel's random bytes; a kernel without any leaves zeros, which differ as well.
+/// Returns a key from the kernel's random bytes, or zeros if it has none, which still detects
+/// faults.
 pub(crate) fn fresh_key() -> DigestKey {
     let mut key = [0; 16];
     // SAFETY: `key` lives across the call, which writes at most its length.

@@ -1,4 +1,4 @@
-//! Threads of a session: each has a name, and none that can't be had is missed in silence.
+//! Thread helpers: every session thread has a name, and a failure to start one is always reported.
 
 use std::io;
 use std::sync::{Arc, Mutex};
@@ -15,10 +15,10 @@ pub(crate) fn start(
 }
 
 fn no_thread(error: &io::Error) -> Failure {
-    Failure::new(FailureCode::EngineFailed, format!("no thread: {error}"))
+    Failure::new(FailureCode::EngineFailed, format!("cannot start a thread: {error}"))
 }
 
-/// Runs `work` in a thread of its own and tells `done` how it ended, also when there is no thread.
+/// Runs `work` on its own thread and passes `done` the result, or the failure to start the thread.
 pub(crate) fn in_thread<T>(
     name: &str,
     work: impl FnOnce() -> Result<T, Failure> + Send + 'static,
@@ -37,7 +37,8 @@ pub(crate) fn in_thread<T>(
     }
 }
 
-/// Does two things at once and answers when both are done; `other` gets the thread `name`.
+/// Runs two functions concurrently and returns when both are done; `other` runs on a thread called
+/// `name`.
 pub(crate) fn beside<Own, Other: Send>(
     name: &str,
     own: impl FnOnce() -> Own,

@@ -1,4 +1,4 @@
-//! Why disks with O_DIRECT are refused: what the disk writes into a page that is pinned already
+//! Why disks with `O_DIRECT` are refused: what the disk writes into a page that is pinned already
 //! leaves no mark. The same reads through the host's cache are seen, and the check finds the rest.
 
 mod support;

@@ -89,7 +89,7 @@ impl Drop for Images {
 fn content() -> Vec<u8> {
     let mut bytes = vec![0; DISK_BYTES];
     for (number, block) in bytes.chunks_mut(BLOCK).enumerate() {
-        if (number < 40 || number > 500) && number % 5 != 0 {
+        if !(40..=500).contains(&number) && number % 5 != 0 {
             block.iter_mut().enumerate().for_each(|(at, byte)| *byte = (at * 7 + number) as u8 | 1);
         }
     }
@@ -264,7 +264,7 @@ fn no_right_block_is_left_behind_by_a_source_that_breaks_its_word() {
     }
     let mut images = Images::new("word");
     let target = empty_disk(&mut images, "16M");
-    let (lab, block) = (Lab::new(BYTES), [3; BLOCK]);
+    let (lab, block) = (Lab::new(BYTES), vec![3; BLOCK]);
     for ends_session in [false, true] {
         let attempt = attempt(&lab, VerificationMode::AfterResume, vec![target.clone()]);
         let mut lane = liar(&lab, &attempt);
@@ -280,9 +280,9 @@ fn no_right_block_is_left_behind_by_a_source_that_breaks_its_word() {
         attempt.target.fetch_blocks(store, move |got| sender.send(got).expect("waited for"));
         let mut data = PageSet::EMPTY;
         (0..16).for_each(|page| data.insert(page));
-        for (number, bytes) in [(0, block), (1, [4; BLOCK])] {
+        for (number, bytes) in [(0, &block), (1, &vec![4; BLOCK])] {
             next_frame(&mut lane.reader, |frame| assert_eq!(frame, Frame::Fault { page: number }));
-            let frame = Frame::Pages { chunk: 0, data, zero: PageSet::EMPTY, bytes: &bytes };
+            let frame = Frame::Pages { chunk: 0, data, zero: PageSet::EMPTY, bytes };
             send(&mut lane, 0, &frame);
         }
         let failure = fetched.recv().expect("an answer").expect_err("it broke its word");

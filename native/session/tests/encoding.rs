@@ -96,7 +96,7 @@ fn a_slow_link_is_spared() {
     assert!(look.wire_bytes < PAGES * support::PAGE / 2, "{look:?}");
 }
 
-/// Both ends wait for the cores here, which looks like a slow link to whoever only counts waits.
+/// Both ends wait for the cores here, which looks like a slow link if only waits are counted.
 #[test]
 fn a_link_that_would_carry_more_is_left_alone() {
     let lab = Lab::new(4 * BYTES);

@@ -13,6 +13,7 @@ const PAGES: u64 = 9000;
 /// A link on which nobody waits long, and fewer bytes pay.
 const BANDWIDTH: u64 = 20_000_000;
 
+#[expect(clippy::unnecessary_wraps, reason = "it is the value of an optional field")]
 fn group(name: &str, files: Vec<PathBuf>) -> Option<PageGroup> {
     Some(PageGroup { name: name.into(), files })
 }
@@ -103,7 +104,9 @@ fn alike_vms_that_move_together_send_their_pages_once() {
     let attempts = [&lab.guest, &other].map(|guest| {
         (guest, lab.start_of(guest, &wanted(group("shop", vec![])), None))
     });
-    attempts.iter().for_each(|(_, attempt)| begin(attempt));
+    for (_, attempt) in &attempts {
+        begin(attempt);
+    }
     let held: u64 = attempts.iter().map(|(guest, attempt)| finish(guest, attempt)).sum();
     let received: u64 =
         attempts.iter().map(|(_, attempt)| attempt.target.snapshot().received_pages).sum();

@@ -7,7 +7,7 @@ use std::net::{Shutdown, TcpStream};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use novacron_core::convergence::Decision;
+use novacron_core::convergence::{Decision, Reason};
 use novacron_guest_memory::MemoryFile;
 use novacron_session::{FailureCode, FinishMode, SourceOptions, SourceSession};
 use novacron_transport::SwitchedLink;
@@ -239,6 +239,22 @@ fn a_guest_above_the_link_is_given_up_without_consent_at_the_deadline() {
     begin(&attempt);
     let answer = attempt.source.converged().wait().expect("an answer");
     assert!(matches!(answer.decision, Decision::GiveUp { .. }), "{answer:?}");
+}
+
+#[test]
+fn the_deadline_can_be_extended_and_shortened() {
+    let lab = Lab::new(64 << 20);
+    lab.guest.write_pages(0, PAGES, 1);
+    lab.guest.run(0, PAGES, 9, 0);
+    let wanted = Wanted { bandwidth: 60_000_000, budget_ms: 1.0, deadline_ms: 0.0, ..Wanted::default() };
+    let attempt = lab.start(&wanted);
+    attempt.source.set_deadline(600_000.0);
+    begin(&attempt);
+    until("a second round", || attempt.source.snapshot().round > 0);
+    assert!(attempt.source.converged().peek().is_none());
+    attempt.source.set_deadline(0.0);
+    let answer = attempt.source.converged().wait().expect("an answer");
+    assert_eq!(answer.decision, Decision::GiveUp { reason: Reason::Deadline }, "{answer:?}");
 }
 
 #[test]

@@ -26,7 +26,7 @@ fn options(lab: &Lab, duration: Duration) -> ProbeOptions {
 fn a_running_guest_is_watched_and_let_go_of() {
     let lab = Lab::new(BYTES);
     lab.guest.write_pages(0, 8000, REPETITIVE | 3);
-    // 500 pages, written anew some 20 times a second.
+    // 500 pages, rewritten some 20 times a second.
     lab.guest.run(1000, 500, 7, 10_000);
     let probe = GuestProbe::begin(options(&lab, Duration::from_secs(1))).expect("it begins");
     let reading = probe.reading().wait().expect("a reading");
@@ -56,7 +56,7 @@ fn a_running_guest_is_watched_and_let_go_of() {
 fn one_that_is_ended_leaves_the_guest_to_its_move() {
     let lab = Lab::new(BYTES);
     lab.guest.write_pages(0, 4000, 5);
-    let probe = GuestProbe::begin(options(&lab, Duration::from_secs(60))).expect("it begins");
+    let probe = GuestProbe::begin(options(&lab, Duration::from_mins(1))).expect("it begins");
     std::thread::sleep(Duration::from_millis(50));
     let began = Instant::now();
     probe.end();

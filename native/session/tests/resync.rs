@@ -1,4 +1,4 @@
-//! Sources that die before the last pass: the next one goes on where the target stands.
+//! Sources that die before the last pass: the next one resumes from the target's state.
 
 mod support;
 

@@ -1,4 +1,4 @@
-//! Faults that are planted on every part of the way: each is found, and by whom.
+//! Faults injected at every stage of the transfer: each is detected, by the expected check.
 
 mod support;
 
@@ -238,11 +238,11 @@ fn a_guest_that_came_by_post_copy_waits_for_no_check() {
     std::thread::scope(|scope| {
         scope.spawn(|| {
             let pages = [1, 50, 99, 100, 3000, 6099, 6100, 8000, PAGES - 1, PAGES + 9, 16_000];
-            pages.iter().for_each(|page| {
+            for page in &pages {
                 let (found, right) =
                     (attempt.incoming.read_page(*page), lab.guest.read_page(*page));
                 sender.send((*page, found == right)).expect("the test waits");
-            });
+            }
             drop(sender);
         });
         let mut seen = 0;

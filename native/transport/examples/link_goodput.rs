@@ -166,7 +166,7 @@ fn steer(watch: &PathWatch, lanes: &[(u64, LaneControl)], seconds: f64) -> Vec<S
     let (began, mut looks) = (Instant::now(), Vec::new());
     while began.elapsed().as_secs_f64() < seconds {
         thread::sleep(PathWatch::POLL_EVERY);
-        watch.look(lanes);
+        watch.observe(lanes);
         let limit = watch.share_bytes_per_second().unwrap_or(0);
         BUCKET.lock().expect("no panic").set_rate(limit, nanos());
         looks.extend(watch.view().map(|path| {

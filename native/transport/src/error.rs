@@ -1,16 +1,15 @@
-//! What can go wrong on a lane that is open, and while one is being opened.
+//! Errors of an open lane, and of opening one.
 
 use std::error::Error;
 use std::fmt;
 use std::io;
 
-/// Why a read or a write on an open lane failed; none of them can be repaired on the same lane
-/// but `Deadline` of a read.
+/// Failure of a read or write on an open lane. Only a read's `Deadline` leaves the lane usable.
 #[derive(Debug)]
 pub enum LaneError {
     /// `shutdown` was called on this side, or the half was finished before.
     Closed,
-    /// The peer's bytes ended without its goodbye: a cut link, a dead process, or an attacker.
+    /// The stream ended without an orderly close: a cut link, a dead process, or an attacker.
     Truncated,
     /// The deadline of this half passed. A read may be repeated; a write leaves the lane unusable
     /// for writing, because part of the bytes may have left.
@@ -19,7 +18,7 @@ pub enum LaneError {
     Protocol(&'static str),
     /// The peer ended the connection with a TLS alert of this number (RFC 8446, section 6).
     Alert(u8),
-    /// The operating system refused; a reset or timed out connection is here too.
+    /// An operating system error, including a reset or timed-out connection.
     Io(io::Error),
 }
 
@@ -27,7 +26,7 @@ impl fmt::Display for LaneError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Closed => f.write_str("the lane was shut down on this side"),
-            Self::Truncated => f.write_str("the peer's bytes ended without its goodbye"),
+            Self::Truncated => f.write_str("the connection ended without an orderly close"),
             Self::Deadline => f.write_str("the deadline of the lane passed"),
             Self::Protocol(what) => write!(f, "the peer broke the protocol: {what}"),
             Self::Alert(number) => write!(f, "the peer ended the lane with TLS alert {number}"),
@@ -59,14 +58,15 @@ impl From<LaneError> for io::Error {
     }
 }
 
-/// Why a lane could not be opened or accepted.
+/// Failure to open or accept a lane.
 #[derive(Debug)]
 pub enum LinkError {
-    /// Nothing answers there, or the connection broke before both sides were sure of each other.
+    /// The peer is unreachable, or the connection broke before authentication completed.
     Unreachable(io::Error),
     /// The time-out passed before the lane was usable.
     Deadline,
-    /// One side refused the other; the text says why (certificate, role, revocation, plain text).
+    /// One side refused the other; the text gives the reason (certificate, role, revocation, plain
+    /// text).
     Refused(String),
     /// Our own certificate, key, CA or revocation list can't be used.
     Credentials(String),
@@ -99,7 +99,7 @@ impl Error for LinkError {
 }
 
 impl LinkError {
-    /// What a failure of the lane means while the lane is still being opened.
+    /// Converts a lane error that occurred while the lane was being opened.
     pub(crate) fn from_lane(error: LaneError) -> Self {
         match error {
             LaneError::Closed => Self::Closed,

@@ -1,4 +1,4 @@
-//! Who is at the other end: the identity that a certificate carries as a SAN URI.
+//! Peer identity, which a certificate carries as a SAN URI.
 
 use std::fmt;
 use std::str::FromStr;

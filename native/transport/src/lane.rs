@@ -1,8 +1,8 @@
-//! The seam: what a link, a listener and a lane are, whatever carries the bytes.
+//! Transport-independent interfaces: link, listener and lane.
 //!
-//! A lane is one ordered stream of bytes in each direction. Its two halves belong to two threads
-//! and never wait for each other; a third handle shuts the lane down from anywhere. Memory is
-//! bounded: a writer waits for the link, nothing queues without end.
+//! A lane is one ordered byte stream in each direction. Its two halves belong to two threads and
+//! never wait for each other; a third handle shuts the lane down from any thread. Memory is
+//! bounded: a writer waits for the link, and no queue grows without limit.
 
 use crate::{LaneError, LinkError, PeerIdentity};
 use novacron_core::path_mode::Rules;
@@ -15,19 +15,19 @@ use std::time::{Duration, Instant};
 /// listener keeps this much for each peer that has not been accepted yet.
 pub const HELLO_BYTES_MAX: usize = 4096;
 
-/// A way to one peer: opens as many lanes as asked for.
+/// A connector to one peer, which opens any number of lanes.
 pub trait Link: Send + Sync {
-    /// Opens a lane and tells the peer `hello`; returns when the peer has authenticated us and has
-    /// the hello. Fails with `Deadline` after `timeout`, all steps together.
+    /// Opens a lane and sends `hello`; returns once the peer has authenticated us and received it.
+    /// Fails with `Deadline` after `timeout`, all steps together.
     fn open(&self, hello: &[u8], timeout: Duration) -> Result<Lane, LinkError>;
 }
 
-/// The place where lanes of peers arrive.
+/// Accepts lanes from peers.
 pub trait Listener: Send + Sync {
     /// Waits for the next authenticated lane; peers that fail never get here and delay nobody.
     /// `Deadline` after `timeout`, `Closed` once `close` was called. Callable from many threads.
     fn accept(&self, timeout: Duration) -> Result<Incoming, LinkError>;
-    /// Ends `accept` everywhere and stops listening; lanes that were accepted go on.
+    /// Ends every `accept` and stops listening; accepted lanes stay open.
     fn close(&self);
 }
 
@@ -35,9 +35,9 @@ pub trait Listener: Send + Sync {
 #[derive(Debug)]
 pub struct Incoming {
     pub lane: Lane,
-    /// Who opened it, from its certificate.
+    /// The peer's identity, from its certificate.
     pub identity: PeerIdentity,
-    /// What it said on opening; not yet checked by anybody.
+    /// The peer's hello, not yet validated.
     pub hello: Vec<u8>,
 }
 
@@ -64,7 +64,7 @@ impl Lane {
     }
 }
 
-/// What an implementation gives for reading.
+/// Reading interface that a transport implements.
 pub trait ReadHalf: Send {
     /// Reads at least one byte; 0 only after the peer finished its side properly (or for an empty
     /// buffer). Large buffers are filled with what is at hand, without waiting for more.
@@ -73,28 +73,28 @@ pub trait ReadHalf: Send {
     fn set_deadline(&mut self, deadline: Option<Instant>);
 }
 
-/// What an implementation gives for writing.
+/// Writing interface that a transport implements.
 pub trait WriteHalf: Send {
     /// Takes all bytes, waiting for the link where needed. They may stay in this half until
     /// `flush`; buffers of 64 KiB and more are the efficient way.
     fn write_all(&mut self, bytes: &[u8]) -> Result<(), LaneError>;
     /// Hands everything written so far to the operating system.
     fn flush(&mut self) -> Result<(), LaneError>;
-    /// Flushes and says goodbye: the peer reads to its end without an error. Nothing can be
-    /// written afterwards; a half that is dropped without it looks truncated to the peer.
+    /// Flushes and closes in order, so the peer reads to the end without an error. Nothing can be
+    /// written afterwards; a half dropped without this appears truncated to the peer.
     fn finish(&mut self) -> Result<(), LaneError>;
     /// Writes after this instant fail with `Deadline`; `None` waits for ever.
     fn set_deadline(&mut self, deadline: Option<Instant>);
     /// How long writes have waited for room on the link so far.
     fn waited(&self) -> Duration;
-    /// How long the link has had bytes to carry so far, without the time in which the peer took
-    /// none: a link that is idle now and then holds nobody up. `None` where nobody knows.
+    /// Total time during which the link had bytes to carry, excluding time in which the peer
+    /// accepted none. A link that is sometimes idle is not the bottleneck. `None` if unknown.
     fn link_was_busy(&self) -> Option<Duration> {
         None
     }
 }
 
-/// What decides how many connections a lane takes.
+/// Reason for a lane's number of connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PathKind {
     /// One connection fills it.
@@ -106,9 +106,9 @@ pub enum PathKind {
     /// Measured: it carries more with another congestion control than the lane began with.
     FasterWithCubic,
     FasterWithBbr,
-    /// One fills it as well: the kernel sends as fast as bytes arrive, whatever is lost.
+    /// Long path with BBR: one connection fills it, regardless of loss.
     LongWithBbr,
-    /// Each lost packet halves what a connection sends, for long: several lose less.
+    /// Long path without BBR: each loss halves a connection's rate for long, so several do better.
     LongWithoutBbr,
 }
 
@@ -126,27 +126,27 @@ impl PathKind {
     }
 }
 
-/// What a lane knows of its path; counters run since it was opened.
+/// A lane's measurements of its path; counters start when the lane opens.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PathCounters {
-    /// As it was lately, with what it waits in the path's buffers.
+    /// Recent round trip, including queueing on the path.
     pub round_trip: Duration,
     /// The shortest so far.
     pub shortest_round_trip: Duration,
     /// Bytes that have arrived.
     pub arrived_bytes: u64,
     pub packets: u32,
-    /// Of them, those that were sent again.
+    /// Retransmitted packets.
     pub packets_again: u32,
     /// More waits to be sent now.
     pub is_behind: bool,
-    /// So much of it, where that is known.
+    /// Bytes waiting to be sent, where known.
     pub unsent_bytes: u64,
-    /// How long it has waited for the peer, and not for the path.
+    /// Time spent waiting for the peer rather than the path.
     pub peer_was_full: Duration,
 }
 
-/// What an implementation gives for looking at a lane and ending it.
+/// Inspection and shutdown interface that a transport implements.
 pub trait WireControl: Send + Sync {
     fn shutdown(&self);
     fn wire_bytes_sent(&self) -> u64;
@@ -155,23 +155,23 @@ pub trait WireControl: Send + Sync {
     fn connections(&self) -> usize {
         1
     }
-    /// What the lane goes over.
+    /// Classification of the lane's path.
     fn path_kind(&self) -> PathKind {
         PathKind::Short
     }
-    /// `None` where there is no path, or nobody knows.
+    /// Path measurements; `None` if there is no path or they are unknown.
     fn path(&self) -> Option<PathCounters> {
         None
     }
-    /// Keeps to what the mode of its path sets from now on, as far as it can.
+    /// Applies the path mode's rules from now on, as far as the transport can.
     fn follow(&self, _rules: Rules) {}
-    /// Lets no more than so many bytes wait in the operating system beyond what is on its way.
+    /// Limits the unsent bytes queued in the operating system.
     fn limit_backlog(&self, _bytes: u32) {}
     /// The address of this host that the peer reaches; `None` where there is none, or several.
     fn local_address(&self) -> Option<IpAddr> {
         None
     }
-    /// Whether either side has ended the lane or it broke; `false` where only a read would tell.
+    /// True if either side has ended the lane or it broke; `false` if only a read would reveal it.
     fn is_over(&self) -> bool {
         false
     }
@@ -186,7 +186,7 @@ impl LaneReader {
         self.0.read(buffer)
     }
 
-    /// Fills the buffer; `Truncated` when the peer's bytes end before, with or without goodbye.
+    /// Fills the buffer; fails with `Truncated` if the stream ends first, in order or not.
     pub fn read_exact(&mut self, buffer: &mut [u8]) -> Result<(), LaneError> {
         let mut filled = 0;
         while filled < buffer.len() {
@@ -279,9 +279,9 @@ impl LaneControl {
         self.0.shutdown();
     }
 
-    /// Bytes that the operating system took from this lane, handshake and encryption included;
-    /// headers of TCP and IP are not in it. They are counted once it has, by the thread that gave
-    /// them: the peer may have read them a moment before.
+    /// Bytes that the operating system accepted from this lane, including handshake and encryption
+    /// but not TCP and IP headers. The writing thread counts them afterwards, so the peer may read
+    /// them a moment earlier.
     pub fn wire_bytes_sent(&self) -> u64 {
         self.0.wire_bytes_sent()
     }
@@ -296,7 +296,7 @@ impl LaneControl {
         self.0.connections()
     }
 
-    /// Why it has so many.
+    /// Reason for that number.
     pub fn path_kind(&self) -> PathKind {
         self.0.path_kind()
     }

@@ -1,7 +1,7 @@
 //! Links between hosts: ordered, bounded lanes of bytes, each authenticated and encrypted.
 //!
-//! This crate decides how bytes get from one host to the other and who may be at the other end. It
-//! leaves what the bytes mean, how fast they go (pacing) and how many lanes there are to `session`.
+//! This crate transports bytes and authenticates the peer. `session` defines their meaning, their
+//! pacing and the number of lanes.
 //!
 //! ```text
 //!   Link::open(hello) ──► Lane { reader, writer, control }      side that dials
@@ -9,8 +9,8 @@
 //! ```
 //!
 //! Three implementations pass the same conformance suite (`tests/conformance.rs`): [`tls`], TLS 1.3
-//! over TCP; [`quic`], where that does not get through or is slow; and [`memory`], for tests of the
-//! layers above. RDMA is no link, for nobody reads there what came: it is the crate `fabric`.
+//! over TCP; [`quic`], for paths where that is blocked or slow; and [`memory`], for tests of the
+//! layers above. RDMA is not a link, because no receiver reads its data: see the crate `fabric`.
 
 mod error;
 mod identity;

@@ -1,7 +1,8 @@
-//! Lanes in memory, for tests of the layers above: the same promises, no socket, no encryption.
+//! In-memory lanes for tests of the layers above: the same guarantees, without sockets or
+//! encryption.
 //!
-//! It keeps the seam honest (the conformance suite runs on it) and never leaves the process, so it
-//! has no place in a running system.
+//! The conformance suite also runs on them, which keeps the interfaces transport-independent. They
+//! never leave the process and are not used in production.
 
 use crate::lane::{ReadHalf, WireControl, WriteHalf};
 use crate::{HELLO_BYTES_MAX, Incoming, Lane, LaneError, Link, LinkError, Listener, PeerIdentity};

@@ -1,5 +1,5 @@
-//! Watches the path that the lanes of one job take: lets them follow its mode, and says what the
-//! job's share of it is. Nothing is sent for that: it reads what the lanes count anyway.
+//! Measures the path of one job's lanes, applies its mode to them, and computes the job's share
+//! limit. It sends nothing itself and only reads the lanes' counters.
 
 use std::collections::HashMap;
 use std::sync::Mutex;
@@ -10,11 +10,11 @@ use novacron_core::share_limit::ShareLimit;
 
 use crate::{LaneControl, PathCounters, lock};
 
-/// A lane that carried less since the last look says nothing of round trips: its peer may have kept
-/// the answer back for a while, to send it with others.
+/// A lane that carried less since the last sample says nothing of round trips: its peer may have
+/// kept the answer back for a while, to send it with others.
 const ARRIVED_BYTES_MIN: u64 = 8 * 1024;
 
-/// A lane that waits for its peer for more of the time says nothing of what the path carries.
+/// A lane that waits for its peer for a larger fraction of the time does not measure the path.
 pub(crate) const PEER_PART_MAX: f64 = 0.2;
 
 /// What may wait in a lane under a share limit: so long at the path's rate, and so much at least.
@@ -22,7 +22,7 @@ pub(crate) const PEER_PART_MAX: f64 = 0.2;
 const BACKLOG_SECONDS: f64 = 0.05;
 const BACKLOG_BYTES_MIN: u32 = 256 * 1024;
 
-/// What is known of one path. One thread calls [`Self::observe`]; any may ask.
+/// Measurements of one path. One thread calls [`Self::observe`]; any thread may read.
 #[derive(Debug)]
 pub struct PathWatch(Mutex<Watched>);
 
@@ -30,22 +30,23 @@ pub struct PathWatch(Mutex<Watched>);
 struct Watched {
     modes: PathModes,
     share: Option<ShareLimit>,
-    /// Of the last look, by lane.
+    /// Of the last sample, by lane.
     counters: HashMap<u64, PathCounters>,
     looked: Instant,
 }
 
 impl PathWatch {
-    /// Ten looks are a mean, and as many again decide: in less than two seconds, busy hosts or not.
+    /// Sampling period. Ten samples form a mean and ten more decide: under two seconds, even on
+    /// busy hosts.
     pub const POLL_EVERY: Duration = Duration::from_millis(75);
 
-    /// `fixed`: whatever the path is like.
+    /// `fixed` overrides the measured mode.
     pub fn new(fixed: Option<PathMode>) -> Self {
         let (modes, looked) = (PathModes::new(fixed), Instant::now());
         Self(Mutex::new(Watched { modes, share: None, counters: HashMap::new(), looked }))
     }
 
-    /// What holds now.
+    /// The rules of the current mode.
     pub fn rules(&self) -> Rules {
         lock(&self.0).modes.mode().unwrap_or(PathMode::Hybrid).rules()
     }
@@ -61,12 +62,13 @@ impl PathWatch {
         lock(&self.0).share = Some(ShareLimit::new(part));
     }
 
-    /// The limit that the caller has to keep for that; `None` without a share, and during a probe.
+    /// The limit that the caller must enforce for its share; `None` without a share, and during a
+    /// probe.
     pub fn share_bytes_per_second(&self) -> Option<u64> {
         lock(&self.0).share.as_ref()?.bytes_per_second()
     }
 
-    /// Samples the open lanes, each known by a number of its own, and tells them the rules.
+    /// Samples the open lanes, each identified by a unique number, and applies the rules to them.
     pub fn observe(&self, lanes: &[(u64, LaneControl)]) {
         let now = lanes.iter().filter_map(|(ticket, lane)| Some((*ticket, lane.path()?))).collect();
         lock(&self.0).take(now);

@@ -1,9 +1,9 @@
-//! Lanes over QUIC (RFC 9000, by quinn), for paths that let only UDP through or lose much.
+//! Lanes over QUIC (RFC 9000, by quinn), for paths that pass only UDP or lose many packets.
 //!
-//! Certificates, identities and revocation are those of [`crate::tls`]; key agreement is
-//! X25519MLKEM768 and nothing else. A lane is one connection with one stream, and goes on when the
-//! address of the dialling side changes. They arrive at a [`crate::tls::Acceptor`] whose options
-//! ask for it, by UDP at the same port.
+//! Certificates, identities and revocation are those of [`crate::tls`]; the only key agreement is
+//! X25519MLKEM768. A lane is one connection with one stream, and survives a change of the client's
+//! address. A [`crate::tls::Acceptor`] accepts QUIC lanes if its options enable them, on the same
+//! port number by UDP.
 //!
 //! ```text
 //!   source                                   target
@@ -14,7 +14,7 @@
 //!     ◄───────────────────────────── 1 byte: 1    certificate and hello were taken
 //!     lane: pieces in both directions ◄──────►    see stream.rs
 //! ```
-//! One thread of the process drives all connections: QUIC carries what one core does.
+//! One thread drives all connections of the process, so QUIC's throughput is bound to one core.
 
 mod congestion;
 mod connector;
@@ -47,7 +47,7 @@ const BUFFER_BYTES_MAX: u32 = 16 << 20;
 /// For packets that arrive while the driving thread has no core; `net.core.rmem_max` caps it.
 const SOCKET_BUFFER_BYTES: usize = 4 << 20;
 
-/// The driving thread, started by whoever needs it first.
+/// Returns the runtime that drives all connections, starting its thread on first use.
 fn runtime() -> io::Result<Handle> {
     static STARTED: Mutex<Option<Handle>> = Mutex::new(None);
     let mut started = lock(&STARTED);

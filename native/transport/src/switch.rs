@@ -4,7 +4,7 @@ use crate::{Lane, Link, LinkError};
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
-/// Opens lanes by the link that it was given last; those that are open stay where they are.
+/// Opens lanes through the most recently set link; open lanes are not affected.
 pub struct SwitchedLink(RwLock<Arc<dyn Link>>);
 
 impl SwitchedLink {

@@ -1,8 +1,8 @@
-//! The usual link between machines: TLS 1.3 over TCP, authenticated in both directions.
+//! The default link between hosts: TLS 1.3 over TCP with mutual authentication.
 //!
-//! Who may connect is decided by the certificate: signed by our CA, inside its dates, not revoked,
-//! carrying one identity `novacron://<role>/<name>` that the other side expects. There is no mode
-//! without it. Key agreement is X25519MLKEM768 where both ends have it, else X25519.
+//! A peer's certificate must be signed by our CA, be within its validity period, not be revoked,
+//! and carry one identity `novacron://<role>/<name>` that the other side expects. Authentication
+//! cannot be disabled. Key agreement is X25519MLKEM768 where both ends support it, else X25519.
 //!
 //! ```text
 //!   source                                   target
@@ -13,9 +13,8 @@
 //!     lane: bytes in both directions ◄───────►
 //! ```
 //!
-//! The answer byte costs one round trip and makes a refusal an error of `open` instead of a
-//! surprise later: with TLS 1.3 the dialling side is done before the other has looked at its
-//! certificate.
+//! The reply byte costs one round trip and makes a refusal an error of `open` rather than of a
+//! later call: in TLS 1.3 the client finishes before the server has checked its certificate.
 
 mod acceptor;
 mod bundle;
@@ -46,5 +45,5 @@ const LANE_PROTOCOL: &[u8] = b"novacron-lane/1";
 const BUNDLE_PROTOCOL: &[u8] = b"novacron-bundle/1";
 /// The same, of a bundle that does without blocks while one connection carries it.
 const ELASTIC_PROTOCOL: &[u8] = b"novacron-bundle/2";
-/// Answer of the listening side once it has taken certificate and hello.
+/// The server's reply once it has accepted certificate and hello.
 pub(crate) const HELLO_TAKEN: u8 = 1;

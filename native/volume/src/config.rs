@@ -1,4 +1,5 @@
-//! What both ends are told: JSON files, written by an operator (gate) or by a host runner (link).
+//! JSON configuration files of the gate (written by an operator) and the link (written by a host
+//! runner).
 
 use novacron_transport::tls::{CredentialFiles, Credentials};
 use novacron_transport::{LinkError, PeerIdentity};
@@ -9,14 +10,14 @@ use std::fs;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 
-/// Files of a certificate and of the list of those taken back.
+/// Paths of the TLS credentials and the revocation list.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Tls {
     pub cert_path: PathBuf,
     pub key_path: PathBuf,
     pub ca_path: PathBuf,
-    /// The authority's `revoked.json`; its signature is checked by who puts it there.
+    /// The authority's `revoked.json`; the program that installs it checks its signature.
     pub revoked_path: Option<PathBuf>,
 }
 
@@ -38,7 +39,7 @@ impl Endpoint {
 #[serde(deny_unknown_fields)]
 pub struct VolumeConfig {
     pub name: String,
-    /// The only VM that it belongs to: epochs are counted a VM.
+    /// The only VM that uses the volume: epochs are counted per VM.
     pub vm: String,
     /// Unix socket of the NBD server, which exports the volume under its name.
     pub socket: PathBuf,
@@ -52,7 +53,7 @@ pub struct GateConfig {
     pub tls: Tls,
     /// For the program beside the gate that gets new revocation lists (runners/volume).
     pub ledger: Option<IgnoredAny>,
-    /// Where the epochs are kept: on the disk that the volumes are on.
+    /// Directory of the epoch files, on the same disk as the volumes.
     pub state_dir: PathBuf,
     pub volumes: Vec<VolumeConfig>,
 }
@@ -73,7 +74,7 @@ pub struct LinkConfig {
     /// Holds the epoch of the VMM's incarnation, as digits, or `view` before it has one; read at
     /// each connection.
     pub epoch_path: PathBuf,
-    /// Says which process this is; the link ends when it is removed or names another.
+    /// Record that identifies this process; the link exits when it is removed or names another.
     pub record_path: PathBuf,
 }
 
@@ -98,7 +99,7 @@ pub struct RevokedEntry {
 }
 
 impl Revoked {
-    /// As it is now; an empty one where the configuration names none.
+    /// Reads the current list; it is empty if the configuration names none.
     pub fn read(tls: &Tls) -> Result<Self, LinkError> {
         tls.revoked_path.as_deref().map_or_else(
             || Ok(Self::default()),
@@ -106,7 +107,7 @@ impl Revoked {
         )
     }
 
-    /// Whose certificates are in this list and were not in `earlier`.
+    /// Returns the identities whose certificates were revoked since `earlier`.
     pub fn since(&self, earlier: &Self) -> HashSet<PeerIdentity> {
         let known: HashSet<&str> = earlier.serials.iter().map(String::as_str).collect();
         let fresh = self.entries.iter().filter(|one| !known.contains(one.serial.as_str()));

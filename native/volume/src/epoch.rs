@@ -1,4 +1,4 @@
-//! The epoch of a volume, durable beside it.
+//! Durable storage of a volume's epoch.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, Write};
@@ -13,7 +13,7 @@ pub struct EpochFile {
     kept: Mutex<u64>,
 }
 
-/// Why an epoch was not kept.
+/// Reason why an epoch was not stored.
 #[derive(Debug)]
 pub enum NotKept {
     /// The file holds this higher one.
@@ -23,11 +23,12 @@ pub enum NotKept {
 }
 
 impl EpochFile {
-    /// A new one stands at 0. Fails on a damaged file: guessing would let an old writer in.
+    /// Opens the file; a new one has epoch 0. Fails on a damaged file, because a guess could admit
+    /// an old writer.
     pub fn open(path: &Path) -> io::Result<Self> {
         let kept = match fs::read_to_string(path) {
             Ok(text) => text.trim_end().parse().map_err(|_| {
-                let what = format!("{}: {text:?} is no epoch", path.display());
+                let what = format!("{}: {text:?} is not an epoch", path.display());
                 io::Error::new(ErrorKind::InvalidData, what)
             })?,
             Err(error) if error.kind() == ErrorKind::NotFound => 0,

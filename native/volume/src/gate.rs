@@ -1,7 +1,7 @@
-//! The gate's process: lanes of hosts in, NBD connections to the server beside it out.
+//! The volume gate process: accepts lanes from hosts and forwards them to the local NBD server.
 //!
-//! A raise is durable first, then in force, and answered when every write of a lower epoch was
-//! answered by the server, or the server that had it is dead.
+//! A raise is first made durable, then enforced. It is acknowledged once the server has answered
+//! every write of a lower epoch, or the server that received it has died.
 
 use crate::config::{GateConfig, Revoked, VolumeConfig, credentials};
 use crate::epoch::{EpochFile, NotKept};
@@ -83,7 +83,7 @@ struct RevocationWatcher<'a> {
     credentials: Credentials,
     known: Revoked,
     polled_at: Instant,
-    /// Whose certificates the last look has found in the list for the first time.
+    /// Whose certificates the last sample has found in the list for the first time.
     just_revoked: HashSet<PeerIdentity>,
 }
 
@@ -107,7 +107,7 @@ impl<'a> RevocationWatcher<'a> {
                 self.just_revoked = list.since(&self.known);
                 self.known = list;
             }
-            Err(error) => log(&format!("the revocation list stays as it was: {error}")),
+            Err(error) => log(&format!("keeping the previous revocation list: {error}")),
         }
         for (identity, control) in locked(lanes).values() {
             if self.just_revoked.contains(identity) {
@@ -123,7 +123,7 @@ fn open_volumes(config: &GateConfig) -> Result<HashMap<String, Volume>, String> 
     for one in &config.volumes {
         // The name becomes a file's.
         if PeerIdentity::new("volume", &one.name).is_none() {
-            return Err(format!("{:?} is no name of a volume", one.name));
+            return Err(format!("{:?} is not a valid volume name", one.name));
         }
         let path = config.state_dir.join(format!("{}.epoch", one.name));
         let epochs = EpochFile::open(&path).map_err(|error| error.to_string())?;
@@ -140,7 +140,7 @@ fn open_volumes(config: &GateConfig) -> Result<HashMap<String, Volume>, String> 
 fn serve_lane(volumes: &HashMap<String, Volume>, incoming: Incoming) {
     let Incoming { mut lane, identity, hello } = incoming;
     let Some(request) = Request::decode(&hello) else {
-        log(&format!("{identity} says nothing that a gate knows"));
+        log(&format!("{identity} sent an invalid request"));
         return lane.control.shutdown();
     };
     let volume = volumes.get(&request.volume).filter(|one| one.config.vm == request.vm);
@@ -177,7 +177,7 @@ impl Volume {
                 return refused(kept, format!("epoch {epoch} at a gate of {kept}"));
             }
             Err(NotKept::Io(error)) => {
-                let why = format!("the epoch could not be kept: {error}");
+                let why = format!("the epoch could not be stored: {error}");
                 return Answer::Failed { epoch: self.epochs.epoch(), why };
             }
         }

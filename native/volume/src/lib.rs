@@ -5,9 +5,9 @@
 //!   (one a VM and volume, outlives the runner)   (beside the server; its epochs are durable)
 //! ```
 //!
-//! The gate decides whose writes reach a volume: only those of connections whose epoch it stands
-//! at. Which epoch is right is the ledger's to say; a host raises the gate before its VM's next
-//! instruction. NBD itself, and what is in flight, are `novacron-disk`'s matter.
+//! The gate admits only writes of connections with its current epoch. The ledger decides the epoch,
+//! and a host raises the gate before its VM's next instruction. `novacron-disk` handles NBD and the
+//! requests in flight.
 
 pub mod config;
 pub mod epoch;

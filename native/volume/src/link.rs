@@ -1,7 +1,8 @@
-//! The way of one VMM to one volume: a unix socket here, a lane to the gate for each connection.
+//! The volume link: connects one VMM to one volume, with a lane to the gate for each connection on
+//! its unix socket.
 //!
-//! It carries bytes and looks at none. It outlives the runner as its VMM does; a connection that
-//! breaks is made again when the VMM asks, which holds its requests meanwhile (reconnect-delay).
+//! It forwards bytes without parsing them, and outlives the runner as the VMM does. After a broken
+//! connection the VMM reconnects, and holds its requests meanwhile (reconnect-delay).
 
 use crate::config::{LinkConfig, credentials};
 use crate::protocol::{Answer, Operation, Request, read_answer};
@@ -40,7 +41,7 @@ pub fn run(config: &LinkConfig) -> Result<(), String> {
     let listener = UnixListener::bind(&config.socket).map_err(named("the VMM's socket"))?;
     fs::set_permissions(&config.socket, fs::Permissions::from_mode(0o600))
         .and_then(|()| chown(&config.socket, Some(config.uid), Some(config.uid)))
-        .map_err(named("giving the socket to the VMM"))?;
+        .map_err(named("changing the socket's owner to the VMM"))?;
     let record = json!({ "version": 1, "pid": std::process::id(), "startTime": start_time()? });
     let text = format!("{record}\n");
     let fresh = config.record_path.with_extension("fresh");
@@ -113,7 +114,10 @@ fn attempt(config: &LinkConfig) -> Result<Result<Lane, Answer>, String> {
     let content = fs::read_to_string(&config.epoch_path).map_err(|error| error.to_string())?;
     let (operation, epoch) = match content.trim() {
         VIEW => (Operation::View, 0),
-        text => (Operation::Open, text.parse().map_err(|_| format!("{content:?} is no epoch"))?),
+        text => {
+            let epoch = text.parse().map_err(|_| format!("{content:?} is not an epoch"))?;
+            (Operation::Open, epoch)
+        }
     };
     let server: PeerIdentity = config.server_identity.parse().map_err(|()| "no identity")?;
     let credentials = credentials(&config.tls).map_err(|error| error.to_string())?;

@@ -1,4 +1,4 @@
-//! `novacron-volume gate|link --config FILE`: see the crate's head.
+//! `novacron-volume gate|link --config FILE`: see the crate documentation.
 
 use novacron_volume::{config, gate, link};
 use std::path::Path;
@@ -6,7 +6,7 @@ use std::process::ExitCode;
 
 const USAGE: &str = "\
 usage: novacron-volume gate --config FILE    serves volumes to hosts, until SIGTERM
-       novacron-volume link --config FILE    leads one VMM to one volume; started by host runners";
+       novacron-volume link --config FILE    connects a VMM to a volume; started by host runners";
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();

@@ -1,10 +1,10 @@
-//! What a host asks of a gate and what the gate answers: the hello of a lane, and one line.
+//! Protocol between a host and a volume gate: the request is a lane's hello, the reply one line.
 //!
 //! ```text
 //!   hello   novacron-volume/1 open|view|raise|look VM VOLUME EPOCH
 //!   answer  ok EPOCH \n  |  refused EPOCH why \n  |  failed EPOCH why \n      EPOCH: the gate's
 //! ```
-//! After `ok` to an `open` or a `view` the lane carries NBD; every other lane ends with its answer.
+//! After `ok` to an `open` or a `view` the lane carries NBD; every other lane ends with the reply.
 
 use novacron_transport::{LaneError, LaneReader, LaneWriter};
 
@@ -16,12 +16,12 @@ const ANSWER_BYTES_MAX: usize = 512;
 pub enum Operation {
     /// An NBD connection of the writer, under exactly the gate's epoch.
     Open,
-    /// An NBD connection that only reads and ends with the next raise: of a VMM that waits for its
-    /// guest. The epoch is 0.
+    /// A read-only NBD connection that ends at the next raise, for a VMM that waits for its guest.
+    /// The epoch is 0.
     View,
-    /// The gate goes up to the epoch; answered when no lower write is in flight or queued.
+    /// Raises the gate to the epoch; acknowledged when no lower write is in flight or queued.
     Raise,
-    /// Where the gate stands; changes nothing.
+    /// Queries the gate's epoch; changes nothing.
     Look,
 }
 
@@ -63,9 +63,9 @@ impl Request {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
     Ok { epoch: u64 },
-    /// Never while the gate stands where it does.
+    /// Permanent while the gate keeps its epoch.
     Refused { epoch: u64, why: String },
-    /// Not now; it may be asked again.
+    /// Temporary; the request may be repeated.
     Failed { epoch: u64, why: String },
 }
 
@@ -109,11 +109,11 @@ pub fn read_answer(reader: &mut LaneReader) -> Result<Answer, LaneError> {
         reader.read_exact(&mut byte)?;
         if byte[0] == b'\n' {
             let text = String::from_utf8_lossy(&line);
-            return Answer::decode(&text).ok_or(LaneError::Protocol("an answer that none knows"));
+            return Answer::decode(&text).ok_or(LaneError::Protocol("malformed gate reply"));
         }
         line.push(byte[0]);
     }
-    Err(LaneError::Protocol("an answer without end"))
+    Err(LaneError::Protocol("reply from the gate too long"))
 }
 
 #[cfg(test)]

@@ -22,7 +22,7 @@ const REGIONS: [(f64, f64, f64); 54] = [
 /// Two seconds of a session, which takes a sample every 75 ms.
 const STEP_SAMPLES: usize = 30;
 
-/// A path that stays as it is for one step; `noise` is a part of both figures.
+/// A path that stays as it is for one step; `noise` is a part of both statistics.
 #[derive(Clone, Copy, Debug)]
 struct Level {
     round_trip_ms: f64,
@@ -52,7 +52,7 @@ impl Level {
 }
 
 /// Walks over the levels: one change a step at most, the right one, and within two seconds of the
-/// mean that crosses a bound. Answers how many there were.
+/// mean that crosses a bound. Returns how many there were.
 fn walk(levels: impl IntoIterator<Item = Level>) -> u32 {
     let mut modes = PathModes::default();
     let mut chance = 0.5;
@@ -81,7 +81,7 @@ fn walk(levels: impl IntoIterator<Item = Level>) -> u32 {
 
 #[test]
 fn real_paths_change_the_mode_once_a_step() {
-    // Every second one gives the move a tenth of what it carries.
+    // Every second one gives the migration a tenth of what it carries.
     let levels = REGIONS.iter().enumerate().map(|(at, (round_trip_ms, deviation, gigabits))| Level {
         round_trip_ms: *round_trip_ms,
         gigabits: if at % 2 == 0 { *gigabits } else { gigabits / 10.0 },

@@ -30,7 +30,7 @@ impl Guest {
     }
 }
 
-/// A move as it happens: everything constant but what a real look gets wrong.
+/// A migration as it happens: everything constant but what a real sample gets wrong.
 #[derive(Clone, Copy, Debug)]
 struct Scene {
     memory: f64,
@@ -63,7 +63,7 @@ impl Noise {
 #[derive(Debug)]
 struct Story {
     looks: Vec<(f64, Forecast)>,
-    /// End of memory and its last pass; `None` when the move was given up.
+    /// End of memory and its last pass; `None` when the migration was given up.
     end: Option<(f64, f64)>,
 }
 
@@ -142,8 +142,8 @@ fn play(scene: &Scene) -> Story {
     }
 }
 
-/// Part of the looks after a fifth of the move that were silent, or wrong by over a fifth of it.
-/// One wrong look is forgiven: a move of a second has three.
+/// Part of the samples after a fifth of the migration that were silent, or wrong by over a fifth of
+/// it. One wrong sample is forgiven: a migration of a second has three.
 fn wrong_part(story: &Story) -> f64 {
     let Some((end, _)) = story.end else { return 0.0 };
     let late: Vec<_> = story.looks.iter().filter(|(at, _)| *at >= end * 0.2).collect();
@@ -166,7 +166,7 @@ const SCENE: Scene = Scene {
 };
 
 /// None writes more than four fifths of what the link carries: beyond, looks that are wrong by 4 %
-/// can't always tell how many rounds a move takes, or whether it ends at all.
+/// can't always tell how many rounds a migration takes, or whether it ends at all.
 fn guests() -> impl Strategy<Value = Guest> {
     prop_oneof![
         Just(Guest::Idle),

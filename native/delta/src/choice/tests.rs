@@ -45,7 +45,7 @@ impl Road {
         1.0 + part * ((self.seed >> 33) as f64 / (1_u64 << 30) as f64 - 1.0)
     }
 
-    /// Answers what the link has carried in that time.
+    /// Returns what the link has carried in that time.
     fn pass(&mut self, nanos: f64) -> f64 {
         self.nanos += nanos;
         let applied = self.queued.min(nanos * self.link);
@@ -85,7 +85,7 @@ impl Road {
     }
 }
 
-/// Sends with the choice; answers how often it changed.
+/// Sends with the choice; returns how often it changed.
 fn send_chosen(road: &mut Road, choice: &mut Choice, data: &Data, batches: usize) -> usize {
     let mut changes = 0;
     for _ in 0..batches {

@@ -43,7 +43,7 @@ impl Target {
 
 impl Drop for Target {
     fn drop(&mut self) {
-        // It is made anew for the next measurement.
+        // It is recreated for the next measurement.
         let _ = std::fs::remove_file(&self.1);
     }
 }

@@ -1,5 +1,5 @@
-//! The file that a disk was made of, as this host has it. Nothing is believed of it: the two hosts
-//! compare digests of its blocks, and use those that are equal.
+//! This host's copy of the base image that a disk was created from. It is not trusted: the two
+//! hosts compare block digests and use only equal blocks.
 
 use std::fs;
 use std::os::fd::{AsFd, AsRawFd};
@@ -17,11 +17,12 @@ const BLOCKS_MAX: usize = 1 << 18;
 
 pub(crate) struct BaseImage(MemoryFile);
 
-/// Those of a VM's disks, open for as long as the move: a file that is replaced stays what it was.
+/// The base images of a VM's disks, kept open during the migration so that replacing a file has no
+/// effect.
 pub(crate) struct BaseImages(Vec<Option<Arc<BaseImage>>>);
 
 impl BaseImages {
-    /// One that can't be read, or is reached through a link, is none.
+    /// Opens the images, omitting those that are unreadable or reached through a symbolic link.
     pub(crate) fn open(paths: &[Option<PathBuf>]) -> Self {
         let open = |path: &Path| {
             let length = fs::metadata(path).ok().filter(fs::Metadata::is_file)?.len();
@@ -50,7 +51,7 @@ impl BaseImage {
         blocks
     }
 
-    /// `None` for one that is not there as a whole.
+    /// Returns `None` if the block is not completely inside the file.
     pub(crate) fn read_block(&self, number: u64) -> Option<Vec<u8>> {
         let mut block = vec![0; HELD_BLOCK_BYTES];
         self.0.read(&mut block, number.checked_mul(BLOCK)?).ok().map(|()| block)

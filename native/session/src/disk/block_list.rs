@@ -1,4 +1,4 @@
-//! Digests of an image's blocks on a lane, as many in a frame as a chunk of memory has pages.
+//! Sends block digests of an image over a lane, as many per frame as a memory chunk has pages.
 
 use novacron_core::CHUNK_PAGES;
 use novacron_core::frame::Frame;
@@ -36,7 +36,7 @@ impl BlockList {
         Ok(())
     }
 
-    /// What was put since the last frame.
+    /// Sends the digests added since the last frame.
     pub(crate) fn send(&self, writer: &mut LaneWriter) -> Result<(), LaneError> {
         if self.values.iter().all(|byte| *byte == 0) {
             return Ok(());

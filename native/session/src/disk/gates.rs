@@ -1,4 +1,4 @@
-//! The disks of a move: a gate each, between a unix socket here and a lane.
+//! The disks of a migration: one NBD gate each, between a local unix socket and a lane.
 
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
@@ -13,13 +13,13 @@ use crate::disk::base_image::BaseImage;
 use crate::disk::packed::Unpacker;
 use crate::failure::{Failure, FailureCode};
 
-/// Longest flush: beyond it a disk is broken, not slow, and the move is better given up.
+/// Longest flush: beyond it a disk is broken, not slow, and the migration is better given up.
 const FLUSH_WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// How long a VMM may take for the writes that it has of a mirror that is no more.
 const RESTART_WAIT_MAX: Duration = Duration::from_secs(10);
 
-/// Counts, and at the target flushes and fences, what the mirrors write.
+/// Counts the mirrors' writes, and at the target also flushes and fences them.
 pub(crate) struct Disks {
     gates: Vec<NbdGate>,
     /// Of the streams: a gate that was raised above it lets none of them pass.
@@ -39,8 +39,8 @@ impl Disks {
         self.has_lost_lane.load(Ordering::Relaxed)
     }
 
-    /// Relays a mirror's connection from here into a lane, by way of `writer_to` it: the gate comes
-    /// first, so that what it answers itself is neither paced nor packed.
+    /// Relays a local mirror connection into a lane through the writer that `writer_to` builds. The
+    /// gate comes first, so that writes it answers itself are neither paced nor compressed.
     pub(crate) fn relay_out<W: Write + Send + 'static>(
         &self,
         index: usize,
@@ -87,11 +87,12 @@ impl Disks {
         }
     }
 
-    /// Ends the streams of a mirror that is no more and counts anew; says whether it wrote at all.
+    /// Ends the connections of a dead mirror and resets its counters; returns true if it wrote
+    /// anything.
     pub(crate) fn restart(&self, index: usize) -> Result<bool, Failure> {
         let Some(gate) = self.gates.get(index) else { return Ok(false) };
         gate.restart(RESTART_WAIT_MAX).map_err(|error| {
-            let detail = format!("disk {index}: ending the mirror of before: {error}");
+            let detail = format!("disk {index}: ending the previous mirror: {error}");
             Failure::new(FailureCode::DiskMirror, detail)
         })
     }
@@ -104,17 +105,17 @@ impl Disks {
         }
     }
 
-    /// What the target's images held when this session began, all disks together.
+    /// Bytes that the target's images held when this session began, all disks together.
     pub(crate) fn held_bytes(&self) -> u64 {
         self.held_bytes.load(Ordering::Relaxed)
     }
 
-    /// Writes that were answered with success, a disk each.
+    /// Successful writes, per disk.
     pub(crate) fn io_sequence(&self) -> Vec<u64> {
         self.gates.iter().map(|gate| gate.counts().writes_completed).collect()
     }
 
-    /// What those writes were, a disk each: equal on both sides once the mirrors are drained.
+    /// Digest of those writes, per disk: equal on both sides once the mirrors are drained.
     pub(crate) fn digests(&self) -> Vec<u128> {
         self.gates.iter().map(|gate| gate.counts().writes_digest).collect()
     }
@@ -150,10 +151,9 @@ impl Disks {
         Ok(())
     }
 
-    /// Refuses the streams of this session from now on if `epoch` is above theirs, and returns once
-    /// none of their writes can reach a disk. The VMM's exports are gone by then, so a write that
-    /// it never answered is no danger. All gates are raised before any is waited for; all are up
-    /// even when this fails.
+    /// Fences this session's streams if `epoch` is above theirs, and returns once none of their
+    /// writes can reach a disk. The VMM's exports are gone by then, so an unanswered write is
+    /// harmless. All gates are raised before any is waited for, and stay raised if this fails.
     pub(crate) fn raise(&self, epoch: u64, timeout: Duration) -> Result<(), Failure> {
         let until = Instant::now() + timeout;
         let mut outcome = Ok(());

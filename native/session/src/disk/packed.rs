@@ -1,9 +1,9 @@
-//! A stream of bytes in pieces that may be encoded: what a mirror writes, on its way to a target
-//! that agreed to it.
+//! Packed disk stream: a mirror's bytes in optionally compressed pieces, for a target that agreed
+//! to it.
 //!
-//! A piece begins with its plain length (u32, little endian, the coding's number in the highest
-//! byte, 0 for none) and the length of what is encoded (u32). That is as many whole pages as the
-//! piece has; what is left of it follows as it is.
+//! A piece begins with its plain length (u32, little endian, with the coding's number in the
+//! highest byte, 0 for none) and its encoded length (u32). The encoded part covers the piece's
+//! whole pages; the remainder follows uncompressed.
 
 use std::io::{self, ErrorKind, Read};
 
@@ -15,7 +15,7 @@ use novacron_delta::{Decoder, Page};
 pub(crate) const PIECE_BYTES_MAX: usize = CHUNK_BYTES;
 const HEAD_BYTES: usize = 8;
 
-/// What goes before a piece of which `encoded` bytes stand for the whole pages.
+/// Builds the head of a piece whose whole pages take `encoded` bytes.
 pub(crate) fn piece_head(plain: usize, encoded: Option<(Coding, usize)>) -> [u8; HEAD_BYTES] {
     let whole = plain / PAGE_BYTES * PAGE_BYTES;
     let (number, length) = encoded.map_or((0, whole), |(coding, length)| (coding as u8, length));
@@ -25,7 +25,7 @@ pub(crate) fn piece_head(plain: usize, encoded: Option<(Coding, usize)>) -> [u8;
     head
 }
 
-/// Reads the bytes as they were before they were packed. Takes 2 MiB beside its decoder.
+/// Reader that restores the original bytes. Takes 2 MiB beside its decoder.
 pub(crate) struct Unpacker<R, P> {
     reader: R,
     /// Gives the pages that prefixes name.
@@ -58,7 +58,7 @@ impl<R: Read, P: Fn(u64, &mut Page) -> bool> Unpacker<R, P> {
         let coding = Coding::from_number(number);
         let fits = if coding.is_some() { length < whole } else { number == 0 && length == whole };
         if plain == 0 || plain > PIECE_BYTES_MAX || !fits {
-            return Err(io::Error::new(ErrorKind::InvalidData, "a malformed piece of a disk"));
+            return Err(io::Error::new(ErrorKind::InvalidData, "malformed packed disk data"));
         }
         self.piece.resize(plain, 0);
         // Nothing of it is read unless all of it has come.

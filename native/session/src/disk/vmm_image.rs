@@ -1,4 +1,4 @@
-//! The images of a VM's disks, as its VMM serves them.
+//! Access to a VM's disk images through its VMM's NBD server.
 
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
@@ -10,12 +10,12 @@ use novacron_disk::{GateError, HELD_BLOCK_BYTES, Image, Marks};
 use crate::failure::Failure;
 use crate::link::tunnel::connect_with_retries;
 
-/// How long a VMM may take to serve its images, and for each answer: a disk that needs longer is
-/// broken, and whoever reads may hold up a VM that stands.
+/// Timeout for the VMM to export its images, and for each reply. A slower disk is broken, and the
+/// reader may be prolonging the VM's pause.
 const ANSWER_WAIT_MAX: Duration = Duration::from_secs(10);
 const POLL_PAUSE: Duration = Duration::from_millis(10);
 
-/// One disk of the incoming VMM.
+/// NBD address of one of a VMM's disks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DiskEndpoint {
     pub nbd_socket: PathBuf,
@@ -24,8 +24,8 @@ pub struct DiskEndpoint {
 
 pub(crate) type VmmImage = Image<UnixStream>;
 
-/// Waits for server and export, which a VMM makes one after the other, no longer than until the
-/// session has `ended`.
+/// Waits for the server and then the export, which the VMM creates in that order, unless `ended`
+/// returns true first.
 pub(crate) fn open_image(
     disk: &DiskEndpoint,
     marks: Marks<'_>,
@@ -46,7 +46,7 @@ pub(crate) fn open_image(
     }
 }
 
-/// With the last one, which may be short.
+/// Counts blocks, including a short last one.
 pub(crate) fn block_count(image: &VmmImage) -> u64 {
     image.bytes().div_ceil(HELD_BLOCK_BYTES as u64)
 }

@@ -8,7 +8,7 @@ use novacron_guest_memory::MemoryFile;
 
 use crate::injected_faults::{InjectedFaults, MARK_BYTES, Skipped};
 
-/// The faults of one session, and which have happened.
+/// The faults of one session, and whether the one-time fault has fired.
 pub(crate) struct Injector {
     faults: InjectedFaults,
     hit: AtomicBool,
@@ -38,7 +38,7 @@ impl Injector {
         self.flip(self.faults.read, chunk, pages, bytes);
     }
 
-    /// The decoder's pages of a chunk, spoilt in a copy where that is planted.
+    /// Returns a chunk's decoded pages, or a corrupted copy if that fault is injected.
     pub(crate) fn decoded<'a>(
         &self,
         chunk: usize,

@@ -1,6 +1,6 @@
-//! The runners' control connection through a lane, for paths on which it has no way of its own.
+//! Tunnels the runners' control connection through a lane, for paths where it has no direct route.
 //!
-//! Only bytes are carried: the runners speak TLS to each other inside, as they do over TCP.
+//! The tunnel carries only bytes: the runners use TLS inside it, as they do over TCP.
 
 use std::os::unix::net::UnixStream;
 use std::path::Path;
@@ -16,8 +16,8 @@ use crate::failure::{Failure, FailureCode};
 use crate::link::tunnel::{self, TunnelStats, Ways};
 use crate::threads::{in_thread, start};
 
-/// Gives `done` a socket that leads to the target's runner; the tunnel ends when it is closed.
-/// Failures: link/lost, link/refused.
+/// Passes `done` a socket that leads to the target's runner; closing it ends the tunnel. Failures:
+/// link/lost, link/refused.
 pub fn open_control_tunnel(
     link: Arc<dyn Link>,
     done: impl FnOnce(Result<UnixStream, Failure>) + Send + 'static,
@@ -38,7 +38,8 @@ pub fn open_control_tunnel(
     in_thread("control", open, done);
 }
 
-/// The target's side. The runner hears nothing of a source that only looks whether it gets here.
+/// Serves the target's end. A source that only tests reachability causes no connection to the
+/// runner.
 pub(crate) fn take_control(mut lane: Lane, runner_socket: &Path) {
     lane.reader.set_deadline(Some(Instant::now() + OPEN_WAIT_MAX));
     if let Ok(first @ 1..) = tunnel::first_length(&mut lane)

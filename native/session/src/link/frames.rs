@@ -1,4 +1,4 @@
-//! Frames on a lane: whole ones in, whole ones out.
+//! Reads and writes whole frames on a lane.
 
 use novacron_core::frame::{BODY_BYTES_MAX, Frame, FrameError, HEADER_BYTES, Header, Refusal};
 use novacron_core::pages::PageSet;
@@ -8,13 +8,13 @@ use novacron_transport::{Lane, LaneError, LaneReader, LaneWriter};
 
 use crate::failure::{Failure, FailureCode};
 
-/// Why no frame came.
+/// Reason why no frame was received.
 #[derive(Debug)]
 pub(crate) enum ReceiveError {
     Lane(LaneError),
     Frame(FrameError),
     Pages(DecodeError),
-    /// What a page differs from could not be read.
+    /// The base page of a delta could not be read.
     Held(Failure),
 }
 
@@ -34,11 +34,11 @@ impl From<ReceiveError> for Failure {
     }
 }
 
-/// Puts pages of a chunk as they are here, back to back, into a buffer of their length.
+/// Reads the local version of a chunk's pages, back to back, into a buffer of their length.
 pub(crate) type ReadHeld = Box<dyn Fn(u64, PageSet, &mut [u8]) -> Result<(), Failure> + Send>;
 
-/// Reads frames into a buffer that grows to the longest body that came, at most one chunk. Encoded
-/// pages come out as `Pages`: what follows need not know of it.
+/// Reads frames into a buffer that grows to at most one chunk. Compressed pages are decoded and
+/// returned as `Pages`.
 pub(crate) struct FrameReader {
     reader: LaneReader,
     body: Vec<u8>,
@@ -63,33 +63,34 @@ impl FrameReader {
         }
     }
 
-    /// Takes differences, too: from pages as they are when the frame is read.
+    /// Creates a reader that also accepts deltas, against the pages as they are when the frame is
+    /// read.
     pub(crate) fn over(reader: LaneReader, read_held: ReadHeld) -> Self {
         Self { read_held: Some(read_held), ..Self::new(reader) }
     }
 
-    /// Takes the deadline off again that the opening had.
+    /// Removes the deadline that applied while the lane was opened.
     pub(crate) fn wait_for_ever(&mut self) {
         self.reader.set_deadline(None);
     }
 
-    /// The next frame with pages comes with a wrong bit: a planted fault.
+    /// Injected fault: if `corrupts_next`, flips a bit of the next frame with pages.
     #[cfg(feature = "fault-injection")]
     pub(crate) fn corrupting(self, corrupts_next: bool) -> Self {
         Self { corrupts_next, ..self }
     }
 
-    /// The next frame has so long to come.
+    /// Sets the deadline for the next frame.
     pub(crate) fn wait_until(&mut self, deadline: std::time::Instant) {
         self.reader.set_deadline(Some(deadline));
     }
 
-    /// Drops bytes that are no frame.
+    /// Reads and discards padding.
     pub(crate) fn skip_padding(&mut self, bytes: u32) -> Result<(), LaneError> {
         self.reader.read_exact(&mut vec![0; bytes as usize])
     }
 
-    /// Waits for the next frame; answers its sequence and what it says.
+    /// Waits for the next frame; returns its sequence number and content.
     pub(crate) fn next(&mut self) -> Result<(u64, Frame<'_>), ReceiveError> {
         let mut bytes = [0; HEADER_BYTES];
         self.reader.read_exact(&mut bytes).map_err(ReceiveError::Lane)?;
@@ -142,7 +143,7 @@ pub(crate) fn send_now(
     writer.flush()
 }
 
-/// Tells a peer why its lane is not taken.
+/// Sends the peer the reason why its lane is refused, and closes the lane.
 pub(crate) fn refuse(mut lane: Lane, reason: Refusal) {
     // The peer may be gone; it learns from the closed lane then.
     let _ = send_now(&mut lane.writer, 0, Frame::Refused { reason });

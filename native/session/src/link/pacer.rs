@@ -1,4 +1,5 @@
-//! The bandwidth limit, the share and the pause of a session, shared by its lanes and its disks.
+//! Pacing of a session: the bandwidth limit, the share limit and the pause, shared by its memory
+//! lanes and disks.
 
 use std::sync::{Condvar, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -12,8 +13,8 @@ pub(crate) const SLICE_BYTES: usize = 128 * 1024;
 /// Longest nap before looking again: pause, cancel and a new limit act within it.
 const NAP_MAX: Duration = Duration::from_millis(50);
 
-/// Who asks. Each has half of the limit if it wants that: without turns the lanes, which are many,
-/// would leave a disk behind the guest's writes.
+/// Kind of traffic. Each may claim half of the limit; otherwise the many memory lanes would leave a
+/// disk mirror behind the guest's writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Flow {
     Memory,
@@ -134,7 +135,7 @@ impl Pacer {
         continues
     }
 
-    /// Counts bytes that can't wait; those that may wait go later for it.
+    /// Counts bytes that cannot wait; later callers of `acquire` wait longer for them.
     pub(crate) fn spend(&self, bytes: u64) {
         let now = self.nanos();
         lock(&self.state).bucket.spend(bytes, now);
@@ -164,7 +165,7 @@ impl Pacer {
         lock(&self.state).paused
     }
 
-    /// Whether disks pass without waiting, and without counting: memory does not pay for them.
+    /// Sets whether disk traffic bypasses the limit without being counted against memory.
     pub(crate) fn set_disks_free(&self, free: bool) {
         self.change(|state| state.disks_free = free);
     }
@@ -174,7 +175,7 @@ impl Pacer {
         lock(&self.state).asking[flow as usize] > 0
     }
 
-    /// Everybody who waits goes on, with the answer `false`.
+    /// Wakes all waiters, whose `acquire` returns `false`.
     pub(crate) fn end(&self) {
         self.change(|state| state.ended = true);
     }

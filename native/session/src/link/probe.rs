@@ -1,8 +1,8 @@
-//! What a link carries, found out by filling it for a moment with lanes as a move has them.
+//! Link probe: measures throughput by briefly filling the link with lanes like a migration's.
 //!
-//! The target takes the bytes, says how far it is, and drops them; it does so only while no move
-//! arrives there, for a gauge has to be in nobody's way, or for the source of such a move. Both
-//! sides hold the bounds: neither can make the other go on.
+//! The target counts, acknowledges and discards the bytes. So that a probe disturbs no other
+//! migration, the target accepts it only while none is incoming, or from the source of the incoming
+//! one. Both sides enforce the limits, so neither can prolong the probe.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -22,7 +22,7 @@ use crate::{OPEN_WAIT_MAX, take_ordinary_priority};
 
 /// Longest filling: congestion control finds a long path's rate in some round trips.
 const FILLING_MAX: Duration = Duration::from_millis(1_500);
-/// The same beside a move, which asks on a path that loses much: there it takes more of them.
+/// The same beside a migration, which asks on a path that loses much: there it takes more of them.
 const FILLING_BESIDE_MAX: Duration = Duration::from_secs(4);
 /// Most bytes of all lanes: a fast link is known after less.
 const BYTES_MAX: u64 = 192 << 20;
@@ -38,21 +38,21 @@ const ACKNOWLEDGE_EVERY: Duration = Duration::from_millis(2);
 /// would take from what they have least of.
 const WAITING_PART_MIN: f64 = 0.8;
 
-/// What was found.
+/// Result of a link probe.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct LinkReading {
     pub bytes_per_second: f64,
-    /// The link held the lanes up, not the hosts.
+    /// The link was the bottleneck, not the hosts.
     pub holds_up: bool,
-    /// Until all lanes were open.
+    /// Time until all lanes were open.
     pub open_ms: f64,
-    /// The shortest that a lane has seen.
+    /// Shortest round trip of any lane.
     pub round_trip_ms: f64,
 }
 
-/// Fills a link with `lane_count` lanes, for `FILLING_MAX` at most. Failures: link/lost,
-/// link/refused (the target is busy, or older than this). `beside`: migration and epoch of a move
-/// of ours that is under way there; it takes `FILLING_BESIDE_MAX` then.
+/// Fills a link with `lane_count` lanes for at most `FILLING_MAX`. Failures: link/lost,
+/// link/refused (the target is busy or too old). `beside` names the migration and epoch of this
+/// host's running migration to that target; the limit is then `FILLING_BESIDE_MAX`.
 pub fn probe_link(
     link: Arc<dyn Link>,
     lane_count: u16,
@@ -85,7 +85,7 @@ fn measure(
     let round_trip = round_trips.map(|path| path.shortest_round_trip).min().unwrap_or_default();
     controls.iter().for_each(LaneControl::shutdown);
     let (seconds, bytes) = rate_of(&samples?).ok_or_else(|| {
-        let why = "the target takes no measurement: a move arrives there, or it knows none";
+        let why = "the target refused the link probe: it is receiving a migration, or is too old";
         Failure::new(FailureCode::LinkRefused, why)
     })?;
     let [waited, filled] = [&tally.waited_micros, &tally.filled_micros]
@@ -99,7 +99,7 @@ fn measure(
     })
 }
 
-/// What the threads of one gauge count.
+/// Counters shared by the threads of one probe.
 #[derive(Default)]
 struct Tally {
     /// Of all lanes together; the times are those of the slowest.
@@ -189,7 +189,8 @@ fn rate_of(samples: &[(f64, f64)]) -> Option<(f64, f64)> {
     (all > before && end_s > from_s).then_some((end_s - from_s, all - before))
 }
 
-/// The target's side: counts and drops, within the same bounds, until a move arrives.
+/// Serves the target's end: counts and discards bytes, within the same limits, until a migration
+/// arrives.
 pub(crate) fn serve_probe(lane: Lane, is_busy: impl Fn() -> bool) {
     if is_busy() {
         return refuse(lane, Refusal::Unknown);

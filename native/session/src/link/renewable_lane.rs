@@ -1,8 +1,8 @@
-//! A lane that outlives its connection, for bytes that nobody can send a second time: a mirror's.
+//! A lane that survives a broken connection, for data that cannot be resent otherwise: a mirror's.
 //!
-//! Each end keeps the last of what it has written. When the connection breaks they get another
-//! one, tell each other how much they have read (u64, little endian), and write the rest again.
-//! Who reads and writes notices a pause. Where that fails the lane is over, as any other would be.
+//! Each end buffers its most recent output. After a break the ends reconnect, exchange how much
+//! they have read (u64, little endian) and resend the rest. Readers and writers see only a pause.
+//! If renewal fails, the lane ends like any other.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
@@ -17,17 +17,18 @@ use crate::completion::lock;
 
 /// What a mirror has on its way at most.
 const KEPT_BYTES_MAX: usize = 16 << 20;
-/// For another connection, and for its first words. The runners miss each other about as soon.
+/// Timeout for a new connection and its first message. The runners detect each other's loss in
+/// about the same time.
 pub(crate) const RENEWAL_WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// What both ends know a lane by, over all its connections.
+/// Identifier of a lane across all its connections.
 pub(crate) type LaneName = [u8; 16];
 
 /// Gets the next connection within `RENEWAL_WAIT_MAX`; `None` when there is none.
 pub(crate) type NextConnection = Box<dyn FnMut() -> Option<Lane> + Send>;
 
-/// Makes a lane of its first connection. It is renewed by who reads it: somebody has to, and the
-/// peer must not wait for room to write before it reads on.
+/// Wraps a first connection in a renewable lane. Renewal happens in the reader, so the lane must be
+/// read, and the peer must keep reading while its writes are blocked.
 pub(crate) fn renewable(first: Lane, next: NextConnection) -> Lane {
     let Lane { reader, writer, control } = first;
     let shared = Arc::new(Shared {

@@ -1,10 +1,10 @@
-//! The byte tunnel between a unix socket here and one at the peer: device state.
+//! Byte tunnel between a local unix socket and one at the peer, for device state.
 //!
-//! A tunnel has its own framing (u32 length, little endian, then bytes; 0 = no more) so that one
-//! direction can end while the other goes on, whatever the lane underneath can do. To a peer that
-//! agreed to it a length may say more: `PADDING`, bytes before the first piece that the peer drops,
-//! for a connection that has carried nothing yet takes several round trips to carry much; `PACKED`,
-//! the plain length comes next (u32), and then the piece in so many bytes of one zstd stream.
+//! The tunnel has its own framing (u32 length, little endian, then bytes; 0 ends the direction), so
+//! that one direction can end while the other continues on any kind of lane. For a peer that agreed
+//! to it, a length may carry a flag. `PADDING` marks bytes before the first piece that the peer
+//! discards; they take the connection through slow start, which costs several round trips. `PACKED`
+//! means that the plain length (u32) follows, then the piece as part of one zstd stream.
 
 use std::fs;
 use std::io::{self, ErrorKind, Read, Write};
@@ -30,14 +30,14 @@ const PACKED: u32 = 1 << 30;
 const FIRST_FLIGHT_BYTES: usize = 14 * 1024;
 /// QEMU's state of a small machine, firmware included, has not much more.
 const LAST_FLIGHT_BYTES: usize = 512 * 1024;
-/// On a shorter path a connection opens up sooner than anybody could notice.
+/// On a shorter path, slow start is too brief to matter.
 pub(crate) const LONG_PATH_MIN: Duration = Duration::from_millis(2);
 /// A flight that takes more round trips fills the path: it is open.
 const FULL_ROUND_TRIPS: f64 = 2.5;
-/// How often a waiting tunnel looks whether its session has ended, or it is to be opened up.
+/// How often a waiting tunnel checks whether its session has ended, or a warm-up is requested.
 const POLL_EVERY: Duration = Duration::from_millis(20);
 
-/// What went through a tunnel.
+/// Byte counters of a tunnel.
 #[derive(Default)]
 pub(crate) struct TunnelStats {
     bytes: AtomicU64,
@@ -53,8 +53,8 @@ impl TunnelStats {
     }
 }
 
-/// A unix socket of ours; its path goes when it is dropped, unless it is another's by then: the
-/// next session of the VM may have made its own there while our thread was still ending.
+/// A listening unix socket. Dropping it removes its path, unless the VM's next session has already
+/// bound its own socket there.
 pub(crate) struct SocketListener {
     listener: UnixListener,
     path: PathBuf,
@@ -83,13 +83,13 @@ pub(crate) fn listen(path: &Path, uid: Option<u32>) -> Result<SocketListener, Fa
         .map_err(|error| failed("protecting the socket", error))?;
     if let Some(uid) = uid {
         std::os::unix::fs::chown(path, Some(uid), None)
-            .map_err(|error| failed("giving away the socket", error))?;
+            .map_err(|error| failed("changing the socket's owner", error))?;
     }
     Ok(SocketListener { listener, path: path.to_owned(), made: inode_at(path) })
 }
 
 impl SocketListener {
-    /// Waits for a client; `None` once `ended` says so.
+    /// Waits for a client; returns `None` once `ended` returns true.
     pub(crate) fn accept(&self, ended: impl Fn() -> bool) -> Option<UnixStream> {
         while !ended() {
             if !self.readable(POLL_EVERY) {
@@ -104,11 +104,11 @@ impl SocketListener {
         None
     }
 
-    fn readable(&self, patience: Duration) -> bool {
+    fn readable(&self, timeout: Duration) -> bool {
         let mut poll =
             libc::pollfd { fd: self.listener.as_raw_fd(), events: libc::POLLIN, revents: 0 };
         // SAFETY: one pollfd that lives across the call.
-        unsafe { libc::poll(&raw mut poll, 1, patience.as_millis() as i32) > 0 }
+        unsafe { libc::poll(&raw mut poll, 1, timeout.as_millis() as i32) > 0 }
     }
 }
 
@@ -124,7 +124,7 @@ impl Drop for SocketListener {
 /// Connects to a unix socket that may not be there yet.
 pub(crate) fn connect_with_retries(
     path: &Path,
-    patience: Duration,
+    timeout: Duration,
     ended: impl Fn() -> bool,
 ) -> Result<UnixStream, Failure> {
     let began = Instant::now();
@@ -133,7 +133,7 @@ pub(crate) fn connect_with_retries(
             Ok(stream) => return Ok(stream),
             Err(error) => error,
         };
-        if ended() || began.elapsed() > patience {
+        if ended() || began.elapsed() > timeout {
             let detail = format!("connecting to {}: {error}", path.display());
             return Err(Failure::new(FailureCode::EngineFailed, detail));
         }
@@ -141,8 +141,8 @@ pub(crate) fn connect_with_retries(
     }
 }
 
-/// Sends filler until a tunnel's connection carries what comes at once, or as much as its path
-/// does. Nothing else may have been sent before. Answers whether the path is a long one.
+/// Sends padding until the connection's window fits the device state or the path's capacity. It
+/// must be the first data sent. Returns true if the path is long.
 pub(crate) fn warm_up(lane: &mut Lane) -> Result<bool, Failure> {
     let control = lane.control.clone();
     let path = control.path().unwrap_or_default();
@@ -180,8 +180,7 @@ fn send_padding(lane: &mut Lane, bytes: usize) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Waits for the first piece of a tunnel and answers its length; nothing of it is read yet. Filler
-/// before it is dropped.
+/// Waits for the first piece, discarding padding, and returns its length without reading it.
 pub(crate) fn first_length(lane: &mut Lane) -> Result<u32, Failure> {
     let mut dropped = [0; 4096];
     loop {
@@ -198,12 +197,12 @@ pub(crate) fn first_length(lane: &mut Lane) -> Result<u32, Failure> {
     }
 }
 
-/// What is particular to one end of a tunnel.
+/// Settings of one end of a tunnel.
 #[derive(Default)]
 pub(crate) struct Ways {
     /// The length of the first piece from the peer, where it was read before.
     pub(crate) first: Option<u32>,
-    /// Pieces go to the peer packed.
+    /// Compress pieces sent to the peer.
     pub(crate) packs: bool,
 }
 
@@ -216,7 +215,7 @@ pub(crate) fn relay(
 ) -> Result<(), Failure> {
     let lost = |error: io::Error| Failure::new(FailureCode::EngineFailed, error.to_string());
     let mut outward = local.try_clone().map_err(lost)?;
-    let mut inward = local.try_clone().map_err(lost)?;
+    let mut inward = local;
     let Lane { reader, mut writer, control } = lane;
     thread::scope(|scope| {
         let control = &control;

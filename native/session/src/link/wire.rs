@@ -1,4 +1,4 @@
-//! Every lane of a session: their bytes at the socket, and one hand to end them all.
+//! Registry of a session's lanes: their socket byte counts and a common shutdown.
 
 use std::io::ErrorKind;
 use std::net::UdpSocket;
@@ -9,14 +9,14 @@ use novacron_transport::{LaneControl, PathKind};
 
 use crate::completion::lock;
 
-/// Lanes that have sent less are there for a few words, or for filler and device state.
+/// Lanes that have sent less carry only control messages, or padding and device state.
 const MUCH_BYTES: u64 = 2 << 20;
 
 #[derive(Default)]
 struct State {
     open: Vec<(u64, LaneControl)>,
     closed_bytes: u64,
-    /// Of the last look at lanes that carried much.
+    /// Of the last sample of lanes that carried much.
     connections: Option<(usize, PathKind)>,
     next: u64,
     ended: bool,
@@ -28,7 +28,7 @@ pub(crate) struct Wire {
 }
 
 impl Wire {
-    /// Takes a lane into account; ends it at once when the session has ended. Answers its ticket.
+    /// Registers a lane and returns its ticket; ends the lane at once if the session has ended.
     pub(crate) fn add(&self, control: LaneControl) -> u64 {
         let mut state = lock(&self.state);
         if state.ended {
@@ -66,8 +66,8 @@ impl Wire {
         }
     }
 
-    /// Whether lanes are bound to an address that this host has no more. The kernel would go on
-    /// trying until their time-out.
+    /// True if lanes are bound to an address that this host has lost. The kernel would keep
+    /// retrying until their timeout.
     pub(crate) fn has_lost_its_address(&self) -> bool {
         let address = lock(&self.state).open.iter().find_map(|(_, lane)| {
             lane.local_address().filter(|_| !lane.is_over())
@@ -76,7 +76,8 @@ impl Wire {
         refusal.is_some_and(|error| error.kind() == ErrorKind::AddrNotAvailable)
     }
 
-    /// Connections that carry what is much, and why it takes so many; `None` until there is much.
+    /// Number of connections that carry bulk data, and the reason for it; `None` until there is
+    /// bulk data.
     pub(crate) fn connections(&self) -> Option<(usize, PathKind)> {
         let mut state = lock(&self.state);
         let busy = state.open.iter().filter(|(_, one)| one.wire_bytes_sent() >= MUCH_BYTES);
@@ -88,7 +89,8 @@ impl Wire {
         state.connections
     }
 
-    /// Of the path alone, by the lane that goes the longest way; zero where there is none.
+    /// Round trip of the path without queueing, from the lane with the longest route; zero if
+    /// unknown.
     pub(crate) fn shortest_round_trip(&self) -> Duration {
         let paths = self.lanes().into_iter().filter_map(|(_, lane)| lane.path());
         paths.map(|path| path.shortest_round_trip).max().unwrap_or_default()

@@ -1,4 +1,4 @@
-//! One bit a page of the guest, shared by the threads of a session without a lock.
+//! Lock-free bitmap with one bit per guest page, shared by a session's threads.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -14,7 +14,7 @@ pub(crate) struct PageBits {
 }
 
 impl PageBits {
-    /// No page of a guest of that size.
+    /// Creates an empty set for a guest of this size.
     pub(crate) fn new(memory_bytes: u64) -> Self {
         let chunks = chunk_count(memory_bytes);
         let words = (0..chunks * WORDS).map(|_| AtomicU64::new(0)).collect();
@@ -33,7 +33,7 @@ impl PageBits {
         })
     }
 
-    /// Adds a run of pages; answers how many were new.
+    /// Adds a run of pages; returns how many were new.
     pub(crate) fn insert_run(&self, first: u64, count: u64) -> u64 {
         let (mut at, end) = (first as usize, (first + count) as usize);
         let mut added = 0;
@@ -67,7 +67,7 @@ impl PageBits {
         }
     }
 
-    /// Takes all pages of one chunk out and answers which they were.
+    /// Removes and returns all pages of one chunk.
     pub(crate) fn take(&self, chunk: usize) -> PageSet {
         let words = &self.words[chunk * WORDS..(chunk + 1) * WORDS];
         PageSet(std::array::from_fn(|index| {
@@ -78,7 +78,7 @@ impl PageBits {
         }))
     }
 
-    /// Takes the first pages of one chunk out, at most `count`, and answers which they were.
+    /// Removes and returns the first `count` pages of one chunk, or fewer.
     pub(crate) fn take_first(&self, chunk: usize, count: usize) -> PageSet {
         let first = (chunk * CHUNK_PAGES) as u64;
         let mut taken = PageSet::EMPTY;
@@ -100,13 +100,13 @@ impl PageBits {
         self.words[page as usize / 64].load(Ordering::Acquire) & (1 << (page % 64)) != 0
     }
 
-    /// Adds one page; whether it was new.
+    /// Adds one page; returns true if it was new.
     pub(crate) fn insert(&self, page: u64) -> bool {
         let mask = 1 << (page % 64);
         self.words[page as usize / 64].fetch_or(mask, Ordering::AcqRel) & mask == 0
     }
 
-    /// Takes one page out; whether it was there.
+    /// Removes one page; returns true if it was present.
     pub(crate) fn remove(&self, page: u64) -> bool {
         let mask = 1 << (page % 64);
         self.words[page as usize / 64].fetch_and(!mask, Ordering::AcqRel) & mask != 0

@@ -1,9 +1,10 @@
-//! Compares a memory file with what was sent, or received, of it: page by page, with a few threads
-//! that stay out of the way.
+//! Memory verification: compares a memory file page by page with what was sent or received, on a
+//! few low-priority threads.
 //!
-//! The digests that the lanes keep of each page say what went over; hashing the image anew says
-//! what is there. Where the two differ stands a page that dirty tracking missed, or that was read,
-//! decoded or stored wrong. Which side asks, and what follows, is decided elsewhere.
+//! The lanes keep a digest of each transferred page, and rehashing the image gives its actual
+//! content. A mismatch is a page that dirty tracking missed, or that was read, decoded or stored
+//! incorrectly. `source::memory::check` and `target::check` decide when to compare and what
+//! follows.
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -20,7 +21,7 @@ use crate::completion::lock;
 use crate::failure::{Failure, FailureCode};
 use crate::memory::page_bits::{PageBits, chunk_count, pages_of_chunk};
 
-/// Pages that are sent to be repaired, 64 MiB: where more are wrong, one scan was not the fault.
+/// Most pages that are sent for repair (64 MiB); more cannot come from one faulty scan.
 pub(crate) const WRONG_PAGES_MAX: u64 = 16_384;
 
 /// More threads would only take memory bandwidth from guests.
@@ -34,10 +35,10 @@ const READ_WORK_MAX: Duration = Duration::from_millis(4);
 /// Bytes that one thread hashes in a second on a slow core, for the duty alone.
 const HASHED_BYTES_PER_SECOND: f64 = 1e9;
 
-/// Whether and when the images of a move are compared with what was sent.
+/// Whether and when a migration's images are compared with what was sent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum VerificationMode {
-    /// In the blackout: what is wrong is sent again before the target starts.
+    /// In the blackout: corrupt pages are resent before the target starts.
     BeforeResume,
     /// Beside the running guest, whose writes are tracked from before its start.
     #[default]
@@ -46,11 +47,11 @@ pub enum VerificationMode {
     Off,
 }
 
-/// In the place of a contribution: it is not known what the target holds of the page.
+/// Placeholder contribution: the target's content of the page is unknown.
 pub(crate) const NO_PAGE: u128 = 1;
 
 impl VerificationMode {
-    /// Of a comparison that this asks for.
+    /// Pace of a comparison in this mode.
     pub(crate) fn pace(self) -> Pace {
         if self == Self::AfterResume { Pace::BesideGuests } else { Pace::Full }
     }
@@ -82,12 +83,13 @@ impl LaneTable {
     }
 }
 
-/// How much of the machine a comparison may take.
+/// Share of the machine that a comparison may use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Pace {
-    /// Nobody runs, everybody waits.
+    /// The guest is paused and waits for the result.
     Full,
-    /// Guests run: in a group of a raised runner no nice value holds a thread back, a pause does.
+    /// Guests are running. Inside a prioritised runner's group a nice value has no effect, so the
+    /// threads pause instead.
     BesideGuests,
 }
 
@@ -105,8 +107,8 @@ impl Pace {
         1.0 / duty - 1.0
     }
 
-    /// Pauses after each part of an image that is read: disks have rates of their own, so what is
-    /// left is judged by what the parts before took.
+    /// Returns a function that pauses after each part of an image read. Disks differ in speed, so
+    /// it estimates the remaining time from the earlier parts.
     pub(crate) fn pauses(self, bytes: u64) -> impl FnMut(u64, Duration) {
         let (began, mut done, mut worked) = (Instant::now(), 0_u64, 0_f64);
         move |part, took| {
@@ -126,7 +128,7 @@ pub(crate) struct Comparison<'a> {
     /// One a lane.
     pub(crate) tables: &'a [LaneTable],
     pub(crate) pace: Pace,
-    /// Pages of a chunk that have another witness.
+    /// Pages of a chunk that another check covers.
     pub(crate) leave_out: &'a (dyn Fn(usize) -> PageSet + Sync),
     pub(crate) ended: &'a (dyn Fn() -> bool + Sync),
     /// Grows while it runs.
@@ -134,7 +136,8 @@ pub(crate) struct Comparison<'a> {
 }
 
 impl Comparison<'_> {
-    /// Calls `differ(chunk, pages)` for what is not as it was sent; `None` when the session ended.
+    /// Calls `differ(chunk, pages)` for pages that differ from what was sent; returns `None` if the
+    /// session ended.
     pub(crate) fn run(
         &self,
         differ: &(dyn Fn(usize, PageSet) + Sync),
@@ -161,7 +164,7 @@ impl Comparison<'_> {
                 let name = format!("check-{index}");
                 workers.push(thread::Builder::new().name(name).spawn_scoped(scope, work)
                     .map_err(|error| {
-                        Failure::new(FailureCode::EngineFailed, format!("no thread: {error}"))
+                        Failure::new(FailureCode::EngineFailed, format!("spawning thread: {error}"))
                     })?);
             }
             workers.into_iter().try_for_each(|worker| worker.join().unwrap_or_else(|_| {
@@ -211,12 +214,12 @@ impl<'a> Worker<'a> {
             }
             self.of.done_pages.fetch_add(CHUNK_PAGES as u64, Ordering::Relaxed);
             if rest > 0.0 {
-                thread::sleep((thread_cpu_time() - began).mul_f64(rest));
+                thread::sleep(thread_cpu_time().saturating_sub(began).mul_f64(rest));
             }
         }
     }
 
-    /// Pages of the chunk that are not what its table says; 0 there stands for zeros and holes.
+    /// Returns the chunk's pages that do not match its table, where 0 means zeros or a hole.
     fn compare(&mut self, chunk: usize) -> Result<PageSet, Failure> {
         let existing = pages_of_chunk(chunk, self.of.memory.length());
         let polled_at = existing.difference(&(self.of.leave_out)(chunk));
@@ -235,8 +238,8 @@ impl<'a> Worker<'a> {
     }
 }
 
-/// What pages of a chunk add to the sums as they are in a memory file; 0 for zeros, and for pages
-/// that are not asked for. The buffer has room for a chunk.
+/// Returns the contributions of a chunk's pages as they are in a memory file; 0 for zero and
+/// unrequested pages. The buffer must hold a chunk.
 pub(crate) fn contributions_of(
     memory: &MemoryFile,
     hasher: &PageHasher,
@@ -257,7 +260,7 @@ pub(crate) fn contributions_of(
     Ok(values)
 }
 
-/// The calling thread gives way to everything else of its group.
+/// Gives the calling thread the lowest priority in its group.
 pub(crate) fn be_nice() {
     // SAFETY: gettid and setpriority take no pointers. Without effect where it is refused.
     unsafe {

@@ -1,5 +1,5 @@
-//! What the target of a session understands beyond what every one does: told once, by whoever has
-//! asked it, before anything is sent.
+//! Optional capabilities of a session's target. The runner negotiates them and sets them once,
+//! before anything is sent.
 
 use std::time::{Duration, Instant};
 
@@ -12,34 +12,34 @@ use crate::source::{Shared, SourceSession};
 /// A target that took longer to agree was away: what was opened before may lead nowhere by now.
 const HELD_MAX: Duration = Duration::from_millis(500);
 
-/// What a target has agreed to.
+/// Capabilities that a target has agreed to.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[allow(clippy::struct_excessive_bools, reason = "independent facts, in every combination")]
 pub struct TargetKnows {
-    /// It says what it holds in few bytes a page.
+    /// It lists held pages with short digests.
     pub short_lists: bool,
-    /// It drops filler while it does.
+    /// It discards padding while it sends that list.
     pub list_padding: bool,
-    /// It takes what its disks' mirrors write also encoded.
+    /// It accepts compressed disk mirror data.
     pub packed_disks: bool,
-    /// It lets the lane of such a mirror go on over another connection.
+    /// It lets a mirror's lane continue over a new connection.
     pub renewable_disks: bool,
-    /// It decodes after a prefix, and tells what it has of base images.
+    /// It decodes with a prefix, and reports its base images.
     pub prefixes: bool,
-    /// It drops filler before the device state.
+    /// It discards padding before the device state.
     pub padding: bool,
 }
 
 impl SourceSession {
-    /// Has to come before `connect`; without it the target is asked for nothing of this.
+    /// Sets the target's capabilities. Call it before `connect`; otherwise none of them is used.
     pub fn agree(&self, target_knows: TargetKnows) {
         self.shared.target_knows.get_or_init(|| target_knows);
     }
 }
 
 impl Shared {
-    /// One try to open a lane. What comes of it before the target has agreed waits for that, and
-    /// counts only if it is a lane and still fresh; `None`: the try says nothing.
+    /// Makes one attempt to open a lane. Before the capabilities are set, the result is held back
+    /// and counts only if it is a lane that is still fresh. `None` means that the attempt is void.
     pub(super) fn open_or_hold(&self, hello: &[u8]) -> Option<Result<Lane, LinkError>> {
         let is_ahead = self.welcomed.peek().is_none();
         let opened = self.options.link.open(hello, OPEN_WAIT_MAX);

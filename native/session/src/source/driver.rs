@@ -1,4 +1,4 @@
-//! The driving loop of a source: scan, let the lanes send, decide, and the last pass.
+//! The source's driver loop: scan, let the lanes send, decide, and run the last pass.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -16,16 +16,14 @@ use crate::failure::Failure;
 use crate::memory::verification::VerificationMode;
 use crate::source::memory::{check, sampling};
 use crate::source::rates::Applied;
-use crate::source::snapshot::remaining_bytes;
+use crate::source::snapshot::{FIXED_DOWNTIME_MS, remaining_bytes};
 use crate::source::{ConvergenceAnswer, FinishMode, FinishedMemory, Shared};
 
-/// How often a long round looks at rates; the first look comes as early as a rate is worth it.
+/// How often a long round samples rates; the first sample comes as early as a rate is worth it.
 const POLL_EVERY: Duration = Duration::from_millis(200);
 const FIRST_SAMPLE: Duration = Duration::from_millis(25);
 /// Looking may take this part of the driver's time: scanning 1 TiB takes a second.
 const POLL_COST: u32 = 10;
-/// Blackout beside the last pass, as measured with a small machine: device state, ledger, start.
-pub(crate) const FIXED_DOWNTIME_MS: f64 = 6.0;
 /// After the decision rounds go on, so that the last pass stays short; a nearly clean guest is
 /// looked at this often.
 const WARM_ROUND_EVERY: Duration = Duration::from_millis(2);
@@ -43,7 +41,7 @@ const FLIGHT_POLL_EVERY: Duration = Duration::from_micros(300);
 /// How often lanes look for what should have come beside them and is to be sent after all.
 const BYPASS_POLL_EVERY: Duration = Duration::from_millis(10);
 
-/// Runs one try; the tracker ends with the session, whatever happens.
+/// Runs one attempt; dirty tracking always ends with the session.
 pub(crate) fn run(shared: &Arc<Shared>) {
     let outcome = Driver::start(shared).and_then(Driver::drive);
     if let Err(failure) = outcome {
@@ -127,12 +125,12 @@ impl<'a> Driver<'a> {
             if sending && self.sweep()?.is_none() {
                 return Ok(Err(Ended));
             }
-            let patience = match decided {
+            let timeout = match decided {
                 None => self.spacing(),
                 Some(_) if sending => WARM_ROUND_EVERY,
                 Some(_) => Duration::from_secs(1),
             };
-            match self.shared.orders.wait_finish(patience) {
+            match self.shared.orders.wait_finish(timeout) {
                 Err(()) => return Ok(Err(Ended)),
                 Ok(Some(mode)) => return Ok(Ok(mode)),
                 Ok(None) => {}
@@ -166,9 +164,9 @@ impl<'a> Driver<'a> {
             view.rates.begin_round(Applied::read(&self.shared.stats));
         }
         let mut sweep = self.shared.orders.start_sweep();
-        let mut patience = FIRST_SAMPLE;
+        let mut timeout = FIRST_SAMPLE;
         loop {
-            match self.shared.orders.wait_swept(sweep, patience) {
+            match self.shared.orders.wait_swept(sweep, timeout) {
                 None => return Ok(None),
                 // Both are asked: neither begins after a round that ended without it.
                 Some(true)
@@ -184,7 +182,7 @@ impl<'a> Driver<'a> {
                 Some(false) => {
                     let began = Instant::now();
                     self.sample_remaining()?;
-                    patience = (patience * 2).min(POLL_EVERY).max(began.elapsed() * POLL_COST);
+                    timeout = (timeout * 2).min(POLL_EVERY).max(began.elapsed() * POLL_COST);
                 }
             }
         }
@@ -236,7 +234,8 @@ impl<'a> Driver<'a> {
         self.measure_sending();
         let dirty = self.tracker.peek()?.pages * PAGE_BYTES as u64;
         let seconds = self.collected_at.elapsed().as_secs_f64();
-        let changed_part = if self.rounds_sent == 0 { sampling::changed_part(self.shared) } else { 1.0 };
+        let changed_part =
+            if self.rounds_sent == 0 { sampling::changed_part(self.shared) } else { 1.0 };
         let left = sampling::left(self.shared);
         let data_part = sampling::data_part(&self.shared.memory, &left)? * changed_part;
         let wire_part = sampling::wire_part(self.shared, &left, &mut self.encoder)?;
@@ -298,7 +297,7 @@ impl<'a> Driver<'a> {
             post_copy_after_rounds: self.shared.path.rules().post_copy_after_rounds,
             post_copy_requested: view.post_copy_requested,
             elapsed_ms: self.began.elapsed().as_secs_f64() * 1e3,
-            deadline_ms: options.deadline_ms,
+            deadline_ms: view.deadline_ms,
         }
     }
 
@@ -310,7 +309,7 @@ impl<'a> Driver<'a> {
         view.situation = Some(Situation { trend: self.trend, ..*situation });
     }
 
-    /// Opening up takes six round trips. Once the rest fits the budget only a few short rounds
+    /// Warming up takes six round trips. Once the rest fits the budget only a few short rounds
     /// follow, and those have room for them.
     fn warm_up_ahead(&self, situation: &Situation) {
         let is_near = convergence::estimated_downtime_ms(situation)
@@ -335,7 +334,7 @@ impl<'a> Driver<'a> {
         self.shared.converged.give(Ok(ConvergenceAnswer { decision, reason }));
     }
 
-    /// The VM stands: sends the rest, or the list of the rest.
+    /// Sends the remaining pages, or their list, while the VM is paused.
     fn last_pass(&mut self, mode: FinishMode) -> Result<Option<FinishedMemory>, Failure> {
         let shared = self.shared;
         let began = Instant::now();
@@ -358,7 +357,9 @@ impl<'a> Driver<'a> {
         } else {
             shared.orders.start_last(mode, false);
             self.find_new_holes()?;
-            if shared.options.verification == VerificationMode::BeforeResume && shared.orders.wait_lanes() {
+            if shared.options.verification == VerificationMode::BeforeResume
+                && shared.orders.wait_lanes()
+            {
                 check::before_start(shared)?;
             }
             holes_ms = millis(scanned);

@@ -1,4 +1,4 @@
-//! The source of one try: shared state, and the handle that the runner holds.
+//! The source of one migration attempt: shared state, and the handle that the runner holds.
 
 mod agreement;
 mod disk;
@@ -62,7 +62,7 @@ use snapshot::View;
 pub use stream::StreamView;
 use link::tunnels::{device_tunnel, disk_tunnel};
 
-/// What goes over while the VM stands.
+/// Data sent while the VM is paused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FinishMode {
     /// Every dirty page.
@@ -75,7 +75,7 @@ pub enum FinishMode {
 #[derive(Clone, Debug, PartialEq)]
 pub struct ConvergenceAnswer {
     pub decision: Decision,
-    /// One sentence with the figures that led to it.
+    /// One sentence with the measurements behind the decision.
     pub reason: String,
 }
 
@@ -95,7 +95,7 @@ pub struct FinishedMemory {
 /// Everything that the threads of one source share.
 pub(crate) struct Shared {
     options: SourceOptions,
-    /// A source before this one has handed the VM over and died in post-copy.
+    /// An earlier source completed the switchover and died in post-copy.
     pub(crate) resumed: bool,
     pub(crate) lane_count: usize,
     pub(crate) memory: MemoryFile,
@@ -121,7 +121,7 @@ pub(crate) struct Shared {
     pub(crate) tables: Vec<LaneTable>,
     pub(crate) checked: Answer<Checked>,
     checked_disks: Answer<Checked>,
-    /// Pages of the frozen image that were sent otherwise.
+    /// Pages of the frozen image that differ from what was sent.
     pub(crate) wrong: PageBits,
     #[cfg(feature = "fault-injection")]
     pub(crate) injector: Injector,
@@ -163,8 +163,8 @@ impl Shared {
         Hello { migration: migration.clone(), epoch, memory_bytes, role }.encode()
     }
 
-    /// Opens a lane, again and again; `None` when the session ended, which a refusal or a link
-    /// that stays away causes here.
+    /// Opens a lane with retries. Returns `None` if the session ended; a refusal or a lasting
+    /// outage ends it.
     pub(crate) fn open_lane(&self, role: LaneRole) -> Option<Lane> {
         let (hello, began) = (self.hello(role), Instant::now());
         let mut pause = REOPEN_PAUSE_MIN;
@@ -193,15 +193,16 @@ impl Shared {
         matches!(self.orders.phase(), Phase::Push | Phase::Last(FinishMode::PostCopy))
     }
 
-    /// The target says what contributions are made with: what another target was told is void.
+    /// Adopts the target's digest key. Another key than before means a new target, which voids what
+    /// was sent.
     pub(crate) fn agree_on(&self, key: DigestKey) -> Result<(), Failure> {
         if self.hasher.get_or_init(|| PageHasher::new(key)).key() == key {
             return Ok(());
         }
-        Err(Failure::new(FailureCode::SessionLost, "the target has begun the move anew"))
+        Err(Failure::new(FailureCode::SessionLost, "the target has restarted the migration"))
     }
 
-    /// What this move's contributions are made with, once a lane is open.
+    /// This migration's page hasher, available once a lane is open.
     pub(crate) fn hasher(&self) -> PageHasher {
         self.hasher.get().copied().unwrap_or_default()
     }
@@ -230,29 +231,30 @@ impl Shared {
         self.orders.phase() == Phase::Ended
     }
 
-    /// What a refused lane means. A peer that has taken our lanes before and knows nothing of the
-    /// move any more was started anew, or has given up: nobody denies us anything.
+    /// Converts a lane refusal into a failure. A peer that accepted our lanes before and no longer
+    /// knows the migration has restarted or given up, which is not a denial of access.
     pub(crate) fn refusal(&self, reason: Refusal) -> Failure {
         let was_taken = matches!(self.connected.peek(), Some(Ok(())));
         match reason {
             Refusal::Unknown if was_taken => Failure::new(
                 FailureCode::SessionLost,
-                "the target no longer knows the move",
+                "the target no longer knows the migration",
             ),
             Refusal::Unknown => {
-                Failure::new(FailureCode::LinkRefused, "the target expects no such move")
+                Failure::new(FailureCode::LinkRefused, "the target expects no such migration")
             }
             Refusal::Digest => {
                 Failure::new(FailureCode::MigrationDigest, "a lane's digest differs at the target")
             }
             Refusal::Failed => {
-                Failure::new(FailureCode::EngineFailed, "the target could not go on; see its log")
+                Failure::new(FailureCode::EngineFailed, "the target failed; see its log")
             }
             Refusal::Closed => Failure::new(FailureCode::LinkLost, "the target closed the session"),
         }
     }
 
     /// Ends the session with this failure, unless it has ended.
+    #[expect(clippy::needless_pass_by_value, reason = "callers give up the failure")]
     pub(crate) fn fail(&self, failure: Failure) {
         {
             let mut first = lock(&self.failure);
@@ -282,7 +284,7 @@ impl Shared {
     }
 }
 
-/// The source of one try. Dropping it ends it; nothing here blocks but `open` (files only).
+/// The source of one migration attempt. Dropping it ends it; only `open` blocks, on files.
 pub struct SourceSession {
     shared: Arc<Shared>,
     driver: Mutex<Option<JoinHandle<()>>>,
@@ -298,8 +300,8 @@ impl SourceSession {
         Self::make(options, false)
     }
 
-    /// Takes over from a source that died in post-copy: serves the frozen image. `record` is what
-    /// the ledger holds of the last pass; the target says which pages it listed.
+    /// Takes over from a source that died in post-copy, and serves the frozen image. `record` is
+    /// the ledger's record of the last pass; the target reports which pages were listed.
     pub fn resume(options: SourceOptions, record: FinishedMemory) -> Result<Self, Failure> {
         let session = Self::make(SourceOptions { post_copy: true, ..options }, true)?;
         session.shared.finished.give(Ok(record));
@@ -353,7 +355,7 @@ impl SourceSession {
             opens_up: AtomicBool::new(false),
             opened_up: Answer::default(),
             disks: Disks::new(options.disk_sockets.len(), options.epoch, GateOptions::TAP),
-            view: Mutex::new(View::new(options.downtime_budget_ms)),
+            view: Mutex::new(View::new(options.downtime_budget_ms, options.deadline_ms)),
             failure: Mutex::new(None),
             ready: Mutex::new(0),
             welcomed: Answer::default(),
@@ -373,8 +375,8 @@ impl SourceSession {
         })
     }
 
-    /// Begins to open lanes while the target is still asked what it agrees to. They carry nothing
-    /// until `connect`, and one that fails before is opened again then.
+    /// Starts opening lanes while capabilities are still being negotiated. They carry nothing until
+    /// `connect`, which reopens any that failed.
     pub fn open_ahead(&self) {
         if !std::mem::replace(&mut *lock(&self.connecting), true)
             && let Err(failure) = self.start_channels()
@@ -383,7 +385,7 @@ impl SourceSession {
         }
     }
 
-    /// Opens lanes and tunnels once; the answer comes when all are up.
+    /// Opens lanes and tunnels once; the result is set when all are up.
     pub fn connect(&self) -> &Answer<()> {
         self.shared.welcomed.give(Ok(()));
         self.open_ahead();
@@ -434,7 +436,7 @@ impl SourceSession {
     pub fn start_pre_copy(&self) -> Result<(), Failure> {
         let mut driver = lock(&self.driver);
         if driver.is_some() {
-            return Err(Failure::new(FailureCode::Internal, "pre-copy was started before"));
+            return Err(Failure::new(FailureCode::Internal, "pre-copy has already started"));
         }
         // The target may have gone while the lanes lay idle: no mistake of the caller.
         if self.shared.ended() {
@@ -450,17 +452,17 @@ impl SourceSession {
         &self.shared.converged
     }
 
-    /// Shortly before the VM is stopped: lets the path of its device state carry much at once. The
-    /// target has to have agreed to drop filler. Takes some round trips; on a short path nothing.
+    /// Warms up the device-state connection shortly before the VM is paused. The target must have
+    /// agreed to padding. Takes a few round trips on a long path and none on a short one.
     pub fn warm_up(&self) -> &Answer<()> {
         self.shared.request_warm_up();
         &self.shared.opened_up
     }
 
-    /// The last pass; the VM stands.
+    /// Runs the last pass; the VM must be paused.
     pub fn finish_memory(&self, mode: FinishMode) -> Result<&Answer<FinishedMemory>, Failure> {
         if mode == FinishMode::PostCopy && !self.shared.options.post_copy {
-            return Err(Failure::new(FailureCode::InputInvalid, "post-copy without consent"));
+            return Err(Failure::new(FailureCode::InputInvalid, "post-copy is not allowed"));
         }
         if lock(&self.driver).is_none() && !self.shared.is_stream() {
             return Err(Failure::new(FailureCode::Internal, "pre-copy was not started"));
@@ -469,12 +471,12 @@ impl SourceSession {
         self.shared.pacer.end_share();
         let asked = self.shared.orders.request_finish(mode);
         if !asked && !self.shared.ended() {
-            return Err(Failure::new(FailureCode::Internal, "the last pass was asked for before"));
+            return Err(Failure::new(FailureCode::Internal, "the last pass was already requested"));
         }
         Ok(&self.shared.finished)
     }
 
-    /// Pushes what is missing; the answer is the digest that both sides agree on.
+    /// Pushes the missing pages; the result is the digest that both sides agree on.
     pub fn serve_post_copy(&self) -> &Answer<u128> {
         if self.shared.orders.phase() == Phase::Last(FinishMode::PostCopy) {
             self.shared.orders.start_push();
@@ -483,10 +485,12 @@ impl SourceSession {
     }
 
     /// Once the target runs with every page: compares the frozen image with what was sent, unless
-    /// that was done before the start, and tells the target. The image must stay until it is told.
+    /// that was done before the start, and sends the target the result. The image must stay until
+    /// then.
     pub fn check_image(&self) -> &Answer<Checked> {
         let begun = std::mem::replace(&mut *lock(&self.checking), true);
-        if !begun && !self.shared.resumed && self.shared.options.verification != VerificationMode::Off {
+        let is_wanted = self.shared.options.verification != VerificationMode::Off;
+        if is_wanted && !begun && !self.shared.resumed {
             let shared = self.shared.clone();
             if let Err(failure) = start("check", move || check::after_start(&shared)) {
                 self.shared.checked.give(Err(failure));
@@ -500,8 +504,7 @@ impl SourceSession {
         lock(&self.shared.view).rates.limit(bytes_per_second);
     }
 
-    /// Lets the disks' writes pass without waiting for the limit, or bound by it again as they are
-    /// at first.
+    /// Exempts disk writes from the bandwidth limit, or subjects them to it again (the default).
     pub fn set_disks_free(&self, free: bool) {
         self.shared.pacer.set_disks_free(free);
     }
@@ -510,7 +513,15 @@ impl SourceSession {
         lock(&self.shared.view).downtime_budget_ms = budget_ms;
     }
 
-    /// What may be done to pages from now on. The target has to have agreed to anything but `Off`.
+    /// Moves the deadline to `remaining_ms` from now, or from the start of pre-copy if that is
+    /// still to come.
+    pub fn set_deadline(&self, remaining_ms: f64) {
+        let mut view = lock(&self.shared.view);
+        let elapsed_ms = view.began.map_or(0.0, |began| began.elapsed().as_secs_f64() * 1e3);
+        view.deadline_ms = elapsed_ms + remaining_ms;
+    }
+
+    /// Sets compression from now on. The target must have agreed to anything but `Off`.
     pub fn set_encoding(&self, encoding: Encoding) {
         self.shared.encoding.set_wanted(encoding);
     }
@@ -522,14 +533,14 @@ impl SourceSession {
     /// Asks for post-copy at the end of the present round.
     pub fn post_copy_now(&self) -> Result<(), Failure> {
         if !self.shared.options.post_copy {
-            return Err(Failure::new(FailureCode::InputInvalid, "post-copy without consent"));
+            return Err(Failure::new(FailureCode::InputInvalid, "post-copy is not allowed"));
         }
         lock(&self.shared.view).post_copy_requested = true;
         Ok(())
     }
 
-    /// Lets no write of this session's epoch pass to the target from now on if `epoch` is above it:
-    /// the VM goes on here, and what its old stream still carries is nobody's.
+    /// Fences this session's disk writes if `epoch` is above its own: the VM resumes here, so
+    /// writes still in the old stream must not reach the target.
     pub fn raise_disks(
         &self,
         epoch: u64,
@@ -544,8 +555,8 @@ impl SourceSession {
         snapshot::take(&self.shared, *lock(&self.aborted))
     }
 
-    /// Ends the try; calls `done` when tracking is off. Repeating it, also after a failure, only
-    /// waits again.
+    /// Ends the attempt; calls `done` when tracking is off. Repeated calls, also after a failure,
+    /// only wait again.
     pub fn end(&self, done: impl FnOnce() + Send + 'static) {
         *lock(&self.aborted) = true;
         self.shared.end(&Failure::cancelled());

@@ -1,4 +1,4 @@
-//! What a source is told before it begins.
+//! Configuration of a source session.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use crate::failure::{Failure, FailureCode};
 use crate::injected_faults::InjectedFaults;
 use crate::memory::verification::VerificationMode;
 
-/// What a source needs for one try.
+/// Parameters of one migration attempt at the source.
 #[derive(Clone)]
 pub struct SourceOptions {
     pub migration: String,
@@ -24,7 +24,7 @@ pub struct SourceOptions {
     pub vmm_pid: i32,
     pub device_state_socket: PathBuf,
     pub disk_sockets: Vec<PathBuf>,
-    /// For each disk the file that it was made of, if this host has it.
+    /// Each disk's base image, if this host has it.
     pub base_images: Vec<Option<PathBuf>>,
     /// Owner of the sockets; `None` leaves them to this process.
     pub socket_uid: Option<u32>,
@@ -35,20 +35,20 @@ pub struct SourceOptions {
     /// Pages may become holes without being written: they are looked for in the last pass.
     pub balloon: bool,
     pub deadline_ms: f64,
-    /// The target may have pages of it in other VMs' memory.
+    /// Offer pages for deduplication against other VMs' memory at the target.
     pub offers_pages: bool,
-    /// Pages of the first round go by one-sided writes over the first of these kinds of network
-    /// that both hosts have and the target allows: NOT encrypted.
+    /// Send first-round pages by RDMA, over the first of these network types that both hosts have
+    /// and the target allows. NOT encrypted.
     pub rdma: Option<&'static [Provider]>,
     pub verification: VerificationMode,
-    /// Whatever the path is like; `None`: by what is measured of it.
+    /// Fixed path mode; `None` selects it by measurement.
     pub path_mode: Option<PathMode>,
-    /// None but in tests.
+    /// Empty except in tests.
     pub injected: InjectedFaults,
 }
 
 impl SourceOptions {
-    /// Refuses what no session could work with.
+    /// Validates the options.
     pub(super) fn check(&self) -> Result<(), Failure> {
         let invalid = |what: &str| Err(Failure::new(FailureCode::InputInvalid, what));
         if !(1..=LANE_COUNT_MAX).contains(&self.lane_count) {

@@ -1,4 +1,5 @@
-//! What the driver asks of the lanes, and what they report: one lock, one condition.
+//! Coordination between the driver and the lanes: orders and reports under one lock and one
+//! condition variable.
 
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -6,19 +7,19 @@ use std::time::{Duration, Instant};
 use crate::completion::lock;
 use crate::source::FinishMode;
 
-/// Where the session as a whole is.
+/// Phase of the whole session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Phase {
     /// Lanes sweep the dirty set whenever the driver has filled it.
     Rounds,
-    /// The VM stands: what is dirty goes over, then the final marker.
+    /// The VM is paused: dirty pages are sent, then the final marker.
     Last(FinishMode),
     /// The target runs: missing pages are pushed.
     Push,
     Ended,
 }
 
-/// What a lane has to do next.
+/// A lane's next task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Action {
     Sweep(u64),
@@ -29,7 +30,7 @@ pub(crate) enum Action {
     End,
 }
 
-/// What a lane has done on its present connection.
+/// Tasks that a lane has completed on its current connection.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct LaneDone {
     pub(crate) sweep: u64,
@@ -112,7 +113,7 @@ impl Orders {
 
     // ---- driver ----
 
-    /// Starts a sweep and answers its number.
+    /// Starts a sweep and returns its number.
     pub(crate) fn start_sweep(&self) -> u64 {
         let mut state = lock(&self.state);
         state.sweep += 1;
@@ -120,9 +121,9 @@ impl Orders {
         state.sweep
     }
 
-    /// Waits until every lane has swept, at most `patience`; `None` when the session ended.
-    pub(crate) fn wait_swept(&self, sweep: u64, patience: Duration) -> Option<bool> {
-        let until = Instant::now() + patience;
+    /// Waits up to `timeout` until every lane has swept; returns `None` if the session ended.
+    pub(crate) fn wait_swept(&self, sweep: u64, timeout: Duration) -> Option<bool> {
+        let until = Instant::now() + timeout;
         let mut state = lock(&self.state);
         loop {
             if state.phase == Phase::Ended {
@@ -139,9 +140,9 @@ impl Orders {
         }
     }
 
-    /// Waits for the request to finish, at most `patience`; the error says that the session ended.
-    pub(crate) fn wait_finish(&self, patience: Duration) -> Result<Option<FinishMode>, ()> {
-        let until = Instant::now() + patience;
+    /// Waits up to `timeout` for the request to finish; fails if the session ended.
+    pub(crate) fn wait_finish(&self, timeout: Duration) -> Result<Option<FinishMode>, ()> {
+        let until = Instant::now() + timeout;
         let mut state = lock(&self.state);
         loop {
             if state.phase == Phase::Ended {
@@ -203,9 +204,9 @@ impl Orders {
 
     // ---- everybody ----
 
-    /// Waits for the end of the session, at most `patience`; answers whether it has come.
-    pub(crate) fn ends_within(&self, patience: Duration) -> bool {
-        let until = Instant::now() + patience;
+    /// Waits for the end of the session, at most `timeout`; returns true if it has ended.
+    pub(crate) fn ends_within(&self, timeout: Duration) -> bool {
+        let until = Instant::now() + timeout;
         let mut state = lock(&self.state);
         while state.phase != Phase::Ended {
             let left = until.saturating_duration_since(Instant::now());
@@ -237,7 +238,7 @@ impl Orders {
         });
     }
 
-    /// The target runs already, what it misses is not known yet.
+    /// Starts in the push phase: the target already runs, and its missing pages are not known yet.
     pub(crate) fn start_in_push(&self) {
         self.change(|state| state.phase = Phase::Push);
     }
@@ -255,7 +256,7 @@ impl Orders {
         lock(&self.state).phase
     }
 
-    /// Makes everybody look again, after something beside this state changed.
+    /// Wakes all waiters after a change outside this state.
     pub(crate) fn poke(&self) {
         self.change(|_| {});
     }

@@ -1,4 +1,4 @@
-//! What the rounds measured: how fast the link takes bytes, how fast the guest writes them.
+//! Rates measured during the rounds: link throughput and the guest's dirty rate.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -18,12 +18,12 @@ const NEWEST_WEIGHT: f64 = 0.5;
 /// What the average for estimates looks back on, seconds: an ETA that follows every sample jumps.
 const AVERAGE_SECONDS: f64 = 5.0;
 
-/// What is applied at the target.
+/// Bytes applied at the target.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Applied {
     /// Bytes that the link has carried.
     pub(crate) wire: f64,
-    /// What they would be if no page were encoded: guest memory is counted in these.
+    /// Their size without compression, which is how guest memory is counted.
     pub(crate) plain: f64,
     /// Left out, because the target holds them.
     pub(crate) same: f64,
@@ -52,7 +52,8 @@ impl Applied {
 pub(crate) struct Rates {
     /// On the link: that changes slowly, while what is left of a page depends on the page.
     wire_bytes_per_second: Option<f64>,
-    /// It is of a whole sample. The first answers come in lumps, and only stand in for one.
+    /// True once the rate comes from a full sample. The first acknowledgements arrive in bursts and
+    /// give only a provisional rate.
     is_measured: bool,
     /// Bytes on the link for a byte of memory, in this round as soon as there is enough of it.
     wire_part: f64,
@@ -65,7 +66,7 @@ pub(crate) struct Rates {
     curve: DirtyCurve,
     sample_began: (f64, Applied),
     round_began: Applied,
-    /// At the last look.
+    /// At the last sample.
     looked: Applied,
 }
 
@@ -87,25 +88,26 @@ impl Default for Rates {
 }
 
 impl Rates {
-    /// Other pages come now: what was left of the last ones says little about them.
+    /// Starts a round; the sample of the previous round's pages no longer applies.
     pub(crate) fn begin_round(&mut self, applied: Applied) {
         self.round_began = applied;
         self.left_part = None;
     }
 
-    /// What a sample of the pages that are left says of them.
+    /// Records a sample of the remaining pages.
     pub(crate) fn left(&mut self, wire_part: f64) {
         self.left_part = Some(wire_part);
     }
 
-    /// Nothing was on its way since `since_s`: that time says nothing about the link.
+    /// Excludes the idle time since `since_s` from the link's rate.
     pub(crate) fn skip_idle(&mut self, since_s: f64, now_s: f64) {
         let (began_s, began) = self.sample_began;
         self.sample_began = (began_s + (now_s - since_s.max(began_s)).max(0.0), began);
     }
 
-    /// Looks how much has been applied since. Time that sending stood still says nothing about the
-    /// link, and neither does time in which more was left out than sent: that was the comparison's.
+    /// Records the bytes applied since the last call. It excludes time in which sending was paused,
+    /// and time in which more was skipped than sent, which measures the comparison and not the
+    /// link.
     pub(crate) fn sent(&mut self, now_s: f64, applied: Applied, paused: bool) {
         let looked = applied.since(std::mem::replace(&mut self.looked, applied));
         self.learn_part(applied.since(self.round_began), looked);
@@ -149,8 +151,8 @@ impl Rates {
         self.curve.observe(seconds, bytes);
     }
 
-    /// The same link is slower under a new limit at once, not after it was measured; what a higher
-    /// one gives has to be measured.
+    /// Applies a lower bandwidth limit to the rate at once; the effect of a higher one must be
+    /// measured.
     pub(crate) fn limit(&mut self, bytes_per_second: u64) {
         self.average = (0.0, 0.0);
         if bytes_per_second > 0 {
@@ -164,7 +166,7 @@ impl Rates {
         self.wire_bytes_per_second
     }
 
-    /// Guest memory that gets over in a second.
+    /// Guest memory transferred per second.
     pub(crate) fn send(&self) -> Option<f64> {
         self.wire_bytes_per_second.map(|rate| rate / self.wire_part)
     }

@@ -1,4 +1,4 @@
-//! One look at a source: what the driver measured, and what follows from it.
+//! Snapshot of a source session: the driver's measurements and the forecast derived from them.
 
 use std::sync::atomic::Ordering;
 use std::time::Instant;
@@ -10,15 +10,16 @@ use novacron_core::progress::{self, Forecast, Percent};
 
 use crate::completion::lock;
 use crate::failure::Failure;
-use crate::source::driver::FIXED_DOWNTIME_MS;
 use crate::source::memory::fabric::FabricView;
 use crate::source::orders::Phase;
 use crate::source::rates::Rates;
 use crate::source::{FinishMode, Shared};
 
-/// What a blackout takes beside the last pass: device state, flush, ledger, gate and start, as
-/// measured with small machines on two cores (docs/benchmarks.md). The rule in the driver counts
-/// with less, so that a small budget is tried rather than refused.
+/// Blackout apart from the last pass, as measured with a small VM: device state, ledger, start.
+pub(crate) const FIXED_DOWNTIME_MS: f64 = 6.0;
+/// Blackout time apart from the last pass: device state, flush, ledger, gate and start, as measured
+/// with small VMs on two cores (docs/benchmarks.md). The driver's rule assumes less, so that a
+/// small budget is tried rather than refused.
 pub(crate) const SWITCHOVER_MS: f64 = 25.0;
 /// The last pages and the record of them take half a round trip each, one after the other. STOP
 /// waits for writes that disks mirror, and they are flushed before the device state leaves. As in
@@ -26,12 +27,14 @@ pub(crate) const SWITCHOVER_MS: f64 = 25.0;
 const ROUND_TRIPS: f64 = 1.0;
 const MIRRORED_ROUND_TRIPS: f64 = 3.0;
 
-/// Figures that the driver keeps for everybody.
+/// Measurements and settings that the driver shares with other threads.
 pub(crate) struct View {
     pub(crate) rates: Rates,
     pub(crate) round: u32,
     pub(crate) began: Option<Instant>,
     pub(crate) downtime_budget_ms: f64,
+    /// Counted from `began`.
+    pub(crate) deadline_ms: f64,
     /// Part of the dirty pages that has data: the rest costs nothing on the link.
     pub(crate) data_part: f64,
     /// As after the last round; `None` before the first.
@@ -40,7 +43,7 @@ pub(crate) struct View {
     pub(crate) decided: bool,
     /// When the dirty set was last emptied.
     pub(crate) collected_at: Instant,
-    /// Bytes of pages with data when the session connected: what the first round will be.
+    /// Non-zero bytes when the session connected: the estimated size of the first round.
     pub(crate) sampled_bytes: f64,
     pub(crate) convergence: &'static str,
     pub(crate) post_copy_requested: bool,
@@ -49,12 +52,13 @@ pub(crate) struct View {
 }
 
 impl View {
-    pub(crate) fn new(downtime_budget_ms: f64) -> Self {
+    pub(crate) fn new(downtime_budget_ms: f64, deadline_ms: f64) -> Self {
         Self {
             rates: Rates::default(),
             round: 0,
             began: None,
             downtime_budget_ms,
+            deadline_ms,
             data_part: 1.0,
             situation: None,
             decided: false,
@@ -68,7 +72,7 @@ impl View {
     }
 }
 
-/// One look at a source session; units as in the names.
+/// Snapshot of a source session; units as in the names.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SourceSnapshot {
     pub state: &'static str,
@@ -80,16 +84,16 @@ pub struct SourceSnapshot {
     pub resent_bytes: u64,
     pub sent_pages: u64,
     pub zero_pages: u64,
-    /// Of memory and disks: not sent, because the target held them, or had the same elsewhere.
+    /// Memory and disk bytes not sent because the target held them, there or elsewhere.
     pub held_bytes: u64,
     pub dirty_bytes_per_second: f64,
     pub send_bytes_per_second: f64,
     pub percent: f64,
     pub eta_ms: Option<f64>,
-    /// Where it leads: see `novacron_core::progress::Forecast`.
+    /// Name of the `novacron_core::progress::Forecast`.
     pub outlook: &'static str,
-    /// Bytes of pages with data that have still to get over, as memory is now; before the first
-    /// round what a survey found.
+    /// Bytes of non-zero pages still to send, as memory is now; before the first round, an estimate
+    /// from a sample.
     pub left_bytes: u64,
     pub estimated_downtime_ms: Option<f64>,
     pub convergence: &'static str,
@@ -109,15 +113,15 @@ pub struct SourceSnapshot {
     pub faults: u64,
     /// Sums over each disk's answered writes.
     pub disk_digests: Vec<u128>,
-    /// Of the image check so far.
+    /// Pages verified so far.
     pub compared_pages: u64,
     /// Codec of the last pages and why it was taken; `None` before the first.
     pub encoding: Option<(&'static str, &'static str)>,
-    /// Bytes of pages for a byte on the link, over everything sent.
+    /// Page bytes per link byte, over everything sent.
     pub encoding_ratio: f64,
-    /// Of the way to the target; `None` before the first lane.
+    /// The path to the target; `None` before the first lane.
     pub path: Option<PathView>,
-    /// What one-sided writes have brought; `None` where they were not asked for.
+    /// RDMA results; `None` if RDMA was not requested.
     pub fabric: Option<FabricView>,
     pub failure: Option<Failure>,
 }
@@ -130,7 +134,7 @@ fn left_bytes(shared: &Shared, data_part: f64) -> f64 {
     pages * PAGE_BYTES as f64 * data_part + flying as f64
 }
 
-/// Bytes that are dirty or on their way.
+/// Bytes that are dirty or in flight.
 pub(crate) fn remaining_bytes(shared: &Shared) -> u64 {
     let flying: u64 = shared.flights.iter().map(|flight| flight.pending().0).sum();
     let beside = [&shared.known, &shared.fabric.pages]
@@ -221,13 +225,14 @@ fn situation(shared: &Shared, view: &View, elapsed_ms: f64) -> Situation {
         post_copy_after_rounds: 0,
         post_copy_requested: false,
         elapsed_ms,
-        deadline_ms: options.deadline_ms,
+        deadline_ms: view.deadline_ms,
     });
     Situation {
         downtime_budget_ms: view.downtime_budget_ms,
         post_copy_after_rounds: shared.path.rules().post_copy_after_rounds,
         post_copy_requested: view.post_copy_requested,
         elapsed_ms,
+        deadline_ms: view.deadline_ms,
         ..last
     }
 }

@@ -1,4 +1,4 @@
-//! What a source counts of its lanes.
+//! Counters of a source's lanes.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -8,7 +8,7 @@ use crate::source::memory::flight::{Cargo, Sent};
 #[derive(Default)]
 pub(crate) struct Stats {
     pub(super) applied_bytes: AtomicU64,
-    /// What that would be if no page were encoded.
+    /// The applied bytes without compression.
     pub(super) applied_plain_bytes: AtomicU64,
     pub(super) done_pages: AtomicU64,
     pub(super) sent_pages: AtomicU64,
@@ -18,7 +18,7 @@ pub(crate) struct Stats {
     pub(super) reconnects: AtomicU64,
     pub(super) lanes_open: AtomicU64,
     pub(super) faults: AtomicU64,
-    /// By a check, of all pages.
+    /// Pages verified so far.
     pub(crate) compared_pages: AtomicU64,
 }
 

@@ -1,7 +1,7 @@
-//! The stream engine's source: QEMU's own migration stream, memory included, over one lane.
+//! The stream engine's source: sends QEMU's own migration stream, memory included, over one lane.
 //!
-//! Rounds and dirty pages are QEMU's. A stream can't be taken up again where it broke: the session
-//! is lost then, and the move begins anew.
+//! QEMU runs the rounds and tracks dirty pages. A broken stream cannot be resumed: the session
+//! fails and the migration restarts.
 
 use std::net::Shutdown;
 use std::os::unix::net::UnixStream;
@@ -21,19 +21,20 @@ use crate::take_ordinary_priority;
 /// The only one: multifd and post-copy are off.
 const CHANNEL: usize = 0;
 
-/// What has gone of QEMU's stream.
+/// Statistics of QEMU's stream so far.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct StreamView {
     /// As QEMU wrote it.
     pub stream_bytes: u64,
     pub encoded_bytes: u64,
-    /// Why pages were not recognised in a part of it, which went as it was.
+    /// Reason why pages were not recognised in a part of the stream, which passed unchanged.
     pub opaque: Option<&'static str>,
 }
 
 impl SourceSession {
-    /// Before `connect`: QEMU will write all of the VM into the socket for device state. There is
-    /// no pre-copy to start, and `finish_memory` answers when QEMU has closed the socket.
+    /// Selects the stream engine; call it before `connect`. QEMU then writes the whole VM into the
+    /// device-state socket. There is no pre-copy to start, and `finish_memory` completes when QEMU
+    /// closes the socket.
     pub fn carry_stream(&self) {
         lock(&self.shared.stream).get_or_insert_default();
     }

@@ -1,11 +1,10 @@
-//! The target's part of the checks: its memory file is compared with what was received, the
-//! guest's writes are tracked from before its start, and what the source found wrong is repaired
-//! where the guest has not written.
+//! Memory verification at the target: compares the memory file with what was received, tracks the
+//! guest's writes from before its start, and repairs corrupt pages that the guest has not written.
 //!
-//! A page that differs and was not written since is wrong: it was stored wrong, or something else
-//! wrote the file. One that was written can't be judged any more, unless the source says that what
-//! it sent was wrong. Pages that came by post-copy are mapped writable when they come and count as
-//! written; both sides' sums cover them.
+//! A page that differs and was not written is corrupt: it was stored incorrectly, or something else
+//! wrote the file. A written page can no longer be judged, unless the source reports that it sent a
+//! wrong version. Post-copy pages are mapped writable on arrival and count as written; both sides'
+//! sums cover them.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -24,7 +23,7 @@ use crate::memory::verification::{Comparison, Pace, VerificationMode, WRONG_PAGE
 use crate::target::Shared;
 use crate::threads::{in_thread, start};
 
-/// What both comparisons came to.
+/// Results of both sides' comparisons.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CheckedMemory {
     /// The frozen image against what was sent.
@@ -33,16 +32,16 @@ pub struct CheckedMemory {
     pub target: Checked,
     /// Pages of the target that the guest had written before they were compared.
     pub written_pages: u64,
-    /// Pages that are wrong at the target, found by either side; those that can be repaired are
-    /// at hand.
+    /// Corrupt pages at the target, found by either side; the content for repairable ones has been
+    /// fetched.
     pub wrong_pages: u64,
 }
 
-/// What a repair came to.
+/// Result of a repair.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Repair {
     pub repaired_pages: u64,
-    /// Wrong pages that the guest has written: whatever it made of them is there to stay.
+    /// Corrupt pages that the guest has written, which cannot be repaired.
     pub written_pages: u64,
 }
 
@@ -84,9 +83,9 @@ impl CheckState {
         lock(&self.tracked).is_some()
     }
 
-    /// Ends tracking. Afterwards nothing here touches the VMM any more: it may be on its next move.
-    /// While pages are missing its vCPUs wait by the same registration, which stays then: whoever
-    /// brings the last page ends it. One lock for both, or each might leave it to the other.
+    /// Ends tracking. Afterwards nothing here touches the VMM, which may begin its next migration.
+    /// While pages are missing, vCPUs wait on the same registration, so it stays until the thread
+    /// that installs the last page ends it. Both use one lock, or each might leave it to the other.
     pub(crate) fn stop(&self, pages_are_missing: impl Fn() -> bool) {
         let mut tracked = lock(&self.tracked);
         if let Some(mut tracked) = tracked.take()
@@ -103,8 +102,8 @@ impl CheckState {
     }
 }
 
-/// Arms write tracking, long before the blackout: what the mover itself writes into the file
-/// passes by the VMM's mapping and leaves no mark.
+/// Arms write tracking well before the blackout. The session's own writes to the file bypass the
+/// VMM's mapping and leave no mark.
 pub(crate) fn arm(shared: &Shared) -> Result<(), Failure> {
     let options = &shared.options;
     if options.verification == VerificationMode::Off {
@@ -206,7 +205,7 @@ fn compare(
     .run(&|chunk, pages| pages.iter().for_each(|page| differ((chunk * CHUNK_PAGES + page) as u64)))
 }
 
-/// Serves the source's check lane until both comparisons are told.
+/// Serves the source's check lane until both results are exchanged.
 pub(crate) fn serve_lane(shared: &Arc<Shared>, lane: Lane) {
     if shared.resumed || shared.options.verification == VerificationMode::Off {
         return refuse(lane, Refusal::Unknown);
@@ -220,9 +219,8 @@ fn converse(shared: &Shared, lane: Lane) -> Result<(), Failure> {
     send_now(&mut writer, 0, Frame::Resume { key: shared.hasher().key() })?;
     let mut frames = FrameReader::new(reader);
     let source = loop {
-        match take(shared, frames.next()?.1)? {
-            Some(checked) => break checked,
-            None => {}
+        if let Some(checked) = take(shared, frames.next()?.1)? {
+            break checked;
         }
     };
     let own = shared.check.own.wait()?;
@@ -248,7 +246,7 @@ fn converse(shared: &Shared, lane: Lane) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Keeps pages as they ought to be; answers the source's figures when they come.
+/// Keeps pages as they ought to be; returns the source's statistics when they come.
 fn take(shared: &Shared, frame: Frame<'_>) -> Result<Option<Checked>, Failure> {
     let refused = || Failure::new(FailureCode::LinkRefused, "an unexpected frame on a check lane");
     let (chunk, data, zero, bytes) = match frame {
@@ -271,8 +269,8 @@ fn take(shared: &Shared, frame: Frame<'_>) -> Result<Option<Checked>, Failure> {
     Ok(None)
 }
 
-/// Writes the right content of wrong pages that the guest has left alone. No vCPU may run and no
-/// device may write meanwhile.
+/// Writes the correct content of corrupt pages that the guest has not written. No vCPU may run and
+/// no device may write meanwhile.
 pub(crate) fn repair(
     shared: &Arc<Shared>,
     done: impl FnOnce(Result<Repair, Failure>) + Send + 'static,

@@ -1,10 +1,10 @@
-//! The target's part of the check of the disks: its images, as its VMM shows them, are compared
-//! block by block with what the source tells of its frozen ones.
+//! Disk verification at the target: compares its images, as its VMM exports them, block by block
+//! with the digests of the source's frozen images.
 //!
-//! What the guest has written since its start differs, too; the VMM knows which blocks those are.
-//! So a comparison gives blocks that differ, `wrong_blocks` those of them that are wrong, and
-//! `fetch_blocks` what they ought to hold. When to ask is the runner's matter: a write that is on
-//! its way is not marked yet, so only a VM that stands is judged for good.
+//! Blocks that the guest has written since its start differ too, and the VMM knows which they are.
+//! The comparison therefore yields differing blocks, `wrong_blocks` counts the corrupt ones among
+//! them, and `fetch_blocks` gets their correct content. The runner decides when to ask: a write in
+//! flight is not marked yet, so the verdict is final only for a paused VM.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -36,18 +36,18 @@ const DIFFERING_MAX: usize = 1 << 20;
 /// Dirty bitmap of an export that has what the guest wrote.
 const WRITTEN: &str = "written";
 
-/// What comparing all disks came to; pages stand for blocks of 64 KiB.
+/// Result of comparing all disks; each page in the counts is a block of 64 KiB.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ComparedDisks {
     pub source: Checked,
-    /// Its wrong ones differ: the guest may have written them.
+    /// Its `wrong` count is the differing blocks, which the guest may have written.
     pub target: Checked,
 }
 
-/// A block as it ought to be, in a file of its own.
+/// A file with the correct content of one block.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RepairBlock {
-    /// By the order of the session's disks.
+    /// Index among the session's disks.
     pub disk: usize,
     pub offset: u64,
     pub path: PathBuf,
@@ -87,7 +87,7 @@ struct Files {
 }
 
 impl DiskCheck {
-    /// The source is not needed any more, nor what it has sent.
+    /// Releases the source and the blocks that it has sent.
     pub(crate) fn let_go(&self) {
         self.wanted.give(Ok(None));
         self.remove_files();
@@ -124,15 +124,15 @@ impl TargetSession {
         &self.shared.disk_check.compared
     }
 
-    /// Of the blocks that differ, how many the guest has not written: its VMM's exports show that
-    /// by a dirty bitmap named `written`. Of a VM that stands they are wrong.
+    /// Counts differing blocks that the guest has not written, according to the dirty bitmap
+    /// `written` of the VMM's exports. If the VM is paused, these blocks are corrupt.
     pub fn wrong_blocks(&self, done: impl FnOnce(Result<u64, Failure>) + Send + 'static) {
         let shared = self.shared.clone();
         in_thread("blocks", move || leave_out_written(&shared), done);
     }
 
-    /// What wrong blocks ought to hold, fetched from the source once: a repetition tells those that
-    /// are still wrong.
+    /// Fetches the correct content of corrupt blocks from the source, once; a repeated call returns
+    /// those that are still corrupt.
     pub fn fetch_blocks(
         &self,
         store: BlockStore,
@@ -184,7 +184,7 @@ fn converse(shared: &Shared, lane: Lane) -> Result<(), Failure> {
         })?;
         for (sum, one) in [(&mut sum.source, source), (&mut sum.target, target)] {
             sum.pages += one.pages;
-            // Of the source's figures only the pages were compared with anything.
+            // Of the source's statistics only the pages were compared with anything.
             sum.wrong = sum.wrong.saturating_add(one.wrong);
             sum.wall_micros = sum.wall_micros.saturating_add(one.wall_micros);
             sum.cpu_micros = sum.cpu_micros.saturating_add(one.cpu_micros);
@@ -204,7 +204,7 @@ fn converse(shared: &Shared, lane: Lane) -> Result<(), Failure> {
     Ok(send_now(&mut writer, 0, Frame::Applied)?)
 }
 
-/// Calls `differ(block, digest it ought to have)`; answers the figures of both sides.
+/// Calls `differ(block, digest it ought to have)`; returns the statistics of both sides.
 fn compare(
     shared: &Shared,
     frames: &mut FrameReader,
@@ -238,12 +238,12 @@ fn compare(
     };
     compare_up_to((groups + 1) * GROUP, [0; CHUNK_PAGES], &mut own, &mut differ)?;
     let wall_micros = began.elapsed().as_micros() as u64;
-    let cpu_micros = (thread_cpu_time() - cpu).as_micros() as u64;
+    let cpu_micros = thread_cpu_time().saturating_sub(cpu).as_micros() as u64;
     Ok((source, Checked { pages, wrong, wall_micros, cpu_micros }))
 }
 
-/// Compares all blocks before `end` that were not yet: the last ones with what is `expected` of
-/// them, those before with zeros. A digest of 0 and a block that is missing stand for zeros.
+/// Compares all remaining blocks before `end`: the last ones with `expected`, earlier ones with
+/// zeros. A digest of 0 or a missing block means zeros.
 fn compare_up_to(
     end: u64,
     mut expected: [u128; CHUNK_PAGES],
@@ -267,7 +267,7 @@ fn compare_up_to(
     Ok(())
 }
 
-/// Leaves out of what differs the blocks that the exports' bitmaps have; answers how many are left.
+/// Leaves out of what differs the blocks that the exports' bitmaps have; returns how many are left.
 fn leave_out_written(shared: &Shared) -> Result<u64, Failure> {
     let mut differing = lock(&shared.disk_check.differing);
     for (disk, endpoint) in (0..).zip(&shared.options.disks) {
@@ -288,7 +288,7 @@ fn leave_out_written(shared: &Shared) -> Result<u64, Failure> {
     let compared = shared.disk_check.compared.peek();
     let all = compared.and_then(Result::ok).map_or(0, |compared| compared.target.wrong);
     if differing.is_empty() && all > DIFFERING_MAX as u64 {
-        let detail = format!("{all} blocks differ, more than can be judged");
+        let detail = format!("{all} blocks differ, too many to verify");
         return Err(Failure::new(FailureCode::EngineFailed, detail));
     }
     Ok(differing.len() as u64)
@@ -303,7 +303,7 @@ fn fetch(
 ) -> Result<Vec<RepairBlock>, Failure> {
     let wrong: Vec<_> = lock(&shared.disk_check.differing).clone().into_iter().collect();
     if wrong.len() > FETCHED_MAX {
-        let detail = format!("{} blocks are wrong, more than are repaired", wrong.len());
+        let detail = format!("{} blocks are corrupt, too many to repair", wrong.len());
         return Err(Failure::new(FailureCode::MigrationDigest, detail));
     }
     let mut fetched = Vec::new();
@@ -313,7 +313,7 @@ fn fetch(
             return Err(Failure::new(FailureCode::LinkRefused, "no block came back"));
         };
         if block_digest(bytes) != digest {
-            let detail = format!("block {block} of disk {disk} is not as the source told");
+            let detail = format!("block {block} of disk {disk} does not match the source's digest");
             return Err(Failure::new(FailureCode::MigrationDigest, detail));
         }
         let path = store.directory.join(format!("block-{disk}-{block}"));
@@ -334,7 +334,7 @@ fn write_for(path: &Path, uid: u32, bytes: &[u8]) -> std::io::Result<()> {
     file.write_all(bytes)
 }
 
-/// How many of the blocks that were wrong still are, once they were written anew.
+/// Counts the blocks that are still corrupt after they were rewritten.
 fn still_wrong(shared: &Shared) -> Result<u64, Failure> {
     let differing = lock(&shared.disk_check.differing).clone();
     let mut wrong = 0;

@@ -1,11 +1,11 @@
-//! Lends parts of the memory file to the source, which writes them by itself (RDMA), and compares
-//! what arrived with what the source had read.
+//! RDMA at the target: opens windows of the memory file for the source to write, and compares what
+//! arrived with what the source read.
 //!
-//! Pages for which a window was asked belong to this lane until they are answered: the source sends
-//! nothing of them meanwhile. Whatever arrived, their tables say so from the beginning, so that a
-//! page that turns out to be zeros is emptied. When the lane ends all windows do, before the source
-//! hears from the next one: nothing can come late. They end, too, before the guest may run,
-//! whatever the source does.
+//! Pages with a requested window belong to this lane until its reply; the source does not send them
+//! meanwhile. The tables mark them as possibly written from the start, so that a page that turns
+//! out to be zero is cleared. All windows close when the lane ends, before the source hears from
+//! the next lane, so no write can arrive late. They also close before the guest may run, whatever
+//! the source does.
 
 use std::collections::HashMap;
 use std::os::fd::AsFd;
@@ -35,8 +35,8 @@ pub(crate) struct FabricLane {
     lending: Mutex<Lending>,
 }
 
-/// Apart from the lane's thread, so that ending it waits neither for a peer nor for libfabric to
-/// load: the guest stands meanwhile.
+/// The endpoint and its windows, kept apart from the lane's thread so that closing them waits
+/// neither for the peer nor for libfabric to load: the guest is paused meanwhile.
 #[derive(Default)]
 struct Lending {
     receiver: Option<Receiver>,
@@ -96,7 +96,7 @@ struct Lender<'a> {
 
 impl Lender<'_> {
     fn serve(mut self, lane: Lane, address: &[u8]) -> Result<(), Failure> {
-        let Lane { reader, writer: mut writer, .. } = lane;
+        let Lane { reader, mut writer, .. } = lane;
         send_now(&mut writer, 0, Frame::Endpoint { address })?;
         let (mut frames, mut buffer) = (FrameReader::new(reader), vec![0; CHUNK_BYTES]);
         let fabric = &self.shared.fabric;
@@ -125,7 +125,7 @@ impl Lender<'_> {
         }
     }
 
-    /// Opens a window for each run of pages; answers them as they go over the lane.
+    /// Opens a window for each run of pages; returns them as they go over the lane.
     fn lend(
         &mut self,
         receiver: &mut Receiver,
@@ -155,7 +155,7 @@ impl Lender<'_> {
         Ok(bytes)
     }
 
-    /// Ends the windows of a chunk; answers the pages that are as the source had read them.
+    /// Ends the windows of a chunk; returns the pages that are as the source had read them.
     fn compare(
         &mut self,
         receiver: &mut Receiver,

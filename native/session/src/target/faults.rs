@@ -1,11 +1,10 @@
-//! Post-copy at the target: vCPUs wait for missing pages, which come by request and by push.
+//! Post-copy at the target: vCPUs wait for missing pages, which arrive on request or by push.
 //!
-//! A page is claimed once; whoever claims it writes it into the file, marks it present and maps
-//! it, which lets its waiting vCPUs go on. Until then nothing of the page can be read. Pages that
-//! were received before the start are present from the beginning, but not mapped: the kernel maps
-//! none as long as faults are registered. They are mapped on their first fault, or by `premap`,
-//! whichever is earlier. Faults stay registered as long as the check tracks writes, also when no
-//! page is missing any more: the kernel can't end one without the other.
+//! A page is claimed once. The claiming thread writes it to the file, marks it present and maps it,
+//! which resumes its waiting vCPUs; until then the page cannot be read. Pages received before the
+//! start are present but not mapped, because the kernel maps none while faults are registered. They
+//! are mapped on their first fault or by `premap`. Faults stay registered while verification tracks
+//! writes, even when no page is missing, because the kernel cannot end one without the other.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -28,12 +27,12 @@ use crate::target::journal::{Journal, JournalKey};
 use crate::target::{MemoryRecord, Shared, check, premap};
 use crate::threads::start;
 
-/// How often a fault server without faults looks whether it is still needed.
+/// How often a fault server without faults checks whether it is still needed.
 const POLL_EVERY: Duration = Duration::from_millis(50);
 /// The list of missing pages is written in pieces of about this size.
 const LIST_PIECE_BYTES: usize = 64 * 1024;
 
-/// What is made ready before any lane may write: off the blackout.
+/// State prepared before any lane may write, outside the blackout.
 pub(crate) struct Prepared {
     /// Until faults begin.
     faults: Mutex<Option<Arc<Active>>>,
@@ -60,8 +59,8 @@ impl Prepared {
         Ok(Self { faults: Mutex::new(faults) })
     }
 
-    /// Goes on where a mover before this one died. The VMM has kept its userfaultfd, so whoever
-    /// waits for a page still does; what that mover had read of their faults is told anew.
+    /// Resumes after an earlier runner process died. The VMM has kept its userfaultfd, so blocked
+    /// threads still wait; faults that the dead process had read are reported again.
     pub(crate) fn resume(shared: &Arc<Shared>) -> Result<(Self, MemoryRecord), Failure> {
         let options = &shared.options;
         let journal = Journal::open(&options.memory_path, key(shared))?;
@@ -101,7 +100,7 @@ impl Prepared {
         Ok((Self { faults: Mutex::new(None) }, record))
     }
 
-    /// Gives up what a successor may need.
+    /// Releases the resources that a successor may need.
     pub(crate) fn let_go(&self) {
         lock(&self.faults).take();
     }
@@ -154,17 +153,17 @@ impl FaultServer {
         self.left.load(Ordering::Acquire)
     }
 
-    /// Gives up what a successor may need; who works with it just now does so to the end.
+    /// Releases the resources that a successor may need; current users finish first.
     pub(crate) fn let_go(&self) {
         lock(&self.active).take();
     }
 
-    /// The waits for missing pages that are over; `None` without one.
+    /// Summary of the completed waits for missing pages; `None` without any.
     pub(crate) fn stalls(&self) -> Option<StallSummary> {
         lock(&self.stalls).summary()
     }
 
-    /// These pages are mapped: whoever has waited for one goes on.
+    /// Notes that these pages are mapped, which ends the waits for them.
     fn end_stalls(&self, pages: impl IntoIterator<Item = u64>) {
         let mut waiting = lock(&self.waiting);
         for since in pages.into_iter().filter_map(|page| waiting.remove(&page)) {
@@ -185,7 +184,7 @@ pub(crate) fn begin(
     digest: u128,
 ) -> Result<(), Failure> {
     let Some(active) = lock(&prepared.faults).take() else {
-        return Err(Failure::new(FailureCode::InputInvalid, "pages are missing without consent"));
+        return Err(Failure::new(FailureCode::InputInvalid, "missing pages without post-copy"));
     };
     let pid = shared.options.vmm_pid;
     active.userfault.register(&active.mapping, FaultMode::WaitForPages)?;
@@ -244,8 +243,8 @@ fn serve_faults(shared: &Arc<Shared>, active: &Active) {
                 lock(&server.waiting).insert(page, Instant::now());
                 request(server, page);
             }
-            // A page that came between the two looks was not mapped by whoever brought it, if it
-            // is all zero: nobody had asked for it then.
+            // A zero page that arrived between the two checks was not mapped by the thread that
+            // installed it, because no fault had requested it yet.
             if server.present.contains(page) {
                 if let Err(failure) = map_page(shared, active, page, address) {
                     return shared.fail(failure);
@@ -307,12 +306,7 @@ pub(crate) fn serve_lane(shared: &Arc<Shared>, lane: Lane) {
     }
     report_whole(shared);
     let mut frames = FrameReader::new(reader);
-    loop {
-        let frame = match frames.next() {
-            Ok((_, frame)) => frame,
-            Err(_) => break,
-        };
-        let Frame::Pages { chunk, data, zero, bytes } = frame else { break };
+    while let Ok((_, Frame::Pages { chunk, data, zero, bytes })) = frames.next() {
         let chunk = chunk as usize;
         let outside = chunk >= shared.missing.chunks()
             || !data.union(&zero).difference(&shared.missing.get(chunk)).is_empty();
@@ -328,7 +322,7 @@ pub(crate) fn serve_lane(shared: &Arc<Shared>, lane: Lane) {
 }
 
 /// Says what was missing at the start and what still is, once the target may have started: this
-/// process or the source's may be the second one of the move.
+/// process or the source's may be the second one of the migration.
 fn send_list(shared: &Shared, writer: &mut LaneWriter) -> Result<(), LaneError> {
     let server = &shared.faults;
     if server.active().is_none() {
@@ -419,7 +413,7 @@ fn map_run(shared: &Shared, active: &Active, first: u64, count: u64) -> Result<(
         }
         for step in 0..length / PAGE_BYTES as u64 {
             let at = address + step * PAGE_BYTES as u64;
-            // A zero page that nobody waits for stays a hole: whoever comes later faults again.
+            // A zero page that no thread waits for stays a hole: a later access faults again.
             match active.userfault.resolve(at, PAGE_BYTES as u64, Marks::Written) {
                 Ok(Resolution::Mapped) => {}
                 Ok(Resolution::AlreadyMapped | Resolution::Hole) => {

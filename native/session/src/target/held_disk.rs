@@ -1,5 +1,5 @@
-//! Tells a source what need not be sent of a disk: what its image holds already, for a mirror that
-//! begins anew, and what this host has of the image that it was made of.
+//! Sends a source the digests of blocks that it need not send: those in the target's image, for a
+//! restarted mirror, and those in this host's copy of the base image.
 
 use novacron_core::frame::{Frame, Refusal};
 use novacron_disk::{Marks, block_digest, zeros_digest};

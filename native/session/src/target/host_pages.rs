@@ -1,9 +1,9 @@
-//! Where this host has pages that an incoming VM may have, too: in the memory files of other VMs of
-//! its group, running ones, ones that are coming and what was kept of ones that left.
+//! Deduplication index: locates pages on this host that an incoming VM may share. It covers the
+//! memory files of the other VMs in its group: running, incoming and retained ones.
 //!
-//! Only hints are remembered, 8 bytes a page, in one table for all moves of the runner. Nobody
-//! keeps those files as they are: whoever takes a page from one looks at what it really took.
-//! Groups have keys of their own, so no look-up of one ever finds a page of another.
+//! The index holds only hints, 8 bytes a page, in one table for all migrations of the runner. The
+//! files keep changing, so the caller must verify each page that it copies. Each group has its own
+//! key, so a lookup never finds another group's page.
 
 use std::collections::HashMap;
 use std::fs;
@@ -29,15 +29,15 @@ const LEARNING_MAX: Duration = Duration::from_secs(2);
 /// What was learned of a running VM counts so long: most of what guests have in common stays.
 const LEARNED_FOR: Duration = Duration::from_mins(10);
 
-/// VMs that may be made of each other's pages.
+/// VMs that may be deduplicated against each other.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PageGroup {
     pub name: String,
-    /// Memory files of its other VMs on this host, and images that the VM's disks were made of.
+    /// Memory files of the group's other VMs on this host, and the base images of the VM's disks.
     pub files: Vec<PathBuf>,
 }
 
-/// One table for all moves to a runner.
+/// One index for all migrations to a runner.
 #[derive(Default)]
 pub(crate) struct HostPages {
     state: Mutex<State>,
@@ -54,7 +54,7 @@ struct KnownFile {
     /// Of the file, which may be renamed, and of the group: an image may serve several.
     identity: (u64, u64, DigestKey),
     path: PathBuf,
-    /// The move that brings it.
+    /// The migration that brings it.
     session: Weak<Shared>,
     learned_bytes: u64,
     learned_at: Option<Instant>,
@@ -67,13 +67,14 @@ pub(crate) struct OpenFile {
 }
 
 impl HostPages {
-    /// What digests of a group are made with, as long as this runner runs.
+    /// Returns a group's hasher, which is stable while this runner runs.
     pub(crate) fn hasher(&self, group: &PageGroup) -> PageHasher {
         let mut state = lock(&self.state);
         PageHasher::new(*state.keys.entry(group.name.clone()).or_insert_with(fresh_key))
     }
 
-    /// The number of a file that a session fills: what is offered to it is known to come there.
+    /// Registers a file that a session fills and returns its number; pages offered to it are known
+    /// to arrive there.
     pub(crate) fn enter(&self, session: &Arc<Shared>, key: DigestKey) -> Result<u16, Failure> {
         let mut state = lock(&self.state);
         let number = state.number_of(&session.options.memory_path, key)?;
@@ -94,7 +95,7 @@ impl HostPages {
         found.for_each(|(digest, place)| places.put(digest, place));
     }
 
-    /// Opens a file for a moment: a descriptor that stayed would keep the memory of a VM that left.
+    /// Opens a file for brief use: a lasting descriptor would pin the memory of a VM that has left.
     pub(crate) fn open(&self, number: u16) -> Option<OpenFile> {
         let (path, session) = {
             let state = lock(&self.state);
@@ -105,8 +106,8 @@ impl HostPages {
         Some(OpenFile { memory, session })
     }
 
-    /// Looks at what the group's files hold, for a while: those that no move has told of, and those
-    /// that were looked at long ago. A file that can't be read is none that helps.
+    /// Indexes the group's files for a limited time: those that no migration has reported, and
+    /// those indexed long ago. Unreadable files are skipped.
     pub(crate) fn learn(&self, group: &PageGroup, ended: &dyn Fn() -> bool) {
         let (hasher, until) = (self.hasher(group), Instant::now() + LEARNING_MAX);
         let is_over = || ended() || Instant::now() > until;

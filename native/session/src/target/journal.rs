@@ -1,12 +1,12 @@
-//! What a post-copy target must not forget when its process dies: which pages were missing, which
-//! of them have arrived, and what each of those adds to the digest.
+//! Post-copy journal, which survives the death of the target's runner: the missing pages, those
+//! that have arrived, and their contributions to the digest.
 //!
-//! A file beside the guest's memory, written in this order for every page: the page itself, its
-//! contribution, its arrived bit; only then is it mapped into the VMM. So a page whose bit is set
-//! has arrived whole, and a page whose bit is not set was never seen by the guest, which can't have
-//! written it: it may come again. Bits live in a shared mapping, so a killed process loses none;
-//! a host that goes down takes the VMM with it, and nobody asks for them again. The lock on the
-//! file keeps a mover that still lives, and its successor, from serving one VMM both.
+//! The journal is a file beside the guest's memory. For every page the order is: write the page,
+//! its contribution, its arrived bit, and only then map it into the VMM. A page with its bit set
+//! has therefore arrived whole. A page without it was never seen or written by the guest, and may
+//! be sent again. The bits live in a shared mapping, so a killed process loses none; a host crash
+//! ends the VMM too, and makes them irrelevant. A file lock keeps a surviving runner and its
+//! successor from both serving one VMM.
 
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -51,14 +51,14 @@ unsafe impl Send for Journal {}
 // SAFETY: as above.
 unsafe impl Sync for Journal {}
 
-/// Where the journal of a memory file lies.
+/// Returns the journal's path for a memory file.
 pub fn journal_path(memory_path: &Path) -> PathBuf {
     let mut path = memory_path.as_os_str().to_owned();
     path.push(".arrived");
     PathBuf::from(path)
 }
 
-/// What a journal must say to be of this migration.
+/// Fields that tie a journal to one migration.
 #[derive(Clone, Copy)]
 pub(crate) struct JournalKey<'a> {
     pub(crate) migration: &'a str,
@@ -79,7 +79,7 @@ fn blake3_words(text: &str) -> [u64; 2] {
 }
 
 impl Journal {
-    /// Makes an empty one in the place of whatever was there; room for its bits is taken now.
+    /// Creates an empty journal, replacing any old one, and allocates space for its bits.
     pub(crate) fn create(memory_path: &Path, key: JournalKey<'_>) -> Result<Self, Failure> {
         let path = journal_path(memory_path);
         match std::fs::remove_file(&path) {
@@ -102,7 +102,7 @@ impl Journal {
         // SAFETY: fallocate takes no pointers; the descriptor is ours.
         let taken = unsafe { libc::fallocate(file.as_raw_fd(), 0, 0, mapped_bytes(chunks) as i64) };
         if taken != 0 {
-            return Err(failed("taking room for the journal")(io::Error::last_os_error()));
+            return Err(failed("allocating the journal")(io::Error::last_os_error()));
         }
         let journal = Self::map(file, chunks, Duration::ZERO)?;
         for (at, value) in key.words().into_iter().enumerate() {
@@ -111,7 +111,7 @@ impl Journal {
         Ok(journal)
     }
 
-    /// Opens what a dead mover has left of this migration.
+    /// Opens the journal that a dead runner left for this migration.
     pub(crate) fn open(memory_path: &Path, key: JournalKey<'_>) -> Result<Self, Failure> {
         let path = journal_path(memory_path);
         let opened = OpenOptions::new().read(true).write(true).open(path);
@@ -119,12 +119,12 @@ impl Journal {
         let length = file.metadata().map_err(failed("stat of the journal"))?.len();
         let chunks = chunk_count(key.memory_bytes);
         if length < mapped_bytes(chunks) {
-            return Err(Failure::new(FailureCode::EngineFailed, "the journal is cut short"));
+            return Err(Failure::new(FailureCode::EngineFailed, "the journal is truncated"));
         }
         let journal = Self::map(file, chunks, LOCK_WAIT_MAX)?;
         let fits = |(at, value): (usize, u64)| journal.word(at).load(Ordering::Relaxed) == value;
         if !key.words().into_iter().enumerate().all(fits) {
-            return Err(Failure::new(FailureCode::EngineFailed, "the journal is of another move"));
+            return Err(Failure::new(FailureCode::EngineFailed, "another migration's journal"));
         }
         if journal.word(AT_BEGUN).load(Ordering::Acquire) != 1 {
             return Err(Failure::new(FailureCode::EngineFailed, "the journal was never begun"));
@@ -132,13 +132,13 @@ impl Journal {
         Ok(journal)
     }
 
-    fn map(file: File, chunks: usize, patience: Duration) -> Result<Self, Failure> {
+    fn map(file: File, chunks: usize, timeout: Duration) -> Result<Self, Failure> {
         let began = Instant::now();
         // SAFETY: flock takes no pointers; the descriptor is ours.
         while unsafe { libc::flock(file.as_raw_fd(), libc::LOCK_EX | libc::LOCK_NB) } != 0 {
-            if began.elapsed() >= patience {
+            if began.elapsed() >= timeout {
                 let error = io::Error::last_os_error();
-                return Err(failed("another mover holds the journal")(error));
+                return Err(failed("another runner holds the journal")(error));
             }
             thread::sleep(Duration::from_millis(20));
         }
@@ -156,8 +156,8 @@ impl Journal {
         Ok(Self { file, words: start.cast(), mapped_bytes, chunks })
     }
 
-    /// Writes down which pages are missing and what the others sum up to; afterwards the guest may
-    /// start, and a restarted mover may go on.
+    /// Records the missing pages and the sum of the others; afterwards the guest may start, and a
+    /// restarted runner can resume.
     pub(crate) fn begin(
         &self,
         missing: impl Fn(usize) -> PageSet,
@@ -178,7 +178,7 @@ impl Journal {
         self.take(AT_SUM)
     }
 
-    /// What contributions are made with.
+    /// The migration's digest key.
     pub(crate) fn digest_key(&self) -> DigestKey {
         DigestKey(self.take(AT_DIGEST_KEY).to_le_bytes())
     }
@@ -285,7 +285,9 @@ mod tests {
 
     fn set(pages: &[usize]) -> PageSet {
         let mut set = PageSet::EMPTY;
-        pages.iter().for_each(|page| set.insert(*page));
+        for page in pages {
+            set.insert(*page);
+        }
         set
     }
 
@@ -334,7 +336,7 @@ mod tests {
         journal.begin(|_| PageSet::EMPTY, 0, DigestKey::default());
         drop(journal);
         assert_eq!(why(KEY), None);
-        let other = "the journal is of another move";
+        let other = "another migration's journal";
         assert_eq!(why(JournalKey { migration: "migrate/vm/2", ..KEY }).as_deref(), Some(other));
         assert_eq!(why(JournalKey { epoch: 4, ..KEY }).as_deref(), Some(other));
     }

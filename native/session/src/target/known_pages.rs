@@ -1,11 +1,11 @@
-//! Takes pages from other memory files of this host instead of having them sent: the source offers
-//! digests of what it would send in the first round.
+//! Deduplication at the target: copies pages from other memory files of this host, by the digests
+//! that the source offers in the first round.
 //!
-//! A page that was offered belongs to this lane until it is answered: the source sends nothing of
-//! it meanwhile. What is taken is hashed as it was copied, first by its content, then by its
-//! contribution, which is in the sums like that of any page that came. So a file that changes
-//! meanwhile costs bytes, never correctness. After an answer the target holds what was offered, or
-//! zeros: a lane that broke may repeat its offers.
+//! An offered page belongs to this lane until its reply; the source does not send it meanwhile.
+//! Each copied page is hashed as it was copied: first by content, then for its contribution, which
+//! enters the sums like that of a received page. A file that changes meanwhile therefore costs
+//! bytes, never correctness. After a reply the target holds the offered content or zeros, so the
+//! source may repeat its offers after a reconnect.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex};
@@ -37,7 +37,7 @@ pub(crate) struct KnownPages {
     awaited: Mutex<BTreeMap<u64, Offer>>,
 }
 
-/// Serves one connection until it ends; refused where pages of others may not be used.
+/// Serves one connection until it ends; refuses it if the VM is in no page group.
 pub(crate) fn serve_lane(shared: &Arc<Shared>, lane: Lane) {
     take_ordinary_priority();
     if let Some(before) = lock(&shared.known.current).replace(lane.control.clone()) {
@@ -198,7 +198,7 @@ impl Taker<'_> {
     }
 }
 
-/// Whether a move that is under way has still to bring a page that it was offered.
+/// Whether a migration that is under way has still to bring a page that it was offered.
 fn is_coming(session: &Shared, page: u64) -> bool {
     let is_open = !session.ended() && session.memory_in.peek().is_none();
     is_open && session.contribution(page) == 0

@@ -94,7 +94,7 @@ impl Receiver<'_> {
                     true
                 }
                 _ if !state.filled => {
-                    return Err(Failure::new(FailureCode::LinkRefused, "nobody asked what is held"));
+                    return Err(Failure::new(FailureCode::LinkRefused, "no resync was requested"));
                 }
                 Frame::Pages { chunk, data, zero, bytes: pages } => {
                     let chunk = self.check(chunk, &data.union(&zero))?;
@@ -121,7 +121,7 @@ impl Receiver<'_> {
                     self.take_final(state, &mut writer, sequence, digest)?;
                     true
                 }
-                // The mover before this one had applied it, its answer was lost with it.
+                // The runner before this one had applied it, its answer was lost with it.
                 Frame::Missing { .. } | Frame::Final { .. } if self.shared.resumed => true,
                 _ => return Err(Failure::new(FailureCode::LinkRefused, "an unexpected frame came")),
             };
@@ -142,7 +142,7 @@ impl Receiver<'_> {
         digest: u128,
     ) -> Result<(), Failure> {
         if digest != state.table.sum() {
-            // The failure that follows says the same to whoever waits here.
+            // The failure that follows gives local waiters the same information.
             let reason = Refusal::Digest;
             let _ = send_now(writer, sequence, Frame::Refused { reason });
             let detail = "a lane's sums differ";
@@ -152,9 +152,9 @@ impl Receiver<'_> {
         self.shared.lane_is_final(digest)
     }
 
-    /// What this lane holds, for a source that did not send it itself. Of memory that a target
-    /// before this one has received nothing is known yet: it is hashed on the way, so that the
-    /// source, which has no patience for a silent lane, hears of each chunk.
+    /// Sends this lane's page digests to a source that did not send the pages itself. Memory
+    /// received by an earlier target has no digests yet. It is hashed chunk by chunk and each chunk
+    /// is reported, because the source times out on a silent lane.
     fn send_held(
         &self,
         state: &mut LaneState,

@@ -1,4 +1,5 @@
-//! The target of one try: what it expects, its shared state, and the handle that the runner holds.
+//! The target of one migration attempt: its options, its shared state, and the handle that the
+//! runner holds.
 
 mod check;
 mod disk_check;
@@ -19,8 +20,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
-use novacron_core::digest::{DigestKey, MissingHasher, PageHasher};
-use novacron_core::frame::{Frame, Refusal};
+use novacron_core::digest::{MissingHasher, PageHasher};
+use novacron_core::frame::Refusal;
 use novacron_core::hello::{Hello, LaneRole};
 use novacron_core::pages::{PageSet, lane_of_chunk};
 use novacron_core::stalls::StallSummary;
@@ -36,7 +37,7 @@ use crate::disk::gates::Disks;
 use crate::disk::vmm_image::DiskEndpoint;
 use crate::failure::{Failure, FailureCode};
 use crate::injected_faults::InjectedFaults;
-use crate::link::frames::{refuse, send_now};
+use crate::link::frames::refuse;
 use crate::link::tunnel::TunnelStats;
 use crate::link::wire::Wire;
 use crate::memory::page_bits::{PageBits, pages_of_chunk};
@@ -59,7 +60,7 @@ use tunnels::{device_tunnel, disk_tunnel};
 /// How long the VMM may take to make the socket that its incoming state is sent to.
 const DEVICE_SOCKET_WAIT_MAX: Duration = Duration::from_secs(10);
 
-/// What a target knows before anything arrives.
+/// Parameters of one migration attempt at the target.
 #[derive(Clone, Debug)]
 pub struct TargetOptions {
     pub migration: String,
@@ -70,23 +71,23 @@ pub struct TargetOptions {
     pub vmm_pid: i32,
     pub device_state_socket: PathBuf,
     pub disks: Vec<DiskEndpoint>,
-    /// For each disk the file that it was made of, if this host has it.
+    /// Each disk's base image, if this host has it.
     pub base_images: Vec<Option<PathBuf>>,
     pub post_copy_allowed: bool,
     /// Pages may become holes without being written.
     pub balloon: bool,
-    /// What a target before this one has received into the same memory and disks is kept.
+    /// Keep the memory and disk contents that an earlier target session received.
     pub adopted: bool,
-    /// Whose pages this VM may be made of, and whose VMs of its; `None`: nobody's.
+    /// The VM's deduplication group; `None` disables deduplication.
     pub page_group: Option<PageGroup>,
-    /// The source may write memory by itself over these kinds of network: NOT encrypted.
+    /// Network types over which the source may write memory by RDMA. NOT encrypted.
     pub rdma: Option<&'static [Provider]>,
     pub verification: VerificationMode,
-    /// None but in tests.
+    /// Empty except in tests.
     pub injected: InjectedFaults,
 }
 
-/// What the target holds when the final markers are in.
+/// State of the target's memory once all final markers have arrived.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemoryRecord {
     pub digest: u128,
@@ -95,7 +96,7 @@ pub struct MemoryRecord {
     pub io_sequence: Vec<u64>,
 }
 
-/// One look at a target session.
+/// Snapshot of a target session.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TargetSnapshot {
     pub state: &'static str,
@@ -109,7 +110,7 @@ pub struct TargetSnapshot {
     pub stalls: Option<StallSummary>,
     /// Sums over each disk's answered writes.
     pub disk_digests: Vec<u128>,
-    /// Of the image check so far.
+    /// Pages verified so far.
     pub compared_pages: u64,
     pub failure: Option<Failure>,
 }
@@ -121,12 +122,12 @@ pub(crate) struct Stats {
     pub(crate) faults: AtomicU64,
 }
 
-/// What the target remembers of a memory lane, over all its connections.
+/// The target's state of a memory lane, across all its connections.
 pub(crate) struct LaneState {
     pub(crate) applied: u64,
     pub(crate) table: LaneTable,
     pub(crate) last: bool,
-    /// The table says what memory holds.
+    /// The table reflects the contents of memory.
     pub(crate) filled: bool,
 }
 
@@ -142,7 +143,7 @@ pub(crate) struct LaneSlot {
 pub(crate) struct Shared {
     pub(crate) options: TargetOptions,
     pub(crate) memory: MemoryFile,
-    /// A mover before this one has seen the final markers and died in post-copy.
+    /// An earlier runner process received the final markers and died in post-copy.
     pub(crate) resumed: bool,
     lanes: OnceLock<Vec<LaneSlot>>,
     /// Memory is empty, and where pages may be missing the VMM's userfaultfd is at hand.
@@ -182,6 +183,7 @@ impl Shared {
     }
 
     /// Ends the session with this failure, unless it has ended.
+    #[expect(clippy::needless_pass_by_value, reason = "callers give up the failure")]
     pub(crate) fn fail(&self, failure: Failure) {
         {
             let mut first = lock(&self.failure);
@@ -208,7 +210,7 @@ impl Shared {
         self.whole.give(Err(failure.clone()));
     }
 
-    /// The lane's slot; the first memory lane says how many there are.
+    /// Returns the lane's slot; the first memory lane sets their number.
     pub(crate) fn slot(&self, index: u16, count: u16) -> Option<&LaneSlot> {
         let chunks = self.missing.chunks();
         let slots = self.lanes.get_or_init(|| {
@@ -259,7 +261,7 @@ impl Shared {
     ) -> Result<(), Failure> {
         let existing = pages_of_chunk(chunk as usize, self.memory.length());
         if !pages.difference(&existing).is_empty() {
-            let detail = "a difference from pages that don't exist";
+            let detail = "a delta refers to pages that do not exist";
             return Err(Failure::new(FailureCode::LinkRefused, detail));
         }
         let mut at = 0;
@@ -277,7 +279,7 @@ impl Shared {
         self.prepared.wait()
     }
 
-    /// What this move's contributions are made with, once memory may be written.
+    /// This migration's page hasher, available once memory may be written.
     pub(crate) fn hasher(&self) -> PageHasher {
         self.hasher.get().copied().unwrap_or_default()
     }
@@ -328,13 +330,13 @@ impl Shared {
     }
 }
 
-/// The target of one try. Dropping it ends it.
+/// The target of one migration attempt. Dropping it ends it.
 pub struct TargetSession {
     shared: Arc<Shared>,
 }
 
 impl TargetSession {
-    /// Opens the memory file; emptying it and taking the userfaultfd go on in a thread.
+    /// Opens the memory file; a thread then empties it and takes the userfaultfd.
     pub(crate) fn open(
         options: TargetOptions,
         host_pages: Arc<HostPages>,
@@ -349,8 +351,8 @@ impl TargetSession {
         Ok(Self { shared })
     }
 
-    /// Takes over the post-copy of a mover that died; the VMM is the one that it served. What may
-    /// fail comes with `memory_in` and `whole`.
+    /// Takes over the post-copy of a dead runner process, for the same VMM. Failures are reported
+    /// through `memory_in` and `whole`.
     pub(crate) fn resume(
         options: TargetOptions,
         host_pages: Arc<HostPages>,
@@ -438,12 +440,12 @@ impl TargetSession {
         check::after_start(&self.shared);
     }
 
-    /// What both sides' comparisons came to.
+    /// Results of both sides' comparisons.
     pub fn checked(&self) -> &Answer<CheckedMemory> {
         self.shared.check.done()
     }
 
-    /// Puts wrong pages right that the guest has not written. The VM must stand.
+    /// Repairs corrupt pages that the guest has not written. The VM must be paused.
     pub fn repair(&self, done: impl FnOnce(Result<Repair, Failure>) + Send + 'static) {
         check::repair(&self.shared, done);
     }
@@ -465,8 +467,8 @@ impl TargetSession {
         in_thread("flush", move || shared.disks.flush(), done);
     }
 
-    /// Lets no write of an epoch below `epoch` pass to any disk from now on; `done` when none is on
-    /// its way any more. The VMM's exports must be gone. Repeating it waits for stragglers again.
+    /// Fences all disk writes below `epoch`, and calls `done` when none is in flight. The VMM's
+    /// exports must be gone. A repeated call waits for remaining writes again.
     pub fn raise_disks(
         &self,
         epoch: u64,
@@ -509,8 +511,8 @@ impl TargetSession {
         }
     }
 
-    /// Ends the session; repeating it does nothing. The VMM keeps its userfaultfd: vCPUs that wait
-    /// for missing pages go on waiting rather than read stale ones.
+    /// Ends the session; repeating it does nothing. The VMM keeps its userfaultfd, so vCPUs keep
+    /// waiting for missing pages rather than read stale ones.
     pub fn end(&self) {
         self.shared.end(&Failure::cancelled());
     }

@@ -1,10 +1,9 @@
-//! Maps what a post-copy guest holds ahead of its first access. While pages are missing the kernel
-//! maps none by itself, and each first access waits for an answer of this process: a guest that has
-//! just started would do little else for a while.
+//! Maps a post-copy guest's present pages before their first access. While pages are missing the
+//! kernel maps none by itself and each first access waits for this process, which would stall a
+//! guest that has just started.
 //!
-//! It never makes a page: what is a hole stays one, and a page that is missing is left alone. It is
-//! for post-copy alone: mapping beside the blackout of a pre-copy took more from the start (6 ms of
-//! downtime on two cores) than it spared the guest.
+//! It never allocates a page: holes stay holes and missing pages are left alone. It runs only in
+//! post-copy: in a pre-copy it added more downtime (6 ms on two cores) than it saved the guest.
 
 use novacron_core::CHUNK_PAGES;
 
@@ -13,7 +12,8 @@ use crate::memory::page_bits::PageBits;
 use crate::target::Shared;
 use crate::target::faults::{Active, faults_are_on, marks_of_held};
 
-/// Maps every page that is held; it ends when faults do. What it fails to map comes by a fault.
+/// Maps every present page, until fault handling ends. Pages that it fails to map are mapped on
+/// their first fault.
 pub(crate) fn run(shared: &Shared, active: &Active) -> Result<(), Failure> {
     let marks = marks_of_held(shared);
     let data = PageBits::new(shared.memory.length());

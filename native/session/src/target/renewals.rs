@@ -1,4 +1,4 @@
-//! Leads the next connection of a disk's lane to it.
+//! Routes a replacement connection to its renewable disk lane.
 
 use std::collections::HashMap;
 use std::sync::mpsc::{self, Sender};

@@ -1,4 +1,4 @@
-//! The stream engine's target: makes QEMU's own migration stream anew and feeds it to the VMM.
+//! The stream engine's target: rebuilds QEMU's own migration stream and feeds it to the VMM.
 
 use std::io::Write;
 use std::sync::atomic::Ordering;
@@ -14,7 +14,8 @@ use crate::take_ordinary_priority;
 use crate::target::{DEVICE_SOCKET_WAIT_MAX, MemoryRecord, Shared, TargetSession};
 
 impl TargetSession {
-    /// All of the VM comes as one stream of QEMU; memory is in when that has ended.
+    /// Selects the stream engine: the whole VM arrives as one QEMU stream, and memory is complete
+    /// when that ends.
     pub fn expect_stream(&self) {
         self.shared.expects_stream.store(true, Ordering::Release);
     }
@@ -36,7 +37,7 @@ pub(super) fn serve_lane(shared: &Shared, mut lane: Lane) {
     };
     let mut taken = 0_u64;
     let decoded = decode_channel(&mut lane.reader, |stretch, _| {
-        vmm.write_all(stretch).map_err(|error| format!("the VMM took no more: {error}"))?;
+        vmm.write_all(stretch).map_err(|error| format!("the VMM stopped reading: {error}"))?;
         shared.device.add(stretch.len());
         taken += 1;
         let said = lane.writer.write_all(&taken.to_le_bytes()).and_then(|()| lane.writer.flush());

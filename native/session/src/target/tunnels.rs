@@ -11,8 +11,8 @@ use crate::link::frames::refuse;
 use crate::link::tunnel::{self, Ways};
 use crate::target::{DEVICE_SOCKET_WAIT_MAX, Shared};
 
-/// Connects to the VMM when the first byte is there, and holds the bytes until memory is in. A VMM
-/// that loses this connection ends: until then there is none, so lanes and runners may come and go.
+/// Connects to the VMM at the first byte, and holds the bytes back until memory is complete. A VMM
+/// exits if it loses this connection, so it is made late: until then lanes and runners may restart.
 pub(super) fn device_tunnel(shared: &Arc<Shared>, mut lane: Lane) {
     if let Some(before) = lock(&shared.device_lane).replace(lane.control.clone()) {
         before.shutdown();

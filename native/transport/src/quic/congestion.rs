@@ -1,10 +1,10 @@
-//! Congestion control by the rate that arrives: BBR's model of a path (Cardwell et al., ACM Queue
-//! 14(5), 2016) with a window as the only control, for quinn paces by the window.
+//! Rate-based congestion control: BBR's path model (Cardwell et al., ACM Queue 14(5), 2016) with
+//! the window as its only control, because quinn paces by the window.
 //!
-//! The window is a little more than the path holds: the highest delivery rate of the last rounds
-//! times the shortest round trip of the last seconds. Of quinn's own controllers CUBIC takes every
-//! lost packet for a full link, and its experimental BBR never lowers its estimate of the rate:
-//! on a link of 100 Mbit/s and 50 ms more than half of what that sent overflowed the queue.
+//! The window is slightly above the bandwidth-delay product: the highest delivery rate of the last
+//! rounds times the shortest round trip of the last seconds. Of quinn's own controllers, CUBIC
+//! treats every loss as congestion, and the experimental BBR never lowers its rate estimate: on a
+//! link of 100 Mbit/s and 50 ms, more than half of what it sent overflowed the queue.
 
 use quinn::congestion::{Controller, ControllerFactory};
 use quinn_proto::RttEstimator;

@@ -1,4 +1,4 @@
-//! The dialling side: connect, say hello, wait for the answer.
+//! QUIC client: connects, sends the hello and waits for its acceptance.
 
 use super::{PROTOCOL, endpoint, opening_error, runtime, stream, transport_config};
 use crate::tls::{Credentials, HELLO_TAKEN};
@@ -10,7 +10,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A way to one listener of one peer, by UDP.
+/// Opens lanes to one peer's listener over QUIC.
 #[derive(Clone, Debug)]
 pub struct Connector {
     address: SocketAddr,
@@ -58,7 +58,7 @@ async fn greet(connection: &Connection, hello: &[u8]) -> io::Result<Lane> {
     send.write_all(&[&(hello.len() as u16).to_be_bytes(), hello].concat()).await?;
     let mut answer = [0];
     if receive.read(&mut answer).await? != Some(1) || answer != [HELLO_TAKEN] {
-        return Err(io::Error::other("the hello was not taken"));
+        return Err(io::Error::other("the peer did not accept the hello"));
     }
     Ok(stream::lane(connection.clone(), send, receive))
 }

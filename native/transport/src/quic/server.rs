@@ -1,5 +1,5 @@
-//! The listening side. Strangers are bounded as over TCP: each has a deadline, and there is a fixed
-//! number of places. None gets a place before it has shown that it receives at its address.
+//! QUIC server. Unauthenticated connections are bounded as over TCP: each has a deadline, and the
+//! number of slots is fixed. A client gets a slot only after address validation.
 
 use super::{PROTOCOL, endpoint, runtime, stream, transport_config};
 use crate::tls::{
@@ -22,7 +22,7 @@ const WAITING_BYTES_MAX: u64 = 16 * 1024;
 /// places of strangers alone would not bound them.
 const CONNECTIONS_MAX: usize = 2048;
 
-/// Brings lanes that come by UDP to the lobby of an acceptor.
+/// Delivers QUIC lanes to an acceptor's queue.
 #[derive(Debug)]
 pub(crate) struct Server {
     endpoint: Endpoint,
@@ -56,7 +56,7 @@ impl Server {
         Ok(Self { endpoint, accepting })
     }
 
-    /// Takes no more lanes; those that are open go on.
+    /// Stops accepting; open lanes stay open.
     pub(crate) fn close(&self) {
         self.accepting.abort();
         self.endpoint.set_server_config(None);
@@ -83,7 +83,7 @@ async fn accept(endpoint: Endpoint, options: AcceptorOptions, lobby: Arc<Lobby>)
         {
             let (from, task) = strangers.remove(oldest);
             task.abort();
-            lobby.refuse(from, "too many strangers at once".to_owned());
+            lobby.refuse(from, "too many pending handshakes".to_owned());
         }
         let welcomed = tokio::time::timeout(options.handshake_timeout, welcome(stranger));
         let lobby = Arc::clone(&lobby);

@@ -1,8 +1,8 @@
-//! A QUIC stream as a lane, for threads that block.
+//! Adapts a QUIC stream to a lane for blocking threads.
 //!
-//! Bytes go in pieces, each behind its length (u16, big endian); a length of 0 is the goodbye. The
-//! end of the stream can't be that: a lane that is dropped or shut down has to deliver what was
-//! flushed, as a TCP socket does, and a stream that is reset doesn't.
+//! Bytes travel in pieces, each after its length (u16, big endian); a length of 0 is the orderly
+//! close. The end of the stream cannot serve for that: a lane that is dropped or shut down must
+//! deliver what was flushed, as a TCP socket does, and a reset stream does not.
 
 use super::congestion::RateWindow;
 use super::{BUFFER_BYTES_MAX, lock};
@@ -124,7 +124,7 @@ impl Drop for Stream {
     }
 }
 
-/// Where a reader stands among the pieces.
+/// A reader's position among the pieces.
 #[derive(Clone, Copy)]
 enum Place {
     Head { bytes: [u8; HEAD_BYTES], filled: usize },

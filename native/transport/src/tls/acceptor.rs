@@ -1,9 +1,9 @@
-//! The listening side: one thread that leads many strangers through the handshake at once.
+//! TLS server: one thread drives the handshakes of many unauthenticated connections at once.
 //!
-//! Strangers cost little and can't hold anybody up: sockets are non-blocking, each has a deadline,
-//! and there is a fixed number of places. When they are taken, the oldest stranger of the address
-//! that holds most of them makes room, so a flood from one address does not keep others out. Only
-//! lanes whose certificate and hello were taken reach `accept`.
+//! Such connections are cheap and cannot block others: sockets are non-blocking, each has a
+//! deadline, and the number of slots is fixed. When all are taken, the oldest connection of the
+//! address that holds the most is evicted, so a flood from one address does not keep others out.
+//! Only lanes with an accepted certificate and hello reach `accept`.
 
 use super::HELLO_TAKEN;
 use super::bundle::{Bundles, GREETING_BYTES};
@@ -26,7 +26,7 @@ use std::time::{Duration, Instant};
 
 /// Lanes that passed and wait for `accept`; more than a runner's migrations open at once.
 const ARRIVALS_MAX: usize = 64;
-/// Refusals kept for the log between two looks at them.
+/// Refusals kept for the log between two reads.
 const REFUSALS_MAX: usize = 64;
 /// How long a refused peer gets to read why, before the socket closes on it.
 const FAREWELL: Duration = Duration::from_millis(500);
@@ -37,17 +37,18 @@ const LOOK_AROUND: Duration = Duration::from_secs(1);
 /// Connections taken from the kernel before strangers that are here get their turn again.
 const TAKEN_AT_ONCE_MAX: usize = 16;
 
-/// How a listener treats strangers.
+/// A listener's policy for unauthenticated connections.
 #[derive(Clone, Debug)]
 pub struct AcceptorOptions {
     /// Roles that may open lanes; a host's listener takes hosts.
     pub roles: Vec<String>,
     /// From TCP connect until certificate and hello are here.
     pub handshake_timeout: Duration,
-    /// Strangers at the same time; each costs a descriptor and at most about 300 KiB.
+    /// Most concurrent unauthenticated connections; each costs a descriptor and at most about 300
+    /// KiB.
     pub strangers_max: usize,
     pub socket: SocketOptions,
-    /// Takes lanes over QUIC as well, by UDP at the same port, and as many strangers again.
+    /// Also accept QUIC lanes on the same port number by UDP, with as many slots again.
     pub quic: bool,
 }
 
@@ -93,7 +94,7 @@ impl Shared {
         let mut lobby = self.lock();
         if lobby.arrivals.len() >= ARRIVALS_MAX {
             drop(lobby);
-            self.refuse(from, "nobody takes the lanes that are here".to_owned());
+            self.refuse(from, "too many lanes are waiting to be accepted".to_owned());
             return;
         }
         if !lobby.closed {
@@ -163,7 +164,7 @@ impl Acceptor {
         self.address
     }
 
-    /// Takes the refusals since the last look, at most the 64 newest.
+    /// Takes the refusals since the last call, at most the 64 newest.
     pub fn take_refusals(&self) -> Vec<Refusal> {
         self.shared.lock().refusals.drain(..).collect()
     }
@@ -341,7 +342,7 @@ fn take_hello(
     }
 }
 
-/// Tells a peer that its hello was taken.
+/// Sends the peer the acceptance of its hello.
 pub(super) fn answer(writer: &mut TlsWriter) -> Result<(), LaneError> {
     // One small record on a fresh connection: there is room, so the deadline is never waited for.
     writer.set_deadline(Some(Instant::now()));
@@ -374,7 +375,7 @@ impl Hall {
         }
     }
 
-    /// Waits for any of them; answers what happened to each stranger, in their order.
+    /// Waits for any of them; returns what happened to each stranger, in their order.
     fn wait(&mut self) -> Vec<libc::c_short> {
         let now = Instant::now();
         let pausing = self.exhausted_until.is_some_and(|until| until > now);
@@ -418,7 +419,7 @@ impl Hall {
         // Certificates and handshakes of strangers pass parsers of others: a mistake in there
         // costs that stranger its connection, not us the listener.
         let verdict = catch_unwind(AssertUnwindSafe(|| stage.advance()))
-            .unwrap_or_else(|_| Verdict::Refused(None, "its bytes broke the handshake".to_owned()));
+            .unwrap_or_else(|_| Verdict::Refused(None, "malformed handshake".to_owned()));
         match verdict {
             Verdict::Stays(stage, waits_for) => {
                 self.strangers.push(Stranger { from, stage, waits_for, deadline });
@@ -488,13 +489,13 @@ impl Hall {
     fn make_room(&mut self) {
         if let Some(oldest) = oldest_of_busiest(self.strangers.iter().map(|s| s.from.ip())) {
             let stranger = self.strangers.remove(oldest);
-            self.shared.refuse(stranger.from, "too many strangers at once".to_owned());
+            self.shared.refuse(stranger.from, "too many pending handshakes".to_owned());
         }
     }
 }
 
-/// Who has to make room, of strangers in the order of their coming: the oldest one of the address
-/// that holds most places.
+/// Picks the connection to evict, from a list in arrival order: the oldest one of the address that
+/// holds the most slots.
 pub(crate) fn oldest_of_busiest(mut from: impl Iterator<Item = IpAddr> + Clone) -> Option<usize> {
     let mut held = HashMap::<IpAddr, usize>::new();
     for address in from.clone() {

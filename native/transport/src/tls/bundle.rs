@@ -1,10 +1,10 @@
-//! A lane over several connections, for paths on which one does not fill the link.
+//! Bundle: a lane over several connections, for paths that one connection does not fill.
 //!
-//! Without BBR every lost packet halves what a connection sends, and on a long path it takes long
-//! to come back from that: many connections beside each other lose little. Other paths limit
-//! each connection, as clouds and bonded links do. There the dialling side cuts its bytes into
-//! numbered blocks, each of which goes by whatever connection has room, and the other side puts
-//! them in order again. What comes back is little and keeps to the first connection.
+//! Without BBR every loss halves a connection's rate, and on a long path recovery is slow; many
+//! parallel connections lose little. Other paths, such as clouds and bonded links, limit each
+//! connection. On such paths the client cuts its bytes into numbered blocks and sends each on any
+//! connection with room, and the server reorders them. The small return traffic stays on the first
+//! connection.
 //!
 //! ```text
 //!   source                                       target
@@ -13,12 +13,12 @@
 //!                    └─► …
 //!     read ◄──────────── connection 0 ◄═══════════ write
 //! ```
-//! How many there are is found out while they carry (`tuner`). A connection that breaks ends its
-//! lane, as if there were no others. Both sides say in the handshake that they know this
-//! (`BUNDLE_PROTOCOL`); the first hello names the bundle, and the others join it by that name.
+//! `tuner` finds the number of connections during the transfer. A broken connection ends the whole
+//! lane. Both sides announce support in the handshake (`BUNDLE_PROTOCOL`); the first hello names
+//! the bundle, and further connections join by that name.
 //!
-//! Blocks cost a copy and a thread at each end. So under `ELASTIC_PROTOCOL` a lane does without
-//! them while one connection carries it, and says on that connection where they begin and end:
+//! Blocks cost a copy and a thread at each end. Under `ELASTIC_PROTOCOL` a lane therefore omits
+//! them while it has one connection, and marks on that connection where blocks begin and end:
 //!
 //! ```text
 //!   connection 0:  bytes … │ mark │ block 0 │ block 2 │ head 3, UNFRAMED │ bytes …
@@ -52,7 +52,7 @@ const BLOCK_BYTES_MAX: usize = 4 * 16 * 1024 - HEAD_BYTES;
 /// In place of a length: the bytes of the lane follow on this connection, without blocks.
 const UNFRAMED: u32 = u32::MAX;
 
-/// What a hello begins with in a bundle.
+/// Length of the bundle prefix of a hello.
 pub(super) const GREETING_BYTES: usize = 1 + TOKEN_BYTES;
 const TOKEN_BYTES: usize = 16;
 const BEGINS: u8 = 0;

@@ -1,9 +1,9 @@
-//! Which congestion control a connection uses when nobody has asked for one.
+//! Default choice of a connection's congestion control.
 //!
-//! Most systems ship with CUBIC, which takes every lost packet for a full link: at 100 ms and 0.1 %
-//! of loss one connection carries some 7 Mbit/s, whatever the link could. BBR goes by the rate that
-//! arrives and fills it. Inside a datacenter a lane begins with the system's choice, and tries the
-//! other one when the path holds it up (`bundle/tuner.rs`).
+//! Most systems ship with CUBIC, which treats every loss as congestion: at 100 ms and 0.1 % loss
+//! one connection carries about 7 Mbit/s, whatever the link's capacity. BBR follows the delivery
+//! rate and fills the link. Inside a datacenter a lane starts with the system's default, and tries
+//! the other algorithm when the path is the bottleneck (`bundle/tuner.rs`).
 
 use super::tcp_info::TcpStats;
 use crate::PathKind;
@@ -30,7 +30,8 @@ impl Control {
         }
     }
 
-    /// `None` for any other, such as DCTCP: whoever set that knows the network.
+    /// Returns `None` for any other algorithm, such as DCTCP, which an administrator chose on
+    /// purpose.
     pub(super) fn of(stream: &TcpStream) -> Option<Self> {
         let name = SockRef::from(stream).tcp_congestion().ok()?;
         [Self::Bbr, Self::Cubic].into_iter().find(|control| name.starts_with(control.name()))
@@ -50,7 +51,7 @@ pub(super) fn choose(stream: &TcpStream) {
     }
 }
 
-/// What the connection goes over, as far as that decides how many of them fill it.
+/// Classifies the connection's path by how many connections are needed to fill it.
 pub(super) fn path_kind(stream: &TcpStream) -> PathKind {
     let stats = TcpStats::of(stream.as_raw_fd());
     if !stats.is_ok_and(|found| found.round_trip >= LONG_PATH_MIN) {

@@ -1,4 +1,4 @@
-//! The dialling side: connect, shake hands, say hello, wait for the answer.
+//! TLS client: connects, performs the handshake, sends the hello and waits for its acceptance.
 
 use super::bundle::{self, Framing, Spread};
 use super::{BUNDLE_PROTOCOL, ELASTIC_PROTOCOL, HELLO_TAKEN, congestion};
@@ -15,7 +15,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// A way to one listener of one peer.
+/// Opens lanes to one peer's listener.
 #[derive(Clone, Debug)]
 pub struct Connector {
     address: SocketAddr,
@@ -68,11 +68,11 @@ impl Connector {
         filled.map(|()| bytes).map_err(failed)
     }
 
-    /// A further connection of a lane; the peer has said on the first one that it knows such.
+    /// Opens a further connection of a lane whose peer announced bundles on the first one.
     pub(super) fn connect_bundled(&self, deadline: Instant) -> Result<TlsStream, LinkError> {
         let handshake = self.shake_hands(deadline, |_| Arc::clone(&self.bundled))?;
         if !handshake.is_bundled() {
-            return Err(LinkError::Refused("the peer has forgotten bundles".to_owned()));
+            return Err(LinkError::Refused("the peer no longer supports bundles".to_owned()));
         }
         TlsStream::new(handshake.establish()?).map_err(LinkError::from_lane)
     }
@@ -141,7 +141,7 @@ impl Connector {
     }
 }
 
-/// Says hello and waits until the peer has taken it.
+/// Sends the hello and waits until the peer has accepted it.
 pub(super) fn greet(
     stream: &mut TlsStream,
     hello: &[u8],
@@ -155,7 +155,7 @@ pub(super) fn greet(
     writer.flush()?;
     let mut answer = [0];
     if reader.read(&mut answer)? != 1 || answer != [HELLO_TAKEN] {
-        return Err(LaneError::Protocol("the hello was not taken"));
+        return Err(LaneError::Protocol("the peer did not accept the hello"));
     }
     writer.set_deadline(None);
     reader.set_deadline(None);

@@ -1,4 +1,4 @@
-//! What a process brings to a handshake: its CA, certificate, key, and the list of revoked serials.
+//! A process's TLS credentials: CA, certificate, key and revoked serial numbers.
 
 use super::{BUNDLE_PROTOCOL, ELASTIC_PROTOCOL, LANE_PROTOCOL};
 use super::own_certificate::{OwnCertificate, certificates, unreadable};
@@ -13,7 +13,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::sync::{Arc, PoisonError, RwLock};
 
-/// Where the credentials of a process lie.
+/// Paths of a process's credential files.
 #[derive(Clone, Debug)]
 pub struct CredentialFiles {
     /// PEM certificates of the CA, the only roots that are trusted.
@@ -34,8 +34,8 @@ pub struct CredentialFiles {
 pub struct RevokedSerials(Arc<RwLock<HashSet<Vec<u8>>>>);
 
 impl RevokedSerials {
-    /// Takes the place of the present list. Fails, and changes nothing, on a line that is neither
-    /// a hexadecimal number nor a comment.
+    /// Replaces the list. Fails without changing it if a line is neither a hexadecimal number nor a
+    /// comment.
     pub fn replace(&self, text: &str) -> Result<(), LinkError> {
         let mut serials = HashSet::new();
         for line in text.lines() {
@@ -44,7 +44,7 @@ impl RevokedSerials {
                 continue;
             }
             let serial = serial_from_hex(line).ok_or_else(|| {
-                LinkError::Credentials(format!("{line:?} in the revocation list is no serial"))
+                LinkError::Credentials(format!("{line:?} in the revocation list is not a serial"))
             })?;
             serials.insert(serial);
         }
@@ -85,8 +85,9 @@ pub struct Credentials {
 }
 
 impl Credentials {
-    /// Reads the files. Fails with `Credentials` when one is missing, malformed, does not fit the
-    /// others, or when the key can be read by group or others.
+    /// Reads the files, and follows later replacements of certificate and key (see
+    /// `own_certificate`). Fails with `Credentials` if a file is missing or malformed, if the key
+    /// does not match, or if group or others can read the key.
     pub fn load(files: &CredentialFiles) -> Result<Self, LinkError> {
         let own = OwnCertificate::load(&files.certificate, &files.key)?;
         let credentials = Self::new(&fs::read(&files.ca).map_err(unreadable(&files.ca))?, own)?;
@@ -111,7 +112,7 @@ impl Credentials {
         Ok(Self { provider, roots, own, revoked: RevokedSerials::default() })
     }
 
-    /// Whom our own certificate names.
+    /// The identity in our own certificate.
     pub fn identity(&self) -> &PeerIdentity {
         &self.own.identity
     }
@@ -168,7 +169,7 @@ impl Credentials {
             .with_cert_resolver(self.own.clone());
         config.alpn_protocols =
             vec![ELASTIC_PROTOCOL.to_vec(), BUNDLE_PROTOCOL.to_vec(), LANE_PROTOCOL.to_vec()];
-        // A resumed session would skip the look at dates and revocation.
+        // A resumed session would skip the check of dates and revocation.
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
         config.enable_secret_extraction = true;

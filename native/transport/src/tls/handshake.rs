@@ -1,8 +1,8 @@
-//! The TLS handshake over a non-blocking socket, one step at a time.
+//! Stepwise TLS handshake over a non-blocking socket.
 //!
-//! rustls' unbuffered connection decides; this file moves its bytes and, when it is done, takes
-//! the traffic keys out for `stream`. The caller waits between the steps, alone (`connector`) or
-//! for many at once (`acceptor`).
+//! rustls' unbuffered connection runs the protocol; this module moves its bytes and finally
+//! extracts the traffic keys for `stream`. The caller waits between steps, for one handshake
+//! (`connector`) or for many at once (`acceptor`).
 
 use super::{BUNDLE_PROTOCOL, ELASTIC_PROTOCOL};
 use super::socket::Socket;
@@ -18,7 +18,7 @@ const CHUNK_BYTES: usize = 4096;
 /// Bytes of a peer's handshake; two certificate chains fit many times over.
 const INCOMING_BYTES_MAX: usize = 64 * 1024;
 
-/// What has to happen before the next step.
+/// Condition for the next step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Progress {
     AwaitsInput,
@@ -31,7 +31,7 @@ enum Machine {
     Server(UnbufferedServerConnection),
 }
 
-/// What one look at the connection led to.
+/// Result of one step of the connection.
 enum Step {
     Again,
     Blocked,
@@ -159,7 +159,7 @@ impl Handshake {
         }
     }
 
-    /// Whom the peer's certificate names; the verifier has checked it.
+    /// The identity in the peer's certificate, which the verifier has checked.
     pub(super) fn peer(&self) -> Result<PeerIdentity, LinkError> {
         let certificates: Option<&[CertificateDer<'_>]> = match &self.machine {
             Machine::Client(connection) => connection.peer_certificates(),
@@ -219,7 +219,7 @@ impl Handshake {
     }
 }
 
-/// Does what one state of the connection asks for; answers how much of the input is used up.
+/// Does what one state of the connection asks for; returns how much of the input is used up.
 fn inspect<Data>(
     status: UnbufferedStatus<'_, '_, Data>,
     outgoing: &mut Vec<u8>,

@@ -1,12 +1,13 @@
-//! TLS 1.3 record protection (RFC 8446, section 5), one object for each direction.
+//! TLS 1.3 record protection (RFC 8446, section 5), one object per direction.
 //!
-//! rustls does the handshake and hands over the traffic secrets; from then on the two directions
-//! share nothing but the key schedule, so the thread that reads and the thread that writes never
-//! wait for each other, and a record is decrypted in the caller's buffer. This file decides how one
-//! record looks; it leaves what is in it to `stream`.
+//! rustls performs the handshake and exports the traffic secrets. From then on the two directions
+//! share only the key schedule, so the reading and the writing thread never wait for each other,
+//! and records are decrypted in the caller's buffer. This module defines the record format;
+//! `stream` handles the content.
 //!
-//! ring seals the records although aws-lc-rs shook hands: its AES-GCM is 1.8 times as fast on CPUs
-//! with VAES but without AVX-512 (7.0 against 3.9 GB/s a core here), and as fast elsewhere.
+//! ring seals the records although aws-lc-rs performs the handshake: its AES-GCM is 1.8 times as
+//! fast on CPUs with VAES but without AVX-512 (7.0 against 3.9 GB/s a core on the benchmark
+//! machine), and as fast elsewhere.
 
 use crate::LaneError;
 use ring::aead::{self, Aad, LessSafeKey, Nonce, Tag, UnboundKey};
@@ -139,8 +140,8 @@ impl Opener {
         Ok(Self(Protection::new(sequence, secrets)?))
     }
 
-    /// Decrypts one whole record into the start of `plain`, which has at least
-    /// [`opened_room`] bytes (one more than the content: its type). Answers type and length.
+    /// Decrypts one whole record into the start of `plain`, which needs [`opened_room`] bytes (the
+    /// content plus its type byte). Returns type and length.
     pub(crate) fn open(
         &mut self,
         record: &[u8],

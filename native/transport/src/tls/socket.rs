@@ -1,4 +1,5 @@
-//! The socket below a lane: options, waiting with a deadline, counting, ending it from anywhere.
+//! The TCP socket below a lane: options, waits with deadlines, byte counters and shutdown from any
+//! thread.
 
 use super::congestion::{self, Control, LONG_PATH_MIN};
 use super::tcp_info::{PeerTime, TcpStats};
@@ -17,7 +18,7 @@ pub struct SocketOptions {
     /// Fixed buffer sizes; `None` leaves them to the kernel, which grows them with the path.
     pub send_buffer_bytes: Option<usize>,
     pub receive_buffer_bytes: Option<usize>,
-    /// Idle time before the kernel asks whether the peer is still there, and between its questions.
+    /// Idle time before the first keepalive probe, and between probes.
     pub keepalive: Duration,
     /// Longest time that sent bytes may stay unacknowledged, or the peer's window shut, before the
     /// kernel gives the connection up; `None` means its default of about a quarter of an hour.
@@ -107,7 +108,7 @@ pub(crate) fn listen(address: SocketAddr, options: &SocketOptions) -> io::Result
     Ok(listener)
 }
 
-/// What is counted and remembered of a lane longer than its socket lives.
+/// Counters and state of a lane that outlive its socket.
 #[derive(Debug, Default)]
 pub(crate) struct Meter {
     pub(crate) sent_bytes: AtomicU64,
@@ -241,7 +242,7 @@ impl Socket {
         })
     }
 
-    /// Takes BBR. What began on a long path has chosen then.
+    /// Switches to BBR, unless the connection began on a long path and has already chosen.
     pub(crate) fn go_by_rate(&self) {
         if TcpStats::of(self.fd()).is_ok_and(|found| found.round_trip < LONG_PATH_MIN) {
             self.set_control(Control::Bbr);
@@ -282,19 +283,19 @@ impl Socket {
         let _ = self.stream.shutdown(Shutdown::Both);
     }
 
-    /// Takes no more than this beyond what is on its way: the kernel would take what the connection
-    /// carries in seconds, and others have room. 0 lifts the limit.
+    /// Limits the unsent bytes in the kernel, which would otherwise queue seconds of data while
+    /// other connections have room. 0 lifts the limit.
     pub(crate) fn limit_unsent(&self, bytes: u32) {
         // Without it everything arrives just so, only later.
         let _ = SockRef::from(&self.stream).set_tcp_notsent_lowat(bytes);
     }
 
-    /// As a link that breaks: this side is not told that it was its own doing.
+    /// Cuts the connection like a broken link, without marking it as closed by this side.
     pub(crate) fn sever(&self, how: Shutdown) {
         let _ = self.stream.shutdown(how);
     }
 
-    /// Tells the peer that nothing more comes; what was sent still arrives.
+    /// Shuts down the sending direction; sent data still arrives.
     pub(crate) fn end_sending(&self) {
         let _ = self.stream.shutdown(Shutdown::Write);
     }

@@ -67,7 +67,7 @@ struct Keys {
     update_wanted: AtomicBool,
 }
 
-/// Everything that a finished handshake leaves behind.
+/// Results of a completed handshake.
 pub(super) struct Established {
     pub(super) socket: Socket,
     pub(super) secrets: ExtractedSecrets,
@@ -78,7 +78,7 @@ pub(super) struct Established {
     pub(super) plain: Vec<u8>,
 }
 
-/// The two halves of a TLS lane, not yet behind the seam.
+/// The two halves of a TLS lane, before they are wrapped in a `Lane`.
 pub(super) struct TlsStream {
     pub(super) reader: TlsReader,
     pub(super) writer: TlsWriter,
@@ -210,12 +210,12 @@ impl TlsReader {
         &self.socket
     }
 
-    /// Reads end at the peer's next mark, as they do at its goodbye.
+    /// Makes reads end at the peer's next mark, as they do at an orderly close.
     pub(super) fn await_mark(&mut self) {
         self.mark = Mark::Awaited;
     }
 
-    /// After reads have ended: whether that was at a mark. They go on behind it then.
+    /// After reads have ended: returns true if that was at a mark, and lets them continue after it.
     pub(super) fn pass_mark(&mut self) -> bool {
         std::mem::replace(&mut self.mark, Mark::Ignored) == Mark::Reached
     }
@@ -366,7 +366,7 @@ fn handle_other(
             let mut schedule = keys.schedule.lock().unwrap_or_else(PoisonError::into_inner);
             let (sequence, secrets) = schedule
                 .update_receiving()
-                .map_err(|_| LaneError::Protocol("a key update that can't be followed"))?;
+                .map_err(|_| LaneError::Protocol("an unsupported key update"))?;
             drop(schedule);
             *opener = Opener::new(sequence, secrets)?;
             if *request == UPDATE_REQUESTED {
@@ -374,7 +374,7 @@ fn handle_other(
             }
             Ok(false)
         }
-        _ => Err(LaneError::Protocol("a message that has no place on an open lane")),
+        _ => Err(LaneError::Protocol("an unexpected handshake message on an open lane")),
     }
 }
 

@@ -1,4 +1,4 @@
-//! What the kernel knows of a connection.
+//! The kernel's statistics of a TCP connection (`TCP_INFO`).
 
 use super::congestion::LONG_PATH_MIN;
 use std::io;
@@ -9,14 +9,14 @@ use std::time::Duration;
 /// A path on which packets wait this long is full.
 const QUEUED_MIN: Duration = Duration::from_millis(5);
 
-/// Figures of one look.
+/// One sample of a connection's statistics.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct TcpStats {
-    /// The shortest so far: of the path alone, whatever waits in its buffers.
+    /// Shortest round trip so far: the path without queueing.
     pub(super) round_trip: Duration,
-    /// The same as of late, with what waits in them.
+    /// Recent round trip, including queueing.
     pub(super) smooth_round_trip: Duration,
-    /// What the peer has acknowledged.
+    /// Bytes that the peer has acknowledged.
     pub(super) arrived_bytes: u64,
     pub(super) packets: u32,
     pub(super) packets_again: u32,
@@ -29,8 +29,8 @@ pub(super) struct TcpStats {
     peer_was_full: Duration,
 }
 
-/// How long sending has stood for the peer alone. The kernel blames it whenever all of a window is
-/// on its way, also on a long path or in a queue, where that is the path's doing.
+/// Time during which only the peer blocked sending. The kernel blames the peer whenever a whole
+/// window is in flight, even if a long path or a queue is the cause.
 #[derive(Debug, Default)]
 pub(super) struct PeerTime {
     blamed: Duration,
@@ -38,7 +38,7 @@ pub(super) struct PeerTime {
 }
 
 impl PeerTime {
-    /// Since the connection began, as far as these looks tell.
+    /// Adds a sample; returns the total since the connection began.
     pub(super) fn after(&mut self, found: &TcpStats) -> Duration {
         let since = found.peer_was_full.saturating_sub(self.blamed);
         let queued = found.smooth_round_trip.saturating_sub(found.round_trip);

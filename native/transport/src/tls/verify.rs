@@ -1,7 +1,7 @@
-//! Which certificates are accepted: chain, dates, revocation, and the one identity inside.
+//! Certificate verification: chain, validity period, revocation and identity.
 //!
-//! Names of hosts in DNS mean nothing here; the identity in the certificate is what counts, so the
-//! usual check of the server's name is replaced by one of its SAN URI.
+//! DNS names are irrelevant here: the usual server name check is replaced by a check of the
+//! identity in the certificate's SAN URI.
 
 use super::credentials::RevokedSerials;
 use crate::PeerIdentity;
@@ -19,12 +19,12 @@ use std::sync::Arc;
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-/// Whom this side is willing to talk to.
+/// Peers that this side accepts.
 #[derive(Clone, Debug)]
 pub(super) enum Expected {
-    /// The dialling side knows whom it called.
+    /// A client expects one identity.
     Exactly(PeerIdentity),
-    /// The listening side takes any holder of one of these roles.
+    /// A server accepts any holder of one of these roles.
     Roles(Vec<String>),
 }
 
@@ -44,7 +44,7 @@ fn refused(why: String) -> Error {
     CertificateError::Other(OtherError(Arc::new(IdentityRefused(why)))).into()
 }
 
-/// The one identity that a certificate carries; none, or more than one, is an error in words.
+/// Returns a certificate's identity; fails with a message if it has none or several.
 pub(crate) fn identity_of(certificate: &CertificateDer<'_>) -> Result<PeerIdentity, String> {
     let (_, parsed) = X509Certificate::from_der(certificate)
         .map_err(|e| format!("the certificate can't be parsed: {e}"))?;

@@ -100,7 +100,7 @@ fn silent_strangers_take_no_places_from_others() {
         assert!(!more.is_empty(), "some stay for ever: {noted}");
         noted += &more;
     }
-    assert!(noted.contains("too many strangers") && noted.contains("took too long"), "{noted}");
+    assert!(noted.contains("pending handshakes") && noted.contains("took too long"), "{noted}");
 }
 
 #[test]

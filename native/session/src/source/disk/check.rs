@@ -1,5 +1,5 @@
-//! The source's part of the check of the disks: tells the target what the blocks of its frozen
-//! images are, and sends those that the target asks for.
+//! Disk verification at the source: sends the block digests of its frozen images, and the blocks
+//! that the target requests.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -21,14 +21,14 @@ use crate::source::memory::check::{SEND_RETRY_PAUSE, SEND_WAIT_MAX, on_lane};
 use crate::source::{Shared, SourceSession};
 use crate::threads::start;
 
-/// How long a target may leave the source waiting. Both read at the same time, and before the start
-/// the VM stands for it; after that the target may have to let it stand itself, for a repair.
+/// Timeout for the target. Both sides read at the same time, and before the start the VM is paused
+/// meanwhile; afterwards the target may have to pause it for a repair.
 const PAUSED_WAIT_MAX: Duration = Duration::from_secs(15);
 const RUNNING_WAIT_MAX: Duration = Duration::from_mins(2);
 
 impl SourceSession {
-    /// Tells the target what the blocks of the disks are, in their order, once nothing writes them
-    /// any more; ends when the target has no questions left. Repeating it only waits again.
+    /// Sends the disks' block digests in order, once nothing writes to them; completes when the
+    /// target has no more requests. Repeated calls return the same result.
     pub fn check_disks(&self, images: Vec<DiskEndpoint>) -> &Answer<Checked> {
         if !std::mem::replace(&mut *lock(&self.checking_disks), true) {
             let shared = self.shared.clone();
@@ -41,19 +41,22 @@ impl SourceSession {
     }
 }
 
-/// Ends when the target has no more questions. A lane that breaks begins anew.
+/// Returns when the target has no more requests. A broken lane restarts the exchange.
 fn run(shared: &Shared, images: &[DiskEndpoint]) -> Result<Checked, Failure> {
     be_nice();
     let began = Instant::now();
     let stands = shared.options.verification == VerificationMode::BeforeResume;
-    let patience = if stands { PAUSED_WAIT_MAX } else { RUNNING_WAIT_MAX };
+    let timeout = if stands { PAUSED_WAIT_MAX } else { RUNNING_WAIT_MAX };
     loop {
-        let converse = |lane| converse(shared, lane, images, patience);
+        let converse = |lane| converse(shared, lane, images, timeout);
         match on_lane(shared, LaneRole::CheckDisks, converse) {
             Err(failure)
                 if failure.code == FailureCode::LinkLost
                     && !shared.ended()
-                    && began.elapsed() < SEND_WAIT_MAX.min(patience) => thread::sleep(SEND_RETRY_PAUSE),
+                    && began.elapsed() < SEND_WAIT_MAX.min(timeout) =>
+            {
+                thread::sleep(SEND_RETRY_PAUSE);
+            }
             ended => return ended,
         }
     }
@@ -63,20 +66,20 @@ fn converse(
     shared: &Shared,
     lane: Lane,
     images: &[DiskEndpoint],
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<Checked, Failure> {
     let Lane { reader, mut writer, .. } = lane;
     let mut frames = FrameReader::new(reader);
     let (mut open, mut sum) = (Vec::new(), Checked::default());
     for (disk, image) in (0..).zip(images) {
         let mut image = open_image(image, Marks::Data, || shared.ended())?;
-        let checked = list(shared, &mut image, &mut writer, (disk, patience))?;
+        let checked = list(shared, &mut image, &mut writer, (disk, timeout))?;
         sum.pages += checked.pages;
         sum.wall_micros += checked.wall_micros;
         sum.cpu_micros += checked.cpu_micros;
         open.push(image);
     }
-    let until = Instant::now() + patience;
+    let until = Instant::now() + timeout;
     frames.wait_until(until);
     writer.set_deadline(Some(until));
     loop {
@@ -86,17 +89,17 @@ fn converse(
             _ => return Err(Failure::new(FailureCode::LinkRefused, "an unexpected answer")),
         };
         let image = open.get_mut(disk).filter(|image| block < block_count(image));
-        let unknown = || Failure::new(FailureCode::LinkRefused, "a block of no disk");
+        let unknown = || Failure::new(FailureCode::LinkRefused, "unknown block requested");
         send_block(image.ok_or_else(unknown)?, &mut writer, block)?;
     }
 }
 
-/// Every block of an image that is not all zeros, then the figures.
+/// Every block of an image that is not all zeros, then the statistics.
 fn list(
     shared: &Shared,
     image: &mut VmmImage,
     writer: &mut LaneWriter,
-    (disk, patience): (u64, Duration),
+    (disk, timeout): (u64, Duration),
 ) -> Result<Checked, Failure> {
     let (began, cpu) = (Instant::now(), thread_cpu_time());
     let pauses = shared.options.verification.pace().pauses(image.marked_bytes()?);
@@ -106,7 +109,7 @@ fn list(
         if shared.ended() {
             return Err(Failure::cancelled());
         }
-        writer.set_deadline(Some(Instant::now() + patience));
+        writer.set_deadline(Some(Instant::now() + timeout));
         if digest != zeros {
             list.put(writer, number, digest)?;
         }
@@ -116,7 +119,7 @@ fn list(
         pages: block_count(image),
         wrong: 0,
         wall_micros: began.elapsed().as_micros() as u64,
-        cpu_micros: (thread_cpu_time() - cpu).as_micros() as u64,
+        cpu_micros: thread_cpu_time().saturating_sub(cpu).as_micros() as u64,
     };
     send_now(writer, disk, Frame::Checked(checked))?;
     Ok(checked)

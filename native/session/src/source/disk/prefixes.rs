@@ -1,8 +1,8 @@
-//! Finds what a disk's mirror writes in the image that the disk was made of, where the target has
-//! that as well: unchanged blocks, and the old versions of files that were replaced.
+//! Finds a mirror's data in the disk's base image, where the target has that too: unchanged blocks,
+//! and old versions of replaced files.
 //!
-//! Both hosts read their image for it, so it begins when the link has proved slow. Pages
-//! become known in the order of the image, faster than the mirror goes.
+//! Both hosts must read their image for this, so it starts only once the link has proved slow.
+//! Pages are indexed in image order, faster than the mirror advances.
 
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
@@ -15,7 +15,7 @@ use novacron_disk::{HELD_BLOCK_BYTES, block_digest};
 use crate::completion::lock;
 use crate::disk::base_image::BaseImage;
 use crate::source::Shared;
-use crate::source::link::tunnels::ask_list;
+use crate::source::disk::digest_list::ask_list;
 use crate::take_ordinary_priority;
 use crate::threads::start;
 
@@ -34,14 +34,15 @@ impl DiskPrefixes {
         Self { shared, index, similar: None }
     }
 
-    /// An image in use stays so: that the link is idle then is no sign of a fast one.
+    /// Returns the allowed codecs. An image stays in use once it is: an idle link is then no sign
+    /// of a fast one.
     pub(crate) fn codecs(&self) -> (Codec, Codec) {
         let (lightest, heaviest) = self.shared.codecs();
         (if self.similar.is_some() { Codec::Zstd3Long } else { lightest }, heaviest)
     }
 
-    /// Begins to learn the image, unless that is done or the disks are in sync already; says
-    /// whether it has waited for it.
+    /// Starts indexing the image, unless that is done or the disks are in sync; returns true if it
+    /// waited for it.
     pub(crate) fn prepare(&mut self) -> bool {
         let (shared, index) = (self.shared.clone(), self.index);
         let is_due = self.similar.is_none()

@@ -81,7 +81,7 @@ impl Mirror {
         mirror
     }
 
-    /// Asks for a block to be filled with a byte; answers what the reply will be.
+    /// Asks for a block to be filled with a byte; returns what the reply will be.
     fn write(&mut self, block: u64, byte: u8) -> Vec<u8> {
         let mut request = vec![0x25, 0x60, 0x95, 0x13, 0, 0, 0, 1];
         for field in [block + 1, block * HELD_BLOCK_BYTES as u64] {

@@ -1,5 +1,5 @@
-//! What a disk's mirror writes, into its lane: a slice at a time, each when the pacer says so, and
-//! encoded where the target agreed to it and the link is what the mirror waits for.
+//! Writes a disk mirror's data into its lane, one paced slice at a time. It compresses the data if
+//! the target agreed to that and the link is the bottleneck.
 
 use std::io::{self, ErrorKind, Write};
 use std::mem;
@@ -28,7 +28,7 @@ pub(crate) struct DiskWriter {
     prefixes: Option<DiskPrefixes>,
     /// Room for a piece.
     packed: Vec<u8>,
-    /// Pages were written since the last look at the link.
+    /// Pages were written since the last sample of the link.
     has_pages: bool,
     /// Everything is written since then.
     idle_since: Option<Instant>,
@@ -54,7 +54,7 @@ impl DiskWriter {
         }
     }
 
-    /// Without this it takes only codecs that every target knows.
+    /// Enables prefixes; without them the writer uses only codecs that every target supports.
     pub(crate) fn with(self, prefixes: DiskPrefixes) -> Self {
         Self { prefixes: Some(prefixes), ..self }
     }
@@ -147,7 +147,7 @@ mod tests {
     const WRITE_BYTES: usize = 1 << 20;
     const WRITES: usize = 12;
 
-    /// What a mirror writes, in pieces as the gate passes them; answers the bytes on the link.
+    /// What a mirror writes, in pieces as the gate passes them; returns the bytes on the link.
     fn mirror(limit: u64, packs: Option<Encoding>) -> u64 {
         let write: Vec<u8> = (0..REQUEST_BYTES + WRITE_BYTES).map(|at| (at / 50) as u8).collect();
         let (near, far) = lane_pair();

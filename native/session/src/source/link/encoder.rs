@@ -1,4 +1,4 @@
-//! Chooses how the bytes of one lane are encoded, by what the lane measures of its link.
+//! Chooses a lane's codec from the lane's measurements of its link.
 
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -27,13 +27,13 @@ const LIMITED_PART_MIN: f64 = 0.1;
 const TRUST_PART: u32 = 3;
 const TRUST_MAX: Duration = Duration::from_secs(1);
 
-/// What a source may do to its pages, and to what its disks' mirrors write.
+/// Compression setting for a source's pages and disk mirror data.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Encoding {
-    /// They go as they are: what every target understands.
+    /// No compression, which every target supports.
     #[default]
     Off,
-    /// Whatever is soonest over.
+    /// The codec that transfers fastest.
     Auto,
     Always(Codec),
 }
@@ -85,16 +85,16 @@ impl LinkSample {
     }
 }
 
-/// What is known of a lane's link, since the lane began.
+/// Link counters of a lane, since it was opened.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct LinkCounters {
     /// How long writes have waited for room.
     pub(crate) waited: Duration,
-    /// How long the link has had something to carry; `None` where nobody knows.
+    /// Time during which the link had data to carry; `None` if unknown.
     pub(crate) link_was_busy: Option<Duration>,
     /// Bytes that the target has applied.
     pub(crate) carried: u64,
-    /// Bytes that it has been given and has not begun to carry.
+    /// Bytes queued and not yet sent.
     pub(crate) unsent: u64,
 }
 
@@ -105,7 +105,7 @@ impl LinkCounters {
     }
 }
 
-/// One lane's part in a choice, and what it goes by.
+/// One lane's share of the codec selection, with its measurements.
 pub(crate) struct LinkEncoder {
     choice: Arc<Mutex<Choice>>,
     encoder: Encoder,
@@ -138,7 +138,7 @@ impl LinkEncoder {
         }
     }
 
-    /// The lane had nothing to do until now.
+    /// Notes that the lane was idle until now.
     pub(crate) fn begin(&mut self, link: LinkCounters) {
         lock(&self.choice).begin();
         self.look.restart(link.link_was_busy);
@@ -151,19 +151,19 @@ impl LinkEncoder {
         self.began = Instant::now();
     }
 
-    /// Whether what is sent now is better gathered than written at once: short frames are, unless
-    /// the link is kept waiting for them.
+    /// True if output should be batched rather than written at once: short frames are, unless the
+    /// link would idle.
     pub(crate) fn gathers(&self) -> bool {
         self.codec == Codec::None
     }
 
-    /// Whether the link has carried less than this for some looks in a row.
+    /// True if the link has carried less than this rate for several samples in a row.
     pub(crate) fn is_slower_than(&self, bytes_per_second: f64) -> bool {
         let rate = lock(&self.choice).link_bytes_per_second();
         self.look.trust > LINK_SAMPLE_MIN && rate.is_some_and(|rate| rate < bytes_per_second)
     }
 
-    /// Waits for room that the link has not left yet.
+    /// Runs a wait for room on the link, and counts its time.
     pub(crate) fn waiting<T>(&mut self, wait: impl FnOnce() -> T) -> T {
         let began = Instant::now();
         let outcome = wait();
@@ -171,7 +171,7 @@ impl LinkEncoder {
         outcome
     }
 
-    /// Waits for a limit that the lane was given: as good as a link that is no faster.
+    /// Runs a wait for a configured limit, which counts as a link of that speed.
     pub(crate) fn limited<T>(&mut self, wait: impl FnOnce() -> T) -> T {
         let began = Instant::now();
         let outcome = self.waiting(wait);
@@ -179,12 +179,12 @@ impl LinkEncoder {
         outcome
     }
 
-    /// The lane has waited so long, for the link as far as that was busy.
+    /// Records a wait, attributed to the link as far as that was busy.
     pub(crate) fn has_waited(&mut self, time: Duration) {
         self.sent.wait_nanos += time.as_nanos() as u64;
     }
 
-    /// How to encode these bytes, and why; codecs may be tried on some of them.
+    /// Returns the codec for these bytes and the reason; may try codecs on some of them.
     pub(crate) fn choose(
         &mut self,
         wanted: Encoding,
@@ -218,19 +218,19 @@ impl LinkEncoder {
         (codec, reason)
     }
 
-    /// The bytes encoded; `None` where they stay as they are.
+    /// Returns the encoded bytes; `None` if they are sent uncompressed.
     pub(crate) fn encode(&mut self, codec: Codec, bytes: &[u8]) -> Option<(Coding, &[u8])> {
         self.encoder.encode_after(&self.prefix, codec, bytes)
     }
 
-    /// So many bytes have become so many on the link.
+    /// Records the plain and encoded size of a batch.
     pub(crate) fn encoded(&mut self, took: Duration, plain_bytes: usize, wire_bytes: usize) {
         self.sent.encode_nanos += took.as_nanos() as u64;
         self.sent.page_bytes += plain_bytes as u64;
         self.sent.wire_bytes += wire_bytes as u64;
     }
 
-    /// Everything that was encoded is handed to the link.
+    /// Notes that all encoded data has been written to the link.
     pub(crate) fn written(&mut self, link: LinkCounters) {
         let since = |now: Duration, before| now.saturating_sub(before).as_nanos() as u64;
         self.sent.wait_nanos += since(link.waited, self.before.waited);

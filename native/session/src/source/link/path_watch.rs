@@ -1,10 +1,10 @@
-//! Watches the path that a session's lanes take, and keeps the session to its share of it.
+//! Measures the path of a session's lanes, and enforces the session's share limit.
 
 pub(crate) use novacron_transport::PathWatch;
 
 use crate::source::{Shared, SourceSession};
 
-/// Looks until the session ends.
+/// Samples the path until the session ends.
 pub(crate) fn watch(shared: &Shared) {
     while !shared.orders.ends_within(PathWatch::POLL_EVERY) {
         shared.path.observe(&shared.wire.lanes());
@@ -17,7 +17,7 @@ pub(crate) fn watch(shared: &Shared) {
 }
 
 impl SourceSession {
-    /// Takes only this part of what the path carries, between 0 and 1, until the VM stands.
+    /// Limits the session to this fraction (0 to 1) of the path's capacity until the VM is paused.
     pub fn set_share(&self, part: f64) {
         self.shared.path.set_share(part);
     }

@@ -4,30 +4,25 @@ use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use novacron_core::CHUNK_PAGES;
-use novacron_core::frame::Frame;
 use novacron_core::hello::LaneRole;
 use novacron_delta::Codec;
 use novacron_disk::HeldBlocks;
 use novacron_transport::{Lane, PathKind};
 
+use crate::REOPEN_PAUSE_MIN;
 use crate::completion::lock;
 use crate::failure::Failure;
-use crate::link::frames::FrameReader;
 use crate::link::renewable_lane::{LaneName, RENEWAL_WAIT_MAX, renewable};
 use crate::link::tunnel::{self, LONG_PATH_MIN, Ways};
 use crate::random_key::fresh_key;
+use crate::source::disk::digest_list::ask_list;
 use crate::source::disk::prefixes::DiskPrefixes;
 use crate::source::disk::writer::DiskWriter;
 use crate::source::orders::Phase;
 use crate::source::{Shared, stream};
 use crate::threads::start;
-use crate::{REFUSED_PAUSE, REOPEN_PAUSE_MIN};
-
-/// Between two pieces of the list: the target reads and hashes its image meanwhile.
-const LIST_WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// Holds a lane open for QEMU's device state, and relays it when QEMU connects.
 pub(crate) fn device_tunnel(shared: &Arc<Shared>, listener: &tunnel::SocketListener) {
@@ -51,7 +46,7 @@ pub(crate) fn device_tunnel(shared: &Arc<Shared>, listener: &tunnel::SocketListe
         let is_over = || shared.ended() || control.is_over();
         let client = listener.accept(|| is_over() || is_asked());
         if client.is_none() && !is_over() {
-            // A lane that breaks is noticed by what comes after the filler.
+            // A broken lane is detected by the writes after the padding.
             let is_long = tunnel::warm_up(&mut lane).unwrap_or(false);
             ways.packs = is_long || shared.encoding.codec() != Codec::None;
         }
@@ -71,8 +66,8 @@ pub(crate) fn device_tunnel(shared: &Arc<Shared>, listener: &tunnel::SocketListe
     }
 }
 
-/// Asks the target what its image holds of a mirror before this one, then relays each connection of
-/// a mirror job over a lane of its own.
+/// Asks the target which blocks it holds from an earlier mirror, then relays each connection of the
+/// mirror job over its own lane.
 pub(crate) fn disk_tunnel(shared: &Arc<Shared>, listener: &tunnel::SocketListener, index: u16) {
     let held = ask_list(shared, LaneRole::HeldDisk { index }, HeldBlocks::put);
     let Some(held) = held else { return };
@@ -126,49 +121,9 @@ fn make_renewable(shared: &Arc<Shared>, mut lane: Lane, ticket: Arc<AtomicU64>) 
     renewable(lane, Box::new(next))
 }
 
-/// Asks for digests of blocks until it is answered, and lets `put` gather them by their numbers;
-/// `None` when the session ended.
-pub(crate) fn ask_list<T: Default>(
-    shared: &Shared,
-    role: LaneRole,
-    put: impl Fn(&mut T, u64, u128),
-) -> Option<T> {
-    loop {
-        let lane = shared.open_lane(role)?;
-        let ticket = shared.wire.add(lane.control.clone());
-        let listed = read_list(FrameReader::new(lane.reader), &put);
-        shared.wire.remove(ticket);
-        if let Some(held) = listed {
-            return Some(held);
-        }
-        shared.note_break("the list of what a disk holds broke");
-        thread::sleep(REFUSED_PAUSE);
-    }
-}
-
-/// `None` when the lane broke. A target that can't say holds nothing that may be relied on.
-fn read_list<T: Default>(mut frames: FrameReader, put: impl Fn(&mut T, u64, u128)) -> Option<T> {
-    let mut held = T::default();
-    loop {
-        frames.wait_until(Instant::now() + LIST_WAIT_MAX);
-        match frames.next() {
-            Ok((_, Frame::Held { chunk, values })) => {
-                for (number, value) in values.as_chunks::<16>().0.iter().enumerate() {
-                    let block = chunk * CHUNK_PAGES as u64 + number as u64;
-                    if *value != [0; 16] {
-                        put(&mut held, block, u128::from_le_bytes(*value));
-                    }
-                }
-            }
-            Ok((_, Frame::ListEnd)) => return Some(held),
-            Ok(_) => return Some(T::default()),
-            Err(_) => return None,
-        }
-    }
-}
-
 impl Shared {
-    /// The tunnel looks only now and then whether it is asked: not where nothing is to be done.
+    /// Asks the device tunnel to warm up. The tunnel polls for the request, so none is made where
+    /// no warm-up is needed.
     pub(crate) fn request_warm_up(&self) {
         let is_short = self.wire.shortest_round_trip() < LONG_PATH_MIN;
         if is_short && self.encoding.codec() == Codec::None {

@@ -1,4 +1,4 @@
-//! What comes back on a memory lane, taken by a thread of its own.
+//! Receives the target's acknowledgements of a memory lane, on a separate thread.
 
 use novacron_core::frame::Frame;
 

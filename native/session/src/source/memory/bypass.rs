@@ -1,8 +1,9 @@
-//! Pages of the first round that get to the target beside the lanes that send them.
+//! Coordinates first-round pages that reach the target outside the memory lanes (deduplication,
+//! RDMA).
 //!
-//! Whoever brings them takes them out of the dirty set, beginning at the other end of memory than
-//! the lanes do, so no lane sends them meanwhile. In the end each counts as sent or is dirty again,
-//! and the round goes on as long as any of them is neither.
+//! A bypass takes its pages out of the dirty set, starting at the opposite end of memory from the
+//! lanes, so no lane sends them meanwhile. Each page ends up sent or dirty again, and the round
+//! continues while any is neither.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -17,19 +18,19 @@ use crate::source::Shared;
 /// How often it is looked whether the first round has begun, and whether the bypass would pay.
 const POLL_EVERY: Duration = Duration::from_millis(10);
 
-/// Where a bypass stands.
+/// State of a bypass.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Stage {
     /// Nothing is dirty yet.
     #[default]
     Early,
-    /// The first round goes on; whoever comes first decides whether the bypass is used in it.
+    /// The first round is running; the bypass is used if it enters before the round ends.
     Possible,
     Open,
     Over,
 }
 
-/// What the driver and a bypass know of each other.
+/// State shared by the driver and a bypass.
 #[derive(Default)]
 pub(crate) struct Bypass {
     stage: Mutex<Stage>,
@@ -47,7 +48,8 @@ impl Bypass {
         *lock(&self.stage) = Stage::Possible;
     }
 
-    /// Whether the round has to go on for pages that are under way here; none is taken afterwards.
+    /// True if the round must continue for pages in flight here; the bypass takes no more
+    /// afterwards.
     pub(crate) fn hold_up(&self) -> bool {
         let mut stage = lock(&self.stage);
         if *stage != Stage::Open {
@@ -56,8 +58,8 @@ impl Bypass {
         *stage == Stage::Open
     }
 
-    /// Waits until the first round has begun and `pays` says yes; `false` when the round has ended
-    /// before.
+    /// Waits until the first round has begun and `pays` returns true; returns `false` if the round
+    /// ends first.
     pub(crate) fn enter(&self, shared: &Shared, pays: impl Fn() -> bool) -> bool {
         loop {
             {
@@ -78,7 +80,7 @@ impl Bypass {
         }
     }
 
-    /// Keeps the lanes from the chunks below `end`, which it has still to look at.
+    /// Keeps the lanes away from the chunks below `end`, which the bypass has yet to process.
     pub(crate) fn reserve(&self, end: usize) {
         self.reserved_end.store(end, Ordering::Relaxed);
     }
@@ -87,7 +89,7 @@ impl Bypass {
         chunk < self.reserved_end.load(Ordering::Relaxed)
     }
 
-    /// Lets lanes and driver go on without it.
+    /// Lets lanes and driver continue without the bypass.
     pub(crate) fn leave(&self) {
         self.reserve(0);
         *lock(&self.stage) = Stage::Over;

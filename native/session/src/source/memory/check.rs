@@ -1,5 +1,5 @@
-//! The source's part of the check that dirty tracking missed nothing: its frozen image is compared
-//! with what was sent. What the rounds sent is in the lanes' tables; pages that were listed as
+//! Memory verification at the source: compares its frozen image with what was sent, to show that
+//! dirty tracking missed nothing. The lanes' tables record what the rounds sent. Pages listed as
 //! missing are read from the frozen image when they are served, and both sides' sums cover them.
 
 use std::sync::Arc;
@@ -20,11 +20,12 @@ use crate::memory::page_bits::pages_of_chunk;
 use crate::memory::verification::{Comparison, Pace, VerificationMode, WRONG_PAGES_MAX};
 use crate::source::Shared;
 
-/// How long the target is tried to be told: it waits no longer.
-pub(crate) const SEND_WAIT_MAX: Duration = Duration::from_secs(60);
+/// Time during which sending the result is retried; the target waits no longer.
+pub(crate) const SEND_WAIT_MAX: Duration = Duration::from_mins(1);
 pub(crate) const SEND_RETRY_PAUSE: Duration = Duration::from_millis(300);
 
-/// In the blackout: what is not as it was sent becomes dirty, and the last pass sends it.
+/// In the blackout: marks pages that differ from what was sent as dirty, so the last pass sends
+/// them.
 pub(crate) fn before_start(shared: &Shared) -> Result<(), Failure> {
     if shared.options.verification != VerificationMode::BeforeResume {
         return Ok(());
@@ -39,7 +40,7 @@ pub(crate) fn before_start(shared: &Shared) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Beside the running target: compares, unless that was done before its start, and tells it.
+/// While the target runs: compares, unless that was done before its start, and sends it the result.
 pub(crate) fn after_start(shared: &Arc<Shared>) {
     if shared.options.verification == VerificationMode::AfterResume {
         let leave_out = |chunk: usize| shared.listed.get(chunk);
@@ -79,7 +80,7 @@ fn compare(
     .run(differ)
 }
 
-/// One connection: the wrong pages as they are here, the figures, then what the target asks for.
+/// One connection: the wrong pages as they are here, the statistics, then what the target asks for.
 fn send_digests(shared: &Shared) -> Result<(), Failure> {
     let Some(Ok(checked)) = shared.checked.peek() else {
         return Err(Failure::new(FailureCode::Internal, "nothing was checked"));
@@ -87,7 +88,7 @@ fn send_digests(shared: &Shared) -> Result<(), Failure> {
     on_lane(shared, LaneRole::Check, |lane| converse(shared, lane, checked))
 }
 
-/// Talks on a lane that is opened once; the session's end cuts it.
+/// Runs an exchange on a lane that is opened once; the session's end cuts it.
 pub(crate) fn on_lane<T>(
     shared: &Shared,
     role: LaneRole,

@@ -1,11 +1,11 @@
-//! Writes pages of the first round straight into the target's memory file (RDMA), beside the lanes.
+//! Writes first-round pages straight into the target's memory file (RDMA), beside the lanes.
 //!
-//! The target lends windows of its memory for pages that are named on a lane of their own, and
-//! compares what arrived there with what was read here. A page that the guest wrote meanwhile
-//! differs and goes by the lanes, like all that is not in a long run of pages with data. Whatever
-//! fails here is left to the lanes, too: a path that breaks is tried again, and given up when it
-//! brings nothing, for the next kind of network if there is one. Pages that were on their way are
-//! dirty again once the target has said that nothing can arrive any more.
+//! The source names pages on a control lane; the target opens windows for them and compares what
+//! arrived with what the source read. A page that the guest wrote meanwhile differs and goes by the
+//! memory lanes, as does everything outside long runs of data pages. Failures also fall back to the
+//! lanes. A broken path is retried, and dropped for the next network type once it makes no
+//! progress. Pages in flight become dirty again once the target confirms that no more writes can
+//! arrive.
 
 use std::array;
 use std::collections::VecDeque;
@@ -38,7 +38,7 @@ const ASKED_MAX: usize = 8;
 /// Tries that may bring nothing.
 const FAILURES_MAX: u32 = 3;
 
-/// What others know of the writes.
+/// RDMA state shared with the other threads.
 #[derive(Default)]
 pub(crate) struct FabricState {
     pub(crate) pages: Bypass,
@@ -47,13 +47,13 @@ pub(crate) struct FabricState {
     problem: Mutex<Option<String>>,
 }
 
-/// What one-sided writes have brought.
+/// Results of the one-sided writes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FabricView {
     pub provider: Provider,
-    /// Of memory, not encrypted on their way.
+    /// Memory bytes written, unencrypted.
     pub bytes: u64,
-    /// The last thing that went wrong; what it concerned went by the lanes.
+    /// The latest problem; the affected pages went by the lanes.
     pub problem: Option<String>,
 }
 
@@ -67,7 +67,7 @@ impl FabricState {
     }
 }
 
-/// Starts the thread of a move that may write so.
+/// Starts the RDMA thread if the migration may use it.
 pub(crate) fn prepare(shared: &Arc<Shared>) -> Result<(), Failure> {
     if let Some(providers) = shared.options.rdma {
         let shared = shared.clone();
@@ -82,7 +82,7 @@ fn write(shared: &Arc<Shared>, providers: &[Provider]) {
     let mut writes = Writes::new(shared);
     for &provider in providers {
         *lock(&shared.fabric.provider) = Some(provider);
-        match provider.poll_for() {
+        match provider.check_available() {
             Err(missing) => writes.note(&missing.to_string()),
             Ok(()) if writes.write_over(provider) == Outcome::Over => return,
             Ok(()) => {}
@@ -167,7 +167,7 @@ impl<'a> Writes<'a> {
     }
 
     fn serve(&mut self, lane: Lane, provider: Provider) -> Result<Outcome, Failure> {
-        let Lane { reader, writer: mut control_writer, control } = lane;
+        let Lane { reader, writer: mut sender, control } = lane;
         let mut frames = FrameReader::new(reader);
         // It may have to load libfabric first; nobody waits for the answer.
         frames.wait_until(Instant::now() + LINK_LOST_MAX);
@@ -176,7 +176,7 @@ impl<'a> Writes<'a> {
             Frame::Refused { reason } => {
                 self.note(match reason {
                     Refusal::Failed => "the target could not open its end",
-                    Refusal::Closed => "lanes compare what the target holds already",
+                    Refusal::Closed => "the lanes are comparing what the target holds",
                     _ => "the target does not allow it",
                 });
                 None
@@ -196,10 +196,10 @@ impl<'a> Writes<'a> {
             return Ok(Outcome::Over);
         }
         loop {
-            while self.asked.len() < ASKED_MAX && self.ask_next(&mut control_writer)? {}
+            while self.asked.len() < ASKED_MAX && self.ask_next(&mut sender)? {}
             // The next pages are written while the last ones arrive.
             if self.written.len() > 1 || self.asked.is_empty() {
-                self.report_written(&mut writer, &mut control_writer)?;
+                self.report(&mut writer, &mut sender)?;
             }
             if self.is_settled() {
                 return Ok(Outcome::Over);
@@ -213,7 +213,7 @@ impl<'a> Writes<'a> {
     }
 
     /// Asks for windows for the next chunk that has long runs of data; `false` when none is left.
-    fn ask_next(&mut self, control_writer: &mut LaneWriter) -> Result<bool, Failure> {
+    fn ask_next(&mut self, sender: &mut LaneWriter) -> Result<bool, Failure> {
         let shared = self.shared;
         while self.end > 0 && matches!(shared.orders.wait_finish(Duration::ZERO), Ok(None)) {
             self.end -= 1;
@@ -235,7 +235,7 @@ impl<'a> Writes<'a> {
             if !shared.pacer.acquire(Flow::Memory, count * PAGE_BYTES as u64) {
                 return Err(Failure::cancelled());
             }
-            send_now(control_writer, 0, Frame::Missing { chunk: chunk as u64, pages })?;
+            send_now(sender, 0, Frame::Missing { chunk: chunk as u64, pages })?;
             return Ok(true);
         }
         Ok(false)
@@ -264,12 +264,12 @@ impl<'a> Writes<'a> {
     }
 
     /// Waits until the pages that were written first have arrived, and says what they ought to be.
-    fn report_written(&mut self, writer: &mut Writer, control_writer: &mut LaneWriter) -> Result<(), Failure> {
+    fn report(&mut self, writer: &mut Writer, sender: &mut LaneWriter) -> Result<(), Failure> {
         let Some((ticket, part)) = self.written.front() else { return Ok(()) };
         writer.wait(*ticket)?;
         let pages = |page: usize| if part.pages.contains(page) { part.values[page] } else { 0 };
         let values: Vec<u8> = (0..CHUNK_PAGES).flat_map(|page| pages(page).to_le_bytes()).collect();
-        send_now(control_writer, 0, Frame::Held { chunk: part.chunk as u64, values: &values })?;
+        send_now(sender, 0, Frame::Held { chunk: part.chunk as u64, values: &values })?;
         self.told.extend(self.written.pop_front().map(|(_, part)| part));
         Ok(())
     }

@@ -50,7 +50,7 @@ fn serve_lane(shared: &Shared, lane: Lane, told: &mut bool) -> Result<(), Failur
         (_, Frame::Resume { key }) => shared.agree_on(key)?,
         (_, Frame::Refused { .. }) if shared.target_runs() => {
             thread::sleep(REFUSED_PAUSE);
-            let detail = "the target does not know the move yet";
+            let detail = "the target does not know the migration yet";
             return Err(Failure::new(FailureCode::LinkLost, detail));
         }
         (_, Frame::Refused { reason }) => {
@@ -82,14 +82,14 @@ fn serve_lane(shared: &Shared, lane: Lane, told: &mut bool) -> Result<(), Failur
     }
 }
 
-/// One of us is the second process of this move: what the target still misses is pushed (again).
-/// A source that saw the hand-over itself knows the list; one that did not takes it from here.
+/// Handles the target's list after either side has restarted: the pages still missing are pushed
+/// (again). A source that performed the switchover knows the list; a restarted one learns it here.
 fn take_list(shared: &Shared, chunk: u64, listed: &PageSet, open: &PageSet) -> Result<(), Failure> {
     let chunk = chunk as usize;
     let exists = chunk < shared.listed.chunks()
         && listed.difference(&pages_of_chunk(chunk, shared.memory.length())).is_empty();
     if !shared.target_runs() || !exists {
-        return Err(Failure::new(FailureCode::LinkRefused, "a list that can't be"));
+        return Err(Failure::new(FailureCode::LinkRefused, "invalid list of missing pages"));
     }
     if shared.resumed {
         shared.listed.insert_set(chunk, listed);
@@ -118,7 +118,7 @@ fn end_list(shared: &Shared) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Counts the missing pages that a source before this one has sent: the image stands still.
+/// Counts the missing pages that an earlier source has sent; the image is frozen.
 fn count_the_rest(shared: &Shared) -> Result<(), Failure> {
     let hasher = shared.hasher();
     let mut bytes = vec![0; CHUNK_BYTES];
@@ -142,7 +142,7 @@ fn count_the_rest(shared: &Shared) -> Result<(), Failure> {
 /// The target says that it is whole: both digests must be equal.
 fn take_whole(shared: &Shared, digest: u128) -> Result<(), Failure> {
     let Some(Ok(finished)) = shared.finished.peek() else {
-        return Err(Failure::new(FailureCode::LinkRefused, "whole before the last pass"));
+        return Err(Failure::new(FailureCode::LinkRefused, "complete before the last pass"));
     };
     if shared.resumed {
         count_the_rest(shared)?;

@@ -1,4 +1,4 @@
-//! What a lane has sent and the target has not applied yet.
+//! Frames that a lane has sent and the target has not applied yet.
 
 use std::collections::VecDeque;
 use std::sync::{Condvar, Mutex, PoisonError};
@@ -19,7 +19,7 @@ const FIRST_WINDOW_BYTES: u64 = 1 << 20;
 /// Frames that may be unapplied: 4 KiB pages in scattered chunks reach it before the bytes.
 const WINDOW_FRAMES_MAX: usize = 4096;
 
-/// What a frame carried, as far as it matters when it has to be sent again.
+/// Content of a frame, as far as a resend needs it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Cargo {
     Pages { chunk: usize, pages: PageSet },
@@ -34,7 +34,7 @@ pub(crate) struct Sent {
     pub(crate) cargo: Cargo,
     /// On the link.
     pub(crate) bytes: u64,
-    /// The same if no page were encoded.
+    /// Size without compression.
     pub(crate) plain_bytes: u64,
     /// When it took room in the push window; only pushed pages do.
     pub(crate) pushed_at: Option<Instant>,
@@ -125,12 +125,12 @@ impl Flight {
         self.changed.notify_all();
     }
 
-    /// Bytes on their way.
+    /// Bytes in flight.
     pub(crate) fn flying_bytes(&self) -> u64 {
         lock(&self.state).bytes
     }
 
-    /// The same if no page were encoded.
+    /// Bytes in flight, without compression.
     pub(crate) fn flying_plain_bytes(&self) -> u64 {
         lock(&self.state).plain_bytes
     }
@@ -140,7 +140,7 @@ impl Flight {
         lock(&self.state).carried_bytes
     }
 
-    /// (pages, bytes) on their way.
+    /// (pages, bytes) in flight.
     pub(crate) fn pending(&self) -> (u64, u64) {
         let state = lock(&self.state);
         let pages = state.sent.iter().map(|sent| match sent.cargo {

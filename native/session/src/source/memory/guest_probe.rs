@@ -1,10 +1,10 @@
-//! What a move of a guest would be like that is not being moved: how much its memory holds, and how
-//! fast it writes it.
+//! Guest probe for dry runs: measures how much data a guest's memory holds, and how fast the guest
+//! writes it.
 //!
-//! Tracking is armed once and only looked at afterwards. So the guest pays what one round costs it:
-//! a fault in the kernel for each page that it writes meanwhile, and two walks over its page tables
-//! (some 15 ms for 1 GiB) in which faults wait, writes to pages that are mapped do not. Whoever
-//! calls this answers for it that no session has the VM: the marks would be taken from it.
+//! Tracking is armed once and only read afterwards, so the guest pays the cost of one round: a
+//! kernel fault for each page it writes meanwhile, and two page table walks (about 15 ms per GiB)
+//! that delay faults but not writes to mapped pages. The caller must ensure that no session has the
+//! VM, because the probe would take that session's dirty marks.
 
 use std::path::PathBuf;
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
@@ -19,9 +19,8 @@ use novacron_guest_memory::{DirtyTracker, MemoryFile};
 
 use crate::completion::{Answer, lock};
 use crate::failure::Failure;
-use crate::source::driver::FIXED_DOWNTIME_MS;
 use crate::source::memory::sampling;
-use crate::source::snapshot::SWITCHOVER_MS;
+use crate::source::snapshot::{FIXED_DOWNTIME_MS, SWITCHOVER_MS};
 use crate::threads::start;
 
 /// The first look says how short a last pass gets, the last one what a long round leaves.
@@ -30,7 +29,7 @@ const LATER_FACTOR: f64 = 1.5;
 /// Looking may take this part of the time: scanning 1 TiB takes a second.
 const POLL_COST: u32 = 10;
 
-/// Which guest, and how long.
+/// The guest to probe and the probe's duration.
 #[derive(Clone, Debug)]
 pub struct ProbeOptions {
     pub vmm_pid: i32,
@@ -39,14 +38,14 @@ pub struct ProbeOptions {
     pub duration: Duration,
 }
 
-/// What was found.
+/// Result of a guest probe.
 #[derive(Clone, Debug, PartialEq)]
 pub struct GuestReading {
-    /// Of pages with data, as a sample of them says.
+    /// Bytes of non-zero pages, estimated from a sample.
     pub data_bytes: f64,
-    /// Distinct bytes that were written, by the seconds since there were none.
+    /// Pairs of seconds since the start and distinct bytes written by then.
     pub written: Vec<(f64, f64)>,
-    /// What each codec does to some of its pages.
+    /// Result of each codec on some of the guest's pages.
     pub trials: Vec<Trial>,
 }
 
@@ -57,7 +56,7 @@ pub struct GuestProbe {
 }
 
 impl GuestProbe {
-    /// Begins; nothing here blocks.
+    /// Starts the probe without blocking.
     pub fn begin(options: ProbeOptions) -> Result<Self, Failure> {
         let probe = Self { ending: Arc::default(), reading: Arc::default() };
         let (ending, reading) = (probe.ending.clone(), probe.reading.clone());
@@ -68,12 +67,12 @@ impl GuestProbe {
         Ok(probe)
     }
 
-    /// Comes when tracking is off again, whatever happened.
+    /// The result, set once tracking is off again, on success or failure.
     pub fn reading(&self) -> &Answer<GuestReading> {
         &self.reading
     }
 
-    /// Ends it early; the answer is then that it was ended.
+    /// Ends the probe early; the result is then a cancellation.
     pub fn end(&self) {
         *lock(&self.ending.0) = true;
         self.ending.1.notify_all();
@@ -86,10 +85,10 @@ impl Drop for GuestProbe {
     }
 }
 
-/// Waits until then; true as soon as the gauge is ended.
+/// Waits until the given time; returns true as soon as the probe is ended.
 fn is_ended((ended, changed): &(Mutex<bool>, Condvar), until: Instant) -> bool {
-    let patience = until.saturating_duration_since(Instant::now());
-    let waited = changed.wait_timeout_while(lock(ended), patience, |ended| !*ended);
+    let timeout = until.saturating_duration_since(Instant::now());
+    let waited = changed.wait_timeout_while(lock(ended), timeout, |ended| !*ended);
     *waited.unwrap_or_else(PoisonError::into_inner).0
 }
 
@@ -146,16 +145,16 @@ fn try_codecs(pages: &[u8]) -> Vec<Trial> {
         let encoded = encoder.encode(codec, pages).map_or(pages.len(), <[u8]>::len);
         let nanos = began.elapsed().as_nanos() as f64 / pages.len() as f64;
         let saved = 1.0 - encoded as f64 / pages.len() as f64;
-        let reached = (1.0 + shorter as f64 / count as f64) / 2.0;
+        let reached = f64::midpoint(1.0, shorter as f64 / count as f64);
         Trial { codec, nanos, part: 1.0 - saved * reached }.with_untried()
     }).collect()
 }
 
-/// What the move would be allowed, and what its link carries.
+/// Policy of the simulated migration, and its link's throughput.
 #[derive(Clone, Copy, Debug)]
 pub struct MigrationPolicy {
     pub link_bytes_per_second: f64,
-    /// The lanes would wait for the link: only then pages are encoded.
+    /// The link would be the bottleneck; only then are pages compressed.
     pub link_holds_up: bool,
     pub lane_count: u16,
     pub downtime_budget_ms: f64,
@@ -163,17 +162,17 @@ pub struct MigrationPolicy {
     pub deadline_ms: f64,
 }
 
-/// What is foreseen of memory.
+/// Estimate for the transfer of memory.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Estimate {
     pub outlook: Forecast,
-    /// Guest memory that gets over in a second.
+    /// Guest memory transferred per second.
     pub send_bytes_per_second: f64,
-    /// Of the switchover; the least that would be needed where none is foreseen.
+    /// Downtime of the switchover; a lower bound if the migration would not converge.
     pub downtime_ms: Option<f64>,
 }
 
-/// Plays the move with what was measured. Pure.
+/// Simulates the migration from the measurements. Pure.
 pub fn estimate(reading: &GuestReading, policy: &MigrationPolicy) -> Estimate {
     let mut curve = DirtyCurve::default();
     for (seconds, bytes) in &reading.written {

@@ -1,10 +1,9 @@
-//! Offers pages of the first round by digest, beside the lanes that send them: whatever the target
-//! has elsewhere on its host need not go over the link.
+//! Deduplication at the source: offers first-round pages by digest, so that pages the target has
+//! elsewhere on its host need not cross the link.
 //!
-//! Its lane is opened with the others, and used only where the link is what they wait for. From
-//! then on they send only what the target has turned out not to have. A page that is offered is out
-//! of the dirty set until it is answered (`bypass`). What the guest writes after the offer is
-//! collected as ever.
+//! Its lane is opened with the others, and used only if the link is the bottleneck. From then on
+//! the memory lanes send only pages that the target turned out to lack. An offered page is out of
+//! the dirty set until the reply (`bypass`). Guest writes after the offer are tracked as usual.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -36,7 +35,7 @@ const ASK_EVERY: Duration = Duration::from_millis(200);
 /// When nothing more of that has come for so long the link is better used than spared.
 const NEWS_WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// Starts the thread of a VM that is in a group.
+/// Starts the deduplication thread if the VM is in a page group.
 pub(crate) fn prepare(shared: &Arc<Shared>) -> Result<(), Failure> {
     if shared.options.offers_pages {
         let shared = shared.clone();

@@ -1,4 +1,5 @@
-//! One memory lane of the source: reads, hashes, sends, and starts over where the target stands.
+//! One memory lane of the source: reads, hashes and sends pages, and resumes from the target's
+//! position after a reconnect.
 
 mod resync;
 
@@ -177,7 +178,7 @@ impl LaneSender {
                 .spawn(move || receive(&shared, &flight, frames))
         };
         let Ok(acknowledgements) = acknowledgements else {
-            self.shared.fail(Failure::new(FailureCode::EngineFailed, "no thread for a lane"));
+            self.shared.fail(Failure::new(FailureCode::EngineFailed, "cannot start a thread"));
             return Stop::Ended;
         };
         let stop = self.obey(&mut writer);
@@ -188,7 +189,7 @@ impl LaneSender {
         stop
     }
 
-    /// What was not applied becomes dirty again; sequences go on where the target stands.
+    /// Marks unapplied pages dirty again; sequence numbers continue from the target's position.
     fn start_over(&mut self, applied: u64) {
         let shared = self.shared.clone();
         self.flight.applied(applied, |sent| shared.note_applied(sent));
@@ -446,7 +447,7 @@ impl LaneSender {
         Ok(())
     }
 
-    /// Moves pages with data together and hashes them; answers (data, zero pages to be said).
+    /// Moves pages with data together and hashes them; returns (data, zero pages to be said).
     fn keep_data(&mut self, chunk: usize, pages: PageSet, start: usize) -> (PageSet, PageSet) {
         let (mut data, mut zero) = (PageSet::EMPTY, PageSet::EMPTY);
         let (mut kept, mut numbers) = (0, [0; CHUNK_PAGES]);

@@ -1,4 +1,5 @@
-//! Makes the pages of a lane shorter where that pays: by what the target has been sent before.
+//! Compresses a lane's pages where that pays, using the pages sent before as delta bases and
+//! prefixes.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -29,7 +30,7 @@ const UNLISTED_PAGES_MAX: usize = 4096;
 /// beside the comparison, and it is in the buffers before a slow link has shown its rate.
 const FEW_CHANGED_PART: f64 = 0.05;
 
-/// What became of the pages with data so far, for everybody who looks.
+/// Compression statistics of the data pages so far, readable by any thread.
 #[derive(Default)]
 pub(crate) struct EncodingStats {
     wanted: Mutex<Encoding>,
@@ -57,7 +58,7 @@ impl EncodingStats {
         self.present().map_or(Codec::None, |(codec, _)| codec)
     }
 
-    /// Bytes of pages for a byte on the link.
+    /// Page bytes per link byte.
     pub(crate) fn ratio(&self) -> f64 {
         let wire = self.wire_bytes.load(Ordering::Relaxed);
         let pages = self.page_bytes.load(Ordering::Relaxed);
@@ -93,7 +94,7 @@ impl PageEncoder {
         }
     }
 
-    /// The target may hold something else than what was sent last.
+    /// Clears the sent-page cache because the target may hold other versions.
     pub(crate) fn forget_sent(&mut self) {
         self.known.clear();
     }
@@ -103,8 +104,8 @@ impl PageEncoder {
         zero.iter().for_each(|page| self.known.forget((chunk * CHUNK_PAGES + page) as u64));
     }
 
-    /// Encodes the pages `data` of a chunk in place; answers how and to how many bytes, `None`
-    /// where they stay.
+    /// Encodes the `data` pages of a chunk in place. Returns format and length, or `None` if they
+    /// stay uncompressed.
     pub(crate) fn encode(
         &mut self,
         shared: &Shared,

@@ -1,9 +1,10 @@
-//! Which pages of the guest a batch may be encoded after: those that the target will hold, when it
-//! decodes the batch, exactly as they are here now.
+//! Selects guest pages for a batch's prefix: those that the target will hold exactly as they are
+//! here when it decodes the batch.
 //!
-//! A lane's own pages arrive in order, so its table says that. Another lane's page has to have
-//! landed, and must not be sent again before the batch has. The first round sends no page twice:
-//! so lanes borrow from each other only in it, and it ends when all that borrowed has landed.
+//! A lane's own pages arrive in order, so its table suffices for them. Another lane's page must
+//! already be applied, and must not be resent before the batch is. Only the first round sends no
+//! page twice, so lanes borrow from each other only then, and the round ends when all borrowing
+//! frames are applied.
 
 use std::sync::{Arc, Mutex, Weak};
 
@@ -18,7 +19,7 @@ use crate::source::Shared;
 /// Held for a frame that may name pages of other lanes, until it is applied or lost for good.
 pub(crate) type Loan = Arc<()>;
 
-/// What all lanes know together of the pages that were sent.
+/// Index of the sent pages, shared by all lanes.
 pub(crate) struct Prefixes {
     similar: Mutex<SimilarPages>,
     pub(crate) landed: PageBits,
@@ -42,7 +43,7 @@ impl Prefixes {
         found
     }
 
-    /// Later batches may go after these pages.
+    /// Makes these pages available as prefixes of later batches.
     pub(crate) fn remember(&self, numbers: &[u64], anchors: &[Anchors]) {
         let mut similar = lock(&self.similar);
         numbers.iter().zip(anchors).for_each(|(number, page)| similar.put(*number, page));
@@ -53,7 +54,7 @@ impl Prefixes {
         lock(&self.lender).clone()
     }
 
-    /// Ends the lending; the answer counts the loans that are still out.
+    /// Ends the lending; the result counts the outstanding loans.
     pub(crate) fn call_in(&self) -> Weak<()> {
         lock(&self.lender).take().as_ref().map_or_else(Weak::new, Arc::downgrade)
     }

@@ -1,4 +1,4 @@
-//! Room for pushed pages, shared by the lanes of a source; how much there is follows the link.
+//! Window for pushed post-copy pages, shared by a source's lanes and sized to the link.
 
 use std::sync::{Condvar, Mutex};
 use std::time::{Duration, Instant};
@@ -7,7 +7,7 @@ use novacron_core::push_limit::PushLimit;
 
 use crate::completion::lock;
 
-/// How often a lane without room looks whether it is still needed.
+/// How often a lane without room checks whether it is still needed.
 const POLL_EVERY: Duration = Duration::from_millis(50);
 
 pub(crate) struct PushWindow {
@@ -29,8 +29,9 @@ impl Default for PushWindow {
 }
 
 impl PushWindow {
-    /// Waits until `bytes` may go and takes their room; `false` once `needed` says no. That is
-    /// asked without a lock of ours: acknowledgements come here with their lane's lock held.
+    /// Waits until `bytes` fit and reserves them; returns `false` once `needed` does. `needed` is
+    /// called without this window's lock, because acknowledgements arrive with their lane's lock
+    /// held.
     pub(crate) fn enter(&self, bytes: u64, needed: impl Fn() -> bool) -> bool {
         while needed() {
             let mut state = lock(&self.state);

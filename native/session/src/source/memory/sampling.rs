@@ -1,6 +1,6 @@
-//! What sending the rest costs: pages full of zeros nothing, others what is left of them encoded.
-//! Reading all of memory for that would take as long as sending it, so a few hundred pages stand
-//! for the rest.
+//! Estimates the cost of the remaining pages: zero pages are free, others cost their compressed
+//! size. Reading all of memory would take as long as sending it, so a few hundred pages are
+//! sampled.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -20,7 +20,7 @@ const PAGES_OF_CHUNK: usize = 2;
 /// Pages that are encoded to see how short they get: some milliseconds of a core.
 const ENCODED_PAGES_MAX: usize = 128;
 
-/// The number of a page, and how many pages it stands for.
+/// A sampled page's number, and the number of pages that it represents.
 pub(crate) type Sampled = (u64, f64);
 
 /// A few pages of all that are dirty or missing.
@@ -28,8 +28,8 @@ pub(crate) fn left(shared: &Shared) -> Vec<Sampled> {
     sample(&[&shared.dirty, &shared.missing])
 }
 
-/// Part of what is sampled that has data; 1 when there are no pages. The error is about one in the
-/// square root of the sample, 4 % at worst.
+/// Fraction of the sample that is non-zero; 1 without pages. The error is about one over the square
+/// root of the sample size, 4 % at worst.
 pub(crate) fn data_part(memory: &MemoryFile, pages: &[Sampled]) -> Result<f64, Failure> {
     let mut page = vec![0_u8; PAGE_BYTES];
     let (mut all, mut with_data) = (0.0, 0.0);
@@ -43,7 +43,7 @@ pub(crate) fn data_part(memory: &MemoryFile, pages: &[Sampled]) -> Result<f64, F
     Ok(if all > 0.0 { with_data / all } else { 1.0 })
 }
 
-/// Bytes on the link for a byte of what is sampled and has data, encoded as pages are now.
+/// Link bytes per byte of the sampled non-zero pages, with the current codec.
 pub(crate) fn wire_part(
     shared: &Shared,
     sampled: &[Sampled],
@@ -74,7 +74,7 @@ pub(crate) fn data_pages(memory: &MemoryFile, sampled: &[Sampled]) -> Result<Vec
     Ok(pages)
 }
 
-/// At most `count` of the pages, one for each equal share of what all of them stand for.
+/// Picks at most `count` pages, one for each equal share of the total weight.
 fn evenly(pages: &[Sampled], count: usize) -> Vec<u64> {
     let share = pages.iter().map(|(_, weight)| weight).sum::<f64>() / count as f64;
     let (mut seen, mut next) = (0.0, share / 2.0);
@@ -89,15 +89,16 @@ fn evenly(pages: &[Sampled], count: usize) -> Vec<u64> {
     picked
 }
 
-/// Part of the pages with data that the target did not hold, of those that the first pass has met
-/// so far; 1 where the target holds nothing.
+/// Fraction of the data pages seen so far in the first round that the target did not hold; 1 if it
+/// holds nothing.
 pub(crate) fn changed_part(shared: &Shared) -> f64 {
     let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed) as f64;
     let (sent, same) = (count(&shared.stats.sent_pages), count(&shared.stats.same_pages));
     if same > 0.0 { (sent + 1.0) / (sent + same + 1.0) } else { 1.0 }
 }
 
-/// Bytes of pages with data in the whole memory file, before anything is tracked, and some of them.
+/// Estimates the non-zero bytes of the whole memory file before tracking starts; also returns the
+/// sample.
 pub(crate) fn data_bytes(memory: &MemoryFile) -> Result<(f64, Vec<Sampled>), Failure> {
     let extents = PageBits::new(memory.length());
     extents.insert_data(memory)?;

@@ -1,4 +1,4 @@
-//! The accepting side of a bundle: blocks are put in order again.
+//! Server side of a bundle: reorders the blocks.
 
 use super::{
     BEGINS, BEGINS_UNFRAMED, BLOCK_BYTES_MAX, CONNECTIONS_MAX, GREETING_BYTES, HEAD_BYTES, JOINS,
@@ -21,7 +21,7 @@ const WAITING_BYTES_MAX: usize = 16 << 20;
 const GRACE: Duration = Duration::from_secs(1);
 const LOOK_AROUND: Duration = Duration::from_millis(200);
 
-/// What stands under one number.
+/// Content of one block number.
 enum Block {
     Bytes(Vec<u8>),
     /// The lane goes on without blocks, on this connection.
@@ -62,7 +62,8 @@ pub(super) struct Inbox {
 pub(in crate::tls) struct Bundles(HashMap<Token, Weak<Inbox>>);
 
 impl Bundles {
-    /// Takes a connection in; answers the lane if it is a first one, or why it is refused.
+    /// Adds a connection; returns the lane if it is the bundle's first, or the reason for refusing
+    /// it.
     pub(in crate::tls) fn take(
         &mut self,
         stream: TlsStream,
@@ -119,7 +120,7 @@ impl Inbox {
         lock(&self.arrived).open += 1;
         if let Err(error) = answer(&mut stream.writer) {
             self.leave(Err(error));
-            return Err("it went before it was taken");
+            return Err("the connection closed before it was accepted");
         }
         Ok(stream)
     }
@@ -205,8 +206,8 @@ impl Inbox {
             if left.is_some_and(|left| left.is_zero()) {
                 return Err(LaneError::Deadline);
             }
-            let patience = left.unwrap_or(LOOK_AROUND).min(LOOK_AROUND);
-            let woken = self.changed.wait_timeout(arrived, patience);
+            let timeout = left.unwrap_or(LOOK_AROUND).min(LOOK_AROUND);
+            let woken = self.changed.wait_timeout(arrived, timeout);
             arrived = woken.unwrap_or_else(PoisonError::into_inner).0;
         }
     }
@@ -268,7 +269,7 @@ fn read_block(reader: &mut TlsReader, length: usize) -> Result<Block, LaneError>
     Ok(Block::Bytes(block))
 }
 
-/// Reads until the buffer is full or the peer's bytes end; answers how much that was.
+/// Reads until the buffer is full or the peer's bytes end; returns how much that was.
 fn fill(reader: &mut TlsReader, buffer: &mut [u8]) -> Result<usize, LaneError> {
     let mut filled = 0;
     while filled < buffer.len() {

@@ -1,4 +1,4 @@
-//! The dialling side of a bundle: blocks wait here for a connection that has room.
+//! Client side of a bundle: queues blocks until a connection has room.
 
 use super::writer::BundleWriter;
 use super::{
@@ -35,14 +35,14 @@ const UNSENT_BYTES_MAX: u32 = 4 << 20;
 const QUEUED_FACTOR_MIN: f64 = 1.1;
 /// A lane that carries less between two looks is there for a few words.
 const BUSY_BYTES_MIN: u64 = 32 * 1024;
-/// Whoever waits looks around at least this often.
+/// Waiting threads recheck their condition at least this often.
 const LOOK_AROUND: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum End {
     #[default]
     Open,
-    /// No goodbye: the peer is to read `Truncated`.
+    /// Dropped without an orderly close: the peer must read `Truncated`.
     Dropped,
     Finished,
 }
@@ -61,7 +61,7 @@ struct Queue {
     has_waited: bool,
     /// Limit of what waits in each connection; `None` while the lane does without blocks.
     unsent_bytes: Option<u32>,
-    /// As of the last look.
+    /// As of the last sample.
     counters: PathCounters,
     /// What was measured of the path.
     finding: Option<PathKind>,
@@ -70,7 +70,7 @@ struct Queue {
     error: Option<LaneError>,
 }
 
-/// What a lane has done since the last look.
+/// A lane's progress since the last sample.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Progress {
     pub(super) arrived_bytes: u64,
@@ -86,7 +86,7 @@ pub(super) struct Outbox {
     connector: Connector,
     token: Token,
     pub(super) framing: Framing,
-    /// What the lane began with; `None` where it is not ours to change.
+    /// The lane's initial congestion control; `None` if it must not be changed.
     pub(super) control: Option<Control>,
     queue: Mutex<Queue>,
     /// For the writer, for connections that carry, and for those that rest: with one for all,
@@ -97,7 +97,7 @@ pub(super) struct Outbox {
     pub(super) wires: Wires,
 }
 
-/// Makes a lane of its first connection, and says hello on it.
+/// Creates a lane from its first connection and sends the hello on it.
 pub(in crate::tls) fn open(
     connector: &Connector,
     mut first: TlsStream,
@@ -180,7 +180,7 @@ impl Outbox {
         lock(&self.queue).has_waited
     }
 
-    /// Looks at the last `period`, and sizes what waits in each connection to its rate.
+    /// Samples the last `period`, and sizes each connection's queue to its rate.
     pub(super) fn sample(&self, period: Duration) -> Progress {
         let Some(now) = self.wires.path() else { return Progress::default() };
         let mut queue = lock(&self.queue);
@@ -202,7 +202,7 @@ impl Outbox {
         Progress { arrived_bytes, is_waiting, has_queue, round_trip }
     }
 
-    /// Gives all connections this congestion control; answers whether the kernel has taken it.
+    /// Sets this congestion control on all connections; returns true if the kernel accepted it.
     pub(super) fn set_control(&self, control: Control) -> bool {
         self.wires.each(|socket| socket.set_control(control));
         self.wires.first().and_then(|socket| socket.control()) == Some(control)
@@ -212,9 +212,9 @@ impl Outbox {
         lock(&self.queue).finding = finding;
     }
 
-    /// Lets so many connections carry, but at most `step` more, and twice as many as now: until the
-    /// next look other lanes may have shown that they need some. Answers whether all of them
-    /// are open. One that can't be opened is done without.
+    /// Sets the number of active connections, growing by at most `step` and at most doubling,
+    /// because other lanes may need some by the next sample. Returns true if all are open. A
+    /// connection that fails to open is left out.
     pub(super) fn set_width(self: &Arc<Self>, wanted: usize, step: usize) -> bool {
         let mut queue = lock(&self.queue);
         let width = wanted.min(queue.width + step.min(queue.width));
@@ -242,8 +242,8 @@ impl Outbox {
         is_reached
     }
 
-    /// Whether a connection that took so long to open has a way on which others stand already. It
-    /// would add little, and all that comes after its block would wait at the target.
+    /// True if a connection that took this long to open shares a congested route. It would add
+    /// little, and everything after its block would wait at the target.
     fn is_crowded(&self, took: Duration) -> bool {
         let round_trip = lock(&self.queue).counters.shortest_round_trip;
         self.framing == Framing::OnDemand && took > CROWDED_MIN + round_trip * CROWDED_TRIPS
@@ -357,8 +357,8 @@ impl Outbox {
                 return Err(LaneError::Deadline);
             }
             queue.has_waited = true;
-            let patience = left.unwrap_or(LOOK_AROUND).min(LOOK_AROUND);
-            let woken = self.taken.wait_timeout(queue, patience);
+            let timeout = left.unwrap_or(LOOK_AROUND).min(LOOK_AROUND);
+            let woken = self.taken.wait_timeout(queue, timeout);
             queue = woken.unwrap_or_else(PoisonError::into_inner).0;
             *waited += began.elapsed();
         }

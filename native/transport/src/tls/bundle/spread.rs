@@ -1,4 +1,4 @@
-//! Watches the bundles of one connector, and gives all of them the same setting: they share a link.
+//! Tunes all bundles of one connector to the same setting, because they share a link.
 
 use super::outbox::{Outbox, start};
 use super::tuner::{Sample, Start, Tuner};
@@ -16,7 +16,7 @@ const JOINS_MAX: usize = 64;
 /// For lanes that begin with all connections that they may have, whether those are needed or not.
 const CAUTIOUS_RULES: Rules = PathMode::Internet.rules();
 
-/// What a connector remembers of its bundles.
+/// A connector's registry of its bundles.
 #[derive(Debug, Default)]
 pub(in crate::tls) struct Spread(Mutex<Watched>);
 
@@ -25,7 +25,7 @@ struct Watched {
     lanes: Vec<Weak<Outbox>>,
     rules: Option<Rules>,
     /// A thread looks after them.
-    is_watched: bool,
+    has_thread: bool,
 }
 
 impl Watched {
@@ -54,9 +54,9 @@ impl Spread {
 
     /// Without a thread the lanes stay as they are.
     fn begin_watch(self: &Arc<Self>, watched: &mut Watched) {
-        if !watched.is_watched && !watched.lanes.is_empty() {
+        if !watched.has_thread && !watched.lanes.is_empty() {
             let spread = Arc::clone(self);
-            watched.is_watched = start("lane-tuner", move || spread.watch()).is_ok();
+            watched.has_thread = start("lane-tuner", move || spread.watch()).is_ok();
         }
     }
 
@@ -64,8 +64,8 @@ impl Spread {
     fn lanes(&self) -> Option<Vec<Arc<Outbox>>> {
         let mut watched = lock(&self.0);
         watched.forget_closed();
-        watched.is_watched = !watched.lanes.is_empty();
-        watched.is_watched.then(|| watched.lanes.iter().filter_map(Weak::upgrade).collect())
+        watched.has_thread = !watched.lanes.is_empty();
+        watched.has_thread.then(|| watched.lanes.iter().filter_map(Weak::upgrade).collect())
     }
 
     fn watch(&self) {
@@ -86,7 +86,8 @@ impl Spread {
             sample.arrived_bytes += progress.iter().map(|lane| lane.arrived_bytes).sum::<u64>();
             sample.is_waiting = progress.iter().any(|lane| lane.is_waiting);
             sample.has_queue = progress.iter().any(|lane| lane.is_waiting && lane.has_queue);
-            sample.round_trip = progress.iter().map(|lane| lane.round_trip).max().unwrap_or_default();
+            sample.round_trip =
+                progress.iter().map(|lane| lane.round_trip).max().unwrap_or_default();
             sample.width_max = part_of(rules.connections_max);
             sample.may_swap = !rules.by_rate && lanes.iter().all(|lane| lane.control.is_some());
             tuner.observe(sample);

@@ -1,9 +1,9 @@
-//! How many connections a lane takes, and with which congestion control: found by trials.
+//! Finds a lane's number of connections and its congestion control by trials.
 //!
-//! Pure: rates in, a setting out. From one rate nobody can tell whether something holds each
-//! connection back, or whether the link is full. So while the path holds the lanes up, one thing is
-//! changed for a moment (twice the connections, half of them, the other congestion control) and
-//! kept if it pays. Where the cores are the limit, more connections carry no more either.
+//! Pure: rates in, a setting out. One rate cannot show whether each connection is limited or the
+//! link is full. While the path is the bottleneck, the tuner therefore changes one thing briefly
+//! (twice the connections, half of them, the other congestion control) and keeps the change if it
+//! pays. Where the cores are the limit, more connections carry no more either.
 
 use crate::PathKind;
 use std::time::Duration;
@@ -24,7 +24,7 @@ const SETTLING_MIN: Duration = Duration::from_millis(500);
 const MEASURING_MIN: Duration = Duration::from_secs(1);
 /// A trial that carries less than this part is given up after a quarter of the time.
 const HOPELESS_PART: f64 = 0.7;
-/// Part of its looks at which a lane has to have waited for the link: else that is not what holds
+/// Part of its samples at which a lane has to have waited for the link: else that is not what holds
 /// it up.
 const WAITING_PART_MIN: f64 = 0.6;
 /// After a trial that failed: it costs a second or two of the link, which a long move pays seldom,
@@ -39,15 +39,15 @@ const FIRST_REST_TRIPS: u32 = 400;
 pub(super) enum Start {
     /// One.
     Narrow,
-    /// All that they may have, where loss is likely to hold each back: such connections are slow to
-    /// find their rate, and a move would be half over before trials had found their number.
+    /// The maximum, where loss is likely to limit each connection: such connections are slow to
+    /// find their rate, and a migration would be half over before trials found their number.
     Wide,
 }
 
-/// What is seen of the lanes of a link at one moment.
+/// One sample of a link's lanes.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Sample {
-    /// Since the first look.
+    /// Time since the first sample.
     pub(super) at: Duration,
     /// Bytes that have arrived since then, of all lanes.
     pub(super) arrived_bytes: u64,
@@ -134,7 +134,7 @@ impl Tuner {
         (proven.width > 1).then_some(PathKind::FlowLimited).or(self.trial.map(|_| PathKind::Trial))
     }
 
-    /// What came before this moment says nothing of the present setting.
+    /// Discards measurements from before this moment, which belong to another setting.
     pub(super) fn settle_from(&mut self, at: Duration) {
         self.window = Window { began: at, ..Window::default() };
     }
@@ -205,11 +205,13 @@ impl Tuner {
     /// Of the first change that is possible and due, if there is one.
     fn begin_trial(&mut self, rate: f64, sample: Sample) {
         let (before, width) = (self.setting, self.width(sample.width_max));
-        let may_widen = width < sample.width_max && sample.at >= sample.round_trip * FIRST_REST_TRIPS;
+        let may_narrow = width > 1 && sample.has_queue;
+        let may_widen =
+            width < sample.width_max && sample.at >= sample.round_trip * FIRST_REST_TRIPS;
         let changes = [
             (Change::Wider, may_widen, Setting { width: width * 2, ..before }),
             (Change::Swap, sample.may_swap, Setting { is_swapped: !before.is_swapped, ..before }),
-            (Change::Narrower, width > 1 && sample.has_queue, Setting { width: width / 2, ..before }),
+            (Change::Narrower, may_narrow, Setting { width: width / 2, ..before }),
         ];
         let is_due = |change: Change| rate > 0.0 && sample.at >= self.backoffs[change as usize].due;
         let next = changes.into_iter().find(|&(change, may, _)| may && is_due(change));

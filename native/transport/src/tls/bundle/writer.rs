@@ -1,4 +1,4 @@
-//! The writing half of a bundle: cuts blocks, or writes to the first connection by itself.
+//! Writing half of a bundle: cuts blocks, or writes directly to the first connection.
 
 use super::outbox::{End, Outbox, start};
 use super::{BLOCK_BYTES_MAX, HEAD_BYTES, UNFRAMED, lock};
@@ -23,7 +23,7 @@ pub(super) struct BundleWriter {
 }
 
 impl BundleWriter {
-    /// Fails where there is no thread to be had.
+    /// Fails if its thread cannot be started.
     pub(super) fn new(outbox: Arc<Outbox>, first: TlsWriter) -> io::Result<Self> {
         let mut writer = Self {
             outbox,
@@ -179,7 +179,7 @@ impl WriteHalf for BundleWriter {
         self.waited
     }
 
-    /// The first connection is always among those that carry: it stands for the others.
+    /// The first connection is always active, so it represents the others.
     fn link_was_busy(&self) -> Option<Duration> {
         self.outbox.wires.first()?.link_was_busy()
     }

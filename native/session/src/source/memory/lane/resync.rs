@@ -1,5 +1,5 @@
-//! What a target holds that this session did not send: it is asked, and those pages are sent only
-//! if they have changed.
+//! Resync: asks the target for the pages it holds from an earlier session, and sends them only if
+//! they have changed.
 
 use std::time::Instant;
 
@@ -17,8 +17,8 @@ use crate::source::memory::lane::{LaneSender, Stop};
 use crate::threads::beside;
 
 impl LaneSender {
-    /// Asks the target what it holds of a predecessor of this session. Each of those pages is
-    /// looked at again, and sent only if it has changed since.
+    /// Asks the target what it holds from an earlier session. Each of those pages is rehashed, and
+    /// sent only if it has changed.
     pub(super) fn resync(
         &mut self,
         writer: &mut LaneWriter,
@@ -80,7 +80,7 @@ impl LaneSender {
                 }
                 Ok((_, Frame::ListEnd)) => return Ok(()),
                 Ok((_, Frame::Refused { reason })) => self.shared.refusal(reason),
-                Ok(_) => Failure::new(FailureCode::LinkRefused, "a list that can't be"),
+                Ok(_) => Failure::new(FailureCode::LinkRefused, "invalid list of held pages"),
                 Err(_) => return Err(Stop::Broken(LaneError::Truncated)),
             };
             self.shared.fail(refused);
@@ -108,8 +108,8 @@ impl LaneSender {
         self.shared.dirty.insert_set(chunk, &held);
     }
 
-    /// Hashes pages and leaves out those that the target holds already; answers the rest, which
-    /// lies together again, and how many were left out.
+    /// Hashes pages and drops those that the target already holds. Returns the rest, made
+    /// contiguous again, and the number dropped.
     pub(super) fn leave_out_same(
         &mut self,
         chunk: usize,
