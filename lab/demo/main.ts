@@ -1,7 +1,7 @@
 /**
- * `npm run demo`: a data centre of two hosts on this machine, a VM with a database in it, a client
- * outside that keeps writing, and one live move. The lab stays up afterwards, so that the run can
- * be looked at in Temporal's UI and the next demo starts warm; `--down` removes it.
+ * `novacron demo`: two lab hosts on this machine, a VM that runs Redis, a client that keeps writing
+ * to it, and one live migration. The lab stays up afterwards, so that the run can be inspected in
+ * Temporal's UI and the next demo starts faster; `--down` removes it.
  */
 import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -10,11 +10,12 @@ import { nextView, progressLine } from '../../cli/progress.ts';
 import type { ProgressView } from '../../cli/progress.ts';
 import { workflowUrl } from '../../client/temporal/workflow-url.ts';
 import { CodedError } from '../../contracts/failures.ts';
-import { hostName, requestId, vmName } from '../../contracts/identity.ts';
+import { hostName, requestId } from '../../contracts/identity.ts';
 import type { MigrationId, VmName } from '../../contracts/identity.ts';
 import { defaultPolicy } from '../../contracts/migration.ts';
 import type { MigrationOutcome } from '../../contracts/migration.ts';
 import type { Ledger, VmEntry } from '../../contracts/ownership.ts';
+import type { VmSpec } from '../../contracts/runner.ts';
 import { formatBytes } from '../../contracts/units.ts';
 import { runLifecycle } from '../../client/temporal/lifecycle.ts';
 import {
@@ -22,22 +23,17 @@ import {
 } from '../../client/temporal/migration.ts';
 import { commandName, installationRoot } from '../../lib/installation.ts';
 import { textTable } from '../../lib/table.ts';
-import { specOf } from '../bench/engines/direct.ts';
 import { loadRequest } from '../bench/measure.ts';
 import { OutsideClient } from '../client/outside-client.ts';
-import { connectLabLedger, connectLabTemporal, imageDirectory } from '../compose.ts';
-import { placeGuestImage } from '../guest-image.ts';
+import { connectLabLedger, connectLabTemporal } from '../compose.ts';
 import { closingLines, closingOf, demoFaults } from './closing.ts';
+import { demoAddress, demoVm, prepareGuest } from './guests.ts';
 import { readDemoOptions } from './options.ts';
 import type { DemoOptions } from './options.ts';
 import { demoName, removeDemo, setStage } from './stage.ts';
 import type { Stage } from './stage.ts';
 import { downCommand, seizeTurn, takeTurn } from './turn.ts';
 
-const demoVm = vmName('demo');
-const demoAddress = '198.18.1.10';
-const demoMac = '52:4e:43:00:01:0a';
-const bootMsMax = 120_000;
 const restingMs = 2_000;
 const pollEveryMs = 250;
 
@@ -46,6 +42,8 @@ const tell = (text: string): void => {
   const seconds = ((performance.now() - begunMs) / 1000).toFixed(1);
   process.stderr.write(`${seconds.padStart(6)} s  ${text}\n`);
 };
+
+const newRequest = (): ReturnType<typeof requestId> => requestId(randomBytes(6).toString('hex'));
 
 async function demoDown(): Promise<void> {
   const turn = await seizeTurn(demoName, installationRoot);
@@ -57,31 +55,17 @@ async function demoDown(): Promise<void> {
 
 async function removeOldVm(client: Client, ledger: Ledger): Promise<void> {
   if (await ledger.readVm(demoVm) === null) return;
-  const request = (): ReturnType<typeof requestId> => requestId(randomBytes(6).toString('hex'));
   tell('removing the VM of the previous demo');
   await runLifecycle(client, {
-    step: 'stop', input: { version: 1, vm: demoVm, request: request(), graceMs: 0 } });
+    step: 'stop', input: { version: 1, vm: demoVm, request: newRequest(), graceMs: 0 } });
   await runLifecycle(client, {
-    step: 'delete', input: { version: 1, vm: demoVm, request: request() } });
+    step: 'delete', input: { version: 1, vm: demoVm, request: newRequest() } });
 }
 
-async function createVm(stage: Stage, client: Client, options: DemoOptions): Promise<void> {
-  const image = placeGuestImage(imageDirectory(stage.lab));
+async function createVm(client: Client, spec: VmSpec): Promise<void> {
   const { outcome } = await runLifecycle(client, {
     step: 'create',
-    input: {
-      version: 1, host: hostName('h1'), start: true,
-      request: requestId(randomBytes(6).toString('hex')),
-      spec: specOf({
-        vm: demoVm, image,
-        guest: {
-          memoryBytes: options.memory, vcpuCount: options.vcpus, diskBytes: options.disk,
-          address: `${demoAddress}/24`, macAddress: demoMac,
-          commandLine: `${image.kernelCommandLine} novacron.ip=${demoAddress}/24 `
-            + `novacron.pattern=${Math.ceil(options.workingSet / 1_048_576)}M`,
-        },
-      }),
-    },
+    input: { version: 1, host: hostName('h1'), start: true, request: newRequest(), spec },
   });
   if (outcome.kind !== 'completed') {
     throw new CodedError('vm/start-failed', outcome.kind === 'failed'
@@ -137,7 +121,7 @@ async function moveAndWatch(actors: Actors, options: DemoOptions): Promise<boole
   const before = await outside.witness({ op: 'status' });
   const entryBefore = await entryOf(ledger, demoVm);
   await outside.mark();
-  const request = requestId(randomBytes(6).toString('hex'));
+  const request = newRequest();
   const target = hostName(entryBefore.owner === 'h1' ? 'h2' : 'h1');
   const { migration } = await startMigration(client, {
     version: 1, vm: demoVm, target, request, policy: defaultPolicy });
@@ -156,7 +140,8 @@ async function moveAndWatch(actors: Actors, options: DemoOptions): Promise<boole
     accelerator: stage.services.accelerator,
     workflowUrl: uiUrl === null ? null : workflowUrl({
       uiUrl, namespace: temporal.namespace, workflowId: migration, runId: null }),
-    vcpus: options.vcpus, memoryBytes: options.memory, diskBytes: options.disk,
+    vcpus: options.vcpus, memoryBytes: options.memory,
+    diskBytes: entryAfter.spec.disks[0]?.sizeBytes ?? 0,
     ownerBefore: entryBefore.owner ?? '', ownerAfter: entryAfter.owner ?? '',
     epochBefore: entryBefore.epoch, epochAfter: entryAfter.epoch,
   });
@@ -176,13 +161,16 @@ async function demo(options: DemoOptions): Promise<boolean> {
   const stage = await setStage(tell);
   const client = await connectLabTemporal(stage.services);
   const ledger = connectLabLedger(stage.lab, stage.services);
+  let login: string | null = null;
   try {
+    const guest = await prepareGuest(stage.lab, options, tell);
     await removeOldVm(client, ledger);
-    await createVm(stage, client, options);
+    await createVm(client, guest.spec);
+    login = guest.login;
     tell(`booting VM ${demoVm}: ${options.vcpus} vCPU, ${formatBytes(options.memory)}`);
     const outside = await OutsideClient.whenGuestAnswers({
       labId: stage.lab.id, namespace: stage.lab.plan.clientNamespace, address: demoAddress,
-    }, bootMsMax);
+    }, guest.bootMsMax);
     try {
       tell('Redis is up; a client outside the VM starts writing');
       return await moveAndWatch({ stage, client, ledger, outside }, options);
@@ -196,6 +184,7 @@ async function demo(options: DemoOptions): Promise<boolean> {
     process.stderr.write(['', 'The lab is still running.', ...textTable([
       ['  Temporal UI', stage.services.uiUrl ?? 'not available'],
       ['  list its VMs', `${commandName} vm list`],
+      ...(login === null ? [] : [['  log in to the VM', login]]),
       ['  remove it', downCommand],
     ]), ''].join('\n'));
   }

@@ -1,16 +1,18 @@
 /** Options of the demo, read and checked. */
-import { Command, InvalidArgumentError } from 'commander';
+import { Command, InvalidArgumentError, Option } from 'commander';
 import { limits } from '../../contracts/limits.ts';
 import { mib, parseBytes } from '../../contracts/units.ts';
+import { debianSystemBytes } from '../debian-guest/spec.ts';
 
 /** What the demo is asked to show. */
 export interface DemoOptions {
+  readonly guest: 'small' | 'debian';
   readonly memory: number;
   readonly vcpus: number;
   /** Null: as fast as the guest can. */
   readonly dirtyRate: number | null;
   readonly workingSet: number;
-  /** 0: the guest keeps its data in memory only. */
+  /** The small guest's data disk (0: data stays in memory), or space added to Debian's disk. */
   readonly disk: number;
   readonly down: boolean;
   readonly json: boolean;
@@ -35,7 +37,11 @@ const wholeMebibytes = (least: number) => (text: string): number => {
 export function readDemoOptions(argv: readonly string[]): DemoOptions {
   const program = new Command('demo')
     .description('Live-migrates a VM that runs Redis between two lab hosts on this machine.')
-    .option('--memory <size>', 'memory of the VM', wholeMebibytes(128 * mib), 512 * mib)
+    .addOption(new Option('--guest <name>', 'small boots a kernel and Redis in seconds; debian is '
+      + 'a full system with cloud-init and SSH, built on first use')
+      .choices(['small', 'debian']).default('small'))
+    .addOption(new Option('--memory <size>', 'memory of the VM')
+      .argParser(wholeMebibytes(128 * mib)).default(512 * mib, '512MiB'))
     .option('--vcpus <n>', 'number of vCPUs', (text) => {
       const value = Number(text);
       if (!Number.isInteger(value) || value < 1 || value > limits.vcpuCountMax) {
@@ -43,13 +49,25 @@ export function readDemoOptions(argv: readonly string[]): DemoOptions {
       }
       return value;
     }, 1)
-    .option('--dirty-rate <rate>', 'memory that the guest rewrites per second, or max',
+    .addOption(new Option('--dirty-rate <rate>', 'how fast the guest rewrites its memory, or max')
       // commander turns null into '', so "no limit" is infinity until the end.
-      (text) => (text === 'max' ? Infinity : size(text.replace(/\/s$/, ''))), 20_000_000)
-    .option('--working-set <size>', 'size of the memory area that it rewrites', size, 64 * mib)
-    .option('--disk <size>', 'size of the data disk, 0 for none', wholeMebibytes(0), 256 * mib)
+      .argParser((text) => (text === 'max' ? Infinity : size(text.replace(/\/s$/, ''))))
+      .default(20_000_000, '20MB/s'))
+    .addOption(new Option('--working-set <size>', 'how much of its memory the guest rewrites')
+      .argParser(size).default(64 * mib, '64MiB'))
+    .option('--disk <size>', 'small guest: size of its data disk, 0 for none (default: 256MiB); '
+      + 'debian: space added to its 2 GiB disk (default: 0)', wholeMebibytes(0))
     .option('--down', 'stop the demo and remove its lab', false)
     .option('--json', 'print the result as one JSON object on standard output', false);
-  const options = program.parse(argv, { from: 'user' }).opts<DemoOptions>();
-  return { ...options, dirtyRate: options.dirtyRate === Infinity ? null : options.dirtyRate };
+  const options = program.parse(argv, { from: 'user' })
+    .opts<Omit<DemoOptions, 'disk'> & { readonly disk?: number }>();
+  const needed = debianSystemBytes + options.workingSet;
+  if (options.guest === 'debian' && options.memory < needed) {
+    program.error(`error: the Debian guest needs --memory ${Math.ceil(needed / mib)}MiB or more: `
+      + `${debianSystemBytes / mib} MiB for the system, plus --working-set`);
+  }
+  return {
+    ...options, dirtyRate: options.dirtyRate === Infinity ? null : options.dirtyRate,
+    disk: options.disk ?? (options.guest === 'debian' ? 0 : 256 * mib),
+  };
 }
