@@ -5,6 +5,7 @@
 import { Command, InvalidArgumentError } from 'commander';
 import { CodedError } from '../../contracts/failures.ts';
 import { textTable } from '../../lib/table.ts';
+import { milliseconds, minutes, seconds } from '../bench/options.ts';
 import { runCommandLine } from '../command-line.ts';
 import { seedOf } from '../faults/campaign-run.ts';
 import type { AttackResult } from './attack-run.ts';
@@ -111,10 +112,10 @@ const program = new Command('attack')
   .option('--only <attack>', 'one attack, by its name in the table')
   .option('--seed <n>', 'first seed; equal seeds give equal runs', seedOf, 1)
   .option('--seeds <n>', 'runs of each attack on each path', countOf, 3)
-  .option('--seconds <n>', 'simulated time of a run', countOf, 60)
-  .option('--calm-minutes <n>', 'simulated time of the runs in which nobody lies', countOf, 10)
+  .option('--seconds <n>', 'simulated time of a run', seconds, 60)
+  .option('--calm-minutes <n>', 'simulated time of the runs in which nobody lies', minutes, 10)
   .option('--rtt <ms...>', 'round trips of the paths', (text: string, all: readonly number[]) =>
-    (all === paths ? [countOf(text)] : [...all, countOf(text)]), paths)
+    [...(all === paths ? [] : all), countOf(String(milliseconds(text)))], paths)
   .option('--loss <percent>', 'messages that are lost', percentOf, 0.01)
   .option('--json', 'one JSON line a run, the last line sums up', false)
   .action((flags: Flags) => attack(flags));

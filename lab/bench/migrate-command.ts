@@ -16,7 +16,7 @@ import type { LinkFlags } from './link/shape.ts';
 import { runSeries } from './migrate-series.ts';
 import type { SeriesOptions } from './migrate-series.ts';
 import {
-  count, finiteOrNull, listOf, milliseconds, oneOf, rate, size, withSurroundings,
+  count, finiteOrNull, listOf, milliseconds, oneOf, rate, seconds, size, withSurroundings,
 } from './options.ts';
 import { summariseRuns } from './summary.ts';
 import { inLab, openOutput, raiseCluster } from './surroundings.ts';
@@ -149,7 +149,7 @@ export function addMigrateCommand(program: Command): void {
     .option('--engines <list>', `of ${engineNames.join(',')}`, listOf(engineName), [...engineNames])
     .option('--multifd-channels <n>', `of the multifd peers: ${multifdChannelCounts.join(', ')}`,
       oneOf(multifdChannelCounts), defaultMultifdChannelCount)
-    .option('--limit <seconds>', 'longest a move may take', count, 120)
+    .option('--limit <seconds>', 'longest a move may take', seconds, 120)
     .option('--fresh', 'boot a new guest for every run', false)
     .option('--plan', 'direct: ask before each move what it would be like (details.planned)', false)
     .option('--post-copy <consent>', 'direct: never or when-needed',

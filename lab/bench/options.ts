@@ -5,17 +5,19 @@
 import { join } from 'node:path';
 import { InvalidArgumentError } from 'commander';
 import type { Command } from 'commander';
-import { parseBytes } from '../../contracts/units.ts';
+import { parseBytes, parseDurationMs, parseRate } from '../../contracts/units.ts';
 import { cacheDirectory } from '../../lib/installation.ts';
 
-/** "200MB", "1GiB". */
-export function size(text: string): number {
+function asOption(parse: () => number): number {
   try {
-    return parseBytes(text);
+    return parse();
   } catch (error) {
     throw new InvalidArgumentError((error as Error).message);
   }
 }
+
+/** "200MB", "1GiB". */
+export const size = (text: string): number => asOption(() => parseBytes(text));
 
 /** A whole number from 1 to 1000. */
 export function count(text: string): number {
@@ -26,20 +28,45 @@ export function count(text: string): number {
   return value;
 }
 
-/** "125MB/s", "max"; infinity is without limit (commander turns null into ''). */
-export const rate = (text: string): number =>
-  text === 'max' ? Infinity : size(text.replace(/\/s$/, ''));
+/**
+ * "125MB/s", "100Mbit", "max". No limit is infinity, because 0 is an idle guest and commander turns
+ * null into ''.
+ */
+export function rate(text: string): number {
+  if (/^(max|none|unlimited)$/i.test(text.trim())) return Infinity;
+  // Unlike the product's commands, lab programs read "Mb" as bytes, and scripts rely on that.
+  const inBytes = text.replace(/(?<=[KMGT])b(?=\s*(\/s)?$)/, 'B');
+  if (inBytes !== text) console.warn(`${text} is read as ${inBytes}; for bits write "bit"`);
+  return asOption(() => parseRate(inBytes));
+}
 
 /** Infinity and absent are null: no limit. */
 export const finiteOrNull = (value: number | undefined): number | null =>
   value === undefined || value === Infinity ? null : value;
 
-/** "20ms" or "20". */
+/** "20ms", "1.5s" or "20". Fractions of a millisecond are kept: round trips can be that short. */
 export function milliseconds(text: string): number {
   const value = Number(text.replace(/ms$/, ''));
-  if (!Number.isFinite(value) || value < 0) throw new InvalidArgumentError('ms, like 20ms');
-  return value;
+  return Number.isFinite(value) && value >= 0 ? value : asOption(() => parseDurationMs(text, 'ms'));
 }
+
+/** A duration in units of `unitMs`, which is also the unit of a bare number. */
+function duration(text: string, unitMs: number): number {
+  const value = Number.isNaN(Number(text))
+    ? asOption(() => parseDurationMs(text, 's')) / unitMs : Number(text);
+  if (value > 0 && Number.isFinite(value)) return value;
+  throw new InvalidArgumentError('a duration above 0, like 35s or 10min');
+}
+
+/** "35s", "2min" or "35", in whole seconds. */
+export function seconds(text: string): number {
+  const value = duration(text, 1_000);
+  if (Number.isSafeInteger(value)) return value;
+  throw new InvalidArgumentError('a whole number of seconds, like 35s or 2min');
+}
+
+/** "90s", "2h" or "10", in minutes. */
+export const minutes = (text: string): number => duration(text, 60_000);
 
 /** "0.1%" or "0.001". */
 export function share(text: string): number {

@@ -20,7 +20,7 @@ import type { GuestLoad, RunRecord } from './measure.ts';
 import { guestOrder, makeEngine, turns } from './migrate-series.ts';
 import type { SeriesPlace } from './migrate-series.ts';
 import {
-  count, finiteOrNull, listOf, milliseconds, oneOf, rate, size, withSurroundings,
+  count, finiteOrNull, listOf, milliseconds, oneOf, rate, seconds, size, withSurroundings,
 } from './options.ts';
 import { inLab, openOutput, raiseCluster } from './surroundings.ts';
 import type { Output, Surroundings } from './surroundings.ts';
@@ -207,7 +207,7 @@ export function addReturnCommand(program: Command): void {
     .option('--working-set <size>', 'memory that it rewrites', size, parseBytes('16MiB'))
     .option('--pages <share>', 'of each, full or partial', oneOf(['full', 'partial']), 'full')
     .option('--vcpus <n>', 'vCPUs of the guest', count, 1)
-    .option('--pause <seconds>', 'work between the two moves', count, 20)
+    .option('--pause <seconds>', 'work between the two moves', seconds, 20)
     .option('--runs <n>', 'trips, each with a new guest', count, 1)
     .option('--peers <list>', `make the same trips, in turns: ${peerNames.join(',')}`,
       listOf(oneOf(peerNames)), [])

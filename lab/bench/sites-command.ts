@@ -15,7 +15,7 @@ import { SiteProcesses } from '../sites.ts';
 import { measureLoad } from './group/load.ts';
 import type { LoadSample } from './group/load.ts';
 import { LinkWatch } from './link/watch.ts';
-import { count, listOf, milliseconds, oneOf, share } from './options.ts';
+import { count, listOf, milliseconds, oneOf, seconds, share } from './options.ts';
 import { openOutput, tell, withLab } from './surroundings.ts';
 import { shown } from './table.ts';
 
@@ -181,8 +181,8 @@ export function addSitesCommand(program: Command): void {
     .option('--sites <n>', '4, 7 or 10', (text) => oneOf([4, 7, 10])(text), 4)
     .option('--rtt <list>', 'between any two sites, ms', listOf(milliseconds), [20, 80, 150])
     .option('--loss <list>', 'of packets between any two sites, e.g. 0,1%', listOf(share), [0])
-    .option('--seconds <n>', 'that are counted, at each of two sites', count, 10)
-    .option('--warmup <n>', 'seconds before that', count, 2)
+    .option('--seconds <n>', 'that are counted, at each of two sites', seconds, 10)
+    .option('--warmup <n>', 'seconds before that', seconds, 2)
     .option('--runs <n>', 'runs of each distance', count, 3)
     .option('--json', 'one JSON line a measurement, the last line sums up', false)
     .option('--out <file>', 'add the JSON lines to this file')

@@ -1,7 +1,8 @@
 /** Options of the demo, read and checked. */
 import { Command, InvalidArgumentError, Option } from 'commander';
 import { limits } from '../../contracts/limits.ts';
-import { mib, parseBytes } from '../../contracts/units.ts';
+import { mib } from '../../contracts/units.ts';
+import { finiteOrNull, rate, size } from '../bench/options.ts';
 import { debianSystemBytes } from '../debian-guest/spec.ts';
 
 /** What the demo is asked to show. */
@@ -18,15 +19,8 @@ export interface DemoOptions {
   readonly json: boolean;
 }
 
-const size = (text: string): number => {
-  try {
-    return parseBytes(text);
-  } catch (error) {
-    throw new InvalidArgumentError((error as Error).message);
-  }
-};
 const wholeMebibytes = (least: number) => (text: string): number => {
-  const bytes = text === '0' && least === 0 ? 0 : size(text);
+  const bytes = size(text);
   if (bytes % mib !== 0 || bytes < least) {
     throw new InvalidArgumentError(`Use a whole number of MiB, at least ${least / mib}.`);
   }
@@ -50,9 +44,7 @@ export function readDemoOptions(argv: readonly string[]): DemoOptions {
       return value;
     }, 1)
     .addOption(new Option('--dirty-rate <rate>', 'how fast the guest rewrites its memory, or max')
-      // commander turns null into '', so "no limit" is infinity until the end.
-      .argParser((text) => (text === 'max' ? Infinity : size(text.replace(/\/s$/, ''))))
-      .default(20_000_000, '20MB/s'))
+      .argParser(rate).default(20_000_000, '20MB/s'))
     .addOption(new Option('--working-set <size>', 'how much of its memory the guest rewrites')
       .argParser(size).default(64 * mib, '64MiB'))
     .option('--disk <size>', 'small guest: size of its data disk, 0 for none (default: 256MiB); '
@@ -60,14 +52,14 @@ export function readDemoOptions(argv: readonly string[]): DemoOptions {
     .option('--down', 'stop the demo and remove its lab', false)
     .option('--json', 'print the result as one JSON object on standard output', false);
   const options = program.parse(argv, { from: 'user' })
-    .opts<Omit<DemoOptions, 'disk'> & { readonly disk?: number }>();
+    .opts<Omit<DemoOptions, 'disk'> & { readonly dirtyRate: number; readonly disk?: number }>();
   const needed = debianSystemBytes + options.workingSet;
   if (options.guest === 'debian' && options.memory < needed) {
     program.error(`error: the Debian guest needs --memory ${Math.ceil(needed / mib)}MiB or more: `
       + `${debianSystemBytes / mib} MiB for the system, plus --working-set`);
   }
   return {
-    ...options, dirtyRate: options.dirtyRate === Infinity ? null : options.dirtyRate,
+    ...options, dirtyRate: finiteOrNull(options.dirtyRate),
     disk: options.disk ?? (options.guest === 'debian' ? 0 : 256 * mib),
   };
 }

@@ -2,7 +2,7 @@
 import { randomInt } from 'node:crypto';
 import { Command } from 'commander';
 import { CodedError } from '../../contracts/failures.ts';
-import { count, listOf } from '../bench/options.ts';
+import { listOf, minutes } from '../bench/options.ts';
 import { runCommandLine } from '../command-line.ts';
 import { Results, withoutFolders } from '../faults/results.ts';
 import { commitOf, onInterrupt, seedOf } from '../faults/campaign-run.ts';
@@ -62,7 +62,7 @@ async function sit(flags: Flags): Promise<void> {
 
 await runCommandLine(new Command('fuzz')
   .description('Fuzzes what decodes the bytes of a peer, guided by coverage.')
-  .option('--minutes <n>', 'of CPU time, shared evenly by the targets', count, 5)
+  .option('--minutes <n>', 'of CPU time, shared evenly by the targets', minutes, 5)
   .option('--resume', 'count what the file of results holds already', false)
   .option('--target <list>', 'only these', listOf(String))
   .option('--seed <n>', 'of the mutations', seedOf, randomInt(2 ** 32))

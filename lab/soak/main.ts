@@ -7,7 +7,7 @@ import { cpSync } from 'node:fs';
 import { join } from 'node:path';
 import { Command } from 'commander';
 import { tableRow } from '../../lib/table.ts';
-import { count } from '../bench/options.ts';
+import { minutes } from '../bench/options.ts';
 import { runCommandLine } from '../command-line.ts';
 import { keepLogs } from '../faults/campaign.ts';
 import { randomOf } from '../faults/cells.ts';
@@ -95,7 +95,7 @@ async function sit(flags: Flags): Promise<void> {
 const program = new Command('soak')
   .description('Moves a guest back and forth in a lab of network namespaces on this machine (needs '
     + 'root), every third move with a fault, and watches everything for growth.')
-  .option('--minutes <n>', 'length of this sitting', count, 60)
+  .option('--minutes <n>', 'length of this sitting', minutes, 60)
   .option('--seed <n>', 'faults and their order', seedOf)
   .option('--resume', 'go on with what the file holds for this commit', false)
   .option('--out <file>', 'samples are added to this file', resultsFile('build', 'soak.jsonl'))

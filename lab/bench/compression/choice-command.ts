@@ -9,7 +9,7 @@ import type { Lab } from '../../lab.ts';
 import { limitRate } from '../../network/network.ts';
 import { buildExample } from '../../rust-example.ts';
 import { debianArchive } from '../debian-system.ts';
-import { count, finiteOrNull, listOf, oneOf, rate, size } from '../options.ts';
+import { count, finiteOrNull, listOf, oneOf, rate, seconds, size } from '../options.ts';
 import { openOutput, tell, withLab } from '../surroundings.ts';
 
 const explained = `
@@ -76,7 +76,7 @@ export function addChoiceCommand(program: Command): void {
     .description('Times the choice of codecs beside each fixed one, over links and kinds of data.')
     .option('--rates <list>', 'of the link', listOf(rate), [12.5e6, 50e6, 125e6, Infinity])
     .option('--kinds <list>', `of ${kinds.join(',')}`, listOf(oneOf(kinds)), [...kinds])
-    .option('--seconds <n>', 'that a copy is to take, about', count, 5)
+    .option('--seconds <n>', 'that a copy is to take, about', seconds, 5)
     .option('--data <size>', 'of a copy at most', size, parseBytes('1GB'))
     .option('--runs <n>', 'of each codec, taking turns', count, 3)
     .option('--json', 'one JSON line for each link and kind', false)

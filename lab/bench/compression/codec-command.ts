@@ -12,7 +12,7 @@ import { requireCheckout } from '../../installed-files.ts';
 import { dumpGuests } from './guest-dumps.ts';
 import type { GuestDumps } from './guest-dumps.ts';
 import { withFiles } from '../guest-files.ts';
-import { count, size, withSurroundings } from '../options.ts';
+import { seconds, size, withSurroundings } from '../options.ts';
 import { openOutput, tell } from '../surroundings.ts';
 
 const explained = `
@@ -165,7 +165,7 @@ export function addCodecCommand(program: Command): void {
     .option('--memory <size>', 'memory of a guest', size, parseBytes('512MiB'))
     .option('--files <size>', 'files of this machine in its memory', size, parseBytes('100MB'))
     .option('--files-from <folder>', 'where those are from', '/usr/lib')
-    .option('--seconds <n>', 'that the guests work', count, 20))
+    .option('--seconds <n>', 'that the guests work', seconds, 20))
     .addHelpText('after', explained)
     .action(async (flags: CodecFlags) => await benchCodec(flags));
 }

@@ -11,7 +11,7 @@ import type { Commit } from './load.ts';
 import { measureManyGroups } from './many-groups.ts';
 import { loadHeader, summariseLoads, tellGroups, tellLoad } from './summary.ts';
 import type { LoadRecord } from './summary.ts';
-import { count, listOf, listOrNone, oneOf, size } from '../options.ts';
+import { count, listOf, listOrNone, oneOf, seconds, size } from '../options.ts';
 import { openOutput, tell } from '../surroundings.ts';
 import type { Output } from '../surroundings.ts';
 
@@ -142,8 +142,8 @@ export function addGroupCommand(program: Command): void {
     .option('--sizes <list>', 'of what is committed', listOf(size), [128, 4_096])
     .option('--groups <list>', 'in the same processes, e.g. 1,1000; or none', listOrNone(count),
       [1, 10, 100, 1_000])
-    .option('--seconds <n>', 'that are counted', count, 10)
-    .option('--warmup <n>', 'seconds before that', count, 2)
+    .option('--seconds <n>', 'that are counted', seconds, 10)
+    .option('--warmup <n>', 'seconds before that', seconds, 2)
     .option('--runs <n>', 'runs of each load', count, 3)
     .option('--dir <folder>', 'on the disk that is to be measured', tmpdir())
     .option('--etcd <program>', 'the etcd to compare with', 'etcd')

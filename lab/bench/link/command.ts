@@ -16,7 +16,7 @@ import { fillLink, linkContenders, missingFor, sampleOfJobs } from './series.ts'
 import type { LinkContender, LinkFill } from './series.ts';
 import { nameOf, summariseLink } from './summary.ts';
 import type { LinkRecord } from './summary.ts';
-import { count, listOf, oneOf, share, withSurroundings } from '../options.ts';
+import { count, listOf, oneOf, seconds, share, withSurroundings } from '../options.ts';
 import { openOutput, tell, withLab } from '../surroundings.ts';
 
 const explained = `
@@ -117,8 +117,8 @@ export function addLinkCommand(program: Command): void {
     .option('--contenders <list>', `of ${linkContenders.join(',')}`,
       listOf(oneOf(linkContenders)), ['tls', 'plain', 'openssl', 'iperf3'])
     .option('--lanes <list>', 'lanes beside each other, e.g. 1,2,8', listOf(count), [2])
-    .option('--seconds <n>', 'that are counted', count, 30)
-    .option('--warmup <n>', 'seconds before that', count, 5)
+    .option('--seconds <n>', 'that are counted', seconds, 30)
+    .option('--warmup <n>', 'seconds before that', seconds, 5)
     .option('--runs <n>', 'runs of each', count, 3)
     .option('--control <name>', 'congestion control of plain and iperf3: cubic, bbr, reno',
       oneOf(['cubic', 'bbr', 'reno']))

@@ -10,7 +10,9 @@ import { withFiles } from '../guest-files.ts';
 import { keepSeries } from '../kept-series.ts';
 import { shapeLink, withLink } from '../link/shape.ts';
 import type { LinkFlags } from '../link/shape.ts';
-import { count, finiteOrNull, listOf, oneOf, rate, size, withSurroundings } from '../options.ts';
+import {
+  count, finiteOrNull, listOf, oneOf, rate, seconds, size, withSurroundings,
+} from '../options.ts';
 import { inLab, openOutput, raiseCluster } from '../surroundings.ts';
 import { runHeader, tellRun } from '../table.ts';
 import { runWaves, summariseWaves } from './series.ts';
@@ -128,7 +130,7 @@ export function addWaveCommand(program: Command): void {
       ['direct', 'qemu', 'qemu-multifd-zstd'])
     .option('--no-page-group', 'the product may not make a guest of the pages of others')
     .option('--keep', 'add the series to docs/measurements/moves.md', false)
-    .option('--limit <seconds>', 'longest a move may take', count, 300)))
+    .option('--limit <seconds>', 'longest a move may take', seconds, 300)))
     .addHelpText('after', explained)
     .action(async (flags: WaveFlags) => await benchWave(flags));
 }

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import type { Command } from 'commander';
 import { CodedError } from '../../../contracts/failures.ts';
 import { tableRow } from '../../../lib/table.ts';
-import { count, listOf, oneOf } from '../../bench/options.ts';
+import { count, listOf, minutes, oneOf } from '../../bench/options.ts';
 import { resultsFile } from '../../installed-files.ts';
 import type { Lab } from '../../lab.ts';
 import { keepLogs } from '../campaign.ts';
@@ -102,7 +102,7 @@ export function addLinkCommand(program: Command): void {
       + 'changes and killed lanes in the middle; continues from its file of results')
     .option('--seed <n>', 'moments, strengths and losses', seedOf, randomInt(2 ** 32))
     .option('--total <n>', 'go on until the file has so many runs whose fault hit', count, 200)
-    .option('--minutes <n>', 'begin no run later than this', count, 600)
+    .option('--minutes <n>', 'begin no run later than this', minutes, 600)
     .option('--phase <list>', 'only in these', listOf(oneOf(linkPhases)), [...linkPhases])
     .option('--fault <list>', 'only these', listOf(oneOf(linkFaults)), [...linkFaults])
     .option('--out <file>', 'results are added to this file',

@@ -3,7 +3,7 @@ import { randomInt } from 'node:crypto';
 import { join } from 'node:path';
 import type { Command } from 'commander';
 import { tableRow } from '../../../lib/table.ts';
-import { count, listOf, milliseconds, oneOf, share } from '../../bench/options.ts';
+import { count, listOf, milliseconds, minutes, oneOf, share } from '../../bench/options.ts';
 import { resultsFile } from '../../installed-files.ts';
 import type { Lab } from '../../lab.ts';
 import { keepLogs } from '../campaign.ts';
@@ -142,7 +142,7 @@ export function addSitesCommand(program: Command): void {
       + 'from each other, and a VM that moves, fails over and goes back')
     .option('--seed <n>', 'order of the cells, and losses', seedOf, randomInt(2 ** 32))
     .option('--runs <n>', 'runs of this sitting', count, 8)
-    .option('--minutes <n>', 'begin no run later than this', count, 600)
+    .option('--minutes <n>', 'begin no run later than this', minutes, 600)
     .option('--rtt <ms>', 'round trip between any two sites', milliseconds, 20)
     .option('--loss <share>', 'lost between any two sites, 0 to 1', share, 0)
     .option('--victim <list>', `of ${siteVictims.join(',')}`, listOf(oneOf(siteVictims)), [])
