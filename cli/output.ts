@@ -3,6 +3,7 @@
  * stdout. Progress and hints always go to stderr.
  */
 import type { FailureReport } from '../contracts/failures.ts';
+import { textTable } from '../lib/table.ts';
 import type { ExitCode } from './exit-codes.ts';
 
 /** A command's result: fields for `--json`, lines of text, and the exit code. */
@@ -41,11 +42,7 @@ export const printable = (text: string): string =>
 
 /** Lines of a table, each column padded to its widest cell. */
 export function table(head: readonly string[], rows: readonly (readonly string[])[]): string[] {
-  const all = [head, ...rows].map((row) => row.map(printable));
-  const widths = head.map((_, column) =>
-    Math.max(...all.map((row) => (row[column] ?? '').length)));
-  return all.map((row) =>
-    row.map((cell, column) => cell.padEnd(widths[column] ?? 0)).join('  ').trimEnd());
+  return textTable([head, ...rows].map((row) => row.map(printable)));
 }
 
 /** Prints a result. `command` is the command's name in the JSON object. */

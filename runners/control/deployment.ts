@@ -1,6 +1,6 @@
 /** Selects the control worker version that receives new workflows. */
-import { setTimeout as sleep } from 'node:timers/promises';
 import type { Client } from '@temporalio/client';
+import { retryOnError } from '../../lib/poll.ts';
 
 /** The server learns of a version when its first poll arrives. */
 const registrationMsMax = 30_000;
@@ -36,21 +36,15 @@ export async function makeCurrent(
   const { deploymentName, buildId } = version;
   const { workflowService } = client;
   const namespace = client.options.namespace;
-  const deadline = performance.now() + registrationMsMax;
-  for (;;) {
-    try {
-      const { current, conflictToken } = await describeDeployment(client, deploymentName);
-      if (current === buildId) return true;
-      if (current !== '' && takeOver === 'first') return false;
-      await workflowService.setWorkerDeploymentCurrentVersion({
-        namespace, deploymentName, buildId, conflictToken, identity: 'novacron-control',
-        // Old builds may poll queues that a new one does not have; there is one queue here.
-        ignoreMissingTaskQueues: true,
-      });
-      return true;
-    } catch (error) {
-      if (performance.now() > deadline) throw error;
-      await sleep(pollEveryMs);
-    }
-  }
+  return await retryOnError(async () => {
+    const { current, conflictToken } = await describeDeployment(client, deploymentName);
+    if (current === buildId) return true;
+    if (current !== '' && takeOver === 'first') return false;
+    await workflowService.setWorkerDeploymentCurrentVersion({
+      namespace, deploymentName, buildId, conflictToken, identity: 'novacron-control',
+      // Old builds may poll queues that a new one does not have; there is one queue here.
+      ignoreMissingTaskQueues: true,
+    });
+    return true;
+  }, { timeoutMs: registrationMsMax, intervalMs: pollEveryMs });
 }

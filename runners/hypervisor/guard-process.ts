@@ -8,6 +8,7 @@ import { open, readdir, readFile, rm } from 'node:fs/promises';
 import { z } from 'zod';
 import { CodedError } from '../../contracts/failures.ts';
 import type { Incarnation } from '../../contracts/identity.ts';
+import { pollUntil } from '../../lib/poll.ts';
 import { readChecked, readTail } from './durable-file.ts';
 import type { VmIdentity, VmPaths } from './vm-directory.ts';
 
@@ -195,17 +196,17 @@ async function awaitGuardFile(
   options: LaunchOptions,
   failed: Promise<string | null>,
 ): Promise<GuardedVmm> {
-  const until = Date.now() + launchTimeoutMs;
   let why: string | null = null;
   void failed.then((reason) => {
     why = reason;
   });
-  while (Date.now() < until && why === null) {
+  const found = await pollUntil(async () => {
+    if (why !== null) return 'failed';
     const guard = await readGuard(options.paths);
-    if (guard !== null) return guard;
-    if ((await readExit(options.paths)) !== null) why = 'the VMM ended at once';
-    await pause(pollEveryMs);
-  }
+    if (guard === null && (await readExit(options.paths)) !== null) why = 'the VMM ended at once';
+    return guard;
+  }, { timeoutMs: launchTimeoutMs, intervalMs: pollEveryMs });
+  if (found !== null && found !== 'failed') return found;
   throw await startFailure(options.paths, why ?? `no guard.json in ${launchTimeoutMs} ms`);
 }
 

@@ -4,6 +4,7 @@
  */
 import { CodedError } from '../../contracts/failures.ts';
 import type { VmName } from '../../contracts/identity.ts';
+import { retryOnError } from '../../lib/poll.ts';
 import { isVmmAlive, launchTimeoutMs, startFailure, type GuardedVmm } from './guard-process.ts';
 import { QmpClient } from './qmp/client.ts';
 import type { VmPaths } from './vm-directory.ts';
@@ -43,19 +44,15 @@ export class MonitorConnections {
 
   /** Connects to a VMM that was started a moment ago. Failure: vm/start-failed with its log. */
   async awaitFresh(vm: VmName, paths: VmPaths, guard: GuardedVmm): Promise<VmMonitor> {
-    const until = Date.now() + launchTimeoutMs;
-    for (;;) {
-      try {
-        return this.#keep(vm, await QmpClient.connect({ socketPath: paths.qmpSocket }));
-      } catch (error) {
-        if (!(error instanceof CodedError && error.code === 'vmm/gone')) throw error;
-        if (!(await isVmmAlive(guard))) throw await startFailure(paths, 'the VMM ended');
-        if (Date.now() > until) throw error;
-      }
-      await new Promise((resolve) => {
-        setTimeout(resolve, retryEveryMs);
+    const isTransient = (error: unknown): boolean =>
+      error instanceof CodedError && error.code === 'vmm/gone';
+    const connect = (): Promise<QmpClient> =>
+      QmpClient.connect({ socketPath: paths.qmpSocket }).catch(async (error: unknown) => {
+        const hasEnded = isTransient(error) && !(await isVmmAlive(guard));
+        throw hasEnded ? await startFailure(paths, 'the VMM ended') : error;
       });
-    }
+    return this.#keep(vm, await retryOnError(connect,
+      { timeoutMs: launchTimeoutMs, intervalMs: retryEveryMs, isTransient }));
   }
 
   #keep(vm: VmName, qmp: QmpClient): VmMonitor {

@@ -6,8 +6,8 @@
 import { existsSync } from 'node:fs';
 import { rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
 import type { VmName } from '../../../contracts/identity.ts';
+import { pollUntil } from '../../../lib/poll.ts';
 
 const pollEveryMs = 20;
 /** Longest hold, ms, in case the process that created the file died. */
@@ -27,8 +27,6 @@ export async function holdBeforeResume(
   const { hold, held } = holdFiles(directory, vm);
   if (!existsSync(hold)) return;
   await writeFile(held, '');
-  for (const end = performance.now() + msMax; existsSync(hold) && performance.now() < end;) {
-    await sleep(pollEveryMs);
-  }
+  await pollUntil(() => !existsSync(hold), { timeoutMs: msMax, intervalMs: pollEveryMs });
   await rm(held, { force: true });
 }

@@ -2,6 +2,7 @@
 import { Counter, Gauge } from 'prom-client';
 import type { Registry } from 'prom-client';
 import type { GossipedHost } from '../../../contracts/host-capacity.ts';
+import { quantile } from '../../../lib/quantile.ts';
 
 export interface GossipStats {
   readonly heard: () => readonly GossipedHost[];
@@ -29,12 +30,11 @@ export function registerGossipMetrics(
     name: 'novacron_gossip_age_seconds', registers, labelNames: ['of'],
     help: 'Age of the capacity reports received from the hosts that are up',
     collect() {
-      const ages = heard().flatMap(({ isUp, room }) => (isUp && room !== null ? [room.ageMs] : []))
-        .toSorted((a, b) => a - b);
+      const ages = heard().flatMap(({ isUp, room }) => (isUp && room !== null ? [room.ageMs] : []));
       this.reset();
       if (ages.length === 0) return;
-      this.set({ of: 'median' }, (ages[ages.length >> 1] ?? 0) / 1_000);
-      this.set({ of: 'oldest' }, (ages.at(-1) ?? 0) / 1_000);
+      this.set({ of: 'median' }, quantile(ages, 0.5, 'upper') / 1_000);
+      this.set({ of: 'oldest' }, quantile(ages, 1) / 1_000);
     },
   });
   const count = (name: string, help: string, counts: Readonly<Record<string, number>>): void => {

@@ -6,11 +6,11 @@
 import { spawn } from 'node:child_process';
 import { access, open, readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { z } from 'zod';
 import { CodedError } from '../../../contracts/failures.ts';
 import { identityUri, type VmName } from '../../../contracts/identity.ts';
 import { sharedDisks, type VmSpec } from '../../../contracts/runner.ts';
+import { pollUntil } from '../../../lib/poll.ts';
 import { readChecked, writeDurably } from '../durable-file.ts';
 import { processStartTime, signalProcess } from '../guard-process.ts';
 import type { VmPaths } from '../vm-directory.ts';
@@ -122,11 +122,10 @@ async function startLink({ config, vm, spec, paths, uid }: Links, disk: string):
   } finally {
     await log.close();
   }
-  const until = Date.now() + readyMsMax;
-  while (ended === null && Date.now() < until) {
-    // Written last: the socket is there.
-    if (await access(record).then(() => true, () => false)) return;
-    await sleep(pollEveryMs);
-  }
+  // The link writes its record last, after it has opened the socket.
+  const isReady = await pollUntil(
+    () => ended !== null || access(record).then(() => true, () => false),
+    { timeoutMs: readyMsMax, intervalMs: pollEveryMs });
+  if (isReady && ended === null) return;
   throw new CodedError('vm/start-failed', `the link of disk ${disk}: ${ended ?? 'not ready'}`);
 }
