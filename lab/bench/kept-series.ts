@@ -8,6 +8,7 @@ import { cpus, release } from 'node:os';
 import { basename } from 'node:path';
 import { z } from 'zod';
 import { formatBytes } from '../../contracts/units.ts';
+import { markdownTable } from '../../lib/table.ts';
 import { commitOf } from '../faults/campaign-run.ts';
 import { resultsFile } from '../installed-files.ts';
 import { barChart } from './bar-chart.ts';
@@ -82,12 +83,12 @@ const chartOf = (index: number): string => `moves-${index + 1}.svg`;
 const goodRunsOf = ({ runs, completed, linkLate }: Kept): string =>
   `${completed} of ${runs - linkLate}`;
 
-const rowOf = (kept: Kept): string =>
-  `| ${kept.engine} | ${goodRunsOf(kept)} | ${columns.map(({ name, text }) => {
+const rowOf = (kept: Kept): string[] =>
+  [kept.engine, goodRunsOf(kept), ...columns.map(({ name, text }) => {
     const shown = kept.figures[name];
     return shown === undefined ? '-'
       : `${text(shown.median)} (${text(shown.min)} to ${text(shown.max)})`;
-  }).join(' | ')} |`;
+  })];
 
 const panelsOf = ({ engines }: KeptSeries): Panel[] =>
   compared.map(({ name, title, text }) => ({
@@ -105,13 +106,15 @@ function beside(own: Kept, peers: readonly Kept[], { name, text }: Column): stri
   return best === Infinity ? text(median) : `${text(median)} (${(median / best).toFixed(2)})`;
 }
 
-function overviewRows({ command, date, engines }: KeptSeries, index: number): string[] {
+function overviewRows({ command, date, engines }: KeptSeries, index: number): string[][] {
   const kindOf = ({ engine }: Kept): string | undefined => engine.split(', ')[1];
   return engines.filter(isOwn).map((own, row) => {
     const peers = engines.filter((one) => !isOwn(one) && kindOf(one) === kindOf(own));
     const series = `[${index + 1}](${chartOf(index)}), ${date}: \`${command}\``;
-    return `| ${row === 0 ? series : ''} | ${kindOf(own) ?? ''} | ${goodRunsOf(own)} | ${
-      compared.map((column) => beside(own, peers, column)).join(' | ')} |`;
+    return [
+      row === 0 ? series : '', kindOf(own) ?? '', goodRunsOf(own),
+      ...compared.map((column) => beside(own, peers, column)),
+    ];
   });
 }
 
@@ -123,10 +126,10 @@ export function withOverview(page: string, text: string): string {
   return [
     page.slice(0, page.indexOf(begin) + begin.length), '',
     `Machines: ${[...new Set(latest.map(({ machine }) => machine))].join('; ')}.`, '',
-    `| chart, date, \`npm run bench --\` | trip | good runs | ${
-      compared.map(({ title }) => title).join(' | ')} |`,
-    `|---|---|---|${compared.map(() => '---|').join('')}`,
-    ...latest.flatMap(overviewRows), '', page.slice(page.indexOf(end)),
+    ...markdownTable([
+      'chart, date, `npm run bench --`', 'trip', 'good runs', ...compared.map(({ title }) => title),
+    ], latest.flatMap(overviewRows)),
+    '', page.slice(page.indexOf(end)),
   ].join('\n');
 }
 
@@ -136,9 +139,8 @@ export function seriesPages(text: string): Record<string, string> {
   const sections = latest.flatMap((one, index) => [
     `## \`npm run bench -- ${one.command}\``, '',
     `${one.date}, commit ${one.commit}, ${one.machine}.`, '',
-    `| engine | good runs | ${columns.map(({ title }) => title).join(' | ')} |`,
-    `|---|---|${columns.map(() => '---|').join('')}`,
-    ...one.engines.map(rowOf), '',
+    ...markdownTable(
+      ['engine', 'good runs', ...columns.map(({ title }) => title)], one.engines.map(rowOf)), '',
     `![Medians of each engine, with their spread](${chartOf(index)})`, '',
   ]);
   return {

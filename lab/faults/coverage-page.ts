@@ -3,6 +3,7 @@
  * Of several runs of a cell the last one counts. Pure.
  */
 import { quantile } from '../../lib/quantile.ts';
+import { markdownTable } from '../../lib/table.ts';
 import { cellsOf, nameOfCell, obstacleOf, wayTo } from './cells.ts';
 import { coveredBy, isCell, known, linesOf, resultLine, wasTried } from './results.ts';
 import type { ResultLine } from './results.ts';
@@ -56,16 +57,14 @@ export const groupedBy = <L>(lines: readonly L[], nameOf: (line: L) => string): 
 function tableBy(
   name: string, lines: readonly ResultLine[], nameOf: (line: ResultLine) => string,
 ): string[] {
-  return [
-    `| ${name} | cells | outcomes | guest answers after | ended after | sent again if completed |`,
-    '|---|---|---|---|---|---|',
-    ...groupedBy(lines, nameOf).map(([group, of]) =>
-      `| ${group} | ${of.length} | ${endsOf(of)} | ${
-        medianAndWorst(known(of.map(({ recoveredMs }) => recoveredMs)), seconds)} | ${
-        medianAndWorst(known(of.map(({ endedMs }) => endedMs)), seconds)} | ${
-        medianAndWorst(known(of.map(sentAgainShare)), percent)} |`),
-    '',
-  ];
+  return [...markdownTable(
+    [name, 'cells', 'outcomes', 'guest answers after', 'ended after', 'sent again if completed'],
+    groupedBy(lines, nameOf).map(([group, of]) => [
+      group, of.length, endsOf(of),
+      medianAndWorst(known(of.map(({ recoveredMs }) => recoveredMs)), seconds),
+      medianAndWorst(known(of.map(({ endedMs }) => endedMs)), seconds),
+      medianAndWorst(known(of.map(sentAgainShare)), percent),
+    ])), ''];
 }
 
 /** The last run of each cell that can still be tried. */
@@ -182,16 +181,14 @@ export function coveragePage(
       + `${endsOf(runs)}. Not counted: ${untried} runs in which the phase was not reached or `
       + `the lab failed. In ${idle} of the counted runs, the victim of \`oom\` allocated nothing `
       + 'and survived.', '',
-    '| check | latest run of each cell | all runs |', '|---|---|---|',
-    ...Object.entries(counted).map(([what, count]) =>
-      `| ${what} | ${count(latest)} | ${count(runs)} |`), '',
+    ...markdownTable(['check', 'latest run of each cell', 'all runs'],
+      Object.entries(counted).map(([what, count]) => [what, count(latest), count(runs)])), '',
     ...(halfSeen === 0 ? [] : [
       `${halfSeen} runs did not check for orphaned VMMs and guards, or for a guest counter that `
         + 'went backwards. That includes the latest run of '
         + `${coveredBy(latest).size - coveredBy(latest.filter(isWholeSeen)).size} cells.`, '']),
-    '| combination | covered | of | impossible |', '|---|---|---|---|',
-    ...counts.map(({ kind, covered, possible, impossible }) =>
-      `| ${kind} | ${covered} | ${possible} | ${impossible.length} |`), '',
+    ...markdownTable(['combination', 'covered', 'of', 'impossible'],
+      counts.map((one) => [one.kind, one.covered, one.possible, one.impossible.length])), '',
     '## Violations in the latest run of a cell', '',
     ...(bad.length === 0 ? ['None.'] : bad.map(badRun)), '',
     '## Violations that did not recur when the cell was rerun', '',

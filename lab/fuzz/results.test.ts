@@ -18,6 +18,6 @@ test('the target with the least CPU time is next, and the page hides no crash', 
       ({ kind: 'fuzz', commit: 'c', seed: 1, target, cpuSeconds, ...readOutput(output, exitCode) }));
   expect([nextTarget(['a', 'b'], lines), nextTarget(['a', 'new'], lines)]).toEqual(['b', 'new']);
   const page = fuzzPage(lines.map((line) => JSON.stringify(line)).join('\n'));
-  expect(page).toContain('| **all** | 1.8 | 3,600 |  | 31 | 1 |');
+  expect(page).toContain('| **all** | 1.8 | 3,600 | | 31 | 1 |');
   expect(page).toContain('- b (c): exit 77');
 });

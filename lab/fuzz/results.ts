@@ -1,5 +1,7 @@
 /** Results of fuzzing: a JSON line for each turn of a target, their sums, and their page. Pure. */
 import { z } from 'zod';
+import { markdownTable } from '../../lib/table.ts';
+import type { Cell } from '../../lib/table.ts';
 import { linesOf } from '../faults/results.ts';
 
 /** One line of the file. */
@@ -49,10 +51,10 @@ export function nextTarget(
 /** Text of docs/measurements/fuzz.md for the text of the file of results. */
 export function fuzzPage(results: string): string {
   const lines = linesOf(results, fuzzLine);
-  const row = (name: string, of: readonly FuzzLine[], edges: number | string = ''): string => {
+  const row = (name: string, of: readonly FuzzLine[], edges: Cell = ''): Cell[] => {
     const { cpuMinutes, inputs, crashes } = totalsOf(of);
-    return `| ${name} | ${cpuMinutes.toFixed(1)} | ${inputs.toLocaleString('en')} | ${edges} | ${
-      Math.max(0, ...of.map(({ peakMib }) => peakMib))} | ${crashes} |`;
+    const peak = Math.max(0, ...of.map(({ peakMib }) => peakMib));
+    return [name, cpuMinutes.toFixed(1), inputs.toLocaleString('en'), edges, peak, crashes];
   };
   const crashes = lines.filter(({ crash }) => crash !== null)
     .map(({ target, commit, crash }) => `- ${target} (${commit}): ${crash}`);
@@ -60,11 +62,12 @@ export function fuzzPage(results: string): string {
     '# Fuzzing results', '',
     'Generated from [fuzz.jsonl](fuzz.jsonl) by `node infra/docs/generate.mjs`;',
     '[the guide](../testing/fuzzing.md) describes the targets.', '',
-    '| target | CPU minutes | inputs | edges reached | peak memory, MiB | crashes |',
-    '|---|---|---|---|---|---|',
-    ...[...Map.groupBy(lines, ({ target }) => target)]
-      .map(([target, of]) => row(target, of, of.at(-1)?.edges)),
-    row('**all**', lines), '',
+    ...markdownTable(
+      ['target', 'CPU minutes', 'inputs', 'edges reached', 'peak memory, MiB', 'crashes'], [
+        ...[...Map.groupBy(lines, ({ target }) => target)]
+          .map(([target, of]) => row(target, of, of.at(-1)?.edges)),
+        row('**all**', lines),
+      ]), '',
     '## Crashes', '', ...(crashes.length === 0 ? ['None.'] : crashes), '',
   ].join('\n');
 }

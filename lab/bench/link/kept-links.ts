@@ -4,6 +4,7 @@
  */
 import { appendFileSync } from 'node:fs';
 import { z } from 'zod';
+import { markdownTable } from '../../../lib/table.ts';
 import { resultsFile } from '../../installed-files.ts';
 import { barChart } from '../bar-chart.ts';
 import type { Panel } from '../bar-chart.ts';
@@ -52,10 +53,8 @@ const columns: Record<string, (figure: LinkFigure, link: number | null) => strin
 export function linkTable({ figures, linkBytesPerSecond: link }: KeptLink): string[] {
   const shown = Object.entries(columns)
     .filter(([, cell]) => figures.some((figure) => cell(figure, link) !== null));
-  return [
-    shown.map(([title]) => title), shown.map(() => '---'),
-    ...figures.map((figure) => shown.map(([, cell]) => cell(figure, link) ?? '-')),
-  ].map((cells) => `| ${cells.join(' | ')} |`);
+  return markdownTable(shown.map(([title]) => title),
+    figures.map((figure) => shown.map(([, cell]) => cell(figure, link) ?? '-')));
 }
 
 const panelOf = ({ command, figures }: KeptLink): Panel => ({

@@ -1,6 +1,7 @@
 /** Results of the link campaign: a JSON line a run, which of them count, and their page. Pure. */
 import { z } from 'zod';
 import { quantile } from '../../../lib/quantile.ts';
+import { markdownTable } from '../../../lib/table.ts';
 import { endsOf, groupedBy, medianAndWorst, megabytes, seconds } from '../coverage-page.ts';
 import { known, linesOf } from '../results.ts';
 import { linkFaults, linkPhases, nameOfLinkCell } from './cells.ts';
@@ -66,7 +67,7 @@ function table(runs: readonly LinkRunLine[], all: readonly LinkRunLine[]): strin
     ];
   });
   const head = ['fault', 'runs', 'outcomes', 'ended after', 'sent', 'lost', 'sent again'];
-  return [head, head.map(() => '---'), ...rows].map((row) => `| ${row.join(' | ')} |`);
+  return markdownTable(head, rows);
 }
 
 const listOf = (lines: readonly LinkRunLine[]): string[] => (lines.length === 0 ? ['None.']

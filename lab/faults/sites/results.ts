@@ -1,5 +1,6 @@
 /** Results of a campaign between sites: a JSON line a run, and the page that sums them up. Pure. */
 import { z } from 'zod';
+import { markdownTable } from '../../../lib/table.ts';
 import { groupedBy, endsOf, medianAndWorst, seconds } from '../coverage-page.ts';
 import { known, linesOf, withoutFolders } from '../results.ts';
 import {
@@ -45,15 +46,13 @@ export const wasSiteTried = ({ outcome }: SiteRunLine): boolean =>
 
 const tableBy = (
   name: keyof SiteCell, lines: readonly SiteRunLine[],
-): string[] => [
-  `| ${name} | runs | outcomes | guest answers after | one site owns it after |`,
-  '|---|---|---|---|---|',
-  ...groupedBy(lines, (line) => line[name]).map(([group, of]) =>
-    `| ${group} | ${of.length} | ${endsOf(of)} | ${
-      medianAndWorst(known(of.map(({ recoveredMs }) => recoveredMs)), seconds)} | ${
-      medianAndWorst(known(of.map(({ endedMs }) => endedMs)), seconds)} |`),
-  '',
-];
+): string[] => [...markdownTable(
+  [name, 'runs', 'outcomes', 'guest answers after', 'one site owns it after'],
+  groupedBy(lines, (line) => line[name]).map(([group, of]) => [
+    group, of.length, endsOf(of),
+    medianAndWorst(known(of.map(({ recoveredMs }) => recoveredMs)), seconds),
+    medianAndWorst(known(of.map(({ endedMs }) => endedMs)), seconds),
+  ])), ''];
 
 /** What is left to be tried: pairs that some cell could still serve, by kind. */
 function openGoals(tried: readonly SiteCell[]): string[] {
@@ -62,8 +61,8 @@ function openGoals(tried: readonly SiteCell[]): string[] {
     .filter((cell) => obstacleOfSite(cell) === null);
   const goals = [...new Set(possible.flatMap((cell) => [...siteGoals(cell).keys()]))];
   const kinds = Map.groupBy(goals, (goal) => goal.slice(0, goal.indexOf(':')));
-  return [...kinds].map(([kind, of]) =>
-    `| ${kind} | ${of.filter((goal) => served.has(goal)).length} | ${of.length} |`);
+  return markdownTable(['combination', 'covered', 'of'], [...kinds].map(([kind, of]) =>
+    [kind, of.filter((goal) => served.has(goal)).length, of.length]));
 }
 
 const badRun = (line: SiteRunLine): string =>
@@ -102,7 +101,7 @@ export function sitesPage(results: string): string {
     `Worst case: ${largest((line) => line.vcpuRunningMax)} copy running and `
       + `${largest((line) => line.effectiveMax)} effective at once, `
       + `${runs.reduce((sum, line) => sum + (line.lostWrites ?? 0), 0)} acknowledged writes lost.`,
-    '', '| combination | covered | of |', '|---|---|---|', ...openGoals(runs), '',
+    '', ...openGoals(runs), '',
     '## Violations in the latest run of a cell', '',
     ...(bad.length === 0 ? ['None.'] : bad.map(badRun)), '',
     '## Violations that did not recur when the cell was rerun', '',
