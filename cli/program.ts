@@ -8,6 +8,7 @@ import type { FailureReport } from '../contracts/failures.ts';
 import { version } from '../lib/installation.ts';
 import { addCertCommands } from './commands/cert.ts';
 import { addChildCommands, childPrograms } from './commands/children.ts';
+import { addClusterCommands } from './commands/cluster.ts';
 import { addCompletionCommands } from './commands/completion.ts';
 import { addEvacuationCommands } from './commands/evacuation.ts';
 import { addFailoverCommand } from './commands/failover.ts';
@@ -18,6 +19,7 @@ import { addMigrationCommands } from './commands/migration.ts';
 import { addOwnerCommand } from './commands/owner.ts';
 import { addRebalanceCommand } from './commands/rebalance.ts';
 import { addSiteCommands } from './commands/site.ts';
+import { addStatusCommand } from './commands/status.ts';
 import { addVmCommands } from './commands/vm.ts';
 import { addWhyCommand } from './commands/why.ts';
 import type { Backend } from '../client/backend.ts';
@@ -62,6 +64,8 @@ function buildTree({ world, run, backend }: { world: World; run: Run; backend: B
       run.result = await action(...args.slice(0, -1) as Parameters<typeof action>);
     }),
   };
+  addClusterCommands(program, context);
+  addStatusCommand(program, context);
   addHostCommands(program, context);
   addVmCommands(program, context);
   addMigrateCommand(program, context);

@@ -14,9 +14,12 @@ import type { VmName } from '../contracts/identity.ts';
 
 /** The longest line is a reply that lists all VMs of one host. */
 export const localLineBytesMax = 256 * 1024;
-/** Only `stop` waits, for the guest's shutdown; other requests return at once. */
+/** Only `stop` and `shutdown` wait, for guests; other requests return at once. */
 const answerTimeoutMs = 5_000;
 const stopTimeoutMs = 10 * 60_000;
+
+/** File in a runner's runtimeDir that keeps guests off after `shutdown`. */
+export const shutdownFlagName = 'shutdown';
 
 const vm = z.string().refine(
   isVmName, "1 to 40 of a-z, 0-9 and '-', starting with a letter");
@@ -37,6 +40,10 @@ export const localRequest = z.discriminatedUnion('op', [
     version: z.literal(1), op: z.literal('stop'), vm,
     /** How long the guest may take to shut down before its VMM is ended, ms; 0 ends it at once. */
     graceMs: z.int().min(0).max(stopTimeoutMs),
+  }),
+  /** Powers all guests down for a reboot; they stay wanted and boot again afterwards. */
+  z.strictObject({
+    version: z.literal(1), op: z.literal('shutdown'), graceMs: z.int().min(0).max(stopTimeoutMs),
   }),
 ]);
 export type LocalRequest = z.infer<typeof localRequest>;
@@ -80,6 +87,12 @@ export const localBaseline = z.strictObject({
 });
 export type LocalBaseline = z.infer<typeof localBaseline>;
 
+/** `killed`: the guest did not power off in time. */
+const guestShutdown = z.strictObject({
+  vm: z.string(), result: z.enum(['powered-off', 'killed', 'not-running', 'failed']),
+});
+export type GuestShutdown = z.infer<typeof guestShutdown>;
+
 const failureAnswer = z.strictObject({
   version: z.literal(1), ok: z.literal(false),
   failure: z.looseObject({ code: z.string().refine(isFailureCode), detail: z.string() }),
@@ -90,6 +103,8 @@ const answerOf = {
   finish: z.strictObject({ version: z.literal(1), ok: z.literal(true) }),
   stop: z.strictObject({ version: z.literal(1), ok: z.literal(true),
     runState: localVm.shape.runState }),
+  shutdown: z.strictObject({ version: z.literal(1), ok: z.literal(true),
+    vms: z.array(guestShutdown) }),
   console: z.strictObject({ version: z.literal(1), ok: z.literal(true) }),
   baselines: z.strictObject({ version: z.literal(1), ok: z.literal(true),
     baselines: z.array(localBaseline) }),
@@ -159,7 +174,8 @@ export async function askHost<Op extends Exclude<LocalRequest['op'], 'console'>>
     readonly socketPath: string; readonly request: LocalRequest & { readonly op: Op };
   },
 ): Promise<LocalAnswer<Op>> {
-  const timeoutMs = request.op === 'stop' ? stopTimeoutMs : answerTimeoutMs;
+  const timeoutMs = request.op === 'stop' ? stopTimeoutMs
+    : request.op === 'shutdown' ? 3 * stopTimeoutMs : answerTimeoutMs;
   const { socket, line } = await firstLine({ socketPath, request, timeoutMs });
   socket.destroy();
   return readAnswer(request.op as Op, line);

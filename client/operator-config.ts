@@ -36,6 +36,8 @@ export const operatorConfig = z.strictObject({
   revokedPath: path.optional(),
   /** Folder of the certificate authority; only where this machine holds it. */
   certificatesDir: path.optional(),
+  /** The authority's endpoint, for `novacron status`, `join-token` and `cert renew`. */
+  authority: ledgerPlace.optional(),
   /** Hosts whose local socket this machine can reach: the lab's, or the host itself. */
   hosts: z.record(z.string(), z.looseObject({ localSocket: path.optional() })),
 });

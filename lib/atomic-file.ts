@@ -3,7 +3,7 @@
  * part, even after a power cut.
  */
 import { randomBytes } from 'node:crypto';
-import { mkdir, open, rename, rm } from 'node:fs/promises';
+import { mkdir, open, rename, rm, stat } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { CodedError } from '../contracts/failures.ts';
 
@@ -20,17 +20,23 @@ export interface AtomicWrite {
   readonly path: string;
   readonly data: string | Uint8Array;
   readonly mode: number;
+  /** Owner of a secret file that root writes. Default: that of the file it replaces. */
+  readonly owner?: { readonly uid: number; readonly gid: number };
 }
 
 /** Replaces a file as a whole: temporary file beside it, fsync, rename, fsync of the folder. */
-export async function writeFileAtomically({ path, data, mode }: AtomicWrite): Promise<void> {
+export async function writeFileAtomically({ path, data, mode, owner }: AtomicWrite): Promise<void> {
   const folder = dirname(path);
   await mkdir(folder, { recursive: true, mode: 0o755 });
+  const { uid, gid } = owner ?? await stat(path).catch(() => ({ uid: 0, gid: 0 }));
   const temporary = `${path}.${randomBytes(6).toString('hex')}.new`;
   try {
     const file = await open(temporary, 'wx', mode);
     try {
       await file.chmod(mode);
+      // Only a secret file needs its owner, and not every root service may change owners.
+      const isPrivate = (mode & 0o004) === 0;
+      if (isPrivate && uid !== 0 && process.getuid?.() === 0) await file.chown(uid, gid);
       await file.writeFile(data);
       await file.sync();
     } finally {

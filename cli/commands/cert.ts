@@ -7,7 +7,10 @@ import { identityUri } from '../../contracts/identity.ts';
 import { createAuthority, defaultValidDays, issueCertificate, listCertificates, parseIdentityText,
   rotateCertificate } from '../../lib/pki/certificates.ts';
 import type { IssuedFiles } from '../../lib/pki/certificates.ts';
-import { createJoinToken, serveEnrolment } from '../../lib/pki/enrolment.ts';
+import { renewCertificate } from '../../lib/pki/authority-client.ts';
+import { serveAuthority } from '../../lib/pki/authority-endpoint.ts';
+import { expiryText } from '../../lib/pki/expiry.ts';
+import { createJoinToken } from '../../lib/pki/join-token.ts';
 import { createPayloadKeys, rotatePayloadKeys } from '../../lib/codec/payload-keys.ts';
 import { createRevocationList, openRevocationList, packRevocations, revokeCertificates,
 } from '../../lib/pki/revocation.ts';
@@ -150,19 +153,29 @@ async function serve(
   const { world } = context;
   const dir = await authorityDir(context, options);
   const { address, port } = readEndpoint({ text: options.listen, option: '--listen' });
-  const material = await issueCertificate({ dir, identity: { role: 'control', name: 'enrolment' },
-    addresses: [], validDays: 1, nowMs: world.now() });
   let enrolledCount = 0;
-  const server = await serveEnrolment({ dir, address, port, material, now: world.now,
-    onEnrolled: () => {
-      enrolledCount += 1;
-      world.stderr.write('a host has joined\n');
+  const server = await serveAuthority({ dir, address, port, now: world.now,
+    onIssued: (kind, { identity: { role, name } }) => {
+      if (kind !== 'renew') enrolledCount += 1;
+      world.stderr.write(kind === 'renew' ? `renewed ${role}/${name}\n` : 'a host has joined\n');
     } });
   world.stderr.write(`enrolment endpoint on ${address}:${server.port}; Ctrl-C ends it\n`);
   await world.interrupted;
   await server.close();
   const joined = `${enrolledCount} ${enrolledCount === 1 ? 'host' : 'hosts'} joined`;
   return done({ address, port: server.port, enrolledCount }, [joined]);
+}
+
+async function renew(context: Context): Promise<CommandResult> {
+  const { authority: endpoint, tls: material } = await context.backend.config();
+  if (endpoint === undefined) {
+    throw new CodedError('input/invalid', "the configuration does not name the authority's "
+      + 'endpoint; add "authority": { "address": "198.18.0.5", "port": 7440 }');
+  }
+  const nowMs = context.world.now();
+  const { isRenewed, serial, notAfterMs } = await renewCertificate({ endpoint, material, nowMs });
+  return done({ isRenewed, serial, notAfterMs }, [`${material.certPath} ${
+    isRenewed ? 'was renewed and' : 'is not due yet; it'} ${expiryText({ notAfterMs }, nowMs)}`]);
 }
 
 async function payloadKeys(
@@ -178,7 +191,7 @@ const collect = (value: string, before: readonly string[]): readonly string[] =>
 export function addCertCommands(program: Command, context: Context): void {
   const { act } = context;
   const cert = program.command('cert').description(
-    'certificates: issue, rotate, revoke, join tokens');
+    'certificates: issue, renew, rotate, revoke, join tokens');
   const dir = ['--dir <dir>', 'directory of the authority'] as const;
   const address = ['--address <address>', 'IP address or DNS name to include; repeatable', collect,
     [] as readonly string[]] as const;
@@ -195,6 +208,8 @@ export function addCertCommands(program: Command, context: Context): void {
       'issue a new key and certificate with the same identity and addresses')
     .option(...dir).option('--out <dir>', 'output directory'),
   (text: string, options: Place & { out?: string }) => rotate(context, text, options));
+  act(cert.command('renew').description("renew this operator's certificate if it is due"),
+    () => renew(context));
   act(cert.command('revoke <serial-or-identity>').description('revoke certificates immediately')
     .option(...dir).option('--reason <text>', 'reason to record', 'revoked by the operator'),
   (text: string, options: Place & { reason: string }) => revoke(context, text, options));
@@ -212,7 +227,7 @@ export function addCertCommands(program: Command, context: Context): void {
     .option(...dir).option(...address).option('--valid <time>', 'at most 24h', '1h'),
   (name: string, options: Place & { endpoint: string; address: string[]; valid: string }) =>
     joinToken(context, name, options));
-  act(cert.command('serve').description('enrolment endpoint for `host join`, until Ctrl-C')
+  act(cert.command('serve').description('serve enrolment and renewal until Ctrl-C')
     .requiredOption('--listen <address:port>', 'management address').option(...dir),
   (options: Place & { listen: string }) => serve(context, options));
 }

@@ -4,7 +4,7 @@ import type { Command } from 'commander';
 import type { HostStatus } from '../../contracts/gossip-view.ts';
 import { formatBytes, formatMillis } from '../../contracts/units.ts';
 import type { Bytes } from '../../contracts/units.ts';
-import { enrolHost } from '../../lib/pki/enrolment.ts';
+import { enrolHost } from '../../lib/pki/authority-client.ts';
 import type { Host } from '../../client/hosts.ts';
 import type { Context } from '../context.ts';
 import { exitCodes } from '../exit-codes.ts';
@@ -102,7 +102,7 @@ async function joinHost(
       `${host} has its certificate (serial ${serial}, until ${new Date(notAfterMs).toISOString()})`,
       `  ${certPath}`, `  ${keyPath}`, `  ${caPath}`, `  ${revokedPath}`,
       '  name them in the configuration of its runner and start it; it joins the ledger by itself:',
-      `  see docs/operations/install.md, then \`novacron host show ${host}\``,
+      `  see docs/operations/production.md, then \`novacron host show ${host}\``,
     ],
   };
 }

@@ -13,6 +13,7 @@ import { failureConverter } from '../../lib/codec/failure-converter.ts';
 import { createPayloadCodec } from '../../lib/codec/payload-codec.ts';
 import { openPayloadKeys } from '../../lib/codec/payload-keys.ts';
 import { scriptPath } from '../../lib/installation.ts';
+import { currentApiKey, renewingCredentials } from './renewed-credentials.ts';
 
 /** The `temporal` section of a configuration file. */
 export const temporalTarget = z.strictObject({
@@ -110,18 +111,33 @@ const clientDataConverter = (payloadKeysPath: string | null): LoadedDataConverte
   payloadCodecs: payloadCodecsOf(payloadKeysPath),
 });
 
+/** Replaces credentials that were read once by ones that follow their files. */
+function renewing(
+  { address, tls, apiKeyPath }: TemporalTarget, options: TemporalConnectionOptions,
+): ConnectionOptions {
+  // The SDK does not combine an API key with custom credentials.
+  if (apiKeyPath !== undefined) {
+    return { ...options, apiKey: currentApiKey(apiKeyPath, options.apiKey ?? '') };
+  }
+  if (tls?.certPath === undefined || tls.keyPath === undefined) return options;
+  const { certPath, keyPath, serverName } = tls;
+  const { serverRootCACertificate: ca } = options.tls as TLSConfig;
+  return { ...options, ...renewingCredentials({ address, serverName, ca, certPath, keyPath }) };
+}
+
 /** Returns a connected client; close its connection when done. Throws temporal/unreachable. */
 export async function connectTemporal(
   target: TemporalTarget,
   payloadKeysPath: string | null,
 ): Promise<Client> {
-  const options = await temporalConnectionOptions(target);
+  const options = renewing(target, await temporalConnectionOptions(target));
   const dataConverter = clientDataConverter(payloadKeysPath);
   let connection: Connection;
   try {
     connection = await Connection.connect({
       ...options, connectTimeout: connectTimeoutMs,
-      channelArgs: { 'grpc.max_reconnect_backoff_ms': reconnectBackoffMsMax },
+      channelArgs: {
+        ...options.channelArgs, 'grpc.max_reconnect_backoff_ms': reconnectBackoffMsMax },
     });
   } catch (cause) {
     throw new CodedError('temporal/unreachable', target.address, cause);

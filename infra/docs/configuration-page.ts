@@ -14,6 +14,8 @@ const files = [
   ['Ledger', 'ledger.json', 'runners/config.ts', 'ledgerConfig'],
   ['Site replica', 'site.json', 'runners/config.ts', 'siteConfig'],
   ['Temporal TLS proxy', 'temporal-front.json', 'infra/temporal/front-config.ts', 'frontConfig'],
+  ['Authority', 'authority.json', 'infra/cluster/service-config.ts', 'authorityConfig'],
+  ['Certificate renewal', 'renewal.json', 'infra/cluster/service-config.ts', 'renewalConfig'],
   ['Command line', 'config.json', 'client/operator-config.ts', 'operatorConfig'],
 ] as const;
 
@@ -24,7 +26,7 @@ const preface = [
   '',
   'Unknown keys are refused. A nested key is required only if its parent is given. Sizes and',
   'durations may be written with a unit, such as `"64GiB"` or `"12s"`. For examples, see',
-  '[installing](../operations/install.md). The volume server\'s file is described under',
+  '[production](../operations/production.md). The volume server\'s file is described under',
   '[storage](../operations/storage.md#set-up-a-volume-server).',
 ];
 

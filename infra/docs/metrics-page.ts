@@ -12,6 +12,7 @@ type Register = (...parameters: unknown[]) => unknown;
  * serve them. The function is called with a registry and a placeholder; nothing is collected.
  */
 const sources: readonly (readonly [title: string, source: string, name: string])[] = [
+  ['Every process', 'runners/certificate-metrics.ts', 'registerCertificateMetrics'],
   ['Host runner', 'runners/host/host-metrics.ts', 'registerHostMetrics'],
   ['Host runner with gossip', 'runners/host/gossip/gossip-metrics.ts', 'registerGossipMetrics'],
   ['Ledger', 'runners/ledger/ledger-metrics.ts', 'registerLedgerMetrics'],

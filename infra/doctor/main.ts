@@ -3,6 +3,7 @@
  * Exit status 0 when VMs can run and move here, 1 when something that is needed is missing.
  */
 import { parseArgs } from 'node:util';
+import { certificateFindings } from './certificates.ts';
 import { engineOf, findingsOf } from './findings.ts';
 import { observeHost } from './observe.ts';
 
@@ -22,7 +23,7 @@ async function main(): Promise<number> {
     return 0;
   }
   const seen = await observeHost({ fresh: values.fresh === true });
-  const findings = findingsOf(seen);
+  const findings = [...findingsOf(seen), ...await certificateFindings(Date.now())];
   const engine = engineOf(seen);
   const isReady = findings.every(({ state }) => state !== 'missing');
   if (values.json === true) {

@@ -22,8 +22,8 @@ import { prepareNamespace } from './namespace.ts';
 import { serveTlsFront } from './tls-front.ts';
 
 const loopback = '127.0.0.1';
-/** A cold start with a new file takes 3.5 s on a busy machine. */
-const startMsMax = 60_000;
+/** A cold start with a new file takes 3.5 s on a busy machine, and minutes on an emulated one. */
+const startMsMax = 300_000;
 const retryEveryMs = 200;
 /** SQLite closes its file in this time; a kill is safe too, it has a journal. */
 const stopMsMax = 8_000;
@@ -62,7 +62,11 @@ function startServer(config: DevServerConfig): ChildProcess {
     ...Object.values(migrationSearchAttributes).flatMap(
       (name) => ['--search-attribute', `${name}=Keyword`],
     ),
-  ], { stdio: ['ignore', 'inherit', 'inherit'] });
+  ], {
+    stdio: ['ignore', 'inherit', 'inherit'],
+    // Otherwise the server reports its version and usage to Temporal's makers.
+    env: { ...process.env, TEMPORAL_VERSION_CHECK_DISABLED: '1' },
+  });
 }
 
 /** Connects as soon as the server responds; throws if the server exits first. */

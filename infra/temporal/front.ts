@@ -4,6 +4,7 @@
  * the ledger. It protects only if nothing else can reach the frontends. Logs a line with msg
  * "ready"; SIGTERM stops it.
  */
+import { connect } from 'node:net';
 import { pino, stdTimeFunctions } from 'pino';
 import { connectLedger } from '../../client/ledger-client.ts';
 import { followRevocations } from '../../client/revocation-feed.ts';
@@ -13,7 +14,7 @@ import { readConfig } from './config-file.ts';
 import { frontConfig } from './front-config.ts';
 import { serveTlsFront } from './tls-front.ts';
 
-const { listen, behind, tls, revokedPath, ledger: place } = readConfig(frontConfig);
+const { listen, behind, behindIsPlain, tls, revokedPath, ledger: place } = readConfig(frontConfig);
 const logger = pino({ base: { process: 'temporal-front' }, timestamp: stdTimeFunctions.isoTime });
 const revoked = openRevocationList({
   path: revokedPath, caPath: tls.caPath,
@@ -23,10 +24,10 @@ const ledger = connectLedger({ ...place, tls, revoked, logger });
 const unfollow = followRevocations({ ledger, revoked, log: logger });
 const front = await serveTlsFront({
   listen, tls, revoked, logger,
-  behind: () => connectTls({
+  behind: async () => (behindIsPlain ? connect(behind.port, behind.address) : connectTls({
     host: behind.address, port: behind.port, material: tls, revoked, protocol: 'h2',
     expected: [{ role: 'temporal' }],
-  }),
+  })),
 });
 for (const signal of ['SIGTERM', 'SIGINT'] as const) {
   process.once(signal, () => {

@@ -73,8 +73,10 @@ export async function serveTlsFront(options: TlsFrontOptions): Promise<TlsFront>
       socket.destroy();
     }
   });
-  server.on('tlsClientError', (error: Error) => {
-    logger.warn({ reason: error.message }, 'handshake refused');
+  server.on('tlsClientError', (error: NodeJS.ErrnoException) => {
+    // The command line probes the port before it connects.
+    const level = error.code === 'ECONNRESET' ? 'debug' : 'warn';
+    logger[level]({ reason: error.message }, 'handshake refused');
   });
   server.maxConnections = connectionCountMax;
   const stopFollowing = followMaterial({ server, material: tls });

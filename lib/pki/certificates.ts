@@ -1,7 +1,7 @@
 /**
  * The cluster's certificate authority (CA): creates keys, issues and rotates certificates.
- * `revocation.ts` revokes them, `enrolment.ts` gives a new host its first one, and `tls.ts` checks
- * them on a connection.
+ * `revocation.ts` revokes them, `authority-endpoint.ts` enrols hosts and renews certificates, and
+ * `tls.ts` checks them on a connection.
  *
  * The CA key is ECDSA P-256, because browsers (Temporal's UI calls the codec endpoint) reject
  * Ed25519 signatures in a chain. Keys of hosts, control workers, ledger, sites and lab are Ed25519:
@@ -26,6 +26,8 @@ const clockSkewMs = 5 * 60_000;
 const authorityValidDays = 3650;
 /** Long enough for a quarter, short enough that rotation is exercised. */
 export const defaultValidDays = 90;
+/** Shorter certificates would expire between two attempts to renew them. */
+const validMsMin = 30_000;
 const validDaysMax = 825;
 const addressCountMax = 32;
 
@@ -67,6 +69,8 @@ export interface IssuedCertificate {
   readonly addresses: readonly string[];
   readonly notBeforeMs: number;
   readonly notAfterMs: number;
+  /** SHA-256 of the public key. A renewal keeps it, a rotation changes it. */
+  readonly keyId: string;
 }
 
 export interface IssuedFiles extends TlsMaterial, IssuedCertificate {}
@@ -76,11 +80,27 @@ export const pemBlock = (label: string, der: ArrayBuffer): string => {
   const lines = Buffer.from(der).toString('base64').match(/.{1,64}/g) ?? [];
   return `-----BEGIN ${label}-----\n${lines.join('\n')}\n-----END ${label}-----\n`;
 };
-const pemBody = (pem: string): Buffer =>
+/** PEM as DER. */
+export const pemBody = (pem: string): Buffer =>
   Buffer.from(pem.replace(/-----[A-Z ]+-----/g, '').replace(/\s/g, ''), 'base64');
 
 const fingerprintOf = (pem: string): string =>
   createHash('sha256').update(new X509Certificate(pem).raw).digest('hex');
+
+/** The `keyId` of a public key in DER (SPKI). */
+export const keyIdOf = (spki: Uint8Array): string =>
+  createHash('sha256').update(spki).digest('hex');
+
+/** Time from a certificate's issue to its expiry. */
+export const lifeMsOf = ({ notBeforeMs, notAfterMs }: IssuedCertificate): number =>
+  notAfterMs - notBeforeMs - clockSkewMs;
+
+/** Throws `input/invalid` unless certificates may have this life. */
+export function checkLife(validMs: number): void {
+  if (validMs >= validMsMin && validMs <= validDaysMax * dayMs) return;
+  throw new CodedError('input/invalid', `a certificate life of ${validMs / 1_000} s: write `
+    + `${validMsMin / 1_000} s to ${validDaysMax} days`);
+}
 
 /** 126 random bits; the first digit is 4 to 7, so that no tool drops or adds a leading zero. */
 function newSerial(): string {
@@ -174,17 +194,20 @@ export interface CertificateRequest {
   /** IP addresses and DNS names for clients that check them (Temporal, browsers). */
   readonly addresses: readonly string[];
   readonly validDays?: number;
+  /** Overrides `validDays`. */
+  readonly validMs?: number | undefined;
   readonly nowMs: number;
 }
 
 /** Signs a public key for an identity and files the certificate under `issued/<serial>.pem`. */
 export async function signCertificate(
-  { dir, identity, addresses, validDays = defaultValidDays, nowMs, publicKey }:
-    CertificateRequest & { readonly publicKey: x509.PublicKeyType },
+  { dir, identity, addresses, validDays = defaultValidDays, validMs = validDays * dayMs, nowMs,
+    publicKey }: CertificateRequest & { readonly publicKey: x509.PublicKeyType },
 ): Promise<{ readonly certPem: string; readonly issued: IssuedCertificate }> {
   if (!Number.isInteger(validDays) || validDays < 1 || validDays > validDaysMax) {
     throw new CodedError('input/invalid', `validDays ${validDays}: write 1 to ${validDaysMax}`);
   }
+  checkLife(validMs);
   const authority = await openAuthority(dir);
   const ca = new x509.X509Certificate(authority.caPem);
   const serial = newSerial();
@@ -193,7 +216,7 @@ export async function signCertificate(
     subject: `CN=${identityFileStem(identity)}`,
     issuer: ca.subject,
     notBefore: new Date(nowMs - clockSkewMs),
-    notAfter: new Date(Math.min(nowMs + validDays * dayMs, ca.notAfter.getTime())),
+    notAfter: new Date(Math.min(nowMs + validMs, ca.notAfter.getTime())),
     signingAlgorithm: authorityAlgorithm,
     publicKey,
     signingKey: await authorityKey(dir),
@@ -271,7 +294,18 @@ export function describeCertificate(certPem: string): IssuedCertificate {
     addresses: names.addresses,
     notBeforeMs: Date.parse(certificate.validFrom),
     notAfterMs: Date.parse(certificate.validTo),
+    keyId: keyIdOf(certificate.publicKey.export({ type: 'spki', format: 'der' })),
   };
+}
+
+/** Describes the certificate in a file; `input/invalid` names a missing or damaged one. */
+export async function readCertificate(path: string): Promise<IssuedCertificate> {
+  const pem = await readOr(path, "the certificate can't be read");
+  try {
+    return describeCertificate(pem);
+  } catch (error) {
+    throw new CodedError('input/invalid', `${path}: not a NovaCron certificate`, error);
+  }
 }
 
 /**

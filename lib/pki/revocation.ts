@@ -96,13 +96,18 @@ async function writeRevoked(
   });
 }
 
+/** Serializes changes of the authority, so that no renewal slips past a revocation. */
+export const withAuthorityLock = <T>(dir: string, action: () => Promise<T>): Promise<T> =>
+  withLockFile(join(dir, 'revoked.lock'), action);
+
 /** Writes an empty list unless one exists; every process needs one at start. */
 export async function createRevocationList(
   { dir, nowMs }: { readonly dir: string; readonly nowMs: number },
 ): Promise<string> {
   const path = join(dir, 'revoked.json');
-  await withLockFile(join(dir, 'revoked.lock'), async () => {
-    if (await readFile(path).then(() => false, () => true)) await writeRevoked(dir, nowMs, []);
+  if (existsSync(path)) return path;
+  await withAuthorityLock(dir, async () => {
+    if (!existsSync(path)) await writeRevoked(dir, nowMs, []);
   });
   return path;
 }
@@ -117,23 +122,27 @@ export interface RevocationRequest {
   readonly except?: readonly string[];
 }
 
-/** Revokes certificates and returns the newly revoked serials. Idempotent. */
+/**
+ * Revokes certificates and returns the newly revoked serials. A serial stands for its key, so
+ * earlier and later renewals are revoked with it. Idempotent.
+ */
 export async function revokeCertificates(
   { dir, of, reason, nowMs, except = [] }: RevocationRequest,
 ): Promise<readonly string[]> {
   const { caPem } = await openAuthority(dir);
   const path = await createRevocationList({ dir, nowMs });
-  const issued = await listCertificates(dir);
-  const chosen = issued.filter((one) => !except.includes(one.serial) && ('serial' in of
-    ? one.serial === of.serial.toLowerCase()
-    : identityUri(one.identity) === `novacron://${of.identity}`));
-  if (chosen.length === 0) {
-    const what = 'serial' in of ? `serial ${of.serial}` : of.identity;
-    throw new CodedError('input/invalid',
-      `${what.slice(0, 80)}: this authority issued no such certificate; `
-        + 'see `novacron cert list`');
-  }
-  return withLockFile(join(dir, 'revoked.lock'), async () => {
+  return withAuthorityLock(dir, async () => {
+    const issued = await listCertificates(dir);
+    const keyIds = new Set(issued.filter((one) => ('serial' in of
+      ? one.serial === of.serial.toLowerCase()
+      : identityUri(one.identity) === `novacron://${of.identity}`)).map(({ keyId }) => keyId));
+    const chosen = issued.filter((one) => keyIds.has(one.keyId) && !except.includes(one.serial));
+    if (chosen.length === 0) {
+      const what = 'serial' in of ? `serial ${of.serial}` : of.identity;
+      throw new CodedError('input/invalid',
+        `${what.slice(0, 80)}: this authority issued no such certificate; `
+          + 'see `novacron cert list`');
+    }
     const { entries, issuedAtMs } = parseRevoked(path, await readFile(path, 'utf8'), caPem);
     const known = new Set(entries.map(({ serial }) => serial));
     const fresh = chosen.filter(({ serial }) => !known.has(serial));

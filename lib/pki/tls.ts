@@ -27,6 +27,11 @@ const classicGroups = 'X25519';
 export const handshakeTimeoutMs = 10_000;
 /** Interval at which a process checks for a new certificate. */
 const materialPollMs = 2_000;
+/**
+ * An open connection outlives its certificate by this long, so that a renewal does not interrupt a
+ * migration. It is far below the 30 days for which an expired serial stays on the revocation list.
+ */
+const expiryGraceMs = 7 * 86_400_000;
 
 /** Key exchange groups that this Node's OpenSSL supports. */
 export const supportedGroups: string = ((): string => {
@@ -42,8 +47,9 @@ function read(path: string, field: string): string {
   try {
     return readFileSync(path, 'utf8');
   } catch (cause) {
-    throw new CodedError('input/invalid',
-      `tls.${field} ${path} can't be read; issue it with \`novacron cert issue\``, cause);
+    const hint = (cause as NodeJS.ErrnoException).code === 'EACCES'
+      ? 'run this as its owner, or with sudo' : 'issue it with `novacron cert issue`';
+    throw new CodedError('input/invalid', `tls.${field} ${path} can't be read; ${hint}`, cause);
   }
 }
 
@@ -217,15 +223,15 @@ export function linkFailure(error: Error, where: string): CodedError {
 }
 
 /**
- * Closes a connection when the peer's certificate is revoked or expires. A changed revocation list
- * takes effect within two seconds.
+ * Closes a connection when the peer's certificate is revoked, or a week after it expired. A changed
+ * revocation list takes effect within two seconds.
  */
 export function endWhenRevoked(
   { socket, revoked }: { readonly socket: TLSSocket; readonly revoked: RevocationList },
 ): void {
   const { serialNumber, valid_to: validTo } = socket.getPeerCertificate();
   const check = (): void => {
-    if (revoked.isRevoked(serialNumber) || Date.parse(validTo) < Date.now()) {
+    if (revoked.isRevoked(serialNumber) || Date.parse(validTo) + expiryGraceMs < Date.now()) {
       socket.destroy(new CodedError('certificate/revoked', `serial ${serialNumber}`));
     }
   };
@@ -239,28 +245,41 @@ export function endWhenRevoked(
 }
 
 /**
- * Loads a rotated certificate into a running server. A certificate and key that don't match (a
- * half-written rotation) are ignored until they do. Returns a stop function.
+ * Calls `onChange` when the certificate file has changed and matches its key; a half-written
+ * rotation is ignored until it is complete. If `onChange` rejects, the next poll calls it again.
+ * Returns a stop function.
  */
-export function followMaterial({ server, material, onRotated = () => {},
-  everyMs = materialPollMs }: {
-  readonly server: Server; readonly material: TlsMaterial;
-  readonly onRotated?: (serial: string) => void; readonly everyMs?: number;
+export function watchCertificate({ certPath, keyPath, onChange, everyMs = materialPollMs }: {
+  readonly certPath: string; readonly keyPath: string; readonly everyMs?: number | undefined;
+  readonly onChange: (pair: { cert: string; key: string }) => void | Promise<void>;
 }): () => void {
-  let inForce = readFileSync(material.certPath, 'utf8');
+  let inForce = readFileSync(certPath, 'utf8');
+  let isBusy = false;
+  const poll = async (): Promise<void> => {
+    const cert = readFileSync(certPath, 'utf8');
+    if (cert === inForce) return;
+    const pair = { cert, key: readFileSync(keyPath, 'utf8') };
+    createSecureContext(pair);
+    await onChange(pair);
+    inForce = cert;
+  };
   const timer = setInterval(() => {
-    try {
-      const cert = readFileSync(material.certPath, 'utf8');
-      if (cert === inForce) return;
-      const options = secureContextOptions(material);
-      createSecureContext(options);
-      server.setSecureContext(options);
-      inForce = cert;
-      onRotated(new X509Certificate(cert).serialNumber.toLowerCase());
-    } catch {
-      // Half a rotation: certificate and key differ. The next poll finds both.
-    }
+    if (isBusy) return;
+    isBusy = true;
+    void poll().catch(() => undefined).then(() => { isBusy = false; });
   }, everyMs);
   timer.unref();
   return () => clearInterval(timer);
 }
+
+/** Loads each renewed or rotated certificate into a running server. Returns a stop function. */
+export const followMaterial = ({ server, material, onRotated = () => {}, everyMs }: {
+  readonly server: Server; readonly material: TlsMaterial;
+  readonly onRotated?: (serial: string) => void; readonly everyMs?: number;
+}): () => void => watchCertificate({
+  ...material, everyMs,
+  onChange: (pair) => {
+    server.setSecureContext({ ...secureContextOptions(material), ...pair });
+    onRotated(new X509Certificate(pair.cert).serialNumber.toLowerCase());
+  },
+});

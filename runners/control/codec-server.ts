@@ -15,7 +15,7 @@ import type { TlsMaterial } from '../../lib/pki/certificates.ts';
 import { createPayloadCodec } from '../../lib/codec/payload-codec.ts';
 import { openPayloadKeys } from '../../lib/codec/payload-keys.ts';
 import type { RevocationList } from '../../lib/pki/revocation.ts';
-import { authorizePeer, serverTlsOptions } from '../../lib/pki/tls.ts';
+import { authorizePeer, followMaterial, serverTlsOptions } from '../../lib/pki/tls.ts';
 import type { ExpectedPeer } from '../../lib/pki/tls.ts';
 
 /** The UI sends a page of history at a time: 4 MiB is Temporal's own limit for a message. */
@@ -157,9 +157,11 @@ export async function serveCodec(options: CodecServerOptions): Promise<CodecServ
   server.once('error', listening.reject);
   server.listen(listen.port, listen.address, listening.resolve);
   await listening.promise;
+  const unfollow = followMaterial({ server, material: options.tls });
   return {
     port: (server.address() as AddressInfo).port,
     close: async () => {
+      unfollow();
       const closed = new Promise<void>((resolve) => server.close(() => resolve()));
       server.closeAllConnections();
       await closed;

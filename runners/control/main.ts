@@ -2,13 +2,12 @@
  * The long-lived control worker: `node runners/control/main.ts --config FILE`. Logs "ready" once it
  * polls. SIGTERM drains and stops it; SIGUSR2 does so once no workflow needs this build.
  */
-import { NativeConnection, Worker } from '@temporalio/worker';
+import { Worker } from '@temporalio/worker';
 import type { Logger } from 'pino';
-import {
-  checkTemporal, connectTemporal, temporalConnectionOptions,
-} from '../../client/temporal/connection.ts';
+import { checkTemporal, connectTemporal } from '../../client/temporal/connection.ts';
 import { followRevocations } from '../../client/revocation-feed.ts';
 import { openRevocationList } from '../../lib/pki/revocation.ts';
+import { registerCertificateMetrics } from '../certificate-metrics.ts';
 import { configPathOf, controlConfig, loadConfig } from '../config.ts';
 import type { ControlConfig } from '../config.ts';
 import {
@@ -19,6 +18,7 @@ import { openFaultPoints } from '../fault-injection/fault-points-server.ts';
 import { connectLedger } from '../../client/ledger-client.ts';
 import { createLogger, createMetrics, serveTelemetry } from '../telemetry.ts';
 import { installTemporalRuntime } from '../temporal-runtime.ts';
+import { WorkerConnection } from '../worker-connection.ts';
 import { serveCodec } from './codec-server.ts';
 import { controlDeployment, controlWorkerOptions, ownSiteOf } from './composition.ts';
 import { makeCurrent } from './deployment.ts';
@@ -31,21 +31,19 @@ const drainMs = 12_000;
 async function run(config: ControlConfig, logger: Logger): Promise<void> {
   const sdkMetrics = await installTemporalRuntime(logger);
   const revoked = openRevocationList({ path: config.revokedPath, caPath: config.tls.caPath });
+  const connection = await WorkerConnection.open(config.temporal, logger);
   const client = await connectTemporal(config.temporal, config.payloadKeysPath);
   const ledger = connectLedger({ ...config.ledger, tls: config.tls, revoked, logger });
   const site = ownSiteOf(config, revoked);
   const unfollow = followRevocations({ ledger, revoked, log: logger });
   const points = new FaultPoints();
-  const connection = await NativeConnection.connect(
-    await temporalConnectionOptions(config.temporal),
-  );
   const version = { deploymentName: controlDeployment, buildId: config.buildId };
   const worker = await Worker.create({
     ...(await controlWorkerOptions({
       ledger: ledgerWithFaultPoints(ledger, points, controlLedgerSteps),
       site, client, payloadKeysPath: config.payloadKeysPath,
     })),
-    connection,
+    connection: connection.current,
     namespace: config.temporal.namespace,
     identity: `control@${config.buildId}`,
     shutdownGraceTime: drainMs,
@@ -53,18 +51,18 @@ async function run(config: ControlConfig, logger: Logger): Promise<void> {
       version, useWorkerVersioning: true, defaultVersioningBehavior: 'PINNED',
     },
   });
+  connection.follow(worker);
+  const registry = createMetrics({ process: 'control', name: config.buildId });
+  registerCertificateMetrics(registry, config.tls);
   const telemetry = config.metrics === null ? null : await serveTelemetry({
-    ...config.metrics,
-    registry: createMetrics({ process: 'control', name: config.buildId }),
-    logger,
-    extraMetrics: sdkMetrics,
+    ...config.metrics, registry, logger, extraMetrics: sdkMetrics,
     checks: {
       worker: () => {
         if (worker.getState() !== 'RUNNING') throw new Error(worker.getState());
       },
       ledger: async () => { await ledger.listHosts(); },
       temporal: async () => {
-        await Promise.all([connection, client.connection]
+        await Promise.all([connection.current, client.connection]
           .map((one) => checkTemporal(one, config.temporal.namespace)));
       },
     },

@@ -18,6 +18,7 @@ import { Finish } from './finish.ts';
 import type { HostContext } from './host-context.ts';
 import { clearLeftCheck } from './incoming/leftover-check.ts';
 import type { LocalHostOperations } from './local-api.ts';
+import { HostShutdown } from './vm/host-shutdown.ts';
 import { RestartBudget, stoppedStep } from './vm/lost-vms.ts';
 import { declineStart, proposeUntilAnswered, readEntry } from './migration/ledger-steps.ts';
 import type { PeerGreeter } from './migration/peer-link.ts';
@@ -48,6 +49,7 @@ export class HostRunner {
   readonly #probes: MigrationProbes;
   readonly #orphans: OrphanSweep;
   readonly #reconciler: VmReconciler;
+  readonly #shutdown: HostShutdown;
   readonly #restarts = new RestartBudget();
   /** VMs that were seen running, and were not asked to stop since. */
   readonly #ran = new Set<VmName>();
@@ -65,6 +67,7 @@ export class HostRunner {
     this.#targets = new IncomingMigrations(context, this.#turns, this.#vms);
     const [sources, targets] = [this.#sources, this.#targets];
     this.#probes = new MigrationProbes({ context, sources, targets });
+    this.#shutdown = new HostShutdown(context, this.#turns, (vm) => this.isMoving(vm));
     this.#orphans = new OrphanSweep(context, this.#turns, this.#vms);
     this.#reconciler = new VmReconciler({ log: context.log });
   }
@@ -140,6 +143,7 @@ export class HostRunner {
         heardHosts: [...this.#context.heardHosts()],
       }),
       finish: async () => this.finish.ask(),
+      shutdown: (graceMs) => this.#shutdown.run(graceMs),
       stopVm: ({ vm, graceMs }) => this.#stopLocally(vm, graceMs),
       listBaselines: async () => baselinesByVm(await this.#context.baselines.list()),
       clearBaselines: ({ vm }) => this.#context.baselines.clear(vm),
@@ -343,9 +347,10 @@ export class HostRunner {
       log.warn({ vm, epoch }, 'it never ran here: its start is taken back');
       return declineStart(world, { vm, migration, epoch, incarnation: startedBy });
     }
-    const [exit, endedHere] = await Promise.all([
-      hypervisor.lastExit(vm), this.#context.wasEnded(vm),
-    ]);
+    if (this.#shutdown.isUnderWay) return;
+    // A guest that powered off for its host's shutdown counts as lost with the host.
+    const exit = await this.#shutdown.hasEnded(entry) ? null : await hypervisor.lastExit(vm);
+    const endedHere = await this.#context.wasEnded(vm);
     const step = stoppedStep({ entry, host, exit, endedHere, ranHere: this.#ran.has(vm) });
     if (step === 'record') {
       await proposeUntilAnswered(world, [{ kind: 'desire', vm, epoch, desired: 'stopped' }]);

@@ -17,7 +17,7 @@ import type { VmName } from '../../contracts/identity.ts';
 import type { VmRunState } from '../../contracts/runner.ts';
 import { localLineBytesMax, localRequest } from '../../client/host-socket.ts';
 import type {
-  LocalBaseline, LocalRequest, LocalStatus, LocalVm,
+  GuestShutdown, LocalBaseline, LocalRequest, LocalStatus, LocalVm,
 } from '../../client/host-socket.ts';
 import { listenPrivately } from '../private-socket.ts';
 
@@ -32,6 +32,8 @@ export interface LocalHostOperations {
   status(): Promise<LocalStatus>;
   /** Makes the runner refuse new migrations and exit when its open ones have ended. */
   finish(): Promise<void>;
+  /** Powers all guests down for a reboot of the host. */
+  shutdown(graceMs: number): Promise<readonly GuestShutdown[]>;
   /**
    * Power button, then after `graceMs` the end of the VMM. Failures: vm/unknown, migration/open.
    * Works without the ledger: it only ever stops.
@@ -75,6 +77,9 @@ async function perform(
     case 'finish': {
       await operations.finish();
       return send(socket, { ok: true });
+    }
+    case 'shutdown': {
+      return send(socket, { ok: true, vms: await operations.shutdown(request.graceMs) });
     }
     case 'stop': {
       const { graceMs } = request;

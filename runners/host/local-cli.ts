@@ -3,6 +3,8 @@
  * `novacron-host`: inspects and stops VMs on this host through the runner's local socket, without
  * Temporal. Exit codes: 0 ok, 1 internal, 2 usage, 3 refused, 6 the runner is unreachable.
  */
+import { rm } from 'node:fs/promises';
+import { dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Command, CommanderError, Option } from 'commander';
 import { CodedError, failureReport, readFailure } from '../../contracts/failures.ts';
@@ -10,7 +12,7 @@ import { isVmName } from '../../contracts/identity.ts';
 import type { VmName } from '../../contracts/identity.ts';
 import { formatBytes } from '../../contracts/units.ts';
 import type { Bytes } from '../../contracts/units.ts';
-import { askHost, attachConsole } from '../../client/host-socket.ts';
+import { askHost, attachConsole, shutdownFlagName } from '../../client/host-socket.ts';
 
 /** Where the systemd unit puts the runtime directory. */
 const defaultSocket = '/run/novacron/host.sock';
@@ -111,13 +113,34 @@ async function baselines(
   }
 }
 
+function readGraceMs(grace: string): number {
+  const graceMs = Math.round(Number(grace) * 1_000);
+  if (Number.isFinite(graceMs) && graceMs >= 0) return graceMs;
+  throw new CodedError('input/invalid', `--grace ${grace}: write seconds, 0 or more`);
+}
+
+async function shutdown({ socket, json, grace }: Options & { grace: string }): Promise<void> {
+  const { vms } = await askHost(
+    { socketPath: socket, request: { version: 1, op: 'shutdown', graceMs: readGraceMs(grace) } });
+  const text = vms.map(({ vm, result }) => `${vm}: ${result}`);
+  if (vms.some(({ result }) => result === 'failed')) {
+    throw new CodedError('vmm/timeout', `${text.join(', ')}; see the runner's log`);
+  }
+  if (json === true) return printJson('shutdown', { vms });
+  process.stdout.write(`${text.join('\n') || 'no running VMs'}\n`);
+}
+
+/** Needs no runner, because it also runs at boot. */
+async function resume({ socket, json }: Options): Promise<void> {
+  await rm(join(dirname(socket), shutdownFlagName), { force: true });
+  if (json === true) return printJson('resume', {});
+  process.stdout.write('the runner boots the VMs that a shutdown powered off\n');
+}
+
 async function stop(
   vm: string, { socket, json, grace }: Options & { grace: string },
 ): Promise<void> {
-  const graceMs = Math.round(Number(grace) * 1_000);
-  if (!Number.isFinite(graceMs) || graceMs < 0) {
-    throw new CodedError('input/invalid', `--grace ${grace}: write seconds, 0 or more`);
-  }
+  const graceMs = readGraceMs(grace);
   const { runState } = await askHost(
     { socketPath: socket, request: { version: 1, op: 'stop', vm: checkedVm(vm), graceMs } });
   if (json === true) return printJson('stop', { vm, runState });
@@ -157,6 +180,12 @@ export function hostProgram(): Command {
   program.command('stop <vm>').description('shut a guest down, then kill its VMM')
     .option('--grace <seconds>', 'time for the guest to shut down', '60')
     .action((vm: string, own: { grace: string }) => stop(vm, { ...options(), ...own }));
+  program.command('shutdown')
+    .description('power all guests down; they boot again after a reboot or `resume`')
+    .option('--grace <seconds>', 'time for a migration to end, and for a guest to shut down', '120')
+    .action((own: { grace: string }) => shutdown({ ...options(), ...own }));
+  program.command('resume').description('undo `shutdown` without a reboot')
+    .action(() => resume(options()));
   program.command('baselines [vm]')
     .description('list the baselines kept of VMs that left, which shorten a return migration')
     .option('--clear', 'delete the baselines of this VM, or of all')

@@ -8,7 +8,7 @@ import { createPrivateKey, createPublicKey } from 'node:crypto';
 import { mkdir, readFile, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { NativeConnection, Worker } from '@temporalio/worker';
+import { Worker } from '@temporalio/worker';
 import type { Logger } from 'pino';
 import type { Registry } from 'prom-client';
 import { z } from 'zod';
@@ -23,9 +23,8 @@ import { timing } from '../../contracts/limits.ts';
 import type { Ledger, LedgerEvent } from '../../contracts/ownership.ts';
 import { followRevocations } from '../../client/revocation-feed.ts';
 import { openRevocationList, type RevocationList } from '../../lib/pki/revocation.ts';
-import {
-  checkTemporal, temporalConnectionOptions, workerDataConverter,
-} from '../../client/temporal/connection.ts';
+import { checkTemporal, workerDataConverter } from '../../client/temporal/connection.ts';
+import { registerCertificateMetrics } from '../certificate-metrics.ts';
 import { configPathOf, hostConfig, loadConfig, type HostConfig } from '../config.ts';
 import { openMemoryEngine } from '../data-plane/memory-engine.ts';
 import { FaultPoints } from '../fault-injection/fault-points.ts';
@@ -44,6 +43,7 @@ import type { VolumeLinkConfig } from '../hypervisor/disk/volume-links.ts';
 import { connectLedger } from '../../client/ledger-client.ts';
 import { checkHealth, createLogger, createMetrics, serveTelemetry } from '../telemetry.ts';
 import { installTemporalRuntime } from '../temporal-runtime.ts';
+import { WorkerConnection } from '../worker-connection.ts';
 import { BaseImages } from './baselines/base-images.ts';
 import { BaselineStore } from './baselines/baseline-store.ts';
 import { RegionalCache } from './baselines/regional-cache.ts';
@@ -341,13 +341,12 @@ async function run(config: HostConfig, log: Logger): Promise<void> {
   await leases.renewAll();
   await runner.adopt();
   runner.watch();
-  const connection = await NativeConnection.connect(
-    await temporalConnectionOptions(config.temporal));
+  const connection = await WorkerConnection.open(config.temporal, log);
   const registry = createMetrics({ process: 'host', name: config.name });
+  registerCertificateMetrics(registry, config.tls);
   const operations = operationsOf({ runner, context, registry, crossSite });
   const worker = await Worker.create({
-    connection,
-    namespace: config.temporal.namespace,
+    connection: connection.current, namespace: config.temporal.namespace,
     taskQueue: hostTaskQueue(context.host),
     activities: createHostActivities(operations),
     dataConverter: workerDataConverter(config.payloadKeysPath),
@@ -356,12 +355,13 @@ async function run(config: HostConfig, log: Logger): Promise<void> {
     // Else the SDK holds heartbeats back for 0.8 of their timeout: one late one would be a failure.
     maxHeartbeatThrottleInterval: timing.heartbeatEveryMs,
   });
+  connection.follow(worker);
   const checks = {
     worker: (): void => {
       if (worker.getState() !== 'RUNNING') throw new Error(worker.getState());
     },
     ledger: async (): Promise<void> => { await context.ledger.listHosts(); },
-    temporal: () => checkTemporal(connection, config.temporal.namespace),
+    temporal: () => checkTemporal(connection.current, config.temporal.namespace),
   };
   const telemetry = config.metrics === null ? null : await serveTelemetry({
     ...config.metrics, logger: log, checks, extraMetrics: sdkMetrics, registry,

@@ -8,6 +8,7 @@ import { Command, CommanderError } from 'commander';
 import type { Logger } from 'pino';
 import { CodedError, failureReport } from '../../contracts/failures.ts';
 import { openRevocationList } from '../../lib/pki/revocation.ts';
+import { registerCertificateMetrics } from '../certificate-metrics.ts';
 import { ledgerConfig, loadConfig } from '../config.ts';
 import { raiseThisProcess } from '../cpu-priority.ts';
 import { backupLedger, restoreLedger } from '../group/ledger-log/backup.ts';
@@ -76,6 +77,7 @@ async function serve(configPath: string): Promise<number> {
     const served = config.group === null
       ? await serveAlone(options) : await serveMember(options, config.group);
     const registry = createMetrics({ process: 'ledger', name: 'ledger' });
+    registerCertificateMetrics(registry, config.tls);
     registerLedgerMetrics(registry, served);
     const telemetry = config.metrics === null ? null : await serveTelemetry({
       ...config.metrics, registry, logger,

@@ -10,6 +10,7 @@ import { connectLedger } from '../../client/ledger-client.ts';
 import { followRevocations } from '../../client/revocation-feed.ts';
 import { openRevocationList } from '../../lib/pki/revocation.ts';
 import type { RevocationList } from '../../lib/pki/revocation.ts';
+import { registerCertificateMetrics } from '../certificate-metrics.ts';
 import { configPathOf, loadConfig, siteConfig } from '../config.ts';
 import type { SiteConfig } from '../config.ts';
 import { GroupDisk } from '../group/group-disk.ts';
@@ -156,6 +157,7 @@ async function run(config: SiteConfig, logger: Logger): Promise<void> {
       { config, logger, onBroken: ended.resolve, revoked, ledger }, storage);
     const registry = createMetrics({ process: 'site', name: config.sites.self });
     registerSiteMetrics(registry, member.replica);
+    registerCertificateMetrics(registry, config.tls);
     const telemetry = config.metrics === null ? null
       : await serveTelemetry({ ...config.metrics, registry, logger,
         checks: ledger === null ? {} : { ledger: async () => void await ledger.listHosts() } });

@@ -14,7 +14,9 @@ import type { Identity } from '../../contracts/identity.ts';
 import { createAuthority, issueCertificate, listCertificates, rotateCertificate,
 } from '../../lib/pki/certificates.ts';
 import type { IssuedFiles } from '../../lib/pki/certificates.ts';
-import { createJoinToken, enrolHost, serveEnrolment } from '../../lib/pki/enrolment.ts';
+import { enrolHost } from '../../lib/pki/authority-client.ts';
+import { serveAuthority } from '../../lib/pki/authority-endpoint.ts';
+import { createJoinToken } from '../../lib/pki/join-token.ts';
 import { encodeFrame } from '../../lib/rpc/frames.ts';
 import { createRevocationList, openRevocationList, revokeCertificates,
 } from '../../lib/pki/revocation.ts';
@@ -278,7 +280,7 @@ function knock(socket: Socket, bytes: Buffer): Promise<string> {
 describe('joining with a token', () => {
   const endpoint = async () => {
     const material = await issue({ role: 'control', name: 'enrolment' });
-    const server = await serveEnrolment(
+    const server = await serveAuthority(
       { dir, address: '127.0.0.1', port: 0, material, now: () => Date.now() });
     open.push(server.close);
     return { address: '127.0.0.1', port: server.port };
@@ -364,7 +366,7 @@ describe('joining with a token', () => {
     }
   });
   it('is not served by a host that passes for the endpoint', async () => {
-    const server = await serveEnrolment(
+    const server = await serveAuthority(
       { dir, address: '127.0.0.1', port: 0, material: serverFiles, now: () => Date.now() });
     open.push(server.close);
     const token = await newToken({ address: '127.0.0.1', port: server.port }, 'h17');

@@ -26,6 +26,7 @@ let finish = (): void => {};
 const operations: LocalHostOperations = {
   listVms: async () => vms,
   finish: async () => finish(),
+  shutdown: async () => [],
   status: async () => ({ host: 'h1', ...runner, startedAtMs: 0,
     checks: { temporal: 'no answer from 127.0.0.1:7233', ledger: 'ok' },
     heardHosts: [{ host: 'h2', isUp: false, room: { memoryFreeBytes: 2 ** 31, coreCount: 4, load: 1, ageMs: 61_000 } },

@@ -13,6 +13,7 @@ import { cliPreface, failuresPage, programPage } from '../../cli/reference.ts';
 import { exitCodeMeanings, exitCodeOfFailure, exitCodes } from '../../cli/exit-codes.ts';
 import { failures, isFailureCode } from '../../contracts/failures.ts';
 import { vmSpec } from '../../contracts/runner.ts';
+import { renewalConfig } from '../../infra/cluster/service-config.ts';
 import { frontConfig } from '../../infra/temporal/front-config.ts';
 import {
   controlConfig, hostConfig, ledgerConfig, loadConfig, volumeConfig,
@@ -60,7 +61,8 @@ describe('guides', () => {
     // A sample names its file after the language: ```json host.json
     const schemas: Record<string, z.ZodType<object>> = {
       'ledger.json': ledgerConfig, 'control.json': controlConfig, 'host.json': hostConfig,
-      'config.json': operatorConfig, 'temporal-front.json': frontConfig, 'volume.json': volumeConfig,
+      'config.json': operatorConfig, 'renewal.json': renewalConfig,
+      'temporal-front.json': frontConfig, 'volume.json': volumeConfig,
     };
     const samples = pages.flatMap((page) => [...page.matchAll(/```json (\S+)\n([^`]*)```/g)]);
     expect(new Set(samples.map(([, name]) => name))).toEqual(new Set(Object.keys(schemas)));

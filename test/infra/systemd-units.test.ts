@@ -8,6 +8,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, test } from 'vitest';
 import { unitEnvironment } from '../../lab/unit-environment.ts';
+import { unitText } from '../../infra/cluster/services.ts';
 import { installationRoot } from '../../lib/installation.ts';
 import { describeWith } from '../support/lab-needs.ts';
 
@@ -20,7 +21,7 @@ const lacking = spawnSync('systemd-analyze', ['--version']).status === 0 ? [] : 
 /** What systemd says about a unit; '' when it likes it. Its programs are stood in for. */
 function complaints(directory: string, name: string, text: string): string {
   const path = join(directory, name);
-  writeFileSync(path, text.replaceAll(/^(ExecStart=)\S+/gm, '$1/bin/true'));
+  writeFileSync(path, text.replaceAll(/^(Exec\w+=)\S+/gm, '$1/bin/true'));
   const { status, stdout, stderr } = spawnSync(
     'systemd-analyze', ['verify', '--man=no', path], { encoding: 'utf8', timeout: 60_000 });
   return `${stdout}${stderr}${status === 0 ? '' : `exit ${status}`}`;
@@ -28,14 +29,22 @@ function complaints(directory: string, name: string, text: string): string {
 
 test('each unit starts a program of this project', () => {
   expect(units.length).toBeGreaterThan(2);
-  for (const name of units) {
+  for (const name of units.filter((one) => one !== 'novacron-bridge.service')) {
     const [program = '', main = '', ...rest] =
       /^ExecStart=(.*)$/m.exec(readFileSync(join(folder, name), 'utf8'))?.[1]?.split(' ') ?? [];
     const native = program.replace(`${installed}native/target/release/novacron-`, '');
     const source = native === program ? main.replace(installed, '') : `native/${native}/Cargo.toml`;
     if (native === program) expect(program).toBe(`${installed}node_modules/.bin/node`);
     expect([name, existsSync(join(installationRoot, source))]).toEqual([name, true]);
-    expect(rest).toContain('--config');
+    expect(rest).toContain(name === 'novacron-guests.service' ? 'resume' : '--config');
+  }
+});
+
+test('the units that `init` writes start this installation', () => {
+  const commands = [...unitText('guests').matchAll(/^Exec\w+=(\S+) (\S+)/gm)];
+  expect(commands).toHaveLength(2);
+  for (const [, node = '', script = ''] of commands) {
+    expect(spawnSync(node, [script, '--help'], { encoding: 'utf8' }).stdout).toContain('shutdown');
   }
 });
 

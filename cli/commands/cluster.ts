@@ -1,0 +1,205 @@
+/** `novacron init`, `join`, `join-token` and `services`: set up and run this machine's services. */
+import { resolve } from 'node:path';
+import { Option } from 'commander';
+import type { Command } from 'commander';
+import { CodedError } from '../../contracts/failures.ts';
+import { configPath, defaultBridge, layoutOf, ports, readMachine,
+} from '../../infra/cluster/machine.ts';
+import type { Machine } from '../../infra/cluster/machine.ts';
+import type { InitFlags } from '../../infra/cluster/setup.ts';
+import { createJoinToken } from '../../lib/pki/join-token.ts';
+import type { EndpointAddress } from '../../lib/rpc/authority-wire.ts';
+import { readCount, readDurationMs, readEndpoint, readHostName } from '../context.ts';
+import type { Context } from '../context.ts';
+import { exitCodes } from '../exit-codes.ts';
+import { printable } from '../output.ts';
+import type { CommandResult } from '../output.ts';
+
+// These load Temporal's client, which takes half a second.
+const loadSetup = () => import('../../infra/cluster/setup.ts');
+const loadServices = () => import('../../infra/cluster/services.ts');
+
+const pathOptions = ['dir', 'images', 'memoryDir', 'temporalCa', 'temporalCert', 'temporalKey',
+  'temporalApiKey'] as const;
+type Options = Omit<InitFlags, 'uidBase' | 'certificateLifeMs'>
+  & { readonly uidBase?: string; readonly certificateLife?: string };
+
+function readFlags({ world }: Context, options: Options): InitFlags {
+  const { name, temporal, uidBase, certificateLife, systemd } = options;
+  if (name !== undefined) readHostName(name);
+  if (temporal !== undefined) readEndpoint({ text: temporal, option: '--temporal' });
+  return {
+    ...options,
+    ...Object.fromEntries(pathOptions.flatMap((key) => (options[key] === undefined ? []
+      : [[key, resolve(world.workingDirectory, options[key])]]))),
+    systemd: systemd === false ? false : undefined,
+    uidBase: uidBase === undefined ? undefined
+      : readCount({ text: uidBase, option: '--uid-base', min: 1_000, max: 2_000_000_000 }),
+    certificateLifeMs: certificateLife === undefined ? undefined
+      : readDurationMs({ text: certificateLife, option: '--certificate-life', bareUnit: 's' }),
+  };
+}
+
+const reporter = ({ world }: Context) => (line: string): void =>
+  world.stderr.write(`${printable(line)}\n`);
+
+const shellWord = (text: string): string =>
+  (/^[\w./-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`);
+
+async function invitation(
+  { world }: Context, dir: string, endpoint: EndpointAddress, validMs = 3_600_000,
+): Promise<Pick<CommandResult, 'fields' | 'lines'>> {
+  const { token, expiresAtMs } = await createJoinToken(
+    { dir, host: null, addresses: [], endpoint, nowMs: world.now(), validMs });
+  const until = new Date(expiresAtMs).toISOString().replace(/\.\d+/, '');
+  return {
+    fields: { token, expiresAtMs },
+    lines: [`To add one host, run this on it as root before ${until}:`, '',
+      `  novacron join ${token}`],
+  };
+}
+
+/** Facts and consequences of the choices made for this machine. */
+function hostSummary({ layout, host }: Machine): Pick<CommandResult, 'fields' | 'lines'> {
+  const dirOption = layout.dir === null ? '' : ` --dir ${shellWord(layout.dir)}`;
+  const { name, ...choices } = host;
+  return {
+    fields: { host: name, ...choices, configDir: layout.etc },
+    lines: [
+      `  configuration  ${layout.etc}`,
+      `  disk images    ${host.images}`,
+      `  VM network     bridge ${host.bridge}`,
+      ...host.bridge !== defaultBridge ? [] : ['',
+        `${defaultBridge} is not connected to any network: its VMs reach only VMs on this host.`,
+        `To connect them, set "vmBridge" in ${configPath(layout, 'host')} to a bridge that is,`,
+        'and restart the services.'],
+      ...host.systemd ? [] : ['',
+        `The services run without systemd and will not survive a reboot. Logs: ${layout.logs}`,
+        `Stop them with \`novacron services stop${dirOption}\`; \`start\` starts them again.`],
+    ],
+  };
+}
+
+async function init(context: Context, options: Options): Promise<CommandResult> {
+  const flags = readFlags(context, options);
+  const machine = await (await loadSetup()).initCluster(flags, reporter(context));
+  const { layout, host, founder, authority } = machine;
+  const invite = await invitation(context, layout.state('authority'), authority);
+  const operatorConfigPath = configPath(layout, 'operator');
+  const { findConfigPath } = await import('../../client/operator-config.ts');
+  const isFound = layout.dir === null
+    && findConfigPath({ ...context.world, flag: null }) === operatorConfigPath;
+  const uiUrl = founder?.temporal === null ? `http://127.0.0.1:${ports.temporalUi}` : null;
+  const summary = hostSummary(machine);
+  return {
+    exitCode: exitCodes.ok,
+    fields: { ...summary.fields, operatorConfigPath, uiUrl, ...invite.fields },
+    lines: [
+      `The cluster is running, with the host ${host.name} at ${host.address}.`,
+      ...uiUrl === null ? [] : [`  Temporal's UI  ${uiUrl}`], ...summary.lines,
+      ...isFound ? [] : ['', 'For the following commands:',
+        `  export NOVACRON_CONFIG=${shellWord(operatorConfigPath)}`],
+      '', ...invite.lines, '', '`novacron join-token` prints another join command.',
+    ],
+  };
+}
+
+async function join(context: Context, text: string, options: Options): Promise<CommandResult> {
+  const flags = readFlags(context, options);
+  const token = (text === '-' ? await context.world.readTextFile('/dev/stdin') : text).trim();
+  const machine = await (await loadSetup()).joinHost(token, flags, reporter(context));
+  const { fields, lines } = hostSummary(machine);
+  return { exitCode: exitCodes.ok, fields, lines: [
+    `${machine.host.name} at ${machine.host.address} is a host of the cluster at ${
+      machine.authority.address}.`, ...lines] };
+}
+
+async function joinToken(context: Context, { valid }: { valid: string }): Promise<CommandResult> {
+  const validMs = readDurationMs({ text: valid, option: '--valid', bareUnit: 's' });
+  const { certificatesDir, authority } = await context.backend.config();
+  if (certificatesDir === undefined || authority === undefined) {
+    throw new CodedError('input/invalid', 'the configuration lacks certificatesDir or authority; '
+      + 'run this on the machine where `novacron init` ran');
+  }
+  return {
+    exitCode: exitCodes.ok, ...await invitation(context, certificatesDir, authority, validMs) };
+}
+
+async function openMachine(context: Context, options: Options): Promise<Machine> {
+  (await import('../../infra/cluster/detect.ts')).requireRoot();
+  const layout = layoutOf(readFlags(context, options).dir ?? null);
+  const machine = readMachine(layout);
+  if (machine !== null) return machine;
+  throw new CodedError('input/invalid', `${configPath(layout, 'machine')} does not exist; run `
+    + '`novacron init` or `novacron join` first, or pass the --dir that they were given');
+}
+
+async function start(context: Context, options: Options): Promise<CommandResult> {
+  const machine = await openMachine(context, options);
+  const { servicesOf, startServices } = await loadServices();
+  const { awaitServices } = await import('../../infra/cluster/readiness.ts');
+  await startServices(machine);
+  await awaitServices(machine, reporter(context));
+  const services = servicesOf(machine);
+  return {
+    exitCode: exitCodes.ok, fields: { services }, lines: [`running: ${services.join(', ')}`] };
+}
+
+async function stop(
+  context: Context, options: Options & { readonly guests?: boolean },
+): Promise<CommandResult> {
+  const machine = await openMachine(context, options);
+  const { servicesOf, shutDownGuests, supervisorOf } = await loadServices();
+  if (options.guests === true) reporter(context)('powering the guests down');
+  const vms = options.guests === true ? await shutDownGuests(machine) : null;
+  await supervisorOf(machine).stop();
+  const services = servicesOf(machine);
+  return { exitCode: exitCodes.ok, fields: { services, vms }, lines: [
+    ...vms?.map(({ vm, result }) => `${vm}: ${result}`) ?? [], `stopped: ${services.join(', ')}`,
+    ...vms === null ? ['VMs keep running; those with automatic failover pause.'] : [],
+  ] };
+}
+
+const dirOption = ['--dir <dir>',
+  'keep all files in this directory instead of /etc, /var and /run; implies --no-systemd'] as const;
+
+const withHostOptions = (command: Command, address: string): Command => command
+  .option('--name <name>', "name of this host; default: the machine's")
+  .option('--address <ip>', `address at which other hosts reach it; default: ${address}`)
+  .option('--bridge <name>', `existing bridge for VMs; default: a new, empty ${defaultBridge}`)
+  .option('--images <dir>', 'directory of disk images; default: /var/lib/novacron/images')
+  .option('--memory-dir <dir>', 'directory on a tmpfs for guest memory; default: in /dev/shm')
+  .addOption(new Option('--accelerator <kind>', 'default: kvm if a test guest boots with it')
+    .choices(['kvm', 'tcg']))
+  .option('--uid-base <uid>', 'first of 1000 uids for VMs; default: outside /etc/subuid')
+  .option(...dirOption)
+  .option('--no-systemd', 'start detached processes even if systemd is running');
+
+export function addClusterCommands(program: Command, context: Context): void {
+  const { act } = context;
+  act(withHostOptions(program.command('init'), 'that of the default route')
+    .description('make this machine a cluster of one host and print a join command')
+    .option('--certificate-life <time>', 'life of certificates, which renew; default: 90 days')
+    .option('--temporal <address:port>', 'use an existing Temporal instead of the embedded one')
+    .option('--temporal-namespace <name>', 'default: novacron, or default if embedded')
+    .option('--temporal-ca <file>', "authority of Temporal's server certificate")
+    .option('--temporal-cert <file>', 'client certificate for Temporal')
+    .option('--temporal-key <file>', 'key of that certificate')
+    .option('--temporal-api-key <file>', 'file with an API key, as for Temporal Cloud'),
+  (options: Options) => init(context, options));
+  act(withHostOptions(program.command('join <token>'), 'that of the route to the cluster')
+    .description('add this machine to a cluster as a host; the token - is read from stdin'),
+  (token: string, options: Options) => join(context, token, options));
+  act(program.command('join-token').description('print a join command for one more host')
+    .option('--valid <time>', 'at most 24h', '1h'),
+  (options: { valid: string }) => joinToken(context, options));
+  const services = program.command('services')
+    .description('start or stop the services that `init` or `join` set up on this machine');
+  act(services.command('start').description('start them and wait until they work')
+    .option('--dir <dir>', 'as given to `init` or `join`'),
+  (options: Options) => start(context, options));
+  act(services.command('stop').description('stop them; VMs keep running')
+    .option('--guests', 'power the VMs down first; they boot again with the services')
+    .option('--dir <dir>', 'as given to `init` or `join`'),
+  (options: Options & { guests?: boolean }) => stop(context, options));
+}

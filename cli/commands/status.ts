@@ -1,0 +1,94 @@
+/** `novacron status`: the cluster on one screen, also while parts of it are down. */
+import type { Command } from 'commander';
+import type { ClusterStatus } from '../../client/cluster-status.ts';
+import { silenceOf } from '../../client/explain.ts';
+import { vmState } from '../../client/vm-state.ts';
+import { timing } from '../../contracts/limits.ts';
+import { expiryState, expiryText } from '../../lib/pki/expiry.ts';
+import type { Context } from '../context.ts';
+import { exitCodes } from '../exit-codes.ts';
+import { table } from '../output.ts';
+import type { CommandResult } from '../output.ts';
+
+/** Rows of one table; `--json` has them all. */
+const rowCountMax = 8;
+
+const partNames = {
+  temporal: 'Temporal', ledger: 'ledger', control: 'control worker', authority: 'authority',
+} as const;
+
+function section(head: readonly string[], rows: readonly string[][], command: string): string[] {
+  if (rows.length === 0) return [];
+  const more = rows.length - rowCountMax;
+  return ['', ...table(head, rows.slice(0, rowCountMax)),
+    ...(more > 0 ? [`and ${more} more: see \`novacron ${command}\``] : [])];
+}
+
+/** Sorts by name, with rows that need attention first so that they are never cut off. */
+const troubleFirst = <Row extends { readonly state: string }>(
+  rows: readonly Row[], name: (row: Row) => string, usual: readonly string[],
+): Row[] => rows.toSorted((a, b) => Number(usual.includes(a.state))
+  - Number(usual.includes(b.state)) || name(a).localeCompare(name(b)));
+
+function fieldsOf(status: ClusterStatus, nowMs: number) {
+  const { parts, hosts, vms, migrations } = status;
+  return {
+    parts, migrations,
+    hosts: hosts && troubleFirst(hosts.map(({ facts, cordoned, silentForMs }) => ({
+      host: facts.name, address: facts.migrationAddress, accelerator: facts.accelerator,
+      state: silentForMs > timing.hostSilentMsMax ? 'silent' : cordoned ? 'cordoned' : 'open',
+      vmCount: vms?.filter(({ owner }) => owner === facts.name).length ?? 0,
+    })), ({ host }) => host, ['open']),
+    vms: vms && troubleFirst(vms.map((entry) => ({
+      vm: entry.vm, host: entry.owner,
+      state: vmState(entry, silenceOf({ hosts: hosts ?? [], host: entry.owner, nowMs })),
+    })), ({ vm }) => vm, ['running', 'stopped']),
+    certificates: status.certificates.map((one) => ({
+      identity: `${one.identity.role}/${one.identity.name}`, serial: one.serial,
+      notAfterMs: one.notAfterMs, state: expiryState(one, nowMs),
+    })),
+  };
+}
+
+/** Formats a status. Exit code 6: a part or a host is down; else 7: a certificate is overdue. */
+export function statusResult(status: ClusterStatus, nowMs: number): CommandResult {
+  const fields = fieldsOf(status, nowMs);
+  const { parts, hosts, vms, migrations, certificates } = fields;
+  const overdue = certificates.filter(({ state }) => state !== 'valid');
+  const isDown = parts.some(({ problem }) => problem !== null)
+    || hosts?.some(({ state }) => state === 'silent') === true;
+  const [first] = certificates;
+  const lines = [
+    ...table(['PART', 'STATE', 'DETAIL'], parts.map(({ name, address, problem }) =>
+      [partNames[name], problem === null ? 'up' : 'DOWN', problem ?? address ?? ''])),
+    ...section(['HOST', 'STATE', 'VMS', 'ACCEL', 'ADDRESS'], (hosts ?? []).map((one) =>
+      [one.host, one.state, String(one.vmCount), one.accelerator, one.address]), 'host list'),
+    ...section(['VM', 'STATE', 'HOST'],
+      (vms ?? []).map(({ vm, state, host }) => [vm, state, host ?? '-']), 'vm list'),
+    ...section(['MIGRATING', 'FROM', 'TO', 'PHASE', 'DONE'], (migrations ?? []).map((one) => [
+      one.vm, one.source ?? '-', one.target ?? '-', one.phase ?? 'unknown',
+      one.percent === null ? '-' : `${Math.floor(one.percent)} %`]), 'migration list'),
+    ...section(['CERTIFICATE', 'WARNING'],
+      overdue.map((one) => [one.identity, expiryText(one, nowMs)]), 'cert list'),
+    ...overdue.length === 0 ? [] : ['Check the renewal service of its machine, or revoke it if it '
+      + 'is no longer used.'],
+    '',
+    hosts === null ? 'Hosts and VMs are unknown without the ledger; `novacron-host list` shows a '
+      + "host's own." : `hosts: ${hosts.length}, VMs: ${vms?.length}, running migrations: ${
+      migrations?.length}`,
+    ...first === undefined ? [] : [`certificates: ${certificates.length}; the first (${
+      first.identity}) ${expiryText(first, nowMs)}`],
+  ];
+  const exitCode = isDown ? exitCodes.unreachable
+    : overdue.length > 0 ? exitCodes.notAllowed : exitCodes.ok;
+  return { exitCode, fields, lines };
+}
+
+export function addStatusCommand(program: Command, context: Context): void {
+  context.act(program.command('status').description('show the cluster on one screen; exit code 6 '
+    + 'if a part or host is down, 7 if a certificate is near expiry'), async () => {
+    const config = await context.backend.config();
+    const { readClusterStatus } = await import('../../client/cluster-status.ts');
+    return statusResult(await readClusterStatus(config), context.world.now());
+  });
+}

@@ -1,0 +1,149 @@
+/** The state of a whole cluster, for `novacron status`. Each part is asked independently. */
+import { randomUUID } from 'node:crypto';
+import { once } from 'node:events';
+import { existsSync } from 'node:fs';
+import { connect } from 'node:net';
+import { join } from 'node:path';
+import type { Client } from '@temporalio/client';
+import { hearHostsType } from '../contracts/gossip-view.ts';
+import { hearHostsId, requestId } from '../contracts/identity.ts';
+import type { MigrationId } from '../contracts/identity.ts';
+import type { HostView, VmEntry } from '../contracts/ownership.ts';
+import { endpointIdentity } from '../lib/pki/authority-endpoint.ts';
+import { listCertificates, readCertificate } from '../lib/pki/certificates.ts';
+import type { IssuedCertificate } from '../lib/pki/certificates.ts';
+import { openRevocationList } from '../lib/pki/revocation.ts';
+import { failureOfError } from './failure-of-error.ts';
+import { openLedger } from './ledger-client.ts';
+import type { OperatorConfig } from './operator-config.ts';
+import { checkTemporal, connectTemporal } from './temporal/connection.ts';
+import { viewMigration } from './temporal/migration.ts';
+import { runWorkflow } from './temporal/run-workflow.ts';
+
+const connectMsMax = 3_000;
+/** A control worker responds in milliseconds unless it is starting. */
+const workerMsMax = 8_000;
+
+export interface PartStatus {
+  readonly name: 'temporal' | 'ledger' | 'control' | 'authority';
+  readonly address: string | null;
+  /** Null if the part works. */
+  readonly problem: string | null;
+}
+
+export interface RunningMigration {
+  readonly migration: MigrationId;
+  readonly vm: string;
+  readonly source: string | null;
+  readonly target: string | null;
+  /** Both null if no control worker responds. */
+  readonly phase: string | null;
+  readonly percent: number | null;
+}
+
+export interface ClusterStatus {
+  readonly parts: readonly PartStatus[];
+  /** These three are null while the ledger is down. */
+  readonly hosts: readonly HostView[] | null;
+  readonly vms: readonly VmEntry[] | null;
+  readonly migrations: readonly RunningMigration[] | null;
+  /** Earliest expiry first. */
+  readonly certificates: readonly IssuedCertificate[];
+}
+
+const problemOf = (check: Promise<unknown>): Promise<string | null> =>
+  check.then(() => null, (error: unknown) => {
+    const { detail, message, code } = failureOfError(error);
+    return code === 'certificate/revoked' ? `${message}: ${detail}` : detail || message;
+  });
+
+async function probePort(host: string, port: number): Promise<void> {
+  const socket = connect({ host, port, timeout: connectMsMax });
+  socket.once('timeout', () => socket.destroy(new Error(`no response in ${connectMsMax} ms`)));
+  await once(socket, 'connect').finally(() => socket.destroy());
+}
+
+async function openTemporal({ temporal, payloadKeysPath }: OperatorConfig): Promise<Client> {
+  // gRPC would retry a closed port for ten seconds.
+  const { hostname, port } = new URL(`tcp://${temporal.address}`);
+  await probePort(hostname.replace(/^\[|\]$/g, ''), Number(port));
+  return connectTemporal(temporal, payloadKeysPath);
+}
+
+/** Runs an empty workflow, because Temporal lists a worker for minutes after it has died. */
+const checkControl = (client: Client): Promise<unknown> => {
+  const request = requestId(randomUUID());
+  return runWorkflow(client, {
+    type: hearHostsType, input: { version: 1, request, hosts: [] },
+    workflowId: hearHostsId(request), workflowExecutionTimeout: workerMsMax,
+    staticSummary: 'status check',
+  }).catch((cause: unknown) => {
+    throw new Error(`no control worker ran a workflow within ${workerMsMax / 1_000} s`, { cause });
+  });
+};
+
+async function readLedger(config: OperatorConfig) {
+  const { tls, revokedPath: path } = config;
+  const ledger = await openLedger({
+    ...config.ledger, tls, revoked: openRevocationList({ path, caPath: tls.caPath }) });
+  const [hosts, vms] = await Promise.all([ledger.listHosts(), ledger.listVms()])
+    .finally(() => ledger.close());
+  return { hosts, vms: vms.filter(({ phase }) => phase !== 'absent') };
+}
+
+/**
+ * The operator's own certificate and, on the authority's machine, the newest one of every other
+ * identity that is not revoked.
+ */
+export async function readCertificates(
+  { tls, certificatesDir: dir }: Pick<OperatorConfig, 'tls' | 'certificatesDir'>,
+): Promise<readonly IssuedCertificate[]> {
+  const own = await readCertificate(tls.certPath);
+  if (dir === undefined || !existsSync(join(dir, 'revoked.json'))) return [own];
+  const revoked = openRevocationList({ path: join(dir, 'revoked.json'), caPath: tls.caPath });
+  const nameOf = ({ role, name }: IssuedCertificate['identity']): string => `${role}/${name}`;
+  const newest = new Map([...await listCertificates(dir), own]
+    .map((one) => [nameOf(one.identity), one]));
+  // The endpoint replaces its own certificate whenever it runs.
+  newest.delete(nameOf(endpointIdentity));
+  return [...newest.values()].filter(({ serial }) => !revoked.isRevoked(serial))
+    .toSorted((a, b) => a.notAfterMs - b.notAfterMs);
+}
+
+const runningMigrations = (
+  vms: readonly VmEntry[], client: Client | null,
+): Promise<RunningMigration[]> => Promise.all(vms.flatMap(
+  ({ vm, migration, phase, owner, previous, target }) => (migration === null || phase === 'owned'
+    ? [] : [{ vm, migration, source: previous ?? owner, target: target ?? owner }]),
+).map(async (row) => {
+  const view = await client?.withDeadline(Date.now() + workerMsMax,
+    () => viewMigration(client, row.migration)).catch(() => undefined);
+  return { ...row, phase: view?.status.phase ?? null, percent: view?.status.percent ?? null };
+}));
+
+/** Reports a part that is down in `parts`; throws only if the operator's own files are wrong. */
+export async function readClusterStatus(config: OperatorConfig): Promise<ClusterStatus> {
+  const certificates = await readCertificates(config);
+  const { authority } = config;
+  const [opening, reading] = [openTemporal(config), readLedger(config)];
+  const [temporal, ledger, endpoint] = await Promise.all([
+    problemOf(opening.then(({ connection }) =>
+      checkTemporal(connection, config.temporal.namespace))),
+    problemOf(reading),
+    authority === undefined ? null : problemOf(probePort(authority.address, authority.port)),
+  ]);
+  const client = await opening.catch(() => null);
+  const control = client === null || temporal !== null ? 'unknown while Temporal is down'
+    : await problemOf(checkControl(client));
+  const { hosts = null, vms = null } = await reading.catch(() => null) ?? {};
+  const migrations = vms && await runningMigrations(vms, control === null ? client : null);
+  await client?.connection.close();
+  const at = ({ address, port }: { address: string; port: number }): string => `${address}:${port}`;
+  const parts: PartStatus[] = [
+    { name: 'temporal', address: config.temporal.address, problem: temporal },
+    { name: 'ledger', address: at(config.ledger), problem: ledger },
+    { name: 'control', address: null, problem: control },
+  ];
+  if (authority) parts.push({ name: 'authority', address: at(authority), problem: endpoint });
+  return { parts, hosts, vms, migrations, certificates };
+}

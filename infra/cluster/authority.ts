@@ -1,0 +1,21 @@
+/**
+ * The authority's endpoint as a service: `node infra/cluster/authority.ts --config FILE`. Logs a
+ * line with msg "ready"; SIGTERM stops it.
+ */
+import { pino, stdTimeFunctions } from 'pino';
+import { serveAuthority } from '../../lib/pki/authority-endpoint.ts';
+import { readConfig } from '../temporal/config-file.ts';
+import { authorityConfig } from './service-config.ts';
+
+const { dir, listen, certificateLifeMs, cluster } = readConfig(authorityConfig);
+const logger = pino({ base: { process: 'authority' }, timestamp: stdTimeFunctions.isoTime });
+const endpoint = await serveAuthority({
+  dir, ...listen, cluster, validMs: certificateLifeMs, now: Date.now,
+  onIssued: (kind, { identity, serial, notAfterMs }) =>
+    logger.info({ kind, identity, serial, notAfter: new Date(notAfterMs) }, 'certificate issued'),
+  onRefused: ({ message }, peer) => logger.warn({ peer, reason: message }, 'request refused'),
+});
+for (const signal of ['SIGTERM', 'SIGINT'] as const) {
+  process.once(signal, () => void endpoint.close());
+}
+logger.info({ port: endpoint.port }, 'ready');

@@ -1,0 +1,144 @@
+/**
+ * The configuration files that `init` and `join` generate. An existing file is never overwritten.
+ * Each service has its credentials in a directory of its own, because each runs as another user.
+ */
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
+import type { TemporalTarget } from '../../client/temporal/connection.ts';
+import type { Identity } from '../../contracts/identity.ts';
+import { publicFileMode, secretFileMode, writeFileAtomically } from '../../lib/atomic-file.ts';
+import { version } from '../../lib/installation.ts';
+import { identityFileStem } from '../../lib/pki/certificates.ts';
+import type { TlsMaterial } from '../../lib/pki/certificates.ts';
+import type {
+  ClusterSettings, EndpointAddress, SharedFiles,
+} from '../../lib/rpc/authority-wire.ts';
+import { findProgram } from './detect.ts';
+import { configPath, ports } from './machine.ts';
+import type { FounderChoices, Layout, Machine } from './machine.ts';
+
+export const founderRoles = ['ledger', 'control', 'temporal', 'operator', 'host'] as const;
+export type MachineRole = (typeof founderRoles)[number];
+
+const loopback = (port: number): EndpointAddress => ({ address: '127.0.0.1', port });
+
+export const addressText = ({ address, port }: EndpointAddress): string =>
+  `${address.includes(':') ? `[${address}]` : address}:${port}`;
+
+export const parseAddress = (text: string): EndpointAddress => ({
+  address: text.replace(/:\d+$/, '').replace(/^\[|\]$/g, ''),
+  port: Number(text.slice(text.lastIndexOf(':') + 1)),
+});
+
+/** The runner's unit may write only to `tls`. */
+export const credentialsDir = ({ etc }: Layout, role: Identity['role']): string =>
+  join(etc, role === 'host' ? 'tls' : role);
+
+export function materialOf(layout: Layout, identity: Identity): TlsMaterial {
+  const dir = credentialsDir(layout, identity.role);
+  const stem = join(dir, identityFileStem(identity));
+  return { certPath: `${stem}.pem`, keyPath: `${stem}-key.pem`, caPath: join(dir, 'ca.pem') };
+}
+
+export async function writeIfMissing(path: string, data: string, mode: number): Promise<void> {
+  if (!existsSync(path)) await writeFileAtomically({ path, data, mode });
+}
+
+export const writeConfig = (layout: Layout, name: string, config: object): Promise<void> =>
+  writeIfMissing(configPath(layout, name),
+    `${JSON.stringify({ version: 1, ...config }, null, 2)}\n`, publicFileMode);
+
+export async function writeSharedFiles(dir: string, files: SharedFiles): Promise<void> {
+  for (const [name, data] of Object.entries(files)) {
+    await writeIfMissing(join(dir, name), data, secretFileMode);
+  }
+}
+
+/** Uses the Temporal credentials in `dir` if there are any, else the process's own certificate. */
+export function temporalTargetOf(
+  temporal: ClusterSettings['temporal'], dir: string, own: TlsMaterial,
+): TemporalTarget {
+  const file = (name: keyof SharedFiles): string | undefined =>
+    (existsSync(join(dir, name)) ? join(dir, name) : undefined);
+  const [certPath, apiKeyPath] = [file('temporal-client.pem'), file('temporal-api-key')];
+  const caPath = file('temporal-ca.pem');
+  if (certPath === undefined && apiKeyPath === undefined) {
+    return { ...temporal, tls: { ...own, caPath: caPath ?? own.caPath, serverName: null } };
+  }
+  const keyPath = file('temporal-client-key.pem');
+  return { ...temporal, apiKeyPath, tls: { certPath, keyPath, caPath, serverName: null } };
+}
+
+/** Keys of every process that talks to both Temporal and the ledger. */
+function clientKeys({ layout, host, cluster }: Machine, role: MachineRole) {
+  const [dir, tls] = [credentialsDir(layout, role), materialOf(layout, { role, name: host.name })];
+  return {
+    temporal: temporalTargetOf(cluster.temporal, dir, tls), ledger: cluster.ledger, tls,
+    payloadKeysPath: join(dir, 'payload-keys.json'),
+  };
+}
+
+/** Writes the files that every host has. */
+export async function writeHostConfigs(machine: Machine): Promise<void> {
+  const { layout, founder, authority } = machine;
+  const { name, address, bridge, images, memoryDir, accelerator, uidBase } = machine.host;
+  await writeConfig(layout, 'host', {
+    profile: 'production', name, ...clientKeys(machine, 'host'),
+    revokedPath: join(credentialsDir(layout, 'host'), 'revoked.json'),
+    stateDir: layout.state('host'), runtimeDir: layout.run, memoryDir, imageDirectories: [images],
+    peer: { address, port: ports.peer }, lanes: { address, port: ports.lanes },
+    vmBridge: bridge, segments: ['default'], accelerator, uidBase,
+    qemu: { command: [findProgram('qemu-system-x86_64')] },
+    qemuImg: [findProgram('qemu-img')], metrics: loopback(ports.hostMetrics),
+  });
+  await writeConfig(layout, 'renewal', {
+    authority,
+    certificates: rolesOf(founder).map((role) => materialOf(layout, { role, name })),
+  });
+}
+
+/** The roles for which a machine holds a certificate. */
+export const rolesOf = (founder: FounderChoices | null): readonly MachineRole[] => (founder === null
+  ? ['host'] : founderRoles.filter((role) => role !== 'temporal' || founder.hasFront));
+
+/** Writes the files of the first machine. `temporalPath` is null unless Temporal is embedded. */
+export async function writeFounderConfigs(
+  machine: Machine, founder: FounderChoices, temporalPath: string | null,
+): Promise<void> {
+  const { layout, cluster, authority, host: { name, address } } = machine;
+  const dir = layout.state('authority');
+  // The authority's own list, so a revocation applies here even while the ledger is down.
+  const revokedPath = join(dir, 'revoked.json');
+  const { certificateLifeMs } = founder;
+  await writeConfig(layout, 'authority', { dir, listen: authority, certificateLifeMs, cluster });
+  await writeConfig(layout, 'ledger', {
+    profile: 'production', stateDir: layout.state('ledger'), revokedPath,
+    listen: { address, port: ports.ledger }, tls: materialOf(layout, { role: 'ledger', name }),
+    metrics: loopback(ports.ledgerMetrics),
+  });
+  await writeConfig(layout, 'control', {
+    profile: 'production', buildId: version, ...clientKeys(machine, 'control'), revokedPath,
+    codec: null, metrics: loopback(ports.controlMetrics),
+  });
+  const front = {
+    listen: { address, port: ports.temporalFront }, revokedPath,
+    tls: materialOf(layout, { role: 'temporal', name }),
+  };
+  if (temporalPath !== null) {
+    await writeConfig(layout, 'temporal', {
+      temporalPath, databasePath: join(layout.state('temporal'), 'temporal.db'),
+      namespace: cluster.temporal.namespace, port: ports.temporal, uiPort: ports.temporalUi,
+      codecEndpoint: null, front,
+    });
+  } else if (founder.temporal !== null && founder.hasFront) {
+    await writeConfig(layout, 'temporal-front', {
+      ...front, behind: parseAddress(founder.temporal), behindIsPlain: true, ledger: cluster.ledger,
+    });
+  }
+  const operator = clientKeys(machine, 'operator');
+  const uiUrl = founder.temporal === null ? `http://127.0.0.1:${ports.temporalUi}` : null;
+  await writeConfig(layout, 'operator', {
+    ...operator, temporal: { ...operator.temporal, uiUrl }, revokedPath, certificatesDir: dir,
+    authority, hosts: { [name]: { localSocket: join(layout.run, 'host.sock') } },
+  });
+}

@@ -1,0 +1,67 @@
+/** Waits until a machine's services work, judged the way their clients use them. */
+import { askHost } from '../../client/host-socket.ts';
+import { readClusterStatus } from '../../client/cluster-status.ts';
+import { loadOperatorConfig } from '../../client/operator-config.ts';
+import { CodedError } from '../../contracts/failures.ts';
+import { pollUntil } from '../../lib/poll.ts';
+import { addressText } from './config-files.ts';
+import { configPath } from './machine.ts';
+import type { Machine } from './machine.ts';
+import { runnerSocket, servicesOf, supervisorOf } from './services.ts';
+import type { Service } from './services.ts';
+
+/** A start takes about 15 s, and many times that on an emulated or overloaded machine. */
+const readyMsMax = 600_000;
+const checkEveryMs = 500;
+/** A wait this long may be a closed port or a wrong setting, so the operator gets the details. */
+const explainEveryMs = 30_000;
+
+interface Obstacle {
+  readonly service: Service;
+  readonly problem: string;
+}
+
+/** The runner opens its socket only after the ledger has listed it and Temporal has answered. */
+async function runnerObstacle(machine: Machine): Promise<Obstacle | null> {
+  const { ledger, temporal } = machine.cluster;
+  const problem = await askHost({
+    socketPath: runnerSocket(machine), request: { version: 1, op: 'status' },
+  }).then(({ status }) => Object.values(status.checks).find((result) => result !== 'ok'),
+    () => `it has not reached both the ledger (${addressText(ledger)}) and Temporal (${
+      temporal.address})`);
+  return problem === undefined ? null : { service: 'runner', problem };
+}
+
+async function founderObstacle(machine: Machine): Promise<Obstacle | null> {
+  const { parts } = await readClusterStatus(loadOperatorConfig({
+    flag: configPath(machine.layout, 'operator'), environment: {}, workingDirectory: '/' }));
+  const down = parts.find(({ problem }) => problem !== null);
+  if (down === undefined) return null;
+  const service = servicesOf(machine).find((name) => name.startsWith(down.name)) ?? 'control';
+  return { service, problem: down.problem ?? '' };
+}
+
+/** Throws `host/unreachable`, with the end of its log, if a service exits or stays unready. */
+export async function awaitServices(
+  machine: Machine, report: (line: string) => void,
+): Promise<void> {
+  const supervisor = supervisorOf(machine);
+  const describe = ({ service, problem }: Obstacle): string =>
+    `${service}: ${problem}. Logs: ${supervisor.logs}`;
+  const failure = async (obstacle: Obstacle): Promise<CodedError> => new CodedError(
+    'host/unreachable', `${describe(obstacle)}\n${await supervisor.logTail(obstacle.service)}`);
+  const deadline = performance.now() + readyMsMax;
+  let explainAtMs = performance.now() + explainEveryMs;
+  await pollUntil(async () => {
+    for (const service of servicesOf(machine)) {
+      if (await supervisor.hasFailed(service)) throw await failure({ service, problem: 'exited' });
+    }
+    const obstacle = await runnerObstacle(machine)
+      ?? (machine.founder === null ? null : await founderObstacle(machine));
+    if (obstacle === null || performance.now() < explainAtMs) return obstacle === null;
+    if (performance.now() > deadline) throw await failure(obstacle);
+    report(`still waiting (Ctrl-C is safe) for ${describe(obstacle)}`);
+    explainAtMs = performance.now() + explainEveryMs;
+    return false;
+  }, { timeoutMs: Infinity, intervalMs: checkEveryMs });
+}

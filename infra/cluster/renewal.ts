@@ -1,0 +1,37 @@
+/**
+ * Renews a machine's certificates in place: `node infra/cluster/renewal.ts --config FILE`. Running
+ * processes watch their certificate files, so none needs a restart. Logs a line with msg "ready".
+ */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { pino, stdTimeFunctions } from 'pino';
+import { renewCertificate } from '../../lib/pki/authority-client.ts';
+import { lifeMsOf, readCertificate } from '../../lib/pki/certificates.ts';
+import type { TlsMaterial } from '../../lib/pki/certificates.ts';
+import { readConfig } from '../temporal/config-file.ts';
+import { renewalConfig } from './service-config.ts';
+
+/** Gives at least twenty attempts in the last third of a certificate's life. */
+const checksPerLife = 60;
+const checkEveryMsMax = 600_000;
+
+const { authority: endpoint, certificates } = readConfig(renewalConfig);
+const logger = pino({ base: { process: 'renewal' }, timestamp: stdTimeFunctions.isoTime });
+
+async function keepRenewed(material: TlsMaterial): Promise<never> {
+  const { certPath } = material;
+  for (;;) {
+    let lifeMs = Infinity;
+    try {
+      lifeMs = lifeMsOf(await readCertificate(certPath));
+      const { isRenewed, serial, notAfterMs } = await renewCertificate(
+        { endpoint, material, nowMs: Date.now() });
+      if (isRenewed) logger.info({ certPath, serial, notAfter: new Date(notAfterMs) }, 'renewed');
+    } catch (error) {
+      logger.error({ certPath, reason: (error as Error).message }, 'renewal failed; will retry');
+    }
+    await sleep(Math.min(lifeMs / checksPerLife, checkEveryMsMax));
+  }
+}
+
+logger.info({ certificateCount: certificates.length }, 'ready');
+await Promise.all(certificates.map(keepRenewed));

@@ -1,0 +1,30 @@
+/** Configuration files of authority.ts and renewal.ts. */
+import { z } from 'zod';
+import { clusterSettings, endpointAddress } from '../../lib/rpc/authority-wire.ts';
+
+export const authorityConfig = z.strictObject({
+  version: z.literal(1),
+  /** Directory of the authority. */
+  dir: z.string(),
+  /** Listen address for enrolment and renewal. */
+  listen: endpointAddress,
+  /** Life of a joining host's certificate. Default: 90 days. */
+  certificateLifeMs: z.number().optional(),
+  /** Addresses that `novacron join` writes into a new host's configuration. */
+  cluster: clusterSettings.nullable().default(null),
+});
+
+export const renewalConfig = z.strictObject({
+  version: z.literal(1),
+  /** The authority's endpoint. */
+  authority: endpointAddress,
+  /** Certificates to renew in place; each is copied from the `tls` key of a process. */
+  certificates: z.array(z.strictObject({
+    /** The certificate, which a renewal replaces. */
+    certPath: z.string(),
+    /** Its private key, which stays the same. */
+    keyPath: z.string(),
+    /** The authority's certificate. */
+    caPath: z.string(),
+  })).min(1).max(100),
+});

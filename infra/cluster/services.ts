@@ -1,0 +1,200 @@
+/**
+ * Starts and stops a machine's services, as systemd units or as detached processes. Both forms are
+ * derived from the unit files in infra/host.
+ */
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import {
+  closeSync, existsSync, mkdirSync, openSync, readdirSync, readFileSync, realpathSync, rmSync,
+  statSync,
+} from 'node:fs';
+import { basename, join } from 'node:path';
+import { askHost, shutdownFlagName } from '../../client/host-socket.ts';
+import type { GuestShutdown } from '../../client/host-socket.ts';
+import { CodedError } from '../../contracts/failures.ts';
+import { publicFileMode, secretFileMode } from '../../lib/atomic-file.ts';
+import { installationRoot, scriptPath } from '../../lib/installation.ts';
+import { pollUntil } from '../../lib/poll.ts';
+import { credentialsDir, writeIfMissing } from './config-files.ts';
+import { ensureDefaultBridge, requireReachable, run, searchPath } from './detect.ts';
+import { configPath, defaultBridge } from './machine.ts';
+import type { Machine } from './machine.ts';
+
+export type Service =
+  'authority' | 'ledger' | 'temporal' | 'temporal-front' | 'control' | 'renewal' | 'runner';
+
+const unitRoot = '/opt/novacron/';
+const unitNode = `${unitRoot}node_modules/.bin/node`;
+/** The longest TimeoutStopSec of these services. */
+const stopMsMax = 30_000;
+const guestGraceMs = 120_000;
+const logTailLines = 8;
+
+/** A machine's long-running services, in the order in which they start. */
+export function servicesOf({ founder }: Pick<Machine, 'founder'>): readonly Service[] {
+  if (founder === null) return ['renewal', 'runner'];
+  const temporal: Service = founder.temporal === null ? 'temporal' : 'temporal-front';
+  return ['authority', 'ledger', ...(founder.hasFront ? [temporal] : []), 'control', 'renewal',
+    'runner'];
+}
+
+const unitName = (service: string): string => `novacron-${service}.service`;
+const template = (service: string): string =>
+  readFileSync(join(installationRoot, 'infra/host', unitName(service)), 'utf8');
+const valuesOf = (unit: string, key: string): string[] =>
+  [...unit.matchAll(new RegExp(`^${key}=(.*)$`, 'gm'))].flatMap(([, line = '']) => line.split(' '));
+
+/** Maps a word of a unit's command line to this installation. */
+function localPath(word: string): string {
+  if (!word.startsWith(unitRoot)) return word;
+  const path = scriptPath(word.slice(unitRoot.length));
+  if (word === unitNode && !existsSync(path)) return process.execPath;
+  // The link stays valid when an upgrade points it at another version.
+  const isLinked = existsSync(unitRoot)
+    && realpathSync(unitRoot) === realpathSync(installationRoot);
+  return isLinked ? join(unitRoot, path.slice(installationRoot.length)) : path;
+}
+
+/** The text of a unit for this installation. `programs` are further paths that it executes. */
+export function unitText(service: string, programs: readonly string[] = []): string {
+  const quote = (word: string): string => (/^[\w@+=:,./-]+$/.test(word) ? word
+    : JSON.stringify(word).replace(/[%$]/g, '$&$&'));
+  const isInHome = [localPath(unitNode), installationRoot, ...programs]
+    .some((path) => /^\/(home|root)\//.test(realpathSync(path)));
+  return template(service)
+    .replace(/(?<=^Exec\w+=.*)\/opt\/novacron\/\S+/gm, (word) => quote(localPath(word)))
+    .replace(/(?<=^Documentation=file:\/\/)\S+/m,
+      (word) => encodeURI(localPath(word)).replaceAll('%', '%%'))
+    .replace(/^ProtectHome=yes$/m, (line) => (isInHome ? 'ProtectHome=read-only' : line));
+}
+
+/** Starts, stops and inspects the services of one machine. */
+export interface Supervisor {
+  /** Starts what is not running. */
+  start(): Promise<void>;
+  /** Leaves guests running. */
+  stop(): Promise<void>;
+  /** Whether a service has exited with no restart to come. */
+  hasFailed(service: Service): Promise<boolean>;
+  logTail(service: Service): Promise<string>;
+  /** Where the operator finds the logs. */
+  readonly logs: string;
+}
+
+async function installUnits(machine: Machine, units: readonly string[]): Promise<void> {
+  const { layout, founder } = machine;
+  const programs = units.includes('temporal') ? [(JSON.parse(readFileSync(
+    configPath(layout, 'temporal'), 'utf8')) as { temporalPath: string }).temporalPath] : [];
+  for (const path of founder === null ? [] : [installationRoot, localPath(unitNode), ...programs]) {
+    requireReachable(path, `the services run as system users, who can't reach ${path}`);
+  }
+  for (const service of units) {
+    const text = unitText(service, programs);
+    const packaged = join('/lib/systemd/system', unitName(service));
+    if (!existsSync(packaged) || readFileSync(packaged, 'utf8') !== text) {
+      await writeIfMissing(join('/etc/systemd/system', unitName(service)), text, publicFileMode);
+    }
+    const [user] = valuesOf(text, 'User');
+    if (user === undefined) continue;
+    await run('id', user).catch(() => run('useradd', '--system', '--user-group', '--no-create-home',
+      '--home-dir', '/nonexistent', '--shell', '/usr/sbin/nologin', user));
+    // The directory stays root's. systemd gives each user its state directory.
+    const dir = credentialsDir(layout, user.replace('novacron-', '') as 'ledger');
+    const files = existsSync(dir) ? readdirSync(dir).map((name) => join(dir, name)) : [];
+    if (files.length > 0) await run('chown', `${user}:`, ...files);
+  }
+  await run('systemctl', 'daemon-reload');
+}
+
+function systemd(machine: Machine): Supervisor {
+  const services = servicesOf(machine);
+  const units = [...machine.host.bridge === defaultBridge ? ['bridge'] : [], ...services, 'guests'];
+  return {
+    logs: "journalctl -u 'novacron-*'",
+    start: async () => {
+      await installUnits(machine, units);
+      // It fails for a unit that has never been loaded.
+      await run('systemctl', 'reset-failed', ...units.map(unitName)).catch(() => undefined);
+      await run('systemctl', 'enable', '--now', ...units.map(unitName));
+    },
+    stop: async () => void await run('systemctl', 'stop', ...services.map(unitName)),
+    hasFailed: (service) =>
+      run('systemctl', 'is-failed', unitName(service)).then(() => true, () => false),
+    logTail: (service) => run('journalctl', '--no-pager', '--output=cat', '--lines',
+      String(logTailLines), '--unit', unitName(service)),
+  };
+}
+
+/** Root's processes with this command line, from any installation. It needs no pid files. */
+function pidsOf([, script = '', ...args]: readonly string[]): number[] {
+  const stem = (path = ''): string => basename(path).replace(/\.[jt]s$/, '');
+  return readdirSync('/proc').filter((name) => /^\d+$/.test(name)).map(Number).filter((pid) => {
+    try {
+      const [, other, ...rest] = readFileSync(`/proc/${pid}/cmdline`, 'utf8').split('\0');
+      return stem(other) === stem(script) && rest.join('\0') === `${args.join('\0')}\0`
+        && statSync(`/proc/${pid}`).uid === 0;
+    } catch {
+      return false;
+    }
+  });
+}
+
+function detached(machine: Machine): Supervisor {
+  const { layout } = machine;
+  const logPath = (service: Service): string => join(layout.logs, `${service}.log`);
+  const commandOf = (service: Service): string[] => valuesOf(template(service), 'ExecStart')
+    .map((word) => localPath(word).replace(/^\/etc\/novacron(?=\/)/, () => layout.etc));
+  const isStopped = (service: Service): boolean => pidsOf(commandOf(service)).length === 0;
+  const start = async (service: Service): Promise<void> => {
+    const [program = '', ...args] = commandOf(service);
+    const variables = valuesOf(template(service), 'Environment')
+      .map((word) => word.split(/=(.*)/, 2) as [string, string]);
+    const log = openSync(logPath(service), 'a', secretFileMode);
+    const child = spawn(program, args, {
+      detached: true, cwd: '/', stdio: ['ignore', log, log],
+      env: { ...process.env, PATH: searchPath(), ...Object.fromEntries(variables) },
+    });
+    await once(child, 'spawn').finally(() => closeSync(log));
+    child.unref();
+  };
+  return {
+    logs: layout.logs,
+    start: async () => {
+      mkdirSync(layout.logs, { recursive: true });
+      if (machine.host.bridge === defaultBridge) await ensureDefaultBridge();
+      for (const service of servicesOf(machine).filter(isStopped)) await start(service);
+    },
+    stop: async () => {
+      for (const service of servicesOf(machine).toReversed()) {
+        for (const pid of pidsOf(commandOf(service))) process.kill(pid, 'SIGTERM');
+        if (await pollUntil(() => isStopped(service), { timeoutMs: stopMsMax }) !== null) continue;
+        for (const pid of pidsOf(commandOf(service))) process.kill(pid, 'SIGKILL');
+      }
+    },
+    hasFailed: async (service) => isStopped(service),
+    logTail: async (service) =>
+      readFileSync(logPath(service), 'utf8').trimEnd().split('\n').slice(-logTailLines).join('\n'),
+  };
+}
+
+export const supervisorOf = (machine: Machine): Supervisor =>
+  (machine.host.systemd ? systemd : detached)(machine);
+
+export const runnerSocket = ({ layout }: Machine): string => join(layout.run, 'host.sock');
+
+/** Starts the services, and lets the runner boot guests that a shutdown powered off. */
+export async function startServices(machine: Machine): Promise<void> {
+  rmSync(join(machine.layout.run, shutdownFlagName), { force: true });
+  await supervisorOf(machine).start();
+}
+
+/** Powers the guests down; they boot again when the services start. */
+export async function shutDownGuests(machine: Machine): Promise<readonly GuestShutdown[]> {
+  const { vms } = await askHost({
+    socketPath: runnerSocket(machine),
+    request: { version: 1, op: 'shutdown', graceMs: guestGraceMs },
+  });
+  const failed = vms.filter(({ result }) => result === 'failed').map(({ vm }) => vm);
+  if (failed.length === 0) return vms;
+  throw new CodedError('vmm/timeout', `${failed.join(', ')} did not stop; see the runner's log`);
+}

@@ -1,0 +1,209 @@
+/**
+ * `novacron init` and `novacron join`. Both check first, record their choices in machine.json, and
+ * then create whatever is missing, so that repeating them completes an interrupted run.
+ */
+import { createPublicKey } from 'node:crypto';
+import { existsSync, mkdirSync, readFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { CodedError } from '../../contracts/failures.ts';
+import { hostName } from '../../contracts/identity.ts';
+import { publicFileMode, writeFileAtomically } from '../../lib/atomic-file.ts';
+import { createPayloadKeys } from '../../lib/codec/payload-keys.ts';
+import { fetchAuthority, joinCluster } from '../../lib/pki/authority-client.ts';
+import { endpointIdentity, readSharedFiles } from '../../lib/pki/authority-endpoint.ts';
+import {
+  checkLife, createAuthority, defaultValidDays, issueCertificate, openAuthority, readCertificate,
+  signCertificate,
+} from '../../lib/pki/certificates.ts';
+import { parseJoinToken } from '../../lib/pki/join-token.ts';
+import { createRevocationList, openRevocationList } from '../../lib/pki/revocation.ts';
+import { isLoopbackHost } from '../temporal/front-config.ts';
+import {
+  addressText, credentialsDir, materialOf, parseAddress, rolesOf, temporalTargetOf, writeConfig,
+  writeFounderConfigs, writeHostConfigs, writeIfMissing, writeSharedFiles,
+} from './config-files.ts';
+import type { MachineRole } from './config-files.ts';
+import {
+  chooseHost, detectAddress, requireFreePorts, requirePrograms, requireRoot,
+} from './detect.ts';
+import type { HostFlags } from './detect.ts';
+import { configPath, layoutOf, ports, readMachine } from './machine.ts';
+import type { FounderChoices, Layout, Machine } from './machine.ts';
+import { awaitServices } from './readiness.ts';
+import { startServices } from './services.ts';
+import {
+  findTemporal, hasCredentials, prepareTemporal, storeCredentials,
+} from './temporal-setup.ts';
+import type { TemporalCredentials } from './temporal-setup.ts';
+
+type Report = (line: string) => void;
+
+export interface JoinFlags extends HostFlags {
+  readonly dir?: string | undefined;
+}
+
+export interface InitFlags extends JoinFlags, TemporalCredentials {
+  readonly temporal?: string | undefined;
+  readonly temporalNamespace?: string | undefined;
+  readonly certificateLifeMs?: number | undefined;
+}
+
+const invalid = (detail: string): CodedError => new CodedError('input/invalid', detail);
+
+/** Checks the machine and returns its record, if an earlier run left one. */
+function begin(flags: InitFlags): { readonly layout: Layout; readonly known: Machine | null } {
+  requireRoot();
+  requirePrograms();
+  // Service users and VMs must be able to enter the new directories.
+  process.umask(0o022);
+  const layout = layoutOf(flags.dir ?? null);
+  const known = readMachine(layout);
+  const recorded: Record<string, unknown> = { ...known?.host, ...known?.founder };
+  for (const [key, value] of Object.entries(flags)) {
+    if (value === undefined || !(key in recorded) || recorded[key] === value) continue;
+    throw invalid(`this machine is already set up with ${key} ${recorded[key] ?? 'embedded'}, not `
+      + `${value}. Repeat the command without that option, or edit the files in ${layout.etc}`);
+  }
+  return { layout, known };
+}
+
+const record = ({ layout, ...choices }: Machine): Promise<void> =>
+  writeConfig(layout, 'machine', choices);
+
+async function finish(machine: Machine, report: Report): Promise<Machine> {
+  // The runner would create its directory with this mode; VMs enter it but can't list it.
+  mkdirSync(dirname(machine.layout.state('host')), { recursive: true });
+  mkdirSync(machine.layout.state('host'), { recursive: true, mode: 0o711 });
+  mkdirSync(machine.host.images, { recursive: true });
+  await writeHostConfigs(machine);
+  report(`starting the services ${machine.host.systemd ? 'with' : 'without'} systemd`);
+  await startServices(machine);
+  await awaitServices(machine, report);
+  return machine;
+}
+
+/** Issues a missing certificate, and replaces one that expired while the machine was off. */
+async function ensureCredentials(
+  { layout, host: { name, address } }: Machine, role: MachineRole, validMs: number,
+): Promise<void> {
+  const [dir, outDir] = [layout.state('authority'), credentialsDir(layout, role)];
+  const { certPath, caPath } = materialOf(layout, { role, name });
+  // Only Temporal's clients check an address.
+  const addresses = role === 'temporal' ? [address] : [];
+  const request = { dir, identity: { role, name }, addresses, validMs, nowMs: Date.now() };
+  await writeIfMissing(caPath, readFileSync(join(dir, 'ca.pem'), 'utf8'), publicFileMode);
+  if (!existsSync(certPath)) await issueCertificate({ ...request, outDir });
+  const { serial, notAfterMs } = await readCertificate(certPath);
+  const revokedPath = join(dir, 'revoked.json');
+  if (openRevocationList({ path: revokedPath, caPath }).isRevoked(serial)) {
+    throw new CodedError('certificate/revoked',
+      `${certPath}: delete it and repeat the command to get a new key and certificate`);
+  }
+  if (notAfterMs < request.nowMs) {
+    const publicKey = createPublicKey(readFileSync(certPath))
+      .export({ type: 'spki', format: 'der' });
+    const { certPem } = await signCertificate({ ...request, publicKey });
+    await writeFileAtomically({ path: certPath, data: certPem, mode: publicFileMode });
+  }
+  if (role === 'ledger' || role === 'temporal') return;
+  await writeSharedFiles(outDir, await readSharedFiles(dir));
+  if (role !== 'host') return;
+  const list = readFileSync(revokedPath, 'utf8');
+  await writeIfMissing(join(outDir, 'revoked.json'), list, publicFileMode);
+}
+
+function chooseFounder(flags: InitFlags): FounderChoices {
+  const { temporal = null, certificateLifeMs = defaultValidDays * 86_400_000 } = flags;
+  checkLife(certificateLifeMs);
+  if (temporal === null && hasCredentials(flags)) throw invalid('credentials need --temporal');
+  if ((flags.temporalCert === undefined) !== (flags.temporalKey === undefined)) {
+    throw invalid('pass both --temporal-cert and --temporal-key');
+  }
+  const { temporalNamespace = temporal === null ? 'default' : 'novacron' } = flags;
+  if (!/^[a-zA-Z0-9][a-zA-Z0-9._-]{0,99}$/.test(temporalNamespace)) {
+    throw invalid("--temporal-namespace takes up to 100 letters, digits, '.', '_' and '-'");
+  }
+  const hasFront = temporal === null
+    || (isLoopbackHost(parseAddress(temporal).address) && !hasCredentials(flags));
+  return { temporal, temporalNamespace, hasFront, certificateLifeMs };
+}
+
+/** The first run's choices. Nothing that depends on them is written until Temporal has answered. */
+async function planCluster(layout: Layout, flags: InitFlags, report: Report): Promise<Machine> {
+  const founder = chooseFounder(flags);
+  const { temporal, temporalNamespace: namespace, hasFront } = founder;
+  const host = await chooseHost(layout, flags, await detectAddress(), report);
+  const at = (port: number) => ({ address: host.address, port });
+  await requireFreePorts(host.address, [ports.ledger, ports.authority, ports.temporalFront]);
+  await requireFreePorts('127.0.0.1', [ports.ledgerMetrics, ports.controlMetrics,
+    ...temporal === null ? [ports.temporal, ports.temporalUi] : []]);
+  const [dir, nowMs] = [layout.state('authority'), Date.now()];
+  await createAuthority({ dir, nowMs });
+  await storeCredentials(dir, flags);
+  if (temporal !== null) {
+    report(`preparing the namespace ${namespace} at ${temporal}`);
+    // The endpoint's certificate serves for a Temporal that trusts this authority.
+    const { certPath, keyPath, caPath } = await issueCertificate({
+      dir, identity: endpointIdentity, addresses: [], nowMs });
+    const target = { address: temporal, namespace };
+    await prepareTemporal(layout, hasFront ? { ...target, tls: null }
+      : temporalTargetOf(target, dir, { certPath, keyPath, caPath }));
+  }
+  const address = temporal === null || hasFront ? addressText(at(ports.temporalFront)) : temporal;
+  return {
+    version: 1, layout, host, founder, authority: at(ports.authority),
+    cluster: { temporal: { address, namespace }, ledger: { ...at(ports.ledger), others: [] } },
+  };
+}
+
+/** Makes this machine a cluster of one, and returns when all its services work. */
+export async function initCluster(flags: InitFlags, report: Report): Promise<Machine> {
+  const { layout, known } = begin(flags);
+  const machine = known ?? await planCluster(layout, flags, report);
+  const { founder } = machine;
+  if (founder === null) {
+    throw invalid(`this machine has joined the cluster of ${machine.authority.address}`);
+  }
+  const needsProgram = founder.temporal === null && !existsSync(configPath(layout, 'temporal'));
+  if (needsProgram) report('looking for Temporal');
+  const temporalPath = needsProgram ? await findTemporal(report) : null;
+  await record(machine);
+  const dir = layout.state('authority');
+  await createRevocationList({ dir, nowMs: Date.now() });
+  const keysPath = join(dir, 'payload-keys.json');
+  if (!existsSync(keysPath)) await createPayloadKeys(keysPath, Date.now());
+  for (const role of rolesOf(founder)) {
+    await ensureCredentials(machine, role, founder.certificateLifeMs);
+  }
+  await writeFounderConfigs(machine, founder, temporalPath);
+  return finish(machine, report);
+}
+
+/** Whether the machine has a valid certificate. Throws if the token is for another cluster. */
+async function isEnrolled({ layout, host: { name } }: Machine, fingerprint: string) {
+  const { certPath, caPath } = materialOf(layout, { role: 'host', name });
+  if (existsSync(caPath) && (await openAuthority(dirname(caPath))).fingerprint !== fingerprint) {
+    throw invalid(`this machine belongs to another cluster as ${name}; see ${layout.etc}`);
+  }
+  return existsSync(certPath) && (await readCertificate(certPath)).notAfterMs > Date.now();
+}
+
+/** Adds this machine to a cluster as a host, and returns when the ledger lists it. */
+export async function joinHost(text: string, flags: JoinFlags, report: Report): Promise<Machine> {
+  const token = parseJoinToken(text);
+  const { layout, known } = begin(flags);
+  if (known !== null && await isEnrolled(known, token.fingerprint)) return finish(known, report);
+  const { name = token.host ?? undefined } = flags;
+  if (token.host !== null && (known?.host.name ?? name) !== token.host) {
+    throw invalid(`the token is for the host ${token.host}`);
+  }
+  const { caPem, localAddress } = await fetchAuthority(token);
+  const host = known?.host ?? await chooseHost(layout, { ...flags, name }, localAddress, report);
+  const outDir = credentialsDir(layout, 'host');
+  const { cluster, files } = await joinCluster({ token, caPem, host: hostName(host.name), outDir });
+  await writeSharedFiles(outDir, files);
+  const authority = { address: token.address, port: token.port };
+  const machine = known ?? { version: 1, layout, host, founder: null, cluster, authority };
+  await record(machine);
+  return finish(machine, report);
+}

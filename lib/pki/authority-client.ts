@@ -1,0 +1,212 @@
+/**
+ * Client of the authority's endpoint: gets a new host's first certificate with a join token, and
+ * renews certificates. Private keys never leave the machine.
+ */
+import 'reflect-metadata';
+import {
+  createHash, createPublicKey, generateKeyPairSync, webcrypto, X509Certificate,
+} from 'node:crypto';
+import { readFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { connect } from 'node:tls';
+import type { ConnectionOptions, TLSSocket } from 'node:tls';
+import * as x509 from '@peculiar/x509';
+import type { z } from 'zod';
+import { CodedError } from '../../contracts/failures.ts';
+import { hostName } from '../../contracts/identity.ts';
+import type { HostName } from '../../contracts/identity.ts';
+import { publicFileMode, secretFileMode, writeFileAtomically } from '../atomic-file.ts';
+import {
+  enrolResponse, failureResponse, joinResponse, renewResponse,
+} from '../rpc/authority-wire.ts';
+import type {
+  AuthorityRequest, ClusterSettings, EndpointAddress, SharedFiles,
+} from '../rpc/authority-wire.ts';
+import { encodeFrame, FrameDecoder } from '../rpc/frames.ts';
+import {
+  describeCertificate, pemBody, readCertificate, subjectAlternativeNames,
+} from './certificates.ts';
+import type { IssuedCertificate, IssuedFiles, TlsMaterial } from './certificates.ts';
+import { expiryText, renewAtMs } from './expiry.ts';
+import { parseJoinToken } from './join-token.ts';
+import type { JoinToken } from './join-token.ts';
+import { linkFailure, secureContextOptions } from './tls.ts';
+
+/** From connecting until the response; the endpoint makes one signature. */
+const exchangeTimeoutMs = 15_000;
+/** Certificates of a presented chain that are examined; ours have two. */
+const chainLengthMax = 4;
+
+/** Runs `use` on a new connection to the endpoint, then closes it. */
+async function withEndpoint<T>(
+  { address, port }: EndpointAddress, options: ConnectionOptions,
+  use: (socket: TLSSocket) => Promise<T>,
+): Promise<T> {
+  const where = `the authority's endpoint ${address}:${port}`;
+  const { promise, resolve, reject } = Promise.withResolvers<T>();
+  const socket = connect({
+    host: address, port, minVersion: 'TLSv1.3', timeout: exchangeTimeoutMs, ...options });
+  socket.once('timeout', () => reject(new CodedError('host/unreachable', `${where}: timeout`)));
+  socket.on('error', (error) => reject(linkFailure(error, where)));
+  socket.once('close', () => reject(new CodedError('link/lost', `${where} closed`)));
+  socket.once('secureConnect', () => void use(socket).then(resolve, reject));
+  try {
+    return await promise;
+  } catch (error) {
+    if (error instanceof CodedError) throw error;
+    throw new CodedError('link/refused', `${where} sent no valid response`);
+  } finally {
+    socket.destroy();
+  }
+}
+
+/**
+ * Fetches the CA certificate that the token names, and sends nothing. `localAddress` is this
+ * machine's address on the route to the endpoint.
+ */
+export const fetchAuthority = (
+  token: JoinToken,
+): Promise<{ readonly caPem: string; readonly localAddress: string }> =>
+  withEndpoint(token, { rejectUnauthorized: false }, async (socket) => {
+    let certificate = socket.getPeerX509Certificate();
+    for (let depth = 0; certificate !== undefined && depth < chainLengthMax; depth += 1) {
+      if (createHash('sha256').update(certificate.raw).digest('hex') === token.fingerprint) {
+        return { caPem: certificate.toString(), localAddress: socket.localAddress ?? '' };
+      }
+      certificate = certificate.issuerCertificate;
+    }
+    throw new CodedError('link/refused',
+      `${token.address}:${token.port} does not present the authority that the join token names`);
+  });
+
+/** The chain ends at our authority, but a host of ours must not pass for the endpoint. */
+const checkServerIdentity: ConnectionOptions['checkServerIdentity'] = (name, certificate) =>
+  (subjectAlternativeNames(certificate.subjectaltname ?? '').identity?.role === 'control'
+    ? undefined : new CodedError('ownership/role', `${name} is not the authority's endpoint`));
+
+/** One request; the certificate in the response is checked against `tls.ca`. */
+const exchange = <Response extends { readonly certPem: string }>(
+  endpoint: EndpointAddress, tls: ConnectionOptions, request: AuthorityRequest,
+  schema: z.ZodType<Response>,
+): Promise<Response> => withEndpoint(endpoint, { ...tls, checkServerIdentity }, async (socket) => {
+  const decoder = new FrameDecoder();
+  socket.write(encodeFrame(request));
+  for await (const chunk of socket.iterator({ destroyOnReturn: false })) {
+    const [message] = decoder.push(chunk as Buffer);
+    if (message === undefined) continue;
+    const failure = failureResponse.safeParse(message).data?.failure;
+    if (failure !== undefined) throw new CodedError(failure.code, failure.detail);
+    const response = schema.parse(message);
+    const { publicKey } = new X509Certificate(String(tls.ca));
+    if (new X509Certificate(response.certPem).verify(publicKey)) return response;
+    throw new CodedError('link/refused', 'the certificate is not signed by the pinned authority');
+  }
+  throw new Error('no response');
+});
+
+const newHostKey = (): string => generateKeyPairSync('ed25519').privateKey
+  .export({ type: 'pkcs8', format: 'pem' }).toString();
+
+async function certificateRequest(keyPem: string, host: string): Promise<string> {
+  const algorithm = { name: 'Ed25519' };
+  const spki = createPublicKey(keyPem).export({ type: 'spki', format: 'der' });
+  const keys = {
+    privateKey: await webcrypto.subtle.importKey(
+      'pkcs8', pemBody(keyPem), algorithm, false, ['sign']),
+    publicKey: await webcrypto.subtle.importKey('spki', spki, algorithm, true, ['verify']),
+  };
+  const request = await x509.Pkcs10CertificateRequestGenerator.create({
+    name: `CN=host-${host}`, keys, signingAlgorithm: algorithm });
+  return request.toString('pem');
+}
+
+export type HostFiles = IssuedFiles & { readonly revokedPath: string; readonly host: HostName };
+
+const hostKeyPath = (outDir: string, host: string): string => join(outDir, `host-${host}-key.pem`);
+
+async function writeHostFiles(
+  outDir: string, { certPem, caPem, revoked }: z.infer<typeof enrolResponse>,
+): Promise<HostFiles> {
+  const issued = describeCertificate(certPem);
+  const host = hostName(issued.identity.name);
+  const paths = {
+    certPath: join(outDir, `host-${host}.pem`), keyPath: hostKeyPath(outDir, host),
+    caPath: join(outDir, 'ca.pem'), revokedPath: join(outDir, 'revoked.json'),
+  };
+  await writeFileAtomically({ path: paths.caPath, data: caPem, mode: publicFileMode });
+  await writeFileAtomically({ path: paths.revokedPath, data: revoked, mode: publicFileMode });
+  await writeFileAtomically({ path: paths.certPath, data: certPem, mode: publicFileMode });
+  return { ...paths, ...issued, host };
+}
+
+/**
+ * Redeems a token that names a host, with a new key. Writes `host-<name>.pem`, `-key.pem` (0600),
+ * `ca.pem` and `revoked.json` to `outDir`. Throws `input/invalid` (damaged token), `link/refused`
+ * (wrong authority, token used or expired) or `host/unreachable`.
+ */
+export async function enrolHost(
+  { token: text, outDir }: { readonly token: string; readonly outDir: string },
+): Promise<HostFiles> {
+  const token = parseJoinToken(text);
+  const { host, id, secret } = token;
+  if (host === null) {
+    throw new CodedError('input/invalid', 'this token is for `novacron join TOKEN`');
+  }
+  const { caPem } = await fetchAuthority(token);
+  const keyPem = newHostKey();
+  const response = await exchange(token, { ca: caPem }, {
+    version: 1, kind: 'enrol', id, secret, requestPem: await certificateRequest(keyPem, host),
+  }, enrolResponse);
+  await writeFileAtomically({
+    path: hostKeyPath(outDir, host), data: keyPem, mode: secretFileMode });
+  return writeHostFiles(outDir, response);
+}
+
+/**
+ * Like `enrolHost`, and also returns the cluster's settings and shared files. The key is stored
+ * first and reused, which lets an interrupted join use its token again.
+ */
+export async function joinCluster({ token, caPem, host, outDir }: {
+  readonly token: JoinToken; readonly caPem: string; readonly host: HostName;
+  readonly outDir: string;
+}): Promise<HostFiles & { readonly cluster: ClusterSettings; readonly files: SharedFiles }> {
+  const path = hostKeyPath(outDir, host);
+  const keyPem = await readFile(path, 'utf8').catch(async (error: NodeJS.ErrnoException) => {
+    if (error.code !== 'ENOENT') throw error;
+    const data = newHostKey();
+    await writeFileAtomically({ path, data, mode: secretFileMode });
+    return data;
+  });
+  const { cluster, files, ...response } = await exchange(token, { ca: caPem }, {
+    version: 1, kind: 'join', id: token.id, secret: token.secret, host,
+    requestPem: await certificateRequest(keyPem, host),
+  }, joinResponse);
+  return { ...await writeHostFiles(outDir, response), cluster, files };
+}
+
+/**
+ * Renews a certificate in place if it is due, and returns the one that the file then holds. Key,
+ * identity, addresses and life stay the same. Throws `certificate/revoked` for a revoked or expired
+ * certificate, and `host/unreachable`.
+ */
+export async function renewCertificate({ endpoint, material, nowMs }: {
+  readonly endpoint: EndpointAddress; readonly material: TlsMaterial; readonly nowMs: number;
+}): Promise<IssuedCertificate & { readonly isRenewed: boolean }> {
+  const { certPath } = material;
+  const old = await readCertificate(certPath);
+  if (nowMs < renewAtMs(old)) return { ...old, isRenewed: false };
+  if (old.notAfterMs < nowMs) {
+    throw new CodedError('certificate/revoked',
+      `${certPath} ${expiryText(old, nowMs)}, and only a valid certificate can be renewed`);
+  }
+  const { certPem } = await exchange(
+    endpoint, secureContextOptions(material), { version: 1, kind: 'renew' }, renewResponse);
+  const next = describeCertificate(certPem);
+  // A rotation may have replaced the key meanwhile.
+  const current = await readCertificate(certPath);
+  if (next.keyId !== current.keyId || next.notAfterMs <= current.notAfterMs) {
+    return { ...current, isRenewed: false };
+  }
+  await writeFileAtomically({ path: certPath, data: certPem, mode: publicFileMode });
+  return { ...next, isRenewed: true };
+}

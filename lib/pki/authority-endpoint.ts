@@ -1,0 +1,238 @@
+/**
+ * The authority's endpoint: exchanges join tokens for certificates, and renews certificates that
+ * are valid and not revoked. authority-client.ts is the other side, authority-wire.ts the protocol.
+ */
+import 'reflect-metadata';
+import { once } from 'node:events';
+import { readFile } from 'node:fs/promises';
+import type { AddressInfo } from 'node:net';
+import { join } from 'node:path';
+import { createServer } from 'node:tls';
+import type { SecureContextOptions, TLSSocket } from 'node:tls';
+import * as x509 from '@peculiar/x509';
+import { z } from 'zod';
+import { CodedError, failureReport } from '../../contracts/failures.ts';
+import type { Identity } from '../../contracts/identity.ts';
+import { authorityRequest, sharedFileNames } from '../rpc/authority-wire.ts';
+import type { AuthorityRequest, ClusterSettings, SharedFiles } from '../rpc/authority-wire.ts';
+import { encodeFrame, FrameDecoder } from '../rpc/frames.ts';
+import {
+  describeCertificate, identityFileStem, issueCertificate, keyIdOf, lifeMsOf, listCertificates,
+  openAuthority, readCertificate, signCertificate,
+} from './certificates.ts';
+import type { CertificateRequest, IssuedCertificate, TlsMaterial } from './certificates.ts';
+import { renewAtMs } from './expiry.ts';
+import { redeemJoinToken } from './join-token.ts';
+import { createRevocationList, openRevocationList, withAuthorityLock } from './revocation.ts';
+import type { RevocationList } from './revocation.ts';
+import { handshakeTimeoutMs, linkFailure, secureContextOptions } from './tls.ts';
+
+const exchangeTimeoutMs = 15_000;
+/** Unauthenticated clients may connect, so the number of connections is small. */
+const connectionCountMax = 16;
+const ownRenewalPollMs = 3_600_000;
+
+/** The endpoint's own identity. It renews this certificate itself. */
+export const endpointIdentity: Identity = { role: 'control', name: 'enrolment' };
+
+export interface EndpointOptions {
+  /** Directory of the authority. */
+  readonly dir: string;
+  readonly address: string;
+  readonly port: number;
+  readonly now: () => number;
+  /** Certificate of role control. Default: the endpoint issues its own. */
+  readonly material?: TlsMaterial;
+  /** Life of the certificates of new hosts; a renewal keeps the life that it finds. */
+  readonly validMs?: number | undefined;
+  /** Sent to hosts that join. Without it, only `novacron host join` works. */
+  readonly cluster?: ClusterSettings | null;
+  readonly onIssued?: (kind: AuthorityRequest['kind'], certificate: IssuedCertificate) => void;
+  readonly onRefused?: (error: Error, peerAddress: string | undefined) => void;
+}
+
+/** One request's view of the authority, read under its lock. */
+interface Records extends EndpointOptions {
+  readonly issued: readonly IssuedCertificate[];
+  readonly revoked: RevocationList;
+}
+
+/** The shared files that exist in a directory. */
+export async function readSharedFiles(dir: string): Promise<SharedFiles> {
+  const files: SharedFiles = {};
+  for (const name of sharedFileNames) {
+    try {
+      files[name] = await readFile(join(dir, name), 'utf8');
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error;
+    }
+  }
+  return files;
+}
+
+function refuseRevokedKey({ issued, revoked }: Records, keyId: string): void {
+  const hit = issued.find((one) => one.keyId === keyId && revoked.isRevoked(one.serial));
+  if (hit === undefined) return;
+  throw new CodedError('certificate/revoked',
+    `the key of ${hit.identity.role}/${hit.identity.name} is revoked (serial ${hit.serial})`);
+}
+
+/** Signs only when the key's newest certificate is due, so that repeated requests add no files. */
+async function currentCertificate(
+  { dir, issued, now, onIssued }: Records, kind: AuthorityRequest['kind'], key: Uint8Array,
+  request: Pick<CertificateRequest, 'identity' | 'addresses' | 'validMs'>,
+): Promise<string> {
+  const [keyId, stem] = [keyIdOf(key), identityFileStem(request.identity)];
+  const newest = issued.findLast(
+    (one) => one.keyId === keyId && identityFileStem(one.identity) === stem);
+  if (newest !== undefined && now() < renewAtMs(newest)) {
+    return readFile(join(dir, 'issued', `${newest.serial}.pem`), 'utf8');
+  }
+  const signed = await signCertificate({
+    ...request, dir, nowMs: now(), publicKey: new x509.PublicKey(new Uint8Array(key)) });
+  onIssued?.(kind, signed.issued);
+  return signed.certPem;
+}
+
+async function renew(records: Records, socket: TLSSocket): Promise<object> {
+  const shown = socket.getPeerX509Certificate();
+  if (!socket.authorized || shown === undefined) {
+    const code = String(socket.authorizationError);
+    throw linkFailure(Object.assign(new Error(), { code }), 'the client certificate');
+  }
+  const old = describeCertificate(shown.toString());
+  if (old.notAfterMs < records.now()) {
+    throw new CodedError('certificate/revoked', 'the client certificate: expired');
+  }
+  refuseRevokedKey(records, old.keyId);
+  if (!records.issued.some(({ serial }) => serial === old.serial)) {
+    throw new CodedError('link/refused', `the authority has no record of serial ${old.serial}`);
+  }
+  const key = shown.publicKey.export({ type: 'spki', format: 'der' });
+  const { identity, addresses } = old;
+  return { certPem: await currentCertificate(records, 'renew', key,
+    { identity, addresses, validMs: lifeMsOf(old) }) };
+}
+
+/** Two machines with one name would both act as the owner of its VMs. */
+function refuseTakenName({ issued, revoked }: Records, host: string, keyId: string): void {
+  const last = issued.findLast(({ identity }) => identityFileStem(identity) === `host-${host}`);
+  if (last === undefined || last.keyId === keyId || revoked.isRevoked(last.serial)) return;
+  throw new CodedError('input/invalid', `the host name ${host} is taken: choose another with `
+    + `--name, or if that machine is gone, run \`novacron cert revoke host/${host}\` first`);
+}
+
+async function enrol(
+  records: Records, request: Exclude<AuthorityRequest, { kind: 'renew' }>,
+): Promise<object> {
+  const { dir, now, validMs, cluster = null } = records;
+  const signing = new x509.Pkcs10CertificateRequest(request.requestPem);
+  if (!await signing.verify() || signing.publicKey.algorithm.name !== 'Ed25519') {
+    throw new CodedError('input/invalid',
+      'the certificate request is not signed by an Ed25519 key');
+  }
+  if (request.kind === 'join' && cluster === null) {
+    throw new CodedError('input/invalid', 'this endpoint was not set up by `novacron init` and '
+      + 'has no cluster settings; use `novacron host join` and write host.json');
+  }
+  const key = new Uint8Array(signing.publicKey.rawData);
+  const keyId = keyIdOf(key);
+  const { host, addresses } = await redeemJoinToken({ ...request, dir, keyId, nowMs: now() },
+    (named) => {
+      refuseRevokedKey(records, keyId);
+      if (named !== null) return named;
+      if (request.kind === 'enrol') {
+        throw new CodedError('input/invalid', 'this token is for `novacron join TOKEN`');
+      }
+      refuseTakenName(records, request.host, keyId);
+      return request.host;
+    });
+  return {
+    certPem: await currentCertificate(records, request.kind, key,
+      { identity: { role: 'host', name: host }, addresses, validMs }),
+    caPem: (await openAuthority(dir)).caPem,
+    revoked: await readFile(join(dir, 'revoked.json'), 'utf8'),
+    ...(request.kind === 'join' ? { cluster, files: await readSharedFiles(dir) } : {}),
+  };
+}
+
+async function respond(
+  options: EndpointOptions, revoked: RevocationList, socket: TLSSocket, message: unknown,
+): Promise<object> {
+  try {
+    const { success, data: request, error } = authorityRequest.safeParse(message);
+    if (!success) throw new CodedError('input/invalid', z.prettifyError(error));
+    return await withAuthorityLock(options.dir, async () => {
+      const records = { ...options, revoked, issued: await listCertificates(options.dir) };
+      return request.kind === 'renew' ? renew(records, socket) : enrol(records, request);
+    });
+  } catch (error) {
+    options.onRefused?.(error as Error, socket.remoteAddress);
+    const { code, detail } = error instanceof CodedError ? error : new CodedError('input/invalid',
+      "the request failed; see the log of the authority's endpoint");
+    return { failure: failureReport(code, detail) };
+  }
+}
+
+/** Reads one frame, writes one, and closes. */
+function serveOne(socket: TLSSocket, handle: (message: unknown) => Promise<object>): void {
+  const decoder = new FrameDecoder();
+  const onData = (chunk: Buffer): void => {
+    try {
+      const [message] = decoder.push(chunk);
+      if (message === undefined) return;
+      socket.off('data', onData);
+      handle(message).then((response) => socket.end(encodeFrame({ version: 1, ...response })))
+        .catch(() => socket.destroy());
+    } catch {
+      socket.destroy();
+    }
+  };
+  socket.setTimeout(exchangeTimeoutMs, () => socket.destroy());
+  socket.on('error', () => socket.destroy()).on('data', onData);
+}
+
+async function ownMaterial(
+  { dir, now }: EndpointOptions, revoked: RevocationList,
+): Promise<TlsMaterial> {
+  const stem = join(dir, identityFileStem(endpointIdentity));
+  const own = await readCertificate(`${stem}.pem`).catch(() => null);
+  if (own === null || revoked.isRevoked(own.serial) || now() >= renewAtMs(own)) {
+    await issueCertificate({ dir, identity: endpointIdentity, addresses: [], nowMs: now() });
+  }
+  return { certPath: `${stem}.pem`, keyPath: `${stem}-key.pem`, caPath: join(dir, 'ca.pem') };
+}
+
+/** Serves until closed, on the machine that holds the authority. */
+export async function serveAuthority(
+  options: EndpointOptions,
+): Promise<{ readonly port: number; readonly close: () => Promise<void> }> {
+  const { dir, address, port, now } = options;
+  const { caPem, caPath } = await openAuthority(dir);
+  const revoked = openRevocationList({
+    path: await createRevocationList({ dir, nowMs: now() }), caPath });
+  // The chain includes the CA certificate, which a new host compares with its token.
+  const context = async (): Promise<SecureContextOptions> => {
+    const own = secureContextOptions(options.material ?? await ownMaterial(options, revoked));
+    return { ...own, cert: `${String(own.cert)}${caPem}` };
+  };
+  const server = createServer({
+    // A joining host has no certificate yet; `renew` checks the client's.
+    ...await context(), requestCert: true, rejectUnauthorized: false,
+    handshakeTimeout: handshakeTimeoutMs,
+  }, (socket) => serveOne(socket, (message) => respond(options, revoked, socket, message)));
+  server.maxConnections = connectionCountMax;
+  server.on('tlsClientError', (_error, socket) => socket.destroy());
+  await once(server.listen(port, address), 'listening');
+  const timer = setInterval(() => {
+    context().then((renewed) => server.setSecureContext(renewed))
+      .catch((error: unknown) => options.onRefused?.(error as Error, undefined));
+  }, ownRenewalPollMs);
+  return {
+    port: (server.address() as AddressInfo).port,
+    close: () => {
+      clearInterval(timer);
+      return new Promise((resolve) => server.close(() => resolve()));
+    },
+  };
+}

@@ -1,0 +1,109 @@
+/**
+ * Join tokens: single-use credentials with which a new machine gets its first certificate. A token
+ * holds the endpoint's address and the authority's fingerprint, so the machine trusts no server
+ * until it has seen that certificate. The authority stores only a hash of the token's secret.
+ */
+import { createHash, randomBytes, timingSafeEqual } from 'node:crypto';
+import { readFile, rm, stat } from 'node:fs/promises';
+import { join } from 'node:path';
+import { z } from 'zod';
+import { CodedError } from '../../contracts/failures.ts';
+import type { HostName } from '../../contracts/identity.ts';
+import { secretFileMode, writeFileAtomically } from '../atomic-file.ts';
+import { endpointAddress, hostNameField, tokenFields } from '../rpc/authority-wire.ts';
+import type { EndpointAddress } from '../rpc/authority-wire.ts';
+import { openAuthority } from './certificates.ts';
+
+/** A token is pasted from one terminal into another; an hour is ample, a day is the most. */
+const validMsDefault = 3600_000;
+const validMsMax = 24 * 3600_000;
+const tokenPrefix = 'novacron-join-v1.';
+
+const tokenBody = endpointAddress.extend({
+  fingerprint: z.string().regex(/^[0-9a-f]{64}$/), host: hostNameField.nullable(), ...tokenFields,
+});
+export type JoinToken = z.infer<typeof tokenBody>;
+
+const storedToken = z.strictObject({
+  version: z.literal(1), host: hostNameField.nullable(), addresses: z.array(z.string()),
+  secretHash: z.string(), expiresAtMs: z.number(),
+  /** Id of the key that redeemed it. */
+  usedBy: z.string().optional(),
+});
+type StoredToken = z.infer<typeof storedToken>;
+
+const hashOf = (secret: string): Buffer => createHash('sha256').update(secret).digest();
+const tokenPath = (dir: string, id: string): string => join(dir, 'tokens', `${id}.json`);
+
+/**
+ * Creates a token and returns its text, which is not stored. With `host` null the machine chooses
+ * any name that is not in use. `addresses` go into the certificate; the machine can't choose them,
+ * because Temporal's clients trust a server by its address.
+ */
+export async function createJoinToken({ dir, host, addresses, endpoint, nowMs,
+  validMs = validMsDefault }: {
+  readonly dir: string; readonly host: HostName | null; readonly addresses: readonly string[];
+  readonly endpoint: EndpointAddress; readonly nowMs: number; readonly validMs?: number;
+}): Promise<{ readonly token: string; readonly expiresAtMs: number }> {
+  if (!(validMs >= 1_000 && validMs <= validMsMax)) {
+    throw new CodedError('input/invalid', `validity ${validMs} ms: write 1 s to 24 h`);
+  }
+  const { fingerprint } = await openAuthority(dir);
+  const id = randomBytes(8).toString('hex');
+  const secret = randomBytes(32).toString('base64url');
+  const expiresAtMs = nowMs + validMs;
+  await writeFileAtomically({
+    // Root creates tokens, and the endpoint's unprivileged user reads them.
+    path: tokenPath(dir, id), mode: secretFileMode, owner: await stat(dir),
+    data: JSON.stringify({
+      version: 1, host, addresses: [...addresses], expiresAtMs,
+      secretHash: hashOf(secret).toString('hex'),
+    } satisfies StoredToken),
+  });
+  const body = tokenBody.parse({ ...endpoint, fingerprint, host, id, secret });
+  const text = Buffer.from(JSON.stringify(body)).toString('base64url');
+  return { token: `${tokenPrefix}${text}`, expiresAtMs };
+}
+
+/** Parses a token; the `input/invalid` that it throws shows no part of the text. */
+export function parseJoinToken(token: string): JoinToken {
+  try {
+    if (!token.startsWith(tokenPrefix)) throw new Error('prefix');
+    const text = Buffer.from(token.slice(tokenPrefix.length), 'base64url').toString('utf8');
+    return tokenBody.parse(JSON.parse(text));
+  } catch {
+    throw new CodedError('input/invalid',
+      'the join token is damaged; copy all of it, or create another with `novacron join-token`');
+  }
+}
+
+/**
+ * Checks a token and uses it up, unless `chooseHost` throws. Only the key that used it may use it
+ * again, so that an interrupted join can be repeated. The caller holds the authority's lock.
+ */
+export async function redeemJoinToken(
+  { dir, id, secret, keyId, nowMs }: {
+    readonly dir: string; readonly id: string; readonly secret: string; readonly keyId: string;
+    readonly nowMs: number;
+  },
+  chooseHost: (named: string | null) => string,
+): Promise<{ readonly host: string; readonly addresses: readonly string[] }> {
+  const refuse = (why: string): CodedError => new CodedError('link/refused',
+    `join token ${why}; create another with \`novacron join-token\``);
+  const path = tokenPath(dir, id);
+  const used = await readFile(`${path}.used`, 'utf8').catch(() => null);
+  const text = used ?? await readFile(path, 'utf8').catch(() => null);
+  const token = text === null ? null : storedToken.parse(JSON.parse(text));
+  if (token === null || !timingSafeEqual(hashOf(secret), Buffer.from(token.secretHash, 'hex'))
+    || (used !== null && token.usedBy !== keyId)) {
+    throw refuse('unknown or used');
+  }
+  if (token.expiresAtMs < nowMs) throw refuse('expired');
+  const host = chooseHost(token.host);
+  await writeFileAtomically({
+    path: `${path}.used`, mode: secretFileMode,
+    data: JSON.stringify({ ...token, host, usedBy: keyId }),
+  });
+  await rm(path, { force: true });
+  return { host, addresses: token.addresses };
+}

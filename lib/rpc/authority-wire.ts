@@ -1,0 +1,62 @@
+/**
+ * Messages of the authority's endpoint. One TLS 1.3 connection carries one JSON frame each way.
+ *
+ *     enrol  join token and certificate request → certificate, CA certificate, revocation list
+ *     join   the same, plus a host name         → the same, plus the cluster's settings
+ *     renew  nothing; the TLS client certificate is the credential → certificate
+ */
+import { z } from 'zod';
+import { isFailureCode } from '../../contracts/failures.ts';
+import { isHostName } from '../../contracts/identity.ts';
+
+export const endpointAddress = z.strictObject({
+  /** IP address or DNS name. */
+  address: z.string().max(253),
+  /** Port number. */
+  port: z.int().min(1).max(65_535),
+});
+export type EndpointAddress = z.infer<typeof endpointAddress>;
+
+/** Addresses that a host needs to work in the cluster. */
+export const clusterSettings = z.object({
+  /** Temporal as hosts reach it. */
+  temporal: z.object({
+    /** host:port of the frontend, or of the TLS proxy in front of it. */
+    address: z.string().max(300),
+    /** Temporal namespace. */
+    namespace: z.string().max(100),
+  }),
+  /** Address of the ownership ledger. */
+  ledger: endpointAddress.extend({
+    /** The other members of a replicated ledger. */
+    others: z.array(endpointAddress).max(6).default([]),
+  }),
+});
+export type ClusterSettings = z.infer<typeof clusterSettings>;
+
+/** Files in the authority's directory that every joining host gets, if they exist. */
+export const sharedFileNames = ['payload-keys.json', 'temporal-ca.pem', 'temporal-client.pem',
+  'temporal-client-key.pem', 'temporal-api-key'] as const;
+const sharedFiles = z.partialRecord(z.enum(sharedFileNames), z.string());
+export type SharedFiles = z.infer<typeof sharedFiles>;
+
+const version = z.literal(1);
+export const tokenFields = {
+  id: z.string().regex(/^[0-9a-f]{16}$/), secret: z.string().regex(/^[A-Za-z0-9_-]{43}$/),
+};
+export const hostNameField = z.string().refine(isHostName, 'a host name');
+const enrolFields = { version, ...tokenFields, requestPem: z.string().max(8_192) };
+
+export const authorityRequest = z.discriminatedUnion('kind', [
+  z.strictObject({ ...enrolFields, kind: z.literal('enrol') }),
+  z.strictObject({ ...enrolFields, kind: z.literal('join'), host: hostNameField }),
+  z.strictObject({ version, kind: z.literal('renew') }),
+]);
+export type AuthorityRequest = z.infer<typeof authorityRequest>;
+
+export const renewResponse = z.object({ version, certPem: z.string() });
+export const enrolResponse = renewResponse.extend({ caPem: z.string(), revoked: z.string() });
+export const joinResponse = enrolResponse.extend({ cluster: clusterSettings, files: sharedFiles });
+export const failureResponse = z.object({
+  version, failure: z.object({ code: z.string().refine(isFailureCode), detail: z.string() }),
+});
