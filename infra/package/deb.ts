@@ -1,7 +1,7 @@
 /**
  * The Debian package. Its name and directory carry the version, so an upgrade removes no file that
- * a running process needs. `update-alternatives` points /opt/novacron, the commands and the systemd
- * units at one version, and back.
+ * a running process needs. `update-alternatives` points /opt/novacron and the commands at one
+ * version, and back.
  */
 import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -32,13 +32,17 @@ Description: live migration of virtual machines as durable workflows
 /** System paths that follow /opt/novacron, each with its file in the tree. */
 const linksOf = (tree: string): (readonly [link: string, file: string])[] => [
   ...readdirSync(join(tree, 'bin')).map((file) => [`/usr/bin/${file}`, `bin/${file}`] as const),
-  ...readdirSync(join(tree, 'infra/host')).filter((file) => file.endsWith('.service'))
-    .map((file) => [`/lib/systemd/system/${file}`, `infra/host/${file}`] as const),
   ['/usr/lib/sysctl.d/60-novacron.conf', 'infra/host/60-novacron.conf'],
   ['/usr/lib/tmpfiles.d/novacron.conf', 'infra/host/novacron.tmpfiles.conf'],
 ];
 
-const reloadUnits = 'if [ -d /run/systemd/system ]; then systemctl daemon-reload; fi';
+/** Units are copied, because `systemctl enable` would resolve a link to one version for good. */
+const installUnits = `if [ -d /opt/novacron/infra/host ]; then
+  cp /opt/novacron/infra/host/*.service /lib/systemd/system/
+else
+  rm -f /lib/systemd/system/novacron-*.service
+fi
+if [ -d /run/systemd/system ]; then systemctl daemon-reload; fi`;
 
 function postinst(tree: string): string {
   const priority = version.split('.', 3).reduce((sum, part) => sum * 1000 + parseInt(part), 0);
@@ -50,7 +54,7 @@ set -e
 mkdir -p /lib/systemd/system /usr/lib/sysctl.d /usr/lib/tmpfiles.d
 ${[`update-alternatives --quiet --install /opt/novacron novacron ${home} ${priority}`, ...links]
     .join(' \\\n')}
-${reloadUnits}
+${installUnits}
 `;
 }
 
@@ -59,7 +63,7 @@ const prerm = `#!/bin/sh
 set -e
 [ "$1" = remove ] || exit 0
 update-alternatives --quiet --remove novacron ${home}
-${reloadUnits}
+${installUnits}
 `;
 
 /** Builds the package of `tree` in the directory `output`, and returns its path. */
