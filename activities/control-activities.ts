@@ -21,6 +21,7 @@ import { failoverSteps, hostFailoverSteps } from './failover-activities.ts';
 import type { FailoverActivities, FailoverParties } from './failover-activities.ts';
 import type { EvacuationDependencies } from './evacuation-activities.ts';
 import { isOpen, LedgerSteps, refusalError } from './ledger-steps.ts';
+import { planNewVm } from './new-vm.ts';
 import { reprotectionSteps } from './reprotection-activities.ts';
 import { siteFailbackSteps } from './site-failback-activities.ts';
 import { SiteSteps } from './site-steps.ts';
@@ -61,6 +62,7 @@ export function lifecycleSteps(
 ): Omit<LifecycleControlActivities, keyof FailoverActivities> {
   const steps = new LedgerSteps(ledger);
   return {
+    planNewVm: (input) => planNewVm(ledger, input),
     createEntry: async ({ spec, host, recovery }) => {
       const vm = spec.name as VmName;
       const known = recovery === undefined ? null : await ledger.readVm(vm);

@@ -68,6 +68,7 @@ export function createHostActivities(operations: HostOperations): AllHostActivit
     surveyMove: step((input, call) => operations.surveyMove(input, call)),
     surveyTarget: step((input, call) => operations.surveyTarget(input, call)),
     tellHeardHosts: async () => operations.heardHosts(),
+    inspectImage: step((input, call) => operations.inspectImage(input, call)),
     createVmFiles: (input) => withHeartbeat(
       (signal) => operations.createVmFiles(input, { signal }),
       () => operations.peekCreation(input)),

@@ -88,6 +88,7 @@ export interface HostOperations {
   /** This host's gossip view of the others; empty without gossip. */
   heardHosts(): readonly GossipedHost[];
 
+  readonly inspectImage: ShortStep<LifecycleHostActivities['inspectImage']>;
   readonly createVmFiles: ShortStep<LifecycleHostActivities['createVmFiles']>;
   /** Progress of `createVmFiles`; null unless it is copying an image. */
   peekCreation(step: VmStep): CreateProgress | null;

@@ -2,56 +2,56 @@
  * The operator's configuration: addresses of Temporal and the ledger, and the operator's
  * certificate.
  *
- * Search order: `--config FILE`, NOVACRON_CONFIG, ~/.config/novacron/config.json,
+ * Search order: `--config FILE`, NOVACRON_CONFIG, ~/.config/novacron/config.json or config.yaml,
  * /etc/novacron/operator.json (written by `init`), then the demo's `.novacron/lab/operator.json` in
  * the working directory or in the installation's own lab.
  */
-import { existsSync, readFileSync } from 'node:fs';
-import { dirname, isAbsolute, join, resolve } from 'node:path';
+import { existsSync } from 'node:fs';
+import { dirname, join, resolve } from 'node:path';
 import { z } from 'zod';
 import { CodedError } from '../contracts/failures.ts';
-import { limits } from '../contracts/limits.ts';
+import {
+  endpointField, ledgerField, pathField as path, tlsField,
+} from '../contracts/input/fields.ts';
+import { readConfigFile } from '../lib/input-file.ts';
 import { cacheDirectory, installationRoot, isCheckout } from '../lib/installation.ts';
 import { temporalTarget } from './temporal/connection.ts';
 
-const path = z.string().min(1).max(limits.pathLengthMax);
-
-const ledgerPlace = z.strictObject({
-  address: z.string().max(253), port: z.int().min(1).max(65_535),
-});
-
 export const operatorConfig = z.strictObject({
-  version: z.literal(1),
+  /** Version of the file format. */
+  version: z.literal(1).default(1),
+  /** Connection to Temporal. */
   temporal: temporalTarget.extend({
     /** Base URL of Temporal's UI, for links; null where there is none. */
-    uiUrl: z.url({ protocol: /^https?$/ }).nullable(),
+    uiUrl: z.url({ protocol: /^https?$/, error: 'a URL, e.g. http://192.0.2.11:8233' })
+      .nullable().default(null),
   }),
+  /** Keys that encrypt workflow payloads; null (lab only) leaves them unencrypted. */
   payloadKeysPath: path.nullable(),
-  /** The ledger, or the members of a replicated ledger in any order. */
-  ledger: ledgerPlace.extend({ others: z.array(ledgerPlace).max(6).default([]) }),
-  /** This site's replicas in the site group; used only by `novacron site status`. */
-  site: z.strictObject({ voices: z.array(ledgerPlace).min(1).max(9) }).optional(),
-  tls: z.strictObject({ certPath: path, keyPath: path, caPath: path }),
-  /** Default: revoked.json beside the authority's certificate. */
+  /** Address of the ownership ledger. */
+  ledger: ledgerField,
+  /** This site in the group of sites; used only by `novacron site status`. */
+  site: z.strictObject({
+    /** Addresses of this site's replicas. */
+    voices: z.array(endpointField).min(1).max(9),
+  }).optional(),
+  /** The operator's identity for mutual TLS. */
+  tls: tlsField,
+  /** The list of revoked certificates. Default: revoked.json beside `tls.caPath`. */
   revokedPath: path.optional(),
   /** Folder of the certificate authority; only where this machine holds it. */
   certificatesDir: path.optional(),
   /** The authority's endpoint, for `novacron status`, `join-token` and `cert renew`. */
-  authority: ledgerPlace.optional(),
-  /** Hosts whose local socket this machine can reach: the lab's, or the host itself. */
-  hosts: z.record(z.string(), z.looseObject({ localSocket: path.optional() })),
+  authority: endpointField.optional(),
+  /** Hosts whose runner is on this machine, by name. */
+  hosts: z.record(z.string(), z.looseObject({
+    /** The runner's local socket, for `vm console`. */
+    localSocket: path.optional(),
+    /** The host's `imageDirectories`. `vm create --image` copies other files into the first. */
+    imageDirectories: z.array(path).max(16).optional(),
+  })).default({}),
 });
 export type OperatorConfig = z.infer<typeof operatorConfig> & { readonly revokedPath: string };
-
-const pathFields = new Set(['certPath', 'keyPath', 'caPath', 'revokedPath', 'certificatesDir',
-  'payloadKeysPath', 'localSocket']);
-
-function resolvePaths(value: unknown, folder: string): unknown {
-  if (typeof value !== 'object' || value === null || Array.isArray(value)) return value;
-  return Object.fromEntries(Object.entries(value).map(([field, inner]) => [field,
-    pathFields.has(field) && typeof inner === 'string' && !isAbsolute(inner)
-      ? join(folder, inner) : resolvePaths(inner, folder)]));
-}
 
 /** Inputs of the search for a configuration file. */
 export interface ConfigPlaces {
@@ -68,6 +68,7 @@ export function findConfigPath(places: ConfigPlaces): string {
   const home = environment['XDG_CONFIG_HOME'] ?? join(environment['HOME'] ?? '/', '.config');
   const candidates = [
     join(home, 'novacron', 'config.json'),
+    join(home, 'novacron', 'config.yaml'),
     '/etc/novacron/operator.json',
     join(workingDirectory, '.novacron', 'lab', 'operator.json'),
     join(isCheckout ? installationRoot : cacheDirectory, '.novacron', 'lab', 'operator.json'),
@@ -81,20 +82,7 @@ export function findConfigPath(places: ConfigPlaces): string {
 
 /** Reads the configuration; `input/invalid` names file and field. */
 export function loadOperatorConfig(places: ConfigPlaces): OperatorConfig {
-  const file = findConfigPath(places);
-  let value: unknown;
-  try {
-    value = JSON.parse(readFileSync(file, 'utf8'));
-  } catch (error) {
-    throw new CodedError('input/invalid', `${file}: ${(error as Error).message}`, error);
-  }
-  const parsed = operatorConfig.safeParse(resolvePaths(value, dirname(file)));
-  if (!parsed.success) {
-    const problems = parsed.error.issues.map((issue) =>
-      `${issue.path.join('.') || 'the file'}: ${issue.message}`);
-    throw new CodedError('input/invalid', `${file}: ${problems.join('; ')}`);
-  }
-  const { tls } = parsed.data;
-  return { ...parsed.data,
-    revokedPath: parsed.data.revokedPath ?? join(dirname(tls.caPath), 'revoked.json') };
+  const config = readConfigFile({ path: findConfigPath(places), schema: operatorConfig });
+  const { tls, revokedPath = join(dirname(tls.caPath), 'revoked.json') } = config;
+  return { ...config, revokedPath };
 }

@@ -2,7 +2,9 @@
 import { CodedError } from '../contracts/failures.ts';
 import { isHostName, isRequestId, isSiteName, isVmName } from '../contracts/identity.ts';
 import type { HostName, RequestId, SiteName, VmName } from '../contracts/identity.ts';
-import { parseBytes } from '../contracts/units.ts';
+import { parseEndpoint } from '../contracts/input/fields.ts';
+import type { Endpoint } from '../contracts/input/fields.ts';
+import { parseDurationMs, parseRate } from '../contracts/units.ts';
 import type { ClientWorld } from './context.ts';
 
 const quoted = (text: string): string => JSON.stringify(String(text).slice(0, 80));
@@ -42,29 +44,25 @@ export function readRequestId(
   throw invalid(id, "a request id is 1 to 64 of A-Z a-z 0-9 '.' '_' '-', the first alphanumeric");
 }
 
-/** Parses "500ms", "90s", "10m", "2h" or a number of `bareUnit` into whole milliseconds. */
-export function readDurationMs(
+/** Turns the RangeError of a parser in contracts/units.ts into input/invalid. */
+function parsedOption(option: string, parse: () => number): number {
+  try {
+    return parse();
+  } catch (error) {
+    throw new CodedError('input/invalid', `${option}: ${(error as Error).message}`, error);
+  }
+}
+
+/** Parses a duration such as "500ms" or "1h30m", or a number of `bareUnit`, into milliseconds. */
+export const readDurationMs = (
   { text, option, bareUnit }: {
     readonly text: string; readonly option: string; readonly bareUnit: 'ms' | 's';
   },
-): number {
-  const match = /^(\d+(?:\.\d+)?)(ms|s|m|h)?$/.exec(text);
-  const factors = { ms: 1, s: 1_000, m: 60_000, h: 3_600_000 } as const;
-  if (match?.[1] === undefined) {
-    throw invalid(text, `${option} takes a time like 500ms, 90s, 10m or 2h`);
-  }
-  return Math.round(Number(match[1]) * factors[(match[2] ?? bareUnit) as keyof typeof factors]);
-}
+): number => parsedOption(option, () => parseDurationMs(text, bareUnit));
 
-/** "100MB", "12.5MiB/s", "0" or "none". */
-export function readBandwidth(text: string): number {
-  if (text === 'none') return 0;
-  try {
-    return parseBytes(text.replace(/\/s$/, ''));
-  } catch {
-    throw invalid(text, 'write a rate like 100MB, 12.5MiB/s, or none');
-  }
-}
+/** Parses a rate such as "100MB/s", "1Gbit" or "none" into bytes per second. */
+export const readBandwidth = (text: string): number =>
+  parsedOption('bandwidth', () => parseRate(text));
 
 /** A whole number within bounds. */
 export function readCount(
@@ -80,12 +78,10 @@ export function readCount(
 /** "198.18.0.2:7420" or "[::1]:7420". */
 export function readEndpoint(
   { text, option }: { readonly text: string; readonly option: string },
-): { readonly address: string; readonly port: number } {
-  const match = /^(?:\[([0-9a-fA-F:]+)\]|([A-Za-z0-9._-]{1,253})):(\d{1,5})$/.exec(text);
-  const address = match?.[1] ?? match?.[2];
-  const port = Number(match?.[3]);
-  if (address !== undefined && port <= 65_535) return { address, port };
-  throw invalid(text, `${option} takes ADDRESS:PORT`);
+): Endpoint {
+  const endpoint = parseEndpoint(text);
+  if (endpoint !== null) return endpoint;
+  throw invalid(text, `${option} takes ADDRESS:PORT, e.g. 192.0.2.11:7420`);
 }
 
 /** Text such as "90s" or "10m", or a number of milliseconds. */

@@ -1,11 +1,11 @@
 /** VMs: their state in the ledger, and their life cycle. */
 import { CodedError } from '../contracts/failures.ts';
 import { failoverRequest } from '../contracts/identity.ts';
-import { checkInput } from '../contracts/input/problems.ts';
+import { parseVmRequest } from '../contracts/input/vm-request.ts';
+import type { VmSpecInput } from '../contracts/input/vm-request.ts';
 import type { DamageChoice } from '../contracts/migration/verification.ts';
 import type { HostView, VmEntry } from '../contracts/ownership.ts';
-import { outlivesItsHost, vmSpec } from '../contracts/runner.ts';
-import type { VmSpec } from '../contracts/runner.ts';
+import { outlivesItsHost } from '../contracts/runner.ts';
 import type { CreateProgress, LifecycleOutcome, VmInput } from '../contracts/vm-lifecycle.ts';
 import type { ClientContext } from './context.ts';
 import { silenceOf } from './explain.ts';
@@ -54,7 +54,8 @@ export interface VmRequestOptions {
   readonly onProgress?: ((progress: CreateProgress) => void) | undefined;
 }
 export interface CreateVmOptions extends VmRequestOptions {
-  readonly host: string;
+  /** Default: the host with the most free memory among those that fit and have the images. */
+  readonly host?: string | undefined;
   /** Default: true. */
   readonly start?: boolean | undefined;
   /** Sites that may take the VM over. */
@@ -76,7 +77,7 @@ export interface Vms {
   /** All VMs, sorted by name. */
   list(): Promise<readonly Vm[]>;
   get(vm: string): Promise<Vm>;
-  create(spec: VmSpecInput, options: CreateVmOptions): Promise<VmResult>;
+  create(spec: VmSpecInput, options?: CreateVmOptions): Promise<VmResult>;
   start(vm: string, options?: VmRequestOptions): Promise<VmResult>;
   stop(vm: string, options?: StopVmOptions): Promise<VmResult>;
   /** Deletes a VM and its disks. */
@@ -87,8 +88,7 @@ export interface Vms {
   failover(vm: string, options?: FailoverVmOptions): Promise<VmResult>;
 }
 
-/** A VM spec as users write it (docs/reference/vm-spec.md). */
-export type VmSpecInput = Omit<VmSpec, 'name'> & { readonly name: string };
+export type { VmSpecInput };
 
 /** Returns a VM's ledger entry. Throws `vm/unknown`. */
 export async function readEntry({ backend }: ClientContext, text: string): Promise<VmEntry> {
@@ -133,11 +133,12 @@ function inputOf(
 async function create(
   context: ClientContext, given: VmSpecInput, options: CreateVmOptions,
 ): Promise<VmResult> {
-  const spec = checkInput({ schema: vmSpec, value: given, source: 'the spec' });
+  const spec = parseVmRequest(given, 'the spec');
   const { request } = inputOf(context, spec.name, options, 'host', 'start', 'recovery');
   const { host, start = true, recovery } = options;
   return run(context, options, { step: 'create', input: {
-    version: 1, spec, host: readHostName(host), request, start,
+    version: 1, spec, request, start,
+    ...(host === undefined ? {} : { host: readHostName(host) }),
     ...(recovery === undefined ? {} : { recovery: recovery.map(readSiteName) }),
   } });
 }
@@ -167,7 +168,7 @@ export const vmsOf = (context: ClientContext): Vms => ({
   },
   get: async (vm) => vmOf(
     context, await readEntry(context, vm), await (await context.backend.ledger()).listHosts()),
-  create: (spec, options) => create(context, spec, options),
+  create: (spec, options = {}) => create(context, spec, options),
   start: async (vm, options = {}) =>
     run(context, options, { step: 'start', input: inputOf(context, vm, options) }),
   stop: async (vm, options = {}) => run(context, options, { step: 'stop', input: {

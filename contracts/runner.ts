@@ -52,8 +52,8 @@ export const diskSpec = z.strictObject({
 export const nicSpec = z.strictObject({
   name: z.string().regex(/^[a-z][a-z0-9]{0,7}$/),
   macAddress: z.string().regex(/^([0-9a-f]{2}:){5}[0-9a-f]{2}$/),
-  /** IPv4 address in CIDR form that the guest uses, e.g. 198.18.1.10/24. */
-  address: z.string().regex(/^\d{1,3}(\.\d{1,3}){3}\/\d{1,2}$/),
+  /** The guest's IPv4 or IPv6 address in CIDR form, e.g. 198.18.1.10/24; absent with DHCP. */
+  address: z.string().regex(/^[0-9a-f:.]{2,45}\/\d{1,3}$/).optional(),
   /** Name of the layer-2 segment; a host lists the segments it carries. */
   segment: z.string().regex(/^[a-z][a-z0-9-]{0,19}$/),
   /** Default gateway, given to the guest by cloud-init. */

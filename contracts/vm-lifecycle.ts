@@ -5,6 +5,8 @@
 import type { DamageChoice } from './migration/verification.ts';
 import type { FailureReport } from './failures.ts';
 import type { HostName, Incarnation, RequestId, SiteName, VmName } from './identity.ts';
+import type { HostDefaults, ImageFacts } from './input/vm-defaults.ts';
+import type { VmRequest, VmSpecInput } from './input/vm-request.ts';
 import type { VmRunState, VmSpec } from './runner.ts';
 
 // ---- 1. names -------------------------------------------------------------------------------
@@ -19,8 +21,10 @@ export const failoverVmType = 'failoverVm';
 // ---- 2. input and outcome -------------------------------------------------------------------
 export interface CreateVmInput {
   readonly version: 1;
-  readonly spec: VmSpec;
-  readonly host: HostName;
+  /** May leave out everything that has a default (docs/reference/vm-spec.md). */
+  readonly spec: VmSpecInput;
+  /** Absent: the host with the most free memory among those that fit and have the images. */
+  readonly host?: HostName;
   readonly request: RequestId;
   /** Start it at once; else it is left stopped. */
   readonly start: boolean;
@@ -112,6 +116,11 @@ export const lifecycleMessages = {
 } as const;
 
 // ---- 5. activities --------------------------------------------------------------------------
+/** The existing VM that a request describes, or the hosts that can take a new one, best first. */
+export type NewVmPlan =
+  | { readonly kind: 'repeat'; readonly spec: VmSpec; readonly host: HostName }
+  | { readonly kind: 'new'; readonly hosts: readonly HostDefaults[] };
+
 /** A VM's location according to the ledger. */
 export interface VmLocation {
   readonly host: HostName;
@@ -132,6 +141,13 @@ export interface FailoverPlan {
 
 /** Steps on the control worker's queue: only the ledger. */
 export interface LifecycleControlActivities {
+  /**
+   * Finds the hosts for a new VM; changes nothing. Failures: vm/exists, host/unknown,
+   * preflight/address-taken, evacuation/no-target.
+   */
+  planNewVm(input: {
+    readonly request: VmRequest; readonly host: HostName | null;
+  }): Promise<NewVmPlan>;
   /**
    * Ledger event Create, after the group of sites has the VM if others may take it over. Idempotent
    * by (VM, host, spec). Failures: vm/exists, host/unknown, …
@@ -185,6 +201,8 @@ export interface CreatedFiles {
 
 /** Steps on the owner's queue. All heartbeat (without detail). */
 export interface LifecycleHostActivities {
+  /** Returns the format and size of a source image. Failure: vm/image-refused. */
+  inspectImage(input: { readonly path: string }): Promise<ImageFacts>;
   /** Directory and disks. Failures: disk/full, vm/image-refused, preflight/*, input/invalid. */
   createVmFiles(input: VmStep & { readonly spec: VmSpec }): Promise<CreatedFiles | void>;
   /**

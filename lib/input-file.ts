@@ -31,7 +31,8 @@ const invalid = (file: string, problem: string, cause?: unknown): CodedError =>
 /** Reads one byte past the limit, so that pipes and devices are bounded as well. */
 function readBounded(file: string): Buffer {
   const buffer = Buffer.alloc(fileBytesMax + 1);
-  const descriptor = openSync(file, 'r');
+  // Standard input may be a socket, which cannot be opened again.
+  const descriptor = file === '/dev/stdin' ? 0 : openSync(file, 'r');
   try {
     let length = 0;
     for (let count = 1; count > 0 && length < buffer.length; length += count) {
@@ -39,7 +40,7 @@ function readBounded(file: string): Buffer {
     }
     return buffer.subarray(0, length);
   } finally {
-    closeSync(descriptor);
+    if (descriptor !== 0) closeSync(descriptor);
   }
 }
 
@@ -164,10 +165,12 @@ export function absolutePath(path: string, folder: string): string {
   throw new CodedError('input/invalid', `${path}: ~USER is not expanded; write the full path`);
 }
 
-/** Configuration keys that hold paths are recognised by their names. */
-const pathKey = /(Path|Dir|Directory|Directories|Socket)$|^(directory|socket|uefiCode|uefiVars)$/;
+/** Keys that hold paths are recognised by their names. */
+const pathKey = new RegExp('(Path|Dir|Directory|Directories|Socket)$'
+  + '|^(directory|socket|uefiCode|uefiVars|image|sourceImage|kernel|initrd)$');
 
-function withAbsolutePaths(value: unknown, folder: string, key = ''): unknown {
+/** Makes the paths in a file's content absolute, and drops `$schema` and `description`. */
+export function withAbsolutePaths(value: unknown, folder: string, key = ''): unknown {
   if (typeof value === 'string') return pathKey.test(key) ? absolutePath(value, folder) : value;
   if (Array.isArray(value)) return value.map((item) => withAbsolutePaths(item, folder, key));
   if (typeof value !== 'object' || value === null) return value;

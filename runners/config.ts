@@ -8,8 +8,8 @@ import { z } from 'zod';
 import { CodedError } from '../contracts/failures.ts';
 import { isHostName, isSiteName } from '../contracts/identity.ts';
 import {
-  countField, durationField, endpointField, endpointWith, ledgerField, pathField as path,
-  segmentField, sizeField, textField,
+  countField, durationField, endpointField, endpointWith, ledgerField, nameField,
+  pathField as path, segmentField, sizeField, textField, tlsField,
 } from '../contracts/input/fields.ts';
 import { addProblem } from '../contracts/input/problems.ts';
 import { limits, timing } from '../contracts/limits.ts';
@@ -19,8 +19,7 @@ import { readConfigFile } from '../lib/input-file.ts';
 import { nativeProgram } from '../lib/installation.ts';
 import { defaultUidBase } from '../lib/uid-range.ts';
 
-const nameRule = "1 to 30 of a-z, 0-9 and '-', starting with a letter";
-const siteName = z.string(`${nameRule}, e.g. paris`).refine(isSiteName);
+const siteName = nameField(30, 'paris').refine(isSiteName);
 const bridge = textField(/^[A-Za-z0-9_][A-Za-z0-9._-]{0,14}$/,
   "a bridge name: 1 to 15 letters, digits, '.', '_' and '-', e.g. br0");
 const command = (example: string) => z.preprocess(
@@ -32,15 +31,6 @@ const listener = endpointWith({}).superRefine(({ address }, context) => {
   if (isIP(address) !== 0) return;
   addProblem(context, ['address'],
     `found "${address}", expected an IP address to listen on, e.g. 192.0.2.11 or 0.0.0.0`);
-});
-
-const tlsMaterial = z.strictObject({
-  /** Certificate of this process (PEM). */
-  certPath: path,
-  /** Private key of that certificate (PEM). */
-  keyPath: path,
-  /** Certificate of the authority (PEM). */
-  caPath: path,
 });
 
 const temporal = temporalTarget.extend({
@@ -55,7 +45,7 @@ const processFields = {
   /** `production` requires TLS to Temporal and payload keys, and refuses test-only keys. */
   profile: z.enum(['lab', 'production']).default('production'),
   /** Identity of this process for mutual TLS. */
-  tls: tlsMaterial,
+  tls: tlsField,
   /** The list of revoked certificates. The process keeps it up to date. */
   revokedPath: path,
   /** Listen address for /metrics and /healthz; null turns them off. */
@@ -79,7 +69,7 @@ const hostFields = z.strictObject({
   ...processFields,
   ...workerFields,
   /** Name of this host; must match its certificate. */
-  name: z.string(`${nameRule}, e.g. h1`).refine(isHostName),
+  name: nameField(30, 'h1').refine(isHostName),
   /** Folder for durable state: VM directories, disks and migration records. */
   stateDir: path.default('/var/lib/novacron'),
   /** Folder for sockets and pid files; may be emptied at a reboot. */
@@ -244,7 +234,7 @@ export const siteConfig = z.strictObject({
   /** The group of sites. */
   sites: z.strictObject({
     /** Name of the group, part of every signature. The same at all sites; never reuse one. */
-    group: textField(/^[a-z][a-z0-9-]{0,39}$/, "1 to 40 of a-z, 0-9 and '-', e.g. europe-1"),
+    group: nameField(40, 'europe-1'),
     /** Name of this site. */
     self: siteName,
     /** All sites, in the same order at every site. */
@@ -262,7 +252,7 @@ export const siteConfig = z.strictObject({
     /** Listen address for the other sites. */
     listen: listener,
     /** Identity from the authority that all sites share. The top-level `tls` is the site's own. */
-    tls: tlsMaterial,
+    tls: tlsField,
     /** The shared authority's list of revoked certificates. */
     revokedPath: path,
   }).refine(({ self, members }) => members.some(({ name }) => name === self),
@@ -283,7 +273,7 @@ export const volumeConfig = z.looseObject({
   /** Address of the ownership ledger, which supplies revocation lists. */
   ledger: ledgerField,
   /** Identity of the volume server. */
-  tls: tlsMaterial.extend({
+  tls: tlsField.extend({
     /** The list of revoked certificates. */
     revokedPath: path,
   }),

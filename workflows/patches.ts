@@ -25,4 +25,6 @@ export const patches = {
   asksBehindUndoing: 'asks-behind-undoing',
   /** The same check runs when the target reports after Settle that it no longer owns the VM. */
   asksBehindSettle: 'asks-behind-settle',
+  /** `createVm` checks the spec and resolves its defaults before it records the VM. */
+  resolvesSpec: 'resolves-spec',
 } as const;

@@ -1,9 +1,13 @@
 /** `novacron site …`: failover and failback of VMs between sites. */
 import { resolve } from 'node:path';
+import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import { z } from 'zod';
 import { CodedError } from '../../contracts/failures.ts';
 import { parseSiteVm, vmName } from '../../contracts/identity.ts';
+import { checkInput } from '../../contracts/input/problems.ts';
+import { vmSpec } from '../../contracts/runner.ts';
+import { readInputFile } from '../../lib/input-file.ts';
 import type { SiteVm } from '../../contracts/identity.ts';
 import { readDurationMs, readSiteName } from '../context.ts';
 import type { Context } from '../context.ts';
@@ -16,7 +20,6 @@ import type { SiteProof } from '../site-proof.ts';
 import { addSiteFailoverCommand } from './host-failover.ts';
 import { siteStatus } from './site-status.ts';
 import { readEntry } from '../../client/vms.ts';
-import { readSpec } from './vm.ts';
 
 async function expect(
   context: Context, text: string, options: { readonly spec: string },
@@ -25,7 +28,10 @@ async function expect(
     throw new CodedError('input/invalid',
       `${JSON.stringify(text.slice(0, 80))}: write SITE/VM: the VM's home site and its name there`);
   }
-  const spec = await readSpec(context, options.spec);
+  const spec = checkInput({
+    schema: vmSpec, value: readInputFile(resolve(context.world.workingDirectory, options.spec)),
+    source: `${options.spec} (must be complete, as \`novacron vm show VM --spec\` prints it)`,
+  });
   const vm = vmName(spec.name);
   const changed = await proposeOne(context, { kind: 'expect', vm, of: text as SiteVm, spec });
   return {

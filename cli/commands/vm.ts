@@ -1,16 +1,11 @@
 /** `novacron vm …`: list and show VMs, manage their life cycle, attach to their consoles. */
 import type { Command } from 'commander';
-import { z } from 'zod';
 import { epochText } from '../../contracts/epoch.ts';
 import { CodedError } from '../../contracts/failures.ts';
-import { vmSpec } from '../../contracts/runner.ts';
-import type { VmSpec } from '../../contracts/runner.ts';
 import { formatBytes } from '../../contracts/units.ts';
 import { OutcomeError } from '../../client/outcome-error.ts';
 import { readEntry } from '../../client/vms.ts';
-import type {
-  CreateVmOptions, StopVmOptions, VmRequestOptions, VmResult,
-} from '../../client/vms.ts';
+import type { StopVmOptions, VmRequestOptions, VmResult } from '../../client/vms.ts';
 import { listOf, readVmName } from '../context.ts';
 import type { Context } from '../context.ts';
 import { explainEntry, explanationLines } from '../../client/explain.ts';
@@ -19,6 +14,8 @@ import { failoverPartsText } from '../failover-parts.ts';
 import { failureLines, table } from '../output.ts';
 import type { CommandResult } from '../output.ts';
 import { addReprotectCommand } from './reprotect.ts';
+import { addCreateOptions, creationOf } from './vm-create.ts';
+import type { CreateOptions } from './vm-create.ts';
 
 async function list(context: Context): Promise<CommandResult> {
   const vms = await context.client.vms.list();
@@ -32,7 +29,7 @@ async function list(context: Context): Promise<CommandResult> {
   };
 }
 
-async function show(context: Context, text: string): Promise<CommandResult> {
+async function show(context: Context, text: string, isSpecOnly: boolean): Promise<CommandResult> {
   const { vm, state, host, entry, hostSilentSinceMs } = await context.client.vms.get(text);
   const { spec } = entry;
   const silence = host === null || hostSilentSinceMs === null
@@ -41,7 +38,7 @@ async function show(context: Context, text: string): Promise<CommandResult> {
   return {
     exitCode: exitCodes.ok,
     fields: { vm, state, entry, hostSilentSinceMs },
-    lines: [
+    lines: isSpecOnly ? JSON.stringify(spec, null, 2).split('\n') : [
       ...(silence === null ? [explanation.state]
         : explanationLines({ explanation, nowMs: context.world.now() })),
       `  ${spec.vcpuCount} vCPUs, ${formatBytes(spec.memoryBytes)}, ${spec.machineType}, `
@@ -49,30 +46,12 @@ async function show(context: Context, text: string): Promise<CommandResult> {
       ...spec.disks.map((disk) => `  disk ${disk.name}: ${disk.format}, `
         + `${formatBytes(disk.sizeBytes)}, on ${disk.volume === 'local' ? entry.diskHolder
           : `volume ${disk.volume.name} at ${disk.volume.server.name}`}`),
-      ...spec.nics.map((nic) => `  nic ${nic.name}: ${nic.address} ${nic.macAddress} `
-        + `on ${nic.segment}`),
+      ...spec.nics.map((nic) => `  nic ${nic.name}: ${nic.address ?? 'DHCP'} `
+        + `${nic.macAddress} on ${nic.segment}`),
       ...(entry.migration === null ? [] : [`  latest migration: ${entry.migration}`]),
       ...(silence === null ? [`  last entry: ${entry.cause}`] : []),
     ],
   };
-}
-
-export async function readSpec(context: Context, path: string): Promise<VmSpec> {
-  const { world } = context;
-  const text = await world.readTextFile(path).catch((error: unknown) => {
-    throw new CodedError('input/invalid', `${path}: ${(error as Error).message}`, error);
-  });
-  let value: unknown;
-  try {
-    value = JSON.parse(text);
-  } catch (error) {
-    throw new CodedError('input/invalid', `${path}: not JSON: ${(error as Error).message}`, error);
-  }
-  const parsed = vmSpec.safeParse(value);
-  if (parsed.success) return parsed.data;
-  const problems = parsed.error.issues.map((issue: z.core.$ZodIssue) =>
-    `${issue.path.join('.') || 'the file'}: ${issue.message}`);
-  throw new CodedError('input/invalid', `${path}: ${problems.join('; ')}`);
 }
 
 function lifecycleResult(outcome: VmResult): CommandResult {
@@ -118,9 +97,9 @@ export async function lifecycle(
 }
 
 async function create(
-  context: Context, { spec: path, ...options }: CreateVmOptions & { readonly spec: string },
+  context: Context, name: string | undefined, given: CreateOptions,
 ): Promise<CommandResult> {
-  const spec = await readSpec(context, path);
+  const [spec, options] = await creationOf(context, name, given);
   return lifecycle(context, (more) => context.client.vms.create(spec, { ...options, ...more }));
 }
 
@@ -168,14 +147,13 @@ export function addVmCommands(program: Command, context: Context): void {
   const requestOption = ['--request <id>',
     'request id; repeating it starts nothing new'] as const;
   act(vm.command('list').description('list all VMs with host and state'), () => list(context));
-  act(vm.command('show <vm>').description('show a VM\'s host, state and spec'),
-    (name: string) => show(context, name));
-  act(vm.command('create').description('create a VM from a spec file (JSON) on a host')
-    .requiredOption('--spec <file>', 'spec of the VM, see docs/reference/vm-spec.md')
-    .requiredOption('--host <host>', 'host to create it on')
-    .option('--recovery <sites>', 'recovery sites that may take it over, comma-separated', listOf)
-    .option('--no-start', 'leave it stopped').option(...requestOption),
-  (options: Parameters<typeof create>[1]) => create(context, options));
+  act(vm.command('show <vm>').description('show a VM\'s host, state and spec')
+    .option('--spec', 'print only the stored spec, as a spec file'),
+  (name: string, options: { spec?: boolean }) => show(context, name, options.spec === true));
+  act(addCreateOptions(vm.command('create [name]'))
+    .description('create a VM from an image or a spec file (docs/reference/vm-spec.md)')
+    .option(...requestOption),
+  (name: string | undefined, options: CreateOptions) => create(context, name, options));
   act(vm.command('start <vm>').description('boot a VM on its host').option(...requestOption),
     (name: string, options: VmRequestOptions) =>
       lifecycle(context, (more) => client.vms.start(name, { ...options, ...more })));

@@ -20,16 +20,21 @@ export const textField = (pattern: RegExp, expected: string) => z.string(expecte
 export const countField = (min: number, max: number, example: number) =>
   z.int(`a whole number from ${min} to ${max}, e.g. ${example}`).min(min).max(max);
 
-/** A number of bytes, or text such as "2GiB". */
+/** A number of bytes, or text such as "2GiB", which is rounded up to a multiple of `textStep`. */
 export function sizeField(
-  { min = 0, max = Number.MAX_SAFE_INTEGER, example }: {
+  { min = 0, max = Number.MAX_SAFE_INTEGER, example, textStep = 1 }: {
     readonly min?: number; readonly max?: number; readonly example: string;
+    readonly textStep?: number;
   },
 ) {
   const range = max === Number.MAX_SAFE_INTEGER ? `of at least ${formatBytes(min)}`
     : `from ${formatBytes(min)} to ${formatBytes(max)}`;
   const expected = `a size ${range}, e.g. "${example}" (a number without a unit is bytes)`;
-  return z.preprocess(fromText(parseBytes), z.int(expected).min(min).max(max));
+  const parse = (text: string): number => {
+    const size = parseBytes(text);
+    return size < min ? size : Math.ceil(size / textStep) * textStep;
+  };
+  return z.preprocess(fromText(parse), z.int(expected).min(min, { abort: true }).max(max));
 }
 
 /** A number of milliseconds, or text such as "12s". */
@@ -85,5 +90,26 @@ export const ledgerField = endpointWith({
   others: z.array(endpointField).max(6).default([]),
 });
 
-export const segmentField = textField(/^[a-z][a-z0-9-]{0,19}$/,
-  "1 to 20 of a-z, 0-9 and '-', starting with a letter, e.g. office");
+/** The closest valid name, or null: "Web01.example.com" becomes "web01-example-com". */
+function proposedName(input: unknown, lengthMax: number): string | null {
+  const text = typeof input === 'string' || typeof input === 'number' ? String(input) : '';
+  return text.toLowerCase().replace(/[^a-z0-9]+/g, '-').replace(/^-/, '').replace(/^\d/, 'n$&')
+    .slice(0, lengthMax).replace(/-$/, '') || null;
+}
+
+/** A name of a-z, 0-9 and '-'. The message proposes the closest valid one. */
+export const nameField = (lengthMax: number, example: string) => z.string({
+  error: ({ input }) => `1 to ${lengthMax} of a-z, 0-9 and '-', starting with a letter, `
+    + `e.g. ${proposedName(input, lengthMax) ?? example}`,
+}).regex(new RegExp(`^[a-z][a-z0-9-]{0,${lengthMax - 1}}$`));
+
+export const segmentField = nameField(20, 'office');
+
+export const tlsField = z.strictObject({
+  /** Certificate of this process (PEM). */
+  certPath: pathField,
+  /** Private key of that certificate (PEM). */
+  keyPath: pathField,
+  /** Certificate of the authority (PEM). */
+  caPath: pathField,
+});

@@ -53,9 +53,12 @@ function shown(value: unknown, path: readonly PropertyKey[]): string {
   return `found ${text.length > valueLengthMax ? `${text.slice(0, valueLengthMax)}…` : text}`;
 }
 
-function problemsOf(issue: z.core.$ZodIssue, input: unknown): string[] {
+/** Another name for a field, such as the option that set it. */
+type FieldName = (path: readonly PropertyKey[]) => string | undefined;
+
+function problemsOf(issue: z.core.$ZodIssue, input: unknown, fieldName?: FieldName): string[] {
   const { path } = issue;
-  const at = path.length === 0 ? '' : `${path.join('.')}: `;
+  const at = path.length === 0 ? '' : `${fieldName?.(path) ?? path.join('.')}: `;
   if (issue.code === 'unrecognized_keys') {
     return [`${at}unknown field ${issue.keys.join(', ').slice(0, 4 * valueLengthMax)}: `
       + 'remove it or correct its name'];
@@ -64,19 +67,22 @@ function problemsOf(issue: z.core.$ZodIssue, input: unknown): string[] {
   // An alternative whose problems are all inside the value is the one that the user meant.
   const meant = issue.code === 'invalid_union' ? issue.errors.find((issues) =>
     issues.every((inner) => inner.path.length > 0 || inner.code === 'unrecognized_keys')) : null;
-  return meant?.flatMap((inner) => problemsOf({ ...inner, path: [...path, ...inner.path] }, input))
+  return meant?.flatMap((inner) =>
+    problemsOf({ ...inner, path: [...path, ...inner.path] }, input, fieldName))
     ?? [`${at}${shown(valueAt(input, path), path)}, expected ${issue.message}`];
 }
 
 /** Returns the parsed value, or throws `input/invalid` with `source` and every problem. */
 export function checkInput<S extends z.ZodType>(
-  { schema, value, source }: {
+  { schema, value, source, fieldName }: {
     readonly schema: S; readonly value: unknown; readonly source: string;
+    readonly fieldName?: FieldName;
   },
 ): z.infer<S> {
   const parsed = schema.safeParse(value, { error: defaultExpectation });
   if (parsed.success) return parsed.data;
-  const problems = [...new Set(parsed.error.issues.flatMap((issue) => problemsOf(issue, value)))];
+  const problems = [...new Set(
+    parsed.error.issues.flatMap((issue) => problemsOf(issue, value, fieldName)))];
   const more = problems.length - problemCountMax;
   throw new CodedError('input/invalid', `${source}: `
     + problems.slice(0, problemCountMax).join('; ') + (more > 0 ? `; and ${more} more` : ''));

@@ -43,3 +43,10 @@ test('cards of other segments have none', async () => {
   await routes.withdraw({ ...nic, segment: 'office' });
   expect(said).toEqual([]);
 });
+
+test('an IPv6 address gets a /128 route, and a card without an address none', async () => {
+  await routes.announce({ ...nic, address: '2001:db8::77/64' }, {});
+  await routes.announce({ segment: nic.segment }, {});
+  await routes.withdraw({ segment: nic.segment });
+  expect(said).toEqual(['route replace 2001:db8::77/128 dev br-routed table 70']);
+});

@@ -1,73 +1,73 @@
 /**
- * Host routes (/32) to the VMs of a routed segment, in a kernel table of their own, for as long as
- * their cards pass the NIC gate. A routing daemon tells the network
- * (docs/operations/networking.md). A route only draws traffic: what a VM may send or receive stays
- * the gate's.
+ * Host routes (/32 or /128) to the VMs of a routed segment, kept in their own kernel table while
+ * the NIC gate is open. A routing daemon advertises them (docs/operations/networking.md). A route
+ * only attracts traffic; the gate decides what a VM may send or receive.
  */
 import type { Logger } from 'pino';
+import type { NicSpec } from '../../contracts/runner.ts';
 import { runProgram } from '../hypervisor/run-program.ts';
 
-/** A card as its VM's spec has it. */
-export interface RoutedNic {
-  /** In CIDR form. */
-  readonly address: string;
-  readonly segment: string;
-}
+export type RoutedNic = Pick<NicSpec, 'address' | 'segment'>;
 
 export interface AddressRoutesOptions {
   readonly segment: string;
   readonly bridge: string;
   readonly table: number;
   readonly log: Logger;
-  /** Runs `ip` with these words. */
-  readonly ip?: (words: readonly string[]) => Promise<unknown>;
+  /** Runs `ip` with these arguments. */
+  readonly ip?: (args: readonly string[]) => Promise<unknown>;
 }
 
-const runIp = (words: readonly string[]): Promise<string> =>
-  runProgram(['ip', ...words], { failure: 'engine/failed', timeoutMs: 5_000 });
+const runIp = (args: readonly string[]): Promise<string> =>
+  runProgram(['ip', ...args], { failure: 'engine/failed', timeoutMs: 5_000 });
 
-/** Cards of other segments are left alone. Nothing fails: a VM runs without its route, too. */
+/**
+ * Ignores NICs of other segments and NICs without an address. Errors are logged, not thrown: a VM
+ * can run without its route.
+ */
 export class AddressRoutes {
   readonly #options: AddressRoutesOptions;
-  /** Addresses that have a route, each with the end of its lease. */
+  /** Addresses that have a route, each with the timer of its lease. */
   readonly #routed = new Map<string, NodeJS.Timeout | undefined>();
-  /** One change after the other: a withdrawal that was overtaken would leave the route for good. */
+  /** Serializes changes: a withdrawal that ran too early would leave the route forever. */
   #changed: Promise<unknown> = Promise.resolve();
 
   constructor(options: AddressRoutesOptions) {
     this.#options = options;
   }
 
-  /** For `leaseMs` from now on, or until `withdraw`. */
+  /** Adds the route for `leaseMs` from now, or until `withdraw`. */
   async announce(nic: RoutedNic, { leaseMs }: { readonly leaseMs?: number }): Promise<void> {
-    if (nic.segment !== this.#options.segment) return;
-    const isNew = !this.#forget(nic);
-    this.#routed.set(nic.address, leaseMs === undefined
+    const { address, segment } = nic;
+    if (segment !== this.#options.segment || address === undefined) return;
+    const isNew = !this.#forget(address);
+    this.#routed.set(address, leaseMs === undefined
       ? undefined : setTimeout(() => void this.withdraw(nic), leaseMs).unref());
-    if (isNew) await this.#change('replace', nic);
+    if (isNew) await this.#change('replace', address);
   }
 
-  /** Also one that a runner before this one has announced. */
-  async withdraw(nic: RoutedNic): Promise<void> {
-    if (nic.segment !== this.#options.segment) return;
-    this.#forget(nic);
-    await this.#change('delete', nic);
+  /** Removes the route, also one that an earlier runner added. */
+  async withdraw({ address, segment }: RoutedNic): Promise<void> {
+    if (segment !== this.#options.segment || address === undefined) return;
+    this.#forget(address);
+    await this.#change('delete', address);
   }
 
-  #forget({ address }: RoutedNic): boolean {
+  #forget(address: string): boolean {
     clearTimeout(this.#routed.get(address));
     return this.#routed.delete(address);
   }
 
-  async #change(how: 'replace' | 'delete', nic: RoutedNic): Promise<void> {
+  async #change(how: 'replace' | 'delete', address: string): Promise<void> {
     const { bridge, table, log, ip = runIp } = this.#options;
-    const route = [nic.address.replace(/\d+$/, '32'), 'dev', bridge, 'table', String(table)];
+    const host = address.replace(/\d+$/, address.includes(':') ? '128' : '32');
+    const route = [host, 'dev', bridge, 'table', String(table)];
     this.#changed = this.#changed.then(() => ip(['route', how, ...route])).catch((error) => {
       const wasNone = /No such process|table does not exist/.test(String(error));
       if (how === 'delete' && wasNone) return;
-      log.error({ address: nic.address, error: String(error) }, 'the route of a VM is not right');
+      log.error({ address, error: String(error) }, 'changing the route of a VM failed');
       // The next announcement tries again.
-      if (how === 'replace') this.#forget(nic);
+      if (how === 'replace') this.#forget(address);
     });
     await this.#changed;
   }

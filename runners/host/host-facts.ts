@@ -2,6 +2,7 @@
 import { statfs } from 'node:fs/promises';
 import { release } from 'node:os';
 import { gossipFeature } from '../../contracts/host-capacity.ts';
+import { cloudInitNetworkFeature } from '../../contracts/input/vm-defaults.ts';
 import type { HostFacts } from '../../contracts/runner.ts';
 import { quicFeature } from '../../contracts/migration/transport.ts';
 import type { HostConfig } from '../config.ts';
@@ -39,7 +40,7 @@ export async function gatherFacts(options: {
     cpuFlags: [...options.offer.cpu.flags],
     features: [
       ...(obstacle === null ? ['direct-engine'] : []), ...(config.gossip ? [gossipFeature] : []),
-      ...(config.switchedOff.includes('quic') ? [] : [quicFeature]),
+      ...(config.switchedOff.includes('quic') ? [] : [quicFeature]), cloudInitNetworkFeature,
     ],
   };
 }

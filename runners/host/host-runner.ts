@@ -12,6 +12,7 @@ import { timing } from '../../contracts/limits.ts';
 import type { LedgerEvent, VmEntry } from '../../contracts/ownership.ts';
 import type { VmRunState } from '../../contracts/runner.ts';
 import type { LocalStatus, LocalVm } from '../../client/host-socket.ts';
+import { inspectImage } from '../hypervisor/disk/source-image.ts';
 import { rotateLogs } from '../hypervisor/log-rotation.ts';
 import { baselinesByVm } from './baselines/baseline-store.ts';
 import { Finish } from './finish.ts';
@@ -110,6 +111,7 @@ export class HostRunner {
       surveyMove: (input) => this.#probes.source(input),
       surveyTarget: (input) => this.#probes.target(input),
       heardHosts: () => this.#context.heardHosts(),
+      inspectImage: ({ path }) => inspectImage(path, this.#context.config.imageDirectories),
       createVmFiles: async (step) => {
         await this.#targets.makeWay(step.vm);
         return this.#vms.createVmFiles(step);

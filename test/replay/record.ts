@@ -320,6 +320,12 @@ const scenes: Readonly<Record<string, Scene>> = {
     });
     return lifecycleWorkflowId('create', vmName('fresh'), requestId('c1'));
   },
+  'create-with-defaults': async (centre) => {
+    centre.images.set(`${target}:/images/a.vmdk`, { format: 'vmdk', virtualBytes: 2 ** 30 });
+    const spec = { name: 'short', memory: '1G', image: '/images/a.vmdk' };
+    const input = { version: 1, spec, request: requestId('c2'), start: true } as const;
+    return (await runLifecycle(env.client, { step: 'create', input })).workflowId;
+  },
 };
 
 const wanted = process.argv.slice(2);

@@ -449,6 +449,28 @@ describe.skipIf(bench.env === null)('on a development server', () => {
     endOfSigns();
   });
 
+  it('fills in a short spec on the host that has its image, and keeps the VM when a repeat fails', async () => {
+    vm = centre.spec(`${vm}-short`).name as VmName;
+    const endOfSigns = centre.beHeard();
+    const create = async (request: string, image = '/images/a.vmdk') => (await runLifecycle(env.client, {
+      step: 'create',
+      input: { version: 1, spec: { name: vm, memory: '1G', image }, request: requestId(request), start: true },
+    })).outcome;
+    expect(await create('c0')).toMatchObject({ failure: { code: 'vm/image-refused' } });
+    centre.images.set(`${hostC}:/images/a.vmdk`, { format: 'vmdk', virtualBytes: 2 ** 30 });
+    expect(await create('c1')).toMatchObject({ kind: 'completed', host: hostC, runState: 'running' });
+    const { spec } = (await centre.entry(vm))!;
+    expect(spec).toMatchObject({ machineType: 'pc-i440fx-7.2', nics: [{ segment: 'lab' }],
+      disks: [{ format: 'qcow2', sizeBytes: 2 ** 30 }] });
+    expect(await create('c2')).toMatchObject({ kind: 'completed', host: hostC, epoch: 1 });
+    expect(await create('c3', '/images/b.vmdk')).toMatchObject({ failure: { code: 'vm/exists' } });
+    centre.faults.set('startVm', () => { throw new CodedError('vm/start-failed', 'no firmware'); });
+    expect(await create('c4')).toMatchObject({ failure: { code: 'vm/start-failed' } });
+    expect((await centre.entry(vm))?.spec).toEqual(spec);
+    expect(centre.whereRuns(vm)).toEqual([hostC]);
+    endOfSigns();
+  });
+
   it('leaves nothing of a creation that failed', async () => {
     vm = centre.spec(`${vm}-bad`).name as VmName;
     centre.faults.set('startVm', () => { throw new CodedError('vm/start-failed', 'no firmware'); });

@@ -1,31 +1,39 @@
 /** Creates a VM on a host: its ledger entry, its files and, if requested, its first start. */
-import { setWorkflowOptions } from '@temporalio/workflow';
-import type { VmName } from '../../contracts/identity.ts';
+import { patched, setWorkflowOptions } from '@temporalio/workflow';
+import type { HostName, VmName } from '../../contracts/identity.ts';
+import type { VmSpec } from '../../contracts/runner.ts';
 import type { CreateVmInput, LifecycleOutcome } from '../../contracts/vm-lifecycle.ts';
+import { Compensations } from '../compensation.ts';
+import { patches } from '../patches.ts';
 import { LifecycleRun } from './lifecycle-run.ts';
+import { resolveSpec } from './resolve-spec.ts';
 import { controlSteps, creationSteps, hostSteps } from '../step-options.ts';
 
 /** Workflow `createVm`, id `create/<vm>/<request>`. A failed creation leaves nothing behind. */
 export async function createVm(input: CreateVmInput): Promise<LifecycleOutcome> {
-  const { spec, host, recovery } = input;
-  // The name was checked with the spec, where it came in.
-  const vm = spec.name as VmName;
+  const { recovery } = input;
+  // A wrong name fails in resolveSpec.
+  const vm = input.spec?.name as VmName;
   const run = new LifecycleRun(vm, 'create');
   return run.outcomeOf(async () => {
-    run.enter('record', host);
+    run.enter('record', input.host ?? null);
+    const { spec, host, isRepeat } = patched(patches.resolvesSpec) ? await resolveSpec(input)
+      : { spec: input.spec as VmSpec, host: input.host as HostName, isRepeat: false };
+    // A repeated request that fails must not delete the VM that the first one created.
+    const undo = isRepeat ? new Compensations() : run.undo;
     const { epoch } = await controlSteps.createEntry(
       { spec, host, ...(recovery === undefined ? {} : { recovery }) });
     const step = { version: 1, vm, epoch } as const;
     // The files may go only after the ledger entry; compensations run in reverse order.
-    run.undo.push('destroyVmFiles', () => hostSteps(host).destroyVmFiles(step));
-    run.undo.push('deleteEntry', () => controlSteps.deleteEntry({ vm, epoch }));
-    run.enter('host');
+    undo.push('destroyVmFiles', () => hostSteps(host).destroyVmFiles(step));
+    undo.push('deleteEntry', () => controlSteps.deleteEntry({ vm, epoch }));
+    run.enter('host', host);
     const { warnings = [] } = await creationSteps(host).createVmFiles({ ...step, spec }) ?? {};
     const created = { host, ...(warnings.length === 0 ? {} : { warnings }) };
     if (!input.start) return { ...created, runState: 'stopped', epoch, incarnation: null };
     run.enter('start');
-    run.undo.push('stopVm', () => hostSteps(host).stopVm({ ...step, graceMs: 0 }));
-    run.undo.push('desire stopped', async () => {
+    undo.push('stopVm', () => hostSteps(host).stopVm({ ...step, graceMs: 0 }));
+    undo.push('desire stopped', async () => {
       await controlSteps.desire({ vm, desired: 'stopped' });
     });
     await controlSteps.desire({ vm, desired: 'running' });

@@ -86,7 +86,7 @@ export async function observeTarget(
     && context.facts.machineTypes.includes(running.machineType);
   const addressesAnswered: string[] = [];
   for (const { address, macAddress, segment } of running.nics) {
-    const plain = plainAddress(address);
+    const plain = plainAddress(address ?? '');
     if (config.vmBridge === null || plain === null || segment === config.routed?.segment) continue;
     const probe = { bridge: config.vmBridge, address: plain, mac: macAddress };
     if (await isAnswered(probe)) addressesAnswered.push(plain);

@@ -129,7 +129,7 @@ const checks: readonly Check[] = [
       ? null
       : {
           code: 'preflight/segment',
-          detail: `${nic.name} (${nic.address}) is on ${nic.segment}; ${target.name} carries`
+          detail: `${nic.name} is on ${nic.segment}; ${target.name} carries`
             + ` ${target.segments.join(', ') || 'none'}`,
         };
   },

@@ -63,6 +63,8 @@ export class FakeDatacentre {
   readonly aside = new Set<string>();
   /** What each host has heard of the others. */
   readonly heard = new Map<HostName, readonly GossipedHost[]>();
+  /** Source images by `HOST:PATH`. */
+  readonly images = new Map<string, { format: string; virtualBytes: number }>();
   readonly files = new Set<string>();
   readonly sessions = new Map<MigrationId, Session>();
   readonly faults = new Map<string, Fault>();
@@ -495,6 +497,11 @@ export class FakeDatacentre {
       },
       heardHosts: () => this.heard.get(host) ?? [],
       peekCreation: () => null,
+      inspectImage: async ({ path }) => {
+        const image = this.images.get(`${host}:${path}`);
+        if (image === undefined) throw new CodedError('vm/image-refused', `${path}: no such file`);
+        return image;
+      },
       createVmFiles: async (step) => {
         await this.#fault('createVmFiles', step, host);
         this.files.add(`${host}/${step.vm}`);

@@ -1,0 +1,111 @@
+/**
+ * The ledger's part in resolving a new VM: whether the request repeats an existing VM, whether its
+ * addresses are free, and which hosts can take it, each with its defaults.
+ */
+import { randomBytes } from 'node:crypto';
+import { isIPv6, SocketAddress } from 'node:net';
+import { isDeepStrictEqual } from 'node:util';
+import { CodedError } from '../contracts/failures.ts';
+import type { HostName, VmName } from '../contracts/identity.ts';
+import {
+  cloudInitNetworkFeature, completeSpec, defaultCpuModel, defaultMachineType,
+} from '../contracts/input/vm-defaults.ts';
+import type { HostDefaults } from '../contracts/input/vm-defaults.ts';
+import type { VmRequest } from '../contracts/input/vm-request.ts';
+import { limits } from '../contracts/limits.ts';
+import type { HostView, Ledger, VmEntry } from '../contracts/ownership.ts';
+import { placementHosts, refusalOf } from '../contracts/placement.ts';
+import type { HostFacts, VmSpec } from '../contracts/runner.ts';
+import type { NewVmPlan } from '../contracts/vm-lifecycle.ts';
+
+/** 52:54 is QEMU's locally administered prefix; 32 random bits make a collision negligible. */
+const randomMac = (): string => `52:54${randomBytes(4).toString('hex').replace(/../g, ':$&')}`;
+
+/** Whether the request, given the defaults that were chosen then, yields the stored spec. */
+function isRepeatOf(request: VmRequest, spec: VmSpec, host: HostName): boolean {
+  const stored = { machineTypes: [spec.machineType] } as HostFacts;
+  const machineType = request.machineType === undefined ? spec.machineType
+    : defaultMachineType(request.machineType, stored, []);
+  if (machineType === null) return false;
+  const nics = request.nics?.map((nic, index) =>
+    ({ ...nic, segment: nic.segment ?? spec.nics[index]?.segment ?? 'other' }));
+  const macAddresses = Array.from({ length: limits.nicCountMax },
+    (_, index) => spec.nics[index]?.macAddress ?? randomMac());
+  return isDeepStrictEqual(spec, completeSpec({ ...request, nics }, {
+    host, machineType, macAddresses, cpuModel: spec.cpuModel,
+    segments: spec.nics.slice(0, 1).map(({ segment }) => segment),
+    cloudInitNetwork: spec.boot.kind === 'disk' && spec.boot.cloudInitNetwork === true,
+  }, spec.disks.map(({ format, sizeBytes }) => ({ format, virtualBytes: sizeBytes }))));
+}
+
+/** The address without its prefix length, in one spelling. */
+function plainAddress(cidr: string): string {
+  const [address = ''] = cidr.split('/');
+  return isIPv6(address) ? new SocketAddress({ address, family: 'ipv6' }).address : address;
+}
+
+/** Stopped VMs count too. An IP address may repeat on another segment. */
+function refuseTakenAddresses(
+  { nics = [] }: VmRequest, others: readonly VmEntry[], hostSegments: readonly string[],
+): void {
+  for (const { macAddress, address, segment } of nics) {
+    const segments = segment === undefined ? hostSegments : [segment];
+    for (const { vm, spec } of others) {
+      const taken = spec.nics.flatMap((used) => [
+        ...(used.macAddress === macAddress ? [`MAC address ${macAddress}`] : []),
+        ...(address !== undefined && segments.includes(used.segment)
+          && plainAddress(used.address ?? '') === plainAddress(address)
+          ? [`address ${plainAddress(address)} on ${used.segment}`] : []),
+      ]);
+      if (taken.length === 0) continue;
+      throw new CodedError('preflight/address-taken', `the VM ${vm} has ${taken.join(' and ')}`);
+    }
+  }
+}
+
+/** The hosts that can take the VM, the one with the most free memory first. */
+function fittingHosts(
+  request: VmRequest, hosts: readonly HostView[], entries: readonly VmEntry[],
+): HostFacts[] {
+  const cluster = hosts.map(({ facts }) => facts);
+  // A single host is the only choice, and its own checks name what it lacks.
+  if (cluster.length === 1) return cluster;
+  const judged = placementHosts(hosts, entries).flatMap((host) => cluster
+    .filter(({ name }) => name === host.host).map((facts) => ({ facts, host, refusal: refusalOf({
+      vm: request.name as VmName, host: '' as HostName, memoryBytes: request.memoryBytes,
+      diskBytes: 0, segments: request.nics?.flatMap(({ segment }) => segment ?? []) ?? [],
+      machineType: defaultMachineType(request.machineType, facts, cluster) ?? 'such machine type',
+    }, { ...host, tracks: true }) })));
+  const fitting = judged.filter(({ refusal }) => refusal === null)
+    .toSorted((a, b) => b.host.memoryFreeBytes - a.host.memoryFreeBytes);
+  if (fitting.length > 0) return fitting.map(({ facts }) => facts);
+  throw new CodedError('evacuation/no-target', judged.map(({ facts, refusal }) =>
+    `${facts.name}: ${refusal?.detail}`).join('; ') || 'no host has joined yet');
+}
+
+/** See `LifecycleControlActivities.planNewVm`. */
+export async function planNewVm(
+  ledger: Pick<Ledger, 'listHosts' | 'listVms'>,
+  { request, host }: { readonly request: VmRequest; readonly host: HostName | null },
+): Promise<NewVmPlan> {
+  const [hosts, all] = await Promise.all([ledger.listHosts(), ledger.listVms()]);
+  const entries = all.filter(({ phase }) => phase !== 'absent');
+  const { owner = null, spec } = entries.find(({ vm }) => vm === request.name) ?? {};
+  if (owner !== null && spec !== undefined) {
+    if (isRepeatOf(request, spec, owner)) return { kind: 'repeat', spec, host: host ?? owner };
+    throw new CodedError('vm/exists', `${request.name}, on ${owner}, with another spec`);
+  }
+  const cluster = hosts.map(({ facts }) => facts);
+  const chosen = host === null ? fittingHosts(request, hosts, entries)
+    : cluster.filter(({ name }) => name === host);
+  if (chosen.length === 0) throw new CodedError('host/unknown', `${host}`);
+  refuseTakenAddresses(request, entries.filter(({ vm }) => vm !== request.name),
+    chosen.flatMap(({ segments }) => segments));
+  const macAddresses = Array.from({ length: limits.nicCountMax }, randomMac);
+  return { kind: 'new', hosts: chosen.map((facts): HostDefaults => ({
+    host: facts.name as HostName, segments: facts.segments, macAddresses,
+    machineType: defaultMachineType(request.machineType, facts, cluster),
+    cpuModel: defaultCpuModel(cluster),
+    cloudInitNetwork: facts.features.includes(cloudInitNetworkFeature),
+  })) };
+}

@@ -1,0 +1,104 @@
+/** The options of `novacron vm create`, and the spec that they or a spec file describe. */
+import { dirname, resolve } from 'node:path';
+import { Option } from 'commander';
+import type { Command } from 'commander';
+import { CodedError } from '../../contracts/failures.ts';
+import { checkInput } from '../../contracts/input/problems.ts';
+import { parseVmRequest, vmRequest } from '../../contracts/input/vm-request.ts';
+import type { VmSpecInput } from '../../contracts/input/vm-request.ts';
+import { importImage } from '../../client/image-import.ts';
+import type { CreateVmOptions } from '../../client/vms.ts';
+import {
+  absolutePath, readInputFile, readInputText, withAbsolutePaths,
+} from '../../lib/input-file.ts';
+import { listOf } from '../context.ts';
+import type { Context } from '../context.ts';
+
+/** Each option that replaces a spec file: its argument, its help and its field in the spec. */
+const specOptions = {
+  image: ['--image <file>', 'disk image to boot: raw, qcow2, VMDK, VHDX, VHD or VDI', 'image'],
+  memory: ['--memory <size>', 'memory, e.g. 2G', 'memory'],
+  vcpus: ['--vcpus <count>', 'number of vCPUs; default 1', 'vcpuCount'],
+  diskSize: ['--disk-size <size>', 'size of the disk; default: that of the image', 'size'],
+  firmware: ['--firmware <kind>', 'bios (default) or uefi', 'firmware'],
+  segment: ['--segment <name>', "network segment; default: the host's only one", 'segment'],
+  address: ['--address <cidr>', 'static address, e.g. 192.0.2.10/24; default DHCP', 'address'],
+  gateway: ['--gateway <address>', 'default gateway for a static address', 'gateway'],
+  dns: ['--dns <addresses>', 'name servers, comma-separated', 'nameServers'],
+  sshKey: ['--ssh-key <file>', "public keys for the image's default user", 'cloudInitUserData'],
+  userData: ['--user-data <file>', 'cloud-init user data', 'cloudInitUserData'],
+} as const;
+type SpecOptions = { readonly [Key in keyof typeof specOptions]?: string | undefined };
+
+export type CreateOptions = SpecOptions & CreateVmOptions & { readonly spec?: string };
+
+export function addCreateOptions(command: Command): Command {
+  for (const [flags, help] of Object.values(specOptions)) {
+    const others = flags.startsWith('--ssh-key') ? ['spec', 'userData'] : ['spec'];
+    command.addOption(new Option(flags, help).conflicts(others));
+  }
+  return command
+    .option('--spec <file>', 'YAML or JSON spec instead of the options above')
+    .option('--host <host>', 'host to create it on; default: the emptiest that has the image')
+    .option('--recovery <sites>', 'recovery sites that may take it over, comma-separated', listOf)
+    .option('--no-start', 'leave it stopped');
+}
+
+/** The option behind a field of the spec, for errors. */
+function optionOf(path: readonly PropertyKey[]): string | undefined {
+  const keys = path.map((key) => (key === 'sourceImage' ? 'image' : key));
+  return Object.values(specOptions).findLast(([, , field]) => keys.includes(field))?.[0]
+    .split(' ')[0];
+}
+
+/** JSON is YAML, and keeps the comment of a key as text. */
+function userDataOfKeys(file: string): string {
+  const keys = readInputText(file).split('\n').map((line) => line.trim())
+    .filter((line) => line !== '' && !line.startsWith('#'));
+  if (keys.length > 0 && keys.every((key) => /(^|\s)(ssh|ecdsa|sk)-\S+ AAAA\S+/.test(key))) {
+    return `#cloud-config\nssh_authorized_keys: ${JSON.stringify(keys)}\n`;
+  }
+  throw new CodedError('input/invalid',
+    `--ssh-key: ${file} is not an OpenSSH public key; name a file such as ~/.ssh/id_ed25519.pub`);
+}
+
+function specOfOptions(name: string | undefined, options: SpecOptions, folder: string): unknown {
+  const { memory, vcpus, diskSize, firmware, segment, address, gateway, dns } = options;
+  const { image, sshKey, userData } = options;
+  const nic = { segment, address, gateway, nameServers: dns && listOf(dns) };
+  const cloudInitUserData = sshKey === undefined
+    ? userData && readInputText(absolutePath(userData, folder))
+    : userDataOfKeys(absolutePath(sshKey, folder));
+  return checkInput({ schema: vmRequest, source: 'vm create', fieldName: optionOf, value: {
+    name, memory, vcpuCount: vcpus !== undefined && /^\d+$/.test(vcpus) ? Number(vcpus) : vcpus,
+    disks: image && [{ sourceImage: image, size: diskSize }],
+    nics: Object.values(nic).some((value) => value !== undefined) ? [nic] : undefined,
+    boot: { firmware, cloudInitUserData },
+  } });
+}
+
+/** Relative image paths in a spec file start from its folder. `name` replaces the file's. */
+function specOfFile(name: string | undefined, file: string): unknown {
+  const content = withAbsolutePaths(readInputFile(file), dirname(file));
+  const isNamed = name !== undefined && typeof content === 'object' && !Array.isArray(content);
+  return parseVmRequest(isNamed ? { ...content, name } : content, file);
+}
+
+/** Returns the arguments for `vms.create`. Failures: input/invalid, host/files. */
+export async function creationOf(
+  { world, backend }: Context, name: string | undefined, options: CreateOptions,
+): Promise<[VmSpecInput, CreateVmOptions]> {
+  const { spec: file, image, host, start, recovery, request } = options;
+  const folder = world.workingDirectory;
+  const rest = { host, start, recovery, request };
+  if (file !== undefined) {
+    return [specOfFile(name, resolve(folder, file)) as VmSpecInput, rest];
+  }
+  // Checked first, with a stand-in for the image, so that a mistake costs no copy.
+  specOfOptions(name, { ...options, image: image && '/image' }, folder);
+  const imported = await importImage(
+    { path: absolutePath(image ?? '', folder), host }, (await backend.config()).hosts,
+    (path) => world.stderr.write(`copying the image to ${path}\n`));
+  const spec = specOfOptions(name, { ...options, image: imported.path }, folder);
+  return [spec as VmSpecInput, { ...rest, host: imported.host }];
+}

@@ -1,0 +1,189 @@
+/**
+ * The spec of a new VM as users write it (docs/reference/vm-spec.md). It is stricter than the
+ * stored `vmSpec`, which must keep reading old VMs, and leaves out what has a default. Parsing its
+ * own output changes nothing, so the client and the workflow both parse it.
+ */
+import { z } from 'zod';
+import { limits } from '../limits.ts';
+import { mib } from '../units.ts';
+import {
+  countField, isIpAddress, nameField, segmentField, sizeField, textField,
+} from './fields.ts';
+import { addProblem, checkInput } from './problems.ts';
+
+type Context = z.core.$RefinementCtx;
+
+const imagePath = z.string(
+  "an absolute path on the host of letters, digits, '.', '_', '-' and '/', "
+  + 'e.g. /var/lib/novacron/images/debian.qcow2',
+).max(limits.pathLengthMax).regex(/^\/[A-Za-z0-9._/-]+$/)
+  .refine((path) => !path.split('/').includes('..'));
+
+export const isImagePath = (path: string): boolean => imagePath.safeParse(path).success;
+
+const ipAddress = z.string('an IP address without a prefix length, e.g. 198.18.1.1')
+  .refine((text) => isIpAddress(text) && /^[0-9a-fA-F:.]{2,39}$/.test(text));
+
+/** Null, and an empty value in YAML, mean the same as leaving the key out. */
+const optional = <S extends z.ZodType>(schema: S) =>
+  z.preprocess((value) => value ?? undefined, schema.optional()).optional();
+
+/** Sizes with a unit are rounded up to whole MiB, so that "2GB" works. */
+const memorySize = sizeField({ min: limits.memoryBytesMin, max: limits.memoryBytesMax,
+  example: '2GiB', textStep: mib })
+  .refine((size) => size % mib === 0, 'a whole number of MiB, e.g. "2GiB"');
+const diskSize = sizeField({ min: mib, max: limits.diskBytesMax, example: '20GiB', textStep: mib });
+
+/** Reports a key that is given under both its short and its long name. */
+function refuseBoth(value: Record<string, unknown>, keys: [string, string], context: Context) {
+  if (keys.some((key) => value[key] === undefined)) return;
+  addProblem(context, [keys[0]], `write either ${keys[0]} or ${keys[1]}, not both`);
+}
+
+const sharedVolume = z.strictObject({
+  kind: z.literal('shared'),
+  name: nameField(40, 'db-root'),
+  server: z.strictObject({
+    name: nameField(40, 'store1'), address: ipAddress, port: countField(1, 65_535, 7430),
+  }),
+});
+
+const disk = z.strictObject({
+  name: optional(textField(/^[a-z][a-z0-9]{0,15}$/,
+    '1 to 16 of a-z and 0-9, starting with a letter, e.g. root')),
+  format: optional(z.enum(['raw', 'qcow2'],
+    '"raw" or "qcow2": the format of the new disk, to which a source image is converted')),
+  size: diskSize.optional(),
+  sizeBytes: diskSize.optional(),
+  sourceImage: imagePath.nullable().default(null),
+  volume: z.union([z.literal('local'), sharedVolume],
+    '"local" or a shared volume (docs/operations/storage.md)').default('local'),
+}).superRefine((value, context) => {
+  const { size, sizeBytes, sourceImage, format, volume } = value;
+  refuseBoth(value, ['size', 'sizeBytes'], context);
+  if ((size ?? sizeBytes) === undefined && sourceImage === null) {
+    addProblem(context, ['size'], 'missing: a disk without sourceImage needs a size, e.g. "20GiB"');
+  }
+  if (volume !== 'local' && (format === 'qcow2' || sourceImage !== null)) {
+    addProblem(context, ['volume'], 'a shared volume is raw and is filled on its server: '
+      + 'leave out format and sourceImage');
+  }
+}).transform(({ size, sizeBytes, ...rest }) => ({ ...rest, sizeBytes: sizeBytes ?? size }));
+
+const macAddress = z.string('a unicast MAC address (even first byte), e.g. 52:54:00:12:34:56')
+  .overwrite((text) => text.toLowerCase().replaceAll('-', ':'))
+  .regex(/^[0-9a-f][02468ace](:[0-9a-f]{2}){5}$/).refine((text) => /[^0:]/.test(text));
+
+/** Unspecified, loopback, multicast and reserved addresses. */
+const notOfHosts = /^(0|127|22[4-9]|2[3-5]\d)\.|^(::1?\/|ff[0-9a-f]{2}:)/i;
+const guestAddress = z.string('a host address with its prefix length, '
+  + 'e.g. 198.18.1.77/24 or 2001:db8::77/64, or "dhcp"')
+  .refine((text) => text === 'dhcp' || (!notOfHosts.test(text) && !text.endsWith('/0')
+    && (z.cidrv4().safeParse(text).success || z.cidrv6().safeParse(text).success)))
+  .transform((text) => (text === 'dhcp' ? undefined : text.toLowerCase()));
+
+const nic = z.strictObject({
+  name: optional(textField(/^[a-z][a-z0-9]{0,7}$/,
+    '1 to 8 of a-z and 0-9, starting with a letter, e.g. eth0')),
+  macAddress: optional(macAddress),
+  address: optional(guestAddress),
+  segment: optional(segmentField),
+  gateway: optional(ipAddress),
+  nameServers: optional(z.array(ipAddress, 'a list of up to 8 addresses, e.g. [9.9.9.9]').max(8)),
+}).superRefine(({ address, gateway }, context) => {
+  if (gateway === undefined || address?.includes(':') === gateway.includes(':')) return;
+  addProblem(context, ['gateway'], `${gateway} needs an address of the same IP version beside it, `
+    + 'e.g. address 198.18.1.77/24 with gateway 198.18.1.1');
+});
+
+const kernelBoot = z.strictObject({
+  kind: z.literal('kernel'),
+  kernel: imagePath,
+  initrd: imagePath.nullable().default(null),
+  commandLine: textField(/^[\x20-\x7e]*$/,
+    `one line of up to ${limits.commandLineLengthMax} ASCII characters, e.g. "console=ttyS0"`)
+    .max(limits.commandLineLengthMax).default(''),
+});
+const diskBoot = z.strictObject({
+  kind: z.literal('disk'),
+  firmware: z.enum(['bios', 'uefi']).default('bios'),
+  cloudInitUserData: z.string(
+    `text of up to ${limits.cloudInitLengthMax} characters, e.g. "#cloud-config\\n..."`,
+  ).max(limits.cloudInitLengthMax).nullable().optional(),
+  cloudInitNetwork: z.boolean().optional(),
+});
+const boot = z.preprocess((value = {}) => (typeof value === 'object' && value !== null
+  ? { kind: 'kernel' in value ? 'kernel' : 'disk', ...value } : value),
+z.discriminatedUnion('kind', [kernelBoot, diskBoot]));
+
+const fields = z.strictObject({
+  $schema: z.string().optional(),
+  description: z.string().optional(),
+  version: z.literal(1).default(1),
+  name: nameField(40, 'web1'),
+  vcpuCount: countField(1, limits.vcpuCountMax, 2).default(1),
+  memory: memorySize.optional(),
+  memoryBytes: memorySize.optional(),
+  machineType: optional(textField(/^(pc|(pc-)?(i440fx|q35)|pc-(i440fx|q35)-\d{1,2}\.\d)$/,
+    'q35, i440fx or a versioned machine type, e.g. pc-q35-7.2')),
+  cpuModel: optional(textField(/^(?!(host|max)(-passthrough|-model)?$)[A-Za-z][\w-]{1,39}$/,
+    'a named CPU model, e.g. Westmere or Skylake-Server-v4 '
+    + '(host and max pin the VM to the CPU of one host, so it could not migrate)')),
+  image: imagePath.optional(),
+  disks: z.array(disk).max(limits.diskCountMax).optional(),
+  nics: z.array(nic).max(limits.nicCountMax).optional(),
+  boot: boot.prefault({}),
+  failover: z.enum(['none', 'automatic']).default('none'),
+  pageGroup: optional(nameField(40, 'web')),
+});
+
+function refuseRepeats(
+  context: Context, [list, key]: [string, string], values: readonly (string | undefined)[],
+): void {
+  for (const [index, value] of values.entries()) {
+    const first = values.indexOf(value);
+    if (value === undefined || first === index) continue;
+    addProblem(context, [list, index, key],
+      `"${value}" is also used by ${list}.${first}; give each its own ${key}`);
+  }
+}
+
+export const diskNameAt = (index: number): string => `disk${index}`;
+export const nicNameAt = (index: number): string => `eth${index}`;
+
+function checkWhole(spec: z.infer<typeof fields>, context: Context): void {
+  const { disks = [], nics = [] } = spec;
+  refuseBoth(spec, ['memory', 'memoryBytes'], context);
+  refuseBoth(spec, ['image', 'disks'], context);
+  if ((spec.memory ?? spec.memoryBytes) === undefined) {
+    addProblem(context, ['memory'], 'missing, expected a size, e.g. "2GiB"');
+  }
+  if ((spec.image ?? spec.disks) === undefined && spec.boot.kind === 'disk') {
+    addProblem(context, ['image'],
+      'missing, expected the image to boot, e.g. /var/lib/novacron/images/debian.qcow2');
+  }
+  refuseRepeats(context, ['disks', 'name'], disks.map(({ name }, at) => name ?? diskNameAt(at)));
+  refuseRepeats(context, ['nics', 'name'], nics.map(({ name }, at) => name ?? nicNameAt(at)));
+  refuseRepeats(context, ['nics', 'macAddress'], nics.map((card) => card.macAddress));
+  refuseRepeats(context, ['nics', 'address'], nics.map(({ address, segment = 'the segment' }) =>
+    address && `${address.split('/')[0]} on ${segment}`));
+}
+
+export const vmRequest = fields.superRefine(checkWhole).transform(
+  ({ $schema: _schema, description: _description, memory, memoryBytes, image, disks, ...rest }) => (
+    {
+      ...rest,
+      memoryBytes: memoryBytes ?? memory ?? 0,
+      disks: disks ?? (image === undefined ? [] : [disk.parse({ sourceImage: image })]),
+    }));
+
+/** A spec as written; every complete `VmSpec` is one. */
+export type VmSpecInput = Omit<z.input<typeof vmRequest>, 'boot'> & {
+  readonly boot?: Partial<z.input<typeof kernelBoot> | z.input<typeof diskBoot>>;
+};
+/** A checked spec that still lacks the defaults that depend on a host or an image. */
+export type VmRequest = z.infer<typeof vmRequest>;
+
+/** Checks a spec; `source` names it in errors. Failure: input/invalid. */
+export const parseVmRequest = (value: unknown, source: string): VmRequest =>
+  checkInput({ schema: vmRequest, value, source });

@@ -1,0 +1,79 @@
+/** Configuration files as people write them. */
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { homedir, tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { afterAll, describe, expect, it } from 'vitest';
+import { stringify } from 'yaml';
+import { readInputFile } from '../../lib/input-file.ts';
+import { nativeProgram } from '../../lib/installation.ts';
+import { hostConfig, loadConfig } from '../../runners/config.ts';
+
+const cases = fileURLToPath(new URL('cases', import.meta.url));
+const host = (name: string) => loadConfig({ path: join(cases, `host-${name}.json`), schema: hostConfig });
+const folder = mkdtempSync(join(tmpdir(), 'novacron-input-'));
+afterAll(() => rmSync(folder, { recursive: true }));
+function fileOf(content: string | Buffer): string {
+  writeFileSync(join(folder, 'file.yaml'), content);
+  return join(folder, 'file.yaml');
+}
+const written = readInputFile(join(cases, 'host-good.json')) as Record<string, unknown>;
+const changed = (change: object) =>
+  loadConfig({ path: fileOf(stringify({ ...written, ...change })), schema: hostConfig });
+
+describe('a host configuration', () => {
+  it.each(['bom', 'comment', 'ledger-string'])('host-%s.json is the good one', (name) => {
+    expect(host(name)).toEqual(host('good'));
+  });
+
+  it.each([
+    ['no-metrics', { metrics: null }],
+    ['size', { baselines: { memoryBytesMax: 8 * 2 ** 30 } }],
+    ['relative-images', { imageDirectories: [join(cases, 'images')],
+      regionalCache: { directory: join(cases, 'cache') } }],
+    ['tilde', { stateDir: join(homedir(), 'novacron') }],
+  ])('host-%s.json is taken', (name, expected) => expect(host(name)).toMatchObject(expected));
+
+  it('takes a bridge in upper case, and proposes a name for such a segment', () => {
+    expect(changed({ vmBridge: 'br-LAN' }).vmBridge).toBe('br-LAN');
+    expect(() => host('bridge-upper')).toThrow(/json: segments\.0: found "VLAN_100", .* a-z.* e\.g\. vlan-100$/);
+  });
+
+  it('may not use one port twice', () => {
+    expect(() => host('same-port')).toThrow(/host-same-port\.json: lanes\.port: peer and lanes both use port/);
+  });
+
+  it('uses the programs of this installation by default', () => {
+    expect(changed({ guardPath: undefined, volumePath: undefined, $schema: 'x', description: 'rack 4' }))
+      .toMatchObject({ guardPath: nativeProgram('guard'), volumePath: nativeProgram('volume') });
+    expect(changed({ volumePath: null }).volumePath).toBeNull();
+  });
+});
+
+describe('the reader', () => {
+  it.each([
+    ['a: 52:54:00:12:34:56\nb: no\nc: 12:34:56\nd: 2026-01-02', { a: '52:54:00:12:34:56', b: 'no', c: '12:34:56', d: '2026-01-02' }],
+    ['%YAML 1.1\n---\na: no\nb: 12:34:56', { a: 'no', b: '12:34:56' }],
+    ['a: &tls {x: 1}\r\nb:\r\n  <<: *tls\r\n  y: 2\r\n', { a: { x: 1 }, b: { x: 1, y: 2 } }],
+    ['/* top */ {"a": "http://x/*y", // why\n"b": [1,],}', { a: 'http://x/*y', b: [1] }],
+    ['{a: http://x, b: 1}', { a: 'http://x', b: 1 }],
+  ])('reads %j', (text, value) => expect(readInputFile(fileOf(text))).toEqual(value));
+
+  const bomb = Array.from({ length: 9 }, (_, level) =>
+    `l${level}: &l${level} [${Array(9).fill(level === 0 ? 'x' : `*l${level - 1}`).join(',')}]`).join('\n');
+  it.each<[string, string | Buffer, RegExp]>([
+    ['a repeated key', 'a:\n  b: 1\n  b: 2', /line 3: the key "b" appears twice/],
+    ['a leading zero', 'a: 1\nuidBase: 0200000', /line 2: a number with a leading zero/],
+    ['two documents', 'a: 1\n---\na: 2', /only one document/],
+    ['an unknown tag', 'a: !secret x', /line 1: not YAML/], ['an alias bomb', bomb, /alias/],
+    ['a cycle', 'a: &a [*a]', /not YAML/], ['deep nesting', '{"a":'.repeat(50_000), /not YAML or JSON/],
+    ['a missing comma', '{"a": 1\n"b": 2}', /line 2: not JSON: comma expected/],
+    ['nothing', '# later\n', /empty/], ['too much', `a: ${'x'.repeat(300_000)}`, /larger than/],
+    ['Latin-1', Buffer.from('a: é', 'latin1'), /not encoded as UTF-8/],
+    ['UTF-16 without a mark', Buffer.from('a: 1', 'utf16le'), /UTF-16/],
+    ['a disk image', Buffer.from('QFI\xfb\0\0\0\x03', 'latin1'), /binary file/],
+  ])('refuses %s', (_name, content, cause) => {
+    expect(() => readInputFile(fileOf(content))).toThrow(cause);
+    expect(() => readInputFile(fileOf(content))).toThrow(/^input\/invalid: .*file\.yaml: /);
+  });
+});
