@@ -5,6 +5,7 @@
 import { Command, CommanderError } from 'commander';
 import { failureReport } from '../contracts/failures.ts';
 import type { FailureReport } from '../contracts/failures.ts';
+import { rateWarning } from '../contracts/units.ts';
 import { version } from '../lib/installation.ts';
 import { addCertCommands } from './commands/cert.ts';
 import { addChildCommands, childPrograms } from './commands/children.ts';
@@ -37,6 +38,16 @@ function pathOf(command: Command): string {
   return names.join(' ');
 }
 
+/** Warns about a `--bandwidth` that is easily misread. The command refuses an invalid one. */
+function warnAboutRate({ stderr }: World, text: string | undefined): void {
+  try {
+    const warning = text === undefined ? null : rateWarning(text);
+    if (warning !== null) stderr.write(`warning: --bandwidth ${printable(warning)}\n`);
+  } catch (error) {
+    if (!(error instanceof RangeError)) throw error;
+  }
+}
+
 interface Run {
   result: CommandResult | null;
   command: string;
@@ -60,6 +71,7 @@ function buildTree({ world, run, backend }: { world: World; run: Run; backend: B
     json: () => program.opts<{ json?: boolean }>().json === true,
     act: (command, action) => command.action(async (...args: unknown[]) => {
       run.command = pathOf(command);
+      warnAboutRate(world, command.opts<{ bandwidth?: string }>().bandwidth);
       // Commander's last argument is the command itself, which actions do not take.
       run.result = await action(...args.slice(0, -1) as Parameters<typeof action>);
     }),

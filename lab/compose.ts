@@ -254,7 +254,8 @@ function writeOperatorConfig(
     tls: credentials.of({ role: 'operator', name: 'lab' }),
     revokedPath: credentials.revokedPath, certificatesDir: credentials.directory,
     hosts: Object.fromEntries(lab.plan.hosts.map((host) => [
-      host.name, { localSocket: join(lab.directories.runtime, host.name, 'host.sock') }])),
+      host.name, { localSocket: join(lab.directories.runtime, host.name, 'host.sock'),
+        imageDirectories: [imageDirectory(lab)] }])),
   });
 }
 

@@ -1,6 +1,5 @@
 /** `novacron site …`: failover and failback of VMs between sites. */
 import { resolve } from 'node:path';
-import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import { z } from 'zod';
 import { CodedError } from '../../contracts/failures.ts';

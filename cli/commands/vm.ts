@@ -6,7 +6,7 @@ import { formatBytes } from '../../contracts/units.ts';
 import { OutcomeError } from '../../client/outcome-error.ts';
 import { readEntry } from '../../client/vms.ts';
 import type { StopVmOptions, VmRequestOptions, VmResult } from '../../client/vms.ts';
-import { listOf, readVmName } from '../context.ts';
+import { readVmName } from '../context.ts';
 import type { Context } from '../context.ts';
 import { explainEntry, explanationLines } from '../../client/explain.ts';
 import { exitCodeOfFailure, exitCodes } from '../exit-codes.ts';

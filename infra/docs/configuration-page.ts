@@ -24,6 +24,8 @@ const preface = [
   '`/etc/novacron`. The command line also looks for `~/.config/novacron/config.json`,',
   '`/etc/novacron/operator.json` and a running demo, in that order.',
   '',
+  'Files are YAML or JSON, [written like VM specs](vm-spec.md#file-format). Relative paths start',
+  'from the file\'s folder (for the TLS proxy, from the working directory).',
   'Unknown keys are refused. A nested key is required only if its parent is given. Sizes and',
   'durations may be written with a unit, such as `"64GiB"` or `"12s"`. For examples, see',
   '[production](../operations/production.md). The volume server\'s file is described under',

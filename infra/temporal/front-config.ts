@@ -1,12 +1,6 @@
 /** Configuration of front.ts (docs/operations/temporal.md shows one). */
 import { z } from 'zod';
-
-const endpoint = z.strictObject({
-  /** IP address or DNS name. */
-  address: z.string(),
-  /** Port number. */
-  port: z.int().min(1).max(65_535),
-});
+import { endpointField, ledgerField, pathField, tlsField } from '../../contracts/input/fields.ts';
 
 /** Whether an IP address or name stays on this machine. */
 export const isLoopbackHost = (host: string): boolean =>
@@ -14,17 +8,17 @@ export const isLoopbackHost = (host: string): boolean =>
 
 /** Paths are absolute, or from the working directory. */
 export const frontConfig = z.strictObject({
-  version: z.literal(1),
+  version: z.literal(1).default(1),
   /** Listen address for Temporal's clients. */
-  listen: endpoint,
+  listen: endpointField,
   /** The frontend on this machine, with a certificate `temporal/NAME`. */
-  behind: endpoint,
+  behind: endpointField,
   /** True if that frontend has no TLS, which is allowed only on loopback. */
   behindIsPlain: z.boolean().default(false),
   /** A `temporal/NAME` certificate, presented to clients and to the frontend. */
-  tls: z.strictObject({ certPath: z.string(), keyPath: z.string(), caPath: z.string() }),
-  revokedPath: z.string(),
+  tls: tlsField,
+  revokedPath: pathField,
   /** The ledger, from which new revocation lists are fetched. */
-  ledger: endpoint.extend({ others: z.array(endpoint).max(6).default([]) }),
+  ledger: ledgerField,
 }).refine(({ behind, behindIsPlain }) => !behindIsPlain || isLoopbackHost(behind.address),
-  { path: ['behindIsPlain'], message: 'allowed only with a loopback address in behind' });
+  { path: ['behindIsPlain'], message: 'false, unless behind is a loopback address' });

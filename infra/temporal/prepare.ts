@@ -4,14 +4,13 @@
  * attributes and schedule if they are missing. Waits while the cluster starts; prints a line with
  * msg "prepared".
  */
-import { readFileSync } from 'node:fs';
-import { dirname, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Client } from '@temporalio/client';
 import { z } from 'zod';
 import { CodedError } from '../../contracts/failures.ts';
 import { connectTemporal, temporalTarget } from '../../client/temporal/connection.ts';
 import type { TemporalTarget } from '../../client/temporal/connection.ts';
+import { readConfigFile } from '../../lib/input-file.ts';
 import { prepareNamespace, registerNamespace } from './namespace.ts';
 
 /**
@@ -23,15 +22,8 @@ const retryEveryMs = 500;
 /** Other fields belong to the process whose configuration it is. */
 const configFile = z.looseObject({ temporal: z.looseObject(temporalTarget.shape) });
 
-function readTarget(path: string): TemporalTarget {
-  const parsed = configFile.safeParse(JSON.parse(readFileSync(path, 'utf8'),
-    (key, value: unknown) => (key.endsWith('Path') && typeof value === 'string'
-      ? resolve(dirname(path), value) : value)));
-  if (!parsed.success) {
-    throw new CodedError('input/invalid', `${path}: ${z.prettifyError(parsed.error)}`);
-  }
-  return parsed.data.temporal;
-}
+const readTarget = (path: string): TemporalTarget =>
+  readConfigFile({ path, schema: configFile }).temporal;
 
 /** Tries until it works; the last failure after `waitMsMax`. */
 async function withRetries<T>(work: () => Promise<T>): Promise<T> {
@@ -50,7 +42,7 @@ const flag = process.argv.indexOf('--config');
 const path = flag < 0 ? undefined : process.argv[flag + 1];
 try {
   if (path === undefined) throw new CodedError('input/invalid', 'no configuration: --config FILE');
-  const target = readTarget(resolve(path));
+  const target = readTarget(path);
   const client: Client = await withRetries(() => connectTemporal(target, null));
   const isNew = await withRetries(() => registerNamespace(client));
   await withRetries(() => prepareNamespace(client));

@@ -202,22 +202,6 @@ describe('vm', () => {
     expect(code).toBe(3);
     expect(last).toMatchObject({ failure: { code: 'vm/unknown', detail: 'ghost' } });
   });
-  it('creates from a spec and names the field that is wrong', async () => {
-    const on = scene({ files: { '/good.json': JSON.stringify(spec),
-      '/bad.json': JSON.stringify({ ...spec, cpuModel: 'host' }), '/broken.json': '{' },
-    lifecycle: { version: 1, kind: 'completed', vm: spec.name as never, host: 'h1' as HostName,
-      runState: 'running', epoch: 1, incarnation: null } });
-    const made = await novacron(on, 'vm', 'create', '--spec', '/good.json', '--host', 'h1',
-      '--json');
-    expect(made.code).toBe(0);
-    expect(made.last).toMatchObject({ step: 'create', kind: 'completed', host: 'h1' });
-    expect(on.lifecycleRequests[0]).toMatchObject({ step: 'create', input: { start: true } });
-    const bad = await novacron(on, 'vm', 'create', '--spec', '/bad.json', '--host', 'h1', '--json');
-    expect(bad.last).toMatchObject({ exitCode: 2,
-      failure: { detail: expect.stringContaining('cpuModel') } });
-    const broken = await novacron(on, 'vm', 'create', '--spec', '/broken.json', '--host', 'h1');
-    expect(broken.stderr).toMatch(/broken\.json: not JSON/);
-  });
   it('passes the failure of a step on with its exit code', async () => {
     const on = scene({ lifecycle: { version: 1, kind: 'failed', vm: spec.name as never, host: null,
       failure: failureReport('migration/open', migration), compensationFailures: [] } });

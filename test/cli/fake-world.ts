@@ -139,6 +139,7 @@ export interface Scene {
   /** Lists of revoked certificates that the ledger was handed, packed. */
   revocationLists: string[];
   files: Record<string, string>;
+  localHosts: Record<string, { imageDirectories: string[] }>;
   columns: number | null;
   commandName: string;
   /** Target of the run that a request already stands for; null: of this very request. */
@@ -181,7 +182,7 @@ export interface Scene {
 export const scene = (more: Partial<Scene> = {}): Scene => ({
   entries: [entryOf()], hosts: [hostOf('h1'), hostOf('h2', { cordoned: true })],
   statuses: [statusOf()], outcome: null, rows: [], lifecycle: null, temporalFails: null,
-  ledgerFails: null, revocationLists: [], files: {}, columns: null, commandName: 'novacron',
+  ledgerFails: null, revocationLists: [], files: {}, localHosts: {}, columns: null, commandName: 'novacron',
   startedTarget: null, started: [],
   plan: null, planned: [], asked: [], gossip: [], commands: [],
     proposals: [], group: null, votersWanted: [], leadsWanted: [], leadFails: null, proof: null,
@@ -295,7 +296,7 @@ function backendOf(on: Scene): Backend {
   return {
     config: async () => ({ version: 1, temporal: { address: '127.0.0.1:7233', namespace: 'default',
       tls: null, uiUrl: null }, payloadKeysPath: null, ledger: { address: '127.0.0.1', port: 1, others: [] },
-    tls: { certPath: '/c', keyPath: '/k', caPath: '/a' }, revokedPath: '/r', hosts: {} }),
+    tls: { certPath: '/c', keyPath: '/k', caPath: '/a' }, revokedPath: '/r', hosts: on.localHosts }),
     workflows: async () => {
       if (on.temporalFails !== null) throw on.temporalFails;
       return workflows;

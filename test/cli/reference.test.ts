@@ -6,13 +6,14 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import type { Command } from 'commander';
 import { describe, expect, it } from 'vitest';
+import { parse } from 'yaml';
 import type { z } from 'zod';
 import { operatorConfig } from '../../client/operator-config.ts';
 import { describeProgram } from '../../cli/program.ts';
 import { cliPreface, failuresPage, programPage } from '../../cli/reference.ts';
 import { exitCodeMeanings, exitCodeOfFailure, exitCodes } from '../../cli/exit-codes.ts';
 import { failures, isFailureCode } from '../../contracts/failures.ts';
-import { vmSpec } from '../../contracts/runner.ts';
+import { parseVmRequest } from '../../contracts/input/vm-request.ts';
 import { renewalConfig } from '../../infra/cluster/service-config.ts';
 import { frontConfig } from '../../infra/temporal/front-config.ts';
 import {
@@ -48,11 +49,9 @@ describe('generated pages', () => {
 describe('guides', () => {
   const guide = (name: string): string =>
     readFileSync(new URL(`../../docs/${name}`, import.meta.url), 'utf8');
-  const jsonOf = (name: string): string[] =>
-    [...guide(name).matchAll(/```json\n([^`]*)```/g)].map(([, text]) => text ?? '');
   it('show a VM spec that is accepted', () => {
-    const [sample = ''] = jsonOf('reference/vm-spec.md');
-    expect(vmSpec.safeParse(JSON.parse(sample))).toMatchObject({ success: true });
+    const [, sample = ''] = /```yaml\n([^`]*)```/.exec(guide('reference/vm-spec.md')) ?? [];
+    expect(parseVmRequest(parse(sample), 'the guide')).toMatchObject({ name: 'web' });
   });
   const pages = ['operations', 'guides'].flatMap((folder) =>
     readdirSync(new URL(`../../docs/${folder}`, import.meta.url))

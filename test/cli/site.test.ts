@@ -1,4 +1,5 @@
 /** `novacron site …`, and what `vm create` tells other sites. */
+import { fileURLToPath } from 'node:url';
 import { describe, expect, it } from 'vitest';
 import { firstEpochOf } from '../../contracts/epoch.ts';
 import { failureReport } from '../../contracts/failures.ts';
@@ -6,9 +7,9 @@ import type { RecoveryRow } from '../../contracts/sites/reprotection.ts';
 import type { FailoverOutcome } from '../../contracts/host-failover.ts';
 import { hostName, vmName } from '../../contracts/identity.ts';
 import type { SiteName, SiteVm } from '../../contracts/identity.ts';
-import { entryOf, novacron, scene, sharedDisk, spec } from './fake-world.ts';
+import { entryOf, novacron, scene } from './fake-world.ts';
 
-const files = { 'db.json': JSON.stringify({ ...spec, failover: 'automatic', disks: [sharedDisk] }) };
+const specFile = fileURLToPath(new URL('../input/cases/spec-shared.json', import.meta.url));
 const away = entryOf({ owner: null });
 
 describe('site', () => {
@@ -31,12 +32,12 @@ describe('site', () => {
   });
 
   it('expects a VM of another site, with a spec of its own', async () => {
-    const on = scene({ files, entries: [] });
-    const { code, stdout } = await novacron(on, 'site', 'expect', 'a/web', '--spec', 'db.json');
+    const on = scene({ entries: [] });
+    const { code, stdout } = await novacron(on, 'site', 'expect', 'a/web', '--spec', specFile);
     expect([code, stdout]).toEqual([0, expect.stringMatching(/take a\/web over, as db/)]);
     expect(on.proposals).toMatchObject([
       { kind: 'expect', vm: 'db', of: 'a/web', spec: { name: 'db', failover: 'automatic' } }]);
-    expect((await novacron(on, 'site', 'expect', 'web', '--spec', 'db.json')).code).toBe(2);
+    expect((await novacron(on, 'site', 'expect', 'web', '--spec', specFile)).code).toBe(2);
     expect(on.proposals).toHaveLength(1);
   });
 
@@ -93,9 +94,9 @@ describe('site', () => {
   });
 
   it('is told of a new VM that may go there', async () => {
-    const on = scene({ files, lifecycle: { version: 1, kind: 'completed', vm: vmName('db'),
+    const on = scene({ lifecycle: { version: 1, kind: 'completed', vm: vmName('db'),
       host: hostName('h1'), runState: 'running', epoch: 1, incarnation: null } });
-    await novacron(on, 'vm', 'create', '--spec', 'db.json', '--host', 'h1', '--recovery', 'b,c');
+    await novacron(on, 'vm', 'create', '--spec', specFile, '--host', 'h1', '--recovery', 'b,c');
     expect(on.lifecycleRequests).toMatchObject([{ input: { recovery: ['b', 'c'] } }]);
   });
 

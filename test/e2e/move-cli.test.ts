@@ -14,6 +14,7 @@ import type { MigrationPrediction } from '../../contracts/migration/prediction.t
 import { mib } from '../../contracts/units.ts';
 import { hostStateDirectory } from '../../lab/compose.ts';
 import { meetGuest } from '../../lab/bench/measure.ts';
+import { runCommand } from '../../lab/command.ts';
 import { commandIn, labVariable } from '../../lab/processes.ts';
 import { connectTemporal } from '../../client/temporal/connection.ts';
 import { scriptPath } from '../../lib/installation.ts';
@@ -87,6 +88,22 @@ describeInLab('the command line in the lab', () => {
       exitCode: 3, failure: { code: 'vm/exists' } });
     expect(await ask('host', 'list')).toMatchObject({
       hosts: [{ host: 'h1', vmCount: 1 }, { host: 'h2', vmCount: 0 }, { host: 'h3' }] });
+  });
+
+  it('makes a VM of an image alone, repeats that, and migrates it without an address', async () => {
+    const image = join(stage.lab.directories.data, 'from elsewhere.vmdk');
+    await runCommand(['qemu-img', 'create', '-q', '-f', 'vmdk', image, '8M']);
+    const create = ['vm', 'create', 'short', '--image', image, '--memory', '64M'];
+    expect(await ask(...create)).toMatchObject({ ok: true, host: 'h1', runState: 'running' });
+    const { spec } = await stage.entry(vmName('short'));
+    expect(spec).toMatchObject({ cpuModel: 'Westmere', nics: [{ segment: 'lab' }],
+      disks: [{ format: 'qcow2', sizeBytes: 8 * mib }] });
+    expect(await ask(...create)).toMatchObject({ ok: true, host: 'h1', epoch: 1 });
+    expect(await ask(...create.with(2, 'twin'), '--address', '198.18.1.130/24')).toMatchObject({
+      exitCode: 3, failure: { detail: expect.stringContaining(`the VM ${vm} has address`) } });
+    expect(await ask('migrate', 'short', '--to', 'h3', '--watch')).toMatchObject({ ok: true });
+    expect(await ask('vm', 'stop', 'short', '--grace', '0')).toMatchObject({ ok: true });
+    expect(await ask('vm', 'delete', 'short', '--yes')).toMatchObject({ ok: true });
   });
 
   /** What a move to h2 would be like, of which nothing is made. */
