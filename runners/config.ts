@@ -8,8 +8,8 @@ import { z } from 'zod';
 import { CodedError } from '../contracts/failures.ts';
 import { isHostName, isSiteName } from '../contracts/identity.ts';
 import {
-  countField, durationField, endpointField, endpointWith, ledgerField, nameField,
-  pathField as path, segmentField, sizeField, textField, tlsField,
+  addressOrNameField, countField, durationField, endpointField, endpointWith, ledgerField,
+  nameField, pathField as path, segmentField, sizeField, textField, tlsField,
 } from '../contracts/input/fields.ts';
 import { addProblem } from '../contracts/input/problems.ts';
 import { limits, timing } from '../contracts/limits.ts';
@@ -18,6 +18,7 @@ import { temporalTarget } from '../client/temporal/connection.ts';
 import { readConfigFile } from '../lib/input-file.ts';
 import { nativeProgram } from '../lib/installation.ts';
 import { defaultUidBase } from '../lib/uid-range.ts';
+import { sharedNetworks } from './segments.ts';
 
 const siteName = nameField(30, 'paris').refine(isSiteName);
 const bridge = textField(/^[A-Za-z0-9_][A-Za-z0-9._-]{0,14}$/,
@@ -26,6 +27,9 @@ const command = (example: string) => z.preprocess(
   (value) => (typeof value === 'string' && !/\s/.test(value) ? [value] : value),
   z.array(z.string().min(1), `a program and its arguments, e.g. ["${example}"]`).min(1).max(64))
   .default([example]);
+
+/** Whether a listen address stands for all addresses of the machine. */
+export const isWildcard = (address: string): boolean => /^[0.:]+$/.test(address);
 
 const listener = endpointWith({}).superRefine(({ address }, context) => {
   if (isIP(address) !== 0) return;
@@ -82,10 +86,24 @@ const hostFields = z.strictObject({
   peer: listener,
   /** Listen address for the data connections (lanes) of migrations. */
   lanes: listener,
-  /** Bridge for VM network cards; null for a host without VM traffic. */
+  /**
+   * IP address or DNS name that peers call, with the ports of `peer` and `lanes`: for NAT or a
+   * wildcard listen address. Default: the listen address, or for a wildcard this host's address on
+   * the route to the ledger.
+   */
+  advertiseAddress: addressOrNameField.refine((address) => !isWildcard(address))
+    .nullable().default(null),
+  /** Bridge of the `segments` that are given only by name. They are all one network. */
   vmBridge: bridge.nullable().default(null),
-  /** Network segments that this host carries. */
-  segments: z.array(segmentField).max(64).default([]),
+  /** Network segments that this host carries: each a name, a bridge and optionally a VLAN. */
+  segments: z.array(z.union([segmentField, z.strictObject({
+    /** Name of the segment, the same on every host. */
+    name: segmentField,
+    /** Bridge to which the segment's network cards are attached. */
+    bridge,
+    /** VLAN of the cards on that bridge, which must have VLAN filtering on. */
+    vlan: countField(1, 4094, 20).optional(),
+  })], 'a name such as office, or {name: office, bridge: br0}')).max(64).default([]),
   /** One more segment, whose addresses follow their VMs by host routes. */
   routed: z.strictObject({
     /** Name of the routed segment. */
@@ -159,9 +177,6 @@ const hostFields = z.strictObject({
   holdDirectory: path.nullable().default(null),
 });
 
-/** Whether a listen address stands for all addresses of the machine. */
-export const isWildcard = (address: string): boolean => /^[0.:]+$/.test(address);
-
 function checkPorts(config: z.infer<typeof hostFields>, context: z.core.$RefinementCtx): void {
   const pairs = [['peer', 'lanes'], ['peer', 'metrics'], ['lanes', 'metrics']] as const;
   for (const [first, second] of pairs) {
@@ -173,8 +188,14 @@ function checkPorts(config: z.infer<typeof hostFields>, context: z.core.$Refinem
   }
 }
 
+/** A configuration with names only keeps its wiring; the runner warns about it. */
+function checkSegments(config: z.infer<typeof hostFields>, context: z.core.$RefinementCtx): void {
+  if (config.segments.every((segment) => typeof segment === 'string')) return;
+  for (const problem of sharedNetworks(config)) addProblem(context, ['segments'], problem);
+}
+
 /** Host runner. */
-export const hostConfig = hostFields.superRefine(checkPorts);
+export const hostConfig = hostFields.superRefine(checkPorts).superRefine(checkSegments);
 export type HostConfig = z.infer<typeof hostConfig>;
 
 const ownSite = z.strictObject({

@@ -8,6 +8,8 @@ import { quicFeature } from '../../contracts/migration/transport.ts';
 import type { HostConfig } from '../config.ts';
 import { listMachineTypes, type QemuBinary } from '../hypervisor/qemu-binary.ts';
 import type { QemuOffer } from '../hypervisor/qemu-offer.ts';
+import { segmentPorts } from '../segments.ts';
+import { advertisedAddress } from './addresses.ts';
 import { kernelObstacle } from './incoming/observe-target.ts';
 import { memoryCapacityBytes } from './vm/memory-admission.ts';
 
@@ -27,10 +29,10 @@ export async function gatherFacts(options: {
   return {
     version: 1,
     name: config.name,
-    migrationAddress: config.lanes.address,
+    migrationAddress: await advertisedAddress(config),
     peerPort: options.peerPort,
     lanePort: options.lanePort,
-    segments: [...config.segments, ...config.routed === null ? [] : [config.routed.segment]],
+    segments: Object.keys(segmentPorts(config)),
     accelerator: config.accelerator,
     qemuVersion: qemu.version,
     machineTypes: [...machineTypes],

@@ -24,6 +24,7 @@ import type { Ledger, LedgerEvent } from '../../contracts/ownership.ts';
 import { followRevocations } from '../../client/revocation-feed.ts';
 import { openRevocationList, type RevocationList } from '../../lib/pki/revocation.ts';
 import { checkTemporal, workerDataConverter } from '../../client/temporal/connection.ts';
+import { readSubordinateRanges, uidRangeProblem, vmUidCount } from '../../lib/uid-range.ts';
 import { registerCertificateMetrics } from '../certificate-metrics.ts';
 import { configPathOf, hostConfig, loadConfig, type HostConfig } from '../config.ts';
 import { openMemoryEngine } from '../data-plane/memory-engine.ts';
@@ -42,6 +43,7 @@ import { tapPrefix } from '../hypervisor/tap.ts';
 import type { VolumeLinkConfig } from '../hypervisor/disk/volume-links.ts';
 import { connectLedger } from '../../client/ledger-client.ts';
 import { checkHealth, createLogger, createMetrics, serveTelemetry } from '../telemetry.ts';
+import { segmentPorts, sharedNetworks } from '../segments.ts';
 import { installTemporalRuntime } from '../temporal-runtime.ts';
 import { WorkerConnection } from '../worker-connection.ts';
 import { BaseImages } from './baselines/base-images.ts';
@@ -62,8 +64,6 @@ import type { MigrationNote } from './migration/ports.ts';
 import { HostGates, type HostGatesOptions } from './fencing/vm-gates.ts';
 import { MemoryAdmission } from './vm/memory-admission.ts';
 
-/** VM users of one host; more VMs than this do not fit a host. */
-const uidCount = 1_000;
 /** Activities that are asked to end get this long; sessions do not need it, they are re-joined. */
 const drainMs = 2_000;
 const joinRetryMs = 500;
@@ -136,11 +136,6 @@ async function openGates(
 const volumeLinksOf = ({ volumePath, tls, revokedPath }: HostConfig): VolumeLinkConfig | null =>
   volumePath === null ? null : { command: [volumePath], tls: { ...tls, revokedPath } };
 
-const bridgesOf = ({ vmBridge, segments, routed }: HostConfig): Record<string, string> => ({
-  ...Object.fromEntries(vmBridge === null ? [] : segments.map((name) => [name, vmBridge])),
-  ...(routed === null ? {} : { [routed.segment]: routed.bridge }),
-});
-
 const vmsDirectoryOf = ({ stateDir }: HostConfig): string => join(stateDir, 'vms');
 
 async function openBaselines(
@@ -186,9 +181,9 @@ async function openHypervisor(
     guardCommand: [config.guardPath],
     volumes: volumeLinksOf(config),
     accelerator: config.accelerator,
-    uids: { first: config.uidBase, count: uidCount },
+    uids: { first: config.uidBase, count: vmUidCount },
     imageDirectories: config.imageDirectories,
-    bridges: bridgesOf(config),
+    bridges: segmentPorts(config),
     firmware: config.firmware,
   });
   await hypervisor.open();
@@ -317,6 +312,13 @@ function exitOnSignal(worker: Worker, { finish }: HostRunner, log: Logger): void
   void finish.over.then(stop);
 }
 
+/** These settings are unsafe, but refusing them would leave running VMs without a runner. */
+function warnAboutConfig(config: HostConfig, log: Logger): void {
+  for (const problem of sharedNetworks(config)) log.warn(`segments: ${problem}`);
+  const overlap = uidRangeProblem(config.uidBase, readSubordinateRanges());
+  if (overlap !== null) log.warn(`uidBase: ${overlap}`);
+}
+
 async function run(config: HostConfig, log: Logger): Promise<void> {
   const unraised = await raiseThisProcess({ session: false });
   if (unraised !== null) {
@@ -393,6 +395,7 @@ const config = loadConfig({
 });
 const log = createLogger({ process: 'host', name: config.name, level: config.logLevel });
 try {
+  warnAboutConfig(config, log);
   await run(config, log);
   log.info('stopped');
 } catch (error) {

@@ -3,6 +3,7 @@ import type { Logger } from 'pino';
 import type { HostName } from '../../contracts/identity.ts';
 import type { QemuBinary } from './qemu-binary.ts';
 import type { VolumeLinkConfig } from './disk/volume-links.ts';
+import type { SegmentPort } from './tap.ts';
 
 /** UEFI images on the host; each new VM gets its own copies. */
 export interface Firmware {
@@ -27,8 +28,8 @@ export interface HypervisorConfig {
   readonly uids: { readonly first: number; readonly count: number };
   /** Source images and kernels are taken from below these only. */
   readonly imageDirectories: readonly string[];
-  /** Bridge that carries each segment, in this process's network namespace. */
-  readonly bridges: Readonly<Record<string, string>>;
+  /** Bridge and VLAN of each segment, in this process's network namespace. */
+  readonly bridges: Readonly<Record<string, SegmentPort>>;
   readonly firmware: Firmware;
   readonly logger: Logger;
 }

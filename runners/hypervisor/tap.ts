@@ -1,22 +1,21 @@
 /**
  * Taps of VMs in the host's network namespace: one per network card, owned by the VM's user and
- * enslaved to the bridge of its segment. Which frames pass is decided by the NIC gate, not here.
+ * attached to the bridge and VLAN of its segment. The NIC gate decides which frames pass.
  */
-import { createHash } from 'node:crypto';
+import { createHash, randomBytes } from 'node:crypto';
 import { chmod, stat } from 'node:fs/promises';
 import { CodedError } from '../../contracts/failures.ts';
 import type { HostName, VmName } from '../../contracts/identity.ts';
 import { runProgram } from './run-program.ts';
 
+const programOptions = { failure: 'vm/start-failed', timeoutMs: 10_000 } as const;
 const ip = (...args: readonly string[]): Promise<string> =>
-  runProgram(['ip', ...args], { failure: 'vm/start-failed', timeoutMs: 10_000 });
+  runProgram(['ip', ...args], programOptions);
 
-/** All taps begin so; the NIC gate covers what begins so. */
+/** Prefix of all tap names; the NIC gate filters interfaces that have it. */
 export const tapPrefix = 'nv';
 
-/**
- * Name of a tap: the same on every start, different per host; interface names hold 15 characters.
- */
+/** Returns a tap's name: the same at every start, different per host, within 15 characters. */
 export function tapName(of: {
   readonly host: HostName;
   readonly vm: VmName;
@@ -27,24 +26,72 @@ export function tapName(of: {
 }
 
 /**
- * Lets VMMs without privilege open /dev/net/tun, as udev's rule on every distribution does (0666);
- * in containers without udev the node is root's alone. Attaching still needs to own the tap.
+ * Lets unprivileged VMMs open /dev/net/tun, as udev does on every distribution (0666). In
+ * containers without udev only root can. Attaching still requires owning the tap.
  */
 export async function openTunDevice(): Promise<void> {
   const { mode } = await stat('/dev/net/tun');
   if ((mode & 0o666) !== 0o666) await chmod('/dev/net/tun', 0o666);
 }
 
-/** Makes a tap anew (an old one of that name goes) and puts it on its bridge, up. */
-export async function makeTap(options: {
-  readonly name: string;
-  readonly uid: number;
+/** Where the network cards of a segment are attached. */
+export interface SegmentPort {
   readonly bridge: string;
-}): Promise<void> {
+  /** Makes each card an untagged port of this VLAN. */
+  readonly vlan?: number | undefined;
+}
+
+/**
+ * Returns the VLAN that new ports of a bridge join. Throws preflight/segment if the bridge does not
+ * filter: it would accept the VLAN settings and still forward between all ports.
+ */
+async function defaultVlanOf({ bridge, vlan }: SegmentPort): Promise<number> {
+  const shown = await ip('-details', 'link', 'show', 'dev', bridge);
+  const [, pvid] = /\bvlan_filtering 1\b.*\bvlan_default_pvid (\d+)/s.exec(shown) ?? [];
+  if (pvid !== undefined) return Number(pvid);
+  throw new CodedError('preflight/segment', `VLAN ${vlan} needs VLAN filtering on ${bridge}: `
+    + `run \`ip link set ${bridge} type bridge vlan_filtering 1\``);
+}
+
+/** Attaches an interface. It goes up last, so that no frame passes in the wrong VLAN. */
+async function attach(name: string, port: SegmentPort): Promise<void> {
+  const join = ['link', 'set', 'dev', name, 'master', port.bridge];
+  if (port.vlan === undefined) return void await ip(...join, 'up');
+  const defaultVlan = await defaultVlanOf(port);
+  const vlan = (verb: string, id: number, ...flags: string[]): Promise<string> => runProgram(
+    ['bridge', 'vlan', verb, 'dev', name, 'vid', String(id), ...flags], programOptions);
+  await ip(...join);
+  if (defaultVlan !== 0) await vlan('del', defaultVlan);
+  await vlan('add', port.vlan, 'pvid', 'untagged');
+  await ip('link', 'set', 'dev', name, 'up');
+}
+
+/** Creates a tap, replacing one of that name, and attaches it to its segment. */
+export async function makeTap(
+  { name, uid, ...port }: SegmentPort & { readonly name: string; readonly uid: number },
+): Promise<void> {
   await openTunDevice();
-  await removeTap(options.name);
-  await ip('tuntap', 'add', 'dev', options.name, 'mode', 'tap', 'user', String(options.uid));
-  await ip('link', 'set', 'dev', options.name, 'master', options.bridge, 'up');
+  await removeTap(name);
+  await ip('tuntap', 'add', 'dev', name, 'mode', 'tap', 'user', String(uid));
+  await attach(name, port);
+}
+
+/** Calls `use` with an interface on the segment: the bridge, or a temporary port of its VLAN. */
+export async function withInterfaceOn<T>(
+  port: SegmentPort, use: (name: string) => Promise<T>,
+): Promise<T> {
+  if (port.vlan === undefined) return use(port.bridge);
+  const name = `ncp${randomBytes(5).toString('hex')}`;
+  await ip('link', 'add', name, 'type', 'veth', 'peer', 'name', `${name}b`);
+  try {
+    // Without an IPv6 link-local address the guests cannot reach the host through it.
+    await ip('link', 'set', 'dev', name, 'addrgenmode', 'none').catch(() => undefined);
+    await attach(`${name}b`, port);
+    await ip('link', 'set', 'dev', name, 'up');
+    return await use(name);
+  } finally {
+    await removeTap(name);
+  }
 }
 
 /** Removes a tap; nothing happens when there is none. */

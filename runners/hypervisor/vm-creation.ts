@@ -11,6 +11,7 @@ import { installBootFiles } from './boot-files.ts';
 import { buildSeed } from './cloud-init-seed.ts';
 import { makeDisk } from './disk/image.ts';
 import type { HypervisorConfig } from './hypervisor-config.ts';
+import type { SegmentPort } from './tap.ts';
 import {
   diskPath,
   isHalfMade,
@@ -32,7 +33,7 @@ export interface CreationOptions {
 }
 
 /** Bridge of a segment on this host. Failure: preflight/segment. */
-export function bridgeOf(config: HypervisorConfig, segment: string): string {
+export function bridgeOf(config: HypervisorConfig, segment: string): SegmentPort {
   const bridge = config.bridges[segment];
   if (bridge === undefined) throw new CodedError('preflight/segment', segment);
   return bridge;

@@ -58,7 +58,7 @@ export async function makeTaps(
   const names: string[] = [];
   for (const nic of spec.nics) {
     const name = tapName({ host: config.host, vm: spec.name, nic: nic.name });
-    await makeTap({ name, uid, bridge: bridgeOf(config, nic.segment) });
+    await makeTap({ name, uid, ...bridgeOf(config, nic.segment) });
     names.push(name);
   }
   return names;

@@ -43,8 +43,8 @@ try {
   ip('addr', 'add', '198.18.1.1/24', 'dev', 'brA');
   const gate = await NicGate.open({ tapPrefix });
   const qemu = await qemu7();
-  const source = await bench.host('nic-a', { qemu, bridges: { lab: 'brA' } });
-  const target = await bench.host('nic-b', { qemu, bridges: { lab: 'brB' } });
+  const source = await bench.host('nic-a', { qemu, bridges: { lab: { bridge: 'brA' } } });
+  const target = await bench.host('nic-b', { qemu, bridges: { lab: { bridge: 'brB' } } });
   const vm = vmName('net');
   const macAddress = '52:54:00:ab:cd:01';
   const spec = bench.spec('net', {

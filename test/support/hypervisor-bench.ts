@@ -142,7 +142,7 @@ export class HypervisorBench {
     options: {
       readonly qemu: QemuBinary;
       readonly guard?: readonly string[];
-      readonly bridges?: Readonly<Record<string, string>>;
+      readonly bridges?: Readonly<Record<string, { readonly bridge: string }>>;
     },
   ): Promise<Hypervisor> {
     const memoryDirectory = mkdtempSync('/dev/shm/novacron-hypervisor-');

@@ -15,6 +15,7 @@ import { connectTls } from '../../../lib/pki/tls.ts';
 import { GossipSocket } from '../../gossip/gossip-socket.ts';
 import { CapacityExchange } from '../../gossip/capacity-exchange.ts';
 import { registerGossipMetrics } from './gossip-metrics.ts';
+import { resolveAddress } from '../addresses.ts';
 import type { HostContext } from '../host-context.ts';
 import type { SidePeers } from '../migration/peer-link.ts';
 
@@ -101,7 +102,14 @@ export class HostGossip implements SidePeers {
   }
 
   private async look(parts: Parts, socket: GossipSocket): Promise<void> {
-    this.list = { hosts: await parts.ledger.listHosts(), atMs: Date.now() };
+    const [listed, atMs] = [await parts.ledger.listHosts(), Date.now()];
+    // Resolved here, and one at a time: a lookup per datagram would fill Node's thread pool.
+    const hosts = [];
+    for (const { facts, ...host } of listed) {
+      const migrationAddress = await resolveAddress(facts.migrationAddress).catch(() => null);
+      if (migrationAddress !== null) hosts.push({ ...host, facts: { ...facts, migrationAddress } });
+    }
+    this.list = { hosts, atMs };
     this.know(parts, socket);
   }
 

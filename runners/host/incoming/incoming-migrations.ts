@@ -19,6 +19,7 @@ import { openExports } from '../../hypervisor/disk/mirror.ts';
 import type { TargetSession } from '../../data-plane/sessions.ts';
 import { chooseEngine, policyFor } from '../outgoing/engine-choice.ts';
 import { untilSwitchedOver } from '../finish.ts';
+import { advertisedPeerAddress } from '../addresses.ts';
 import type { HostContext } from '../host-context.ts';
 import { withNewVmm, type IncomingVmm } from './incoming-vmm.ts';
 import { adoptLeft, isLeft, resumeArrival } from './leftover-target.ts';
@@ -85,8 +86,9 @@ export class IncomingMigrations {
       const input = { ...asked, policy: policyFor(choice.engine, asked.policy) };
       const { config, lanes, facts, baseImages } = this.#context;
       const endpointOf = (session: string): TargetEndpoint => ({
-        peerAddress: config.peer.address, peerPort: facts.peerPort,
-        laneAddress: config.lanes.address, lanePort: lanes.port, session,
+        peerAddress: advertisedPeerAddress(config, facts.migrationAddress),
+        peerPort: facts.peerPort,
+        laneAddress: facts.migrationAddress, lanePort: lanes.port, session,
         quic: facts.features.includes(quicFeature),
         ...(choice.engine === 'stream' ? { streamReason: choice.reason } : {}),
       });

@@ -5,6 +5,7 @@
  */
 import type { VmName } from '../../../contracts/identity.ts';
 import type { VmEntry } from '../../../contracts/ownership.ts';
+import { resolveEndpoint } from '../addresses.ts';
 import type { HostContext } from '../host-context.ts';
 import type { GreetingRefusal } from '../migration/peer-link.ts';
 import { endpointOf, Route, type RouteContext } from '../outgoing/route.ts';
@@ -17,7 +18,7 @@ export async function reportLostImage(
   const hosts = await context.world.ledger.listHosts();
   const target = hosts.find(({ facts }) => facts.name === owner)?.facts;
   if (target === undefined || owner === null || migration === null) return;
-  const endpoint = endpointOf(target);
+  const endpoint = await resolveEndpoint(endpointOf(target));
   const link = await new Route(context, { target: owner, endpoint }).open(
     endpoint, { version: 1, kind: 'hello', migration, epoch: epoch - 1, imageLost: true });
   link.close();

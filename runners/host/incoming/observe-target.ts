@@ -6,6 +6,8 @@ import type { VmEntry } from '../../../contracts/ownership.ts';
 import type { RunningVm } from '../../../contracts/runner.ts';
 import { askVolumeGate } from '../../gates/volume-gate.ts';
 import { runProgram } from '../../hypervisor/run-program.ts';
+import { withInterfaceOn } from '../../hypervisor/tap.ts';
+import { segmentPorts } from '../../segments.ts';
 import type { HostContext } from '../host-context.ts';
 import { bootFileObstacle } from './boot-file-transfer.ts';
 import { plainAddress, type TargetObservations } from './preflight.ts';
@@ -87,9 +89,11 @@ export async function observeTarget(
   const addressesAnswered: string[] = [];
   for (const { address, macAddress, segment } of running.nics) {
     const plain = plainAddress(address ?? '');
-    if (config.vmBridge === null || plain === null || segment === config.routed?.segment) continue;
-    const probe = { bridge: config.vmBridge, address: plain, mac: macAddress };
-    if (await isAnswered(probe)) addressesAnswered.push(plain);
+    const port = segmentPorts(config)[segment];
+    if (port === undefined || plain === null || segment === config.routed?.segment) continue;
+    const isTaken = await withInterfaceOn(port,
+      (bridge) => isAnswered({ bridge, address: plain, mac: macAddress }));
+    if (isTaken) addressesAnswered.push(plain);
   }
   return {
     memory: await memory.room(running.name),

@@ -23,6 +23,7 @@ import { policyAsPrepared } from './engine-choice.ts';
 import { epochBetweenSites } from '../incoming/cross-site-steps.ts';
 import { untilSwitchedOver } from '../finish.ts';
 import { FrozenImages } from './frozen-images.ts';
+import { resolveEndpoint } from '../addresses.ts';
 import type { HostContext } from '../host-context.ts';
 import { proposeUntilAnswered, readEntry } from '../migration/ledger-steps.ts';
 import { MirrorSet } from '../migration/mirror/mirror-set.ts';
@@ -299,7 +300,8 @@ export class OutgoingMigrations {
 
   async #make(input: CopyInput, entry: VmEntry, hasBegun: boolean): Promise<SourceMigration> {
     const { hypervisor, engine, config, host, world, log, baseImages } = this.#context;
-    const { vm, migration, epoch, endpoint } = input;
+    const { vm, migration, epoch } = input;
+    const endpoint = await resolveEndpoint(input.endpoint);
     const policy = policyAsPrepared(input.policy, endpoint);
     const [running, identity, monitor, gates, note] = await Promise.all([
       hypervisor.inspect(vm), hypervisor.identity(vm), hypervisor.monitor(vm),

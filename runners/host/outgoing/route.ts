@@ -16,6 +16,7 @@ import type {
 } from '../../../contracts/migration/transport.ts';
 import type { LaneRoute } from '../../data-plane/routes.ts';
 import type { SourceSession } from '../../data-plane/sessions.ts';
+import { resolveEndpoint } from '../addresses.ts';
 import type { HostContext } from '../host-context.ts';
 import { targetReasonMs } from '../migration/source/give-up-cause.ts';
 import { openPeerLink, type Hello, type PeerLink } from '../migration/peer-link.ts';
@@ -225,6 +226,7 @@ export class Route {
   async #locate(): Promise<LaneEndpoint> {
     const hosts = await this.#context.world.ledger.listHosts().catch(() => []);
     const facts = hosts.find((host) => host.facts.name === this.#target)?.facts;
-    return facts === undefined ? this.#endpoint : endpointOf(facts);
+    return facts === undefined ? this.#endpoint
+      : resolveEndpoint(endpointOf(facts)).catch(() => this.#endpoint);
   }
 }

@@ -17,6 +17,7 @@ import { runningLocalDisks } from '../../../contracts/runner.ts';
 import type { RunningVm } from '../../../contracts/runner.ts';
 import type { GuestGauge, GuestReading } from '../../data-plane/probes.ts';
 import { allocatedBytes } from '../../hypervisor/disk/allocation.ts';
+import { resolveEndpoint } from '../addresses.ts';
 import type { HostContext } from '../host-context.ts';
 import { endpointOf, Route } from '../outgoing/route.ts';
 import { readEntry } from '../migration/ledger-steps.ts';
@@ -118,7 +119,7 @@ export class MigrationProbes {
     const found = (await ledger.listHosts()).find(({ facts }) => facts.name === target);
     if (found === undefined) throw new CodedError('host/unknown', target);
     const route = new Route(this.#context, {
-      target, endpoint: endpointOf(found.facts), wanted: transport });
+      target, endpoint: await resolveEndpoint(endpointOf(found.facts)), wanted: transport });
     try {
       await route.find();
       const { openMs, roundTripMs, holdsUp, bytesPerSecond: carried } = await engine.gaugeLink({
