@@ -1,26 +1,26 @@
 /**
- * The epoch of a VM, its fencing token: one whole number that gates compare. Its upper part is the
- * epoch that the group of sites gave to the VM's site, 0 for a VM that only one site knows; its
- * lower part counts the owners, restarts and failovers in that site. So the site's counts first.
+ * A VM's epoch is its fencing token: one integer that gates compare. The upper part is the epoch
+ * under which the group of sites assigned the VM to its site (0 for a VM that only one site knows).
+ * The lower part counts owners, restarts and failovers within that site.
  */
 
 /** No VM changes its host four billion times. */
 const hostEpochCount = 2 ** 32;
-/** Above it epochs would be no exact numbers any more. */
+/** Higher site epochs would exceed the safe integer range. */
 export const siteEpochMax = 2 ** 21 - 1;
 
-/** What a VM has when it begins in a site that was given it under this epoch. */
+/** The first epoch of a VM in a site that received it under this site epoch. */
 export const firstEpochOf = (siteEpoch: number): number => siteEpoch * hostEpochCount + 1;
 export const siteEpochOf = (epoch: number): number => Math.floor(epoch / hostEpochCount);
 
 /**
- * The epoch of a VM as other sites count it: one that came under them while it ran goes on under
- * the epoch that it had.
+ * A VM's epoch as other sites count it. A VM that joined the group of sites while it was running
+ * keeps its own epoch.
  */
 export const epochAmongSites = ({ epoch, site }: {
   readonly epoch: number; readonly site?: { readonly epoch: number } | undefined;
 }): number => (site === undefined ? epoch : Math.max(epoch, firstEpochOf(site.epoch)));
 
-/** For people: `site.host`, or the host's part alone where no sites are. */
+/** Formats an epoch as `site.host`, or only the host part without sites. */
 export const epochText = (epoch: number): string => (epoch < hostEpochCount ? `${epoch}`
   : `${siteEpochOf(epoch)}.${epoch % hostEpochCount}`);

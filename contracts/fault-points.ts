@@ -1,12 +1,12 @@
 /**
- * Fault points: named barriers before and after each step of a move, at which a lab can hold a
- * process exactly there and then do it harm (docs/testing/faults.md). The closed list, and the
- * words that arm them. Production knows no way to arm one.
+ * Fault points: named barriers before and after each migration step, at which a lab can hold a
+ * process and inject a fault (docs/testing/faults.md). This file has the closed list and the
+ * messages that arm them. They cannot be armed in production.
  */
 import { z } from 'zod';
 import { isVmName } from './identity.ts';
 
-/** Steps of a move that have a point before and one after them, with what the step is. */
+/** Migration steps that have a point before and after them, with a description. */
 export const faultSteps = {
   'control/prepare': 'ledger entry Prepare, by the control worker',
   'control/settle': 'ledger entry Settle, by the control worker',
@@ -16,18 +16,18 @@ export const faultSteps = {
   'target/check': 'step: preflight at the target',
   'target/prepare': 'step: target VMM, exports and listeners made',
   'source/copy-disk': 'step: link, lanes, disks in sync',
-  'source/copy-memory': 'step: rounds and the whole hand-over, at the source',
-  'target/verify': 'step: the target says that it is whole',
-  'source/release': 'step: image and files of the source go',
+  'source/copy-memory': 'step: rounds and the whole switchover, at the source',
+  'target/verify': 'step: the target confirms that it has every page',
+  'source/release': 'step: the source deletes its image and files',
   'source/undo': 'step: compensation at the source',
   'target/discard': 'step: compensation at the target',
 
-  'source/note-quiescing': 'durable note that the hand-over begins',
+  'source/note-quiescing': 'durable note that the switchover begins',
   'source/stop': 'QMP stop',
   'source/device-state': 'QMP migrate: device state',
   'source/quiesced': 'ledger entry Quiesced',
   'source/close-nics': 'NIC gate shut at the source',
-  'source/note-handed-over': 'durable note that the VM is handed over',
+  'source/note-handed-over': 'durable note that the switchover is done',
 
   'target/loaded': 'QMP: device state loaded',
   'target/close-exports': 'QMP nbd-server-stop',
@@ -63,17 +63,17 @@ export const isFaultPoint = (text: string): text is FaultPoint => known.has(text
 export const stepOfPoint = (point: FaultPoint): FaultStep =>
   point.slice(0, point.lastIndexOf('/')) as FaultStep;
 
-/** Nobody who holds a process and goes away holds it longer than this, ms. */
+/** Longest hold, in case the client that armed the point never releases it. */
 export const faultHoldMsMax = 120_000;
 
 const version = z.literal(1);
 const point = z.string().refine(isFaultPoint, 'a fault point')
   .transform((text): FaultPoint => text);
 
-/** What the holder of a lab certificate may ask. */
+/** A request from a client with a lab certificate. */
 export const faultRequest = z.strictObject({
   version,
-  /** `arm`: the next process of that VM that comes there waits. `release`: it goes on. */
+  /** `arm`: the next step of that VM to reach the point waits. `release`: it continues. */
   op: z.enum(['arm', 'release']),
   point,
   vm: z.string().refine(isVmName, 'a VM name'),
@@ -85,7 +85,7 @@ export interface FaultRequest {
   readonly vm: string;
 }
 
-/** What the process says: answers, and that somebody stands at an armed point. */
+/** A message from the process: a reply, or the notice that an armed point was reached. */
 export const faultNotice = z.strictObject({
   version, kind: z.enum(['armed', 'reached', 'released']), point,
 });

@@ -1,11 +1,11 @@
 /**
- * What errors that others throw (Node, the kernel, Temporal's client) mean as rows of the failure
- * table. By structure, so that workflows may use it too; what nobody expected stays `internal`.
+ * Maps errors from Node, the kernel and Temporal's client to failure codes. Matches by structure,
+ * so that workflows can use it; an unexpected error is `internal`.
  */
 import { CodedError } from './failures.ts';
 import type { FailureCode } from './failures.ts';
 
-/** By the kernel's name of the error (`code` of Node's errors). */
+/** By errno name (`code` of Node's errors). */
 const byErrno: Readonly<Record<string, FailureCode>> = {
   ENOSPC: 'disk/full', EDQUOT: 'disk/full', EFBIG: 'disk/full',
   ENOMEM: 'host/exhausted', EMFILE: 'host/exhausted', ENFILE: 'host/exhausted',
@@ -19,7 +19,7 @@ const byErrno: Readonly<Record<string, FailureCode>> = {
   ESRCH: 'vmm/gone',
 };
 
-/** By gRPC's status (`code` of what Temporal's client throws). */
+/** By gRPC status (`code` of the errors of Temporal's client). */
 const byGrpcStatus: Readonly<Record<number, FailureCode>> = {
   1: 'temporal/unreachable', 4: 'temporal/unreachable', 8: 'temporal/unreachable',
   10: 'temporal/unreachable', 14: 'temporal/unreachable',
@@ -47,7 +47,7 @@ function codeOf(error: unknown): FailureCode {
   return 'internal';
 }
 
-/** The error itself if it is one of the closed list, else one that says the same. */
+/** Returns a CodedError unchanged, and wraps any other error in one. */
 export function codedErrorOf(error: unknown): CodedError {
   if (error instanceof CodedError) return error;
   const detail = error instanceof Error ? `${error.name}: ${error.message}` : String(error);

@@ -1,4 +1,4 @@
-/** The contract of the workflow `hearHosts`, in five blocks: what hosts hear of each other. */
+/** The contract of the workflow `hearHosts`, which collects the hosts' gossip views. */
 import { gossipFeature } from './host-capacity.ts';
 import type { GossipedHost, GossipedCapacity } from './host-capacity.ts';
 import type { HostName, RequestId } from './identity.ts';
@@ -13,34 +13,34 @@ export const hearHostsType = 'hearHosts';
 export interface GossipViewInput {
   readonly version: 1;
   readonly request: RequestId;
-  /** Who is asked; a few will do, for all hear of all. */
+  /** The hosts to query. A few are enough, because each knows about all. */
   readonly hosts: readonly HostName[];
 }
-/** What one of them answered. */
+/** The gossip view of one host. */
 export interface GossipView {
   readonly by: HostName;
   readonly heard: readonly GossipedHost[];
 }
 
-/** Two that are cut off from each other still leave one that hears both. */
+/** With three, a partition between two hosts still leaves one that reaches both. */
 const askedMax = 3;
 
-/** Some that should answer; none where no host takes part in the gossip. */
+/** Chooses the hosts to query; none if no host has gossip on. */
 export const whomToAsk = (hosts: readonly HostView[]): readonly HostName[] => hosts
   .filter(({ facts, silentForMs }) =>
     facts.features.includes(gossipFeature) && silentForMs <= timing.hostSilentMsMax)
   .slice(0, askedMax).map(({ facts }) => facts.name as HostName);
 
 export interface HostStatus {
-  /** Nobody who was asked hears that the host is there. */
+  /** None of the queried hosts sees it as up. */
   readonly suspected: boolean;
-  /** The newest that it has said of itself; null for nothing. */
+  /** Its latest capacity report, or null. */
   readonly room: GossipedCapacity | null;
 }
 
-/** What is known of one host; null where nobody speaks of it. */
-export function hostStatusOf(hearsay: readonly GossipView[], host: string): HostStatus | null {
-  const heard = hearsay.flatMap((one) => one.heard.filter((other) => other.host === host));
+/** Merges the views of one host. Returns null if no view mentions it. */
+export function hostStatusOf(views: readonly GossipView[], host: string): HostStatus | null {
+  const heard = views.flatMap((one) => one.heard.filter((other) => other.host === host));
   if (heard.length === 0) return null;
   const rooms = heard.flatMap(({ room }) => room ?? []).toSorted((a, b) => a.ageMs - b.ageMs);
   return { suspected: !heard.some(({ isUp }) => isUp), room: rooms[0] ?? null };
@@ -55,6 +55,6 @@ export function hostStatusOf(hearsay: readonly GossipView[], host: string): Host
 // ---- 5. activities --------------------------------------------------------------------------
 /** On a host's own queue. */
 export interface GossipViewActivities {
-  /** Changes nothing; empty at a host that takes no part in the gossip. */
+  /** Returns the host's gossip view, which is empty with gossip off. Changes nothing. */
   tellHeardHosts(): Promise<readonly GossipedHost[]>;
 }

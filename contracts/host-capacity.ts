@@ -1,40 +1,40 @@
 /**
- * What hosts say of themselves every second, and have heard of each other: a hint for people
- * and for placement. It comes late, and may be a lie; who owns a VM is said by the ledger.
+ * Liveness and capacity that hosts gossip every second. It is a hint for operators and placement:
+ * it can be stale or false, and only the ledger decides ownership.
  */
 import type { HostName } from './identity.ts';
 
-/** What a host that takes part names among its features. */
+/** Feature of a host that has gossip on. */
 export const gossipFeature = 'gossip';
 
 export interface HostCapacity {
-  /** For guests, as measured: what a VM that comes would find. */
+  /** Measured memory that is available to an incoming VM. */
   readonly memoryFreeBytes: number;
   readonly coreCount: number;
-  /** Threads that run or want to, on average over a minute. */
+  /** The one-minute load average. */
   readonly load: number;
 }
 
 export interface GossipedCapacity extends HostCapacity {
-  /** Since the host said so, by its clock. */
+  /** Age of the report, by the reporting host's clock. */
   readonly ageMs: number;
 }
 
-/** Who is there says so every second, and all have heard it by then. */
+/** A live host reports every second, so an older report means that it is down. */
 export const statusAgeMsMax = 30_000;
 
-/** What one host has heard of another. */
+/** One host's view of another. */
 export interface GossipedHost {
   readonly host: HostName;
-  /** False: it has not answered anybody for seconds. */
+  /** False if it has answered no probe for several seconds. */
   readonly isUp: boolean;
-  /** Null for nothing. */
+  /** Its latest capacity report, or null. */
   readonly room: GossipedCapacity | null;
 }
 
 /**
- * Probes may take a host that is gone to be there, where many datagrams are lost: its own words,
- * which nobody can say again with another time, tell how long ago it was.
+ * Marks a host as down when its last report is old. Under heavy datagram loss, probes can miss a
+ * dead host; its signed report cannot be replayed with a newer time.
  */
 export const gossipedHost = ({ host, isUp, room }: GossipedHost): GossipedHost =>
   ({ host, room, isUp: isUp && (room === null || room.ageMs <= statusAgeMsMax) });

@@ -1,15 +1,15 @@
-/** A backup of the ledger: its whole state in one file, and what that file is. */
+/** A ledger backup: the whole state in one file, and a manifest that describes it. */
 import { z } from 'zod';
 
 export const ledgerBackupManifest = z.strictObject({
   version: z.literal(1),
-  /** Newest line of the ledger's log that is in it. */
+  /** Index of the newest log entry in the backup. */
   index: z.int().min(0),
   file: z.string().regex(/^checkpoint-\d{16}\.state$/),
-  /** Of the file, hex. */
+  /** Checksum of the file, hex. */
   sha256: z.string(),
   takenAtMs: z.number(),
-  /** Decisions that were answered before it was taken may not be in it. */
+  /** True if the backup may lack decisions that were acknowledged before it was taken. */
   mayLack: z.boolean().default(false),
 });
 export type LedgerBackupManifest = z.infer<typeof ledgerBackupManifest>;

@@ -1,87 +1,87 @@
-/** The members that keep a ledger together, as operators see and change them. */
+/** The members of a replicated ledger, as operators inspect and change them. */
 import type { VmName } from './identity.ts';
 import type { LedgerBackup } from './ledger-backup.ts';
 import type { VmEntry } from './ownership.ts';
 import type { SiteOutcome } from './sites/ownership.ts';
 
 export interface LedgerMemberView {
-  /** Never given to another machine, nor to the same one without its stateDir. */
+  /** Never reused, not even for the same machine after it has lost its stateDir. */
   readonly id: number;
   readonly name: string;
   readonly address: string;
-  /** `learner` follows and has no vote yet; `outside` is in the configuration only. */
+  /** A `learner` replicates but does not vote yet; `outside` is only in the configuration. */
   readonly role: 'voter' | 'learner' | 'outside';
   readonly decides: boolean;
-  /** Entries of the log that it is not known to have. */
+  /** Number of log entries that it is not known to have. */
   readonly behind: number;
-  /** Since the member that decides heard of it. */
+  /** Time since the leader last heard from it. */
   readonly silentForMs: number;
 }
 
 export interface LedgerGroupView {
   readonly members: readonly LedgerMemberView[];
-  /** Who is to vote in the end, while that is being brought about. */
+  /** The intended voters while a membership change is in progress. */
   readonly wanted: readonly number[] | null;
 }
 
-/** Who owns a VM, with what others can check. */
+/** The owner of a VM, with evidence that others can verify. */
 export interface OwnerProof {
   readonly version: 1;
   readonly entry: VmEntry;
   /** SHA-256, hex, of the entry as JSON with sorted keys and no white space. */
   readonly digest: string;
-  /** Newest line of the ledger's log, at the moment of the answer. */
+  /** Index of the newest ledger log entry at the time of the reply. */
   readonly index: number;
-  /** Line that made the entry what it is; null when a restore did, or an older ledger. */
+  /** Log entry that last changed the VM; null after a restore or from an older ledger. */
   readonly line: number | null;
-  /** Line that gave the VM to its owner under this epoch, and when; null like `line`. */
+  /** Log entry that gave the VM to its owner in this epoch, and its time; null as for `line`. */
   readonly tenure: { readonly line: number; readonly atMs: number } | null;
   /**
-   * Null where no lease binds the VM. `ageMs`: since it was renewed, or since this ledger began to
-   * decide, if that is later. Above `outAfterMs` another host may get the VM.
+   * Null if no lease binds the VM. `ageMs` counts from the last renewal, or from when this ledger
+   * became leader if that is later. After `outAfterMs` another host may get the VM.
    */
   readonly lease: { readonly ageMs: number; readonly outAfterMs: number } | null;
   /**
-   * Null for a ledger that is alone. Otherwise a majority has confirmed, after the question, that
-   * this leader still decides. `index`: of the group's log, up to which the answer goes.
+   * Null for a single ledger process. Otherwise a majority confirmed this leader after the request.
+   * `index` is the position in the group's log that the reply reflects.
    */
   readonly group: {
     readonly term: number;
     readonly index: number;
-    /** Who is not `behind` has all of it on its own disk. */
+    /** A member that is not `behind` has the whole log on its disk. */
     readonly members: readonly LedgerMemberView[];
   } | null;
   /**
-   * What the group of sites answered to the question whose the VM is: the sites' own signatures,
-   * which anybody can check. Null when it gave none in time; absent for a VM of this site only.
+   * The signed statement of the group of sites on who owns the VM, which anybody can verify. Null
+   * if it did not arrive in time; absent for a VM that only this site knows.
    */
   readonly outcome?: SiteOutcome | null;
 }
 
-/** What an operator may ask of a ledger, beside what is in it. */
+/** Administrative operations of a ledger. */
 export interface LedgerKeeping {
-  /** Null for a ledger that is alone. */
+  /** Returns null for a single ledger process. */
   readGroup(): Promise<LedgerGroupView | null>;
   /**
-   * Begins to make these the voters and answers at once; to be repeated until they are. Failures:
-   * ownership/role, input/invalid (a ledger that is alone, a member that is not configured).
+   * Starts a change to these voters and returns at once; repeat it until the change is complete.
+   * Failures: ownership/role, input/invalid (a single process, or an unconfigured member).
    */
   changeMembers(voters: readonly number[]): Promise<LedgerGroupView>;
   /**
-   * Lets this voter decide and answers at once; to be repeated until it does. Failures:
-   * ownership/role, ownership/outdated, input/invalid (a ledger that is alone, nobody who votes).
+   * Starts a leadership transfer and returns at once; repeat it until that voter leads. Failures:
+   * ownership/role, ownership/outdated, input/invalid (a single process, or not a voter).
    */
   transferLead(to: number): Promise<LedgerGroupView>;
-  /** With all that was decided before. Failures: ownership/role, ownership/outdated. */
+  /** Includes every earlier decision. Failures: ownership/role, ownership/outdated. */
   takeBackup(): Promise<LedgerBackup>;
-  /** Linearizable; null for a VM that is not. Failures: ownership/role, ownership/outdated. */
+  /** Linearizable; null for an unknown VM. Failures: ownership/role, ownership/outdated. */
   proveOwner(vm: VmName): Promise<OwnerProof | null>;
   /**
-   * Hands the authority's signed list of revoked certificates to all processes; answers false when
-   * the ledger had this one or a newer one. Failures: ownership/role, ownership/outdated,
-   * input/invalid (not of this authority, too large), host/files (the ledger can't keep it).
+   * Distributes the authority's signed revocation list to all processes. Returns false if the
+   * ledger has this list or a newer one. Failures: ownership/role, ownership/outdated,
+   * input/invalid (another authority's, or too large), host/files (it cannot be stored).
    */
   publishRevocations(packed: string): Promise<boolean>;
-  /** The list, if the ledger has one that was made later; for everybody. */
+  /** Returns the revocation list if it is newer than `thanMs`. Any role may call it. */
   newerRevocations(thanMs: number): Promise<string | null>;
 }

@@ -25,29 +25,29 @@ export const limits = {
   missingRunsMax: 16_384,
   /** Lanes of one migration in this version: cores, not links, are the bound on one machine. */
   laneCountMax: 16,
-  /** Of a guest's CPU time that a move may take: with none left it would be a blackout. */
+  /** Share of a guest's CPU time that throttling may take; 100 would be a blackout. */
   throttlePercentMax: 99,
   /** Page tables, the VMM's own heap and the digest table: kept beside a guest's memory. */
   vmmOverheadBytes: 192 * mib,
   /** A target's disk may never be filled to its last byte by a copy. */
   diskReserveBytes: 256 * mib,
   /**
-   * What a host keeps of VMs that left it, to compare them with when they come back; its free
-   * memory and disk are nearly always the nearer bounds (runners/host/baselines/eviction.ts).
+   * Space for baselines of VMs that left a host. Free memory and disk space are nearly always the
+   * tighter bounds (runners/host/baselines/eviction.ts).
    */
   baselineMemoryBytesMax: 64 * gib,
   baselineDiskBytesMax: 1024 * gib,
   /** A host that was emptied for maintenance has its VMs back within the day. */
   baselineHoursMax: 24,
-  /** Moves of one evacuation at a time: each has its lanes and its part of the link. */
+  /** Concurrent migrations of one evacuation; each has its own lanes and share of the link. */
   evacuationConcurrencyMax: 32,
   /** VMs that a failover starts at a time: more would only share the same disks and CPUs. */
   failoverConcurrencyMax: 64,
-  /** Far from Temporal's 51,200, and some 300 moves. */
+  /** About 300 migrations, and far below Temporal's limit of 51,200. */
   evacuationHistoryEventsMax: 4_000,
-  /** Copies of one move, each after a runner or link was lost: one that dies as often is broken. */
+  /** Attempts of one migration after lost runners or links; more means that something is broken. */
   migrationAttemptCountMax: 21,
-  /** Hand-overs of one move: each that is torn lets the VM stand for about two seconds. */
+  /** Switchovers of one migration: each interrupted one pauses the VM for about two seconds. */
   handOverCountMax: 4,
   /** A move's history stays far from Temporal's 51,200; the page in its UI stays readable. */
   migrationHistoryEventsMax: 150,
@@ -60,43 +60,44 @@ export const timing = {
   /** How often a long activity reports; three may be lost before the timeout. */
   heartbeatEveryMs: 900,
   /**
-   * A session that no attempt of its activity attends for so long ends itself by the ledger's rules
-   * (before Quiesced: Abort, the VM goes on): longer than a restart of Temporal or of a worker.
+   * A session that no activity attempt has attended for this long ends itself by the ledger's rules
+   * (before Quiesced: Abort, and the VM keeps running). Longer than a restart of Temporal or a
+   * worker.
    */
   sessionUnattendedMsMax: 30_000,
   /**
-   * A task that no runner fetches for so long: host unreachable. A runner restarts in 8 s. Moves
-   * that have begun wait for `linkAwayMsMax`.
+   * A host whose runner fetches no task for this long is unreachable; a runner restarts in 8 s.
+   * Migrations in progress wait for `linkAwayMsMax` instead.
    */
   hostSilentMsMax: 20_000,
   /**
-   * Both sides begin to compare so long after the start: a guest that has just arrived faults on
-   * every page that it touches, and a core that it has to share then is seen from outside.
+   * Delay from the start on the target to verification. A guest that has just arrived faults on
+   * every page that it touches, and its clients would notice a shared core.
    */
   exactnessCheckAfterMs: 500,
-  /** Settle waits for the check of the images this long; then the outcome says unverified. */
+  /** Settle waits this long for verification; after that the outcome is `unverified`. */
   exactnessCheckMsMax: 60_000,
-  /** A move waits so long for a host that is away: cut off, or with a runner that is not back. */
+  /** A migration waits this long for a host that is cut off or whose runner is restarting. */
   linkAwayMsMax: 90_000,
-  /** OWNERSHIP: hosts may propose Commit or Abort themselves after this long in the blackout. */
+  /** Hosts may propose Commit or Abort themselves after this long in the blackout. */
   blackoutSelfDecisionMs: 2_000,
-  /** The same of Settle by the target, this long after its start, if control never does. */
+  /** The target proposes Settle itself this long after the start, if the control worker has not. */
   settleSelfDecisionMs: 30_000,
   leaseTtlMs: 12_000,
   leaseRenewEveryMs: 2_000,
-  /** Clocks may differ by this part in rate. */
+  /** Largest assumed relative difference between clock rates. */
   leaseClockRho: 0.01,
   leaseMarginMs: 1_000,
   /**
-   * The same for all sites. A group that has lost two primaries in a row decides again in some
-   * ten seconds; VMs that other sites may take over stand when this is out.
+   * The same for all sites. A group that loses two primaries in a row recovers in about ten
+   * seconds. VMs that other sites may take over are paused when this lease expires.
    */
   siteLeaseTtlMs: 30_000,
   siteLeaseRenewEveryMs: 3_000,
-  /** So long after its last renewal every site has seen a lease end and said so. */
+  /** By this long after a lease's last renewal, every site has reported its expiry. */
   siteLapseMsMax: 36_000,
-  /** A host that is silent for longer is looked at: three of its renewals did not come. */
+  /** A host that is silent for longer has missed three renewals and is considered for failover. */
   failoverSilentMsMin: 6_000,
-  /** Between two looks at silent hosts, and two proposals of a failover. */
+  /** Interval between polls for silent hosts, and between failover proposals. */
   failoverLookEveryMs: 500,
 } as const;

@@ -1,6 +1,6 @@
 /**
- * Ownership of VMs: the ledger's entry, the events that change it, and the records that hosts sign.
- * The rules are those of docs/design/ownership.md (model-checked); this file only gives them names.
+ * VM ownership: the ledger's entries, the events that change them, and the records that hosts sign.
+ * The model-checked rules are in docs/design/ownership.md; this file only has the types.
  */
 import type { RemoteTarget } from './migration/remote-target.ts';
 import type {
@@ -8,7 +8,7 @@ import type {
 } from './identity.ts';
 import type { HostFacts, VmSpec } from './runner.ts';
 
-/** What source (Quiesced) and target (Ready) attest; both must be equal for a Commit. */
+/** The record that source (Quiesced) and target (Ready) sign. Commit requires equal records. */
 export interface TransferRecord {
   readonly version: 1;
   readonly migration: MigrationId;
@@ -29,7 +29,7 @@ export type VmPhase = 'absent' | 'owned' | 'preparing' | 'unsettled';
 /** How a migration id ended; it never changes once set (P5). */
 export type MigrationEnd = 'committed' | 'aborted' | 'reverted';
 
-/** What the group of sites calls a VM, and the epoch under which it gave it to this site, or 0. */
+/** A VM's name in the group of sites, and the epoch under which this site has it, or 0. */
 export interface SiteTenure {
   readonly vm: SiteVm;
   readonly epoch: number;
@@ -43,28 +43,28 @@ export interface VmEntry {
   readonly epoch: number;
   /** Null when the VM is deleted, and when another site has it. */
   readonly owner: HostName | null;
-  /** Of a VM that other sites may take over: its hosts' leases end with the site's. */
+  /** Set if other sites may take the VM over: its host leases then end with the site's lease. */
   readonly site?: SiteTenure | undefined;
-  /** What they call a VM that was taken out of their group: it comes back under no other name. */
+  /** Former name in the group of sites. The VM can rejoin only under this name. */
   readonly knownAs?: SiteVm | undefined;
-  /** Number of the last naming of recovery sites that the group may be asked for; absent: none. */
+  /** Sequence number of the latest permitted change of recovery sites; absent if there is none. */
   readonly naming?: number | undefined;
   /** Owner before the last Commit, Revert or Failover. */
   readonly previous: HostName | null;
   /** Open migration (preparing, unsettled), else the last one. */
   readonly migration: MigrationId | null;
   readonly target: HostName | null;
-  /** Where that is, if it is a host of another site. */
+  /** Location of the target, if it is at another site. */
   readonly far?: RemoteTarget | undefined;
-  /** Its host has asked for it back; only the group of sites can say whether it is too late. */
+  /** The source has asked for the VM back; only the group of sites knows if it is too late. */
   readonly isRecalled?: true | undefined;
-  /** Of a VM that is complete here and that the group of sites has not given to this one yet. */
+  /** Set while the VM is complete here but the group of sites has not yet assigned it here. */
   readonly arrival?: Arrival | undefined;
-  /** Of one that comes, or came, from another site: under which epoch that site had it. */
+  /** For a VM from another site: the site epoch under which that site had it. */
   readonly siteEpoch?: number | undefined;
   /** Epoch of the last recorded start; an image starts only if its stamp equals it. */
   readonly lastStarted: number;
-  /** The one before, so that Declined can take a start back. */
+  /** The previous `lastStarted`, so that Declined can undo a start. */
   readonly startedBefore: number;
   readonly startedBy: Incarnation | null;
   /** Null for a VM that no host of this site has had. */
@@ -74,19 +74,19 @@ export interface VmEntry {
   readonly postCopyAllowed: boolean;
   /** The target may propose Commit as soon as both records are in (given with Prepare). */
   readonly commitDelegated: boolean;
-  /** Desired state: a stopped VM is owned, but nobody runs it. */
+  /** Desired state. A stopped VM still has an owner. */
   readonly desired: 'running' | 'stopped';
   readonly spec: VmSpec;
-  /** Why the entry is as it is: the event that made it, and by whom. */
+  /** The event that last changed the entry, and its proposer. */
   readonly cause: string;
   readonly changedAtMs: number;
 }
 
-/** What the target's host shows of a VM that has come from another site. */
+/** The target's evidence for a VM that has arrived from another site. */
 export interface Arrival {
-  /** The VMM that has it. */
+  /** The VMM that holds the VM. */
   readonly incarnation: Incarnation;
-  /** That site's signature: it stands there, with the digest of the Ready record. */
+  /** The source site's signature that the VM is paused there, over the Ready record's digest. */
   readonly quiesced: string;
 }
 
@@ -109,18 +109,18 @@ export type LedgerEvent =
       readonly spec: VmSpec;
       readonly site?: SiteTenure;
     } & OfVm)
-  /** Another site has the VM, and this one may take it over: with this spec. */
+  /** Registers a VM of another site that this site may take over, with its spec. */
   | ({ readonly kind: 'expect'; readonly of: SiteVm; readonly spec: VmSpec } & OfVm)
-  /** Another site has the VM, or this one has it anew: no host may go on with this entry. */
+  /** Another site has the VM, or this one has it under a new epoch: no host may keep running it. */
   | ({ readonly kind: 'cede' } & OfEpoch)
   /**
-   * A VM that this site has comes under the group of sites (its hosts' leases end with the site's
-   * from now on, and recovery sites may be named up to that number), or is taken out again.
+   * Puts a VM under the group of sites, or takes it out again. From then on its host leases end
+   * with the site's lease, and recovery sites may be changed up to that sequence number.
    */
   | ({
       readonly kind: 'share'; readonly site: SiteTenure | null; readonly naming: number;
     } & OfEpoch)
-  /** The group of sites has given it to this one, by a live move or as that came to nothing. */
+  /** The group of sites has assigned the VM to this site, after a migration or its rollback. */
   | ({ readonly kind: 'given'; readonly site: SiteTenure } & OfEpoch)
   | ({ readonly kind: 'delete' } & OfEpoch)
   | ({ readonly kind: 'desire'; readonly desired: 'running' | 'stopped' } & OfEpoch)
@@ -156,7 +156,7 @@ export type LedgerEvent =
   | ({
       readonly kind: 'restart';
       readonly incarnation: Incarnation;
-      /** How its VMM ended, for people. */
+      /** Description of how its VMM ended. */
       readonly reason?: string;
     } & OfEpoch)
   | (OfEpoch
@@ -178,16 +178,16 @@ export interface HostEntry {
   readonly changedAtMs: number;
 }
 
-/** A host as the ledger answers it: its entry, and whether its runner is heard from. */
+/** A host's entry, with the time since its runner was last heard from. */
 export interface HostView extends HostEntry {
   /**
-   * Since its runner last proposed anything, which it does every timing.leaseRenewEveryMs, or since
-   * the ledger's process started, if that is later; by the ledger's steady clock, ms.
+   * Time since its runner's last proposal (one is due every timing.leaseRenewEveryMs), or since the
+   * ledger process started if that is later. Measured by the ledger's monotonic clock.
    */
   readonly silentForMs: number;
 }
 
-/** Why the ledger refused; `retry` means that a later state may accept the same event. */
+/** A refusal by the ledger. `retry` means that a later state may accept the same event. */
 export interface Refusal {
   readonly accepted: false;
   readonly code: 'ownership/refused' | 'ownership/role' | 'ownership/lease' | 'migration/open'
@@ -204,9 +204,9 @@ export interface Acceptance {
   readonly changed: boolean;
   readonly index: number;
   readonly entry: VmEntry | null;
-  /** Of a renewal: how long the lease is, from the moment at which the host asked for it. */
+  /** For a renewal: the lease length, counted from when the host sent the request. */
   readonly leaseTtlMs?: number;
-  /** Of a Quiesced for another site: this site's signature for that one. */
+  /** For a cross-site Quiesced: this site's signature for the target site. */
   readonly evidence?: string;
 }
 export type Verdict = Acceptance | Refusal;
@@ -217,14 +217,14 @@ export interface StopSignal {
   addEventListener(type: 'abort', listener: () => void): void;
 }
 
-/** What processes use; one durable log is behind it, or a group of members. */
+/** The ledger's interface, the same for a single durable log and for a replicated group. */
 export interface Ledger {
   /**
-   * Proposes events in order and answers once they are durable; the first refusal stops the batch.
-   * Throws CodedError `ownership/unreachable` when no answer came: the events may have happened.
+   * Proposes events in order and resolves once they are durable; the first refusal stops the batch.
+   * Throws `ownership/unreachable` without a reply, in which case the events may have been applied.
    */
   propose(events: readonly LedgerEvent[]): Promise<readonly Verdict[]>;
-  /** Linearizable read; null for a VM that never was or is deleted. */
+  /** Linearizable read; null for an unknown or deleted VM. */
   readVm(vm: VmName): Promise<VmEntry | null>;
   listVms(): Promise<readonly VmEntry[]>;
   listHosts(): Promise<readonly HostView[]>;
@@ -234,7 +234,7 @@ export interface Ledger {
   close(): Promise<void>;
 }
 
-/** Kept by the ledger about who proposed what. */
+/** A line of the ledger's audit log: an event and its proposer. */
 export interface LedgerLogLine {
   readonly index: number;
   readonly atMs: number;

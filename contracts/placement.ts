@@ -1,7 +1,7 @@
 /**
- * Which host takes which VM: pure, from what the ledger says of hosts and VMs. It is a proposal in
- * good faith: facts are as old as the start of a host's runner, and the target's own preflight has
- * the last word. Used by the evacuation of a host and by `novacron rebalance --plan`.
+ * Placement of VMs on hosts: pure functions of the ledger's entries, used by evacuation, failover,
+ * `vm create` and `novacron rebalance --plan`. The result is a proposal: host facts date from the
+ * start of each runner, and the target's preflight decides.
  */
 import type { FailureCode } from './failures.ts';
 import { hostStatusOf } from './gossip-view.ts';
@@ -14,25 +14,25 @@ import type { HostView, VmEntry } from './ownership.ts';
 import { formatBytes } from './units.ts';
 import type { Bytes } from './units.ts';
 
-/** What the host itself keeps for its kernel, its runner and its page cache, part of its memory. */
+/** Share of a host's memory that is reserved for its kernel, runner and page cache. */
 const hostMemoryReserve = 0.1;
-/** A host counts as fuller than another when it is so by more than this part of its memory. */
+/** A host counts as fuller than another if it uses more than this share more of its memory. */
 const worthwhilePart = 0.05;
 
-/** A host as a place for VMs. */
+/** A host as a candidate for VMs. */
 export interface PlacementHost {
   readonly host: HostName;
   readonly cordoned: boolean;
   /** Its runner has not been heard from for longer than a restart takes. */
   readonly silent: boolean;
-  /** The ledger hears it, and other hosts do not: there may be no way for a move. */
+  /** The ledger reaches it but other hosts do not, so a migration may find no route. */
   readonly suspected?: boolean;
   readonly segments: readonly string[];
   readonly machineTypes: readonly string[];
   readonly cpuFlags: readonly string[];
   /** Kernel and devices can track dirty memory from outside. */
   readonly tracks: boolean;
-  /** Memory that VMs may have in all, and what is left of it. */
+  /** Total memory for VMs, and the free part of it. */
   readonly memoryBytes: number;
   readonly memoryFreeBytes: number;
   /** Free disk space if all VMs that came since the host's report filled their disks. */
@@ -57,7 +57,7 @@ export interface PlacementVm {
   readonly segments: readonly string[];
 }
 
-/** Why a host does not take a VM. */
+/** The reason why a host cannot take a VM. */
 export interface PlacementRefusal {
   readonly host: HostName;
   readonly code: FailureCode;
@@ -81,7 +81,7 @@ const memoryNeed = ({ memoryBytes }: { readonly memoryBytes: number }): number =
 const diskBytesOf = ({ spec }: VmEntry): number =>
   localDisks(spec).reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
 
-/** In the place of its host, for a VM that another site has: no host is called so. */
+/** Stands in for the host of a VM at another site; no host has this name. */
 const elsewhere = '' as HostName;
 
 /** The VM of a ledger's entry. */
@@ -97,7 +97,7 @@ export const placementVm = (entry: VmEntry): PlacementVm => ({
  * less free memory, something else has taken it.
  */
 export function placementHosts(
-  hosts: readonly HostView[], entries: readonly VmEntry[], hearsay: readonly GossipView[] = [],
+  hosts: readonly HostView[], entries: readonly VmEntry[], views: readonly GossipView[] = [],
 ): PlacementHost[] {
   return hosts.map(({ facts, cordoned, silentForMs, changedAtMs }) => {
     const comes = (entry: VmEntry): boolean =>
@@ -108,7 +108,7 @@ export function placementHosts(
       .reduce((sum, { spec }) => sum + memoryNeed(spec), 0);
     const addedBytes = there.filter((entry) => comes(entry) || entry.changedAtMs > changedAtMs)
       .reduce((sum, entry) => sum + diskBytesOf(entry), 0);
-    const { suspected = false, room = null } = hostStatusOf(hearsay, facts.name) ?? {};
+    const { suspected = false, room = null } = hostStatusOf(views, facts.name) ?? {};
     const heardFreeBytes = room !== null && room.ageMs <= statusAgeMsMax
       ? room.memoryFreeBytes : Infinity;
     const memoryBytes = Math.floor(facts.memoryBytes * (1 - hostMemoryReserve));
@@ -128,12 +128,12 @@ const refusal = (
   { host }: PlacementHost, code: FailureCode, detail: string,
 ): PlacementRefusal => ({ host, code, detail });
 
-/** The first reason why a host does not take a VM, null when there is none. */
+/** Returns the first reason why a host cannot take a VM, or null. */
 export function refusalOf(vm: PlacementVm, host: PlacementHost): PlacementRefusal | null {
   if (host.host === vm.host) return refusal(host, 'migration/same-host', `${vm.vm} is there`);
   if (host.cordoned) return refusal(host, 'host/cordoned', 'it takes no new VMs');
   if (host.silent) return refusal(host, 'host/unreachable', 'its runner is silent');
-  if (!host.tracks) return refusal(host, 'preflight/kernel', 'it can not track dirty memory');
+  if (!host.tracks) return refusal(host, 'preflight/kernel', 'it cannot track dirty memory');
   if (!host.machineTypes.includes(vm.machineType)) {
     return refusal(host, 'preflight/machine', `it has no ${vm.machineType}`);
   }
@@ -164,13 +164,13 @@ const hostWithout = (host: PlacementHost, vm: PlacementVm): PlacementHost => ({
   ...host, memoryFreeBytes: host.memoryFreeBytes + memoryNeed(vm),
 });
 
-/** Part of its memory that is left. */
+/** The free share of a host's memory. */
 const freePart = ({ memoryFreeBytes, memoryBytes }: PlacementHost): number =>
   memoryBytes > 0 ? memoryFreeBytes / memoryBytes : 0;
 
 /**
- * Has all that the source's QEMU offers, so surely what the guest uses. Another may have it as
- * well: its preflight knows the guest's own flags.
+ * Whether the host offers every CPU flag of the source, and so every flag that the guest uses.
+ * Other hosts may fit as well; their preflight checks the guest's actual flags.
  */
 const surelyFits = (host: PlacementHost, source: PlacementHost | undefined): boolean =>
   source === undefined || source.cpuFlags.every((flag) => host.cpuFlags.includes(flag));
@@ -197,13 +197,13 @@ function bestOf(
  * Places the VMs in the order given, each on the host that is the emptiest then: equal VMs spread
  * evenly over equal hosts. `targets` narrows the choice; `excluded` are hosts that have refused.
  */
-export function placeVms(wish: {
+export function placeVms(request: {
   readonly vms: readonly PlacementVm[];
   readonly hosts: readonly PlacementHost[];
   readonly targets: readonly HostName[] | null;
   readonly excluded?: (vm: VmName) => readonly PlacementRefusal[];
 }): Placement {
-  const { vms, hosts, targets, excluded = () => [] } = wish;
+  const { vms, hosts, targets, excluded = () => [] } = request;
   const left = new Map(hosts.map((host) => [host.host, host]));
   const moves: PlannedMigration[] = [];
   const unplaced: Placement['unplaced'][number][] = [];
@@ -225,13 +225,13 @@ export function placeVms(wish: {
   return { moves, unplaced };
 }
 
-/** The used part of the fullest host less that of the emptiest. */
+/** The difference in used memory share between the fullest and the emptiest host. */
 export function imbalanceOf(hosts: readonly PlacementHost[]): number {
   const parts = hosts.map((host) => 1 - freePart(host));
   return parts.length === 0 ? 0 : Math.max(...parts) - Math.min(...parts);
 }
 
-/** What a rebalancing would do. */
+/** The migrations that a rebalancing would run. */
 export interface RebalancePlan {
   readonly moves: readonly PlannedMigration[];
   /** See `imbalanceOf`; over hosts that take VMs. */
@@ -239,7 +239,7 @@ export interface RebalancePlan {
   readonly imbalanceAfter: number;
 }
 
-/** The move off one of the fullest hosts that evens out the most; null when none is worth it. */
+/** Returns the migration from a full host that evens out the most, or null if none helps. */
 function bestMigration(
   hosts: ReadonlyMap<HostName, PlacementHost>, vms: readonly PlacementVm[],
 ): PlannedMigration | null {
@@ -265,20 +265,20 @@ function bestMigration(
 }
 
 /**
- * Moves that even out the used part of memory over the hosts that take VMs; each VM moves at most
- * once. Starts nothing. An empty plan: nothing would become better by more than 5 %.
+ * Plans migrations that even out memory use over the hosts that accept VMs, moving each VM at most
+ * once. Starts nothing. The plan is empty if no migration gains more than 5 %.
  */
-export function planRebalance(wish: {
+export function planRebalance(request: {
   readonly vms: readonly PlacementVm[];
   readonly hosts: readonly PlacementHost[];
   readonly moveCountMax: number;
 }): RebalancePlan {
-  const open = wish.hosts.filter(({ cordoned, silent, suspected = false }) =>
+  const open = request.hosts.filter(({ cordoned, silent, suspected = false }) =>
     !cordoned && !silent && !suspected);
   const hosts = new Map(open.map((host) => [host.host, host]));
-  let vms = wish.vms.filter(({ host }) => hosts.has(host));
+  let vms = request.vms.filter(({ host }) => hosts.has(host));
   const moves: PlannedMigration[] = [];
-  while (moves.length < wish.moveCountMax) {
+  while (moves.length < request.moveCountMax) {
     const move = bestMigration(hosts, vms);
     const vm = vms.find((one) => one.vm === move?.vm);
     const [source, target] = [hosts.get(move?.source as HostName),

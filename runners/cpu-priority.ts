@@ -1,9 +1,9 @@
 /**
- * CPU time for the few threads that a move waits for, against the vCPUs that never sleep. Two
- * scales count: nice inside a scheduling group, and the group's own where the kernel groups
- * processes by session (autogroup: nice alone then says nothing between two sessions). Decides the
- * levels; who is raised when is left to runner and hand-over. What the host does not allow is left
- * out and told once: priority is a matter of speed, never of correctness.
+ * CPU priority for the threads that a migration waits for, which compete with busy vCPUs. Two
+ * levels count: nice within a scheduling group, and the group's own level where the kernel groups
+ * processes by session (with autogroup, nice has no effect between sessions). The runner and the
+ * switchover choose when to raise. A change that the host forbids is skipped and reported once:
+ * priority affects speed, never correctness.
  */
 import { readdir, readFile, writeFile } from 'node:fs/promises';
 import { getPriority, setPriority } from 'node:os';
@@ -11,9 +11,9 @@ import { getPriority, setPriority } from 'node:os';
 /** About nine times the share of an ordinary thread, and far from the kernel's own threads. */
 export const raisedNice = -10;
 /**
- * A runner's session while it copies memory: four times the share of a guest. With less a move of a
- * busy guest takes 1.6 times as long, with -10 its clients wait longer than for the blackout
- * (docs/design/data-plane.md).
+ * Level of a runner's session while it copies memory: four times a guest's share. With less, a busy
+ * guest's migration takes 1.6 times as long; with -10, its clients wait longer than for the
+ * blackout (docs/design/data-plane.md).
  */
 export const copyNice = -6;
 const ordinaryNice = 0;
@@ -36,8 +36,8 @@ async function setAutogroup(pid: number | 'self', nice: number): Promise<boolean
 }
 
 /**
- * Raises this process: its threads and every thread and process that it makes from now on; with
- * `session` against other sessions as well. Answers why not, null when it is raised.
+ * Raises this process, including its future threads and children; with `session` also against other
+ * sessions. Returns the reason why that failed, or null.
  */
 export async function raiseThisProcess(
   options: { readonly session: boolean },
@@ -51,11 +51,11 @@ export async function raiseThisProcess(
   }
 }
 
-/** What a move does, most urgent first, and the level of this process's session meanwhile. */
+/** Session level for each kind of migration work, most urgent first. */
 const sessionNice = { blackout: raisedNice, copy: copyNice } as const;
 export type MigrationWork = keyof typeof sessionNice;
 
-/** Of each how many are under way, and the last change of the session's level. */
+/** Number of running tasks of each kind. */
 const underWay: Record<MigrationWork, number> = { blackout: 0, copy: 0 };
 let level: number = ordinaryNice;
 let changed: Promise<unknown> = Promise.resolve();
@@ -65,7 +65,7 @@ function follow(): void {
     : underWay.copy > 0 ? sessionNice.copy : ordinaryNice;
   if (wanted === level) return;
   level = wanted;
-  // One after the other: a level that is overtaken would stay for good.
+  // Serialized: a change that ran out of order would stay forever.
   changed = changed.then(() => setAutogroup('self', wanted)).catch(() => undefined);
 }
 
@@ -84,7 +84,7 @@ export function raiseSession(work: MigrationWork): { readonly over: () => void }
   };
 }
 
-/** A process that was just started inherits ours; this one is not in a hurry. Never fails. */
+/** Resets the priority that a new child process has inherited. Never fails. */
 export function takeOrdinaryPriority(pid: number): void {
   try {
     setPriority(pid, ordinaryNice);
@@ -94,9 +94,9 @@ export function takeOrdinaryPriority(pid: number): void {
 }
 
 /**
- * Raises another process's main thread and what that thread makes from now on; of a VMM that is the
- * migration thread, its vCPUs stay as they are. `session` raises all of it against other sessions:
- * a VMM only while no vCPU runs. Never fails.
+ * Raises another process's main thread and the threads that it creates from now on: in a VMM, the
+ * migration thread but not the vCPUs. `session` raises the whole process against other sessions;
+ * use it on a VMM only while it is paused. Never fails.
  */
 export async function raiseProcess(
   pid: number, options: { readonly session: boolean },
@@ -109,7 +109,7 @@ export async function raiseProcess(
   }
 }
 
-/** Takes a VMM back to the level that it was started with, every thread of it. Never fails. */
+/** Resets every thread of a VMM to its initial level. Never fails. */
 export async function calmVmm(pid: number): Promise<void> {
   try {
     await setAutogroup(pid, ordinaryNice);

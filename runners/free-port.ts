@@ -1,9 +1,9 @@
-/** A TCP port for a listener that has to be named before it listens. */
+/** Finds a TCP port for a listener whose port must be known before it starts. */
 import { createServer } from 'node:net';
 
-/** Linux gives those from 32768 on to whoever connects, also while a listener restarts. */
+/** Linux assigns ports from 32768 on to outgoing connections, also while a listener restarts. */
 const ports = { from: 10_000, count: 22_000 } as const;
-/** Each process begins elsewhere, so that two that look at the same time find different ones. */
+/** Each process starts elsewhere, so that concurrent searches find different ports. */
 let tried = process.pid * 389;
 
 /** A port of this machine's loopback that was free a moment ago; another process may take it. */

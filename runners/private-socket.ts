@@ -1,4 +1,4 @@
-/** A unix socket that only its owner may open: listening, a bound on connections, and the end. */
+/** A listener on a unix socket that only its owner may open, with a limit on connections. */
 import { rm } from 'node:fs/promises';
 import type { Server, Socket } from 'node:net';
 

@@ -1,6 +1,6 @@
 /**
- * What a process tells about itself: logs (pino, without secrets), metrics (Prometheus) and health.
- * Decides how it is served; which figures and checks exist is up to each process.
+ * Logs (pino, without secrets), Prometheus metrics and health checks of a process. Each process
+ * defines its own metrics and checks.
  */
 import { createServer } from 'node:http';
 import type { IncomingMessage, ServerResponse } from 'node:http';
@@ -9,11 +9,11 @@ import { pino, stdTimeFunctions } from 'pino';
 import type { DestinationStream, Logger } from 'pino';
 import { collectDefaultMetrics, Registry } from 'prom-client';
 
-/** Fields that never reach a log, wherever they stand in the first three levels. */
+/** Fields that are redacted anywhere in the first three levels of a log record. */
 const secretFields = ['secret', 'token', 'password', 'key', 'keyPem', 'privateKey', 'authorization',
   'payloadKeys', 'cookie'];
 const redactPaths = secretFields.flatMap((field) => [field, `*.${field}`, `*.*.${field}`]);
-/** A scraper asks every few seconds with one connection. */
+/** A scraper polls every few seconds over one connection. */
 const connectionCountMax = 16;
 const requestTimeoutMs = 5_000;
 /** A check that takes longer counts as failed. */
@@ -36,7 +36,7 @@ export function createLogger(
   return destination === undefined ? pino(options) : pino(options, destination);
 }
 
-/** Registry of a process with Node's and the process's own figures under `novacron_`. */
+/** Registry of a process, with Node's default metrics under the prefix `novacron_`. */
 export function createMetrics(
   { process: processName, name }: { readonly process: string; readonly name: string },
 ): Registry {
@@ -46,10 +46,10 @@ export function createMetrics(
   return registry;
 }
 
-/** A named question about this process; throws or rejects when the answer is bad. */
+/** A health check; throws or rejects if the process is unhealthy. */
 export type HealthCheck = () => void | Promise<void>;
 
-/** Answer of /healthz, with status 200 when all is well and 503 otherwise. */
+/** Body of /healthz. The status is 200 if every check passes and 503 otherwise. */
 export interface HealthReport {
   readonly version: 1;
   readonly healthy: boolean;
@@ -111,9 +111,9 @@ export interface TelemetryServer {
 }
 
 /**
- * Serves /metrics and /healthz on a loopback or management address; bounded connections, no bodies
- * read, slow clients cut after 5 s. `extraMetrics` adds text in Prometheus' format, for figures
- * that another library keeps (Temporal's SDK).
+ * Serves /metrics and /healthz on a loopback or management address. Connections are limited, bodies
+ * are not read, and slow clients are cut after 5 s. `extraMetrics` appends Prometheus text from
+ * another library (Temporal's SDK).
  */
 export async function serveTelemetry(
   { address, port, registry, checks, logger, extraMetrics = () => '' }: {

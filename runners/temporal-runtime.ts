@@ -1,11 +1,11 @@
-/** Temporal's runtime in our long-lived workers: where its logs and its figures go. */
+/** Routes the logs and metrics of Temporal's runtime in our long-lived workers. */
 import { Runtime } from '@temporalio/worker';
 import type { Logger } from 'pino';
 import { freePort } from './free-port.ts';
 
 /**
- * Installs Temporal's runtime once a process: its logs go to `logger`, signals stay ours. Answers
- * how to read the SDK's own figures, which its core serves on a loopback port.
+ * Installs Temporal's runtime, once per process: it logs to `logger` and handles no signals.
+ * Returns a reader for the SDK's metrics, which its core serves on a loopback port.
  */
 export async function installTemporalRuntime(logger: Logger): Promise<() => Promise<string>> {
   const port = await freePort();

@@ -1,6 +1,6 @@
 /**
- * A port behind mutual TLS 1.3: lets in whom it expects, follows rotated certificates and revoked
- * ones, and ends all connections with itself. What is said on them is left to `serve`.
+ * A mutual TLS 1.3 server: admits the expected peers, follows certificate rotation and revocation,
+ * and ends all connections when it closes. `serve` implements the protocol.
  */
 import type { AddressInfo } from 'node:net';
 import { createServer } from 'node:tls';
@@ -13,7 +13,7 @@ import {
 } from '../lib/pki/tls.ts';
 import type { ExpectedPeer, TlsMaterial } from '../lib/pki/tls.ts';
 
-/** Hosts and workers keep one connection each; the rest is room for tools and reconnects. */
+/** Hosts and workers keep one connection each; the rest is for tools and reconnects. */
 const connectionCountMax = 1_024;
 const keepAliveAfterMs = 10_000;
 
@@ -30,7 +30,7 @@ export interface TlsServerOptions {
   readonly tls: TlsMaterial;
   readonly revoked: RevocationList;
   readonly logger: Logger;
-  /** Who may connect at all. */
+  /** The identities that may connect. */
   readonly expected: readonly ExpectedPeer[];
   readonly serve: (socket: TLSSocket, identity: Identity) => void;
 }

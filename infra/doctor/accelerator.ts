@@ -1,8 +1,8 @@
 /**
- * Whether KVM runs a guest here: found by running one, because /dev/kvm may open and then hang.
+ * Tests whether KVM works by running a guest, because /dev/kvm can open and then hang.
  *
- * The guest is one boot sector that writes a byte to QEMU's debug exit port; it needs firmware,
- * real mode and port I/O to work, and ends QEMU by itself. The answer is cached with an expiry.
+ * The guest is one boot sector that writes a byte to QEMU's debug exit port. It needs working
+ * firmware, real mode and port I/O, and makes QEMU exit. The result is cached for a day.
  */
 import { spawn } from 'node:child_process';
 import {
@@ -11,30 +11,30 @@ import {
 } from 'node:fs';
 import { release, tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
-import { fileURLToPath } from 'node:url';
+import { cacheDirectory } from '../../lib/installation.ts';
 
-/** What VMs are run with on this host, and why. */
+/** The accelerator for this host, and the reason. */
 export interface AcceleratorReport {
   readonly accelerator: 'kvm' | 'tcg';
   readonly reason: string;
-  /** What the probe took; 0 when it had nothing to run. */
+  /** Duration of the probe; 0 if no guest was run. */
   readonly probeMs: number;
 }
 
-/** Longest run of the probe guest: under KVM it takes half a second, on a hanging one for ever. */
+/** Timeout of the probe guest. Under a working KVM it takes half a second. */
 const probeMsMax = 8_000;
 /**
  * A host's KVM changes with its kernel and its settings; the kernel's release is part of the key.
  */
 const cacheMsMax = 24 * 3_600_000;
-const cacheFile = fileURLToPath(new URL('../../.cache/accelerator.json', import.meta.url));
+const cacheFile = join(cacheDirectory, 'accelerator.json');
 /** isa-debug-exit ends QEMU with (value << 1) | 1. */
 const exitValue = 0x2a;
 const expectedExitCode = (exitValue << 1) | 1;
 
 /**
- * VMMs run as users of their own: root's rights are no help to them, but the guard gives them the
- * group of the device (runners/hypervisor/device-group.ts). Pure.
+ * Whether VMMs can open the device. They run as their own users, to which the guard adds the
+ * device's group (runners/hypervisor/device-group.ts). Pure.
  */
 export function isOpenToVmms(
   { mode, gid }: { readonly mode: number; readonly gid: number },
@@ -62,7 +62,7 @@ function openNameless(data: Buffer): number {
   }
 }
 
-/** Boots the probe guest; resolves with null when it ran, else with what happened. */
+/** Boots the probe guest; resolves with null if it ran, else with the problem. */
 async function bootProbe(
   { accelerator, qemu }: { readonly accelerator: 'kvm' | 'tcg'; readonly qemu: string },
 ): Promise<string | null> {
@@ -76,8 +76,8 @@ async function bootProbe(
     '-device', 'isa-debug-exit,iobase=0x501,iosize=1',
   ], { stdio: ['ignore', 'ignore', 'pipe', image] });
   closeSync(image);
-  let said = '';
-  child.stderr?.on('data', (chunk: Buffer) => { said = `${said}${chunk.toString()}`.slice(-400); });
+  let stderr = '';
+  child.stderr?.on('data', (chunk: Buffer) => { stderr = `${stderr}${chunk.toString()}`.slice(-400); });
   return new Promise((resolve) => {
     let isLate = false;
     const timer = setTimeout(() => {
@@ -93,7 +93,7 @@ async function bootProbe(
     child.on('close', (code) => {
       if (code === expectedExitCode) end(null);
       else if (isLate) end(`a guest of 9 instructions did not end within ${probeMsMax / 1000} s`);
-      else end(said.trim() || `QEMU ended with ${code ?? 'a signal'}`);
+      else end(stderr.trim() || `QEMU ended with ${code ?? 'a signal'}`);
     });
   });
 }
@@ -118,16 +118,16 @@ async function probe(qemu: string): Promise<AcceleratorReport> {
   try {
     accessSync('/dev/kvm', constants.R_OK | constants.W_OK);
   } catch {
-    return { accelerator: 'tcg', reason: '/dev/kvm is not there or may not be opened', probeMs: 0 };
+    return { accelerator: 'tcg', reason: '/dev/kvm is missing or cannot be opened', probeMs: 0 };
   }
   if (!isOpenToVmms(statSync('/dev/kvm'))) {
-    const reason = '/dev/kvm belongs to root alone: give it a group that may read and write it, '
+    const reason = '/dev/kvm is accessible only to root: give it a group that may read and write it, '
       + 'e.g. a udev rule with GROUP="kvm", MODE="0660"';
     return { accelerator: 'tcg', reason, probeMs: 0 };
   }
   if (existsSync('/sys/module/kvm_pvm')) {
-    const reason = 'KVM runs without hardware virtualisation here (kvm_pvm): only guests whose '
-      + 'kernel was made for that boot, others hang';
+    const reason = 'KVM runs without hardware virtualisation here (kvm_pvm): guests hang '
+      + 'unless their kernel was built for it';
     return { accelerator: 'tcg', reason, probeMs: 0 };
   }
   const startedMs = performance.now();
@@ -139,8 +139,8 @@ async function probe(qemu: string): Promise<AcceleratorReport> {
 }
 
 /**
- * The accelerator for this host, at most 10 s when not cached. Never throws: without an answer it
- * is tcg, which runs everywhere. `fresh` asks again.
+ * Returns the accelerator for this host, within 10 s. Never throws: the fallback is tcg, which runs
+ * everywhere. `fresh` ignores the cache.
  */
 export async function probeAccelerator(
   { qemu = 'qemu-system-x86_64', fresh = false }: {
@@ -155,7 +155,7 @@ export async function probeAccelerator(
     mkdirSync(dirname(cacheFile), { recursive: true });
     const cached: CachedReport = { key, atMs: Date.now(), report };
     writeFileSync(cacheFile, JSON.stringify(cached));
-  } catch { /* a read-only checkout asks each time */ }
+  } catch { /* without a writable cache, every call probes */ }
   return report;
 }
 

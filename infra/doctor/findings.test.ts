@@ -14,7 +14,7 @@ const good: Observations = {
   },
   qemuVersion: '10.0.13', machineTypes: ['pc-i440fx-10.0'], secondQemuVersion: '10.0.13',
   congestionControls: ['bbr', 'cubic'], rdmaDevices: [], hasCgroup2: true, bridgeSetProblem: null,
-  programsMissing: [], isRoot: true, syncMsP50: 0.2, memoryBytes: 2 ** 34, memoryFreeBytes: 2 ** 33,
+  programsMissing: [], uidRangeProblem: null, isRoot: true, syncMsP50: 0.2, memoryBytes: 2 ** 34, memoryFreeBytes: 2 ** 33,
   diskFreeBytes: 2 ** 36, clockSource: 'tsc',
   guestMemory: { path: '/dev/shm', isTmpfs: true, sizeBytes: 2 ** 34 },
 };
@@ -39,6 +39,11 @@ describe('what follows from observations', () => {
     const bare = { ...good, programsMissing: ['busybox', 'qemu-img', 'qemu-nbd'] };
     const finding = findingsOf(bare).find(({ subject }) => subject === 'programs');
     expect(finding).toMatchObject({ state: 'missing', follows: 'apt-get install busybox qemu-utils' });
+  });
+
+  it('is a warning where VM users overlap a subordinate range', () => {
+    expect(stateOf(good, 'VM users')).toBe('good');
+    expect(stateOf({ ...good, uidRangeProblem: 'uids overlap' }, 'VM users')).toBe('limited');
   });
 
   it('is TCG where KVM hangs, and nothing where TCG fails too', () => {

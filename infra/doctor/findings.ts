@@ -1,6 +1,7 @@
-/** What follows from what was observed on a host. Pure; the observing is in observe.ts. */
+/** Turns the observations of observe.ts into the findings that doctor prints. Pure. */
+import { isCheckout } from '../../lib/installation.ts';
 
-/** What the probes saw; null where a probe could not run, with the reason in `problems`. */
+/** Results of the probes; null where a probe could not run. */
 export interface Observations {
   readonly kernelRelease: string;
   readonly accelerator: { readonly accelerator: 'kvm' | 'tcg'; readonly reason: string };
@@ -15,6 +16,8 @@ export interface Observations {
   readonly bridgeSetProblem: string | null;
   /** Programs that a runner calls and that are not on PATH. */
   readonly programsMissing: readonly string[];
+  /** Overlap of the VM uids with a subordinate range, or null. */
+  readonly uidRangeProblem: string | null;
   readonly isRoot: boolean;
   readonly syncMsP50: number | null;
   readonly memoryBytes: number;
@@ -27,7 +30,7 @@ export interface Observations {
   readonly clockSource: string;
 }
 
-/** As native/probe prints it. */
+/** The output of native/probe. */
 export interface KernelProbe {
   readonly userfaultfdCall: boolean;
   readonly userfaultfdDevice: boolean;
@@ -38,7 +41,7 @@ export interface KernelProbe {
   readonly reason: string | null;
 }
 
-/** One line of the report: what was found and what follows from it. */
+/** One line of the report: an observation and its consequence. */
 export interface Finding {
   readonly subject: string;
   readonly state: 'good' | 'limited' | 'missing';
@@ -47,28 +50,29 @@ export interface Finding {
 }
 
 const gibibytes = (bytes: number): string => `${(bytes / 2 ** 30).toFixed(1)} GiB`;
-/** Above this every ledger step is felt in the downtime: two of them are in it. */
+/** Slower flushes lengthen the downtime noticeably: it includes two ledger writes. */
 const syncMsGood = 2;
 
 function trackingFinding(kernel: KernelProbe | null): Finding {
   const subject = 'dirty tracking (PAGEMAP_SCAN)';
   if (kernel === null) {
-    return { subject, state: 'missing', found: 'the probe is not built',
-      follows: 'Run `npm run setup`, then ask again.' };
+    return { subject, state: 'missing', found: 'the probe program is missing or does not run',
+      follows: isCheckout ? 'Run `npm run setup`.' : 'Reinstall NovaCron for this platform.' };
   }
   return kernel.dirtyTracking
     ? { subject, state: 'good', found: 'three written pages were found among 64',
-      follows: 'Moves use the direct engine.' }
+      follows: 'Migrations use the direct engine.' }
     : { subject, state: 'missing', found: kernel.reason ?? 'it does not work',
-      follows: 'The direct engine needs Linux 6.7 or newer, and root; else moves go by stream.' };
+      follows: 'The direct engine needs Linux 6.7 or newer and root; otherwise the stream '
+        + 'engine is used.' };
 }
 
 function postCopyFinding(kernel: KernelProbe | null): Finding {
   const works = kernel?.minorFaultsOnSharedMemory === true && kernel.missingFaultsOnSharedMemory;
   return { subject: 'post-copy (userfaultfd on shared memory)', state: works ? 'good' : 'limited',
     found: works ? 'minor and missing faults are offered' : 'not offered',
-    follows: works ? 'This host can be the target of a hybrid move.'
-      : 'A guest that writes faster than the link can not be moved here.' };
+    follows: works ? 'This host can be the target of a post-copy migration.'
+      : 'A guest that writes faster than the link cannot be migrated here.' };
 }
 
 function acceleratorFinding({ accelerator, emulationProblem }: Observations): Finding {
@@ -78,8 +82,8 @@ function acceleratorFinding({ accelerator, emulationProblem }: Observations): Fi
   }
   return { subject: 'accelerator', state: emulationProblem === null ? 'limited' : 'missing',
     found: accelerator.reason,
-    follows: emulationProblem === null ? 'VMs run under TCG: complete, and many times slower.'
-      : `No VM runs here: ${emulationProblem}.` };
+    follows: emulationProblem === null ? 'VMs run under TCG: everything works, but many times slower.'
+      : `No VM can run here: ${emulationProblem}.` };
 }
 
 function qemuFindings(seen: Observations): Finding[] {
@@ -90,11 +94,11 @@ function qemuFindings(seen: Observations): Finding[] {
       found: qemuVersion ?? 'not installed',
       follows: qemuVersion === null ? 'apt-get install qemu-system-x86'
         : `${machineTypes.length} versioned machine types, newest ${newest}.` },
-    { subject: 'second QEMU for comparisons',
+    ...(isCheckout ? [{ subject: 'second QEMU for comparisons',
       state: secondQemuVersion === null ? 'limited' : 'good',
       found: secondQemuVersion ?? 'not unpacked',
-      follows: secondQemuVersion === null ? '`npm run bench` unpacks it.'
-        : 'The benchmark measures its engines.' },
+      follows: secondQemuVersion === null ? 'Only benchmarks need it; `npm run bench` unpacks it.'
+        : 'The benchmark measures its engines.' } as const] : []),
   ];
 }
 
@@ -105,21 +109,22 @@ function networkFindings(seen: Observations): Finding[] {
     { subject: 'congestion control', state: hasBbr ? 'good' : 'limited',
       found: congestionControls.join(' '),
       follows: hasBbr ? 'Lossy long links are used well (bbr).'
-        : 'Long lossy links take many connections a move: load tcp_bbr.' },
+        : 'Long lossy links need many connections per migration: run `modprobe tcp_bbr`.' },
     { subject: 'RDMA', state: rdmaDevices.length > 0 ? 'good' : 'limited',
-      found: rdmaDevices.join(' ') || 'no device', follows: 'Moves go over TCP with TLS.' },
+      found: rdmaDevices.join(' ') || 'no device',
+      follows: 'Migrations use TCP with TLS unless RDMA is configured.' },
     { subject: 'NIC gate (nftables bridge set)',
       state: bridgeSetProblem === null ? 'good' : 'missing',
-      found: bridgeSetProblem ?? 'an element with a timeout was taken in a namespace',
-      follows: bridgeSetProblem === null ? 'A host that lost a VM goes silent by itself.'
-        : 'VMs can not be fenced here: nftables and root are needed.' },
+      found: bridgeSetProblem ?? 'an element with a timeout was accepted in a test namespace',
+      follows: bridgeSetProblem === null ? 'A VM whose lease expires is cut off the network.'
+        : 'VMs cannot be fenced here: nftables and root are needed.' },
   ];
 }
 
 /** The programs that a runner calls besides QEMU itself, and the Debian package of each. */
 export const runnerPrograms = {
-  'busybox': 'busybox', 'ip': 'iproute2', 'nft': 'nftables', 'qemu-img': 'qemu-utils',
-  'qemu-nbd': 'qemu-utils',
+  'bridge': 'iproute2', 'busybox': 'busybox', 'ip': 'iproute2', 'nft': 'nftables',
+  'qemu-img': 'qemu-utils', 'qemu-nbd': 'qemu-utils',
 } as const;
 
 function packagesOf(programs: readonly string[]): string {
@@ -133,27 +138,30 @@ function hostFindings(seen: Observations): Finding[] {
   const lacking = seen.programsMissing.join(', ');
   return [
     { subject: 'programs', state: lacking === '' ? 'good' : 'missing',
-      found: lacking === '' ? 'all that a runner calls' : `not on PATH: ${lacking}`,
+      found: lacking === '' ? 'all that a runner needs' : `not on PATH: ${lacking}`,
       follows: lacking === '' ? 'Nothing to install.'
         : `apt-get install ${packagesOf(seen.programsMissing)}` },
     { subject: 'rights', state: seen.isRoot ? 'good' : 'limited',
       found: seen.isRoot ? 'root' : 'not root',
       follows: seen.isRoot ? 'Lab and runner can be started.' : 'Lab and runner need root.' },
+    { subject: 'VM users', state: seen.uidRangeProblem === null ? 'good' : 'limited',
+      found: seen.uidRangeProblem === null ? 'outside all subordinate ranges' : 'shared',
+      follows: `${seen.uidRangeProblem ?? 'No other account can become the user of a VM'}.` },
     { subject: 'cgroup v2', state: seen.hasCgroup2 ? 'good' : 'limited',
       found: seen.hasCgroup2 ? 'mounted' : 'not mounted',
-      follows: seen.hasCgroup2 ? 'CPU of VMs is counted apart.'
-        : 'CPU of VMs is counted by process.' },
+      follows: seen.hasCgroup2 ? 'CPU of VMs is accounted per cgroup.'
+        : 'CPU of VMs is accounted per process.' },
     { subject: 'disk flush', state: isFast ? 'good' : 'limited',
       found: syncMsP50 === null ? 'could not be measured'
         : `fdatasync ${syncMsP50.toFixed(2)} ms (median)`,
-      follows: 'Two ledger writes are part of the downtime of each move.' },
+      follows: 'Two ledger writes are part of the downtime of each migration.' },
     { subject: 'memory', state: 'good',
       found: `${gibibytes(memoryFreeBytes)} free of ${gibibytes(memoryBytes)}`,
-      follows: 'A move needs the guest\'s memory at the target.' },
+      follows: 'A migration needs room for the guest\'s memory on the target.' },
     guestMemoryFinding(seen),
     { subject: 'disk', state: diskFreeBytes === null ? 'limited' : 'good',
       found: diskFreeBytes === null ? 'unknown' : `${gibibytes(diskFreeBytes)} free`,
-      follows: 'A move copies local disks to the target.' },
+      follows: 'A migration copies local disks to the target.' },
     { subject: 'clock', state: 'good',
       found: seen.clockSource, follows: 'Leases use the monotonic clock.' },
   ];
@@ -174,11 +182,11 @@ function guestMemoryFinding({ guestMemory, memoryBytes }: Observations): Finding
       : 'A VM starts or arrives only if all of its memory fits here and in RAM.' };
 }
 
-/** All findings, the ones that decide most first. */
+/** All findings, the most important first. */
 export function findingsOf(seen: Observations): readonly Finding[] {
   return [
     { subject: 'kernel', state: 'good',
-      found: seen.kernelRelease, follows: 'What it can do was tried below.' },
+      found: seen.kernelRelease, follows: 'Its features are probed below.' },
     acceleratorFinding(seen),
     trackingFinding(seen.kernel),
     postCopyFinding(seen.kernel),
@@ -186,10 +194,10 @@ export function findingsOf(seen: Observations): readonly Finding[] {
     ...networkFindings(seen),
     ...hostFindings(seen),
     { subject: 'embedded Temporal', state: 'limited', found: 'dev server with a SQLite file',
-      follows: 'It listens on loopback and the lab bridge only and is for one machine.' },
+      follows: 'It runs on one machine, without redundancy.' },
   ];
 }
 
-/** The engine that moves take on this host. */
+/** The engine that migrations use on this host. */
 export const engineOf = (seen: Observations): 'direct' | 'none' =>
   seen.kernel?.dirtyTracking === true && seen.qemuVersion !== null ? 'direct' : 'none';

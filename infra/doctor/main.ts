@@ -1,28 +1,31 @@
 /**
- * `novacron doctor [--json] [--fresh]`: what this host can do, by trying it, and what follows.
- * Exit status 0 when VMs can run and move here, 1 when something that is needed is missing.
+ * `novacron doctor [--json] [--fresh] [--host-config FILE]`: probes this host and reports what it
+ * can do. Exits with 0 if VMs can run and migrate here, 1 if a requirement is missing.
  */
 import { parseArgs } from 'node:util';
 import { certificateFindings } from './certificates.ts';
 import { engineOf, findingsOf } from './findings.ts';
 import { observeHost } from './observe.ts';
 
-const usage = `novacron doctor [--json] [--fresh]
-  --json   the last line on stdout is one JSON object
-  --fresh  probe KVM again instead of using the answer of the last 24 hours`;
+const usage = `novacron doctor [--json] [--fresh] [--host-config FILE]
+  --json         print one JSON object as the last line of stdout
+  --fresh        probe KVM again instead of using the result of the last 24 hours
+  --host-config  the host runner's configuration; default /etc/novacron/host.json`;
 const marks = { good: '✓', limited: '–', missing: '✗' } as const;
 
 async function main(): Promise<number> {
   const { values } = parseArgs({
     options: {
       json: { type: 'boolean' }, fresh: { type: 'boolean' }, help: { type: 'boolean', short: 'h' },
+      'host-config': { type: 'string' },
     },
   });
   if (values.help === true) {
     console.log(usage);
     return 0;
   }
-  const seen = await observeHost({ fresh: values.fresh === true });
+  const seen = await observeHost(
+    { fresh: values.fresh === true, hostConfig: values['host-config'] });
   const findings = [...findingsOf(seen), ...await certificateFindings(Date.now())];
   const engine = engineOf(seen);
   const isReady = findings.every(({ state }) => state !== 'missing');
@@ -39,4 +42,9 @@ async function main(): Promise<number> {
   return isReady ? 0 : 1;
 }
 
-process.exitCode = await main();
+process.exitCode = await main().catch((error: unknown) => {
+  const { code, message } = error as NodeJS.ErrnoException;
+  if (code !== 'input/invalid' && code?.startsWith('ERR_PARSE_ARGS') !== true) throw error;
+  console.error(`${message}\n${usage}`);
+  return 2;
+});

@@ -1,4 +1,4 @@
-/** The probes of `novacron doctor`: each tries the real thing, within its time, and cleans up. */
+/** The probes of `novacron doctor`: each tries the real feature, has a timeout and cleans up. */
 import { execFile } from 'node:child_process';
 import {
   closeSync, existsSync, fdatasyncSync, mkdtempSync, openSync, readFileSync, readdirSync, rmSync,
@@ -6,24 +6,23 @@ import {
 } from 'node:fs';
 import { freemem, release, totalmem } from 'node:os';
 import { dirname, join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
+import { z } from 'zod';
+import { readConfigFile } from '../../lib/input-file.ts';
+import { cacheDirectory, nativeProgram } from '../../lib/installation.ts';
+import { defaultUidBase, readSubordinateRanges, uidRangeProblem } from '../../lib/uid-range.ts';
 import { probeAccelerator, proveEmulation } from './accelerator.ts';
 import { runnerPrograms, type KernelProbe, type Observations } from './findings.ts';
 
 const run = promisify(execFile);
-const root = fileURLToPath(new URL('../..', import.meta.url));
 const programMsMax = 10_000;
 const syncCount = 50;
 
 const tmpfsType = 0x01021994;
 
 /** The file system of this host's `memoryDir`, or of the default one. */
-function observeGuestMemory(): Observations['guestMemory'] {
-  const config = tryOrNull(() => JSON.parse(readFileSync('/etc/novacron/host.json', 'utf8')) as {
-    readonly memoryDir?: string;
-  });
-  let path = config?.memoryDir ?? '/dev/shm/novacron';
+function observeGuestMemory(memoryDir: string): Observations['guestMemory'] {
+  let path = memoryDir;
   const isMountPoint = (): boolean =>
     existsSync(path) && statSync(path).dev !== statSync(dirname(path)).dev;
   while (path !== dirname(path) && !isMountPoint()) path = dirname(path);
@@ -31,9 +30,9 @@ function observeGuestMemory(): Observations['guestMemory'] {
   return { path, isTmpfs: type === tmpfsType, sizeBytes: blocks * bsize };
 }
 
-async function outputOf(command: string, words: readonly string[]): Promise<string | null> {
+async function outputOf(command: string, args: readonly string[]): Promise<string | null> {
   try {
-    return (await run(command, [...words], { timeout: programMsMax })).stdout;
+    return (await run(command, [...args], { timeout: programMsMax })).stdout;
   } catch {
     return null;
   }
@@ -45,7 +44,7 @@ const readText = (path: string): string =>
   (existsSync(path) ? readFileSync(path, 'utf8').trim() : '');
 
 async function probeKernel(): Promise<KernelProbe | null> {
-  const text = await outputOf(join(root, 'native/target/release/novacron-probe'), []);
+  const text = await outputOf(nativeProgram('probe'), []);
   return text === null ? null : JSON.parse(text) as KernelProbe;
 }
 
@@ -56,7 +55,7 @@ export function parseMachineTypes(text: string): string[] {
     .toSorted((a, b) => b.localeCompare(a, 'en', { numeric: true }));
 }
 
-/** A set with a timeout in the bridge family, taken in a network namespace of its own. */
+/** Creates a bridge-family set with a timeout, in a temporary network namespace. */
 async function tryBridgeSet(): Promise<string | null> {
   const rules = 'add table bridge novacron_probe; '
     + 'add set bridge novacron_probe gate { type ether_addr . ifname; flags timeout; }; '
@@ -69,9 +68,9 @@ async function tryBridgeSet(): Promise<string | null> {
   }
 }
 
-/** Median of 50 durable writes of 4 KiB where the project's state lives. */
-function measureSync(): number | null {
-  const folder = mkdtempSync(join(existsSync('/var/lib') ? '/var/lib' : root, 'novacron-doctor-'));
+/** Median of 50 durable writes of 4 KiB in a folder. */
+function measureSync(parent: string): number | null {
+  const folder = mkdtempSync(join(parent, 'novacron-doctor-'));
   const file = openSync(join(folder, 'sync'), 'w');
   try {
     const page = Buffer.alloc(4096, 1);
@@ -97,15 +96,30 @@ const tryOrNull = <T>(measure: () => T): T | null => {
 };
 
 function secondQemuVersion(): string | null {
-  const text = readText(join(root, '.cache/qemu-10/qemu.json'));
+  const text = readText(join(cacheDirectory, 'qemu-10/qemu.json'));
   return text === '' ? null : (JSON.parse(text) as { version: string }).version;
 }
 
 const isOnPath = (program: string): boolean =>
   (process.env['PATH'] ?? '').split(':').some((folder) => existsSync(join(folder, program)));
 
-/** Runs all probes; `fresh` does not take the accelerator from the cache. At most about 20 s. */
-export async function observeHost({ fresh }: { readonly fresh: boolean }): Promise<Observations> {
+const defaultHostConfig = '/etc/novacron/host.json';
+const hostKeys = z.looseObject({
+  uidBase: z.int().default(defaultUidBase), stateDir: z.string().default('/var/lib/novacron'),
+  memoryDir: z.string().default('/dev/shm/novacron'),
+});
+
+/** The default file may be absent, or readable only by root. */
+const readHostKeys = (path: string | undefined): z.infer<typeof hostKeys> => (path === undefined
+  ? tryOrNull(() => readHostKeys(defaultHostConfig)) ?? hostKeys.parse({})
+  : readConfigFile({ path, schema: hostKeys }));
+
+/** Runs all probes, within about 20 s. `fresh` ignores the cached accelerator. */
+export async function observeHost(
+  { fresh, hostConfig }: { readonly fresh: boolean; readonly hostConfig?: string | undefined },
+): Promise<Observations> {
+  const { uidBase, stateDir, memoryDir } = readHostKeys(hostConfig);
+  const stateDisk = existsSync(stateDir) ? stateDir : '/var/lib';
   const accelerator = await probeAccelerator({ fresh });
   const versionText = await outputOf('qemu-system-x86_64', ['--version']);
   const machines = await outputOf('qemu-system-x86_64', ['-machine', 'help']);
@@ -122,13 +136,14 @@ export async function observeHost({ fresh }: { readonly fresh: boolean }): Promi
     hasCgroup2: existsSync('/sys/fs/cgroup/cgroup.controllers'),
     bridgeSetProblem: await tryBridgeSet(),
     programsMissing: Object.keys(runnerPrograms).filter((program) => !isOnPath(program)),
+    uidRangeProblem: uidRangeProblem(uidBase, readSubordinateRanges()),
     isRoot: process.getuid?.() === 0,
-    syncMsP50: tryOrNull(measureSync),
+    syncMsP50: tryOrNull(() => measureSync(stateDisk)),
     memoryBytes: totalmem(),
     memoryFreeBytes: freemem(),
-    guestMemory: tryOrNull(observeGuestMemory),
+    guestMemory: tryOrNull(() => observeGuestMemory(memoryDir)),
     diskFreeBytes: tryOrNull(() => {
-      const disk = statfsSync(root);
+      const disk = statfsSync(stateDisk);
       return disk.bavail * disk.bsize;
     }),
     clockSource: readText(clockSourceFile) || 'unknown',

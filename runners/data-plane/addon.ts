@@ -1,10 +1,11 @@
 /**
- * The way to the addon, and nothing past it: the only file that imports native/generated. Errors
- * of the addon become coded ones here.
+ * Loads the native addon and converts its errors to coded ones. No other file imports
+ * native/generated.
  */
 import { createRequire } from 'node:module';
 import type * as Addon from '../../native/generated/index.js';
 import { CodedError, isFailureCode } from '../../contracts/failures.ts';
+import { isCheckout } from '../../lib/installation.ts';
 
 export type { Addon };
 
@@ -16,7 +17,7 @@ function toCoded(error: unknown): CodedError {
   return new CodedError('internal', text, error);
 }
 
-/** Does something with the addon and throws what it throws as a coded error. */
+/** Calls the addon and rethrows its error as a coded one. */
 export function guarded<T>(work: () => T): T {
   try {
     return work();
@@ -25,7 +26,7 @@ export function guarded<T>(work: () => T): T {
   }
 }
 
-/** The same for what takes long. */
+/** `guarded` for asynchronous calls. */
 export async function guardedPromise<T>(work: () => Promise<T>): Promise<T> {
   try {
     return await work();
@@ -35,13 +36,13 @@ export async function guardedPromise<T>(work: () => Promise<T>): Promise<T> {
 }
 
 /**
- * Loads the addon. Failure: host/program-missing when it has not been built (`npm run native`) or
- * does not fit this machine.
+ * Loads the addon. Failure: host/program-missing if it is not built or does not fit this machine.
  */
 export function loadAddon(): typeof Addon {
   try {
     return createRequire(import.meta.url)('../../native/generated/index.js') as typeof Addon;
   } catch (error) {
-    throw new CodedError('host/program-missing', 'the addon: run `npm run native`', error);
+    const remedy = isCheckout ? 'run `npm run native`' : 'reinstall NovaCron for this platform';
+    throw new CodedError('host/program-missing', `the native addon: ${remedy}`, error);
   }
 }

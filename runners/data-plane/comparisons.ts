@@ -1,12 +1,11 @@
 /**
- * What comparing the images of both sides comes to (contracts/migration/verification.ts), and the
- * faults that a
- * lab plants to show that they are found.
+ * Results of verifying source and target against each other (contracts/migration/verification.ts),
+ * and the faults that a lab injects to prove that verification finds them.
  */
 import type { ImageComparison } from '../../contracts/migration/verification.ts';
 import type { Millis, Pages } from '../../contracts/units.ts';
 
-/** What both images' comparisons came to. */
+/** Results of the memory comparisons on both sides. */
 export interface CheckedMemory {
   /** The source's frozen image against what it sent. */
   readonly source: ImageComparison;
@@ -14,29 +13,29 @@ export interface CheckedMemory {
   readonly target: ImageComparison;
   /** Pages that the guest had written before they were compared. */
   readonly writtenPageCount: Pages;
-  /** Wrong at the target, whoever found them. */
+  /** Corrupt pages on the target, found by either side. */
   readonly wrongPageCount: Pages;
 }
 
-/** What comparing all disks of both sides came to; blocks have 64 KiB. */
+/** Result of comparing all disks of both sides, in blocks of 64 KiB. */
 export interface ComparedDisks {
   readonly blockCount: number;
   /** The guest may have written them. */
   readonly differingBlockCount: number;
   readonly wallMs: Millis;
-  /** Of both runners; the VMMs read the images besides. */
+  /** CPU time of both runners, without the VMMs' reads. */
   readonly cpuMs: Millis;
 }
 
-/** A block as it ought to be, in a file of its own. */
-export interface RightBlock {
+/** The correct content of a block, in its own file. */
+export interface CorrectBlock {
   /** By the order of `disks`. */
   readonly disk: number;
   readonly offset: number;
   readonly path: string;
 }
 
-/** A fault that a lab plants at one side, to show that it is found; see native/session. */
+/** A fault that a lab injects on one side; see native/session. */
 export interface InjectedFault {
   readonly fault: 'read' | 'skipped' | 'received' | 'decoded' | 'stored' | 'block';
   /** For `block`: a block of every disk. */

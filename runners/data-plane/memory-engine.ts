@@ -1,6 +1,6 @@
 /**
- * The memory engine of the addon behind the interface of sessions.ts: numbers pass the constructors
- * of units.ts on their way in, errors become coded ones on their way out.
+ * Implements the interfaces of sessions.ts with the addon. Numbers are checked by the constructors
+ * of units.ts on their way in, and errors become coded ones on their way out.
  */
 import { Socket } from 'node:net';
 import type { StreamStats } from '../../contracts/migration/engine.ts';
@@ -11,13 +11,13 @@ import type { TransportReport } from '../../contracts/migration/transport.ts';
 import { bytes, bytesPerSecond, millis } from '../../contracts/units.ts';
 import { guarded, guardedPromise, loadAddon } from './addon.ts';
 import type { Addon } from './addon.ts';
-import type { Foresight, Probes } from './probes.ts';
-import type { CheckedMemory, ComparedDisks, RightBlock } from './comparisons.ts';
+import type { MemoryForecast, Probes } from './probes.ts';
+import type { CheckedMemory, ComparedDisks, CorrectBlock } from './comparisons.ts';
 import type { LaneRoute, LaneTls } from './routes.ts';
 import type {
   ConvergenceDecision, DiskEndpoint, FinishedMemory, LaneListener, MemoryEngine,
   MemoryRecord, SourceOptions, SourceSession, SourceSnapshot,
-  TargetKnows, TargetOptions, TargetSession, TargetSnapshot,
+  TargetFeatures, TargetOptions, TargetSession, TargetSnapshot,
 } from './sessions.ts';
 
 /** An NBD server answers within ms; a raise that waits longer is repeated by its caller. */
@@ -67,7 +67,7 @@ class NativeSourceSession implements SourceSession {
     this.#explained = { transport };
   }
 
-  agree(target: TargetKnows): void {
+  agree(target: TargetFeatures): void {
     guarded(() => this.#native.agree(target));
   }
 
@@ -217,7 +217,7 @@ class NativeTargetSession implements TargetSession {
 
   fetchBlocks(
     { directory, uid }: { readonly directory: string; readonly uid: number },
-  ): Promise<readonly RightBlock[]> {
+  ): Promise<readonly CorrectBlock[]> {
     return guardedPromise(() => this.#native.fetchBlocks(directory, uid));
   }
 
@@ -324,7 +324,7 @@ function nativeSourceOptions(options: SourceOptions): Addon.NativeSourceOptions 
   };
 }
 
-/** What measures a move that has not begun. */
+/** The probes for a dry run. */
 const nativeProbes = (addon: typeof Addon): Probes => ({
   gaugeGuest(options) {
     const native = guarded(() => addon.NativeGuestGauge.begin(options));
@@ -332,8 +332,8 @@ const nativeProbes = (addon: typeof Addon): Probes => ({
   },
   gaugeLink: ({ laneCount, beside = null, ...route }) => guardedPromise(
     () => addon.gaugeNativeLink({ route: nativeRoute(route), laneCount, beside })),
-  foresee: ({ dataBytes, written, trials }, policy) => guarded(() => addon.foreseeNative(
-    { dataBytes, written: [...written], trials: [...trials] }, policy) as Foresight),
+  forecast: ({ dataBytes, written, trials }, policy) => guarded(() => addon.foreseeNative(
+    { dataBytes, written: [...written], trials: [...trials] }, policy) as MemoryForecast),
 });
 
 /** Loads the addon; throws as `loadAddon`. */

@@ -1,17 +1,17 @@
 /**
- * What the data plane measures and foresees of a move that has not begun. What each measurement
- * costs and how it is bounded is in native/session (guest_probe.rs, link/probe.rs).
+ * Probes and forecast for a migration that has not started. native/session documents the cost and
+ * the bounds of each measurement.
  */
 import type { MigrationForecast } from '../../contracts/migration/prediction.ts';
 import type { LaneRoute } from './routes.ts';
 
-/** A guest as it was watched. */
+/** Measurements of a running guest. */
 export interface GuestReading {
-  /** Of pages with data, as a sample of them says. */
+  /** Size of the non-zero pages, estimated from a sample. */
   readonly dataBytes: number;
-  /** Distinct bytes that were written so long after there were none; time grows. */
+  /** Distinct bytes dirtied after each interval, in increasing order of time. */
   readonly written: readonly { readonly afterMs: number; readonly bytes: number }[];
-  /** What each codec does to some of its pages: nanoseconds of a core for a byte, and its rest. */
+  /** Each codec's result on sample pages: CPU nanoseconds per byte, and the share that remains. */
   readonly trials: readonly {
     readonly codec: string; readonly nanos: number; readonly part: number;
   }[];
@@ -28,41 +28,41 @@ export interface GuestGauge {
   end(): void;
 }
 
-/** A link as it was filled for a moment. */
+/** Measurements of a link that was saturated briefly. */
 export interface LinkReading {
   readonly bytesPerSecond: number;
-  /** The link held the lanes up, not the hosts: pages would be encoded. */
+  /** The link, not the hosts, was the bottleneck, so pages would be compressed. */
   readonly holdsUp: boolean;
   /** Until all lanes were open. */
   readonly openMs: number;
   readonly roundTripMs: number;
 }
 
-/** What is foreseen of memory. */
-export interface Foresight {
+/** The forecast for the memory copy. */
+export interface MemoryForecast {
   readonly outlook: MigrationForecast;
-  /** Until memory is over; null where it will not be. */
+  /** Time until memory is copied; null if the copy does not converge. */
   readonly etaMs: number | null;
   readonly estimatedDowntimeMs: number | null;
-  /** Memory as the guest has it. */
+  /** Rate in guest memory bytes, before compression. */
   readonly sendBytesPerSecond: number;
 }
 
 export interface Probes {
-  /** No session may have the VM, and none may begin before the reading has settled. */
+  /** The VM must have no session, and none may start before the reading has settled. */
   gaugeGuest(options: {
     readonly vmmPid: number; readonly memoryPath: string; readonly memoryBytes: number;
     readonly durationMs: number;
   }): GuestGauge;
-  /** Failures: link/lost; link/refused by a target where a move arrives, or that knows no gauge. */
+  /** Failures: link/lost; link/refused if the target is receiving a VM or has no link probe. */
   gaugeLink(options: LaneRoute & {
     readonly laneCount: number;
-    /** A move of ours to that target, which then takes the gauge nevertheless; it lasts 4 s. */
+    /** Our own migration to that target, beside which it accepts the probe; that lasts 4 s. */
     readonly beside?: { readonly migration: string; readonly epoch: number };
   }): Promise<LinkReading>;
-  /** Plays the whole move with what was measured. Pure. */
-  foresee(reading: GuestReading, policy: {
+  /** Simulates the whole migration from the measurements. Pure. */
+  forecast(reading: GuestReading, policy: {
     readonly linkBytesPerSecond: number; readonly linkHoldsUp: boolean; readonly laneCount: number;
     readonly downtimeBudgetMs: number; readonly postCopy: boolean; readonly deadlineMs: number;
-  }): Foresight;
+  }): MemoryForecast;
 }

@@ -1,4 +1,4 @@
-/** Where lanes go, by what, and with which certificates. */
+/** The target, transport and certificates of a migration's lanes. */
 import type { Transport } from '../../contracts/migration/transport.ts';
 
 /** Certificate files of this host and what it trusts, PEM; read as a listener or session opens. */
@@ -14,7 +14,7 @@ export interface LaneRoute {
   readonly target: { readonly address: string; readonly port: number; readonly identity: string };
   /** Absent: TCP. */
   readonly transport?: Transport;
-  /** False: each lane over TCP keeps to one connection, and tries nothing. */
+  /** False: each TCP lane uses exactly one connection. */
   readonly bundles?: boolean;
   readonly tls: LaneTls;
 }

@@ -1,7 +1,7 @@
 /**
- * The data plane as the host runner sees it: one listener a runner, one session a migration and
- * side. This file fixes names, units and failures; memory-engine.ts makes them from the addon.
- * Page data never enters JavaScript; progress is polled.
+ * The data plane's interface to the host runner: one listener per runner, one session per migration
+ * and side. This file defines names, units and failures; memory-engine.ts implements them with the
+ * addon. Page data never enters JavaScript, and progress is polled.
  */
 import type { Socket } from 'node:net';
 import type { StreamStats, StreamReport } from '../../contracts/migration/engine.ts';
@@ -14,7 +14,7 @@ import type { MigrationForecast } from '../../contracts/migration/prediction.ts'
 import type { RdmaChoice, RdmaReport } from '../../contracts/migration/rdma.ts';
 import type { TransportReport } from '../../contracts/migration/transport.ts';
 import type { Bytes, BytesPerSecond, Millis, Pages } from '../../contracts/units.ts';
-import type { CheckedMemory, ComparedDisks, InjectedFault, RightBlock } from './comparisons.ts';
+import type { CheckedMemory, ComparedDisks, InjectedFault, CorrectBlock } from './comparisons.ts';
 import type { Probes } from './probes.ts';
 import type { LaneRoute, LaneTls } from './routes.ts';
 
@@ -31,22 +31,22 @@ export interface MemoryRecord {
   readonly ioSequence: readonly number[];
 }
 
-/** What the source knows beyond the record; the parts lie inside the blackout. */
+/** The record with the source's timings; all parts lie inside the blackout. */
 export interface FinishedMemory extends MemoryRecord {
   readonly lastPassPages: Pages;
   readonly scanMs: Millis;
   readonly sendMs: Millis;
-  /** Walk over the file's holes, beside the sending. */
+  /** Time to scan the file's holes, in parallel with sending. */
   readonly holesMs: Millis;
 }
 
-/** Where an image is served by NBD. */
+/** The NBD endpoint of a disk image. */
 export interface DiskEndpoint {
   readonly nbdSocket: string;
   readonly exportName: string;
 }
 
-/** How a move goes on; `reason` is one sentence for people and for the summary. */
+/** The next step of a migration; `reason` is one sentence for the summary. */
 export interface ConvergenceDecision {
   readonly decision: 'switch-over' | 'post-copy' | 'give-up';
   /** Why, see `Reason` in native/core/src/convergence.rs: met-aim, flat-within-budget, ... */
@@ -54,13 +54,13 @@ export interface ConvergenceDecision {
   readonly reason: string;
 }
 
-/** The path as it is, with what its mode says of the ledger. */
+/** The measured path, with the ledger timeout of its mode. */
 export interface PathRules extends PathReport {
-  /** An answer that takes longer means that the ledger was away. */
+  /** A slower reply means that the ledger was unavailable. */
   readonly ledgerAnswerMsMax: Millis;
 }
 
-/** One look at a source session; free of locks that the transfer needs. */
+/** A snapshot of a source session; takes no lock that the transfer needs. */
 export interface SourceSnapshot {
   readonly state:
     | 'open' | 'connected' | 'pre-copy' | 'converged' | 'finishing' | 'finished' | 'post-copy'
@@ -75,20 +75,20 @@ export interface SourceSnapshot {
   readonly bytesResent: Bytes;
   readonly pagesSent: Pages;
   readonly zeroPages: Pages;
-  /** Of memory and disks: not sent, because the target held them, or had the same elsewhere. */
+  /** Memory and disk bytes not sent because the target already had their content. */
   readonly bytesHeld: Bytes;
   readonly dirtyBytesPerSecond: BytesPerSecond;
-  /** Of memory as the guest has it, however few bytes that takes on the link. */
+  /** Rate in guest memory bytes, however few bytes they take on the link. */
   readonly sendBytesPerSecond: BytesPerSecond;
   /** 0 to 100, never falls. */
   readonly percent: number;
   /** Null while there is no honest estimate. */
   readonly etaMs: Millis | null;
-  /** Where it leads if link and guest go on as they are. */
+  /** The forecast if link and guest stay as they are. */
   readonly outlook: MigrationForecast;
   /**
-   * Memory that has still to get over as it is now, pages of zeros left out; before the first round
-   * what a look at the memory file found.
+   * Memory still to be sent, without zero pages. Before the first round, an estimate from the
+   * memory file.
    */
   readonly bytesLeft: Bytes;
   readonly estimatedDowntimeMs: Millis | null;
@@ -100,7 +100,7 @@ export interface SourceSnapshot {
   readonly laneReconnects: number;
   readonly deviceStateBytes: Bytes;
   readonly diskBytes: Bytes;
-  /** Of the disks, what the target held when this session began: it is not sent. */
+  /** Disk bytes that the target had when this session began; they are not sent. */
   readonly diskHeldBytes: Bytes;
   /** The lane of a mirror has ended before the mirror did. */
   readonly hasLostDiskLane: boolean;
@@ -108,9 +108,9 @@ export interface SourceSnapshot {
   readonly ioSequence: readonly number[];
   readonly missingPages: Pages;
   readonly postCopyFaults: number;
-  /** Sums over what each disk's answered mirror writes were; equal once the mirrors are drained. */
+  /** Digest of each disk's acknowledged mirror writes; equal on both sides once drained. */
   readonly diskDigests: readonly string[];
-  /** Of the image check so far. */
+  /** Pages verified so far. */
   readonly pagesCompared: Pages;
   /** Null before the first pages. */
   readonly encoding: PageEncoding | null;
@@ -118,15 +118,15 @@ export interface SourceSnapshot {
   readonly path: PathRules | null;
   /** Null where one-sided writes were not asked for. */
   readonly rdma: RdmaReport | null;
-  /** As it was explained last. */
+  /** The last report passed to `explain`. */
   readonly transport?: TransportReport;
   /** Absent with the direct engine. */
   readonly stream?: StreamReport;
-  /** Code and detail of what ended it, null while nothing did. */
+  /** Code and detail of the failure that ended the session, or null. */
   readonly failure: { readonly code: string; readonly detail: string } | null;
 }
 
-/** One look at a target session. */
+/** A snapshot of a target session. */
 export interface TargetSnapshot {
   readonly state:
     'waiting' | 'receiving' | 'memory-in' | 'post-copy' | 'whole' | 'closed' | 'failed';
@@ -143,14 +143,14 @@ export interface TargetSnapshot {
   readonly failure: { readonly code: string; readonly detail: string } | null;
 }
 
-/** VMs that may be made of each other's pages. */
+/** A group of VMs whose pages may be deduplicated against each other. */
 export interface PageGroup {
   readonly name: string;
-  /** Of its other VMs on this host, and of those that left something here. */
+  /** Memory files of the group's other VMs on this host, and of their baselines. */
   readonly memoryPaths: readonly string[];
 }
 
-/** What the target knows before anything of a move arrives. */
+/** Options of a target session, known before any data arrives. */
 export interface TargetOptions {
   readonly migration: string;
   readonly epoch: number;
@@ -166,22 +166,22 @@ export interface TargetOptions {
   readonly disks: readonly DiskEndpoint[];
   /** Faults are registered on the VMM before device load, so that pages may be missing. */
   readonly postCopyAllowed: boolean;
-  /** For each disk the file that it was made of, or null where this host has none. */
+  /** The base image of each disk, or null if this host does not have it. */
   readonly baseImages?: readonly (string | null)[];
   readonly balloon: boolean;
-  /** What a runner before this one has received into the same memory and disks is kept. */
+  /** Keeps the data that an earlier runner received into the same memory and disks. */
   readonly adopted: boolean;
   /** Null: every page is sent. */
   readonly pageGroup: PageGroup | null;
-  /** The source may write memory by itself, NOT encrypted, over this kind of network; null: not. */
+  /** Kind of network over which the source may write memory by RDMA, NOT encrypted; or null. */
   readonly rdma: RdmaChoice | null;
   /** Off: the guest's writes are not tracked after its start. */
   readonly exactness: VerificationMode;
-  /** Null but in a lab. */
+  /** Null outside a lab. */
   readonly planted: InjectedFault | null;
 }
 
-/** What the source needs for one try; a second try is a second session. */
+/** Options of a source session. Each attempt has its own session. */
 export interface SourceOptions extends LaneRoute {
   readonly migration: string;
   readonly epoch: number;
@@ -203,52 +203,52 @@ export interface SourceOptions extends LaneRoute {
   readonly postCopy: boolean;
   /** Whether pages may become holes without being written; only then are holes looked for. */
   readonly balloon: boolean;
-  /** From startPreCopy; the move is given up (or goes to post-copy with consent) then. */
+  /** Counted from startPreCopy. Then the migration gives up, or enters post-copy if allowed. */
   readonly deadlineMs: Millis;
-  /** The VM is in a page group: the target is asked for what it has of its pages. */
+  /** The VM is in a page group, so the target is asked which of its pages it has. */
   readonly offersPages: boolean;
-  /** For each disk the file that it was made of, or null where this host has none. */
+  /** The base image of each disk, or null if this host does not have it. */
   readonly baseImages?: readonly (string | null)[];
-  /** Over what memory is written past the lanes, NOT encrypted, where the target allows it. */
+  /** Kind of network for RDMA writes, NOT encrypted, if the target allows them; or null. */
   readonly rdma: RdmaChoice | null;
   readonly exactness: VerificationMode;
-  /** Null: by what is measured of the path. */
+  /** Null: chosen from measurements of the path. */
   readonly pathMode: PathMode | null;
-  /** Null but in a lab. */
+  /** Null outside a lab. */
   readonly planted: InjectedFault | null;
 }
 
-/** What the ledger holds of a last pass whose missing pages are still to be served. */
+/** The ledger's record of a final pass whose missing pages must still be served. */
 export type FrozenRecord = Pick<MemoryRecord, 'digest' | 'missingDigest' | 'missingPageCount'>;
 
-/** What a target understands beyond what every one does; see `peerFeatures`. */
-export interface TargetKnows {
-  /** It says what it holds of a move before this one in few bytes a page. */
+/** The optional protocol features of a target; see `peerFeatures`. */
+export interface TargetFeatures {
+  /** It lists the pages kept from an earlier migration in a few bytes each. */
   readonly shortLists: boolean;
-  /** It drops filler while it does, which opens up a long path for the pages that follow. */
+  /** It discards padding during that listing, which warms up a long path for the pages. */
   readonly listFiller: boolean;
-  /** It takes what the disks' mirrors write also encoded. */
+  /** It accepts compressed disk mirror writes. */
   readonly packedDisks: boolean;
-  /** It lets the lane of such a mirror go on over another connection. */
+  /** It lets the lane of such a mirror continue over another connection. */
   readonly renewableDisks: boolean;
-  /** It decodes pages after others that it has, of the guest or of a base image. */
+  /** It decodes pages against pages that it has, of the guest or of a base image. */
   readonly prefixes: boolean;
-  /** It drops filler before the device state: see `openUp`, which then begins by itself. */
+  /** It discards padding before the device state; `openUp` then starts by itself. */
   readonly filler: boolean;
 }
 
 /**
- * The source's side of one try. Order: open, agree, connect, startPreCopy, waitConverged, (VM
- * stopped by the caller) finishMemory, then close after Settle, or abort. Any method of a closed
- * session throws internal; methods that return promises reject with link/lost, link/refused,
- * engine/tracking, engine/failed, migration/cancelled (after abort).
+ * The source's side of one attempt. Order: open, agree, connect, startPreCopy, waitConverged, (the
+ * caller pauses the VM) finishMemory, then close after Settle, or abort. Any method of a closed
+ * session throws internal. Promises reject with link/lost, link/refused, engine/tracking,
+ * engine/failed or, after abort, migration/cancelled.
  */
 export interface SourceSession {
-  /** What the target has agreed to; without it, or after connect, it is asked for nothing more. */
-  agree(target: TargetKnows): void;
-  /** Lanes go this way from now on; those that are open are cut and opened again. */
+  /** Sets the target's optional features. Without this call, or after connect, none is used. */
+  agree(target: TargetFeatures): void;
+  /** Uses this route from now on; open lanes are cut and reopened. */
   reroute(route: LaneRoute): void;
-  /** Why they go as they do, for snapshots. */
+  /** Records the reason for the transport, for snapshots. */
   explain(transport: TransportReport): void;
   /** It has a bandwidth limit or a share now. */
   readonly isLimited: boolean;
@@ -259,18 +259,17 @@ export interface SourceSession {
    */
   carryStream(): void;
   streamFigures(): StreamStats;
-  /** Begins to open lanes while the target is still asked; nothing comes of that until connect. */
+  /** Starts to open lanes while the target is still being greeted; they idle until connect. */
   openAhead(): void;
   /** All lanes, the device-state tunnel and the disk sockets are up. Idempotent. */
   connect(): Promise<void>;
   /** Arms dirty tracking and starts round 0. Failure: engine/tracking. */
   startPreCopy(): void;
-  /** Resolves once the rounds may end; rounds go on in the background until finishMemory. */
+  /** Resolves once the rounds may end; they continue in the background until finishMemory. */
   waitConverged(): Promise<ConvergenceDecision>;
   /**
-   * Shortly before the VM is stopped: lets the path carry much at once, by sending bytes that the
-   * target drops and must have agreed to (peer feature `filler`). Some round trips; on a short path
-   * none. Failure: link/*.
+   * Warms up the path shortly before the VM is paused, with padding that the target discards (peer
+   * feature `filler`). Takes a few round trips, and none on a short path. Failure: link/*.
    */
   openUp(): Promise<void>;
   /**
@@ -281,46 +280,46 @@ export interface SourceSession {
   /** Pushes the missing pages until the target is whole; faults are served since finishMemory. */
   servePostCopy(): Promise<{ readonly digest: string }>;
   /**
-   * Once the target has every page: compares the frozen image with what was sent, unless that was
-   * done in the blackout, and tells the target what is wrong. Never ends with `exactness: off`.
+   * Once the target has every page: compares the frozen image with what was sent, unless the
+   * blackout did that, and reports wrong pages to the target. Never ends with `exactness: off`.
    */
   checkImage(): Promise<ImageComparison>;
   /**
-   * Tells the target what the blocks of the frozen disks are, which are served in the order of
-   * `disks`; resolves when it has no questions left.
+   * Sends the target the block digests of the frozen disks, which are served in the order of
+   * `disks`. Resolves when the target has no further requests.
    */
   checkDisks(images: readonly DiskEndpoint[]): Promise<void>;
   setBandwidth(bandwidthBytesPerSecond: BytesPerSecond): void;
-  /** Takes only 1-99 % of what the path carries until the VM stands. Failure: input/invalid. */
+  /** Uses only 1-99 % of the path's capacity until the VM is paused. Failure: input/invalid. */
   setShare(percent: number): void;
   /**
-   * Whether the disks' writes pass without waiting for the limit, and without counting. At first
-   * they are bound by it, together with memory; a pause is for memory alone.
+   * Exempts disk writes from the bandwidth limit, which at first they share with memory. A pause
+   * affects only memory.
    */
   setDisksFree(free: boolean): void;
   setDowntimeBudget(downtimeBudgetMs: Millis): void;
   /**
-   * What may be done to pages: whatever is soonest over, or the codec of that name. Without a call
-   * they go as they are.
+   * Selects page compression: automatic (the fastest overall), or the named codec. Without this
+   * call pages are sent uncompressed.
    */
   setEncoding(codec: string): void;
   pause(): void;
   resume(): void;
   /**
-   * Cuts the disks' streams off if `epoch` is above theirs: the VM goes on here, what they still
-   * carry is nobody's. Waits for no answer of the target.
+   * Cuts the disk streams if `epoch` is above theirs: the VM resumes here, and the data in them is
+   * void. Does not wait for the target.
    */
   raiseDisks(epoch: number): Promise<void>;
   /** Asks for post-copy as soon as round 0 has ended; refused without consent (input/invalid). */
   postCopyNow(): void;
   snapshot(): SourceSnapshot;
-  /** Ends the try in at most 1 s, link stalled or not; tracking is off when it resolves. */
+  /** Ends the attempt within 1 s, even on a stalled link; tracking is off when it resolves. */
   abort(): Promise<void>;
-  /** Lets go of everything. Idempotent, also after abort; never touches the VM's memory. */
+  /** Releases everything. Idempotent, also after abort; never touches the VM's memory. */
   close(): Promise<void>;
 }
 
-/** The target's side of one try, made by LaneListener.expect. */
+/** The target's side of one attempt, created by LaneListener.expect. */
 export interface TargetSession {
   /** All of the VM comes as one stream of QEMU; memory is in when that has ended. */
   expectStream(): void;
@@ -329,55 +328,57 @@ export interface TargetSession {
   /** Flushes every disk behind the gate. Failure: disk/mirror. */
   flushDisks(): Promise<void>;
   /**
-   * Puts an epoch that is durable already in force: resolves when no write of a lower one can reach
-   * a disk any more. The VMM's exports have to be gone. Failures: ownership/refused, vmm/timeout.
+   * Enforces an epoch that is already durable: resolves when no write of a lower one can reach a
+   * disk. The VMM's exports must be closed. Failures: ownership/refused, vmm/timeout.
    */
   raiseDisks(epoch: number): Promise<void>;
   /** Post-copy: every page is present and faults are off. Resolves at once when none is missing. */
   waitWhole(): Promise<{ readonly digest: string }>;
   /** Once the guest runs with every page: compares the memory file with what was received. */
   beginCheck(): void;
-  /** Both comparisons. Never ends with `exactness: off`, or while the source is away. */
+  /** Both comparisons. Never ends with `exactness: off`, or while the source is unreachable. */
   waitChecked(): Promise<CheckedMemory>;
-  /** Puts wrong pages right that the guest has not written since its start. The VM must stand. */
+  /**
+   * Repairs corrupt pages that the guest has not written since its start. The VM must be paused.
+   */
   repair(): Promise<{ readonly repairedPageCount: Pages; readonly writtenPageCount: Pages }>;
-  /** The disks, as the VMM serves them, against the source's. Never ends while that is away. */
+  /** Compares the VMM's disks with the source's. Never ends while the source is unreachable. */
   comparedDisks(): Promise<ComparedDisks>;
   /**
-   * How many of the blocks that differ are not in the bitmap `written` of the VMM's exports. Only a
-   * VM that stands has all of its writes in there.
+   * Counts the differing blocks that are not in the `written` bitmap of the VMM's exports. The
+   * bitmap is complete only while the VM is paused.
    */
   wrongBlocks(): Promise<number>;
-  /** What wrong blocks ought to hold, fetched from the source into files of that user. */
+  /** Fetches the correct content of wrong blocks from the source into files of that user. */
   fetchBlocks(
     store: { readonly directory: string; readonly uid: number },
-  ): Promise<readonly RightBlock[]>;
-  /** How many of them the images still don't hold. */
+  ): Promise<readonly CorrectBlock[]>;
+  /** Counts the fetched blocks that the images still lack. */
   blocksLeft(): Promise<number>;
-  /** The guest's writes are no longer tracked: has to come before its next move. Idempotent. */
+  /** Stops tracking the guest's writes; required before its next migration. Idempotent. */
   endCheck(): Promise<void>;
   snapshot(): TargetSnapshot;
   close(): Promise<void>;
 }
 
-/** One a runner: TLS lanes of all incoming moves arrive here; garbage on the port is dropped. */
+/** A runner's listener for the TLS lanes of all incoming migrations. It drops invalid input. */
 export interface LaneListener {
   readonly port: number;
-  /** Registers a move; lanes of unknown ones are refused. Failure: input/invalid when it exists. */
+  /** Registers a migration; unknown lanes are refused. Failure: input/invalid if it exists. */
   expect(options: TargetOptions): TargetSession;
   /**
-   * Takes over the post-copy that a runner before this one has left: pages that arrived are known
-   * from the journal beside the memory file, the rest comes from the source. What keeps it from
-   * going on rejects waitMemoryIn and waitWhole (engine/failed, engine/tracking).
+   * Takes over the post-copy of an earlier runner. The journal beside the memory file lists the
+   * pages that arrived; the rest comes from the source. A failure rejects waitMemoryIn and
+   * waitWhole (engine/failed, engine/tracking).
    */
   resume(options: TargetOptions): TargetSession;
-  /** All certificates that are revoked by now: no new lane of theirs is accepted. */
+  /** Sets the revoked certificates; new lanes with them are refused. */
   revoke(serials: readonly string[]): void;
   /** Stops accepting and closes its sessions. Idempotent. */
   close(): Promise<void>;
 }
 
-/** The engine itself; a fake of it makes the hand-over testable without QEMU. */
+/** The memory engine. A fake of it makes the switchover testable without QEMU. */
 export interface MemoryEngine extends Probes {
   /** Failure: input/invalid for unusable certificates or an address in use. */
   openListener(options: {
@@ -385,7 +386,7 @@ export interface MemoryEngine extends Probes {
     /** 0 lets the kernel choose. */
     readonly port: number;
     readonly tls: LaneTls;
-    /** Takes QUIC too, and leads tunnels that come by it to this unix socket. */
+    /** Also accepts QUIC, and forwards its tunnels to this unix socket. */
     readonly quicControlSocket?: string | null;
   }): LaneListener;
   /** A connection to the target's runner through a lane. Failures: link/lost, link/refused. */
@@ -393,8 +394,8 @@ export interface MemoryEngine extends Probes {
   /** Does no network I/O yet. Failure: input/invalid. */
   openSource(options: SourceOptions): SourceSession;
   /**
-   * Serves a frozen image whose runner died after the hand-over: connect and servePostCopy are all
-   * that is left to call. The target says what was missing, the record vouches for it.
+   * Serves a frozen image whose runner died after the switchover; only connect and servePostCopy
+   * remain to be called. The target lists the missing pages, and the record verifies the list.
    */
   resumeSource(options: SourceOptions, record: FrozenRecord): SourceSession;
 }

@@ -1,7 +1,7 @@
 /**
- * The way to arm fault points: mutual TLS on a unix socket, frames of JSON. Only a certificate of
- * role `lab` may speak, and only a process of the lab profile listens at all. What a connection has
- * armed goes with it: a campaign that dies leaves nobody waiting.
+ * The server that arms fault points: JSON frames over mutual TLS on a unix socket. It accepts only
+ * certificates of role `lab` and listens only in the lab profile. Closing a connection releases its
+ * points, so a crashed campaign leaves nothing waiting.
  */
 import { createServer } from 'node:tls';
 import type { TLSSocket } from 'node:tls';
@@ -16,7 +16,7 @@ import type { TlsMaterial } from '../../lib/pki/tls.ts';
 import type { FaultPoints } from './fault-points.ts';
 import { listenPrivately } from '../private-socket.ts';
 
-/** A campaign, and who looks on. */
+/** Enough for a campaign and its observers. */
 const connectionCountMax = 16;
 
 export interface FaultServerOptions {
@@ -62,7 +62,7 @@ function serve(socket: TLSSocket, { points, log }: FaultServerOptions): void {
   });
 }
 
-/** The same where it is configured; null elsewhere. */
+/** Starts the server if `faultSocket` is configured; otherwise returns null. */
 export const openFaultPoints = async (
   config: { readonly faultSocket: string | null; readonly profile: FaultServerOptions['profile'];
     readonly tls: TlsMaterial },
@@ -73,10 +73,7 @@ export const openFaultPoints = async (
     tls: { material: config.tls, revoked: parts.revoked },
   }));
 
-/**
- * Listens; the socket is for its owner alone. Failure: input/invalid in the production profile,
- * which has no fault points.
- */
+/** Listens on an owner-only socket. Failure: input/invalid in the production profile. */
 export async function serveFaultPoints(
   options: FaultServerOptions,
 ): Promise<{ close(): Promise<void> }> {

@@ -66,14 +66,14 @@ describe('FaultPoints', () => {
 describe('arming over the socket', () => {
   let dir: string;
   let revoked: RevocationList;
-  const papers = new Map<string, TlsMaterial>();
+  const credentials = new Map<string, TlsMaterial>();
   const issue = async (identity: Identity): Promise<void> => {
-    papers.set(identity.role,
+    credentials.set(identity.role,
       await issueCertificate({ dir, identity, addresses: [], nowMs: Date.now() }));
   };
   const of = (role: string): TlsMaterial => {
-    const material = papers.get(role);
-    if (material === undefined) throw new Error(`no papers for ${role}`);
+    const material = credentials.get(role);
+    if (material === undefined) throw new Error(`no credentials for ${role}`);
     return material;
   };
   beforeAll(async () => {

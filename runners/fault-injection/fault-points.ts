@@ -1,7 +1,6 @@
 /**
- * Holds this process at fault points that a lab has armed (contracts/fault-points.ts). Decides when
- * somebody waits and for how long; who may arm is fault-points-server.ts's. A point that is not
- * armed costs one look-up.
+ * Holds this process at the fault points that a lab has armed (contracts/fault-points.ts).
+ * fault-points-server.ts controls who may arm them. An unarmed point costs one map lookup.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { faultHoldMsMax } from '../../contracts/fault-points.ts';
@@ -37,14 +36,14 @@ export class FaultPoints {
     };
   }
 
-  /** The next to come there calls `onReached` and waits for `release`. Arming again replaces. */
+  /** The next step to reach the point calls `onReached` and waits. Arming again replaces it. */
   arm(point: FaultPoint, vm: string, onReached: () => void): void {
     this.release(point, vm);
     const { promise, resolve } = Promise.withResolvers<void>();
     this.#armed.set(keyOf(point, vm), { onReached, released: promise, release: resolve });
   }
 
-  /** Lets go of whoever waits there, and of the point. */
+  /** Disarms the point and resumes the step that waits there. */
   release(point: FaultPoint, vm: string): void {
     const key = keyOf(point, vm);
     this.#armed.get(key)?.release();

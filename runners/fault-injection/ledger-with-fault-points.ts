@@ -1,9 +1,9 @@
-/** A ledger whose proposals of a move have fault points around them (contracts/fault-points.ts). */
+/** Wraps a ledger with fault points around migration proposals (contracts/fault-points.ts). */
 import type { FaultStep } from '../../contracts/fault-points.ts';
 import type { Ledger, LedgerEventKind } from '../../contracts/ownership.ts';
 import type { FaultPoints } from './fault-points.ts';
 
-/** Steps by the event that a proposal ends with, which is the one that decides. */
+/** The last event of a proposal, which is the deciding one, selects the step. */
 export const ledgerWithFaultPoints = (
   ledger: Ledger, points: FaultPoints,
   steps: Readonly<Partial<Record<LedgerEventKind, FaultStep>>>,
@@ -22,7 +22,7 @@ export const ledgerWithFaultPoints = (
   close: () => ledger.close(),
 });
 
-/** Events of a move that the control worker proposes. */
+/** Migration events that the control worker proposes. */
 export const controlLedgerSteps = {
   prepare: 'control/prepare', settle: 'control/settle', abort: 'control/abort',
   revert: 'control/revert',

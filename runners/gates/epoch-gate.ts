@@ -1,13 +1,13 @@
 /**
- * An epoch, durable beside what it guards. Decides who may write: only writers of the gate's epoch
- * or a higher one, and `raise` answers only when no write of a lower epoch is in flight or queued.
- * Which epoch is right is the ledger's to say.
+ * The epoch gate: a durable epoch stored beside the data that it guards. Only writers of that epoch
+ * or a higher one may write, and `raise` resolves only when no write of a lower epoch is in flight
+ * or queued. The ledger decides which epoch is current.
  */
 import { z } from 'zod';
 import { CodedError } from '../../contracts/failures.ts';
 import { readChecked, writeDurably } from '../hypervisor/durable-file.ts';
 
-/** A writer that was told to leave ends its write and closes; a dead link is cut by its owner. */
+/** Time for a fenced writer to finish its write and close; its owner cuts a dead link. */
 export const drainTimeoutMsDefault = 5_000;
 
 const fileShape = z.strictObject({ version: z.literal(1), epoch: z.int().min(0) });
@@ -31,7 +31,7 @@ export class EpochGate {
   readonly #path: string;
   readonly #writers = new Set<Writer>();
   readonly #left = new Set<() => void>();
-  /** Highest epoch that somebody asked for: no lower one is raised to any more. */
+  /** Highest requested epoch; requests for a lower one are refused. */
   #asked: number;
   /** Epoch in the file, and in force: lower writers are refused. */
   #epoch: number;
@@ -43,10 +43,7 @@ export class EpochGate {
     this.#asked = epoch;
   }
 
-  /**
-   * Opens the gate whose epoch is kept at `path`; a new one stands at 0. Failure: host/files
-   * (damaged).
-   */
+  /** Opens the gate stored at `path`; a new one has epoch 0. Failure: host/files (damaged). */
   static async open(path: string): Promise<EpochGate> {
     const kept = await readChecked(path, fileShape);
     return new EpochGate(path, kept?.epoch ?? 0);
@@ -86,10 +83,10 @@ export class EpochGate {
   }
 
   /**
-   * Raises the gate: the file first, then in force, and it resolves when no lower writer is left.
-   * The same epoch again is no change, but waits for stragglers too, so a caller may repeat after
-   * vmm/timeout: the gate is up already then. When the file can't be written nothing has changed.
-   * Failure: ownership/refused for a lower epoch; vmm/timeout.
+   * Raises the gate: writes the file, enforces the epoch, and resolves when no lower writer is
+   * left. Repeating an epoch waits for such writers again, so a caller may retry after vmm/timeout,
+   * when the gate is already raised. If the file cannot be written, nothing changes. Failures:
+   * ownership/refused for a lower epoch, vmm/timeout.
    */
   async raise(epoch: number, options: { readonly drainTimeoutMs?: number } = {}): Promise<void> {
     if (!Number.isSafeInteger(epoch) || epoch < this.#asked) {

@@ -1,10 +1,8 @@
 /**
- * A long-lived `nft -i`: a rule change costs 0.5 ms instead of the 9 ms of a new process. Decides
- * how an answer is told apart from the next one; what is changed is the caller's business.
+ * A long-lived `nft -i` process: a rule change takes 0.5 ms instead of 9 ms with a new process.
  *
- * nft says nothing on success. Each command is therefore followed by a word that it can't parse:
- * the complaint about that word ends the answer, and whatever came before it is the command's
- * failure.
+ * nft prints nothing on success, so each command is followed by a token that it cannot parse. The
+ * error about that token ends the reply, and any output before it is the command's failure.
  */
 import { spawn, type ChildProcessWithoutNullStreams } from 'node:child_process';
 import { Socket } from 'node:net';
@@ -12,7 +10,7 @@ import { CodedError } from '../../contracts/failures.ts';
 
 /** A change takes 0.5 ms, up to 20 when the kernel waits for a grace period. */
 const answerTimeoutMs = 5_000;
-/** An error quotes the command; a longer text means that we lost our place. */
+/** An error quotes the command; longer output means that the stream is out of step. */
 const answerBytesMax = 256 * 1024;
 
 interface Waiting {
@@ -35,8 +33,8 @@ export class NftSession {
   }
 
   /**
-   * Runs statements as one transaction: all or nothing. They must not contain line breaks. Failure:
-   * engine/failed with nft's complaint, vmm/timeout.
+   * Runs statements, which must not contain line breaks, as one transaction. Failures:
+   * engine/failed with nft's message, vmm/timeout.
    */
   async apply(statements: readonly string[]): Promise<void> {
     const line = statements.join('; ');
@@ -61,7 +59,7 @@ export class NftSession {
 
   #start(): ChildProcessWithoutNullStreams {
     const [program = 'nft', ...args] = this.#argv;
-    // Interactive nft keeps a history of commands in the home directory of whoever runs it.
+    // Interactive nft writes a command history to the home directory.
     const env = { ...process.env, HOME: '/nonexistent' };
     const child = spawn(program, args, { stdio: 'pipe', env });
     this.#child = child;
@@ -86,7 +84,7 @@ export class NftSession {
     return child;
   }
 
-  /** Hands out every answer whose end mark is complete: error line, quoted word, line of carets. */
+  /** Delivers each reply whose end mark is complete: error line, quoted token, line of carets. */
   #take(): void {
     for (let head = this.#queue[0]; head !== undefined; head = this.#queue[0]) {
       const end = new RegExp(`(?:^|\\n)Error: syntax error[^\\n]*\\n${head.mark}\\n[ ^]*\\n`).exec(

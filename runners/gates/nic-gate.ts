@@ -1,11 +1,10 @@
 /**
- * The gate of a host's taps: frames pass between a tap and its bridge only while (address, tap) is
- * in an nftables set. Decides which rules enforce that; who may be in the set is the ledger's. An
- * element with a timeout vanishes by itself in the kernel, whatever happens to every process of
- * ours.
+ * The NIC gate: frames pass between a tap and its bridge only while (MAC address, tap) is in an
+ * nftables set. The ledger decides which cards belong in the set. The kernel expires an element
+ * with a timeout even if all our processes are dead.
  *
- * Frames from a tap are dropped before the bridge learns their address, so that a fenced VM can't
- * draw traffic to itself.
+ * Frames from a tap are dropped before the bridge learns their address, so a fenced VM cannot
+ * attract traffic.
  */
 import { z } from 'zod';
 import { CodedError } from '../../contracts/failures.ts';
@@ -19,7 +18,7 @@ export interface GatedNic {
   readonly macAddress: string;
   readonly tapName: string;
 }
-/** A card that may pass, and for how long still; null = until it is shut. */
+/** An admitted card and its remaining time; null means until it is shut. */
 export interface OpenNic extends GatedNic {
   readonly remainingMs: number | null;
 }
@@ -42,9 +41,9 @@ export class NicGate {
   }
 
   /**
-   * Makes the rules, or takes them over with every element in them: a runner that restarts shuts
-   * nobody out. `tapPrefix` names the interfaces that are gated; others on the bridge pass freely.
-   * `nftCommand` may enter a namespace first, e.g. `ip netns exec NAME nft`.
+   * Creates the rules, or adopts them with their elements, so that a restarting runner blocks no
+   * VM. Only interfaces that start with `tapPrefix` are gated. `nftCommand` may enter a namespace
+   * first, e.g. `ip netns exec NAME nft`.
    */
   static async open(options: {
     readonly tapPrefix: string;
@@ -68,8 +67,8 @@ export class NicGate {
   }
 
   /**
-   * Lets a card pass from now on: for `leaseMs`, counted by the kernel, or until `shut`. Opening an
-   * open one sets its time anew without a gap. About 0.6 ms.
+   * Admits a card for `leaseMs`, counted by the kernel, or until `shut`. Admitting an open card
+   * restarts its timeout without a gap. Takes about 0.6 ms.
    */
   async admit(nic: GatedNic, options: { readonly leaseMs?: number } = {}): Promise<void> {
     const { leaseMs } = options;
@@ -84,7 +83,7 @@ export class NicGate {
     ]);
   }
 
-  /** Shuts a card out; nothing happens when it is out already. */
+  /** Blocks a card. Idempotent. */
   async shut(nic: GatedNic): Promise<void> {
     await this.#session.apply(this.#removal(nic));
   }
@@ -97,7 +96,7 @@ export class NicGate {
     ]);
   }
 
-  /** Who may pass now. A new nft process: about 10 ms. */
+  /** Lists the admitted cards. Starts a new nft process, which takes about 10 ms. */
   async list(): Promise<readonly OpenNic[]> {
     const text = await runProgram(
       [...this.#nftCommand, '-j', 'list', 'set', 'bridge', 'novacron', 'senders'],
@@ -126,7 +125,7 @@ export class NicGate {
     );
   }
 
-  /** Lets go of the session; the rules and all elements stay. */
+  /** Closes the session; the rules and all elements stay. */
   close(): void {
     this.#session.close();
   }

@@ -1,6 +1,6 @@
 /**
- * Client of a shared volume's gate (native/volume/src/protocol.rs): raises or queries its epoch.
- * The ledger decides which epoch is right; NBD traffic takes the volume links instead.
+ * Client for the gate in front of a shared volume (native/volume): raises the gate or reads its
+ * epoch. The ledger decides the epoch, and NBD traffic uses separate links.
  */
 import { CodedError } from '../../contracts/failures.ts';
 import type { VmName } from '../../contracts/identity.ts';
@@ -9,7 +9,7 @@ import type { RevocationList } from '../../lib/pki/revocation.ts';
 import { connectTls, type TlsMaterial } from '../../lib/pki/tls.ts';
 
 const laneProtocol = 'novacron-lane/1';
-/** First byte of the answer: certificate and hello were taken. */
+/** First byte of the reply: the certificate and hello were accepted. */
 const helloTaken = 1;
 const connectMsMax = 3_000;
 /** The gate itself waits 8 s for writes that are in flight. */
@@ -20,22 +20,22 @@ export interface VolumeQuestion {
   readonly wish: 'raise' | 'look';
   readonly vm: VmName;
   readonly volume: SharedVolume;
-  /** 0 for a look. */
+  /** 0 when only reading. */
   readonly epoch: number;
 }
 
-export interface VolumePapers {
+export interface VolumeCredentials {
   readonly material: TlsMaterial;
   readonly revoked: RevocationList;
 }
 
 /**
- * Asks once; answers the gate's epoch. After a raise no write of a lower epoch reaches the volume
- * any more. Failures: ownership/refused (the gate is higher, or does not serve this VM),
- * preflight/volume (nobody answers, or not now).
+ * Sends one request and returns the gate's epoch. After a raise no write of a lower epoch reaches
+ * the volume. Failures: ownership/refused (the gate is higher, or does not serve this VM),
+ * preflight/volume (no reply, or temporarily unavailable).
  */
 export async function askVolumeGate(
-  { wish, vm, volume, epoch }: VolumeQuestion, { material, revoked }: VolumePapers,
+  { wish, vm, volume, epoch }: VolumeQuestion, { material, revoked }: VolumeCredentials,
 ): Promise<number> {
   const { server } = volume;
   const where = `${volume.name} at ${server.name}`;
@@ -55,10 +55,10 @@ export async function askVolumeGate(
   throw new CodedError(kind === 'refused' ? 'ownership/refused' : 'preflight/volume', detail);
 }
 
-/** Raises of one host; answers when no lower write can reach the volume. Failures as above. */
-export const volumeRaiser = (papers: VolumePapers) =>
+/** Returns a function that raises a volume's gate as this host. Failures: see `askVolumeGate`. */
+export const volumeRaiser = (credentials: VolumeCredentials) =>
   (vm: VmName, volume: SharedVolume, epoch: number): Promise<number> =>
-    askVolumeGate({ wish: 'raise', vm, volume, epoch }, papers);
+    askVolumeGate({ wish: 'raise', vm, volume, epoch }, credentials);
 
 async function exchange(
   text: string, connect: () => ReturnType<typeof connectTls>,

@@ -1,7 +1,7 @@
-/** What tests of real disk images need of the machine. */
+/** Prerequisites of the tests that use real disk images. */
 import { execFileSync } from 'node:child_process';
 
-/** What is missing; null: nothing is. */
+/** Returns the missing prerequisite, or null. */
 export function missingForImages(): string | null {
   if (process.getuid?.() !== 0) return 'root';
   try {

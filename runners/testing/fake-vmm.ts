@@ -1,7 +1,6 @@
 /**
- * A VMM of the mind: speaks QMP on a unix socket and behaves like QEMU where this project looks,
- * i.e. run states, events, migration of device state and mirror jobs. It runs no guest. Tests that
- * need no real VMM use it; it passes the conformance suite that the real ones pass.
+ * A fake VMM: serves QMP on a unix socket and imitates QEMU's run states, events, device-state
+ * migration and mirror jobs. It runs no guest, and passes the same conformance suite as real QEMU.
  */
 import { rmSync } from 'node:fs';
 import { connect, createServer, type Server, type Socket } from 'node:net';
@@ -10,7 +9,7 @@ import { LineReader } from '../hypervisor/qmp/line-reader.ts';
 type Arguments = Readonly<Record<string, unknown>>;
 type RunState = 'prelaunch' | 'running' | 'paused' | 'inmigrate' | 'postmigrate';
 
-/** What a fake is told. */
+/** Options of a fake VMM. */
 export interface FakeVmmOptions {
   readonly socketPath: string;
   readonly version?: readonly [number, number, number];
@@ -41,7 +40,7 @@ interface Job {
   mode: unknown;
 }
 
-/** A fake VMM; `close` is its death. */
+/** A fake VMM; `close` simulates its death. */
 export class FakeVmm {
   readonly #options: FakeVmmOptions;
   readonly #version: readonly [number, number, number];
@@ -75,22 +74,22 @@ export class FakeVmm {
     return fake;
   }
 
-  /** QEMU's word for its run state. */
+  /** Its run state, as QEMU names it. */
   get state(): RunState {
     return this.#state;
   }
 
-  /** Sends raw bytes to all clients, for tests of what a broken VMM may say. */
+  /** Sends raw bytes to all clients, to test the output of a broken VMM. */
   sendRaw(bytes: Buffer | string): void {
     for (const client of this.#clients) client.write(bytes);
   }
 
-  /** From now on nothing is answered, as when the process is stopped. */
+  /** Stops replying, like a stopped process. */
   stall(): void {
     this.#stalled ??= [];
   }
 
-  /** Answers what has waited, in order. */
+  /** Replies to the queued commands, in order. */
   resume(): void {
     const waiting = this.#stalled ?? [];
     this.#stalled = null;

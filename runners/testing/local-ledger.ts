@@ -1,7 +1,4 @@
-/**
- * The ledger without a server: the same core and, with a directory, the same log, in this process.
- * For tests and tools; a running `novacron` uses the server.
- */
+/** An in-process ledger for tests and tools: the server's core and, with a directory, its log. */
 import type { Logger } from 'pino';
 import { pino } from 'pino';
 import type { Identity } from '../../contracts/identity.ts';

@@ -1,6 +1,6 @@
 /**
- * Storage that forgets what was not synced: the fake of the ledger's disk, for tests and for the
- * simulator. It can lose power at any moment and run out of room.
+ * Fake ledger storage for tests and the simulator. It can lose power, which drops unsynced writes,
+ * and run out of space.
  */
 import type { AppendFile, LogStorage } from '../group/ledger-log/log-storage.ts';
 

@@ -1,8 +1,8 @@
 /**
- * Beside the gate of a volume server: `node runners/volume/main.ts --config FILE`, with the gate's
- * own configuration. Gets each new list of revoked certificates from the ledger and writes it where
- * the gate reads it. Prints a line with msg "ready"; SIGTERM ends it. Without it a copy made by
- * hand has to do.
+ * Revocation updater of a volume server: `node runners/volume/main.ts --config FILE`, with the
+ * gate's configuration. Fetches each new revocation list from the ledger and writes it where the
+ * gate reads it; without this process the list must be copied by hand. Logs "ready"; SIGTERM ends
+ * it.
  */
 import { connectLedger } from '../../client/ledger-client.ts';
 import { followRevocations } from '../../client/revocation-feed.ts';
@@ -16,7 +16,7 @@ const { tls, ledger: place } = loadConfig({
 const logger = createLogger({ process: 'volume', name: 'revocations' });
 const revoked = openRevocationList({
   path: tls.revokedPath, caPath: tls.caPath,
-  onProblem: (err) => logger.error({ err }, 'the revocation list can not be read'),
+  onProblem: (err) => logger.error({ err }, 'the revocation list cannot be read'),
 });
 const ledger = connectLedger({ ...place, tls, revoked, logger });
 const unfollow = followRevocations({ ledger, revoked, log: logger });

@@ -9,7 +9,7 @@ import type { CodedError } from '../../../contracts/failures.ts';
 import type { HostName, Incarnation, MigrationId, VmName } from '../../../contracts/identity.ts';
 import type { MigrationPolicy } from '../../../contracts/migration.ts';
 import type { Ledger, TransferRecord } from '../../../contracts/ownership.ts';
-import type { RightBlock } from '../../data-plane/comparisons.ts';
+import type { CorrectBlock } from '../../data-plane/comparisons.ts';
 import type { DiskEndpoint, SourceSession } from '../../data-plane/sessions.ts';
 import type { UnsignedTransferRecord } from '../../ownership/signing.ts';
 import type { PeerFeature, PeerMessage } from './peer-messages.ts';
@@ -121,7 +121,7 @@ export interface ArrivedDisks extends FrozenDisks {
   /** As `serve`, with marks of what the guest has written so far. */
   serveWritten(): Promise<void>;
   /** The VM must be paused, and the caller must read the blocks again. */
-  write(blocks: readonly RightBlock[]): Promise<void>;
+  write(blocks: readonly CorrectBlock[]): Promise<void>;
 }
 
 /** A data plane session that writes disks under an epoch and can be fenced. */

@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest';
 import { failureReport } from '../../../contracts/failures.ts';
 import { defaultPolicy } from '../../../contracts/migration.ts';
-import type { Foresight, Probes, GuestReading } from '../../data-plane/probes.ts';
+import type { MemoryForecast, Probes, GuestReading } from '../../data-plane/probes.ts';
 import { armingMs, switchoverMs } from '../migration/progress/prediction.ts';
 import { estimateOf, writesOf, type SeenLink } from './estimate.ts';
 
@@ -15,7 +15,7 @@ const reading: GuestReading = {
 const link: SeenLink = {
   bytesPerSecond: 100e6, holdsUp: false, openMs: 90, roundTripMs: 30, from: 'measured', ageMs: 0,
 };
-const memory: Foresight = {
+const memory: MemoryForecast = {
   outlook: 'ends', etaMs: 2_100, estimatedDowntimeMs: 45, sendBytesPerSecond: 100e6,
 };
 const facts = { policy: defaultPolicy, reading, diskBytes: 0, link, gaps: [] };
@@ -36,14 +36,14 @@ test('the total is opening the link, disks, memory and the hand-over; downtime h
 });
 
 test('a limit of the move is its link, and pages are encoded for it', () => {
-  const asked: Parameters<Probes['foresee']>[1][] = [];
-  const foresee: Probes['foresee'] = (_reading, policy) => {
+  const asked: Parameters<Probes['forecast']>[1][] = [];
+  const forecast: Probes['forecast'] = (_reading, policy) => {
     asked.push(policy);
     return memory;
   };
   const policy = { ...defaultPolicy, bandwidthBytesPerSecond: 10e6 };
-  const { prediction } = estimateOf({ ...facts, policy, diskBytes: 100e6 }, foresee);
-  estimateOf({ ...facts, policy: { ...policy, bandwidthBytesPerSecond: 900e6 } }, foresee);
+  const { prediction } = estimateOf({ ...facts, policy, diskBytes: 100e6 }, forecast);
+  estimateOf({ ...facts, policy: { ...policy, bandwidthBytesPerSecond: 900e6 } }, forecast);
   expect(asked).toMatchObject([
     { linkBytesPerSecond: 10e6, linkHoldsUp: true }, { linkBytesPerSecond: 100e6, linkHoldsUp: false },
   ]);

@@ -3,7 +3,7 @@ import type { FailureReport } from '../../../contracts/failures.ts';
 import type { MigrationPolicy } from '../../../contracts/migration.ts';
 import type { GuestWrites, LinkRate, SourceProbe } from '../../../contracts/migration/plan.ts';
 import { bytes } from '../../../contracts/units.ts';
-import type { Foresight, Probes, GuestReading } from '../../data-plane/probes.ts';
+import type { MemoryForecast, Probes, GuestReading } from '../../data-plane/probes.ts';
 import { bothMs, paceOfLink } from '../migration/progress/eta.ts';
 import { armingMs, predictionOf } from '../migration/progress/prediction.ts';
 
@@ -54,18 +54,18 @@ const disksMs = (diskBytes: number, bytesPerSecond: number): number | null => bo
 const policyInPlay = (
   { laneCount, downtimeBudgetMs, postCopy, deadlineMs }: MigrationPolicy,
   link: Pick<SeenLink, 'bytesPerSecond' | 'holdsUp'>,
-): Parameters<Probes['foresee']>[1] => ({
+): Parameters<Probes['forecast']>[1] => ({
   linkBytesPerSecond: link.bytesPerSecond, linkHoldsUp: link.holdsUp,
   laneCount, downtimeBudgetMs, postCopy: postCopy !== 'never', deadlineMs,
 });
 
 /** Builds the estimate; `forecast` is the engine's simulation. */
-export function estimateOf(facts: ProbeFacts, forecast: Probes['foresee']): SourceProbe {
+export function estimateOf(facts: ProbeFacts, forecast: Probes['forecast']): SourceProbe {
   const { policy, reading, diskBytes, link, gaps } = facts;
   const { bandwidthBytesPerSecond: limit, sharePercent = 100 } = policy;
   const rate = link === null ? null
     : Math.min(link.bytesPerSecond, limit > 0 ? limit : Infinity) * (sharePercent / 100);
-  const memory: Foresight | null = reading === null || link === null || rate === null ? null
+  const memory: MemoryForecast | null = reading === null || link === null || rate === null ? null
     : forecast(reading, policyInPlay(
       policy, { bytesPerSecond: rate, holdsUp: rate < link.bytesPerSecond || link.holdsUp }));
   const diskMs = rate === null || diskBytes === null ? null : disksMs(diskBytes, rate);

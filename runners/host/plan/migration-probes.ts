@@ -75,7 +75,7 @@ export class MigrationProbes {
     const link = await tried(this.#link(target, policy));
     const reading = await tried(this.#watch(vm, running));
     const diskBytes = await tried(this.#diskBytes(running));
-    return estimateOf({ policy, reading, diskBytes, link, gaps }, this.#context.engine.foresee);
+    return estimateOf({ policy, reading, diskBytes, link, gaps }, this.#context.engine.forecast);
   }
 
   /** See PlanHostActivities. */

@@ -7,7 +7,7 @@ import { CodedError } from '../../../contracts/failures.ts';
 import { diskDevice, diskNode } from '../command-line.ts';
 import { closeExports, openExports } from './mirror.ts';
 import { ignoreRefusal } from './mirror-end.ts';
-import type { RightBlock } from '../../data-plane/comparisons.ts';
+import type { CorrectBlock } from '../../data-plane/comparisons.ts';
 import type { DiskEndpoint } from '../../data-plane/sessions.ts';
 import type { QmpClient } from '../qmp/client.ts';
 import { textReply } from '../qmp/replies.ts';
@@ -86,7 +86,7 @@ export class DiskImages {
    * Writes blocks into the images. The VM must be paused. QEMU does not report a failed write, so
    * the caller must read the blocks again.
    */
-  async write(blocks: readonly RightBlock[]): Promise<void> {
+  async write(blocks: readonly CorrectBlock[]): Promise<void> {
     for (const { disk, offset, path } of blocks) {
       const name = this.#disks[disk];
       if (name === undefined) throw new CodedError('internal', `there is no disk ${disk}`);

@@ -6,7 +6,7 @@
 import type { SessionProgress } from '../../../../contracts/migration.ts';
 import type { MigrationPrediction } from '../../../../contracts/migration/prediction.ts';
 import { pageSizeBytes } from '../../../../contracts/units.ts';
-import type { Foresight } from '../../../data-plane/probes.ts';
+import type { MemoryForecast } from '../../../data-plane/probes.ts';
 import { closingMs } from './eta.ts';
 import type { SourceOptions } from '../ports.ts';
 
@@ -25,7 +25,7 @@ const laterFactor = 1.2;
 export const predictionOf = (
   { beforeMs, memory: { outlook, etaMs, estimatedDowntimeMs } }: {
     readonly beforeMs: number;
-    readonly memory: Pick<Foresight, 'outlook' | 'etaMs' | 'estimatedDowntimeMs'>;
+    readonly memory: Pick<MemoryForecast, 'outlook' | 'etaMs' | 'estimatedDowntimeMs'>;
   },
 ): MigrationPrediction => ({
   outlook, downtimeMs: estimatedDowntimeMs,

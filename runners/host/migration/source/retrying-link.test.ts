@@ -2,7 +2,7 @@
 import { describe, expect, it } from 'vitest';
 import { CodedError, type FailureCode } from '../../../../contracts/failures.ts';
 import { timing } from '../../../../contracts/limits.ts';
-import type { TargetKnows } from '../../../data-plane/sessions.ts';
+import type { TargetFeatures } from '../../../data-plane/sessions.ts';
 import { openWithRetry } from './retrying-link.ts';
 import type { PeerFeature } from '../peer-messages.ts';
 import type { PeerConversation } from '../ports.ts';
@@ -22,8 +22,8 @@ async function open(options: {
     if (nowMs < options.awayMs) throw new CodedError(options.code, 'away');
     return link;
   };
-  const told: TargetKnows[] = [];
-  const session = { agree: (target: TargetKnows) => { told.push(target); } };
+  const told: TargetFeatures[] = [];
+  const session = { agree: (target: TargetFeatures) => { told.push(target); } };
   const tried = openWithRetry({ openLink, session, world }, () => options.isOver?.(nowMs) ?? false);
   const opened = await tried.then((found) => found === link, () => false);
   const agreed = {
@@ -44,8 +44,8 @@ describe('a link that is opened', () => {
   });
 
   it('tells the engine what the target knows of', async () => {
-    const told: TargetKnows[] = [];
-    const session = { agree: (target: TargetKnows) => { told.push(target); } };
+    const told: TargetFeatures[] = [];
+    const session = { agree: (target: TargetFeatures) => { told.push(target); } };
     const world = { nowMs: () => 0, sleep: () => Promise.resolve() };
     for (const found of [linkOf(), linkOf('packed-disks')]) {
       await openWithRetry({ openLink: async () => found, session, world }, () => false);

@@ -4,7 +4,7 @@
  */
 import { CodedError } from '../../../../contracts/failures.ts';
 import { timing } from '../../../../contracts/limits.ts';
-import type { SourceSession, TargetKnows } from '../../../data-plane/sessions.ts';
+import type { SourceSession, TargetFeatures } from '../../../data-plane/sessions.ts';
 import type { MigrationWorld, PeerConversation, SourceOptions } from '../ports.ts';
 
 /** Between two tries, ms. */
@@ -12,7 +12,7 @@ const retryEveryMs = 250;
 const away: ReadonlySet<string> = new Set(['host/unreachable', 'link/lost']);
 
 /** What the engine has to know of it. */
-const engineKnows = (link: PeerConversation): TargetKnows => ({
+const engineKnows = (link: PeerConversation): TargetFeatures => ({
   shortLists: link.knows('short-lists'), packedDisks: link.knows('packed-disks'),
   prefixes: link.knows('prefixes'), filler: link.knows('filler'),
   renewableDisks: link.knows('renewable-disks'), listFiller: link.knows('list-filler'),
