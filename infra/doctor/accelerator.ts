@@ -77,7 +77,7 @@ async function bootProbe(
   ], { stdio: ['ignore', 'ignore', 'pipe', image] });
   closeSync(image);
   let stderr = '';
-  child.stderr?.on('data', (chunk: Buffer) => { stderr = `${stderr}${chunk.toString()}`.slice(-400); });
+  child.stderr?.on('data', (chunk: Buffer) => { stderr = `${stderr}${chunk}`.slice(-400); });
   return new Promise((resolve) => {
     let isLate = false;
     const timer = setTimeout(() => {
@@ -121,7 +121,7 @@ async function probe(qemu: string): Promise<AcceleratorReport> {
     return { accelerator: 'tcg', reason: '/dev/kvm is missing or cannot be opened', probeMs: 0 };
   }
   if (!isOpenToVmms(statSync('/dev/kvm'))) {
-    const reason = '/dev/kvm is accessible only to root: give it a group that may read and write it, '
+    const reason = '/dev/kvm is accessible only to root: give a group read and write access, '
       + 'e.g. a udev rule with GROUP="kvm", MODE="0660"';
     return { accelerator: 'tcg', reason, probeMs: 0 };
   }

@@ -82,7 +82,7 @@ function acceleratorFinding({ accelerator, emulationProblem }: Observations): Fi
   }
   return { subject: 'accelerator', state: emulationProblem === null ? 'limited' : 'missing',
     found: accelerator.reason,
-    follows: emulationProblem === null ? 'VMs run under TCG: everything works, but many times slower.'
+    follows: emulationProblem === null ? 'VMs run under TCG: all works, but many times slower.'
       : `No VM can run here: ${emulationProblem}.` };
 }
 

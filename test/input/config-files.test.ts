@@ -8,6 +8,7 @@ import { stringify } from 'yaml';
 import { readInputFile } from '../../lib/input-file.ts';
 import { nativeProgram } from '../../lib/installation.ts';
 import { hostConfig, loadConfig } from '../../runners/config.ts';
+import { segmentPorts, sharedNetworks } from '../../runners/segments.ts';
 
 const cases = fileURLToPath(new URL('cases', import.meta.url));
 const host = (name: string) => loadConfig({ path: join(cases, `host-${name}.json`), schema: hostConfig });
@@ -48,6 +49,31 @@ describe('a host configuration', () => {
       .toMatchObject({ guardPath: nativeProgram('guard'), volumePath: nativeProgram('volume') });
     expect(changed({ volumePath: null }).volumePath).toBeNull();
   });
+});
+
+describe('the networks of a host', () => {
+  const [office, dmz] = [{ name: 'office', bridge: 'br0' }, { name: 'dmz', bridge: 'br0', vlan: 20 }];
+
+  it('are a bridge or a VLAN each', () => {
+    const config = changed({ segments: [office, dmz, 'old'] });
+    expect(segmentPorts(config)).toEqual(
+      { office: { bridge: 'br0' }, dmz: { bridge: 'br0', vlan: 20 }, old: { bridge: 'br-vm' } });
+    expect(sharedNetworks(config)).toEqual([]);
+  });
+
+  it('keep their wiring on vmBridge, with a warning', () => {
+    const config = changed({ segments: ['office', 'dmz'] });
+    expect(segmentPorts(config)).toEqual({ office: { bridge: 'br-vm' }, dmz: { bridge: 'br-vm' } });
+    expect(sharedNetworks(config)).toEqual([expect.stringContaining('office and dmz are one network')]);
+  });
+
+  it.each([
+    [{ segments: [office, { ...dmz, vlan: 1 }] }, /segments: office and dmz are one network/],
+    [{ segments: [office, { ...dmz, name: 'office' }] }, /office is listed twice/],
+    [{ segments: [{ ...dmz, vlan: 5000 }] }, /segments\.0\.vlan: found 5000/],
+    [{ segments: [{ name: 'dmz' }] }, /segments\.0\.bridge: missing/],
+    [{ advertiseAddress: '0.0.0.0' }, /advertiseAddress: found "0.0.0.0"/],
+  ])('%j is refused', (change, cause) => expect(() => changed(change)).toThrow(cause));
 });
 
 describe('the reader', () => {
