@@ -287,17 +287,34 @@ export const sitesKnownConfig = z.looseObject({ sites: z.looseObject({
   members: z.array(z.looseObject({ name: siteName, publicKeyPath: path })).min(1),
 }) });
 
-/** Volume server: the keys that its revocation updater reads. */
+/** Volume server: the keys that its revocation updater needs. */
 export const volumeConfig = z.looseObject({
-  /** Version of the file format. */
-  version: z.literal(1),
-  /** Address of the ownership ledger, which supplies revocation lists. */
-  ledger: ledgerField,
+  ledger: ledgerField, tls: tlsField.extend({ revokedPath: path }),
+});
+
+/** Volume server: the keys of its gate (native/volume). */
+export const volumeGateConfig = z.strictObject({
+  version: processFields.version,
+  /** Listen address for hosts. */
+  listen: listener,
   /** Identity of the volume server. */
   tls: tlsField.extend({
     /** The list of revoked certificates. */
-    revokedPath: path,
+    revokedPath: path.nullish(),
   }),
+  /** Address of the ownership ledger, from which revocation lists are fetched. */
+  ledger: ledgerField.nullish(),
+  /** Folder for the volumes' epochs. It must be on the same disk as the volumes. */
+  stateDir: path,
+  /** The volumes behind the gate. */
+  volumes: z.array(z.strictObject({
+    /** Name under which the NBD server exports the volume. */
+    name: nameField(40, 'db-data'),
+    /** The one VM that uses it. */
+    vm: nameField(40, 'db'),
+    /** Unix socket of the NBD server. */
+    socket: path,
+  })),
 });
 
 /** Control worker. */

@@ -13,6 +13,7 @@ const files = [
   ['Control worker', 'control.json', 'runners/config.ts', 'controlConfig'],
   ['Ledger', 'ledger.json', 'runners/config.ts', 'ledgerConfig'],
   ['Site replica', 'site.json', 'runners/config.ts', 'siteConfig'],
+  ['Volume server', 'volume.json', 'runners/config.ts', 'volumeGateConfig'],
   ['Temporal TLS proxy', 'temporal-front.json', 'infra/temporal/front-config.ts', 'frontConfig'],
   ['Authority', 'authority.json', 'infra/cluster/service-config.ts', 'authorityConfig'],
   ['Certificate renewal', 'renewal.json', 'infra/cluster/service-config.ts', 'renewalConfig'],
@@ -28,8 +29,7 @@ const preface = [
   'from the file\'s folder (for the TLS proxy, from the working directory).',
   'Unknown keys are refused. A nested key is required only if its parent is given. Sizes and',
   'durations may be written with a unit, such as `"64GiB"` or `"12s"`. For examples, see',
-  '[production](../operations/production.md). The volume server\'s file is described under',
-  '[storage](../operations/storage.md#set-up-a-volume-server).',
+  '[production](../operations/production.md).',
 ];
 
 function defaultOf({ required, defaultValue }: SchemaKey): string {

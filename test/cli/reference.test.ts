@@ -17,7 +17,7 @@ import { parseVmRequest } from '../../contracts/input/vm-request.ts';
 import { renewalConfig } from '../../infra/cluster/service-config.ts';
 import { frontConfig } from '../../infra/temporal/front-config.ts';
 import {
-  controlConfig, hostConfig, ledgerConfig, loadConfig, volumeConfig,
+  controlConfig, hostConfig, ledgerConfig, loadConfig, volumeGateConfig,
 } from '../../runners/config.ts';
 
 const generate = fileURLToPath(new URL('../../infra/docs/generate.mjs', import.meta.url));
@@ -61,7 +61,7 @@ describe('guides', () => {
     const schemas: Record<string, z.ZodType<object>> = {
       'ledger.json': ledgerConfig, 'control.json': controlConfig, 'host.json': hostConfig,
       'config.json': operatorConfig, 'renewal.json': renewalConfig,
-      'temporal-front.json': frontConfig, 'volume.json': volumeConfig,
+      'temporal-front.json': frontConfig, 'volume.json': volumeGateConfig,
     };
     const samples = pages.flatMap((page) => [...page.matchAll(/```json (\S+)\n([^`]*)```/g)]);
     expect(new Set(samples.map(([, name]) => name))).toEqual(new Set(Object.keys(schemas)));

@@ -1,12 +1,13 @@
 /** Configuration files as people write them. */
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { execFileSync } from 'node:child_process';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { homedir, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { afterAll, describe, expect, it } from 'vitest';
 import { stringify } from 'yaml';
 import { readInputFile } from '../../lib/input-file.ts';
-import { nativeProgram } from '../../lib/installation.ts';
+import { nativeProgram, scriptPath } from '../../lib/installation.ts';
 import { hostConfig, loadConfig } from '../../runners/config.ts';
 import { segmentPorts, sharedNetworks } from '../../runners/segments.ts';
 
@@ -75,6 +76,18 @@ describe('the networks of a host', () => {
     [{ advertiseAddress: '0.0.0.0' }, /advertiseAddress: found "0.0.0.0"/],
   ])('%j is refused', (change, cause) => expect(() => changed(change)).toThrow(cause));
 });
+
+it('a volume server\'s YAML becomes the JSON that its gate reads', () => {
+  const [script, out] = [scriptPath('runners/volume/gate-config.ts'), join(folder, 'gate.json')];
+  execFileSync(process.execPath, [script, '--out', out, '--config', fileOf(`listen: 127.0.0.1:7500
+tls: {certPath: /c, keyPath: /k, caPath: /a}
+stateDir: epochs # beside the volumes
+volumes: [{name: db-data, vm: db, socket: /run/nbd.sock}]`)]);
+  expect(JSON.parse(readFileSync(out, 'utf8'))).toEqual({
+    version: 1, listen: { address: '127.0.0.1', port: 7500 }, stateDir: join(folder, 'epochs'),
+    tls: { certPath: '/c', keyPath: '/k', caPath: '/a' },
+    volumes: [{ name: 'db-data', vm: 'db', socket: '/run/nbd.sock' }] });
+}, 30_000);
 
 describe('the reader', () => {
   it.each([
