@@ -131,6 +131,13 @@ function parseYaml(text: string): unknown {
   return JSON.parse(JSON.stringify(document.toJS({ maxAliasCount: 100 }) ?? null));
 }
 
+/** Leftovers of copying from a web page or a chat, which the parsers' messages do not name. */
+const pasteMistakes: readonly (readonly [RegExp, string])[] = [
+  [/\u00a0/, ' (the line has a no-break space; replace it with a plain one)'],
+  [/[“”‘’]/, ' (the line has typographic quotes; replace them with ")'],
+  [/^```/, ' (remove the Markdown fence)'],
+];
+
 function parseText(text: string, file: string): unknown {
   const looksLikeJson = /^\s*(\/[/*]|\{\s*["/}])/.test(text);
   let value: unknown;
@@ -139,7 +146,9 @@ function parseText(text: string, file: string): unknown {
   } catch (error) {
     if (error instanceof SyntaxProblem) {
       const line = text.slice(0, error.offset).split('\n').length;
-      throw invalid(file, `line ${line}: ${error.message}`);
+      const content = text.split('\n')[line - 1] ?? '';
+      const [, hint = ''] = pasteMistakes.find(([pattern]) => pattern.test(content)) ?? [];
+      throw invalid(file, `line ${line}: ${error.message}${hint}`);
     }
     throw invalid(file, `not YAML or JSON: ${(error as Error).message.split('\n')[0]}`);
   }

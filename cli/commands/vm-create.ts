@@ -70,7 +70,7 @@ function specOfOptions(name: string | undefined, options: SpecOptions, folder: s
     ? userData && readInputText(absolutePath(userData, folder))
     : userDataOfKeys(absolutePath(sshKey, folder));
   return checkInput({ schema: vmRequest, source: 'vm create', fieldName: optionOf, value: {
-    name, memory, vcpuCount: vcpus !== undefined && /^\d+$/.test(vcpus) ? Number(vcpus) : vcpus,
+    name, memory, vcpuCount: vcpus,
     disks: image && [{ sourceImage: image, size: diskSize }],
     nics: Object.values(nic).some((value) => value !== undefined) ? [nic] : undefined,
     boot: { firmware, cloudInitUserData },

@@ -17,8 +17,11 @@ const fromText = (parse: (text: string) => unknown) => (value: unknown): unknown
 
 export const textField = (pattern: RegExp, expected: string) => z.string(expected).regex(pattern);
 
-export const countField = (min: number, max: number, example: number) =>
-  z.int(`a whole number from ${min} to ${max}, e.g. ${example}`).min(min).max(max);
+/** Templates often put numbers in quotes. */
+const fromDigits = fromText((text) => (/^(0|[1-9]\d*)$/.test(text) ? Number(text) : text));
+
+export const countField = (min: number, max: number, example: number) => z.preprocess(
+  fromDigits, z.int(`a whole number from ${min} to ${max}, e.g. ${example}`).min(min).max(max));
 
 /** A number of bytes, or text such as "2GiB", which is rounded up to a multiple of `textStep`. */
 export function sizeField(
@@ -45,7 +48,8 @@ export const durationField = (min: number, max: number, example: string) => z.pr
 export const pathField = z.string('a path, e.g. /etc/novacron/ca.pem')
   .min(1).max(limits.pathLengthMax).refine((text) => !text.includes('\0'));
 
-export const portField = z.int('a port from 0 to 65535, e.g. 7410').min(0).max(65_535);
+export const portField = z.preprocess(
+  fromDigits, z.int('a port from 0 to 65535, e.g. 7410').min(0).max(65_535));
 
 export const isIpAddress = (text: string): boolean =>
   z.ipv4().safeParse(text).success || z.ipv6().safeParse(text.replace(/%[\w.-]+$/, '')).success;
@@ -93,8 +97,8 @@ export const ledgerField = endpointWith({
 /** The closest valid name, or null: "Web01.example.com" becomes "web01-example-com". */
 function proposedName(input: unknown, lengthMax: number): string | null {
   const text = typeof input === 'string' || typeof input === 'number' ? String(input) : '';
-  return text.toLowerCase().replace(/[^a-z0-9]+/g, '-').replace(/^-/, '').replace(/^\d/, 'n$&')
-    .slice(0, lengthMax).replace(/-$/, '') || null;
+  return text.normalize('NFKD').replace(/\p{M}/gu, '').toLowerCase().replace(/[^a-z0-9]+/g, '-')
+    .replace(/^-/, '').replace(/^\d/, 'n$&').slice(0, lengthMax).replace(/-$/, '') || null;
 }
 
 /** A name of a-z, 0-9 and '-'. The message proposes the closest valid one. */

@@ -44,13 +44,19 @@ const valueAt = (root: unknown, path: readonly PropertyKey[]): unknown => path.r
   (value, key) => (typeof value === 'object' && value !== null
     ? (value as Record<PropertyKey, unknown>)[key] : value), root);
 
+/** Shortens text and makes its invisible characters, such as a no-break space, visible. */
+function visible(text: string): string {
+  const escaped = text.replace(/[\p{C}\p{Z}]/gu, (character) =>
+    (character === ' ' ? ' ' : `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`));
+  return escaped.length > valueLengthMax ? `${escaped.slice(0, valueLengthMax)}…` : escaped;
+}
+
 function shown(value: unknown, path: readonly PropertyKey[]): string {
   if (value === undefined) return 'missing';
   if (Array.isArray(value)) return `found a list of ${value.length}`;
   if (typeof value === 'object' && value !== null) return 'found a group of keys';
   if (path.some((key) => secretField.test(String(key)))) return 'not valid';
-  const text = typeof value === 'number' ? String(value) : JSON.stringify(value);
-  return `found ${text.length > valueLengthMax ? `${text.slice(0, valueLengthMax)}…` : text}`;
+  return `found ${visible(typeof value === 'string' ? JSON.stringify(value) : String(value))}`;
 }
 
 /** Another name for a field, such as the option that set it. */
@@ -60,8 +66,8 @@ function problemsOf(issue: z.core.$ZodIssue, input: unknown, fieldName?: FieldNa
   const { path } = issue;
   const at = path.length === 0 ? '' : `${fieldName?.(path) ?? path.join('.')}: `;
   if (issue.code === 'unrecognized_keys') {
-    return [`${at}unknown field ${issue.keys.join(', ').slice(0, 4 * valueLengthMax)}: `
-      + 'remove it or correct its name'];
+    return issue.keys.map((key) =>
+      `${at}unknown field ${visible(key)}: remove it or correct its name`);
   }
   if (issue.code === 'custom' && issue.params?.['isSentence'] === true) return [at + issue.message];
   // An alternative whose problems are all inside the value is the one that the user meant.

@@ -41,6 +41,11 @@ describe('a host configuration', () => {
     expect(() => host('bridge-upper')).toThrow(/json: segments\.0: found "VLAN_100", .* a-z.* e\.g\. vlan-100$/);
   });
 
+  it('may have numbers in quotes', () => {
+    expect(changed({ uidBase: '70000', peer: { address: '198.18.2.14', port: '7410' } }))
+      .toMatchObject({ uidBase: 70_000, peer: { port: 7410 } });
+  });
+
   it('may not use one port twice', () => {
     expect(() => host('same-port')).toThrow(/host-same-port\.json: lanes\.port: peer and lanes both use port/);
   });
@@ -107,6 +112,8 @@ describe('the reader', () => {
     ['an unknown tag', 'a: !secret x', /line 1: not YAML/], ['an alias bomb', bomb, /alias/],
     ['a cycle', 'a: &a [*a]', /not YAML/], ['deep nesting', '{"a":'.repeat(50_000), /not YAML or JSON/],
     ['a missing comma', '{"a": 1\n"b": 2}', /line 2: not JSON: comma expected/],
+    ['a no-break space', 'a:\u00a01\nb: 2', /line 1: .*no-break space/],
+    ['a Markdown fence', '```yaml\na: 1\n```', /line 1: .*Markdown fence/],
     ['nothing', '# later\n', /empty/], ['too much', `a: ${'x'.repeat(300_000)}`, /larger than/],
     ['Latin-1', Buffer.from('a: é', 'latin1'), /not encoded as UTF-8/],
     ['UTF-16 without a mark', Buffer.from('a: 1', 'utf16le'), /UTF-16/],

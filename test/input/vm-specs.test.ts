@@ -100,6 +100,7 @@ describe('refusals', () => {
 
   it.each([
     [{ colour: 'red' }, /unknown field colour/], [{ memory: '1G' }, /either memory or memoryBytes/],
+    [{ 'memory\u00a0': '1G' }, /unknown field memory\\u00a0/], [{ name: 'Café 1' }, /e\.g\. cafe-1$/],
     [{ disks: undefined }, /image: missing/], [{ disks: [{}] }, /disks\.0\.size: missing/],
     [{ nics: [{ gateway: '198.18.1.1' }] }, /gateway: 198\.18\.1\.1 needs an address/],
     [{ nics: [{ address: '224.0.0.1/24' }] }, /a host address/],
