@@ -139,6 +139,7 @@ export async function writeFounderConfigs(
   const uiUrl = founder.temporal === null ? `http://127.0.0.1:${ports.temporalUi}` : null;
   await writeConfig(layout, 'operator', {
     ...operator, temporal: { ...operator.temporal, uiUrl }, revokedPath, certificatesDir: dir,
-    authority, hosts: { [name]: { localSocket: join(layout.run, 'host.sock') } },
+    authority, hosts: { [name]: {
+      localSocket: join(layout.run, 'host.sock'), imageDirectories: [machine.host.images] } },
   });
 }

@@ -14,7 +14,8 @@ import { readConfig } from './config-file.ts';
 import { frontConfig } from './front-config.ts';
 import { serveTlsFront } from './tls-front.ts';
 
-const { listen, behind, behindIsPlain, tls, revokedPath, ledger: place } = readConfig(frontConfig, process.cwd());
+const { listen, behind, behindIsPlain, tls, revokedPath, ledger: place } =
+  readConfig(frontConfig, process.cwd());
 const logger = pino({ base: { process: 'temporal-front' }, timestamp: stdTimeFunctions.isoTime });
 const revoked = openRevocationList({
   path: revokedPath, caPath: tls.caPath,
