@@ -17,7 +17,8 @@ mkdir partial
 cd partial
 trap 'cd .. && rm -rf --one-file-system partial' EXIT
 
-packages='linux-image-cloud-amd64 initramfs-tools zstd grub2-common grub-pc-bin grub-efi-amd64-bin
+packages='linux-image-cloud-amd64 initramfs-tools tiny-initramfs-core
+  grub2-common grub-pc-bin grub-efi-amd64-bin
   systemd-sysv systemd-resolved udev dbus iproute2 e2fsprogs fdisk mtools sudo
   cloud-init cloud-guest-utils openssh-server qemu-guest-agent redis-server'
 root_uuid=$(cat /proc/sys/kernel/random/uuid)

@@ -9,22 +9,20 @@ write() { mkdir -p "$(dirname "$1")" && cat >"$1"; }
 
 write /etc/fstab <<EOF
 UUID=$root_uuid / ext4 rw,discard,errors=remount-ro 0 0
-LABEL=ESP /boot/efi vfat nofail 0 0
+LABEL=ESP /boot/efi vfat noauto,x-systemd.automount 0 0
 EOF
 mkdir -p /boot/efi
 
-write /etc/initramfs-tools/conf.d/lab <<EOF
-MODULES=list
-COMPRESSLEVEL=3
-RESUME=none
-EOF
-printf '%s\n' virtio_pci virtio_blk virtio_scsi sd_mod >>/etc/initramfs-tools/modules
+# This initramfs has no shell and no udev. update-initramfs in the guest makes the usual one.
 release=$(ls /lib/modules)
-update-initramfs -c -k "$release" </dev/null
+mktirfs -o "/boot/initrd.img-$release" --auto-modules=no --microcode=no \
+  --include-modules=virtio_pci,virtio_blk "$release" </dev/null
 
 # update-grub needs a block device, so the first grub.cfg is written by hand.
 # no_timer_check: on a busy host the kernel's timer test fails and panics.
 options='console=ttyS0 quiet net.ifnames=0 mitigations=off no_timer_check cryptomgr.notests'
+# Compiling a system call filter for each service is slow.
+options="$options SYSTEMD_SECCOMP=0"
 write /etc/default/grub <<EOF
 GRUB_TIMEOUT=0
 GRUB_TERMINAL=serial
@@ -48,6 +46,7 @@ done
 write /etc/cloud/cloud.cfg.d/99-lab.cfg <<EOF
 datasource_list: [ NoCloud, None ]
 ssh_genkeytypes: [ed25519]
+ssh_quiet_keygen: true
 system_info:
   network:
     renderers: [networkd]
@@ -86,13 +85,26 @@ write /etc/systemd/system.conf.d/slow-cpu.conf <<EOF
 [Manager]
 DefaultTimeoutStartSec=10min
 EOF
+write /etc/systemd/system/systemd-udev-trigger.service.d/few-devices.conf <<EOF
+[Service]
+ExecStart=
+ExecStart=udevadm trigger -c add -s block -s net -s virtio -s virtio-ports -s pci -s input
+ExecStart=udevadm trigger -c add /sys/class/tty/ttyS0
+EOF
+# For the power button.
+printf '%s\n' button evdev | write /etc/modules-load.d/power-button.conf
+mkdir -p /etc/systemd/system-generators
+for generator in $(ls /lib/systemd/system-generators | grep -v -e fstab -e getty); do
+  ln -s /dev/null "/etc/systemd/system-generators/$generator"
+done
+ln -s /lib/systemd/system/cloud-init.target /etc/systemd/system/multi-user.target.wants/
 systemctl enable systemd-networkd.service novacron-witness.service
 systemctl mask cloud-config.service systemd-networkd-wait-online.service getty@tty1.service \
   getty-static.service e2scrub_reap.service e2scrub_all.timer fstrim.timer apt-daily.timer \
   apt-daily-upgrade.timer dpkg-db-backup.timer systemd-pstore.service systemd-binfmt.service \
   proc-sys-fs-binfmt_misc.automount dev-hugepages.mount sys-kernel-debug.mount \
   sys-kernel-tracing.mount sys-kernel-config.mount sys-fs-fuse-connections.mount \
-  modprobe@.service
+  modprobe@.service systemd-network-generator.service cloud-init-hotplugd.socket
 
 # Remove what came from the build machine or must be unique to each VM.
 rm -rf /etc/ssh/ssh_host_* /etc/dpkg/dpkg.cfg.d/99mmdebstrap /var/lib/dbus/machine-id \
