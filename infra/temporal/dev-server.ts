@@ -17,6 +17,7 @@ import { CodedError } from '../../contracts/failures.ts';
 import { migrationSearchAttributes } from '../../contracts/migration.ts';
 import { openRevocationList } from '../../lib/pki/revocation.ts';
 import { connectTemporal } from '../../client/temporal/connection.ts';
+import { retryOnError } from '../../lib/poll.ts';
 import { readConfig } from './config-file.ts';
 import { prepareNamespace } from './namespace.ts';
 import { serveTlsFront } from './tls-front.ts';
@@ -71,23 +72,18 @@ function startServer(config: DevServerConfig): ChildProcess {
 
 /** Connects as soon as the server responds; throws if the server exits first. */
 async function connected(config: DevServerConfig, server: ChildProcess): Promise<Client> {
-  const deadline = performance.now() + startMsMax;
   const { namespace } = config;
-  for (;;) {
-    if (server.exitCode !== null) {
-      throw new CodedError('internal', `${config.temporalPath} ended with ${server.exitCode}`);
-    }
-    try {
-      const client = await connectTemporal(
-        { address: `${loopback}:${config.port}`, namespace, tls: null }, null,
-      );
-      await client.workflowService.describeNamespace({ namespace });
-      return client;
-    } catch (error) {
-      if (performance.now() > deadline) throw error;
-      await sleep(retryEveryMs);
-    }
-  }
+  const isRunning = (): boolean => server.exitCode === null;
+  return await retryOnError(async () => {
+    const client = await connectTemporal(
+      { address: `${loopback}:${config.port}`, namespace, tls: null }, null);
+    await client.workflowService.describeNamespace({ namespace });
+    return client;
+  }, { timeoutMs: startMsMax, intervalMs: retryEveryMs, isTransient: isRunning },
+  ).catch((error: unknown) => {
+    if (isRunning()) throw error;
+    throw new CodedError('internal', `${config.temporalPath} ended with ${server.exitCode}`);
+  });
 }
 
 async function run(config: DevServerConfig, logger: Logger): Promise<void> {

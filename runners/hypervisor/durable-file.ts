@@ -1,48 +1,25 @@
-/**
- * Small files that must survive a crash: written whole, flushed, renamed into place, and the
- * directory flushed too.
- */
+/** Writes and reads a host's small state files, which must survive a crash. */
 import { constants } from 'node:fs';
-import { chown, open, readFile, rename } from 'node:fs/promises';
-import { dirname } from 'node:path';
+import { open, readFile } from 'node:fs/promises';
 import { z } from 'zod';
 import { CodedError } from '../../contracts/failures.ts';
+import { replaceFile, secretFileMode } from '../../lib/atomic-file.ts';
+
+export { flushDirectory } from '../../lib/atomic-file.ts';
 
 /** Files of ours are a few KiB; a larger one is damage. */
 const fileBytesMax = 1024 * 1024;
-let temporaryCount = 0;
 
-/** Flushes a directory, so that names made or removed in it are durable. */
-export async function flushDirectory(path: string): Promise<void> {
-  const handle = await open(path, 'r');
-  try {
-    await handle.sync();
-  } finally {
-    await handle.close();
-  }
-}
-
-/**
- * Writes `text` so that a reader sees the old file or the new one, never a part, whatever crashes.
- * Costs two flushes (about 0.4 ms on a disk with a write cache).
- */
+/** Replaces a file that is private by default. The directory of a deleted VM is not made again. */
 export async function writeDurably(
   path: string,
-  text: string | Buffer,
-  options: { readonly mode?: number; readonly uid?: number; readonly gid?: number } = {},
+  data: string | Buffer,
+  { mode = secretFileMode, uid, gid }: {
+    readonly mode?: number; readonly uid?: number; readonly gid?: number;
+  } = {},
 ): Promise<void> {
-  temporaryCount += 1;
-  const temporary = `${path}.${process.pid}-${temporaryCount}.new`;
-  const handle = await open(temporary, 'wx', options.mode ?? 0o600);
-  try {
-    await handle.writeFile(text);
-    await handle.sync();
-  } finally {
-    await handle.close();
-  }
-  if (options.uid !== undefined) await chown(temporary, options.uid, options.gid ?? options.uid);
-  await rename(temporary, path);
-  await flushDirectory(dirname(path));
+  const owner = uid === undefined ? {} : { owner: { uid, gid: gid ?? uid } };
+  await replaceFile({ path, data, mode, ...owner });
 }
 
 /** Reads and checks a JSON file of ours; null when there is none. Failure: host/files. */
