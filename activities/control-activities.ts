@@ -8,6 +8,7 @@ import { moveWorkflowId, parseSiteVm, siteVm } from '../contracts/identity.ts';
 import type { HostName, MigrationId, VmName } from '../contracts/identity.ts';
 import type { ControlActivities, SinceStart, StepInput } from '../contracts/migration.ts';
 import type { Ledger, MigrationEnd, SiteTenure, VmEntry } from '../contracts/ownership.ts';
+import type { RunActivities } from '../contracts/run-end.ts';
 import type { LifecycleControlActivities } from '../contracts/vm-lifecycle.ts';
 import type { ReprotectionActivities } from '../contracts/sites/reprotection.ts';
 import type { SiteFailbackActivities } from '../contracts/sites/failback.ts';
@@ -32,6 +33,7 @@ export interface ControlDependencies extends EvacuationDependencies {
   readonly site: OwnSite | null;
   /** True while a workflow of that id runs: it will end its migration itself. */
   readonly isWorkflowRunning: (workflowId: string) => Promise<boolean>;
+  readonly runs: RunActivities;
 }
 
 const hasStarted = (entry: VmEntry): boolean =>
@@ -281,7 +283,7 @@ function migrationSteps({ ledger, isWorkflowRunning }: ControlDependencies): Con
 export function createControlActivities(
   dependencies: ControlDependencies,
 ): ControlActivities & LifecycleControlActivities & EvacuationActivities
-  & HostFailoverActivities & SiteFailbackActivities & ReprotectionActivities {
+  & HostFailoverActivities & SiteFailbackActivities & ReprotectionActivities & RunActivities {
   const parties = { ledger: dependencies.ledger, sites: new SiteSteps(dependencies.site) };
   return codedActivities({
     ...migrationSteps(dependencies),
@@ -291,6 +293,7 @@ export function createControlActivities(
     ...siteFailbackSteps(parties),
     ...reprotectionSteps(parties),
     ...evacuationSteps(dependencies),
+    ...dependencies.runs,
   });
 }
 

@@ -26,13 +26,6 @@ const surveyed = (entry: VmEntry & { readonly owner: HostName }): InventoryVm =>
   migration: entry.phase === 'owned' ? null : entry.migration,
 });
 
-/** True if the migration has ended or is past the phase that the command applies to. */
-const isRefusal = (error: unknown): boolean => {
-  const code = readFailure(error)?.code;
-  return code === 'migration/past-return' || code === 'migration/unknown'
-    || code === 'migration/cancelled' || code === 'input/invalid';
-};
-
 export function evacuationSteps(
   { ledger, commandMigration, hearHosts }: EvacuationDependencies,
 ): EvacuationActivities {
@@ -57,8 +50,9 @@ export function evacuationSteps(
         await commandMigration(migration, command);
         return true;
       } catch (error) {
-        if (isRefusal(error)) return false;
-        throw error;
+        const refusal = readFailure(error);
+        if (refusal === null || refusal.code === 'temporal/unreachable') throw error;
+        return refusal;
       }
     },
   };

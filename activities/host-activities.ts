@@ -55,7 +55,8 @@ export function createHostActivities(operations: HostOperations): AllHostActivit
     copyDisk: session((input, call) => operations.copyDisk(input, call)),
     copyMemoryAndSwitchOver: session<Parameters<HostActivities['copyMemoryAndSwitchOver']>[0],
       SessionOutcome>((input, call) => operations.copyMemoryAndSwitchOver(input, call)),
-    commandSession: step((input, call) => operations.commandSession(input, call)),
+    commandSession: step((input, call) =>
+      operations.commandSession(input, call).then(() => input.command.kind)),
     peekSession: async (input) => operations.peekSession(input),
     awaitEnding: ({ leftMs, ...input }) => withHeartbeat(
       (signal) => untilNear(() => operations.peekSession(input), leftMs, signal)),

@@ -67,7 +67,7 @@ export interface MigrationLinks {
 function statsOf(outcome: MigrationOutcome): {
   fields: Record<string, unknown>; lines: string[];
 } {
-  if (outcome.kind !== 'completed') return { fields: {}, lines: [] };
+  if (outcome.kind !== 'completed' || outcome.wasOnTarget) return { fields: {}, lines: [] };
   const { figures, epochBefore, epochAfter, digest, exactness } = outcome;
   const { connections, encoding, path, rdma, stream, throttlePercent, transport } = figures;
   const parts = downtimeParts({
@@ -119,9 +119,11 @@ function statsOf(outcome: MigrationOutcome): {
 
 function headline(outcome: MigrationOutcome): string[] {
   switch (outcome.kind) {
-    case 'completed': return [`${outcome.vm} runs on ${outcome.target}`];
+    case 'completed':
+      return [`${outcome.vm} ${outcome.wasOnTarget ? 'was already' : 'runs'} on ${outcome.target}`];
     case 'cancelled':
-      return [`cancelled by ${outcome.by}; ${outcome.vm} runs on ${outcome.source ?? 'its host'}`];
+      return [`cancelled by ${outcome.by}; `
+        + `${outcome.vm} runs on ${outcome.runsOn ?? outcome.source ?? 'its host'}`];
     case 'damaged':
       return [
         `${outcome.vm} is paused on ${outcome.target}: ${outcome.exactness.detail}`,
@@ -146,6 +148,7 @@ export function migrationResult(outcome: MigrationOutcome, links: MigrationLinks
   const { fields, lines } = statsOf(outcome);
   const compensation = outcome.kind === 'cancelled' || outcome.kind === 'failed'
     ? outcome.compensationFailures : [];
+  const warnings = outcome.kind === 'completed' ? outcome.warnings : [];
   return {
     exitCode: exitCodeOfOutcome(outcome),
     fields: {
@@ -154,12 +157,15 @@ export function migrationResult(outcome: MigrationOutcome, links: MigrationLinks
       ...(outcome.torn === undefined ? {} : { torn: outcome.torn }),
       ...(outcome.kind === 'failed' ? { failure: outcome.failure, runsOn: outcome.runsOn } : {}),
       ...(outcome.kind === 'damaged' ? { exactness: outcome.exactness } : {}),
-      ...(outcome.kind === 'cancelled' ? { by: outcome.by } : {}),
+      ...(outcome.kind === 'cancelled' ? { by: outcome.by, runsOn: outcome.runsOn } : {}),
+      ...(outcome.kind === 'completed' ? { wasOnTarget: outcome.wasOnTarget } : {}),
+      ...(warnings.length > 0 ? { warnings } : {}),
       ...(compensation.length > 0 ? { compensationFailures: compensation } : {}),
     },
     lines: [
       ...headline(outcome), ...lines,
       ...(outcome.torn === undefined ? [] : [`  ${interruptionSentence(outcome.torn)}`]),
+      ...warnings.map(({ code, detail }) => `  warning: ${code}: ${detail}`),
       ...compensation.map(({ code, detail }) => `  left behind: ${code}: ${detail}`),
       ...(links.workflowUrl === null ? [] : [`  ${links.workflowUrl}`]),
     ],

@@ -57,6 +57,8 @@ export interface Workflows {
   planMove(input: PlanMigrationInput): Promise<MigrationPlan>;
   /** Gossip views of the hosts that respond within two seconds. */
   hearHosts(input: GossipViewInput): Promise<readonly GossipView[]>;
+  /** The id under which a `migrateVm` workflow runs its migration; null for an unknown id. */
+  canonicalMigrationId(workflowId: string): Promise<string | null>;
   viewMigration(migration: MigrationId): Promise<MigrationView>;
   commandMigration(input: {
     readonly migration: MigrationId; readonly command: SessionCommand;

@@ -18,7 +18,7 @@ import { openLedger } from './ledger-client.ts';
 import type { OperatorConfig } from './operator-config.ts';
 import { checkTemporal, connectTemporal } from './temporal/connection.ts';
 import { viewMigration } from './temporal/migration.ts';
-import { runWorkflow } from './temporal/run-workflow.ts';
+import { runWorkflow } from './temporal/runs.ts';
 
 const connectMsMax = 3_000;
 /** A control worker responds in milliseconds unless it is starting. */

@@ -26,6 +26,7 @@ import type { Backend, MigrationRow, Workflows } from './backend.ts';
 import { codedOf, isUnworked } from './failure-of-error.ts';
 import { loadOperatorConfig } from './operator-config.ts';
 import type { ConfigPlaces, OperatorConfig } from './operator-config.ts';
+import { canonicalIdOf } from './temporal/runs.ts';
 import { workflowUrl } from './temporal/workflow-url.ts';
 
 /** Text of a search attribute: the first value of its list. */
@@ -52,6 +53,8 @@ async function listMigrations(
   const query = migrationsQuery({ vm, openOnly });
   for await (const one of client.workflow.list({ query, pageSize: Math.min(countMax, 200) })) {
     const of = (name: string): string => attribute(one.searchAttributes ?? {}, name);
+    // A run that only relays to a migration, or whose input was invalid, names no VM.
+    if (of(migrationSearchAttributes.vm) === '') continue;
     const running = one.status.name === 'RUNNING';
     rows.push({
       migration: one.workflowId, vm: of(migrationSearchAttributes.vm),
@@ -93,6 +96,8 @@ function workflowsOf(client: Client, config: OperatorConfig): Workflows {
     },
     planMove: (input) => planMigration(client, input),
     hearHosts: (input) => hearHosts(client, input),
+    canonicalMigrationId: (workflowId) =>
+      canonicalIdOf(client, { type: migrateVmType, workflowId }),
     viewMigration: (migration) => ofWorker({ client, migration,
       ask: () => viewMigration(client, migration) }),
     commandMigration: ({ migration, command }) => ofWorker({ client, migration,

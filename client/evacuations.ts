@@ -10,7 +10,7 @@ import type { HostName } from '../contracts/identity.ts';
 import { limits } from '../contracts/limits.ts';
 import { operatorName } from './context.ts';
 import type { ClientContext, OptionName } from './context.ts';
-import { abortably, pollProgress } from './follow.ts';
+import { abortably, pollProgress, untilPastPreflight } from './follow.ts';
 import type { WaitOptions } from './follow.ts';
 import { policyOf, policyOptionNames } from './migration-options.ts';
 import type { PolicyOptions } from './migration-options.ts';
@@ -20,6 +20,7 @@ import {
   refuseUnknownOptions,
 } from './parse.ts';
 import type { Rate } from './parse.ts';
+import { sendAll } from './send-all.ts';
 import type { EvacuationView } from './temporal/evacuation.ts';
 
 /** A poll costs two calls per running migration. */
@@ -49,7 +50,10 @@ export interface EvacuateOptions extends PolicyOptions, EvacuationSettings {
   readonly request?: string | undefined;
 }
 
-/** A host's running or latest evacuation. Commands return the status after they took effect. */
+/**
+ * A host's running or latest evacuation. Commands return the status after they took effect; its
+ * `refused` lists the migrations that did not apply them.
+ */
 export interface Evacuation {
   /** The workflow id in Temporal. */
   readonly id: string;
@@ -57,6 +61,8 @@ export interface Evacuation {
   /** Its page in Temporal's UI, if the configuration names one. */
   readonly url: string | null;
   progress(): Promise<EvacuationView>;
+  /** Waits until the host's VMs are known. Returns null then, or the outcome if it has ended. */
+  preflight(signal?: AbortSignal): Promise<EvacuationOutcome | null>;
   /** Waits for the end and returns the outcome, also a partial, failed or cancelled one. */
   wait(options?: WaitOptions<EvacuationView>): Promise<EvacuationOutcome>;
   pause(): Promise<EvacuationStatus>;
@@ -73,8 +79,10 @@ export interface StartedEvacuation extends Evacuation {
 }
 
 export interface Evacuations {
-  /** Starts an evacuation and returns without waiting for its end. */
+  /** Starts an evacuation and returns after its preflight. Throws an OutcomeError if refused. */
   start(host: string, options?: EvacuateOptions): Promise<StartedEvacuation>;
+  /** Like `start`, but returns as soon as Temporal has the request. */
+  submit(host: string, options?: EvacuateOptions): Promise<StartedEvacuation>;
   /** The host's running or latest evacuation. Its methods throw `evacuation/unknown` if none. */
   get(host: string): Promise<Evacuation>;
 }
@@ -143,6 +151,13 @@ async function evacuationOf(
   const progress = () => workflows.viewEvacuation(host);
   return {
     id, host, url: workflows.workflowUrl({ workflowId: id, runId }), progress,
+    preflight: (given) => abortably(context, given, (signal) =>
+      untilPastPreflight(context, signal, async () => {
+        const view = await progress();
+        const { phase, rows, paused } = view.status;
+        const isReading = phase === 'cordon' || (phase === 'survey' && !paused);
+        return { hasPassed: rows.length > 0 || !isReading, outcome: outcomeOf(view) };
+      })),
     wait: ({ onProgress, signal: given } = {}) => abortably(context, given, (signal) =>
       pollProgress(context,
         { read: progress, outcomeOf, everyMs: pollEveryMs, onProgress, signal })),
@@ -150,23 +165,30 @@ async function evacuationOf(
     resume: () => send({ kind: 'resume' }),
     cancel: () => send({ kind: 'cancel', by: operatorName(context.world) }),
     set: async (settings) => {
-      let status: EvacuationStatus | undefined;
-      for (const command of evacuationSettingCommands(settings, context.optionName)) {
-        status = await send(command);
-      }
-      return status as EvacuationStatus;
+      const statuses = await sendAll(evacuationSettingCommands(settings, context.optionName), send);
+      return { ...statuses.at(-1)!, refused: statuses.flatMap(({ refused = [] }) => refused) };
     },
   };
 }
 
+async function submit(
+  context: ClientContext, name: string, options: EvacuateOptions = {},
+): Promise<StartedEvacuation> {
+  const host = readHostName(name);
+  const request = readRequestId({ text: options.request, world: context.world });
+  const policy = evacuationPolicyOf(options, context.optionName);
+  const workflows = await context.backend.workflows();
+  const started = await workflows.startEvacuation({ version: 1, host, request, policy });
+  return { ...await evacuationOf(context, host, started.runId), ...started, request };
+}
+
 export const evacuationsOf = (context: ClientContext): Evacuations => ({
-  start: async (name, options = {}) => {
-    const host = readHostName(name);
-    const request = readRequestId({ text: options.request, world: context.world });
-    const policy = evacuationPolicyOf(options, context.optionName);
-    const workflows = await context.backend.workflows();
-    const started = await workflows.startEvacuation({ version: 1, host, request, policy });
-    return { ...await evacuationOf(context, host, started.runId), ...started, request };
+  submit: (name, options) => submit(context, name, options),
+  start: async (name, options) => {
+    const evacuation = await submit(context, name, options);
+    const outcome = await evacuation.preflight();
+    if (outcome !== null) completedEvacuation(outcome);
+    return evacuation;
   },
   get: async (name) => evacuationOf(context, readHostName(name), null),
 });

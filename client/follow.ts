@@ -7,6 +7,7 @@ import { failureOfError } from './failure-of-error.ts';
 /** Waiting survives an outage of Temporal or the worker for this long. */
 const outageMsMax = 120_000;
 const retryEveryMs = 500;
+const preflightPollMs = 100;
 const outageCodes: readonly FailureCode[] = [
   'temporal/unreachable', 'control/unreachable', 'host/unreachable', 'internal'];
 
@@ -76,5 +77,20 @@ export async function pollProgress<Progress, Outcome>(
     onProgress?.(progress);
     const outcome = outcomeOf(progress);
     if (outcome !== null) return outcome;
+  }
+}
+
+/**
+ * Polls until an operation is past its preflight, and returns null. If the
+ * operation ends first, returns its outcome. A missing control worker fails the wait at once.
+ */
+export async function untilPastPreflight<Outcome>(
+  { world }: Waiter, signal: AbortSignal,
+  read: () => Promise<{ readonly hasPassed: boolean; readonly outcome: Outcome | null }>,
+): Promise<Outcome | null> {
+  for (;; await world.sleep(preflightPollMs)) {
+    signal.throwIfAborted();
+    const { hasPassed, outcome } = await read();
+    if (outcome !== null || hasPassed) return outcome;
   }
 }

@@ -66,6 +66,9 @@ export function readDowntimeBudgetMs(value: Duration, option: string): number {
   throw new CodedError('input/invalid', `${option} ${value}: write 1ms to 60s`);
 }
 
+export const readDeadlineMs = (value: Duration, option: string): number =>
+  readDurationMs({ text: durationText(value), option, bareUnit: 's' });
+
 const readPercent = (value: number | string, option: string, min: number, max: number): number =>
   readCount({ text: String(value).replace(/%$/, ''), option, min, max });
 
@@ -78,8 +81,7 @@ const policyReaders: {
   bandwidth: (value) => ({ bandwidthBytesPerSecond: readBandwidth(String(value)) }),
   postCopy: (text, option) =>
     ({ postCopy: readChoice({ text, option, choices: ['never', 'when-needed'] }) }),
-  deadline: (value, option) =>
-    ({ deadlineMs: readDurationMs({ text: durationText(value), option, bareUnit: 's' }) }),
+  deadline: (value, option) => ({ deadlineMs: readDeadlineMs(value, option) }),
   lanes: (value, option) =>
     ({ laneCount: readCount({ text: String(value), option, min: 1, max: limits.laneCountMax }) }),
   engine: (text, option) => ({ engine: readChoice({ text, option, choices: engines }) }),

@@ -1,7 +1,7 @@
 /** Live migrations: start, estimate, list, follow and control. */
 import { CodedError } from '../contracts/failures.ts';
-import { parseMigrationId } from '../contracts/identity.ts';
-import type { MigrationId } from '../contracts/identity.ts';
+import { isVmName, parseMigrationId } from '../contracts/identity.ts';
+import type { MigrationId, VmName } from '../contracts/identity.ts';
 import type {
   MigrateVmInput, MigrationCompleted, MigrationOutcome, MigrationPhase, MigrationStatus,
   SessionCommand,
@@ -11,20 +11,23 @@ import type { MigrationRow, MigrationView, Workflows } from './backend.ts';
 import { operatorName } from './context.ts';
 import type { ClientContext, OptionName } from './context.ts';
 import { failureOfError } from './failure-of-error.ts';
-import { abortably, pollProgress, throughOutage } from './follow.ts';
+import { abortably, pollProgress, throughOutage, untilPastPreflight } from './follow.ts';
 import type { WaitOptions } from './follow.ts';
 import {
-  policyOf, policyOptionNames, readDowntimeBudgetMs, readTarget,
+  policyOf, policyOptionNames, readDeadlineMs, readDowntimeBudgetMs, readTarget,
 } from './migration-options.ts';
 import type { MigrateOptions, PolicyOptions } from './migration-options.ts';
 import { OutcomeError } from './outcome-error.ts';
 import {
   invalid, readBandwidth, readCount, readRequestId, readVmName, refuseUnknownOptions,
 } from './parse.ts';
+import { sendAll } from './send-all.ts';
 
 /** Fast enough for a display; a query costs the worker a few milliseconds. */
 const pollEveryMs = 500;
 const listCountMax = 1_000;
+/** Phases in which the request may still be refused, or is being rolled back. */
+const undecidedPhases: readonly MigrationPhase[] = ['preflight', 'reserve', 'compensating'];
 
 /** The state of a migration. `status` has every detail. */
 export interface MigrationProgress extends MigrationView {
@@ -35,8 +38,8 @@ export interface MigrationProgress extends MigrationView {
   readonly etaMs: number | null;
 }
 
-/** The limits that can change while a migration runs. */
-export type MigrationSettings = Pick<PolicyOptions, 'bandwidth' | 'downtimeBudget'>;
+/** The limits that can change while a migration runs. A new deadline counts from now. */
+export type MigrationSettings = Pick<PolicyOptions, 'bandwidth' | 'downtimeBudget' | 'deadline'>;
 
 /** A running or finished migration. Each command returns the status after it took effect. */
 export interface Migration {
@@ -46,6 +49,8 @@ export interface Migration {
   /** Its page in Temporal's UI, if the configuration names one. */
   readonly url: string | null;
   progress(): Promise<MigrationProgress>;
+  /** Waits for the preflight. Returns null if it passed, else the request's outcome. */
+  preflight(signal?: AbortSignal): Promise<MigrationOutcome | null>;
   /** Waits for the end and returns the outcome, also a failed or cancelled one. */
   wait(options?: WaitOptions<MigrationProgress>): Promise<MigrationOutcome>;
   /** Pauses the copy. The VM keeps running. */
@@ -67,11 +72,13 @@ export interface MigrationFilter {
 }
 
 export interface Migrations {
-  /** Starts a migration and returns without waiting for its end. */
+  /** Starts a migration and returns after its preflight. Throws an OutcomeError if refused. */
   start(vm: string, options: MigrateOptions): Promise<Migration>;
+  /** Like `start`, but returns as soon as Temporal has the request. */
+  submit(vm: string, options: MigrateOptions): Promise<Migration>;
   /** Dry run: estimates duration and downtime, and lists what would be refused. */
   plan(vm: string, options: MigrateOptions): Promise<Exclude<MigrationPlan, { kind: 'failed' }>>;
-  /** Finds a migration by id, or by VM name: that VM's running migration, else its latest. */
+  /** Finds a migration by workflow id, or by VM name: its running migration, else its latest. */
   get(idOrVm: string): Promise<Migration>;
   /** Newest first. The list lags by a few seconds. */
   list(filter?: MigrationFilter): Promise<readonly MigrationRow[]>;
@@ -79,17 +86,19 @@ export interface Migrations {
 
 /** Translates settings into commands. Throws `input/invalid` if there are none. */
 export function settingCommands(settings: MigrationSettings, name: OptionName): SessionCommand[] {
-  refuseUnknownOptions(settings, ['bandwidth', 'downtimeBudget']);
-  const { bandwidth, downtimeBudget } = settings;
+  refuseUnknownOptions(settings, ['bandwidth', 'downtimeBudget', 'deadline']);
+  const { bandwidth, downtimeBudget, deadline } = settings;
   const commands: SessionCommand[] = [
     ...(bandwidth === undefined ? [] : [{ kind: 'set-bandwidth' as const,
       bandwidthBytesPerSecond: readBandwidth(String(bandwidth)) }]),
     ...(downtimeBudget === undefined ? [] : [{ kind: 'set-downtime-budget' as const,
       downtimeBudgetMs: readDowntimeBudgetMs(downtimeBudget, name('downtimeBudget')) }]),
+    ...(deadline === undefined ? [] : [{ kind: 'set-deadline' as const,
+      deadlineMs: readDeadlineMs(deadline, name('deadline')) }]),
   ];
   if (commands.length > 0) return commands;
   throw new CodedError('input/invalid',
-    `nothing to set: write ${name('bandwidth')} or ${name('downtimeBudget')}`);
+    `nothing to set: write ${name('bandwidth')}, ${name('downtimeBudget')} or ${name('deadline')}`);
 }
 
 async function sendCommand(
@@ -121,6 +130,14 @@ async function migrationOf(
   };
   return {
     id, runId, url: workflows.workflowUrl({ workflowId: id, runId }), progress,
+    // A finished request has its outcome even if no worker is left that can query it.
+    preflight: (given) => abortably(context, given, (signal) => Promise.race([
+      workflows.outcomeOf(id, signal),
+      untilPastPreflight(context, signal, async () => {
+        const { phase, outcome } = (await workflows.viewMigration(id)).status;
+        return { hasPassed: !undecidedPhases.includes(phase), outcome };
+      }),
+    ])),
     wait: ({ onProgress, signal: given } = {}) => abortably(context, given, (signal) => {
       const outcome = throughOutage(context, signal, () => workflows.outcomeOf(id, signal));
       return onProgress === undefined ? outcome : Promise.race([outcome, pollProgress(context, {
@@ -132,28 +149,31 @@ async function migrationOf(
     resume: () => send({ kind: 'resume' }),
     cancel: () => send({ kind: 'cancel', by: operatorName(context.world) }),
     postCopy: () => send({ kind: 'post-copy-now' }),
-    set: async (settings) => {
-      let status: MigrationStatus | undefined;
-      for (const one of settingCommands(settings, context.optionName)) status = await send(one);
-      return status as MigrationStatus;
-    },
+    set: async (settings) =>
+      (await sendAll(settingCommands(settings, context.optionName), send)).at(-1)!,
   };
 }
 
-async function findMigration({ backend }: ClientContext, text: string): Promise<MigrationId> {
-  if (parseMigrationId(text) !== null) return text as MigrationId;
-  if (text.includes('/')) throw invalid(text, 'write migrate/VM/REQUEST or the name of a VM');
-  const vm = readVmName(text);
+/** The running or latest migration of a VM; null if none is known. */
+async function migrationOfVm({ backend }: ClientContext, vm: VmName): Promise<string | null> {
   const workflows = await backend.workflows();
   const running = (await workflows.listMigrations({ vm, openOnly: true, countMax: 1 }))[0];
-  const last = running ?? (await workflows.listMigrations({ vm, openOnly: false, countMax: 1 }))[0];
-  if (last !== undefined && parseMigrationId(last.migration) !== null) {
-    return last.migration as MigrationId;
-  }
+  if (running !== undefined) return running.migration;
   // Temporal's list lags by seconds; the ledger knows a running migration at once.
   const entry = await backend.ledger().then((ledger) => ledger.readVm(vm)).catch(() => null);
-  if (entry?.migration !== undefined && entry.migration !== null) return entry.migration;
-  throw new CodedError('migration/unknown', `no migration of ${vm} is known`);
+  if (entry !== null && entry.phase !== 'owned' && entry.migration !== null) return entry.migration;
+  const [last] = await workflows.listMigrations({ vm, openOnly: false, countMax: 1 });
+  return last?.migration ?? entry?.migration ?? null;
+}
+
+/** A Schedule or a user may have chosen the workflow id; such a run names the canonical one. */
+async function findMigration(context: ClientContext, text: string): Promise<MigrationId> {
+  const workflows = await context.backend.workflows();
+  const found = (isVmName(text) ? await migrationOfVm(context, text) : null)
+    ?? await workflows.canonicalMigrationId(text) ?? text;
+  if (parseMigrationId(found) !== null) return found as MigrationId;
+  throw isVmName(text) ? new CodedError('migration/unknown', `no migration of ${text} is known`)
+    : invalid(text, 'write the name of a VM, or a migration\'s workflow id (migrate/VM/REQUEST)');
 }
 
 function inputOf(
@@ -166,17 +186,27 @@ function inputOf(
   };
 }
 
+async function submit(
+  context: ClientContext, name: string, options: MigrateOptions,
+): Promise<Migration> {
+  const input = inputOf(context, name, options);
+  const workflows = await context.backend.workflows();
+  const { migration, runId, target } = await workflows.startMigration(input);
+  // An explicit request id may already belong to a migration to another host.
+  if (target !== null && target !== input.target) {
+    throw new CodedError('migration/open',
+      `${migration} is the request to migrate ${input.vm} to ${target}, not to ${input.target}`);
+  }
+  return migrationOf(context, migration, runId);
+}
+
 export const migrationsOf = (context: ClientContext): Migrations => ({
+  submit: (name, options) => submit(context, name, options),
   start: async (name, options) => {
-    const input = inputOf(context, name, options);
-    const workflows = await context.backend.workflows();
-    const { migration, runId, target } = await workflows.startMigration(input);
-    // An explicit request id may already belong to a migration to another host.
-    if (target !== null && target !== input.target) {
-      throw new CodedError('migration/open',
-        `${migration} is the request to migrate ${input.vm} to ${target}, not to ${input.target}`);
-    }
-    return migrationOf(context, migration, runId);
+    const migration = await submit(context, name, options);
+    const outcome = await migration.preflight();
+    if (outcome !== null) completedMigration(outcome);
+    return migration;
   },
   plan: async (name, options) => {
     const input = inputOf(context, name, options);

@@ -51,12 +51,12 @@ export function createClient(
     migrate: async (vm, given) => {
       const { onProgress, signal, ...options } = { ...given };
       signal?.throwIfAborted();
-      const migration = await migrations.start(vm, options);
+      const migration = await migrations.submit(vm, options);
       return completedMigration(await migration.wait({ onProgress, signal }));
     },
     evacuate: async (host, { onProgress, signal, ...options } = {}) => {
       signal?.throwIfAborted();
-      const evacuation = await evacuations.start(host, options);
+      const evacuation = await evacuations.submit(host, options);
       return completedEvacuation(await evacuation.wait({ onProgress, signal }));
     },
     close: async () => {

@@ -7,7 +7,8 @@ import type { Silence } from './explain.ts';
  * may just have died.
  */
 export function vmState(entry: VmEntry, silence: Silence | null): string {
-  if (entry.phase !== 'owned') return entry.phase;
+  if (entry.phase === 'absent') return entry.phase;
+  if (entry.phase !== 'owned') return 'migrating';
   if (entry.owner === null) return 'elsewhere';
   if (entry.desired === 'stopped') return 'stopped';
   if (silence !== null) return 'host-silent';

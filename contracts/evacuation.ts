@@ -5,6 +5,7 @@ import { limits } from './limits.ts';
 import { defaultPolicy } from './migration.ts';
 import type { MigrationPolicy, MigrationSize, SessionCommand } from './migration.ts';
 import type { PlacementHost, PlacementRefusal, PlacementVm } from './placement.ts';
+import type { RunOptions } from './run-end.ts';
 
 // ---- 1. names -------------------------------------------------------------------------------
 // Workflow id: identity.evacuationId(host); its migrations: identity.evacuationMoveRequest.
@@ -44,7 +45,7 @@ export const defaultEvacuationPolicy: EvacuationPolicy = {
   first: [], window: null, move: defaultPolicy, historyEventsMax: limits.evacuationHistoryEventsMax,
 };
 
-export interface EvacuateHostInput {
+export interface EvacuateHostInput extends RunOptions {
   readonly version: 1;
   readonly host: HostName;
   readonly request: RequestId;
@@ -67,6 +68,8 @@ export interface EvacuationOutcome {
   readonly movedCount: number;
   /** VMs that remain on the host, with the reason. */
   readonly skipped: readonly { readonly vm: VmName; readonly failure: FailureReport }[];
+  /** Problems of migrations that did not keep their VM here. Absent from older workers. */
+  readonly warnings?: readonly { readonly vm: VmName; readonly failure: FailureReport }[];
   readonly totalMs: number;
   /** Sum of the completed migrations' durations: the time for a serial evacuation. */
   readonly movesMs: number;
@@ -97,8 +100,17 @@ export interface EvacuationRow extends MigrationSize {
   readonly retryAtMs: number | null;
   /** Why it is skipped, or why the last try failed. */
   readonly failure: FailureReport | null;
+  /** Warnings and failed compensations of its migrations. */
+  readonly warnings?: readonly FailureReport[];
   /** Hosts that have refused it. */
   readonly refusals: readonly PlacementRefusal[];
+}
+/** A command of the evacuation that one of its migrations did not apply. */
+export interface RefusedCommand {
+  readonly vm: VmName;
+  readonly migration: MigrationId;
+  readonly command: SessionCommand['kind'];
+  readonly failure: FailureReport;
 }
 export type EvacuationPhase =
   | 'cordon' | 'survey' | 'moving' | 'window' | 'waiting' | 'cancelling' | 'done';
@@ -115,6 +127,8 @@ export interface EvacuationStatus {
   readonly waitingFor: { readonly what: string; readonly sinceMs: number } | null;
   readonly startedAtMs: number;
   readonly cancelledBy: string | null;
+  /** Refusals of the last command that was passed on. Absent from older workers. */
+  readonly refused?: readonly RefusedCommand[];
   readonly outcome: EvacuationOutcome | null;
 }
 
@@ -163,8 +177,8 @@ export interface EvacuationActivities {
   cordonHost(input: { readonly host: HostName }): Promise<void>;
   /** Reads the ledger. Failures: host/unknown, ownership/unreachable. */
   surveyHost(input: { readonly host: HostName }): Promise<HostInventory>;
-  /** Sends a command to a migration; returns false if it was refused. */
+  /** Sends a command to a migration; returns true, or its refusal (false from older workers). */
   commandMove(input: {
     readonly migration: MigrationId; readonly command: SessionCommand;
-  }): Promise<boolean>;
+  }): Promise<boolean | FailureReport>;
 }

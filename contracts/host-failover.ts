@@ -4,6 +4,7 @@ import { hostFailoverId, siteFailoverId } from './identity.ts';
 import type { HostName, SiteName, VmName } from './identity.ts';
 import type { PlacementHost, PlacementVm } from './placement.ts';
 import type { FailoverParts, VmLocation } from './vm-lifecycle.ts';
+import type { RunOptions } from './run-end.ts';
 
 // ---- 1. names -------------------------------------------------------------------------------
 // Each of the VMs has a `failoverVm` of its own.
@@ -46,13 +47,13 @@ export const defaultHostFailoverPolicy: HostFailoverPolicy = {
   targets: null, concurrency: 4, first: [], after: [], fenceProof: null,
 };
 
-export interface FailoverHostInput extends OfHost {
+export interface FailoverHostInput extends OfHost, RunOptions {
   readonly version: 1;
   readonly policy: HostFailoverPolicy;
 }
 
 /** Input for another site. Fence proofs do not apply: the site group waits for its lease. */
-export interface FailoverSiteInput extends OfSite {
+export interface FailoverSiteInput extends OfSite, RunOptions {
   readonly version: 1;
   /** Start only VMs that the other site, which is alive, has offered back. */
   readonly offeredOnly: boolean;

@@ -49,8 +49,10 @@ export const limits = {
   migrationAttemptCountMax: 21,
   /** Switchovers of one migration: each interrupted one pauses the VM for about two seconds. */
   handOverCountMax: 4,
-  /** A move's history stays far from Temporal's 51,200; the page in its UI stays readable. */
+  /** Applies only to the replay of old runs; see workflows/migration/event-limit.ts. */
   migrationHistoryEventsMax: 150,
+  /** Longest deadline or grace period: ten years, well within what Temporal's timers take. */
+  durationMsMax: 3650 * 86_400_000,
 } as const;
 
 /** Times that the protocol and the workflows agree on, milliseconds. */

@@ -13,11 +13,11 @@ import type { PathPolicy } from './migration/path-mode.ts';
 import type { PostCopyStats, PostCopyStalls } from './migration/post-copy.ts';
 import type { MigrationForecast, MigrationPrediction } from './migration/prediction.ts';
 import type { RunningVm, VmRunState } from './runner.ts';
-import type {
-  CarriedMigration, InterruptedSwitchovers,
-} from './migration/interrupted-switchover.ts';
+import type { CarriedMigration } from './migration/carried.ts';
+import type { InterruptedSwitchovers } from './migration/interrupted-switchover.ts';
 import type { TargetEndpoint, Transport } from './migration/transport.ts';
 import type { OpenMigration, VmLocation } from './migration/vm-location.ts';
+import type { RunOptions } from './run-end.ts';
 
 // ---- 1. names -------------------------------------------------------------------------------
 // Workflow id: identity.migrationId(vm, request); inverse: identity.parseMigrationId.
@@ -56,7 +56,8 @@ export const defaultPolicy: MigrationPolicy = {
   exactness: defaultVerification,
 };
 
-export interface MigrateVmInput {
+/** The complete input; workflow-input.ts derives it from a short one. */
+export interface MigrateVmInput extends RunOptions {
   readonly version: 1;
   readonly vm: VmName;
   readonly target: HostName;
@@ -64,6 +65,10 @@ export interface MigrateVmInput {
   readonly policy: MigrationPolicy;
   /** Set if the target is at another site. */
   readonly far?: RemoteTarget;
+  /** For a VM already on the target. Default: `refuse`, or `succeed` in a short input. */
+  readonly sameHost?: 'succeed' | 'refuse';
+  /** Set by a workflow that relays to this one, to be sent its progress. */
+  readonly isRelayed?: boolean;
   /** Set by the workflow when it continues as new; `policy` then has the remaining deadline. */
   readonly carried?: CarriedMigration;
 }
@@ -131,7 +136,8 @@ export interface TransferStats extends TransferReport, PostCopyStats {
 /** Counters of the source once every page is at the target: post-copy goes on after the start. */
 export type LateStats = Pick<TransferStats, 'bytesOnWire' | 'memoryBytesSent'>;
 
-interface OutcomeCommon {
+/** The fields of every outcome. */
+export interface MigrationNames {
   readonly version: 1;
   readonly migration: MigrationId;
   readonly vm: VmName;
@@ -141,7 +147,7 @@ interface OutcomeCommon {
   /** Absent if no switchover was interrupted. */
   readonly torn?: InterruptedSwitchovers | undefined;
 }
-export interface MigrationCompleted extends OutcomeCommon {
+export interface MigrationCompleted extends MigrationNames {
   readonly kind: 'completed';
   readonly source: HostName;
   readonly figures: TransferStats;
@@ -152,23 +158,27 @@ export interface MigrationCompleted extends OutcomeCommon {
   readonly exactness?: VerificationReport;
   /** Failures after the VM was safe on the target, such as the source's clean-up. */
   readonly warnings: readonly FailureReport[];
+  /** Set if the VM was already on the target: nothing was transferred, and `figures` are zero. */
+  readonly wasOnTarget?: true;
 }
 /**
  * The guest wrote to a corrupt page before verification repaired it. The VM is paused on the target
  * and both images are kept until an operator runs `novacron vm resolve`.
  */
-export interface MigrationDamaged extends OutcomeCommon {
+export interface MigrationDamaged extends MigrationNames {
   readonly kind: 'damaged';
   readonly source: HostName;
   readonly figures: TransferStats;
   readonly exactness: VerificationReport;
 }
-export interface MigrationCancelled extends OutcomeCommon {
+export interface MigrationCancelled extends MigrationNames {
   readonly kind: 'cancelled';
   readonly by: string;
+  /** Set if the VM is no longer on `source`. */
+  readonly runsOn?: HostName;
   readonly compensationFailures: readonly FailureReport[];
 }
-export interface MigrationFailed extends OutcomeCommon {
+export interface MigrationFailed extends MigrationNames {
   readonly kind: 'failed';
   readonly failure: FailureReport;
   /** Where the VM runs now, null when it runs nowhere, or when `source` is not known. */
@@ -222,6 +232,10 @@ export interface MigrationStatus {
   readonly percent: number;
   readonly pointOfNoReturnPassed: boolean;
   readonly policy: MigrationPolicy;
+  /** When the deadline expires, ms since the epoch. Absent from older workers. */
+  readonly deadlineAtMs?: number;
+  /** Refusal of a command that had no caller: a cancellation request, or a restored pause. */
+  readonly lastRefusal?: FailureReport;
   /** Null until the source was asked. */
   readonly size: MigrationSize | null;
   readonly progress: SessionProgress | null;
@@ -243,10 +257,13 @@ export const migrationSearchAttributes = {
 export const migrationMessages = {
   /** query → MigrationStatus */
   status: 'status',
+  /** signal with a MigrationStatus, from a relayed migration to its parent */
+  progress: 'progress',
   /** updates: the caller learns whether it took effect */
   pause: 'pause', resume: 'resume', cancel: 'cancel',
   setBandwidth: 'set-bandwidth',
   setDowntimeBudget: 'set-downtime-budget',
+  setDeadline: 'set-deadline',
   postCopyNow: 'post-copy-now',
 } as const;
 
@@ -257,7 +274,14 @@ export type SessionCommand =
   | { readonly kind: 'cancel'; readonly by: string }
   | { readonly kind: 'set-bandwidth'; readonly bandwidthBytesPerSecond: number }
   | { readonly kind: 'set-downtime-budget'; readonly downtimeBudgetMs: number }
+  /** The deadline expires this long from now. */
+  | { readonly kind: 'set-deadline'; readonly deadlineMs: number }
   | { readonly kind: 'post-copy-now' };
+/** Each is also the name of its update. */
+export const sessionCommandKinds: readonly SessionCommand['kind'][] = [
+  'pause', 'resume', 'cancel', 'set-bandwidth', 'set-downtime-budget', 'set-deadline',
+  'post-copy-now',
+];
 
 // ---- 5. activities --------------------------------------------------------------------------
 /** Input common to all migration steps. Steps are idempotent by `migration`. */
@@ -363,8 +387,13 @@ export interface HostActivities {
     readonly endpoint: TargetEndpoint;
     readonly policy: MigrationPolicy;
   }): Promise<SessionOutcome>;
-  /** Source: hands a command to the session. Failure: migration/past-return, migration/not-here. */
-  commandSession(input: StepInput & { readonly command: SessionCommand }): Promise<void>;
+  /**
+   * Source: applies a command to the session and returns its kind; older runners return nothing.
+   * Failures: migration/past-return, migration/not-here.
+   */
+  commandSession(
+    input: StepInput & { readonly command: SessionCommand },
+  ): Promise<SessionCommand['kind'] | undefined>;
   /** Source: returns the session's current progress. */
   peekSession(input: StepInput): Promise<SessionProgress | null>;
   /** Source: returns true once at most `leftMs` remain, false if the session ends first. */

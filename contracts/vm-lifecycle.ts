@@ -8,6 +8,7 @@ import type { HostName, Incarnation, RequestId, SiteName, VmName } from './ident
 import type { HostDefaults, ImageFacts } from './input/vm-defaults.ts';
 import type { VmRequest, VmSpecInput } from './input/vm-request.ts';
 import type { VmRunState, VmSpec } from './runner.ts';
+import type { RunOptions } from './run-end.ts';
 
 // ---- 1. names -------------------------------------------------------------------------------
 // Workflow id: identity.lifecycleWorkflowId(step, vm, request).
@@ -19,7 +20,7 @@ export const resolveVmType = 'resolveVm';
 export const failoverVmType = 'failoverVm';
 
 // ---- 2. input and outcome -------------------------------------------------------------------
-export interface CreateVmInput {
+export interface CreateVmInput extends RunOptions {
   readonly version: 1;
   /** May leave out everything that has a default (docs/reference/vm-spec.md). */
   readonly spec: VmSpecInput;
@@ -31,7 +32,7 @@ export interface CreateVmInput {
   /** Sites that may take it over; absent: no other site hears of it. */
   readonly recovery?: readonly SiteName[];
 }
-export interface VmInput {
+export interface VmInput extends RunOptions {
   readonly version: 1;
   readonly vm: VmName;
   readonly request: RequestId;
@@ -47,8 +48,8 @@ export interface ResolveVmInput extends VmInput {
 
 /** For a VM whose host is gone. Its request is `failoverRequest(epoch)`. */
 export interface FailoverVmInput extends VmInput {
-  /** Epoch that is to end; one that has ended already is the same as one that ends now. */
-  readonly epoch: number;
+  /** The epoch to end; one that has already ended is a success. Default: the current one. */
+  readonly epoch?: number;
   /** Null leaves the choice to the placement. */
   readonly to: HostName | null;
   /** How the old host was fenced; null waits for its lease to expire. */

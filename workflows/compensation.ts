@@ -9,8 +9,13 @@ export class Compensations {
   readonly #entries: { readonly name: string; readonly undo: () => Promise<void> }[] = [];
   readonly #failed: FailureReport[] = [];
 
+  /** Does nothing if one of that name is already waiting, as after a repeated step. */
   push(name: string, undo: () => Promise<void>): void {
-    this.#entries.push({ name, undo });
+    if (!this.#entries.some((entry) => entry.name === name)) this.#entries.push({ name, undo });
+  }
+
+  get failures(): readonly FailureReport[] {
+    return this.#failed;
   }
 
   /** Records the failure of a compensation that ran outside the stack. */

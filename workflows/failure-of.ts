@@ -1,13 +1,32 @@
-/** Maps the error of a failed step to a row of the failure table. */
-import { ActivityFailure, isCancellation, TimeoutFailure } from '@temporalio/workflow';
-import { failureReport, readFailure } from '../contracts/failures.ts';
-import type { FailureReport } from '../contracts/failures.ts';
+/** Converts between the errors of steps and rows of the failure table. */
+import {
+  ActivityFailure, ApplicationFailure, ContinueAsNew, isCancellation, TimeoutFailure,
+} from '@temporalio/workflow';
+import { failureFields, failureReport, readFailure } from '../contracts/failures.ts';
+import type { FailureCode, FailureReport } from '../contracts/failures.ts';
+
+/** An error that fails the workflow or update in which it is thrown, with `code` as its type. */
+export const codedFailure = (code: FailureCode, detail: string): ApplicationFailure =>
+  ApplicationFailure.create(failureFields(code, detail));
+
+/** Carries a report unchanged, because a newer runner may use a code that this build lacks. */
+export class ReportedFailure extends Error {
+  readonly report: FailureReport;
+
+  constructor(report: FailureReport) {
+    super(report.message);
+    this.report = report;
+  }
+}
 
 /**
- * The coded failure on the chain of causes; a time-out without one is `host/unreachable` with the
- * name of the step, a cancelled step `migration/cancelled`, anything else `internal`.
+ * The coded failure in the chain of causes. Without one, a timeout is `host/unreachable`, a
+ * cancellation `migration/cancelled`, and anything else `internal`.
+ * Continue-as-new is thrown like an error but is none, so it is rethrown.
  */
 export function failureOf(error: unknown): FailureReport {
+  if (error instanceof ContinueAsNew) throw error;
+  if (error instanceof ReportedFailure) return error.report;
   if (isCancellation(error)) return failureReport('migration/cancelled', 'cancelled');
   const coded = readFailure(error);
   if (coded !== null) return coded;

@@ -27,4 +27,22 @@ export const patches = {
   asksBehindSettle: 'asks-behind-settle',
   /** `createVm` checks the spec and resolves its defaults before it records the VM. */
   resolvesSpec: 'resolves-spec',
+  /** A migration has no limit of history events, keeps polling, and restores a pause. */
+  longMigrations: 'long-migrations',
+  /** After a rollback the VM's current host is read from the ledger. */
+  readsHostAfterRollback: 'reads-host-after-rollback',
+  /** Invalid input fails the workflow before its first step. */
+  validatesInput: 'validates-input',
+  /** An unsuccessful run ends as Failed or Canceled. */
+  closesByOutcome: 'closes-by-outcome',
+  /** A migration or evacuation under a foreign workflow id runs as a child. */
+  relaysForeignIds: 'relays-foreign-ids',
+  /** A cancellation also reaches a child that has continued as new. */
+  cancelsLatestRun: 'cancels-latest-run',
+  /** A scheduled sweep keeps running. */
+  sweepsForHours: 'sweeps-for-hours',
+  /** An evacuation's `set` commands return only after its migrations have responded. */
+  awaitsSetCommands: 'awaits-set-commands',
+  /** An evacuation checks its host before it waits for its window. */
+  checksHostBeforeWindow: 'checks-host-before-window',
 } as const;

@@ -13,6 +13,7 @@ import type { GossipViewActivities } from '../contracts/gossip-view.ts';
 import type { HostFailoverActivities } from '../contracts/host-failover.ts';
 import type { ControlActivities, HostActivities, StepInput } from '../contracts/migration.ts';
 import type { PlanHostActivities } from '../contracts/migration/plan.ts';
+import type { RunActivities } from '../contracts/run-end.ts';
 import type { ReprotectionActivities } from '../contracts/sites/reprotection.ts';
 import type { SiteFailbackActivities } from '../contracts/sites/failback.ts';
 import type {
@@ -47,7 +48,7 @@ const verifyMs = 24 * 3_600_000;
 export type HostSteps =
   HostActivities & PlanHostActivities & LifecycleHostActivities & GossipViewActivities;
 export type ControlSteps = ControlActivities & LifecycleControlActivities & EvacuationActivities
-  & HostFailoverActivities & SiteFailbackActivities & ReprotectionActivities;
+  & HostFailoverActivities & SiteFailbackActivities & ReprotectionActivities & RunActivities;
 
 const onHost = (host: HostName, options: ActivityOptions): HostSteps =>
   proxyActivities<HostSteps>({ ...hostDefaults, taskQueue: hostTaskQueue(host), ...options });
@@ -133,6 +134,20 @@ export const controlSteps: ControlSteps = proxyActivities<ControlSteps>({
   taskQueue: controlTaskQueue,
   startToCloseTimeout: 10_000,
   scheduleToCloseTimeout: shortStepMs,
+});
+
+/** Ledger reads that only improve a report, and must not delay it for long. */
+export const briefControlSteps: ControlSteps = proxyActivities<ControlSteps>({
+  retry,
+  taskQueue: controlTaskQueue,
+  scheduleToCloseTimeout: 5_000,
+});
+
+/** Updates that are passed on for a waiting caller, who decides whether to repeat them. */
+export const forwardingSteps: ControlSteps = proxyActivities<ControlSteps>({
+  retry: { maximumAttempts: 1 },
+  taskQueue: controlTaskQueue,
+  scheduleToCloseTimeout: 30_000,
 });
 
 /** Steps that query the site group once for each VM of another site. */

@@ -4,7 +4,8 @@
 import { Option } from 'commander';
 import type { Command } from 'commander';
 import { defaultEvacuationPolicy } from '../../contracts/evacuation.ts';
-import type { EvacuationOutcome } from '../../contracts/evacuation.ts';
+import type { EvacuationOutcome, EvacuationStatus } from '../../contracts/evacuation.ts';
+import type { FailureCode } from '../../contracts/failures.ts';
 import { evacuationId } from '../../contracts/identity.ts';
 import { limits } from '../../contracts/limits.ts';
 import { formatMillis } from '../../contracts/units.ts';
@@ -13,7 +14,7 @@ import type { EvacuateOptions, Evacuation, EvacuationSettings } from '../../clie
 import type { EvacuationView } from '../../client/temporal/evacuation.ts';
 import { listOf } from '../context.ts';
 import type { Context } from '../context.ts';
-import { exitCodeOfHost, exitCodes } from '../exit-codes.ts';
+import { exitCodeOfFailure, exitCodeOfHost, exitCodes } from '../exit-codes.ts';
 import type { CommandResult } from '../output.ts';
 import { EvacuationDisplay, evacuationLine, rowText } from '../watch-evacuation.ts';
 import { untilInterrupted } from '../watch.ts';
@@ -25,7 +26,7 @@ interface Flags extends EvacuateOptions {
 
 /** Result of an evacuation that ended. */
 function evacuationResult(outcome: EvacuationOutcome, workflowUrl: string | null): CommandResult {
-  const { kind, host, movedCount, skipped, totalMs, movesMs, by, failure } = outcome;
+  const { kind, host, movedCount, skipped, totalMs, movesMs, by, failure, warnings = [] } = outcome;
   const headline = kind === 'completed' ? `${host} is empty: ${movedCount} VMs moved`
     : kind === 'partial' ? `${skipped.length} VMs are still on ${host}, ${movedCount} moved`
       : kind === 'cancelled' ? `cancelled by ${by ?? '?'}: ${movedCount} VMs moved, `
@@ -35,40 +36,52 @@ function evacuationResult(outcome: EvacuationOutcome, workflowUrl: string | null
   return {
     exitCode: exitCodeOfHost(outcome),
     fields: { outcome: kind, workflowId: evacuationId(host), workflowUrl, host, movedCount,
-      skipped, totalMs, movesMs, by, ...(failure === null ? {} : { failure }) },
+      skipped, totalMs, movesMs, by, ...(failure === null ? {} : { failure }),
+      ...(warnings.length === 0 ? {} : { warnings }) },
     lines: [
       headline,
       `  total      ${formatMillis(totalMs)}; in sequence the migrations would have taken `
         + formatMillis(movesMs),
       ...skipped.flatMap(({ vm, failure: { code, message, detail, remedy } }) => [
         `  ${vm}: ${message} (${code}): ${detail}`, `    what to do: ${remedy}`]),
+      ...warnings.map(({ vm, failure: { code, detail } }) =>
+        `  warning: ${vm}: ${code}: ${detail}`),
       ...(workflowUrl === null ? [] : [`  ${workflowUrl}`]),
     ],
   };
 }
 
+/** The result after Ctrl-C. */
+const stillRunning = ({ id, host, url }: Evacuation): CommandResult => ({
+  exitCode: exitCodes.interrupted,
+  fields: { outcome: 'running', workflowId: id, workflowUrl: url, host },
+  lines: ['', `the evacuation continues; watch it with: novacron evacuation watch ${host}`],
+});
+
 /** Follows an evacuation to its end. Ctrl-C stops watching and leaves it running. */
 async function watchToEnd(context: Context, evacuation: Evacuation): Promise<CommandResult> {
-  const { host, url: workflowUrl } = evacuation;
   const display = new EvacuationDisplay(context.world.stderr, context.world.now);
   const outcome = await untilInterrupted(context, (signal) => evacuation.wait({
     signal, onProgress: (view) => display.show(view),
   })).finally(() => display.end());
-  return outcome !== null ? evacuationResult(outcome, workflowUrl) : {
-    exitCode: exitCodes.interrupted,
-    fields: { outcome: 'running', workflowId: evacuation.id, workflowUrl, host },
-    lines: ['', `the evacuation continues; watch it with: novacron evacuation watch ${host}`],
-  };
+  return outcome === null ? stillRunning(evacuation) : evacuationResult(outcome, evacuation.url);
 }
 
 async function evacuate(
   context: Context, name: string, { watch, ...options }: Flags,
 ): Promise<CommandResult> {
-  const evacuation = await context.client.evacuations.start(name, options);
+  const evacuation = await context.client.evacuations.submit(name, options);
   const { id: workflowId, url: workflowUrl, host, runId, request, joined } = evacuation;
   if (watch === true) {
     context.world.stderr.write(`${workflowId}${workflowUrl === null ? '' : `  ${workflowUrl}`}\n`);
     return watchToEnd(context, evacuation);
+  }
+  const checked = await untilInterrupted(context,
+    async (signal) => ({ outcome: await evacuation.preflight(signal) }));
+  if (checked === null) return stillRunning(evacuation);
+  if (checked.outcome !== null) {
+    const result = evacuationResult(checked.outcome, workflowUrl);
+    return { ...result, fields: { ...result.fields, runId, request, joined } };
   }
   return {
     exitCode: exitCodes.ok,
@@ -105,18 +118,28 @@ async function show(context: Context, text: string): Promise<CommandResult> {
   };
 }
 
+/** Refusals of migrations that have finished copying: listed, but no failure of the command. */
+const tooLateCodes: readonly FailureCode[] = [
+  'migration/past-return', 'migration/unknown', 'migration/cancelled'];
+
 /** Runs `send` on an evacuation. `done` names its commands in the output. */
 async function command(context: Context, text: string, { done, send }: {
   readonly done: readonly string[];
-  readonly send: (evacuation: Evacuation) => Promise<unknown>;
+  readonly send: (evacuation: Evacuation) => Promise<EvacuationStatus>;
 }): Promise<CommandResult> {
   const evacuation = await context.client.evacuations.get(text);
-  await send(evacuation);
+  const { refused = [] } = await send(evacuation);
   const { id, host } = evacuation;
+  const failure = refused.find((one) => !tooLateCodes.includes(one.failure.code))?.failure;
   return {
-    exitCode: exitCodes.ok,
-    fields: { workflowId: id, host, done },
-    lines: [`${id}: ${done.join(', ')}`],
+    exitCode: failure === undefined ? exitCodes.ok : exitCodeOfFailure(failure.code),
+    fields: { workflowId: id, host, done, refused, ...(failure === undefined ? {} : { failure }) },
+    lines: [
+      `${id}: ${done.join(', ')}`,
+      ...refused.map(({ vm, command: kind, failure: { code, detail } }) =>
+        `  the migration of ${vm} refused ${kind}: ${code}: ${detail}`),
+      ...(failure === undefined ? [] : ['  it applies to all others; repeat it for these']),
+    ],
   };
 }
 

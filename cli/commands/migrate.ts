@@ -24,35 +24,41 @@ interface Flags extends MigrateOptions {
 export const linksOf = ({ id, runId, url }: Migration): MigrationLinks =>
   ({ workflowId: id, runId, workflowUrl: url });
 
+/** The result after Ctrl-C. */
+const stillRunning = (migration: Migration): CommandResult => ({
+  exitCode: exitCodes.interrupted,
+  fields: { outcome: 'running', ...linksOf(migration) },
+  lines: ['', `the migration continues; watch it with: novacron migration watch ${migration.id}`],
+});
+
 /** Follows a migration and returns its summary. Ctrl-C stops watching and leaves it running. */
 export async function watchToEnd(context: Context, migration: Migration): Promise<CommandResult> {
   const display = new ProgressDisplay(context.world.stderr, context.world.now);
   const outcome = await untilInterrupted(context, (signal) => migration.wait({
     signal, onProgress: (progress) => display.show(progress, migration.id),
   })).finally(() => display.end());
-  if (outcome !== null) return migrationResult(outcome, linksOf(migration));
-  return {
-    exitCode: exitCodes.interrupted,
-    fields: { outcome: 'running', ...linksOf(migration) },
-    lines: ['', `the migration continues; watch it with: novacron migration watch ${migration.id}`],
-  };
+  return outcome === null ? stillRunning(migration) : migrationResult(outcome, linksOf(migration));
 }
 
 /**
  * Starts the migration, or joins the one with the same request id. `watch` follows it to its end;
- * `plan` only estimates it.
+ * otherwise the command returns after the preflight. `plan` only estimates it.
  */
 export async function migrate(
   context: Context, vm: string, { watch, plan, ...options }: Flags,
 ): Promise<CommandResult> {
   if (plan === true) return planCommand(context, vm, options);
-  const migration = await context.client.migrations.start(vm, options);
+  const migration = await context.client.migrations.submit(vm, options);
   const { id, url } = migration;
   if (watch === true) {
     context.world.stderr.write(`${id}${url === null ? '' : `  ${url}`}\n`);
     return watchToEnd(context, migration);
   }
   const target = options.to.split('/').at(-1);
+  const checked = await untilInterrupted(context,
+    async (signal) => ({ outcome: await migration.preflight(signal) }));
+  if (checked === null) return stillRunning(migration);
+  if (checked.outcome !== null) return migrationResult(checked.outcome, linksOf(migration));
   return {
     exitCode: exitCodes.ok,
     fields: { outcome: 'running', ...linksOf(migration), vm, target },

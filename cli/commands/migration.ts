@@ -45,6 +45,9 @@ function statusLines(
       + `${cap === 0 ? 'unlimited' : `${cap} B/s`}`
       + (policy.sharePercent === undefined ? '' : `, share ${policy.sharePercent} %`)
       + `, ${policy.laneCount} lanes`,
+    ...(status.deadlineAtMs === undefined ? [] : [`  deadline ${time(status.deadlineAtMs)}`]),
+    ...(status.lastRefusal === undefined ? []
+      : [`  refused: ${status.lastRefusal.code}: ${status.lastRefusal.detail}`]),
     ...(status.pointOfNoReturnPassed ? ['  past the point of no return'] : []),
     ...(advice === null ? [] : adviceLines(advice).map((line) => `  ${line}`)),
   ];
@@ -87,7 +90,7 @@ export function addMigrationCommands(program: Command, context: Context): void {
   const { act, client } = context;
   const migration = program.command('migration').description('watch and control live migrations');
   const one = '<migration>';
-  const about = 'MIGRATION is its id, or a VM name for that VM\'s running or latest migration.';
+  const about = 'MIGRATION is a workflow id, or a VM name for its running or latest migration.';
   act(migration.command('list').description('list migrations, newest first')
     .option('--vm <vm>', 'only of this VM').option('--open', 'only running ones')
     .option('--limit <count>', 'maximum number of rows', '50'),
@@ -105,7 +108,8 @@ export function addMigrationCommands(program: Command, context: Context): void {
   (text: string) => command(context, text, { done: ['cancel'], send: (it) => it.cancel() }));
   act(migration.command(`set ${one}`).description('change limits of a running migration')
     .option('--bandwidth <rate>', 'limit for memory and disks together, e.g. 100MB, or none')
-    .option('--downtime-budget <time>', 'longest downtime to aim for, e.g. 100ms'),
+    .option('--downtime-budget <time>', 'longest downtime to aim for, e.g. 100ms')
+    .option('--deadline <time>', 'new deadline, counted from now, e.g. 12h'),
   async (text: string, options: MigrationSettings) => command(context, text, {
     done: settingCommands(options, context.optionName).map(({ kind }) => kind),
     send: (it) => it.set(options),

@@ -64,6 +64,8 @@ async function failback(
       ...(rows.length === 0 ? failure === null ? [`no VM of site ${site} is here`] : []
         : table(['VM', 'RESULT'], rows.map((row) => [row.vm, row.failure === null
           ? `stopped; ${site} may start it` : `${row.failure.code}: ${row.failure.detail}`]))),
+      ...rows.flatMap(({ vm, warning }) => (warning === undefined ? []
+        : [`warning: the files of ${vm} remain: ${warning.code}: ${warning.detail}`])),
     ],
   };
 }

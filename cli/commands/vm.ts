@@ -67,7 +67,8 @@ function lifecycleResult(outcome: VmResult): CommandResult {
         ...(outcome.parts === undefined ? [] : [`  ${failoverPartsText(outcome.parts)}`])] };
     case 'cancelled':
       return { exitCode: exitCodes.cancelled, fields,
-        lines: [`${step} of ${outcome.vm} was cancelled`] };
+        lines: [`${step} of ${outcome.vm} was cancelled`, ...outcome.compensationFailures.map(
+          ({ code, detail }) => `  left behind: ${code}: ${detail}`)] };
     case 'failed':
       return { exitCode: exitCodeOfFailure(outcome.failure.code), fields,
         lines: [...failureLines(outcome.failure),

@@ -1,14 +1,8 @@
 /**
- * What a client does with the evacuation of a host: start or join, command, look, wait. One runs a
- * host at a time; the same request joins it, another one is refused with the running request.
+ * Client for evacuations: start or join, command, view and wait. A host has one at a time; the same
+ * request joins it, and another is refused.
  */
-import {
-  WorkflowExecutionAlreadyStartedError, WorkflowUpdateFailedError,
-} from '@temporalio/client';
-import type { Client, WorkflowHandle } from '@temporalio/client';
-import {
-  defineSearchAttributeKey, SearchAttributeType, TypedSearchAttributes,
-} from '@temporalio/common';
+import type { Client } from '@temporalio/client';
 import { evacuateHostType, evacuationMessages } from '../../contracts/evacuation.ts';
 import type {
   EvacuateHostInput, EvacuationCommand, EvacuationOutcome, EvacuationStatus,
@@ -16,19 +10,16 @@ import type {
 import { evacuationProgress } from '../../contracts/evacuation-progress.ts';
 import type { EvacuationProgress } from '../../contracts/evacuation-progress.ts';
 import { CodedError } from '../../contracts/failures.ts';
-import {
-  controlTaskQueue, evacuationId, evacuationRequestLengthMax,
-} from '../../contracts/identity.ts';
+import { evacuationId, evacuationRequestLengthMax } from '../../contracts/identity.ts';
 import type { HostName, MigrationId } from '../../contracts/identity.ts';
-import { timing } from '../../contracts/limits.ts';
-import { migrationSearchAttributes } from '../../contracts/migration.ts';
 import type { MigrationStatus } from '../../contracts/migration.ts';
-import { codedError, viewMigration } from './migration.ts';
+import { viewMigration } from './migration.ts';
+import { codedError, keywords, outcomeHandle, startRun } from './runs.ts';
+import type { OutcomeHandle } from './runs.ts';
 
-type EvacuationHandle =
-  WorkflowHandle<(input: EvacuateHostInput) => Promise<EvacuationOutcome>>;
+type EvacuationHandle = OutcomeHandle<EvacuationOutcome>;
 
-/** As `codedError`, of a workflow that is not there: evacuation/unknown. */
+/** Like `codedError`, but a missing workflow is evacuation/unknown. */
 function evacuationError(error: unknown, host: HostName): unknown {
   const coded = codedError(error, evacuationId(host));
   return coded instanceof CodedError && coded.code === 'migration/unknown'
@@ -36,8 +27,8 @@ function evacuationError(error: unknown, host: HostName): unknown {
 }
 
 /**
- * Starts it, or joins it where the same request runs. Begun again after its end it looks at the
- * host anew. Failures: evacuation/open with the request that runs, input/invalid.
+ * Starts the evacuation, or joins the same running request. After its end the same request reads
+ * the host's VMs again. Failures: evacuation/open with the running request, input/invalid.
  */
 export async function startEvacuation(
   client: Client, input: EvacuateHostInput,
@@ -48,29 +39,13 @@ export async function startEvacuation(
     throw new CodedError('input/invalid',
       `the request id of an evacuation has at most ${evacuationRequestLengthMax} characters`);
   }
-  const keyword = (name: string, value: string) =>
-    ({ key: defineSearchAttributeKey(name, SearchAttributeType.KEYWORD), value });
-  try {
-    const handle: EvacuationHandle = await client.workflow.start(evacuateHostType, {
-      workflowId,
-      taskQueue: controlTaskQueue,
-      args: [input],
-      workflowTaskTimeout: timing.workflowTaskTimeoutMs,
-      workflowIdConflictPolicy: 'FAIL',
-      workflowIdReusePolicy: 'ALLOW_DUPLICATE',
-      staticSummary: `evacuate ${host}`,
-      typedSearchAttributes: new TypedSearchAttributes([
-        keyword(migrationSearchAttributes.source, host),
-        keyword(migrationSearchAttributes.outcome, 'running'),
-      ]),
-    });
-    return { handle, joined: false };
-  } catch (error) {
-    if (!(error instanceof WorkflowExecutionAlreadyStartedError)) {
-      throw evacuationError(error, host);
-    }
-  }
-  const handle: EvacuationHandle = client.workflow.getHandle(workflowId);
+  const started = await startRun<EvacuationOutcome>(client, {
+    type: evacuateHostType, input, workflowId, staticSummary: `evacuate ${host}`,
+    workflowIdConflictPolicy: 'FAIL', workflowIdReusePolicy: 'ALLOW_DUPLICATE',
+    typedSearchAttributes: keywords({ source: host, outcome: 'running' }),
+  });
+  if (started !== null) return { handle: started, joined: false };
+  const handle: EvacuationHandle = outcomeHandle(client, workflowId);
   const running = await evacuationStatus(client, host);
   if (running.request === request) return { handle, joined: true };
   throw new CodedError('evacuation/open', `${workflowId}, request ${running.request}`);
@@ -86,7 +61,7 @@ export async function evacuationStatus(client: Client, host: HostName): Promise<
   }
 }
 
-/** The whole and each of its running moves, with the figures of their newest heartbeats. */
+/** An evacuation and its running migrations, with their newest heartbeats. */
 export interface EvacuationView {
   readonly status: EvacuationStatus;
   readonly moves: ReadonlyMap<MigrationId, MigrationStatus>;
@@ -95,7 +70,7 @@ export interface EvacuationView {
   readonly closedAs: string | null;
 }
 
-/** Costs two calls a running move: for a look a second. Failure: evacuation/unknown. */
+/** Makes two calls per running migration. Failure: evacuation/unknown. */
 export async function viewEvacuation(client: Client, host: HostName): Promise<EvacuationView> {
   const [status, { status: { name } }] = await Promise.all([
     evacuationStatus(client, host),
@@ -104,7 +79,7 @@ export async function viewEvacuation(client: Client, host: HostName): Promise<Ev
   const running = status.rows.flatMap(({ state, migration }) =>
     state === 'moving' && migration !== null ? [migration] : []);
   const views = await Promise.all(running.map(async (migration) => {
-    // A move that has just begun or ended is told by its row alone.
+    // A migration that has just started or ended is shown by its row alone.
     const view = await viewMigration(client, migration).catch(() => null);
     return view === null ? [] : [[migration, view.status] as const];
   }));
@@ -115,39 +90,24 @@ export async function viewEvacuation(client: Client, host: HostName): Promise<Ev
   };
 }
 
-const updateNames: Readonly<Record<EvacuationCommand['kind'], string>> = {
-  'pause': evacuationMessages.pause,
-  'resume': evacuationMessages.resume,
-  'cancel': evacuationMessages.cancel,
-  'set-bandwidth': evacuationMessages.setBandwidth,
-  'set-concurrency': evacuationMessages.setConcurrency,
-};
-
-/** Gives a command; answers the status after it took effect. Failures: the refusal's code. */
+/**
+ * Sends a command and returns the status after it, whose `refused` lists the migrations that did
+ * not apply it. Throws the evacuation's own refusal.
+ */
 export async function commandEvacuation(
   client: Client, host: HostName, command: EvacuationCommand,
 ): Promise<EvacuationStatus> {
   const { kind, ...rest } = command;
   try {
     return await client.workflow.getHandle(evacuationId(host))
-      .executeUpdate<EvacuationStatus, [object]>(updateNames[kind], { args: [rest] });
+      .executeUpdate<EvacuationStatus, [object]>(kind, { args: [rest] });
   } catch (error) {
-    throw evacuationError(error instanceof WorkflowUpdateFailedError ? error.cause : error, host);
+    throw evacuationError(error, host);
   }
 }
 
 /** Waits for the outcome. Failures: evacuation/unknown; terminated: migration/cancelled. */
-export async function evacuationOutcome(
-  client: Client, host: HostName,
-): Promise<EvacuationOutcome> {
-  const handle: EvacuationHandle = client.workflow.getHandle(evacuationId(host));
-  try {
-    return await handle.result();
-  } catch (error) {
-    if (error instanceof Error && error.cause instanceof Error
-      && error.cause.name === 'TerminatedFailure') {
-      throw new CodedError('migration/cancelled', `${evacuationId(host)} was terminated`, error);
-    }
+export const evacuationOutcome = (client: Client, host: HostName): Promise<EvacuationOutcome> =>
+  outcomeHandle<EvacuationOutcome>(client, evacuationId(host)).result().catch((error: unknown) => {
     throw evacuationError(error, host);
-  }
-}
+  });

@@ -3,7 +3,7 @@ import type { Client } from '@temporalio/client';
 import { hearHostsType } from '../../contracts/gossip-view.ts';
 import type { GossipViewInput, GossipView } from '../../contracts/gossip-view.ts';
 import { hearHostsId } from '../../contracts/identity.ts';
-import { runWorkflow } from './run-workflow.ts';
+import { runWorkflow } from './runs.ts';
 
 /** Hosts get two seconds; the timeout also covers a missing control worker. */
 const answerMsMax = 4_000;

@@ -1,7 +1,5 @@
 /** Client for host and site failovers: start or join, query, wait. */
-import { WorkflowExecutionAlreadyStartedError } from '@temporalio/client';
-import type { Client, WorkflowHandle } from '@temporalio/client';
-import { CodedError } from '../../contracts/failures.ts';
+import type { Client } from '@temporalio/client';
 import {
   failoverHostType, failoverId, failoverSiteType, hostFailoverMessages,
 } from '../../contracts/host-failover.ts';
@@ -9,12 +7,8 @@ import type {
   FailoverHostInput, FailoverOutcome, FailoverSiteInput, FailoverStatus, HostFailoverRow,
   OfHost, OfSite,
 } from '../../contracts/host-failover.ts';
-import { controlTaskQueue } from '../../contracts/identity.ts';
-import { timing } from '../../contracts/limits.ts';
 import { failoverOutcome } from './lifecycle.ts';
-import { codedError } from './migration.ts';
-
-type FailoverHandle<Of> = WorkflowHandle<() => Promise<FailoverOutcome & Of>>;
+import { codedError, outcomeOf, startRun } from './runs.ts';
 
 /**
  * Starts the failover, or joins the running one, which keeps its own policy. After its end, a new
@@ -23,23 +17,13 @@ type FailoverHandle<Of> = WorkflowHandle<() => Promise<FailoverOutcome & Of>>;
 export async function startFailover(
   client: Client, input: FailoverHostInput | FailoverSiteInput,
 ): Promise<{ readonly joined: boolean }> {
-  const workflowId = failoverId(input);
   const isOfHost = 'host' in input;
-  try {
-    await client.workflow.start(isOfHost ? failoverHostType : failoverSiteType, {
-      workflowId,
-      taskQueue: controlTaskQueue,
-      args: [input],
-      workflowTaskTimeout: timing.workflowTaskTimeoutMs,
-      workflowIdConflictPolicy: 'FAIL',
-      workflowIdReusePolicy: 'ALLOW_DUPLICATE',
-      staticSummary: `failover of ${isOfHost ? input.host : `site ${input.site}`}`,
-    });
-    return { joined: false };
-  } catch (error) {
-    if (error instanceof WorkflowExecutionAlreadyStartedError) return { joined: true };
-    throw codedError(error, workflowId);
-  }
+  const started = await startRun(client, {
+    type: isOfHost ? failoverHostType : failoverSiteType, input, workflowId: failoverId(input),
+    workflowIdConflictPolicy: 'FAIL', workflowIdReusePolicy: 'ALLOW_DUPLICATE',
+    staticSummary: `failover of ${isOfHost ? input.host : `site ${input.site}`}`,
+  });
+  return { joined: started === null };
 }
 
 /** Status of the running or last failover. Failures: migration/unknown, temporal/unreachable. */
@@ -69,19 +53,8 @@ async function rowWithParts(client: Client, row: HostFailoverRow): Promise<HostF
 export async function outcomeOfFailover<Of extends OfHost | OfSite>(
   client: Client, of: Of,
 ): Promise<FailoverOutcome & Of> {
-  const workflowId = failoverId(of);
-  const handle: FailoverHandle<Of> = client.workflow.getHandle(workflowId);
-  try {
-    const outcome = await handle.result();
-    const rows = await client.withDeadline(Date.now() + partsMsMax, () =>
-      Promise.all(outcome.rows.map((row) => rowWithParts(client, row))));
-    return { ...outcome, rows };
-  } catch (error) {
-    if (error instanceof Error && error.cause instanceof Error
-      && error.cause.name === 'TerminatedFailure') {
-      throw new CodedError('migration/cancelled', `${workflowId} was terminated; what it has begun `
-        + 'ends by itself, and the same command goes on', error);
-    }
-    throw codedError(error, workflowId);
-  }
+  const outcome = await outcomeOf<FailoverOutcome & Of>(client, failoverId(of));
+  const rows = await client.withDeadline(Date.now() + partsMsMax, () =>
+    Promise.all(outcome.rows.map((row) => rowWithParts(client, row))));
+  return { ...outcome, rows };
 }

@@ -1,11 +1,7 @@
 /** Client for the lifecycle workflows: start or join a request, and wait for its outcome. */
-import { WorkflowExecutionAlreadyStartedError } from '@temporalio/client';
 import type { Client } from '@temporalio/client';
-import {
-  controlTaskQueue, failoverRequest, lifecycleWorkflowId,
-} from '../../contracts/identity.ts';
+import { failoverRequest, lifecycleWorkflowId } from '../../contracts/identity.ts';
 import type { VmName } from '../../contracts/identity.ts';
-import { timing } from '../../contracts/limits.ts';
 import {
   createVmType, deleteVmType, failoverVmType, resolveVmType, startVmType, stopVmType,
 } from '../../contracts/vm-lifecycle.ts';
@@ -15,7 +11,7 @@ import type {
 } from '../../contracts/vm-lifecycle.ts';
 import { pollUntil } from '../../lib/poll.ts';
 import { heartbeatDetail } from './heartbeat.ts';
-import { codedError } from './migration.ts';
+import { outcomeOf, startOnce, startRun } from './runs.ts';
 
 const types = {
   create: createVmType, delete: deleteVmType, start: startVmType, stop: stopVmType,
@@ -38,23 +34,10 @@ export async function startLifecycle(client: Client, request: LifecycleRequest):
   const { step, input } = request;
   const vm = vmOf(request);
   const workflowId = lifecycleWorkflowId(step, vm, input.request);
-  try {
-    await client.workflow.start(types[step], {
-      workflowId,
-      taskQueue: controlTaskQueue,
-      args: [input],
-      workflowTaskTimeout: timing.workflowTaskTimeoutMs,
-      workflowIdConflictPolicy: 'USE_EXISTING',
-      // A failover that did not come about is tried again under its one name.
-      workflowIdReusePolicy: step === 'failover'
-        ? 'ALLOW_DUPLICATE' : 'ALLOW_DUPLICATE_FAILED_ONLY',
-      staticSummary: `${step} ${vm}`,
-    });
-  } catch (error) {
-    if (!(error instanceof WorkflowExecutionAlreadyStartedError)) {
-      throw codedError(error, workflowId);
-    }
-  }
+  const run = { type: types[step], input, workflowId, staticSummary: `${step} ${vm}` };
+  // An unsuccessful failover is retried under the same id.
+  await (step !== 'failover' ? startOnce(client, run) : startRun(client, {
+    ...run, workflowIdConflictPolicy: 'USE_EXISTING', workflowIdReusePolicy: 'ALLOW_DUPLICATE' }));
   return workflowId;
 }
 
@@ -62,13 +45,7 @@ export async function startLifecycle(client: Client, request: LifecycleRequest):
 export async function failoverOutcome(
   client: Client, { vm, epoch }: { readonly vm: VmName; readonly epoch: number },
 ): Promise<LifecycleOutcome> {
-  const workflowId = lifecycleWorkflowId('failover', vm, failoverRequest(epoch));
-  const begun = client.workflow.getHandle<() => Promise<LifecycleOutcome>>(workflowId);
-  try {
-    return await begun.result();
-  } catch (error) {
-    throw codedError(error, workflowId);
-  }
+  return outcomeOf(client, lifecycleWorkflowId('failover', vm, failoverRequest(epoch)));
 }
 
 /** Reports the progress of a creation's image copy every second, until `signal` aborts. */
@@ -95,15 +72,12 @@ export async function runLifecycle(
   onProgress?: (progress: CreateProgress) => void,
 ): Promise<{ readonly workflowId: string; readonly outcome: LifecycleOutcome }> {
   const workflowId = await startLifecycle(client, request);
-  const join = client.workflow.getHandle<() => Promise<LifecycleOutcome>>(workflowId);
   const ended = new AbortController();
   if (onProgress !== undefined && request.step === 'create') {
     void followCreation(client, workflowId, { onProgress, signal: ended.signal });
   }
   try {
-    return { workflowId, outcome: await join.result() };
-  } catch (error) {
-    throw codedError(error, workflowId);
+    return { workflowId, outcome: await outcomeOf(client, workflowId) };
   } finally {
     ended.abort();
   }

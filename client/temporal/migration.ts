@@ -1,24 +1,12 @@
-/**
- * What a client does with moves: start or join, command, watch, wait. The rules of ids are here and
- * nowhere else: the same request joins, a finished request answers its outcome again.
- */
+/** Client for migrations: start or join, command, view and wait. */
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
-import {
-  ServiceError, WorkflowExecutionAlreadyStartedError, WorkflowNotFoundError,
-  WorkflowUpdateFailedError,
-} from '@temporalio/client';
-import type { Client, WorkflowHandle } from '@temporalio/client';
-import {
-  defineSearchAttributeKey, SearchAttributeType, TypedSearchAttributes,
-} from '@temporalio/common';
-import { CodedError, readFailure } from '../../contracts/failures.ts';
-import { controlTaskQueue, migrationId, moveWorkflowId } from '../../contracts/identity.ts';
+import { ServiceError } from '@temporalio/client';
+import type { Client } from '@temporalio/client';
+import { migrationId, moveWorkflowId } from '../../contracts/identity.ts';
 import type { MigrationId } from '../../contracts/identity.ts';
 import { timing } from '../../contracts/limits.ts';
-import {
-  migrateVmType, migrationMessages, migrationSearchAttributes,
-} from '../../contracts/migration.ts';
+import { migrateVmType, migrationMessages } from '../../contracts/migration.ts';
 import type { CheckProgress } from '../../contracts/migration/verification.ts';
 import {
   checkPercent, neverFalling, percentOf, refinedPhase,
@@ -27,10 +15,12 @@ import type {
   MigrateVmInput, MigrationOutcome, MigrationStatus, SessionCommand, SessionProgress,
 } from '../../contracts/migration.ts';
 import { heartbeatDetail, type PendingActivity } from './heartbeat.ts';
+import { codedError, keywords, outcomeOf, startOnce } from './runs.ts';
+import type { OutcomeHandle } from './runs.ts';
 
-type MigrationHandle = WorkflowHandle<(input: MigrateVmInput) => Promise<MigrationOutcome>>;
+type MigrationHandle = OutcomeHandle<MigrationOutcome>;
 
-/** The move's own activities, whose heartbeats carry SessionProgress. */
+/** Activities whose heartbeats carry SessionProgress. */
 const copyingActivities = ['copyDisk', 'copyMemoryAndSwitchOver'];
 /** The one whose heartbeats carry CheckProgress. */
 const checkingActivity = 'verifyTarget';
@@ -39,61 +29,21 @@ const checkingActivity = 'verifyTarget';
 const commandAttemptsMax = 3;
 const commandRetryMs = 250;
 
-const updateNames: Readonly<Record<SessionCommand['kind'], string>> = {
-  'pause': migrationMessages.pause,
-  'resume': migrationMessages.resume,
-  'cancel': migrationMessages.cancel,
-  'set-bandwidth': migrationMessages.setBandwidth,
-  'set-downtime-budget': migrationMessages.setDowntimeBudget,
-  'post-copy-now': migrationMessages.postCopyNow,
-};
-
-/** The coded failure inside an error of Temporal's client, else the error itself. */
-export function codedError(error: unknown, context: string): unknown {
-  if (error instanceof ServiceError) {
-    return new CodedError('temporal/unreachable', `${context}: ${error.message}`, error);
-  }
-  if (error instanceof WorkflowNotFoundError) return new CodedError('migration/unknown', context);
-  const failure = readFailure(error);
-  return failure === null ? error : new CodedError(failure.code, failure.detail, error);
-}
-
-/**
- * Starts the move, joins it where the same request already runs, or answers the handle of the
- * finished one. A request whose workflow was terminated or failed starts again under its id.
- */
+/** Starts the migration, or joins the same request, whether it is running or finished. */
 export async function startMigration(
   client: Client,
   input: MigrateVmInput,
 ): Promise<{ readonly handle: MigrationHandle; readonly migration: MigrationId }> {
-  const migration = migrationId(input.vm, input.request);
-  const keyword = (name: string, value: string) =>
-    ({ key: defineSearchAttributeKey(name, SearchAttributeType.KEYWORD), value });
-  try {
-    const handle: MigrationHandle = await client.workflow.start(migrateVmType, {
-      workflowId: migration,
-      taskQueue: controlTaskQueue,
-      args: [input],
-      workflowTaskTimeout: timing.workflowTaskTimeoutMs,
-      workflowIdConflictPolicy: 'USE_EXISTING',
-      workflowIdReusePolicy: 'ALLOW_DUPLICATE_FAILED_ONLY',
-      staticSummary: `${input.vm} to ${input.target}`,
-      typedSearchAttributes: new TypedSearchAttributes([
-        keyword(migrationSearchAttributes.vm, input.vm),
-        keyword(migrationSearchAttributes.target, input.target),
-        keyword(migrationSearchAttributes.outcome, 'running'),
-      ]),
-    });
-    return { handle, migration };
-  } catch (error) {
-    if (!(error instanceof WorkflowExecutionAlreadyStartedError)) {
-      throw codedError(error, migration);
-    }
-    return { handle: client.workflow.getHandle(migration), migration };
-  }
+  const { vm, target, request } = input;
+  const migration = migrationId(vm, request);
+  const handle = await startOnce<MigrationOutcome>(client, {
+    type: migrateVmType, input, workflowId: migration, staticSummary: `${vm} to ${target}`,
+    typedSearchAttributes: keywords({ vm, target, outcome: 'running' }),
+  });
+  return { handle, migration };
 }
 
-/** Gives a command; answers the status after it took effect. Failures: the refusal's code. */
+/** Sends a command and returns the status after it took effect. Throws its refusal. */
 export async function commandMigration(
   client: Client,
   migration: MigrationId,
@@ -101,17 +51,15 @@ export async function commandMigration(
 ): Promise<MigrationStatus> {
   const { kind, ...rest } = command;
   const handle = client.workflow.getHandle(moveWorkflowId(migration));
-  // The same id again is the same update, so a call whose answer was lost may be repeated; a move
-  // is cancelled once, however often that is asked for.
+  // The update id makes a repeated call safe, and a repeated cancel the same update.
   const updateId = kind === 'cancel' ? kind : randomUUID();
   const options = { args: [rest] as [object], updateId };
   for (let attempt = 1; ; attempt += 1) {
     try {
-      return await handle.executeUpdate<MigrationStatus, [object]>(updateNames[kind], options);
+      return await handle.executeUpdate<MigrationStatus, [object]>(kind, options);
     } catch (error) {
       if (!(error instanceof ServiceError) || attempt === commandAttemptsMax) {
-        const told = error instanceof WorkflowUpdateFailedError ? error.cause : error;
-        throw codedError(told, migration);
+        throw codedError(error, migration);
       }
       await sleep(commandRetryMs);
     }
@@ -130,27 +78,27 @@ export interface MigrationView {
   readonly lastFailure: string | null;
 }
 
-/** What the last heartbeat said, with the estimate as it stands now. */
-async function lastTold<Told extends { readonly etaMs: number | null }>(
+/** The progress in an activity's last heartbeat, with its ETA brought up to date. */
+async function lastHeartbeat<Progress extends { readonly etaMs: number | null }>(
   client: Client, step: PendingActivity | undefined,
-): Promise<Told | null> {
-  const told = await heartbeatDetail<Told>(client, step);
+): Promise<Progress | null> {
+  const progress = await heartbeatDetail<Progress>(client, step);
   const { seconds, nanos } = step?.lastHeartbeatTime ?? {};
-  const toldAtMs = Number(seconds ?? 0) * 1e3 + (nanos ?? 0) / 1e6;
-  return told === null || toldAtMs === 0 ? told : agedEta(told, Date.now() - toldAtMs);
+  const sentAtMs = Number(seconds ?? 0) * 1e3 + (nanos ?? 0) / 1e6;
+  return progress === null || sentAtMs === 0
+    ? progress : agedEta(progress, Date.now() - sentAtMs);
 }
 
 /**
- * The estimate as it stands now: a heartbeat is up to a second old, and the ETA of a short move
- * would be wrong by that. Temporal's clock stamped it and ours reads it, so a difference between
- * the two counts as age, up to the limit.
+ * Subtracts a heartbeat's age from its ETA; up to a second matters in a short migration. The age is
+ * capped because it includes the offset between Temporal's clock and ours.
  */
-export function agedEta<Told extends {
+export function agedEta<Progress extends {
   readonly etaMs: number | null; readonly paused?: boolean;
-}>(told: Told, ageMs: number): Told {
-  if (told.etaMs === null || told.paused === true) return told;
+}>(progress: Progress, ageMs: number): Progress {
+  if (progress.etaMs === null || progress.paused === true) return progress;
   const age = Math.min(Math.max(0, ageMs), timing.heartbeatTimeoutMs);
-  return { ...told, etaMs: Math.max(0, told.etaMs - age) };
+  return { ...progress, etaMs: Math.max(0, progress.etaMs - age) };
 }
 
 /** Phase and percent as the newer figures have them. */
@@ -165,24 +113,23 @@ const withCheck = (status: MigrationStatus, check: CheckProgress | null): Migrat
     : { ...status, percent: neverFalling(status.percent, checkPercent(check)) };
 
 /**
- * The workflow's status with the figures of the newest heartbeat, which the workflow does not see.
- * Percent may fall between two calls when the guest dirties faster than is sent: who watches keeps
- * the largest. As often as one likes: a client asks about a move once at a time, because while no
- * control worker answers looks would wait by the hundred, to be answered before the move goes on.
+ * The workflow's status with the newest heartbeat's progress, which the workflow does not see.
+ * Percent may fall between calls if the guest dirties memory faster than it is sent. Concurrent
+ * calls share one query: without a control worker, queries would pile up and delay the migration.
  * Failure: migration/unknown.
  */
 export function viewMigration(client: Client, migration: MigrationId): Promise<MigrationView> {
-  const asked = looks.get(client) ?? new Map<MigrationId, Promise<MigrationView>>();
-  looks.set(client, asked);
+  const asked = pendingViews.get(client) ?? new Map<MigrationId, Promise<MigrationView>>();
+  pendingViews.set(client, asked);
   const known = asked.get(migration);
   if (known !== undefined) return known;
-  const look = askView(client, migration).finally(() => asked.delete(migration));
-  asked.set(migration, look);
-  return look;
+  const view = askView(client, migration).finally(() => asked.delete(migration));
+  asked.set(migration, view);
+  return view;
 }
 
-/** Looks that wait for their answer. */
-const looks = new WeakMap<Client, Map<MigrationId, Promise<MigrationView>>>();
+/** Queries in flight. */
+const pendingViews = new WeakMap<Client, Map<MigrationId, Promise<MigrationView>>>();
 
 async function askView(client: Client, migration: MigrationId): Promise<MigrationView> {
   const handle = client.workflow.getHandle(moveWorkflowId(migration));
@@ -196,9 +143,9 @@ async function askView(client: Client, migration: MigrationId): Promise<Migratio
       ({ activityType }) => copyingActivities.includes(activityType?.name ?? ''),
     );
     const failing = pending.find(({ lastFailure }) => (lastFailure ?? null) !== null);
-    const progress = await lastTold<SessionProgress>(client, copying);
+    const progress = await lastHeartbeat<SessionProgress>(client, copying);
     const checking = pending.find(({ activityType }) => activityType?.name === checkingActivity);
-    const check = await lastTold<CheckProgress>(client, checking);
+    const check = await lastHeartbeat<CheckProgress>(client, checking);
     return {
       status: withCheck(progress === null ? status : withProgress(status, progress), check),
       check,
@@ -212,18 +159,6 @@ async function askView(client: Client, migration: MigrationId): Promise<Migratio
 }
 
 /** Waits for the outcome. Failures: migration/unknown; terminated: migration/cancelled. */
-export async function migrationOutcome(
-  client: Client,
-  migration: MigrationId,
-): Promise<MigrationOutcome> {
-  const handle: MigrationHandle = client.workflow.getHandle(moveWorkflowId(migration));
-  try {
-    return await handle.result();
-  } catch (error) {
-    if (error instanceof Error && error.cause instanceof Error
-      && error.cause.name === 'TerminatedFailure') {
-      throw new CodedError('migration/cancelled', `${migration} was terminated`, error);
-    }
-    throw codedError(error, migration);
-  }
-}
+export const migrationOutcome = (
+  client: Client, migration: MigrationId,
+): Promise<MigrationOutcome> => outcomeOf(client, moveWorkflowId(migration));

@@ -3,7 +3,7 @@ import type { Client } from '@temporalio/client';
 import { planWorkflowId } from '../../contracts/identity.ts';
 import { planMoveType } from '../../contracts/migration/plan.ts';
 import type { MigrationPlan, PlanMigrationInput } from '../../contracts/migration/plan.ts';
-import { runWorkflow } from './run-workflow.ts';
+import { runWorkflow } from './runs.ts';
 
 /** Takes some seconds. Throws only for Temporal errors; the hosts' refusals are in the plan. */
 export const planMigration = (client: Client, input: PlanMigrationInput): Promise<MigrationPlan> =>

@@ -3,7 +3,7 @@ import type { Client } from '@temporalio/client';
 import { reprotectionId } from '../../contracts/identity.ts';
 import { reprotectVmType } from '../../contracts/sites/reprotection.ts';
 import type { ReprotectionOutcome, ReprotectVmInput } from '../../contracts/sites/reprotection.ts';
-import { runWorkflow } from './run-workflow.ts';
+import { runWorkflow } from './runs.ts';
 
 /** Runs it to its outcome, replacing an older request that still waits. */
 export const runReprotection = (

@@ -3,7 +3,7 @@ import type { Client } from '@temporalio/client';
 import { siteFailbackId } from '../../contracts/identity.ts';
 import { failbackSiteType } from '../../contracts/sites/failback.ts';
 import type { FailbackOutcome, FailbackSiteInput } from '../../contracts/sites/failback.ts';
-import { runWorkflow } from './run-workflow.ts';
+import { runWorkflow } from './runs.ts';
 
 /** Runs or joins the failback. After its end, a new run continues with the remaining VMs. */
 export const runFailback = (client: Client, input: FailbackSiteInput): Promise<FailbackOutcome> =>

@@ -7,7 +7,7 @@ import { limits } from '../limits.ts';
 import { formatBytes, parseBytes, parseDurationMs } from '../units.ts';
 
 /** Converts text with `parse`. Text that does not parse is left for the schema to refuse. */
-const fromText = (parse: (text: string) => unknown) => (value: unknown): unknown => {
+export const fromText = (parse: (text: string) => unknown) => (value: unknown): unknown => {
   try {
     return typeof value === 'string' ? parse(value) : value;
   } catch {

@@ -3,7 +3,6 @@
  * target's VMM exits, the ledger returns the VM to its source and ends that migration id. The
  * workflow then retries under a new id.
  */
-import type { Incarnation } from '../identity.ts';
 
 /** The interrupted switchovers of one request so far. */
 export interface InterruptedSwitchovers {
@@ -16,13 +15,3 @@ export interface InterruptedSwitchovers {
 export const interruptionSentence = ({ count, why }: InterruptedSwitchovers): string =>
   `${count === 1 ? 'a switchover was' : `${count} switchovers were`} interrupted and retried: `
     + why;
-
-/** State that a migration carries across continue-as-new. */
-export interface CarriedMigration {
-  /** Copies so far, over all switchover attempts. */
-  readonly attempts: number;
-  readonly percent: number;
-  readonly torn?: InterruptedSwitchovers | undefined;
-  /** The VMM whose memory is to be moved. */
-  readonly incarnation?: Incarnation | null;
-}

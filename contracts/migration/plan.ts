@@ -4,13 +4,14 @@ import type { HostName, MigrationId, RequestId, VmName } from '../identity.ts';
 import type { MigrationPolicy, SessionProgress, StepInput } from '../migration.ts';
 import type { MigrationPrediction } from './prediction.ts';
 import type { RunningVm } from '../runner.ts';
+import type { RunOptions } from '../run-end.ts';
 
 // ---- 1. names -------------------------------------------------------------------------------
 // Workflow id: identity.planWorkflowId(vm, request).
 export const planMoveType = 'planMove';
 
 // ---- 2. input and outcome -------------------------------------------------------------------
-export interface PlanMigrationInput {
+export interface PlanMigrationInput extends RunOptions {
   readonly version: 1;
   readonly vm: VmName;
   readonly target: HostName;

@@ -1,13 +1,14 @@
 /** Contract of the `failbackSite` workflow. */
 import type { FailureReport } from '../failures.ts';
 import type { HostName, SiteName, VmName } from '../identity.ts';
+import type { RunOptions } from '../run-end.ts';
 
 // ---- 1. names -------------------------------------------------------------------------------
 // Workflow id: identity.siteFailbackId(site).
 export const failbackSiteType = 'failbackSite';
 
 // ---- 2. input and outcome -------------------------------------------------------------------
-export interface FailbackSiteInput {
+export interface FailbackSiteInput extends RunOptions {
   readonly version: 1;
   /** Site that made the VMs, and gets them back. */
   readonly site: SiteName;
@@ -19,6 +20,8 @@ export interface FailbackRow {
   readonly vm: VmName;
   /** Why the other site may not begin it; null when it may. */
   readonly failure: FailureReport | null;
+  /** Set if its files could not be removed; the host's runner does that when it next starts. */
+  readonly warning?: FailureReport;
 }
 export interface FailbackOutcome {
   readonly version: 1;

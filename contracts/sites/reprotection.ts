@@ -2,13 +2,14 @@
 import type { FailureReport } from '../failures.ts';
 import type { SiteName, VmName } from '../identity.ts';
 import type { Standby } from './ownership.ts';
+import type { RunOptions } from '../run-end.ts';
 
 // ---- 1. names -------------------------------------------------------------------------------
 // Workflow id: identity.reprotectionId(vm): the newest request for a VM replaces the one before.
 export const reprotectVmType = 'reprotectVm';
 
 // ---- 2. input and outcome -------------------------------------------------------------------
-export interface ReprotectVmInput {
+export interface ReprotectVmInput extends RunOptions {
   readonly version: 1;
   readonly vm: VmName;
   /**

@@ -16,6 +16,7 @@ import type { HostView, Ledger } from '../../contracts/ownership.ts';
 import type { OwnSite } from '../../contracts/sites/ownership.ts';
 import { hearHosts } from '../../client/temporal/gossip-view.ts';
 import { commandMigration } from '../../client/temporal/migration.ts';
+import { runActivities } from '../../client/temporal/runs.ts';
 import type { RevocationList } from '../../lib/pki/revocation.ts';
 import { connectSite } from '../../client/site-client.ts';
 import { workerDataConverter } from '../../client/temporal/connection.ts';
@@ -68,7 +69,7 @@ export async function controlWorkerOptions(
     taskQueue: controlTaskQueue,
     workflowBundle: await workflowBundle(),
     activities: createControlActivities({
-      ledger, site, isWorkflowRunning: workflowRuns(client),
+      ledger, site, isWorkflowRunning: workflowRuns(client), runs: runActivities(client),
       commandMigration: async (migration, command) => {
         await commandMigration(client, migration, command);
       },

@@ -130,6 +130,9 @@ class NativeSourceSession implements SourceSession {
     guarded(() => this.#native.setDisksFree(free));
   }
 
+  setDeadline(remainingMs: number): void {
+    guarded(() => this.#native.setDeadline(checked(() => millis(remainingMs))));
+  }
   setDowntimeBudget(value: number): void {
     guarded(() => this.#native.setDowntimeBudget(checked(() => millis(value))));
   }

@@ -298,6 +298,8 @@ export interface SourceSession {
    */
   setDisksFree(free: boolean): void;
   setDowntimeBudget(downtimeBudgetMs: Millis): void;
+  /** Moves the deadline to this long from now. */
+  setDeadline(remainingMs: Millis): void;
   /**
    * Selects page compression: automatic (the fastest overall), or the named codec. Without this
    * call pages are sent uncompressed.

@@ -49,6 +49,34 @@ describe('migrate --plan', () => {
 });
 
 describe('migrate', () => {
+  it('waits for the preflight without --watch, and exits with its refusal', async () => {
+    const outcome = {
+      version: 1, kind: 'failed', migration, vm: 'nosuch', source: null, target: 'h2', runsOn: null,
+      failure: failureReport('vm/unknown', 'nosuch'), compensationFailures: [] } as never;
+    const phases = (['preflight', 'reserve', 'compensating'] as const).map((phase) => statusOf({ phase }));
+    const on = scene({ statuses: [...phases, statusOf({ phase: 'done', outcome })] });
+    const { code, last } = await novacron(on, 'migrate', 'nosuch', '--to', 'h2', '--json');
+    expect([code, last]).toMatchObject([3, { outcome: 'failed', failure: { code: 'vm/unknown' } }]);
+  });
+  it('prints the warnings of a completed migration', async () => {
+    const on = scene({ outcome: completedOf({ warnings: [failureReport('host/files', 'read-only')] }) });
+    expect((await novacron(on, 'migrate', 'db', '--to', 'h2', '--watch')).stdout)
+      .toContain('warning: host/files: read-only');
+  });
+  it('is listed as migrating, and commanded under the workflow id of its Schedule', async () => {
+    const on = scene({ entries: [entryOf({ phase: 'preparing', migration })] });
+    expect((await novacron(on, 'vm', 'list')).stdout).toMatch(/^db +migrating +h1/m);
+    const { last } = await novacron(on, 'migration', 'set', 'nightly:1', '--deadline', '48h', '--json');
+    expect(last).toMatchObject({ ok: true, workflowId: migration });
+    expect(on.commands).toEqual([{ kind: 'set-deadline', deadlineMs: 172_800_000 }]);
+  });
+  it('names the settings that were applied before one was refused', async () => {
+    const on = scene({ statuses: [statusOf(), new CodedError('migration/past-return', 'too late')] });
+    const { code, last } = await novacron(
+      on, 'migration', 'set', migration, '--bandwidth', '1M', '--deadline', '1h', '--json');
+    expect([code, last]).toMatchObject(
+      [3, { failure: { detail: 'set-deadline: too late (already applied: set-bandwidth)' } }]);
+  });
   it('to a host of another site needs to know where that listens', async () => {
     const on = scene();
     const move = (...more: string[]) => novacron(on, 'migrate', 'db', '--json', ...more);
@@ -72,7 +100,7 @@ describe('migrate', () => {
       policy: { postCopy: 'never', downtimeBudgetMs: 100 } });
   });
   it('takes policy flags in the units people write', async () => {
-    const on = scene({ statuses: [statusOf({ phase: 'preflight' })] });
+    const on = scene();
     await novacron(on, 'migrate', 'db', '--to', 'h2', '--request', 'r1', '--bandwidth', '125MB/s',
       '--downtime-budget', '50', '--post-copy', 'never', '--deadline', '10m', '--lanes', '4',
       '--mode', 'internet', '--share', '40%');

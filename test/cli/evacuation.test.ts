@@ -5,7 +5,7 @@ import type { EvacuationOutcome, EvacuationRow } from '../../contracts/evacuatio
 import { CodedError, failureReport } from '../../contracts/failures.ts';
 import { hostName, vmName } from '../../contracts/identity.ts';
 import { gib } from '../../contracts/units.ts';
-import { entryOf, evacuationViewOf, hostOf, novacron, scene, spec } from './fake-world.ts';
+import { entryOf, evacuationViewOf, hostOf, migration, novacron, scene, spec } from './fake-world.ts';
 
 const rowOf = (name: string, more: Partial<EvacuationRow> = {}): EvacuationRow => ({
   vm: vmName(name), memoryBytes: gib, diskBytes: 0, state: 'waiting', target: null,
@@ -23,8 +23,25 @@ const outcomeOf = (more: Partial<EvacuationOutcome> = {}): EvacuationOutcome => 
 });
 
 describe('host evacuate and drain', () => {
+  it('wait for the preflight without --watch, and exit with its refusal', async () => {
+    const outcome = outcomeOf({ kind: 'failed', failure: failureReport('host/unknown', 'h9') });
+    const on = scene({
+      evacuation: [evacuationViewOf({ phase: 'survey' }), evacuationViewOf({ phase: 'done', outcome })] });
+    const { code, last } = await novacron(on, 'host', 'evacuate', 'h9', '--json');
+    expect([code, last]).toMatchObject([3, { outcome: 'failed', failure: { code: 'host/unknown' } }]);
+  });
+
+  it.each([['host/unreachable', 6], ['migration/past-return', 0]] as const)(
+    'report a migration that refuses a setting with %s, and exit with %i', async (refusal, exitCode) => {
+      const on = scene({ refused: [
+        { vm: vmName('db'), migration, command: 'set-bandwidth', failure: failureReport(refusal, 'why') }] });
+      const { code, stdout, stderr } = await novacron(on, 'evacuation', 'set', 'h1', '--bandwidth', '1M');
+      expect(code).toBe(exitCode);
+      expect(stdout + stderr).toContain(`the migration of db refused set-bandwidth: ${refusal}: why`);
+    });
+
   it('hand over what was typed', async () => {
-    const on = scene();
+    const on = scene({ evacuation: [evacuationViewOf()] });
     const { code, last } = await novacron(on, 'host', 'drain', 'h1', '--to', 'h2,h3',
       '--concurrency', '4', '--bandwidth', '40MB', '--order', 'small-first', '--first', 'db,web',
       '--window', '22:00-06:30', '--post-copy', 'when-needed', '--request', 'q1', '--json');

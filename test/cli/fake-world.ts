@@ -10,7 +10,7 @@ import type { NovaCron } from '../../client/novacron.ts';
 import type { World } from '../../cli/context.ts';
 import { runCommandLine } from '../../cli/program.ts';
 import { defaultEvacuationPolicy } from '../../contracts/evacuation.ts';
-import type { EvacuateHostInput, EvacuationCommand, EvacuationStatus,
+import type { EvacuateHostInput, EvacuationCommand, EvacuationStatus, RefusedCommand,
 } from '../../contracts/evacuation.ts';
 import { evacuationProgress } from '../../contracts/evacuation-progress.ts';
 import { CodedError } from '../../contracts/failures.ts';
@@ -88,7 +88,7 @@ export const statusOf = (more: Partial<MigrationStatus> = {}): MigrationStatus =
 
 export const completedOf = (more: object = {}): MigrationOutcome => ({
   version: 1, kind: 'completed', migration, vm: vmName('db'), source: 'h1' as HostName,
-  target: 'h2' as HostName, digest: 'd', epochBefore: 3, epochAfter: 4,
+  target: 'h2' as HostName, digest: 'd', epochBefore: 3, epochAfter: 4, warnings: [],
   figures: {
     totalMs: 2345.6, downtimeMs: 13, rounds: 4, bytesOnWire: 123_456_789,
     memoryBytesSent: 120_000_000, diskBytesSent: 0, postCopyFaults: 0,
@@ -164,6 +164,7 @@ export interface Scene {
   evacuation: (EvacuationView | Error)[] | null;
   evacuations: EvacuateHostInput[];
   evacuationCommands: EvacuationCommand[];
+  refused: RefusedCommand[];
   failovers: (FailoverHostInput | FailoverSiteInput)[];
   failover: FailoverOutcome | null;
   /** Looks at it that show its rows before it has ended. */
@@ -187,7 +188,7 @@ export const scene = (more: Partial<Scene> = {}): Scene => ({
   plan: null, planned: [], asked: [], gossip: [], commands: [],
     proposals: [], group: null, votersWanted: [], leadsWanted: [], leadFails: null, proof: null,
     backup: new Error('no backup in this scene'),
-  lifecycleRequests: [], evacuation: null, evacuations: [], evacuationCommands: [],
+  lifecycleRequests: [], evacuation: null, evacuations: [], evacuationCommands: [], refused: [],
   failovers: [], failover: null, failoverLooks: 0,
   sites: null, reprotections: [], reprotection: null,
   failbacks: [], failback: { version: 1, rows: [], failure: null },
@@ -221,13 +222,14 @@ function workflowsOf(on: Scene): Workflows {
       on.asked.push(...hosts);
       return on.gossip;
     },
+    canonicalMigrationId: async (workflowId) => (workflowId === 'nightly:1' ? migration : null),
     viewMigration: async () => ({ status: view(), check: null, attempt: 1, lastFailure: null }),
     commandMigration: async ({ command }) => {
       on.commands.push(command);
       return view();
     },
-    outcomeOf: async () => {
-      while (on.outcome === null || !isShown()) await delay(1);
+    outcomeOf: async (_, signal) => {
+      while (on.outcome === null || !isShown()) await delay(1, null, { signal });
       if (on.outcome instanceof Error) throw on.outcome;
       return on.outcome;
     },
@@ -265,7 +267,7 @@ function workflowsOf(on: Scene): Workflows {
     },
     commandEvacuation: async ({ command }) => {
       on.evacuationCommands.push(command);
-      return evacuationStatusOf();
+      return evacuationStatusOf({ refused: on.refused });
     },
     runFailback: async (input) => {
       on.failbacks.push(input);

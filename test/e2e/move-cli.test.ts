@@ -237,7 +237,7 @@ describeInLab('the command line in the lab', () => {
       ask('migrate', vm, '--to', 'h2', '--watch'),
       ask('migrate', vm, '--to', 'h2', '--plan'),
       ask('migrate', vm, '--to', 'h9', '--watch'),
-      ask('migrate', 'nobody', '--to', 'h1', '--watch'),
+      ask('migrate', 'nobody', '--to', 'h1'),
       run(novacron, ['migrate', '../etc', '--to', 'h1']),
       ask('why', 'nobody'),
     ]);

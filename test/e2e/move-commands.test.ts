@@ -80,6 +80,27 @@ describeInLab('commands to a move that runs', () => {
     await guest.expectAt(target, before, 1);
   });
 
+  it('takes 20 commands, and outlives its first deadline in the same session', async () => {
+    const before = await guest.begin();
+    const target = await guest.otherHost();
+    const deadlineMs = 10_000;
+    const { migration, outcome } = await stage.move({
+      vm: guest.vm, target: target.name, policy: { ...slow, bandwidthBytesPerSecond: 500_000, deadlineMs } });
+    await stage.untilSent(migration, 1);
+    const firstDeadline = sleep(deadlineMs + 1_000);
+    await stage.command(migration, { kind: 'set-deadline', deadlineMs: 3_600_000 });
+    for (let round = 1; round <= 6; round += 1) {
+      await stage.command(migration, { kind: 'pause' });
+      await stage.command(migration, { kind: 'set-bandwidth', bandwidthBytesPerSecond: 500_000 + round });
+      await stage.command(migration, { kind: 'resume' });
+    }
+    await firstDeadline;
+    expect((await stage.view(migration)).status).toMatchObject({ outcome: null, progress: { paused: false } });
+    await stage.command(migration, { kind: 'set-bandwidth', bandwidthBytesPerSecond: 0 });
+    expect((await completed(outcome)).figures.totalMs).toBeGreaterThan(deadlineMs);
+    await guest.expectAt(target, before, 1);
+  });
+
   it('is cancelled within a second, at once and for good', async () => {
     const before = await guest.begin();
     const source = await guest.host();

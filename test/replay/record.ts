@@ -26,7 +26,9 @@ import { outcomeOfFailover, startFailover } from '../../client/temporal/host-fai
 import { runLifecycle } from '../../client/temporal/lifecycle.ts';
 import { commandMigration, startMigration } from '../../client/temporal/migration.ts';
 import { planMigration } from '../../client/temporal/plan.ts';
+import { outcomeOf } from '../../client/temporal/runs.ts';
 import { runFailback } from '../../client/temporal/site-failback.ts';
+import { createSchedules, sweepScheduleId } from '../../infra/temporal/namespace.ts';
 import { FakeDatacentre } from '../workflows/support/fake-datacentre.ts';
 import { FakeSites, siteA, siteC } from '../workflows/support/fake-sites.ts';
 import { allWorkers, devServerBench } from '../workflows/support/workbench.ts';
@@ -36,8 +38,8 @@ const bench = await devServerBench();
 if (bench.env === null) throw new Error(`needs ${bench.missing}`);
 const { env } = bench;
 
-/** A run to record; answers its workflow id. Each has a VM of its own, so that no id comes twice. */
-type Scene = (centre: FakeDatacentre, sites: FakeSites) => Promise<string>;
+/** A run to record; returns its workflow id, and its run id if it is not the last run. */
+type Scene = (centre: FakeDatacentre, sites: FakeSites) => Promise<string | [string, string]>;
 let vmNumber = 0;
 
 async function move(
@@ -107,6 +109,27 @@ const failoverVm = (vm: VmName, fenceProof: string | null): ReturnType<typeof ru
   runLifecycle(env.client, { step: 'failover', input: {
     version: 1, vm, epoch: 1, request: failoverRequest(1), to: null, fenceProof } });
 
+/** A run with a short input under a workflow id of the caller's choice. */
+async function short(type: string, workflowId: string, input: object): Promise<string> {
+  await env.client.workflow.start(type, { workflowId, taskQueue: 'control', args: [input] });
+  await outcomeOf(env.client, workflowId).catch(() => undefined);
+  return workflowId;
+}
+/** A paused migration whose deadline changes, so that it continues as new in mid-copy. */
+async function extended(centre: FakeDatacentre): Promise<{ workflowId: string; firstRunId: string }> {
+  centre.copyMs = 1_000;
+  centre.faults.set('checkTarget', () => sleep(1_000));
+  let firstRunId = '';
+  const workflowId = await move(centre, async (id) => {
+    await commandMigration(env.client, id, { kind: 'pause' });
+    await whileCopying(centre);
+    firstRunId = (await env.client.workflow.getHandle(id).describe()).runId;
+    await commandMigration(env.client, id, { kind: 'set-deadline', deadlineMs: 86_400_000 });
+    await commandMigration(env.client, id, { kind: 'resume' });
+  });
+  return { workflowId, firstRunId };
+}
+
 const scenes: Readonly<Record<string, Scene>> = {
   'move-completed': async (centre) => {
     centre.disks = 2;
@@ -125,7 +148,6 @@ const scenes: Readonly<Record<string, Scene>> = {
         env.client, id, { kind: 'set-bandwidth', bandwidthBytesPerSecond: 1_000_000 },
       );
       await commandMigration(env.client, id, { kind: 'set-downtime-budget', downtimeBudgetMs: 50 });
-      await commandMigration(env.client, id, { kind: 'post-copy-now' });
       await commandMigration(env.client, id, { kind: 'resume' });
     });
   },
@@ -311,6 +333,60 @@ const scenes: Readonly<Record<string, Scene>> = {
     await hearHosts(env.client, { version: 1, request, hosts: [source, hostName('host-gone')] });
     return hearHostsId(request);
   },
+  'migration-before-new-deadline': async (centre) => {
+    const { workflowId, firstRunId } = await extended(centre);
+    return [workflowId, firstRunId];
+  },
+  'migration-rejoined': async (centre) => (await extended(centre)).workflowId,
+  'migration-closed-as-failed': failing('switchover', new CodedError('engine/failed', 'broken')),
+  'migration-closed-as-canceled': async (centre) => {
+    centre.copyMs = 60_000;
+    return move(centre, async (id) => {
+      await whileCopying(centre);
+      await commandMigration(env.client, id, { kind: 'cancel', by: 'a test' });
+    });
+  },
+  'migration-invalid': () => short('migrateVm', 'invalid', { vm: 'db' }),
+  'migration-relay': async (centre) =>
+    short('migrateVm', 'nightly', { vm: (await vmsOn(centre, 1))[0], target }),
+  'migration-relayed': async (centre) => {
+    const [vm] = await vmsOn(centre, 1);
+    centre.copyMs = 6_000;
+    await short('migrateVm', 'named', { vm, target, request: 'r1' });
+    return `migrate/${vm}/r1`;
+  },
+  'evacuation-relay': async (centre) => {
+    await vmsOn(centre, 1);
+    return short('evacuateHost', 'weekly', { host: source });
+  },
+  'evacuation-cancelled-after-new-run': async (centre) => {
+    await vmsOn(centre, 1);
+    centre.copyMs = 60_000;
+    return evacuate({}, async () => {
+      await whileCopying(centre);
+      const [migration] = centre.sessions.keys();
+      await commandMigration(env.client, migration!, { kind: 'set-deadline', deadlineMs: 86_400_000 });
+      await commandEvacuation(env.client, source, { kind: 'cancel', by: 'a test' });
+    });
+  },
+  'evacuation-set-in-window': async (centre) => {
+    await vmsOn(centre, 1);
+    centre.copyMs = 2_000;
+    return evacuate({ window: { fromMinute: 0, untilMinute: 0 } }, async () => {
+      await whileCopying(centre);
+      await commandEvacuation(
+        env.client, source, { kind: 'set-bandwidth', bandwidthBytesPerSecond: 4_000_000 });
+    });
+  },
+  // Recorded while it waits for its second sweep.
+  'sweep-scheduled': async () => {
+    await createSchedules(env.client);
+    const schedule = env.client.schedule.getHandle(sweepScheduleId);
+    await schedule.trigger('SKIP');
+    await sleep(5_000);
+    await schedule.pause();
+    return (await schedule.describe()).info.recentActions[0]?.action.workflow.workflowId ?? '';
+  },
   'create-and-start': async (centre) => {
     await runLifecycle(env.client, {
       step: 'create',
@@ -335,8 +411,8 @@ for (const [name, scene] of Object.entries(scenes)) {
   const centre = await FakeDatacentre.open();
   const sites = new FakeSites(centre);
   const workers = await allWorkers({ env, centre });
-  const workflowId = await scene(centre, sites);
-  const history = await env.client.workflow.getHandle(workflowId).fetchHistory();
+  const [workflowId = '', runId] = [await scene(centre, sites)].flat();
+  const history = await env.client.workflow.getHandle(workflowId, runId).fetchHistory();
   // A replay does not ask why earlier attempts of a step failed; the words name folders of this machine.
   for (const { activityTaskStartedEventAttributes: started } of history.events ?? []) {
     if (started) started.lastFailure = null;

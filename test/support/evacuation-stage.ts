@@ -4,7 +4,7 @@
  */
 import { expect } from 'vitest';
 import { hostName } from '../../contracts/identity.ts';
-import type { MigrationOutcome, TransferStats } from '../../contracts/migration.ts';
+import type { TransferStats } from '../../contracts/migration.ts';
 import { mib } from '../../contracts/units.ts';
 import type { GuestLoad } from '../../lab/bench/measure.ts';
 import { viewEvacuation } from '../../client/temporal/evacuation.ts';
@@ -84,7 +84,7 @@ export class EvacuationStage {
   async figures(): Promise<readonly TransferStats[]> {
     const { status } = await this.view();
     const outcomes = await Promise.all(status.rows.flatMap(({ migration }) => (migration === null
-      ? [] : [this.stage.client.workflow.getHandle(migration).result() as Promise<MigrationOutcome>])));
+      ? [] : [this.stage.outcome(migration)])));
     return outcomes.flatMap((outcome) => (outcome.kind === 'completed' ? [outcome.figures] : []));
   }
 

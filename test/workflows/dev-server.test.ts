@@ -7,7 +7,6 @@ import { afterAll, afterEach, beforeEach, describe, expect, it, vi } from 'vites
 import { CodedError } from '../../contracts/failures.ts';
 import { failoverRequest, hostName, requestId } from '../../contracts/identity.ts';
 import type { VmName } from '../../contracts/identity.ts';
-import { limits } from '../../contracts/limits.ts';
 import { defaultPolicy, migrationSearchAttributes } from '../../contracts/migration.ts';
 import type { MigrateVmInput, MigrationPolicy } from '../../contracts/migration.ts';
 import { runLifecycle } from '../../client/temporal/lifecycle.ts';
@@ -85,8 +84,6 @@ describe.skipIf(bench.env === null)('on a development server', () => {
     await commandMigration(env.client, migration, { kind: 'resume' });
     expect(performance.now() - began).toBeLessThan(1_000);
     expect(await handle.result()).toMatchObject({ kind: 'completed' });
-    const { historyLength } = await handle.describe();
-    expect(historyLength).toBeLessThanOrEqual(limits.migrationHistoryEventsMax);
   });
 
   it('shows how far the check at the target is, from its heartbeats alone', async () => {
@@ -106,82 +103,23 @@ describe.skipIf(bench.env === null)('on a development server', () => {
     expect((await viewMigration(env.client, migration)).check).toBeNull();
   });
 
-  it('keeps its history short when a session does not answer', async () => {
-    centre.disks = 1;
-    vm = await centre.runningVm(`${vm}-mute`, hostA);
-    centre.faults.set('commandSession', () => { throw new CodedError('vmm/protocol', 'mute'); });
-    let attempts = 0;
-    const release = Promise.withResolvers<void>();
-    // Two losses later the third copy goes through: as much as a move can need.
-    centre.faults.set('copyMemoryAndSwitchOver', async () => {
-      attempts += 1;
-      if (attempts === 1) await release.promise;
-      if (attempts <= 2) throw new CodedError('runner/session-lost', `loss ${attempts}`);
-    });
-    const { handle, migration } = await startMigration(env.client, input('r1'));
-    await expect.poll(() => attempts, { timeout: takenMsMax }).toBe(1);
-    const refusals: string[] = [];
-    for (let count = 0; count < 60; count += 1) {
-      await commandMigration(env.client, migration, {
-        kind: 'set-bandwidth', bandwidthBytesPerSecond: 1_000_000 + count,
-      }).catch((error: unknown) => refusals.push(String(error)));
-    }
-    expect(refusals).toHaveLength(60);
-    // Who asks again at once is told to wait, at no cost; the session is asked once.
-    expect(centre.calls.filter((call) => call.endsWith('commandSession'))).toHaveLength(1);
-    expect(refusals.at(-1)).toMatch(/did not answer/);
-    release.resolve();
-    expect(await handle.result()).toMatchObject({ kind: 'completed' });
-    expect((await handle.describe()).historyLength).toBeLessThanOrEqual(limits.migrationHistoryEventsMax);
-  });
-
-  it('keeps its history short when many commands were followed by lost sessions', async () => {
-    centre.disks = 1;
-    vm = await centre.runningVm(`${vm}-busy`, hostA);
+  it('keeps a pause from before the copy, and across a lost session', async () => {
     centre.copyMs = 60_000;
-    const { handle, migration } = await copying('r1');
-    let refusal = '';
-    for (let count = 1; refusal === '' && count < 30; count += 1) {
-      await commandMigration(env.client, migration, {
-        kind: 'set-bandwidth', bandwidthBytesPerSecond: 1_000_000 + count,
-      }).catch((error: unknown) => { refusal = String(error); });
-    }
-    expect(refusal).toMatch(/too many commands/);
-    let lossesLeft = 2;
-    centre.faults.set('copyMemoryAndSwitchOver', () => {
-      if (lossesLeft-- > 0) throw new CodedError('runner/session-lost', 'killed');
-    });
-    const [session] = centre.sessions.values();
-    const first = await handle.describe();
+    const checked = Promise.withResolvers<void>();
+    centre.faults.set('checkTarget', () => checked.promise);
+    const { handle, migration } = await startMigration(env.client, input('r1'));
+    await commandMigration(env.client, migration, { kind: 'pause' });
+    checked.resolve();
+    const paused = () => [...centre.sessions.values()].map((session) => session.paused);
+    await expect.poll(paused, { timeout: takenMsMax }).toEqual([true]);
+    const [lost] = centre.sessions.values();
     centre.sessions.clear();
-    // What was killed copies no more.
-    session!.cancelledBy = 'the test';
-    centre.copyMs = 10;
-    session!.fail(new CodedError('runner/session-lost', 'killed'));
-    // What does not fit this run's history is done in the next.
+    centre.copyMs = 1_000;
+    lost!.fail(new CodedError('runner/session-lost', 'killed'));
+    lost!.cancelledBy = 'the test';
+    await expect.poll(paused, { timeout: takenMsMax }).toEqual([true]);
+    await commandMigration(env.client, migration, { kind: 'resume' });
     expect(await handle.result()).toMatchObject({ kind: 'completed' });
-    const ended = [handle, env.client.workflow.getHandle(first.workflowId, first.runId)];
-    for (const run of ended) {
-      expect((await run.describe()).historyLength)
-        .toBeLessThanOrEqual(limits.migrationHistoryEventsMax);
-    }
-  });
-
-  it('keeps its history short when it is cancelled again and again', async () => {
-    centre.copyMs = 60_000;
-    const wait = Promise.withResolvers<void>();
-    centre.faults.set('discardTarget', () => wait.promise);
-    const { handle, migration } = await startMigration(env.client, input('r1'));
-    await expect.poll(() => centre.sessions.size, { timeout: takenMsMax }).toBe(1);
-    const again = async (): Promise<void> => {
-      await commandMigration(env.client, migration, { kind: 'cancel', by: 'again' });
-      // Whoever talks to Temporal directly does not know our ids.
-      await handle.executeUpdate('cancel', { args: [{ by: 'directly' }] }).catch(() => undefined);
-    };
-    for (let count = 0; count < 40; count += 1) await again();
-    wait.resolve();
-    expect(await handle.result()).toMatchObject({ kind: 'cancelled', by: 'again' });
-    expect((await handle.describe()).historyLength).toBeLessThanOrEqual(limits.migrationHistoryEventsMax);
   });
 
   it('has one look open at a time while no control worker answers, and goes on at once', async () => {
@@ -273,22 +211,6 @@ describe.skipIf(bench.env === null)('on a development server', () => {
       .toEqual([]);
     await handle.result();
     await expect(give({ kind: 'pause' })).rejects.toBeInstanceOf(Error);
-  });
-
-  it('stays below 150 events under a storm of commands, and cancel still works', async () => {
-    centre.copyMs = 60_000;
-    const { handle, migration } = await copying('r1');
-    let refused = 0;
-    for (let number = 1; number <= 20; number += 1) {
-      await commandMigration(
-        env.client, migration, { kind: 'set-bandwidth', bandwidthBytesPerSecond: number },
-      ).catch(() => { refused += 1; });
-    }
-    expect(refused).toBeGreaterThan(0);
-    await commandMigration(env.client, migration, { kind: 'cancel', by: 'test' });
-    expect(await handle.result()).toMatchObject({ kind: 'cancelled' });
-    expect((await handle.describe()).historyLength)
-      .toBeLessThanOrEqual(limits.migrationHistoryEventsMax);
   });
 
   it('can be found by its search attributes, and its payloads are not readable', async () => {

@@ -1,5 +1,6 @@
 /** `evacuateHost` on a development server: commands, a replaced worker, what is shown. */
 import { afterAll, afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { CodedError } from '../../contracts/failures.ts';
 import { defaultEvacuationPolicy } from '../../contracts/evacuation.ts';
 import type { EvacuationPolicy } from '../../contracts/evacuation.ts';
 import { evacuationId, hostName, requestId } from '../../contracts/identity.ts';
@@ -75,6 +76,27 @@ describe.skipIf(bench.env === null)('evacuateHost on a development server', () =
     expect((await viewEvacuation(env.client, hostA)).progress)
       .toMatchObject({ percent: 100, etaMs: 0, counts: { moved: 3 } });
     expectEmpty(all);
+  });
+
+  it('reports the commands that a migration refuses, and its warnings', async () => {
+    const [good, bad] = await vms(2);
+    centre.copyMs = 2_000;
+    centre.faults.set('commandSession', ({ vm }) => {
+      if (vm === bad) throw new CodedError('vmm/protocol', 'no reply');
+    });
+    centre.faults.set('releaseSource', ({ vm }) => {
+      if (vm === good) throw new CodedError('host/files', 'read-only');
+    });
+    const { handle } = await start({});
+    await moving(2);
+    const command = { kind: 'set-bandwidth', bandwidthBytesPerSecond: 6_000_000 } as const;
+    expect((await commandEvacuation(env.client, hostA, command)).refused).toMatchObject([
+      { vm: bad, command: 'set-bandwidth', failure: { code: 'vmm/protocol', detail: 'no reply' } }]);
+    centre.faults.delete('commandSession');
+    expect((await commandEvacuation(env.client, hostA, command)).refused).toEqual([]);
+    expect([...centre.sessions.values()].map(({ bandwidth }) => bandwidth)).toEqual([3e6, 3e6]);
+    expect(await handle.result()).toMatchObject({
+      kind: 'completed', warnings: [{ vm: good, failure: { code: 'host/files' } }] });
   });
 
   it('survives a control worker that is replaced midway', async () => {

@@ -115,7 +115,8 @@ describe.skipIf(bench.env === null)('failoverSite', () => {
     const parties = { ledger: centre.control, sites: new SiteSteps(centre.site) };
     await failoverSteps(parties).proposeFailover({ vm, epoch: 0, to: gone, fenceProof: null });
     expect(await runFailback(env.client, { version: 1, site: siteA, graceMs: 0 }))
-      .toEqual({ version: 1, failure: null, rows: [{ vm, failure: null }] });
+      .toEqual({ version: 1, failure: null, rows: [
+        { vm, failure: null, warning: expect.objectContaining({ code: 'host/unreachable' }) }] });
     expect(group.ask(siteA, { kind: 'read', vm: siteVm(siteA, vm) }).entry).toMatchObject({ offeredTo: siteA });
   });
 

@@ -5,42 +5,61 @@
  * stopped.
  */
 import {
-  defineSearchAttributeKey, SearchAttributeType, TypedSearchAttributes,
-  WorkflowExecutionAlreadyStartedError,
-} from '@temporalio/common';
-import {
-  allHandlersFinished, CancellationScope, condition, continueAsNew, ContinueAsNew,
-  ParentClosePolicy, setWorkflowOptions, startChild, workflowInfo,
+  allHandlersFinished, CancellationScope, condition, continueAsNew, ParentClosePolicy, patched,
+  setCurrentDetails, setWorkflowOptions, workflowInfo,
 } from '@temporalio/workflow';
+import { evacuateHostType } from '../../contracts/evacuation.ts';
 import type { EvacuateHostInput, EvacuationOutcome } from '../../contracts/evacuation.ts';
-import { controlTaskQueue, parseMigrationId } from '../../contracts/identity.ts';
-import { timing } from '../../contracts/limits.ts';
-import { migrationSearchAttributes } from '../../contracts/migration.ts';
+import { failureReport } from '../../contracts/failures.ts';
+import { evacuationId, evacuationMoveRequest, migrationId } from '../../contracts/identity.ts';
+import { migrateVmType } from '../../contracts/migration.ts';
+import type { MigrateVmInput, MigrationOutcome } from '../../contracts/migration.ts';
 import type { PlannedMigration } from '../../contracts/placement.ts';
-import { EvacuationRun } from './evacuation-run.ts';
+import { evacuationRunEnd } from '../../contracts/run-end.ts';
+import { parseEvacuateHostInput } from '../../contracts/workflow-input.ts';
 import { failureOf } from '../failure-of.ts';
-import { migrateVm } from '../migration/migrate-vm.ts';
+import { patches } from '../patches.ts';
+import { runPublic } from '../public-workflow.ts';
+import { forwardUpdatesTo, isForeignId, runChild } from '../relay.ts';
+import { keywords } from '../search-attributes.ts';
 import { decidingSteps } from '../step-options.ts';
+import { EvacuationRun } from './evacuation-run.ts';
 
-/** Workflow `evacuateHost`, id `evacuate/<host>`; see contracts/evacuation.ts. */
-export async function evacuateHost(input: EvacuateHostInput): Promise<EvacuationOutcome> {
-  const run = new EvacuationRun(input);
-  run.listen();
-  return CancellationScope.nonCancellable(async () => {
-    const outcome = await empty(run).then(
-      () => run.outcome(),
-      (error: unknown) => {
-        if (error instanceof ContinueAsNew) throw error;
-        return run.outcome(failureOf(error));
-      },
-    );
-    run.end(outcome);
-    await condition(allHandlersFinished);
-    return outcome;
+/** Workflow `evacuateHost`; see contracts/evacuation.ts. It accepts any workflow id. */
+export function evacuateHost(raw: unknown): Promise<EvacuationOutcome> {
+  return runPublic(raw, {
+    parse: parseEvacuateHostInput,
+    run: (input) => (input.carried === undefined && isForeignId(evacuationId(input.host))
+      ? relayEvacuation(input) : evacuate(input)),
+    endOf: evacuationRunEnd,
   });
 }
 // It may wait for days and starts migrations on the newest worker; its histories are replayed.
 setWorkflowOptions({ versioningBehavior: 'AUTO_UPGRADE' }, evacuateHost);
+
+/** Runs it under `evacuate/<host>`, so that a host has one evacuation at a time. */
+async function relayEvacuation(input: EvacuateHostInput): Promise<EvacuationOutcome> {
+  const { host } = input;
+  const workflowId = evacuationId(host);
+  setCurrentDetails(`\`${host}\`: runs as \`${workflowId}\``);
+  forwardUpdatesTo(workflowId);
+  return await runChild<EvacuationOutcome>(evacuateHostType, {
+    workflowId, args: [input], workflowIdReusePolicy: 'ALLOW_DUPLICATE',
+    staticSummary: `evacuate ${host}`,
+    typedSearchAttributes: keywords({ source: host, outcome: 'running' }),
+  }) ?? new EvacuationRun(input).outcome(failureReport('evacuation/open', workflowId));
+}
+
+function evacuate(input: EvacuateHostInput): Promise<EvacuationOutcome> {
+  const run = new EvacuationRun(input);
+  run.listen();
+  return CancellationScope.nonCancellable(async () => {
+    const outcome = await empty(run).then(
+      () => run.outcome(), (error: unknown) => run.outcome(failureOf(error)));
+    run.end(outcome);
+    return outcome;
+  });
+}
 
 /** Cordons, then runs waves until no VM can be migrated. Returns once all children have ended. */
 async function empty(run: EvacuationRun): Promise<void> {
@@ -48,6 +67,8 @@ async function empty(run: EvacuationRun): Promise<void> {
   if (policy.cordon && carried === undefined) {
     run.enter('cordon', 'the ledger');
     await decidingSteps.cordonHost({ host });
+  } else if (policy.window !== null && patched(patches.checksHostBeforeWindow)) {
+    await run.untilCancelled(() => decidingSteps.surveyHost({ host }));
   }
   const moves = new Set<Promise<void>>();
   for (;;) {
@@ -92,38 +113,19 @@ async function continueInNewRun(
 /** One attempt to migrate one VM; the result goes into its row. */
 async function migrateOne(run: EvacuationRun, planned: PlannedMigration): Promise<void> {
   const { vm, target } = planned;
-  const part = run.bandwidthPart;
-  const { migration } = run.begun(planned);
-  const request = migration === null ? null : parseMigrationId(migration)?.request;
-  if (migration === null || request === undefined || request === null) throw new TypeError(vm);
-  const keyword = (name: string, value: string) =>
-    ({ key: defineSearchAttributeKey(name, SearchAttributeType.KEYWORD), value });
-  try {
-    const outcome = await run.moves.run(async () => {
-      const child = await startChild(migrateVm, {
-        workflowId: migration,
-        taskQueue: controlTaskQueue,
-        args: [{
-          version: 1, vm, target, request,
-          policy: { ...run.status.policy.move, bandwidthBytesPerSecond: part },
-        }],
-        workflowTaskTimeout: timing.workflowTaskTimeoutMs,
-        workflowIdReusePolicy: 'ALLOW_DUPLICATE_FAILED_ONLY',
-        // A terminated evacuation leaves its moves to end by themselves.
-        parentClosePolicy: ParentClosePolicy.ABANDON,
-        staticSummary: `${vm} to ${target}, off ${run.input.host}`,
-        typedSearchAttributes: new TypedSearchAttributes([
-          keyword(migrationSearchAttributes.vm, vm),
-          keyword(migrationSearchAttributes.target, target),
-          keyword(migrationSearchAttributes.outcome, 'running'),
-        ]),
-      });
-      return child.result();
-    });
-    run.ended(vm, outcome);
-  } catch (error) {
-    // An earlier run of this evacuation started that attempt; the ledger is polled for its end.
-    run.ended(vm, error instanceof WorkflowExecutionAlreadyStartedError
-      ? { ...failureOf(error), code: 'migration/open' } : failureOf(error));
-  }
+  const { host, throwOnFailure = false } = run.input;
+  const policy = { ...run.status.policy.move, bandwidthBytesPerSecond: run.bandwidthPart };
+  const request = evacuationMoveRequest(run.input.request, run.begun(planned).attempts);
+  const workflowId = migrationId(vm, request);
+  const outcome = await run.moves.run(() => runChild<MigrationOutcome>(migrateVmType, {
+    workflowId,
+    args: [{ version: 1, vm, target, request, policy, throwOnFailure } satisfies MigrateVmInput],
+    workflowIdReusePolicy: 'REJECT_DUPLICATE',
+    // Terminating an evacuation leaves its migrations to end by themselves.
+    parentClosePolicy: ParentClosePolicy.ABANDON,
+    staticSummary: `${vm} to ${target}, off ${host}`,
+    typedSearchAttributes: keywords({ vm, target, outcome: 'running' }),
+  })).catch(failureOf);
+  // If an earlier run of this request started that attempt, the ledger is polled for its end.
+  run.ended(vm, outcome ?? failureReport('migration/open', workflowId));
 }

@@ -2,33 +2,32 @@
  * Workflow state of one evacuation: VM rows, message handlers, search attributes, UI text and
  * commands to its migrations. The order of steps is in evacuate-host.ts.
  */
-import { defineSearchAttributeKey, SearchAttributeType } from '@temporalio/common';
 import {
-  ApplicationFailure, CancellationScope, condition, defineQuery, defineSignal, defineUpdate,
-  setCurrentDetails, setHandler, upsertSearchAttributes,
+  CancellationScope, condition, defineQuery, defineSignal, defineUpdate, patched, setCurrentDetails,
+  setHandler,
 } from '@temporalio/workflow';
 import { evacuationMessages } from '../../contracts/evacuation.ts';
 import type {
   EvacuateHostInput, EvacuationCarried, EvacuationCommand, EvacuationOutcome, EvacuationPhase,
-  EvacuationRow, EvacuationStatus, HostInventory,
+  EvacuationRow, EvacuationStatus, HostInventory, RefusedCommand,
 } from '../../contracts/evacuation.ts';
-import { failureFields, failureReport } from '../../contracts/failures.ts';
+import { failureReport } from '../../contracts/failures.ts';
 import type { FailureReport } from '../../contracts/failures.ts';
 import { evacuationMoveRequest, migrationId } from '../../contracts/identity.ts';
 import type { VmName } from '../../contracts/identity.ts';
-import { migrationSearchAttributes } from '../../contracts/migration.ts';
 import type { MigrationOutcome, SessionCommand } from '../../contracts/migration.ts';
 import type { PlannedMigration } from '../../contracts/placement.ts';
+import { codedFailure, failureOf } from '../failure-of.ts';
+import { patches } from '../patches.ts';
 import { evacuationPolicyAfter, evacuationRefusal } from '../policy/evacuation-command.ts';
 import { evacuationDetails } from '../policy/evacuation-details.ts';
 import {
   bandwidthPart, isSending, planWave, rowAfterMigration, rowsAfterInventory, takesSlot,
 } from '../policy/evacuation-plan.ts';
 import { nextOpeningMs } from '../policy/migration-window.ts';
+import { upsertKeywords } from '../search-attributes.ts';
 import { controlSteps } from '../step-options.ts';
 
-const keyword = (name: string): ReturnType<typeof defineSearchAttributeKey<'KEYWORD'>> =>
-  defineSearchAttributeKey(name, SearchAttributeType.KEYWORD);
 /** Poll interval for a VM that another request migrates; it doubles up to the maximum, ms. */
 const [busyPollMs, busyPollMsMax] = [2_000, 30_000];
 
@@ -70,7 +69,8 @@ export class EvacuationRun {
     this.status = {
       version: 1, host, request, phase: 'survey', paused: carried?.paused ?? false, policy,
       rows: carried?.rows ?? [], opensAtMs: null, waitingFor: null,
-      startedAtMs: carried?.startedAtMs ?? Date.now(), cancelledBy: null, outcome: null,
+      startedAtMs: carried?.startedAtMs ?? Date.now(), cancelledBy: null, refused: [],
+      outcome: null,
     };
     this.#partGiven = bandwidthPart(policy, this.status.rows);
   }
@@ -101,11 +101,7 @@ export class EvacuationRun {
     this.#refresh();
     if (this.#phaseIndexed === phase) return;
     this.#phaseIndexed = phase;
-    upsertSearchAttributes([
-      { key: keyword(migrationSearchAttributes.phase), value: phase },
-      { key: keyword(migrationSearchAttributes.source), value: status.host },
-      { key: keyword(migrationSearchAttributes.outcome), value: status.outcome?.kind ?? 'running' },
-    ]);
+    upsertKeywords({ phase, source: status.host, outcome: status.outcome?.kind ?? 'running' });
   }
 
   /** Runs a step; returns null if the evacuation is cancelled meanwhile. */
@@ -126,7 +122,7 @@ export class EvacuationRun {
       rows: status.rows, survey, policy: status.policy, nowMs: Date.now() });
     status.rows = rows;
     this.#queue = [...moves];
-    this.#share();
+    void this.#share();
     this.#refresh();
   }
 
@@ -182,7 +178,7 @@ export class EvacuationRun {
   /** Records the end of an attempt. */
   ended(vm: VmName, outcome: MigrationOutcome | FailureReport): void {
     this.#set(vm, (row) => rowAfterMigration(row, outcome, Date.now()));
-    this.#share();
+    void this.#share();
   }
 
   /** The bandwidth share of a migration that starts now. */
@@ -195,8 +191,10 @@ export class EvacuationRun {
     const moved = rows.filter(({ state }) => state === 'moved');
     const skipped = rows.filter(({ state }) => state !== 'moved' && state !== 'left').map((row) => (
       { vm: row.vm, failure: row.failure ?? failureReport('migration/cancelled', 'not started') }));
+    const warnings = rows.flatMap(({ vm, warnings: own = [] }) =>
+      own.map((warning) => ({ vm, failure: warning })));
     return {
-      version: 1, host, movedCount: moved.length, skipped, failure, by: cancelledBy,
+      version: 1, host, movedCount: moved.length, skipped, warnings, failure, by: cancelledBy,
       totalMs: Date.now() - startedAtMs,
       movesMs: moved.reduce((sum, { startedAtMs: from, endedAtMs: to }) =>
         sum + (to ?? 0) - (from ?? 0), 0),
@@ -226,19 +224,26 @@ export class EvacuationRun {
   }
 
   /** Sends the running migrations their bandwidth share if it has changed. */
-  #share(): void {
+  async #share(): Promise<readonly RefusedCommand[]> {
     const part = this.bandwidthPart;
-    if (part === this.#partGiven) return;
+    if (part === this.#partGiven) return [];
     this.#partGiven = part;
-    void this.#commandMoves({ kind: 'set-bandwidth', bandwidthBytesPerSecond: part });
+    return this.#commandMigrations({ kind: 'set-bandwidth', bandwidthBytesPerSecond: part });
   }
 
-  async #commandMoves(command: SessionCommand): Promise<void> {
-    const running = this.status.rows.filter(isSending);
-    await CancellationScope.nonCancellable(() => Promise.allSettled(running.map(
-      ({ migration }) => migration === null ? Promise.resolve(false)
-        : controlSteps.commandMove({ migration, command }),
-    )));
+  /** Passes a command on to the running migrations; returns and publishes their refusals. */
+  async #commandMigrations(command: SessionCommand): Promise<readonly RefusedCommand[]> {
+    const send = async ({ vm, migration }: EvacuationRow): Promise<RefusedCommand[]> => {
+      if (migration === null) return [];
+      const result = await controlSteps.commandMove({ migration, command }).catch(failureOf);
+      const failure = result === false ? failureReport('migration/unknown', migration) : result;
+      return failure === true ? [] : [{ vm, migration, command: command.kind, failure }];
+    };
+    const results = await CancellationScope.nonCancellable(
+      () => Promise.all(this.status.rows.filter(isSending).map(send)));
+    this.status.refused = results.flat();
+    this.#refresh();
+    return this.status.refused;
   }
 
   /** Registers query and updates; to be called before the first step. */
@@ -248,7 +253,7 @@ export class EvacuationRun {
       // A migration that an earlier run started may signal too.
       if (!this.status.rows.some((row) => row.vm === vm && isSending(row))) return;
       this.#set(vm, (row) => ({ ...row, [flag]: true }));
-      this.#share();
+      void this.#share();
     });
     onSignal('handedOver');
     onSignal('isEnding');
@@ -280,13 +285,14 @@ export class EvacuationRun {
   #validate(command: EvacuationCommand): void {
     const refusal = this.#refusal(command);
     if (refusal === null) return;
-    throw ApplicationFailure.create(failureFields(refusal.code, refusal.detail));
+    throw codedFailure(refusal.code, refusal.detail);
   }
 
   async #command(command: EvacuationCommand): Promise<EvacuationStatus> {
     const { status } = this;
     status.policy = evacuationPolicyAfter(status.policy, command);
     this.#changes += 1;
+    let refused: readonly RefusedCommand[] = [];
     if (command.kind === 'cancel') {
       if (!this.isCancelled) {
         status.cancelledBy = command.by;
@@ -295,11 +301,15 @@ export class EvacuationRun {
       }
     } else if (command.kind === 'pause' || command.kind === 'resume') {
       status.paused = command.kind === 'pause';
-      await this.#commandMoves({ kind: command.kind });
+      refused = await this.#commandMigrations({ kind: command.kind });
+    } else if (patched(patches.awaitsSetCommands)) {
+      // Repeating the command must reach a migration that refused it the first time.
+      if (command.kind === 'set-bandwidth') this.#partGiven = Number.NaN;
+      refused = await this.#share();
     } else {
-      this.#share();
+      void this.#share();
     }
     this.#refresh();
-    return status;
+    return { ...status, refused };
   }
 }

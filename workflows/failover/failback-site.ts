@@ -3,24 +3,31 @@
  * compensations: the next run completes a partial failback, or `failoverSite` restarts the VM here.
  */
 import { setCurrentDetails, setWorkflowOptions } from '@temporalio/workflow';
-import type { FailureReport } from '../../contracts/failures.ts';
+import { endByRows } from '../../contracts/run-end.ts';
 import type {
   FailbackOutcome, FailbackRow, FailbackSiteInput, ReturningVm,
 } from '../../contracts/sites/failback.ts';
+import { parseFailbackSiteInput } from '../../contracts/workflow-input.ts';
 import { failureOf } from '../failure-of.ts';
+import { runPublic } from '../public-workflow.ts';
 import { controlSteps, failoverSteps, hostSteps, stopSteps, surveySteps } from '../step-options.ts';
 
 /** Guests that shut down at a time. */
 const concurrency = 4;
 
 /** Workflow `failbackSite`, id `failback-site/<site>`; see contracts/sites/failback.ts. */
-export async function failbackSite(input: FailbackSiteInput): Promise<FailbackOutcome> {
+export function failbackSite(raw: unknown): Promise<FailbackOutcome> {
+  return runPublic(raw, { parse: parseFailbackSiteInput, run: failBack, endOf: endByRows });
+}
+setWorkflowOptions({ versioningBehavior: 'AUTO_UPGRADE' }, failbackSite);
+
+async function failBack(input: FailbackSiteInput): Promise<FailbackOutcome> {
   const rows: FailbackRow[] = [];
   try {
     const left = [...await surveySteps.surveyReturn({ site: input.site })];
     const returnNext = async (): Promise<void> => {
       for (let one = left.shift(); one !== undefined; one = left.shift()) {
-        rows.push({ vm: one.vm, failure: await returnOne(one, input) });
+        rows.push(await returnOne(one, input));
         setCurrentDetails(rows.map(({ vm, failure }) =>
           `- \`${vm}\` ${failure === null ? '**offered**' : failure.detail}`).join('\n'));
       }
@@ -31,11 +38,10 @@ export async function failbackSite(input: FailbackSiteInput): Promise<FailbackOu
     return { version: 1, rows, failure: failureOf(error) };
   }
 }
-setWorkflowOptions({ versioningBehavior: 'AUTO_UPGRADE' }, failbackSite);
 
 async function returnOne(
   { vm, epoch, host }: ReturningVm, { site, graceMs }: FailbackSiteInput,
-): Promise<FailureReport | null> {
+): Promise<FailbackRow> {
   try {
     if (host !== null) {
       await controlSteps.desire({ vm, desired: 'stopped' });
@@ -47,11 +53,10 @@ async function returnOne(
     }
     await failoverSteps.offerVm({ vm, epoch, to: site });
   } catch (error) {
-    return failureOf(error);
+    return { vm, failure: failureOf(error) };
   }
-  // An unreachable host removes the files when its runner next starts.
-  if (host !== null) {
-    await hostSteps(host).destroyVmFiles({ version: 1, vm, epoch }).catch(() => undefined);
-  }
-  return null;
+  if (host === null) return { vm, failure: null };
+  return hostSteps(host).destroyVmFiles({ version: 1, vm, epoch }).then(
+    () => ({ vm, failure: null }),
+    (error: unknown) => ({ vm, failure: null, warning: failureOf(error) }));
 }

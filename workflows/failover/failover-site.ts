@@ -8,18 +8,26 @@ import type {
   FailoverSiteInput, GoneSite, SiteFailoverOutcome,
 } from '../../contracts/host-failover.ts';
 import { timing } from '../../contracts/limits.ts';
-import { startElsewhere } from './start-elsewhere.ts';
+import { failoverRunEnd } from '../../contracts/run-end.ts';
+import { parseFailoverSiteInput } from '../../contracts/workflow-input.ts';
+import { runPublic } from '../public-workflow.ts';
 import { surveySteps } from '../step-options.ts';
+import { startElsewhere } from './start-elsewhere.ts';
 
 /** Poll interval while the site's lease may still be valid. */
 const pollEveryMs = 3_000;
 
 /** Workflow `failoverSite`, id `failover-site/<site>`; see contracts/host-failover.ts. */
-export function failoverSite(input: FailoverSiteInput): Promise<SiteFailoverOutcome> {
-  const { site, policy } = input;
-  return startElsewhere({ of: { site }, policy, survey: () => readFailedSite(input) });
+export function failoverSite(raw: unknown): Promise<SiteFailoverOutcome> {
+  return runPublic(raw, { parse: parseFailoverSiteInput, run: failOver, endOf: failoverRunEnd });
 }
 setWorkflowOptions({ versioningBehavior: 'AUTO_UPGRADE' }, failoverSite);
+
+function failOver(input: FailoverSiteInput): Promise<SiteFailoverOutcome> {
+  const { site, policy, throwOnFailure = false } = input;
+  return startElsewhere({
+    of: { site }, policy, throwOnFailure, survey: () => readFailedSite(input) });
+}
 
 /** Polls the failed site until its lease must have expired. */
 async function readFailedSite({ site, offeredOnly }: FailoverSiteInput): Promise<GoneSite> {

@@ -1,19 +1,28 @@
 /** Starts a VM on another host from its shared volumes, once its owner can't run it any more. */
 import { setWorkflowOptions, workflowInfo } from '@temporalio/workflow';
+import { lifecycleRunEnd } from '../../contracts/run-end.ts';
 import type { FailoverVmInput, LifecycleOutcome } from '../../contracts/vm-lifecycle.ts';
-import { LifecycleRun } from '../vm/lifecycle-run.ts';
+import { parseFailoverVmInput } from '../../contracts/workflow-input.ts';
 import { failoverParts } from '../policy/failover-parts.ts';
+import { runPublic } from '../public-workflow.ts';
 import { controlSteps, failoverSteps, hostSteps } from '../step-options.ts';
+import { LifecycleRun } from '../vm/lifecycle-run.ts';
 
 /**
  * Workflow `failoverVm`, id `failover/<vm>/e<epoch>`. It has no compensations: the ledger's
  * decision is final, and the new owner starts the VM even without this workflow. A repeated run
  * continues on that host.
  */
-export async function failoverVm(input: FailoverVmInput): Promise<LifecycleOutcome> {
-  const { vm, epoch, fenceProof, fencedHost } = input;
+export function failoverVm(raw: unknown): Promise<LifecycleOutcome> {
+  return runPublic(raw, { parse: parseFailoverVmInput, run: failOver, endOf: lifecycleRunEnd });
+}
+setWorkflowOptions({ versioningBehavior: 'AUTO_UPGRADE' }, failoverVm);
+
+async function failOver(input: FailoverVmInput): Promise<LifecycleOutcome> {
+  const { vm, fenceProof, fencedHost } = input;
   const run = new LifecycleRun(vm, 'failover');
   return run.outcomeOf(async () => {
+    const epoch = input.epoch ?? (await controlSteps.locate({ vm })).epoch;
     const { to, spec, decidedEpoch, silentForMs } = await controlSteps.planFailover(
       { vm, epoch, to: input.to });
     const plannedAtMs = Date.now();
@@ -32,4 +41,3 @@ export async function failoverVm(input: FailoverVmInput): Promise<LifecycleOutco
     }) };
   });
 }
-setWorkflowOptions({ versioningBehavior: 'AUTO_UPGRADE' }, failoverVm);

@@ -3,17 +3,27 @@
  * next run completes one that failed or was replaced.
  */
 import { setCurrentDetails, setWorkflowOptions, sleep } from '@temporalio/workflow';
+import { endByFailure } from '../../contracts/run-end.ts';
 import type {
   RecoveryRow, ReprotectionOutcome, ReprotectVmInput,
 } from '../../contracts/sites/reprotection.ts';
+import { parseReprotectVmInput } from '../../contracts/workflow-input.ts';
 import { failureOf } from '../failure-of.ts';
+import { runPublic } from '../public-workflow.ts';
 import { controlSteps } from '../step-options.ts';
 
 /** Sites check their free capacity every 30 seconds. */
 const pollEveryMs = 5_000;
 
 /** Workflow `reprotectVm`, id `reprotect/<vm>`; see contracts/sites/reprotection.ts. */
-export async function reprotectVm(
+export function reprotectVm(raw: unknown): Promise<ReprotectionOutcome> {
+  return runPublic(raw, {
+    parse: parseReprotectVmInput, run: reprotect, endOf: ({ failure }) => endByFailure(failure),
+  });
+}
+setWorkflowOptions({ versioningBehavior: 'AUTO_UPGRADE' }, reprotectVm);
+
+async function reprotect(
   { vm, recovery, waitMs }: ReprotectVmInput,
 ): Promise<ReprotectionOutcome> {
   let rows: readonly RecoveryRow[] = [];
@@ -31,4 +41,3 @@ export async function reprotectVm(
     return { version: 1, vm, rows, failure: failureOf(error) };
   }
 }
-setWorkflowOptions({ versioningBehavior: 'AUTO_UPGRADE' }, reprotectVm);

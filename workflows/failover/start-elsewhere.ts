@@ -3,10 +3,8 @@
  * order and several at a time. Each VM gets a `failoverVm` child, which proposes the change of
  * owner to the ledger.
  */
-import { WorkflowExecutionAlreadyStartedError } from '@temporalio/common';
 import {
-  CancellationScope, condition, defineQuery, executeChild, ParentClosePolicy, setCurrentDetails,
-  setHandler,
+  CancellationScope, condition, defineQuery, ParentClosePolicy, setCurrentDetails, setHandler,
 } from '@temporalio/workflow';
 import { nonRetryableCodes } from '../../contracts/failures.ts';
 import type { FailureReport } from '../../contracts/failures.ts';
@@ -14,17 +12,16 @@ import { hostFailoverMessages } from '../../contracts/host-failover.ts';
 import type {
   FailoverOutcome, FailoverStatus, GoneVms, HostFailoverPolicy, HostFailoverRow, OfHost, OfSite,
 } from '../../contracts/host-failover.ts';
-import {
-  controlTaskQueue, failoverRequest, lifecycleWorkflowId,
-} from '../../contracts/identity.ts';
-import { timing } from '../../contracts/limits.ts';
-import { failoverVm } from './failover-vm.ts';
+import { failoverRequest, lifecycleWorkflowId } from '../../contracts/identity.ts';
+import { failoverVmType } from '../../contracts/vm-lifecycle.ts';
+import type { FailoverVmInput, LifecycleOutcome } from '../../contracts/vm-lifecycle.ts';
 import { failureOf } from '../failure-of.ts';
 import { hostFailoverDetails } from '../policy/host-failover-details.ts';
 import {
   endOf, isStarting, nameOf, nextRow, outcomeOf, plannedRows, rowAfterStart,
 } from '../policy/host-failover-plan.ts';
 import type { RunsElsewhere } from '../policy/host-failover-plan.ts';
+import { runChild } from '../relay.ts';
 import { failoverSteps } from '../step-options.ts';
 
 type Mutable<T> = { -readonly [K in keyof T]: T[K] };
@@ -33,14 +30,17 @@ const statusQuery = defineQuery<FailoverStatus>(hostFailoverMessages.status);
 export interface StartElsewhere<Of> {
   readonly of: Of;
   readonly policy: HostFailoverPolicy;
+  /** Passed on to the children. */
+  readonly throwOnFailure: boolean;
   /** Reads the affected VMs. Throws if the host or site is still alive. */
   readonly survey: () => Promise<GoneVms>;
 }
 
 /** Returns when every VM that can start has started or failed. */
 export async function startElsewhere<Of extends OfHost | OfSite>(
-  { of, policy, survey }: StartElsewhere<Of>,
+  request: StartElsewhere<Of>,
 ): Promise<FailoverOutcome & Of> {
+  const { of, policy, survey } = request;
   const status: Mutable<FailoverStatus> = {
     version: 1, policy, rows: [], startedAtMs: Date.now(), outcome: null,
   };
@@ -52,7 +52,7 @@ export async function startElsewhere<Of extends OfHost | OfSite>(
   };
   const failure = await survey()
     .then((gone) => change(plannedRows(nameOf(of), gone, policy)))
-    .then(() => startAll(status, { of, change }))
+    .then(() => startAll(status, request, change))
     .then(() => null, failureOf);
   // What has begun ends, also after a cancel.
   await CancellationScope.nonCancellable(() => condition(() => !status.rows.some(isStarting)));
@@ -65,10 +65,8 @@ export async function startElsewhere<Of extends OfHost | OfSite>(
 
 /** Starts every VM that can start; skips those that depend on a VM that does not run. */
 async function startAll(
-  status: Mutable<FailoverStatus>,
-  { of, change }: {
-    readonly of: OfHost | OfSite; readonly change: (rows: readonly HostFailoverRow[]) => void;
-  },
+  status: Mutable<FailoverStatus>, request: StartElsewhere<OfHost | OfSite>,
+  change: (rows: readonly HostFailoverRow[]) => void,
 ): Promise<void> {
   for (;;) {
     await condition(() => nextRow(status) !== null || !status.rows.some(isStarting));
@@ -79,7 +77,7 @@ async function startAll(
       change(status.rows.map((one) => (one.vm === row.vm ? next : one)));
     put(begun);
     void CancellationScope.nonCancellable(async () => {
-      const end = await startOne(begun, of, status.policy).catch(failureOf);
+      const end = await startOne(begun, request).catch(failureOf);
       put(rowAfterStart(begun, end, Date.now()));
     });
   }
@@ -90,27 +88,23 @@ async function startAll(
  * Returns where the VM runs, or why it does not.
  */
 async function startOne(
-  { vm, epoch, target }: HostFailoverRow, of: OfHost | OfSite, { fenceProof }: HostFailoverPolicy,
+  { vm, epoch, target }: HostFailoverRow,
+  { of, policy: { fenceProof }, throwOnFailure }: StartElsewhere<OfHost | OfSite>,
 ): Promise<RunsElsewhere | FailureReport> {
   const request = failoverRequest(epoch);
   for (;;) {
-    try {
-      return endOf(await executeChild(failoverVm, {
-        workflowId: lifecycleWorkflowId('failover', vm, request),
-        taskQueue: controlTaskQueue,
-        args: [{
-          version: 1, vm, epoch, request, to: target, fenceProof,
-          ...(fenceProof === null || !('host' in of) ? {} : { fencedHost: of.host }),
-        }],
-        workflowTaskTimeout: timing.workflowTaskTimeoutMs,
-        workflowIdReusePolicy: 'ALLOW_DUPLICATE',
-        // A terminated failover of a host leaves those of its VMs to end by themselves.
-        parentClosePolicy: ParentClosePolicy.ABANDON,
-        staticSummary: `failover ${vm}`,
-      }));
-    } catch (error) {
-      if (!(error instanceof WorkflowExecutionAlreadyStartedError)) throw error;
-    }
+    const outcome = await runChild<LifecycleOutcome>(failoverVmType, {
+      workflowId: lifecycleWorkflowId('failover', vm, request),
+      args: [{
+        version: 1, vm, epoch, request, to: target, fenceProof, throwOnFailure,
+        ...(fenceProof === null || !('host' in of) ? {} : { fencedHost: of.host }),
+      } satisfies FailoverVmInput],
+      workflowIdReusePolicy: 'ALLOW_DUPLICATE',
+      // Terminating the parent leaves the VMs' failovers to end by themselves.
+      parentClosePolicy: ParentClosePolicy.ABANDON,
+      staticSummary: `failover ${vm}`,
+    });
+    if (outcome !== null) return endOf(outcome);
     try {
       const { host } = await failoverSteps.findStarted({ vm, epoch });
       return { host };

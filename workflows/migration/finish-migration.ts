@@ -9,7 +9,7 @@ import type { FailureReport } from '../../contracts/failures.ts';
 import type { StepInput } from '../../contracts/migration.ts';
 import type { OpenMigration } from '../../contracts/migration/vm-location.ts';
 import { Compensations } from '../compensation.ts';
-import { verifyAndSettle } from './migration-end.ts';
+import { settleTransfer, verifyTransfer } from './completion.ts';
 import { decidingSteps, hostSteps, targetQueueHost } from '../step-options.ts';
 
 /** How the migration ended. Failures are of unreachable hosts, whose runners clean up later. */
@@ -30,7 +30,7 @@ export async function endOpenMigration(
   const { end } = await decidingSteps.abortMigration({ ...step, reason });
   const tidy = new Compensations();
   if (end === 'committed') {
-    const { exactness, since } = await verifyAndSettle(step, () => undefined);
+    const { exactness, since } = await settleTransfer(step, await verifyTransfer(step));
     if (since?.code === 'migration/taken-back') return { end: 'none', failures: [since] };
     if (exactness?.kind === 'damaged') {
       return { end, failures: [failureReport('migration/damaged', exactness.detail)] };

@@ -1,359 +1,231 @@
 /**
- * The state of one running move inside its workflow: status, messages, search attributes, the text
- * in the UI. It knows how a command reaches the session, and nothing about the order of steps.
+ * Workflow state of one migration: the results of its steps, its status, and what Temporal's UI
+ * shows of it. The order of steps is in migrate-vm.ts, the message handlers in commands.ts.
  */
-import { defineSearchAttributeKey, SearchAttributeType } from '@temporalio/common';
 import {
-  allHandlersFinished, ApplicationFailure, CancellationScope, condition, defineQuery, defineUpdate,
-  setCurrentDetails, setHandler, sleep, upsertSearchAttributes, workflowInfo,
+  allHandlersFinished, CancellationScope, condition, patched, setCurrentDetails, workflowInfo,
 } from '@temporalio/workflow';
-import { failureFields } from '../../contracts/failures.ts';
-import type { FailureCode } from '../../contracts/failures.ts';
 import { migrationId } from '../../contracts/identity.ts';
 import type { Incarnation, MigrationId } from '../../contracts/identity.ts';
-import { migrationMessages, migrationSearchAttributes } from '../../contracts/migration.ts';
 import type {
-  MigrateVmInput, MigrationOutcome, MigrationPhase, MigrationStatus, SessionCommand,
-  SessionProgress, StepInput,
+  MigrateVmInput, MigrationNames, MigrationOutcome, MigrationPhase, MigrationPolicy,
+  MigrationStatus, SessionProgress, StepInput, TransferStats,
 } from '../../contracts/migration.ts';
+import type { CarriedMigration, RunningCopy } from '../../contracts/migration/carried.ts';
 import { neverFalling, percentOf, refinedPhase } from '../../contracts/migration/percent.ts';
+import type { TargetEndpoint } from '../../contracts/migration/transport.ts';
+import type { VmLocation } from '../../contracts/migration/vm-location.ts';
 import type { RunningVm } from '../../contracts/runner.ts';
-import { failureOf } from '../failure-of.ts';
-import { policyAfter, refusalOf } from '../policy/accept-command.ts';
+import { Compensations } from '../compensation.ts';
+import { codedFailure } from '../failure-of.ts';
+import { patches } from '../patches.ts';
 import { currentDetails } from '../policy/current-details.ts';
-import { nextPollMs, silenceMs } from '../policy/history-budget.ts';
-import { commandSteps, waitingSteps } from '../step-options.ts';
-import { notifyEnding } from './notify-evacuation.ts';
-
-const keyword = (name: string): ReturnType<typeof defineSearchAttributeKey<'KEYWORD'>> =>
-  defineSearchAttributeKey(name, SearchAttributeType.KEYWORD);
-
-/** A cancel that the session has not obeyed by then is enforced through the ledger. */
-const cancelGraceMs = 10_000;
-/** The next move gets ready while others copy, which takes longer than this one has needed. */
-const besideOthersFactor = 1.5;
+import { initialStatus, unknownStats } from '../policy/outcome.ts';
+import { upsertKeywords } from '../search-attributes.ts';
+import { progressReporter } from './relay-migration.ts';
 
 type Mutable<T> = { -readonly [K in keyof T]: T[K] };
 
-const updates = {
-  pause: defineUpdate<MigrationStatus>(migrationMessages.pause),
-  resume: defineUpdate<MigrationStatus>(migrationMessages.resume),
-  cancel: defineUpdate<MigrationStatus, [{ by: string }]>(migrationMessages.cancel),
-  setBandwidth: defineUpdate<MigrationStatus, [{ bandwidthBytesPerSecond: number }]>(
-    migrationMessages.setBandwidth,
-  ),
-  setDowntimeBudget: defineUpdate<MigrationStatus, [{ downtimeBudgetMs: number }]>(
-    migrationMessages.setDowntimeBudget,
-  ),
-  postCopyNow: defineUpdate<MigrationStatus>(migrationMessages.postCopyNow),
-};
-const statusQuery = defineQuery<MigrationStatus>(migrationMessages.status);
-
-const coded = (code: FailureCode, detail: string): ApplicationFailure =>
-  ApplicationFailure.create(failureFields(code, detail));
+function resultOf<T>(stepName: string, result: T | null): T {
+  if (result === null) throw new TypeError(`the step ${stepName} has not run`);
+  return result;
+}
 
 export class MigrationRun {
   readonly input: MigrateVmInput;
   readonly status: Mutable<MigrationStatus>;
-  /** Set by the first step; every later step carries it. */
-  step: StepInput | null = null;
-  /** From the first proposal on the ledger has to be asked how the move ended. */
+  readonly undo = new Compensations();
+  /** True only while a run from before the patch is replayed; see event-limit.ts. */
+  readonly hasEventLimit = !patched(patches.longMigrations);
+  /** The ledger's state of this migration id when the run started. */
+  ledgerState: VmLocation['own'] = 'none';
+  /** True from the first proposal on: only the ledger can then tell how the migration ended. */
   mayBeReserved = false;
-  cancelledBy: string | null = null;
-  /** Copies so far, with those of earlier runs. */
+  isReserved = false;
+  /** Copies so far, including those of earlier runs. */
   copyCount: number;
-  /** Null until it was found. */
-  incarnation: Incarnation | null;
-  /** What the target has received is for the next switchover. */
-  isForNext = false;
-  #isResting = false;
-  /** Paused between two switchover attempts. */
-  #isHeld = false;
-  /** Commands in a row that the session did not answer, and until when no other is given to it. */
-  #unansweredCount = 0;
-  #silentUntilMs = 0;
-  /** The scope of the step that runs now: what an enforced cancel ends. */
-  #stepScope: CancellationScope | null = null;
-  /** What it took to get ready to copy, ms. */
-  #readyMs: number | null = null;
-  #isForeseen = false;
-  /** Ends with the session, so nobody has to cancel it. */
-  #foreseeing: Promise<void> | null = null;
-  readonly #startedAtMs = workflowInfo().startTime.getTime();
+  /** Statistics of the switchover; unknown if its session could not report them. */
+  stats: TransferStats = unknownStats;
+  /** Another switchover attempt follows the rollback, so the target keeps what it has received. */
+  willRetry = false;
+  isPaused: boolean;
+  cancelledBy: string | null = null;
+  /** Scope of the current step, which a cancel can interrupt. */
+  stepScope: CancellationScope | null = null;
+  /** Side tasks that end with the session. */
+  readonly background: { ending?: Promise<void>; pause?: Promise<void> } = {};
+  #step: StepInput | null = null;
+  #running: RunningVm | null = null;
+  #copy: Mutable<RunningCopy> | null = null;
+  #incarnation: Incarnation | null;
+  #deadlineAtMs: number;
+  #hasNewDeadline = false;
+  readonly #reportProgress: (status: MigrationStatus) => void;
 
   constructor(input: MigrateVmInput) {
+    const { carried } = input;
     this.input = input;
-    this.copyCount = input.carried?.attempts ?? 0;
-    this.incarnation = input.carried?.incarnation ?? null;
-    this.status = {
-      version: 1,
-      phase: 'preflight',
-      vm: input.vm,
-      source: null,
-      target: input.target,
-      engine: 'direct',
-      percent: input.carried?.percent ?? 0,
-      pointOfNoReturnPassed: false,
-      policy: input.policy,
-      size: null,
-      progress: null,
-      torn: input.carried?.torn,
-      waitingFor: null,
-      outcome: null,
-    };
+    this.status = initialStatus(input);
+    this.copyCount = carried?.attempts ?? 0;
+    this.isPaused = carried?.isPaused ?? false;
+    this.#incarnation = carried?.incarnation ?? null;
+    this.#deadlineAtMs = workflowInfo().startTime.getTime() + input.policy.deadlineMs;
+    this.#reportProgress = progressReporter(input);
+    if (carried?.copy !== undefined) this.#rejoin(carried.copy);
   }
 
-  /** Id in the ledger of the hand-over that this run is for. */
+  /** Restores the state at once: a command may arrive with the run's first workflow task. */
+  #rejoin(copy: RunningCopy): void {
+    this.located(copy.step, 'preparing');
+    this.inspected(copy.running);
+    this.prepared(copy.endpoint);
+    this.copy.hasSyncedDisks = copy.hasSyncedDisks;
+    this.status.phase = copy.hasSyncedDisks ? 'copy-memory' : 'copy-disk';
+    this.status.progress = this.input.carried?.progress ?? null;
+  }
+
+  /** Ledger id of this run's switchover attempt. */
   get migration(): MigrationId {
     const { vm, request, carried } = this.input;
     return migrationId(vm, request, (carried?.torn?.count ?? 0) + 1);
   }
-
-  /** What is left of the request's deadline, at least 0. */
+  /** The fields that every outcome starts with. */
+  get names(): MigrationNames {
+    const { vm, request, target } = this.input;
+    const { source } = this.status;
+    return { version: 1, migration: migrationId(vm, request), vm, source, target };
+  }
+  get step(): StepInput {
+    return resultOf('locate', this.#step);
+  }
+  get running(): RunningVm {
+    return resultOf('preflight', this.#running);
+  }
+  get copy(): Mutable<RunningCopy> {
+    return resultOf('prepare', this.#copy);
+  }
+  /** True from `prepare` until the session fails, also in a run that has rejoined the session. */
+  get isCopyRunning(): boolean {
+    return this.#copy !== null;
+  }
+  get isCommitted(): boolean {
+    return this.ledgerState === 'committed';
+  }
   get remainingMs(): number {
-    return Math.max(0, this.#startedAtMs + this.input.policy.deadlineMs - Date.now());
+    return Math.max(0, this.#deadlineAtMs - Date.now());
+  }
+  /** The policy for a step that starts now. A VM must be complete before it changes sites. */
+  get stepPolicy(): MigrationPolicy {
+    return {
+      ...this.status.policy, deadlineMs: this.remainingMs,
+      ...(this.input.far === undefined ? {} : { postCopy: 'never' }),
+    };
+  }
+  /** A new deadline needs a new run too, because a running activity's timeout cannot change. */
+  get needsNewRun(): boolean {
+    return (workflowInfo().continueAsNewSuggested || this.#hasNewDeadline)
+      && this.cancelledBy === null && allHandlersFinished();
+  }
+  get carried(): CarriedMigration {
+    const { percent, progress } = this.status;
+    return {
+      attempts: this.copyCount, percent, incarnation: this.#incarnation, isPaused: this.isPaused,
+      ...(this.#copy === null ? {} : { copy: this.#copy, progress }),
+    };
+  }
+  /** The status for queries, with the phase as the session last reported it. */
+  get shown(): MigrationStatus {
+    const { status } = this;
+    return {
+      ...status, phase: refinedPhase(status.phase, status.progress),
+      deadlineAtMs: this.#deadlineAtMs,
+    };
   }
 
-  located(step: StepInput): void {
-    this.step = step;
+  located(step: StepInput, ledgerState: VmLocation['own']): void {
+    this.#step = step;
+    this.ledgerState = ledgerState;
     this.status.source = step.source;
   }
 
-  /** Takes note of the VM that is moved. Failure: vm/memory-lost where it is another by now. */
-  found({ memoryBytes, disks, incarnation }: RunningVm): void {
-    this.incarnation ??= incarnation;
-    if (this.incarnation !== incarnation) {
-      throw coded('vm/memory-lost', 'it was rebooted between two switchover attempts');
+  /** Throws vm/memory-lost if the VM has rebooted since an earlier run inspected it. */
+  inspected(running: RunningVm): void {
+    this.#incarnation ??= running.incarnation;
+    if (this.#incarnation !== running.incarnation) {
+      throw codedFailure('vm/memory-lost', 'it was rebooted between two switchover attempts');
     }
-    const diskBytes = disks.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
-    this.status.size = { memoryBytes, diskBytes };
+    this.#running = running;
+    const diskBytes = running.disks.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
+    this.status.size = { memoryBytes: running.memoryBytes, diskBytes };
   }
 
-  /** Says who is waited for, for `novacron why`, without a new phase. */
-  waitFor(what: string): void {
-    this.status.waitingFor = { what, sinceMs: Date.now() };
-    this.#refresh();
+  prepared(endpoint: TargetEndpoint): void {
+    this.#copy = { step: this.step, running: this.running, endpoint, hasSyncedDisks: false };
+    this.status.engine = endpoint.streamReason === undefined ? 'direct' : 'stream';
   }
 
-  /** Enters a phase: search attributes, percent, the text in the UI. */
-  enter(phase: MigrationPhase, waitsFor: string | null): void {
-    const { status } = this;
-    status.phase = phase;
-    status.waitingFor = waitsFor === null ? null : { what: waitsFor, sinceMs: Date.now() };
-    this.#refresh();
-    upsertSearchAttributes([
-      { key: keyword(migrationSearchAttributes.phase), value: phase },
-      { key: keyword(migrationSearchAttributes.vm), value: status.vm },
-      { key: keyword(migrationSearchAttributes.source), value: status.source ?? 'unknown' },
-      { key: keyword(migrationSearchAttributes.target), value: status.target },
-      { key: keyword(migrationSearchAttributes.engine), value: status.engine },
-      { key: keyword(migrationSearchAttributes.outcome), value: status.outcome?.kind ?? 'running' },
-    ]);
+  forgetCopy(): void {
+    this.#copy = null;
   }
 
-  /** Runs a step so that an enforced cancel ends it; refuses to begin one after a cancel. */
-  async interruptible<Answer>(step: () => Promise<Answer>): Promise<Answer> {
-    if (this.cancelledBy !== null) throw coded('migration/cancelled', this.cancelledBy);
-    const scope = new CancellationScope({ cancellable: true });
-    this.#stepScope = scope;
+  setDeadline(fromNowMs: number): void {
+    this.#deadlineAtMs = Date.now() + fromNowMs;
+    this.#hasNewDeadline = true;
+  }
+
+  /** Runs a step that a cancel can interrupt. After a cancel it throws instead of starting it. */
+  async interruptible<Result>(step: () => Promise<Result>): Promise<Result> {
+    if (this.cancelledBy !== null) throw codedFailure('migration/cancelled', this.cancelledBy);
+    this.stepScope = new CancellationScope({ cancellable: true });
     try {
-      return await scope.run(step);
+      return await this.stepScope.run(step);
     } finally {
-      this.#stepScope = null;
+      this.stepScope = null;
     }
   }
 
-  /** Like `interruptible`, with a look at the session now and then for the UI's figures. */
-  copying<Answer>(copy: () => Promise<Answer>): Promise<Answer> {
-    return this.interruptible(async () => {
-      const looks = new CancellationScope({ cancellable: true });
-      const looking = looks.run(() => this.#look()).catch(() => undefined);
-      this.#foreseeing ??= CancellationScope.nonCancellable(() => this.#foresee())
-        .catch(() => undefined).finally(() => { this.#foreseeing = null; });
-      try {
-        return await copy();
-      } finally {
-        looks.cancel();
-        await looking;
-      }
-    });
-  }
-
-  /** Lets the VM run before its next hand-over, longer while that is paused. */
-  async rest(restMs: number): Promise<void> {
-    this.#isResting = true;
-    this.waitFor('the next switchover');
-    try {
-      await this.interruptible(async () => {
-        await sleep(restMs);
-        if (this.#isHeld && !(await condition(() => !this.#isHeld, this.remainingMs))) {
-          throw coded('migration/deadline', 'it was paused between two switchover attempts');
-        }
-      });
-    } finally {
-      this.#isResting = false;
-    }
-  }
-
-  #hold(isHeld: boolean): void {
-    this.#isHeld = isHeld;
-    this.waitFor(isHeld ? '`resume`' : 'the next switchover');
-  }
-
-  end(ended: MigrationOutcome): MigrationOutcome {
-    const { torn } = this.status;
-    const outcome = torn === undefined ? ended : { ...ended, torn };
-    this.status.outcome = outcome;
-    this.enter('done', null);
-    return outcome;
-  }
-
-  /** Nothing of this run is under way any more. */
-  async settled(): Promise<void> {
-    await this.#foreseeing;
+  /** Waits until no side task or message handler is running. */
+  async idle(): Promise<void> {
+    await Promise.all(Object.values(this.background));
     await condition(allHandlersFinished);
   }
 
-  async #look(): Promise<void> {
-    for (let lookCount = 0; this.step !== null; lookCount += 1) {
-      const waitMs = nextPollMs(lookCount, workflowInfo().historyLength);
-      if (waitMs === null) return;
-      await sleep(waitMs);
-      this.#note(await commandSteps(this.step.source).peekSession(this.step).catch(() => null));
-    }
+  /** Starts a phase and publishes it. `waitsFor` is shown by `novacron why`. */
+  enter(phase: MigrationPhase, waitsFor: string | null): void {
+    const { vm, source, target, engine, outcome } = this.status;
+    this.status.phase = phase;
+    this.waitFor(waitsFor);
+    upsertKeywords({
+      phase, vm, source: source ?? 'unknown', target, engine, outcome: outcome?.kind ?? 'running',
+    });
   }
 
-  /** An evacuation's next move has to begin so long before this one ends. */
-  async #foresee(): Promise<void> {
-    const { step } = this;
-    if (step === null || this.#isForeseen) return;
-    this.#readyMs ??= Date.now() - this.#startedAtMs;
-    const leftMs = this.#readyMs * besideOthersFactor;
-    await notifyEnding(this.input.vm, () =>
-      waitingSteps(step.source, this.remainingMs).awaitEnding({ ...step, leftMs }));
-    this.#isForeseen = true;
+  waitFor(what: string | null): void {
+    this.status.waitingFor = what === null ? null : { what, sinceMs: Date.now() };
+    this.publish();
   }
 
-  #note(progress: SessionProgress | null): void {
-    if (progress === null) return;
+  showProgress(progress: SessionProgress): void {
     this.status.progress = progress;
-    this.#refresh();
+    this.publish();
   }
 
-  #refresh(): void {
+  /** Updates the percentage and the text in Temporal's UI. */
+  publish(): void {
     const { status } = this;
     const isUndone = status.outcome !== null && status.outcome.kind !== 'completed';
     const fresh = isUndone ? 0 : percentOf(status.phase, status.progress, status.size);
     status.percent = neverFalling(status.percent, fresh);
-    setCurrentDetails(currentDetails(this.#shown()));
+    setCurrentDetails(currentDetails(this.shown));
+    this.#reportProgress(this.shown);
   }
 
-  #shown(): MigrationStatus {
-    return { ...this.status, phase: refinedPhase(this.status.phase, this.status.progress) };
-  }
-
-  /** Registers query and updates; to be called before the first step. */
-  listen(): void {
-    setHandler(statusQuery, () => this.#shown());
-    const handle = <Input>(
-      update: ReturnType<typeof defineUpdate<MigrationStatus, [Input]>>,
-      read: (input: Input) => SessionCommand,
-    ): void => setHandler(
-      update,
-      (input: Input) => this.#command(read(input)),
-      { validator: (input: Input) => this.#validate(read(input)) },
-    );
-    const plain = (
-      update: ReturnType<typeof defineUpdate<MigrationStatus>>,
-      command: SessionCommand,
-    ): void => setHandler(
-      update,
-      () => this.#command(command),
-      { validator: () => this.#validate(command) },
-    );
-    plain(updates.pause, { kind: 'pause' });
-    plain(updates.resume, { kind: 'resume' });
-    plain(updates.postCopyNow, { kind: 'post-copy-now' });
-    handle(updates.cancel, ({ by }) => ({ kind: 'cancel', by }));
-    handle(updates.setBandwidth, (input) => ({ ...input, kind: 'set-bandwidth' }));
-    handle(updates.setDowntimeBudget, (input) => ({ ...input, kind: 'set-downtime-budget' }));
-    // Temporal's own Cancel (UI, tctl) is the same as the update, without an answer.
-    CancellationScope.current().cancelRequested.catch(async () => {
-      const command: SessionCommand = { kind: 'cancel', by: 'a cancellation request in Temporal' };
-      if (this.#refusal(command) === null) {
-        await CancellationScope.nonCancellable(() => this.#command(command)).catch(() => undefined);
-      }
-    });
-  }
-
-  #refusal(command: SessionCommand): ReturnType<typeof refusalOf> {
-    const { phase, pointOfNoReturnPassed, policy } = this.status;
-    return refusalOf(command, {
-      phase, pointOfNoReturnPassed, policy,
-      cancelled: this.cancelledBy !== null,
-      isResting: this.#isResting,
-      historyEvents: workflowInfo().historyLength,
-      silentForMs: Math.max(0, this.#silentUntilMs - Date.now()),
-    });
-  }
-
-  #validate(command: SessionCommand): void {
-    const refusal = this.#refusal(command);
-    if (refusal !== null) throw coded(refusal.code, refusal.detail);
-  }
-
-  async #command(command: SessionCommand): Promise<MigrationStatus> {
-    const { phase } = this.status;
-    const isCopying = phase === 'copy-disk' || phase === 'copy-memory';
-    if (command.kind === 'cancel') {
-      await this.#cancel(command, isCopying);
-    } else if (isCopying && this.step !== null) {
-      await this.#commandSession(this.step, command);
-    } else if (command.kind === 'pause' || command.kind === 'resume') {
-      this.#hold(command.kind === 'pause');
-    }
-    this.status.policy = policyAfter(this.status.policy, command);
-    return this.#shown();
-  }
-
-  async #commandSession(step: StepInput, command: SessionCommand): Promise<void> {
-    try {
-      await commandSteps(step.source).commandSession({ ...step, command });
-      this.#unansweredCount = 0;
-    } catch (error) {
-      const { code, detail } = failureOf(error);
-      const isAnswer = code === 'migration/past-return' || code === 'input/invalid';
-      this.#unansweredCount = isAnswer ? 0 : this.#unansweredCount + 1;
-      this.#silentUntilMs = isAnswer ? 0 : Date.now() + silenceMs(this.#unansweredCount);
-      throw coded(code, detail);
-    }
-  }
-
-  /**
-   * While copying the session decides between cancel and switchover, and its refusal is the
-   * answer. A session that can't be reached, or does not obey, loses its step; then the ledger
-   * decides (Abort against Commit).
-   */
-  async #cancel(command: SessionCommand & { kind: 'cancel' }, isCopying: boolean): Promise<void> {
-    if (this.cancelledBy !== null) return;
-    const step = this.step;
-    if (!isCopying || step === null) {
-      this.cancelledBy = command.by;
-      this.#stepScope?.cancel();
-      return;
-    }
-    try {
-      await this.#commandSession(step, command);
-      this.cancelledBy = command.by;
-    } catch (error) {
-      const { code } = failureOf(error);
-      if (code === 'migration/past-return') throw error;
-      this.cancelledBy = command.by;
-      this.#stepScope?.cancel();
-      return;
-    }
-    const scope = this.#stepScope;
-    void sleep(cancelGraceMs).then(() => scope !== null && scope === this.#stepScope
-      ? scope.cancel() : undefined);
+  async end(ended: MigrationOutcome): Promise<MigrationOutcome> {
+    const { torn } = this.status;
+    const outcome = torn === undefined ? ended : { ...ended, torn };
+    this.status.outcome = outcome;
+    this.enter('done', null);
+    await this.idle();
+    return outcome;
   }
 }

@@ -1,31 +1,43 @@
 /**
- * What a move tells the evacuation that began it, so that the next one begins in time: a link that
- * waits for somebody to get ready is time lost. Left out where the history has no room for it; an
- * evacuation that is gone does not need to know.
+ * Signals from a migration to its evacuation, which let the next migration prepare in time so that
+ * the link is never idle. They are hints: a failed signal only delays the next migration.
  */
-import { getExternalWorkflowHandle, patched, workflowInfo } from '@temporalio/workflow';
+import {
+  CancellationScope, getExternalWorkflowHandle, patched, workflowInfo,
+} from '@temporalio/workflow';
 import { evacuationMessages } from '../../contracts/evacuation.ts';
-import type { VmName } from '../../contracts/identity.ts';
 import { patches } from '../patches.ts';
-import { attemptFits } from '../policy/history-budget.ts';
+import { waitingSteps } from '../step-options.ts';
+import { mayNotifyWithinLimit } from './event-limit.ts';
+import type { MigrationRun } from './migration-run.ts';
 
-function parentToNotify(patch: string): string | null {
-  const { parent, historyLength } = workflowInfo();
-  return parent !== undefined && attemptFits(historyLength) && patched(patch)
-    ? parent.workflowId : null;
+/** The next migration prepares while others copy, so it takes longer than this one did. */
+const slowdownFactor = 1.5;
+
+function evacuationOf(run: MigrationRun, patch: string): string | null {
+  const { parent } = workflowInfo();
+  return parent !== undefined && run.input.isRelayed !== true
+    && (!run.hasEventLimit || mayNotifyWithinLimit()) && patched(patch) ? parent.workflowId : null;
 }
 
-const tell = (evacuation: string, word: string, vm: VmName): void =>
-  void getExternalWorkflowHandle(evacuation).signal(word, vm).catch(() => undefined);
+const signal = (evacuation: string, name: string, { input }: MigrationRun): void =>
+  void getExternalWorkflowHandle(evacuation).signal(name, input.vm).catch(() => undefined);
 
-/** The VM runs at its target: 7 events. */
-export function notifySwitchover(vm: VmName): void {
-  const evacuation = parentToNotify(patches.tellsHandOver);
-  if (evacuation !== null) tell(evacuation, evacuationMessages.handedOver, vm);
+/** Signals that the VM runs on the target. */
+export function notifySwitchover(run: MigrationRun): void {
+  const evacuation = evacuationOf(run, patches.tellsHandOver);
+  if (evacuation !== null) signal(evacuation, evacuationMessages.handedOver, run);
 }
 
-/** It is about to, as `isNear` answers when it is so: 13 events. */
-export async function notifyEnding(vm: VmName, isNear: () => Promise<boolean>): Promise<void> {
-  const evacuation = parentToNotify(patches.tellsEnding);
-  if (evacuation !== null && await isNear()) tell(evacuation, evacuationMessages.ending, vm);
+/** Signals, once, when the time left is about what the next migration needs to prepare. */
+export function notifyEnding(run: MigrationRun): void {
+  run.background.ending ??= CancellationScope.nonCancellable(async () => {
+    const evacuation = evacuationOf(run, patches.tellsEnding);
+    if (evacuation === null) return;
+    const { step } = run;
+    const leftMs = (Date.now() - workflowInfo().startTime.getTime()) * slowdownFactor;
+    if (await waitingSteps(step.source, run.remainingMs).awaitEnding({ ...step, leftMs })) {
+      signal(evacuation, evacuationMessages.ending, run);
+    }
+  }).catch(() => { delete run.background.ending; });
 }

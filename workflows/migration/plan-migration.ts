@@ -6,11 +6,22 @@ import { setWorkflowOptions } from '@temporalio/workflow';
 import { migrationId } from '../../contracts/identity.ts';
 import type { StepInput } from '../../contracts/migration.ts';
 import type { MigrationPlan, PlanMigrationInput } from '../../contracts/migration/plan.ts';
+import { endByFailure } from '../../contracts/run-end.ts';
+import { parsePlanMoveInput } from '../../contracts/workflow-input.ts';
 import { failureOf } from '../failure-of.ts';
+import { runPublic } from '../public-workflow.ts';
 import { controlSteps, hostSteps } from '../step-options.ts';
 
 /** Workflow `planMove`, id `plan/<vm>/<request>`. */
-export async function planMove(input: PlanMigrationInput): Promise<MigrationPlan> {
+export function planMove(raw: unknown): Promise<MigrationPlan> {
+  return runPublic(raw, {
+    parse: parsePlanMoveInput, run: plan,
+    endOf: (result) => endByFailure(result.kind === 'failed' ? result.failure : null),
+  });
+}
+setWorkflowOptions({ versioningBehavior: 'AUTO_UPGRADE' }, planMove);
+
+async function plan(input: PlanMigrationInput): Promise<MigrationPlan> {
   try {
     return await ask(input);
   } catch (error) {
@@ -18,7 +29,6 @@ export async function planMove(input: PlanMigrationInput): Promise<MigrationPlan
     return { version: 1, kind: 'failed', vm, target, failure: failureOf(error) };
   }
 }
-setWorkflowOptions({ versioningBehavior: 'AUTO_UPGRADE' }, planMove);
 
 async function ask({ vm, target, request, policy }: PlanMigrationInput): Promise<MigrationPlan> {
   const migration = migrationId(vm, request);

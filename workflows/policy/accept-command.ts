@@ -1,36 +1,31 @@
 /** Validates commands to a migration against its phase. Pure. */
 import type { FailureCode } from '../../contracts/failures.ts';
+import { limits } from '../../contracts/limits.ts';
 import type {
   MigrationPhase, MigrationPolicy, SessionCommand,
 } from '../../contracts/migration.ts';
-import { commandFits } from './history-budget.ts';
 
 /** What the decision depends on. */
 export interface CommandContext {
   readonly phase: MigrationPhase;
   readonly pointOfNoReturnPassed: boolean;
   readonly cancelled: boolean;
-  /** True between two switchover attempts. */
-  readonly isResting: boolean;
   readonly policy: MigrationPolicy;
-  readonly historyEvents: number;
-  /** Until then a session that did not answer is left alone, from now, ms; 0: it may be asked. */
-  readonly silentForMs: number;
 }
 export interface CommandRefusal {
   readonly code: FailureCode;
   readonly detail: string;
 }
 
-/** Ten minutes: a longer blackout is a stop, not a live move. */
+/** Ten minutes: a longer blackout is a stop, not a live migration. */
 const downtimeBudgetMsMax = 600_000;
 
-const isCopying = (phase: MigrationPhase): boolean =>
+export const isCopying = (phase: MigrationPhase): boolean =>
   phase === 'copy-disk' || phase === 'copy-memory';
 const isWhole = (value: unknown): value is number =>
   typeof value === 'number' && Number.isSafeInteger(value) && value >= 0;
 
-function invalidFigure(command: SessionCommand): string | null {
+function invalidArgument(command: SessionCommand): string | null {
   if (command.kind === 'set-bandwidth') {
     return isWhole(command.bandwidthBytesPerSecond) ? null
       : 'bandwidthBytesPerSecond must be a whole number, 0 for no limit';
@@ -39,6 +34,11 @@ function invalidFigure(command: SessionCommand): string | null {
     const budget: unknown = command.downtimeBudgetMs;
     return isWhole(budget) && budget >= 1 && budget <= downtimeBudgetMsMax ? null
       : `downtimeBudgetMs must be a whole number from 1 to ${downtimeBudgetMsMax}`;
+  }
+  if (command.kind === 'set-deadline') {
+    const deadline: unknown = command.deadlineMs;
+    return isWhole(deadline) && deadline >= 1 && deadline <= limits.durationMsMax ? null
+      : `deadlineMs must be a whole number from 1 to ${limits.durationMsMax}`;
   }
   if (command.kind === 'cancel') {
     return typeof command.by === 'string' && command.by.length <= 200 ? null
@@ -49,9 +49,9 @@ function invalidFigure(command: SessionCommand): string | null {
 
 /** Returns the reason for refusing the command, or null if it is accepted. */
 export function refusalOf(command: SessionCommand, context: CommandContext): CommandRefusal | null {
-  const { phase, pointOfNoReturnPassed, cancelled, policy, historyEvents, silentForMs } = context;
-  const figure = invalidFigure(command);
-  if (figure !== null) return { code: 'input/invalid', detail: figure };
+  const { phase, pointOfNoReturnPassed, cancelled, policy } = context;
+  const problem = invalidArgument(command);
+  if (problem !== null) return { code: 'input/invalid', detail: problem };
   if (phase === 'done') return { code: 'migration/past-return', detail: 'the migration has ended' };
   if (pointOfNoReturnPassed) {
     return {
@@ -59,26 +59,9 @@ export function refusalOf(command: SessionCommand, context: CommandContext): Com
       detail: `${command.kind} comes too late: the VM runs at the target`,
     };
   }
-  if (command.kind === 'cancel') {
-    return cancelled && !commandFits(historyEvents)
-      ? { code: 'migration/cancelled', detail: 'it is being cancelled already' } : null;
-  }
+  if (command.kind === 'cancel') return null;
   if (cancelled || phase === 'compensating') {
     return { code: 'migration/cancelled', detail: `${command.kind}: it is being undone` };
-  }
-  if (!commandFits(historyEvents)) {
-    return { code: 'input/invalid', detail: 'too many commands were given to this move' };
-  }
-  if (silentForMs > 0) {
-    const seconds = Math.ceil(silentForMs / 1_000);
-    return {
-      code: 'migration/not-here',
-      detail: `the session did not answer the last command: again in ${seconds} s`,
-    };
-  }
-  if (command.kind === 'pause' || command.kind === 'resume') {
-    return isCopying(phase) || context.isResting ? null
-      : { code: 'input/invalid', detail: `${command.kind}: nothing is copied in ${phase}` };
   }
   if (command.kind !== 'post-copy-now') return null;
   if (policy.postCopy === 'never') {
@@ -96,5 +79,5 @@ export function policyAfter(policy: MigrationPolicy, command: SessionCommand): M
   if (command.kind === 'set-downtime-budget') {
     return { ...policy, downtimeBudgetMs: command.downtimeBudgetMs };
   }
-  return policy;
+  return command.kind === 'set-deadline' ? { ...policy, deadlineMs: command.deadlineMs } : policy;
 }

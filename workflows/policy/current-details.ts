@@ -12,6 +12,7 @@ const milliseconds = (value: number): string =>
 function outcomeText(outcome: MigrationOutcome): string {
   switch (outcome.kind) {
     case 'completed':
+      if (outcome.wasOnTarget) return `**completed**: \`${outcome.vm}\` was already there`;
       return `**completed**: \`${outcome.vm}\` runs on \`${outcome.target}\`, epoch `
         + `${outcome.epochBefore} → ${outcome.epochAfter}, downtime `
         + `${milliseconds(outcome.figures.downtimeMs)}, total `
@@ -19,7 +20,8 @@ function outcomeText(outcome: MigrationOutcome): string {
         + `${formatBytes(outcome.figures.bytesOnWire)} on the wire, `
         + `${outcome.figures.rounds} rounds`;
     case 'cancelled':
-      return `**cancelled** by ${outcome.by}: \`${outcome.vm}\` stays on \`${outcome.source}\``;
+      return `**cancelled** by ${outcome.by}: \`${outcome.vm}\` stays on `
+        + `\`${outcome.runsOn ?? outcome.source ?? 'its host'}\``;
     case 'damaged':
       return `**damaged**: \`${outcome.vm}\` is paused on \`${outcome.target}\`: `
         + `${outcome.exactness.detail}. Both images are kept; decide with `
@@ -59,13 +61,14 @@ const interruptionText = ({ torn }: Pick<MigrationStatus, 'torn'>): readonly str
 
 /** The state, the statistics and the current wait. */
 export function currentDetails(status: MigrationStatus): string {
-  const { vm, source, target, phase, percent, progress, waitingFor, outcome } = status;
+  const { vm, source, target, phase, percent, progress, waitingFor, outcome, lastRefusal } = status;
   const lines = [`\`${vm}\`: \`${source ?? '?'}\` → \`${target}\``];
   if (outcome !== null) {
     return [...lines, outcomeText(outcome), ...interruptionText(status)].join('\n\n');
   }
   lines.push(`phase **${phase}**, ${percent} %`, ...interruptionText(status));
   if (progress !== null) lines.push(...statsOf(progress));
+  if (lastRefusal !== undefined) lines.push(`refused (${lastRefusal.code}): ${lastRefusal.detail}`);
   if (waitingFor !== null) lines.push(`waiting for ${waitingFor.what}`);
   return lines.join('\n\n');
 }

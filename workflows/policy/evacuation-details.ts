@@ -49,5 +49,7 @@ export function evacuationDetails(status: EvacuationStatus): string {
     ...(outcome === null && opensAtMs !== null ? [`migrations start at ${time(opensAtMs)}`] : []),
     ...(outcome === null && waitingFor !== null ? [`waiting for ${waitingFor.what}`] : []),
     ...firstOf(shown.map(vmLine)),
+    ...firstOf((status.refused ?? []).map(({ vm, command, failure }) =>
+      `- \`${vm}\` refused ${command} (\`${failure.code}\`): ${failure.detail}`)),
   ].join('\n\n');
 }

@@ -120,10 +120,10 @@ describe('the end of a move', () => {
   });
 
   it('takes another one\'s cancel as the wish that it stays', () => {
-    const cancelled = { kind: 'cancelled', by: 'ada' } as MigrationOutcome;
+    const cancelled = { kind: 'cancelled', by: 'ada', compensationFailures: [] } as unknown as MigrationOutcome;
     expect(rowAfterMigration(rowOf('a'), cancelled, 1)).toMatchObject({
       state: 'skipped', failure: { code: 'migration/cancelled', detail: 'by ada' } });
-    const completed = { kind: 'completed' } as MigrationOutcome;
+    const completed = { kind: 'completed', warnings: [] } as unknown as MigrationOutcome;
     expect(rowAfterMigration(rowOf('a'), completed, 1).state).toBe('moved');
     const damaged = {
       kind: 'damaged', exactness: { kind: 'damaged', detail: '1 page' },

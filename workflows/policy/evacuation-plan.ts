@@ -149,11 +149,21 @@ function afterFailure(row: EvacuationRow, failure: FailureReport, nowMs: number)
   };
 }
 
+/** Problems that the row's state does not show. A VM that lost its memory has still left. */
+function warningsOf(outcome: MigrationOutcome): readonly FailureReport[] {
+  if (outcome.kind === 'damaged') return [];
+  if (outcome.kind === 'completed') return outcome.warnings;
+  const isLost = outcome.kind === 'failed' && outcome.failure.code === 'vm/memory-lost';
+  return [...(isLost ? [outcome.failure] : []), ...outcome.compensationFailures];
+}
+
 /** The row after a migration. A VM whose migration a user cancelled is not retried. */
 export function rowAfterMigration(
-  row: EvacuationRow, outcome: MigrationOutcome | FailureReport, nowMs: number,
+  before: EvacuationRow, outcome: MigrationOutcome | FailureReport, nowMs: number,
 ): EvacuationRow {
-  if (!('kind' in outcome)) return afterFailure(row, outcome, nowMs);
+  if (!('kind' in outcome)) return afterFailure(before, outcome, nowMs);
+  const warnings = [...before.warnings ?? [], ...warningsOf(outcome)];
+  const row = warnings.length === 0 ? before : { ...before, warnings };
   if (outcome.kind === 'completed') {
     return { ...row, state: 'moved', endedAtMs: nowMs, failure: null };
   }

@@ -2,13 +2,18 @@
 import { failureReport } from '../../contracts/failures.ts';
 import type { FailureCode, FailureReport } from '../../contracts/failures.ts';
 import type { HostName } from '../../contracts/identity.ts';
-import type { LateStats, SessionOutcome, TransferStats } from '../../contracts/migration.ts';
+import type {
+  LateStats, MigrateVmInput, MigrationCompleted, MigrationNames, MigrationStatus, TransferStats,
+} from '../../contracts/migration.ts';
 import type { PostCopyStalls } from '../../contracts/migration/post-copy.ts';
 
-/** Forward: the ledger has committed. Back: it has not, and what was done is undone. */
-export type Way =
-  | { readonly kind: 'forward'; readonly figures: TransferStats }
-  | { readonly kind: 'back'; readonly failure: FailureReport };
+export const initialStatus = (
+  { vm, target, policy, carried }: MigrateVmInput,
+): MigrationStatus => ({
+  version: 1, phase: 'preflight', vm, source: null, target, engine: 'direct',
+  percent: carried?.percent ?? 0, pointOfNoReturnPassed: false, policy, size: null, progress: null,
+  torn: carried?.torn, waitingFor: null, outcome: null,
+});
 
 /** Statistics of a migration whose session is gone, for example after a workflow reset. */
 export const unknownStats: TransferStats = {
@@ -42,39 +47,21 @@ export const withLateStats = (
   memoryBytesSent: Math.max(figures.memoryBytesSent, late?.memoryBytesSent ?? 0),
 });
 
-/** The direction to take after a session's outcome. */
-export function wayAfter(session: SessionOutcome): Way {
-  switch (session.kind) {
-    case 'handed-over':
-      return { kind: 'forward', figures: session.figures };
-    case 'cancelled':
-      return { kind: 'back', failure: failureReport('migration/cancelled', session.by) };
-    case 'failed':
-      return { kind: 'back', failure: session.failure };
-  }
-}
+/** The outcome of a request whose VM is already on the target. */
+export const alreadyOnTarget = (names: MigrationNames, epoch: number): MigrationCompleted => ({
+  ...names, kind: 'completed', source: names.target, wasOnTarget: true, digest: '', warnings: [],
+  figures: { ...unknownStats, convergence: 'nothing to transfer' },
+  epochBefore: epoch, epochAfter: epoch,
+});
 
-/** The direction for a restarted run, from the ledger's record of its request. */
-export function wayOfEarlierRun(
-  own: 'none' | 'preparing' | 'unsettled' | 'committed' | 'aborted' | 'reverted',
-): Way | null {
-  switch (own) {
-    case 'none':
-    case 'preparing':
-      return null;
-    case 'committed':
-      return { kind: 'forward', figures: unknownStats };
-    case 'unsettled':
-      // Started or not: the ledger is asked next, by the attempt to abort.
-      return { kind: 'back', failure: failureReport('migration/not-here', 'restarted midway') };
-    case 'aborted':
-    case 'reverted':
-      return {
-        kind: 'back',
-        failure: failureReport('ownership/refused', `this request has ended before: ${own}`),
-      };
-  }
-}
+/** The failure of a request whose VM left the source before it could be reserved. */
+export const migratedMeanwhile = (
+  { vm, source, target }: MigrationNames, host: HostName,
+): FailureReport => failureReport(host === target ? 'migration/same-host' : 'ownership/refused',
+  `another request moved ${vm} from ${source} to ${host} meanwhile`);
+
+export const lostWithHost = (to: HostName): FailureReport =>
+  failureReport('vm/memory-lost', `its host was lost, and the ledger gave it to ${to}`);
 
 const runsNowhere: readonly FailureCode[] = ['vm/stopped-itself', 'vmm/gone', 'vm/not-running'];
 

@@ -12,10 +12,8 @@ import type {
 import { policyAfter, refusalOf } from './accept-command.ts';
 import type { CommandContext } from './accept-command.ts';
 import { currentDetails } from './current-details.ts';
-import { attemptFits, carryOnWaitMs, commandFits, nextPollMs, silenceMs } from './history-budget.ts';
-import {
-  runsOnAfter, unknownStats, wayAfter, wayOfEarlierRun, withLateStats,
-} from './outcome.ts';
+import { pollIntervalMs, retryDelayMs } from './intervals.ts';
+import { runsOnAfter, unknownStats, withLateStats } from './outcome.ts';
 import { restMsAfter, withInterruption } from './interrupted-switchover.ts';
 import type { InterruptedMigration } from './interrupted-switchover.ts';
 
@@ -98,25 +96,20 @@ describe('the text of a move in the UI', () => {
 describe('commands', () => {
   const context = (fields: Partial<CommandContext> = {}): CommandContext => ({
     phase: 'copy-memory', pointOfNoReturnPassed: false, cancelled: false,
-    policy: { ...defaultPolicy, postCopy: 'when-needed' }, historyEvents: 50, silentForMs: 0,
-    isResting: false,
+    policy: { ...defaultPolicy, postCopy: 'when-needed' },
     ...fields,
   });
   const cancel: SessionCommand = { kind: 'cancel', by: 'me' };
   const table: readonly [SessionCommand, Partial<CommandContext>, FailureCode | null][] = [
     [{ kind: 'pause' }, {}, null],
-    [{ kind: 'pause' }, { phase: 'prepare-target' }, 'input/invalid'],
-    [{ kind: 'pause' }, { phase: 'preflight', isResting: true }, null],
-    [{ kind: 'resume' }, { phase: 'preflight', isResting: true }, null],
+    [{ kind: 'pause' }, { phase: 'prepare-target' }, null],
+    [{ kind: 'set-deadline', deadlineMs: 86_400_000 }, {}, null],
+    [{ kind: 'set-deadline', deadlineMs: 0 }, {}, 'input/invalid'],
+    [{ kind: 'set-deadline', deadlineMs: 2 ** 52 }, {}, 'input/invalid'],
     [{ kind: 'pause' }, { phase: 'verify', pointOfNoReturnPassed: true }, 'migration/past-return'],
     [{ kind: 'pause' }, { cancelled: true }, 'migration/cancelled'],
-    [{ kind: 'pause' }, { historyEvents: 140 }, 'input/invalid'],
     [{ kind: 'resume' }, { phase: 'copy-disk' }, null],
     [cancel, {}, null],
-    [cancel, { historyEvents: 1_000 }, null],
-    [cancel, { historyEvents: 1_000, cancelled: true }, 'migration/cancelled'],
-    [cancel, { silentForMs: 1 }, null],
-    [{ kind: 'pause' }, { silentForMs: 1 }, 'migration/not-here'],
     [cancel, { cancelled: true }, null],
     [cancel, { phase: 'compensating' }, null],
     [cancel, { pointOfNoReturnPassed: true }, 'migration/past-return'],
@@ -142,25 +135,13 @@ describe('commands', () => {
   });
 });
 
-describe('the history budget', () => {
-  it('looks four times, ever later, and not when the history is long', () => {
-    expect([0, 1, 2, 3, 4].map((count) => nextPollMs(count, 40)))
-      .toEqual([5_000, 20_000, 80_000, 320_000, null]);
-    expect(nextPollMs(0, limits.migrationHistoryEventsMax - 80)).toBeNull();
+describe('intervals', () => {
+  it('poll progress less often as a copy gets older', () => {
+    expect([0, 100_000, 3_600_000, 86_400_000].map(pollIntervalMs))
+      .toEqual([5_000, 5_000, 180_000, 900_000]);
   });
-  it('begins a copy afresh while there is room for it', () => {
-    expect([60, 93, 94].map(attemptFits)).toEqual([true, true, false]);
-  });
-  it('goes on as a new run at once, then ever later', () => {
-    expect([1, 3, 6, 9, 18, 60].map(carryOnWaitMs)).toEqual([0, 0, 2_000, 4_000, 30_000, 30_000]);
-  });
-  it('leaves a silent session alone, ever longer', () => {
-    expect([0, 1, 2, 3, 7, 50].map(silenceMs))
-      .toEqual([0, 5_000, 10_000, 20_000, 300_000, 300_000]);
-  });
-  it('keeps room for a cancel', () => {
-    expect(commandFits(60)).toBe(true);
-    expect(commandFits(limits.migrationHistoryEventsMax - 62)).toBe(false);
+  it('retry lost sessions at once, then later and later', () => {
+    expect([1, 3, 6, 9, 18, 60].map(retryDelayMs)).toEqual([0, 0, 2_000, 4_000, 30_000, 30_000]);
   });
 });
 
@@ -204,19 +185,7 @@ describe('late figures', () => {
     });
 });
 
-describe('ways', () => {
-  it('follow from the session\'s end', () => {
-    expect(wayAfter({ kind: 'cancelled', by: 'me' }))
-      .toMatchObject({ kind: 'back', failure: { code: 'migration/cancelled', detail: 'me' } });
-    const failure = failureReport('engine/failed', 'x');
-    expect(wayAfter({ kind: 'failed', failure, resumed: true })).toEqual({ kind: 'back', failure });
-  });
-  it.each([
-    ['none', null], ['preparing', null], ['unsettled', 'back'], ['committed', 'forward'],
-    ['aborted', 'back'], ['reverted', 'back'],
-  ] as const)('%s in the ledger → %s', (own, kind) => {
-    expect(wayOfEarlierRun(own)?.kind ?? null).toBe(kind);
-  });
+describe('rollbacks', () => {
   it('know where the VM is', () => {
     const host = hostName('a');
     expect(runsOnAfter(failureReport('vm/stopped-itself', ''), host)).toBeNull();

@@ -1,19 +1,26 @@
 /** Creates a VM on a host: its ledger entry, its files and, if requested, its first start. */
 import { patched, setWorkflowOptions } from '@temporalio/workflow';
 import type { HostName, VmName } from '../../contracts/identity.ts';
+import { lifecycleRunEnd } from '../../contracts/run-end.ts';
 import type { VmSpec } from '../../contracts/runner.ts';
 import type { CreateVmInput, LifecycleOutcome } from '../../contracts/vm-lifecycle.ts';
+import { parseCreateVmInput } from '../../contracts/workflow-input.ts';
 import { Compensations } from '../compensation.ts';
 import { patches } from '../patches.ts';
+import { runPublic } from '../public-workflow.ts';
+import { controlSteps, creationSteps, hostSteps } from '../step-options.ts';
 import { LifecycleRun } from './lifecycle-run.ts';
 import { resolveSpec } from './resolve-spec.ts';
-import { controlSteps, creationSteps, hostSteps } from '../step-options.ts';
 
 /** Workflow `createVm`, id `create/<vm>/<request>`. A failed creation leaves nothing behind. */
-export async function createVm(input: CreateVmInput): Promise<LifecycleOutcome> {
+export function createVm(raw: unknown): Promise<LifecycleOutcome> {
+  return runPublic(raw, { parse: parseCreateVmInput, run: create, endOf: lifecycleRunEnd });
+}
+setWorkflowOptions({ versioningBehavior: 'AUTO_UPGRADE' }, createVm);
+
+async function create(input: CreateVmInput): Promise<LifecycleOutcome> {
   const { recovery } = input;
-  // A wrong name fails in resolveSpec.
-  const vm = input.spec?.name as VmName;
+  const vm = input.spec.name as VmName;
   const run = new LifecycleRun(vm, 'create');
   return run.outcomeOf(async () => {
     run.enter('record', input.host ?? null);
@@ -40,4 +47,3 @@ export async function createVm(input: CreateVmInput): Promise<LifecycleOutcome> 
     return { ...created, ...(await hostSteps(host).startVm(step)) };
   });
 }
-setWorkflowOptions({ versioningBehavior: 'AUTO_UPGRADE' }, createVm);

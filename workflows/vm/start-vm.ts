@@ -1,11 +1,19 @@
 /** Starts a VM on the host that owns it. */
 import { setWorkflowOptions } from '@temporalio/workflow';
+import { lifecycleRunEnd } from '../../contracts/run-end.ts';
 import type { LifecycleOutcome, VmInput } from '../../contracts/vm-lifecycle.ts';
-import { LifecycleRun } from './lifecycle-run.ts';
+import { parseStartVmInput } from '../../contracts/workflow-input.ts';
+import { runPublic } from '../public-workflow.ts';
 import { controlSteps, hostSteps } from '../step-options.ts';
+import { LifecycleRun } from './lifecycle-run.ts';
 
 /** Workflow `startVm`, id `start/<vm>/<request>`. A VM that already runs is a success. */
-export async function startVm({ vm }: VmInput): Promise<LifecycleOutcome> {
+export function startVm(raw: unknown): Promise<LifecycleOutcome> {
+  return runPublic(raw, { parse: parseStartVmInput, run: start, endOf: lifecycleRunEnd });
+}
+setWorkflowOptions({ versioningBehavior: 'AUTO_UPGRADE' }, startVm);
+
+async function start({ vm }: VmInput): Promise<LifecycleOutcome> {
   const run = new LifecycleRun(vm, 'start');
   return run.outcomeOf(async () => {
     const { host, epoch, desired } = await controlSteps.locate({ vm });
@@ -20,4 +28,3 @@ export async function startVm({ vm }: VmInput): Promise<LifecycleOutcome> {
     return { host, ...(await hostSteps(host).startVm({ version: 1, vm, epoch })) };
   });
 }
-setWorkflowOptions({ versioningBehavior: 'AUTO_UPGRADE' }, startVm);

@@ -35,6 +35,7 @@ interface Session {
   paused: boolean;
   cancelledBy: string | null;
   bandwidth: number;
+  deadlineMs: number;
   readonly done: Promise<SessionOutcome>;
   /** As if its runner had died. */
   readonly fail: (error: CodedError) => void;
@@ -293,7 +294,8 @@ export class FakeDatacentre {
     const ended = Promise.withResolvers<SessionOutcome>();
     const session: Session = {
       step, progress: this.#progress(0, 'memory'), paused: false, cancelledBy: null,
-      bandwidth: step.policy.bandwidthBytesPerSecond, done: ended.promise,
+      bandwidth: step.policy.bandwidthBytesPerSecond, deadlineMs: step.policy.deadlineMs,
+      done: ended.promise,
       fail: ended.reject, attempts: 0, copyMs: this.copyMs,
     };
     this.sessions.set(step.migration, session);
@@ -438,6 +440,7 @@ export class FakeDatacentre {
         if (command.kind === 'cancel') session.cancelledBy = command.by;
         if (command.kind === 'pause') session.paused = true;
         if (command.kind === 'resume') session.paused = false;
+        if (command.kind === 'set-deadline') session.deadlineMs = command.deadlineMs;
         if (command.kind === 'set-bandwidth') session.bandwidth = command.bandwidthBytesPerSecond;
       },
       peekSession: ({ migration }) => this.sessions.get(migration)?.progress ?? null,
@@ -519,7 +522,7 @@ export class FakeDatacentre {
       },
       destroyVmFiles: async (step) => {
         await this.#fault('destroyVmFiles', step, host);
-        if ((await this.entry(step.vm)) !== null) throw new CodedError('ownership/refused', 'exists');
+        if ((await this.entry(step.vm))?.owner === host) throw new CodedError('ownership/refused', 'exists');
         this.files.delete(`${host}/${step.vm}`);
       },
     };

@@ -76,7 +76,7 @@ export function quiet(): void {
 
 /** The SDK gives a server 5 s to start, which is not much on a busy machine. */
 async function startPatiently(
-  start: () => Promise<TestWorkflowEnvironment>, triesLeft = 3,
+  start: () => Promise<TestWorkflowEnvironment>, triesLeft = 12,
 ): Promise<TestWorkflowEnvironment> {
   try {
     return await start();
@@ -102,6 +102,8 @@ export async function timeSkippingBench(): Promise<Bench> {
 /** A development server with the real features: updates, search attributes, versioning. */
 export async function devServerBench(options: {
   readonly payloadKeysPath?: string | null;
+  /** History length at which the server suggests continue-as-new. */
+  readonly suggestAtEvents?: number;
 } = {}): Promise<Bench> {
   quiet();
   const path = findOnPath('temporal');
@@ -111,6 +113,8 @@ export async function devServerBench(options: {
   const env = await startPatiently(() => TestWorkflowEnvironment.createLocal({
     server: {
       executable: { type: 'existing-path', path },
+      extraArgs: options.suggestAtEvents === undefined ? [] : [
+        '--dynamic-config-value', `limit.historyCount.suggestContinueAsNew=${options.suggestAtEvents}`],
       searchAttributes: Object.values(migrationSearchAttributes).map(
         (name) => defineSearchAttributeKey(name, SearchAttributeType.KEYWORD),
       ),

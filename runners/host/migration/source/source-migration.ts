@@ -82,6 +82,8 @@ async function applyCommand(
       return disks.setBandwidth(command.bandwidthBytesPerSecond);
     case 'set-downtime-budget':
       return session.setDowntimeBudget(millis(command.downtimeBudgetMs));
+    case 'set-deadline':
+      return session.setDeadline(millis(command.deadlineMs));
     case 'post-copy-now':
       return session.postCopyNow();
     case 'cancel':

@@ -56,6 +56,17 @@ describe('a source over QEMU\'s stream', () => {
     expect((await session.waitConverged()).reason).toMatch(/round 5 took 80 ms/);
   });
 
+  it('follows a deadline that is changed', async () => {
+    const { session } = begin(1_000);
+    const decided = vi.fn();
+    void session.waitConverged().then(decided);
+    session.setDeadline(5_000);
+    await vi.advanceTimersByTimeAsync(4_000);
+    expect(decided).not.toHaveBeenCalled();
+    await vi.advanceTimersByTimeAsync(1_200);
+    expect(decided).toHaveBeenCalledWith(expect.objectContaining({ cause: 'deadline' }));
+  });
+
   it('gives up at the deadline', async () => {
     const { session } = begin(1_000);
     await vi.advanceTimersByTimeAsync(1_200);

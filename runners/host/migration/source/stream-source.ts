@@ -55,6 +55,7 @@ export function overStream(
       waitConverged: () => copy.converged(),
       finishMemory: () => copy.finish(),
       setDowntimeBudget: (ms) => { copy.budgetMs = ms; },
+      setDeadline: (ms) => { copy.deadlineAtMs = performance.now() + ms; },
       postCopyNow: () => {
         throw new CodedError('input/invalid', 'the stream engine has no post-copy');
       },
@@ -77,6 +78,8 @@ export function overStream(
 /** The memory of one try, from QEMU's first round to the end of its stream. */
 class StreamCopy {
   budgetMs: number;
+  /** On the monotonic clock; null until the copy starts or a command sets it. */
+  deadlineAtMs: number | null = null;
   readonly #session: SourceSession;
   readonly #options: StreamOptions;
   readonly #decision = Promise.withResolvers<ConvergenceDecision>();
@@ -95,7 +98,7 @@ class StreamCopy {
     const { stream, socketPath, policy } = this.#options;
     if (this.#state !== null) return;
     this.#state = 'pre-copy';
-    const untilMs = performance.now() + policy.deadlineMs;
+    this.deadlineAtMs ??= performance.now() + policy.deadlineMs;
     stream.start(socketPath, (ms) => {
       if (this.#state !== 'pre-copy') return;
       this.#rounds = afterRound(this.#rounds, ms);
@@ -104,7 +107,7 @@ class StreamCopy {
     });
     this.#looks = setInterval(() => {
       this.#look();
-      if (performance.now() < untilMs) return;
+      if (performance.now() < (this.deadlineAtMs ?? Infinity)) return;
       const reason = `deadline: none of ${this.#rounds.count} rounds fitted ${this.budgetMs} ms`;
       this.#decision.resolve({ decision: 'give-up', cause: 'deadline', reason });
     }, pollEveryMs);

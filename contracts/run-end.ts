@@ -1,0 +1,71 @@
+/**
+ * How an outcome closes its Temporal run, and where the outcome is stored if the run does not
+ * return it: a Failed run has it in the failure's details, a Canceled run in the input of its last
+ * activity, `cancelRun`. An encrypted memo would break listing for clients without the key.
+ */
+import type { EvacuationOutcome } from './evacuation.ts';
+import { failureReport } from './failures.ts';
+import type { FailureReport } from './failures.ts';
+import type { FailoverOutcome } from './host-failover.ts';
+import type { MigrationOutcome } from './migration.ts';
+import type { LifecycleOutcome } from './vm-lifecycle.ts';
+
+/** Input fields of every public workflow. */
+export interface RunOptions {
+  /**
+   * If true, an unsuccessful run is Failed or Canceled in Temporal. If false, every run is
+   * Completed and returns its outcome. Default: false for a complete input, true for a short one.
+   */
+  readonly throwOnFailure?: boolean;
+}
+
+/** The outcome in a Failed run's ApplicationFailure; null if it has none. */
+export const outcomeInFailure = (failure: unknown): unknown =>
+  (failure as { readonly details?: readonly unknown[] | null } | undefined)?.details?.[1] ?? null;
+
+export type RunEnd = 'completed' | 'cancelled' | FailureReport;
+
+/** The end of a run that reports at most one failure. */
+export const endByFailure = (failure: FailureReport | null): RunEnd =>
+  (failure?.code === 'migration/cancelled' ? 'cancelled' : failure ?? 'completed');
+
+export const lifecycleRunEnd = (outcome: LifecycleOutcome): RunEnd =>
+  (outcome.kind === 'failed' ? outcome.failure : outcome.kind);
+
+export function migrationRunEnd(outcome: MigrationOutcome): RunEnd {
+  if (outcome.kind === 'failed') return outcome.failure;
+  return outcome.kind === 'damaged'
+    ? failureReport('migration/damaged', outcome.exactness.detail) : outcome.kind;
+}
+
+/** A run over several VMs fails with the code of the first VM that failed. */
+export function endByRows({ failure, rows }: {
+  readonly failure: FailureReport | null;
+  readonly rows: readonly { readonly vm: string; readonly failure: FailureReport | null }[];
+}): RunEnd {
+  const failed = rows.filter((row) => row.failure !== null);
+  const [first] = failed;
+  if (failure !== null || first?.failure == null) return endByFailure(failure);
+  const others = failed.length > 1 ? ` (and ${failed.length - 1} more VMs)` : '';
+  return { ...first.failure, detail: `${first.vm}: ${first.failure.detail}${others}` };
+}
+
+export const evacuationRunEnd = ({ kind, failure, skipped }: EvacuationOutcome): RunEnd =>
+  (kind === 'cancelled' ? kind : endByRows({ failure, rows: skipped }));
+
+export const failoverRunEnd = (outcome: FailoverOutcome): RunEnd =>
+  (outcome.kind === 'completed' ? outcome.kind : endByRows(outcome));
+
+/** Steps on the control worker's queue that act on other runs through a Temporal client. */
+export interface RunActivities {
+  /** The outcome of that workflow; null if it ended without one. Retried while it runs. */
+  awaitOutcome(input: { readonly workflowId: string }): Promise<unknown>;
+  /** Requests the cancellation of a run, which a workflow cannot do for itself. */
+  cancelRun(input: {
+    readonly workflowId: string; readonly runId: string; readonly outcome: unknown;
+  }): Promise<void>;
+  /** Executes an update on that workflow and returns its result. */
+  forwardUpdate(input: {
+    readonly workflowId: string; readonly name: string; readonly args: readonly unknown[];
+  }): Promise<unknown>;
+}

@@ -1,0 +1,165 @@
+/**
+ * The steps after the ledger's Commit: verify, settle, release. They are idempotent and cannot be
+ * cancelled. The VM already runs on the target, and only the target can delay them.
+ */
+import { patched } from '@temporalio/workflow';
+import { failureReport } from '../../contracts/failures.ts';
+import type { FailureReport } from '../../contracts/failures.ts';
+import type { HostName } from '../../contracts/identity.ts';
+import type {
+  LateStats, MigrationOutcome, SinceStart, StepInput,
+} from '../../contracts/migration.ts';
+import type { PostCopyStalls } from '../../contracts/migration/post-copy.ts';
+import type { VerificationReport } from '../../contracts/migration/verification.ts';
+import { codedFailure, failureOf } from '../failure-of.ts';
+import { patches } from '../patches.ts';
+import { lostWithHost, withLateStats } from '../policy/outcome.ts';
+import {
+  decidingSteps, firstForwardSteps, forwardSteps, hostSteps, targetQueueHost,
+} from '../step-options.ts';
+import type { MigrationRun } from './migration-run.ts';
+import { notifySwitchover } from './notify-evacuation.ts';
+import { abortInLedger, rollBack } from './rollback.ts';
+
+/** The state of a committed migration, according to the ledger and the target. */
+interface Verified {
+  readonly digest: string;
+  readonly epochAfter: number;
+  /** False if the ledger has ended it, or if the VM is damaged and needs the source's image. */
+  readonly needsSettle: boolean;
+  /** Absent if the migration had already ended. */
+  readonly exactness?: VerificationReport;
+  readonly stalls?: PostCopyStalls | null;
+  readonly since?: SinceStart;
+  readonly failedOverTo?: HostName;
+}
+
+/** Waits until every page is on the target and the images are compared. */
+export function verify(run: MigrationRun): Promise<Verified> {
+  run.status.pointOfNoReturnPassed = true;
+  run.enter('verify', `host ${run.step.target}: all pages present and both images compared`);
+  notifySwitchover(run);
+  return verifyTransfer(run.step);
+}
+
+/** Closes the migration in the ledger. */
+export async function settle(run: MigrationRun, verified: Verified): Promise<Verified> {
+  if (verified.needsSettle) run.enter('settle', 'the ledger');
+  return settleTransfer(run.step, verified);
+}
+
+/** Frees the source and returns the outcome. A damaged or reverted VM keeps its source. */
+export async function release(run: MigrationRun, settled: Verified): Promise<MigrationOutcome> {
+  const { step, stats } = run;
+  const { source, target } = step;
+  const { digest, epochAfter, exactness, stalls } = settled;
+  const names = { ...run.names, source };
+  let { failedOverTo } = settled;
+  if (settled.since?.code === 'migration/taken-back') {
+    const decided = await abortInLedger(run, settled.since);
+    if (!decided.isCommitted) return rollBack(run, settled.since, decided.failedOverTo);
+    failedOverTo = decided.failedOverTo;
+  }
+  const known = failedOverTo === undefined ? settled.since : lostWithHost(failedOverTo);
+  if (exactness?.kind === 'damaged') {
+    return { ...names, kind: 'damaged', figures: stats, exactness };
+  }
+  run.enter('release', `host ${source}`);
+  const needsPoll = known === undefined && patched(patches.looksBehindSettle);
+  const [{ late, failures }, poll] = await Promise.all([
+    // After a failover to the source, that host boots the VM and has nothing to release.
+    failedOverTo === source ? { late: null, failures: [] } : releaseSource(step),
+    needsPoll ? pollAfterSettle(step) : notPolled,
+  ]);
+  failedOverTo ??= poll.failedOverTo;
+  const warnings = [...(failedOverTo === source ? [] : failures), ...poll.warnings];
+  const since = known ?? poll.since;
+  if (since !== undefined && since.code !== 'vm/stopped-itself') {
+    const runsOn = poll.isDown === true ? null : failedOverTo ?? target;
+    return { ...names, kind: 'failed', failure: since, runsOn, compensationFailures: warnings };
+  }
+  return {
+    ...names, kind: 'completed', figures: withLateStats(stats, late, stalls), digest,
+    epochBefore: step.epoch, epochAfter,
+    warnings: since === undefined ? warnings : [since, ...warnings],
+    ...(exactness === undefined ? {} : { exactness }),
+  };
+}
+
+/** The outcome when a step fails after the Commit: the VM stays on the target. */
+export const failedOnTarget = ({ names }: MigrationRun, failure: FailureReport): MigrationOutcome =>
+  ({ ...names, kind: 'failed', failure, runsOn: names.target, compensationFailures: [] });
+
+/**
+ * Compares the target's digest with the ledger's records. A silent target gets the long timeout
+ * only after the ledger has confirmed that it still owns the VM.
+ */
+export async function verifyTransfer(step: StepInput, wasSilent = false): Promise<Verified> {
+  const ledger = await decidingSteps.verifyMigration(step);
+  if (ledger.settled) return { ...ledger, needsSettle: false };
+  const isFirst = !wasSilent && patched(patches.asksBehindSilence);
+  const steps = (isFirst ? firstForwardSteps : forwardSteps)(targetQueueHost(step));
+  const target = await steps.verifyTarget(step).catch((error: unknown) => {
+    if (isFirst && failureOf(error).code === 'host/unreachable') return null;
+    throw error;
+  });
+  if (target === null) return verifyTransfer(step, true);
+  const { digest, since } = target;
+  const { epochAfter } = ledger;
+  // The ledger has ended the migration without Settle, or will.
+  if (since !== undefined && since.code !== 'vm/stopped-itself') {
+    return { digest, epochAfter, since, needsSettle: false };
+  }
+  if (digest !== ledger.digest) {
+    throw codedFailure(
+      'migration/digest', `target ${digest.slice(0, 16)}, ledger ${ledger.digest.slice(0, 16)}`);
+  }
+  return { ...target, epochAfter, needsSettle: target.exactness?.kind !== 'damaged' };
+}
+
+/** Proposes Settle if it is needed, and adds what the ledger knows about the VM by then. */
+export async function settleTransfer(step: StepInput, verified: Verified): Promise<Verified> {
+  if (!verified.needsSettle) return verified;
+  return { ...verified, ...await decidingSteps.settleMigration(step) };
+}
+
+/** The source's final counters, or the failure of its clean-up. */
+const releaseSource = (step: StepInput): Promise<{
+  readonly late: LateStats | null | undefined; readonly failures: readonly FailureReport[];
+}> => hostSteps(step.source).releaseSource(step).then(
+  (late) => ({ late, failures: [] }),
+  (error: unknown) => ({ late: null, failures: [failureOf(error)] }),
+);
+
+interface FinalPoll {
+  readonly since?: SinceStart;
+  readonly failedOverTo?: HostName;
+  /** The VMM is gone and has not been restarted. */
+  readonly isDown?: boolean;
+  readonly warnings: readonly FailureReport[];
+}
+const notPolled: FinalPoll = { warnings: [] };
+
+/**
+ * Checks that the migrated VMM was alive at Settle: it may have died after the verification. A
+ * later death is no part of the migration. A silent target is a warning, unless the ledger knows
+ * that the VM was lost.
+ */
+async function pollAfterSettle(step: StepInput): Promise<FinalPoll> {
+  const askLedger = async (warnings: FinalPoll['warnings']): Promise<FinalPoll> => {
+    const known = await decidingSteps.settleMigration(step);
+    return known?.since?.code === 'vm/memory-lost' ? { ...known, warnings: [] } : { warnings };
+  };
+  try {
+    const { since } = await hostSteps(targetQueueHost(step)).verifyTarget(step);
+    const isGivenAway = since?.code === 'migration/taken-back' && patched(patches.asksBehindSettle);
+    if (isGivenAway) return await askLedger([]);
+    return since?.code === 'vm/memory-lost' ? { since, warnings: [] } : { warnings: [] };
+  } catch (error) {
+    const failure = failureOf(error);
+    if (failure.code === 'migration/not-here') {
+      return { since: failureReport('vm/memory-lost', failure.detail), isDown: true, warnings: [] };
+    }
+    return askLedger(failure.code === 'host/unreachable' ? [failure] : []);
+  }
+}
