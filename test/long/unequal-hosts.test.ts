@@ -93,6 +93,7 @@ exec qemu-img "$@"\n`, { mode: 0o755 });
       startedAtMs: Date.now(),
       outcome: create('slow', 3, { disks: disk({ sourceImage: image('disk.vmdk') }) }, false),
     };
+    slow.outcome.catch(() => undefined);
   }, stageMsMax);
   afterAll(async () => {
     rmSync(image('hold'), { force: true });
@@ -134,8 +135,8 @@ exec qemu-img "$@"\n`, { mode: 0o755 });
     await change('delete', 'direct');
   });
 
-  it('a thin terabyte migrates and stays thin', async () => {
-    await create('thin', 1, { disks: disk({ sizeBytes: 2 ** 40 }) });
+  it.each(['qcow2', 'raw'] as const)('a thin terabyte (%s) migrates and stays thin', async (format) => {
+    await create('thin', 1, { disks: disk({ format, sizeBytes: 2 ** 40 }) });
     await completed(move('thin', 2));
     expect(statSync(diskPath(pathsOf(2, 'thin'), 'data')).blocks * 512).toBeLessThan(512 * mib);
     await change('delete', 'thin');
