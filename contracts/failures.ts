@@ -64,7 +64,7 @@ export const failures = {
     'The target cannot get the VM\'s kernel, initrd or firmware', false, 'operator',
     'Let the target reach the source\'s peer port over TCP, or install the same file there.'),
   'preflight/offload': row(
-    'The target lacks a network offload that the guest was offered', false, 'operator',
+    'The target lacks a network offload that the guest uses', false, 'operator',
     'Upgrade the target\'s kernel (UDP segmentation needs Linux 6.2), or choose another target.'),
   'preflight/machine': row('The target does not offer the machine type', false, 'operator',
     'Upgrade QEMU on the target.'),

@@ -3,8 +3,9 @@ import { describe, expect, test } from 'vitest';
 import { hostName, incarnation, vmName } from '../../contracts/identity.ts';
 import type { VmSpec } from '../../contracts/runner.ts';
 import { mib } from '../../contracts/units.ts';
-import { describeRunning } from './inspection.ts';
+import { describeRunning, readNicOffloads } from './inspection.ts';
 import type { VmmFacts } from './inspection.ts';
+import type { QmpClient } from './qmp/client.ts';
 
 const spec: VmSpec = {
   version: 1, name: vmName('web'), vcpuCount: 1, memoryBytes: 256 * mib,
@@ -84,4 +85,15 @@ describe('what a VMM is made of', () => {
   ])('%s is refused', (_name, change, reason) => {
     expect(obstaclesOf(change)).toContain(reason);
   });
+});
+
+test.each([
+  ['no driver yet', [], ['GUEST_USO4']],
+  ['a driver without USO', ['VIRTIO_NET_F_MAC: Host has given MAC address'], []],
+  ['a driver with USO', ['VIRTIO_NET_F_GUEST_USO4: Driver can receive USOv4'], ['GUEST_USO4']],
+])('the offloads that a target needs for %s', async (_what, accepted, needed) => {
+  const offered = ['VIRTIO_NET_F_GUEST_USO4: Driver can receive USOv4', 'VIRTIO_NET_F_MAC: Host has given MAC address'];
+  const qmp = { execute: async () => (
+    { 'host-features': { 'dev-features': offered }, 'guest-features': { 'dev-features': accepted } }) };
+  expect(await readNicOffloads(qmp as unknown as QmpClient, 'nic')).toEqual(needed);
 });

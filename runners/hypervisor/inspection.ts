@@ -92,7 +92,8 @@ export async function readFacts(qmp: QmpClient): Promise<VmmFacts> {
   const cpuTypes = (await Promise.all(cpus.map((cpu) => get(cpu['qom-path'], 'type'))))
     .map((type) => type.replace(/-x86_64-cpu$/, ''));
   const cpuPath = cpus[0]?.['qom-path'] ?? '';
-  const nic = named.find(({ type }) => type === 'child<virtio-net-pci>');
+  const offloads = await Promise.all(named.filter(({ type }) => type === 'child<virtio-net-pci>')
+    .map(({ name }) => readNicOffloads(qmp, name)));
   return {
     status: status.status,
     machineType: machine.replace(/-machine$/, ''),
@@ -100,7 +101,7 @@ export async function readFacts(qmp: QmpClient): Promise<VmmFacts> {
     cpuTypes,
     ...await readCpuFlags(qmp, cpuTypes[0] ?? '', cpuPath),
     cpuVendor: await get(cpuPath, 'vendor'),
-    nicOffloads: nic === undefined ? [] : await readNicOffloads(qmp, nic.name),
+    nicOffloads: [...new Set(offloads.flat())],
     backends: await Promise.all(memory.map((backend) => readBackend(qmp, backend))),
     nodes,
     devices: [...named, ...anonymous].flatMap(({ name, type }) => {
@@ -182,7 +183,10 @@ export async function readModel(
 const inOneSpelling = (flags: readonly string[]): string[] =>
   [...new Set(flags.map((flag) => flag.replaceAll('_', '-')))].sort();
 
-/** The offloads that a network card offers its guest only if the host's tap supports them. */
+/**
+ * The offloads of a network card that need support from the host's tap: those that the guest's
+ * driver has accepted, or before that, all that are offered.
+ */
 export async function readNicOffloads(qmp: QmpClient, device: string): Promise<string[]> {
   const status = await qmp.execute('x-query-virtio-status', {
     arguments: { path: `/machine/peripheral/${device}/virtio-backend` }, reply: virtioStatusReply,
@@ -191,7 +195,8 @@ export async function readNicOffloads(qmp: QmpClient, device: string): Promise<s
     if (error instanceof QmpRefusal) return null;
     throw error;
   });
-  return (status?.['host-features']['dev-features'] ?? [])
+  const accepted = status?.['guest-features']['dev-features'] ?? [];
+  return (accepted.length > 0 ? accepted : status?.['host-features']['dev-features'] ?? [])
     .flatMap((text) => /^VIRTIO_NET_F_(\w*(?:USO|TUNNEL)\w*)/.exec(text)?.[1] ?? []);
 }
 

@@ -33,7 +33,7 @@ describeInLab('a cluster of release 16ff700', () => {
   }
   const migrate = async (root: string, target: string) =>
     expect(await novacron(root, 'migrate', 'demo', '--to', target, '--watch'))
-      .toMatchObject({ outcome: { kind: 'completed' } });
+      .toMatchObject({ outcome: 'completed' });
 
   async function upgrade(name: string, script: string, ...args: string[]): Promise<void> {
     const host = lab.plan.hosts.find((one) => name === `host-${one.name}`);
@@ -85,7 +85,7 @@ describeInLab('a cluster of release 16ff700', () => {
 
   it('shows a migration that the release recorded', async () => {
     expect(JSON.stringify(await novacron(installationRoot, 'migration', 'show', firstMigration)))
-      .toContain('"kind":"completed"');
+      .toContain('"outcome":"completed"');
   });
 
   it('boots the VM again from its stored spec', async () => {

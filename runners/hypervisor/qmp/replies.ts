@@ -66,7 +66,7 @@ export const cpuExpansionReply = z.object({
 });
 export const cpuDefinitionsReply = z.array(
   z.object({ name: z.string(), 'unavailable-features': z.array(z.string()).optional() }));
-export const virtioStatusReply = z.object({
-  'host-features': z.object({ 'dev-features': z.array(z.string()).default([]) }),
-});
+const virtioFeatures = z.object({ 'dev-features': z.array(z.string()).default([]) });
+export const virtioStatusReply = z.object(
+  { 'host-features': virtioFeatures, 'guest-features': virtioFeatures });
 export const exportsReply = z.array(z.object({ id: z.string(), 'shutting-down': z.boolean() }));
