@@ -81,7 +81,7 @@ export async function release(run: MigrationRun, settled: Verified): Promise<Mig
   return {
     ...names, kind: 'completed', figures: withLateStats(stats, late, stalls), digest,
     epochBefore: step.epoch, epochAfter,
-    warnings: since === undefined ? warnings : [since, ...warnings],
+    warnings: [...(since === undefined ? [] : [since]), ...warnings, ...run.leftBehind],
     ...(exactness === undefined ? {} : { exactness }),
   };
 }

@@ -15,6 +15,7 @@ import type { CarriedMigration, RunningCopy } from '../../contracts/migration/ca
 import { neverFalling, percentOf, refinedPhase } from '../../contracts/migration/percent.ts';
 import type { TargetEndpoint } from '../../contracts/migration/transport.ts';
 import type { VmLocation } from '../../contracts/migration/vm-location.ts';
+import { migrationWarnings } from '../../contracts/migration/warnings.ts';
 import type { RunningVm } from '../../contracts/runner.ts';
 import { Compensations } from '../compensation.ts';
 import { codedFailure } from '../failure-of.ts';
@@ -100,6 +101,10 @@ export class MigrationRun {
   }
   get running(): RunningVm {
     return resultOf('preflight', this.#running);
+  }
+  /** Warnings about what stays on the source. Empty in a run that has not inspected the VM. */
+  get leftBehind(): ReturnType<typeof migrationWarnings> {
+    return this.#running === null ? [] : migrationWarnings(this.#running);
   }
   get copy(): Mutable<RunningCopy> {
     return resultOf('prepare', this.#copy);
