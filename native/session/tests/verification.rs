@@ -193,14 +193,11 @@ fn post_copy_is_checked_too_and_served_pages_count_as_written() {
     let wanted = Wanted { post_copy: true, injected, ..Wanted::default() };
     let attempt = lab.start(&wanted);
     attempt.source.connect().wait().expect("connected");
+    // After a decision for post-copy no more rounds run, so later writes are missing for certain.
+    attempt.source.post_copy_now().expect("consent");
     attempt.source.start_pre_copy().expect("started");
     attempt.source.converged().wait().expect("converged");
     lab.guest.write_pages(PAGE, 1, 2);
-    std::thread::sleep(Duration::from_millis(50));
-    // A round that goes on until the last pass is asked for: what is written meanwhile is missing.
-    attempt.source.set_bandwidth(40_000_000);
-    lab.guest.write_pages(4300, 4600, 6);
-    std::thread::sleep(Duration::from_millis(50));
     lab.guest.write_pages(100, 4000, 6);
     let asked = attempt.source.finish_memory(FinishMode::PostCopy).expect("asked");
     asked.wait().expect("the list");
@@ -223,6 +220,8 @@ fn a_guest_that_came_by_post_copy_waits_for_no_check() {
     lab.guest.write_pages(0, PAGES, 1);
     let attempt = lab.start(&Wanted { post_copy: true, ..Wanted::default() });
     attempt.source.connect().wait().expect("connected");
+    // After a decision for post-copy no more rounds run, so later writes are missing for certain.
+    attempt.source.post_copy_now().expect("consent");
     attempt.source.start_pre_copy().expect("started");
     attempt.source.converged().wait().expect("converged");
     lab.guest.write_pages(100, 6000, 6);

@@ -150,7 +150,7 @@ fn credentials_that_do_not_fit_are_refused_at_once() {
     none.uris = vec!["http://a".to_owned()];
     let (two, none) = (ours.issue(&two), ours.issue(&none));
     for (certificate, key, reason) in [
-        (&one.certificate, &other.key, "keymismatch"),
+        (&one.certificate, &other.key, "does not belong"),
         (&two.certificate, &two.key, "two identities"),
         (&none.certificate, &none.key, "no identity"),
         (&String::new(), &one.key, "no certificate"),
