@@ -4,7 +4,7 @@ import { lookup } from 'node:dns/promises';
 import { once } from 'node:events';
 import { isIP } from 'node:net';
 import { networkInterfaces } from 'node:os';
-import { CodedError } from '../../contracts/failures.ts';
+import { CodedError, FinalError } from '../../contracts/failures.ts';
 import type { TargetEndpoint } from '../../contracts/migration/transport.ts';
 import { isWildcard } from '../config.ts';
 import type { HostConfig } from '../config.ts';
@@ -16,7 +16,9 @@ export async function resolveAddress(name: string): Promise<string> {
     return (await lookup(name, { order: 'ipv4first' })).address;
   } catch (error) {
     const { code } = error as NodeJS.ErrnoException;
-    throw new CodedError('host/unreachable', `the name ${name} does not resolve (${code})`, error);
+    // A name that does not exist is a mistake; only a failing resolver is worth a retry.
+    const Failure = code === 'ENOTFOUND' ? FinalError : CodedError;
+    throw new Failure('host/unreachable', `the name ${name} does not resolve (${code})`, error);
   }
 }
 

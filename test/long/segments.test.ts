@@ -1,5 +1,5 @@
 /** Guests on two segments, and hosts that are called at another address than they listen on. */
-import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { hostName, vmName } from '../../contracts/identity.ts';
@@ -26,24 +26,25 @@ async function addDmz(lab: Lab): Promise<void> {
 
 describeInLab('the networks of two hosts', () => {
   let stage: MoveStage;
-  /** `ip netns exec` shows the files in this folder in place of those in /etc. */
-  const etcOf = ({ namespace }: LabHost): string => join('/etc/netns', namespace);
 
   beforeAll(async () => {
     stage = await MoveStage.raise({ hostCount: 2, prepare: addDmz, hostSettings: { vmBridge: null,
       segments: [{ name: labSegment, bridge: vmBridge }, { name: 'dmz', bridge: 'br-dmz' }] } });
   }, stageMsMax);
-  afterAll(async () => {
-    rmSync(etcOf(stage.lab.host(1)), { recursive: true, force: true });
-    await stage.lower();
-  }, stageMsMax);
+  afterAll(() => stage.lower(), stageMsMax);
 
+  /** Restarts a runner with this listen address and with a hosts file of its own that names h2. */
   async function restartWith(host: LabHost, address: string, more: object = {}): Promise<void> {
     const path = join(stage.lab.directories.data, `host-${host.name}.json`);
     const config = JSON.parse(readFileSync(path, 'utf8')) as Record<'peer' | 'lanes', object>;
     writeFileSync(path, JSON.stringify({
       ...config, peer: { ...config.peer, address }, lanes: { ...config.lanes, address }, ...more }));
-    await stage.killAndRestart(`host-${host.name}`);
+    const hosts = join(stage.lab.directories.data, 'hosts');
+    writeFileSync(hosts, `127.0.0.1 localhost\n${stage.lab.host(2).migrationAddress} h2.lab.test\n`);
+    const runner = stage.process(`host-${host.name}`);
+    await runner.kill();
+    await stage.lab.start({ ...runner.spec, command: ['unshare', '--mount', 'sh', '-ec',
+      'mount --bind "$0" /etc/hosts; exec "$@"', hosts, ...runner.spec.command] });
   }
 
   it('keep a guest in the DMZ apart from the office, before and after a migration', async () => {
@@ -70,8 +71,6 @@ describeInLab('the networks of two hosts', () => {
 
   it('carry a guest to a name behind NAT, and back to a host that listens on a wildcard', async () => {
     const [first, second] = [stage.lab.host(1), stage.lab.host(2)];
-    mkdirSync(etcOf(first), { recursive: true });
-    writeFileSync(join(etcOf(first), 'hosts'), `${second.migrationAddress} h2.lab.test\n`);
     await shell(second.namespace, `ip address add 198.19.0.1/32 dev lo
       nft 'add table ip outside; add chain ip outside in { type nat hook prerouting priority -100; }'
       nft 'add rule ip outside in ip daddr ${second.migrationAddress} dnat to 198.19.0.1'`);
