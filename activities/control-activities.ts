@@ -7,7 +7,11 @@ import { epochAmongSites, firstEpochOf, siteEpochOf } from '../contracts/epoch.t
 import { moveWorkflowId, parseSiteVm, siteVm } from '../contracts/identity.ts';
 import type { HostName, MigrationId, VmName } from '../contracts/identity.ts';
 import type { ControlActivities, SinceStart, StepInput } from '../contracts/migration.ts';
-import type { Ledger, MigrationEnd, SiteTenure, VmEntry } from '../contracts/ownership.ts';
+import { offlineFeature } from '../contracts/migration/offline.ts';
+import { rethrowOutdatedLedger } from '../contracts/outdated-ledger.ts';
+import type {
+  HostView, Ledger, MigrationEnd, SiteTenure, VmEntry,
+} from '../contracts/ownership.ts';
 import type { RunActivities } from '../contracts/run-end.ts';
 import type { LifecycleControlActivities } from '../contracts/vm-lifecycle.ts';
 import type { ReprotectionActivities } from '../contracts/sites/reprotection.ts';
@@ -210,6 +214,20 @@ async function verifyMigration(
   return { digest: quiesced.digest, epochAfter: entry.epoch, settled: false };
 }
 
+/** Marks the migration of a stopped VM. Throws host/outdated if a runner cannot take part. */
+function offlineMark(
+  entry: VmEntry, { migration, target }: Pick<StepInput, 'migration' | 'target'>,
+  hosts: readonly HostView[],
+): Pick<VmLocation, 'offline'> {
+  if (entry.migration === migration) return entry.offline === true ? { offline: true } : {};
+  if (entry.desired !== 'stopped') return {};
+  const outdated = hosts.find(({ facts }) => entry.owner !== target
+    && [entry.owner, target].includes(facts.name as HostName)
+    && !facts.features.includes(offlineFeature));
+  if (outdated === undefined) return { offline: true };
+  throw new CodedError('host/outdated', `${outdated.facts.name} cannot migrate stopped VMs`);
+}
+
 /** Migration activities. */
 function migrationSteps({ ledger, isWorkflowRunning }: ControlDependencies): ControlActivities {
   const steps = new LedgerSteps(ledger);
@@ -222,7 +240,7 @@ function migrationSteps({ ledger, isWorkflowRunning }: ControlDependencies): Con
     return entry?.migration === step.migration && isOpen(entry) ? entry : null;
   };
   return {
-    locateVm: async ({ vm, target, migration, far }) => {
+    locateVm: async ({ vm, target, migration, far, mayBeOffline }) => {
       const hosts = await ledger.listHosts();
       if (far === undefined && !hosts.some(({ facts }) => facts.name === target)) {
         throw new CodedError('host/unknown', target);
@@ -235,6 +253,8 @@ function migrationSteps({ ledger, isWorkflowRunning }: ControlDependencies): Con
         // One that has left the site keeps here the epoch that it had.
         epoch: committed && entry.owner !== null ? entry.epoch - 1 : entry.epoch,
         desired: entry.desired,
+        ...(mayBeOffline && far === undefined
+          ? offlineMark(entry, { migration, target }, hosts) : {}),
         own,
         other: entry.migration === migration ? null : await open(entry),
       };
@@ -247,12 +267,13 @@ function migrationSteps({ ledger, isWorkflowRunning }: ControlDependencies): Con
       const all = await Promise.all((await ledger.listVms()).map(open));
       return all.filter((migration) => migration !== null);
     },
-    reserve: async ({ vm, migration, target, epoch, policy, far }) => {
+    reserve: async ({ vm, migration, target, epoch, policy, far, offline }) => {
       await steps.accepted(vm, {
         kind: 'prepare', vm, migration, epoch, target,
         postCopyAllowed: policy.postCopy !== 'never',
         commitDelegated: true, ...(far === undefined ? {} : { far }),
-      });
+        ...(offline === undefined ? {} : { offline }),
+      }).catch(rethrowOutdatedLedger('this kind of migration'));
     },
     abortMigration: async (step) => ({
       end: await endMigration(steps, ledger, step), ...await failoverIn(ledger, step),

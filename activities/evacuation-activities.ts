@@ -26,6 +26,8 @@ const surveyed = (entry: VmEntry & { readonly owner: HostName }): InventoryVm =>
   migration: entry.phase === 'owned' ? null : entry.migration,
 });
 
+const asOffline = (vm: InventoryVm): InventoryVm => ({ ...vm, memoryBytes: 0, offline: true });
+
 export function evacuationSteps(
   { ledger, commandMigration, hearHosts }: EvacuationDependencies,
 ): EvacuationActivities {
@@ -35,13 +37,14 @@ export function evacuationSteps(
       if (verdict === undefined) throw new CodedError('ownership/unreachable', `cordon ${host}`);
       if (!verdict.accepted) throw new CodedError(verdict.code, verdict.reason);
     },
-    surveyHost: async ({ host }) => {
+    surveyHost: async ({ host, mayBeOffline }) => {
       const [hosts, entries] = await Promise.all([ledger.listHosts(), ledger.listVms()]);
       if (!hosts.some(({ facts }) => facts.name === host)) {
         throw new CodedError('host/unknown', host);
       }
       return {
-        vms: entries.filter(isOwnedBy(host)).map(surveyed),
+        vms: entries.filter(isOwnedBy(host)).map(surveyed).map((vm) =>
+          (mayBeOffline && vm.desired === 'stopped' ? asOffline(vm) : vm)),
         hosts: placementHosts(hosts, entries, await hearHosts(hosts)),
       };
     },

@@ -3,10 +3,12 @@
  * failures.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
+import { activityInfo } from '@temporalio/activity';
 import type { GossipViewActivities } from '../contracts/gossip-view.ts';
 import type {
   HostActivities, SessionOutcome, SessionProgress, StepInput,
 } from '../contracts/migration.ts';
+import type { OfflineHostActivities } from '../contracts/migration/offline.ts';
 import type { PlanHostActivities } from '../contracts/migration/plan.ts';
 import type { LifecycleHostActivities } from '../contracts/vm-lifecycle.ts';
 import { codedActivities, withHeartbeat } from './coded-activity.ts';
@@ -14,7 +16,8 @@ import type { HostOperations, OperationCall } from './host-operations.ts';
 
 const pollEveryMs = 250;
 type AllHostActivities =
-  HostActivities & PlanHostActivities & LifecycleHostActivities & GossipViewActivities;
+  HostActivities & PlanHostActivities & LifecycleHostActivities & GossipViewActivities
+  & OfflineHostActivities;
 
 /** Time allowed for a starting session to appear. */
 const absentMsMax = 2_000;
@@ -46,7 +49,8 @@ export function createHostActivities(operations: HostOperations): AllHostActivit
   const session = <Input extends StepInput, Answer>(
     run: (input: Input, call: OperationCall) => Promise<Answer>,
   ) => (input: Input): Promise<Answer> =>
-    withHeartbeat((signal) => run(input, { signal }), () => operations.peekSession(input));
+    withHeartbeat((signal) => run(input, { signal, isRetry: activityInfo().attempt > 1 }),
+      () => operations.peekSession(input));
 
   return codedActivities<AllHostActivities>({
     inspectVm: step((input, call) => operations.inspectVm(input, call)),
@@ -66,6 +70,9 @@ export function createHostActivities(operations: HostOperations): AllHostActivit
     releaseSource: step((input, call) => operations.releaseSource(input, call)),
     abortSource: step((input, call) => operations.abortSource(input, call)),
     discardTarget: step((input, call) => operations.discardTarget(input, call)),
+    inspectStoppedVm: step((input, call) => operations.inspectStoppedVm(input, call)),
+    checkStoppedVm: step((input, call) => operations.checkStoppedVm(input, call)),
+    copyStoppedVm: session((input, call) => operations.copyStoppedVm(input, call)),
     surveyMove: step((input, call) => operations.surveyMove(input, call)),
     surveyTarget: step((input, call) => operations.surveyTarget(input, call)),
     tellHeardHosts: async () => operations.heardHosts(),

@@ -25,6 +25,7 @@ import type {
   MigrationPolicy,
 } from '../contracts/migration.ts';
 import type { TargetEndpoint } from '../contracts/migration/transport.ts';
+import type { OfflineHostActivities } from '../contracts/migration/offline.ts';
 import type { PlanHostActivities } from '../contracts/migration/plan.ts';
 import type { CreateProgress, LifecycleHostActivities, VmStep } from '../contracts/vm-lifecycle.ts';
 
@@ -32,6 +33,8 @@ import type { CreateProgress, LifecycleHostActivities, VmStep } from '../contrac
 export interface OperationCall {
   /** Aborted when the call is cancelled or times out, or the runner stops. */
   readonly signal: AbortSignal;
+  /** True if Temporal repeats a session's activity with its original input. */
+  readonly isRetry?: boolean;
 }
 
 /** A step that takes seconds; the caller sends the heartbeats. */
@@ -81,6 +84,11 @@ export interface HostOperations {
   readonly releaseSource: ShortStep<HostActivities['releaseSource']>;
   readonly abortSource: ShortStep<HostActivities['abortSource']>;
   readonly discardTarget: ShortStep<HostActivities['discardTarget']>;
+
+  readonly inspectStoppedVm: ShortStep<OfflineHostActivities['inspectStoppedVm']>;
+  readonly checkStoppedVm: ShortStep<OfflineHostActivities['checkStoppedVm']>;
+  /** A session like `copyDisk`. Unattended, it runs until the ledger ends the migration. */
+  readonly copyStoppedVm: ShortStep<OfflineHostActivities['copyStoppedVm']>;
 
   readonly surveyMove: ShortStep<PlanHostActivities['surveyMove']>;
   readonly surveyTarget: ShortStep<PlanHostActivities['surveyTarget']>;

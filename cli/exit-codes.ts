@@ -29,7 +29,7 @@ export const exitCodeMeanings: Readonly<Record<ExitCode, string>> = {
   2: 'wrong usage, configuration or input; nothing was changed',
   3: 'refused (preflight, state of the VM, host or migration); nothing was changed',
   4: 'the step failed; the output names the VM\'s host (after a failed migration, the source)',
-  5: 'cancelled; the VM keeps running on its source host',
+  5: 'cancelled; the VM stays on its source host',
   6: 'Temporal, the ledger, a host or the enrolment endpoint is unreachable',
   7: 'the certificate does not allow it, is revoked or expired',
   8: 'the step failed and the VM is not running: action is needed',

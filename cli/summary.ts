@@ -3,7 +3,9 @@ import { epochText } from '../contracts/epoch.ts';
 import { formatStream } from '../contracts/migration/engine.ts';
 import type { VerificationReport } from '../contracts/migration/verification.ts';
 import { formatConnections } from '../contracts/migration/link-connections.ts';
-import type { MigrationOutcome, TransferStats } from '../contracts/migration.ts';
+import type {
+  MigrationCompleted, MigrationOutcome, TransferStats,
+} from '../contracts/migration.ts';
 import { formatEncoding } from '../contracts/migration/compression.ts';
 import { formatPath } from '../contracts/migration/path-mode.ts';
 import { formatPostCopy } from '../contracts/migration/post-copy.ts';
@@ -11,7 +13,7 @@ import { formatRdma } from '../contracts/migration/rdma.ts';
 import { formatTransport } from '../contracts/migration/transport.ts';
 import { interruptionSentence } from '../contracts/migration/interrupted-switchover.ts';
 import { formatBytes, formatMillis } from '../contracts/units.ts';
-import { whereItRuns } from '../contracts/migration/vm-location.ts';
+import { stateOn, whereItRuns } from '../contracts/migration/vm-location.ts';
 import { exitCodeOfOutcome } from './exit-codes.ts';
 import type { CommandResult } from './output.ts';
 
@@ -64,10 +66,28 @@ export interface MigrationLinks {
   readonly workflowUrl: string | null;
 }
 
+const ownerLine = ({ source, target, epochBefore, epochAfter }: MigrationCompleted): string =>
+  `  owner      ${source} → ${target}, epoch ${epochText(epochBefore)} → ${epochText(epochAfter)}`;
+
+/** A stopped VM has no downtime, rounds or engine. */
+function offlineStats(outcome: MigrationCompleted): ReturnType<typeof statsOf> {
+  const { figures, digest, epochBefore, epochAfter, exactness } = outcome;
+  const { totalMs, bytesOnWire, diskBytesSent } = figures;
+  return {
+    fields: { totalMs, bytesOnWire, diskBytesSent, digest, epochBefore, epochAfter, exactness },
+    lines: [
+      `  total      ${totalMs === 0 ? 'not known'
+        : `${formatMillis(totalMs)}, ${formatBytes(bytesOnWire)} on the wire`}`,
+      ...(exactness === undefined ? [] : [verificationLine(exactness)]), ownerLine(outcome),
+    ],
+  };
+}
+
 function statsOf(outcome: MigrationOutcome): {
   fields: Record<string, unknown>; lines: string[];
 } {
   if (outcome.kind !== 'completed' || outcome.wasOnTarget) return { fields: {}, lines: [] };
+  if (outcome.offline) return offlineStats(outcome);
   const { figures, epochBefore, epochAfter, digest, exactness } = outcome;
   const { connections, encoding, path, rdma, stream, throttlePercent, transport } = figures;
   const parts = downtimeParts({
@@ -111,8 +131,7 @@ function statsOf(outcome: MigrationOutcome): {
       ...predictionLine(figures),
       ...(figures.postCopyFaults > 0 ? [`  post-copy  ${formatPostCopy(figures)}`] : []),
       ...(exactness === undefined ? [] : [verificationLine(exactness)]),
-      `  owner      ${outcome.source} → ${outcome.target}, epoch ${epochText(epochBefore)} → `
-        + epochText(epochAfter),
+      ownerLine(outcome),
     ],
   };
 }
@@ -120,10 +139,11 @@ function statsOf(outcome: MigrationOutcome): {
 function headline(outcome: MigrationOutcome): string[] {
   switch (outcome.kind) {
     case 'completed':
-      return [`${outcome.vm} ${outcome.wasOnTarget ? 'was already' : 'runs'} on ${outcome.target}`];
+      return [`${outcome.vm} ${outcome.wasOnTarget ? `was already on ${outcome.target}`
+        : stateOn(outcome, outcome.target)}`];
     case 'cancelled':
       return [`cancelled by ${outcome.by}; `
-        + `${outcome.vm} runs on ${outcome.runsOn ?? outcome.source ?? 'its host'}`];
+        + `${outcome.vm} ${stateOn(outcome, outcome.runsOn ?? outcome.source ?? 'its host')}`];
     case 'damaged':
       return [
         `${outcome.vm} is paused on ${outcome.target}: ${outcome.exactness.detail}`,
@@ -153,7 +173,7 @@ export function migrationResult(outcome: MigrationOutcome, links: MigrationLinks
     exitCode: exitCodeOfOutcome(outcome),
     fields: {
       outcome: outcome.kind, ...links, vm: outcome.vm, source: outcome.source,
-      target: outcome.target, ...fields,
+      target: outcome.target, ...(outcome.offline && { offline: true }), ...fields,
       ...(outcome.torn === undefined ? {} : { torn: outcome.torn }),
       ...(outcome.kind === 'failed' ? { failure: outcome.failure, runsOn: outcome.runsOn } : {}),
       ...(outcome.kind === 'damaged' ? { exactness: outcome.exactness } : {}),

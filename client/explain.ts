@@ -148,6 +148,11 @@ export function explainEntry(entry: VmEntry, silence: Silence | null = null): Ex
           entry.arrival === undefined ? 'the copy of memory' : 'the decision of the site group',
           `the runner of ${target ?? '?'}`);
       }
+      if (entry.offline === true) {
+        return waits(`${vm} is stopped on ${host} and is migrating to ${target ?? '?'}`,
+          quiesced === null ? 'the copy of its disks' : 'the verification of the copy',
+          `the runner of ${quiesced === null ? host : target ?? '?'}`);
+      }
       const state = `${vm} runs on ${host} and is migrating to ${target ?? '?'}`;
       if (quiesced === null) {
         return waits(state, 'the copy of memory and disks', `the runner of ${host}`);

@@ -1,8 +1,9 @@
-/** Hosts: their state in the ledger and in gossip, and cordons. */
+/** Hosts: their state in the ledger and in gossip, cordons and removal. */
 import { CodedError } from '../contracts/failures.ts';
 import { hostStatusOf } from '../contracts/gossip-view.ts';
 import type { HostStatus } from '../contracts/gossip-view.ts';
 import { timing } from '../contracts/limits.ts';
+import { rethrowOutdatedLedger } from '../contracts/outdated-ledger.ts';
 import type { HostView } from '../contracts/ownership.ts';
 import type { ClientContext } from './context.ts';
 import { hearHosts } from './gossip-view.ts';
@@ -30,6 +31,13 @@ export interface Hosts {
   cordon(host: string): Promise<boolean>;
   /** Lets a host accept VMs again. Returns false if it was not cordoned. */
   uncordon(host: string): Promise<boolean>;
+  /**
+   * Removes a host from the cluster; its runner cannot join again. Returns false if it was removed
+   * already. Throws `host/in-use` while a VM depends on it. Its certificate stays valid.
+   */
+  remove(host: string): Promise<boolean>;
+  /** Lets a removed host join again, cordoned. Returns false if it is not removed. */
+  readmit(host: string): Promise<boolean>;
 }
 
 async function list(context: ClientContext): Promise<readonly Host[]> {
@@ -61,9 +69,18 @@ async function setCordon(
   return proposeOne(context, { kind: 'cordon-host', host, cordoned });
 }
 
+async function setMembership(
+  context: ClientContext, name: string, kind: 'remove-host' | 'readmit-host',
+): Promise<boolean> {
+  return proposeOne(context, { kind, host: readHostName(name) })
+    .catch(rethrowOutdatedLedger('removing hosts'));
+}
+
 export const hostsOf = (context: ClientContext): Hosts => ({
   list: () => list(context),
   get: async (name) => findHost(readHostName(name), await list(context)),
   cordon: (name) => setCordon(context, name, true),
   uncordon: (name) => setCordon(context, name, false),
+  remove: (name) => setMembership(context, name, 'remove-host'),
+  readmit: (name) => setMembership(context, name, 'readmit-host'),
 });

@@ -176,7 +176,11 @@ export interface EvacuationActivities {
   /** Ledger event CordonHost. Idempotent. Failures: host/unknown, ownership/*. */
   cordonHost(input: { readonly host: HostName }): Promise<void>;
   /** Reads the ledger. Failures: host/unknown, ownership/unreachable. */
-  surveyHost(input: { readonly host: HostName }): Promise<HostInventory>;
+  surveyHost(input: {
+    readonly host: HostName;
+    /** The workflow migrates stopped VMs, so they are marked `offline`. */
+    readonly mayBeOffline?: true;
+  }): Promise<HostInventory>;
   /** Sends a command to a migration; returns true, or its refusal (false from older workers). */
   commandMove(input: {
     readonly migration: MigrationId; readonly command: SessionCommand;

@@ -54,6 +54,13 @@ export const failures = {
     'Free some or raise the runner\'s limits. The step is retried automatically.'),
   'host/cordoned': row('The host is cordoned and accepts no new VMs', false, 'requester',
     'Choose another host, or run `novacron host uncordon`.'),
+  'host/in-use': row('VMs still depend on the host', false, 'requester',
+    'Empty it with `novacron host drain HOST`, or with `novacron host failover HOST` if it is '
+      + 'down, and let open migrations end.'),
+  'host/removed': row('The host was removed from the cluster', false, 'operator',
+    'Stop its runner for good, or let it join again with `novacron host readmit HOST`.'),
+  'host/outdated': row('The host\'s runner is too old for this request', false, 'operator',
+    'Upgrade and restart that runner.'),
   'preflight/memory': row('The host has too little free memory', false, 'requester',
     'Choose another host, or free memory on this one.'),
   'preflight/disk': row('The target has too little free disk space', false, 'requester',

@@ -144,6 +144,8 @@ export interface MigrationNames {
   /** Null if the migration failed before the VM was located. */
   readonly source: HostName | null;
   readonly target: HostName;
+  /** Set if the VM is stopped. It stays stopped, and `runsOn` names the host that has it. */
+  readonly offline?: true;
   /** Absent if no switchover was interrupted. */
   readonly torn?: InterruptedSwitchovers | undefined;
 }
@@ -292,6 +294,8 @@ export interface StepInput {
   readonly source: HostName;
   readonly target: HostName;
   readonly epoch: number;
+  /** Set if the VM is stopped; see migration/offline.ts. */
+  readonly offline?: true;
   /** Set for a remote target, whose steps run on the source's queue. */
   readonly far?: RemoteTarget;
 }
@@ -314,6 +318,8 @@ export interface ControlActivities {
     readonly target: HostName;
     readonly migration: MigrationId;
     readonly far?: RemoteTarget;
+    /** The workflow can migrate a stopped VM. Failure for such a VM: host/outdated. */
+    readonly mayBeOffline?: true;
   }): Promise<VmLocation>;
   /** The open migration of a VM, null when there is none. Failure: ownership/unreachable. */
   readOpenMigration(input: { readonly vm: VmName }): Promise<OpenMigration | null>;

@@ -54,6 +54,8 @@ export interface VmEntry {
   /** Open migration (preparing, unsettled), else the last one. */
   readonly migration: MigrationId | null;
   readonly target: HostName | null;
+  /** That migration is of a stopped VM: only its files are copied. */
+  readonly offline?: true | undefined;
   /** Location of the target, if it is at another site. */
   readonly far?: RemoteTarget | undefined;
   /** The source has asked for the VM back; only the group of sites knows if it is too late. */
@@ -130,6 +132,8 @@ export type LedgerEvent =
       readonly postCopyAllowed: boolean;
       readonly commitDelegated: boolean;
       readonly far?: RemoteTarget;
+      /** Migrates a stopped VM, which cannot be started until the migration ends. */
+      readonly offline?: true;
       /** Of a VM that comes from another site: its epoch in the group of sites. */
       readonly siteEpoch?: number;
     } & OfMigration)
@@ -137,7 +141,8 @@ export type LedgerEvent =
   | ({
       readonly kind: 'ready'; readonly record: TransferRecord; readonly arrival?: Arrival;
     } & OfMigration)
-  | ({ readonly kind: 'commit' } & OfMigration)
+  /** `offline` must match Prepare, so a ledger that does not know the field refuses the event. */
+  | ({ readonly kind: 'commit'; readonly offline?: true } & OfMigration)
   | ({ readonly kind: 'abort'; readonly reason: string } & OfMigration)
   | ({
       readonly kind: 'started';
@@ -163,7 +168,10 @@ export type LedgerEvent =
     & { readonly kind: 'failover'; readonly to: HostName; readonly fenceProof: string | null })
   | ({ readonly kind: 'renew' } & OfEpoch)
   | { readonly kind: 'join-host'; readonly facts: HostFacts; readonly publicKeyPem: string }
-  | { readonly kind: 'cordon-host'; readonly host: HostName; readonly cordoned: boolean };
+  | { readonly kind: 'cordon-host'; readonly host: HostName; readonly cordoned: boolean }
+  /** Retires a host that no VM needs. It cannot join again until it is readmitted. */
+  | { readonly kind: 'remove-host'; readonly host: HostName }
+  | { readonly kind: 'readmit-host'; readonly host: HostName };
 
 export type LedgerEventKind = LedgerEvent['kind'];
 
@@ -174,6 +182,8 @@ export interface HostEntry {
   /** Ed25519 public key (SPKI PEM) that checks this host's records. */
   readonly publicKeyPem: string;
   readonly cordoned: boolean;
+  /** Set on the tombstone of a removed host, which `listHosts` omits. */
+  readonly removedAtMs?: number | undefined;
   readonly joinedAtMs: number;
   readonly changedAtMs: number;
 }
@@ -192,7 +202,7 @@ export interface Refusal {
   readonly accepted: false;
   readonly code: 'ownership/refused' | 'ownership/role' | 'ownership/lease' | 'migration/open'
     | 'vm/unknown' | 'vm/exists' | 'host/unknown' | 'host/cordoned' | 'migration/same-host'
-    | 'input/invalid';
+    | 'input/invalid' | 'host/in-use' | 'host/removed';
   readonly reason: string;
   readonly entry: VmEntry | null;
 }

@@ -53,6 +53,8 @@ export interface PlacementVm {
    * hosts but excludes none. Absent in the histories of earlier versions.
    */
   readonly isThin?: boolean;
+  /** It is stopped and migrates offline, which needs neither memory nor dirty tracking. */
+  readonly offline?: true;
   readonly machineType: string;
   readonly segments: readonly string[];
 }
@@ -76,8 +78,9 @@ export interface Placement {
   }[];
 }
 
-const memoryNeed = ({ memoryBytes }: { readonly memoryBytes: number }): number =>
-  memoryBytes + limits.vmmOverheadBytes;
+const memoryNeed = (
+  { memoryBytes, offline }: Pick<PlacementVm, 'memoryBytes' | 'offline'>,
+): number => (offline === true ? 0 : memoryBytes + limits.vmmOverheadBytes);
 const diskBytesOf = ({ spec }: VmEntry): number =>
   localDisks(spec).reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
 
@@ -133,7 +136,9 @@ export function refusalOf(vm: PlacementVm, host: PlacementHost): PlacementRefusa
   if (host.host === vm.host) return refusal(host, 'migration/same-host', `${vm.vm} is there`);
   if (host.cordoned) return refusal(host, 'host/cordoned', 'it takes no new VMs');
   if (host.silent) return refusal(host, 'host/unreachable', 'its runner is silent');
-  if (!host.tracks) return refusal(host, 'preflight/kernel', 'it cannot track dirty memory');
+  if (!host.tracks && vm.offline !== true) {
+    return refusal(host, 'preflight/kernel', 'it cannot track dirty memory');
+  }
   if (!host.machineTypes.includes(vm.machineType)) {
     return refusal(host, 'preflight/machine', `it has no ${vm.machineType}`);
   }

@@ -12,6 +12,7 @@ import type { EvacuationActivities } from '../contracts/evacuation.ts';
 import type { GossipViewActivities } from '../contracts/gossip-view.ts';
 import type { HostFailoverActivities } from '../contracts/host-failover.ts';
 import type { ControlActivities, HostActivities, StepInput } from '../contracts/migration.ts';
+import type { OfflineHostActivities } from '../contracts/migration/offline.ts';
 import type { PlanHostActivities } from '../contracts/migration/plan.ts';
 import type { RunActivities } from '../contracts/run-end.ts';
 import type { ReprotectionActivities } from '../contracts/sites/reprotection.ts';
@@ -46,7 +47,8 @@ const targetSilentMs = 600_000;
 const verifyMs = 24 * 3_600_000;
 
 export type HostSteps =
-  HostActivities & PlanHostActivities & LifecycleHostActivities & GossipViewActivities;
+  HostActivities & PlanHostActivities & LifecycleHostActivities & GossipViewActivities
+  & OfflineHostActivities;
 export type ControlSteps = ControlActivities & LifecycleControlActivities & EvacuationActivities
   & HostFailoverActivities & SiteFailbackActivities & ReprotectionActivities & RunActivities;
 

@@ -1,4 +1,4 @@
-/** `novacron host …`: list, show, cordon and enrol hosts. */
+/** `novacron host …`: list, show, cordon, enrol and remove hosts. */
 import { join, resolve } from 'node:path';
 import type { Command } from 'commander';
 import type { HostStatus } from '../../contracts/gossip-view.ts';
@@ -87,6 +87,29 @@ async function cordon(
   };
 }
 
+async function remove({ client }: Context, host: string): Promise<CommandResult> {
+  const changed = await client.hosts.remove(host);
+  return {
+    exitCode: exitCodes.ok,
+    fields: { host, removed: true, changed },
+    lines: [
+      `${host} ${changed ? 'is removed' : 'was removed already'}; its runner cannot join again`,
+      '  on the host: disable the runner and erase its stateDir, which may hold old guest data',
+      `  its certificate is valid until you run: novacron cert revoke host/${host}`,
+    ],
+  };
+}
+
+async function readmit({ client }: Context, host: string): Promise<CommandResult> {
+  const changed = await client.hosts.readmit(host);
+  return {
+    exitCode: exitCodes.ok,
+    fields: { host, removed: false, changed },
+    lines: [changed ? `${host} may join again; start its runner, then run: `
+      + `novacron host uncordon ${host}` : `${host} is not removed`],
+  };
+}
+
 async function joinHost(
   context: Context, options: { readonly token: string; readonly out: string },
 ): Promise<CommandResult> {
@@ -109,7 +132,7 @@ async function joinHost(
 
 export function addHostCommands(program: Command, context: Context): void {
   const { act } = context;
-  const host = program.command('host').description('list, cordon, drain and join hosts');
+  const host = program.command('host').description('list, cordon, drain, join and remove hosts');
   act(host.command('list').description('list all hosts'), () => list(context));
   act(host.command('show <host>').description('show a host\'s resources and VMs'),
     (name: string) => show(context, name));
@@ -119,6 +142,10 @@ export function addHostCommands(program: Command, context: Context): void {
     (name: string) => cordon(context, name, false));
   addEvacuateCommands(host, context);
   addHostFailoverCommand(host, context);
+  act(host.command('remove <host>').description('remove an empty host from the cluster'),
+    (name: string) => remove(context, name));
+  act(host.command('readmit <host>').description('let a removed host join again'),
+    (name: string) => readmit(context, name));
   act(host.command('join').description('on a new machine: get its certificate with a join token')
     .requiredOption('--token <token>',
       'from `novacron cert join-token`; - reads it from stdin, unseen by ps')

@@ -61,7 +61,9 @@ function plannedLines(plan: Planned, policy: MigrationPolicy): string[] {
   const { vm, source, target, survey, obstacles, keptBytes, warnings = [] } = plan;
   return [
     `${vm} from ${source} to ${target}: dry run, nothing was migrated`,
-    ...(survey === null ? [] : probeLines(survey, policy)),
+    ...(survey === null ? [] : plan.offline
+      ? [line('to send', `at most ${size(survey.diskBytes)} of files; the VM stays stopped`)]
+      : probeLines(survey, policy)),
     ...(keptBytes === 0 ? [] : [line('kept', `${target} still has ${formatBytes(keptBytes)} of it: `
       + 'only what differs would be sent')]),
     ...warnings.map(({ code, detail }) => line('warning', `${code}: ${detail}`)),

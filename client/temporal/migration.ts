@@ -21,7 +21,7 @@ import type { OutcomeHandle } from './runs.ts';
 type MigrationHandle = OutcomeHandle<MigrationOutcome>;
 
 /** Activities whose heartbeats carry SessionProgress. */
-const copyingActivities = ['copyDisk', 'copyMemoryAndSwitchOver'];
+const copyingActivities = ['copyDisk', 'copyMemoryAndSwitchOver', 'copyStoppedVm'];
 /** The one whose heartbeats carry CheckProgress. */
 const checkingActivity = 'verifyTarget';
 

@@ -63,6 +63,8 @@ export interface TargetProbe {
 
 interface PlanCommon {
   readonly version: 1;
+  /** Set if the VM is stopped, so that only its files would be copied. */
+  readonly offline?: true;
   readonly vm: VmName;
   readonly source: HostName;
   readonly target: HostName;

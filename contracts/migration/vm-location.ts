@@ -24,14 +24,21 @@ export interface VmLocation {
   /** Epoch before the Commit of this migration. */
   readonly epoch: number;
   readonly desired: 'running' | 'stopped';
+  /** The migration is, or will be, of a stopped VM. Only in reply to `mayBeOffline`. */
+  readonly offline?: true;
   /** The ledger's state of this migration id. */
   readonly own: 'none' | 'preparing' | 'unsettled' | 'committed' | 'aborted' | 'reverted';
   /** Open migration of that VM under another id, null when none. */
   readonly other: OpenMigration | null;
 }
 
+/** Describes the VM of an outcome on `host`, for reports. */
+export const stateOn = ({ offline }: { readonly offline?: true }, host: string): string =>
+  `${offline === true ? 'is stopped' : 'runs'} on ${host}`;
+
 /** Where a failed migration left its VM, for reports. */
 export const whereItRuns = (
-  { source, runsOn }: Readonly<Record<'source' | 'runsOn', HostName | null>>,
-): string => (runsOn !== null ? `runs on ${runsOn}`
+  { source, runsOn, ...outcome }:
+    Readonly<Record<'source' | 'runsOn', HostName | null>> & { readonly offline?: true },
+): string => (runsOn !== null ? stateOn(outcome, runsOn)
   : source === null ? 'was not touched' : 'runs nowhere');

@@ -64,6 +64,8 @@ export class Finish {
       ...operations,
       inspectVm: unlessFinishing(operations.inspectVm),
       checkTarget: unlessFinishing(operations.checkTarget),
+      inspectStoppedVm: unlessFinishing(operations.inspectStoppedVm),
+      checkStoppedVm: unlessFinishing(operations.checkStoppedVm),
     };
   }
 }

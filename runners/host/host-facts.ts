@@ -4,6 +4,7 @@ import { release } from 'node:os';
 import { gossipFeature } from '../../contracts/host-capacity.ts';
 import { cloudInitNetworkFeature } from '../../contracts/input/vm-defaults.ts';
 import type { HostFacts } from '../../contracts/runner.ts';
+import { offlineFeature } from '../../contracts/migration/offline.ts';
 import { quicFeature } from '../../contracts/migration/transport.ts';
 import type { HostConfig } from '../config.ts';
 import { listMachineTypes, type QemuBinary } from '../hypervisor/qemu-binary.ts';
@@ -43,6 +44,7 @@ export async function gatherFacts(options: {
     features: [
       ...(obstacle === null ? ['direct-engine'] : []), ...(config.gossip ? [gossipFeature] : []),
       ...(config.switchedOff.includes('quic') ? [] : [quicFeature]), cloudInitNetworkFeature,
+      offlineFeature,
     ],
   };
 }

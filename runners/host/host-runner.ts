@@ -24,6 +24,7 @@ import { RestartBudget, stoppedStep } from './vm/lost-vms.ts';
 import { declineStart, proposeUntilAnswered, readEntry } from './migration/ledger-steps.ts';
 import type { PeerGreeter } from './migration/peer-link.ts';
 import { halfOfPostCopy } from './migration/post-copy.ts';
+import { OfflineMigrations } from './offline/offline-migrations.ts';
 import { observeSource } from './outgoing/observe-source.ts';
 import { OrphanSweep } from './vm/orphan-sweep.ts';
 import { MigrationProbes } from './plan/migration-probes.ts';
@@ -47,6 +48,7 @@ export class HostRunner {
   readonly #vms: VmOperations;
   readonly #sources: OutgoingMigrations;
   readonly #targets: IncomingMigrations;
+  readonly offline: OfflineMigrations;
   readonly #probes: MigrationProbes;
   readonly #orphans: OrphanSweep;
   readonly #reconciler: VmReconciler;
@@ -59,6 +61,7 @@ export class HostRunner {
   #baselinesAskedMs = -Infinity;
   #timer: NodeJS.Timeout | null = null;
   #sweeping = false;
+  #leaving: Promise<void> | null = null;
   #isTmpfsShort = false;
 
   constructor(context: HostContext) {
@@ -66,6 +69,7 @@ export class HostRunner {
     this.#vms = new VmOperations(context, this.#turns);
     this.#sources = new OutgoingMigrations(context, this.#turns, this.#vms);
     this.#targets = new IncomingMigrations(context, this.#turns, this.#vms);
+    this.offline = new OfflineMigrations(context, this.#turns, this.#vms);
     const [sources, targets] = [this.#sources, this.#targets];
     this.#probes = new MigrationProbes({ context, sources, targets });
     this.#shutdown = new HostShutdown(context, this.#turns, (vm) => this.isMoving(vm));
@@ -78,10 +82,10 @@ export class HostRunner {
     return this.#targets.greet;
   }
   get openMoveCount(): number {
-    return this.#sources.count + this.#targets.count;
+    return this.#sources.count + this.#targets.count + this.offline.count;
   }
   isMoving(vm: VmName): boolean {
-    return this.#sources.has(vm) || this.#targets.has(vm);
+    return this.#sources.has(vm) || this.#targets.has(vm) || this.offline.has(vm);
   }
 
   /** The operations behind this host's Temporal activities. */
@@ -96,8 +100,14 @@ export class HostRunner {
         this.#probes.noteMove(input, outcome);
         return outcome;
       },
-      commandSession: (input) => this.#sources.command(input),
-      peekSession: (step) => this.#sources.peek(step),
+      inspectStoppedVm: ({ vm }) => this.offline.inspect(vm),
+      checkStoppedVm: (input) => this.offline.check(input),
+      copyStoppedVm: (input, { isRetry }) => this.offline.copy(input, isRetry),
+      commandSession: async (input) => {
+        const copy = this.offline.session(input);
+        return copy === undefined ? this.#sources.command(input) : copy.command(input.command);
+      },
+      peekSession: (step) => this.offline.session(step)?.progress() ?? this.#sources.peek(step),
       peekCheck: (step) => this.#targets.peekCheck(step),
       verifyTarget: (input) => this.#targets.verify(input),
       resolveDamage: (input) => this.#targets.resolveDamage(input),
@@ -204,6 +214,15 @@ export class HostRunner {
     }
   }
 
+  /**
+   * Handles the removal of this host from the cluster: ends and deletes any copy of a VM that
+   * another host owns by now, then lets the runner exit.
+   */
+  leave(reason: string): Promise<void> {
+    this.#context.log.error({ reason }, 'this host was removed; the runner exits');
+    return this.#leaving ??= this.adopt().finally(() => this.finish.ask());
+  }
+
   async #adoptOne(vm: VmName): Promise<void> {
     const { hypervisor, host, world, log } = this.#context;
     const entry = await readEntry(world, vm);
@@ -278,7 +297,7 @@ export class HostRunner {
       await this.#targets.sweep();
       const vms = await this.#context.hypervisor.list();
       await this.#reconciler.take(vms, async ({ vm, runState }) => {
-        if (this.#vms.creations.has(vm)) return;
+        if (this.#vms.creations.has(vm) || this.offline.has(vm)) return;
         if (runState === 'running') this.#ran.add(vm);
         else await this.#reconcile(vm);
         if (runState !== 'running' && runState !== 'paused') return;
@@ -406,6 +425,7 @@ export class HostRunner {
 
   async close(): Promise<void> {
     if (this.#timer !== null) clearInterval(this.#timer);
+    this.offline.close();
     await Promise.all([
       this.#sources.closeAll(), this.#targets.closeAll(), this.#vms.creations.close()]);
   }

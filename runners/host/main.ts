@@ -58,7 +58,10 @@ import { HostRunner } from './host-runner.ts';
 import { countedMigrations, registerHostMetrics } from './host-metrics.ts';
 import { boottimeMs, callGuard, LeaseKeeper } from './fencing/lease-keeper.ts';
 import { serveLocalApi } from './local-api.ts';
-import { nowMs, servePeerLinks, type PeerGreeter } from './migration/peer-link.ts';
+import {
+  nowMs, servePeerLinks, type PeerGreeter, type SidePeers,
+} from './migration/peer-link.ts';
+import { offlineProtocol } from './offline/file-link.ts';
 import { operationsWithFaultPoints } from './fault-injection/ports-with-fault-points.ts';
 import type { MigrationNote } from './migration/ports.ts';
 import { HostGates, type HostGatesOptions } from './fencing/vm-gates.ts';
@@ -67,6 +70,8 @@ import { MemoryAdmission } from './vm/memory-admission.ts';
 /** Activities that are asked to end get this long; sessions do not need it, they are re-joined. */
 const drainMs = 2_000;
 const joinRetryMs = 500;
+/** EX_CONFIG; the systemd unit does not restart the runner after it. */
+const removedExitCode = 78;
 
 const noteShape = z.strictObject({
   version: z.literal(1),
@@ -197,9 +202,21 @@ function joinedLedger(config: HostConfig, revoked: RevocationList, log: Logger):
   return ledger;
 }
 
+/** The peer port opens before the runner exists; until then its callers must retry. */
+const peerHandlers = (
+  runner: () => HostRunner | null, sides: readonly (SidePeers | null)[],
+): { readonly greet: PeerGreeter; readonly sides: readonly SidePeers[] } => ({
+  greet: (...args) =>
+    runner()?.greet(...args) ?? { code: 'link/lost', detail: 'the runner is starting' },
+  sides: [...sides.filter((side) => side !== null), {
+    protocol: offlineProtocol,
+    take: (socket, from) => void (runner()?.offline.receive(socket, from) ?? socket.destroy()),
+  }],
+});
+
 async function openContext(
   config: HostConfig, log: Logger,
-  { greet, gossip }: { readonly greet: PeerGreeter; readonly gossip: HostGossip | null },
+  { gossip, runner }: { gossip: HostGossip | null; runner: () => HostRunner | null },
 ): Promise<{
   readonly context: HostContext;
   readonly leases: LeaseKeeper;
@@ -231,8 +248,8 @@ async function openContext(
   revoked.onChange(() => lanes.revoke(revoked.revokedSerials()));
   const crossSite = new CrossSiteSteps();
   const peers = await servePeerLinks({
-    ...config.peer, greet, log, tls: { material: config.tls, revoked }, tunnelSocket,
-    sides: [crossSite, bootFileServer({ hypervisor, ledger }), ...gossip === null ? [] : [gossip]],
+    ...config.peer, log, tls: { material: config.tls, revoked }, tunnelSocket,
+    ...peerHandlers(runner, [crossSite, bootFileServer({ hypervisor, ledger }), gossip]),
   });
   const { facts, ...resources } = await openResources(
     { config, qemu, log, peerPort: peers.port, lanePort: lanes.port });
@@ -275,13 +292,36 @@ async function joinLedger(context: HostContext, event: LedgerEvent): Promise<voi
     try {
       const [verdict] = await context.ledger.propose([event]);
       if (verdict?.accepted === true) return;
-      throw new CodedError('ownership/refused', verdict?.reason ?? 'no verdict');
+      throw new CodedError(verdict?.code ?? 'ownership/refused', verdict?.reason ?? 'no verdict');
     } catch (error) {
       if (!(error instanceof CodedError && error.code === 'ownership/unreachable')) throw error;
       context.log.warn({ detail: error.detail }, 'waiting for the ledger');
       await sleep(joinRetryMs);
     }
   }
+}
+
+/** Joins the ledger. A removed host first gets rid of stale VMs, then fails with host/removed. */
+async function joinedRunner(
+  context: HostContext, event: LedgerEvent, close: () => Promise<void>,
+): Promise<HostRunner> {
+  const runner = new HostRunner(context);
+  await joinLedger(context, event).catch(async (error: unknown) => {
+    const isRemoved = error instanceof CodedError && error.code === 'host/removed';
+    if (isRemoved) await runner.leave(error.detail);
+    await close();
+    throw error;
+  });
+  return runner;
+}
+
+function sendHeartbeat({ ledger, log }: HostContext, event: LedgerEvent, runner: HostRunner): void {
+  ledger.propose([event]).then(async ([verdict]) => {
+    if (verdict?.accepted !== false || verdict.code !== 'host/removed') return;
+    await runner.leave(verdict.reason);
+  }).catch((error: unknown) => {
+    log.debug({ error: String(error) }, 'the ledger did not take the heartbeat');
+  });
 }
 
 /** The runner's operations with metrics, fault points and cross-site forwarding. */
@@ -325,19 +365,15 @@ async function run(config: HostConfig, log: Logger): Promise<void> {
     log.warn({ why: unraised }, 'CAP_SYS_NICE is missing: migrations compete with guests for CPU');
   }
   const sdkMetrics = await installTemporalRuntime(log);
-  let greet: PeerGreeter = () => ({ code: 'link/lost', detail: 'the runner is starting' });
+  let runner: HostRunner | null = null;
   const gossip = config.gossip ? new HostGossip() : null;
-  const { context, leases, crossSite, close } = await openContext(config, log, {
-    greet: (...args) => greet(...args), gossip });
+  const { context, leases, crossSite, close } = await openContext(
+    config, log, { runner: () => runner, gossip });
   const heartbeat = joinEvent(context);
-  await joinLedger(context, heartbeat);
-  const runner = new HostRunner(context);
-  greet = runner.greet;
+  runner = await joinedRunner(context, heartbeat, close);
   const renewing = setInterval(() => {
     leases.renewAll().catch((error: unknown) => log.error({ err: error }, 'renewing failed'));
-    context.ledger.propose([heartbeat]).catch((error: unknown) => {
-      log.debug({ error: String(error) }, 'the ledger did not take the heartbeat');
-    });
+    sendHeartbeat(context, heartbeat, runner);
   }, timing.leaseRenewEveryMs);
   // First what a lease has stopped goes on: adoption asks the VMMs.
   await leases.renewAll();
@@ -400,5 +436,6 @@ try {
   log.info('stopped');
 } catch (error) {
   log.fatal({ err: error }, 'host runner failed');
-  process.exitCode = 1;
+  const isRemoved = error instanceof CodedError && error.code === 'host/removed';
+  process.exitCode = isRemoved ? removedExitCode : 1;
 }

@@ -28,6 +28,8 @@ export interface CreationOptions {
   /** Aborts the copy of a source image; the creation then throws the signal's reason. */
   readonly signal?: AbortSignal;
   readonly onProgress?: (progress: CreateProgress) => void;
+  /** Writes all of the VM's files in place of their creation from the spec. */
+  readonly fill?: (home: { paths: VmPaths; uid: number }) => Promise<void>;
   /** Provides the boot files; by default they come from this host. */
   readonly placeBootFiles?: (home: { paths: VmPaths; uid: number }) => Promise<void>;
 }
@@ -73,7 +75,7 @@ export class VmCreation {
     this.#turn = assigned.catch(() => undefined);
     const uid = await assigned;
     try {
-      await this.#fill(spec, paths, uid, options);
+      await (options.fill?.({ paths, uid }) ?? this.#fill(spec, paths, uid, options));
       await writeIdentity(paths, {
         version: 1,
         vm: spec.name,

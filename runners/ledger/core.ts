@@ -244,7 +244,7 @@ export class LedgerCore {
   listHosts(): readonly HostView[] {
     this.assertReadable();
     const { steadyMs } = this.now();
-    return [...this.state.hosts.values()].map((entry) => {
+    return this.state.activeHosts().map((entry) => {
       const heardAtMs = this.heardAtMs.get(entry.facts.name) ?? this.openedAtMs;
       return { ...entry, silentForMs: Math.max(0, Math.round(steadyMs - heardAtMs)) };
     });

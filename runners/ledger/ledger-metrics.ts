@@ -29,7 +29,7 @@ export function registerLedgerMetrics(
     ['index', 'Index of the last log entry; like all of these, 0 on a follower',
       () => deciding()?.core.state.index],
     ['vms', 'VMs in the ledger', () => deciding()?.core.state.vmCount],
-    ['hosts', 'Hosts in the ledger', () => deciding()?.core.state.hostCount],
+    ['hosts', 'Hosts in the ledger', () => deciding()?.core.state.activeHosts().length],
     ['connections', 'Open client connections', () => deciding()?.server.connectionCount()],
     ['site_lease_milliseconds', 'Time left on this site\'s lease', () => deciding()?.siteLeaseMs()],
   ] as const;

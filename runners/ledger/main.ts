@@ -108,8 +108,9 @@ async function dump(configPath: string, json: boolean): Promise<void> {
   const state = form === undefined ? (await loadLiveLog(storage)).state
     : LedgerState.restore(await form.read(storage), 0);
   if (json) return printJson(state.store());
-  for (const { facts, cordoned } of state.hosts.values()) {
-    process.stdout.write(`host ${facts.name}${cordoned ? ' (cordoned)' : ''}\n`);
+  for (const { facts, cordoned, removedAtMs } of state.hosts.values()) {
+    const mark = removedAtMs !== undefined ? ' (removed)' : cordoned ? ' (cordoned)' : '';
+    process.stdout.write(`host ${facts.name}${mark}\n`);
   }
   for (const { entry } of state.vms.values()) {
     process.stdout.write(

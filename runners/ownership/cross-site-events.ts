@@ -74,7 +74,7 @@ export function decideArrival(context: VmCase<ArrivalEvent>): Decision {
     vm: changedRecord(context, {
       phase: 'preparing', migration: event.migration, target: host, quiesced: null, ready: null,
       postCopyAllowed: false, commitDelegated: true, far: undefined, isRecalled: undefined,
-      siteEpoch: event.siteEpoch,
+      siteEpoch: event.siteEpoch, offline: undefined,
     }),
   });
 }

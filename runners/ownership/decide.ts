@@ -7,7 +7,9 @@ import type { LedgerEvent } from '../../contracts/ownership.ts';
 import type { Circumstances, Decision, VmCase } from './decision.ts';
 import { isElsewhere, isGone, refused } from './decision.ts';
 import { decideArrival, decideGiven, isOfArrival } from './cross-site-events.ts';
-import { decideCordonHost, decideJoinHost } from './host-events.ts';
+import {
+  decideCordonHost, decideJoinHost, decideReadmitHost, decideRemoveHost,
+} from './host-events.ts';
 import {
   decideAbort, decideCommit, decideDeclined, decidePrepare, decideRevert, decideSettle,
   decideTransferRecord,
@@ -29,6 +31,8 @@ export function decide(
   switch (event.kind) {
     case 'join-host': return decideJoinHost(view, event, circumstances);
     case 'cordon-host': return decideCordonHost(view, event, circumstances);
+    case 'remove-host': return decideRemoveHost(view, event, circumstances);
+    case 'readmit-host': return decideReadmitHost(view, event, circumstances);
     case 'create': return decideCreate(view, event, circumstances);
     case 'expect': return decideExpect(view, event, circumstances);
     case 'delete': return decideDelete(view, event, circumstances);
@@ -37,7 +41,7 @@ export function decide(
 }
 
 type VmEvent = Exclude<
-  LedgerEvent, { readonly kind: 'join-host' | 'cordon-host' | 'create' | 'expect' | 'delete' }
+  LedgerEvent, { readonly kind: `${string}-host` | 'create' | 'expect' | 'delete' }
 >;
 
 function decideAboutVm(

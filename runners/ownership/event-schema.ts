@@ -46,6 +46,7 @@ const far = z.strictObject({
 const arrival = z.strictObject({ incarnation, quiesced: signature });
 const ofMove = { vm, migration, epoch };
 const ofEpoch = { vm, epoch };
+const offline = z.literal(true).exactOptional();
 
 const ledgerEvent = z.discriminatedUnion('kind', [
   z.strictObject({ kind: z.literal('create'), vm, host, spec: vmSpec, site: site.exactOptional() }),
@@ -61,12 +62,13 @@ const ledgerEvent = z.discriminatedUnion('kind', [
   z.strictObject({
     kind: z.literal('prepare'), ...ofMove, target: host, postCopyAllowed: z.boolean(),
     commitDelegated: z.boolean(), far: far.exactOptional(), siteEpoch: siteEpoch.exactOptional(),
+    offline,
   }),
   z.strictObject({ kind: z.literal('quiesced'), ...ofMove, record: transferRecord }),
   z.strictObject({
     kind: z.literal('ready'), ...ofMove, record: transferRecord, arrival: arrival.exactOptional(),
   }),
-  z.strictObject({ kind: z.literal('commit'), ...ofMove }),
+  z.strictObject({ kind: z.literal('commit'), ...ofMove, offline }),
   z.strictObject({ kind: z.literal('abort'), ...ofMove, reason }),
   z.strictObject({
     kind: z.literal('started'), ...ofEpoch, incarnation, imageStamp: count.nullable(),
@@ -85,6 +87,8 @@ const ledgerEvent = z.discriminatedUnion('kind', [
     kind: z.literal('join-host'), facts: hostFacts, publicKeyPem: z.string().max(2_048),
   }),
   z.strictObject({ kind: z.literal('cordon-host'), host, cordoned: z.boolean() }),
+  z.strictObject({ kind: z.literal('remove-host'), host }),
+  z.strictObject({ kind: z.literal('readmit-host'), host }),
 ]);
 
 const proposal = z.array(ledgerEvent).min(1).max(eventsPerProposalMax);

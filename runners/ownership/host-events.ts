@@ -1,9 +1,10 @@
-/** Rules of the ledger's list of hosts: join (again) and cordon. */
+/** Rules of the ledger's list of hosts: join, cordon, remove and readmit. */
 import type { HostName } from '../../contracts/identity.ts';
 import { isHostName } from '../../contracts/identity.ts';
-import type { HostEntry, LedgerEvent } from '../../contracts/ownership.ts';
+import type { HostEntry, LedgerEvent, VmEntry } from '../../contracts/ownership.ts';
+import { outlivesItsHost } from '../../contracts/runner.ts';
 import type { Circumstances, Decision } from './decision.ts';
-import { decided, proposingHost, refused, repeated, wrongRole } from './decision.ts';
+import { decided, isGone, proposingHost, refused, repeated, wrongRole } from './decision.ts';
 import { canonicalJson } from './signing.ts';
 import type { LedgerView } from './state.ts';
 import { ledgerBounds } from './state.ts';
@@ -25,6 +26,11 @@ export function decideJoinHost(
   if (!isHostName(facts.name)) return refused(undefined, 'input/invalid', 'not a host name');
   if (!checks.isPublicKey(publicKeyPem)) {
     return refused(undefined, 'input/invalid', 'the public key is not an Ed25519 key in PEM');
+  }
+  if (view.removedHost(facts.name) !== undefined) {
+    // Earlier runners show only the reason, so it includes the remedy.
+    return refused(undefined, 'host/removed', `${facts.name} was removed from the cluster; `
+      + `\`novacron host readmit ${facts.name}\` lets it join again`);
   }
   const old = view.host(facts.name);
   const same = old !== undefined && old.publicKeyPem === publicKeyPem
@@ -53,5 +59,60 @@ export function decideCordonHost(
   if (old.cordoned === event.cordoned) return repeated(view, undefined);
   return decided(view, undefined, {
     host: { ...old, cordoned: event.cordoned, changedAtMs: now.wallMs },
+  });
+}
+
+/** VMs that a refused removal names; the rest are counted. */
+const namedVmCountMax = 10;
+
+/** Returns why the VM needs the host, or null. */
+function dependenceOn(host: HostName, entry: VmEntry): string | null {
+  const { vm, phase, owner, migration } = entry;
+  const isTarget = phase === 'preparing' && entry.target === host && entry.far === undefined;
+  const isSource = (phase === 'preparing' && owner === host)
+    || (phase === 'unsettled' && entry.previous === host);
+  if (isTarget || isSource) return `takes part in migration ${migration}`;
+  if (isGone(entry)) return null;
+  if (owner === host) return `owns ${vm}`;
+  return entry.diskHolder === host && !outlivesItsHost(entry.spec)
+    ? `has the only copy of the disks of ${vm}` : null;
+}
+
+/**
+ * Replaces a host that no VM needs with a tombstone. The tombstone is also cordoned, so a ledger of
+ * an earlier version, which lists it, places nothing there.
+ */
+export function decideRemoveHost(
+  view: LedgerView, event: Of<'remove-host'>, { proposer, now }: Circumstances,
+): Decision {
+  if (proposer.role !== 'operator' && proposer.role !== 'control') {
+    return wrongRole(undefined, proposer, event, 'control or an operator');
+  }
+  if (view.removedHost(event.host) !== undefined) return repeated(view, undefined);
+  const old = view.host(event.host);
+  if (old === undefined) return refused(undefined, 'host/unknown', event.host);
+  const reasons = view.allVms().flatMap(({ entry }) => dependenceOn(event.host, entry) ?? []);
+  if (reasons.length > 0) {
+    const moreCount = reasons.length - namedVmCountMax;
+    return refused(undefined, 'host/in-use', `${event.host} ${
+      reasons.slice(0, namedVmCountMax).join(', ')}${moreCount > 0 ? ` (${moreCount} more)` : ''}`);
+  }
+  return decided(view, undefined, {
+    host: { ...old, cordoned: true, removedAtMs: now.wallMs, changedAtMs: now.wallMs },
+  });
+}
+
+/** Lets a removed host join again. It stays cordoned until an operator lifts that. */
+export function decideReadmitHost(
+  view: LedgerView, event: Of<'readmit-host'>, { proposer, now }: Circumstances,
+): Decision {
+  if (proposer.role !== 'operator' && proposer.role !== 'control') {
+    return wrongRole(undefined, proposer, event, 'control or an operator');
+  }
+  if (view.host(event.host) !== undefined) return repeated(view, undefined);
+  const old = view.removedHost(event.host);
+  if (old === undefined) return refused(undefined, 'host/unknown', event.host);
+  return decided(view, undefined, {
+    host: { ...old, removedAtMs: undefined, changedAtMs: now.wallMs },
   });
 }

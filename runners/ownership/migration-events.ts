@@ -54,6 +54,10 @@ export function decidePrepare(context: VmCase<Of<'prepare'>>): Decision {
   if (entry.owner === event.target || entry.owner === null) {
     return refused(record, 'migration/same-host', `${entry.owner} owns it`);
   }
+  if (event.offline === true && (entry.desired !== 'stopped' || event.far !== undefined)) {
+    return refused(record, 'ownership/refused', event.far === undefined
+      ? `${event.vm} was started meanwhile` : 'a stopped VM cannot migrate to another site');
+  }
   const refusal = event.far === undefined ? refusedHost(context, event.target)
     : refusedDeparture(context);
   if (refusal !== null) return refusal;
@@ -71,7 +75,7 @@ export function decidePrepare(context: VmCase<Of<'prepare'>>): Decision {
     vm: changedRecord(context, {
       phase: 'preparing', migration: event.migration, target: event.target, quiesced: null,
       ready: null, postCopyAllowed: event.postCopyAllowed, commitDelegated: event.commitDelegated,
-      far: event.far, isRecalled: undefined,
+      far: event.far, isRecalled: undefined, offline: event.offline,
     }, { move }),
   });
 }
@@ -178,6 +182,10 @@ export function decideCommit(context: VmCase<Of<'commit'>>): Decision {
   if (isTarget && !entry.commitDelegated && waitedMs < timing.blackoutSelfDecisionMs) {
     return wrongRole(record, proposer, event, 'control (the target after its timeout)');
   }
+  if (event.offline !== entry.offline) {
+    return refused(record, 'ownership/refused', 'Commit and Prepare disagree about `offline`');
+  }
+  if (entry.offline === true) return commitOffline(context, move);
   const { epoch, rest } = nextEpoch(record, 'commit');
   return decided(view, record, {
     vm: changedRecord(
@@ -185,6 +193,25 @@ export function decideCommit(context: VmCase<Of<'commit'>>): Decision {
       { phase: 'unsettled', epoch, owner: move.target, previous: entry.owner },
       { ...rest, move: { ...move, decision: 'commit' } },
     ),
+    lease: leaseFrom(event.vm, now),
+  });
+}
+
+/**
+ * Ends an offline migration in one step (docs/models/VmLedgerStopped.tla). No start follows that
+ * would make the target the disk holder, and its Ready attests that all files are durable.
+ */
+function commitOffline(context: VmCase<Of<'commit'>>, move: MigrationRecord): Decision {
+  const { view, event, record, now } = context;
+  const { source, target } = move;
+  const { epoch, rest } = nextEpoch(record, 'commit');
+  const ended = endMigration(move, 'committed');
+  return decided(view, record, {
+    vm: changedRecord(
+      context, { phase: 'owned', epoch, owner: target, previous: source, diskHolder: target },
+      { ...rest, move: ended },
+    ),
+    ended,
     lease: leaseFrom(event.vm, now),
   });
 }

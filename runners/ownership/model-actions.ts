@@ -12,6 +12,8 @@ import { outlivesItsHost } from '../../contracts/runner.ts';
 export type ModelAction =
   | 'Init' | 'Prepare' | 'SendReady' | 'Commit' | 'Abort' | 'RecStart' | 'Settle' | 'Failover'
   | 'Revert' | 'Decline'
+  /** An action of VmLedgerStopped.tla. */
+  | 'CommitStopped'
   /** The variables of the specification stay as they are (desired state, Quiesced, repeats). */
   | 'Stutter'
   /** Outside the specification: the VM ends. */
@@ -43,8 +45,13 @@ interface Step {
   readonly a: ModelVariables;
 }
 
+const isAttested = ({ phase, ready, quiesced, migration }: VmEntry): boolean =>
+  phase === 'preparing' && ready !== null && quiesced !== null
+  && ready.digest === quiesced.digest && ready.migration === migration;
+
 const actions: Readonly<Record<
-  'Prepare' | 'Commit' | 'Abort' | 'RecStart' | 'Settle' | 'Failover' | 'Revert' | 'Decline',
+  'Prepare' | 'Commit' | 'Abort' | 'RecStart' | 'Settle' | 'Failover' | 'Revert' | 'Decline'
+  | 'CommitStopped',
   (step: Step) => boolean
 >> = {
   Prepare: ({ b, a, before, after }) =>
@@ -53,10 +60,13 @@ const actions: Readonly<Record<
     && after.ready === null && after.quiesced === null
     && equal(a, { ...b, st: 'preparing' }),
   Commit: ({ b, a, before }) =>
-    b.st === 'preparing' && before.ready !== null && before.quiesced !== null
-    && before.ready.digest === before.quiesced.digest
-    && before.ready.migration === before.migration
+    isAttested(before) && before.offline !== true
     && equal(a, { ...b, st: 'unsettled', prev: b.own, own: before.target, ep: b.ep + 1 }),
+  CommitStopped: ({ b, a, before }) =>
+    isAttested(before) && before.offline === true
+    && equal(a, {
+      ...b, st: 'owned', prev: b.own, own: before.target, hold: before.target, ep: b.ep + 1,
+    }),
   Abort: ({ b, a }) => b.st === 'preparing' && equal(a, { ...b, st: 'owned' }),
   RecStart: ({ b, a }) =>
     (b.st === 'owned' || b.st === 'unsettled') && b.own !== null
@@ -149,7 +159,7 @@ export const actionsOfEvent: Readonly<Record<string, readonly ModelAction[]>> = 
   'prepare': ['Prepare', 'Learn'],
   'quiesced': ['Stutter'],
   'ready': ['SendReady', 'Learn'],
-  'commit': ['Commit'],
+  'commit': ['Commit', 'CommitStopped'],
   'abort': ['Abort', 'Stutter', 'Learn'],
   'started': ['RecStart'],
   'revert': ['Revert'],

@@ -67,7 +67,11 @@ export interface LedgerView {
   /** A restore may have forgotten host epochs below it, of any VM; 0 without one. */
   readonly epochFloor: number;
   vm(name: VmName): VmRecord | undefined;
+  /** All records, in time linear in their number. */
+  allVms(): readonly VmRecord[];
+  /** Undefined for a removed host too. */
   host(name: HostName): HostEntry | undefined;
+  removedHost(name: HostName): HostEntry | undefined;
   ended(migration: MigrationId): MigrationRecord | undefined;
   /** Steady-clock time of the last renewal of the owner's lease. */
   leaseRenewedAtMs(vm: VmName): number;
@@ -123,6 +127,11 @@ export interface StoredState {
   readonly provenance?: readonly (readonly [VmName, Provenance])[];
 }
 
+const unlessRemoved = (host: HostEntry | undefined): HostEntry | undefined =>
+  (host?.removedAtMs === undefined ? host : undefined);
+const ifRemoved = (host: HostEntry | undefined): HostEntry | undefined =>
+  (host?.removedAtMs === undefined ? undefined : host);
+
 /** The ledger's state in memory. `leaseFloorMs` is the process's start on the steady clock. */
 export class LedgerState implements LedgerView {
   index = 0;
@@ -147,8 +156,18 @@ export class LedgerState implements LedgerView {
   vm(name: VmName): VmRecord | undefined {
     return this.vms.get(name);
   }
+  allVms(): readonly VmRecord[] {
+    return [...this.vms.values()];
+  }
   host(name: HostName): HostEntry | undefined {
-    return this.hosts.get(name);
+    return unlessRemoved(this.hosts.get(name));
+  }
+  removedHost(name: HostName): HostEntry | undefined {
+    return ifRemoved(this.hosts.get(name));
+  }
+  /** The hosts that have joined and were not removed. */
+  activeHosts(): readonly HostEntry[] {
+    return [...this.hosts.values()].filter(unlessRemoved);
   }
   ended(migration: MigrationId): MigrationRecord | undefined {
     return this.endedMoves.get(migration);
@@ -245,8 +264,14 @@ export class PendingState implements LedgerView {
   vm(name: VmName): VmRecord | undefined {
     return this.vms.get(name) ?? this.base.vm(name);
   }
+  allVms(): readonly VmRecord[] {
+    return [...new Map([...this.base.vms, ...this.vms]).values()];
+  }
   host(name: HostName): HostEntry | undefined {
-    return this.hosts.get(name) ?? this.base.host(name);
+    return unlessRemoved(this.hosts.get(name) ?? this.base.hosts.get(name));
+  }
+  removedHost(name: HostName): HostEntry | undefined {
+    return ifRemoved(this.hosts.get(name) ?? this.base.hosts.get(name));
   }
   ended(migration: MigrationId): MigrationRecord | undefined {
     return this.moves.get(migration) ?? this.base.ended(migration);

@@ -85,6 +85,10 @@ export function decideDesire(context: VmCase<Of<'desire'>>): Decision {
   }
   if (record.entry.epoch !== event.epoch) return wrongEpoch(record, event.epoch);
   if (record.entry.desired === event.desired) return repeated(view, record);
+  const { offline, phase, migration } = record.entry;
+  if (offline === true && phase === 'preparing' && event.desired === 'running') {
+    return refused(record, 'migration/open', `${migration} is copying its disks`);
+  }
   return decided(view, record, { vm: changedRecord(context, { desired: event.desired }) });
 }
 

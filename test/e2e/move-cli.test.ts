@@ -4,7 +4,8 @@
  * Every command is the real program in a process of its own.
  */
 import { spawn } from 'node:child_process';
-import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { hash, randomBytes } from 'node:crypto';
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, expect, it } from 'vitest';
@@ -18,6 +19,7 @@ import { runCommand } from '../../lab/command.ts';
 import { commandIn, labVariable } from '../../lab/processes.ts';
 import { connectTemporal } from '../../client/temporal/connection.ts';
 import { scriptPath } from '../../lib/installation.ts';
+import { diskPath, vmPaths } from '../../runners/hypervisor/vm-directory.ts';
 import { describeInLab } from '../support/lab-needs.ts';
 import { MoveStage, StageGuest, stageMsMax, until } from '../support/move-stage.ts';
 
@@ -280,6 +282,53 @@ describeInLab('the command line in the lab', () => {
     const refused = await run('--conditions=source', [example, vm, 'h9']);
     expect(refused).toMatchObject({ code: 1, err: expect.stringContaining('host/unknown') as string });
   });
+
+  it('migrates a stopped VM, drains its host, and removes the host', async () => {
+    const [cold, h3] = [vmName('cold'), stage.lab.host(3)];
+    const pathsOn = (host: number) =>
+      vmPaths(join(hostStateDirectory(stage.lab, stage.lab.host(host)), 'vms'), cold);
+    const file = join(stage.lab.directories.data, 'cold.json');
+    writeFileSync(file, JSON.stringify(stage.spec({
+      name: cold, octet: 131, memoryMib: 128, commandLine: 'novacron.disk_device=/dev/none',
+      disk: { format: 'raw', sizeBytes: 64 * mib, sourceImage: null } })));
+    expect(await ask('vm', 'create', '--spec', file, '--host', 'h1', '--no-start')).toMatchObject({ ok: true });
+    const diskName = (await stage.entry(cold)).spec.disks[0]!.name;
+    writeFileSync(diskPath(pathsOn(1), diskName), randomBytes(8 * mib), { flag: 'r+' });
+    const diskOn = (host: number): string => hash('sha256', readFileSync(diskPath(pathsOn(host), diskName)));
+    const disk = diskOn(1);
+    expect(await ask('migrate', cold, '--to', 'h3', '--plan'))
+      .toMatchObject({ exitCode: 0, offline: true, obstacles: [] });
+
+    const slow = await stage.move({ vm: cold, target: 'h3', policy: { bandwidthBytesPerSecond: 100_000 } });
+    await stage.untilSent(slow.migration, 1);
+    expect(await ask('vm', 'start', cold)).toMatchObject({ exitCode: 3, failure: { code: 'migration/open' } });
+    await stage.command(slow.migration, { kind: 'cancel', by: 'the test' });
+    expect(await slow.outcome).toMatchObject({ kind: 'cancelled', offline: true, compensationFailures: [] });
+    await stage.expectClean(h3, cold);
+
+    const moved = await run(novacron, ['migrate', cold, '--to', 'h3', '--watch']);
+    expect(moved).toMatchObject({ code: 0, out: expect.stringContaining('cold is stopped on h3') as string });
+    await stage.expectClean(stage.lab.host(1), cold);
+    expect(existsSync(pathsOn(3).vmmLog), 'no VMM was started').toBe(false);
+    expect(await ask('host', 'remove', 'h3')).toMatchObject({
+      exitCode: 3, failure: { code: 'host/in-use', detail: 'h3 owns cold' } });
+    expect(await ask('host', 'drain', 'h3', '--to', 'h2', '--watch')).toMatchObject({ exitCode: 0 });
+    expect(await stage.entry(cold)).toMatchObject({
+      owner: 'h2', diskHolder: 'h2', phase: 'owned', epoch: 3, desired: 'stopped', lastStarted: 0 });
+    expect(diskOn(2)).toBe(disk);
+
+    const runner = stage.process('host-h3');
+    expect(await ask('host', 'remove', 'h3')).toMatchObject({ exitCode: 0, changed: true });
+    expect((await stage.ledger.listHosts()).map(({ facts }) => facts.name).toSorted()).toEqual(['h1', 'h2']);
+    expect(await ask('vm', 'start', cold)).toMatchObject({ exitCode: 0, host: 'h2', runState: 'running' });
+    await until('the exit of the removed runner', () => (runner.isRunning() ? null : true), 20_000);
+    await expect(stage.restart(runner)).rejects.toThrow(/ended before it was ready/);
+    expect(readFileSync(runner.logPath, 'utf8')).toContain('novacron host readmit h3');
+    expect(await ask('host', 'readmit', 'h3')).toMatchObject({ exitCode: 0, changed: true });
+    await stage.restart(runner);
+    await (await meetGuest(stage.lab, '198.18.1.131')).close();
+    expect(await ask('vm', 'delete', cold, '--yes')).toMatchObject({ exitCode: 0 });
+  }, stageMsMax);
 
   it('lets a machine join with a token, and moves a VM to it', async () => {
     const machine = stage.lab.host(3);

@@ -15,6 +15,13 @@ describe('explorer', () => {
     expect(states).toBeGreaterThan(50_000);
   }, 180_000);
 
+  test('an offline migration, also of a VM that never ran', () => {
+    const { violation, trace, ledgerSteps } = explore(decide, {
+      ...small, offline: true, postCopy: false, created: true, epochMax: 3, moveMax: 1 });
+    expect({ violation, trace }).toEqual({ violation: null, trace: [] });
+    expect(ledgerSteps['desire']).toBeGreaterThan(0);
+  }, 180_000);
+
   test('three hosts', () => {
     const { violation, trace, states } = explore(decide, {
       ...small, hosts: 3, epochMax: 3, moveMax: 1, crashMax: 1,

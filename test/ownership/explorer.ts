@@ -23,6 +23,8 @@ export interface Bounds {
   readonly postCopy: boolean;
   /** Begin with a VM that never ran instead of a running one. */
   readonly created: boolean;
+  /** Also stop the VM and migrate it offline (docs/models/VmLedgerStopped.tla). */
+  readonly offline?: boolean;
   /** Give up (and fail) beyond this many states; a bound on memory, not on the search. */
   readonly stateMax: number;
 }
@@ -62,7 +64,9 @@ interface HostState {
 interface World {
   readonly record: VmRecord;
   /** Migrations so far, by number - 1: what Prepare said and how they ended. */
-  readonly moves: readonly { readonly epoch: number; readonly target: HostName }[];
+  readonly moves: readonly {
+    readonly epoch: number; readonly target: HostName; readonly offline?: true;
+  }[];
   readonly ended: readonly (MigrationRecord | null)[];
   readonly hosts: readonly HostState[];
   readonly ack: number;
@@ -91,7 +95,9 @@ function viewOf(world: World): LedgerView {
   return {
     index: 1, vmCount: 1, epochFloor: 0, hostCount: hostEntries.size,
     vm: () => world.record,
+    allVms: () => [world.record],
     host: (name) => hostEntries.get(name),
+    removedHost: () => undefined,
     ended: (id) => world.ended[moveIds.indexOf(id)] ?? undefined,
     leaseRenewedAtMs: () => (lease === 'exp' ? nowMs - leaseOutAfterMs() - 1 : nowMs),
   };
@@ -104,8 +110,8 @@ function keyOf(world: World): string {
     + `${entry.lastStarted}${entry.startedBefore}${entry.diskHolder?.[5]}${world.moves.length}`
     + `${entry.quiesced === null ? '-' : entry.quiesced.missingPageCount}`
     + `${entry.ready === null ? '-' : entry.ready.missingPageCount}${origin.kind[0]}${origin.kind[1]}`
-    + `${move?.decision?.[0] ?? '-'}|`;
-  for (const { epoch, target } of world.moves) key += `${epoch}${target[5]}`;
+    + `${move?.decision?.[0] ?? '-'}${entry.desired[0]}${entry.quiesced?.digest ?? ''}|`;
+  for (const { epoch, target, offline } of world.moves) key += `${epoch}${target[5]}${offline ? 'o' : ''}`;
   for (const ended of world.ended) key += ended?.end?.[0] ?? '-';
   for (const host of hosts) {
     key += `|${host.vm[0]}${host.mem}${host.rid}${host.stamp}${host.seen}${host.smig}`
@@ -168,6 +174,10 @@ function stateViolation({ hosts, record, ack, crashes, failovers, lostPostCopy }
   const holder = hosts[hostNames.indexOf(record.entry.diskHolder!)];
   return holder?.disk === ack ? null : 'HolderDisk';
 }
+
+/** An offline migration made the current epoch, so its owner can only boot cold. */
+const isOfflineEpoch = ({ moves, ended, record }: World): boolean => moves.some(
+  ({ epoch, offline }, n) => offline && epoch + 1 === record.entry.epoch && ended[n]?.end === 'committed');
 
 class Violation extends Error {}
 
@@ -245,6 +255,7 @@ class Steps {
     this.control(world);
     this.transfer(world);
     this.fill(world);
+    if (this.bounds.offline === true) this.offline(world);
     for (let index = 0; index < world.hosts.length; index += 1) {
       this.ledgerTalk(world, index);
       this.local(world, index);
@@ -262,6 +273,10 @@ class Steps {
       const second = { ...of, epoch: move.epoch + 1 };
       if (mayGrow) {
         this.tell(`commit ${n + 1}`, this.propose(world, { kind: 'commit', ...first }, control), world);
+        if (this.bounds.offline === true) {
+          this.tell(`commit ${n + 1} offline`,
+            this.propose(world, { kind: 'commit', ...first, offline: true }, control), world);
+        }
         this.tell(`revert ${n + 1}`,
           this.propose(world, { kind: 'revert', ...second, reason: '' }, control), world);
       }
@@ -282,6 +297,7 @@ class Steps {
     for (let n = 0; n < world.hosts.length; n += 1) {
       const host = hostNames[n] as HostName;
       this.prepare(world, host);
+      if (this.bounds.offline === true) this.prepare(world, host, { offline: true });
       if (!mayGrow) continue;
       const next = this.propose(world, {
         kind: 'failover', vm, epoch: entry.epoch, to: host, fenceProof: null,
@@ -294,16 +310,16 @@ class Steps {
     }
   }
 
-  private prepare(world: World, target: HostName): void {
+  private prepare(world: World, target: HostName, kind: { readonly offline?: true } = {}): void {
     const { epoch } = world.record.entry;
     if (world.moves.length >= this.bounds.moveMax) return;
     const next = this.propose(world, {
       kind: 'prepare', vm, migration: moveIds[world.moves.length] as MigrationId, epoch, target,
-      postCopyAllowed: this.bounds.postCopy, commitDelegated: true,
+      postCopyAllowed: this.bounds.postCopy, commitDelegated: true, ...kind,
     }, control);
     if (next === null || next === world) return;
     this.emit(`prepare to ${target}`, {
-      ...next, moves: [...world.moves, { epoch, target }], ended: [...world.ended, null],
+      ...next, moves: [...world.moves, { epoch, target, ...kind }], ended: [...world.ended, null],
     });
   }
 
@@ -318,7 +334,7 @@ class Steps {
   /** Memory, disk and stamp go to the target; the source attests Quiesced with it. */
   private transfer(world: World): void {
     const { entry } = world.record;
-    if (entry.phase !== 'preparing') return;
+    if (entry.phase !== 'preparing' || entry.offline === true) return;
     const from = hostNames.indexOf(entry.owner as HostName);
     const to = hostNames.indexOf(entry.target as HostName);
     const source = world.hosts[from] as HostState;
@@ -344,6 +360,40 @@ class Steps {
     }
   }
 
+  /** Stop, Send, Receive and Delete of VmLedgerStopped.tla. The digest is the disk's version. */
+  private offline(world: World): void {
+    const { entry } = world.record;
+    const { epoch, phase } = entry;
+    for (const desired of ['running', 'stopped'] as const) {
+      this.tell(`desire ${desired}`, this.propose(world, { kind: 'desire', vm, epoch, desired }, control), world);
+    }
+    const from = hostNames.indexOf(entry.owner as HostName);
+    const to = hostNames.indexOf(entry.target as HostName);
+    const source = world.hosts[from] as HostState;
+    const isOpen = phase === 'preparing' && entry.offline === true;
+    if (phase === 'owned' && entry.desired === 'stopped' && source.vm === 'run' && source.whole) {
+      this.emit('stop', this.withHost(world, from, { vm: 'none' }));
+    }
+    for (const [n, host] of world.hosts.entries()) {
+      const mayDelete = n !== from && host.vm === 'none' && (phase === 'owned' || (isOpen && n !== to));
+      if (mayDelete) this.emit(`${hostNames[n]} deletes`, this.withHost(world, n, { disk: -1 }));
+    }
+    if (!isOpen) return;
+    const number = world.moves.length;
+    const of = { vm, epoch, migration: moveIds[number - 1] as MigrationId };
+    const recordOf = (disk: number): TransferRecord => ({ ...this.recordOf(world, false, number), digest: String(disk) });
+    if (entry.quiesced === null) {
+      if (source.vm !== 'none' || source.go) return;
+      this.tell('send', this.propose(
+        world, { kind: 'quiesced', ...of, record: recordOf(source.disk) }, hostSeats[from] as Identity), world);
+    } else if (entry.ready === null) {
+      const disk = Number(entry.quiesced.digest);
+      const next = this.propose(world, { kind: 'ready', ...of, record: recordOf(disk) }, hostSeats[to] as Identity);
+      if (next === null) return;
+      this.emit('receive', this.withHost(next, to, { vm: 'none', disk, okr: false, go: false, whole: true }));
+    }
+  }
+
   private fill(world: World): void {
     const { entry } = world.record;
     const owner = hostNames.indexOf(entry.owner as HostName);
@@ -363,7 +413,7 @@ class Steps {
     if (entry.owner === name && (host.seen !== entry.epoch || (entry.phase !== 'preparing' && !host.okr))) {
       this.emit(`${name} learns`, this.withHost(world, index, {
         seen: entry.epoch, okr: entry.phase !== 'preparing', go: false,
-        smig: origin.kind === 'commit' ? world.moves.length : 0,
+        smig: origin.kind === 'commit' && !isOfflineEpoch(world) ? world.moves.length : 0,
       }));
     }
     this.recordStart(world, index);

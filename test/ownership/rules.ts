@@ -653,6 +653,79 @@ export const rules: Readonly<Record<string, (decide: Decide) => void>> = {
     assert.equal(started.state.ended(m)?.end, 'committed');
     assert.equal(started.entry().epoch, 3);
   },
+  'offline: only a stopped VM, no start meanwhile, and one Commit moves owner and disk': (decide) => {
+    const bench = running(decide);
+    const desire = (desired: 'running' | 'stopped', epoch = 1): LedgerEvent => ({ kind: 'desire', vm, epoch, desired });
+    const offlineCommit = { ...commit, offline: true } as const;
+    bench.no(prepare({ offline: true }), control);
+    bench.yes(desire('stopped'), control);
+    bench.no(prepare({ offline: true, far: { site: 'b' as SiteName, address: '198.18.0.9', port: 1 } }), control);
+    bench.yes(prepare({ offline: true }), control);
+    bench.no(desire('running'), control, 'migration/open');
+    bench.yes(attest('quiesced', hostA), a);
+    bench.no(offlineCommit, b);
+    bench.no(attest('ready', hostB, { digest: 'other' }), b);
+    bench.yes(attest('ready', hostB), b);
+    bench.no(commit, b);
+    const { phase, epoch, owner, diskHolder, desired, lastStarted } = bench.yes(offlineCommit, b)!;
+    assert.deepEqual({ phase, epoch, owner, diskHolder, desired, lastStarted },
+      { phase: 'owned', epoch: 2, owner: hostB, diskHolder: hostB, desired: 'stopped', lastStarted: 1 });
+    assert.equal(bench.state.ended(m)?.end, 'committed');
+    bench.repeat(offlineCommit, b);
+    bench.no(abort, control);
+    bench.no(revert, control);
+    bench.yes(desire('running', 2), control);
+    bench.no(start(2, 2, null), a, 'ownership/role');
+    bench.yes(start(2, 2, null), b);
+    assert.equal(bench.yes(prepare({ migration: moveId('r2'), epoch: 2, target: hostA }), control)?.offline, undefined);
+  },
+  'offline: an abort leaves the VM startable on its source, and a live migration has no offline Commit': (decide) => {
+    const bench = created(decide);
+    bench.yes({ kind: 'desire', vm, epoch: 1, desired: 'stopped' }, control);
+    bench.yes(prepare({ offline: true }), control);
+    bench.yes(attest('quiesced', hostA), a);
+    bench.yes(attest('ready', hostB), b);
+    assert.equal(bench.yes(abort, control)?.diskHolder, hostA);
+    bench.no({ ...commit, offline: true }, b);
+    bench.yes({ kind: 'desire', vm, epoch: 1, desired: 'running' }, control);
+    bench.yes(start(1, 1, null), a);
+    attested(decide).no({ ...commit, offline: true }, b);
+  },
+  'hosts: none is removed while it owns a VM, holds its disks or takes part in a migration': (decide) => {
+    const remove = (host: HostName): LedgerEvent => ({ kind: 'remove-host', host });
+    running(decide).no(remove(hostA), operator, 'host/in-use');
+    for (const host of [hostA, hostB]) {
+      prepared(decide).no(remove(host), operator, 'host/in-use');
+      committed(decide).no(remove(host), operator, 'host/in-use');
+    }
+    const bench = committed(decide);
+    bench.yes(start(2, 2, 1), b);
+    bench.no(remove(hostA), operator, 'host/in-use');
+    bench.yes(settle, control);
+    bench.no(remove(hostA), a, 'ownership/role');
+    bench.no(remove(hostName('nowhere')), operator, 'host/unknown');
+    bench.yes(remove(hostA), operator);
+    bench.repeat(remove(hostA), operator);
+    const shared = running(decide, { disks: [sharedDisk] });
+    shared.yes(failover(1, hostB, 'fenced'), control);
+    shared.yes(remove(hostA), operator);
+    shared.no(failover(2, hostA, 'fenced'), control, 'host/unknown');
+  },
+  'hosts: a removed one gets no VM and cannot join, with any key, until it is readmitted': (decide) => {
+    const bench = running(decide);
+    bench.yes({ kind: 'remove-host', host: hostB }, operator);
+    const restored = LedgerState.restore(JSON.parse(JSON.stringify(bench.state.store())), 0);
+    assert.deepEqual(restored.activeHosts().map(({ facts }) => facts.name), [hostA]);
+    bench.no(joinHost(hostB), b, 'host/removed');
+    bench.no({ ...joinHost(hostB), publicKeyPem: hostKey('other').publicKeyPem } as LedgerEvent, b, 'host/removed');
+    bench.no(prepare(), control, 'host/unknown');
+    bench.no({ kind: 'cordon-host', host: hostB, cordoned: false }, operator, 'host/unknown');
+    bench.no({ kind: 'readmit-host', host: hostB }, b, 'ownership/role');
+    bench.yes({ kind: 'readmit-host', host: hostB }, operator);
+    bench.repeat({ kind: 'readmit-host', host: hostB }, operator);
+    bench.repeat(joinHost(hostB), b);
+    bench.no(prepare(), control, 'host/cordoned');
+  },
   'hosts: a host joins as itself, with an Ed25519 key': (decide) => {
     const bench = created(decide);
     bench.repeat(joinHost(hostA), a);

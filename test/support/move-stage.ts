@@ -267,15 +267,16 @@ export class MoveStage {
     return commandMigration(this.client, migration, command);
   }
 
-  /** Waits until the move copies memory and has sent `bytes`. */
+  /** Waits until the move copies memory, or the disks of a stopped VM, and has sent `bytes`. */
   async untilSent(migration: MigrationId, bytes = mib): Promise<MigrationView> {
     return await until(`${migration} sends`, async () => {
       const view = await this.view(migration);
       if (view.status.outcome !== null) {
         throw new Error(`it ended before: ${JSON.stringify(view.status.outcome)}`);
       }
-      const { progress } = view.status;
-      return progress?.phase === 'memory' && progress.bytesOnWire >= bytes ? view : null;
+      const { progress, size } = view.status;
+      const isOffline = size?.memoryBytes === 0;
+      return progress?.phase === (isOffline ? 'disk' : 'memory') && progress.bytesOnWire >= bytes ? view : null;
     }, 30_000);
   }
 

@@ -145,20 +145,23 @@ describe.skipIf(bench.env === null)('evacuateHost', () => {
     for (const vm of all) expect(centre.whereRuns(vm)).toEqual([hostB]);
   });
 
-  it('tries again what failed and may pass; a stopped VM is skipped and told', async () => {
+  it('tries again what failed and may pass; a stopped VM migrates offline', async () => {
     const [weak, off] = await vms(2);
     await centre.control.propose([
       { kind: 'desire', vm: off!, epoch: 1, desired: 'stopped' }]);
+    centre.running.get(off!)?.clear();
+    // A failure that is reported after the Commit does not undo it.
+    centre.faults.set('offlineCommitted', () => { throw new CodedError('host/files', 'late'); });
     let tries = 0;
     centre.faults.set('switchover', () => {
       tries += 1;
       if (tries < 3) throw new CodedError('engine/failed', 'broken');
     });
     const outcome = await evacuate();
-    expect(outcome).toMatchObject({ kind: 'partial', movedCount: 1,
-      skipped: [{ vm: off, failure: { code: 'vm/not-running' } }] });
+    expect(outcome).toMatchObject({ kind: 'completed', movedCount: 2, skipped: [] });
+    expect(await centre.entry(off!)).toMatchObject({ desired: 'stopped', lastStarted: 1, epoch: 2 });
     expect(tries).toBe(3);
-    expect(centre.whereRuns(weak!)).toEqual([hostB]);
+    expect(centre.whereRuns(weak!)).toEqual([expect.not.stringMatching(hostA)]);
     const { rows } = await evacuationStatus(env.client, hostA);
     expect(rows.find(({ vm }) => vm === weak)).toMatchObject({ attempts: 3, state: 'moved' });
   });

@@ -51,6 +51,17 @@ describe.skipIf(bench.env === null)('migrateVm', () => {
     return handle.result();
   };
 
+  it('leaves a stopped VM on its source when the copy fails, and names a runner that is too old', async () => {
+    await centre.control.propose([{ kind: 'desire', vm, epoch: 1, desired: 'stopped' }]);
+    centre.faults.set('copyStoppedVm', () => { throw new CodedError('disk/full', hostB); });
+    expect(await move('r1')).toMatchObject({
+      kind: 'failed', offline: true, failure: { code: 'disk/full' }, runsOn: hostA, compensationFailures: [] });
+    expect(await centre.entry(vm)).toMatchObject({ phase: 'owned', owner: hostA, epoch: 1, desired: 'stopped' });
+    const { facts, publicKeyPem } = (await centre.control.listHosts()).find((one) => one.facts.name === hostB)!;
+    await centre.control.propose([{ kind: 'join-host', facts: { ...facts, features: [] }, publicKeyPem }]);
+    expect(await move('r2')).toMatchObject({ kind: 'failed', failure: { code: 'host/outdated' } });
+  });
+
   it('moves the VM and ends the migration in the ledger', async () => {
     const outcome = await move('r1');
     expect(outcome).toMatchObject({

@@ -83,7 +83,8 @@ async function empty(run: EvacuationRun): Promise<void> {
     }
     if (isHistoryLong(policy.historyEventsMax)) await continueInNewRun(run, moves);
     if (moves.size === 0) run.enter('survey', 'the ledger');
-    const survey = await run.untilCancelled(() => decidingSteps.surveyHost({ host }));
+    const survey = await run.untilCancelled(
+      () => decidingSteps.surveyHost({ host, mayBeOffline: true }));
     if (survey === null) break;
     run.take(survey);
     if (run.isOver) break;

@@ -1,6 +1,6 @@
 /**
- * Migrates a running VM to another host. This file has the order of the steps; the ledger decides
- * who owns the VM, and the session in the source's runner decides when to switch over.
+ * Migrates a VM to another host. This file has the order of the steps (offline.ts for a stopped
+ * VM); the ledger decides who owns the VM, and the source's session decides when to switch over.
  *
  * The point of no return is the ledger's Commit, inside `switchOver`. After any failure up to there
  * the ledger is asked to abort: either it does and everything is rolled back, or the Commit came
@@ -15,6 +15,7 @@ import { runPublic } from '../public-workflow.ts';
 import { listenForCommands } from './commands.ts';
 import { failedOnTarget, release, settle, verify } from './completion.ts';
 import { MigrationRun } from './migration-run.ts';
+import { completeOffline, transferOffline } from './offline.ts';
 import { needsRelay, relayMigration } from './relay-migration.ts';
 import { resumeEarlierRun, retryLostSessions } from './resume.ts';
 import { abortInLedger, rollBack } from './rollback.ts';
@@ -41,7 +42,9 @@ async function migrate(run: MigrationRun): Promise<MigrationOutcome> {
   try {
     await locate(run);
     await resumeEarlierRun(run);
-    if (!run.isCommitted) {
+    if (!run.isCommitted && run.step.offline) {
+      await transferOffline(run);
+    } else if (!run.isCommitted) {
       await preflight(run);
       await reserve(run);
       await retryLostSessions(run, async () => {
@@ -56,6 +59,7 @@ async function migrate(run: MigrationRun): Promise<MigrationOutcome> {
     if (!isCommitted) return rollBack(run, failure, failedOverTo);
   }
   try {
+    if (run.step.offline) return await completeOffline(run);
     const verified = await verify(run);
     const settled = await settle(run, verified);
     return await release(run, settled);

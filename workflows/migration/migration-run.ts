@@ -94,7 +94,10 @@ export class MigrationRun {
   get names(): MigrationNames {
     const { vm, request, target } = this.input;
     const { source } = this.status;
-    return { version: 1, migration: migrationId(vm, request), vm, source, target };
+    return {
+      version: 1, migration: migrationId(vm, request), vm, source, target,
+      ...(this.#step?.offline && { offline: true }),
+    };
   }
   get step(): StepInput {
     return resultOf('locate', this.#step);

@@ -10,6 +10,7 @@ import { endByFailure } from '../../contracts/run-end.ts';
 import { parsePlanMoveInput } from '../../contracts/workflow-input.ts';
 import { failureOf } from '../failure-of.ts';
 import { runPublic } from '../public-workflow.ts';
+import { planOffline } from './offline.ts';
 import { controlSteps, hostSteps } from '../step-options.ts';
 
 /** Workflow `planMove`, id `plan/<vm>/<request>`. */
@@ -32,7 +33,8 @@ async function plan(input: PlanMigrationInput): Promise<MigrationPlan> {
 
 async function ask({ vm, target, request, policy }: PlanMigrationInput): Promise<MigrationPlan> {
   const migration = migrationId(vm, request);
-  const { source, epoch, other } = await controlSteps.locateVm({ vm, target, migration });
+  const { source, epoch, other, offline } = await controlSteps.locateVm(
+    { vm, target, migration, mayBeOffline: true });
   if (other !== null) {
     const progress = await hostSteps(other.source).peekSession({ version: 1, ...other });
     const { migration: open, source: from, target: to } = other;
@@ -40,6 +42,7 @@ async function ask({ vm, target, request, policy }: PlanMigrationInput): Promise
       version: 1, kind: 'under-way', vm, source: from, target: to, migration: open, progress };
   }
   const step: StepInput = { version: 1, migration, vm, source, target, epoch };
+  if (offline) return planOffline(step);
   const running = await hostSteps(source).inspectVm(step);
   const named = { version: 1, kind: 'planned', vm, source, target } as const;
   if (source === target) {

@@ -22,7 +22,7 @@ export async function locate(run: MigrationRun): Promise<void> {
   const { migration, input: { vm, target, far } } = run;
   const remote = far === undefined ? {} : { far };
   const find = (): Promise<VmLocation> =>
-    controlSteps.locateVm({ vm, target, migration, ...remote });
+    controlSteps.locateVm({ vm, target, migration, ...remote, mayBeOffline: true });
   run.enter('preflight', 'the ledger');
   await run.interruptible(async () => {
     let found = await find();
@@ -31,8 +31,10 @@ export async function locate(run: MigrationRun): Promise<void> {
       await endOpenMigration(found.other, `superseded by ${migration}`);
       found = await find();
     }
-    const { source, epoch, own, other } = found;
-    run.located({ version: 1, migration, vm, source, target, epoch, ...remote }, own);
+    const { source, epoch, own, other, offline } = found;
+    run.located({
+      version: 1, migration, vm, source, target, epoch, ...remote, ...(offline && { offline }),
+    }, own);
     if (other !== null) throw codedFailure('migration/open', other.migration);
     if (own === 'none' && source === target) throw codedFailure('migration/same-host', target);
     // Only an attempt to abort it shows whether the target has started.

@@ -13,6 +13,10 @@ function outcomeText(outcome: MigrationOutcome): string {
   switch (outcome.kind) {
     case 'completed':
       if (outcome.wasOnTarget) return `**completed**: \`${outcome.vm}\` was already there`;
+      if (outcome.offline) {
+        return `**completed**: \`${outcome.vm}\` is stopped on \`${outcome.target}\`, `
+          + `${formatBytes(outcome.figures.bytesOnWire)} on the wire`;
+      }
       return `**completed**: \`${outcome.vm}\` runs on \`${outcome.target}\`, epoch `
         + `${outcome.epochBefore} → ${outcome.epochAfter}, downtime `
         + `${milliseconds(outcome.figures.downtimeMs)}, total `

@@ -56,6 +56,14 @@ describe('a survey', () => {
     });
     expect(rows.find(({ vm }) => vm === 'back')?.attempts, 'ids are not used twice').toBe(2);
   });
+
+  it('queues a stopped VM, also one whose guest shut down during its live migration', () => {
+    const offline = { desired: 'stopped', offline: true } as const;
+    const rows = rowsAfterInventory(
+      [rowOf('quit', { state: 'skipped', failure: failureReport('vm/stopped-itself', 'x') })],
+      estimateOf(vmOf('quit', offline), vmOf('off', offline)));
+    expect(states(rows)).toEqual({ quit: 'waiting', off: 'waiting' });
+  });
 });
 
 describe('a wave', () => {

@@ -32,7 +32,7 @@ const reconsidered: readonly FailureCode[] = ['evacuation/no-target', 'vm/not-ru
 
 const isOfTheTarget = (code: FailureCode): boolean =>
   code.startsWith('preflight/') || code === 'host/cordoned' || code === 'host/unknown'
-  || code === 'host/program-missing';
+  || code === 'host/program-missing' || code === 'host/outdated';
 
 const fresh = ({ vm, memoryBytes, diskBytes }: InventoryVm): EvacuationRow => ({
   vm, memoryBytes, diskBytes, state: 'waiting', target: null, migration: null, attempts: 0,
@@ -42,7 +42,8 @@ const fresh = ({ vm, memoryBytes, diskBytes }: InventoryVm): EvacuationRow => ({
 function seen(row: EvacuationRow, vm: InventoryVm): EvacuationRow {
   if (row.state === 'moving') return row;
   if (vm.migration !== null) return { ...row, state: 'busy' };
-  if (vm.desired === 'stopped') {
+  // Inventories from earlier control workers do not mark stopped VMs.
+  if (vm.desired === 'stopped' && vm.offline !== true) {
     const failure = failureReport('vm/not-running', `${vm.vm} is stopped; its disks are here`);
     return { ...row, state: 'skipped', failure };
   }
@@ -51,7 +52,8 @@ function seen(row: EvacuationRow, vm: InventoryVm): EvacuationRow {
     return { ...fresh(vm), attempts: row.attempts };
   }
   const stays = row.state === 'skipped' && row.failure !== null
-    && !reconsidered.includes(row.failure.code);
+    && !reconsidered.includes(row.failure.code)
+    && !(vm.offline === true && row.failure.code === 'vm/stopped-itself');
   return stays ? row : { ...row, state: 'waiting' };
 }
 

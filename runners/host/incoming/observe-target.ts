@@ -3,7 +3,7 @@ import { access, constants, statfs } from 'node:fs/promises';
 import { release } from 'node:os';
 import { CodedError } from '../../../contracts/failures.ts';
 import type { VmEntry } from '../../../contracts/ownership.ts';
-import type { RunningVm } from '../../../contracts/runner.ts';
+import type { RunningDisk, RunningVm } from '../../../contracts/runner.ts';
 import { askVolumeGate } from '../../gates/volume-gate.ts';
 import { runProgram } from '../../hypervisor/run-program.ts';
 import { withInterfaceOn } from '../../hypervisor/tap.ts';
@@ -50,8 +50,10 @@ async function isAnswered(
 }
 
 /** Asks each volume's gate where it stands: it serves the VM, and is not above its epoch. */
-async function volumeObstacles(
-  { config, revoked }: HostContext, running: RunningVm, entry: VmEntry | null,
+export async function volumeObstacles(
+  { config, revoked }: HostContext,
+  running: Pick<RunningVm, 'name'> & { disks: readonly Pick<RunningDisk, 'name' | 'shared'>[] },
+  entry: VmEntry | null,
 ): Promise<readonly string[]> {
   const found: string[] = [];
   for (const { shared, name } of running.disks) {

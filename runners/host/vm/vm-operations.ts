@@ -4,7 +4,9 @@
  */
 import { randomBytes } from 'node:crypto';
 import { CodedError } from '../../../contracts/failures.ts';
-import { incarnation, type Incarnation, type VmName } from '../../../contracts/identity.ts';
+import {
+  incarnation, type Incarnation, type MigrationId, type VmName,
+} from '../../../contracts/identity.ts';
 import type { VmEntry } from '../../../contracts/ownership.ts';
 import type { VmRunState } from '../../../contracts/runner.ts';
 import type { CreatedFiles, LifecycleHostActivities } from '../../../contracts/vm-lifecycle.ts';
@@ -238,12 +240,24 @@ export class VmOperations {
    */
   async retire(vm: VmName): Promise<void> {
     const { baselines, hypervisor, readNote } = this.#context;
-    const wasComing = (await readNote(vm))?.side === 'target';
+    const note = await readNote(vm);
+    const wasComing = note?.side === 'target';
+    if (wasComing && await this.#mayCommit(vm, note.migration)) return;
     await this.remove(vm, async (remains) => {
       if (remains.hasRun) await hypervisor.keepSnapshots(remains);
       if (wasComing) await baselines.setAside(remains);
       else if (remains.hasRun) await baselines.keep(remains);
     });
+  }
+
+  /**
+   * Whether an offline migration to this host can still commit, or has. Its files must then stay,
+   * because the source deletes its own after the Commit.
+   */
+  async #mayCommit(vm: VmName, migration: MigrationId): Promise<boolean> {
+    const entry = await readEntry(this.#context.world, vm);
+    return entry?.offline === true && entry.migration === migration
+      && (entry.phase === 'preparing' || entry.owner === this.#context.host);
   }
 
   /** Removes everything of the VM from this host. The caller has checked the ledger. */

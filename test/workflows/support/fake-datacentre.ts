@@ -128,7 +128,7 @@ export class FakeDatacentre {
           version: 1, name, migrationAddress: `198.18.2.${11 + index}`, peerPort: 7001,
           lanePort: 7002, segments: ['lab'], accelerator: 'tcg', qemuVersion: '7.2.0',
           machineTypes: ['pc-i440fx-7.2'], kernelRelease: '6.18.0', memoryBytes: 2 ** 33,
-          diskFreeBytes: 2 ** 33, cpuFlags: [], features: ['direct-engine'],
+          diskFreeBytes: 2 ** 33, cpuFlags: [], features: ['direct-engine', 'offline-migration'],
         },
       }]);
       if (verdict?.accepted !== true) throw new Error(JSON.stringify(verdict));
@@ -409,6 +409,22 @@ export class FakeDatacentre {
         return this.#running(step, host);
       },
       checkTarget: async (step) => this.#fault('checkTarget', step, host),
+      inspectStoppedVm: async (step) => ({ spec: this.spec(step.vm), dataBytes: 2 ** 20 }),
+      checkStoppedVm: async () => [],
+      copyStoppedVm: async (step) => {
+        await this.#fault('copyStoppedVm', step, host);
+        const { vm, migration, epoch, target } = step;
+        const attest = (kind: 'quiesced' | 'ready', by: HostName) => this.#must(this.#as(by), {
+          kind, vm, migration, epoch, record: signTransferRecord({
+            version: 1, migration, epoch, digest: 'f1', missingDigest: '', missingPageCount: 0,
+            ioSequence: Array.from({ length: this.shared ? 0 : this.disks }, () => 0),
+          }, this.#key(by)) });
+        await attest('quiesced', host);
+        await attest('ready', target);
+        await this.#must(this.#as(target), { kind: 'commit', vm, migration, epoch, offline: true });
+        await this.#fault('offlineCommitted', step, host);
+        return { totalMs: 1, bytesOnWire: 2 ** 20, diskBytesSent: 2 ** 20 };
+      },
       prepareTarget: async (step) => {
         await this.#fault('prepareTarget', step, host);
         const entry = await this.entry(step.vm);
