@@ -197,3 +197,36 @@ describe('a silent host', () => {
     });
   });
 });
+
+describe('a silent host without a VM to fail over', () => {
+  beforeEach(() => { vi.useFakeTimers(); });
+  afterEach(() => { vi.useRealTimers(); });
+
+  it('costs one read of all VMs a minute, and delays no failover of another host', async () => {
+    let hosts = [host('retired', 1e9), host('h1', 0)];
+    let readCount = 0;
+    const asked: string[] = [];
+    const watch = watchForFailover({
+      ledger: {
+        listHosts: async () => hosts,
+        listVms: async () => {
+          readCount += 1;
+          return [entry(), entry({ vm: vmName('local'), owner: hostName('retired') }, { disks: [local] })];
+        },
+      },
+      failover: ({ vm }) => {
+        asked.push(vm);
+        return new Promise(() => {});
+      },
+      log: pino({ level: 'silent' }),
+    });
+    await vi.advanceTimersByTimeAsync(5 * 60_000);
+    readCount = 0;
+    await vi.advanceTimersByTimeAsync(10 * 60_000);
+    expect({ readCount, asked }).toEqual({ readCount: 10, asked: [] });
+    hosts = [host('retired', 1e9), host('h1', 1e9)];
+    await vi.advanceTimersByTimeAsync(timing.failoverLookEveryMs);
+    watch.close();
+    expect(asked).toEqual(['db']);
+  });
+});

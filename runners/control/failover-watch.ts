@@ -13,16 +13,50 @@ import { outlivesItsHost } from '../../contracts/runner.ts';
 import type { LifecycleOutcome } from '../../contracts/vm-lifecycle.ts';
 import { runLifecycle } from '../../client/temporal/lifecycle.ts';
 
+const silentHosts = (hosts: readonly HostView[]): ReadonlySet<string> => new Set(hosts
+  .filter(({ silentForMs }) => silentForMs > timing.failoverSilentMsMin)
+  .map(({ facts }) => facts.name));
+
+const canFailOver = ({ spec }: VmEntry): boolean =>
+  spec.failover === 'automatic' && outlivesItsHost(spec);
+
 /** VMs of silent hosts that should run, have automatic failover and can start elsewhere. */
 export function abandonedVms(
   hosts: readonly HostView[], entries: readonly VmEntry[],
 ): readonly VmEntry[] {
-  const silent = new Set(hosts
-    .filter(({ silentForMs }) => silentForMs > timing.failoverSilentMsMin)
-    .map(({ facts }) => facts.name));
-  return entries.filter(({ owner, phase, desired, spec }) =>
-    owner !== null && silent.has(owner) && phase !== 'absent' && desired === 'running'
-    && spec.failover === 'automatic' && outlivesItsHost(spec));
+  const silent = silentHosts(hosts);
+  return entries.filter((entry) =>
+    entry.owner !== null && silent.has(entry.owner) && entry.phase !== 'absent'
+    && entry.desired === 'running' && canFailOver(entry));
+}
+
+/** Longest interval between two reads of all VMs while the silent hosts have none to fail over. */
+const idleReadMsMax = 60_000;
+
+/**
+ * Spaces out the reads of all VMs, megabytes each, for silent hosts that have no VM to fail over.
+ * The reads never stop, because a late request can still assign a VM to such a host.
+ */
+class IdleHosts {
+  #hosts: ReadonlySet<string> = new Set();
+  #waitMs = 0;
+  #readAtMs = 0;
+
+  needsRead(silent: ReadonlySet<string>, nowMs: number): boolean {
+    // A host that was heard in between may have taken VMs.
+    this.#hosts = new Set([...this.#hosts].filter((host) => silent.has(host)));
+    if (silent.size > this.#hosts.size) this.#waitMs = 0;
+    return silent.size > 0 && nowMs >= this.#readAtMs + this.#waitMs;
+  }
+
+  noteRead(silent: ReadonlySet<string>, entries: readonly VmEntry[], nowMs: number): void {
+    const isIdle = !entries.some((entry) => canFailOver(entry) && [
+      entry.owner, ...entry.phase === 'owned' ? [] : [entry.target, entry.previous],
+    ].some((host) => host !== null && silent.has(host)));
+    this.#hosts = isIdle ? silent : new Set();
+    this.#waitMs = Math.min(idleReadMsMax, Math.max(timing.failoverLookEveryMs, 2 * this.#waitMs));
+    this.#readAtMs = nowMs;
+  }
 }
 
 /**
@@ -110,6 +144,7 @@ export function watchForFailover(
 ): { readonly close: () => void } {
   let isPolling = false;
   const attempts = new FailoverAttempts();
+  const idle = new IdleHosts();
   /** VMs whose last attempt failed, as they were when it started. */
   const failed = new Map<VmName, VmEntry>();
   const ask = (entry: VmEntry): void => {
@@ -134,10 +169,11 @@ export function watchForFailover(
   };
   const poll = async (): Promise<void> => {
     const hosts = await ledger.listHosts();
-    const isAnySilent = hosts.some(({ silentForMs }) => silentForMs > timing.failoverSilentMsMin);
-    if (!isAnySilent && failed.size === 0) return;
+    const silent = silentHosts(hosts);
+    if (!idle.needsRead(silent, performance.now()) && failed.size === 0) return;
     const known = [...failed.values()];
     const entries = await ledger.listVms();
+    idle.noteRead(silent, entries, performance.now());
     const left = unstartedVms(known, hosts, entries);
     for (const entry of known) if (!left.includes(entry)) failed.delete(entry.vm);
     for (const entry of attempts.inOrder([...abandonedVms(hosts, entries), ...left])) ask(entry);
