@@ -37,8 +37,8 @@ export const exitCodeMeanings: Readonly<Record<ExitCode, string>> = {
 };
 
 const notAllowedCodes: readonly FailureCode[] = ['link/refused', 'ownership/role',
-  'certificate/revoked'];
-const refusedFamilies = ['preflight', 'vm', 'host', 'site', 'migration', 'evacuation'];
+  'certificate/revoked', 'temporal/refused'];
+const refusedFamilies = ['preflight', 'vm', 'host', 'site', 'migration', 'evacuation', 'schedule'];
 const refusedCodes: readonly FailureCode[] = ['ownership/refused', 'ownership/outdated'];
 /** Codes in those families that mean a step failed after it had started. */
 const failedCodes: readonly FailureCode[] = ['vm/start-failed', 'vm/stopped-itself',
@@ -49,7 +49,7 @@ const failedCodes: readonly FailureCode[] = ['vm/start-failed', 'vm/stopped-itse
 export function exitCodeOfFailure(code: FailureCode): ExitCode {
   const [family = '', kind = ''] = code.split('/');
   if (code === 'internal') return exitCodes.internal;
-  if (family === 'input') return exitCodes.usage;
+  if (family === 'input' || code === 'temporal/unprepared') return exitCodes.usage;
   if (kind === 'unreachable' || code === 'link/lost') return exitCodes.unreachable;
   if (notAllowedCodes.includes(code)) return exitCodes.notAllowed;
   if (code === 'migration/cancelled') return exitCodes.cancelled;

@@ -20,6 +20,7 @@ import type { FailbackOutcome, FailbackSiteInput } from '../contracts/sites/fail
 import type { EvacuationView } from './temporal/evacuation.ts';
 import type { LifecycleRequest } from './temporal/lifecycle.ts';
 import type { CreateProgress, LifecycleOutcome } from '../contracts/vm-lifecycle.ts';
+import type { ScheduleStore } from './schedules.ts';
 import type { SiteClient } from './site-client.ts';
 import type { OperatorConfig } from './operator-config.ts';
 
@@ -106,6 +107,7 @@ export type LedgerView = Pick<Ledger,
 export interface Backend {
   config(): Promise<OperatorConfig>;
   workflows(): Promise<Workflows>;
+  schedules(): Promise<ScheduleStore>;
   ledger(): Promise<LedgerView>;
   /** Ledger membership operations, on a connection that survives a change of leader. */
   keeping(): Promise<LedgerKeeping>;

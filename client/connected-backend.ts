@@ -27,6 +27,7 @@ import { codedOf, isUnworked } from './failure-of-error.ts';
 import { loadOperatorConfig } from './operator-config.ts';
 import type { ConfigPlaces, OperatorConfig } from './operator-config.ts';
 import { canonicalIdOf } from './temporal/runs.ts';
+import { scheduleStoreOf } from './temporal/schedules.ts';
 import { workflowUrl } from './temporal/workflow-url.ts';
 
 /** Text of a search attribute: the first value of its list. */
@@ -203,6 +204,8 @@ export function connectedBackend(places: ConfigPlaces): Backend {
   return {
     config: async () => configuration(),
     workflows: async () => withCodedErrors(workflowsOf(await temporal.get(), configuration())),
+    schedules: async () =>
+      withCodedErrors(scheduleStoreOf(await temporal.get(), configuration().temporal.uiUrl)),
     ledger: ledger.get, keeping: keeping.get, site: site.get,
     close: async () => {
       await Promise.all([site, keeping, ledger, temporal].map((one) => one.close()));

@@ -2,24 +2,40 @@
 import { CodedError, failureReport, readFailure } from '../contracts/failures.ts';
 import type { FailureReport } from '../contracts/failures.ts';
 
-/** gRPC status codes. */
-const grpcDeadlineExceeded = 4;
-const grpcPermissionDenied = 7;
-const grpcFailedPrecondition = 9;
-const grpcUnavailable = 14;
-const grpcUnauthenticated = 16;
+export const grpcStatus = {
+  invalidArgument: 3, deadlineExceeded: 4, notFound: 5, alreadyExists: 6, permissionDenied: 7,
+  failedPrecondition: 9, unimplemented: 12, unavailable: 14, unauthenticated: 16,
+} as const;
 const causeDepthMax = 10;
 
-/** First number under `code` on the chain of causes: gRPC's status. */
-function grpcStatusOf(error: unknown): number | null {
+/** The gRPC error on the chain of causes: the first with a number as its `code`. */
+export function grpcErrorOf(
+  error: unknown,
+): { readonly code: number; readonly details: unknown } | null {
   let current: unknown = error;
   for (let depth = 0; depth < causeDepthMax; depth += 1) {
     if (typeof current !== 'object' || current === null) return null;
-    const { code, cause } = current as { code?: unknown; cause?: unknown };
-    if (typeof code === 'number') return code;
+    const { code, details, cause } = current as Record<string, unknown>;
+    if (typeof code === 'number') return { code, details };
     current = cause;
   }
   return null;
+}
+const grpcStatusOf = (error: unknown): number | null => grpcErrorOf(error)?.code ?? null;
+
+/** A refusal by Temporal that retrying cannot fix, even if it was wrapped as an outage. */
+function temporalRefusalOf(error: unknown): FailureReport | null {
+  if (error instanceof Error && error.name === 'NamespaceNotFoundError') {
+    return failureReport('temporal/unprepared', error.message);
+  }
+  const { code, details } = grpcErrorOf(error) ?? {};
+  // A child process's error has a numeric code too, but no details.
+  if (typeof details !== 'string') return null;
+  if (code === grpcStatus.permissionDenied || code === grpcStatus.unauthenticated) {
+    return failureReport('temporal/refused', details);
+  }
+  return code === grpcStatus.invalidArgument && /search attribute|column name/i.test(details)
+    ? failureReport('temporal/unprepared', details) : null;
 }
 
 /**
@@ -27,23 +43,21 @@ function grpcStatusOf(error: unknown): number | null {
  * because no worker has polled recently.
  */
 export const isUnworked = (error: unknown): boolean =>
-  grpcStatusOf(error) === grpcDeadlineExceeded || grpcStatusOf(error) === grpcFailedPrecondition
+  grpcStatusOf(error) === grpcStatus.deadlineExceeded
+  || grpcStatusOf(error) === grpcStatus.failedPrecondition
   || (error instanceof Error && error.name === 'WorkflowUpdateRPCTimeoutOrCancelledError');
 
 /** Returns the failure report of an error; `internal` for unexpected ones. */
 export function failureOfError(error: unknown): FailureReport {
-  const coded = readFailure(error);
+  const coded = temporalRefusalOf(error) ?? readFailure(error);
   if (coded !== null) return coded;
   if (!(error instanceof Error)) return failureReport('internal', String(error));
   const status = grpcStatusOf(error);
   if (error.name === 'WorkflowNotFoundError') {
     return failureReport('migration/unknown', error.message);
   }
-  if (status === grpcUnavailable || isUnworked(error)) {
+  if (status === grpcStatus.unavailable || isUnworked(error)) {
     return failureReport('temporal/unreachable', error.message);
-  }
-  if (status === grpcPermissionDenied || status === grpcUnauthenticated) {
-    return failureReport('ownership/role', error.message);
   }
   if (/Failed to connect to Temporal/.test(error.message)) {
     return failureReport('temporal/unreachable', error.message);
@@ -69,7 +83,7 @@ export const ofNewerLedger = <T>(answer: Promise<T>): Promise<T> => answer.catch
 
 /** Like `failureOfError`, but returns an error to throw. */
 export const codedOf = (error: unknown): CodedError => {
-  if (error instanceof CodedError) return error;
   const { code, detail } = failureOfError(error);
-  return new CodedError(code, detail, error);
+  return error instanceof CodedError && error.code === code
+    ? error : new CodedError(code, detail, error);
 };

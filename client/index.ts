@@ -28,6 +28,8 @@ export type {
 } from './migrations.ts';
 export type { NovaCron } from './novacron.ts';
 export type { Duration, Rate } from './parse.ts';
+export type { ScheduledAction, ScheduledOptions } from './scheduled-actions.ts';
+export type { Firing, Schedule, ScheduleOptions, Schedules } from './schedules.ts';
 export type { EvacuationView } from './temporal/evacuation.ts';
 export type {
   CreateVmOptions, FailoverVmOptions, StopVmOptions, Vm, VmRequestOptions, VmResult, Vms,

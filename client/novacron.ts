@@ -15,6 +15,8 @@ import type { Hosts } from './hosts.ts';
 import type { MigrateOptions } from './migration-options.ts';
 import { completedMigration, migrationsOf } from './migrations.ts';
 import type { MigrationProgress, Migrations } from './migrations.ts';
+import { schedulesOf } from './schedules.ts';
+import type { Schedules } from './schedules.ts';
 import type { EvacuationView } from './temporal/evacuation.ts';
 import { vmsOf } from './vms.ts';
 import type { Vms } from './vms.ts';
@@ -31,6 +33,7 @@ export interface NovaCron {
   ): Promise<EvacuationOutcome>;
   readonly migrations: Migrations;
   readonly evacuations: Evacuations;
+  readonly schedules: Schedules;
   readonly vms: Vms;
   readonly hosts: Hosts;
   /** Closes the connections and ends every wait. Running operations continue in the cluster. */
@@ -47,7 +50,8 @@ export function createClient(
   const context = { ...parts, closed: closing.signal };
   const [migrations, evacuations] = [migrationsOf(context), evacuationsOf(context)];
   const client: NovaCron = {
-    migrations, evacuations, vms: vmsOf(context), hosts: hostsOf(context),
+    migrations, evacuations, schedules: schedulesOf(context),
+    vms: vmsOf(context), hosts: hostsOf(context),
     migrate: async (vm, given) => {
       const { onProgress, signal, ...options } = { ...given };
       signal?.throwIfAborted();

@@ -76,7 +76,7 @@ export function findConfigPath(places: ConfigPlaces): string {
   const found = candidates.find((candidate) => existsSync(candidate));
   if (found !== undefined) return found;
   throw new CodedError('input/invalid',
-    'no configuration: start the lab with `novacron demo`, write '
+    'no configuration: run `novacron init`, start the lab with `novacron demo`, write '
     + `${candidates[0]}, or name one with --config or NOVACRON_CONFIG`);
 }
 

@@ -13,6 +13,7 @@ import { failureConverter } from '../../lib/codec/failure-converter.ts';
 import { createPayloadCodec } from '../../lib/codec/payload-codec.ts';
 import { openPayloadKeys } from '../../lib/codec/payload-keys.ts';
 import { scriptPath } from '../../lib/installation.ts';
+import { grpcErrorOf } from '../failure-of-error.ts';
 import { currentApiKey, renewingCredentials } from './renewed-credentials.ts';
 
 /** The `temporal` section of a configuration file. */
@@ -125,6 +126,14 @@ function renewing(
   return { ...options, ...renewingCredentials({ address, serverName, ca, certPath, keyPath }) };
 }
 
+/** A failed connection reports only its timeout; a failed call has the reason, such as TLS. */
+async function failedCall(options: ConnectionOptions): Promise<ReturnType<typeof grpcErrorOf>> {
+  const connection = Connection.lazy({ ...options, interceptors: [] });
+  return connection
+    .withDeadline(Date.now() + healthTimeoutMs, () => connection.workflowService.getSystemInfo({}))
+    .then(() => null, grpcErrorOf).finally(() => connection.close());
+}
+
 /** Returns a connected client; close its connection when done. Throws temporal/unreachable. */
 export async function connectTemporal(
   target: TemporalTarget,
@@ -140,7 +149,9 @@ export async function connectTemporal(
         ...options.channelArgs, 'grpc.max_reconnect_backoff_ms': reconnectBackoffMsMax },
     });
   } catch (cause) {
-    throw new CodedError('temporal/unreachable', target.address, cause);
+    const reason = (grpcErrorOf(cause) ?? await failedCall(options))?.details;
+    throw new CodedError('temporal/unreachable',
+      typeof reason === 'string' ? `${target.address}: ${reason}` : target.address, cause);
   }
   return new Client({ connection, namespace: target.namespace, dataConverter });
 }

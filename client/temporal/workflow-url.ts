@@ -12,3 +12,9 @@ export function workflowUrl({ uiUrl, namespace, workflowId, runId }: {
     + `/workflows/${encodeURIComponent(workflowId)}`;
   return runId === null ? page : `${page}/${encodeURIComponent(runId)}/history`;
 }
+
+/** `<ui>/namespaces/<ns>/schedules/<name>`. */
+export const scheduleUrl = ({ uiUrl, namespace, name }: {
+  readonly uiUrl: string; readonly namespace: string; readonly name: string;
+}): string => `${uiUrl.replace(/\/+$/, '')}/namespaces/${encodeURIComponent(namespace)}`
+  + `/schedules/${encodeURIComponent(name)}`;

@@ -2,14 +2,13 @@
 import { ScheduleAlreadyRunning, ScheduleOverlapPolicy } from '@temporalio/client';
 import type { Client } from '@temporalio/client';
 import { msToTs } from '@temporalio/common/lib/time.js';
+import { grpcErrorOf, grpcStatus } from '../../client/failure-of-error.ts';
 import { controlTaskQueue } from '../../contracts/identity.ts';
 import { timing } from '../../contracts/limits.ts';
 import { migrationSearchAttributes } from '../../contracts/migration.ts';
 
 /** `INDEXED_VALUE_TYPE_KEYWORD` of Temporal's API. */
 const keywordType = 2;
-/** gRPC status ALREADY_EXISTS. */
-const alreadyExists = 6;
 export const sweepScheduleId = 'novacron-sweep-migrations';
 /** An orphaned migration is found within this time; an idle sweep costs 11 events. */
 const sweepEveryMs = 60_000;
@@ -26,7 +25,7 @@ export async function registerNamespace(client: Client): Promise<boolean> {
     });
     return true;
   } catch (error) {
-    if ((error as { code?: number }).code !== alreadyExists) throw error;
+    if (grpcErrorOf(error)?.code !== grpcStatus.alreadyExists) throw error;
     return false;
   }
 }
@@ -41,7 +40,7 @@ export async function registerSearchAttributes(client: Client): Promise<void> {
         namespace, searchAttributes: { [name]: keywordType },
       });
     } catch (error) {
-      if ((error as { code?: number }).code !== alreadyExists) throw error;
+      if (grpcErrorOf(error)?.code !== grpcStatus.alreadyExists) throw error;
     }
   }
 }

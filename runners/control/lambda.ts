@@ -1,7 +1,10 @@
 /**
  * The control worker as a serverless function. Temporal invokes it when tasks arrive; it polls
- * until shortly before the invocation's deadline, then drains and returns. Nothing runs between
- * invocations. It has the parts and the configuration (NOVACRON_CONFIG) of main.ts.
+ * until shortly before the invocation's deadline, then drains and returns. It has the parts and the
+ * configuration (NOVACRON_CONFIG) of main.ts.
+ *
+ * Nothing runs between invocations, so only an invocation can notice a failed host. The timer of
+ * the sweep (workflows/migration/sweep-migrations.ts) causes one at least every minute.
  */
 import { runWorker } from '@temporalio/lambda-worker';
 import { connectTemporal, temporalConnectionOptions } from '../../client/temporal/connection.ts';
@@ -11,6 +14,9 @@ import { configPathOf, controlConfig, loadConfig } from '../config.ts';
 import { connectLedger } from '../../client/ledger-client.ts';
 import { createLogger } from '../telemetry.ts';
 import { controlDeployment, controlWorkerOptions, ownSiteOf } from './composition.ts';
+import { makeCurrent } from './deployment.ts';
+import { failoverBy, watchForFailover } from './failover-watch.ts';
+import { checkSearchAttributes } from './search-attribute-check.ts';
 
 /**
  * Shutdown begins so long before the invocation's deadline: the grace for ledger steps, and a
@@ -18,6 +24,8 @@ import { controlDeployment, controlWorkerOptions, ownSiteOf } from './compositio
  */
 const graceMs = 2_000;
 const shutdownBufferMs = 3_000;
+/** Activities only wait for the ledger. The default of 2 would queue all migrations behind them. */
+const activitySlots = 50;
 
 const config = loadConfig({
   path: configPathOf({ argv: [], environment: process.env }), schema: controlConfig,
@@ -32,15 +40,31 @@ const parts = await controlWorkerOptions({
   ledger, site: ownSiteOf(config, revoked), client, payloadKeysPath: config.payloadKeysPath,
 });
 const connectionOptions = await temporalConnectionOptions(config.temporal);
+const version = { deploymentName: controlDeployment, buildId: config.buildId };
+watchForFailover({ ledger, failover: failoverBy(client), log: logger });
+checkSearchAttributes(client, logger);
 
-/** The entry point; the event says which task arrived, the worker polls for it and what follows. */
-export const handler = runWorker(
-  { deploymentName: controlDeployment, buildId: config.buildId },
+const work = runWorker(
+  version,
   (lambda) => {
-    Object.assign(lambda.workerOptions, parts, { shutdownGraceTime: graceMs });
+    Object.assign(lambda.workerOptions, parts, {
+      shutdownGraceTime: graceMs, maxConcurrentActivityTaskExecutions: activitySlots,
+    });
     lambda.connectionOptions = connectionOptions as NonNullable<typeof lambda.connectionOptions>;
     lambda.namespace = config.temporal.namespace;
     lambda.shutdownDeadlineBufferMs = shutdownBufferMs;
     lambda.runtimeOptions.telemetryOptions = { logging: { filter: 'WARN', forward: {} } };
   },
 );
+
+let rollout: Promise<unknown> | null = null;
+
+/** The entry point. The worker polls for the task that caused the invocation, and what follows. */
+export const handler: typeof work = (event, context) => {
+  // As in main.ts, only the first build makes itself current. That needs a running poller.
+  rollout ??= makeCurrent(client, version, 'first').catch((error: unknown) => {
+    rollout = null;
+    logger.warn({ err: error }, 'cannot read or set the current version');
+  });
+  return work(event, context);
+};

@@ -24,6 +24,7 @@ import { controlDeployment, controlWorkerOptions, ownSiteOf } from './compositio
 import { makeCurrent } from './deployment.ts';
 import { failoverBy, watchForFailover } from './failover-watch.ts';
 import { untilUnused } from './finish.ts';
+import { checkSearchAttributes } from './search-attribute-check.ts';
 
 /** A workflow task takes milliseconds, a ledger step at most its ten seconds. */
 const drainMs = 12_000;
@@ -37,6 +38,7 @@ async function run(config: ControlConfig, logger: Logger): Promise<void> {
   const site = ownSiteOf(config, revoked);
   const unfollow = followRevocations({ ledger, revoked, log: logger });
   const points = new FaultPoints();
+  const searchAttributes = checkSearchAttributes(client, logger);
   const version = { deploymentName: controlDeployment, buildId: config.buildId };
   const worker = await Worker.create({
     ...(await controlWorkerOptions({
@@ -61,6 +63,7 @@ async function run(config: ControlConfig, logger: Logger): Promise<void> {
         if (worker.getState() !== 'RUNNING') throw new Error(worker.getState());
       },
       ledger: async () => { await ledger.listHosts(); },
+      searchAttributes,
       temporal: async () => {
         await Promise.all([connection.current, client.connection]
           .map((one) => checkTemporal(one, config.temporal.namespace)));

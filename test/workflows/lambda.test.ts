@@ -6,14 +6,13 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { pino } from 'pino';
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import { hostName, requestId } from '../../contracts/identity.ts';
 import { defaultPolicy } from '../../contracts/migration.ts';
 import { createAuthority, issueCertificate } from '../../lib/pki/certificates.ts';
 import { startMigration } from '../../client/temporal/migration.ts';
 import { createPayloadKeys } from '../../lib/codec/payload-keys.ts';
 import { createRevocationList, openRevocationList } from '../../lib/pki/revocation.ts';
-import { makeCurrent } from '../../runners/control/deployment.ts';
 import { workflowBundle } from '../../runners/control/workflow-bundle.ts';
 import { serveLedger } from '../../runners/ledger/server.ts';
 import type { LedgerServer } from '../../runners/ledger/server.ts';
@@ -86,7 +85,6 @@ describe.skipIf(bench.env === null)('the control worker as a function', () => {
     const vm = await centre.runningVm('db', source);
     const deadlineMs = 7_000;
     const first = invoke(deadlineMs);
-    await makeCurrent(env.client, { deploymentName: 'novacron-control', buildId }, 'always');
     centre.copyMs = 60_000;
     const { handle } = await startMigration(env.client, {
       version: 1, vm, target, request: requestId('r1'), policy: defaultPolicy,
@@ -107,4 +105,15 @@ describe.skipIf(bench.env === null)('the control worker as a function', () => {
     for (const { leftMs } of invocations) expect(leftMs).toBeGreaterThan(0);
     console.log(`invocations: ${JSON.stringify(invocations)}`);
   }, 240_000);
+
+  it('starts the failover of a VM whose host is gone', async () => {
+    Object.assign(centre, { disks: 1, shared: true, failover: 'automatic' });
+    const vm = await centre.runningVm('protected', hostName('host-a'));
+    onTestFinished(centre.beHeard());
+    await centre.lose(hostName('host-a'));
+    for (let count = 0; count < 3 && centre.whereRuns(vm).length === 0; count += 1) {
+      await invoke(7_000);
+    }
+    expect(centre.whereRuns(vm)).toEqual(['host-b']);
+  });
 });

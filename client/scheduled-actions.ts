@@ -1,0 +1,73 @@
+/**
+ * The workflows that a schedule can start. To add one, add a row here and its flags in
+ * cli/commands/schedule.ts.
+ */
+import { isDeepStrictEqual } from 'node:util';
+import { defaultEvacuationPolicy, evacuateHostType } from '../contracts/evacuation.ts';
+import { defaultPolicy, migrateVmType } from '../contracts/migration.ts';
+import type { OptionName } from './context.ts';
+import { evacuationPolicyOf } from './evacuations.ts';
+import type { EvacuateOptions } from './evacuations.ts';
+import { policyOf, policyOptionNames, readTarget } from './migration-options.ts';
+import type { MigrateOptions } from './migration-options.ts';
+import { readHostName, readVmName, refuseUnknownOptions } from './parse.ts';
+
+/** The options of each action. Every firing is a new request, so there is no `request`. */
+export interface ScheduledOptions {
+  readonly migrate: Omit<MigrateOptions, 'request'>;
+  readonly evacuate: Omit<EvacuateOptions, 'request'>;
+}
+export type ScheduledAction = keyof ScheduledOptions;
+
+type ShortInput = Readonly<Record<string, unknown>>;
+
+interface Action<Options> {
+  readonly workflowType: string;
+  /** Returns the workflow's short input, and the names in it that must exist in the ledger. */
+  readonly prepare: (subject: string, options: Options, optionName: OptionName) => {
+    readonly input: ShortInput; readonly vms: readonly string[]; readonly hosts: readonly string[];
+  };
+  /** One line about an input, which another tool may have written. */
+  readonly summary: (input: ShortInput) => string;
+}
+
+/** `{ [key]: fields }` with the fields that differ from their defaults, or nothing. */
+function changes(key: string, values: object, defaults: object): ShortInput {
+  const changed = Object.entries(values).filter(([field, value]) =>
+    !isDeepStrictEqual(value, (defaults as ShortInput)[field]));
+  return changed.length === 0 ? {} : { [key]: Object.fromEntries(changed) };
+}
+
+export const scheduledActions: { readonly [A in ScheduledAction]: Action<ScheduledOptions[A]> } = {
+  migrate: {
+    workflowType: migrateVmType,
+    prepare: (subject, options, optionName) => {
+      refuseUnknownOptions(options, ['to', 'at', ...policyOptionNames]);
+      const [vm, to] = [readVmName(subject), readTarget(options, optionName)];
+      return {
+        input: { vm, ...to, ...changes('policy', policyOf(options, optionName), defaultPolicy) },
+        vms: [vm], hosts: to.far === undefined ? [to.target] : [],
+      };
+    },
+    summary: ({ vm, target }) => `migrate ${vm} to ${target}`,
+  },
+  evacuate: {
+    workflowType: evacuateHostType,
+    prepare: (subject, options, optionName) => {
+      const host = readHostName(subject);
+      const { move, ...policy } = evacuationPolicyOf(options, optionName);
+      const all = { ...policy, ...changes('move', move, defaultPolicy) };
+      return {
+        input: { host, ...changes('policy', all, defaultEvacuationPolicy) },
+        vms: policy.first, hosts: [host, ...policy.targets ?? []],
+      };
+    },
+    summary: ({ host, policy }) =>
+      `${(policy as ShortInput | null)?.['cordon'] === true ? 'drain' : 'evacuate'} ${host}`,
+  },
+};
+
+/** The action that starts this workflow type; undefined for any other workflow. */
+export const actionOfWorkflow = (workflowType: string | undefined): ScheduledAction | undefined =>
+  (Object.keys(scheduledActions) as ScheduledAction[])
+    .find((action) => scheduledActions[action].workflowType === workflowType);
