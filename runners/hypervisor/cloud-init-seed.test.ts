@@ -76,7 +76,7 @@ describe('the NoCloud seed', () => {
     const image = seedWithNetwork(
       { ...nic, gateway: '198.18.1.1', nameServers: ['198.18.1.2', '2001:db8::2'] },
       { ...nic, macAddress: '52:54:00:12:34:58', address: '2001:db8::57/64' },
-      dhcp as NicSpec);
+      dhcp);
     const { 'network-config': network = '', ...others } =
       files(sector(sector(17, image).readUInt32LE(158), image), jolietName, image);
     expect(others).toEqual(expected);
