@@ -42,7 +42,7 @@ async function list(context: Context): Promise<CommandResult> {
     fields: { hosts: hosts.map(({ facts, vms, gossip, silent: _silent, ...host }) => ({
       ...host, vmCount: vms.length, accelerator: facts.accelerator, qemuVersion: facts.qemuVersion,
       memoryBytes: facts.memoryBytes, ...statusFields(gossip) })) },
-    lines: hosts.length === 0 ? ['no hosts; see `novacron cert join-token`'] : table(
+    lines: hosts.length === 0 ? ['no hosts; see `novacron join-token`'] : table(
       ['HOST', 'STATE', 'VMS', 'MEMORY', 'FREE', 'UPDATED', 'QEMU', 'ACCEL', 'KERNEL', 'ADDRESS'],
       hosts.map((host) => [host.facts.name, stateOf(host),
         countOf(host), formatBytes(host.facts.memoryBytes), ...statusCells(host.gossip),

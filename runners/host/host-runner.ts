@@ -92,7 +92,10 @@ export class HostRunner {
   operations(): HostOperations {
     return this.finish.guard({
       inspectVm: (input) => observeSource(this.#context, input.vm),
-      checkTarget: (input) => this.#targets.check(input),
+      checkTarget: async (input) => {
+        this.#shutdown.refuseArrival();
+        return this.#targets.check(input);
+      },
       prepareTarget: (input) => this.#targets.prepare(input),
       copyDisk: (input, call) => this.#sources.copyDisk(input, call),
       copyMemoryAndSwitchOver: async (input, call) => {

@@ -10,6 +10,7 @@ import { runCommand } from '../../lab/command.ts';
 import { imageDirectory } from '../../lab/compose.ts';
 import { placeDebianImage } from '../../lab/debian-guest/image.ts';
 import { debianBootMsMax, debianSpec, labSshKey, sshCommand } from '../../lab/debian-guest/spec.ts';
+import { scriptPath } from '../../lib/installation.ts';
 import { retryOnError } from '../../lib/poll.ts';
 import { JoinedCluster } from '../support/joined-cluster.ts';
 import { describeWith, missingForLab, missingPrograms } from '../support/lab-needs.ts';
@@ -59,6 +60,13 @@ describeWith('a new cluster', [...missingForLab(), ...missingPrograms('mmdebstra
     expect(await echo('after')).toEqual(['after']);
     expect((await cluster.json(1, 'status')).vms).toEqual([{ vm: 'web', host: 'h2', state: 'running' }]);
   }, 2 * debianBootMsMax);
+
+  it('migrates no VM to a host that is shutting down', async () => {
+    await runCommand([process.execPath, scriptPath('runners/host/local-cli.ts'), 'shutdown',
+      '--socket', join(cluster.dir(1), 'run/host.sock')]);
+    const { code, stdout, stderr } = await cluster.run(1, 'migrate', 'web', '--to', 'h1', '--watch');
+    expect([code, stdout + stderr]).toEqual([3, expect.stringContaining('h1 is shutting down')]);
+  });
 
   it('powers the guest down with its host, and boots it again afterwards', async () => {
     const bootId = (): Promise<string> => inGuest('cat /proc/sys/kernel/random/boot_id');

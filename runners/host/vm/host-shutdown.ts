@@ -8,6 +8,7 @@ import { join } from 'node:path';
 import { z } from 'zod';
 import { shutdownFlagName } from '../../../client/host-socket.ts';
 import type { GuestShutdown } from '../../../client/host-socket.ts';
+import { CodedError } from '../../../contracts/failures.ts';
 import type { VmName } from '../../../contracts/identity.ts';
 import type { VmEntry } from '../../../contracts/ownership.ts';
 import { pollUntil } from '../../../lib/poll.ts';
@@ -40,6 +41,13 @@ export class HostShutdown {
   /** While true, the runner restarts no stopped VM. */
   get isUnderWay(): boolean {
     return existsSync(this.#flagPath);
+  }
+
+  /** A VM that arrived now would lose its power without a shutdown. */
+  refuseArrival(): void {
+    if (!this.isUnderWay) return;
+    throw new CodedError('host/cordoned', `${this.#context.host} is shutting down; if it is not `
+      + 'going to reboot, run `novacron-host resume` on it');
   }
 
   /** Whether the VM's last run ended by a host shutdown, rather than by the guest's own wish. */
