@@ -5,11 +5,10 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
-import { vmName } from '../../contracts/identity.ts';
 import { runCommand } from '../../lab/command.ts';
 import { imageDirectory } from '../../lab/compose.ts';
 import { placeDebianImage } from '../../lab/debian-guest/image.ts';
-import { debianBootMsMax, debianSpec, labSshKey, sshCommand } from '../../lab/debian-guest/spec.ts';
+import { debianBootMsMax, labSshKey, sshCommand } from '../../lab/debian-guest/spec.ts';
 import { scriptPath } from '../../lib/installation.ts';
 import { retryOnError } from '../../lib/poll.ts';
 import { JoinedCluster } from '../support/joined-cluster.ts';
@@ -34,17 +33,13 @@ describeWith('a new cluster', [...missingForLab(), ...missingPrograms('mmdebstra
 
   it('migrates a Debian guest whose SSH session survives', async () => {
     const { lab } = cluster;
-    const spec = debianSpec({
-      name: vmName('web'), image, sshKey: await labSshKey(lab),
-      nic: { macAddress: '52:54:00:12:34:59', address: `${address}/24` },
-    });
-    const specPath = join(lab.directories.data, 'web.json');
-    writeFileSync(specPath, JSON.stringify(
-      { ...spec, nics: spec.nics.map((nic) => ({ ...nic, segment: 'default' })) }));
+    const key = join(lab.directories.data, 'operator.pub');
+    writeFileSync(key, await labSshKey(lab));
 
     const { token } = await cluster.json(1, 'init', ...cluster.flags(1));
     await cluster.json(2, 'join', token, ...cluster.flags(2));
-    await cluster.json(1, 'vm', 'create', '--spec', specPath, '--host', 'h1');
+    await cluster.json(1, 'vm', 'create', 'web', '--image', image, '--memory', '512M',
+      '--host', 'h1', '--address', `${address}/24`, '--ssh-key', key);
 
     await inGuest('systemctl is-system-running --wait || true');
     const [program = '', ...ssh] = sshCommand(lab, address);
