@@ -80,15 +80,25 @@ function hostSummary({ layout, host }: Machine): Pick<CommandResult, 'fields' | 
   };
 }
 
+/** The configuration that the next command would read; null if it would find none. */
+async function configInUse({ world }: Context): Promise<string | null> {
+  const { findConfigPath } = await import('../../client/operator-config.ts');
+  const { environment, workingDirectory } = world;
+  try {
+    return findConfigPath({ flag: null, environment, workingDirectory });
+  } catch (error) {
+    if (error instanceof CodedError) return null;
+    throw error;
+  }
+}
+
 async function init(context: Context, options: Options): Promise<CommandResult> {
   const flags = readFlags(context, options);
   const machine = await (await loadSetup()).initCluster(flags, reporter(context));
   const { layout, host, founder, authority } = machine;
   const invite = await invitation(context, layout.state('authority'), authority);
   const operatorConfigPath = configPath(layout, 'operator');
-  const { findConfigPath } = await import('../../client/operator-config.ts');
-  const isFound = layout.dir === null
-    && findConfigPath({ ...context.world, flag: null }) === operatorConfigPath;
+  const isFound = await configInUse(context) === operatorConfigPath;
   const uiUrl = founder?.temporal === null ? `http://127.0.0.1:${ports.temporalUi}` : null;
   const summary = hostSummary(machine);
   return {

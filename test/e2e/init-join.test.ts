@@ -28,6 +28,7 @@ describeInLab('init and join', () => {
     const { code, stdout } = await cluster.run(1, 'init', '--dir', cluster.dir(1));
     expect(code).toBe(0);
     expect(stdout).toContain('will not survive a reboot');
+    expect(stdout, 'it is set already').not.toContain('export NOVACRON_CONFIG');
     expect(files(1)).toEqual(before);
     token = / join (novacron-join-\S+)/.exec(stdout)?.[1] ?? '';
   });
