@@ -97,6 +97,7 @@ exec qemu-img "$@"\n`, { mode: 0o755 });
   }, stageMsMax);
   afterAll(async () => {
     rmSync(image('hold'), { force: true });
+    await slow.outcome;
     execFileSync('umount', ['--lazy', join(stage.lab.directories.memory, 'h3')]);
     await stage.lower();
   }, stageMsMax);
