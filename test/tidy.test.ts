@@ -4,7 +4,7 @@
  */
 import { execFileSync } from 'node:child_process';
 import { existsSync, readFileSync } from 'node:fs';
-import { basename, join } from 'node:path';
+import { basename, dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { describe, expect, it } from 'vitest';
 
@@ -121,6 +121,11 @@ describe('sizes', () => {
     expect(long).toEqual([]);
   });
 
+  it('keep folders to 25 source files: group the rest by job', () => {
+    const folders = Map.groupBy(sources.filter(({ path }) => !isTest(path)), ({ path }) => dirname(path));
+    expect([...folders].filter(([, files]) => files.length > 25).map(([folder]) => folder)).toEqual([]);
+  });
+
   it('keep functions within 70 lines: name the parts', () => {
     const long = sources.filter(({ path }) => !isTest(path) && !path.endsWith('.sh'))
       .flatMap((file) => functionSpans(file)
@@ -164,6 +169,16 @@ describe('words', () => {
       'xox[bp]-[0-9A-Za-z-]{20}',
     ].join('|'));
     expect(offences(tracked, (line) => (secret.test(line) ? 'looks like a secret' : null))).toEqual([]);
+  });
+
+  it("use the field's terms in product code; see docs/GLOSSARY.md", () => {
+    const retired = /\b(anew|hearsay|barred|whoever|foresee[ns]?|put right|stands still|(VM|guest) stands|hand-over|patience)\b/i;
+    const labCrates = /^native\/(wan|witness|lab-clock|guest-process|image-digest|fuzz)\//;
+    const product = sources.filter(({ path }) =>
+      !isTest(path) && !path.startsWith('lab/') && !labCrates.test(path)).map(withoutItsTests);
+    const found = offences(product, (line) => retired.exec(line)?.[0] ?? null);
+    // What remains are frozen names: PBFT's stored `barred` and a patch name. The count may only fall.
+    expect(found.length, found.join('\n')).toBeLessThanOrEqual(15);
   });
 
   it('use the vocabulary: source and target', () => {

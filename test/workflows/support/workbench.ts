@@ -1,6 +1,6 @@
 /** Servers and workers for the workflow tests; a missing tool is a reason that the skip prints. */
 import { execFileSync } from 'node:child_process';
-import { chmodSync, existsSync, mkdirSync, readdirSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { DefaultLogger, Runtime, Worker } from '@temporalio/worker';
@@ -39,22 +39,22 @@ export function findOnPath(program: string): string | null {
 function testServerWrapper(): { readonly path: string } | { readonly missing: string } {
   const java = findOnPath('java');
   if (java === null) return { missing: 'java (apt install default-jre-headless)' };
-  const wrapper = join(jarFolder, 'run');
-  const isFetched = existsSync(jarFolder)
-    && readdirSync(jarFolder).includes(`temporal-test-server-${testServerVersion}.jar`);
-  if (!isFetched) {
+  const wrapper = join(jarFolder, `run-${testServerVersion}`);
+  // Test files start in parallel: one fetches at a time, and the wrapper appears last and whole.
+  if (!existsSync(wrapper)) {
     const maven = findOnPath('mvn');
     if (maven === null) return { missing: 'mvn (apt install maven)' };
     mkdirSync(jarFolder, { recursive: true });
-    writeFileSync(join(jarFolder, 'pom.xml'), pom);
-    execFileSync(maven, [
-      '-q', '-B', '-f', join(jarFolder, 'pom.xml'), 'dependency:copy-dependencies',
+    const pomPath = join(jarFolder, `pom-${process.pid}.xml`);
+    writeFileSync(pomPath, pom);
+    execFileSync('flock', [
+      jarFolder, maven, '-q', '-B', '-f', pomPath, 'dependency:copy-dependencies',
       `-DoutputDirectory=${jarFolder}`,
     ], { stdio: 'inherit', timeout: 300_000 });
   }
-  writeFileSync(wrapper, `#!/bin/sh\nexec ${java} -XX:TieredStopAtLevel=1 -Xmx512m -cp '${jarFolder}/*' `
-    + 'io.temporal.testserver.TestServer "$@"\n');
-  chmodSync(wrapper, 0o755);
+  writeFileSync(`${wrapper}.${process.pid}`, `#!/bin/sh\nexec ${java} -XX:TieredStopAtLevel=1 -Xmx512m -cp '${jarFolder}/*' `
+    + 'io.temporal.testserver.TestServer "$@"\n', { mode: 0o755 });
+  renameSync(`${wrapper}.${process.pid}`, wrapper);
   return { path: wrapper };
 }
 
