@@ -2,8 +2,8 @@
 import { describe, expect, it } from 'vitest';
 import { defaultPolicy } from '../contracts/migration.ts';
 import type { MigrationPolicy, MigrationStatus, SessionProgress } from '../contracts/migration.ts';
-import { explainMigrationState } from '../client/explain.ts';
-import { adviceLines, convergenceAdvice } from '../client/convergence-advice.ts';
+import { explainMigrationState } from '../client/diagnosis/explain.ts';
+import { adviceLines, convergenceAdvice } from '../client/diagnosis/convergence-advice.ts';
 import { nextView, progressLine } from './progress.ts';
 import { ProgressDisplay } from './watch.ts';
 

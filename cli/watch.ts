@@ -3,8 +3,8 @@
  * line per significant change.
  */
 import type { MigrationView } from '../client/backend.ts';
-import { adviceLines, convergenceAdvice } from '../client/convergence-advice.ts';
-import type { ConvergenceAdvice } from '../client/convergence-advice.ts';
+import { adviceLines, convergenceAdvice } from '../client/diagnosis/convergence-advice.ts';
+import type { ConvergenceAdvice } from '../client/diagnosis/convergence-advice.ts';
 import type { Context } from './context.ts';
 import type { TextSink } from './output.ts';
 import { printable } from './output.ts';

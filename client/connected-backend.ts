@@ -9,8 +9,8 @@ import { hearHosts } from './temporal/gossip-view.ts';
 import {
   failoverStatus, outcomeOfFailover, startFailover,
 } from './temporal/host-failover.ts';
-import { connectLedger, openLedger } from './ledger-client.ts';
-import type { LedgerConnection } from './ledger-client.ts';
+import { connectLedger, openLedger } from './ledger/client.ts';
+import type { LedgerConnection } from './ledger/client.ts';
 import { runLifecycle } from './temporal/lifecycle.ts';
 import { commandMigration, migrationOutcome, startMigration, viewMigration,
 } from './temporal/migration.ts';

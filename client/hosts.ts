@@ -8,8 +8,8 @@ import type { HostView } from '../contracts/ownership.ts';
 import type { ClientContext } from './context.ts';
 import { hearHosts } from './gossip-view.ts';
 import { readHostName } from './parse.ts';
-import { proposeOne } from './propose-one.ts';
-import { waitingVms } from './vm-state.ts';
+import { proposeOne } from './ledger/propose-one.ts';
+import { waitingVms } from './diagnosis/vm-state.ts';
 
 export interface Host extends Pick<HostView, 'facts' | 'cordoned' | 'joinedAtMs' | 'silentForMs'> {
   /** The host's name. */

@@ -8,7 +8,7 @@ import type { HostView, VmEntry } from '../contracts/ownership.ts';
 import { outlivesItsHost } from '../contracts/runner.ts';
 import type { CreateProgress, LifecycleOutcome, VmInput } from '../contracts/vm-lifecycle.ts';
 import type { ClientContext } from './context.ts';
-import { silenceOf } from './explain.ts';
+import { silenceOf } from './diagnosis/explain.ts';
 import { OutcomeError } from './outcome-error.ts';
 import {
   durationText, readChoice, readDurationMs, readHostName, readRequestId, readSiteName, readVmName,
@@ -16,7 +16,7 @@ import {
 } from './parse.ts';
 import type { Duration } from './parse.ts';
 import type { LifecycleRequest } from './temporal/lifecycle.ts';
-import { vmState } from './vm-state.ts';
+import { vmState } from './diagnosis/vm-state.ts';
 
 export interface Vm {
   /** The VM's name. */

@@ -12,7 +12,7 @@ import type { Identity, SiteName } from '../contracts/identity.ts';
 import type { LedgerKeeping } from '../contracts/ledger-group.ts';
 import type { Ledger } from '../contracts/ownership.ts';
 import type { TlsMaterial } from '../lib/pki/certificates.ts';
-import { connectLedger } from '../client/ledger-client.ts';
+import { connectLedger } from '../client/ledger/client.ts';
 import { openRevocationList } from '../lib/pki/revocation.ts';
 import type { RevocationList } from '../lib/pki/revocation.ts';
 import { connectTemporal, temporalTarget } from '../client/temporal/connection.ts';

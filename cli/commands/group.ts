@@ -4,7 +4,7 @@ import type { Command } from 'commander';
 import { CodedError } from '../../contracts/failures.ts';
 import type { LedgerGroupView, LedgerMemberView } from '../../contracts/ledger-group.ts';
 import { formatBytes, formatMillis } from '../../contracts/units.ts';
-import { assertEmptyFolder, writeBackup } from '../../client/ledger-backup.ts';
+import { assertEmptyFolder, writeBackup } from '../../client/ledger/backup.ts';
 import { readCount } from '../context.ts';
 import type { Context } from '../context.ts';
 import { exitCodes } from '../exit-codes.ts';

@@ -2,7 +2,7 @@
 import type { Command } from 'commander';
 import type { MigrationStatus } from '../../contracts/migration.ts';
 import type { MigrationView } from '../../client/backend.ts';
-import { adviceLines, convergenceAdvice } from '../../client/convergence-advice.ts';
+import { adviceLines, convergenceAdvice } from '../../client/diagnosis/convergence-advice.ts';
 import { settingCommands } from '../../client/migrations.ts';
 import type { Migration, MigrationSettings } from '../../client/migrations.ts';
 import type { Context } from '../context.ts';

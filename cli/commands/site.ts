@@ -13,7 +13,7 @@ import type { Context } from '../context.ts';
 import { exitCodeOfFailure, exitCodes } from '../exit-codes.ts';
 import { failureLines, table } from '../output.ts';
 import type { CommandResult } from '../output.ts';
-import { proposeOne } from '../../client/propose-one.ts';
+import { proposeOne } from '../../client/ledger/propose-one.ts';
 import { siteProof, siteProofLine } from '../site-proof.ts';
 import type { SiteProof } from '../site-proof.ts';
 import { addSiteFailoverCommand } from './host-failover.ts';

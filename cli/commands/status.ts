@@ -1,8 +1,8 @@
 /** `novacron status`: the cluster on one screen, also while parts of it are down. */
 import type { Command } from 'commander';
-import type { ClusterStatus } from '../../client/cluster-status.ts';
-import { silenceOf } from '../../client/explain.ts';
-import { vmState } from '../../client/vm-state.ts';
+import type { ClusterStatus } from '../../client/diagnosis/cluster-status.ts';
+import { silenceOf } from '../../client/diagnosis/explain.ts';
+import { vmState } from '../../client/diagnosis/vm-state.ts';
 import { timing } from '../../contracts/limits.ts';
 import { expiryState, expiryText } from '../../lib/pki/expiry.ts';
 import type { Context } from '../context.ts';
@@ -88,7 +88,7 @@ export function addStatusCommand(program: Command, context: Context): void {
   context.act(program.command('status').description('show the cluster on one screen; exit code 6 '
     + 'if a part or host is down, 7 if a certificate is near expiry'), async () => {
     const config = await context.backend.config();
-    const { readClusterStatus } = await import('../../client/cluster-status.ts');
+    const { readClusterStatus } = await import('../../client/diagnosis/cluster-status.ts');
     return statusResult(await readClusterStatus(config), context.world.now());
   });
 }

@@ -8,7 +8,7 @@ import { readEntry } from '../../client/vms.ts';
 import type { StopVmOptions, VmRequestOptions, VmResult } from '../../client/vms.ts';
 import { readVmName } from '../context.ts';
 import type { Context } from '../context.ts';
-import { explainEntry, explanationLines } from '../../client/explain.ts';
+import { explainEntry, explanationLines } from '../../client/diagnosis/explain.ts';
 import { exitCodeOfFailure, exitCodes } from '../exit-codes.ts';
 import { failoverPartsText } from '../failover-parts.ts';
 import { failureLines, table } from '../output.ts';

@@ -10,8 +10,8 @@ import type { Context } from '../context.ts';
 import { codedOf } from '../../client/failure-of-error.ts';
 import {
   explainEntry, explainMigrationState, explainSiteLease, explanationLines, silenceOf,
-} from '../../client/explain.ts';
-import type { Explanation, Silence } from '../../client/explain.ts';
+} from '../../client/diagnosis/explain.ts';
+import type { Explanation, Silence } from '../../client/diagnosis/explain.ts';
 import { exitCodes } from '../exit-codes.ts';
 import type { CommandResult } from '../output.ts';
 

@@ -1,6 +1,6 @@
 /** Waits until a machine's services work, judged the way their clients use them. */
 import { askHost } from '../../client/host-socket.ts';
-import { readClusterStatus } from '../../client/cluster-status.ts';
+import { readClusterStatus } from '../../client/diagnosis/cluster-status.ts';
 import { loadOperatorConfig } from '../../client/operator-config.ts';
 import { CodedError } from '../../contracts/failures.ts';
 import { pollUntil } from '../../lib/poll.ts';

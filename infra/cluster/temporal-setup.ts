@@ -70,7 +70,7 @@ export async function prepareTemporal(layout: Layout, temporal: TemporalTarget):
   try {
     await run(process.execPath, scriptPath('infra/temporal/prepare.ts'), '--config', path);
   } catch (error) {
-    throw new CodedError('temporal/unreachable', (error as CodedError).detail, error);
+    throw new CodedError('temporal/unprepared', (error as CodedError).detail, error);
   } finally {
     await rm(path);
   }

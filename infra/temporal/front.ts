@@ -6,8 +6,8 @@
  */
 import { connect } from 'node:net';
 import { pino, stdTimeFunctions } from 'pino';
-import { connectLedger } from '../../client/ledger-client.ts';
-import { followRevocations } from '../../client/revocation-feed.ts';
+import { connectLedger } from '../../client/ledger/client.ts';
+import { followRevocations } from '../../client/ledger/revocation-feed.ts';
 import { openRevocationList } from '../../lib/pki/revocation.ts';
 import { connectTls } from '../../lib/pki/tls.ts';
 import { readConfig } from './config-file.ts';

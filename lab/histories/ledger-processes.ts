@@ -9,7 +9,7 @@ import type { Identity } from '../../contracts/identity.ts';
 import type { LedgerKeeping } from '../../contracts/ledger-group.ts';
 import type { Ledger } from '../../contracts/ownership.ts';
 import { createAuthority, issueCertificate } from '../../lib/pki/certificates.ts';
-import { connectLedger } from '../../client/ledger-client.ts';
+import { connectLedger } from '../../client/ledger/client.ts';
 import { scriptPath } from '../../lib/installation.ts';
 import type { TlsMaterial } from '../../lib/pki/certificates.ts';
 import { createRevocationList, openRevocationList } from '../../lib/pki/revocation.ts';

@@ -8,10 +8,10 @@
  */
 import { runWorker } from '@temporalio/lambda-worker';
 import { connectTemporal, temporalConnectionOptions } from '../../client/temporal/connection.ts';
-import { followRevocations } from '../../client/revocation-feed.ts';
+import { followRevocations } from '../../client/ledger/revocation-feed.ts';
 import { openRevocationList } from '../../lib/pki/revocation.ts';
 import { configPathOf, controlConfig, loadConfig } from '../config.ts';
-import { connectLedger } from '../../client/ledger-client.ts';
+import { connectLedger } from '../../client/ledger/client.ts';
 import { createLogger } from '../telemetry.ts';
 import { controlDeployment, controlWorkerOptions, ownSiteOf } from './composition.ts';
 import { makeCurrent } from './deployment.ts';

@@ -5,7 +5,7 @@
 import { Worker } from '@temporalio/worker';
 import type { Logger } from 'pino';
 import { checkTemporal, connectTemporal } from '../../client/temporal/connection.ts';
-import { followRevocations } from '../../client/revocation-feed.ts';
+import { followRevocations } from '../../client/ledger/revocation-feed.ts';
 import { openRevocationList } from '../../lib/pki/revocation.ts';
 import { registerCertificateMetrics } from '../certificate-metrics.ts';
 import { configPathOf, controlConfig, loadConfig } from '../config.ts';
@@ -15,7 +15,7 @@ import {
 } from '../fault-injection/ledger-with-fault-points.ts';
 import { FaultPoints } from '../fault-injection/fault-points.ts';
 import { openFaultPoints } from '../fault-injection/fault-points-server.ts';
-import { connectLedger } from '../../client/ledger-client.ts';
+import { connectLedger } from '../../client/ledger/client.ts';
 import { createLogger, createMetrics, serveTelemetry } from '../telemetry.ts';
 import { installTemporalRuntime } from '../temporal-runtime.ts';
 import { WorkerConnection } from '../worker-connection.ts';

@@ -21,7 +21,7 @@ import {
 } from '../../contracts/identity.ts';
 import { timing } from '../../contracts/limits.ts';
 import type { Ledger, LedgerEvent } from '../../contracts/ownership.ts';
-import { followRevocations } from '../../client/revocation-feed.ts';
+import { followRevocations } from '../../client/ledger/revocation-feed.ts';
 import { openRevocationList, type RevocationList } from '../../lib/pki/revocation.ts';
 import { checkTemporal, workerDataConverter } from '../../client/temporal/connection.ts';
 import { readSubordinateRanges, uidRangeProblem, vmUidCount } from '../../lib/uid-range.ts';
@@ -41,7 +41,7 @@ import { probeQemu, type QemuBinary } from '../hypervisor/qemu-binary.ts';
 import { QemuOffer } from '../hypervisor/qemu-offer.ts';
 import { tapPrefix } from '../hypervisor/tap.ts';
 import type { VolumeLinkConfig } from '../hypervisor/disk/volume-links.ts';
-import { connectLedger } from '../../client/ledger-client.ts';
+import { connectLedger } from '../../client/ledger/client.ts';
 import { checkHealth, createLogger, createMetrics, serveTelemetry } from '../telemetry.ts';
 import { segmentPorts, sharedNetworks } from '../segments.ts';
 import { installTemporalRuntime } from '../temporal-runtime.ts';

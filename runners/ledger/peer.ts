@@ -12,7 +12,7 @@ import type { Identity, MigrationId, Role, VmName } from '../../contracts/identi
 import type { OwnerProof } from '../../contracts/ledger-group.ts';
 import type { VmEntry } from '../../contracts/ownership.ts';
 import { FrameDecoder, encodeFrame } from '../../lib/rpc/frames.ts';
-import { partsOfBackup } from '../../client/ledger-backup.ts';
+import { partsOfBackup } from '../../client/ledger/backup.ts';
 import { backupOf } from '../group/ledger-log/backup.ts';
 import { parseEvents } from '../ownership/event-schema.ts';
 import {

@@ -6,8 +6,8 @@
 import { join } from 'node:path';
 import type { Logger } from 'pino';
 import type { SiteName } from '../../contracts/identity.ts';
-import { connectLedger } from '../../client/ledger-client.ts';
-import { followRevocations } from '../../client/revocation-feed.ts';
+import { connectLedger } from '../../client/ledger/client.ts';
+import { followRevocations } from '../../client/ledger/revocation-feed.ts';
 import { openRevocationList } from '../../lib/pki/revocation.ts';
 import type { RevocationList } from '../../lib/pki/revocation.ts';
 import { registerCertificateMetrics } from '../certificate-metrics.ts';

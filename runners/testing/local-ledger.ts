@@ -8,7 +8,7 @@ import { directoryStorage } from '../group/ledger-log/log-storage.ts';
 import type { LogStorage } from '../group/ledger-log/log-storage.ts';
 import { memoryStorage } from './memory-storage.ts';
 import type { Moment } from '../ownership/state.ts';
-import { EntryQueue } from '../../client/entry-queue.ts';
+import { EntryQueue } from '../../client/ledger/entry-queue.ts';
 import { LedgerCore } from '../ledger/core.ts';
 
 /** A ledger that several identities share; `as` gives the view of one of them. */

@@ -4,8 +4,8 @@
  * gate reads it; without this process the list must be copied by hand. Logs "ready"; SIGTERM ends
  * it.
  */
-import { connectLedger } from '../../client/ledger-client.ts';
-import { followRevocations } from '../../client/revocation-feed.ts';
+import { connectLedger } from '../../client/ledger/client.ts';
+import { followRevocations } from '../../client/ledger/revocation-feed.ts';
 import { openRevocationList } from '../../lib/pki/revocation.ts';
 import { configPathOf, loadConfig, volumeConfig } from '../config.ts';
 import { createLogger } from '../telemetry.ts';

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { CodedError } from '../../contracts/failures.ts';
 import type { LedgerMemberView } from '../../contracts/ledger-group.ts';
-import { readBackup, sha256Of } from '../../client/ledger-backup.ts';
+import { readBackup, sha256Of } from '../../client/ledger/backup.ts';
 import { novacron, scene } from './fake-world.ts';
 
 const memberOf = (id: number, more: Partial<LedgerMemberView> = {}): LedgerMemberView => ({

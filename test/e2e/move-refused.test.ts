@@ -18,7 +18,7 @@ import { controlAddress } from '../../lab/network/plan.ts';
 import { commandIn } from '../../lab/processes.ts';
 import { createAuthority, issueCertificate } from '../../lib/pki/certificates.ts';
 import type { IssuedFiles } from '../../lib/pki/certificates.ts';
-import { openLedger } from '../../client/ledger-client.ts';
+import { openLedger } from '../../client/ledger/client.ts';
 import { runLifecycle } from '../../client/temporal/lifecycle.ts';
 import type { LifecycleOutcome } from '../../contracts/vm-lifecycle.ts';
 import { openRevocationList } from '../../lib/pki/revocation.ts';

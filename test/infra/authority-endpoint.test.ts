@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { Registry } from 'prom-client';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { statusResult } from '../../cli/commands/status.ts';
-import { readCertificates } from '../../client/cluster-status.ts';
+import { readCertificates } from '../../client/diagnosis/cluster-status.ts';
 import { hostName } from '../../contracts/identity.ts';
 import type { Role } from '../../contracts/identity.ts';
 import { certificateFindings } from '../../infra/doctor/certificates.ts';

@@ -25,7 +25,7 @@ const permits = inFile('runners/site/permits.ts', 'test/group/site-permits.test.
 const payloads = inFile('lib/codec/payload-codec.ts', 'lib/codec/payload-codec.test.ts');
 const server = inFile('lib/pki/tls.ts', 'test/ownership/ledger-server.test.ts');
 const peers = inFile('lib/pki/tls.ts', 'test/ownership/revocation.test.ts');
-const revocation = inFile('lib/pki/revocation.ts', 'client/revocation-feed.test.ts');
+const revocation = inFile('lib/pki/revocation.ts', 'client/ledger/revocation-feed.test.ts');
 const frames = inFile('lib/rpc/frames.ts', 'lib/rpc/frames.test.ts');
 const datagrams = inFile(
   'runners/gossip/sealed-datagrams.ts', 'runners/gossip/sealed-datagrams.test.ts');

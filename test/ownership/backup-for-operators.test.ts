@@ -6,8 +6,8 @@ import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { Identity } from '../../contracts/identity.ts';
 import { vmName } from '../../contracts/identity.ts';
 import type { LedgerBackup } from '../../contracts/ledger-backup.ts';
-import { backupOfParts, partsOfBackup, writeBackup } from '../../client/ledger-backup.ts';
-import { openLedger } from '../../client/ledger-client.ts';
+import { backupOfParts, partsOfBackup, writeBackup } from '../../client/ledger/backup.ts';
+import { openLedger } from '../../client/ledger/client.ts';
 import { openLocalLedger } from '../../runners/testing/local-ledger.ts';
 import { novacron, scene } from '../cli/fake-world.ts';
 import { asHost, control, hostA, hostB, must, runningVm, servedLedger, spec,

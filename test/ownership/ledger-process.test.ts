@@ -12,7 +12,7 @@ import type { Identity } from '../../contracts/identity.ts';
 import type { Ledger } from '../../contracts/ownership.ts';
 import { createAuthority, issueCertificate } from '../../lib/pki/certificates.ts';
 import { createRevocationList, openRevocationList } from '../../lib/pki/revocation.ts';
-import { connectLedger } from '../../client/ledger-client.ts';
+import { connectLedger } from '../../client/ledger/client.ts';
 import { asHost, control, hostA, hostB, must, runningVm, vm } from '../support/ledger-fixtures.ts';
 import type { LedgerSeats } from '../support/ledger-fixtures.ts';
 

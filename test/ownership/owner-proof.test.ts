@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { Identity } from '../../contracts/identity.ts';
 import type { LedgerKeeping, OwnerProof } from '../../contracts/ledger-group.ts';
-import { openLedger } from '../../client/ledger-client.ts';
+import { openLedger } from '../../client/ledger/client.ts';
 import { rollBack } from '../../runners/group/ledger-log/backup.ts';
 import { LedgerState } from '../../runners/ownership/state.ts';
 import { asHost, control, hostA, hostB, must, runningVm, servedLedger, vm,

@@ -17,7 +17,7 @@ import { createRevocationList, openRevocationList } from '../../lib/pki/revocati
 import type { RevocationList } from '../../lib/pki/revocation.ts';
 import { directoryStorage } from '../../runners/group/ledger-log/log-storage.ts';
 import { signTransferRecord } from '../../runners/ownership/signing.ts';
-import { connectLedger } from '../../client/ledger-client.ts';
+import { connectLedger } from '../../client/ledger/client.ts';
 import { LedgerCore } from '../../runners/ledger/core.ts';
 import { serveLedger } from '../../runners/ledger/server.ts';
 import type { LedgerServer } from '../../runners/ledger/server.ts';

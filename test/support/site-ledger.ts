@@ -9,7 +9,7 @@ import type { LedgerKeeping } from '../../contracts/ledger-group.ts';
 import type { Ledger } from '../../contracts/ownership.ts';
 import type { VmSpec } from '../../contracts/runner.ts';
 import type { SiteProcesses } from '../../lab/sites.ts';
-import { connectLedger } from '../../client/ledger-client.ts';
+import { connectLedger } from '../../client/ledger/client.ts';
 import { connectSite } from '../../client/site-client.ts';
 import { ledgerConfig } from '../../runners/config.ts';
 import { directoryStorage } from '../../runners/group/ledger-log/log-storage.ts';

@@ -14,7 +14,7 @@ import { CodedError } from '../../../contracts/failures.ts';
 import type { LedgerBackup, LedgerBackupManifest } from '../../../contracts/ledger-backup.ts';
 import {
   assertEmptyFolder, readBackup, sha256Of, writeBackup,
-} from '../../../client/ledger-backup.ts';
+} from '../../../client/ledger/backup.ts';
 import { endMigration, isElsewhere, isGone } from '../../ownership/decision.ts';
 import type { StoredState, VmRecord } from '../../ownership/state.ts';
 import { checkpointName, loadLiveLog } from './durable-log.ts';

@@ -1,5 +1,5 @@
 /** A VM's state in one word, for lists, derived from its ledger entry. */
-import type { VmEntry } from '../contracts/ownership.ts';
+import type { VmEntry } from '../../contracts/ownership.ts';
 import type { Silence } from './explain.ts';
 
 /**

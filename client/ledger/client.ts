@@ -5,19 +5,19 @@
  * client (`openLedger`) fails for good when its connection ends.
  */
 import type { TLSSocket } from 'node:tls';
-import { CodedError } from '../contracts/failures.ts';
-import type { LedgerGroupView, LedgerKeeping, OwnerProof } from '../contracts/ledger-group.ts';
+import { CodedError } from '../../contracts/failures.ts';
+import type { LedgerGroupView, LedgerKeeping, OwnerProof } from '../../contracts/ledger-group.ts';
 import type {
   HostView, Ledger, MigrationEnd, Verdict, VmEntry,
-} from '../contracts/ownership.ts';
+} from '../../contracts/ownership.ts';
 import { EntryQueue } from './entry-queue.ts';
-import { FrameDecoder, encodeFrame } from '../lib/rpc/frames.ts';
-import { backupOfParts } from './ledger-backup.ts';
-import { errorOf, parseServerMessage, wireVersion } from '../lib/rpc/ledger-wire.ts';
-import type { ClientRequest, ServerMessage } from '../lib/rpc/ledger-wire.ts';
-import type { RevocationList } from '../lib/pki/revocation.ts';
-import { connectTls, endWhenRevoked } from '../lib/pki/tls.ts';
-import type { TlsMaterial } from '../lib/pki/tls.ts';
+import { FrameDecoder, encodeFrame } from '../../lib/rpc/frames.ts';
+import { backupOfParts } from './backup.ts';
+import { errorOf, parseServerMessage, wireVersion } from '../../lib/rpc/ledger-wire.ts';
+import type { ClientRequest, ServerMessage } from '../../lib/rpc/ledger-wire.ts';
+import type { RevocationList } from '../../lib/pki/revocation.ts';
+import { connectTls, endWhenRevoked } from '../../lib/pki/tls.ts';
+import type { TlsMaterial } from '../../lib/pki/tls.ts';
 
 /** A reply takes a millisecond; this long means that the ledger is unreachable. */
 const requestTimeoutMsDefault = 5_000;

@@ -3,11 +3,11 @@ import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, test } from 'vitest';
-import { CodedError } from '../contracts/failures.ts';
-import { createAuthority, issueCertificate } from '../lib/pki/certificates.ts';
+import { CodedError } from '../../contracts/failures.ts';
+import { createAuthority, issueCertificate } from '../../lib/pki/certificates.ts';
 import { followRevocations } from './revocation-feed.ts';
 import { createRevocationList, openRevocationList, packRevocations,
-  revokeCertificates } from '../lib/pki/revocation.ts';
+  revokeCertificates } from '../../lib/pki/revocation.ts';
 
 const nowMs = 1_800_000_000_000;
 let dir: string;

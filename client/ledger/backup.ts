@@ -2,10 +2,10 @@
 import { createHash } from 'node:crypto';
 import { mkdir, readFile, readdir } from 'node:fs/promises';
 import { join } from 'node:path';
-import { CodedError } from '../contracts/failures.ts';
-import { ledgerBackupManifest } from '../contracts/ledger-backup.ts';
-import type { LedgerBackup } from '../contracts/ledger-backup.ts';
-import { secretFileMode, writeFileAtomically } from '../lib/atomic-file.ts';
+import { CodedError } from '../../contracts/failures.ts';
+import { ledgerBackupManifest } from '../../contracts/ledger-backup.ts';
+import type { LedgerBackup } from '../../contracts/ledger-backup.ts';
+import { secretFileMode, writeFileAtomically } from '../../lib/atomic-file.ts';
 
 const manifestName = 'manifest.json';
 /** Bytes of a part on the wire: encoded it fills one frame as others are filled. */

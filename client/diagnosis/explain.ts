@@ -2,15 +2,15 @@
  * Explanations for `novacron why`: what a VM or migration waits for, since when, and the next
  * command. The ledger entry is authoritative; the workflow's view only adds detail.
  */
-import { epochText } from '../contracts/epoch.ts';
-import { parseMigrationId } from '../contracts/identity.ts';
-import type { OwnerProof } from '../contracts/ledger-group.ts';
-import { timing } from '../contracts/limits.ts';
-import type { HostView, MigrationEnd, VmEntry } from '../contracts/ownership.ts';
-import { outlivesItsHost } from '../contracts/runner.ts';
-import { interruptionSentence } from '../contracts/migration/interrupted-switchover.ts';
-import { formatMillis } from '../contracts/units.ts';
-import type { MigrationView } from './backend.ts';
+import { epochText } from '../../contracts/epoch.ts';
+import { parseMigrationId } from '../../contracts/identity.ts';
+import type { OwnerProof } from '../../contracts/ledger-group.ts';
+import { timing } from '../../contracts/limits.ts';
+import type { HostView, MigrationEnd, VmEntry } from '../../contracts/ownership.ts';
+import { outlivesItsHost } from '../../contracts/runner.ts';
+import { interruptionSentence } from '../../contracts/migration/interrupted-switchover.ts';
+import { formatMillis } from '../../contracts/units.ts';
+import type { MigrationView } from '../backend.ts';
 import { convergenceAdvice } from './convergence-advice.ts';
 
 /** An explanation. `waitsFor` is null when nothing is pending. */

@@ -2,10 +2,10 @@
  * Keeps a process's certificate revocation list current by polling the ledger every second. A list
  * is trusted for its signature, not for its sender.
  */
-import { CodedError } from '../contracts/failures.ts';
-import type { LedgerKeeping } from '../contracts/ledger-group.ts';
-import type { ClientLog } from './ledger-client.ts';
-import type { RevocationList } from '../lib/pki/revocation.ts';
+import { CodedError } from '../../contracts/failures.ts';
+import type { LedgerKeeping } from '../../contracts/ledger-group.ts';
+import type { ClientLog } from './client.ts';
+import type { RevocationList } from '../../lib/pki/revocation.ts';
 
 /** Connections recheck the list every second too, so a revocation applies well within ten. */
 const askEveryMs = 1_000;

@@ -2,9 +2,9 @@
  * Advice for a migration that will not converge, with the commands that would finish it. Derived
  * from the status; the engine (native/core) makes the forecast.
  */
-import { limits } from '../contracts/limits.ts';
-import type { MigrationStatus } from '../contracts/migration.ts';
-import { formatBytes, formatMillis } from '../contracts/units.ts';
+import { limits } from '../../contracts/limits.ts';
+import type { MigrationStatus } from '../../contracts/migration.ts';
+import { formatBytes, formatMillis } from '../../contracts/units.ts';
 
 /** Margin over the estimated last pass: the next round would miss a budget that only just fits. */
 const budgetMargin = 1.25;

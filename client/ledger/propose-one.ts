@@ -1,7 +1,7 @@
 /** Proposes one event to the ledger with the operator's certificate. */
-import { CodedError } from '../contracts/failures.ts';
-import type { LedgerEvent } from '../contracts/ownership.ts';
-import type { ClientContext } from './context.ts';
+import { CodedError } from '../../contracts/failures.ts';
+import type { LedgerEvent } from '../../contracts/ownership.ts';
+import type { ClientContext } from '../context.ts';
 
 /** Returns false if it was already applied. Throws the refusal's code or ownership/unreachable. */
 export async function proposeOne(context: ClientContext, event: LedgerEvent): Promise<boolean> {
