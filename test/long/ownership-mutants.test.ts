@@ -1,15 +1,15 @@
 /** Each seeded mistake must be caught, and by a check that the production code passes. */
 import { describe, expect, test } from 'vitest';
 import { decide } from '../../runners/ownership/decide.ts';
-import { crashTrials } from './crash-trials.ts';
-import type { LedgerParts } from './crash-trials.ts';
-import { explore } from './explorer.ts';
-import { decisionMutants, logMutants } from './mutants.ts';
-import type { Mutant } from './mutants.ts';
-import { mutated } from './mutate.ts';
-import { randomWalks } from './random-walk.ts';
-import { rules } from './rules.ts';
-import type { Decide } from './rules.ts';
+import { crashTrials } from '../ownership/crash-trials.ts';
+import type { LedgerParts } from '../ownership/crash-trials.ts';
+import { explore } from '../ownership/explorer.ts';
+import { decisionMutants, logMutants } from '../ownership/mutants.ts';
+import type { Mutant } from '../ownership/mutants.ts';
+import { mutated } from '../ownership/mutate.ts';
+import { randomWalks } from '../ownership/random-walk.ts';
+import { rules } from '../ownership/rules.ts';
+import type { Decide } from '../ownership/rules.ts';
 
 const bounds = {
   hosts: 2, epochMax: 3, writeMax: 1, moveMax: 2, crashMax: 1, postCopy: true, created: false,
