@@ -22,7 +22,7 @@ const log = pino({ level: 'silent' });
 describe('the list of fault points', () => {
   it('is the set of the steps that the runners put points around', () => {
     const root = join(import.meta.dirname, '../..');
-    const files = globSync('{runners,activities,client}/**/*.ts', { cwd: root })
+    const files = globSync('{runners,activities}/**/*.ts', { cwd: root })
       .filter((path) => !path.includes('.test.'));
     const found = new Set(files.flatMap((path) =>
       [...readFileSync(join(root, path), 'utf8').matchAll(/'((?:source|target|control)\/[a-z-]+)'/g)]

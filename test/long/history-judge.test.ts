@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import { judge } from './history-run.ts';
-import type { Operation } from './workload.ts';
+import { judge } from '../../lab/histories/history-run.ts';
+import type { Operation } from '../../lab/histories/workload.ts';
 
 const operation = (
   kind: Operation['kind'], value: boolean, callNs: number, returnNs: number | null,
