@@ -65,8 +65,10 @@ it.skipIf(bench.env === null)('takes 200 commands over two days in one session, 
   for (let index = 0; index < commandCount; index += 1) {
     const command = commandAt(index);
     const { attempts } = session;
-    await commandMigration(env.client, migration, command);
-    if (command.kind === 'set-deadline') {
+    if (command.kind !== 'set-deadline') await commandMigration(env.client, migration, command);
+    else {
+      // The test server looks for an update's result in the latest run, which this one replaces.
+      await handle.startUpdate(command.kind, { args: [command], waitForStage: 'ACCEPTED' });
       await expect.poll(() => session.attempts, { timeout: 60_000 }).toBe(attempts + 1);
     }
     expect(session.paused).toBe(index % 4 === 1 || index % 4 === 2);

@@ -24,7 +24,7 @@ export async function locate(run: MigrationRun): Promise<void> {
   const find = (): Promise<VmLocation> =>
     controlSteps.locateVm({ vm, target, migration, ...remote, mayBeOffline: true });
   run.enter('preflight', 'the ledger');
-  await run.interruptible(async () => {
+  const step = async (): Promise<void> => {
     let found = await find();
     if (found.other?.driven === false) {
       run.waitFor(`the end of ${found.other.migration}`);
@@ -39,7 +39,9 @@ export async function locate(run: MigrationRun): Promise<void> {
     if (own === 'none' && source === target) throw codedFailure('migration/same-host', target);
     // Only an attempt to abort it shows whether the target has started.
     if (own === 'unsettled' && patched(patches.asksUnsettled)) run.mayBeReserved = true;
-  });
+  };
+  // A continued run needs the result even after a cancel, to undo what earlier runs have left.
+  await (run.input.carried !== undefined && !run.hasEventLimit ? step() : run.interruptible(step));
 }
 
 /** Inspects the VM on the source, and has the target check that it can run it. */
