@@ -37,11 +37,15 @@ export async function runChild<Outcome>(
   options: ChildWorkflowOptions & { readonly workflowId: string; readonly args: [object] },
 ): Promise<Outcome | null> {
   const { workflowId } = options;
+  const start = () => startChild<(input: object) => Promise<Outcome>>(type, {
+    taskQueue: controlTaskQueue, workflowTaskTimeout: timing.workflowTaskTimeoutMs,
+    parentClosePolicy: ParentClosePolicy.REQUEST_CANCEL, ...options,
+  });
   try {
-    const child = await startChild<(input: object) => Promise<Outcome>>(type, {
-      taskQueue: controlTaskQueue, workflowTaskTimeout: timing.workflowTaskTimeoutMs,
-      parentClosePolicy: ParentClosePolicy.REQUEST_CANCEL, ...options,
-    });
+    if (!CancellationScope.current().cancellable || !patched(patches.cancelsLatestRun)) {
+      return await (await start()).result();
+    }
+    const child = await CancellationScope.nonCancellable(start);
     return await cancellingLatestRun(workflowId, child.result());
   } catch (error) {
     if (error instanceof WorkflowExecutionAlreadyStartedError) return null;
@@ -57,12 +61,11 @@ export async function runChild<Outcome>(
   }
 }
 
-/** Temporal's SDK cancels only a child's first run, which may have continued as new. */
+/** Passes a cancellation on by id: the SDK would cancel only the child's first run. */
 function cancellingLatestRun<Result>(workflowId: string, result: Promise<Result>): Promise<Result> {
-  const scope = CancellationScope.current();
   let hasEnded = false;
-  scope.cancelRequested.catch(async () => {
-    if (hasEnded || !scope.cancellable || !patched(patches.cancelsLatestRun)) return;
+  CancellationScope.current().cancelRequested.catch(async () => {
+    if (hasEnded) return;
     // This fails only if the child has ended meanwhile.
     await CancellationScope.nonCancellable(() => getExternalWorkflowHandle(workflowId).cancel())
       .catch(() => undefined);
