@@ -109,5 +109,6 @@ try {
   logger.info('stopped');
 } catch (error) {
   logger.fatal({ err: error }, 'control worker failed');
-  process.exitCode = 1;
+  // Open connections would keep the process alive.
+  process.exit(1);
 }

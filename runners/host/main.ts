@@ -437,5 +437,6 @@ try {
 } catch (error) {
   log.fatal({ err: error }, 'host runner failed');
   const isRemoved = error instanceof CodedError && error.code === 'host/removed';
-  process.exitCode = isRemoved ? removedExitCode : 1;
+  // Connections that are already open would keep the process alive, and systemd from restarting it.
+  process.exit(isRemoved ? removedExitCode : 1);
 }

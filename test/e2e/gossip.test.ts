@@ -1,5 +1,7 @@
 /** Real runners hear of each other, and `host list` says so: also that one of them is gone. */
-import { afterAll, beforeAll, it } from 'vitest';
+import { spawnSync } from 'node:child_process';
+import { readFileSync } from 'node:fs';
+import { afterAll, beforeAll, expect, it } from 'vitest';
 import { describeInLab } from '../support/lab-needs.ts';
 import { MoveStage, stageMsMax, until } from '../support/move-stage.ts';
 import { askOperator } from '../support/operator.ts';
@@ -36,5 +38,19 @@ describeInLab('hosts that hear of each other', () => {
         && gone?.suspected === true && (gone.newsAgeMs ?? 0) > newsMsMax);
     await stage.lab.start(runner.spec);
     await untilHeard('all are heard again', (list) => list.every(isFresh));
+  });
+
+  it('a runner that cannot listen exits, so that its supervisor starts it again', async () => {
+    const runner = stage.process('host-h3');
+    await runner.kill();
+    const { command, namespace } = runner.spec;
+    const config = JSON.parse(readFileSync(command.at(-1)!, 'utf8'));
+    const path = stage.lab.writeConfig('no-address', {
+      ...config, lanes: { ...config.lanes, address: '198.18.2.250' } });
+    const { status, stdout, stderr } = spawnSync('ip',
+      ['netns', 'exec', namespace!, ...command.slice(0, -1), path],
+      { encoding: 'utf8', timeout: 60_000, killSignal: 'SIGKILL' });
+    expect(stdout + stderr).toContain('host runner failed');
+    expect(status).toBe(1);
   });
 });

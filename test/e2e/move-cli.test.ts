@@ -208,7 +208,7 @@ describeInLab('the command line in the lab', () => {
 
   it('commands a move that runs, and says why it is not there yet', async () => {
     const before = await guest.begin();
-    const started = await ask('migrate', vm, '--to', 'h1', '--bandwidth', '1MB',
+    const started = await ask('migrate', vm, '--to', 'h1', '--bandwidth', '500KB',
       '--request', 'commanded', '--post-copy', 'never');
     expect(started).toMatchObject({ outcome: 'running', workflowId: 'migrate/spoken/commanded' });
     await stage.untilSent('migrate/spoken/commanded' as Parameters<MoveStage['view']>[0]);
@@ -220,7 +220,7 @@ describeInLab('the command line in the lab', () => {
     await expect.poll(() => run(novacron, ['why', vm]), { timeout: 20_000, interval: 200 })
       .toMatchObject({ code: 0, out: expect.stringMatching(/pause|resume/i) as string });
     expect(await ask('migration', 'resume', vm)).toMatchObject({ done: ['resume'] });
-    expect(await ask('migration', 'set', vm, '--bandwidth', '2MB', '--downtime-budget', '200ms'))
+    expect(await ask('migration', 'set', vm, '--bandwidth', '600KB', '--downtime-budget', '200ms'))
       .toMatchObject({ done: ['set-bandwidth', 'set-downtime-budget'],
         status: { policy: { downtimeBudgetMs: 200 } } });
     expect(await ask('migration', 'show', vm)).toMatchObject({ outcome: 'running' });
