@@ -2,7 +2,7 @@
  * `unit` runs beside itself, and so does `workflows`, against Temporal's test servers and no VM;
  * `e2e` has real guests, in a lab of its own for each file; `cluster` is the production profile
  * (`npm run test:cluster`), `long` what takes minutes (`npm run test:long`), `models` TLC over
- * docs/models (`npm run models`).
+ * docs/models (`npm run models`). The gate runs `e2e` and `long-isolated` with no route out.
  */
 import { availableParallelism } from 'node:os';
 import { defineConfig } from 'vitest/config';
@@ -53,8 +53,14 @@ export default defineConfig({
       },
       {
         test: {
-          name: 'long', include: ['test/long/**/*.test.ts'], exclude, fileParallelism: false,
+          name: 'long', include: ['test/long/*.test.ts'], exclude, fileParallelism: false,
           testTimeout: 500_000, hookTimeout: 300_000,
+        },
+      },
+      {
+        test: {
+          name: 'long-isolated', include: ['test/long/isolated/**/*.test.ts'], exclude,
+          fileParallelism: false, testTimeout: 500_000, hookTimeout: 300_000,
         },
       },
     ],

@@ -22,6 +22,10 @@ const withoutVms = /\/(lab-network|gossip)\.test\.ts$/;
 /** The line that a test prints when something it needs is missing. */
 const skipPattern = /\b(?:skipped:|are skipped|is skipped)/i;
 
+/** Projects that run in a network namespace with no route out: SDKs and servers may call home. */
+const isolatedProjects = ['e2e', 'long-isolated'];
+const isolated = ['unshare', '--net', 'sh', '-c', 'ip link set lo up && exec "$@"', '-'];
+
 const run = (command, args, cwd = root) => new Promise((done) => {
   const child = spawn(command, args, {
     cwd, stdio: ['ignore', 'pipe', 'pipe'],
@@ -80,10 +84,12 @@ const cargoTests = async () => {
 const vitest = async (project, filters) => {
   const file = join(reports, `${project}.json`);
   rmSync(file, { force: true });
-  const { code, text } = await run('vitest', [
-    'run', '--project', project, '--passWithNoTests', '--reporter=default', '--reporter=json',
-    `--outputFile.json=${file}`, ...filters,
-  ]);
+  const [command, ...args] = [
+    ...(isolatedProjects.includes(project) ? isolated : []),
+    'vitest', 'run', '--project', project, '--passWithNoTests', '--reporter=default',
+    '--reporter=json', `--outputFile.json=${file}`, ...filters,
+  ];
+  const { code, text } = await run(command, args);
   if (!existsSync(file)) {
     const failures = [`${project}: vitest ended without a report`];
     return { passed: 0, failed: 1, skipped: 0, tests: [], reasons: [], broken: [], failures };
@@ -121,7 +127,10 @@ const generatedFiles = async () => {
 
 const stagesFor = (gate, filters) => {
   if (gate === 'cluster') return [['production profile', () => vitest('cluster', filters)]];
-  if (gate === 'long') return [['long tests', () => vitest('long', filters)]];
+  if (gate === 'long') {
+    return [['long tests', () => vitest('long', filters)],
+      ['isolated long tests', () => vitest('long-isolated', filters)]];
+  }
   if (gate === 'models') return [['models and traces', () => vitest('models', filters)]];
   const endToEnd = async () => {
     const first = await vitest('e2e', filters);

@@ -26,6 +26,8 @@ import { textTable } from '../../lib/table.ts';
 import { loadRequest } from '../bench/measure.ts';
 import { OutsideClient } from '../client/outside-client.ts';
 import { connectLabLedger, connectLabTemporal } from '../compose.ts';
+import { scenarios } from '../scenarios/index.ts';
+import type { Scenario } from '../scenarios/scenario.ts';
 import { closingLines, closingOf, demoFaults } from './closing.ts';
 import { demoAddress, demoVm, prepareGuest } from './guests.ts';
 import { readDemoOptions } from './options.ts';
@@ -190,13 +192,25 @@ async function demo(options: DemoOptions): Promise<boolean> {
   }
 }
 
+async function showScenario(scenario: Scenario, options: DemoOptions): Promise<boolean> {
+  const result = await scenario.run({ options, tell });
+  const rows = Object.entries(result).map(([name, value]) =>
+    [`  ${name}`, typeof value === 'object' ? JSON.stringify(value) : String(value)]);
+  process.stderr.write(['', ...textTable(rows), ''].join('\n'));
+  if (options.json) process.stdout.write(`${JSON.stringify(result)}\n`);
+  return result.outcome === 'completed';
+}
+
 const options = readDemoOptions(process.argv.slice(2));
 try {
   if (process.getuid?.() !== 0) {
     throw new CodedError('input/invalid', 'the demo needs root for network namespaces: use sudo');
   }
+  const scenario = await scenarios[options.scenario]?.();
   if (options.down) await demoDown();
-  else if (!await demo(options)) process.exitCode = 1;
+  else if (!await (scenario ? showScenario(scenario, options) : demo(options))) {
+    process.exitCode = 1;
+  }
 } catch (error) {
   process.stderr.write(`demo: ${(error as Error).message}\n`);
   if (options.json) {

@@ -2,11 +2,13 @@
 import { Command, InvalidArgumentError, Option } from 'commander';
 import { limits } from '../../contracts/limits.ts';
 import { mib } from '../../contracts/units.ts';
-import { finiteOrNull, rate, size } from '../bench/options.ts';
+import { finiteOrNull, milliseconds, rate, size } from '../bench/options.ts';
 import { debianSystemBytes } from '../debian-guest/spec.ts';
+import { scenarios } from '../scenarios/index.ts';
 
 /** What the demo is asked to show. */
 export interface DemoOptions {
+  readonly scenario: string;
   readonly guest: 'small' | 'debian';
   readonly memory: number;
   readonly vcpus: number;
@@ -15,6 +17,9 @@ export interface DemoOptions {
   readonly workingSet: number;
   /** The small guest's data disk (0: data stays in memory), or space added to Debian's disk. */
   readonly disk: number;
+  /** The link between the sites of a scenario, in bytes a second. Null: unlimited. */
+  readonly rate: number | null;
+  readonly rttMs: number;
   readonly down: boolean;
   readonly json: boolean;
 }
@@ -31,6 +36,8 @@ const wholeMebibytes = (least: number) => (text: string): number => {
 export function readDemoOptions(argv: readonly string[]): DemoOptions {
   const program = new Command('demo')
     .description('Live-migrates a VM that runs Redis between two lab hosts on this machine.')
+    .addOption(new Option('--scenario <name>', 'what to show')
+      .choices(['migration', ...Object.keys(scenarios)]).default('migration'))
     .addOption(new Option('--guest <name>', 'small boots a kernel and Redis in seconds; debian is '
       + 'a full system with cloud-init and SSH, built on first use')
       .choices(['small', 'debian']).default('small'))
@@ -49,10 +56,13 @@ export function readDemoOptions(argv: readonly string[]): DemoOptions {
       .argParser(size).default(64 * mib, '64MiB'))
     .option('--disk <size>', 'small guest: size of its data disk, 0 for none (default: 256MiB); '
       + 'debian: space added to its 2 GiB disk (default: 0)', wholeMebibytes(0))
+    .option('--rate <rate>', 'scenarios: rate of the link between sites (default: no limit)', rate)
+    .option('--rtt <time>', 'scenarios: round-trip time of that link (default: 0ms)', milliseconds)
     .option('--down', 'stop the demo and remove its lab', false)
     .option('--json', 'print the result as one JSON object on standard output', false);
   const options = program.parse(argv, { from: 'user' })
-    .opts<Omit<DemoOptions, 'disk'> & { readonly dirtyRate: number; readonly disk?: number }>();
+    .opts<Omit<DemoOptions, 'disk' | 'rate'>
+      & { dirtyRate: number; disk?: number; rate?: number; rtt?: number }>();
   const needed = debianSystemBytes + options.workingSet;
   if (options.guest === 'debian' && options.memory < needed) {
     program.error(`error: the Debian guest needs --memory ${Math.ceil(needed / mib)}MiB or more: `
@@ -60,6 +70,7 @@ export function readDemoOptions(argv: readonly string[]): DemoOptions {
   }
   return {
     ...options, dirtyRate: finiteOrNull(options.dirtyRate),
+    rate: finiteOrNull(options.rate ?? Infinity), rttMs: options.rtt ?? 0,
     disk: options.disk ?? (options.guest === 'debian' ? 0 : 256 * mib),
   };
 }

@@ -1,0 +1,6 @@
+/** The scenarios of `novacron demo --scenario`, each loaded on use. */
+import type { Scenario } from './scenario.ts';
+
+/** By name; `migration`, the default, is the demo itself. */
+export const scenarios: Readonly<Record<string, () => Promise<Scenario>>> = {
+};
