@@ -6,6 +6,7 @@ import type { RemoteTarget } from './migration/remote-target.ts';
 import type {
   HostName, Identity, Incarnation, MigrationId, SiteVm, VmName,
 } from './identity.ts';
+import type { HostSettings, SettingsPatch } from './rollout/settings.ts';
 import type { HostFacts, VmSpec } from './runner.ts';
 
 /** The record that source (Quiesced) and target (Ready) sign. Commit requires equal records. */
@@ -169,6 +170,11 @@ export type LedgerEvent =
   | ({ readonly kind: 'renew' } & OfEpoch)
   | { readonly kind: 'join-host'; readonly facts: HostFacts; readonly publicKeyPem: string }
   | { readonly kind: 'cordon-host'; readonly host: HostName; readonly cordoned: boolean }
+  /** Changes a host's settings, provided that they include `expect`. */
+  | {
+      readonly kind: 'configure-host'; readonly host: HostName; readonly set: SettingsPatch;
+      readonly expect?: SettingsPatch;
+    }
   /** Retires a host that no VM needs. It cannot join again until it is readmitted. */
   | { readonly kind: 'remove-host'; readonly host: HostName }
   | { readonly kind: 'readmit-host'; readonly host: HostName };
@@ -182,6 +188,8 @@ export interface HostEntry {
   /** Ed25519 public key (SPKI PEM) that checks this host's records. */
   readonly publicKeyPem: string;
   readonly cordoned: boolean;
+  /** Absent when there are none. */
+  readonly settings?: HostSettings | undefined;
   /** Set on the tombstone of a removed host, which `listHosts` omits. */
   readonly removedAtMs?: number | undefined;
   readonly joinedAtMs: number;
@@ -218,6 +226,8 @@ export interface Acceptance {
   readonly leaseTtlMs?: number;
   /** For a cross-site Quiesced: this site's signature for the target site. */
   readonly evidence?: string;
+  /** For a join, which is also the heartbeat: the host's settings, if it has any. */
+  readonly settings?: HostSettings;
 }
 export type Verdict = Acceptance | Refusal;
 

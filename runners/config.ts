@@ -14,6 +14,7 @@ import {
 import { addProblem } from '../contracts/input/problems.ts';
 import { limits, timing } from '../contracts/limits.ts';
 import { rdmaChoices } from '../contracts/migration/rdma.ts';
+import { switchNames } from '../contracts/rollout/flags.ts';
 import { temporalTarget } from '../client/temporal/connection.ts';
 import { readConfigFile } from '../lib/input-file.ts';
 import { nativeProgram } from '../lib/installation.ts';
@@ -165,10 +166,7 @@ const hostFields = z.strictObject({
    * Kill switches: optimisations that migrations from this host do not use. Each costs time or
    * bytes, never correctness.
    */
-  switchedOff: z.array(z.enum([
-    'encoding', 'prefixes', 'packed-disks', 'short-lists', 'filler', 'bundles', 'quic',
-    'stream-engine', 'renewable-disks', 'list-filler',
-  ])).default([]),
+  switchedOff: z.array(z.enum(switchNames)).default([]),
   /** Whether this host exchanges liveness and capacity with others, by UDP on the `peer` port. */
   gossip: z.boolean().default(false),
   /** First of 1000 uids for QEMU processes, one per VM. Keep them out of /etc/subuid's ranges. */

@@ -4,6 +4,7 @@ import type { Logger } from 'pino';
 import type { GossipedHost } from '../../contracts/host-capacity.ts';
 import type { HostName, VmName } from '../../contracts/identity.ts';
 import type { Ledger } from '../../contracts/ownership.ts';
+import type { Switch } from '../../contracts/rollout/flags.ts';
 import type { HostFacts } from '../../contracts/runner.ts';
 import type { RevocationList } from '../../lib/pki/revocation.ts';
 import type { HostConfig } from '../config.ts';
@@ -14,12 +15,16 @@ import type { QemuOffer } from '../hypervisor/qemu-offer.ts';
 import type { BaseImages } from './baselines/base-images.ts';
 import type { BaselineStore } from './baselines/baseline-store.ts';
 import type { MigrationNote, MigrationWorld, VmGates } from './migration/ports.ts';
+import type { SettingsStore } from './rollout/settings-store.ts';
 import type { MemoryAdmission } from './vm/memory-admission.ts';
 
 export interface HostContext {
   readonly config: HostConfig;
   readonly host: HostName;
   readonly facts: HostFacts;
+  readonly settings: SettingsStore;
+  /** The optimisations that host.json or a flag turns off now. */
+  readonly switchedOff: () => readonly Switch[];
   readonly hypervisor: Hypervisor;
   readonly offer: QemuOffer;
   readonly memory: MemoryAdmission;

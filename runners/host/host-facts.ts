@@ -6,6 +6,7 @@ import { cloudInitNetworkFeature } from '../../contracts/input/vm-defaults.ts';
 import type { HostFacts } from '../../contracts/runner.ts';
 import { offlineFeature } from '../../contracts/migration/offline.ts';
 import { quicFeature } from '../../contracts/migration/transport.ts';
+import { settingsFeature } from '../../contracts/rollout/settings.ts';
 import type { HostConfig } from '../config.ts';
 import { listMachineTypes, type QemuBinary } from '../hypervisor/qemu-binary.ts';
 import type { QemuOffer } from '../hypervisor/qemu-offer.ts';
@@ -44,7 +45,7 @@ export async function gatherFacts(options: {
     features: [
       ...(obstacle === null ? ['direct-engine'] : []), ...(config.gossip ? [gossipFeature] : []),
       ...(config.switchedOff.includes('quic') ? [] : [quicFeature]), cloudInitNetworkFeature,
-      offlineFeature,
+      offlineFeature, settingsFeature,
     ],
   };
 }

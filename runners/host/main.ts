@@ -21,6 +21,7 @@ import {
 } from '../../contracts/identity.ts';
 import { timing } from '../../contracts/limits.ts';
 import type { Ledger, LedgerEvent } from '../../contracts/ownership.ts';
+import { switchedOffBy } from '../../contracts/rollout/flags.ts';
 import { followRevocations } from '../../client/ledger/revocation-feed.ts';
 import { openRevocationList, type RevocationList } from '../../lib/pki/revocation.ts';
 import { checkTemporal, workerDataConverter } from '../../client/temporal/connection.ts';
@@ -65,6 +66,7 @@ import { offlineProtocol } from './offline/file-link.ts';
 import { operationsWithFaultPoints } from './fault-injection/ports-with-fault-points.ts';
 import type { MigrationNote } from './migration/ports.ts';
 import { HostGates, type HostGatesOptions } from './fencing/vm-gates.ts';
+import { SettingsStore } from './rollout/settings-store.ts';
 import { MemoryAdmission } from './vm/memory-admission.ts';
 
 /** Activities that are asked to end get this long; sessions do not need it, they are re-joined. */
@@ -254,9 +256,11 @@ async function openContext(
   const { facts, ...resources } = await openResources(
     { config, qemu, log, peerPort: peers.port, lanePort: lanes.port });
   const signingKey = createPrivateKey(await readFile(config.tls.keyPath));
+  const settings = await SettingsStore.open(config.stateDir, log);
   const context: HostContext = {
     config, host, facts, hypervisor, ledger, engine, lanes, revoked, signingKey, log,
-    ...resources, points: new FaultPoints(),
+    ...resources, points: new FaultPoints(), settings,
+    switchedOff: () => [...config.switchedOff, ...switchedOffBy(settings.current)],
     world: {
       host, ledger, nowMs,
       sign: (record) => signTransferRecord(record, signingKey),
@@ -291,7 +295,7 @@ async function joinLedger(context: HostContext, event: LedgerEvent): Promise<voi
   for (;;) {
     try {
       const [verdict] = await context.ledger.propose([event]);
-      if (verdict?.accepted === true) return;
+      if (verdict?.accepted === true) return context.settings.take(verdict.settings);
       throw new CodedError(verdict?.code ?? 'ownership/refused', verdict?.reason ?? 'no verdict');
     } catch (error) {
       if (!(error instanceof CodedError && error.code === 'ownership/unreachable')) throw error;
@@ -315,8 +319,11 @@ async function joinedRunner(
   return runner;
 }
 
-function sendHeartbeat({ ledger, log }: HostContext, event: LedgerEvent, runner: HostRunner): void {
+function sendHeartbeat(
+  { ledger, settings, log }: HostContext, event: LedgerEvent, runner: HostRunner,
+): void {
   ledger.propose([event]).then(async ([verdict]) => {
+    if (verdict?.accepted === true) settings.take(verdict.settings);
     if (verdict?.accepted !== false || verdict.code !== 'host/removed') return;
     await runner.leave(verdict.reason);
   }).catch((error: unknown) => {

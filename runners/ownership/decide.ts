@@ -8,7 +8,7 @@ import type { Circumstances, Decision, VmCase } from './decision.ts';
 import { isElsewhere, isGone, refused } from './decision.ts';
 import { decideArrival, decideGiven, isOfArrival } from './cross-site-events.ts';
 import {
-  decideCordonHost, decideJoinHost, decideReadmitHost, decideRemoveHost,
+  decideConfigureHost, decideCordonHost, decideJoinHost, decideReadmitHost, decideRemoveHost,
 } from './host-events.ts';
 import {
   decideAbort, decideCommit, decideDeclined, decidePrepare, decideRevert, decideSettle,
@@ -31,6 +31,7 @@ export function decide(
   switch (event.kind) {
     case 'join-host': return decideJoinHost(view, event, circumstances);
     case 'cordon-host': return decideCordonHost(view, event, circumstances);
+    case 'configure-host': return decideConfigureHost(view, event, circumstances);
     case 'remove-host': return decideRemoveHost(view, event, circumstances);
     case 'readmit-host': return decideReadmitHost(view, event, circumstances);
     case 'create': return decideCreate(view, event, circumstances);

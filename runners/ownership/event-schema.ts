@@ -12,6 +12,7 @@ import type {
 import { siteEpochMax } from '../../contracts/epoch.ts';
 import { limits } from '../../contracts/limits.ts';
 import type { LedgerEvent } from '../../contracts/ownership.ts';
+import { settingsPatch } from '../../contracts/rollout/settings.ts';
 import { hostFacts, vmSpec } from '../../contracts/runner.ts';
 import { ledgerBounds } from './state.ts';
 
@@ -87,6 +88,10 @@ const ledgerEvent = z.discriminatedUnion('kind', [
     kind: z.literal('join-host'), facts: hostFacts, publicKeyPem: z.string().max(2_048),
   }),
   z.strictObject({ kind: z.literal('cordon-host'), host, cordoned: z.boolean() }),
+  z.strictObject({
+    kind: z.literal('configure-host'), host, set: settingsPatch,
+    expect: settingsPatch.exactOptional(),
+  }),
   z.strictObject({ kind: z.literal('remove-host'), host }),
   z.strictObject({ kind: z.literal('readmit-host'), host }),
 ]);

@@ -1,7 +1,11 @@
-/** Rules of the ledger's list of hosts: join, cordon, remove and readmit. */
+/** Rules of the ledger's list of hosts: join, cordon, configure, remove and readmit. */
 import type { HostName } from '../../contracts/identity.ts';
 import { isHostName } from '../../contracts/identity.ts';
 import type { HostEntry, LedgerEvent, VmEntry } from '../../contracts/ownership.ts';
+import { commonFlags } from '../../contracts/rollout/flags.ts';
+import {
+  hasSettings, inversePatch, patchedSettings, settingCountMax, type HostSettings,
+} from '../../contracts/rollout/settings.ts';
 import { outlivesItsHost } from '../../contracts/runner.ts';
 import type { Circumstances, Decision } from './decision.ts';
 import { decided, isGone, proposingHost, refused, repeated, wrongRole } from './decision.ts';
@@ -11,9 +15,18 @@ import { ledgerBounds } from './state.ts';
 
 type Of<K extends LedgerEvent['kind']> = Extract<LedgerEvent, { readonly kind: K }>;
 
+const unlessEmpty = (settings: HostSettings): HostSettings | undefined =>
+  (Object.keys(settings).length === 0 ? undefined : settings);
+
+const settingsOfNewHost = (view: LedgerView): HostSettings | undefined =>
+  unlessEmpty(commonFlags(view.activeHosts().map(({ settings = {} }) => settings)));
+
+const withSettings = ({ verdict, change }: Decision, { settings }: HostEntry): Decision =>
+  ({ verdict: verdict.accepted && settings ? { ...verdict, settings } : verdict, change });
+
 /**
  * Registers a host, proposed by itself or an operator. A repeated join updates its facts and its
- * certificate's key.
+ * certificate's key. The verdict carries the host's settings.
  */
 export function decideJoinHost(
   view: LedgerView, event: Of<'join-host'>, { proposer, now, checks }: Circumstances,
@@ -35,16 +48,43 @@ export function decideJoinHost(
   const old = view.host(facts.name);
   const same = old !== undefined && old.publicKeyPem === publicKeyPem
     && canonicalJson(old.facts) === canonicalJson(facts);
-  if (same) return repeated(view, undefined);
+  if (same) return withSettings(repeated(view, undefined), old);
   if (old === undefined && view.hostCount >= ledgerBounds.hostCountMax) {
     const { hostCountMax } = ledgerBounds;
     return refused(undefined, 'ownership/refused', `${hostCountMax} hosts have joined`);
   }
+  const settings = old === undefined ? settingsOfNewHost(view) : old.settings;
   const host: HostEntry = {
     version: 1, facts, publicKeyPem, cordoned: old?.cordoned ?? false,
+    ...(settings && { settings }),
     joinedAtMs: old?.joinedAtMs ?? now.wallMs, changedAtMs: now.wallMs,
   };
-  return decided(view, undefined, { host });
+  return withSettings(decided(view, undefined, { host }), host);
+}
+
+/** A compare-and-set on a host's settings. */
+export function decideConfigureHost(
+  view: LedgerView, event: Of<'configure-host'>, { proposer, now }: Circumstances,
+): Decision {
+  if (proposer.role !== 'operator' && proposer.role !== 'control') {
+    return wrongRole(undefined, proposer, event, 'control or an operator');
+  }
+  const old = view.host(event.host);
+  if (old === undefined) return refused(undefined, 'host/unknown', event.host);
+  const { set, expect = {} } = event;
+  const before = old.settings ?? {};
+  if (hasSettings(before, set)) return repeated(view, undefined);
+  if (!hasSettings(before, expect)) {
+    return refused(undefined, 'ownership/refused',
+      `${event.host} has the settings ${JSON.stringify(inversePatch(before, expect))}`);
+  }
+  const settings = patchedSettings(before, set);
+  if (Object.keys(settings).length > settingCountMax) {
+    return refused(undefined, 'input/invalid', `a host has at most ${settingCountMax} settings`);
+  }
+  return decided(view, undefined, {
+    host: { ...old, settings: unlessEmpty(settings), changedAtMs: now.wallMs },
+  });
 }
 
 /** A cordoned host takes no new VM; those it has stay, and may leave. */
@@ -113,6 +153,8 @@ export function decideReadmitHost(
   const old = view.removedHost(event.host);
   if (old === undefined) return refused(undefined, 'host/unknown', event.host);
   return decided(view, undefined, {
-    host: { ...old, removedAtMs: undefined, changedAtMs: now.wallMs },
+    host: {
+      ...old, removedAtMs: undefined, settings: settingsOfNewHost(view), changedAtMs: now.wallMs,
+    },
   });
 }

@@ -72,6 +72,8 @@ export interface LedgerView {
   /** Undefined for a removed host too. */
   host(name: HostName): HostEntry | undefined;
   removedHost(name: HostName): HostEntry | undefined;
+  /** The hosts that have joined and were not removed. */
+  activeHosts(): readonly HostEntry[];
   ended(migration: MigrationId): MigrationRecord | undefined;
   /** Steady-clock time of the last renewal of the owner's lease. */
   leaseRenewedAtMs(vm: VmName): number;
@@ -165,7 +167,6 @@ export class LedgerState implements LedgerView {
   removedHost(name: HostName): HostEntry | undefined {
     return ifRemoved(this.hosts.get(name));
   }
-  /** The hosts that have joined and were not removed. */
   activeHosts(): readonly HostEntry[] {
     return [...this.hosts.values()].filter(unlessRemoved);
   }
@@ -272,6 +273,9 @@ export class PendingState implements LedgerView {
   }
   removedHost(name: HostName): HostEntry | undefined {
     return ifRemoved(this.hosts.get(name) ?? this.base.hosts.get(name));
+  }
+  activeHosts(): readonly HostEntry[] {
+    return [...new Map([...this.base.hosts, ...this.hosts]).values()].filter(unlessRemoved);
   }
   ended(migration: MigrationId): MigrationRecord | undefined {
     return this.moves.get(migration) ?? this.base.ended(migration);

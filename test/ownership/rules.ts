@@ -726,6 +726,24 @@ export const rules: Readonly<Record<string, (decide: Decide) => void>> = {
     bench.repeat(joinHost(hostB), b);
     bench.no(prepare(), control, 'host/cordoned');
   },
+  'hosts: settings change by compare-and-set, and a new host gets the flags that all share': (decide) => {
+    const bench = created(decide);
+    const configure = (host: typeof hostA, set: Record<string, string | null>, expect = {}): LedgerEvent =>
+      ({ kind: 'configure-host', host, set, expect });
+    const settings = { 'flag.quic': 'off', 'flag.filler': 'off', 'rollout': 'one' };
+    bench.no(configure(hostA, settings), a, 'ownership/role');
+    bench.no(configure(hostName('nowhere'), settings), operator, 'host/unknown');
+    bench.yes(configure(hostA, settings, { rollout: null }), control);
+    bench.repeat(configure(hostA, settings, { rollout: null }), control);
+    bench.no(configure(hostA, { rollout: 'two' }, { rollout: null }), control, 'ownership/refused');
+    bench.yes({ ...joinHost(hostA), publicKeyPem: hostKey('other').publicKeyPem } as LedgerEvent, a);
+    assert.deepEqual(bench.state.host(hostA)?.settings, settings);
+    for (const { facts } of bench.state.activeHosts().slice(1)) {
+      bench.yes(configure(hostName(facts.name), { 'flag.quic': 'off', 'rollout': 'one' }), operator);
+    }
+    bench.yes(joinHost(hostName('late')), operator);
+    assert.deepEqual(bench.state.host(hostName('late'))?.settings, { 'flag.quic': 'off' });
+  },
   'hosts: a host joins as itself, with an Ed25519 key': (decide) => {
     const bench = created(decide);
     bench.repeat(joinHost(hostA), a);

@@ -67,6 +67,7 @@ describe('a target whose move is over', () => {
         host: h2, note: nothing, sleep: nothing, nowMs: () => 0,
         ledger: { readVm: async () => entry, migrationEnd: async () => end },
       },
+      switchedOff: () => [],
     } as unknown as HostContext;
     const turns = new VmMutex();
     moves = new IncomingMigrations(context, turns, new VmOperations(context, turns));

@@ -85,11 +85,12 @@ export class IncomingMigrations {
       if (choice.engine === null) throw new CodedError(choice.code, choice.detail);
       const input = { ...asked, policy: policyFor(choice.engine, asked.policy) };
       const { config, lanes, facts, baseImages } = this.#context;
+      const switchedOff = this.#context.switchedOff();
       const endpointOf = (session: string): TargetEndpoint => ({
         peerAddress: advertisedPeerAddress(config, facts.migrationAddress),
         peerPort: facts.peerPort,
         laneAddress: facts.migrationAddress, lanePort: lanes.port, session,
-        quic: facts.features.includes(quicFeature),
+        quic: facts.features.includes(quicFeature) && !switchedOff.includes('quic'),
         ...(choice.engine === 'stream' ? { streamReason: choice.reason } : {}),
       });
       const known = this.#moves.get(input.vm);
@@ -105,7 +106,9 @@ export class IncomingMigrations {
         throw new CodedError('migration/cancelled', `${input.migration} is not open in the ledger`);
       }
       await this.#forget(input.vm);
-      const images = await baseImages.find(entry.spec, runningLocalDisks(input.running));
+      const disks = runningLocalDisks(input.running);
+      const images = switchedOff.includes('state-sync')
+        ? disks.map(() => null) : await baseImages.find(entry.spec, disks);
       if (await isLeft(this.#context, input)) {
         try {
           await this.#make(input, images, await adoptLeft(this.#context, input.vm));
@@ -151,7 +154,9 @@ export class IncomingMigrations {
         disks: disks.map((exportName) => ({ nbdSocket: paths.nbdSocket, exportName })),
         postCopyAllowed: policy.postCopy !== 'never',
         balloon: running.balloon, baseImages,
-        adopted: isFilled, pageGroup: await findPageGroup(this.#context, running, baseImages),
+        adopted: isFilled,
+        pageGroup: this.#context.switchedOff().includes('state-sync')
+          ? null : await findPageGroup(this.#context, running, baseImages),
         rdma: policy.rdma === true ? config.rdma : null,
         exactness, planted: await injectedFault(config.holdDirectory, vm, 'target'),
       });

@@ -38,6 +38,7 @@ function hostWith(options: { kept: boolean; startsWithBaseline?: boolean }) {
         return {};
       },
     },
+    switchedOff: () => [],
   } as unknown as HostContext;
   return { context, wishes };
 }

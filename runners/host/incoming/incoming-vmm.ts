@@ -38,7 +38,10 @@ export async function withNewVmm(
     const incarnation = newIncarnation();
     const launch = (): Promise<VmMonitor> => hypervisor.createTarget({
       running, incarnation, epoch, cpuFlagsOff, fetchBootFile: bootFileFetcher(context, running),
-      fill: async (ground) => { isFilled = await baselines.restore(ground, running); },
+      fill: async (ground) => {
+        if (context.switchedOff().includes('state-sync')) await baselines.clear(vm);
+        isFilled = await baselines.restore(ground, running);
+      },
     });
     const monitor = await memory.admit({ vm, memoryBytes, isArrival: true }, launch);
     await prepare({ monitor, incarnation, isFilled, isArmed: false });

@@ -42,6 +42,7 @@ function hostWith(entry: VmEntry, stage: MigrationNote['stage']) {
       host: h1, ledger: { readVm: async () => entry },
       note: async (_vm: unknown, next: MigrationNote | null) => { note = next; },
     },
+    switchedOff: () => [],
   } as unknown as HostContext;
   const turns = new VmMutex();
   const moves = new OutgoingMigrations(context, turns, new VmOperations(context, turns));

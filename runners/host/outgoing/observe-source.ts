@@ -12,7 +12,8 @@ const blockBytes = 512;
 
 /** Failures: those of Hypervisor.inspect. */
 export async function observeSource(
-  { hypervisor, config }: Pick<HostContext, 'hypervisor' | 'config'>, vm: VmName,
+  { hypervisor, config, switchedOff }: Pick<HostContext, 'hypervisor' | 'config' | 'switchedOff'>,
+  vm: VmName,
 ): Promise<RunningVm> {
   const running = await hypervisor.describe(vm);
   const { memoryPath } = await hypervisor.identity(vm);
@@ -20,7 +21,7 @@ export async function observeSource(
   return withHostObstacles(running, {
     kernelObstacle: await kernelObstacle(),
     accelerator: config.accelerator,
-    isStreamOff: config.switchedOff.includes('stream-engine'),
+    isStreamOff: switchedOff().includes('stream-engine'),
     holeBytes: running.memoryBytes - (file?.blocks ?? 0) * blockBytes,
     memoryFreeBytes: await memoryFreeBytes(config.memoryDir),
   });

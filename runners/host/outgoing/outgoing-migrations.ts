@@ -343,7 +343,7 @@ export class OutgoingMigrations {
       exactness: policy.exactness ?? defaultVerification, pathMode: policy.pathMode ?? null,
       planted: await injectedFault(config.holdDirectory, vm, 'source'),
     });
-    session.setEncoding(config.switchedOff.includes('encoding') ? 'none' : 'auto');
+    session.setEncoding(route.switchedOff.includes('encoding') ? 'none' : 'auto');
     if (policy.sharePercent !== undefined) session.setShare(policy.sharePercent);
     const moveLog = log.child({ vm, migration });
     const { incarnation, vmmPid } = running;

@@ -50,7 +50,7 @@ class Stand {
 
   constructor(host: HostName) {
     const context = {
-      host, config: { tls: {}, switchedOff: [] }, revoked: { revokedSerials: () => [] },
+      host, config: { tls: {} }, switchedOff: () => [], revoked: { revokedSerials: () => [] },
       log: pino({ level: 'silent' }),
       hypervisor: {
         identity: async () => ({

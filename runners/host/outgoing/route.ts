@@ -9,6 +9,7 @@ import { connect } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { CodedError } from '../../../contracts/failures.ts';
 import { identityUri, type HostName } from '../../../contracts/identity.ts';
+import type { Switch } from '../../../contracts/rollout/flags.ts';
 import type { HostFacts } from '../../../contracts/runner.ts';
 import { quicFeature } from '../../../contracts/migration/transport.ts';
 import type {
@@ -31,7 +32,8 @@ const lookCountMax = 16;
 /** A comparison holds so long for further attempts and moves to the same host, ms. */
 const comparisonMsMax = 10 * 60_000;
 
-export type RouteContext = Pick<HostContext, 'config' | 'engine' | 'revoked' | 'world' | 'log'>;
+export type RouteContext = Pick<
+  HostContext, 'config' | 'engine' | 'revoked' | 'world' | 'log' | 'switchedOff'>;
 /** The last comparison of the transports to each host. */
 export type Comparisons = Map<HostName, { report: TransportReport; atMs: number }>;
 type LaneEndpoint = Pick<TargetEndpoint, 'laneAddress' | 'lanePort' | 'quic'>;
@@ -70,6 +72,8 @@ async function endWithDiskLane({ move, session }: Attempt, link: PeerLink): Prom
 }
 
 export class Route {
+  /** Read once, so that a changed flag takes effect with the next attempt. */
+  readonly switchedOff: readonly Switch[];
   readonly #context: RouteContext;
   readonly #target: HostName;
   readonly #wanted: Transport | undefined;
@@ -83,6 +87,7 @@ export class Route {
     readonly wanted?: Transport | undefined; readonly comparisons?: Comparisons;
   }) {
     this.#context = context;
+    this.switchedOff = context.switchedOff();
     this.#target = target;
     this.#endpoint = endpoint;
     this.#wanted = wanted;
@@ -90,7 +95,8 @@ export class Route {
     if (wanted !== 'quic' || this.#hasQuic) return;
     throw new CodedError('input/invalid',
       `${endpoint.quic === true ? context.config.name : target} has QUIC switched off, or a `
-      + 'runner too old for it: omit --transport quic, or see "switchedOff" in host.json');
+      + 'runner too old for it: omit --transport quic, or see `novacron flag list` and '
+      + '"switchedOff" in host.json');
   }
 
   /** The route for lanes by the last chosen transport; TCP before the first choice. */
@@ -99,7 +105,7 @@ export class Route {
     const { laneAddress: address, lanePort: port } = this.#endpoint;
     return {
       target: { address, port, identity: identityUri({ role: 'host', name: this.#target }) },
-      transport, bundles: !config.switchedOff.includes('bundles'),
+      transport, bundles: !this.switchedOff.includes('bundles'),
       tls: { ...config.tls, revokedSerials: revoked.revokedSerials() },
     };
   }
@@ -140,7 +146,7 @@ export class Route {
       return await openPeerLink({
         address: peer.peerAddress, port: peer.peerPort, host: this.#target,
         ...(this.#report.name === 'tcp' ? {} : { tunnel: () => engine.openTunnel(this.lanes()) }),
-      }, { material: config.tls, revoked }, hello, config.switchedOff);
+      }, { material: config.tls, revoked }, hello, this.switchedOff);
     } catch (error) {
       const now = (await this.#locate()).laneAddress;
       if (now === laneAddress) throw error;
@@ -213,7 +219,7 @@ export class Route {
   };
 
   get #hasQuic(): boolean {
-    return this.#endpoint.quic === true && !this.#context.config.switchedOff.includes('quic');
+    return this.#endpoint.quic === true && !this.switchedOff.includes('quic');
   }
 
   get #measured(): TransportReport | null {
