@@ -64,6 +64,7 @@ function lazyBackend(places: ConfigPlaces): Backend {
   return {
     config: async () => (await get()).config(),
     workflows: async () => (await get()).workflows(),
+    temporal: async () => (await get()).temporal(),
     schedules: async () => (await get()).schedules(),
     ledger: async () => (await get()).ledger(),
     keeping: async () => (await get()).keeping(),

@@ -2,7 +2,8 @@
  * Ports to Temporal (migrations, life cycle) and the ledger (ownership). `connected-backend.ts`
  * implements them; tests supply their own.
  */
-import type { EvacuateHostInput, EvacuationCommand, EvacuationStatus,
+import type { Client } from '@temporalio/client';
+import type { EvacuateHostInput, EvacuationCommand, EvacuationOutcome, EvacuationStatus,
 } from '../contracts/evacuation.ts';
 import type { CheckProgress } from '../contracts/migration/verification.ts';
 import type { GossipViewInput, GossipView } from '../contracts/gossip-view.ts';
@@ -66,9 +67,9 @@ export interface Workflows {
   }): Promise<MigrationStatus>;
   /** Waits for the end. `signal` ends the long poll. */
   outcomeOf(migration: MigrationId, signal: AbortSignal): Promise<MigrationOutcome>;
-  /** `joined` is true if the same request was already running. */
+  /** `joined` is true if the same request was running, or has emptied the host (`recorded`). */
   startEvacuation(input: EvacuateHostInput): Promise<{
-    readonly runId: string | null; readonly joined: boolean;
+    readonly runId: string | null; readonly joined: boolean; readonly recorded?: EvacuationOutcome;
   }>;
   viewEvacuation(host: HostName): Promise<EvacuationView>;
   commandEvacuation(input: {
@@ -107,6 +108,8 @@ export type LedgerView = Pick<Ledger,
 export interface Backend {
   config(): Promise<OperatorConfig>;
   workflows(): Promise<Workflows>;
+  /** Temporal's client. Load modules that use its SDK with `import()`, so the CLI starts fast. */
+  temporal(): Promise<Client>;
   schedules(): Promise<ScheduleStore>;
   ledger(): Promise<LedgerView>;
   /** Ledger membership operations, on a connection that survives a change of leader. */

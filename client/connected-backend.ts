@@ -104,8 +104,8 @@ function workflowsOf(client: Client, config: OperatorConfig): Workflows {
     commandMigration: ({ migration, command }) => ofWorker({ client, migration,
       ask: () => commandMigration(client, migration, command) }),
     startEvacuation: async (input) => {
-      const { handle, joined } = await startEvacuation(client, input);
-      return { runId: (await handle.describe()).runId, joined };
+      const { handle, ...started } = await startEvacuation(client, input);
+      return { runId: (await handle.describe()).runId, ...started };
     },
     viewEvacuation: (host) => ofWorker({ client, migration: evacuationId(host),
       ask: () => viewEvacuation(client, host) }),
@@ -206,7 +206,7 @@ export function connectedBackend(places: ConfigPlaces): Backend {
     workflows: async () => withCodedErrors(workflowsOf(await temporal.get(), configuration())),
     schedules: async () =>
       withCodedErrors(scheduleStoreOf(await temporal.get(), configuration().temporal.uiUrl)),
-    ledger: ledger.get, keeping: keeping.get, site: site.get,
+    temporal: temporal.get, ledger: ledger.get, keeping: keeping.get, site: site.get,
     close: async () => {
       await Promise.all([site, keeping, ledger, temporal].map((one) => one.close()));
     },

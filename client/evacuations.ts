@@ -46,7 +46,7 @@ export interface EvacuateOptions extends PolicyOptions, EvacuationSettings {
   readonly first?: string | readonly string[] | undefined;
   /** Hours (UTC) in which migrations may start, such as "22:00-06:00". */
   readonly window?: string | undefined;
-  /** Request id. Repeating it joins the running evacuation. Default: a new one. */
+  /** Request id; default: a new one. A repeat joins the evacuation, or returns its success. */
   readonly request?: string | undefined;
 }
 
@@ -74,7 +74,7 @@ export interface Evacuation {
 export interface StartedEvacuation extends Evacuation {
   readonly runId: string | null;
   readonly request: string;
-  /** True if the same request was already running. */
+  /** True if the same request was already running or has completed. */
   readonly joined: boolean;
 }
 
@@ -178,8 +178,12 @@ async function submit(
   const request = readRequestId({ text: options.request, world: context.world });
   const policy = evacuationPolicyOf(options, context.optionName);
   const workflows = await context.backend.workflows();
-  const started = await workflows.startEvacuation({ version: 1, host, request, policy });
-  return { ...await evacuationOf(context, host, started.runId), ...started, request };
+  const { recorded, ...started } =
+    await workflows.startEvacuation({ version: 1, host, request, policy });
+  const evacuation = { ...await evacuationOf(context, host, started.runId), ...started, request };
+  // The host's latest evacuation may be another one by now.
+  return recorded === undefined ? evacuation
+    : { ...evacuation, preflight: async () => recorded, wait: async () => recorded };
 }
 
 export const evacuationsOf = (context: ClientContext): Evacuations => ({

@@ -2,7 +2,8 @@
  * Client for evacuations: start or join, command, view and wait. A host has one at a time; the same
  * request joins it, and another is refused.
  */
-import type { Client } from '@temporalio/client';
+import { WorkflowNotFoundError } from '@temporalio/client';
+import type { Client, WorkflowExecutionInfo } from '@temporalio/client';
 import { evacuateHostType, evacuationMessages } from '../../contracts/evacuation.ts';
 import type {
   EvacuateHostInput, EvacuationCommand, EvacuationOutcome, EvacuationStatus,
@@ -17,7 +18,10 @@ import { viewMigration } from './migration.ts';
 import { codedError, keywords, outcomeHandle, startRun } from './runs.ts';
 import type { OutcomeHandle } from './runs.ts';
 
+const grpcUnimplemented = 12;
+
 type EvacuationHandle = OutcomeHandle<EvacuationOutcome>;
+type Run = Pick<WorkflowExecutionInfo, 'workflowId' | 'runId' | 'memo' | 'status'>;
 
 /** Like `codedError`, but a missing workflow is evacuation/unknown. */
 function evacuationError(error: unknown, host: HostName): unknown {
@@ -26,21 +30,56 @@ function evacuationError(error: unknown, host: HostName): unknown {
     ? new CodedError('evacuation/unknown', host, error) : coded;
 }
 
+/** The host's evacuations that Temporal still has, newest first. */
+async function* runsOf(client: Client, workflowId: string): AsyncIterable<Run> {
+  try {
+    // The list may not have the latest run yet.
+    yield await client.workflow.getHandle(workflowId).describe();
+    yield* client.workflow.list({ query: `WorkflowId = ${JSON.stringify(workflowId)}` });
+  } catch (error) {
+    const { code } = (error as { cause?: { code?: unknown } }).cause ?? {};
+    if (error instanceof WorkflowNotFoundError || code === grpcUnimplemented) return;
+    throw codedError(error, workflowId);
+  }
+}
+
+/** A request that was started, joined, or found to have emptied its host earlier. */
+export interface EvacuationStart {
+  readonly handle: EvacuationHandle;
+  readonly joined: boolean;
+  readonly recorded?: EvacuationOutcome;
+}
+
+async function completedBefore(
+  client: Client, { host, request }: EvacuateHostInput,
+): Promise<EvacuationStart | null> {
+  for await (const { workflowId, runId, memo, status } of runsOf(client, evacuationId(host))) {
+    if (memo?.['request'] !== request || status.name !== 'COMPLETED') continue;
+    const handle: EvacuationHandle = outcomeHandle(client, workflowId, runId);
+    const recorded = await handle.result();
+    if (recorded.kind === 'completed') return { handle, joined: true, recorded };
+  }
+  return null;
+}
+
 /**
- * Starts the evacuation, or joins the same running request. After its end the same request reads
- * the host's VMs again. Failures: evacuation/open with the running request, input/invalid.
+ * Starts the evacuation, or joins the same request. A request that emptied its host starts nothing
+ * again; one that left VMs there continues with them. Failures: evacuation/open with the running
+ * request, input/invalid.
  */
 export async function startEvacuation(
   client: Client, input: EvacuateHostInput,
-): Promise<{ readonly handle: EvacuationHandle; readonly joined: boolean }> {
+): Promise<EvacuationStart> {
   const { host, request } = input;
   const workflowId = evacuationId(host);
   if (request.length > evacuationRequestLengthMax) {
     throw new CodedError('input/invalid',
       `the request id of an evacuation has at most ${evacuationRequestLengthMax} characters`);
   }
+  const earlier = await completedBefore(client, input);
+  if (earlier !== null) return earlier;
   const started = await startRun<EvacuationOutcome>(client, {
-    type: evacuateHostType, input, workflowId, staticSummary: `evacuate ${host}`,
+    type: evacuateHostType, input, workflowId, staticSummary: `evacuate ${host}`, memo: { request },
     workflowIdConflictPolicy: 'FAIL', workflowIdReusePolicy: 'ALLOW_DUPLICATE',
     typedSearchAttributes: keywords({ source: host, outcome: 'running' }),
   });

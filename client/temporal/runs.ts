@@ -23,7 +23,8 @@ const [grpcInvalidArgument, grpcNotFound] = [3, 5];
 /** A workflow type with its input and start options. */
 export type WorkflowRun = Pick<WorkflowStartOptions,
   'workflowId' | 'workflowExecutionTimeout' | 'workflowIdConflictPolicy' | 'workflowIdReusePolicy'
-  | 'staticSummary' | 'typedSearchAttributes'> & { readonly type: string; readonly input: object };
+  | 'staticSummary' | 'typedSearchAttributes' | 'memo'>
+  & { readonly type: string; readonly input: object };
 
 /** A handle whose `result` returns the outcome of a Failed or Canceled run too. */
 export type OutcomeHandle<Outcome> = WorkflowHandle<() => Promise<Outcome>>;
@@ -76,8 +77,8 @@ function withOutcome<Outcome>(client: Client, handle: WorkflowHandle): OutcomeHa
 }
 
 export const outcomeHandle = <Outcome>(
-  client: Client, workflowId: string,
-): OutcomeHandle<Outcome> => withOutcome(client, client.workflow.getHandle(workflowId));
+  client: Client, workflowId: string, runId?: string,
+): OutcomeHandle<Outcome> => withOutcome(client, client.workflow.getHandle(workflowId, runId));
 
 /** Waits for the latest run's outcome. Failures: migration/unknown, migration/cancelled. */
 export const outcomeOf = <Outcome>(client: Client, workflowId: string): Promise<Outcome> =>

@@ -303,6 +303,7 @@ function backendOf(on: Scene): Backend {
       if (on.temporalFails !== null) throw on.temporalFails;
       return workflows;
     },
+    temporal: async () => { throw new Error('no Temporal in a scene'); },
     schedules: async () => { throw new Error('no schedules in a scene: they need Temporal'); },
     ledger: async () => {
       if (on.ledgerFails !== null) throw on.ledgerFails;

@@ -99,6 +99,18 @@ describe.skipIf(bench.env === null)('evacuateHost on a development server', () =
       kind: 'completed', warnings: [{ vm: good, failure: { code: 'host/files' } }] });
   });
 
+  it('repeats the outcome of a completed request, also after a later one, and moves nothing', async () => {
+    await vms(1);
+    const outcome = await (await start({})).handle.result();
+    expect((await start({})).recorded).toEqual(outcome);
+    await (await startEvacuation(env.client, {
+      version: 1, host: hostA, request: requestId('later'), policy: defaultEvacuationPolicy,
+    })).handle.result();
+    const arrived = await centre.runningVm(`arrived-${round}`, hostA);
+    expect(await start({})).toMatchObject({ joined: true, recorded: outcome });
+    expect(centre.whereRuns(arrived)).toEqual([hostA]);
+  });
+
   it('survives a control worker that is replaced midway', async () => {
     const all = await vms(4);
     centre.copyMs = 600;
