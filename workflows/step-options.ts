@@ -14,6 +14,10 @@ import type { HostFailoverActivities } from '../contracts/host-failover.ts';
 import type { ControlActivities, HostActivities, StepInput } from '../contracts/migration.ts';
 import type { OfflineHostActivities } from '../contracts/migration/offline.ts';
 import type { PlanHostActivities } from '../contracts/migration/plan.ts';
+import type { DrillControlActivities } from '../contracts/replication/drill.ts';
+import type {
+  RestoreControlActivities, RestoreHostActivities,
+} from '../contracts/replication/restore.ts';
 import type { RunActivities } from '../contracts/run-end.ts';
 import type { ReprotectionActivities } from '../contracts/sites/reprotection.ts';
 import type { SiteFailbackActivities } from '../contracts/sites/failback.ts';
@@ -65,6 +69,24 @@ export const hostSteps = (host: HostName): HostSteps =>
  */
 export const creationSteps = (host: HostName): HostSteps => onHost(host, {
   retry: { ...retry, maximumAttempts: 45 }, startToCloseTimeout: '30 days',
+});
+
+/**
+ * Steps that read a point or wait for a guest, which takes as long as it takes. They wait for a
+ * runner that restarts, and the attempts cover about two minutes of failures.
+ */
+export const restoreSteps = (host: HostName): RestoreHostActivities & LifecycleHostActivities =>
+  proxyActivities<RestoreHostActivities & LifecycleHostActivities>({
+    ...hostDefaults, taskQueue: hostTaskQueue(host), retry: { ...retry, maximumAttempts: 45 },
+    scheduleToStartTimeout: shortStepMs, startToCloseTimeout: '30 days',
+  });
+
+/** The control worker's part of restores and drills. It waits for a worker that restarts. */
+export const restoreControlSteps = proxyActivities<
+  RestoreControlActivities & DrillControlActivities
+>({
+  retry: { ...retry, maximumAttempts: 45 }, taskQueue: controlTaskQueue,
+  startToCloseTimeout: 10_000,
 });
 
 /**

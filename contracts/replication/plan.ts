@@ -1,0 +1,105 @@
+/**
+ * The recovery plan that drills and recoveries follow (docs/reference/recovery-plan.md). A parsed
+ * plan is a valid plan again, so workflows check their input with the same schema.
+ */
+import { z } from 'zod';
+import type { HostName, VmName } from '../identity.ts';
+import {
+  countField, durationField, isIpAddress, nameField, segmentField, textField,
+} from '../input/fields.ts';
+import { addProblem } from '../input/problems.ts';
+
+/** The report of a drill is one Temporal payload, which these limits keep below 2 MB. */
+export const planLimits = { vmCountMax: 100, checkCountMax: 16, textLengthMax: 200 } as const;
+
+const dayMs = 86_400_000;
+const hostField = nameField(30, 'h2').transform((name) => name as HostName);
+const port = countField(1, 65_535, 5432);
+const ipField = z.string('an IP address, e.g. 192.0.2.10').refine(isIpAddress);
+const searchText = z
+  .string(`text of 1 to ${planLimits.textLengthMax} characters, e.g. "ready" (numbers in quotes)`)
+  .min(1).max(planLimits.textLengthMax);
+
+const checkKinds = {
+  /** The port accepts a connection. */
+  tcp: port.optional(),
+  /** A GET request gets the expected response. */
+  http: z.strictObject({
+    port: port.default(80),
+    path: textField(/^\/[!-~]{0,199}$/, 'a path without spaces, e.g. /healthz').default('/'),
+    status: countField(100, 599, 200).default(200),
+    contains: searchText.optional(),
+  }, { error: ({ code }) => (code === 'invalid_type'
+    ? 'a group of keys, e.g. {port: 8080, path: /healthz}' : undefined) }).optional(),
+  /** The guest agent responds. */
+  agent: z.literal(true).optional(),
+  /** The serial console has shown this text. */
+  console: searchText.optional(),
+};
+
+export const healthCheck = z.strictObject({
+  ...checkKinds,
+  /** Where `tcp` and `http` connect. Default: the first address in the VM's spec. */
+  address: ipField.optional(),
+}, { error: ({ code }) => (code === 'invalid_type' ? 'a check, e.g. {tcp: 5432}' : undefined) })
+  .superRefine((check, context) => {
+    const kinds = Object.keys(checkKinds);
+    if (kinds.filter((kind) => kind in check).length !== 1) {
+      addProblem(context, [], `a check has exactly one of ${kinds.join(', ')}`);
+    } else if ('address' in check && !('tcp' in check || 'http' in check)) {
+      addProblem(context, ['address'], 'only tcp and http checks have an address');
+    }
+  });
+export type HealthCheck = z.infer<typeof healthCheck>;
+
+const planVm = z.strictObject({
+  name: nameField(40, 'db').transform((name) => name as VmName),
+  /** Boot group: VMs of one number boot together, after all lower numbers are healthy. */
+  order: countField(0, 1_000, 1).default(1),
+  /** The host of a recovery. A drill runs all copies on the plan's `host`. */
+  host: hostField.optional(),
+  /** Time from the VM's start until all its checks must have passed. */
+  timeout: durationField(1_000, dayMs, '5min').default(300_000),
+  checks: z.array(healthCheck).max(planLimits.checkCountMax).default([]),
+}, { error: ({ code }) => (code === 'invalid_type' ? 'a VM, e.g. {name: db}' : undefined) });
+export type PlanVm = z.infer<typeof planVm>;
+
+export const recoveryPlan = z.strictObject({
+  version: z.literal(1).default(1),
+  name: nameField(40, 'shop'),
+  repository: nameField(30, 'offsite'),
+  /** Default: the host with the most free memory. */
+  host: hostField.optional(),
+  /** Objectives. A drill that misses one fails. */
+  rpo: durationField(1_000, 365 * dayMs, '30s').optional(),
+  rto: durationField(1_000, 365 * dayMs, '10min').optional(),
+  /** Whether a drill reads and authenticates every block of its points. */
+  verify: z.boolean().default(true),
+  /** The recovery site's segment for each segment of the protected site that has another name. */
+  networks: z.record(segmentField, segmentField, { error: ({ code }) => (code === 'invalid_key'
+    ? "a key that names a segment: 1 to 20 of a-z, 0-9 and '-'" : undefined) }).default({}),
+  vms: z.array(planVm).min(1).max(planLimits.vmCountMax),
+}).superRefine(({ vms }, context) => {
+  for (const [index, { name }] of vms.entries()) {
+    if (vms.findIndex((vm) => vm.name === name) === index) continue;
+    addProblem(context, ['vms', index, 'name'], `${name} is listed twice`);
+  }
+});
+export type RecoveryPlan = z.infer<typeof recoveryPlan>;
+
+/** The plan's VMs, grouped and sorted by `order`. */
+export const bootGroups = ({ vms }: Pick<RecoveryPlan, 'vms'>): PlanVm[][] =>
+  [...new Set(vms.map(({ order }) => order))].toSorted((a, b) => a - b)
+    .map((order) => vms.filter((vm) => vm.order === order));
+
+/** The recovery site's name for a segment. */
+export const mappedSegment = ({ networks }: Pick<RecoveryPlan, 'networks'>, segment: string) =>
+  (Object.hasOwn(networks, segment) ? networks[segment] ?? segment : segment);
+
+/** The name of a check in reports. */
+export function describeCheck({ tcp, http, agent, console: text, address }: HealthCheck): string {
+  const at = address === undefined ? '' : ` at ${address}`;
+  if (tcp !== undefined) return `TCP port ${tcp}${at}`;
+  if (http !== undefined) return `HTTP GET ${http.path} on port ${http.port}${at}`;
+  return agent === true ? 'guest agent' : `console shows ${JSON.stringify(text)}`;
+}

@@ -1,0 +1,125 @@
+/** Contract of the workflows `restoreVm` and `connectVm`, and of the steps that boot a point. */
+import type { FailureReport } from '../failures.ts';
+import type { HostName, RequestId, VmName } from '../identity.ts';
+import type { RunOptions } from '../run-end.ts';
+import type { NicSpec, VmSpec } from '../runner.ts';
+import type { VmInput, VmStep } from '../vm-lifecycle.ts';
+import type { HealthCheck } from './plan.ts';
+
+export const restoreVmType = 'restoreVm';
+export const connectVmType = 'connectVm';
+
+/** The feature of hosts whose runners have the activities below. */
+export const restoreFeature = 'restore';
+
+export interface RestoreVmInput extends RunOptions {
+  readonly version: 1;
+  readonly vm: VmName;
+  readonly request: RequestId;
+  /** `latest`, an ISO 8601 time, or a point's id. */
+  readonly point: string;
+  /** Default: the repository that protects the VM. */
+  readonly repository?: string;
+  /** The name of a copy. Without it the VM's own disks are replaced. */
+  readonly as?: VmName;
+  /** The host of a copy. Default: the one with the most free memory. */
+  readonly host?: HostName;
+  /** Whether the workflow ends only when the disks no longer depend on the repository. */
+  readonly wait: boolean;
+}
+
+export interface ConnectVmInput extends VmInput {
+  /** Connects although a running VM has the same address in its spec. */
+  readonly force: boolean;
+}
+
+/** A point, and the name of its repository. */
+export interface PointSource {
+  readonly repository: string;
+  readonly vm: string;
+  readonly branch: string;
+  readonly sequence: number;
+}
+
+export interface FoundPoint {
+  readonly source: PointSource;
+  readonly takenAtMs: number;
+  readonly spec: VmSpec;
+}
+
+export interface CheckResult {
+  /** See `describeCheck`. */
+  readonly check: string;
+  readonly passed: boolean;
+  /** What the last attempt saw. */
+  readonly detail: string;
+}
+
+export interface RestoreFilesInput extends VmStep {
+  /** From `restoredSpec`. */
+  readonly spec: VmSpec;
+  readonly source: PointSource;
+  /** Keeps the NICs closed until `connectVm`. */
+  readonly disconnected?: boolean;
+  /** Replaces the files of a stopped VM of that name. Repeating it with this key does nothing. */
+  readonly replaceKey?: string;
+}
+
+/** Steps on a host's queue. All are idempotent. */
+export interface RestoreHostActivities {
+  /** The newest point at or before `point`. */
+  findPoint(input: {
+    readonly repository: string; readonly vm: VmName; readonly point: string;
+  }): Promise<FoundPoint>;
+  /**
+   * Creates the files of a VM that the ledger gives to this host, with empty disks over the point.
+   * `startVm` then boots it at once, and the runner fills the disks while it runs.
+   */
+  restoreVmFiles(input: RestoreFilesInput): Promise<void>;
+  /** Returns when the running VM no longer needs the repository. Heartbeats `{percent}`. */
+  awaitFilled(input: { readonly vm: VmName }): Promise<void>;
+  /** Reads and authenticates every block of a point. */
+  verifyPoint(input: PointSource): Promise<void>;
+  /** Repeats a check until it passes or `timeoutMs` is over. A failed check is a result. */
+  runHealthCheck(input: {
+    readonly vm: VmName; readonly check: HealthCheck; readonly timeoutMs: number;
+  }): Promise<CheckResult>;
+  /** Opens the NICs of a disconnected copy. */
+  connectVm(input: { readonly vm: VmName }): Promise<void>;
+}
+
+/** Steps on the control worker's queue. */
+export interface RestoreControlActivities {
+  /**
+   * The reachable host with the most free memory that can run all these VMs, or `host` if it can.
+   * Without specs, any host that can read points. Failures: host/unknown, evacuation/no-target.
+   */
+  chooseRestoreHost(input: {
+    readonly specs: readonly VmSpec[]; readonly host: HostName | null;
+  }): Promise<HostName>;
+}
+
+/** The health of one VM of a plan. */
+export interface VmHealth {
+  readonly checks: readonly CheckResult[];
+  /** The first check that failed, as `restore/unhealthy`. */
+  readonly failure: FailureReport | null;
+}
+
+/** The spec under which a point boots. Disks are local and qcow2, which instant boot needs. */
+export function restoredSpec(
+  spec: VmSpec, changes: { readonly name?: VmName; readonly nic?: (nic: NicSpec) => NicSpec } = {},
+): VmSpec {
+  return {
+    ...spec,
+    name: changes.name ?? spec.name,
+    disks: spec.disks.map((disk) =>
+      ({ ...disk, format: 'qcow2', sourceImage: null, volume: 'local' })),
+    nics: spec.nics.map((nic) => changes.nic?.(nic) ?? nic),
+  };
+}
+
+/** A segment that exists only inside one host, for one drill. */
+export const isolatedSegment = (tag: string, index: number): string => `drill-${tag}-${index}`;
+export const isIsolatedSegment = (segment: string): boolean =>
+  /^drill-[0-9a-f]{8}-\d+$/.test(segment);
