@@ -34,6 +34,8 @@ export const failures = {
     'Data that was only in memory is lost. See `novacron why VM` and the QEMU log for the cause.'),
   'vm/start-failed': row('The VM could not be started', false, 'operator',
     'Read its log with `novacron vm console`.'),
+  'vm/agent': row('The guest agent did not carry out the command', false, 'operator',
+    'Create the VM with `guestAgent: true`, and run `qemu-guest-agent` in the guest.'),
   'vm/image-refused': row('The disk image is refused', false, 'requester',
     'Correct the named problem. Images must be complete, have no backing file, and lie in '
       + 'one of the host\'s `imageDirectories`.'),

@@ -7,6 +7,7 @@ import type {
   HostName, Identity, Incarnation, MigrationId, SiteVm, VmName,
 } from './identity.ts';
 import type { HostSettings, SettingsPatch } from './rollout/settings.ts';
+import type { Protection } from './replication/protection.ts';
 import type { HostFacts, VmSpec } from './runner.ts';
 
 /** The record that source (Quiesced) and target (Ready) sign. Commit requires equal records. */
@@ -80,6 +81,10 @@ export interface VmEntry {
   /** Desired state. A stopped VM still has an owner. */
   readonly desired: 'running' | 'stopped';
   readonly spec: VmSpec;
+  /** Set while the owner replicates the VM to a repository. */
+  readonly protection?: Protection | undefined;
+  /** The policy that was ended last, so that a new one can continue its history. */
+  readonly formerProtection?: Protection | undefined;
   /** The event that last changed the entry, and its proposer. */
   readonly cause: string;
   readonly changedAtMs: number;
@@ -125,6 +130,7 @@ export type LedgerEvent =
     } & OfEpoch)
   /** The group of sites has assigned the VM to this site, after a migration or its rollback. */
   | ({ readonly kind: 'given'; readonly site: SiteTenure } & OfEpoch)
+  | ({ readonly kind: 'protect'; readonly protection: Protection | null } & OfEpoch)
   | ({ readonly kind: 'delete' } & OfEpoch)
   | ({ readonly kind: 'desire'; readonly desired: 'running' | 'stopped' } & OfEpoch)
   | ({

@@ -107,6 +107,8 @@ export const vmSpec = z.strictObject({
    * (docs/guides/wan.md). Absent: no pages are shared.
    */
   pageGroup: z.string().regex(/^[a-z][a-z0-9-]{0,39}$/).optional(),
+  /** Gives the guest a channel for the QEMU guest agent. Absent: no such device. */
+  guestAgent: z.literal(true).optional(),
 });
 export type VmSpec = z.infer<typeof vmSpec>;
 export type DiskSpec = z.infer<typeof diskSpec>;
@@ -198,6 +200,7 @@ export interface RunningVm {
   readonly boot: VmSpec['boot'];
   readonly failover: VmSpec['failover'];
   readonly pageGroup?: VmSpec['pageGroup'];
+  readonly guestAgent?: true;
   /** Enabled CPU feature flags that the target must have. */
   readonly cpuFlags: readonly string[];
   /** Flags of the CPU model that the guest did not get, and must not gain at the target. */

@@ -135,6 +135,8 @@ const fields = z.strictObject({
   boot: boot.prefault({}),
   failover: z.enum(['none', 'automatic']).default('none'),
   pageGroup: optional(nameField(40, 'web')),
+  guestAgent: optional(z.boolean()).transform((isOn) => (isOn === true ? isOn : undefined))
+    .optional(),
 });
 
 function refuseRepeats(

@@ -10,6 +10,7 @@ import { volumeSocket } from './disk/volume-links.ts';
 /** PCI slots are fixed per index, so that source and target agree without asking. */
 export const firstDiskSlot = 4;
 export const seedSlot = 12;
+export const agentSlot = 13;
 export const firstNicSlot = 16;
 
 /** Of the greatest number that an epoch can be. */
@@ -32,12 +33,20 @@ export interface LaunchPlan {
   readonly cpuFlagsOff: readonly string[];
 }
 
-/** Block node of a disk, and of the file below it. */
+/**
+ * Block nodes of a disk, top down. A node takes one block job, so a migration mirrors the
+ * pass-through `diskNode` while replication snapshots `imageNode`. In VMMs that release 0.1.0
+ * started, `diskNode` reads the format and there is no `imageNode`.
+ */
 export const diskNode = (disk: string): string => `disk-${disk}`;
+export const imageNode = (disk: string): string => `image-${disk}`;
+/** Only in a restored VM: the qcow2 image that is filled from a repository. */
+export const fillNode = (disk: string): string => `fill-${disk}`;
 export const diskFileNode = (disk: string): string => `file-${disk}`;
 /** Id of the virtio-blk device of a disk, of a network card, and of its backend. */
 export const diskDevice = (disk: string): string => `blk-${disk}`;
 export const nicDevice = (nic: string): string => `nic-${nic}`;
+export const agentDevices = { bus: 'agent-bus', port: 'agent-port' } as const;
 export const nicBackend = (nic: string): string => `tap-${nic}`;
 
 const json = (value: Readonly<Record<string, unknown>>): string => JSON.stringify(value);
@@ -97,6 +106,7 @@ export function buildArguments(plan: LaunchPlan): readonly string[] {
     'chardev:serial0',
     ...disks(plan, bus),
     ...nics(plan, bus),
+    ...(spec.guestAgent === true ? agentChannel(paths, bus) : []),
     ...(plan.incoming ? ['-incoming', 'defer'] : []),
   ];
 }
@@ -107,6 +117,20 @@ function monitor(id: string, path: string): readonly string[] {
     `socket,id=${id},path=${escaped(path)},server=on,wait=off`,
     '-qmp',
     `chardev:${id}`,
+  ];
+}
+
+function agentChannel(paths: VmPaths, bus: string): readonly string[] {
+  return [
+    '-chardev',
+    `socket,id=agent,path=${escaped(paths.agentSocket)},server=on,wait=off`,
+    '-device',
+    json({ driver: 'virtio-serial-pci', id: agentDevices.bus, bus, addr: slot(agentSlot) }),
+    '-device',
+    json({
+      driver: 'virtserialport', id: agentDevices.port, chardev: 'agent',
+      name: 'org.qemu.guest_agent.0',
+    }),
   ];
 }
 
@@ -168,9 +192,13 @@ function disks({ spec, paths }: LaunchPlan, bus: string): readonly string[] {
     '-blockdev',
     json({
       driver: disk.format,
-      'node-name': diskNode(disk.name),
+      'node-name': imageNode(disk.name),
       file: diskFileNode(disk.name),
       discard: 'unmap',
+    }),
+    '-blockdev',
+    json({
+      driver: 'raw', 'node-name': diskNode(disk.name), file: imageNode(disk.name), discard: 'unmap',
     }),
     '-device',
     json({

@@ -29,6 +29,7 @@ import type { HypervisorConfig } from './hypervisor-config.ts';
 import { describeRunning, readFacts, specOfRunning } from './inspection.ts';
 import { previousLog } from './log-rotation.ts';
 import { MonitorConnections } from './monitor-connections.ts';
+import { askGuestAgent, type AgentOptions } from './qmp/guest-agent.ts';
 import { removeTap, tapName } from './tap.ts';
 import { releaseVcpus } from './vcpu-throttle.ts';
 import { VmCreation, type CreationOptions } from './vm-creation.ts';
@@ -231,6 +232,14 @@ export class Hypervisor {
       throw new CodedError('vm/not-running', `${vm}: its VMM is of another incarnation`);
     }
     return { identity, guard };
+  }
+
+  /** Runs a command of the QEMU guest agent. Failures: vm/unknown, vm/agent. */
+  async askAgent<T = unknown>(vm: VmName, command: string, options?: AgentOptions<T>): Promise<T> {
+    if ((await this.spec(vm)).guestAgent !== true) {
+      throw new CodedError('vm/agent', `${vm} has no channel for a guest agent`);
+    }
+    return askGuestAgent(this.paths(vm).agentSocket, command, options);
   }
 
   /** Like `inspect`, with what preflight needs from the VM's files. */

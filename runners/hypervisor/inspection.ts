@@ -11,6 +11,7 @@ import {
   sharedDisks, type RunningDisk, type RunningVm, type VmSpec,
 } from '../../contracts/runner.ts';
 import {
+  agentDevices,
   diskDevice,
   diskFileNode,
   diskNode,
@@ -18,6 +19,7 @@ import {
   firstNicSlot,
   nicDevice,
 } from './command-line.ts';
+import { formatNodeOf } from './disk/allocation.ts';
 import { QmpRefusal, type QmpClient } from './qmp/client.ts';
 import {
   blockNodesReply,
@@ -234,6 +236,7 @@ export function describeRunning(facts: VmmFacts, place: VmmPlace): RunningVm {
     boot: spec.boot,
     failover: spec.failover,
     ...(spec.pageGroup === undefined ? {} : { pageGroup: spec.pageGroup }),
+    ...(facts.devices.some(({ id }) => id === agentDevices.port) ? { guestAgent: true } : {}),
     cpuFlags: facts.cpuFlags,
     cpuFlagsOff: facts.cpuFlagsOff,
     cpuVendor: facts.cpuVendor,
@@ -248,9 +251,10 @@ export function describeRunning(facts: VmmFacts, place: VmmPlace): RunningVm {
 /** Disks in the order of their PCI slots, which is the order that the target plugs them in. */
 function describeDisks(facts: VmmFacts): readonly RunningDisk[] {
   const nodes = new Map(facts.nodes.map((node) => [node['node-name'], node]));
-  const found = facts.nodes.flatMap((node): readonly (RunningDisk & { slot: number })[] => {
-    const name = /^disk-([a-z][a-z0-9]*)$/.exec(node['node-name'])?.[1];
+  const found = facts.nodes.flatMap((top): readonly (RunningDisk & { slot: number })[] => {
+    const name = /^disk-([a-z][a-z0-9]*)$/.exec(top['node-name'])?.[1];
     if (name === undefined) return [];
+    const node = formatNodeOf(facts.nodes, name) ?? top;
     const file = nodes.get(diskFileNode(name));
     const { 'actual-size': actualBytes, 'virtual-size': sizeBytes, snapshots = [] } = node.image;
     if (node.drv !== 'raw' && node.drv !== 'qcow2') {
@@ -316,6 +320,7 @@ function obstacles(facts: VmmFacts, spec: VmSpec): readonly string[] {
   for (const { id, type } of facts.devices) {
     if (unseenDevices.test(type)) found.push(`device ${id} (${type}) writes memory unseen`);
     else if (otherMemory.test(type)) found.push(`device ${id} (${type}) is memory of its own`);
+    else if (id === agentDevices.bus || id === agentDevices.port) continue;
     else if (!ours.test(type)) found.push(`device ${id} (${type}) is unknown to the target`);
   }
   return [...found, ...misplaced(facts, spec)];
@@ -358,5 +363,6 @@ export function specOfRunning(running: RunningVm): VmSpec {
     boot: running.boot,
     failover: running.failover,
     ...(running.pageGroup === undefined ? {} : { pageGroup: running.pageGroup }),
+    ...(running.guestAgent === undefined ? {} : { guestAgent: running.guestAgent }),
   };
 }

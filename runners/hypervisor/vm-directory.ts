@@ -41,6 +41,7 @@ export interface VmPaths {
   /** Second monitor, for benchmarks and people; the runner never uses it. */
   readonly observerSocket: string;
   readonly consoleSocket: string;
+  readonly agentSocket: string;
   readonly serialLog: string;
   readonly nbdSocket: string;
   readonly incomingSocket: string;
@@ -68,6 +69,7 @@ export function vmPaths(vmsDirectory: string, vm: VmName): VmPaths {
     qmpSocket: join(run, 'qmp.sock'),
     observerSocket: join(run, 'observer.sock'),
     consoleSocket: join(run, 'console.sock'),
+    agentSocket: join(run, 'agent.sock'),
     serialLog: join(run, 'serial.log'),
     nbdSocket: join(run, 'nbd.sock'),
     incomingSocket: join(run, 'incoming.sock'),

@@ -88,7 +88,8 @@ export async function startVmm(config: HypervisorConfig, start: VmmStart): Promi
 /** Sockets that a former VMM has left: the new one could not bind to them. */
 export async function removeSockets(paths: VmPaths): Promise<void> {
   const { qmpSocket, observerSocket, consoleSocket, nbdSocket, incomingSocket } = paths;
-  for (const path of [qmpSocket, observerSocket, consoleSocket, nbdSocket, incomingSocket]) {
+  const sockets = [qmpSocket, observerSocket, consoleSocket, nbdSocket, incomingSocket];
+  for (const path of [...sockets, paths.agentSocket]) {
     await rm(path, { force: true });
   }
 }

@@ -14,6 +14,7 @@ import {
   decideAbort, decideCommit, decideDeclined, decidePrepare, decideRevert, decideSettle,
   decideTransferRecord,
 } from './migration-events.ts';
+import { decideProtect } from './protection-events.ts';
 import { decideCede, decideExpect, decideShare } from './site-events.ts';
 import type { LedgerView } from './state.ts';
 import {
@@ -58,6 +59,7 @@ function decideAboutVm(
   if (isGone(record.entry)) return refused(undefined, 'vm/unknown', event.vm);
   switch (event.kind) {
     case 'desire': return decideDesire(context(event));
+    case 'protect': return decideProtect(context(event));
     case 'prepare': return decidePrepare(context(event));
     case 'quiesced':
     case 'ready': return decideTransferRecord(context(event));

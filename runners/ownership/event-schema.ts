@@ -13,6 +13,7 @@ import { siteEpochMax } from '../../contracts/epoch.ts';
 import { limits } from '../../contracts/limits.ts';
 import type { LedgerEvent } from '../../contracts/ownership.ts';
 import { settingsPatch } from '../../contracts/rollout/settings.ts';
+import { protection } from '../../contracts/replication/protection.ts';
 import { hostFacts, vmSpec } from '../../contracts/runner.ts';
 import { ledgerBounds } from './state.ts';
 
@@ -56,6 +57,7 @@ const ledgerEvent = z.discriminatedUnion('kind', [
   z.strictObject({
     kind: z.literal('share'), ...ofEpoch, site: site.nullable(), naming: count }),
   z.strictObject({ kind: z.literal('given'), ...ofEpoch, site }),
+  z.strictObject({ kind: z.literal('protect'), ...ofEpoch, protection: protection.nullable() }),
   z.strictObject({ kind: z.literal('delete'), ...ofEpoch }),
   z.strictObject({
     kind: z.literal('desire'), ...ofEpoch, desired: z.enum(['running', 'stopped']),

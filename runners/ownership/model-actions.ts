@@ -154,6 +154,7 @@ export const actionsOfEvent: Readonly<Record<string, readonly ModelAction[]>> = 
   'cede': ['Learn'],
   'delete': ['Delete'],
   'desire': ['Stutter'],
+  'protect': ['Stutter'],
   'share': ['Stutter'],
   'given': ['Learn'],
   'prepare': ['Prepare', 'Learn'],

@@ -1,7 +1,13 @@
 /** Allocated size of a VM's disk images, as its VMM reports it. */
-import { diskNode } from '../command-line.ts';
+import { diskNode, fillNode, imageNode } from '../command-line.ts';
 import type { QmpClient } from '../qmp/client.ts';
 import { blockNodesReply } from '../qmp/replies.ts';
+
+/** Finds the node that reads the format of a disk's image: the lowest one above its file. */
+export const formatNodeOf = <Node extends { readonly 'node-name': string }>(
+  nodes: readonly Node[], disk: string,
+): Node | undefined => [fillNode, imageNode, diskNode]
+  .flatMap((nameOf) => nodes.filter((node) => node['node-name'] === nameOf(disk)))[0];
 
 /**
  * Returns the allocated bytes of these disks; null if the VMM does not report them. For estimates
@@ -15,7 +21,7 @@ export async function allocatedBytes(
   });
   let sum = 0;
   for (const disk of disks) {
-    const node = nodes.find((candidate) => candidate['node-name'] === diskNode(disk));
+    const node = formatNodeOf(nodes, disk);
     const held = node?.image['actual-size'];
     if (held === undefined) return null;
     sum += Math.min(held, node?.image['virtual-size'] ?? held);

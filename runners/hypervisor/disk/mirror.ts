@@ -5,18 +5,18 @@
  */
 import { CodedError } from '../../../contracts/failures.ts';
 import type { QmpClient } from '../qmp/client.ts';
-import { blockJobsReply, blockNodesReply, exportsReply } from '../qmp/replies.ts';
+import { blockJobsReply, blockNodesReply } from '../qmp/replies.ts';
 import { diskNode } from '../command-line.ts';
 import { ignoreRefusal, mirrorJob, mirrorNode, removeMirrorNode } from './mirror-end.ts';
+import { removeExports, startNbdServer } from './nbd-server.ts';
 
 /** How often a job is asked while it is waited for outside the blackout, ms. */
 const pollEveryMs = 100;
 /** Inside the blackout, ms: one question takes 0.3. */
 const pollEveryMsStopped = 1;
-/** Longest wait for an export to go, ms. */
-const exportEndTimeoutMs = 10_000;
 
-const exportId = (disk: string): string => `export-${disk}`;
+const exportPrefix = 'export-';
+const exportId = (disk: string): string => `${exportPrefix}${disk}`;
 
 /** Whether guest writes reach the target after or before the guest sees them complete. */
 export type MirrorMode = 'background' | 'write-blocking';
@@ -47,9 +47,7 @@ export async function openExports(
   },
 ): Promise<void> {
   if (options.disks.length === 0) return;
-  await qmp.execute('nbd-server-start', {
-    arguments: { addr: { type: 'unix', data: { path: options.socketPath } } },
-  });
+  await startNbdServer(qmp, options.socketPath);
   for (const disk of options.disks) {
     await qmp.execute('block-export-add', {
       arguments: {
@@ -65,26 +63,12 @@ export async function openExports(
 }
 
 /**
- * Target: takes all exports away, for good; resolves when no connection can write any more. Must be
+ * Removes the exports of a migration; resolves when no connection can write any more. Must be
  * done before the guest starts. Nothing happens when there are none.
  */
 export async function closeExports(qmp: QmpClient): Promise<void> {
-  const open = await qmp.execute('query-block-exports', { reply: exportsReply });
-  await Promise.all(
-    open.map(async ({ id, 'shutting-down': leaving }) => {
-      const deleted = qmp.expectEvent('BLOCK_EXPORT_DELETED', {
-        timeoutMs: exportEndTimeoutMs,
-        match: (event) => event.data['id'] === id,
-      });
-      try {
-        if (!leaving) await qmp.execute('block-export-del', { arguments: { id, mode: 'hard' } });
-        await deleted.arrived;
-      } finally {
-        deleted.cancel();
-      }
-    }),
-  );
-  await ignoreRefusal(qmp.execute('nbd-server-stop'));
+  const otherCount = await removeExports(qmp, exportPrefix);
+  if (otherCount === 0) await ignoreRefusal(qmp.execute('nbd-server-stop'));
 }
 
 /** Target: makes every byte that the exports took durable in the image files. */

@@ -1,0 +1,136 @@
+/**
+ * Protection of a VM: the policy in its ledger entry, the workflows that set it and take points,
+ * and the state of replication that its host reports.
+ */
+import { z } from 'zod';
+import type { FailureReport } from '../failures.ts';
+import type { HostName, VmName } from '../identity.ts';
+import type { RunOptions } from '../run-end.ts';
+
+/** In the facts of a host whose runner replicates and offers the guest agent's channel. */
+export const replicationFeature = 'replication';
+
+export const protectionLimits = { rpoMsMin: 1_000, intervalMsMax: 30 * 24 * 3_600_000 } as const;
+export const defaultRpoMs = 5_000;
+export const defaultApplicationConsistentEveryMs = 3_600_000;
+export const fencingModes = ['manual', 'witness'] as const;
+
+const name = z.string().regex(/^[a-z][a-z0-9-]{0,39}$/);
+const pathPart = z.string().regex(/^[a-z0-9-]{1,80}$/);
+const interval = z.int().min(protectionLimits.rpoMsMin).max(protectionLimits.intervalMsMax);
+
+/** The policy as the ledger stores it. The schema reads old logs, so it may only get looser. */
+export const protection = z.strictObject({
+  repository: name,
+  /** The VM's id in the repository; it tells apart VMs that had the same name. */
+  id: pathPart,
+  /** The branch that the VM's host appends to. Each recovery opens a new one. */
+  branch: pathPart,
+  /** Recovery point objective; null for points on demand only. */
+  rpoMs: interval.nullable(),
+  /** What proves that the old copy has stopped before a recovery starts a new one. */
+  fencing: z.enum(fencingModes),
+  /** The consistency group, whose members get a common point each minute. */
+  group: name.nullable(),
+  /** How often the guest agent freezes the file systems for a point; null for never. */
+  applicationConsistentEveryMs: interval.nullable(),
+});
+export type Protection = z.infer<typeof protection>;
+export type ProtectionSettings = Omit<Protection, 'id' | 'branch'>;
+
+/** The `details` of each point and heartbeat that a host writes. */
+export type CaptureDetails = {
+  readonly host: HostName;
+  readonly protection: Protection;
+  /** Points only: names the dirty bitmap that records the writes after this point. */
+  readonly mark?: string;
+};
+
+/** A complete point; the first three fields are its PointId. */
+export interface TakenPoint {
+  readonly vm: string;
+  readonly branch: string;
+  readonly sequence: number;
+  readonly capturedAtMs: number;
+  readonly consistency: 'crash' | 'application' | 'stopped';
+  readonly changedBytes: number;
+}
+
+export interface ReplicationStatus {
+  readonly vm: VmName;
+  readonly host: HostName;
+  readonly repository: string;
+  readonly rpoMs: number | null;
+  /**
+   * `copying`: the first copy. `comparing`: the disks with the newest point, after a crash.
+   * `catching-up`: more changes than one snapshot takes. `stopped`: the newest point equals the
+   * disks of the stopped VM. `unknown`: the host did not answer.
+   */
+  readonly state: 'starting' | 'copying' | 'comparing' | 'catching-up' | 'replicating' | 'stopped'
+    | 'failing' | 'sealed' | 'unknown';
+  readonly newestPoint: TakenPoint | null;
+  readonly pointAgeMs: number | null;
+  /** The span of writes that a loss of the host would cost; below the age if the guest is idle. */
+  readonly lagMs: number | null;
+  /** Since when and why the lag exceeds the RPO. */
+  readonly missed: { readonly sinceMs: number; readonly reason: string } | null;
+  /** Why the last attempt failed; the host keeps trying. */
+  readonly failure: FailureReport | null;
+  /** Progress of the current pass over the disks. */
+  readonly progress: { readonly bytesDone: number; readonly bytesTotal: number } | null;
+  /** Why the last application-consistent point is only crash-consistent. */
+  readonly freezeProblem: string | null;
+}
+
+export const protectVmType = 'protectVm';
+export const unprotectVmType = 'unprotectVm';
+export const backupVmType = 'backupVm';
+
+export interface VmRequest extends RunOptions {
+  readonly vm: VmName;
+}
+/** Settings that are left out keep their value, or get their default on first use. */
+export interface ProtectVmInput extends VmRequest, Partial<ProtectionSettings> {
+  /** Whether the workflow waits for the first point. */
+  readonly wait: boolean;
+}
+
+export interface ProtectionOutcome {
+  readonly version: 1;
+  readonly vm: VmName;
+  readonly protection: Protection | null;
+  readonly point: TakenPoint | null;
+  readonly failure: FailureReport | null;
+}
+
+/** Steps on the control worker's queue. */
+export interface ProtectionControlActivities {
+  /** The policy that these settings lead to; changes nothing. */
+  planProtection(input: Pick<ProtectVmInput, 'vm' | keyof ProtectionSettings> & {
+    /** Random text for the id of a new history. */
+    readonly unique: string;
+  }): Promise<{ readonly host: HostName; readonly protection: Protection }>;
+  /** Null ends the protection and keeps the points. Idempotent. */
+  recordProtection(input: { readonly vm: VmName; readonly protection: Protection | null }):
+    Promise<void>;
+  /** The protected VMs that a host of this site owns. */
+  listProtected(input: { readonly vm?: VmName; readonly group?: string }):
+    Promise<readonly ProtectedVm[]>;
+}
+export interface ProtectedVm {
+  readonly vm: VmName;
+  readonly host: HostName;
+  readonly protection: Protection;
+}
+
+/** Steps on the queue of the VM's host. */
+export interface ReplicationHostActivities {
+  /** Fails if this host could not replicate the VM under that policy. */
+  checkProtection(input: { readonly vm: VmName; readonly protection: Protection }): Promise<void>;
+  /**
+   * Returns a point that holds every write up to the call. For a stopped VM that is its closing
+   * point, which is taken only once. Heartbeats a ReplicationStatus.
+   */
+  takePoint(input: { readonly vm: VmName; readonly freeze: boolean }): Promise<TakenPoint>;
+  replicationStatus(): Promise<readonly ReplicationStatus[]>;
+}
