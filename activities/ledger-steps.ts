@@ -48,6 +48,9 @@ export class LedgerSteps {
   }
 
   owner(entry: VmEntry): HostName {
+    if (entry.owner === null && entry.cloud !== undefined) {
+      throw new CodedError('vm/in-cloud', `${entry.vm} is in ${entry.cloud.cloud}`);
+    }
     if (entry.owner === null) throw new CodedError('vm/unknown', `${entry.vm} has no owner`);
     return entry.owner;
   }

@@ -26,6 +26,9 @@ export const failures = {
   'vm/exists': row('A VM of that name exists', false, 'requester', 'Choose another name.'),
   'vm/not-running': row('The VM is not running', false, 'requester',
     'Start it with `novacron vm start VM`.'),
+  'vm/in-cloud': row('The VM is in a cloud', false, 'requester',
+    'Bring it back with `novacron migrate VM --to HOST`, or stop managing it with '
+      + '`novacron cloud release VM`.'),
   'vm/stopped-itself': row('The guest shut down during the migration', false, 'nobody',
     'Start it again with `novacron vm start VM`.'),
   'vm/memory-lost': row(
@@ -39,6 +42,16 @@ export const failures = {
   'vm/image-refused': row('The disk image is refused', false, 'requester',
     'Correct the named problem. Images must be complete, have no backing file, and lie in '
       + 'one of the host\'s `imageDirectories`.'),
+  'cloud/unknown': row('No cloud of that name', false, 'requester',
+    'See `novacron cloud list`, and add it with `novacron cloud add`.'),
+  'cloud/unreachable': row('No cloud worker is running', true, 'operator',
+    'Start one with `novacron cloud worker`.'),
+  'cloud/guest': row('The guest would not work in that cloud', false, 'requester',
+    'Correct the named problems in the guest, or let `--prepare-guest` do it.'),
+  'cloud/cost': row('The cost is above the limit, or unknown', false, 'requester',
+    'See the cost with `--plan`. Raise `--max-cost`, or add the missing prices to the table.'),
+  'cloud/unhealthy': row('The new VM did not pass its health check', false, 'operator',
+    'Read the end of its console, shown here. `--health-text` and `--boot-timeout` set the check.'),
   'cloud/throttled': row('The cloud provider is throttling requests', true, 'nobody',
     'It is retried. If it persists, run fewer moves at once or ask for a higher API rate.'),
   'cloud/not-yet': row('A cloud resource is not ready', true, 'nobody', 'It is retried.'),

@@ -2,6 +2,7 @@
  * VM ownership: the ledger's entries, the events that change them, and the records that hosts sign.
  * The model-checked rules are in docs/design/ownership.md; this file only has the types.
  */
+import type { CloudEvent, CloudTenure } from './cloud/ownership.ts';
 import type { RemoteTarget } from './migration/remote-target.ts';
 import type {
   HostName, Identity, Incarnation, MigrationId, SiteVm, VmName,
@@ -38,12 +39,12 @@ export interface SiteTenure {
 }
 
 /** The ledger's entry of one VM. `epoch` is the fencing token (epoch.ts). */
-export interface VmEntry {
+export interface VmEntry extends CloudTenure {
   readonly version: 1;
   readonly vm: VmName;
   readonly phase: VmPhase;
   readonly epoch: number;
-  /** Null when the VM is deleted, and when another site has it. */
+  /** Null when the VM is deleted, and when another site or a cloud has it. */
   readonly owner: HostName | null;
   /** Set if other sites may take the VM over: its host leases then end with the site's lease. */
   readonly site?: SiteTenure | undefined;
@@ -174,6 +175,7 @@ export type LedgerEvent =
   | (OfEpoch
     & { readonly kind: 'failover'; readonly to: HostName; readonly fenceProof: string | null })
   | ({ readonly kind: 'renew' } & OfEpoch)
+  | CloudEvent
   | { readonly kind: 'join-host'; readonly facts: HostFacts; readonly publicKeyPem: string }
   | { readonly kind: 'cordon-host'; readonly host: HostName; readonly cordoned: boolean }
   /** Changes a host's settings, provided that they include `expect`. */
@@ -216,7 +218,7 @@ export interface Refusal {
   readonly accepted: false;
   readonly code: 'ownership/refused' | 'ownership/role' | 'ownership/lease' | 'migration/open'
     | 'vm/unknown' | 'vm/exists' | 'host/unknown' | 'host/cordoned' | 'migration/same-host'
-    | 'input/invalid' | 'host/in-use' | 'host/removed';
+    | 'input/invalid' | 'host/in-use' | 'host/removed' | 'vm/in-cloud';
   readonly reason: string;
   readonly entry: VmEntry | null;
 }

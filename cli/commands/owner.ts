@@ -78,7 +78,8 @@ async function owner(context: Context, name: string): Promise<CommandResult> {
       },
     },
     lines: [
-      entry.owner === null ? `${vm} is at another site`
+      entry.owner === null
+        ? `${vm} is ${entry.cloud === undefined ? 'at another site' : `in ${entry.cloud.cloud}`}`
         : `${vm} is owned by ${entry.owner}, epoch ${epochText(epoch)}${since}`,
       `  ${hasStarted ? 'has started' : 'has not started'} under this epoch`
         + `${phase === 'owned' ? '' : `; migrating to ${target}, ${phase}`}; last entry: ${cause}`,

@@ -24,7 +24,8 @@ async function list(context: Context): Promise<CommandResult> {
     fields: { vms: vms.map(({ entry: _entry, hostSilentSinceMs: _since, ...row }) => row) },
     lines: vms.length === 0 ? ['no VMs; create one with `novacron vm create`'] : table(
       ['VM', 'STATE', 'HOST', 'VCPUS', 'MEMORY', 'EPOCH'],
-      vms.map(({ vm, state, host, vcpuCount, memoryBytes, epoch }) => [vm, state, host ?? '-',
+      vms.map(({ vm, state, host, vcpuCount, memoryBytes, epoch, entry }) => [vm, state,
+        host ?? entry.cloud?.cloud ?? '-',
         String(vcpuCount), formatBytes(memoryBytes), epochText(epoch)])),
   };
 }

@@ -110,6 +110,19 @@ export function explainSiteLease(
   };
 }
 
+function explainCloudVm(
+  { vm, cloud, cloudMove: move, changedAtMs }: VmEntry, because: readonly string[],
+): Explanation {
+  return move === undefined ? stay({
+    state: `${vm} is ${cloud?.instance} in ${cloud?.cloud}`, because,
+    nextCommand: 'novacron cloud list',
+  }) : {
+    state: `${vm} is migrating from ${move.from} to ${move.to} (${move.stage})`,
+    waitsFor: 'the end of the move', on: 'the cloud worker', sinceMs: changedAtMs, because,
+    nextCommand: `novacron migration show ${move.migration}`,
+  };
+}
+
 /** Explains a VM from its ledger entry and its owner's silence, if any. */
 export function explainEntry(entry: VmEntry, silence: Silence | null = null): Explanation {
   if (silence !== null && entry.phase === 'owned' && entry.desired === 'running') {
@@ -130,6 +143,7 @@ export function explainEntry(entry: VmEntry, silence: Silence | null = null): Ex
     case 'absent':
       return stay({ state: `${vm} is deleted`, because, nextCommand: 'novacron vm list' });
     case 'owned':
+      if (entry.cloud ?? entry.cloudMove) return explainCloudVm(entry, because);
       if (owner === null) {
         return stay({ state: `another site has ${vm}`, because, nextCommand: 'novacron vm list' });
       }

@@ -8,7 +8,8 @@ import type { Silence } from './explain.ts';
  */
 export function vmState(entry: VmEntry, silence: Silence | null): string {
   if (entry.phase === 'absent') return entry.phase;
-  if (entry.phase !== 'owned') return 'migrating';
+  if (entry.phase !== 'owned' || entry.cloudMove !== undefined) return 'migrating';
+  if (entry.cloud !== undefined) return 'in-cloud';
   if (entry.owner === null) return 'elsewhere';
   if (entry.desired === 'stopped') return 'stopped';
   if (silence !== null) return 'host-silent';

@@ -6,6 +6,7 @@
 import { connect } from 'node:net';
 import type { Duplex } from 'node:stream';
 import type { HostOperations } from '../../activities/host-operations.ts';
+import { isQuarantined } from '../../contracts/cloud/ownership.ts';
 import { CodedError } from '../../contracts/failures.ts';
 import type { VmName } from '../../contracts/identity.ts';
 import { timing } from '../../contracts/limits.ts';
@@ -253,7 +254,7 @@ export class HostRunner {
       log.error({ vm }, 'the VM is paused with damaged memory; run novacron vm resolve');
     } else if (entry.phase === 'unsettled' && runState === 'paused') {
       await this.#resumeAfterStarted(entry);
-    } else if (runState === 'running') {
+    } else if (runState === 'running' && !isQuarantined(entry)) {
       await (await this.#context.gatesOf(vm)).openNics();
       await this.#settleArrival(entry);
     }

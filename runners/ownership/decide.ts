@@ -3,7 +3,9 @@
  * implements the table in docs/design/ownership.md. Durability is in ../group/ledger-log, ordering
  * and transport in ../ledger.
  */
+import type { CloudEvent } from '../../contracts/cloud/ownership.ts';
 import type { LedgerEvent } from '../../contracts/ownership.ts';
+import { decideCloud, isCloudEvent, refusedByCloud } from './cloud-events.ts';
 import type { Circumstances, Decision, VmCase } from './decision.ts';
 import { isElsewhere, isGone, refused } from './decision.ts';
 import { decideArrival, decideGiven, isOfArrival } from './cross-site-events.ts';
@@ -29,6 +31,9 @@ import {
 export function decide(
   view: LedgerView, event: LedgerEvent, circumstances: Circumstances,
 ): Decision {
+  if (isCloudEvent(event)) return decideCloud(view, event, circumstances);
+  const inCloud = refusedByCloud(view, event);
+  if (inCloud !== null) return inCloud;
   switch (event.kind) {
     case 'join-host': return decideJoinHost(view, event, circumstances);
     case 'cordon-host': return decideCordonHost(view, event, circumstances);
@@ -43,7 +48,7 @@ export function decide(
 }
 
 type VmEvent = Exclude<
-  LedgerEvent, { readonly kind: `${string}-host` | 'create' | 'expect' | 'delete' }
+  LedgerEvent, CloudEvent | { readonly kind: `${string}-host` | 'create' | 'expect' | 'delete' }
 >;
 
 function decideAboutVm(

@@ -111,7 +111,7 @@ export function causeText(event: LedgerEvent, proposer: Identity, reason?: strin
 /** Returns the record of a new VM; `given` carries the epoch of a reused name. */
 export const firstRecord = (
   old: VmRecord | undefined,
-  event: Extract<LedgerEvent, { readonly kind: 'create' | 'expect' }>,
+  event: Extract<LedgerEvent, { readonly kind: 'create' | 'expect' | 'cloud-adopt' }>,
   { proposer, now }: Circumstances,
   given: Pick<VmEntry, 'epoch' | 'owner' | 'diskHolder' | 'desired' | 'site'>,
 ): VmRecord => ({
@@ -130,7 +130,7 @@ export const firstRecord = (
 
 /** Returns the refusal if no VM of that name can be created, or null. */
 export function refusedName(
-  view: LedgerView, { vm, spec }: Extract<LedgerEvent, { readonly kind: 'create' | 'expect' }>,
+  view: LedgerView, { vm, spec }: Pick<VmEntry, 'vm' | 'spec'>,
 ): Decision | null {
   const old = view.vm(vm);
   if (spec.name !== vm) return refused(old, 'input/invalid', 'the spec names another VM');

@@ -9,6 +9,9 @@ import {
 import type {
   HostName, Incarnation, MigrationId, SiteName, SiteVm, VmName,
 } from '../../contracts/identity.ts';
+import {
+  cloudMoveRequest, cloudResidence, cloudRunField,
+} from '../../contracts/cloud/ownership.ts';
 import { siteEpochMax } from '../../contracts/epoch.ts';
 import { limits } from '../../contracts/limits.ts';
 import type { LedgerEvent } from '../../contracts/ownership.ts';
@@ -86,6 +89,15 @@ const ledgerEvent = z.discriminatedUnion('kind', [
     kind: z.literal('failover'), ...ofEpoch, to: host, fenceProof: reason.nullable(),
   }),
   z.strictObject({ kind: z.literal('renew'), ...ofEpoch }),
+  cloudMoveRequest.extend({ kind: z.literal('cloud-open'), ...ofEpoch }),
+  z.strictObject({
+    kind: z.enum(['cloud-stop', 'cloud-commit', 'cloud-abort', 'cloud-return']), vm,
+    run: cloudRunField,
+  }),
+  z.strictObject({
+    kind: z.literal('cloud-settle'), vm, run: cloudRunField, cloud: cloudResidence.nullable() }),
+  z.strictObject({ kind: z.literal('cloud-adopt'), vm, spec: vmSpec, cloud: cloudResidence }),
+  z.strictObject({ kind: z.literal('cloud-release'), ...ofEpoch }),
   z.strictObject({
     kind: z.literal('join-host'), facts: hostFacts, publicKeyPem: z.string().max(2_048),
   }),

@@ -112,6 +112,7 @@ function dependenceOn(host: HostName, entry: VmEntry): string | null {
   const isSource = (phase === 'preparing' && owner === host)
     || (phase === 'unsettled' && entry.previous === host);
   if (isTarget || isSource) return `takes part in migration ${migration}`;
+  if (entry.cloudMove?.to === host) return `is the target of ${entry.cloudMove.migration}`;
   if (isGone(entry)) return null;
   if (owner === host) return `owns ${vm}`;
   return entry.diskHolder === host && !outlivesItsHost(entry.spec)

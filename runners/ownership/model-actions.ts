@@ -8,12 +8,23 @@ import type { HostName } from '../../contracts/identity.ts';
 import type { VmEntry } from '../../contracts/ownership.ts';
 import { outlivesItsHost } from '../../contracts/runner.ts';
 
+/** The actions of VmCloud.tla, by the stages before and after them. */
+const cloudActions = {
+  'none copying': 'CloudOpen', 'copying stopping': 'CloudStop', 'stopping committed': 'CloudCommit',
+  'committed settled': 'CloudSettle', 'copying returned': 'CloudAbort',
+  'stopping returned': 'CloudAbort', 'committed revoking': 'CloudAbort',
+  'revoking returned': 'CloudReturn',
+} as const;
+type CloudAction = (typeof cloudActions)[keyof typeof cloudActions];
+
 /** Actions of the specification that change the ledger, and steps that it does not see. */
 export type ModelAction =
   | 'Init' | 'Prepare' | 'SendReady' | 'Commit' | 'Abort' | 'RecStart' | 'Settle' | 'Failover'
   | 'Revert' | 'Decline'
   /** An action of VmLedgerStopped.tla. */
   | 'CommitStopped'
+  /** Actions of VmCloud.tla. */
+  | CloudAction
   /** The variables of the specification stay as they are (desired state, Quiesced, repeats). */
   | 'Stutter'
   /** Outside the specification: the VM ends. */
@@ -122,6 +133,12 @@ const isGone = ({ phase, owner }: VmEntry): boolean => phase === 'absent' || own
  * specification does not allow the step. `before` is null for a name never used.
  */
 export function modelActions(before: VmEntry | null, after: VmEntry): readonly ModelAction[] {
+  if (before?.cloudMove?.stage !== after.cloudMove?.stage) {
+    const stages = `${before?.cloudMove?.stage ?? 'none'} ${
+      after.cloudMove?.stage ?? after.lastCloudMove?.end}`;
+    return Object.entries(cloudActions).flatMap(([key, action]) => (key === stages ? action : []));
+  }
+  if (after.cloud !== undefined && (before?.phase ?? 'absent') === 'absent') return ['Init'];
   if (before !== null && isOfSites(before, after)) return ['Learn'];
   if (before === null || before.phase === 'absent' || (isGone(before) && !isGone(after))) {
     const isExpected = after.phase === 'owned' && after.owner === null
@@ -168,4 +185,12 @@ export const actionsOfEvent: Readonly<Record<string, readonly ModelAction[]>> = 
   'settle': ['Settle'],
   'restart': ['Failover'],
   'failover': ['Failover'],
+  'cloud-open': ['CloudOpen'],
+  'cloud-stop': ['CloudStop'],
+  'cloud-commit': ['CloudCommit'],
+  'cloud-settle': ['CloudSettle'],
+  'cloud-abort': ['CloudAbort'],
+  'cloud-return': ['CloudReturn'],
+  'cloud-adopt': ['Init'],
+  'cloud-release': ['Delete'],
 };

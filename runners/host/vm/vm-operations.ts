@@ -3,6 +3,7 @@
  * accepted its start (Started) and its gate is raised to its epoch.
  */
 import { randomBytes } from 'node:crypto';
+import { isQuarantined } from '../../../contracts/cloud/ownership.ts';
 import { CodedError } from '../../../contracts/failures.ts';
 import {
   incarnation, type Incarnation, type MigrationId, type VmName,
@@ -90,7 +91,7 @@ export class VmOperations {
     if (!isLastStarted(identity, entry)) return this.startCold(entry);
     const look = await hypervisor.look(vm);
     if (look.runState === 'running' && entry.lastStarted === entry.epoch) {
-      await (await this.#context.gatesOf(vm)).openNics();
+      if (!isQuarantined(entry)) await (await this.#context.gatesOf(vm)).openNics();
       return { runState: 'running', incarnation: identity.incarnation, epoch: entry.epoch };
     }
     if (look.runState === 'paused') {
@@ -191,6 +192,7 @@ export class VmOperations {
     const { vm, epoch } = entry;
     const gates = await this.#context.gatesOf(vm);
     await gates.raise(epoch);
+    if (isQuarantined(entry)) await gates.closeNics();
     const verdict = await proposeUntilAnswered(world, [
       { kind: 'started', vm, epoch, incarnation: running, imageStamp },
     ]);
@@ -198,7 +200,7 @@ export class VmOperations {
     await hypervisor.stampImage({ vm, epoch });
     await gates.bindLease(epoch);
     await monitor.cont();
-    await gates.openNics();
+    if (!isQuarantined(entry)) await gates.openNics();
     // Switches may know it at another host, and a guest that only answers would not tell them.
     await monitor.announceSelf().catch((error: unknown) => {
       this.#context.log.warn({ vm, error: String(error) }, 'the VM could not be announced');

@@ -1,0 +1,89 @@
+/** VMs in clouds, as the ledger records them. The rules are modelled in docs/models/VmCloud.tla. */
+import { z } from 'zod';
+import { isHostName, parseMigrationId } from '../identity.ts';
+import type { HostName, MigrationId, VmName } from '../identity.ts';
+import type { VmSpec } from '../runner.ts';
+import { cloudRunPattern } from './adapter.ts';
+import { cloudProviders } from './config.ts';
+import type { CloudProvider } from './config.ts';
+import { guestFacts } from './guest.ts';
+
+/** A configured cloud, such as `aws:eu-west-1`. */
+export type CloudName = `${CloudProvider}:${string}`;
+/** Where a VM can run. */
+export type Place = HostName | CloudName;
+
+const cloudNamePattern = new RegExp(`^(${cloudProviders.join('|')}):[a-z][a-z0-9-]{1,39}$`);
+export const isCloudName = (text: string): text is CloudName => cloudNamePattern.test(text);
+export const providerOf = (cloud: CloudName): CloudProvider => cloud.split(':')[0] as CloudProvider;
+export const regionOf = (cloud: CloudName): string => cloud.slice(cloud.indexOf(':') + 1);
+
+const matching = <T extends string>(is: (text: string) => boolean, expected: string) =>
+  z.custom<T>((value) => typeof value === 'string' && is(value), expected);
+export const cloudNameField = matching<CloudName>(
+  isCloudName, 'a cloud such as aws:eu-west-1, azure:westeurope or gcp:us-east1');
+export const cloudRunField = z.string().regex(cloudRunPattern);
+
+export const cloudResidence = z.strictObject({
+  cloud: cloudNameField,
+  /** The provider's id of the VM. */
+  instance: z.string().min(1).max(256),
+  instanceType: z.string().min(1).max(100),
+  /** The run that created its resources; null for an adopted VM, which NovaCron never deletes. */
+  run: cloudRunField.nullable(),
+  /** From the guest's last inspection on a host; null if there was none. */
+  guest: guestFacts.nullable(),
+});
+export type CloudResidence = z.infer<typeof cloudResidence>;
+
+export const cloudMoveRequest = z.strictObject({
+  migration: matching<MigrationId>((text) => parseMigrationId(text) !== null, 'a migration id'),
+  /** Identifies the move in the ledger, and tags what it creates at the providers. */
+  run: cloudRunField,
+  to: matching<Place>((text) => isHostName(text) || isCloudName(text), 'a host or a cloud'),
+});
+
+/** An open move to or from a cloud. */
+export interface CloudMove extends z.infer<typeof cloudMoveRequest> {
+  readonly from: Place;
+  /**
+   * `copying`: the source runs. `stopping`: it may not start again. `committed`: the target may
+   * run, isolated. `revoking`: the target is given up, but may still run.
+   */
+  readonly stage: 'copying' | 'stopping' | 'committed' | 'revoking';
+  /** The desired state that a failed move restores. */
+  readonly desired: 'running' | 'stopped';
+}
+
+/** The cloud fields of a VM's ledger entry. */
+export interface CloudTenure {
+  /** The VM in a cloud; during a move, the source. */
+  readonly cloud?: CloudResidence | undefined;
+  readonly cloudMove?: CloudMove | undefined;
+  /** Lets the ledger recognize repeated events of the last move. */
+  readonly lastCloudMove?:
+    { readonly run: string; readonly end: 'settled' | 'returned' } | undefined;
+}
+
+interface OfRun {
+  readonly vm: VmName;
+  readonly run: string;
+}
+
+export type CloudEvent =
+  | ({ readonly kind: 'cloud-open'; readonly vm: VmName; readonly epoch: number }
+    & z.infer<typeof cloudMoveRequest>)
+  /** Stop, then Commit. Return follows an Abort once the target is confirmed gone. */
+  | ({ readonly kind: 'cloud-stop' | 'cloud-commit' | 'cloud-abort' | 'cloud-return' } & OfRun)
+  /** The target is healthy. `cloud` is null if it is a host. */
+  | ({ readonly kind: 'cloud-settle'; readonly cloud: CloudResidence | null } & OfRun)
+  | {
+      readonly kind: 'cloud-adopt'; readonly vm: VmName; readonly spec: VmSpec;
+      readonly cloud: CloudResidence;
+    }
+  /** Forgets a VM that is in a cloud. */
+  | { readonly kind: 'cloud-release'; readonly vm: VmName; readonly epoch: number };
+
+/** A VM that arrives from a cloud reaches no network until its move is settled. */
+export const isQuarantined = ({ cloudMove }: CloudTenure): boolean =>
+  cloudMove?.stage === 'committed' || cloudMove?.stage === 'revoking';

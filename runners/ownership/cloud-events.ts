@@ -1,0 +1,164 @@
+/**
+ * Rules of VMs in clouds, and of moves to and from them (docs/models/VmCloud.tla). A source host
+ * stays the owner until the move is settled, so that it keeps the disks; the stage decides who may
+ * run.
+ */
+import { isCloudName } from '../../contracts/cloud/ownership.ts';
+import type { CloudEvent, CloudMove } from '../../contracts/cloud/ownership.ts';
+import type { LedgerEvent, VmEntry } from '../../contracts/ownership.ts';
+import type { Circumstances, Decision, VmCase } from './decision.ts';
+import {
+  changedRecord, decided, firstRecord, leaseFrom, nextEpoch, refused, refusedHost, refusedName,
+  repeated, visibleEntry, wrongEpoch, wrongRole,
+} from './decision.ts';
+import { canonicalJson } from './signing.ts';
+import { firstEpochAfter } from './site-events.ts';
+import type { LedgerView } from './state.ts';
+
+type Of<K extends CloudEvent['kind']> = Extract<CloudEvent, { readonly kind: K }>;
+type StepEvent = Exclude<CloudEvent, Of<'cloud-open' | 'cloud-adopt' | 'cloud-release'>>;
+
+export const isCloudEvent = (event: LedgerEvent): event is CloudEvent =>
+  event.kind.startsWith('cloud-');
+
+/** Whether an open move lets an ordinary event through. Unlisted kinds wait for its end. */
+function allows({ stage, to }: CloudMove, event: LedgerEvent): boolean {
+  if (event.kind === 'desire') return stage === 'copying' || event.desired === 'stopped';
+  if (event.kind === 'started' || event.kind === 'restart') {
+    return stage === 'copying' || (stage === 'committed' && !isCloudName(to));
+  }
+  return ['renew', 'protect'].includes(event.kind);
+}
+
+/** Returns the refusal of an ordinary event about a VM that is in a cloud or moving, or null. */
+export function refusedByCloud(view: LedgerView, event: LedgerEvent): Decision | null {
+  const record = 'vm' in event ? view.vm(event.vm) : undefined;
+  const { vm, cloud, cloudMove } = visibleEntry(record) ?? {};
+  if (cloudMove !== undefined) {
+    return allows(cloudMove, event) ? null
+      : refused(record, 'migration/open', `${cloudMove.migration} is open (${cloudMove.stage})`);
+  }
+  return cloud === undefined ? null : refused(record, 'vm/in-cloud', `${vm} is in ${cloud.cloud}`);
+}
+
+export function decideCloud(
+  view: LedgerView, event: CloudEvent, circumstances: Circumstances,
+): Decision {
+  const { proposer } = circumstances;
+  const record = view.vm(event.vm);
+  if (proposer.role !== 'control') return wrongRole(record, proposer, event, 'control');
+  if (event.kind === 'cloud-adopt') return decideAdopt(view, event, circumstances);
+  if (record === undefined || record.entry.phase === 'absent') {
+    return refused(record, 'vm/unknown', event.vm);
+  }
+  const context = { ...circumstances, view, record };
+  if (event.kind === 'cloud-open') return decideOpen({ ...context, event });
+  if (event.kind === 'cloud-release') return decideRelease({ ...context, event });
+  return decideStep({ ...context, event });
+}
+
+function decideAdopt(
+  view: LedgerView, event: Of<'cloud-adopt'>, circumstances: Circumstances,
+): Decision {
+  const old = view.vm(event.vm);
+  const { cloud, instance } = event.cloud;
+  if (visibleEntry(old) !== null) {
+    return canonicalJson(old?.entry.cloud ?? null) === canonicalJson(event.cloud)
+      ? repeated(view, old) : refused(old, 'vm/exists', event.vm);
+  }
+  const twin = view.allVms()
+    .find(({ entry }) => entry.cloud?.cloud === cloud && entry.cloud.instance === instance);
+  if (twin !== undefined) return refused(old, 'vm/exists', `${instance} is ${twin.entry.vm}`);
+  const vm = firstRecord(old, event, circumstances, {
+    epoch: firstEpochAfter(old?.entry.epoch ?? 0, undefined, view),
+    owner: null, diskHolder: null, desired: 'running',
+  });
+  return refusedName(view, event)
+    ?? decided(view, old, { vm: { ...vm, entry: { ...vm.entry, cloud: event.cloud } } });
+}
+
+function decideRelease(context: VmCase<Of<'cloud-release'>>): Decision {
+  const { view, event, record } = context;
+  const { vm, epoch, cloud, cloudMove } = record.entry;
+  if (epoch !== event.epoch) return wrongEpoch(record, event.epoch);
+  if (cloudMove !== undefined) return refused(record, 'migration/open', cloudMove.migration);
+  if (cloud === undefined) return refused(record, 'ownership/refused', `${vm} is in no cloud`);
+  return decided(view, record, {
+    vm: changedRecord(context, { phase: 'absent', cloud: undefined }) });
+}
+
+function decideOpen(context: VmCase<Of<'cloud-open'>>): Decision {
+  const { view, event: { migration, run, to, epoch }, record } = context;
+  const { entry } = record;
+  const no = (reason: string): Decision => refused(record, 'ownership/refused', reason);
+  if (entry.cloudMove?.run === run) return repeated(view, record);
+  if (entry.lastCloudMove?.run === run) return no('that move has ended');
+  if (entry.cloudMove !== undefined || entry.phase !== 'owned') {
+    return refused(record, 'migration/open', `${(entry.cloudMove ?? entry).migration} is open`);
+  }
+  if (entry.epoch !== epoch) return wrongEpoch(record, epoch);
+  const from = entry.cloud?.cloud ?? entry.owner;
+  if (from === null || entry.site !== undefined) {
+    return no(`other sites may take ${entry.vm} over; remove its recovery sites first`);
+  }
+  if (from === to) return refused(record, 'migration/same-host', `${entry.vm} is in ${to}`);
+  if (!isCloudName(from) && !isCloudName(to)) return no('neither end of the move is a cloud');
+  const cloudMove = { migration, run, from, to, stage: 'copying', desired: entry.desired } as const;
+  return (isCloudName(to) ? null : refusedHost(context, to))
+    ?? decided(view, record, { vm: changedRecord(context, { cloudMove }) });
+}
+
+/** Who holds the files of a VM that is in that place. */
+const heldIn = (place: CloudMove['to']): Pick<VmEntry, 'owner' | 'diskHolder'> =>
+  (isCloudName(place) ? { owner: null, diskHolder: null } : { owner: place, diskHolder: place });
+
+/** The change that a step makes in that stage; null if it is not allowed there. */
+function effectOf(event: StepEvent, move: CloudMove): Partial<VmEntry> | null {
+  const { run, from, to, stage, desired } = move;
+  const enter = (next: CloudMove['stage']) => ({ cloudMove: { ...move, stage: next } });
+  const end = (how: 'settled' | 'returned') =>
+    ({ cloudMove: undefined, lastCloudMove: { run, end: how } });
+  switch (`${stage} ${event.kind}` as const) {
+    case 'copying cloud-stop': return { ...enter('stopping'), desired: 'stopped' };
+    case 'stopping cloud-commit':
+      return isCloudName(to) ? enter('committed')
+        : { ...enter('committed'), ...heldIn(to), desired: 'running' };
+    case 'committed cloud-settle': {
+      const cloud = event.kind === 'cloud-settle' ? event.cloud ?? undefined : undefined;
+      if (cloud?.cloud !== (isCloudName(to) ? to : undefined)) return null;
+      return { ...end('settled'), ...heldIn(to), cloud, ...(cloud && { desired: 'running' }) };
+    }
+    case 'copying cloud-abort': return end('returned');
+    case 'stopping cloud-abort': return { ...end('returned'), desired };
+    case 'committed cloud-abort': return { ...enter('revoking'), desired: 'stopped' };
+    case 'revoking cloud-return': return { ...end('returned'), ...heldIn(from), desired };
+    default: return null;
+  }
+}
+
+/** Whether the entry already shows the effect of that step. */
+function isRepeat({ kind, run }: StepEvent, { cloudMove, lastCloudMove }: VmEntry): boolean {
+  const state = cloudMove?.run === run ? cloudMove.stage
+    : lastCloudMove?.run === run ? lastCloudMove.end : 'unknown';
+  return {
+    'cloud-stop': ['stopping'], 'cloud-commit': ['committed'], 'cloud-settle': ['settled'],
+    'cloud-abort': ['revoking', 'returned'], 'cloud-return': ['returned'],
+  }[kind].includes(state);
+}
+
+function decideStep(context: VmCase<StepEvent>): Decision {
+  const { view, event, record, now } = context;
+  if (isRepeat(event, record.entry)) return repeated(view, record);
+  const { cloudMove: move } = record.entry;
+  const effect = move?.run === event.run ? effectOf(event, move) : null;
+  if (move === undefined || effect === null) {
+    return refused(record, 'ownership/refused',
+      `${event.kind} does not fit the move: ${move?.run === event.run ? move.stage : 'not open'}`);
+  }
+  if (event.kind !== 'cloud-commit' && event.kind !== 'cloud-return') {
+    return decided(view, record, { vm: changedRecord(context, effect) });
+  }
+  const { epoch, rest } = nextEpoch(record, 'commit');
+  return decided(view, record, {
+    vm: changedRecord(context, { ...effect, epoch }, rest), lease: leaseFrom(event.vm, now) });
+}
