@@ -101,7 +101,7 @@ export interface Workflows {
 
 /** The ledger operations that clients use. */
 export type LedgerView = Pick<Ledger,
-  'propose' | 'readVm' | 'listVms' | 'listHosts' | 'migrationEnd' | 'close'>
+  'propose' | 'readVm' | 'listVms' | 'listHosts' | 'listRepositories' | 'migrationEnd' | 'close'>
   & Pick<LedgerKeeping, 'proveOwner' | 'takeBackup' | 'publishRevocations'>;
 
 /** All services that a client uses. Each connects on first use. */

@@ -9,6 +9,7 @@ import type {
 } from './identity.ts';
 import type { HostSettings, SettingsPatch } from './rollout/settings.ts';
 import type { Protection } from './replication/protection.ts';
+import type { RepositoryEntry } from './replication/repository.ts';
 import type { HostFacts, VmSpec } from './runner.ts';
 
 /** The record that source (Quiesced) and target (Ready) sign. Commit requires equal records. */
@@ -176,6 +177,7 @@ export type LedgerEvent =
     & { readonly kind: 'failover'; readonly to: HostName; readonly fenceProof: string | null })
   | ({ readonly kind: 'renew' } & OfEpoch)
   | CloudEvent
+  | { readonly kind: 'add-repository'; readonly repository: RepositoryEntry }
   | { readonly kind: 'join-host'; readonly facts: HostFacts; readonly publicKeyPem: string }
   | { readonly kind: 'cordon-host'; readonly host: HostName; readonly cordoned: boolean }
   /** Changes a host's settings, provided that they include `expect`. */
@@ -256,6 +258,7 @@ export interface Ledger {
   readVm(vm: VmName): Promise<VmEntry | null>;
   listVms(): Promise<readonly VmEntry[]>;
   listHosts(): Promise<readonly HostView[]>;
+  listRepositories(): Promise<readonly RepositoryEntry[]>;
   migrationEnd(migration: MigrationId): Promise<MigrationEnd | null>;
   /** Follows the entry of a VM: first the present one, then each change, until aborted. */
   watchVm(vm: VmName, signal: StopSignal): AsyncIterable<VmEntry | null>;

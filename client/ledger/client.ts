@@ -10,6 +10,7 @@ import type { LedgerGroupView, LedgerKeeping, OwnerProof } from '../../contracts
 import type {
   HostView, Ledger, MigrationEnd, Verdict, VmEntry,
 } from '../../contracts/ownership.ts';
+import type { RepositoryEntry } from '../../contracts/replication/repository.ts';
 import { EntryQueue } from './entry-queue.ts';
 import { FrameDecoder, encodeFrame } from '../../lib/rpc/frames.ts';
 import { backupOfParts } from './backup.ts';
@@ -70,6 +71,8 @@ const ledgerOf = (client: LedgerClient): Ledger & LedgerKeeping => ({
   readVm: async (vm) => (await client.ask({ op: 'read-vm', vm }))[0] as VmEntry | null,
   listVms: async () => await client.ask({ op: 'list-vms' }) as VmEntry[],
   listHosts: async () => await client.ask({ op: 'list-hosts' }) as HostView[],
+  listRepositories: async () =>
+    await client.ask({ op: 'list-repositories' }) as RepositoryEntry[],
   migrationEnd: async (migration) =>
     (await client.ask({ op: 'migration-end', migration }))[0] as MigrationEnd | null,
   readGroup: async () => (await client.ask({ op: 'read-group' }))[0] as LedgerGroupView | null,

@@ -17,6 +17,7 @@ export const ledgerWithFaultPoints = (
   readVm: (vm) => ledger.readVm(vm),
   listVms: () => ledger.listVms(),
   listHosts: () => ledger.listHosts(),
+  listRepositories: () => ledger.listRepositories(),
   migrationEnd: (migration) => ledger.migrationEnd(migration),
   watchVm: (vm, signal) => ledger.watchVm(vm, signal),
   close: () => ledger.close(),

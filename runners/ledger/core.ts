@@ -11,6 +11,7 @@ import type { OwnerProof } from '../../contracts/ledger-group.ts';
 import type {
   HostView, LedgerEvent, MigrationEnd, SiteTenure, Verdict, VmEntry,
 } from '../../contracts/ownership.ts';
+import type { RepositoryEntry } from '../../contracts/replication/repository.ts';
 import { DurableLog } from '../group/ledger-log/durable-log.ts';
 import type { LogStorage } from '../group/ledger-log/log-storage.ts';
 import { decide } from '../ownership/decide.ts';
@@ -190,10 +191,10 @@ export class LedgerCore {
       if (change === null) continue;
       pending.add(change);
       if (!isDurable(change)) continue;
-      const { vm, host, ended } = change;
+      const { lease: _, ...durable } = change;
       lines.push({
         version: 1, index: pending.index, atMs: now.wallMs, proposer, event,
-        change: { vm, host, ended },
+        change: durable,
       });
     }
     return verdicts;
@@ -240,6 +241,10 @@ export class LedgerCore {
   listVms(): readonly VmEntry[] {
     this.assertReadable();
     return [...this.state.vms.values()].map(visibleEntry).filter((entry) => entry !== null);
+  }
+  listRepositories(): readonly RepositoryEntry[] {
+    this.assertReadable();
+    return this.state.allRepositories();
   }
   listHosts(): readonly HostView[] {
     this.assertReadable();

@@ -162,6 +162,7 @@ export class LedgerPeer {
       case 'read-vm': return [this.core.readVm(message.vm as VmName)];
       case 'list-vms': return this.core.listVms();
       case 'list-hosts': return this.core.listHosts();
+      case 'list-repositories': return this.core.listRepositories();
       case 'migration-end': return [this.core.migrationEnd(message.migration as MigrationId)];
       case 'read-group': return [this.core.keepers?.view() ?? null];
       case 'change-members':

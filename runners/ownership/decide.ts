@@ -17,6 +17,7 @@ import {
   decideTransferRecord,
 } from './migration-events.ts';
 import { decideProtect } from './protection-events.ts';
+import { decideAddRepository } from './repository-events.ts';
 import { decideCede, decideExpect, decideShare } from './site-events.ts';
 import type { LedgerView } from './state.ts';
 import {
@@ -40,6 +41,7 @@ export function decide(
     case 'configure-host': return decideConfigureHost(view, event, circumstances);
     case 'remove-host': return decideRemoveHost(view, event, circumstances);
     case 'readmit-host': return decideReadmitHost(view, event, circumstances);
+    case 'add-repository': return decideAddRepository(view, event, circumstances);
     case 'create': return decideCreate(view, event, circumstances);
     case 'expect': return decideExpect(view, event, circumstances);
     case 'delete': return decideDelete(view, event, circumstances);
@@ -49,6 +51,8 @@ export function decide(
 
 type VmEvent = Exclude<
   LedgerEvent, CloudEvent | { readonly kind: `${string}-host` | 'create' | 'expect' | 'delete' }
+  LedgerEvent,
+  { readonly kind: `${string}-${'host' | 'repository'}` | 'create' | 'expect' | 'delete' }
 >;
 
 function decideAboutVm(

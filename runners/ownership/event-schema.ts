@@ -17,6 +17,7 @@ import { limits } from '../../contracts/limits.ts';
 import type { LedgerEvent } from '../../contracts/ownership.ts';
 import { settingsPatch } from '../../contracts/rollout/settings.ts';
 import { protection } from '../../contracts/replication/protection.ts';
+import { repositoryEntry } from '../../contracts/replication/repository.ts';
 import { hostFacts, vmSpec } from '../../contracts/runner.ts';
 import { ledgerBounds } from './state.ts';
 
@@ -98,6 +99,7 @@ const ledgerEvent = z.discriminatedUnion('kind', [
     kind: z.literal('cloud-settle'), vm, run: cloudRunField, cloud: cloudResidence.nullable() }),
   z.strictObject({ kind: z.literal('cloud-adopt'), vm, spec: vmSpec, cloud: cloudResidence }),
   z.strictObject({ kind: z.literal('cloud-release'), ...ofEpoch }),
+  z.strictObject({ kind: z.literal('add-repository'), repository: repositoryEntry }),
   z.strictObject({
     kind: z.literal('join-host'), facts: hostFacts, publicKeyPem: z.string().max(2_048),
   }),

@@ -8,6 +8,7 @@ import type {
 import type {
   HostEntry, LedgerEvent, MigrationEnd, VmEntry,
 } from '../../contracts/ownership.ts';
+import type { RepositoryEntry } from '../../contracts/replication/repository.ts';
 
 /** Bounds of the ledger's state, each with its reason. */
 export const ledgerBounds = {
@@ -75,6 +76,7 @@ export interface LedgerView {
   /** The hosts that have joined and were not removed. */
   activeHosts(): readonly HostEntry[];
   ended(migration: MigrationId): MigrationRecord | undefined;
+  allRepositories(): readonly RepositoryEntry[];
   /** Steady-clock time of the last renewal of the owner's lease. */
   leaseRenewedAtMs(vm: VmName): number;
 }
@@ -84,12 +86,14 @@ export interface Change {
   readonly vm: VmRecord | null;
   readonly host: HostEntry | null;
   readonly ended: MigrationRecord | null;
+  readonly repository?: RepositoryEntry;
   /** Leases live in memory: a ledger that restarts treats every lease as just renewed. */
   readonly lease: { readonly vm: VmName; readonly renewedAtMs: number } | null;
 }
 
-export const isDurable = (change: Change): boolean =>
-  change.vm !== null || change.host !== null || change.ended !== null;
+export const isDurable = (change: Omit<Change, 'lease'>): boolean =>
+  change.vm !== null || change.host !== null || change.ended !== null
+  || change.repository !== undefined;
 
 /** Wall clock for display and switchover timeouts; monotonic clock for leases. */
 export interface Moment {
@@ -123,6 +127,8 @@ export interface StoredState {
   readonly vms: readonly VmRecord[];
   readonly hosts: readonly HostEntry[];
   readonly ended: readonly MigrationRecord[];
+  /** Absent where there are none. */
+  readonly repositories?: readonly RepositoryEntry[];
   /** Absent where it is 0. */
   readonly epochFloor?: number;
   /** Absent in checkpoints of older ledgers, and where a restore has changed the entries. */
@@ -141,6 +147,7 @@ export class LedgerState implements LedgerView {
   readonly vms = new Map<VmName, VmRecord>();
   readonly hosts = new Map<HostName, HostEntry>();
   readonly endedMoves = new Map<MigrationId, MigrationRecord>();
+  readonly repositories = new Map<string, RepositoryEntry>();
   readonly provenance = new Map<VmName, Provenance>();
   private readonly leases = new Map<VmName, number>();
   private readonly leaseFloorMs: number;
@@ -173,6 +180,9 @@ export class LedgerState implements LedgerView {
   ended(migration: MigrationId): MigrationRecord | undefined {
     return this.endedMoves.get(migration);
   }
+  allRepositories(): readonly RepositoryEntry[] {
+    return [...this.repositories.values()];
+  }
   leaseRenewedAtMs(vm: VmName): number {
     return this.leases.get(vm) ?? this.leaseFloorMs;
   }
@@ -189,7 +199,8 @@ export class LedgerState implements LedgerView {
       this.forgetOldMoves();
     }
     if (change.lease) this.leases.set(change.lease.vm, change.lease.renewedAtMs);
-    if (change.vm !== null || change.host !== null || change.ended !== null) this.index += 1;
+    if (change.repository) this.repositories.set(change.repository.name, change.repository);
+    if (isDurable(change)) this.index += 1;
   }
 
   /** An owner stays the same under one epoch. */
@@ -221,6 +232,7 @@ export class LedgerState implements LedgerView {
       hosts: [...this.hosts.values()],
       ended: [...this.endedMoves.values()],
       provenance: [...this.provenance],
+      ...(this.repositories.size === 0 ? {} : { repositories: this.allRepositories() }),
       ...(this.epochFloor === 0 ? {} : { epochFloor: this.epochFloor }),
     };
   }
@@ -232,6 +244,7 @@ export class LedgerState implements LedgerView {
     state.epochFloor = stored.epochFloor ?? 0;
     for (const record of stored.vms) state.vms.set(record.entry.vm, record);
     for (const host of stored.hosts) state.hosts.set(host.facts.name as HostName, host);
+    for (const entry of stored.repositories ?? []) state.repositories.set(entry.name, entry);
     for (const move of stored.ended) state.endedMoves.set(move.migration, move);
     for (const [vm, lines] of stored.provenance ?? []) state.provenance.set(vm, lines);
     return state;
@@ -279,6 +292,11 @@ export class PendingState implements LedgerView {
   }
   ended(migration: MigrationId): MigrationRecord | undefined {
     return this.moves.get(migration) ?? this.base.ended(migration);
+  }
+  allRepositories(): readonly RepositoryEntry[] {
+    const added = this.changes.flatMap(({ repository }) => repository ?? []);
+    const all = [...this.base.allRepositories(), ...added];
+    return [...new Map(all.map((entry) => [entry.name, entry])).values()];
   }
   leaseRenewedAtMs(vm: VmName): number {
     return this.leases.get(vm) ?? this.base.leaseRenewedAtMs(vm);

@@ -61,6 +61,7 @@ function ledgerAs(core: LedgerCore, identity: Identity): Ledger {
     readVm: async (vm) => core.readVm(vm),
     listVms: async () => core.listVms(),
     listHosts: async () => core.listHosts(),
+    listRepositories: async () => core.listRepositories(),
     migrationEnd: async (migration) => core.migrationEnd(migration),
     watchVm: (vm, signal) => {
       let stop = (): void => {};

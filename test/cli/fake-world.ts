@@ -311,6 +311,7 @@ function backendOf(on: Scene): Backend {
         readVm: async (vm) => on.entries.find((entry) => entry.vm === vm) ?? null,
         listVms: async () => on.entries,
         listHosts: async () => on.hosts,
+        listRepositories: async () => [],
         propose: async (events) => {
           on.proposals.push(...events);
           return events.map(() => ({ accepted: true as const, changed: true, index: 1,

@@ -1,0 +1,56 @@
+/** Disks that the repository reads or patches. Image files are opened through qemu-nbd. */
+import { spawn } from 'node:child_process';
+import { mkdtemp, rm } from 'node:fs/promises';
+import { existsSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join, resolve } from 'node:path';
+import { CodedError } from '../../contracts/failures.ts';
+import { pollUntil } from '../poll.ts';
+
+export interface NbdExport {
+  readonly socketPath: string;
+  readonly exportName: string;
+}
+/** An image that no VMM has open. */
+export interface ImageFile {
+  readonly path: string;
+  readonly format: 'raw' | 'qcow2';
+}
+export type DiskSource = NbdExport | ImageFile;
+
+const listenMsMax = 30_000;
+
+/** Runs `use` with the disk as an NBD export. */
+export async function withExport<Result>(
+  disk: DiskSource, access: 'read' | 'write', use: (nbd: NbdExport) => Promise<Result>,
+): Promise<Result> {
+  if ('socketPath' in disk) return use(disk);
+  const directory = await mkdtemp(join(tmpdir(), 'novacron-nbd-'));
+  const [socketPath, pidPath] = [join(directory, 'socket'), join(directory, 'pid')];
+  // The server exits when its one client disconnects, so it also ends if this process is killed.
+  const server = spawn('qemu-nbd', [
+    '--socket', socketPath, '--pid-file', pidPath, '--format', disk.format,
+    access === 'read' ? '--read-only' : '--discard=unmap', resolve(disk.path),
+  ], { stdio: ['ignore', 'ignore', 'pipe'] });
+  let said = '';
+  let failure: CodedError | null = null;
+  server.stderr.on('data', (chunk: Buffer) => { said = `${said}${chunk}`.slice(-500); });
+  server.on('error', (error) => {
+    failure = new CodedError('host/program-missing', 'qemu-nbd', error);
+  });
+  const ended = new Promise<void>((done) => server.on('close', () => {
+    failure ??= new CodedError('host/files', `${disk.path}: ${said.trim()}`);
+    done();
+  }));
+  try {
+    await pollUntil(async () => {
+      if (failure !== null) throw failure;
+      return existsSync(pidPath) ? true : null;
+    }, { timeoutMs: listenMsMax, intervalMs: 10 });
+    return await use({ socketPath, exportName: '' });
+  } finally {
+    server.kill();
+    await ended;
+    await rm(directory, { recursive: true, force: true });
+  }
+}

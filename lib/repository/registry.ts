@@ -1,0 +1,69 @@
+/**
+ * Repositories by name. The ledger records them, with their key and credentials encrypted by the
+ * payload keys, which the CLI, the workers and the host runners have and the ledger does not need.
+ */
+import { createCipheriv, createDecipheriv, hkdfSync, randomBytes } from 'node:crypto';
+import { CodedError } from '../../contracts/failures.ts';
+import type { Ledger } from '../../contracts/ownership.ts';
+import type {
+  RepositoryEntry, RepositorySecrets,
+} from '../../contracts/replication/repository.ts';
+import { openPayloadKeys } from '../codec/payload-keys.ts';
+import { Repository } from './repository.ts';
+
+const [nonceBytes, tagBytes] = [12, 16];
+const derive = (key: Buffer): Buffer =>
+  Buffer.from(hkdfSync('sha256', key, '', 'novacron repository secrets', 32));
+
+/** `KEY-ID:BASE64`. Without payload keys (lab only) the id is empty and nothing is encrypted. */
+export function encryptSecrets(secrets: RepositorySecrets, payloadKeysPath: string | null): string {
+  const plain = Buffer.from(JSON.stringify(secrets));
+  if (payloadKeysPath === null) return `:${plain.toString('base64')}`;
+  const { id, key } = openPayloadKeys(payloadKeysPath).newest();
+  const nonce = randomBytes(nonceBytes);
+  const cipher = createCipheriv('aes-256-gcm', derive(key), nonce);
+  const parts = [nonce, cipher.update(plain), cipher.final(), cipher.getAuthTag()];
+  return `${id}:${Buffer.concat(parts).toString('base64')}`;
+}
+
+export function decryptSecrets(
+  { name, secrets }: RepositoryEntry, payloadKeysPath: string | null,
+): RepositorySecrets {
+  const [id = '', text = ''] = secrets.split(':');
+  const bytes = Buffer.from(text, 'base64');
+  if (id === '') return JSON.parse(bytes.toString()) as RepositorySecrets;
+  const found = payloadKeysPath === null ? null : openPayloadKeys(payloadKeysPath).byId(id);
+  if (found === null) {
+    throw new CodedError('repository/key', `${name} was added with payload key ${id}, which this `
+      + 'machine lacks; copy the payload keys here, or add the repository again');
+  }
+  const cipher = createDecipheriv('aes-256-gcm', derive(found.key), bytes.subarray(0, nonceBytes));
+  cipher.setAuthTag(bytes.subarray(-tagBytes));
+  const plain = [cipher.update(bytes.subarray(nonceBytes, -tagBytes)), cipher.final()];
+  return JSON.parse(Buffer.concat(plain).toString()) as RepositorySecrets;
+}
+
+export const repositoryOf = (entry: RepositoryEntry, payloadKeysPath: string | null): Repository =>
+  new Repository({
+    url: entry.url, endpoint: entry.endpoint, region: entry.region,
+    ...decryptSecrets(entry, payloadKeysPath),
+  });
+
+type RepositoryLedger = Pick<Ledger, 'listRepositories'>;
+
+/** Throws `repository/unknown`. */
+export async function findRepository(
+  ledger: RepositoryLedger, name: string,
+): Promise<RepositoryEntry> {
+  const entries = await ledger.listRepositories();
+  const entry = entries.find((one) => one.name === name);
+  if (entry !== undefined) return entry;
+  throw new CodedError('repository/unknown', entries.length === 0 ? `${name}; none has been added`
+    : `${name}; known are ${entries.map((one) => one.name).join(', ')}`);
+}
+
+export const openRepository = async (
+  cluster: { readonly ledger: RepositoryLedger; readonly payloadKeysPath: string | null },
+  name: string,
+): Promise<Repository> =>
+  repositoryOf(await findRepository(cluster.ledger, name), cluster.payloadKeysPath);

@@ -1,0 +1,173 @@
+/**
+ * The client of a recovery repository. It holds no resources: each call, writer and reader runs in
+ * a `novacron-replica` process of its own. Get one by name from registry.ts.
+ */
+import type {
+  Appended, Branch, BranchId, Point, PointId, RepositoryAccess, RetentionTier, Seal,
+} from '../../contracts/replication/repository.ts';
+import { PointReader } from './point-reader.ts';
+import { PointWriter } from './point-writer.ts';
+import { ReplicaProcess } from './replica-process.ts';
+
+export interface NewBranch extends BranchId {
+  readonly epoch: number;
+  /** The point that a new branch starts from; it is kept while the branch needs it. */
+  readonly parent?: PointId | null;
+  readonly salvage?: boolean;
+  /** Stored with each of this writer's objects; see `Branch.head`. */
+  readonly details?: Readonly<Record<string, unknown>>;
+}
+
+export interface WriterOptions extends NewBranch {
+  /** Holds the spool, an unlinked file that never outlives the writer. */
+  readonly spoolDirectory: string;
+  /** Counts compressed bytes. Default: 512 MiB. */
+  readonly spoolBytesMax?: number;
+}
+
+export interface Maintenance {
+  readonly mergedCount: number;
+  readonly deletedCount: number;
+  readonly deletedBytes: number;
+}
+
+export class Repository {
+  readonly #access: RepositoryAccess;
+  readonly #signal: AbortSignal | undefined;
+
+  /** `signal` cancels calls, but not the writers, readers and servers that they have returned. */
+  constructor(access: RepositoryAccess, signal?: AbortSignal) {
+    this.#access = access;
+    this.#signal = signal;
+  }
+
+  withSignal(signal: AbortSignal): Repository {
+    return new Repository(this.#access, signal);
+  }
+
+  async #begin<Result>(
+    op: string, input: object, options = {},
+  ): Promise<[Result, ReplicaProcess]> {
+    this.#signal?.throwIfAborted();
+    const process = new ReplicaProcess(this.#access, options);
+    const cancel = (): void => void process.close();
+    this.#signal?.addEventListener('abort', cancel);
+    try {
+      return [await process.begin<Result>(op, input), process];
+    } finally {
+      this.#signal?.removeEventListener('abort', cancel);
+    }
+  }
+
+  async #call<Result>(op: string, input: object = {}): Promise<Result> {
+    const [result, process] = await this.#begin<Result>(op, input);
+    await process.close();
+    return result;
+  }
+
+  /** Checks the key, the format version and create-only writes. `create` formats an empty store. */
+  check({ create = false } = {}): Promise<{ readonly created: boolean }> {
+    return this.#call('check', { create });
+  }
+
+  /** The present time by the store's clock, which may have a resolution of one second. */
+  storeTimeMs(): Promise<number> {
+    return this.#call('time');
+  }
+
+  listVms(): Promise<readonly string[]> {
+    return this.#call('vms');
+  }
+
+  /** Empty for an unknown VM. See `currentBranch`. */
+  listBranches(vm: string): Promise<readonly Branch[]> {
+    return this.#call('branches', { vm });
+  }
+
+  /** Reads the head. A `sequence` returned earlier shortens the listing as `fromSequence`. */
+  findSeal(query: BranchId & { readonly fromSequence?: number }): Promise<{
+    readonly sequence: number; readonly seal: Seal | null;
+  }> {
+    return this.#call('find-seal', query);
+  }
+
+  /** A branch's points, newest first; `countMax` defaults to 100. */
+  listPoints(query: BranchId & {
+    readonly capturedUntilMs?: number; readonly countMax?: number;
+  }): Promise<readonly Point[]> {
+    return this.#call('points', query);
+  }
+
+  /** Keeps a point for `ttlMs`; call it again to renew. `holder` is named like a branch. */
+  async pin(
+    pin: { readonly point: PointId; readonly holder: string; readonly ttlMs: number },
+  ): Promise<void> {
+    await this.#call('pin', pin);
+  }
+
+  /** Removes all pins of that holder on the VM's points. */
+  async unpin(pins: { readonly vm: string; readonly holder: string }): Promise<void> {
+    await this.#call('unpin', pins);
+  }
+
+  /**
+   * Ends a branch. Of several claimants one wins, and repeating its call wins again. `branch` is
+   * the state afterwards, with the winner's seal and the last point. With `afterSequence`, nothing
+   * is written if the head has moved past it: `won` is false and `branch.seal` null.
+   */
+  seal(input: BranchId & { readonly seal: Seal; readonly afterSequence?: number }): Promise<{
+    readonly won: boolean; readonly branch: Branch;
+  }> {
+    return this.#call('seal', input);
+  }
+
+  /** Creates a branch unless it exists, and returns it. */
+  createBranch(branch: NewBranch): Promise<Branch> {
+    return this.#call('create-branch', branch);
+  }
+
+  /**
+   * Creates the branch if necessary and takes it over with a heartbeat, after which no earlier
+   * writer can add to it. A writer with a lower epoch than the head's is `superseded`.
+   */
+  async openWriter(options: WriterOptions): Promise<Appended<{
+    readonly writer: PointWriter; readonly newest: Point | null;
+  }>> {
+    const [opened, process] =
+      await this.#begin<Appended<{ newest: Point | null }>>('open-writer', options);
+    if (opened.outcome === 'accepted') return { ...opened, writer: new PointWriter(process) };
+    await process.close();
+    return opened;
+  }
+
+  /** Throws `repository/no-point`. Pin the point if retention may expire it meanwhile. */
+  async openPoint(point: PointId): Promise<PointReader> {
+    const [found, process] = await this.#begin<Point>('open-point', point);
+    return new PointReader(process, found);
+  }
+
+  /**
+   * Serves a point's disks read-only over NBD, each under its name, on a socket of mode 0600. The
+   * server outlives this process and exits within a second after its socket is removed or replaced.
+   * Reads wait through a store outage and fail with EIO on damage.
+   */
+  async serve(
+    input: { readonly point: PointId; readonly socketPath: string },
+  ): Promise<{ readonly point: Point; readonly pid: number }> {
+    const [point, process] = await this.#begin<Point>('serve', input, { detached: true });
+    process.release();
+    return { point, pid: process.pid ?? 0 };
+  }
+
+  /** Deletes a branch and its points, but not its seal. Refuses while one of them is pinned. */
+  async deleteBranch(branch: BranchId): Promise<void> {
+    await this.#call('delete-branch', branch);
+  }
+
+  /** Merges and deletes by `retention`. `sweep` also looks for unused data, which reads more. */
+  maintain(input: {
+    readonly vm: string; readonly retention: readonly RetentionTier[]; readonly sweep: boolean;
+  }): Promise<Maintenance> {
+    return this.#call('maintain', input);
+  }
+}

@@ -1,0 +1,28 @@
+/** The ledger's list of recovery repositories. */
+import type { LedgerEvent } from '../../contracts/ownership.ts';
+import type { Circumstances, Decision } from './decision.ts';
+import { decided, refused, repeated, wrongRole } from './decision.ts';
+import { canonicalJson } from './signing.ts';
+import type { LedgerView } from './state.ts';
+
+const repositoryCountMax = 1_000;
+
+/** Adds a repository, or replaces its settings. Its URL is fixed, because VMs refer to its name. */
+export function decideAddRepository(
+  view: LedgerView, event: Extract<LedgerEvent, { readonly kind: 'add-repository' }>,
+  { proposer }: Circumstances,
+): Decision {
+  if (proposer.role !== 'operator') return wrongRole(undefined, proposer, event, 'an operator');
+  const { repository } = event;
+  const all = view.allRepositories();
+  const old = all.find(({ name }) => name === repository.name);
+  if (old === undefined && all.length >= repositoryCountMax) {
+    return refused(undefined, 'ownership/refused', `${repositoryCountMax} repositories exist`);
+  }
+  if (old !== undefined && old.url !== repository.url) {
+    return refused(undefined, 'input/invalid',
+      `the repository ${old.name} exists with the URL ${old.url}; choose another name`);
+  }
+  return old !== undefined && canonicalJson(old) === canonicalJson(repository)
+    ? repeated(view, undefined) : decided(view, undefined, { repository });
+}
