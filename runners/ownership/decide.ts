@@ -50,9 +50,9 @@ export function decide(
 }
 
 type VmEvent = Exclude<
-  LedgerEvent, CloudEvent | { readonly kind: `${string}-host` | 'create' | 'expect' | 'delete' }
   LedgerEvent,
-  { readonly kind: `${string}-${'host' | 'repository'}` | 'create' | 'expect' | 'delete' }
+  | CloudEvent
+  | { readonly kind: `${string}-${'host' | 'repository'}` | 'create' | 'expect' | 'delete' }
 >;
 
 function decideAboutVm(
