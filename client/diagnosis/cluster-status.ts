@@ -18,7 +18,7 @@ import { openLedger } from '../ledger/client.ts';
 import type { OperatorConfig } from '../operator-config.ts';
 import { checkTemporal, connectTemporal } from '../temporal/connection.ts';
 import { viewMigration } from '../temporal/migration.ts';
-import { runWorkflow } from '../temporal/runs.ts';
+import { runProbe } from '../temporal/runs.ts';
 
 const connectMsMax = 3_000;
 /** A control worker responds in milliseconds unless it is starting. */
@@ -73,7 +73,7 @@ async function openTemporal({ temporal, payloadKeysPath }: OperatorConfig): Prom
 /** Runs an empty workflow, because Temporal lists a worker for minutes after it has died. */
 const checkControl = (client: Client): Promise<unknown> => {
   const request = requestId(randomUUID());
-  return runWorkflow(client, {
+  return runProbe(client, {
     type: hearHostsType, input: { version: 1, request, hosts: [] },
     workflowId: hearHostsId(request), workflowExecutionTimeout: workerMsMax,
     staticSummary: 'status check',

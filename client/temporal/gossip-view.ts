@@ -3,7 +3,7 @@ import type { Client } from '@temporalio/client';
 import { hearHostsType } from '../../contracts/gossip-view.ts';
 import type { GossipViewInput, GossipView } from '../../contracts/gossip-view.ts';
 import { hearHostsId } from '../../contracts/identity.ts';
-import { runWorkflow } from './runs.ts';
+import { runProbe } from './runs.ts';
 
 /** Hosts get two seconds; the timeout also covers a missing control worker. */
 const answerMsMax = 4_000;
@@ -13,7 +13,7 @@ export async function hearHosts(
   client: Client, input: GossipViewInput,
 ): Promise<readonly GossipView[]> {
   if (input.hosts.length === 0) return [];
-  return runWorkflow(client, {
+  return runProbe(client, {
     type: hearHostsType, input, workflowId: hearHostsId(input.request),
     workflowExecutionTimeout: answerMsMax, staticSummary: 'gossip views of the hosts',
   });

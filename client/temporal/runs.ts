@@ -108,6 +108,16 @@ export async function runWorkflow<Outcome>(client: Client, run: WorkflowRun): Pr
   return handle.result().catch((error: unknown) => { throw codedError(error, run.workflowId); });
 }
 
+/** Runs a workflow that only reads, then deletes it: Temporal's list is for users' requests. */
+export async function runProbe<Outcome>(client: Client, run: WorkflowRun): Promise<Outcome> {
+  const outcome = await runWorkflow<Outcome>(client, run);
+  // Without the right to delete, the run stays until its retention ends.
+  await client.workflowService.deleteWorkflowExecution({
+    namespace: client.options.namespace, workflowExecution: { workflowId: run.workflowId },
+  }).catch(() => undefined);
+  return outcome;
+}
+
 /** The outcome of the latest run, `running`, or null if it ended without one. */
 async function recordedOutcome(
   client: Client, workflowId: string,

@@ -11,12 +11,13 @@ import {
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, expect, it } from 'vitest';
+import { armFaultPoint } from '../../client/fault-points-client.ts';
 import { runLifecycle } from '../../client/temporal/lifecycle.ts';
 import { hostName, vmName } from '../../contracts/identity.ts';
 import type { VmSpec } from '../../contracts/runner.ts';
 import { mib } from '../../contracts/units.ts';
 import type { CreateProgress, LifecycleOutcome } from '../../contracts/vm-lifecycle.ts';
-import { hostStateDirectory, imageDirectory } from '../../lab/compose.ts';
+import { credentialsOf, faultSocketOf, hostStateDirectory, imageDirectory } from '../../lab/compose.ts';
 import { readQemuProgram, systemQemuProgram } from '../../lab/guest-image.ts';
 import { cacheDirectory } from '../../lib/installation.ts';
 import { readFacts } from '../../runners/hypervisor/inspection.ts';
@@ -168,6 +169,21 @@ exec qemu-img "$@"\n`, { mode: 0o755 });
     expect(await flagsOn(2)).toEqual(flags);
     await completed(move('epyc', 1));
     await change('delete', 'epyc');
+  });
+
+  it('a migration that loses the race against another names the host of the winner', async () => {
+    await create('race', 1, {});
+    const preflight = await armFaultPoint({
+      socketPath: faultSocketOf(stage.lab, 'host-h3'), point: 'target/check/after', vm: 'race',
+      ...credentialsOf(stage.lab, { role: 'lab', name: 'faults' }),
+    });
+    const loser = move('race', 3);
+    expect(await preflight.reached).toBe(true);
+    await completed(move('race', 2));
+    preflight.release();
+    expect(await loser).toMatchObject({
+      kind: 'failed', runsOn: 'h2', failure: { detail: 'another request moved race from h1 to h2 meanwhile' } });
+    await change('stop', 'race');
   });
 
   it('a target without the offloads of the network card is refused by plan and preflight', async () => {

@@ -21,12 +21,11 @@ import { defaultPolicy } from '../../contracts/migration.ts';
 import {
   commandEvacuation, startEvacuation, viewEvacuation,
 } from '../../client/temporal/evacuation.ts';
-import { hearHosts } from '../../client/temporal/gossip-view.ts';
 import { outcomeOfFailover, startFailover } from '../../client/temporal/host-failover.ts';
 import { runLifecycle } from '../../client/temporal/lifecycle.ts';
 import { commandMigration, startMigration } from '../../client/temporal/migration.ts';
 import { planMigration } from '../../client/temporal/plan.ts';
-import { outcomeOf } from '../../client/temporal/runs.ts';
+import { outcomeOf, runWorkflow } from '../../client/temporal/runs.ts';
 import { runFailback } from '../../client/temporal/site-failback.ts';
 import { createSchedules, sweepScheduleId } from '../../infra/temporal/namespace.ts';
 import { FakeDatacentre } from '../workflows/support/fake-datacentre.ts';
@@ -330,7 +329,8 @@ const scenes: Readonly<Record<string, Scene>> = {
   'hosts-heard': async (centre) => {
     centre.heard.set(source, [{ host: target, isUp: true, room: null }]);
     const request = requestId('h1');
-    await hearHosts(env.client, { version: 1, request, hosts: [source, hostName('host-gone')] });
+    await runWorkflow(env.client, { type: 'hearHosts', workflowId: hearHostsId(request),
+      input: { version: 1, request, hosts: [source, hostName('host-gone')] } });
     return hearHostsId(request);
   },
   'migration-before-new-deadline': async (centre) => {
@@ -345,6 +345,12 @@ const scenes: Readonly<Record<string, Scene>> = {
       await whileCopying(centre);
       await commandMigration(env.client, id, { kind: 'cancel', by: 'a test' });
     });
+  },
+  'migration-offline': async (centre) => {
+    const [vm] = await vmsOn(centre, 1) as [VmName];
+    await centre.control.propose([{ kind: 'desire', vm, epoch: 1, desired: 'stopped' }]);
+    await short('migrateVm', 'stopped', { vm, target, request: 'r1' });
+    return `migrate/${vm}/r1`;
   },
   'migration-invalid': () => short('migrateVm', 'invalid', { vm: 'db' }),
   'migration-relay': async (centre) =>

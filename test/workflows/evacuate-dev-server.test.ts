@@ -1,14 +1,15 @@
 /** `evacuateHost` on a development server: commands, a replaced worker, what is shown. */
-import { afterAll, afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { afterAll, afterEach, beforeEach, describe, expect, it, onTestFinished } from 'vitest';
 import { CodedError } from '../../contracts/failures.ts';
 import { defaultEvacuationPolicy } from '../../contracts/evacuation.ts';
 import type { EvacuationPolicy } from '../../contracts/evacuation.ts';
-import { evacuationId, hostName, requestId } from '../../contracts/identity.ts';
+import { evacuationId, hearHostsId, hostName, requestId } from '../../contracts/identity.ts';
 import type { HostName, VmName } from '../../contracts/identity.ts';
 import { migrationSearchAttributes } from '../../contracts/migration.ts';
 import {
   commandEvacuation, evacuationStatus, startEvacuation, viewEvacuation,
 } from '../../client/temporal/evacuation.ts';
+import { hearHosts } from '../../client/temporal/gossip-view.ts';
 import { FakeDatacentre } from './support/fake-datacentre.ts';
 import { allWorkers, devServerBench } from './support/workbench.ts';
 import type { Bench, Running } from './support/workbench.ts';
@@ -100,6 +101,7 @@ describe.skipIf(bench.env === null)('evacuateHost on a development server', () =
   });
 
   it('repeats the outcome of a completed request, also after a later one, and moves nothing', async () => {
+    onTestFinished(centre.beHeard());
     await vms(1);
     const outcome = await (await start({})).handle.result();
     expect((await start({})).recorded).toEqual(outcome);
@@ -121,6 +123,14 @@ describe.skipIf(bench.env === null)('evacuateHost on a development server', () =
     expect(await handle.result()).toMatchObject({ kind: 'completed', movedCount: 4 });
     expectEmpty(all);
     expect(centre.switched).toHaveLength(4);
+  });
+
+  it('leaves none of its gossip reads in the list of workflows', async () => {
+    const request = requestId(`gossip-${round}`);
+    expect(await hearHosts(env.client, { version: 1, request, hosts: [hostA] })).toHaveLength(1);
+    const run = env.client.workflow.getHandle(hearHostsId(request));
+    await expect.poll(() => run.describe().then(() => 'listed', (error: Error) => error.name),
+      { timeout: 60_000 }).toBe('WorkflowNotFoundError');
   });
 
   it('can be found by its host and its outcome, and its moves by theirs', async () => {

@@ -232,7 +232,8 @@ describe.skipIf(lacking !== null)('disk images', () => {
   });
 
   test('a file outside the image directories is refused with the folders and the setting', async () => {
-    expect(await reason('../outside.raw')).toContain(`(${images}); move it there, or add its folder to "imageDirectories"`);
+    expect(await reason('../outside.raw')).toContain(`(${images}). Check the path; if`);
+    expect(await reason('../outside.raw')).toContain('add its folder to "imageDirectories"');
   });
 
   test('a VMDK reaches no URL and no file outside the image directories', async () => {

@@ -35,9 +35,10 @@ export async function withSource<T>(
 ): Promise<T> {
   const path = resolve(sourcePath);
   if (!imageDirectories.some((root) => path.startsWith(`${root.replace(/\/+$/, '')}/`))) {
-    throw imageRefused(sourcePath, 'it is outside the image directories of this host '
-      + `(${imageDirectories.join(', ') || 'none'}); move it there, or add its folder to `
-      + '"imageDirectories" in the host\'s configuration');
+    throw imageRefused(sourcePath, 'there is no such file in the image directories of this host '
+      + `(${imageDirectories.join(', ') || 'none'}). Check the path; if the file is outside the `
+      + 'image directories, move it there, or add its folder to "imageDirectories" in the host\'s '
+      + 'configuration');
   }
   const handle = await open(path, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK)
     .catch((error: NodeJS.ErrnoException) => {
