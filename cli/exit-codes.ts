@@ -39,7 +39,8 @@ export const exitCodeMeanings: Readonly<Record<ExitCode, string>> = {
 const notAllowedCodes: readonly FailureCode[] = ['link/refused', 'ownership/role',
   'certificate/revoked', 'temporal/refused'];
 const refusedFamilies = ['preflight', 'vm', 'host', 'site', 'migration', 'evacuation', 'schedule'];
-const refusedCodes: readonly FailureCode[] = ['ownership/refused', 'ownership/outdated'];
+const refusedCodes: readonly FailureCode[] = ['ownership/refused', 'ownership/outdated',
+  'recovery/unconfirmed', 'recovery/unfenced', 'recovery/alive', 'recovery/claimed'];
 /** Codes in those families that mean a step failed after it had started. */
 const failedCodes: readonly FailureCode[] = ['vm/start-failed', 'vm/stopped-itself',
   'migration/deadline', 'migration/not-converging', 'migration/digest', 'migration/torn',

@@ -200,6 +200,21 @@ export const failures = {
     'Stop it with `novacron vm stop VM`, or restore a copy with `--as NAME`.'),
   'restore/incomplete': row('The restored VM cannot leave its host yet', false, 'requester',
     'Let it run until its disks are filled, and connect a copy with `novacron vm connect VM`.'),
+  'recovery/unconfirmed': row('The recovery would lose writes', false, 'requester',
+    'Check the points above, then confirm with `--yes`. If the old site is up, run '
+      + '`novacron handover PLAN` there first, which loses nothing.'),
+  'recovery/unfenced': row('The old copy may still be running', false, 'operator',
+    'Power off or isolate its host and say so with `--fence "how you know"`. For a VM with local '
+      + 'autonomy, wipe or destroy the host and add `--host-destroyed`.'),
+  'recovery/alive': row('The old host is still writing to the repository', false, 'operator',
+    'Run `novacron handover PLAN` at its site, or retry once it has been silent for 15 s.'),
+  'recovery/claimed': row('Another recovery has claimed the VM', false, 'requester',
+    'Let it finish. If it has not started the VM after a minute, you can take over.'),
+  'recovery/old-copy': row('The host has an old copy with unsaved writes', true, 'operator',
+    'The host saves them once it reaches the repository. Retry then, or choose another host.'),
+  'recovery/held': row('The host cannot confirm that the VM was not recovered elsewhere', false,
+    'operator', 'It starts the VM once the repository accepts a write. If you are sure that the VM '
+      + 'runs nowhere else, `novacron unprotect VM` lifts the hold.'),
   'drill/objective': row('The drill missed an objective of its plan', false, 'operator',
     'See the timeline in the report, and `novacron why VM` for a missed RPO.'),
   'drill/leftovers': row('The drill could not remove everything it created', false, 'operator',

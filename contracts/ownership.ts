@@ -9,6 +9,7 @@ import type {
 } from './identity.ts';
 import type { HostSettings, SettingsPatch } from './rollout/settings.ts';
 import type { Protection } from './replication/protection.ts';
+import type { RecoveryRecord } from './replication/recovery.ts';
 import type { RepositoryEntry } from './replication/repository.ts';
 import type { HostFacts, VmSpec } from './runner.ts';
 
@@ -87,6 +88,10 @@ export interface VmEntry extends CloudTenure {
   readonly protection?: Protection | undefined;
   /** The policy that was ended last, so that a new one can continue its history. */
   readonly formerProtection?: Protection | undefined;
+  /** Set if a recovery from the repository created this entry. */
+  readonly recovery?: RecoveryRecord | undefined;
+  /** Why the owner gave up this protected VM, such as "handed over". It only keeps the disks. */
+  readonly ceded?: string | undefined;
   /** The event that last changed the entry, and its proposer. */
   readonly cause: string;
   readonly changedAtMs: number;
@@ -121,8 +126,16 @@ export type LedgerEvent =
     } & OfVm)
   /** Registers a VM of another site that this site may take over, with its spec. */
   | ({ readonly kind: 'expect'; readonly of: SiteVm; readonly spec: VmSpec } & OfVm)
-  /** Another site has the VM, or this one has it under a new epoch: no host may keep running it. */
-  | ({ readonly kind: 'cede' } & OfEpoch)
+  /**
+   * Another site has the VM, or this one has it under a new epoch: no host may keep running it.
+   * With a `reason`, the owner gives up a protected VM.
+   */
+  | ({ readonly kind: 'cede'; readonly reason?: string } & OfEpoch)
+  /** Continues a VM from a recovery point, under `epoch` or a higher one. */
+  | ({
+      readonly kind: 'recover'; readonly host: HostName; readonly spec: VmSpec;
+      readonly protection: Protection;
+    } & RecoveryRecord & OfVm)
   /**
    * Puts a VM under the group of sites, or takes it out again. From then on its host leases end
    * with the site's lease, and recovery sites may be changed up to that sequence number.

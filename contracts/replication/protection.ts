@@ -30,13 +30,15 @@ export const protection = z.strictObject({
   rpoMs: interval.nullable(),
   /** What proves that the old copy has stopped before a recovery starts a new one. */
   fencing: z.enum(fencingModes),
+  /** Witness fencing is being switched off: the lease still binds, but no recovery relies on it. */
+  witnessEnding: z.literal(true).optional(),
   /** The consistency group, whose members get a common point each minute. */
   group: name.nullable(),
   /** How often the guest agent freezes the file systems for a point; null for never. */
   applicationConsistentEveryMs: interval.nullable(),
 });
 export type Protection = z.infer<typeof protection>;
-export type ProtectionSettings = Omit<Protection, 'id' | 'branch'>;
+export type ProtectionSettings = Omit<Protection, 'id' | 'branch' | 'witnessEnding'>;
 
 /** The `details` of each point and heartbeat that a host writes. */
 export type CaptureDetails = {

@@ -17,6 +17,7 @@ import {
   decideTransferRecord,
 } from './migration-events.ts';
 import { decideProtect } from './protection-events.ts';
+import { decideCedeProtected, decideRecover, refusedByRepository } from './recovery-events.ts';
 import { decideAddRepository } from './repository-events.ts';
 import { decideCede, decideExpect, decideShare } from './site-events.ts';
 import type { LedgerView } from './state.ts';
@@ -32,6 +33,8 @@ import {
 export function decide(
   view: LedgerView, event: LedgerEvent, circumstances: Circumstances,
 ): Decision {
+  const refusal = refusedByRepository(view, event);
+  if (refusal !== null) return refusal;
   if (isCloudEvent(event)) return decideCloud(view, event, circumstances);
   const inCloud = refusedByCloud(view, event);
   if (inCloud !== null) return inCloud;
@@ -43,6 +46,7 @@ export function decide(
     case 'readmit-host': return decideReadmitHost(view, event, circumstances);
     case 'add-repository': return decideAddRepository(view, event, circumstances);
     case 'create': return decideCreate(view, event, circumstances);
+    case 'recover': return decideRecover(view, event, circumstances);
     case 'expect': return decideExpect(view, event, circumstances);
     case 'delete': return decideDelete(view, event, circumstances);
     default: return decideAboutVm(view, event, circumstances);
@@ -52,7 +56,8 @@ export function decide(
 type VmEvent = Exclude<
   LedgerEvent,
   | CloudEvent
-  | { readonly kind: `${string}-${'host' | 'repository'}` | 'create' | 'expect' | 'delete' }
+  | { readonly kind: `${string}-${'host' | 'repository'}` }
+  | { readonly kind: 'create' | 'recover' | 'expect' | 'delete' }
 >;
 
 function decideAboutVm(
@@ -81,7 +86,8 @@ function decideAboutVm(
     case 'restart': return decideRestart(context(event));
     case 'failover': return decideFailover(context(event));
     case 'renew': return decideRenew(context(event));
-    case 'cede': return decideCede(context(event));
+    case 'cede':
+      return (event.reason === undefined ? decideCede : decideCedeProtected)(context(event));
     case 'share': return decideShare(context(event));
   }
 }

@@ -16,6 +16,7 @@ import { siteEpochMax } from '../../contracts/epoch.ts';
 import { limits } from '../../contracts/limits.ts';
 import type { LedgerEvent } from '../../contracts/ownership.ts';
 import { settingsPatch } from '../../contracts/rollout/settings.ts';
+import { fenceEvidence } from '../../contracts/replication/recovery.ts';
 import { protection } from '../../contracts/replication/protection.ts';
 import { repositoryEntry } from '../../contracts/replication/repository.ts';
 import { hostFacts, vmSpec } from '../../contracts/runner.ts';
@@ -57,7 +58,11 @@ const offline = z.literal(true).exactOptional();
 const ledgerEvent = z.discriminatedUnion('kind', [
   z.strictObject({ kind: z.literal('create'), vm, host, spec: vmSpec, site: site.exactOptional() }),
   z.strictObject({ kind: z.literal('expect'), vm, of: siteVm, spec: vmSpec }),
-  z.strictObject({ kind: z.literal('cede'), ...ofEpoch }),
+  z.strictObject({ kind: z.literal('cede'), ...ofEpoch, reason: reason.exactOptional() }),
+  z.strictObject({
+    kind: z.literal('recover'), ...ofEpoch, host, spec: vmSpec, protection, evidence: fenceEvidence,
+    point: z.strictObject({ repository: reason, vm: reason, branch: reason, sequence: count }),
+  }),
   z.strictObject({
     kind: z.literal('share'), ...ofEpoch, site: site.nullable(), naming: count }),
   z.strictObject({ kind: z.literal('given'), ...ofEpoch, site }),

@@ -30,7 +30,9 @@ export type ModelAction =
   /** Outside the specification: the VM ends. */
   | 'Delete'
   /** An action of VmSites.tla: another site owns the VM. */
-  | 'Learn';
+  | 'Learn'
+  /** Actions of VmRecovery.tla. */
+  | 'Recover' | 'Cede';
 
 /** The variables st, ep, own, prev, started, lastst, hold of the specification. */
 interface ModelVariables {
@@ -101,9 +103,12 @@ const actions: Readonly<Record<
     && equal(a, { ...b, started: b.lastst, hold: b.prev }),
 };
 
+const isFresh = (entry: VmEntry): boolean =>
+  entry.phase === 'owned' && entry.owner !== null && entry.diskHolder === entry.owner
+  && entry.lastStarted === 0 && entry.startedBefore === 0 && entry.previous === null;
+
 function isInit(before: VmEntry | null, after: VmEntry): boolean {
-  const fresh = after.phase === 'owned' && after.owner !== null && after.diskHolder === after.owner
-    && after.lastStarted === 0 && after.startedBefore === 0 && after.previous === null;
+  const fresh = isFresh(after);
   const epoch = before?.epoch ?? 0;
   return fresh && (before === null || isGone(before)) && (after.epoch === epoch + 1
     // Of a newer epoch of the site: the first, or after a restore one that it can't have forgotten.
@@ -139,6 +144,13 @@ export function modelActions(before: VmEntry | null, after: VmEntry): readonly M
     return Object.entries(cloudActions).flatMap(([key, action]) => (key === stages ? action : []));
   }
   if (after.cloud !== undefined && (before?.phase ?? 'absent') === 'absent') return ['Init'];
+  if (after.recovery?.epoch === after.epoch && after.epoch > (before?.epoch ?? 0)) {
+    return isFresh(after) ? ['Recover'] : [];
+  }
+  if (before !== null && before.ceded === undefined && after.ceded !== undefined) {
+    const ceded = { ...variables(before), st: 'owned', ep: before.epoch + 1 } as const;
+    return after.desired === 'stopped' && equal(variables(after), ceded) ? ['Cede'] : [];
+  }
   if (before !== null && isOfSites(before, after)) return ['Learn'];
   if (before === null || before.phase === 'absent' || (isGone(before) && !isGone(after))) {
     const isExpected = after.phase === 'owned' && after.owner === null
@@ -168,7 +180,8 @@ export function modelActions(before: VmEntry | null, after: VmEntry): readonly M
 export const actionsOfEvent: Readonly<Record<string, readonly ModelAction[]>> = {
   'create': ['Init'],
   'expect': ['Learn'],
-  'cede': ['Learn'],
+  'cede': ['Learn', 'Cede'],
+  'recover': ['Recover'],
   'delete': ['Delete'],
   'desire': ['Stutter'],
   'protect': ['Stutter'],

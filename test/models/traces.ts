@@ -79,17 +79,18 @@ export async function tracesOf(storage: LogStorage): Promise<Trace[]> {
   await loadLiveLog(storage, ({ event, change: { vm: record } }) => {
     if (record === null) return;
     const { entry } = record;
-    if (event.kind === 'create') {
+    if (event.kind === 'create' || event.kind === 'recover') {
       const fresh = { lines: [], names: new Names(), before: entry.epoch - 1 };
       open.set(entry.vm, fresh);
       traces.push({ vm: entry.vm, lines: fresh.lines });
     }
     const isBeyond = event.kind === 'failover' && outlivesItsHost(entry.spec)
       && entry.owner !== entry.diskHolder;
-    if (entry.phase === 'absent' || entry.owner === null || isBeyond) open.delete(entry.vm);
+    const isOver = entry.phase === 'absent' || entry.owner === null || entry.ceded !== undefined;
+    if (isOver || isBeyond) open.delete(entry.vm);
     const known = open.get(entry.vm);
     if (known === undefined) return;
-    const line = lineOf(event.kind, entry, known);
+    const line = lineOf(event.kind === 'recover' ? 'create' : event.kind, entry, known);
     const last = known.lines.at(-1);
     if (last === undefined || variablesOf(last) !== variablesOf(line)) known.lines.push(line);
   });

@@ -1,0 +1,93 @@
+/**
+ * Rules for VMs that change hosts through their repository (docs/models/VmRecovery.tla). The seal
+ * in the repository decides who continues a VM; the ledger records the result for its own site.
+ */
+import type { LedgerEvent } from '../../contracts/ownership.ts';
+import type { Circumstances, Decision, VmCase } from './decision.ts';
+import {
+  causeText, changedRecord, decided, firstRecord, leaseFrom, moveAfterEpochChange, nextEpoch,
+  proposingHost, refused, refusedName, repeated, visibleEntry, wrongEpoch, wrongRole,
+} from './decision.ts';
+import { hasLeaseRunOut } from './leases.ts';
+import type { LedgerView, VmRecord } from './state.ts';
+
+type Of<K extends LedgerEvent['kind']> = Extract<LedgerEvent, { readonly kind: K }>;
+
+/** Refuses to replace a VM with another history, a newer branch, or a copy that may still run. */
+function refusedReplacement(
+  view: LedgerView, old: VmRecord, event: Of<'recover'>, circumstances: Circumstances,
+): Decision | null {
+  const { vm, owner, ceded, lastStarted, protection, formerProtection } = old.entry;
+  const history = protection ?? formerProtection;
+  if (history?.id !== event.protection.id) return refused(old, 'vm/exists', vm);
+  // Branch names sort by epoch.
+  if (history.branch >= event.protection.branch) {
+    return refused(old, 'ownership/refused', `a later recovery has opened ${history.branch}`);
+  }
+  if (ceded !== undefined) return null;
+  if (owner === event.host && lastStarted > 0) {
+    return refused(old, 'ownership/lease', `${owner} has not given up its old copy yet`);
+  }
+  return event.evidence.kind === 'lease' && !hasLeaseRunOut(view, vm, circumstances)
+    ? refused(old, 'ownership/lease', `the lease of ${owner} has not expired`) : null;
+}
+
+/** Gives a VM to a host as of a recovery point: stopped, under a higher epoch, on a new branch. */
+export function decideRecover(
+  view: LedgerView, event: Of<'recover'>, circumstances: Circumstances,
+): Decision {
+  const { proposer, now } = circumstances;
+  const { vm, host, protection, point, evidence } = event;
+  const old = view.vm(vm);
+  if (proposer.role !== 'control') return wrongRole(old, proposer, event, 'control');
+  const isKnown = old !== undefined && old.entry.phase !== 'absent';
+  if (isKnown && old.entry.protection?.branch === protection.branch) return repeated(view, old);
+  const refusal = refusedName(view, event)
+    ?? (isKnown ? refusedReplacement(view, old, event, circumstances) : null);
+  if (refusal !== null) return refusal;
+  // A cordon is not checked: the seal is final, so the VM has no other place to run.
+  if (view.host(host) === undefined) return refused(old, 'host/unknown', host);
+  const epoch = Math.max(event.epoch, (old?.entry.epoch ?? 0) + 1);
+  const first = firstRecord(old, event, circumstances, {
+    epoch, owner: host, diskHolder: host, desired: 'stopped' });
+  const entry = {
+    ...first.entry, protection, recovery: { epoch, point, evidence },
+    cause: causeText(event, proposer, [evidence.kind, evidence.statement ?? []].flat().join(': ')),
+  };
+  return decided(view, old, {
+    vm: { ...first, entry }, lease: leaseFrom(vm, now),
+    ended: old === undefined ? null : moveAfterEpochChange(old),
+  });
+}
+
+/** The owner gives up a protected VM whose VMM it has ended. It keeps the disks. */
+export function decideCedeProtected(context: VmCase<Of<'cede'>>): Decision {
+  const { view, event, record, proposer } = context;
+  if (proposingHost(proposer) !== record.entry.owner) {
+    return wrongRole(record, proposer, event, `host/${record.entry.owner}`);
+  }
+  if (record.entry.ceded !== undefined) return repeated(view, record);
+  if (record.entry.epoch !== event.epoch) return wrongEpoch(record, event.epoch);
+  const { epoch, rest } = nextEpoch(record, 'failover');
+  const ended = moveAfterEpochChange(record);
+  return decided(view, record, {
+    vm: changedRecord(context, { phase: 'owned', epoch, desired: 'stopped', ceded: event.reason },
+      { ...rest, move: ended ?? record.move }, event.reason),
+    ended,
+  });
+}
+
+/** Refuses what would break a promise that the VM's branch makes to recoveries. */
+export function refusedByRepository(view: LedgerView, event: LedgerEvent): Decision | null {
+  const record = 'vm' in event ? view.vm(event.vm) : undefined;
+  const { vm, ceded, protection } = visibleEntry(record) ?? {};
+  if (event.kind === 'cloud-open' && protection?.fencing === 'witness') {
+    return refused(record, 'ownership/refused',
+      `no lease binds a VM in a cloud; run \`novacron protect ${vm} --fencing manual\` first`);
+  }
+  const revives = event.kind === 'prepare' || event.kind === 'cloud-open'
+    || (event.kind === 'protect' && event.protection !== null)
+    || (event.kind === 'desire' && event.desired === 'running');
+  return ceded === undefined || !revives ? null : refused(record, 'ownership/refused',
+    `${vm} was ${ceded}; \`novacron recover PLAN\` brings it back`);
+}
