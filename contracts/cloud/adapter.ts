@@ -148,6 +148,8 @@ export interface CloudAdapter {
   readonly provider: CloudProvider;
   /** The same adapter, whose requests and waits end when the signal aborts. */
   withSignal(signal: CloudSignal): CloudAdapter;
+  /** Waits until listings show everything that was created before the call. */
+  awaitListings(): Promise<void>;
 
   /** Checks sign-in, region, rights, quota and limits, and creates nothing. Empty: all is well. */
   preflight(vm?: VmShape): Promise<CloudFinding[]>;

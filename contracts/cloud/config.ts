@@ -17,6 +17,8 @@ const shared = {
    * optionally `SessionToken`. Azure and GCP: an access token. It is read again when it is needed.
    */
   credentialsFile: text.optional(),
+  /** How long a new resource may be missing from the provider's listings. */
+  listingLagMs: z.int().min(0).max(600_000).default(10_000),
   /** Replaces the provider's API addresses. Needs `credentialsFile`. */
   endpoint: z.url({ protocol: /^https?$/ }).optional(),
 };

@@ -10,6 +10,7 @@ const base = [
   'ca-certificates',
   'qemu-system-x86', 'qemu-utils', 'seabios', 'ovmf', 'nftables', 'iproute2', 'cpio', 'e2fsprogs',
   'mmdebstrap', 'debian-archive-keyring', 'openssl', 'busybox', 'openssh-client',
+  'grub-pc-bin',
 ];
 /**
  * Only for tests: Temporal's time-skipping server, the production profile, Redis' tools, writes by

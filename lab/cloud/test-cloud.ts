@@ -15,12 +15,15 @@ export interface TestCloudOptions {
 
 /** Switches that a test may change at any time. Each fault takes the provider's own form. */
 export interface CloudFaults {
-  /** New resources stay pending, or invisible where the provider lags, for this long. */
+  /** New resources stay pending, and on AWS unlisted, for this long. Keep it below 200. */
   lagMs: number;
   /** Listings return at most this many items a page. */
   pageSize: number;
   /** Called for each request, with the provider's name of it, such as `RunInstances`. */
-  onRequest: (operation: string) => RequestFault | undefined | Promise<RequestFault | undefined>;
+  onRequest: (operation: string, request: WireRequest) =>
+  RequestFault | undefined | Promise<RequestFault | undefined>;
+  /** AWS: the account encrypts all snapshots, whose unwritten blocks are then not zeros. */
+  encryptsByDefault: boolean;
   hasCapacity: boolean;
   vcpuQuota: number;
   hasExpiredCredentials: boolean;
@@ -31,7 +34,18 @@ export interface CloudFaults {
 /** `lose-answer` carries the request out and then drops the connection. */
 export type RequestFault = 'throttle' | 'server-error' | 'lose-request' | 'lose-answer';
 
+export interface WireRequest {
+  readonly method: string;
+  readonly url: URL;
+  readonly headers: Readonly<Record<string, string | undefined>>;
+  readonly body: Buffer;
+}
+
 export interface TestCloud {
+  /** A small instance type that it offers. */
+  readonly instanceType: string;
+  /** The permissions that its requests have needed so far. */
+  readonly permissionsUsed: ReadonlySet<string>;
   /** For `openCloud`, also in another process: it names the endpoint and static credentials. */
   readonly config: CloudConfig;
   readonly faults: CloudFaults;

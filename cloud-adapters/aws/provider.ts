@@ -1,0 +1,50 @@
+/** The AWS adapter. */
+import type { AwsConfig } from '../../contracts/cloud/config.ts';
+import type { Provider } from '../session.ts';
+import type { Rate } from '../wrappers.ts';
+import { awsClients, toCloudError } from './account.ts';
+import {
+  connect, describe, launch, prepare, readConsole, revoke, start, stop,
+} from './instances.ts';
+import { isolate } from './network.ts';
+import { instanceTypes, preflight } from './preflight.ts';
+import { owned, remove } from './resources.ts';
+import { capture, open, write } from './snapshots.ts';
+
+/** The default quotas of the EBS direct APIs, and EC2's request token buckets. */
+function rateOf(operation: string): Rate {
+  if (operation.endsWith('SnapshotBlock')) return { perSecond: 1_000, burst: 100 };
+  if (operation.endsWith('Blocks')) return { perSecond: 50, burst: 50 };
+  if (/^(Start|Complete)Snapshot$/.test(operation)) return { perSecond: 10, burst: 10 };
+  if (/^(Run|Start)Instances$/.test(operation)) return { perSecond: 2, burst: 5 };
+  return /^(Describe|Get)/.test(operation)
+    ? { perSecond: 20, burst: 100 } : { perSecond: 5, burst: 50 };
+}
+
+export function awsProvider(config: AwsConfig): Provider {
+  const clients = awsClients(config);
+  return {
+    toCloudError, rateOf,
+    methods(session) {
+      const aws = { ...clients, session };
+      return {
+        preflight: (vm) => preflight(aws, vm),
+        instanceTypes: () => instanceTypes(aws),
+        write: (request) => write(aws, request),
+        capture: (vm, key) => capture(aws, vm, key),
+        open: async (point, since) => open(aws, point, since),
+        isolate: (key) => isolate(aws, key),
+        prepare: (request) => prepare(aws, request),
+        launch: (vm) => launch(aws, vm),
+        revoke: (vm) => revoke(aws, vm),
+        connect: (vm) => connect(aws, vm),
+        describe: (vm) => describe(aws, vm),
+        console: (vm) => readConsole(aws, vm),
+        stop: (vm, force) => stop(aws, vm, force),
+        start: (vm) => start(aws, vm),
+        owned: (run) => owned(aws, run),
+        remove: (resource) => remove(aws, resource),
+      };
+    },
+  };
+}

@@ -1,0 +1,93 @@
+/** The entry point of the cloud adapters. A provider's SDK is loaded on first use. */
+import { setMaxListeners } from 'node:events';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { resourceKinds } from '../contracts/cloud/adapter.ts';
+import type { CloudAdapter, CloudResource, WriteRequest } from '../contracts/cloud/adapter.ts';
+import type { CloudConfig } from '../contracts/cloud/config.ts';
+import { CloudError } from '../contracts/cloud/errors.ts';
+import { cloudTraits } from '../contracts/cloud/traits.ts';
+import { installationRoot, isCheckout } from '../lib/installation.ts';
+import { roundUp } from './blocks.ts';
+import { Session, findings } from './session.ts';
+import type { Provider } from './session.ts';
+import { checkDiskSize, checkDisks } from './shape.ts';
+import { dryRun, rateLimited, retrying } from './wrappers.ts';
+import type { Send } from './wrappers.ts';
+
+export { minimalPolicy } from './policies.ts';
+
+async function loadProvider(config: CloudConfig): Promise<Provider> {
+  try {
+    switch (config.provider) {
+      case 'aws': return (await import('./aws/provider.ts')).awsProvider(config);
+      default: throw new CloudError('rejected', `there is no adapter for ${config.provider}`);
+    }
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code !== 'ERR_MODULE_NOT_FOUND') throw error;
+    const folder = join(installationRoot, 'cloud-adapters', config.provider);
+    throw new CloudError('sdk-missing', `for ${config.provider}, run \`${
+      isCheckout ? 'npm run setup' : `npm install --prefix ${folder}`}\` and restart the worker`);
+  }
+}
+
+function checkWrite({ provider }: CloudConfig, { key, source, parent }: WriteRequest): void {
+  checkDiskSize(provider, source.sizeBytes);
+  const sizeBytes = roundUp(source.sizeBytes, cloudTraits[provider].diskUnitBytes);
+  if (parent === undefined || (parent.sizeBytes === sizeBytes && parent.run === key.run)) return;
+  throw new CloudError('rejected', `${parent.id} has another size or run: write a full copy`);
+}
+
+/** Keep the result: its rate limits cover all of its calls. A dry run only reads. */
+export async function openCloud(config: CloudConfig, options: { dryRun?: boolean } = {}):
+Promise<CloudAdapter> {
+  const provider = await loadProvider(config);
+  const sendAll: Send = retrying(rateLimited((request) => request.send(), provider.rateOf));
+  const send = options.dryRun ? dryRun(sendAll) : sendAll;
+  const adapter = (signal: AbortSignal): CloudAdapter => {
+    // Each request in flight listens.
+    setMaxListeners(0, signal);
+    const lagMs = config.listingLagMs;
+    const methods = provider.methods(new Session({ send, provider, signal, lagMs }));
+    return {
+      ...methods,
+      provider: config.provider,
+      withSignal: (next) => adapter(next as AbortSignal),
+      awaitListings: () => sleep(lagMs, undefined, { signal }),
+      preflight: async (vm) => [
+        ...await findings(async () => vm && checkDisks(config.provider, vm)),
+        ...await methods.preflight(vm),
+      ],
+      write: async (request) => {
+        checkWrite(config, request);
+        return await methods.write(request);
+      },
+    };
+  };
+  return adapter(new AbortController().signal);
+}
+
+/**
+ * Removes a run's resources until a listing shows none, and returns them. With `keepVms` only
+ * images and points go. A resource that cannot be removed does not keep the others alive.
+ */
+export async function sweep(
+  adapter: CloudAdapter, run: string, { keepVms = false }: { keepVms?: boolean } = {},
+): Promise<CloudResource[]> {
+  const removed = new Map<string, CloudResource>();
+  const kinds = keepVms ? ['image', 'point'] : resourceKinds;
+  for (let pass = 1; ; pass += 1) {
+    const left = (await adapter.owned(run)).filter(({ kind }) => kinds.includes(kind))
+      .sort((a, b) => kinds.indexOf(a.kind) - kinds.indexOf(b.kind));
+    // The first listing may miss what was created just before.
+    if (left.length === 0 && pass > 1) return [...removed.values()];
+    if (pass > 5) throw new CloudError('not-yet', `${left.map(({ id }) => id).join(', ')} remain`);
+    const errors: unknown[] = [];
+    for (const resource of left) {
+      await adapter.remove(resource).catch((error: unknown) => errors.push(error));
+      removed.set(`${resource.kind} ${resource.id}`, resource);
+    }
+    if (errors.length > 0) throw errors[0];
+    await adapter.awaitListings();
+  }
+}

@@ -1,0 +1,67 @@
+/** Retry, rate limit and dry run, as wrappers around the function that sends one request. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { CloudError, isCloudError } from '../contracts/cloud/errors.ts';
+
+export interface CloudRequest<T> {
+  /** The provider's name of the call. */
+  readonly operation: string;
+  /** `change` is idempotent. `create` makes a second resource if it is sent twice. */
+  readonly effect: 'read' | 'change' | 'create';
+  readonly signal: AbortSignal;
+  send(): Promise<T>;
+}
+
+export type Send = <T>(request: CloudRequest<T>) => Promise<T>;
+
+/** The pauses add up to about a minute; after that Temporal retries the activity. */
+const retry = { attemptsMax: 10, firstPauseMs: 200, pauseMsMax: 20_000 };
+
+export const retrying = (send: Send): Send => async (request) => {
+  for (let attempt = 1; ; attempt += 1) {
+    try {
+      return await send(request);
+    } catch (error) {
+      const isSafe = isCloudError(error, 'throttled', 'not-yet')
+        || (isCloudError(error, 'unknown-outcome') && request.effect !== 'create');
+      if (!isSafe || attempt === retry.attemptsMax) throw error;
+      const backoffMs = Math.min(retry.firstPauseMs * 2 ** (attempt - 1), retry.pauseMsMax);
+      const askedMs = error instanceof Throttled ? error.retryAfterMs : 0;
+      const pauseMs = Math.max(askedMs, backoffMs * (0.5 + Math.random() / 2));
+      await sleep(pauseMs, undefined, { signal: request.signal });
+    }
+  }
+};
+
+/** A throttled request for which the provider named a time to wait. */
+export class Throttled extends CloudError {
+  readonly retryAfterMs: number;
+
+  constructor(detail: string, providerCode: string, retryAfterMs: number) {
+    super('throttled', detail, providerCode);
+    this.retryAfterMs = retryAfterMs;
+  }
+}
+
+export interface Rate {
+  readonly perSecond: number;
+  readonly burst: number;
+}
+
+/** A token bucket for each operation. */
+export function rateLimited(send: Send, rateOf: (operation: string) => Rate): Send {
+  const fullAtMs = new Map<string, number>();
+  return async (request) => {
+    const { perSecond, burst } = rateOf(request.operation);
+    const nowMs = performance.now();
+    const atMs = Math.max(fullAtMs.get(request.operation) ?? 0, nowMs) + 1_000 / perSecond;
+    fullAtMs.set(request.operation, atMs);
+    const waitMs = atMs - nowMs - (burst * 1_000) / perSecond;
+    if (waitMs >= 1) await sleep(waitMs, undefined, { signal: request.signal });
+    return await send(request);
+  };
+}
+
+export const dryRun = (send: Send): Send => async (request) => {
+  if (request.effect === 'read') return await send(request);
+  throw new CloudError('rejected', `a dry run does not send ${request.operation}`);
+};
