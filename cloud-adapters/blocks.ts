@@ -68,7 +68,8 @@ export async function uploadBlocks(
     return { index, bytesSent: isHole ? null : await target.put(index, data, isZero) };
   };
   let progress = resume ?? { offset: 0, blocks: 0, bytesSent: 0 };
-  const ranges = fillsToBytes === undefined ? source.ranges() : [{ offset: 0, length: fillsToBytes }];
+  const ranges = fillsToBytes === undefined
+    ? source.ranges() : [{ offset: 0, length: fillsToBytes }];
   const blocks = touchedBlocks(ranges, blockBytes, progress.offset / blockBytes);
   for await (const { index, bytesSent } of
     mapConcurrently(blocks, windowBytes / blockBytes, send)) {

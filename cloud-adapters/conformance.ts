@@ -52,7 +52,8 @@ async function expectContent(actual: DiskSource, ...rounds: Patch[][]): Promise<
   for (const range of [...reported, ...rangesOf(rounds.flat())]) {
     for (let offset = range.offset; offset < range.offset + range.length; offset += 8 * mib) {
       const length = Math.min(8 * mib, range.offset + range.length - offset);
-      const [got, wanted] = [await actual.read(offset, length), await expected.read(offset, length)];
+      const got = await actual.read(offset, length);
+      const wanted = await expected.read(offset, length);
       ok(Buffer.compare(got, wanted) === 0, `the ${length} bytes at ${offset} differ`);
     }
   }
@@ -91,9 +92,11 @@ async function writeDisks({ cloud, step, key, run }: Suite) {
 
 async function bootIsolated(suite: Suite, disks: DiskPoint[], content: Patch[][][]): Promise<void> {
   const { cloud, step, key, run, instanceType } = suite;
-  const network = await step('create an isolated network', () => twice(() => cloud.isolate(key(''))));
+  const network = await step('create an isolated network', () =>
+    twice(() => cloud.isolate(key(''))));
   const prepared = await step('prepare a VM', () =>
-    twice(() => cloud.prepare({ key: key('drill'), instanceType, firmware: 'bios', disks, network })));
+    twice(() => cloud.prepare(
+      { key: key('drill'), instanceType, firmware: 'bios', disks, network })));
   const { id } = await step('launch it once', async () => {
     const vm = await twice(() => cloud.launch(prepared));
     deepStrictEqual([vm.power, vm.firmware, vm.diskBytes], ['running', 'bios', [gib, gib]]);

@@ -31,7 +31,10 @@ export class Session {
   readonly #provider: Provider;
 
   constructor(parts: { send: Send; provider: Provider; signal: AbortSignal; lagMs: number }) {
-    ({ send: this.#send, provider: this.#provider, signal: this.signal, lagMs: this.lagMs } = parts);
+    this.#send = parts.send;
+    this.#provider = parts.provider;
+    this.signal = parts.signal;
+    this.lagMs = parts.lagMs;
   }
 
   read<T>(operation: string, call: Call<T>): Promise<T> {
@@ -47,8 +50,9 @@ export class Session {
    * For calls without an idempotency token: sends `create` only while `find` sees nothing. A crash
    * within the listing lag can still make a duplicate, which carries the tags and is swept.
    */
-  async findOrCreate<T>(operation: string, find: () => Promise<T | undefined>, create: Call<unknown>):
-  Promise<T> {
+  async findOrCreate<T>(
+    operation: string, find: () => Promise<T | undefined>, create: Call<unknown>,
+  ): Promise<T> {
     const found = await find();
     if (found !== undefined) return found;
     for (let attempt = 1; ; attempt += 1) {

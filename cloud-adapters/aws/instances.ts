@@ -167,6 +167,8 @@ export async function stop(aws: Aws, id: string, force: boolean): Promise<void> 
 }
 
 export async function start(aws: Aws, id: string): Promise<void> {
+  await aws.session.until(`instance ${id} to finish stopping`, async () =>
+    (await requireInstance(aws, id)).State?.Name !== 'stopping', shutdownMsMax);
   await aws.session.change('StartInstances', (abortSignal) =>
     aws.ec2.startInstances({ InstanceIds: [id] }, { abortSignal }));
   await aws.session.poll(async () =>

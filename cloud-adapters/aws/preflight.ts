@@ -50,7 +50,8 @@ function probes(aws: Aws, VpcId: string | undefined): Record<string, () => Promi
     }),
     'ec2:RegisterImage': () => ec2.registerImage({ ...dry('image'), Name: 'novacron-check' }),
     'ec2:CreateVpc': () => ec2.createVpc({ ...dry('vpc'), CidrBlock: '10.0.0.0/16' }),
-    'ec2:CreateSubnet': () => ec2.createSubnet({ ...dry('subnet'), VpcId, CidrBlock: '10.0.0.0/20' }),
+    'ec2:CreateSubnet': () =>
+      ec2.createSubnet({ ...dry('subnet'), VpcId, CidrBlock: '10.0.0.0/20' }),
     'ec2:CreateSecurityGroup': () => ec2.createSecurityGroup(
       { ...dry('security-group'), VpcId, GroupName: 'novacron-check', Description: 'check' }),
     'ec2:CreateNetworkInterface': () =>

@@ -23,7 +23,8 @@ const checksumOf = (data: Uint8Array): string => createHash('sha256').update(dat
 async function isComplete(aws: Aws, id: string): Promise<boolean> {
   const [snapshot] = await list.snapshots(aws, where('snapshot-id', id));
   if (snapshot?.State !== 'error') return snapshot?.State === 'completed';
-  throw new CloudError('rejected', `snapshot ${id} failed: ${snapshot.StateMessage ?? 'no reason'}`);
+  throw new CloudError('rejected',
+    `snapshot ${id} failed: ${snapshot.StateMessage ?? 'no reason'}`);
 }
 
 async function fill(aws: Aws, request: WriteRequest, SnapshotId: string, fillsToBytes?: number):

@@ -2,7 +2,7 @@
  * Copies the npm packages that the compiled product imports into its tree. A package that carries
  * them needs no install script and no compiler, and leaves out other platforms' binaries.
  */
-import { cpSync, existsSync, globSync, readFileSync, realpathSync } from 'node:fs';
+import { cpSync, existsSync, globSync, readFileSync, realpathSync, writeFileSync } from 'node:fs';
 import { isBuiltin } from 'node:module';
 import { dirname, join, relative } from 'node:path';
 import { installationRoot } from '../../lib/installation.ts';
@@ -22,8 +22,8 @@ const unused = new RegExp([
 ].join('|'));
 
 /** Names of the packages that the JavaScript files in `tree` import. */
-function importedPackages(tree: string): Set<string> {
-  const specifiers = globSync('**/*.{js,mjs}', { cwd: tree }).flatMap((file) => [
+function importedPackages(tree: string, exclude: readonly string[] = []): Set<string> {
+  const specifiers = globSync('**/*.{js,mjs}', { cwd: tree, exclude }).flatMap((file) => [
     ...readFileSync(join(tree, file), 'utf8')
       .matchAll(/^(?:(?:import|export) .* from|import) '([^.'][^']*)';$/gm),
   ].map((match) => match[1] ?? ''));
@@ -54,10 +54,27 @@ function collect(name: string, from: string, found: Set<string>): void {
   }
 }
 
+/**
+ * The cloud SDKs take 300 MB, so they are optional. Each provider's folder gets a manifest with
+ * the tested versions, which `npm install --prefix FOLDER` installs.
+ */
+export function declareCloudSdks(tree: string): void {
+  const manifest = readFileSync(join(installationRoot, 'package.json'), 'utf8');
+  const { devDependencies } = JSON.parse(manifest) as { devDependencies: Record<string, string> };
+  for (const folder of globSync('cloud-adapters/*/provider.js', { cwd: tree }).map(dirname)) {
+    const dependencies = Object.fromEntries(
+      [...importedPackages(join(tree, folder))].map((name) => [name, devDependencies[name]]));
+    writeFileSync(join(tree, folder, 'package.json'),
+      `${JSON.stringify({ private: true, type: 'module', dependencies }, null, 2)}\n`);
+  }
+}
+
 /** Copies the packages and Node itself into `tree`/node_modules. */
 export function stageDependencies(tree: string): void {
   const found = new Set<string>();
-  for (const name of importedPackages(tree)) collect(name, dirname(modules), found);
+  for (const name of importedPackages(tree, ['cloud-adapters/{aws,azure,gcp}'])) {
+    collect(name, dirname(modules), found);
+  }
   const target = (path: string): string => join(tree, 'node_modules', relative(modules, path));
   for (const directory of found) {
     cpSync(directory, target(directory), {

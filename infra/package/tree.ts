@@ -5,7 +5,7 @@
 import { cpSync, globSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { installationRoot, version } from '../../lib/installation.ts';
-import { stageDependencies } from './dependencies.ts';
+import { declareCloudSdks, stageDependencies } from './dependencies.ts';
 import { stageNative } from './native.ts';
 import { run } from './run.ts';
 
@@ -42,6 +42,7 @@ export function stageTree(
   run(join(installationRoot, 'node_modules/.bin/tsc'),
     ['-p', 'infra/package/tsconfig.dist.json', '--outDir', tree]);
   stageDependencies(tree);
+  declareCloudSdks(tree);
   copyAssets(tree);
   stageNative({ tree, from: nativeDirectory });
   mkdirSync(join(tree, 'bin'));

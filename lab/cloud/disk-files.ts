@@ -36,8 +36,8 @@ export function readAt(path: string, offset: number, length: number): Buffer {
 export type BlockDigests = ReadonlyMap<number, string>;
 
 export async function digestBlocks(path: string, blockBytes: number): Promise<BlockDigests> {
-  const extents = JSON.parse(await runCommand(['qemu-img', 'map', '--output=json', '-f', 'raw', path]),
-  ) as { start: number; length: number; data: boolean }[];
+  const map = await runCommand(['qemu-img', 'map', '--output=json', '-f', 'raw', path]);
+  const extents = JSON.parse(map) as { start: number; length: number; data: boolean }[];
   const digests = new Map<number, string>();
   const zeros = Buffer.alloc(blockBytes);
   for (const { start, length } of extents.filter(({ data }) => data)) {

@@ -20,6 +20,9 @@ const hardware: Record<CloudProvider, { bus: 'nvme' | 'scsi'; drivers: Drivers }
   gcp: { bus: 'scsi', drivers: { disk: ['virtio_scsi', 'sd_mod'], network: ['virtio_net'] } },
 };
 
+/** Every provider cuts the power of a guest that does not shut down within minutes. */
+const shutdownMsMax = 180_000;
+
 export interface MachineSpec {
   readonly provider: CloudProvider;
   /** Prefix of its own files. */
@@ -73,7 +76,9 @@ export class Machine {
     if (this.#qemu === undefined) this.power = 'stopped';
     else if (force) this.#qemu.kill('SIGKILL');
     else this.#qemu.stdin?.write('system_powerdown\n');
+    const timer = setTimeout(() => this.#qemu?.kill('SIGKILL'), shutdownMsMax);
     await this.#exited;
+    clearTimeout(timer);
   }
 
   /** Copies disks, given as pairs of files, as they are at one instant. */
@@ -89,7 +94,8 @@ export class Machine {
   console = (): Buffer => readFileSync(`${this.spec.path}.console`);
 
   port = (guestPort: number): number | null =>
-    (this.#qemu !== undefined && this.spec.isReachable() ? this.#ports.get(guestPort) ?? null : null);
+    (this.#qemu !== undefined && this.spec.isReachable()
+      ? this.#ports.get(guestPort) ?? null : null);
 
   #say(what: unknown): void {
     appendFileSync(`${this.spec.path}.console`, `test cloud: ${String(what)}\n`);

@@ -113,7 +113,8 @@ export async function startTestCloud(options: TestCloudOptions): Promise<TestClo
     permissionsUsed: front.permissionsUsed,
     leftovers: protocol.leftovers,
     createForeignVm: protocol.createForeignVm,
-    runningVms: () => [...machines].filter(([, { power }]) => power !== 'stopped').map(([id]) => id),
+    runningVms: () =>
+      [...machines].filter(([, { power }]) => power !== 'stopped').map(([id]) => id),
     guestPort: (vm, guestPort) => machines.get(vm)?.port(guestPort) ?? null,
     diskFiles: (vm) => [...machines.get(vm)?.spec.disks ?? []],
     async stop() {

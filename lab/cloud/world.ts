@@ -13,8 +13,9 @@ export interface Answer {
   readonly body?: string | Buffer;
 }
 
-export const json = (value: unknown, status = 200, headers: Answer['headers'] = {}): Answer =>
-  ({ status, headers: { 'content-type': 'application/json', ...headers }, body: JSON.stringify(value) });
+export const json = (value: unknown, status = 200, headers: Answer['headers'] = {}): Answer => ({
+  status, headers: { 'content-type': 'application/json', ...headers }, body: JSON.stringify(value),
+});
 
 /** An error that the provider would answer with. */
 export class Refusal extends Error {
@@ -94,7 +95,8 @@ export class World {
   /** Runs the slow part of a request after the lag; `idle` waits for it. */
   later<T>(work: () => T | Promise<T>): Promise<T> {
     const result = sleep(this.faults.lagMs).then(work);
-    const settled = Promise.allSettled([result]).then(() => this.#work.delete(settled));
+    const settled: Promise<unknown> =
+      Promise.allSettled([result]).then(() => this.#work.delete(settled));
     this.#work.add(settled);
     return result;
   }

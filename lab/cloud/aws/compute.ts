@@ -9,7 +9,9 @@ import type { Action, Query } from './query.ts';
 
 /** The families' sizes, as vCPUs and GiB of memory. */
 const families = {
-  t3: { nano: [2, 0.5], micro: [2, 1], small: [2, 2], medium: [2, 4], large: [2, 8], xlarge: [4, 16] },
+  t3: {
+    nano: [2, 0.5], micro: [2, 1], small: [2, 2], medium: [2, 4], large: [2, 8], xlarge: [4, 16],
+  },
   m5: { 'large': [2, 8], 'xlarge': [4, 16], '2xlarge': [8, 32], '4xlarge': [16, 64] },
   c5: { large: [2, 4], xlarge: [4, 8] }, r5: { large: [2, 16], xlarge: [4, 32] },
 };
@@ -52,8 +54,9 @@ Instance {
     ...account.add('volume', { sizeGib, lineage, file: world.newPath() }, tags('volume')),
   }));
   const id = newId('instance');
-  const machine = world.addMachine(id,
-    { isUefi, disks: volumes.map(({ file }) => file), isReachable: () => isReachable(account, nicId) });
+  const machine = world.addMachine(id, {
+    isUefi, disks: volumes.map(({ file }) => file), isReachable: () => isReachable(account, nicId),
+  });
   void machine.start(world.later(() =>
     Promise.all(volumes.map(({ from, file, sizeGib }) => copyFile(from, file, sizeGib * gib)))));
   const root = disks[0]?.device ?? '';
@@ -75,7 +78,8 @@ function run(account: Account, query: Query): Instance {
   return launch(account, {
     type: query.require('InstanceType'), nicId, token: query.get('ClientToken') ?? '',
     isUefi: image.isUefi, tags: query.tags,
-    disks: image.mappings.toSorted((a, b) => +(b.device === image.root) - +(a.device === image.root))
+    disks: image.mappings
+      .toSorted((a, b) => +(b.device === image.root) - +(a.device === image.root))
       .map((mapping) => ({ ...account.get('snapshot', mapping.snapshotId), ...mapping })),
   });
 }
@@ -106,7 +110,8 @@ const createSnapshots: Action = (account, query) => {
   const { world } = account;
   const { machine, volumes } =
     account.get('instance', query.get('InstanceSpecification.InstanceId'));
-  const copies = volumes.map(({ id }) => ({ volume: account.get('volume', id), file: world.newPath() }));
+  const copies = volumes
+    .map(({ id }) => ({ volume: account.get('volume', id), file: world.newPath() }));
   const filled = machine.snapshot(copies.map(({ volume, file }) => [volume.file, file]));
   return {
     snapshotSet: copies.map(({ volume: { id: volumeId, sizeGib, lineage }, file }) => {

@@ -44,7 +44,8 @@ function start(account: Account, { body }: WireRequest): Answer {
   const { VolumeSize: sizeGib, ParentSnapshotId, Timeout = 60 } = input;
   const conflict = (): never => refuse(409, 'ConflictException', 'The token has other parameters');
   return account.once(input.ClientToken, input, conflict, () => {
-    const parent = ParentSnapshotId === undefined ? undefined : completed(account, ParentSnapshotId);
+    const parent = ParentSnapshotId === undefined
+      ? undefined : completed(account, ParentSnapshotId);
     if (!Number.isInteger(sizeGib) || sizeGib < (parent?.sizeGib ?? 1) || sizeGib > 65_536) {
       invalid('INVALID_VOLUME_SIZE');
     }
@@ -110,7 +111,8 @@ function listBlocks(account: Account, id: string, query: URLSearchParams, isDiff
   const sizeMax = Number(query.get('maxResults') ?? 10_000);
   if (sizeMax < 100 || sizeMax > 10_000) invalid('maxResults must be from 100 to 10000');
   // A page may be empty and still carry a token; here the first one always is.
-  const [from, token] = query.get('pageToken')?.split('+') ?? [query.get('startingBlockIndex') ?? 0];
+  const [from, token] = query.get('pageToken')?.split('+')
+    ?? [query.get('startingBlockIndex') ?? '0'];
   const indexes = differingBlocks(first?.digests ?? new Map(), second.digests)
     .filter((index) => index >= Number(from));
   const { items, next } = token === undefined

@@ -37,7 +37,8 @@ function groupsOf(account: Account, query: Query, subnetId: string): string[] {
 }
 
 const rulesView = (rules: Rule[]): object[] => rules.map(({ cidr, group }) => ({
-  ipProtocol: '-1', ipRanges: cidr ? [{ cidrIp: cidr }] : [], groups: group ? [{ groupId: group }] : [],
+  ipProtocol: '-1', ipRanges: cidr ? [{ cidrIp: cidr }] : [],
+  groups: group ? [{ groupId: group }] : [],
 }));
 
 const ruleChanger = (side: 'ingress' | 'egress', adds: boolean): Action => (account, query) => {
@@ -61,8 +62,9 @@ function deleteUnused(account: Account, resource: { id: string }, isUsed: boolea
 }
 
 export const networkActions: Record<string, Action> = {
-  CreateVpc: (account, query) =>
-    ({ vpc: { cidrBlock: query.require('CidrBlock'), vpcId: addVpc(account, query.tags('vpc')).id } }),
+  CreateVpc: (account, query) => ({
+    vpc: { cidrBlock: query.require('CidrBlock'), vpcId: addVpc(account, query.tags('vpc')).id },
+  }),
   ModifyVpcAttribute: (account, query) => ({ return: !!account.get('vpc', query.get('VpcId')) }),
   DescribeVpcs: describer('vpc', 'vpcSet', ({ id }) => [{ vpcId: id }, { 'vpc-id': id }]),
   DeleteVpc(account, query) {
@@ -79,10 +81,12 @@ export const networkActions: Record<string, Action> = {
     if (account.all('subnet').some((subnet) => subnet.vpcId === vpcId && subnet.cidr === cidr)) {
       refuse(400, 'InvalidSubnet.Conflict', `The CIDR '${cidr}' conflicts with another subnet`);
     }
-    return { subnet: { subnetId: account.add('subnet', { vpcId, cidr }, query.tags('subnet')).id } };
+    const { id } = account.add('subnet', { vpcId, cidr }, query.tags('subnet'));
+    return { subnet: { subnetId: id } };
   },
   DescribeSubnets: describer('subnet', 'subnetSet', ({ id, vpcId }) =>
-    [{ subnetId: id, vpcId, availabilityZone: `${region}a` }, { 'subnet-id': id, 'vpc-id': vpcId }]),
+    [{ subnetId: id, vpcId, availabilityZone: `${region}a` },
+      { 'subnet-id': id, 'vpc-id': vpcId }]),
   DeleteSubnet(account, query) {
     const subnet = account.get('subnet', query.get('SubnetId'));
     return deleteUnused(account, subnet,
@@ -92,7 +96,8 @@ export const networkActions: Record<string, Action> = {
   CreateSecurityGroup(account, query) {
     const [vpcId, name] = [account.get('vpc', query.get('VpcId')).id, query.require('GroupName')];
     query.require('GroupDescription');
-    if (account.all('security-group').some((group) => group.vpcId === vpcId && group.name === name)) {
+    if (account.all('security-group')
+      .some((group) => group.vpcId === vpcId && group.name === name)) {
       refuse(400, 'InvalidGroup.Duplicate', `The security group '${name}' already exists`);
     }
     const fields = { vpcId, name, ingress: [], egress: [{ cidr: anywhere }] };

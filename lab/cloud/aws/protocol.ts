@@ -67,7 +67,8 @@ export function awsProtocol(world: World): Protocol {
       };
     },
     leftovers: () => account.all()
-      .filter((resource) => !resource.isForeign && !('end' in resource && resource.end === 'terminated'))
+      .filter((resource) => !resource.isForeign
+        && !('end' in resource && resource.end === 'terminated'))
       .map(({ kind, id }) => `${kind} ${id}`),
     async createForeignVm(diskFiles) {
       const { id, machine } = asForeign(() => launch(account, {

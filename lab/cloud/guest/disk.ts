@@ -35,7 +35,8 @@ for name in $(cat /lib/modules/order) ${loaded.map((name) => `${name}.ko`).join(
 done
 : >/lib/modules/order
 until disk=$(findfs LABEL=lab-root 2>/dev/null); do sleep 0.1; done
-printf '#!/bin/sh\\n[ -z "$ip" ] || echo "$ip/$mask" >/address\\n' >/bin/leased; chmod +x /bin/leased
+printf '#!/bin/sh\\n[ -z "$ip" ] || echo "$ip/$mask" >/address\\n' >/bin/leased
+chmod +x /bin/leased
 ip link set eth0 up && udhcpc -q -n -t 2 -T 1 -s /bin/leased >/dev/null 2>&1
 echo novacron.disk_device=$disk novacron.pattern=1M \\
   $([ -e /address ] && echo novacron.ip=$(cat /address)) $(cat /proc/cmdline) >/cmdline
@@ -81,8 +82,8 @@ export async function buildBootDisk(path: string, options: BootDiskOptions = {})
     await stageFiles(work, options);
     createFile(path, bootDiskBytes);
     await runCommand(['/usr/sbin/mke2fs', '-q', '-F', '-t', 'ext4', '-L', 'lab-root', '-b', '4096',
-      '-d', join(work, 'root'), '-E', `offset=${partitionOffset},nodiscard,lazy_itable_init=0`, path,
-      `${(bootDiskBytes - partitionOffset) / 1024}k`]);
+      '-d', join(work, 'root'), '-E', `offset=${partitionOffset},nodiscard,lazy_itable_init=0`,
+      path, `${(bootDiskBytes - partitionOffset) / 1024}k`]);
     await runCommand(['grub-mkimage', '-O', 'i386-pc', '-p', '(,msdos1)/boot/grub',
       '-o', join(work, 'core.img'), 'biosdisk', 'part_msdos', 'ext2', 'normal', 'linux']);
     // GRUB's boot sector expects core.img in the sectors that follow it.

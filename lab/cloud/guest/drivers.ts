@@ -32,8 +32,8 @@ function archiveNames(image: Buffer): string[] {
   const aligned = (offset: number): number => Math.ceil(offset / 4) * 4;
   for (let at = 0; at < image.length;) {
     const magic = image.toString('hex', at, at + 2);
-    if (magic === '1f8b') return [...names, ...archiveNames(gunzipSync(image.subarray(at)))];
-    if (magic === '28b5') return [...names, ...archiveNames(zstdDecompressSync(image.subarray(at)))];
+    const unpack = { '1f8b': gunzipSync, '28b5': zstdDecompressSync }[magic];
+    if (unpack !== undefined) return [...names, ...archiveNames(unpack(image.subarray(at)))];
     if (magic !== '3037') {
       at += 4;
       continue;
