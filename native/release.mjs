@@ -13,7 +13,9 @@ const target = join(import.meta.dirname ?? new URL('.', import.meta.url).pathnam
 export const releaseWords = ['--release', '--target', 'host-tuple'];
 
 /** What the workspace has beside the addon and the guest's witness. */
-export const programs = ['guard', 'volume', 'relay', 'wan', 'probe', 'image-digest', 'lab-clock'];
+export const programs = [
+  'guard', 'volume', 'relay', 'replica', 'wan', 'probe', 'image-digest', 'lab-clock',
+];
 
 /** A checkout's addon can corrupt guest data on request, for tests; a package's cannot. */
 const featureArguments = process.env['NOVACRON_PACKAGE_BUILD'] === '1'

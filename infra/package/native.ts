@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { installationRoot } from '../../lib/installation.ts';
 import { run } from './run.ts';
 
-const programs = ['guard', 'volume', 'relay', 'wan', 'probe', 'image-digest', 'witness'];
+const programs = ['guard', 'volume', 'relay', 'replica', 'wan', 'probe', 'image-digest', 'witness'];
 
 /** Builds without fault injection. Returns Cargo's output directory. */
 export function buildNative(): string {

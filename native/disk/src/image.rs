@@ -1,5 +1,5 @@
-//! Minimal NBD client that reads an exported image: its allocated ranges, its dirty ranges and its
-//! block digests.
+//! Minimal NBD client that reads an exported image (its allocated ranges, its dirty ranges and its
+//! block digests) and writes to it.
 
 use std::collections::VecDeque;
 use std::io::{Error, ErrorKind, Read, Write};
@@ -12,7 +12,8 @@ use crate::held::{HELD_BLOCK_BYTES, block_digest};
 use crate::negotiation::check_greeting;
 use crate::protocol::{
     CHUNK_BLOCK_STATUS, CHUNK_DONE, CHUNK_ERROR_BIT, CHUNK_HEADER_BYTES, CHUNK_OFFSET_DATA,
-    COMMAND_BLOCK_STATUS, COMMAND_READ, GREETING_BYTES, INFO_EXPORT, OPTION_DATA_BYTES_MAX,
+    COMMAND_BLOCK_STATUS, COMMAND_FLUSH, COMMAND_READ, COMMAND_WRITE, COMMAND_WRITE_ZEROES,
+    GREETING_BYTES, INFO_EXPORT, OPTION_DATA_BYTES_MAX, SIMPLE_REPLY_BYTES, SIMPLE_REPLY_MAGIC,
     OPTION_GO, OPTION_MAGIC, OPTION_REPLY_BYTES, OPTION_REPLY_MAGIC, OPTION_SET_META_CONTEXT,
     OPTION_STRUCTURED_REPLY, PAYLOAD_BYTES_MAX, REPLY_ACK, REPLY_ERROR_UNKNOWN, REPLY_INFO,
     REPLY_META_CONTEXT, REQUEST_BYTES, REQUEST_MAGIC, STATUS_DIRTY, STATUS_ZERO,
@@ -136,6 +137,23 @@ impl<S: Read + Write> Image<S> {
         Ok(bytes)
     }
 
+    /// Writes up to 32 MiB; bytes behind the end of the image are dropped.
+    pub fn write(&mut self, offset: u64, bytes: &[u8]) -> Result<(), GateError> {
+        let there = &bytes[..bytes.len().min(self.bytes.saturating_sub(offset) as usize)];
+        if there.iter().all(|byte| *byte == 0) {
+            request(&mut self.server, COMMAND_WRITE_ZEROES, offset, there.len() as u32)?;
+        } else {
+            request(&mut self.server, COMMAND_WRITE, offset, there.len() as u32)?;
+            self.server.write_all(there)?;
+        }
+        acknowledgement(&mut self.server)
+    }
+
+    pub fn flush(&mut self) -> Result<(), GateError> {
+        request(&mut self.server, COMMAND_FLUSH, 0, 0)?;
+        acknowledgement(&mut self.server)
+    }
+
     /// Asks for the parts from `at` on.
     fn ask(&mut self, at: u64) -> Result<(), GateError> {
         let length = (self.bytes - at).min(STATUS_BYTES) as u32;
@@ -235,6 +253,17 @@ fn request(
     request[16..24].copy_from_slice(&offset.to_be_bytes());
     request[24..28].copy_from_slice(&length.to_be_bytes());
     Ok(server.write_all(&request)?)
+}
+
+/// Reads the answer to a command without data, which a server may send in either form.
+fn acknowledgement(server: &mut impl Read) -> Result<(), GateError> {
+    let mut start = [0; SIMPLE_REPLY_BYTES];
+    server.read_exact(&mut start)?;
+    match (be32(&start, 0), be32(&start, 4)) {
+        (SIMPLE_REPLY_MAGIC, 0) => Ok(()),
+        (SIMPLE_REPLY_MAGIC, number) => Err(Error::from_raw_os_error(number as i32).into()),
+        _ => replies(&mut start.chain(server), |_, _| Ok(())),
+    }
 }
 
 /// Hands over kind and data of every chunk of an answer.

@@ -18,7 +18,7 @@ mod held;
 mod image;
 mod negotiation;
 mod options;
-mod protocol;
+pub mod protocol;
 mod replies;
 mod requests;
 mod shared;

@@ -1,0 +1,97 @@
+//! A disk behind an NBD export, read in a way that is safe on QEMU's snapshots.
+
+use std::ops::Range;
+use std::os::unix::net::UnixStream;
+use std::sync::atomic::Ordering::Relaxed;
+
+use novacron_disk::{Image, Marks};
+use serde::Deserialize;
+
+use crate::error::{Context, FILES, Result};
+use crate::format::{BLOCK, BLOCK_BYTES};
+use crate::view::View;
+
+/// QEMU 7.2 returns new data for a snapshot read that crosses a 64 KiB boundary.
+const CLUSTER_BLOCKS: u64 = 16;
+/// Blocks whose digests are fetched together.
+pub(crate) const WINDOW_BLOCKS: u64 = 16_384;
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Export {
+    socket_path: String,
+    export_name: String,
+}
+
+pub(crate) struct LocalDisk {
+    image: Image<UnixStream>,
+    name: String,
+}
+
+impl LocalDisk {
+    /// Without a bitmap, the allocated blocks count as marked.
+    pub(crate) fn open(export: &Export, bitmap: Option<&str>) -> Result<Self> {
+        let name = format!("NBD export {:?} at {}", export.export_name, export.socket_path);
+        let socket = UnixStream::connect(&export.socket_path).context(FILES, &name)?;
+        let marks = bitmap.map_or(Marks::Data, Marks::Written);
+        let image = Image::open(socket, &export.export_name, marks).context(FILES, &name)?;
+        Ok(Self { image, name })
+    }
+
+    pub(crate) fn bytes(&self) -> u64 {
+        self.image.bytes()
+    }
+
+    pub(crate) fn windows(&self) -> impl Iterator<Item = Range<u64>> + use<> {
+        let end = self.bytes().div_ceil(BLOCK);
+        (0..end).step_by(WINDOW_BLOCKS as usize).map(move |at| at..end.min(at + WINDOW_BLOCKS))
+    }
+
+    /// Passes each marked block within `blocks` to `each`.
+    pub(crate) fn for_each_marked(
+        &mut self,
+        mut blocks: Range<u64>,
+        mut each: impl FnMut(u64, &[u8]) -> Result<()>,
+    ) -> Result<()> {
+        while let Some(marked) =
+            self.image.next_marked(blocks.start * BLOCK).context(FILES, &self.name)?
+        {
+            let first = marked.start / BLOCK;
+            if first >= blocks.end {
+                break;
+            }
+            let end = marked.end.div_ceil(BLOCK).min((first + 1).next_multiple_of(CLUSTER_BLOCKS));
+            let bytes = self.image.read(first * BLOCK, (end - first) as usize * BLOCK_BYTES);
+            let bytes = bytes.context(FILES, &self.name)?;
+            (first..).zip(bytes.chunks(BLOCK_BYTES)).try_for_each(|(at, one)| each(at, one))?;
+            blocks.start = end;
+        }
+        Ok(())
+    }
+
+    /// Passes each block of a window that differs from the view to `each`, in no particular order.
+    pub(crate) fn compare(
+        &mut self,
+        (view, volume): (&View, &str),
+        window: Range<u64>,
+        mut each: impl FnMut(u64, &[u8]) -> Result<()>,
+    ) -> Result<()> {
+        let mut stored = view.digests(volume, window.clone())?;
+        self.for_each_marked(window.clone(), |block, bytes| {
+            let digest = std::mem::take(&mut stored[(block - window.start) as usize]);
+            if view.repository.keys.digest(bytes) == digest { Ok(()) } else { each(block, bytes) }
+        })?;
+        view.repository.scanned_bytes.fetch_add(stored.len() as u64 * BLOCK, Relaxed);
+        // The digests that are left belong to holes of the disk.
+        let mut holes = window.zip(stored).filter(|(_, digest)| *digest != 0);
+        holes.try_for_each(|(block, _)| each(block, &[0; BLOCK_BYTES]))
+    }
+
+    pub(crate) fn write(&mut self, block: u64, bytes: &[u8]) -> Result<()> {
+        self.image.write(block * BLOCK, bytes).context(FILES, &self.name)
+    }
+
+    pub(crate) fn flush(&mut self) -> Result<()> {
+        self.image.flush().context(FILES, &self.name)
+    }
+}

@@ -1,0 +1,198 @@
+//! Operations on one recovery point.
+
+use std::fs::File;
+use std::io::Write;
+use std::ops::Range;
+use std::os::unix::fs::OpenOptionsExt;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Mutex};
+
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use crate::branch::Branch;
+use crate::error::{Context, DAMAGED, Error, FILES, INVALID, NO_POINT, Result, fail};
+use crate::format::{BLOCK, BLOCK_BYTES, Manifest, PointId, file_volume};
+use crate::local_disk::{Export, LocalDisk, WINDOW_BLOCKS};
+use crate::repository::Repository;
+use crate::threads::lock;
+use crate::view::{BATCH_BLOCKS, View};
+
+const READ_BYTES_MAX: u64 = 32 << 20;
+/// A page of extents ends with the window in which it reaches this length.
+const PAGE_EXTENTS: usize = 4096;
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct ExtentQuery {
+    disk: String,
+    since: Option<PointId>,
+    from_offset: u64,
+    align_bytes: Option<u64>,
+}
+
+pub(crate) struct Reader {
+    branch: Branch,
+    id: PointId,
+    pub(crate) manifest: Manifest,
+    pub(crate) point: Value,
+    view: Mutex<Arc<View>>,
+    /// The point that the last query compared this one with.
+    earlier: Mutex<Option<Box<Reader>>>,
+}
+
+impl Reader {
+    pub(crate) fn open(repository: &'static Repository, id: &PointId) -> Result<Self> {
+        let branch = Branch::new(repository, &id.vm, &id.branch)?;
+        let (view, time_ms) = View::load(&branch, id.sequence)?;
+        let Some(manifest) = view.head.point.clone() else {
+            return fail(NO_POINT, format!("{} is a heartbeat", branch.path(id.sequence)));
+        };
+        let point = branch.point_json(&manifest, id.sequence, time_ms);
+        let (view, earlier) = (Mutex::new(Arc::new(view)), Mutex::default());
+        Ok(Self { branch, id: id.clone(), manifest, point, view, earlier })
+    }
+
+    /// Runs `task` again on a fresh view if it meets an object that a merge may have replaced.
+    pub(crate) fn with_view<T>(&self, mut task: impl FnMut(&View) -> Result<T>) -> Result<T> {
+        let view = lock(&self.view).clone();
+        match task(&view) {
+            Err(error) if error.code == DAMAGED => {
+                let view = Arc::new(View::load(&self.branch, self.id.sequence)?.0);
+                *lock(&self.view) = view.clone();
+                task(&view)
+            }
+            result => result,
+        }
+    }
+
+    fn disk_bytes(&self, disk: &str) -> Result<u64> {
+        let bytes = self.manifest.disks.get(disk).copied();
+        bytes.ok_or_else(|| Error::new(INVALID, format!("the point has no disk {disk}")))
+    }
+
+    fn read_volume(&self, volume: &str, range: Range<u64>) -> Result<Vec<u8>> {
+        let blocks: Vec<u64> = (range.start / BLOCK..range.end.div_ceil(BLOCK)).collect();
+        let mut bytes = Vec::with_capacity(blocks.len() * BLOCK_BYTES);
+        for batch in blocks.chunks(BATCH_BLOCKS) {
+            bytes.extend(self.with_view(|view| view.read(volume, batch))?);
+        }
+        bytes.drain(..(range.start % BLOCK) as usize);
+        bytes.truncate((range.end - range.start) as usize);
+        Ok(bytes)
+    }
+
+    pub(crate) fn read(&self, disk: &str, offset: u64, length: u64) -> Result<Vec<u8>> {
+        self.disk_bytes(disk)?;
+        if length > READ_BYTES_MAX {
+            return fail(INVALID, format!("a read of {length} bytes is above {READ_BYTES_MAX}"));
+        }
+        self.read_volume(disk, offset..offset.saturating_add(length))
+    }
+
+    pub(crate) fn save_file(&self, name: &str, path: &str) -> Result<()> {
+        let Some((length, _)) = self.manifest.files.get(name) else {
+            return fail(INVALID, format!("the point has no file {name}"));
+        };
+        let bytes = self.read_volume(&file_volume(name), 0..*length)?;
+        let file = File::options().write(true).create(true).truncate(true).mode(0o600).open(path);
+        file.and_then(|mut file| file.write_all(&bytes).and_then(|()| file.sync_all()))
+            .context(FILES, path)
+    }
+
+    pub(crate) fn verify(&self) -> Result<u64> {
+        self.with_view(|view| {
+            let mut bytes = 0;
+            view.for_each_block(|_, _, _| {
+                bytes += BLOCK;
+                Ok(())
+            })?;
+            Ok(bytes)
+        })
+    }
+
+    /// For each block, whether it holds data.
+    fn allocation(&self, disk: &str, window: &Range<u64>) -> Vec<bool> {
+        let mut is_data = vec![false; (window.end - window.start) as usize];
+        for run in lock(&self.view).runs(disk).data(window.clone()) {
+            is_data[(run.start - window.start) as usize..(run.end - window.start) as usize]
+                .fill(true);
+        }
+        is_data
+    }
+
+    pub(crate) fn extents(&self, query: &ExtentQuery) -> Result<Value> {
+        let ExtentQuery { disk, since, from_offset, align_bytes } = query;
+        let (disk_bytes, align) = (self.disk_bytes(disk)?, align_bytes.unwrap_or(BLOCK));
+        let is_valid = align % BLOCK == 0 && (1..=WINDOW_BLOCKS).contains(&(align / BLOCK));
+        if !is_valid || from_offset % align != 0 {
+            return fail(INVALID, format!("extents cannot be aligned to {align} at {from_offset}"));
+        }
+        let mut earlier = lock(&self.earlier);
+        if earlier.as_ref().map(|reader| &reader.id) != since.as_ref() {
+            let open = |id| Self::open(self.branch.repository, id).map(Box::new);
+            *earlier = since.as_ref().map(open).transpose()?;
+        }
+        let (unit, end) = ((align / BLOCK) as usize, disk_bytes.div_ceil(BLOCK));
+        let (mut at, mut extents) = (from_offset / BLOCK, Vec::<(Range<u64>, bool)>::new());
+        while at < end && extents.len() < PAGE_EXTENTS {
+            let window = at..end.min(at + WINDOW_BLOCKS / unit as u64 * unit as u64);
+            let is_data = self.allocation(disk, &window);
+            let mut is_listed = is_data.clone();
+            if let Some(earlier) = &*earlier {
+                let digests = |view: &View| view.digests(disk, window.clone());
+                let (new, old) = (self.with_view(digests)?, earlier.with_view(digests)?);
+                is_listed = new.iter().zip(old).map(|(new, old)| *new != old).collect();
+            }
+            for (is_listed, is_data) in is_listed.chunks(unit).zip(is_data.chunks(unit)) {
+                let (start, is_zero) = (at * BLOCK, !is_data.contains(&true));
+                at += is_listed.len() as u64;
+                match extents.last_mut() {
+                    _ if !is_listed.contains(&true) => {}
+                    Some((last, zero)) if last.end == start && *zero == is_zero => {
+                        last.end = disk_bytes.min(at * BLOCK);
+                    }
+                    _ => extents.push((start..disk_bytes.min(at * BLOCK), is_zero)),
+                }
+            }
+        }
+        let extents = extents.iter().map(|(range, zero)| {
+            json!({ "offset": range.start, "length": range.end - range.start, "zero": zero })
+        });
+        let next = (at < end).then_some(at * BLOCK);
+        Ok(json!({ "extents": Value::from_iter(extents), "next": next }))
+    }
+
+    pub(crate) fn patch(&self, disk: &str, export: &Export) -> Result<Value> {
+        let (mut local, bytes) = (LocalDisk::open(export, None)?, self.disk_bytes(disk)?);
+        if local.bytes() != bytes {
+            let found = local.bytes();
+            return fail(INVALID, format!("{disk} has {found} bytes here and {bytes} in the point"));
+        }
+        let downloaded = &self.branch.repository.store.downloaded_bytes;
+        let (before, mut changed_bytes) = (downloaded.load(Relaxed), 0);
+        for window in local.windows() {
+            let mut blocks = Vec::new();
+            self.with_view(|view| {
+                local.compare((view, disk), window.clone(), |block, _| {
+                    blocks.push(block);
+                    Ok(())
+                })
+            })?;
+            blocks.sort_unstable();
+            changed_bytes += blocks.len() as u64 * BLOCK;
+            for batch in blocks.chunks(BATCH_BLOCKS) {
+                let contents = self.with_view(|view| view.read(disk, batch))?;
+                let mut rest = &contents[..];
+                for run in batch.chunk_by(|block, next| block + 1 == *next) {
+                    let (content, later) = rest.split_at(run.len() * BLOCK_BYTES);
+                    local.write(run[0], content)?;
+                    rest = later;
+                }
+            }
+        }
+        local.flush()?;
+        let downloaded_bytes = downloaded.load(Relaxed) - before;
+        Ok(json!({ "changedBytes": changed_bytes, "downloadedBytes": downloaded_bytes }))
+    }
+}

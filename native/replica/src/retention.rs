@@ -1,0 +1,114 @@
+//! Decides what to merge and what to delete. Pure: it sees only a listing, the pins and the time.
+//!
+//! An entry's level is the coarsest tier in whose interval it is the last. A wanted entry is merged
+//! down to the one before it of at least its level. So no point depends on a finer one, and finer
+//! points expire by deletion alone.
+
+use std::collections::{BTreeSet, HashSet};
+
+use serde::Deserialize;
+
+use crate::log::{Entry, Log};
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Tier {
+    every_ms: u64,
+    pub(crate) keep_ms: u64,
+}
+
+pub(crate) struct Retention<'a> {
+    /// From fine to coarse, each kept longer than the one before.
+    pub(crate) tiers: &'a [Tier],
+    pub(crate) now_ms: u64,
+    /// The first copy, which is never merged into a delta.
+    pub(crate) first_point: u64,
+    /// A sealed branch's last sequence number, which is kept but is no point.
+    pub(crate) seal: Option<u64>,
+    /// Kept whatever their age.
+    pub(crate) kept: BTreeSet<u64>,
+}
+
+impl Retention<'_> {
+    /// How long a merged object exists before it replaces others, and unused parts stay.
+    pub(crate) fn grace_ms(&self) -> u64 {
+        self.tiers[0].keep_ms
+    }
+
+    fn age_ms(&self, time_ms: u64) -> u64 {
+        self.now_ms.saturating_sub(time_ms)
+    }
+
+    /// The best entry of each sequence number, its level, and whether retention wants it.
+    fn levels<'a>(&self, log: &'a Log) -> Vec<(&'a Entry, usize, bool)> {
+        let entries = log.0.values().map(|entries| &entries[0]);
+        let entries: Vec<_> = entries.filter(|one| Some(one.sequence) != self.seal).collect();
+        let later_times = entries.iter().skip(1).map(|one| one.time_ms).chain([self.now_ms]);
+        let classify = |(entry, later_ms): (&&'a Entry, u64)| {
+            let ends = |tier: &Tier| {
+                tier.every_ms > 0 && entry.time_ms / tier.every_ms < later_ms / tier.every_ms
+            };
+            let level = match entry.sequence {
+                sequence if sequence < self.first_point => 0,
+                sequence if sequence == self.first_point => self.tiers.len() - 1,
+                _ => self.tiers.iter().rposition(ends).unwrap_or(0),
+            };
+            let is_due = self.age_ms(entry.time_ms) <= self.tiers[level].keep_ms;
+            (*entry, level, is_due || self.kept.contains(&entry.sequence))
+        };
+        entries.iter().zip(later_times).map(classify).collect()
+    }
+
+    /// Last sequence number and base of each object to be written, in that order.
+    pub(crate) fn merges(&self, log: &Log) -> Vec<(u64, Option<u64>)> {
+        let (levels, mut merges) = (self.levels(log), Vec::new());
+        let mut previous = vec![None; self.tiers.len()];
+        for &(entry, level, is_wanted) in &levels {
+            if is_wanted && level > 0 && previous[level].is_some() && entry.base > previous[level] {
+                merges.push((entry.sequence, previous[level]));
+            }
+            previous[..=level].fill(Some(entry.sequence));
+        }
+        // A new full copy frees the expired start of the chain. It is costly, so it waits until
+        // that start is a quarter older than the longest retention.
+        let keep_ms = self.tiers[self.tiers.len() - 1].keep_ms;
+        let oldest = levels.iter().find(|(one, _, is_wanted)| {
+            *is_wanted && one.sequence > self.first_point && self.age_ms(one.time_ms) <= keep_ms
+        });
+        if let Some((oldest, ..)) = oldest
+            && let Some(start) = log.routes(0, |_| true).chain(oldest.sequence).last()
+            && self.age_ms(start.time_ms) > keep_ms + keep_ms / 4
+        {
+            merges.retain(|(sequence, _)| *sequence != oldest.sequence);
+            merges.insert(0, (oldest.sequence, None));
+        }
+        merges
+    }
+
+    /// The entries that no wanted or pinned point needs, newest first. Fails with a wanted sequence
+    /// number that a missing object has cut off.
+    pub(crate) fn surplus<'a>(&self, log: &'a Log, pins: &[u64]) -> Result<Vec<&'a Entry>, u64> {
+        let wanted = self.levels(log).into_iter().filter(|(.., is_wanted)| *is_wanted);
+        let pins = pins.iter().copied().filter(|sequence| log.at(*sequence).is_some());
+        let wanted: Vec<u64> = wanted.map(|(entry, ..)| entry.sequence).chain(pins).collect();
+        let is_proven =
+            |one: &Entry| !one.is_merged || self.age_ms(one.object.stored_at_ms) >= self.grace_ms();
+        let (best, proven) = (log.routes(0, |_| true), log.routes(0, is_proven));
+        if let Some(cut_off) = wanted.iter().find(|sequence| !best.0.contains_key(sequence)) {
+            return Err(*cut_off);
+        }
+        let mut needed = HashSet::new();
+        for routes in [best, proven] {
+            let mut seen = HashSet::new();
+            for sequence in &wanted {
+                let chain = routes.chain(*sequence).take_while(|one| seen.insert(one.sequence));
+                needed.extend(chain.map(|one| &one.object.name));
+            }
+        }
+        // The last object stays: a writer that could take its number would fork the branch.
+        let last = log.last().map(|one| one.sequence);
+        let is_last = |one: &Entry| !one.is_merged && Some(one.sequence) == last;
+        let is_surplus = |one: &&Entry| !is_last(one) && !needed.contains(&one.object.name);
+        Ok(log.entries().rev().filter(is_surplus).collect())
+    }
+}
