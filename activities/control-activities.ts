@@ -27,6 +27,7 @@ import type { FailoverActivities, FailoverParties } from './failover-activities.
 import type { EvacuationDependencies } from './evacuation-activities.ts';
 import { isOpen, LedgerSteps, refusalError } from './ledger-steps.ts';
 import { planNewVm } from './new-vm.ts';
+import { protectionSteps, requireReplication } from './replication-activities.ts';
 import { reprotectionSteps } from './reprotection-activities.ts';
 import { siteFailbackSteps } from './site-failback-activities.ts';
 import { SiteSteps } from './site-steps.ts';
@@ -242,10 +243,10 @@ function migrationSteps({ ledger, isWorkflowRunning }: ControlDependencies): Con
   return {
     locateVm: async ({ vm, target, migration, far, mayBeOffline }) => {
       const hosts = await ledger.listHosts();
-      if (far === undefined && !hosts.some(({ facts }) => facts.name === target)) {
-        throw new CodedError('host/unknown', target);
-      }
+      const view = far === undefined ? hosts.find(({ facts }) => facts.name === target) : undefined;
+      if (far === undefined && view === undefined) throw new CodedError('host/unknown', target);
       const entry = await steps.entry(vm);
+      if (entry.migration !== migration) requireReplication(entry, view);
       const own = await ownState(ledger, entry, migration);
       const committed = own === 'unsettled' || own === 'committed';
       return {
@@ -313,6 +314,7 @@ export function createControlActivities(
     ...hostFailoverSteps(parties),
     ...siteFailbackSteps(parties),
     ...reprotectionSteps(parties),
+    ...protectionSteps(dependencies.ledger),
     ...evacuationSteps(dependencies),
     ...dependencies.runs,
   });

@@ -19,6 +19,7 @@ import { addMigrateCommand } from './commands/migrate.ts';
 import { addMigrationCommands } from './commands/migration.ts';
 import { addOwnerCommand } from './commands/owner.ts';
 import { addRebalanceCommand } from './commands/rebalance.ts';
+import { addProtectCommands } from './commands/replication/protect.ts';
 import { addScheduleCommands } from './commands/schedule.ts';
 import { addSiteCommands } from './commands/site.ts';
 import { addStatusCommand } from './commands/status.ts';
@@ -85,6 +86,7 @@ function buildTree({ world, run, backend }: { world: World; run: Run; backend: B
   addMigrationCommands(program, context);
   addEvacuationCommands(program, context);
   addScheduleCommands(program, context);
+  addProtectCommands(program, context);
   addFailoverCommand(program, context);
   addOwnerCommand(program, context);
   addRebalanceCommand(program, context);

@@ -28,6 +28,10 @@ export type {
 } from './migrations.ts';
 export type { NovaCron } from './novacron.ts';
 export type { Duration, Rate } from './parse.ts';
+export type { Protections, ProtectOptions } from './replication/protection.ts';
+export type {
+  ProtectionOutcome, ReplicationStatus,
+} from '../contracts/replication/protection.ts';
 export type { ScheduledAction, ScheduledOptions } from './scheduled-actions.ts';
 export type { Firing, Schedule, ScheduleOptions, Schedules } from './schedules.ts';
 export type { EvacuationView } from './temporal/evacuation.ts';

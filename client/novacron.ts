@@ -15,6 +15,8 @@ import type { Hosts } from './hosts.ts';
 import type { MigrateOptions } from './migration-options.ts';
 import { completedMigration, migrationsOf } from './migrations.ts';
 import type { MigrationProgress, Migrations } from './migrations.ts';
+import { protectionsOf } from './replication/protection.ts';
+import type { Protections } from './replication/protection.ts';
 import { schedulesOf } from './schedules.ts';
 import type { Schedules } from './schedules.ts';
 import type { EvacuationView } from './temporal/evacuation.ts';
@@ -34,6 +36,7 @@ export interface NovaCron {
   readonly migrations: Migrations;
   readonly evacuations: Evacuations;
   readonly schedules: Schedules;
+  readonly protections: Protections;
   readonly vms: Vms;
   readonly hosts: Hosts;
   /** Closes the connections and ends every wait. Running operations continue in the cluster. */
@@ -51,7 +54,7 @@ export function createClient(
   const [migrations, evacuations] = [migrationsOf(context), evacuationsOf(context)];
   const client: NovaCron = {
     migrations, evacuations, schedules: schedulesOf(context),
-    vms: vmsOf(context), hosts: hostsOf(context),
+    vms: vmsOf(context), hosts: hostsOf(context), protections: protectionsOf(context),
     migrate: async (vm, given) => {
       const { onProgress, signal, ...options } = { ...given };
       signal?.throwIfAborted();

@@ -5,6 +5,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { defaultEvacuationPolicy, evacuateHostType } from '../contracts/evacuation.ts';
 import { defaultPolicy, migrateVmType } from '../contracts/migration.ts';
+import { backupVmType } from '../contracts/replication/protection.ts';
 import type { OptionName } from './context.ts';
 import { evacuationPolicyOf } from './evacuations.ts';
 import type { EvacuateOptions } from './evacuations.ts';
@@ -16,6 +17,7 @@ import { readHostName, readVmName, refuseUnknownOptions } from './parse.ts';
 export interface ScheduledOptions {
   readonly migrate: Omit<MigrateOptions, 'request'>;
   readonly evacuate: Omit<EvacuateOptions, 'request'>;
+  readonly backup: object;
 }
 export type ScheduledAction = keyof ScheduledOptions;
 
@@ -50,6 +52,14 @@ export const scheduledActions: { readonly [A in ScheduledAction]: Action<Schedul
       };
     },
     summary: ({ vm, target }) => `migrate ${vm} to ${target}`,
+  },
+  backup: {
+    workflowType: backupVmType,
+    prepare: (subject, options) => {
+      refuseUnknownOptions(options, []);
+      return { input: { vm: readVmName(subject) }, vms: [subject], hosts: [] };
+    },
+    summary: ({ vm }) => `back up ${vm}`,
   },
   evacuate: {
     workflowType: evacuateHostType,

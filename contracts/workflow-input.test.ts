@@ -12,7 +12,7 @@ const parsers = { ...input };
 const common = { version: 1, throwOnFailure: true };
 
 describe('a short input', () => {
-  it.each<[keyof typeof input, object, object]>([
+  it.each<[Exclude<keyof typeof input, 'parser'>, object, object]>([
     ['parseMigrateVmInput', { vm: 'db', target: 'h2' },
       { request: runId, policy: defaultPolicy, sameHost: 'succeed' }],
     ['parseMigrateVmInput', { ...complete, policy: {} }, { policy: defaultPolicy, sameHost: 'succeed' }],

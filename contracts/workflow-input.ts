@@ -116,7 +116,7 @@ const under = (parent: string, keys: readonly string[]): string[] =>
   keys.map((key) => `${parent}.${key}`);
 
 /** `completeWith` lists the paths that have a default here and are set in a complete input. */
-function parser<Input>(
+export function parser<Input>(
   workflow: string, completeWith: readonly string[],
   shapeOf: (group: Group, isComplete: boolean) => z.ZodRawShape,
 ): (raw: unknown, context: RunContext) => Input {

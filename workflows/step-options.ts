@@ -31,7 +31,7 @@ const retry: RetryPolicy = {
   maximumInterval: 3_000,
   nonRetryableErrorTypes: [...nonRetryableCodes],
 };
-const hostDefaults = {
+export const hostDefaults = {
   retry,
   heartbeatTimeout: timing.heartbeatTimeoutMs,
   scheduleToStartTimeout: timing.hostSilentMsMax,

@@ -18,6 +18,8 @@ const actionCommands: Readonly<Record<ScheduledAction, (create: Command) => Comm
     .requiredOption('--to <host>', 'target host; SITE/HOST for a host at another site')
     .option('--at <address>', 'ADDRESS:PORT where the runner of a host at another site listens')
     .option('--bandwidth <rate>', 'limit for memory and disks together, e.g. 100MB, or none')),
+  backup: (create) => create.command('backup <vm>')
+    .description('schedule a recovery point of a protected VM'),
   evacuate: (create) => withEvacuationOptions(create.command('evacuate <host>')
     .description('schedule the evacuation of a host')
     .option('--cordon', 'cordon the host first, as `host drain` does')),

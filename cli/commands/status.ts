@@ -2,6 +2,7 @@
 import type { Command } from 'commander';
 import type { ClusterStatus } from '../../client/diagnosis/cluster-status.ts';
 import { silenceOf } from '../../client/diagnosis/explain.ts';
+import { ageText, rpoText, stateText } from '../../client/diagnosis/replication-text.ts';
 import { vmState } from '../../client/diagnosis/vm-state.ts';
 import { timing } from '../../contracts/limits.ts';
 import { expiryState, expiryText } from '../../lib/pki/expiry.ts';
@@ -34,6 +35,8 @@ function fieldsOf(status: ClusterStatus, nowMs: number) {
   const { parts, hosts, vms, migrations } = status;
   return {
     parts, migrations,
+    replication: (status.replication ?? []).toSorted((a, b) =>
+      Number(a.missed === null) - Number(b.missed === null) || a.vm.localeCompare(b.vm)),
     hosts: hosts && troubleFirst(hosts.map(({ facts, cordoned, silentForMs }) => ({
       host: facts.name, address: facts.migrationAddress, accelerator: facts.accelerator,
       state: silentForMs > timing.hostSilentMsMax ? 'silent' : cordoned ? 'cordoned' : 'open',
@@ -53,7 +56,7 @@ function fieldsOf(status: ClusterStatus, nowMs: number) {
 /** Formats a status. Exit code 6: a part or a host is down; else 7: a certificate is overdue. */
 export function statusResult(status: ClusterStatus, nowMs: number): CommandResult {
   const fields = fieldsOf(status, nowMs);
-  const { parts, hosts, vms, migrations, certificates } = fields;
+  const { parts, hosts, vms, migrations, certificates, replication } = fields;
   const overdue = certificates.filter(({ state }) => state !== 'valid');
   const isDown = parts.some(({ problem }) => problem !== null)
     || hosts?.some(({ state }) => state === 'silent') === true;
@@ -68,6 +71,10 @@ export function statusResult(status: ClusterStatus, nowMs: number): CommandResul
     ...section(['MIGRATING', 'FROM', 'TO', 'PHASE', 'DONE'], (migrations ?? []).map((one) => [
       one.vm, one.source ?? '-', one.target ?? '-', one.phase ?? 'unknown',
       one.percent === null ? '-' : `${Math.floor(one.percent)} %`]), 'migration list'),
+    ...section(['PROTECTED', 'REPOSITORY', 'RPO', 'NEWEST POINT', 'STATE'], replication.map(
+      (one) => [one.vm, one.repository, rpoText(one.rpoMs), ageText(one),
+        one.missed === null ? stateText(one) : `RPO MISSED: ${one.missed.reason}`]),
+    'status --json'),
     ...section(['CERTIFICATE', 'WARNING'],
       overdue.map((one) => [one.identity, expiryText(one, nowMs)]), 'cert list'),
     ...overdue.length === 0 ? [] : ['Check the renewal service of its machine, or revoke it if it '

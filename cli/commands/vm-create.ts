@@ -28,7 +28,8 @@ const specOptions = {
   sshKey: ['--ssh-key <file>', "public keys for the image's default user", 'cloudInitUserData'],
   userData: ['--user-data <file>', 'cloud-init user data', 'cloudInitUserData'],
 } as const;
-type SpecOptions = { readonly [Key in keyof typeof specOptions]?: string | undefined };
+type SpecOptions = { readonly [Key in keyof typeof specOptions]?: string | undefined }
+  & { readonly guestAgent?: boolean };
 
 export type CreateOptions = SpecOptions & CreateVmOptions & { readonly spec?: string };
 
@@ -38,6 +39,7 @@ export function addCreateOptions(command: Command): Command {
     command.addOption(new Option(flags, help).conflicts(others));
   }
   return command
+    .addOption(new Option('--guest-agent', 'add a channel for qemu-guest-agent').conflicts('spec'))
     .option('--spec <file>', 'YAML or JSON spec instead of the options above')
     .option('--host <host>', 'host to create it on; default: the emptiest that has the image')
     .option('--recovery <sites>', 'recovery sites that may take it over, comma-separated', listOf)
@@ -70,7 +72,7 @@ function specOfOptions(name: string | undefined, options: SpecOptions, folder: s
     ? userData && readInputText(absolutePath(userData, folder))
     : userDataOfKeys(absolutePath(sshKey, folder));
   return checkInput({ schema: vmRequest, source: 'vm create', fieldName: optionOf, value: {
-    name, memory, vcpuCount: vcpus,
+    name, memory, vcpuCount: vcpus, guestAgent: options.guestAgent,
     disks: image && [{ sourceImage: image, size: diskSize }],
     nics: Object.values(nic).some((value) => value !== undefined) ? [nic] : undefined,
     boot: { firmware, cloudInitUserData },

@@ -12,6 +12,8 @@ import {
   explainEntry, explainMigrationState, explainSiteLease, explanationLines, silenceOf,
 } from '../../client/diagnosis/explain.ts';
 import type { Explanation, Silence } from '../../client/diagnosis/explain.ts';
+import { withReplication } from '../../client/diagnosis/replication-text.ts';
+import { readReplication } from '../../client/replication/protection.ts';
 import { exitCodes } from '../exit-codes.ts';
 import type { CommandResult } from '../output.ts';
 
@@ -105,16 +107,25 @@ async function explainMigration(
     entry: entry?.migration === migration ? entry : null });
 }
 
+async function replicationOf({ backend }: Context, vm: VmName) {
+  const entry = await (await backend.ledger()).readVm(vm);
+  if (entry?.protection === undefined) return undefined;
+  return (await readReplication(await backend.temporal().catch(() => null), [entry]))[0];
+}
+
 async function why(context: Context, text: string): Promise<CommandResult> {
   const silent: string[] = [];
   const isMigration = parseMigrationId(text) !== null;
   if (!isMigration && !isVmName(text)) readVmName(text);
   const found = isMigration ? await explainMigration(context, text as MigrationId, silent)
     : await explainVm(context, readVmName(text), silent);
-  const explanation = { ...found, because: [...found.because, ...silent] };
+  const replication = isMigration || found.waitsFor === 'the ledger' ? undefined
+    : await replicationOf(context, readVmName(text)).catch(() => undefined);
+  const whole = replication === undefined ? found : withReplication(found, replication);
+  const explanation = { ...whole, because: [...whole.because, ...silent] };
   return {
     exitCode: silent.length === 0 ? exitCodes.ok : exitCodes.unreachable,
-    fields: { subject: text, ...explanation },
+    fields: { subject: text, ...explanation, ...replication && { replication } },
     lines: explanationLines({ explanation, nowMs: context.world.now() }),
   };
 }

@@ -9,6 +9,7 @@ import { hearHostsType } from '../../contracts/gossip-view.ts';
 import { hearHostsId, requestId } from '../../contracts/identity.ts';
 import type { MigrationId } from '../../contracts/identity.ts';
 import type { HostView, VmEntry } from '../../contracts/ownership.ts';
+import type { ReplicationStatus } from '../../contracts/replication/protection.ts';
 import { endpointIdentity } from '../../lib/pki/authority-endpoint.ts';
 import { listCertificates, readCertificate } from '../../lib/pki/certificates.ts';
 import type { IssuedCertificate } from '../../lib/pki/certificates.ts';
@@ -16,6 +17,7 @@ import { openRevocationList } from '../../lib/pki/revocation.ts';
 import { failureOfError } from '../failure-of-error.ts';
 import { openLedger } from '../ledger/client.ts';
 import type { OperatorConfig } from '../operator-config.ts';
+import { readReplication } from '../replication/protection.ts';
 import { checkTemporal, connectTemporal } from '../temporal/connection.ts';
 import { viewMigration } from '../temporal/migration.ts';
 import { runProbe } from '../temporal/runs.ts';
@@ -47,6 +49,8 @@ export interface ClusterStatus {
   readonly hosts: readonly HostView[] | null;
   readonly vms: readonly VmEntry[] | null;
   readonly migrations: readonly RunningMigration[] | null;
+  /** One row for each protected VM. */
+  readonly replication?: readonly ReplicationStatus[];
   /** Earliest expiry first. */
   readonly certificates: readonly IssuedCertificate[];
 }
@@ -137,6 +141,7 @@ export async function readClusterStatus(config: OperatorConfig): Promise<Cluster
     : await problemOf(checkControl(client));
   const { hosts = null, vms = null } = await reading.catch(() => null) ?? {};
   const migrations = vms && await runningMigrations(vms, control === null ? client : null);
+  const replication = await readReplication(control === null ? client : null, vms ?? []);
   await client?.connection.close();
   const at = ({ address, port }: { address: string; port: number }): string => `${address}:${port}`;
   const parts: PartStatus[] = [
@@ -145,5 +150,5 @@ export async function readClusterStatus(config: OperatorConfig): Promise<Cluster
     { name: 'control', address: null, problem: control },
   ];
   if (authority) parts.push({ name: 'authority', address: at(authority), problem: endpoint });
-  return { parts, hosts, vms, migrations, certificates };
+  return { parts, hosts, vms, migrations, certificates, replication };
 }

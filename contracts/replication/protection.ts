@@ -22,7 +22,7 @@ const interval = z.int().min(protectionLimits.rpoMsMin).max(protectionLimits.int
 /** The policy as the ledger stores it. The schema reads old logs, so it may only get looser. */
 export const protection = z.strictObject({
   repository: name,
-  /** The VM's id in the repository; it tells apart VMs that had the same name. */
+  /** The VM's name in the repository. */
   id: pathPart,
   /** The branch that the VM's host appends to. Each recovery opens a new one. */
   branch: pathPart,
@@ -72,7 +72,7 @@ export interface ReplicationStatus {
     | 'failing' | 'sealed' | 'unknown';
   readonly newestPoint: TakenPoint | null;
   readonly pointAgeMs: number | null;
-  /** The span of writes that a loss of the host would cost; below the age if the guest is idle. */
+  /** The span of writes that a loss of the host would cost; 0 for a VM that stopped cleanly. */
   readonly lagMs: number | null;
   /** Since when and why the lag exceeds the RPO. */
   readonly missed: { readonly sinceMs: number; readonly reason: string } | null;
@@ -87,12 +87,16 @@ export interface ReplicationStatus {
 export const protectVmType = 'protectVm';
 export const unprotectVmType = 'unprotectVm';
 export const backupVmType = 'backupVm';
+export const replicationStatusType = 'replicationStatus';
+export const groupPointsId = (group: string): string => `group-points/${group}`;
 
 export interface VmRequest extends RunOptions {
   readonly vm: VmName;
 }
-/** Settings that are left out keep their value, or get their default on first use. */
-export interface ProtectVmInput extends VmRequest, Partial<ProtectionSettings> {
+/** The parsed input; a caller writes the settings beside `vm`. */
+export interface ProtectVmInput extends VmRequest {
+  /** Settings that are left out keep their value, or get their default on first use. */
+  readonly settings: Partial<ProtectionSettings>;
   /** Whether the workflow waits for the first point. */
   readonly wait: boolean;
 }
@@ -108,8 +112,9 @@ export interface ProtectionOutcome {
 /** Steps on the control worker's queue. */
 export interface ProtectionControlActivities {
   /** The policy that these settings lead to; changes nothing. */
-  planProtection(input: Pick<ProtectVmInput, 'vm' | keyof ProtectionSettings> & {
-    /** Random text for the id of a new history. */
+  planProtection(input: Partial<ProtectionSettings> & {
+    readonly vm: VmName;
+    /** Random text for the name of a new branch. */
     readonly unique: string;
   }): Promise<{ readonly host: HostName; readonly protection: Protection }>;
   /** Null ends the protection and keeps the points. Idempotent. */
@@ -122,7 +127,21 @@ export interface ProtectionControlActivities {
 export interface ProtectedVm {
   readonly vm: VmName;
   readonly host: HostName;
+  readonly desired: 'running' | 'stopped';
   readonly protection: Protection;
+}
+
+/** Takes ledger entries. */
+export const protectedVms = (entries: readonly (Pick<ProtectedVm, 'vm' | 'desired'> & {
+  readonly owner: HostName | null; readonly protection?: Protection | undefined;
+})[]): ProtectedVm[] => entries.flatMap(({ vm, owner: host, desired, protection: policy }) =>
+  (host === null || policy === undefined ? [] : [{ vm, host, desired, protection: policy }]));
+
+/** A group's workflow sends each step to all members before the next. */
+export interface GroupStep {
+  readonly vm: VmName;
+  readonly set: { readonly id: string; readonly members: readonly string[] };
+  readonly step: 'prepare' | 'cut' | 'release';
 }
 
 /** Steps on the queue of the VM's host. */
@@ -134,5 +153,7 @@ export interface ReplicationHostActivities {
    * point, which is taken only once. Heartbeats a ReplicationStatus.
    */
   takePoint(input: { readonly vm: VmName; readonly freeze: boolean }): Promise<TakenPoint>;
+  /** `release` returns the member's point. Failure: replication/group. */
+  stepGroupPoint(input: GroupStep): Promise<TakenPoint | null>;
   replicationStatus(): Promise<readonly ReplicationStatus[]>;
 }

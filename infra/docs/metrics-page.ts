@@ -15,6 +15,8 @@ const sources: readonly (readonly [title: string, source: string, name: string])
   ['Every process', 'runners/certificate-metrics.ts', 'registerCertificateMetrics'],
   ['Host runner', 'runners/host/host-metrics.ts', 'registerHostMetrics'],
   ['Host runner with gossip', 'runners/host/gossip/gossip-metrics.ts', 'registerGossipMetrics'],
+  ['Host runner: replication', 'runners/host/replication/replication-metrics.ts',
+    'registerReplicationMetrics'],
   ['Ledger', 'runners/ledger/ledger-metrics.ts', 'registerLedgerMetrics'],
   ['Site replica', 'runners/site/site-metrics.ts', 'registerSiteMetrics'],
 ];

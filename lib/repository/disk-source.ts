@@ -1,6 +1,6 @@
 /** Disks that the repository reads or patches. Image files are opened through qemu-nbd. */
 import { spawn } from 'node:child_process';
-import { mkdtemp, rm } from 'node:fs/promises';
+import { chown, mkdtemp, rm } from 'node:fs/promises';
 import { existsSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
@@ -15,6 +15,8 @@ export interface NbdExport {
 export interface ImageFile {
   readonly path: string;
   readonly format: 'raw' | 'qcow2';
+  /** Opens it as this user and group, because an image that a VMM has written is untrusted. */
+  readonly uid?: number;
 }
 export type DiskSource = NbdExport | ImageFile;
 
@@ -27,11 +29,13 @@ export async function withExport<Result>(
   if ('socketPath' in disk) return use(disk);
   const directory = await mkdtemp(join(tmpdir(), 'novacron-nbd-'));
   const [socketPath, pidPath] = [join(directory, 'socket'), join(directory, 'pid')];
+  const { uid } = disk;
+  if (uid !== undefined) await chown(directory, uid, uid);
   // The server exits when its one client disconnects, so it also ends if this process is killed.
   const server = spawn('qemu-nbd', [
     '--socket', socketPath, '--pid-file', pidPath, '--format', disk.format,
     access === 'read' ? '--read-only' : '--discard=unmap', resolve(disk.path),
-  ], { stdio: ['ignore', 'ignore', 'pipe'] });
+  ], { stdio: ['ignore', 'ignore', 'pipe'], uid, gid: uid });
   let said = '';
   let failure: CodedError | null = null;
   server.stderr.on('data', (chunk: Buffer) => { said = `${said}${chunk}`.slice(-500); });

@@ -15,6 +15,7 @@ import type { QemuOffer } from '../hypervisor/qemu-offer.ts';
 import type { BaseImages } from './baselines/base-images.ts';
 import type { BaselineStore } from './baselines/baseline-store.ts';
 import type { MigrationNote, MigrationWorld, VmGates } from './migration/ports.ts';
+import type { HostReplication } from './replication/host-replication.ts';
 import type { SettingsStore } from './rollout/settings-store.ts';
 import type { MemoryAdmission } from './vm/memory-admission.ts';
 
@@ -30,6 +31,7 @@ export interface HostContext {
   readonly memory: MemoryAdmission;
   readonly baselines: BaselineStore;
   readonly baseImages: BaseImages;
+  readonly replication: HostReplication;
   readonly ledger: Ledger;
   readonly engine: MemoryEngine;
   readonly lanes: LaneListener;

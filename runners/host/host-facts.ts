@@ -7,6 +7,7 @@ import type { HostFacts } from '../../contracts/runner.ts';
 import { offlineFeature } from '../../contracts/migration/offline.ts';
 import { quicFeature } from '../../contracts/migration/transport.ts';
 import { settingsFeature } from '../../contracts/rollout/settings.ts';
+import { replicationFeature } from '../../contracts/replication/protection.ts';
 import type { HostConfig } from '../config.ts';
 import { listMachineTypes, type QemuBinary } from '../hypervisor/qemu-binary.ts';
 import type { QemuOffer } from '../hypervisor/qemu-offer.ts';
@@ -45,7 +46,7 @@ export async function gatherFacts(options: {
     features: [
       ...(obstacle === null ? ['direct-engine'] : []), ...(config.gossip ? [gossipFeature] : []),
       ...(config.switchedOff.includes('quic') ? [] : [quicFeature]), cloudInitNetworkFeature,
-      offlineFeature, settingsFeature,
+      offlineFeature, replicationFeature, settingsFeature,
     ],
   };
 }

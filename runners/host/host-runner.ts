@@ -289,6 +289,7 @@ export class HostRunner {
         this.#context.log.error({ vm, error: String(error) }, 'handling a dead VMM failed');
       });
     });
+    this.#context.replication.start();
     this.#timer = setInterval(() => void this.#sweep(), sweepEveryMs);
     void this.#sweep();
   }

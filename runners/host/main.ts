@@ -14,6 +14,7 @@ import type { Registry } from 'prom-client';
 import { z } from 'zod';
 import { createHostActivities } from '../../activities/host-activities.ts';
 import type { HostOperations } from '../../activities/host-operations.ts';
+import { createReplicationActivities } from '../../activities/replication-activities.ts';
 import { verificationReport } from '../../contracts/migration/verification.ts';
 import { CodedError } from '../../contracts/failures.ts';
 import {
@@ -66,6 +67,8 @@ import { offlineProtocol } from './offline/file-link.ts';
 import { operationsWithFaultPoints } from './fault-injection/ports-with-fault-points.ts';
 import type { MigrationNote } from './migration/ports.ts';
 import { HostGates, type HostGatesOptions } from './fencing/vm-gates.ts';
+import { HostReplication } from './replication/host-replication.ts';
+import { registerReplicationMetrics } from './replication/replication-metrics.ts';
 import { SettingsStore } from './rollout/settings-store.ts';
 import { MemoryAdmission } from './vm/memory-admission.ts';
 
@@ -268,6 +271,7 @@ async function openContext(
       note: stores.note,
       sleep: async (ms) => { await sleep(ms); },
     },
+    replication: new HostReplication({ ...config, host, hypervisor, ledger, log, gates }),
     heardHosts: () => gossip?.heard() ?? [],
     gatesOf: gates.of,
     forgetGates: gates.forget,
@@ -276,7 +280,7 @@ async function openContext(
     wasEnded: stores.wasEnded,
   };
   const close = async (): Promise<void> => {
-    await peers.close();
+    await Promise.all([peers.close(), context.replication.close()]);
     await lanes.close();
     hypervisor.close();
     await ledger.close();
@@ -343,6 +347,7 @@ function operationsOf(
     openMoveCount: () => runner.openMoveCount,
     baselines: context.baselines, regionalCache: context.baseImages.cache,
   });
+  registerReplicationMetrics(registry, context.replication);
   const own = operationsWithFaultPoints(
     countedMigrations(runner.operations(), noteMove), context.points);
   return crossSite.join(own, context);
@@ -393,7 +398,9 @@ async function run(config: HostConfig, log: Logger): Promise<void> {
   const worker = await Worker.create({
     connection: connection.current, namespace: config.temporal.namespace,
     taskQueue: hostTaskQueue(context.host),
-    activities: createHostActivities(operations),
+    activities: {
+      ...createHostActivities(operations), ...createReplicationActivities(context.replication),
+    },
     dataConverter: workerDataConverter(config.payloadKeysPath),
     identity: `host@${context.host}`,
     shutdownGraceTime: drainMs,

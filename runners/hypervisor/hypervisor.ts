@@ -49,6 +49,15 @@ export const stopGraceMsDefault = 60_000;
 /** Takes over the files worth keeping of a VM whose VMM is reaped. */
 export type Heir = (remains: VmRemains) => Promise<void>;
 
+/** Replication's part in a VM's life cycle. */
+export interface DiskWatcher {
+  /** `launch` opens the disks; the guest runs only after this has returned. */
+  aroundColdStart(vm: VmName, launch: () => Promise<VmMonitor>): Promise<VmMonitor>;
+  /** Shuts the guest down and ends its VMM, or returns false to leave that to the caller. */
+  powerOff(vm: VmName, monitor: VmMonitor, graceMs: number): Promise<boolean>;
+  aroundRemoval(vm: VmName, remove: () => Promise<void>): Promise<void>;
+}
+
 /** A VMM that is to be, and the epoch under which its guest will run. */
 interface Launch {
   readonly vm: VmName;
@@ -64,6 +73,7 @@ export class Hypervisor {
   readonly #log: Logger;
   readonly #connections = new MonitorConnections((vm) => this.#onVmmGone(vm));
   readonly #creation: VmCreation;
+  #watcher: DiskWatcher | null = null;
   #onVmmGone: (vm: VmName) => void = () => undefined;
 
   constructor(config: HypervisorConfig) {
@@ -128,7 +138,8 @@ export class Hypervisor {
     const [{ boot }, { uid }] = await Promise.all([this.spec(launch.vm), this.identity(launch.vm)]);
     const home = { paths: this.paths(launch.vm), uid };
     if (usesUefi(boot)) await keepInstalledFirmware(this.#config, home);
-    return this.#launch({ ...launch, role: 'cold' });
+    const start = (): Promise<VmMonitor> => this.#launch({ ...launch, role: 'cold' });
+    return this.#watcher?.aroundColdStart(launch.vm, start) ?? start();
   }
 
   /**
@@ -326,8 +337,10 @@ export class Hypervisor {
     const graceMs = options.graceMs ?? stopGraceMsDefault;
     if (graceMs > 0) {
       try {
-        const { qmp } = await this.monitor(vm);
-        await qmp.execute('system_powerdown');
+        const monitor = await this.monitor(vm);
+        if (await this.#watcher?.powerOff(vm, monitor, graceMs) !== true) {
+          await monitor.qmp.execute('system_powerdown');
+        }
         await awaitReaped(this.paths(vm), guard, graceMs);
         await this.#afterExit(vm);
         return { byGuest: true };
@@ -379,8 +392,11 @@ export class Hypervisor {
    * takes away once the VMM is reaped. Idempotent.
    */
   async deleteVm(vm: VmName, heir?: Heir): Promise<void> {
-    await this.killVm(vm, heir);
-    await removeVmDirectory(this.#config.vmsDirectory, this.paths(vm));
+    const remove = async (): Promise<void> => {
+      await this.killVm(vm, heir);
+      await removeVmDirectory(this.#config.vmsDirectory, this.paths(vm));
+    };
+    await (this.#watcher?.aroundRemoval(vm, remove) ?? remove());
     this.#log.info({ vm }, 'vm removed from this host');
   }
 
@@ -413,6 +429,15 @@ export class Hypervisor {
     const tail = await readTail(paths.serialLog, options.bytesMax);
     const restBytes = Math.max(0, options.bytesMax - Buffer.byteLength(tail));
     return await readTail(previousLog(paths, paths.serialLog), restBytes) + tail;
+  }
+
+  /** All VMs with a directory here. */
+  names(): Promise<readonly VmName[]> {
+    return listVmDirectories(this.#config.vmsDirectory);
+  }
+
+  watchDisks(watcher: DiskWatcher): void {
+    this.#watcher = watcher;
   }
 
   /** All VMs with a directory here and the state of their VMMs. */

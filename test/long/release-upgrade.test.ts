@@ -79,7 +79,15 @@ describeInLab('a cluster of release 16ff700', () => {
     await migrate(release, 'h1');
     await migrate(installationRoot, 'h2');
     await upgrade('host-h2', 'runners/host/main.ts');
+    const data = lab.directories.data;
+    await novacron(installationRoot, 'repository', 'add', 'offsite', join(data, 'repository'),
+      '--key-file', join(data, 'repository.key'));
+    const protect = () => novacron(installationRoot, 'protect', 'demo', '--to', 'offsite');
+    // The release has started this VMM.
+    await expect(protect()).rejects.toMatchObject(
+      { stdout: expect.stringMatching(/replication\/unsupported.*migrate it once/) });
     await migrate(installationRoot, 'h1');
+    expect(await protect()).toMatchObject({ point: { consistency: 'crash' } });
     expect(await guestStatus()).toMatchObject({ bootId, selfCheckFailures: 0 });
   });
 

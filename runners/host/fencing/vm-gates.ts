@@ -40,6 +40,7 @@ export class HostGates {
   readonly #epochGates = new Map<VmName, Promise<EpochGate>>();
   /** Cards of VMs that are meant to pass: only they are kept open by renewals. */
   readonly #open = new Map<VmName, readonly Card[]>();
+  readonly #paused = new Set<VmName>();
 
   constructor(options: HostGatesOptions) {
     this.#options = options;
@@ -78,7 +79,20 @@ export class HostGates {
   readonly admit = async (vm: VmName, leaseMs: number): Promise<void> => {
     for (const card of this.#open.get(vm) ?? []) {
       // Asked for each: a card that is being shut must not be opened again behind it.
-      if (this.#open.has(vm)) await this.#pass(card, { leaseMs });
+      if (this.#open.has(vm) && !this.#paused.has(vm)) await this.#pass(card, { leaseMs });
+    }
+  };
+
+  /** Drops the VM's frames while `during` runs. Its routes stay; a gate closed meanwhile, too. */
+  readonly pause = async <T>(vm: VmName, during: () => Promise<T>): Promise<T> => {
+    const gates = await this.of(vm);
+    this.#paused.add(vm);
+    try {
+      await Promise.all((this.#open.get(vm) ?? []).map((card) => this.#options.nicGate.shut(card)));
+      return await during();
+    } finally {
+      this.#paused.delete(vm);
+      if (this.#open.has(vm)) await gates.openNics();
     }
   };
 

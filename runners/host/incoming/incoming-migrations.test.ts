@@ -60,6 +60,7 @@ describe('a target whose move is over', () => {
         waitMemoryIn: () => never, snapshot: () => ({ failure: null }), close: nothing }) },
       memory: { admit: (_guest: unknown, launch: () => unknown) => launch() },
     baselines: { makeRoom: nothing, setAside: nothing, forgetTry: nothing },
+      replication: { arrivalOf: () => async () => undefined },
       baseImages: { find: () => Promise.resolve([]) },
       gatesOf: async () => ({ enter: () => ({ leave: () => undefined }) }),
       forgetGates: nothing, readNote: async () => null, noteEnded: nothing,

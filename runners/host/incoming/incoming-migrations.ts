@@ -179,6 +179,7 @@ export class IncomingMigrations {
           vmm: targetVmm({
             hypervisor, monitor, vm, incarnation, vmmPid: look.vmmPid, hasDisks: disks.length > 0,
             holdDirectory: config.holdDirectory,
+            trackWrites: this.#context.replication.arrivalOf(vm, migration),
             // Its disks stay: once it is committed they may be the VM's.
             heir: (remains) => baselines.setAside({ ...remains, disks: [] }),
           }),

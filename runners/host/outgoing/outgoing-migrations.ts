@@ -347,8 +347,9 @@ export class OutgoingMigrations {
     if (policy.sharePercent !== undefined) session.setShare(policy.sharePercent);
     const moveLog = log.child({ vm, migration });
     const { incarnation, vmmPid } = running;
+    const switchover = this.#context.replication.switchoverOf(vm);
     const direct = {
-      session, vmm: sourceVmm({ hypervisor, monitor, vm, incarnation, vmmPid }),
+      session, vmm: sourceVmm({ hypervisor, monitor, vm, incarnation, vmmPid, switchover }),
       disks: new MirrorSet({
         qmp: monitor.qmp, disks, session, log: moveLog,
         bytesPerSecond: policy.bandwidthBytesPerSecond,

@@ -16,10 +16,16 @@ export interface VmmPlace {
   readonly incarnation: Incarnation;
   readonly vmmPid: number;
 }
+export interface SourcePlace extends VmmPlace {
+  /** Keeps replication's snapshots out of the switchover. */
+  readonly switchover?: { readonly begin: () => Promise<void>; readonly end: () => void };
+}
 /** The incoming VMM, which a lab may hold before its first instruction (hold-before-resume.ts). */
 export interface TargetPlace extends VmmPlace {
   readonly holdDirectory: string | null;
   readonly hasDisks: boolean;
+  /** Lets replication track the guest's writes from its first instruction here. */
+  readonly trackWrites: () => Promise<void>;
   /** Takes over the received data if the VMM is killed. */
   readonly heir: Heir;
 }
@@ -66,12 +72,13 @@ function moveCpu(): { readonly raise: (work: MigrationWork) => void; readonly ca
 }
 
 /** The running VMM at the source. */
-export function sourceVmm(place: VmmPlace): SourceVmm {
+export function sourceVmm(place: SourcePlace): SourceVmm {
   const cpu = moveCpu();
   return {
     incarnation: place.incarnation,
     ended: endOf(place.monitor),
     stop: async () => {
+      await place.switchover?.begin();
       cpu.raise('blackout');
       await raiseProcess(place.vmmPid, { session: false });
       const stamp = await place.monitor.stopVcpus(drainTimeoutMs);
@@ -90,6 +97,7 @@ export function sourceVmm(place: VmmPlace): SourceVmm {
     copying: () => cpu.raise('copy'),
     moveOver: () => {
       cpu.calm();
+      place.switchover?.end();
       // Its end, with all of its memory, is in no hurry either.
       void calmVmm(place.vmmPid);
     },
@@ -115,7 +123,7 @@ export function targetVmm(place: TargetPlace): TargetVmm {
     },
     // Without disks nothing was exported: a question would only lengthen the blackout.
     closeExports: async () => {
-      if (place.hasDisks) await closeExports(monitor.qmp);
+      if (place.hasDisks) await Promise.all([closeExports(monitor.qmp), place.trackWrites()]);
     },
     resume: async () => {
       await holdBeforeResume(holdDirectory, vm);

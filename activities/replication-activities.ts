@@ -1,0 +1,104 @@
+/** Activities of protection: the policy on the control queue, and points on a host's queue. */
+import { CodedError } from '../contracts/failures.ts';
+import type { VmName } from '../contracts/identity.ts';
+import { rethrowOutdatedLedger } from '../contracts/outdated-ledger.ts';
+import type { HostView, Ledger, VmEntry } from '../contracts/ownership.ts';
+import {
+  defaultApplicationConsistentEveryMs, defaultRpoMs, replicationFeature, protectedVms,
+} from '../contracts/replication/protection.ts';
+import type {
+  GroupStep, Protection, ProtectionControlActivities, ProtectionSettings,
+  ReplicationHostActivities, ReplicationStatus, TakenPoint,
+} from '../contracts/replication/protection.ts';
+import { branchName } from '../contracts/replication/repository.ts';
+import { codedActivities, withHeartbeat } from './coded-activity.ts';
+import { LedgerSteps } from './ledger-steps.ts';
+
+/** The policy after a change of settings. The same repository continues the VM's history. Pure. */
+export function nextProtection(
+  { vm, epoch, spec, protection, formerProtection }: VmEntry,
+  settings: Partial<ProtectionSettings>, unique: string,
+): Protection {
+  const refuse = (why: string): never => { throw new CodedError('input/invalid', why); };
+  const last = protection ?? formerProtection;
+  const repository = settings.repository ?? last?.repository
+    ?? refuse(`name a repository for ${vm}, e.g. --to offsite`);
+  const { witnessEnding: _ending, ...kept } = protection ?? {};
+  const next: Protection = {
+    rpoMs: defaultRpoMs, fencing: 'manual', group: null,
+    applicationConsistentEveryMs: defaultApplicationConsistentEveryMs,
+    ...kept, ...settings, repository,
+    ...last?.repository === repository
+      ? { id: last.id, branch: last.branch } : { id: vm, branch: branchName(epoch, unique) },
+  };
+  if (spec.disks.length === 0) throw new CodedError('replication/unsupported', `${vm} has no disk`);
+  if (next.fencing === 'witness' && spec.failover !== 'automatic') {
+    refuse(`witness fencing pauses a VM through its lease: ${vm} needs failover: automatic`);
+  }
+  if (typeof settings.applicationConsistentEveryMs === 'number' && spec.guestAgent !== true) {
+    refuse('application-consistent points need a VM that was created with guestAgent: true');
+  }
+  return next;
+}
+
+/** An older runner would silently end the VM's replication, or lack its agent's device. */
+export function requireReplication(
+  { vm, protection, spec }: VmEntry, host: HostView | undefined,
+): void {
+  if (protection === undefined && spec.guestAgent !== true) return;
+  if (host === undefined || host.facts.features.includes(replicationFeature)) return;
+  throw new CodedError('host/outdated',
+    `${host.facts.name} supports neither replication nor a guest agent, which ${vm} needs`);
+}
+
+export function protectionSteps(ledger: Ledger): ProtectionControlActivities {
+  const steps = new LedgerSteps(ledger);
+  return {
+    planProtection: async ({ vm, unique, ...settings }) => {
+      const entry = await steps.entry(vm);
+      const [host, protection] = [steps.owner(entry), nextProtection(entry, settings, unique)];
+      const [hosts, entries] = await Promise.all([ledger.listHosts(), ledger.listVms()]);
+      requireReplication({ ...entry, protection }, hosts.find(({ facts }) => facts.name === host));
+      const apart = protectedVms(entries).find((other) => other.vm !== vm
+        && protection.group !== null && other.protection.group === protection.group
+        && other.protection.repository !== protection.repository);
+      if (apart === undefined) return { host, protection };
+      throw new CodedError('input/invalid', `the members of group ${protection.group} need one `
+        + `repository, and ${apart.vm} uses ${apart.protection.repository}`);
+    },
+    recordProtection: async ({ vm, protection }) => {
+      const { epoch } = await steps.entry(vm);
+      await steps.accepted(vm, { kind: 'protect', vm, epoch, protection })
+        .catch(rethrowOutdatedLedger('protecting VMs'));
+    },
+    listProtected: async ({ vm, group }) => protectedVms(
+      vm === undefined ? await ledger.listVms() : [await steps.entry(vm)],
+    ).filter(({ protection }) => group === undefined || protection.group === group),
+  };
+}
+
+/** What runners/host/replication provides. */
+export interface ReplicationOperations {
+  check(vm: VmName, protection: Protection, signal: AbortSignal): Promise<void>;
+  takePoint(vm: VmName, request: { readonly freeze: boolean }): Promise<TakenPoint>;
+  stepGroupPoint(step: GroupStep): Promise<TakenPoint | null>;
+  status(): Promise<readonly ReplicationStatus[]>;
+}
+
+export const createReplicationActivities = (
+  operations: ReplicationOperations,
+): ReplicationHostActivities => codedActivities<ReplicationHostActivities>({
+  checkProtection: ({ vm, protection }) =>
+    withHeartbeat((signal) => operations.check(vm, protection, signal)),
+  takePoint: ({ vm, freeze }) => {
+    let status: ReplicationStatus | null = null;
+    return withHeartbeat(() => operations.takePoint(vm, { freeze }), () => {
+      void operations.status().then((all) => {
+        status = all.find((one) => one.vm === vm) ?? null;
+      });
+      return status;
+    });
+  },
+  stepGroupPoint: (step) => withHeartbeat(() => operations.stepGroupPoint(step)),
+  replicationStatus: () => operations.status(),
+});

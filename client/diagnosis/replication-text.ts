@@ -1,0 +1,41 @@
+/** The state of a VM's replication in words, for `status` and `why`. */
+import type { ReplicationStatus } from '../../contracts/replication/protection.ts';
+import { formatBytes, formatMillis } from '../../contracts/units.ts';
+import type { Explanation } from './explain.ts';
+
+export const rpoText = (rpoMs: number | null): string =>
+  (rpoMs === null ? 'on demand' : formatMillis(rpoMs));
+
+export const ageText = ({ pointAgeMs, state }: ReplicationStatus): string =>
+  (pointAgeMs !== null ? `${formatMillis(pointAgeMs)} old`
+    : state === 'copying' ? 'none yet' : 'unknown');
+
+export function stateText({ state, progress, failure, host, lagMs }: ReplicationStatus): string {
+  if (progress !== null) {
+    return `${state}, ${formatBytes(progress.bytesDone)} of ${formatBytes(progress.bytesTotal)}`;
+  }
+  if (state === 'unknown') return `unknown: no answer from ${host}`;
+  if (state === 'stopped') return lagMs === 0 ? 'stopped, all stored' : 'stopped, not compared';
+  return failure === null ? state : `${state}: ${failure.code}`;
+}
+
+/** Adds replication to a VM's explanation. A missed RPO counts as its wait if it has no other. */
+export function withReplication(explanation: Explanation, status: ReplicationStatus): Explanation {
+  const { repository, rpoMs, missed, failure, freezeProblem, host } = status;
+  const because = [
+    ...explanation.because,
+    `protected in ${repository}, RPO ${rpoText(rpoMs)}: ${stateText(status)}; `
+      + `newest point ${ageText(status)}`,
+    ...missed === null ? []
+      : [`RPO missed since ${new Date(missed.sinceMs).toISOString()}: ${missed.reason}`],
+    ...failure === null ? [] : [failure.remedy],
+    ...freezeProblem === null ? [] : [`points are only crash-consistent: ${freezeProblem}`],
+  ];
+  if (missed === null || explanation.waitsFor !== null) return { ...explanation, because };
+  const isStore = failure?.code.startsWith('repository/') === true;
+  return {
+    ...explanation, because, waitsFor: 'its next recovery point', sinceMs: missed.sinceMs,
+    on: isStore ? repository : host,
+    nextCommand: isStore ? `novacron repository check ${repository}` : explanation.nextCommand,
+  };
+}

@@ -1,0 +1,43 @@
+/** Parsers for the input of the protection workflows; see ../workflow-input.ts. */
+import { z } from 'zod';
+import { fromText, nameField } from '../input/fields.ts';
+import { parseDurationMs } from '../units.ts';
+import { parser } from '../workflow-input.ts';
+import type { RunContext } from '../workflow-input.ts';
+import { fencingModes, protectionLimits } from './protection.ts';
+import type { ProtectionSettings, ProtectVmInput, VmRequest } from './protection.ts';
+
+const vm = nameField(40, 'db');
+const orNone = <Schema extends z.ZodType>(schema: Schema) =>
+  z.preprocess((value) => (value === 'none' ? null : value), schema.nullable()).optional();
+const interval = orNone(z.preprocess(fromText((text) => parseDurationMs(text, 's')),
+  z.int('a time from 1s to 30 days, e.g. "5s", or "none"')
+    .min(protectionLimits.rpoMsMin).max(protectionLimits.intervalMsMax)));
+
+/** A key without a unit is a shorter spelling of the key with one. */
+export const protectionFields = {
+  repository: nameField(30, 'offsite').optional(),
+  rpoMs: interval,
+  rpo: interval,
+  fencing: z.enum(fencingModes).optional(),
+  group: orNone(nameField(40, 'shop')),
+  applicationConsistentEveryMs: interval,
+  applicationConsistentEvery: interval,
+};
+
+type Flat = Omit<ProtectVmInput, 'settings'> & z.infer<z.ZodObject<typeof protectionFields>>;
+const parseFlat = parser<Flat>(
+  'protectVm', ['wait'], () => ({ vm, wait: z.boolean().default(true), ...protectionFields }));
+
+export function parseProtectVmInput(raw: unknown, context: RunContext): ProtectVmInput {
+  const input = parseFlat(raw, context);
+  const { repository, fencing, group, rpo = input.rpoMs } = input;
+  const { applicationConsistentEvery: every = input.applicationConsistentEveryMs } = input;
+  const given = Object.entries(
+    { repository, fencing, group, rpoMs: rpo, applicationConsistentEveryMs: every },
+  ).filter(([, value]) => value !== undefined);
+  return { ...input, settings: Object.fromEntries(given) as Partial<ProtectionSettings> };
+}
+
+export const parseUnprotectVmInput = parser<VmRequest>('unprotectVm', [], () => ({ vm }));
+export const parseBackupVmInput = parser<VmRequest>('backupVm', [], () => ({ vm }));

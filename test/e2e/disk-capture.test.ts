@@ -1,0 +1,157 @@
+/** Points of a real VMM's disks, without a guest, against a model of what was written. */
+import { spawn, type ChildProcess } from 'node:child_process';
+import { randomInt } from 'node:crypto';
+import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterEach, beforeEach, expect, it } from 'vitest';
+import type { CaptureDetails } from '../../contracts/replication/protection.ts';
+import type { Point } from '../../contracts/replication/repository.ts';
+import type { VmSpec } from '../../contracts/runner.ts';
+import { mib } from '../../contracts/units.ts';
+import { runCommand } from '../../lab/command.ts';
+import { readQemuProgram, systemQemuProgram } from '../../lab/guest-image.ts';
+import { Random } from '../../lab/sim/random.ts';
+import { retryOnError } from '../../lib/poll.ts';
+import { Repository } from '../../lib/repository/repository.ts';
+import { accepted, CaptureSession } from '../../runners/host/replication/capture-session.ts';
+import { DiskCapture } from '../../runners/host/replication/disk-capture.ts';
+import { diskNode, imageNode } from '../../runners/hypervisor/command-line.ts';
+import { QmpClient } from '../../runners/hypervisor/qmp/client.ts';
+import { describeWith, missingPrograms, missingRoot } from '../support/lab-needs.ts';
+import { missingQemuTen } from '../support/qemu-ten.ts';
+
+const sizeBytes = 4 * mib;
+const disks = [{ name: 'a', format: 'raw', sizeBytes }, { name: 'b', format: 'qcow2', sizeBytes }];
+const { signal } = new AbortController();
+
+for (const [version, programOf, missing] of [
+  ['the system\'s QEMU', () => systemQemuProgram, missingPrograms('qemu-system-x86_64')],
+  ['QEMU 10', readQemuProgram, missingQemuTen()],
+] as const) describeWith(`capture on ${version}`, [...missingRoot(), ...missing], () => {
+  let directory: string, scratch: string, vmm: ChildProcess, qmp: QmpClient, repository: Repository;
+  let capture: DiskCapture, session: CaptureSession | undefined, model: Buffer[], passes: string[];
+
+  /** As a new runner would: nothing of the former one's memory remains. */
+  async function takeOver(): Promise<CaptureSession> {
+    await session?.close();
+    capture = new DiskCapture({
+      qmp, uid: 0, disks: disks.map(({ name }) => name),
+      paths: { directory: scratch, nbdSocket: join(directory, 'nbd') } });
+    await capture.tidy();
+    const opened = accepted(
+      await repository.openWriter({ vm: 'db', branch: 'one', epoch: 1, spoolDirectory: directory }));
+    return session = new CaptureSession({
+      ...opened, spec: { disks } as VmSpec, details: {} as CaptureDetails, files: async () => ({}),
+      onPass: ({ state }) => passes.push(state), snapshotBytesMax: mib });
+  }
+
+  /** Pattern 0 punches a hole. */
+  async function write(disk: number, offset: number, length: number, pattern: number) {
+    const how = pattern === 0 ? '-z -u' : `-P ${pattern}`;
+    expect(await qmp.execute('human-monitor-command', { arguments: {
+      'command-line': `qemu-io ${diskNode(disks[disk]?.name ?? '')} "write -q ${how} ${offset} ${length}"`,
+    } })).toBe('');
+    model[disk]?.fill(pattern, offset, offset + length);
+  }
+
+  async function expectContent(point: Point, wanted: readonly Buffer[]): Promise<void> {
+    const reader = await repository.openPoint(point);
+    const found = await Promise.all(disks.map(({ name }) =>
+      reader.read({ disk: name, offset: 0, length: sizeBytes }))).finally(() => reader.close());
+    expect(found.map((bytes, disk) => wanted[disk]?.equals(bytes)), `point ${point.sequence}`)
+      .toEqual([true, true]);
+  }
+
+  beforeEach(async () => {
+    directory = mkdtempSync(join(tmpdir(), 'novacron-capture-'));
+    mkdirSync(scratch = join(directory, 'scratch'));
+    [model, passes, session] = [disks.map(() => Buffer.alloc(sizeBytes)), [], undefined];
+    repository = new Repository(
+      { url: `file://${directory}/repository`, key: '7'.repeat(64), credentials: {} });
+    await repository.check({ create: true });
+    const nodes = await Promise.all(disks.map(async ({ name, format }) => {
+      const filename = join(directory, name);
+      await runCommand(['qemu-img', 'create', '-q', '-f', format, filename, String(sizeBytes)]);
+      return ['-blockdev', JSON.stringify({
+        driver: 'raw', 'node-name': diskNode(name), discard: 'unmap', file: {
+          driver: format, 'node-name': imageNode(name), file: { driver: 'file', filename } } })];
+    }));
+    const { command: [program = '', ...before], environment } = programOf();
+    const socketPath = join(directory, 'qmp');
+    vmm = spawn(program, [...before, '-nodefaults', '-display', 'none', '-machine', 'none',
+      ...nodes.flat(), '-qmp', `unix:${socketPath},server=on,wait=off`,
+    ], { stdio: 'ignore', env: { ...process.env, ...environment } });
+    qmp = await retryOnError(() => QmpClient.connect({ socketPath }), { timeoutMs: 30_000 });
+  });
+  afterEach(async () => {
+    await session?.close();
+    vmm.kill('SIGKILL');
+    await runCommand(['umount', '--lazy', scratch]).catch(() => undefined);
+    rmSync(directory, { recursive: true });
+  });
+
+  it('equals the disks at each snapshot, through abandoned cycles and new runners', async () => {
+    const seed = Number(process.env['SEED'] ?? randomInt(2 ** 31));
+    console.info(`SEED=${seed}`);
+    const random = new Random(seed);
+    const scribble = async (): Promise<void> => {
+      for (let count = random.below(6); count > 0; count -= 1) {
+        const length = 512 * (1 + random.below(random.below(8) === 0 ? 3_000 : 300));
+        await write(random.below(2), 512 * random.below((sizeBytes - length) / 512), length,
+          random.below(4) === 0 ? 0 : 1 + random.below(255));
+      }
+    };
+    const stored: [Point, Buffer[]][] = [];
+    let writer = await takeOver();
+    for (let cycle = 0; cycle < 30; cycle += 1) {
+      await scribble();
+      const [abort, fault] = [new AbortController(), cycle === 0 ? 9 : random.below(8)];
+      let atCut: Buffer[] = [];
+      const point = writer.pointOfVmm(capture, {
+        snapshot: true, signal: abort.signal,
+        quiescer: async (cut) => {
+          await cut();
+          atCut = model.map((bytes) => Buffer.from(bytes));
+          await scribble();
+          if (fault === 0) await takeOver().then((next) => { writer = next; });
+          if (fault <= 1) abort.abort(new Error('abandoned'));
+          return {};
+        },
+      });
+      if (fault <= 1) await expect(point).rejects.toThrow('abandoned');
+      else stored.push([await point, atCut]);
+    }
+    stored.push([await writer.pointOfVmm(capture, { snapshot: false, signal }), model]);
+    for (const [point, wanted] of stored) await expectContent(point, wanted);
+    expect(passes.filter((state) => state !== 'catching-up')).toEqual(['copying']);
+    expect(await capture.bitmaps()).toMatchObject([{ dirtyBytes: 0, isRecording: true }]);
+  });
+
+  it('compares the disks when the bitmaps are lost, and sends only what differs', async () => {
+    await write(0, 0, 2 * mib, 1);
+    await (await takeOver()).pointOfVmm(capture, { snapshot: true, signal });
+    await capture.forget((await capture.bitmaps()).map(({ mark }) => mark));
+    await write(0, 8192, 4096, 2);
+    await write(0, mib, 65_536, 0);
+    const point = await (await takeOver()).pointOfVmm(capture, { snapshot: true, signal });
+    expect([passes, point.changedBytes]).toEqual([['copying', 'comparing'], 4096 + 65_536]);
+    await expectContent(point, model);
+  });
+
+  it('lets writes succeed when the scratch disk is full, and discards that snapshot', async () => {
+    await runCommand(['mount', '-t', 'tmpfs', '-o', 'size=64k', 'none', scratch]);
+    const writer = await takeOver();
+    const first = await writer.pointOfVmm(capture, { snapshot: true, signal });
+    // QEMU holds back an event that repeats within a second.
+    for (const pattern of [1, 2]) {
+      await write(0, 0, mib / 2, pattern);
+      await expect(writer.pointOfVmm(capture, {
+        snapshot: true, signal,
+        quiescer: (cut) => cut().then(() => write(0, 0, mib / 2, pattern + 10)).then(() => ({})),
+      })).rejects.toMatchObject({ code: 'repository/spool-full' });
+    }
+    expect(writer.newest).toEqual(first);
+    await expectContent(await writer.pointOfVmm(capture, { snapshot: true, signal }), model);
+  });
+});

@@ -1,0 +1,30 @@
+/** The activities of protection, with the timeouts of step-options.ts. */
+import { ActivityCancellationType, proxyActivities } from '@temporalio/workflow';
+import type { ActivityOptions } from '@temporalio/workflow';
+import { controlTaskQueue, hostTaskQueue } from '../../contracts/identity.ts';
+import type { HostName } from '../../contracts/identity.ts';
+import type {
+  ProtectionControlActivities, ReplicationHostActivities,
+} from '../../contracts/replication/protection.ts';
+import { hostDefaults } from '../step-options.ts';
+
+const { retry } = hostDefaults;
+
+export const policySteps = proxyActivities<ProtectionControlActivities>({
+  retry, taskQueue: controlTaskQueue, startToCloseTimeout: 10_000, scheduleToCloseTimeout: 120_000,
+});
+
+const onHost = (host: HostName, options: ActivityOptions): ReplicationHostActivities =>
+  proxyActivities<ReplicationHostActivities>(
+    { ...hostDefaults, taskQueue: hostTaskQueue(host), ...options });
+
+/** A first copy takes as long as its disks need. The attempts outlast a restart of the runner. */
+export const pointSteps = (host: HostName): ReplicationHostActivities =>
+  onHost(host, { retry: { ...retry, maximumAttempts: 12 }, startToCloseTimeout: '30 days' });
+
+/** Steps that are worthless when they are late. */
+export const promptSteps = (host: HostName, timeoutMs: number): ReplicationHostActivities =>
+  onHost(host, {
+    retry: { maximumAttempts: 1 }, scheduleToStartTimeout: 2_000, startToCloseTimeout: timeoutMs,
+    cancellationType: ActivityCancellationType.ABANDON,
+  });
