@@ -18,9 +18,11 @@ import type { ReprotectionActivities } from '../contracts/sites/reprotection.ts'
 import type { SiteFailbackActivities } from '../contracts/sites/failback.ts';
 import type { OwnSite } from '../contracts/sites/ownership.ts';
 import type { OpenMigration, VmLocation } from '../contracts/migration/vm-location.ts';
+import type { EdgeActivities } from '../contracts/edge/activities.ts';
 import type { EvacuationActivities } from '../contracts/evacuation.ts';
 import type { HostFailoverActivities } from '../contracts/host-failover.ts';
 import { codedActivities } from './coded-activity.ts';
+import { edgeSteps, withEdgeMark } from './edge-activities.ts';
 import { evacuationSteps } from './evacuation-activities.ts';
 import { failoverSteps, hostFailoverSteps } from './failover-activities.ts';
 import type { FailoverActivities, FailoverParties } from './failover-activities.ts';
@@ -75,7 +77,9 @@ export function lifecycleSteps(
       const known = recovery === undefined ? null : await ledger.readVm(vm);
       if (known?.owner === null) throw new CodedError('vm/exists', `${vm} is at another site`);
       const create = { kind: 'create', vm, host, spec } as const;
-      if (recovery === undefined) return steps.location(await steps.accepted(vm, create));
+      if (recovery === undefined) {
+        return withEdgeMark(ledger, steps.location(await steps.accepted(vm, create)));
+      }
       await sites.requireHonest(recovery);
       const site = known?.site ?? await sites.make(vm, recovery);
       const createAs = (tenure: SiteTenure): Promise<VmEntry> =>
@@ -86,7 +90,7 @@ export function lifecycleSteps(
         return createAs(await sites.takeOver(site));
       }));
     },
-    locate: async ({ vm }) => steps.location(await steps.entry(vm)),
+    locate: async ({ vm }) => withEdgeMark(ledger, steps.location(await steps.entry(vm))),
     desire: async ({ vm, desired }) => {
       const entry = await steps.entry(vm);
       if (isOpen(entry)) throw new CodedError('migration/open', `${entry.migration}`);
@@ -304,12 +308,13 @@ function migrationSteps({ ledger, isWorkflowRunning }: ControlDependencies): Con
 /** All activities of the control worker. */
 export function createControlActivities(
   dependencies: ControlDependencies,
-): ControlActivities & LifecycleControlActivities & EvacuationActivities
+): ControlActivities & LifecycleControlActivities & EdgeActivities & EvacuationActivities
   & HostFailoverActivities & SiteFailbackActivities & ReprotectionActivities & RunActivities {
   const parties = { ledger: dependencies.ledger, sites: new SiteSteps(dependencies.site) };
   return codedActivities({
     ...migrationSteps(dependencies),
     ...lifecycleSteps(parties),
+    ...edgeSteps(dependencies.ledger),
     ...failoverSteps(parties),
     ...hostFailoverSteps(parties),
     ...siteFailbackSteps(parties),

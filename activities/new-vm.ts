@@ -5,6 +5,7 @@
 import { randomBytes } from 'node:crypto';
 import { isIPv6, SocketAddress } from 'node:net';
 import { isDeepStrictEqual } from 'node:util';
+import { isAbsent, isEdge } from '../contracts/edge/host.ts';
 import { CodedError } from '../contracts/failures.ts';
 import type { HostName, VmName } from '../contracts/identity.ts';
 import {
@@ -12,7 +13,7 @@ import {
 } from '../contracts/input/vm-defaults.ts';
 import type { HostDefaults } from '../contracts/input/vm-defaults.ts';
 import type { VmRequest } from '../contracts/input/vm-request.ts';
-import { limits } from '../contracts/limits.ts';
+import { limits, timing } from '../contracts/limits.ts';
 import type { HostView, Ledger, VmEntry } from '../contracts/ownership.ts';
 import { placementHosts, refusalOf } from '../contracts/placement.ts';
 import type { HostFacts, VmSpec } from '../contracts/runner.ts';
@@ -83,6 +84,17 @@ function fittingHosts(
     `${facts.name}: ${refusal?.detail}`).join('; ') || 'no host has joined yet');
 }
 
+/** Each costs a step of the workflow. */
+const imageHostCountMax = 16;
+
+function edgePlan(hosts: readonly HostView[], name: string | undefined) {
+  const target = hosts.find(({ facts }) => facts.name === name && isEdge(facts));
+  const imageHosts = hosts
+    .filter(({ facts, silentForMs }) => !isEdge(facts) && silentForMs <= timing.hostSilentMsMax)
+    .slice(0, imageHostCountMax).map(({ facts }) => facts.name as HostName);
+  return target === undefined ? {} : { edge: { isAbsent: isAbsent(target), imageHosts } };
+}
+
 /** See `LifecycleControlActivities.planNewVm`. */
 export async function planNewVm(
   ledger: Pick<Ledger, 'listHosts' | 'listVms'>,
@@ -107,5 +119,5 @@ export async function planNewVm(
     machineType: defaultMachineType(request.machineType, facts, cluster),
     cpuModel: defaultCpuModel(cluster),
     cloudInitNetwork: facts.features.includes(cloudInitNetworkFeature),
-  })) };
+  })), ...edgePlan(hosts, chosen[0]?.name) };
 }

@@ -11,6 +11,7 @@ import { addCertCommands } from './commands/cert.ts';
 import { addChildCommands, childPrograms } from './commands/children.ts';
 import { addClusterCommands } from './commands/cluster.ts';
 import { addCompletionCommands } from './commands/completion.ts';
+import { addEdgeCommands } from './commands/edge/edge.ts';
 import { addEvacuationCommands } from './commands/evacuation.ts';
 import { addFailoverCommand } from './commands/failover.ts';
 import { addGroupCommands } from './commands/group.ts';
@@ -81,6 +82,7 @@ function buildTree({ world, run, backend }: { world: World; run: Run; backend: B
   addClusterCommands(program, context);
   addStatusCommand(program, context);
   addHostCommands(program, context);
+  addEdgeCommands(program, context);
   addVmCommands(program, context);
   addMigrateCommand(program, context);
   addMigrationCommands(program, context);

@@ -17,6 +17,7 @@ export type {
 } from '../contracts/migration.ts';
 export type { MigrationPlan } from '../contracts/migration/plan.ts';
 export type { MigrationRow } from './backend.ts';
+export type { EdgeHost, EdgeHostReport, EdgeHosts } from './edge/edge-hosts.ts';
 export type {
   EvacuateOptions, Evacuation, Evacuations, EvacuationSettings, StartedEvacuation,
 } from './evacuations.ts';
@@ -36,8 +37,8 @@ export type { ScheduledAction, ScheduledOptions } from './scheduled-actions.ts';
 export type { Firing, Schedule, ScheduleOptions, Schedules } from './schedules.ts';
 export type { EvacuationView } from './temporal/evacuation.ts';
 export type {
-  CreateVmOptions, FailoverVmOptions, StopVmOptions, Vm, VmRequestOptions, VmResult, Vms,
-  VmSpecInput,
+  CreateVmOptions, DeleteVmOptions, FailoverVmOptions, StopVmOptions, Vm, VmRequestOptions,
+  VmResult, Vms, VmSpecInput,
 } from './vms.ts';
 
 export interface ConnectOptions {

@@ -7,6 +7,8 @@ import type { EvacuationOutcome } from '../contracts/evacuation.ts';
 import { CodedError } from '../contracts/failures.ts';
 import type { MigrationCompleted } from '../contracts/migration.ts';
 import type { ClientContext } from './context.ts';
+import { edgeHostsOf } from './edge/edge-hosts.ts';
+import type { EdgeHosts } from './edge/edge-hosts.ts';
 import { completedEvacuation, evacuationsOf } from './evacuations.ts';
 import type { EvacuateOptions, Evacuations } from './evacuations.ts';
 import type { WaitOptions } from './follow.ts';
@@ -39,6 +41,7 @@ export interface NovaCron {
   readonly protections: Protections;
   readonly vms: Vms;
   readonly hosts: Hosts;
+  readonly edge: EdgeHosts;
   /** Closes the connections and ends every wait. Running operations continue in the cluster. */
   close(): Promise<void>;
 }
@@ -55,6 +58,7 @@ export function createClient(
   const client: NovaCron = {
     migrations, evacuations, schedules: schedulesOf(context),
     vms: vmsOf(context), hosts: hostsOf(context), protections: protectionsOf(context),
+    edge: edgeHostsOf(context),
     migrate: async (vm, given) => {
       const { onProgress, signal, ...options } = { ...given };
       signal?.throwIfAborted();

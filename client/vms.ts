@@ -65,6 +65,10 @@ export interface StopVmOptions extends VmRequestOptions {
   /** Time for the guest to shut down; 0 powers it off. Default: 60 s. */
   readonly grace?: Duration | undefined;
 }
+export interface DeleteVmOptions extends VmRequestOptions {
+  /** Its edge host is destroyed or wiped: forget the VM without waiting for that host. */
+  readonly destroyed?: boolean | undefined;
+}
 export interface FailoverVmOptions extends Pick<VmRequestOptions, 'onWaiting'> {
   /** New host. Default: the least loaded one that fits. */
   readonly to?: string | undefined;
@@ -81,7 +85,7 @@ export interface Vms {
   start(vm: string, options?: VmRequestOptions): Promise<VmResult>;
   stop(vm: string, options?: StopVmOptions): Promise<VmResult>;
   /** Deletes a VM and its disks. */
-  delete(vm: string, options?: VmRequestOptions): Promise<VmResult>;
+  delete(vm: string, options?: DeleteVmOptions): Promise<VmResult>;
   /** Resolves a VM that a migration left damaged: resume it (`accept`) or boot it (`cold`). */
   resolve(vm: string, options: VmRequestOptions & { choice: DamageChoice }): Promise<VmResult>;
   /** Restarts a VM with shared volumes on another host after its host has failed. */
@@ -176,8 +180,9 @@ export const vmsOf = (context: ClientContext): Vms => ({
     graceMs: readDurationMs({ text: durationText(options.grace ?? '60s'),
       option: context.optionName('grace'), bareUnit: 's' }),
   } }),
-  delete: async (vm, options = {}) =>
-    run(context, options, { step: 'delete', input: inputOf(context, vm, options) }),
+  delete: async (vm, options = {}) => run(context, options, { step: 'delete', input: {
+    ...inputOf(context, vm, options, 'destroyed'), ...(options.destroyed && { destroyed: true }),
+  } }),
   resolve: async (vm, options) => run(context, options, { step: 'resolve', input: {
     ...inputOf(context, vm, options, 'choice'),
     choice: readChoice({ text: options.choice, option: 'choice', choices: ['accept', 'cold'] }),

@@ -1,7 +1,8 @@
 /** The members of a replicated ledger, as operators inspect and change them. */
-import type { VmName } from './identity.ts';
+import type { HostJournal } from './edge/journal.ts';
+import type { HostName, VmName } from './identity.ts';
 import type { LedgerBackup } from './ledger-backup.ts';
-import type { VmEntry } from './ownership.ts';
+import type { HostPoll, VmEntry } from './ownership.ts';
 import type { SiteOutcome } from './sites/ownership.ts';
 
 export interface LedgerMemberView {
@@ -84,4 +85,11 @@ export interface LedgerKeeping {
   publishRevocations(packed: string): Promise<boolean>;
   /** Returns the revocation list if it is newer than `thanMs`. Any role may call it. */
   newerRevocations(thanMs: number): Promise<string | null>;
+  /**
+   * For a host, as its heartbeat: waits up to `edgeTiming.pollHoldMs` until its entry or its VMs
+   * differ from the answer `after`. Null if they do not. Failure: ownership/outdated.
+   */
+  pollHost(after: number | null): Promise<HostPoll | null>;
+  /** Null for a host that has not reported. Failures: ownership/role, ownership/outdated. */
+  readJournal(host: HostName): Promise<HostJournal | null>;
 }

@@ -3,6 +3,8 @@
  * The model-checked rules are in docs/design/ownership.md; this file only has the types.
  */
 import type { CloudEvent, CloudTenure } from './cloud/ownership.ts';
+import type { EdgeEvent, PendingCommand } from './edge/host.ts';
+import type { HostJournal } from './edge/journal.ts';
 import type { RemoteTarget } from './migration/remote-target.ts';
 import type {
   HostName, Identity, Incarnation, MigrationId, SiteVm, VmName,
@@ -83,6 +85,8 @@ export interface VmEntry extends CloudTenure {
   readonly commitDelegated: boolean;
   /** Desired state. A stopped VM still has an owner. */
   readonly desired: 'running' | 'stopped';
+  /** A command that waits for the owner, an edge host, to apply it. */
+  readonly pending?: PendingCommand | undefined;
   readonly spec: VmSpec;
   /** Set while the owner replicates the VM to a repository. */
   readonly protection?: Protection | undefined;
@@ -191,6 +195,7 @@ export type LedgerEvent =
   | ({ readonly kind: 'renew' } & OfEpoch)
   | CloudEvent
   | { readonly kind: 'add-repository'; readonly repository: RepositoryEntry }
+  | EdgeEvent
   | { readonly kind: 'join-host'; readonly facts: HostFacts; readonly publicKeyPem: string }
   | { readonly kind: 'cordon-host'; readonly host: HostName; readonly cordoned: boolean }
   /** Changes a host's settings, provided that they include `expect`. */
@@ -213,6 +218,8 @@ export interface HostEntry {
   readonly cordoned: boolean;
   /** Absent when there are none. */
   readonly settings?: HostSettings | undefined;
+  /** Reports of an edge host, which `listHosts` omits. */
+  readonly journal?: HostJournal | undefined;
   /** Set on the tombstone of a removed host, which `listHosts` omits. */
   readonly removedAtMs?: number | undefined;
   readonly joinedAtMs: number;
@@ -226,6 +233,13 @@ export interface HostView extends HostEntry {
    * ledger process started if that is later. Measured by the ledger's monotonic clock.
    */
   readonly silentForMs: number;
+}
+
+/** The answer to an edge host's poll: all VMs that it owns. */
+export interface HostPoll {
+  /** Log position to give to the next poll. */
+  readonly index: number;
+  readonly entries: readonly VmEntry[];
 }
 
 /** A refusal by the ledger. `retry` means that a later state may accept the same event. */

@@ -3,6 +3,7 @@
  * `vm create` and `novacron rebalance --plan`. The result is a proposal: host facts date from the
  * start of each runner, and the target's preflight decides.
  */
+import { isEdge } from './edge/host.ts';
 import type { FailureCode } from './failures.ts';
 import { hostStatusOf } from './gossip-view.ts';
 import type { GossipView } from './gossip-view.ts';
@@ -25,6 +26,8 @@ export interface PlacementHost {
   readonly cordoned: boolean;
   /** Its runner has not been heard from for longer than a restart takes. */
   readonly silent: boolean;
+  /** It accepts no connections, and gets only the VMs that are created on it by name. */
+  readonly edge?: boolean;
   /** The ledger reaches it but other hosts do not, so a migration may find no route. */
   readonly suspected?: boolean;
   readonly segments: readonly string[];
@@ -117,7 +120,7 @@ export function placementHosts(
     const memoryBytes = Math.floor(facts.memoryBytes * (1 - hostMemoryReserve));
     return {
       host: facts.name as HostName, cordoned, silent: silentForMs > timing.hostSilentMsMax,
-      ...(suspected ? { suspected } : {}),
+      ...(suspected ? { suspected } : {}), ...(isEdge(facts) ? { edge: true } : {}),
       segments: facts.segments, machineTypes: facts.machineTypes, cpuFlags: facts.cpuFlags,
       tracks: facts.features.includes('direct-engine'), memoryBytes,
       memoryFreeBytes: Math.max(0, Math.min(memoryBytes - usedBytes, heardFreeBytes)),
@@ -135,6 +138,7 @@ const refusal = (
 export function refusalOf(vm: PlacementVm, host: PlacementHost): PlacementRefusal | null {
   if (host.host === vm.host) return refusal(host, 'migration/same-host', `${vm.vm} is there`);
   if (host.cordoned) return refusal(host, 'host/cordoned', 'it takes no new VMs');
+  if (host.edge === true) return refusal(host, 'host/cordoned', 'it is an edge host');
   if (host.silent) return refusal(host, 'host/unreachable', 'its runner is silent');
   if (!host.tracks && vm.offline !== true) {
     return refusal(host, 'preflight/kernel', 'it cannot track dirty memory');

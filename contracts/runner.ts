@@ -102,6 +102,8 @@ export const vmSpec = z.strictObject({
    * `automatic` binds the VM to its lease; `none` never pauses it when the ledger is unreachable.
    */
   failover: z.enum(['none', 'automatic']),
+  /** `local`: its host boots it without the ledger (docs/guides/edge.md). */
+  autonomy: z.literal('local').optional(),
   /**
    * Deduplication group: a migrating VM may reuse pages of the target's VMs in the same group
    * (docs/guides/wan.md). Absent: no pages are shared.
@@ -127,6 +129,9 @@ export const localDisks = ({ disks }: Pick<VmSpec, 'disks'>): readonly DiskSpec[
 export const outlivesItsHost = ({ disks, boot }: Pick<VmSpec, 'disks' | 'boot'>): boolean =>
   disks.length > 0 && disks.every(({ volume }) => volume !== 'local')
   && !(boot.kind === 'disk' && boot.firmware === 'uefi');
+/** Whether its host may boot it without the ledger: only if no other host can take it over. */
+export const isAutonomous = (spec: VmSpec): boolean =>
+  spec.autonomy === 'local' && spec.failover === 'none' && sharedDisks(spec).length === 0;
 export type NicSpec = z.infer<typeof nicSpec>;
 
 /** The facts that a host reports when it joins and each time its runner starts. */
@@ -199,6 +204,7 @@ export interface RunningVm {
   readonly nics: readonly NicSpec[];
   readonly boot: VmSpec['boot'];
   readonly failover: VmSpec['failover'];
+  readonly autonomy?: VmSpec['autonomy'];
   readonly pageGroup?: VmSpec['pageGroup'];
   readonly guestAgent?: true;
   /** Enabled CPU feature flags that the target must have. */

@@ -37,6 +37,10 @@ export interface VmInput extends RunOptions {
   readonly vm: VmName;
   readonly request: RequestId;
 }
+export interface DeleteVmInput extends VmInput {
+  /** Its edge host is destroyed or wiped, so the VM is forgotten without that host. */
+  readonly destroyed?: boolean;
+}
 export interface StopVmInput extends VmInput {
   /** How long the guest may take to shut down before its VMM is ended, ms; 0 ends it at once. */
   readonly graceMs: number;
@@ -80,7 +84,8 @@ export interface FailoverParts {
 /** The VM is as it was asked to be. */
 export interface LifecycleCompleted extends OutcomeCommon {
   readonly kind: 'completed';
-  readonly runState: VmRunState;
+  /** `pending`: its edge host has not applied the command yet; it stays in the ledger. */
+  readonly runState: VmRunState | 'pending';
   /** Owner epoch in the ledger; 0 after a delete. */
   readonly epoch: number;
   readonly incarnation: Incarnation | null;
@@ -120,7 +125,11 @@ export const lifecycleMessages = {
 /** The existing VM that a request describes, or the hosts that can take a new one, best first. */
 export type NewVmPlan =
   | { readonly kind: 'repeat'; readonly spec: VmSpec; readonly host: HostName }
-  | { readonly kind: 'new'; readonly hosts: readonly HostDefaults[] };
+  | {
+      readonly kind: 'new'; readonly hosts: readonly HostDefaults[];
+      /** For an edge host: the core hosts that may have images for it. */
+      readonly edge?: { readonly isAbsent: boolean; readonly imageHosts: readonly HostName[] };
+    };
 
 /** A VM's location according to the ledger. */
 export interface VmLocation {
@@ -128,6 +137,8 @@ export interface VmLocation {
   readonly epoch: number;
   readonly desired: 'running' | 'stopped';
   readonly inMigration: boolean;
+  /** Set by `locate` and `createEntry` if the host is an edge host. */
+  readonly edge?: { readonly isAbsent: boolean };
 }
 
 /** The planned target for a VM whose host has failed. */

@@ -29,7 +29,7 @@ import type { FailbackSiteInput } from './sites/failback.ts';
 import type { ReprotectVmInput } from './sites/reprotection.ts';
 import { parseDurationMs, parseRate } from './units.ts';
 import type {
-  CreateVmInput, FailoverVmInput, ResolveVmInput, StopVmInput, VmInput,
+  CreateVmInput, DeleteVmInput, FailoverVmInput, ResolveVmInput, StopVmInput, VmInput,
 } from './vm-lifecycle.ts';
 
 /** Facts about the run that the request id is derived from. */
@@ -164,7 +164,8 @@ export const parseCreateVmInput = parser<CreateVmInput>(
 
 export const parseStartVmInput = parser<VmInput>('startVm', ['request'], () => ({ vm, request }));
 
-export const parseDeleteVmInput = parser<VmInput>('deleteVm', ['request'], () => ({ vm, request }));
+export const parseDeleteVmInput = parser<DeleteVmInput>(
+  'deleteVm', ['request'], () => ({ vm, request, destroyed: z.boolean().optional() }));
 
 export const parseStopVmInput = parser<StopVmInput>(
   'stopVm', ['request', 'graceMs'], () => ({ vm, request, graceMs: duration.default(minuteMs) }));

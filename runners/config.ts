@@ -167,6 +167,11 @@ const hostFields = z.strictObject({
    * bytes, never correctness.
    */
   switchedOff: z.array(z.enum(switchNames)).default([]),
+  /**
+   * Whether this is an [edge host](../guides/edge.md), which only makes outbound connections and
+   * may be away for days. Let `peer` and `lanes` listen on loopback.
+   */
+  edge: z.boolean().default(false),
   /** Whether this host exchanges liveness and capacity with others, by UDP on the `peer` port. */
   gossip: z.boolean().default(false),
   /** First of 1000 uids for QEMU processes, one per VM. Keep them out of /etc/subuid's ranges. */

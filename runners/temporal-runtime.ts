@@ -7,10 +7,13 @@ import { freePort } from './free-port.ts';
  * Installs Temporal's runtime, once per process: it logs to `logger` and handles no signals.
  * Returns a reader for the SDK's metrics, which its core serves on a loopback port.
  */
-export async function installTemporalRuntime(logger: Logger): Promise<() => Promise<string>> {
+export async function installTemporalRuntime(
+  logger: Logger, { sendsWorkerHeartbeats = true } = {},
+): Promise<() => Promise<string>> {
   const port = await freePort();
   Runtime.install({
     shutdownSignals: [],
+    ...(sendsWorkerHeartbeats ? {} : { workerHeartbeatInterval: 0 }),
     logger: {
       log: (level, message, meta) => {
         const line = level === 'ERROR' ? 'error' : level === 'WARN' ? 'warn' : 'debug';

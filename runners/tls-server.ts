@@ -14,7 +14,7 @@ import {
 import type { ExpectedPeer, TlsMaterial } from '../lib/pki/tls.ts';
 
 /** Hosts and workers keep one connection each; the rest is for tools and reconnects. */
-const connectionCountMax = 1_024;
+const connectionCountMax = 16_384;
 const keepAliveAfterMs = 10_000;
 
 export interface TlsServer {

@@ -8,6 +8,7 @@ import { nonRetryableCodes } from '../contracts/failures.ts';
 import type { HostName } from '../contracts/identity.ts';
 import { controlTaskQueue, hostTaskQueue } from '../contracts/identity.ts';
 import { timing } from '../contracts/limits.ts';
+import type { EdgeActivities } from '../contracts/edge/activities.ts';
 import type { EvacuationActivities } from '../contracts/evacuation.ts';
 import type { GossipViewActivities } from '../contracts/gossip-view.ts';
 import type { HostFailoverActivities } from '../contracts/host-failover.ts';
@@ -54,6 +55,7 @@ export type HostSteps =
   HostActivities & PlanHostActivities & LifecycleHostActivities & GossipViewActivities
   & OfflineHostActivities;
 export type ControlSteps = ControlActivities & LifecycleControlActivities & EvacuationActivities
+  & EdgeActivities
   & HostFailoverActivities & SiteFailbackActivities & ReprotectionActivities & RunActivities;
 
 const onHost = (host: HostName, options: ActivityOptions): HostSteps =>

@@ -119,8 +119,9 @@ async function join(context: Context, text: string, options: Options): Promise<C
   const token = (text === '-' ? await context.world.readTextFile('/dev/stdin') : text).trim();
   const machine = await (await loadSetup()).joinHost(token, flags, reporter(context));
   const { fields, lines } = hostSummary(machine);
+  const { name, address, edge } = machine.host;
   return { exitCode: exitCodes.ok, fields, lines: [
-    `${machine.host.name} at ${machine.host.address} is a host of the cluster at ${
+    `${name} ${edge ? 'is an edge host' : `at ${address} is a host`} of the cluster at ${
       machine.authority.address}.`, ...lines] };
 }
 
@@ -149,7 +150,7 @@ async function start(context: Context, options: Options): Promise<CommandResult>
   const { servicesOf, startServices } = await loadServices();
   const { awaitServices } = await import('../../infra/cluster/readiness.ts');
   await startServices(machine);
-  await awaitServices(machine, reporter(context));
+  await awaitServices(machine, reporter(context), machine.host.edge);
   const services = servicesOf(machine);
   return {
     exitCode: exitCodes.ok, fields: { services }, lines: [`running: ${services.join(', ')}`] };
@@ -198,7 +199,8 @@ export function addClusterCommands(program: Command, context: Context): void {
     .option('--temporal-api-key <file>', 'file with an API key, as for Temporal Cloud'),
   (options: Options) => init(context, options));
   act(withHostOptions(program.command('join <token>'), 'that of the route to the cluster')
-    .description('add this machine to a cluster as a host; the token - is read from stdin'),
+    .description('add this machine to a cluster as a host; the token - is read from stdin')
+    .option('--edge', 'an edge host: only outbound connections, and may be offline for days'),
   (token: string, options: Options) => join(context, token, options));
   act(program.command('join-token').description('print a join command for one more host')
     .option('--valid <time>', 'at most 24h', '1h'),

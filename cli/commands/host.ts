@@ -1,6 +1,7 @@
 /** `novacron host …`: list, show, cordon, enrol and remove hosts. */
 import { join, resolve } from 'node:path';
 import type { Command } from 'commander';
+import { isEdge } from '../../contracts/edge/host.ts';
 import type { HostStatus } from '../../contracts/gossip-view.ts';
 import { formatBytes, formatMillis } from '../../contracts/units.ts';
 import type { Bytes } from '../../contracts/units.ts';
@@ -13,8 +14,9 @@ import type { CommandResult } from '../output.ts';
 import { addEvacuateCommands } from './evacuation.ts';
 import { addHostFailoverCommand } from './host-failover.ts';
 
-const stateOf = ({ cordoned, silent, gossip }: Host): string => [
-  cordoned ? 'cordoned' : 'open', ...(silent ? ['silent'] : []),
+const stateOf = ({ facts, cordoned, silent, gossip }: Host): string => [
+  cordoned ? 'cordoned' : 'open', ...(isEdge(facts) ? ['edge'] : []),
+  ...(silent ? [isEdge(facts) ? 'absent' : 'silent'] : []),
   ...(gossip?.suspected === true ? ['suspected'] : []),
 ].join(', ');
 

@@ -4,6 +4,7 @@ import type { ClusterStatus } from '../../client/diagnosis/cluster-status.ts';
 import { silenceOf } from '../../client/diagnosis/explain.ts';
 import { ageText, rpoText, stateText } from '../../client/diagnosis/replication-text.ts';
 import { vmState } from '../../client/diagnosis/vm-state.ts';
+import { isAbsent } from '../../contracts/edge/host.ts';
 import { timing } from '../../contracts/limits.ts';
 import { expiryState, expiryText } from '../../lib/pki/expiry.ts';
 import type { Context } from '../context.ts';
@@ -39,7 +40,8 @@ function fieldsOf(status: ClusterStatus, nowMs: number) {
       Number(a.missed === null) - Number(b.missed === null) || a.vm.localeCompare(b.vm)),
     hosts: hosts && troubleFirst(hosts.map(({ facts, cordoned, silentForMs }) => ({
       host: facts.name, address: facts.migrationAddress, accelerator: facts.accelerator,
-      state: silentForMs > timing.hostSilentMsMax ? 'silent' : cordoned ? 'cordoned' : 'open',
+      state: isAbsent({ facts, silentForMs }) ? 'absent'
+        : silentForMs > timing.hostSilentMsMax ? 'silent' : cordoned ? 'cordoned' : 'open',
       vmCount: vms?.filter(({ owner }) => owner === facts.name).length ?? 0,
     })), ({ host }) => host, ['open']),
     vms: vms && troubleFirst(vms.map((entry) => ({

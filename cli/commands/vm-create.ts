@@ -25,6 +25,7 @@ const specOptions = {
   address: ['--address <cidr>', 'static address, e.g. 192.0.2.10/24; default DHCP', 'address'],
   gateway: ['--gateway <address>', 'default gateway for a static address', 'gateway'],
   dns: ['--dns <addresses>', 'name servers, comma-separated', 'nameServers'],
+  autonomy: ['--autonomy <kind>', 'local: its host boots it also while offline', 'autonomy'],
   sshKey: ['--ssh-key <file>', "public keys for the image's default user", 'cloudInitUserData'],
   userData: ['--user-data <file>', 'cloud-init user data', 'cloudInitUserData'],
 } as const;
@@ -66,13 +67,13 @@ function userDataOfKeys(file: string): string {
 
 function specOfOptions(name: string | undefined, options: SpecOptions, folder: string): unknown {
   const { memory, vcpus, diskSize, firmware, segment, address, gateway, dns } = options;
-  const { image, sshKey, userData } = options;
+  const { image, sshKey, userData, autonomy } = options;
   const nic = { segment, address, gateway, nameServers: dns && listOf(dns) };
   const cloudInitUserData = sshKey === undefined
     ? userData && readInputText(absolutePath(userData, folder))
     : userDataOfKeys(absolutePath(sshKey, folder));
   return checkInput({ schema: vmRequest, source: 'vm create', fieldName: optionOf, value: {
-    name, memory, vcpuCount: vcpus, guestAgent: options.guestAgent,
+    name, memory, vcpuCount: vcpus, autonomy, guestAgent: options.guestAgent,
     disks: image && [{ sourceImage: image, size: diskSize }],
     nics: Object.values(nic).some((value) => value !== undefined) ? [nic] : undefined,
     boot: { firmware, cloudInitUserData },

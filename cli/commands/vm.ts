@@ -43,7 +43,7 @@ async function show(context: Context, text: string, isSpecOnly: boolean): Promis
       ...(silence === null ? [explanation.state]
         : explanationLines({ explanation, nowMs: context.world.now() })),
       `  ${spec.vcpuCount} vCPUs, ${formatBytes(spec.memoryBytes)}, ${spec.machineType}, `
-        + `${spec.cpuModel}, failover ${spec.failover}`,
+        + `${spec.cpuModel}, failover ${spec.failover}${spec.autonomy ? ', autonomy local' : ''}`,
       ...spec.disks.map((disk) => `  disk ${disk.name}: ${disk.format}, `
         + `${formatBytes(disk.sizeBytes)}, on ${disk.volume === 'local' ? entry.diskHolder
           : `volume ${disk.volume.name} at ${disk.volume.server.name}`}`),
@@ -61,7 +61,9 @@ function lifecycleResult(outcome: VmResult): CommandResult {
   switch (outcome.kind) {
     case 'completed':
       return { exitCode: exitCodes.ok, fields, lines: [
-        step === 'delete' ? `${outcome.vm} is deleted`
+        outcome.runState === 'pending' ? `${step} of ${outcome.vm} is pending until `
+          + `${outcome.host} has applied it; see \`novacron edge show ${outcome.host}\``
+          : step === 'delete' ? `${outcome.vm} is deleted`
           : `${outcome.vm} is ${outcome.runState} on ${outcome.host ?? '?'}, `
             + `epoch ${epochText(outcome.epoch)}`,
         ...(outcome.warnings ?? []).map(({ code, detail }) => `  warning: ${code}: ${detail}`),
@@ -165,7 +167,9 @@ export function addVmCommands(program: Command, context: Context): void {
   (name: string, options: StopVmOptions) =>
     lifecycle(context, (more) => client.vms.stop(name, { ...options, ...more })));
   act(vm.command('delete <vm>').description('delete a VM and its disks')
-    .option('--yes', 'confirm that the disks are deleted').option(...requestOption),
+    .option('--yes', 'confirm that the disks are deleted')
+    .option('--destroyed', 'its edge host is destroyed or wiped; do not wait for it')
+    .option(...requestOption),
   (name: string, options: { yes?: boolean; request?: string }) => remove(context, name, options));
   addReprotectCommand(vm, context);
   act(vm.command('resolve <vm>')

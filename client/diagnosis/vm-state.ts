@@ -11,6 +11,8 @@ export function vmState(entry: VmEntry, silence: Silence | null): string {
   if (entry.phase !== 'owned' || entry.cloudMove !== undefined) return 'migrating';
   if (entry.cloud !== undefined) return 'in-cloud';
   if (entry.owner === null) return 'elsewhere';
+  const { pending } = entry;
+  if (pending !== undefined) return `${pending.command}-${pending.failure ? 'failed' : 'pending'}`;
   if (entry.desired === 'stopped') return 'stopped';
   if (silence !== null) return 'host-silent';
   return entry.lastStarted === entry.epoch ? 'running' : 'starting';

@@ -5,6 +5,7 @@
  * client (`openLedger`) fails for good when its connection ends.
  */
 import type { TLSSocket } from 'node:tls';
+import type { HostJournal } from '../../contracts/edge/journal.ts';
 import { CodedError } from '../../contracts/failures.ts';
 import type { LedgerGroupView, LedgerKeeping, OwnerProof } from '../../contracts/ledger-group.ts';
 import type {
@@ -24,7 +25,7 @@ import type { TlsMaterial } from '../../lib/pki/tls.ts';
 const requestTimeoutMsDefault = 5_000;
 const connectTimeoutMs = 3_000;
 const backoffFirstMs = 50;
-const backoffMaxMs = 1_000;
+const backoffMsMaxDefault = 1_000;
 const keepAliveAfterMs = 5_000;
 
 /** The logger of this client; a pino logger fits. */
@@ -48,6 +49,8 @@ export interface LedgerConnection extends Place {
   readonly localAddress?: string;
   readonly logger?: ClientLog;
   readonly requestTimeoutMs?: number;
+  /** Longest pause between two connection attempts; default 1 s. */
+  readonly backoffMsMax?: number;
 }
 
 interface Pending {
@@ -87,6 +90,12 @@ const ledgerOf = (client: LedgerClient): Ledger & LedgerKeeping => ({
     (await client.ask({ op: 'publish-revocations', list }))[0] === true,
   newerRevocations: async (thanMs) =>
     (await client.ask({ op: 'newer-revocations', thanMs }))[0] as string | null,
+  pollHost: async (after) => {
+    const [index, ...entries] = await client.ask({ op: 'poll-host', after });
+    return index === undefined ? null : { index: index as number, entries: entries as VmEntry[] };
+  },
+  readJournal: async (host) =>
+    (await client.ask({ op: 'read-journal', host }))[0] as HostJournal | null,
   watchVm: (vm, signal) => client.watch(vm, (onEnd) => new EntryQueue(signal, onEnd)),
   close: async () => client.close(),
 });
@@ -238,7 +247,7 @@ class LedgerClient {
       if (this.isEnded) return;
       // Spread, so that the clients of a restarted ledger do not come all at once.
       await this.pause(backoffMs * (0.5 + Math.random() / 2));
-      backoffMs = Math.min(backoffMs * 2, backoffMaxMs);
+      backoffMs = Math.min(backoffMs * 2, this.connection.backoffMsMax ?? backoffMsMaxDefault);
     }
   }
 

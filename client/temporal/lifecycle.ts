@@ -6,8 +6,8 @@ import {
   createVmType, deleteVmType, failoverVmType, resolveVmType, startVmType, stopVmType,
 } from '../../contracts/vm-lifecycle.ts';
 import type {
-  CreateProgress, CreateVmInput, FailoverVmInput, LifecycleOutcome, ResolveVmInput, StopVmInput,
-  VmInput,
+  CreateProgress, CreateVmInput, DeleteVmInput, FailoverVmInput, LifecycleOutcome, ResolveVmInput,
+  StopVmInput, VmInput,
 } from '../../contracts/vm-lifecycle.ts';
 import { pollUntil } from '../../lib/poll.ts';
 import { heartbeatDetail } from './heartbeat.ts';
@@ -21,7 +21,8 @@ const types = {
 /** One lifecycle request. */
 export type LifecycleRequest =
   | { readonly step: 'create'; readonly input: CreateVmInput }
-  | { readonly step: 'delete' | 'start'; readonly input: VmInput }
+  | { readonly step: 'delete'; readonly input: DeleteVmInput }
+  | { readonly step: 'start'; readonly input: VmInput }
   | { readonly step: 'stop'; readonly input: StopVmInput }
   | { readonly step: 'resolve'; readonly input: ResolveVmInput }
   | { readonly step: 'failover'; readonly input: FailoverVmInput };

@@ -134,6 +134,8 @@ const fields = z.strictObject({
   nics: z.array(nic).max(limits.nicCountMax).optional(),
   boot: boot.prefault({}),
   failover: z.enum(['none', 'automatic']).default('none'),
+  autonomy: optional(z.enum(['none', 'local'])
+    .transform((value) => (value === 'local' ? value : undefined))),
   pageGroup: optional(nameField(40, 'web')),
   guestAgent: optional(z.boolean()).transform((isOn) => (isOn === true ? isOn : undefined))
     .optional(),
@@ -163,6 +165,11 @@ function checkWhole(spec: z.infer<typeof fields>, context: Context): void {
   if ((spec.image ?? spec.disks) === undefined && spec.boot.kind === 'disk') {
     addProblem(context, ['image'],
       'missing, expected the image to boot, e.g. /var/lib/novacron/images/debian.qcow2');
+  }
+  if (spec.autonomy === 'local'
+    && (spec.failover === 'automatic' || disks.some(({ volume }) => volume !== 'local'))) {
+    addProblem(context, ['autonomy'], 'local needs local disks and failover: none, because '
+      + 'another host must never start a VM that its own host boots without the ledger');
   }
   refuseRepeats(context, ['disks', 'name'], disks.map(({ name }, at) => name ?? diskNameAt(at)));
   refuseRepeats(context, ['nics', 'name'], nics.map(({ name }, at) => name ?? nicNameAt(at)));

@@ -81,13 +81,13 @@ function clientKeys({ layout, host, cluster }: Machine, role: MachineRole) {
 /** Writes the files that every host has. */
 export async function writeHostConfigs(machine: Machine): Promise<void> {
   const { layout, founder, authority } = machine;
-  const { name, address, bridge, images, memoryDir, accelerator, uidBase } = machine.host;
+  const { name, address, bridge, images, memoryDir, accelerator, uidBase, edge } = machine.host;
   await writeConfig(layout, 'host', {
     profile: 'production', name, ...clientKeys(machine, 'host'),
     revokedPath: join(credentialsDir(layout, 'host'), 'revoked.json'),
     stateDir: layout.state('host'), runtimeDir: layout.run, memoryDir, imageDirectories: [images],
     peer: { address, port: ports.peer }, lanes: { address, port: ports.lanes },
-    vmBridge: bridge, segments: ['default'], accelerator, uidBase,
+    vmBridge: bridge, segments: ['default'], accelerator, uidBase, ...(edge && { edge }),
     qemu: { command: [findProgram('qemu-system-x86_64')] },
     qemuImg: [findProgram('qemu-img')], metrics: loopback(ports.hostMetrics),
   });

@@ -113,7 +113,9 @@ function detectName(): string {
 export async function chooseHost(
   layout: Layout, flags: HostFlags, detectedAddress: string, report: (line: string) => void,
 ): Promise<HostChoices> {
-  const { name = detectName(), address = detectedAddress, bridge = defaultBridge } = flags;
+  const { name = detectName(), bridge = defaultBridge, edge = false } = flags;
+  // An edge host accepts no connections, unless it is given an address, such as that of a VPN.
+  const { address = edge ? '127.0.0.1' : detectedAddress } = flags;
   if (isIP(address) === 0 || /^[0.:]+$/.test(address)) {
     throw invalid(`--address ${address}: write the IP address at which other hosts reach this one`);
   }
@@ -133,7 +135,7 @@ export async function chooseHost(
     : { accelerator: flags.accelerator, reason: 'set by --accelerator' };
   report(`host ${name} at ${address}; accelerator ${accelerator} (${reason})`);
   return {
-    name, address, bridge, accelerator, uidBase,
+    name, address, bridge, accelerator, uidBase, edge,
     images: flags.images ?? join(layout.state('host'), 'images'),
     memoryDir: flags.memoryDir ?? layout.memory,
     // The units have fixed paths.

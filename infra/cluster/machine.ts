@@ -51,7 +51,7 @@ export function layoutOf(dir: string | null): Layout {
 const hostChoices = z.object({
   name: z.string(), address: z.string(), bridge: z.string(), images: z.string(),
   memoryDir: z.string(), accelerator: z.enum(['kvm', 'tcg']), uidBase: z.int(),
-  systemd: z.boolean(),
+  systemd: z.boolean(), edge: z.boolean().default(false),
 });
 export type HostChoices = z.infer<typeof hostChoices>;
 

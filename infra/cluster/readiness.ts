@@ -4,7 +4,6 @@ import { readClusterStatus } from '../../client/diagnosis/cluster-status.ts';
 import { loadOperatorConfig } from '../../client/operator-config.ts';
 import { CodedError } from '../../contracts/failures.ts';
 import { pollUntil } from '../../lib/poll.ts';
-import { addressText } from './config-files.ts';
 import { configPath } from './machine.ts';
 import type { Machine } from './machine.ts';
 import { runnerSocket, servicesOf, supervisorOf } from './services.ts';
@@ -21,14 +20,13 @@ interface Obstacle {
   readonly problem: string;
 }
 
-/** The runner opens its socket only after the ledger has listed it and Temporal has answered. */
-async function runnerObstacle(machine: Machine): Promise<Obstacle | null> {
-  const { ledger, temporal } = machine.cluster;
+/** The runner's checks pass only after the ledger has listed it and Temporal has answered. */
+async function runnerObstacle(machine: Machine, mayBeOffline: boolean): Promise<Obstacle | null> {
   const problem = await askHost({
     socketPath: runnerSocket(machine), request: { version: 1, op: 'status' },
-  }).then(({ status }) => Object.values(status.checks).find((result) => result !== 'ok'),
-    () => `it has not reached both the ledger (${addressText(ledger)}) and Temporal (${
-      temporal.address})`);
+  }).then(({ status }) => Object.values(status.checks)
+    .find((result) => result !== 'ok' && !mayBeOffline),
+    () => 'it has not opened its socket yet');
   return problem === undefined ? null : { service: 'runner', problem };
 }
 
@@ -43,7 +41,7 @@ async function founderObstacle(machine: Machine): Promise<Obstacle | null> {
 
 /** Throws `host/unreachable`, with the end of its log, if a service exits or stays unready. */
 export async function awaitServices(
-  machine: Machine, report: (line: string) => void,
+  machine: Machine, report: (line: string) => void, mayBeOffline = false,
 ): Promise<void> {
   const supervisor = supervisorOf(machine);
   const describe = ({ service, problem }: Obstacle): string =>
@@ -56,7 +54,7 @@ export async function awaitServices(
     for (const service of servicesOf(machine)) {
       if (await supervisor.hasFailed(service)) throw await failure({ service, problem: 'exited' });
     }
-    const obstacle = await runnerObstacle(machine)
+    const obstacle = await runnerObstacle(machine, mayBeOffline)
       ?? (machine.founder === null ? null : await founderObstacle(machine));
     if (obstacle === null || performance.now() < explainAtMs) return obstacle === null;
     if (performance.now() > deadline) throw await failure(obstacle);

@@ -1,26 +1,31 @@
 /**
  * Mutual TLS proxy for a Temporal server: checks certificates and forwards the bytes. gRPC needs
- * ALPN h2. It decides only who may connect; all clients then have the same rights, because Temporal
- * does not know our roles.
+ * ALPN h2. Temporal does not know our roles, so the proxy itself limits a host to its task queue;
+ * the other roles have all rights.
  */
+import { createHash } from 'node:crypto';
+import { readFileSync } from 'node:fs';
 import type { AddressInfo, Socket } from 'node:net';
 import { createServer } from 'node:tls';
 import type { TLSSocket } from 'node:tls';
 import type { Logger } from 'pino';
-import { identityUri } from '../../contracts/identity.ts';
+import { hostName, identityUri } from '../../contracts/identity.ts';
 import type { TlsMaterial } from '../../lib/pki/certificates.ts';
 import type { RevocationList } from '../../lib/pki/revocation.ts';
 import {
   authorizePeer, endWhenRevoked, followMaterial, serverTlsOptions,
 } from '../../lib/pki/tls.ts';
 import type { ExpectedPeer } from '../../lib/pki/tls.ts';
+import { proxyHost } from './host-proxy.ts';
 
 /** Roles that use Temporal; the ledger and the lab do not. */
 const expected: readonly ExpectedPeer[] = [
   { role: 'host' }, { role: 'control' }, { role: 'operator' }, { role: 'codec' },
 ];
-/** A worker keeps two or three connections; a lab of thirty hosts stays far below. */
-const connectionCountMax = 256;
+/** A host keeps one connection, and two while it renews its certificate. */
+const connectionCountMax = 16_384;
+/** Frees the connections of hosts that vanished behind NAT. */
+const keepAliveAfterMs = 120_000;
 
 export interface TlsFrontOptions {
   readonly listen: { readonly address: string; readonly port: number };
@@ -36,7 +41,9 @@ export interface TlsFront {
 }
 
 /** Reads nothing from the client until the upstream connection is open. */
-async function join(outer: TLSSocket, behind: TlsFrontOptions['behind']): Promise<void> {
+async function join(
+  outer: TLSSocket, behind: TlsFrontOptions['behind'], serve: (inner: Socket) => void,
+): Promise<void> {
   outer.on('error', () => outer.destroy());
   const inner = await behind();
   inner.setNoDelay(true);
@@ -48,21 +55,27 @@ async function join(outer: TLSSocket, behind: TlsFrontOptions['behind']): Promis
   inner.on('close', end);
   outer.on('close', end);
   if (outer.destroyed) return end();
-  outer.pipe(inner).pipe(outer);
+  serve(inner);
 }
 
 /** Listens until closed. */
 export async function serveTlsFront(options: TlsFrontOptions): Promise<TlsFront> {
   const { listen, behind, tls, revoked, logger } = options;
   const sockets = new Set<TLSSocket>();
+  // Derived from the private key, so that task tokens stay valid across a restart.
+  const key = createHash('sha256').update('task tokens').update(readFileSync(tls.keyPath)).digest();
   const server = createServer({ ...serverTlsOptions(tls), ALPNProtocols: ['h2'] }, (socket) => {
     try {
       const identity = authorizePeer({ socket, expected, revoked });
       sockets.add(socket);
-      socket.setNoDelay(true);
+      socket.setNoDelay(true).setKeepAlive(true, keepAliveAfterMs);
       socket.on('close', () => sockets.delete(socket));
       endWhenRevoked({ socket, revoked });
-      join(socket, behind).then(() => {
+      const serve = (inner: Socket): void => {
+        if (identity.role !== 'host') socket.pipe(inner).pipe(socket);
+        else proxyHost({ outer: socket, inner }, { host: hostName(identity.name), key }, logger);
+      };
+      join(socket, behind, serve).then(() => {
         logger.debug({ peer: identityUri(identity) }, 'connected to Temporal');
       }, (error: unknown) => {
         logger.warn({ err: error }, 'the upstream Temporal server does not respond');

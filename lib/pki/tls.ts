@@ -215,6 +215,10 @@ export function linkFailure(error: Error, where: string): CodedError {
   if (code === 'CERT_HAS_EXPIRED' || code.includes('CERTIFICATE_EXPIRED')) {
     return new CodedError('certificate/revoked', `${where}: expired`, error);
   }
+  if (code === 'CERT_NOT_YET_VALID') {
+    return new CodedError('link/refused', `${where}: its certificate is not valid yet by this `
+      + `machine's clock (${new Date().toISOString()}); set the clock`, error);
+  }
   if (code.startsWith('ERR_SSL') || code.startsWith('ERR_TLS') || code.includes('CERT')
     || code.startsWith('DEPTH_ZERO') || code.includes('SIGNATURE')) {
     return new CodedError('link/refused', `${where}: ${code} ${error.message}`, error);

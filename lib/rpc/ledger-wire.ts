@@ -37,6 +37,9 @@ export const clientMessage = z.discriminatedUnion('op', [
   /** Lists of revoked certificates, packed as revocation.ts does. */
   z.strictObject({ ...base, op: z.literal('publish-revocations'), list: z.string() }),
   z.strictObject({ ...base, op: z.literal('newer-revocations'), thanMs: z.number() }),
+  /** The response is empty, or a log position followed by the entries of the host's VMs. */
+  z.strictObject({ ...base, op: z.literal('poll-host'), after: z.int().nullable() }),
+  z.strictObject({ ...base, op: z.literal('read-journal'), host: name }),
   z.strictObject({ ...base, op: z.literal('watch-vm'), vm: name }),
   /** Ends the watch with this id; has no response. */
   z.strictObject({ ...base, op: z.literal('stop') }),

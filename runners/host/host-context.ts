@@ -1,5 +1,6 @@
 /** Dependencies shared by all parts of the host runner; built once in main.ts. */
 import type { KeyObject } from 'node:crypto';
+import type { EventEmitter } from 'node:events';
 import type { Logger } from 'pino';
 import type { GossipedHost } from '../../contracts/host-capacity.ts';
 import type { HostName, VmName } from '../../contracts/identity.ts';
@@ -18,6 +19,14 @@ import type { MigrationNote, MigrationWorld, VmGates } from './migration/ports.t
 import type { HostReplication } from './replication/host-replication.ts';
 import type { SettingsStore } from './rollout/settings-store.ts';
 import type { MemoryAdmission } from './vm/memory-admission.ts';
+
+/** Something that happened on this host. An edge host reports it to the ledger. */
+export interface HostEvent {
+  /** Lower-case words joined by '-'. */
+  readonly kind: string;
+  readonly vm: VmName | null;
+  readonly text: string;
+}
 
 export interface HostContext {
   readonly config: HostConfig;
@@ -40,6 +49,7 @@ export interface HostContext {
   readonly signingKey: KeyObject;
   readonly world: MigrationWorld;
   readonly log: Logger;
+  readonly events: EventEmitter<{ event: [HostEvent] }>;
   /** Fault points; armed only in a lab. */
   readonly points: FaultPoints;
   /** The gossip view of the other hosts; empty when gossip is off. */

@@ -1,6 +1,7 @@
 /** Collects the facts that a host reports when it joins: software, hardware and listeners. */
 import { statfs } from 'node:fs/promises';
 import { release } from 'node:os';
+import { edgeFeature } from '../../contracts/edge/host.ts';
 import { gossipFeature } from '../../contracts/host-capacity.ts';
 import { cloudInitNetworkFeature } from '../../contracts/input/vm-defaults.ts';
 import type { HostFacts } from '../../contracts/runner.ts';
@@ -46,6 +47,7 @@ export async function gatherFacts(options: {
     features: [
       ...(obstacle === null ? ['direct-engine'] : []), ...(config.gossip ? [gossipFeature] : []),
       ...(config.switchedOff.includes('quic') ? [] : [quicFeature]), cloudInitNetworkFeature,
+      ...(config.edge ? [edgeFeature] : []),
       offlineFeature, replicationFeature, settingsFeature,
     ],
   };

@@ -13,6 +13,8 @@ import { timing } from '../../contracts/limits.ts';
 import type { LedgerEvent, VmEntry } from '../../contracts/ownership.ts';
 import type { VmRunState } from '../../contracts/runner.ts';
 import type { LocalStatus, LocalVm } from '../../client/host-socket.ts';
+import { withdrawPermit } from '../edge/boot-permit.ts';
+import { LocalAutonomy } from '../edge/local-autonomy.ts';
 import { inspectImage } from '../hypervisor/disk/source-image.ts';
 import { rotateLogs } from '../hypervisor/log-rotation.ts';
 import { baselinesByVm } from './baselines/baseline-store.ts';
@@ -50,6 +52,7 @@ export class HostRunner {
   readonly #sources: OutgoingMigrations;
   readonly #targets: IncomingMigrations;
   readonly offline: OfflineMigrations;
+  readonly autonomy: LocalAutonomy;
   readonly #probes: MigrationProbes;
   readonly #orphans: OrphanSweep;
   readonly #reconciler: VmReconciler;
@@ -64,6 +67,7 @@ export class HostRunner {
   #sweeping = false;
   #leaving: Promise<void> | null = null;
   #isTmpfsShort = false;
+  #isAtRest: (vm: VmName) => boolean = () => false;
 
   constructor(context: HostContext) {
     this.#context = context;
@@ -76,6 +80,10 @@ export class HostRunner {
     this.#shutdown = new HostShutdown(context, this.#turns, (vm) => this.isMoving(vm));
     this.#orphans = new OrphanSweep(context, this.#turns, this.#vms);
     this.#reconciler = new VmReconciler({ log: context.log });
+    this.autonomy = new LocalAutonomy({
+      context, mutex: this.#turns, shutdown: this.#shutdown, restarts: this.#restarts,
+      isMoving: (vm) => this.isMoving(vm), onRunning: (vm) => this.#ran.add(vm),
+    });
   }
 
   /** Accepts or refuses a source runner's hello. */
@@ -92,9 +100,13 @@ export class HostRunner {
   /** The operations behind this host's Temporal activities. */
   operations(): HostOperations {
     return this.finish.guard({
-      inspectVm: (input) => observeSource(this.#context, input.vm),
+      inspectVm: async ({ vm }) => {
+        await this.autonomy.sync(vm);
+        return observeSource(this.#context, vm);
+      },
       checkTarget: async (input) => {
         this.#shutdown.refuseArrival();
+        this.#refuseAtEdge();
         return this.#targets.check(input);
       },
       prepareTarget: (input) => this.#targets.prepare(input),
@@ -105,7 +117,10 @@ export class HostRunner {
         return outcome;
       },
       inspectStoppedVm: ({ vm }) => this.offline.inspect(vm),
-      checkStoppedVm: (input) => this.offline.check(input),
+      checkStoppedVm: async (input) => {
+        this.#refuseAtEdge();
+        return this.offline.check(input);
+      },
       copyStoppedVm: (input, { isRetry }) => this.offline.copy(input, isRetry),
       commandSession: async (input) => {
         const copy = this.offline.session(input);
@@ -131,15 +146,36 @@ export class HostRunner {
         return this.#vms.createVmFiles(step);
       },
       peekCreation: ({ vm }) => this.#vms.creations.progress(vm),
-      startVm: (step) => {
+      startVm: async (step) => {
         this.#restarts.forget(step.vm);
-        return this.#vms.startVm(step);
+        // Before the start, so that it does not replace a VMM that the ledger has yet to learn of.
+        await this.autonomy.sync(step.vm);
+        const started = await this.#vms.startVm(step);
+        await this.autonomy.sync(step.vm);
+        return started;
       },
       stopVm: async (step) => {
         await this.#vms.stopVm(step);
         this.#ran.delete(step.vm);
       },
       destroyVmFiles: (step) => this.#vms.destroyVmFiles(step),
+    });
+  }
+
+  #refuseAtEdge(): void {
+    const { edge, peer, name } = this.#context.config;
+    if (!edge || !/^(127\.|::1$)/.test(peer.address)) return;
+    throw new CodedError('link/refused', `${name} is an edge host and accepts no connections; `
+      + `create the VM there with --host ${name}`);
+  }
+
+  /** Ends and deletes a VM whose deletion is pending in the ledger. */
+  removeVm(vm: VmName): Promise<void> {
+    this.#vms.creations.cancel(vm);
+    return this.#turns.take(vm, async () => {
+      await withdrawPermit(this.#context.hypervisor.paths(vm));
+      await this.#vms.remove(vm);
+      await this.#context.baselines.clear(vm);
     });
   }
 
@@ -229,6 +265,7 @@ export class HostRunner {
 
   async #adoptOne(vm: VmName): Promise<void> {
     const { hypervisor, host, world, log } = this.#context;
+    if (await this.autonomy.holds(vm)) return;
     const entry = await readEntry(world, vm);
     // First of all: while pages are missing its VMM may not even answer.
     const isTorn = entry !== null && halfOfPostCopy(entry, host) === 'target';
@@ -282,8 +319,9 @@ export class HostRunner {
     await settleHere(this.#context, entry);
   }
 
-  /** Starts the periodic sweep and the handling of VMM exits. */
-  watch(): void {
+  /** Starts the periodic sweep, which skips VMs at rest, and the handling of VMM exits. */
+  watch(isAtRest: (vm: VmName) => boolean = () => false): void {
+    this.#isAtRest = isAtRest;
     this.#context.hypervisor.onVmmGone((vm) => {
       this.#reconcileGone(vm).catch((error: unknown) => {
         this.#context.log.error({ vm, error: String(error) }, 'handling a dead VMM failed');
@@ -304,10 +342,10 @@ export class HostRunner {
       await this.#reconciler.take(vms, async ({ vm, runState }) => {
         if (this.#vms.creations.has(vm) || this.offline.has(vm)) return;
         if (runState === 'running') this.#ran.add(vm);
-        else await this.#reconcile(vm);
+        else if (runState !== 'stopped' || !this.#isAtRest(vm)) await this.#reconcile(vm);
         if (runState !== 'running' && runState !== 'paused') return;
         await this.#mendVolumes(vm);
-        await rotateLogs(this.#context.hypervisor.paths(vm));
+        if (!await this.autonomy.holds(vm)) await rotateLogs(this.#context.hypervisor.paths(vm));
       });
       await this.#tidyBaselines();
       await this.#watchMemory();
@@ -356,6 +394,7 @@ export class HostRunner {
     return this.#turns.take(vm, async () => {
       if (this.#sources.has(vm) || !(await this.#targets.letGo(vm))) return;
       const { runState } = await this.#context.hypervisor.look(vm);
+      if (runState === 'stopped' && await this.autonomy.holds(vm)) return this.autonomy.tend(vm);
       const entry = runState === 'absent' ? null : await readEntry(this.#context.world, vm);
       if (entry === null) return;
       if (runState === 'stopped') await this.#settleStopped(entry);
@@ -430,6 +469,7 @@ export class HostRunner {
 
   async close(): Promise<void> {
     if (this.#timer !== null) clearInterval(this.#timer);
+    this.autonomy.close();
     this.offline.close();
     await Promise.all([
       this.#sources.closeAll(), this.#targets.closeAll(), this.#vms.creations.close()]);

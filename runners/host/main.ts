@@ -1,10 +1,11 @@
 /**
  * The host runner: `node runners/host/main.ts --config FILE`, one per host, run as root in the
- * host's network namespace. It only wires the parts: opens their resources, joins the ledger,
- * adopts running VMs and polls the host's task queue. Logs "ready" when started. SIGTERM stops it;
- * the VMs keep running.
+ * host's network namespace. It only wires the parts. It first opens its local socket and boots the
+ * VMs that need no ledger; then it joins the ledger, adopts the other VMs, polls the host's task
+ * queue and logs "ready". SIGTERM stops it; the VMs keep running.
  */
 import { createPrivateKey, createPublicKey } from 'node:crypto';
+import { EventEmitter, once } from 'node:events';
 import { mkdir, readFile, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -18,8 +19,10 @@ import { createReplicationActivities } from '../../activities/replication-activi
 import { verificationReport } from '../../contracts/migration/verification.ts';
 import { CodedError } from '../../contracts/failures.ts';
 import {
-  hostName, hostTaskQueue, parseMigrationId, type MigrationId, type VmName,
+  hostName, hostTaskQueue, parseMigrationId, vmName, type MigrationId, type VmName,
 } from '../../contracts/identity.ts';
+import { edgeTiming } from '../../contracts/edge/host.ts';
+import type { LedgerKeeping } from '../../contracts/ledger-group.ts';
 import { timing } from '../../contracts/limits.ts';
 import type { Ledger, LedgerEvent } from '../../contracts/ownership.ts';
 import { switchedOffBy } from '../../contracts/rollout/flags.ts';
@@ -30,6 +33,9 @@ import { readSubordinateRanges, uidRangeProblem, vmUidCount } from '../../lib/ui
 import { registerCertificateMetrics } from '../certificate-metrics.ts';
 import { configPathOf, hostConfig, loadConfig, type HostConfig } from '../config.ts';
 import { openMemoryEngine } from '../data-plane/memory-engine.ts';
+import { EdgeProfile } from '../edge/edge-profile.ts';
+import { imageServer } from '../edge/image-transfer.ts';
+import { edgeConnection } from '../edge/ledger-link.ts';
 import { FaultPoints } from '../fault-injection/fault-points.ts';
 import { openFaultPoints } from '../fault-injection/fault-points-server.ts';
 import { AddressRoutes } from '../gates/address-routes.ts';
@@ -201,9 +207,13 @@ async function openHypervisor(
 }
 
 /** Connects to the ledger and follows certificate revocations over that connection. */
-function joinedLedger(config: HostConfig, revoked: RevocationList, log: Logger): Ledger {
-  const ledger = connectLedger({ ...config.ledger, tls: config.tls, revoked, logger: log });
-  followRevocations({ ledger, revoked, log });
+function joinedLedger(
+  { ledger: place, tls, edge }: HostConfig, revoked: RevocationList, log: Logger,
+): Ledger & LedgerKeeping {
+  const ledger = connectLedger(
+    { ...place, tls, revoked, logger: log, ...(edge && edgeConnection) });
+  followRevocations(
+    { ledger, revoked, log, ...(edge && { everyMs: edgeTiming.revocationsEveryMs }) });
   return ledger;
 }
 
@@ -219,15 +229,18 @@ const peerHandlers = (
   }],
 });
 
-async function openContext(
-  config: HostConfig, log: Logger,
-  { gossip, runner }: { gossip: HostGossip | null; runner: () => HostRunner | null },
-): Promise<{
+interface OpenContext {
   readonly context: HostContext;
+  readonly ledger: Ledger & LedgerKeeping;
   readonly leases: LeaseKeeper;
   readonly crossSite: CrossSiteSteps;
   readonly close: () => Promise<void>;
-}> {
+}
+
+async function openContext(
+  config: HostConfig, log: Logger,
+  { gossip, runner }: { gossip: HostGossip | null; runner: () => HostRunner | null },
+): Promise<OpenContext> {
   for (const directory of [config.stateDir, config.runtimeDir]) {
     await mkdir(directory, { recursive: true, mode: 0o711 });
   }
@@ -254,7 +267,8 @@ async function openContext(
   const crossSite = new CrossSiteSteps();
   const peers = await servePeerLinks({
     ...config.peer, log, tls: { material: config.tls, revoked }, tunnelSocket,
-    ...peerHandlers(runner, [crossSite, bootFileServer({ hypervisor, ledger }), gossip]),
+    ...peerHandlers(runner, [
+      crossSite, bootFileServer({ hypervisor, ledger }), imageServer({ config, ledger }), gossip]),
   });
   const { facts, ...resources } = await openResources(
     { config, qemu, log, peerPort: peers.port, lanePort: lanes.port });
@@ -262,7 +276,7 @@ async function openContext(
   const settings = await SettingsStore.open(config.stateDir, log);
   const context: HostContext = {
     config, host, facts, hypervisor, ledger, engine, lanes, revoked, signingKey, log,
-    ...resources, points: new FaultPoints(), settings,
+    ...resources, points: new FaultPoints(), events: new EventEmitter(), settings,
     switchedOff: () => [...config.switchedOff, ...switchedOffBy(settings.current)],
     world: {
       host, ledger, nowMs,
@@ -285,7 +299,7 @@ async function openContext(
     hypervisor.close();
     await ledger.close();
   };
-  return { context, leases, crossSite, close };
+  return { context, ledger, leases, crossSite, close };
 }
 
 /** The event that registers this host; repeating it is the host's heartbeat. */
@@ -310,17 +324,14 @@ async function joinLedger(context: HostContext, event: LedgerEvent): Promise<voi
 }
 
 /** Joins the ledger. A removed host first gets rid of stale VMs, then fails with host/removed. */
-async function joinedRunner(
-  context: HostContext, event: LedgerEvent, close: () => Promise<void>,
-): Promise<HostRunner> {
-  const runner = new HostRunner(context);
+async function joinOrLeave(
+  context: HostContext, event: LedgerEvent, runner: HostRunner,
+): Promise<void> {
   await joinLedger(context, event).catch(async (error: unknown) => {
     const isRemoved = error instanceof CodedError && error.code === 'host/removed';
     if (isRemoved) await runner.leave(error.detail);
-    await close();
     throw error;
   });
-  return runner;
 }
 
 function sendHeartbeat(
@@ -353,16 +364,10 @@ function operationsOf(
   return crossSite.join(own, context);
 }
 
-/** Exits at once on a signal; the next runner continues the migrations. See also finish.ts. */
-function exitOnSignal(worker: Worker, { finish }: HostRunner, log: Logger): void {
-  const stop = (): void => {
-    log.info('stopping; the VMs keep running');
-    if (worker.getState() === 'RUNNING') worker.shutdown();
-  };
-  process.once('SIGTERM', stop);
-  process.once('SIGINT', stop);
-  void finish.over.then(stop);
-}
+/** Resolves at once on a signal; the next runner continues the migrations. See also finish.ts. */
+const untilStopped = ({ finish }: HostRunner, log: Logger): Promise<void> =>
+  Promise.race([once(process, 'SIGTERM'), once(process, 'SIGINT'), finish.over])
+    .then(() => log.info('stopping; the VMs keep running'));
 
 /** These settings are unsafe, but refusing them would leave running VMs without a runner. */
 function warnAboutConfig(config: HostConfig, log: Logger): void {
@@ -371,72 +376,120 @@ function warnAboutConfig(config: HostConfig, log: Logger): void {
   if (overlap !== null) log.warn(`uidBase: ${overlap}`);
 }
 
-async function run(config: HostConfig, log: Logger): Promise<void> {
-  const unraised = await raiseThisProcess({ session: false });
-  if (unraised !== null) {
-    log.warn({ why: unraised }, 'CAP_SYS_NICE is missing: migrations compete with guests for CPU');
-  }
-  const sdkMetrics = await installTemporalRuntime(log);
-  let runner: HostRunner | null = null;
-  const gossip = config.gossip ? new HostGossip() : null;
-  const { context, leases, crossSite, close } = await openContext(
-    config, log, { runner: () => runner, gossip });
-  const heartbeat = joinEvent(context);
-  runner = await joinedRunner(context, heartbeat, close);
-  const renewing = setInterval(() => {
-    leases.renewAll().catch((error: unknown) => log.error({ err: error }, 'renewing failed'));
-    sendHeartbeat(context, heartbeat, runner);
-  }, timing.leaseRenewEveryMs);
-  // First what a lease has stopped goes on: adoption asks the VMMs.
-  await leases.renewAll();
-  await runner.adopt();
-  runner.watch();
+/** The worker of this host's task queue, once Temporal has answered. */
+interface Polling {
+  readonly connection: WorkerConnection;
+  readonly worker: Worker;
+}
+
+async function openWorker(
+  context: HostContext, operations: HostOperations,
+): Promise<Polling> {
+  const { config, host, log } = context;
   const connection = await WorkerConnection.open(config.temporal, log);
-  const registry = createMetrics({ process: 'host', name: config.name });
-  registerCertificateMetrics(registry, config.tls);
-  const operations = operationsOf({ runner, context, registry, crossSite });
   const worker = await Worker.create({
     connection: connection.current, namespace: config.temporal.namespace,
-    taskQueue: hostTaskQueue(context.host),
+    taskQueue: hostTaskQueue(host),
     activities: {
       ...createHostActivities(operations), ...createReplicationActivities(context.replication),
     },
     dataConverter: workerDataConverter(config.payloadKeysPath),
-    identity: `host@${context.host}`,
+    identity: `host@${host}`,
     shutdownGraceTime: drainMs,
     // Else the SDK holds heartbeats back for 0.8 of their timeout: one late one would be a failure.
     maxHeartbeatThrottleInterval: timing.heartbeatEveryMs,
+    // Each idle poll costs traffic.
+    ...(config.edge ? { maxConcurrentActivityTaskPolls: 1 } : {}),
   });
   connection.follow(worker);
+  return { connection, worker };
+}
+
+/** Opens the local socket and the metrics port, which need neither the ledger nor Temporal. */
+async function serveLocally({ context, runner, edge, registry, polling }: {
+  readonly context: HostContext; readonly runner: HostRunner; readonly edge: EdgeProfile | null;
+  readonly registry: Registry; readonly polling: () => Polling | null;
+}): Promise<() => Promise<unknown>> {
+  const { config, ledger, log } = context;
+  const started = (): Polling => {
+    const found = polling();
+    if (found !== null) return found;
+    throw new Error(`waiting for the ledger (${config.ledger.address}:${config.ledger.port}) and `
+      + `Temporal (${config.temporal.address})`);
+  };
   const checks = {
     worker: (): void => {
-      if (worker.getState() !== 'RUNNING') throw new Error(worker.getState());
+      const state = started().worker.getState();
+      if (state !== 'RUNNING') throw new Error(state);
     },
-    ledger: async (): Promise<void> => { await context.ledger.listHosts(); },
-    temporal: () => checkTemporal(connection.current, config.temporal.namespace),
+    ledger: async (): Promise<void> => { await ledger.readVm(vmName('health-check')); },
+    temporal: () => checkTemporal(started().connection.current, config.temporal.namespace),
+    ...(edge === null ? {} : { clock: edge.checkClock }),
   };
+  const extraMetrics = await installTemporalRuntime(log, { sendsWorkerHeartbeats: edge === null });
   const telemetry = config.metrics === null ? null : await serveTelemetry({
-    ...config.metrics, logger: log, checks, extraMetrics: sdkMetrics, registry,
+    ...config.metrics, logger: log, checks, extraMetrics, registry,
   });
   const local = await serveLocalApi({
     socketPath: join(config.runtimeDir, 'host.sock'),
     operations: runner.localOperations(async () => (await checkHealth(checks)).checks),
     logger: log,
   });
-  const faults = await openFaultPoints(config, context);
-  await gossip?.start(context, registry);
-  exitOnSignal(worker, runner, log);
-  const polling = worker.run();
-  log.info({ facts: { ...context.facts, cpuFlags: context.facts.cpuFlags.length } }, 'ready');
+  return () => Promise.all([telemetry?.close(), local.close()]);
+}
+
+async function run(config: HostConfig, log: Logger): Promise<void> {
+  const unraised = await raiseThisProcess({ session: false });
+  if (unraised !== null) {
+    log.warn({ why: unraised }, 'CAP_SYS_NICE is missing: migrations compete with guests for CPU');
+  }
+  let hasJoined = false;
+  let polling: Polling | null = null;
+  let renewing: NodeJS.Timeout | undefined;
+  const gossip = config.gossip ? new HostGossip() : null;
+  const { context, ledger, leases, crossSite, close } = await openContext(
+    config, log, { runner: () => (hasJoined ? runner : null), gossip });
+  const runner: HostRunner = new HostRunner(context);
+  const heartbeat = joinEvent(context);
+  const rejoin = (): void => sendHeartbeat(context, heartbeat, runner);
+  const edge = config.edge ? await EdgeProfile.open({ context, ledger, runner, rejoin }) : null;
+  const registry = createMetrics({ process: 'host', name: config.name });
+  registerCertificateMetrics(registry, config.tls);
+  const closeLocal = await serveLocally(
+    { context, runner, edge, registry, polling: () => polling });
+  runner.autonomy.start();
+  log.info('serving locally');
+  const stopped = untilStopped(runner, log);
+  const connect = async (): Promise<Polling> => {
+    await joinOrLeave(context, heartbeat, runner);
+    hasJoined = true;
+    renewing = setInterval(() => {
+      leases.renewAll().catch((error: unknown) => log.error({ err: error }, 'renewing failed'));
+      if (edge === null) rejoin();
+    }, timing.leaseRenewEveryMs);
+    // First what a lease has stopped goes on: adoption asks the VMMs.
+    await leases.renewAll();
+    await runner.adopt();
+    runner.watch(edge?.isAtRest);
+    edge?.connect();
+    return openWorker(context, operationsOf({ runner, context, registry, crossSite }));
+  };
+  let faults: Awaited<ReturnType<typeof openFaultPoints>> = null;
   try {
-    await polling;
+    polling = await Promise.race([connect(), stopped.then(() => null)]);
+    if (polling === null) return;
+    faults = await openFaultPoints(config, context);
+    await gossip?.start(context, registry);
+    const running = polling.worker.runUntil(stopped);
+    log.info({ facts: { ...context.facts, cpuFlags: context.facts.cpuFlags.length } }, 'ready');
+    await running;
   } finally {
     clearInterval(renewing);
     await Promise.all([
-      telemetry?.close(), local.close(), faults?.close(), gossip?.close(), runner.close(),
+      closeLocal(), faults?.close(), gossip?.close(), edge?.close(), runner.close(),
     ]);
     await close();
-    await connection.close();
+    await polling?.connection.close();
   }
 }
 
@@ -448,6 +501,8 @@ try {
   warnAboutConfig(config, log);
   await run(config, log);
   log.info('stopped');
+  // A runner that never connected still has retries under way.
+  setTimeout(() => process.exit(), drainMs).unref();
 } catch (error) {
   log.fatal({ err: error }, 'host runner failed');
   const isRemoved = error instanceof CodedError && error.code === 'host/removed';

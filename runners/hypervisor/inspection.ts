@@ -235,6 +235,7 @@ export function describeRunning(facts: VmmFacts, place: VmmPlace): RunningVm {
     })),
     boot: spec.boot,
     failover: spec.failover,
+    ...(spec.autonomy === undefined ? {} : { autonomy: spec.autonomy }),
     ...(spec.pageGroup === undefined ? {} : { pageGroup: spec.pageGroup }),
     ...(facts.devices.some(({ id }) => id === agentDevices.port) ? { guestAgent: true } : {}),
     cpuFlags: facts.cpuFlags,
@@ -362,6 +363,7 @@ export function specOfRunning(running: RunningVm): VmSpec {
     nics: [...running.nics],
     boot: running.boot,
     failover: running.failover,
+    ...(running.autonomy === undefined ? {} : { autonomy: running.autonomy }),
     ...(running.pageGroup === undefined ? {} : { pageGroup: running.pageGroup }),
     ...(running.guestAgent === undefined ? {} : { guestAgent: running.guestAgent }),
   };

@@ -9,7 +9,7 @@ import { CodedError } from '../../contracts/failures.ts';
 import type { Identity, MigrationId, VmName } from '../../contracts/identity.ts';
 import type { OwnerProof } from '../../contracts/ledger-group.ts';
 import type {
-  HostView, LedgerEvent, MigrationEnd, SiteTenure, Verdict, VmEntry,
+  HostPoll, HostView, LedgerEvent, MigrationEnd, SiteTenure, Verdict, VmEntry,
 } from '../../contracts/ownership.ts';
 import type { RepositoryEntry } from '../../contracts/replication/repository.ts';
 import { DurableLog } from '../group/ledger-log/durable-log.ts';
@@ -20,6 +20,7 @@ import { ed25519Checks } from '../ownership/signing.ts';
 import type { LedgerState, LogLine, Moment } from '../ownership/state.ts';
 import { PendingState, isDurable } from '../ownership/state.ts';
 import type { DecisionLog, LogKeepers } from './decision-log.ts';
+import { HostPolls } from './host-polls.ts';
 import { ownerProof } from './owner-proof.ts';
 
 /** Proposals that share one sync; more than any real burst, and a bound on one record. */
@@ -77,6 +78,7 @@ export class LedgerCore {
   /** When each host last proposed anything, on the steady clock. */
   private readonly heardAtMs = new Map<string, number>();
   private readonly openedAtMs: number;
+  private readonly polls: HostPolls;
   private turning: Promise<void> | null = null;
   private closed = false;
 
@@ -86,6 +88,7 @@ export class LedgerCore {
     this.options = options;
     this.now = options.now ?? systemMoment;
     this.openedAtMs = this.now().steadyMs;
+    this.polls = new HostPolls(log.state);
   }
 
   /** Loads the log; every lease counts as renewed now. Throws `internal` on a damaged log. */
@@ -158,6 +161,7 @@ export class LedgerCore {
       this.refuseBatch(batch, writing, error as Error);
       return;
     }
+    for (const line of lines) this.polls.note(line);
     for (const { change } of lines) {
       if (change.vm === null) continue;
       this.tell(change.vm.entry.vm, visibleEntry(change.vm));
@@ -249,10 +253,15 @@ export class LedgerCore {
   listHosts(): readonly HostView[] {
     this.assertReadable();
     const { steadyMs } = this.now();
-    return this.state.activeHosts().map((entry) => {
+    return this.state.activeHosts().map(({ journal: _journal, ...entry }) => {
       const heardAtMs = this.heardAtMs.get(entry.facts.name) ?? this.openedAtMs;
       return { ...entry, silentForMs: Math.max(0, Math.round(steadyMs - heardAtMs)) };
     });
+  }
+  /** See contracts' `LedgerKeeping.pollHost`. */
+  pollHost(host: string, after: number | null): Promise<HostPoll | null> {
+    this.heardAtMs.set(host, this.now().steadyMs);
+    return this.polls.poll(host, after);
   }
   /** Null while it is open (also between commit and settle) or was never heard of. */
   migrationEnd(migration: MigrationId): MigrationEnd | null {

@@ -8,7 +8,7 @@ import type { Logger } from 'pino';
 import { z } from 'zod';
 import { CodedError } from '../../contracts/failures.ts';
 import type { FailureCode } from '../../contracts/failures.ts';
-import type { Identity, MigrationId, Role, VmName } from '../../contracts/identity.ts';
+import type { HostName, Identity, MigrationId, Role, VmName } from '../../contracts/identity.ts';
 import type { OwnerProof } from '../../contracts/ledger-group.ts';
 import type { VmEntry } from '../../contracts/ownership.ts';
 import { FrameDecoder, encodeFrame } from '../../lib/rpc/frames.ts';
@@ -22,6 +22,7 @@ import type { ClientMessage } from '../../lib/rpc/ledger-wire.ts';
 import type { RevocationList } from '../../lib/pki/revocation.ts';
 import type { LedgerCore } from './core.ts';
 import type { LogKeepers } from './decision-log.ts';
+import { entryFor, repositoriesFor } from './host-sight.ts';
 import type { SiteMigrations } from './site-migrations.ts';
 
 /** Requests of one connection in work; a move has two or three. */
@@ -145,7 +146,8 @@ export class LedgerPeer {
     if (message.op === 'propose') {
       const events = parseEvents(message.events);
       if ('problem' in events) throw new CodedError('input/invalid', events.problem);
-      const verdicts = await this.core.propose(events, this.identity);
+      const verdicts = (await this.core.propose(events, this.identity))
+        .map((verdict) => ({ ...verdict, entry: this.shown(verdict.entry) }));
       const isQuiesced = events.some(({ kind }) => kind === 'quiesced');
       return isQuiesced && this.site !== null ? this.site.attested(verdicts) : verdicts;
     }
@@ -159,10 +161,15 @@ export class LedgerPeer {
     }
     await this.core.confirm();
     switch (message.op) {
-      case 'read-vm': return [this.core.readVm(message.vm as VmName)];
-      case 'list-vms': return this.core.listVms();
+      case 'read-vm': return [this.shown(this.core.readVm(message.vm as VmName))];
+      case 'list-vms': return this.core.listVms().map((entry) => this.shown(entry));
       case 'list-hosts': return this.core.listHosts();
-      case 'list-repositories': return this.core.listRepositories();
+      case 'list-repositories': return this.identity.role === 'host'
+        ? repositoriesFor(this.identity.name, this.core.state) : this.core.listRepositories();
+      case 'poll-host': return this.pollHost(message.after);
+      case 'read-journal':
+        this.assertOperator(message.op);
+        return [this.core.state.host(message.host as HostName)?.journal ?? null];
       case 'migration-end': return [this.core.migrationEnd(message.migration as MigrationId)];
       case 'read-group': return [this.core.keepers?.view() ?? null];
       case 'change-members':
@@ -178,6 +185,17 @@ export class LedgerPeer {
         this.assertOperator(message.op);
         return [await this.proveOwner(message.vm as VmName)];
     }
+  }
+
+  private shown(entry: VmEntry | null): VmEntry | null {
+    return this.identity.role === 'host' ? entryFor(this.identity.name, entry) : entry;
+  }
+
+  private async pollHost(after: number | null): Promise<readonly unknown[]> {
+    const { role, name } = this.identity;
+    if (role !== 'host') throw new CodedError('ownership/role', `poll-host is not for ${role}`);
+    const answer = await this.core.pollHost(name, after);
+    return answer === null ? [] : [answer.index, ...answer.entries];
   }
 
   private async proveOwner(vm: VmName): Promise<OwnerProof | null> {
@@ -252,7 +270,7 @@ export class LedgerPeer {
   }
 
   private push(id: number, entry: VmEntry | null): void {
-    this.send({ version: wireVersion, id, items: [entry], more: true });
+    this.send({ version: wireVersion, id, items: [this.shown(entry)], more: true });
   }
 
   /** Packs items into as many frames as they need; the last one says that it is. */

@@ -8,6 +8,9 @@ import type { LedgerEvent } from '../../contracts/ownership.ts';
 import { decideCloud, isCloudEvent, refusedByCloud } from './cloud-events.ts';
 import type { Circumstances, Decision, VmCase } from './decision.ts';
 import { isElsewhere, isGone, refused } from './decision.ts';
+import {
+  decideApplied, decideDefer, decideReportHost, refusedWhilePending,
+} from './edge-events.ts';
 import { decideArrival, decideGiven, isOfArrival } from './cross-site-events.ts';
 import {
   decideConfigureHost, decideCordonHost, decideJoinHost, decideReadmitHost, decideRemoveHost,
@@ -40,6 +43,7 @@ export function decide(
   if (inCloud !== null) return inCloud;
   switch (event.kind) {
     case 'join-host': return decideJoinHost(view, event, circumstances);
+    case 'report-host': return decideReportHost(view, event, circumstances);
     case 'cordon-host': return decideCordonHost(view, event, circumstances);
     case 'configure-host': return decideConfigureHost(view, event, circumstances);
     case 'remove-host': return decideRemoveHost(view, event, circumstances);
@@ -71,9 +75,13 @@ function decideAboutVm(
   if (event.kind === 'given') return decideGiven(context(event));
   if (isElsewhere(record.entry) && isOfArrival(event)) return decideArrival(context(event));
   if (isGone(record.entry)) return refused(undefined, 'vm/unknown', event.vm);
+  const conflict = refusedWhilePending(context(event));
+  if (conflict !== null) return conflict;
   switch (event.kind) {
     case 'desire': return decideDesire(context(event));
     case 'protect': return decideProtect(context(event));
+    case 'defer': return decideDefer(context(event));
+    case 'applied': return decideApplied(context(event));
     case 'prepare': return decidePrepare(context(event));
     case 'quiesced':
     case 'ready': return decideTransferRecord(context(event));

@@ -12,6 +12,8 @@ import type {
 import {
   cloudMoveRequest, cloudResidence, cloudRunField,
 } from '../../contracts/cloud/ownership.ts';
+import { deferredCommands } from '../../contracts/edge/host.ts';
+import { journalReport } from '../../contracts/edge/journal.ts';
 import { siteEpochMax } from '../../contracts/epoch.ts';
 import { limits } from '../../contracts/limits.ts';
 import type { LedgerEvent } from '../../contracts/ownership.ts';
@@ -105,6 +107,16 @@ const ledgerEvent = z.discriminatedUnion('kind', [
   z.strictObject({ kind: z.literal('cloud-adopt'), vm, spec: vmSpec, cloud: cloudResidence }),
   z.strictObject({ kind: z.literal('cloud-release'), ...ofEpoch }),
   z.strictObject({ kind: z.literal('add-repository'), repository: repositoryEntry }),
+  z.strictObject({
+    kind: z.literal('defer'), vm, host, desired: z.enum(['running', 'stopped']),
+    command: z.enum(deferredCommands), graceMs: count.exactOptional(),
+    imageHost: host.exactOptional(),
+  }),
+  z.strictObject({
+    kind: z.literal('applied'), vm, index: count,
+    failure: z.strictObject({ code: z.string().max(64), detail: reason }).exactOptional(),
+  }),
+  z.strictObject({ kind: z.literal('report-host'), report: journalReport }),
   z.strictObject({
     kind: z.literal('join-host'), facts: hostFacts, publicKeyPem: z.string().max(2_048),
   }),

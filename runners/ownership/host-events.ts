@@ -1,4 +1,5 @@
 /** Rules of the ledger's list of hosts: join, cordon, configure, remove and readmit. */
+import { isEdge } from '../../contracts/edge/host.ts';
 import type { HostName } from '../../contracts/identity.ts';
 import { isHostName } from '../../contracts/identity.ts';
 import type { HostEntry, LedgerEvent, VmEntry } from '../../contracts/ownership.ts';
@@ -49,6 +50,11 @@ export function decideJoinHost(
   const same = old !== undefined && old.publicKeyPem === publicKeyPem
     && canonicalJson(old.facts) === canonicalJson(facts);
   if (same) return withSettings(repeated(view, undefined), old);
+  // An edge host is trusted with less, so it cannot shed that status by itself.
+  if (old?.cordoned === false && isEdge(old.facts) && !isEdge(facts)) {
+    return refused(undefined, 'ownership/refused', `${facts.name} is an edge host; to make it a `
+      + `core host, run \`novacron host cordon ${facts.name}\` first`);
+  }
   if (old === undefined && view.hostCount >= ledgerBounds.hostCountMax) {
     const { hostCountMax } = ledgerBounds;
     return refused(undefined, 'ownership/refused', `${hostCountMax} hosts have joined`);
@@ -57,6 +63,7 @@ export function decideJoinHost(
   const host: HostEntry = {
     version: 1, facts, publicKeyPem, cordoned: old?.cordoned ?? false,
     ...(settings && { settings }),
+    ...(old?.journal === undefined ? {} : { journal: old.journal }),
     joinedAtMs: old?.joinedAtMs ?? now.wallMs, changedAtMs: now.wallMs,
   };
   return withSettings(decided(view, undefined, { host }), host);

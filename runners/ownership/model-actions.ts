@@ -185,6 +185,8 @@ export const actionsOfEvent: Readonly<Record<string, readonly ModelAction[]>> = 
   'delete': ['Delete'],
   'desire': ['Stutter'],
   'protect': ['Stutter'],
+  'defer': ['Stutter'],
+  'applied': ['Stutter', 'Delete'],
   'share': ['Stutter'],
   'given': ['Learn'],
   'prepare': ['Prepare', 'Learn'],

@@ -333,6 +333,8 @@ function backendOf(on: Scene): Backend {
       takeBackup: async () => backupIn(on),
       publishRevocations: async () => false,
       newerRevocations: async () => null,
+      pollHost: async () => null,
+      readJournal: async () => null,
       transferLead: async (to) => {
         on.leadsWanted.push(to);
         if (on.leadFails !== null) throw on.leadFails;

@@ -128,7 +128,7 @@ test('sites, volume servers and the front of Temporal refuse stolen certificates
   const isHeardByGate = (): Promise<boolean> => isOf(askVolumeGate(
     { wish: 'look', vm, volume, epoch: 0 }, { material: asHost.tls, revoked: asHost.revoked }));
   const openFront = () => connectTls({ host: address, port: frontPort, protocol: 'h2',
-    material: asHost.tls, revoked: asHost.revoked, expected: [{ role: 'temporal' }] });
+    material: asControl.tls, revoked: asControl.revoked, expected: [{ role: 'temporal' }] });
   const isHeardByFront = async (): Promise<boolean> => {
     const socket = await openFront();
     return isEchoed(socket).finally(() => socket.destroy());

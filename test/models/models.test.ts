@@ -26,6 +26,7 @@ const sound = [
   { module: 'VmRecovery', config: 'recovery', statesMin: 1_100_000 },
   { module: 'VmRecovery', config: 'recovery_local', statesMin: 160_000 },
   { module: 'VmRecovery', config: 'recovery_witness', statesMin: 100_000 },
+  { module: 'VmAutonomy', config: 'autonomy', statesMin: 10_000 },
   { module: 'VmShared', config: 'shared', statesMin: 200_000 },
 ] as const;
 
@@ -44,6 +45,12 @@ const mistaken = [
   { module: 'VmCloud', config: 'cloud_m_abort', finds: 'NoLostWrite' },
   { module: 'VmCloud', config: 'cloud_m_isolation', finds: 'NoLostWrite' },
   { module: 'VmCloud', config: 'cloud_m_keep', finds: 'NoLostWrite' },
+  { module: 'VmAutonomy', config: 'autonomy_m_power', finds: 'OneRunning' },
+  { module: 'VmAutonomy', config: 'autonomy_m_note', finds: 'OneRunning' },
+  { module: 'VmAutonomy', config: 'autonomy_m_stop', finds: 'OneRunning' },
+  { module: 'VmAutonomy', config: 'autonomy_m_files', finds: 'OneRunning' },
+  { module: 'VmAutonomy', config: 'autonomy_m_stale', finds: 'OneRunning' },
+  { module: 'VmAutonomy', config: 'autonomy_boots', finds: 'OnlyRecordedBoots' },
   { module: 'VmLedger', config: 'm1', finds: 'OneRunning' },
   { module: 'VmLedger', config: 'm2', finds: 'OneRunning' },
   { module: 'VmLedger', config: 'm3', finds: 'NoTimeTravel' },

@@ -9,6 +9,7 @@ import { Compensations } from '../compensation.ts';
 import { patches } from '../patches.ts';
 import { runPublic } from '../public-workflow.ts';
 import { controlSteps, creationSteps, hostSteps } from '../step-options.ts';
+import { runOnEdge } from './edge-command.ts';
 import { LifecycleRun } from './lifecycle-run.ts';
 import { resolveSpec } from './resolve-spec.ts';
 
@@ -24,12 +25,20 @@ async function create(input: CreateVmInput): Promise<LifecycleOutcome> {
   const run = new LifecycleRun(vm, 'create');
   return run.outcomeOf(async () => {
     run.enter('record', input.host ?? null);
-    const { spec, host, isRepeat } = patched(patches.resolvesSpec) ? await resolveSpec(input)
+    const { spec, host, isRepeat, ...images } = patched(patches.resolvesSpec)
+      ? await resolveSpec(input)
       : { spec: input.spec as VmSpec, host: input.host as HostName, isRepeat: false };
     // A repeated request that fails must not delete the VM that the first one created.
     const undo = isRepeat ? new Compensations() : run.undo;
-    const { epoch } = await controlSteps.createEntry(
+    const { epoch, edge, desired } = await controlSteps.createEntry(
       { spec, host, ...(recovery === undefined ? {} : { recovery }) });
+    if (edge) {
+      undo.push('delete', async () => {
+        await runOnEdge({ vm, host, command: 'delete', desired: 'stopped' });
+      });
+      return runOnEdge(
+        { vm, host, command: 'create', desired: input.start ? 'running' : desired, ...images });
+    }
     const step = { version: 1, vm, epoch } as const;
     // The files may go only after the ledger entry; compensations run in reverse order.
     undo.push('destroyVmFiles', () => hostSteps(host).destroyVmFiles(step));

@@ -1,10 +1,12 @@
 /** Deletes a VM: stops it, then removes its ledger entry, then its files. */
 import { setWorkflowOptions } from '@temporalio/workflow';
+import { CodedError } from '../../contracts/failures.ts';
 import { lifecycleRunEnd } from '../../contracts/run-end.ts';
-import type { LifecycleOutcome, VmInput } from '../../contracts/vm-lifecycle.ts';
+import type { DeleteVmInput, LifecycleOutcome } from '../../contracts/vm-lifecycle.ts';
 import { parseDeleteVmInput } from '../../contracts/workflow-input.ts';
 import { runPublic } from '../public-workflow.ts';
 import { controlSteps, hostSteps } from '../step-options.ts';
+import { runOnEdge } from './edge-command.ts';
 import { LifecycleRun } from './lifecycle-run.ts';
 
 /**
@@ -16,18 +18,26 @@ export function deleteVm(raw: unknown): Promise<LifecycleOutcome> {
 }
 setWorkflowOptions({ versioningBehavior: 'AUTO_UPGRADE' }, deleteVm);
 
-async function remove({ vm }: VmInput): Promise<LifecycleOutcome> {
+async function remove({ vm, destroyed = false }: DeleteVmInput): Promise<LifecycleOutcome> {
   const run = new LifecycleRun(vm, 'delete');
   return run.outcomeOf(async () => {
-    run.enter('record', (await controlSteps.locate({ vm })).host);
+    const { host: owner, edge } = await controlSteps.locate({ vm });
+    run.enter('record', owner);
+    if (destroyed && edge?.isAbsent !== true) {
+      throw new CodedError('input/invalid',
+        `${owner} is not an absent edge host; delete ${vm} without declaring it destroyed`);
+    }
+    if (edge && !destroyed) {
+      return runOnEdge({ vm, host: owner, command: 'delete', desired: 'stopped' });
+    }
     // The VM may have migrated since it was located.
     const { host, epoch } = await controlSteps.desire({ vm, desired: 'stopped' });
     const step = { version: 1, vm, epoch } as const;
     run.enter('stop', host);
-    await hostSteps(host).stopVm({ ...step, graceMs: 0 });
+    if (!destroyed) await hostSteps(host).stopVm({ ...step, graceMs: 0 });
     run.enter('delete');
     await controlSteps.deleteEntry({ vm, epoch });
-    await hostSteps(host).destroyVmFiles(step);
+    if (!destroyed) await hostSteps(host).destroyVmFiles(step);
     return { host, runState: 'absent', epoch: 0, incarnation: null };
   });
 }

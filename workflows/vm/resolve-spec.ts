@@ -2,11 +2,11 @@
 import { CodedError } from '../../contracts/failures.ts';
 import type { HostName } from '../../contracts/identity.ts';
 import { completeSpec } from '../../contracts/input/vm-defaults.ts';
-import type { ImageFacts } from '../../contracts/input/vm-defaults.ts';
+import type { HostDefaults, ImageFacts } from '../../contracts/input/vm-defaults.ts';
 import { parseVmRequest } from '../../contracts/input/vm-request.ts';
 import type { VmRequest } from '../../contracts/input/vm-request.ts';
 import type { VmSpec } from '../../contracts/runner.ts';
-import type { CreateVmInput } from '../../contracts/vm-lifecycle.ts';
+import type { CreateVmInput, NewVmPlan } from '../../contracts/vm-lifecycle.ts';
 import { failureOf } from '../failure-of.ts';
 import { controlSteps, hostSteps } from '../step-options.ts';
 
@@ -15,6 +15,8 @@ export interface ResolvedVm {
   readonly host: HostName;
   /** The VM existed before this request. */
   readonly isRepeat: boolean;
+  /** The core host from which an edge host fetches the images that it lacks. */
+  readonly imageHost?: HostName;
 }
 
 /** With `isSearch`, inspects every image, to learn whether this host has them all. */
@@ -29,11 +31,37 @@ async function inspectImages(
   return images;
 }
 
+/** An edge host may lack the images, or be away: then a core host that has them describes them. */
+async function resolveForEdge(
+  request: VmRequest, defaults: HostDefaults,
+  { isAbsent, imageHosts }: NonNullable<Extract<NewVmPlan, { kind: 'new' }>['edge']>,
+): Promise<ResolvedVm> {
+  const { host } = defaults;
+  const refusals = isAbsent ? [`${host} is absent`] : [];
+  for (const source of isAbsent ? imageHosts : [host, ...imageHosts]) {
+    try {
+      const spec = completeSpec(request, defaults, await inspectImages(request, source, true));
+      const imageHost = source === host ? imageHosts[0] : source;
+      return { spec, host, isRepeat: false, ...(imageHost && { imageHost }) };
+    } catch (error) {
+      const { code, detail } = failureOf(error);
+      if (code !== 'vm/image-refused' && code !== 'host/unreachable') throw error;
+      refusals.push(`on ${source}, ${detail}`);
+    }
+  }
+  if (isAbsent && request.disks.every(({ sourceImage, format, sizeBytes }) =>
+    sourceImage === null || (format !== undefined && sizeBytes !== undefined))) {
+    return { spec: completeSpec(request, defaults, []), host, isRepeat: false };
+  }
+  throw new CodedError('vm/image-refused', refusals.join('; '));
+}
+
 /** Without a named host, takes the first fitting one that has the source images. */
 export async function resolveSpec({ spec, host }: CreateVmInput): Promise<ResolvedVm> {
   const request = parseVmRequest(spec, 'spec');
   const plan = await controlSteps.planNewVm({ request, host: host ?? null });
   if (plan.kind === 'repeat') return { spec: plan.spec, host: plan.host, isRepeat: true };
+  if (plan.edge && plan.hosts[0]) return resolveForEdge(request, plan.hosts[0], plan.edge);
   const refusals: string[] = [];
   for (const defaults of plan.hosts) {
     try {

@@ -5,6 +5,7 @@ import type { LifecycleOutcome, StopVmInput } from '../../contracts/vm-lifecycle
 import { parseStopVmInput } from '../../contracts/workflow-input.ts';
 import { runPublic } from '../public-workflow.ts';
 import { controlSteps, stopSteps } from '../step-options.ts';
+import { runOnEdge } from './edge-command.ts';
 import { LifecycleRun } from './lifecycle-run.ts';
 
 /**
@@ -19,7 +20,9 @@ setWorkflowOptions({ versioningBehavior: 'AUTO_UPGRADE' }, stopVm);
 async function stop({ vm, graceMs }: StopVmInput): Promise<LifecycleOutcome> {
   const run = new LifecycleRun(vm, 'stop');
   return run.outcomeOf(async () => {
-    run.enter('record', (await controlSteps.locate({ vm })).host);
+    const { host: owner, edge } = await controlSteps.locate({ vm });
+    run.enter('record', owner);
+    if (edge) return runOnEdge({ vm, host: owner, command: 'stop', desired: 'stopped', graceMs });
     // The VM may have migrated since it was located.
     const { host, epoch } = await controlSteps.desire({ vm, desired: 'stopped' });
     run.enter('stop', host);

@@ -58,8 +58,13 @@ export const reveal = (folder: string): Promise<string> => runCommand(['umount',
 /** Cuts the power of a host. */
 export async function powerOff(lab: Lab, host: LabHost): Promise<void> {
   await setPorts(lab, portsOf(host), 'down');
-  await killEverything(host.namespace);
+  await loseVolatileState(lab, host);
   await hide(hostStateDirectory(lab, host));
+}
+
+/** Ends a host's processes, and removes what it keeps in memory. */
+export async function loseVolatileState(lab: Lab, host: LabHost): Promise<void> {
+  await killEverything(host.namespace);
   const memory = join(lab.directories.memory, host.name);
   if (existsSync(memory)) {
     for (const name of readdirSync(memory)) rmSync(join(memory, name), { recursive: true });

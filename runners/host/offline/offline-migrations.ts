@@ -10,6 +10,7 @@ import type { MigrationPolicy, StepInput } from '../../../contracts/migration.ts
 import type { OfflineStats, StoppedVm } from '../../../contracts/migration/offline.ts';
 import { sharedDisks } from '../../../contracts/runner.ts';
 import { formatBytes } from '../../../contracts/units.ts';
+import { withdrawPermit } from '../../edge/boot-permit.ts';
 import { keepInstalledFirmware, usesUefi } from '../../hypervisor/boot-files.ts';
 import type { HostContext } from '../host-context.ts';
 import { volumeObstacles } from '../incoming/observe-target.ts';
@@ -68,6 +69,7 @@ export class OfflineMigrations {
       }
       const [spec, { uid }] = await Promise.all([hypervisor.spec(vm), hypervisor.identity(vm)]);
       const paths = hypervisor.paths(vm);
+      await withdrawPermit(paths);
       if (usesUefi(spec.boot)) {
         await keepInstalledFirmware({ ...config, host, logger: log }, { paths, uid });
       }

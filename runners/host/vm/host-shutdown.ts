@@ -51,7 +51,7 @@ export class HostShutdown {
   }
 
   /** Whether the VM's last run ended by a host shutdown, rather than by the guest's own wish. */
-  async hasEnded({ vm, startedBy }: VmEntry): Promise<boolean> {
+  async hasEnded({ vm, startedBy }: Pick<VmEntry, 'vm' | 'startedBy'>): Promise<boolean> {
     return startedBy !== null
       && (await readChecked(this.#recordPath(vm), record))?.incarnation === startedBy;
   }

@@ -36,11 +36,13 @@ export function stoppedStep({ entry, host, exit, endedHere, ranHere }: StoppedVm
   const isWanted = entry.owner === host && isDecided
     && entry.desired === 'running' && entry.lastStarted > 0;
   if (!isWanted) return 'leave';
-  const isByGuest = exit?.code === 0 && exit.toldBySignal === undefined;
-  const isOnPurpose = endedHere || isByGuest;
+  const isOnPurpose = endedHere || isGuestPowerOff(exit);
   if (!isOnPurpose) return 'start';
   return ranHere || entry.phase === 'unsettled' ? 'record' : 'leave';
 }
+
+export const isGuestPowerOff = (exit: VmmExit | null): boolean =>
+  exit?.code === 0 && exit.toldBySignal === undefined;
 
 /** Describes a VMM's exit for the ledger's record. */
 export function exitText(exit: VmmExit | null): string {

@@ -11,6 +11,7 @@ import {
 import type { VmEntry } from '../../../contracts/ownership.ts';
 import type { VmRunState } from '../../../contracts/runner.ts';
 import type { CreatedFiles, LifecycleHostActivities } from '../../../contracts/vm-lifecycle.ts';
+import { withdrawPermit } from '../../edge/boot-permit.ts';
 import type { Heir } from '../../hypervisor/hypervisor.ts';
 import type { VmIdentity } from '../../hypervisor/vm-directory.ts';
 import type { VmMonitor } from '../../hypervisor/vm-monitor.ts';
@@ -215,6 +216,7 @@ export class VmOperations {
     const { creations } = this;
     if (creations.has(step.vm) && await this.#context.hypervisor.vmmPid(step.vm) === null) return;
     return this.#turns.take(step.vm, async () => {
+      await withdrawPermit(this.#context.hypervisor.paths(step.vm));
       await this.#context.hypervisor.stopVm({ vm: step.vm, graceMs: step.graceMs });
       await (await this.#context.gatesOf(step.vm)).closeNics();
     });

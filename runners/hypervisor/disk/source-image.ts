@@ -28,11 +28,8 @@ export interface CopyControl {
 export const imageRefused = (path: string, why: string): CodedError =>
   new CodedError('vm/image-refused', `${path}: ${why}`);
 
-/** Opens an allowed file of at most `bytesMax` for `use`. Failure: vm/image-refused. */
-export async function withSource<T>(
-  { sourcePath, bytesMax }: NamedSource, imageDirectories: readonly string[],
-  use: (handle: FileHandle) => Promise<T>,
-): Promise<T> {
+/** Returns the resolved path if it is below an image directory. Failure: vm/image-refused. */
+export function requireImagePath(sourcePath: string, imageDirectories: readonly string[]): string {
   const path = resolve(sourcePath);
   if (!imageDirectories.some((root) => path.startsWith(`${root.replace(/\/+$/, '')}/`))) {
     throw imageRefused(sourcePath, 'there is no such file in the image directories of this host '
@@ -40,6 +37,15 @@ export async function withSource<T>(
       + 'image directories, move it there, or add its folder to "imageDirectories" in the host\'s '
       + 'configuration');
   }
+  return path;
+}
+
+/** Opens an allowed file of at most `bytesMax` for `use`. Failure: vm/image-refused. */
+export async function withSource<T>(
+  { sourcePath, bytesMax }: NamedSource, imageDirectories: readonly string[],
+  use: (handle: FileHandle) => Promise<T>,
+): Promise<T> {
+  const path = requireImagePath(sourcePath, imageDirectories);
   const handle = await open(path, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK)
     .catch((error: NodeJS.ErrnoException) => {
       throw imageRefused(sourcePath, error.code === 'ENOENT' ? 'there is no such file on this host'

@@ -1,0 +1,24 @@
+/** What the ledger keeps from a host, so that a stolen one reveals little about the others. */
+import { isEdge } from '../../contracts/edge/host.ts';
+import type { HostName } from '../../contracts/identity.ts';
+import type { VmEntry } from '../../contracts/ownership.ts';
+import type { RepositoryEntry } from '../../contracts/replication/repository.ts';
+import type { LedgerState } from '../ownership/state.ts';
+
+/** Removes the cloud-init data, which often holds secrets, of a VM that is not this host's. */
+export function entryFor(host: string, entry: VmEntry | null): VmEntry | null {
+  if (entry?.spec.boot.kind !== 'disk') return entry;
+  const { owner, target, previous, spec } = entry;
+  return [owner, target, previous].includes(host as HostName) ? entry
+    : { ...entry, spec: { ...spec, boot: { ...entry.spec.boot, cloudInitUserData: null } } };
+}
+
+/** An edge host gets the keys of only those repositories that protect its own VMs. */
+export function repositoriesFor(host: string, state: LedgerState): readonly RepositoryEntry[] {
+  const facts = state.host(host as HostName)?.facts;
+  if (facts === undefined) return [];
+  if (!isEdge(facts)) return state.allRepositories();
+  const used = new Set(state.allVms().map(({ entry }) =>
+    entry.owner === host && entry.protection?.repository));
+  return state.allRepositories().filter(({ name }) => used.has(name));
+}
