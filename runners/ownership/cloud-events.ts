@@ -11,6 +11,7 @@ import {
   changedRecord, decided, firstRecord, leaseFrom, nextEpoch, refused, refusedHost, refusedName,
   repeated, visibleEntry, wrongEpoch, wrongRole,
 } from './decision.ts';
+import { refusedWhilePending } from './edge-events.ts';
 import { canonicalJson } from './signing.ts';
 import { firstEpochAfter } from './site-events.ts';
 import type { LedgerView } from './state.ts';
@@ -52,7 +53,9 @@ export function decideCloud(
     return refused(record, 'vm/unknown', event.vm);
   }
   const context = { ...circumstances, view, record };
-  if (event.kind === 'cloud-open') return decideOpen({ ...context, event });
+  if (event.kind === 'cloud-open') {
+    return refusedWhilePending({ ...context, event }) ?? decideOpen({ ...context, event });
+  }
   if (event.kind === 'cloud-release') return decideRelease({ ...context, event });
   return decideStep({ ...context, event });
 }

@@ -19,7 +19,8 @@ export function refusedWhilePending({ event, record, proposer }: VmCase): Decisi
   // A guest that shut down while its host was away must not cancel a later start.
   const isStale = event.kind === 'desire' && proposer.role === 'host'
     && pending.failure === undefined;
-  return undoesDelete || isStale || event.kind === 'prepare' ? refused(record, 'ownership/refused',
+  const movesVm = event.kind === 'prepare' || event.kind === 'cloud-open';
+  return undoesDelete || isStale || movesVm ? refused(record, 'ownership/refused',
     `${vm} has a pending ${pending.command} on ${owner}; see \`novacron edge show ${owner}\``)
     : null;
 }

@@ -87,7 +87,7 @@ export function refusedByRepository(view: LedgerView, event: LedgerEvent): Decis
   }
   const revives = event.kind === 'prepare' || event.kind === 'cloud-open'
     || (event.kind === 'protect' && event.protection !== null)
-    || (event.kind === 'desire' && event.desired === 'running');
+    || ('desired' in event && event.desired === 'running');
   return ceded === undefined || !revives ? null : refused(record, 'ownership/refused',
     `${vm} was ${ceded}; \`novacron recover PLAN\` brings it back`);
 }
