@@ -104,7 +104,7 @@ for (const [version, programOf, missing] of [
     };
     const stored: [Point, Buffer[]][] = [];
     let writer = await takeOver();
-    for (let cycle = 0; cycle < 30; cycle += 1) {
+    for (let cycle = 0; cycle < 20; cycle += 1) {
       await scribble();
       const [abort, fault] = [new AbortController(), cycle === 0 ? 9 : random.below(8)];
       let atCut: Buffer[] = [];

@@ -1,5 +1,5 @@
 /** Replication goes on through crashes, outages and moves, and never copies a disk again. */
-import { renameSync, rmSync, writeFileSync } from 'node:fs';
+import { renameSync } from 'node:fs';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import type { Point } from '../../contracts/replication/repository.ts';
 import { mib } from '../../contracts/units.ts';
@@ -73,7 +73,6 @@ describeInLab('replication', () => {
 
   it('says that and why the RPO is missed while the store is away, and catches up', async () => {
     renameSync(site.directory, `${site.directory}.away`);
-    writeFileSync(site.directory, '');
     try {
       const written = async () =>
         Number((await db.outside.witness({ op: 'status' }))['diskBytesWritten']);
@@ -88,7 +87,6 @@ describeInLab('replication', () => {
       ])).toMatch(/^novacron_replication_rpo_missed\{vm="db".*\} 1$/m);
       expect(await written()).toBeGreaterThan(before);
     } finally {
-      rmSync(site.directory);
       renameSync(`${site.directory}.away`, site.directory);
     }
     await site.untilNextPoint(db.vm);

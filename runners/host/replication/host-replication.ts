@@ -194,7 +194,10 @@ export class HostReplication implements DiskWatcher {
     const { hypervisor } = this.#options;
     const replicator = this.#of(vm);
     return replicator.suspended(async () => {
-      const clean = await readCleanStop(hypervisor.paths(vm), await hypervisor.spec(vm));
+      const spec = await hypervisor.spec(vm);
+      // Nothing shows whether a shared volume has been written since.
+      const clean = sharedDisks(spec).length > 0
+        ? null : await readCleanStop(hypervisor.paths(vm), spec);
       const monitor = await launch();
       await Promise.all([forgetCleanStop(hypervisor.paths(vm)), replicator.freeze.forget()]);
       const isWanted = replicator.entry === null || replicator.entry.protection !== undefined;

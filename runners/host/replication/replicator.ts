@@ -81,6 +81,7 @@ export class Replicator {
   #awaitedMark: string | null = null;
   #dueAtMs = 0;
   #nextBeatAtMs = 0;
+  #nextThawAtMs = 0;
   #failureCount = 0;
   #failure: FailureReport | null = null;
   #newest: TakenPoint | null = null;
@@ -149,8 +150,11 @@ export class Replicator {
   tick(): void {
     const nowMs = Date.now();
     if (this.isSuspended || this.#isAtRest) return;
+    if (nowMs >= this.#nextThawAtMs && !this.#turns.isBusy(this.#vm)) {
+      this.#nextThawAtMs = nowMs + retryMs.max;
+      if (this.freeze.mayBeFrozen) void this.#turns.take(this.#vm, () => this.freeze.thaw());
+    }
     if (this.#turns.isBusy(this.#vm) || nowMs < this.#dueAtMs) return this.#beat(nowMs);
-    if (this.freeze.mayBeFrozen) void this.#turns.take(this.#vm, () => this.freeze.thaw());
     this.#dueAtMs = nowMs + retryMs.max;
     if ((!this.isActive && !this.#hasLeft) || this.#failure?.code === 'replication/sealed') return;
     this.attempt({ isExplicit: false }).catch(() => undefined);
@@ -257,7 +261,9 @@ export class Replicator {
     const { hypervisor } = this.#parts;
     const paths = hypervisor.paths(this.#vm);
     const [spec, identity] = [await hypervisor.spec(this.#vm), await hypervisor.identity(this.#vm)];
-    const clean = await readCleanStop(paths, spec);
+    // A shared volume changes without a trace here when another host runs the VM.
+    const clean = sharedDisks(spec).length > 0 && !isLastStarted(identity, entry)
+      ? null : await readCleanStop(paths, spec);
     if (!isExplicit) {
       if (clean?.isIntact === true && clean.point.branch === entry.protection.branch) {
         this.#stored(clean.point);
