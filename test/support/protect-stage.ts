@@ -5,11 +5,11 @@ import { expect } from 'vitest';
 import { readReplication } from '../../client/replication/protection.ts';
 import type { VmName } from '../../contracts/identity.ts';
 import type { ReplicationStatus } from '../../contracts/replication/protection.ts';
-import type { Point, PointId } from '../../contracts/replication/repository.ts';
+import { defaultRetention, type Point, type PointId } from '../../contracts/replication/repository.ts';
 import { runCommand } from '../../lab/command.ts';
 import { hostStateDirectory } from '../../lab/compose.ts';
 import type { LabHost } from '../../lab/network/plan.ts';
-import { openRepository } from '../../lib/repository/registry.ts';
+import { encryptSecrets, openRepository } from '../../lib/repository/registry.ts';
 import type { Repository } from '../../lib/repository/repository.ts';
 import { diskPath, vmPaths, type VmPaths } from '../../runners/hypervisor/vm-directory.ts';
 import { until, type MoveStage, type StageGuest } from './move-stage.ts';
@@ -26,11 +26,16 @@ export class ProtectStage {
     this.directory = join(stage.lab.directories.data, 'repository');
   }
 
-  /** Adds the repository as an operator does. */
+  /** Adds the repository. */
   static async on(stage: MoveStage): Promise<ProtectStage> {
     const made = new ProtectStage(stage);
-    const keyFile = join(stage.lab.directories.data, 'repository.key');
-    await made.run('repository', 'add', repositoryName, made.directory, '--key-file', keyFile);
+    const secrets = { key: randomBytes(32).toString('hex'), credentials: {} };
+    expect(await stage.ledger.propose([{ kind: 'add-repository', repository: {
+      name: repositoryName, url: `file://${made.directory}`, endpoint: null, region: null,
+      retention: [...defaultRetention],
+      secrets: encryptSecrets(secrets, stage.services.payloadKeysPath),
+    } }])).toMatchObject([{ accepted: true }]);
+    await (await made.repository()).check({ create: true });
     return made;
   }
 

@@ -435,18 +435,24 @@ export class Replicator {
     if (this.#holds.delete('switchover')) this.wake();
   }
 
+  get #state(): ReplicationStatus['state'] {
+    if (this.#failure !== null) {
+      return this.#failure.code === 'replication/sealed' ? 'sealed' : 'failing';
+    }
+    if (this.#isAtRest) return 'stopped';
+    if (this.#session === null) return 'starting';
+    return this.#newest === null && this.#busySinceMs !== null ? 'copying' : 'replicating';
+  }
+
   /** Null unless `isActive`. */
   async status(): Promise<ReplicationStatus | null> {
     const pass = await this.#session?.open.progress().catch(() => null) ?? null;
     const protection = this.#entry?.protection;
     if (protection === undefined || !this.isActive) return null;
-    const failure = this.#failure;
-    const state = failure?.code === 'replication/sealed' ? 'sealed'
-      : pass?.state ?? (failure !== null ? 'failing' : this.#isAtRest ? 'stopped'
-        : this.#session === null || this.#newest === null ? 'starting' : 'replicating');
     return judge({
       vm: this.#vm, host: this.#parts.host, repository: protection.repository,
-      rpoMs: protection.rpoMs, state, failure, newestPoint: this.#newest,
+      rpoMs: protection.rpoMs, state: pass?.state ?? this.#state, failure: this.#failure,
+      newestPoint: this.#newest,
       progress: pass && { bytesDone: pass.bytesDone, bytesTotal: pass.bytesTotal },
       freezeProblem: this.freeze.problem, equalAtMs: this.#equalAtMs, beganAtMs: this.#beganAtMs,
       busySinceMs: this.#busySinceMs,
