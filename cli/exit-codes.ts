@@ -40,7 +40,8 @@ const notAllowedCodes: readonly FailureCode[] = ['link/refused', 'ownership/role
   'certificate/revoked', 'temporal/refused'];
 const refusedFamilies = ['preflight', 'vm', 'host', 'site', 'migration', 'evacuation', 'schedule'];
 const refusedCodes: readonly FailureCode[] = ['ownership/refused', 'ownership/outdated',
-  'recovery/unconfirmed', 'recovery/unfenced', 'recovery/alive', 'recovery/claimed'];
+  'recovery/unconfirmed', 'recovery/unfenced', 'recovery/alive', 'recovery/claimed',
+  'repository/unknown', 'repository/refused', 'repository/key', 'repository/no-point'];
 /** Codes in those families that mean a step failed after it had started. */
 const failedCodes: readonly FailureCode[] = ['vm/start-failed', 'vm/stopped-itself',
   'migration/deadline', 'migration/not-converging', 'migration/digest', 'migration/torn',

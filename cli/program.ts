@@ -21,6 +21,7 @@ import { addMigrationCommands } from './commands/migration.ts';
 import { addOwnerCommand } from './commands/owner.ts';
 import { addRebalanceCommand } from './commands/rebalance.ts';
 import { addProtectCommands } from './commands/replication/protect.ts';
+import { addRepositoryCommands } from './commands/replication/repository.ts';
 import { addScheduleCommands } from './commands/schedule.ts';
 import { addSiteCommands } from './commands/site.ts';
 import { addStatusCommand } from './commands/status.ts';
@@ -89,6 +90,7 @@ function buildTree({ world, run, backend }: { world: World; run: Run; backend: B
   addEvacuationCommands(program, context);
   addScheduleCommands(program, context);
   addProtectCommands(program, context);
+  addRepositoryCommands(program, context);
   addFailoverCommand(program, context);
   addOwnerCommand(program, context);
   addRebalanceCommand(program, context);

@@ -60,6 +60,13 @@ export const readDurationMs = (
   },
 ): number => parsedOption(option, () => parseDurationMs(text, bareUnit));
 
+/** A duration in the largest unit that divides it, such as "90min". */
+export function intervalText(ms: number): string {
+  const units = [['d', 86_400_000], ['h', 3_600_000], ['min', 60_000], ['s', 1_000]] as const;
+  const [unit, size] = units.find(([, size]) => ms % size === 0) ?? ['ms', 1];
+  return `${ms / size}${unit}`;
+}
+
 /** Parses a rate such as "100MB/s", "1Gbit" or "none" into bytes per second. */
 export const readBandwidth = (text: string): number =>
   parsedOption('bandwidth', () => parseRate(text));

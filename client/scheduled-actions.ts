@@ -6,6 +6,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { defaultEvacuationPolicy, evacuateHostType } from '../contracts/evacuation.ts';
 import { defaultPolicy, migrateVmType } from '../contracts/migration.ts';
 import { backupVmType } from '../contracts/replication/protection.ts';
+import { maintainRepositoryType } from '../contracts/replication/maintenance.ts';
 import type { OptionName } from './context.ts';
 import { evacuationPolicyOf } from './evacuations.ts';
 import type { EvacuateOptions } from './evacuations.ts';
@@ -15,6 +16,8 @@ import { readHostName, readVmName, refuseUnknownOptions } from './parse.ts';
 
 /** The options of each action. Every firing is a new request, so there is no `request`. */
 export interface ScheduledOptions {
+  /** The subject is a repository. */
+  readonly maintain: object;
   readonly migrate: Omit<MigrateOptions, 'request'>;
   readonly evacuate: Omit<EvacuateOptions, 'request'>;
   readonly backup: object;
@@ -28,6 +31,7 @@ interface Action<Options> {
   /** Returns the workflow's short input, and the names in it that must exist in the ledger. */
   readonly prepare: (subject: string, options: Options, optionName: OptionName) => {
     readonly input: ShortInput; readonly vms: readonly string[]; readonly hosts: readonly string[];
+    readonly repositories?: readonly string[];
   };
   /** One line about an input, which another tool may have written. */
   readonly summary: (input: ShortInput) => string;
@@ -41,6 +45,14 @@ function changes(key: string, values: object, defaults: object): ShortInput {
 }
 
 export const scheduledActions: { readonly [A in ScheduledAction]: Action<ScheduledOptions[A]> } = {
+  maintain: {
+    workflowType: maintainRepositoryType,
+    prepare: (repository, options) => {
+      refuseUnknownOptions(options, []);
+      return { input: { repository }, vms: [], hosts: [], repositories: [repository] };
+    },
+    summary: ({ repository }) => `maintain ${repository}`,
+  },
   migrate: {
     workflowType: migrateVmType,
     prepare: (subject, options, optionName) => {

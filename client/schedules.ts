@@ -1,6 +1,7 @@
 /** Recurring migrations and evacuations. Temporal stores and fires them (temporal/schedules.ts). */
 import { CodedError } from '../contracts/failures.ts';
 import type { FailureReport } from '../contracts/failures.ts';
+import { findRepository } from '../lib/repository/registry.ts';
 import type { ClientContext, OptionName } from './context.ts';
 import { abortably, pollProgress } from './follow.ts';
 import type { WaitOptions } from './follow.ts';
@@ -144,8 +145,11 @@ function readWhen(
 
 /** Refuses a mistyped name now instead of at the first firing. */
 async function checkNames(
-  context: ClientContext, { vms, hosts }: Readonly<Record<'vms' | 'hosts', readonly string[]>>,
+  context: ClientContext,
+  { vms, hosts, repositories = [] }: Readonly<Record<'vms' | 'hosts', readonly string[]>>
+    & { readonly repositories?: readonly string[] },
 ): Promise<void> {
+  for (const name of repositories) await findRepository(await context.backend.ledger(), name);
   for (const vm of vms) await readEntry(context, vm);
   const known = await (await context.backend.ledger()).listHosts();
   const unknown = hosts.find((host) => !known.some(({ facts }) => facts.name === host));

@@ -25,6 +25,8 @@ import { pathModes } from './migration/path-mode.ts';
 import type { PlanMigrationInput } from './migration/plan.ts';
 import { transports } from './migration/transport.ts';
 import { defaultVerification, verificationModes } from './migration/verification.ts';
+import type { MaintainRepositoryInput } from './replication/maintenance.ts';
+import { repositoryName } from './replication/repository.ts';
 import type { FailbackSiteInput } from './sites/failback.ts';
 import type { ReprotectVmInput } from './sites/reprotection.ts';
 import { parseDurationMs, parseRate } from './units.ts';
@@ -188,6 +190,9 @@ export const parseFailoverSiteInput = parser<FailoverSiteInput>(
     site, offeredOnly: z.boolean().default(false),
     policy: failoverPolicy(group, z.null('null: a site cannot be fenced').default(null)),
   }));
+
+export const parseMaintainRepositoryInput = parser<MaintainRepositoryInput>(
+  'maintainRepository', [], () => ({ repository: repositoryName }));
 
 export const parseFailbackSiteInput = parser<FailbackSiteInput>(
   'failbackSite', ['graceMs'], () => ({ site, graceMs: duration.default(minuteMs) }));

@@ -8,6 +8,7 @@ export { failoverSite } from './failover/failover-site.ts';
 export { failoverVm } from './failover/failover-vm.ts';
 export { finishMigration } from './migration/finish-migration.ts';
 export { hearHosts } from './evacuation/gossip-view.ts';
+export { maintainRepository } from './replication/maintain-repository.ts';
 export { migrateVm } from './migration/migrate-vm.ts';
 export { planMove } from './migration/plan-migration.ts';
 export { backupVm, protectVm, unprotectVm } from './protection/protect-vm.ts';

@@ -19,6 +19,7 @@ import type { DrillControlActivities } from '../contracts/replication/drill.ts';
 import type {
   RestoreControlActivities, RestoreHostActivities,
 } from '../contracts/replication/restore.ts';
+import type { MaintenanceActivities } from '../contracts/replication/maintenance.ts';
 import type { RunActivities } from '../contracts/run-end.ts';
 import type { ReprotectionActivities } from '../contracts/sites/reprotection.ts';
 import type { SiteFailbackActivities } from '../contracts/sites/failback.ts';
@@ -82,6 +83,12 @@ export const restoreSteps = (host: HostName): RestoreHostActivities & LifecycleH
     ...hostDefaults, taskQueue: hostTaskQueue(host), retry: { ...retry, maximumAttempts: 45 },
     scheduleToStartTimeout: shortStepMs, startToCloseTimeout: '30 days',
   });
+
+/** A merge may copy whole disks. After a few failures, the schedule's next firing takes over. */
+export const maintenanceSteps = proxyActivities<MaintenanceActivities>({
+  retry: { ...retry, initialInterval: 1_000, maximumAttempts: 5 }, taskQueue: controlTaskQueue,
+  startToCloseTimeout: '7 days', heartbeatTimeout: timing.heartbeatTimeoutMs,
+});
 
 /** The control worker's part of restores and drills. It waits for a worker that restarts. */
 export const restoreControlSteps = proxyActivities<

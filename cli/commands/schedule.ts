@@ -20,6 +20,8 @@ const actionCommands: Readonly<Record<ScheduledAction, (create: Command) => Comm
     .option('--bandwidth <rate>', 'limit for memory and disks together, e.g. 100MB, or none')),
   backup: (create) => create.command('backup <vm>')
     .description('schedule a recovery point of a protected VM'),
+  maintain: (create) => create.command('maintain <repository>')
+    .description('schedule the merging and deleting of a repository\'s points'),
   evacuate: (create) => withEvacuationOptions(create.command('evacuate <host>')
     .description('schedule the evacuation of a host')
     .option('--cordon', 'cordon the host first, as `host drain` does')),
@@ -41,6 +43,9 @@ const outcomeOf = ({ outcome, failure }: Firing): string =>
 
 /** The command that follows or cancels a firing's work. */
 function commandFor({ runsAs, workflowId }: Firing, { action, input }: Schedule, verb: string) {
+  if (action === 'maintain') {
+    return `temporal workflow ${verb.replace('watch', 'result')} --workflow-id ${workflowId}`;
+  }
   const { host = 'HOST' } = { ...input as { host?: string } };
   return action === 'evacuate' ? `novacron evacuation ${verb} ${host}`
     : `novacron migration ${verb} ${runsAs ?? workflowId}`;

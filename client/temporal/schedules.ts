@@ -8,6 +8,7 @@ import { controlTaskQueue } from '../../contracts/identity.ts';
 import { timing } from '../../contracts/limits.ts';
 import { pollUntil } from '../../lib/poll.ts';
 import { failureOfError } from '../failure-of-error.ts';
+import { intervalText } from '../parse.ts';
 import { actionOfWorkflow, scheduledActions } from '../scheduled-actions.ts';
 import type { Firing, NewSchedule, Schedule, ScheduleStore } from '../schedules.ts';
 import { canonicalIdOf } from './runs.ts';
@@ -40,15 +41,9 @@ async function firingOf(
   };
 }
 
-function intervalText(ms: number): string {
-  const units = [['d', 86_400_000], ['h', 3_600_000], ['min', 60_000], ['s', 1_000]] as const;
-  const [unit, size] = units.find(([, size]) => ms % size === 0) ?? ['ms', 1];
-  return `every ${ms / size}${unit}`;
-}
-
 const whenOf = ({ calendars = [], intervals = [], timezone }: ScheduleDescription['spec']) => [
   ...calendars.map(({ comment }) => `${comment || 'calendar'} (${timezone || 'UTC'})`),
-  ...intervals.map(({ every }) => intervalText(every)),
+  ...intervals.map(({ every }) => `every ${intervalText(every)}`),
 ].join(', ') || 'when triggered';
 
 /** Temporal keeps only the calendar of a cron expression, so the text is kept as its comment. */

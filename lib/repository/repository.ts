@@ -2,6 +2,7 @@
  * The client of a recovery repository. It holds no resources: each call, writer and reader runs in
  * a `novacron-replica` process of its own. Get one by name from registry.ts.
  */
+import type { Maintenance } from '../../contracts/replication/maintenance.ts';
 import type {
   Appended, Branch, BranchId, Point, PointId, RepositoryAccess, RetentionTier, Seal,
 } from '../../contracts/replication/repository.ts';
@@ -23,12 +24,6 @@ export interface WriterOptions extends NewBranch {
   readonly spoolDirectory: string;
   /** Counts compressed bytes. Default: 512 MiB. */
   readonly spoolBytesMax?: number;
-}
-
-export interface Maintenance {
-  readonly mergedCount: number;
-  readonly deletedCount: number;
-  readonly deletedBytes: number;
 }
 
 export class Repository {

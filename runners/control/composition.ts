@@ -21,6 +21,7 @@ import type { RevocationList } from '../../lib/pki/revocation.ts';
 import { connectSite } from '../../client/site-client.ts';
 import { workerDataConverter } from '../../client/temporal/connection.ts';
 import type { ControlConfig } from '../config.ts';
+import { maintenanceActivities } from './repository-maintenance.ts';
 import { workflowBundle } from './workflow-bundle.ts';
 
 /** Name of the worker deployment whose versions are the build ids of control workers. */
@@ -68,13 +69,16 @@ export async function controlWorkerOptions(
   return {
     taskQueue: controlTaskQueue,
     workflowBundle: await workflowBundle(),
-    activities: createControlActivities({
-      ledger, site, isWorkflowRunning: workflowRuns(client), runs: runActivities(client),
-      commandMigration: async (migration, command) => {
-        await commandMigration(client, migration, command);
-      },
-      hearHosts: (hosts) => gossipViewOf(client, hosts),
-    }),
+    activities: {
+      ...maintenanceActivities({ ledger, payloadKeysPath }),
+      ...createControlActivities({
+        ledger, site, isWorkflowRunning: workflowRuns(client), runs: runActivities(client),
+        commandMigration: async (migration, command) => {
+          await commandMigration(client, migration, command);
+        },
+        hearHosts: (hosts) => gossipViewOf(client, hosts),
+      }),
+    },
     dataConverter: workerDataConverter(payloadKeysPath),
     // A cached migration takes about 1 MB; further ones are replayed, which takes milliseconds.
     maxCachedWorkflows: 200,

@@ -1,0 +1,121 @@
+/** `novacron repository …` and `novacron points`. */
+import type { Command } from 'commander';
+import { CodedError } from '../../../contracts/failures.ts';
+import type { PointId, RetentionTier } from '../../../contracts/replication/repository.ts';
+import { bytes, formatBytes } from '../../../contracts/units.ts';
+import {
+  addRepository, checkRepository, deleteBranch, listPoints, listRepositories,
+} from '../../../client/replication/repositories.ts';
+import type { AddRepositoryOptions, CheckedVm } from '../../../client/replication/repositories.ts';
+import { intervalText, invalid } from '../../../client/parse.ts';
+import { readCount } from '../../context.ts';
+import type { Context } from '../../context.ts';
+import { exitCodeOfFailure, exitCodes } from '../../exit-codes.ts';
+import { failureLines, table } from '../../output.ts';
+import type { CommandResult } from '../../output.ts';
+import { untilInterrupted } from '../../watch.ts';
+
+const pointText = ({ branch, sequence }: PointId): string => `${branch}/${sequence}`;
+const time = (ms: number): string => new Date(ms).toISOString();
+const retentionText = (tiers: readonly RetentionTier[]): string => tiers.map((tier) =>
+  `${tier.everyMs === 0 ? 'all' : intervalText(tier.everyMs)}:${intervalText(tier.keepMs)}`).join(',');
+
+async function add(
+  context: Context, name: string, location: string, options: AddRepositoryOptions,
+): Promise<CommandResult> {
+  const added = await addRepository(context, name, location, options);
+  const { repository: { url, retention }, created, schedule } = added;
+  return { exitCode: exitCodes.ok, fields: added, lines: [
+    `${name}: ${created ? 'created' : 'opened'} ${url}`,
+    schedule === null ? '  its maintenance is unchanged; with --retention this cluster schedules it'
+      : `  retention ${retentionText(retention)}, applied by the schedule ${schedule}`,
+    ...(created ? [`  copy ${options.keyFile} off this site: nothing can be restored without it`]
+      : []),
+    ...(url.startsWith('file:')
+      ? ['  every host and control worker needs this directory at the same path'] : []),
+  ] };
+}
+
+async function list(context: Context): Promise<CommandResult> {
+  const repositories = await listRepositories(context);
+  return {
+    exitCode: exitCodes.ok, fields: { repositories },
+    lines: repositories.length === 0 ? ['no repositories; add one with `novacron repository add`']
+      : table(['REPOSITORY', 'URL', 'ENDPOINT', 'RETENTION'], repositories.map((one) =>
+        [one.name, one.url, one.endpoint ?? '-', retentionText(one.retention)])),
+  };
+}
+
+async function check(context: Context, name: string, verify: boolean): Promise<CommandResult> {
+  const vms: (Omit<CheckedVm, 'newest'> & { newest: string | null })[] = [];
+  const isComplete = await untilInterrupted(context, async () => {
+    for await (const { newest, ...vm } of checkRepository(context, name, { verify })) {
+      vms.push({ ...vm, newest: newest && pointText(newest) });
+      const state = newest === null ? 'no point yet' : `point of ${time(newest.capturedAtMs)} ${
+        verify ? `verified, ${formatBytes(bytes(vm.verifiedBytes))}` : 'opens'}`;
+      context.world.stderr.write(`${vm.id}: ${vm.failure?.detail ?? state}\n`);
+    }
+    return true;
+  });
+  if (isComplete === null) return { exitCode: exitCodes.interrupted, fields: { vms }, lines: [] };
+  const failure = vms.find((vm) => vm.failure !== null)?.failure ?? null;
+  return failure === null
+    ? { exitCode: exitCodes.ok, fields: { vms }, lines: [`${name} is usable; VMs: ${vms.length}`] }
+    : { exitCode: exitCodeOfFailure(failure.code), fields: { vms, failure },
+      lines: failureLines(failure) };
+}
+
+async function points(context: Context, vm: string, options: {
+  readonly from?: string; readonly until?: string; readonly limit?: string;
+}): Promise<CommandResult> {
+  const { from, until, limit = '20' } = options;
+  const countMax = readCount({ text: limit, option: '--limit', min: 1, max: 100_000 });
+  if (until !== undefined && (!/T.*(Z|[+-][\d:]+)$/.test(until) || !Date.parse(until))) {
+    throw invalid(until, '--until takes a time with its zone, e.g. 2026-03-01T14:00Z');
+  }
+  const found = await listPoints(context, vm,
+    { from, countMax, ...(until === undefined ? {} : { capturedUntilMs: Date.parse(until) }) });
+  return {
+    exitCode: exitCodes.ok,
+    fields: { points: found.map((point) => ({ id: pointText(point), ...point })) },
+    lines: found.length === 0 ? [`${vm} has no such points; see \`novacron protect --help\``] : [
+      ...table(['CAPTURED', 'CONSISTENCY', 'CHANGED', 'REPOSITORY', 'POINT', ''], found.map(
+        (one) => [time(one.capturedAtMs), one.consistency, formatBytes(bytes(one.changedBytes)),
+          one.repository, pointText(one), one.salvage ? 'salvage' : one.group ? 'group' : ''])),
+      ...(found.length === countMax ? ['for older points use --limit or --until'] : []),
+    ],
+  };
+}
+
+export function addRepositoryCommands(program: Command, context: Context): void {
+  const { act } = context;
+  const group = program.command('repository').description('manage stores of recovery points');
+  act(group.command('add <name> <location>')
+    .description('add a directory, s3://BUCKET/PREFIX, az://… or gs://…, or change its settings')
+    .requiredOption('--key-file <file>', 'the encryption key; created for a new repository')
+    .option('--credentials-file <file>', 'YAML or JSON with the store\'s credentials')
+    .option('--ambient-credentials', 'use each machine\'s environment or instance role instead')
+    .option('--endpoint <url>', 'address of a compatible server')
+    .option('--region <region>', 'region of an S3 bucket')
+    .option('--retention <tiers>', 'INTERVAL:AGE tiers; default: all:1h,1min:1d,1h:7d,1d:30d'),
+  (name: string, location: string, options: AddRepositoryOptions) =>
+    add(context, name, location, options));
+  act(group.command('list').description('list repositories'), () => list(context));
+  act(group.command('check <name>')
+    .description('check the store and the key, and that each VM\'s newest point opens')
+    .option('--verify', 'also download and verify every block of those points'),
+  (name: string, { verify }: { verify?: boolean }) => check(context, name, verify === true));
+  act(group.command('delete-branch <name> <vm> <branch>')
+    .description('delete all points of a branch, such as those of a deleted VM')
+    .option('--yes', 'confirm that these points are lost'),
+  async (name: string, vm: string, branch: string, { yes }: { yes?: boolean }) => {
+    if (yes !== true) throw new CodedError('input/invalid', 'this cannot be undone: add --yes');
+    const deleted = await deleteBranch(context, name, vm, branch);
+    return { exitCode: exitCodes.ok, fields: { deleted }, lines: [`${branch} is deleted`] };
+  });
+  act(program.command('points <vm>').description('list a VM\'s recovery points, newest first')
+    .option('--from <repository>', 'default: the one that protects the VM, else all')
+    .option('--until <time>', 'only points up to this time, e.g. 2026-03-01T14:00Z')
+    .option('--limit <count>', 'at most this many; default: 20'),
+  (vm: string, options: object) => points(context, vm, options));
+}
