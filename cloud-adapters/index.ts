@@ -21,7 +21,8 @@ async function loadProvider(config: CloudConfig): Promise<Provider> {
   try {
     switch (config.provider) {
       case 'aws': return (await import('./aws/provider.ts')).awsProvider(config);
-      default: throw new CloudError('rejected', `there is no adapter for ${config.provider}`);
+      case 'azure': return (await import('./azure/provider.ts')).azureProvider(config);
+      case 'gcp': return (await import('./gcp/provider.ts')).gcpProvider(config);
     }
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code !== 'ERR_MODULE_NOT_FOUND') throw error;

@@ -70,7 +70,7 @@ const created = (type: string, more = ''): string[] =>
 
 export const gcpStoragePermissions: readonly string[] = created('storage.objects');
 
-const gcpPermissions = [
+export const gcpComputePermissions: readonly string[] = [
   ...created('compute.instances', 'start stop setTags setLabels setMetadata getSerialPortOutput'),
   ...created('compute.disks', 'use useReadOnly setLabels createSnapshot'),
   ...created('compute.snapshots', 'useReadOnly setLabels'),
@@ -79,7 +79,6 @@ const gcpPermissions = [
   ...created('compute.firewalls'),
   ...prefixed('compute.', `machineTypes.list regions.get zoneOperations.get regionOperations.get
     globalOperations.get`),
-  ...gcpStoragePermissions,
 ];
 
 /** An IAM policy for AWS, and a custom role for Azure and GCP. */
@@ -90,6 +89,9 @@ export function minimalPolicy(config: CloudConfig): object {
       Name: 'NovaCron', Description: 'Moves and recovers VMs', Actions: azureActions,
       DataActions: azureDataActions, AssignableScopes: [`/subscriptions/${config.subscription}`],
     };
-    case 'gcp': return { title: 'NovaCron', stage: 'GA', includedPermissions: gcpPermissions };
+    case 'gcp': return {
+      title: 'NovaCron', stage: 'GA',
+      includedPermissions: [...gcpComputePermissions, ...gcpStoragePermissions],
+    };
   }
 }

@@ -180,7 +180,7 @@ export interface CloudAdapter {
   describe(vm: string): Promise<CloudVm | null>;
   /** The end of the serial console's output, at least its last 64 KB. */
   console(vm: string): Promise<string>;
-  /** Waits until it is stopped. Without `force` the guest first gets minutes to shut down. */
+  /** Waits until it is stopped. Without `force`, and on GCP, the guest may first shut down. */
   stop(vm: string, force: boolean): Promise<void>;
   start(vm: string): Promise<void>;
 

@@ -48,6 +48,7 @@ export class Machine {
   power: 'starting' | 'running' | 'stopping' | 'stopped' = 'stopped';
   readonly #ports = new Map<number, number>();
   readonly #mac = `52:54:00${randomBytes(3).toString('hex').replaceAll(/../g, ':$&')}`;
+  #isLinux = false;
   #snapshots = 0;
   #qemu: ChildProcess | undefined;
   #started: Promise<void> = Promise.resolve();
@@ -74,7 +75,8 @@ export class Machine {
     if (this.power === 'stopped') return;
     this.power = 'stopping';
     if (this.#qemu === undefined) this.power = 'stopped';
-    else if (force) this.#qemu.kill('SIGKILL');
+    // A boot sector ignores the button, so the provider's wait for it is skipped.
+    else if (force || !this.#isLinux) this.#qemu.kill('SIGKILL');
     else this.#qemu.stdin?.write('system_powerdown\n');
     const timer = setTimeout(() => this.#qemu?.kill('SIGKILL'), shutdownMsMax);
     await this.#exited;
@@ -104,7 +106,9 @@ export class Machine {
   async #boot(): Promise<void> {
     const { provider, disks, boots } = this.spec;
     if (!boots) return;
-    const missing = await missingDrivers(disks[0] ?? '', hardware[provider].drivers);
+    const linux = await missingDrivers(disks[0] ?? '', hardware[provider].drivers);
+    const missing = linux ?? { disk: [], network: [] };
+    this.#isLinux = linux !== null;
     for (const name of [...missing.disk, ...missing.network]) this.#say(`the guest lacks ${name}`);
     // Like a real VM that cannot find its root file system, it counts as running.
     if (missing.disk.length > 0) return;

@@ -12,11 +12,13 @@ import { join } from 'node:path';
 import { buffer } from 'node:stream/consumers';
 import { runCommand } from '../command.ts';
 import { awsProtocol } from './aws/protocol.ts';
+import { azureProtocol } from './azure/protocol.ts';
+import { gcpProtocol } from './gcp/protocol.ts';
 import type { TestCloud, TestCloudOptions, WireRequest } from './test-cloud.ts';
 import { Refusal, World } from './world.ts';
 import type { Answer, Protocol, Route } from './world.ts';
 
-const protocols = { aws: awsProtocol, azure: awsProtocol, gcp: awsProtocol };
+const protocols = { aws: awsProtocol, azure: azureProtocol, gcp: gcpProtocol };
 
 /** For every process that uses an SDK: its defaults would look for a metadata server. */
 export const sdkEnvironment = {

@@ -5,7 +5,7 @@ import { minimalPolicy } from '../../cloud-adapters/index.ts';
 import { cloudProviders } from '../../contracts/cloud/config.ts';
 import { cloudStage } from '../support/cloud-stage.ts';
 
-it.each(cloudProviders.slice(0, 1))('%s conforms with lag and short pages, within its minimal policy', async (provider) => {
+it.each(cloudProviders)('%s conforms with lag and short pages, within its minimal policy', async (provider) => {
   const { cloud, adapter, instanceType } = await cloudStage(provider);
   Object.assign(cloud.faults, { lagMs: 30, pageSize: 2 });
   const { steps } = await runConformance(adapter, { run: 'suite', instanceType });

@@ -51,11 +51,11 @@ export interface Drivers {
   readonly network: readonly string[];
 }
 
-/** Those of `needed` that the guest lacks. Nothing is missing if GRUB does not boot Linux. */
-export async function missingDrivers(disk: string, needed: Drivers): Promise<Drivers> {
+/** Those of `needed` that the guest lacks. Null if the disk has no GRUB that boots Linux. */
+export async function missingDrivers(disk: string, needed: Drivers): Promise<Drivers | null> {
   const menu = (await guestFile(disk, '/boot/grub/grub.cfg')).toString();
   const release = /^\s*linux\s+\S*vmlinuz-(\S+)/m.exec(menu)?.[1];
-  if (release === undefined) return { disk: [], network: [] };
+  if (release === undefined) return null;
   const list = async (name: string): Promise<string> =>
     (await guestFile(disk, `/lib/modules/${release}/${name}`)).toString();
   const early = [await list('modules.builtin')];

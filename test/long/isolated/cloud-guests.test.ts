@@ -22,7 +22,7 @@ async function launchGuest(provider: CloudProvider, options: BootDiskOptions) {
   return { cloud, adapter, prepared, id, consoleShows };
 }
 
-describe.each(cloudProviders.slice(0, 1))('%s', (provider) => {
+describe.each(cloudProviders)('%s', (provider) => {
   it('boots Linux isolated, serves after connect, and shuts down cleanly', async () => {
     const { cloud, adapter, prepared, id, consoleShows } =
       await launchGuest(provider, { script: 'echo "serving from $(ls /data/boot/grub)"' });

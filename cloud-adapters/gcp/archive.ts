@@ -1,0 +1,54 @@
+/**
+ * Compute Engine imports a disk only as `disk.raw` in a gzipped GNU tar file. Pieces that are
+ * deflated alone and end in a sync flush can be concatenated into one, in any combination.
+ */
+import { promisify } from 'node:util';
+import { constants, crc32, deflateRaw, deflateRawSync } from 'node:zlib';
+
+export const deflatePiece = (data: Buffer): Promise<Buffer> => promisify(deflateRaw)(
+  data, { level: 1, finishFlush: constants.Z_SYNC_FLUSH, chunkSize: 1 << 20 });
+
+function tarHeader(sizeBytes: number): Buffer {
+  const header = Buffer.alloc(512);
+  header.write('disk.raw');
+  header.write(['0000644', '0000000', '0000000', '0'.repeat(11), '0'.repeat(11), ' '.repeat(8)]
+    .join('\0') + '0', 100);
+  if (sizeBytes < 8 ** 11) header.write(sizeBytes.toString(8).padStart(11, '0'), 124);
+  else header.fill(0, 124, 136).fill(0x80, 124, 125).writeBigUInt64BE(BigInt(sizeBytes), 128);
+  header.write('ustar  ', 257);
+  header.write(`${header.reduce((sum, byte) => sum + byte).toString(8).padStart(6, '0')}\0`, 148);
+  return header;
+}
+
+/** The product of two polynomials modulo CRC-32's, in its reflected bit order. */
+function multiply(a: number, b: number): number {
+  let product = 0;
+  for (let bit = 31, factor = b; bit >= 0; bit -= 1) {
+    if ((a >>> bit) & 1) product ^= factor;
+    factor = (factor >>> 1) ^ (factor & 1 ? 0xedb88320 : 0);
+  }
+  return product >>> 0;
+}
+
+/**
+ * The bytes before and after a disk's pieces. `crcs` has the CRC-32 of each piece's data, and
+ * `pieceBytes` is a power of two.
+ */
+export async function archiveEnds(crcs: readonly number[], pieceBytes: number):
+Promise<{ head: Buffer; tail: Buffer }> {
+  const sizeBytes = crcs.length * pieceBytes;
+  const header = tarHeader(sizeBytes);
+  // Appending n bytes multiplies the CRC so far by x^(8n).
+  let shift = 1 << 23;
+  for (let bytes = 1; bytes < pieceBytes; bytes *= 2) shift = multiply(shift, shift);
+  const crc = crcs.reduce((sum, next) => (multiply(shift, sum) ^ next) >>> 0, crc32(header));
+  // Two empty blocks end the archive, which is padded to whole records of 10 KiB.
+  const end = Buffer.alloc(Math.ceil((sizeBytes + 1_536) / 10_240) * 10_240 - sizeBytes - 512);
+  const trailer = Buffer.alloc(8);
+  trailer.writeUInt32LE(crc32(end, crc));
+  trailer.writeUInt32LE((512 + sizeBytes + end.length) % 2 ** 32, 4);
+  return {
+    head: Buffer.concat([Buffer.from('1f8b0800000000000003', 'hex'), await deflatePiece(header)]),
+    tail: Buffer.concat([deflateRawSync(end), trailer]),
+  };
+}
