@@ -35,6 +35,11 @@ export function codedActivities<Steps extends object>(steps: Steps): Steps {
   return Object.fromEntries(wrapped) as Steps;
 }
 
+/** Wraps each step of a set in `withHeartbeat`, so that a killed worker is noticed in seconds. */
+export const heartbeating = <Steps extends object>(steps: Steps): Steps => Object.fromEntries(
+  Object.entries(steps as Record<string, (input: never) => Promise<unknown>>).map(
+    ([name, step]) => [name, (input: never) => withHeartbeat(() => step(input))])) as Steps;
+
 /**
  * Runs a step with a heartbeat every `timing.heartbeatEveryMs`, the first at once; `detail` is
  * asked for each. A step that ignores the signal still ends for Temporal when its attempt is

@@ -40,6 +40,7 @@ const notAllowedCodes: readonly FailureCode[] = ['link/refused', 'ownership/role
   'certificate/revoked', 'temporal/refused'];
 const refusedFamilies = ['preflight', 'vm', 'host', 'site', 'migration', 'evacuation', 'schedule'];
 const refusedCodes: readonly FailureCode[] = ['ownership/refused', 'ownership/outdated',
+  'rollout/unknown', 'rollout/open', 'rollout/refused',
   'recovery/unconfirmed', 'recovery/unfenced', 'recovery/alive', 'recovery/claimed',
   'repository/unknown', 'repository/refused', 'repository/key', 'repository/no-point'];
 /** Codes in those families that mean a step failed after it had started. */

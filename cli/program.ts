@@ -22,6 +22,8 @@ import { addOwnerCommand } from './commands/owner.ts';
 import { addRebalanceCommand } from './commands/rebalance.ts';
 import { addProtectCommands } from './commands/replication/protect.ts';
 import { addRepositoryCommands } from './commands/replication/repository.ts';
+import { addFlagCommands } from './commands/rollout/flag.ts';
+import { addRolloutCommands } from './commands/rollout/rollout.ts';
 import { addScheduleCommands } from './commands/schedule.ts';
 import { addSiteCommands } from './commands/site.ts';
 import { addStatusCommand } from './commands/status.ts';
@@ -88,6 +90,8 @@ function buildTree({ world, run, backend }: { world: World; run: Run; backend: B
   addMigrateCommand(program, context);
   addMigrationCommands(program, context);
   addEvacuationCommands(program, context);
+  addRolloutCommands(program, context);
+  addFlagCommands(program, context);
   addScheduleCommands(program, context);
   addProtectCommands(program, context);
   addRepositoryCommands(program, context);

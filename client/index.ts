@@ -33,6 +33,10 @@ export type { Protections, ProtectOptions } from './replication/protection.ts';
 export type {
   ProtectionOutcome, ReplicationStatus,
 } from '../contracts/replication/protection.ts';
+export type { RolloutStatus } from '../contracts/rollout/rollout.ts';
+export type { Flag, FlagOptions, Flags } from './rollout/flags.ts';
+export type { RolloutOptions } from './rollout/options.ts';
+export type { Rollouts } from './rollout/rollouts.ts';
 export type { ScheduledAction, ScheduledOptions } from './scheduled-actions.ts';
 export type { Firing, Schedule, ScheduleOptions, Schedules } from './schedules.ts';
 export type { EvacuationView } from './temporal/evacuation.ts';

@@ -19,6 +19,8 @@ import { completedMigration, migrationsOf } from './migrations.ts';
 import type { MigrationProgress, Migrations } from './migrations.ts';
 import { protectionsOf } from './replication/protection.ts';
 import type { Protections } from './replication/protection.ts';
+import { flagsOf, type Flags } from './rollout/flags.ts';
+import { rolloutsOf, type Rollouts } from './rollout/rollouts.ts';
 import { schedulesOf } from './schedules.ts';
 import type { Schedules } from './schedules.ts';
 import type { EvacuationView } from './temporal/evacuation.ts';
@@ -37,6 +39,8 @@ export interface NovaCron {
   ): Promise<EvacuationOutcome>;
   readonly migrations: Migrations;
   readonly evacuations: Evacuations;
+  readonly rollouts: Rollouts;
+  readonly flags: Flags;
   readonly schedules: Schedules;
   readonly protections: Protections;
   readonly vms: Vms;
@@ -59,6 +63,7 @@ export function createClient(
     migrations, evacuations, schedules: schedulesOf(context),
     vms: vmsOf(context), hosts: hostsOf(context), protections: protectionsOf(context),
     edge: edgeHostsOf(context),
+    rollouts: rolloutsOf(context), flags: flagsOf(context),
     migrate: async (vm, given) => {
       const { onProgress, signal, ...options } = { ...given };
       signal?.throwIfAborted();

@@ -7,18 +7,21 @@ import { defaultEvacuationPolicy, evacuateHostType } from '../contracts/evacuati
 import { defaultPolicy, migrateVmType } from '../contracts/migration.ts';
 import { backupVmType } from '../contracts/replication/protection.ts';
 import { maintainRepositoryType } from '../contracts/replication/maintenance.ts';
+import { rollOutType } from '../contracts/rollout/rollout.ts';
 import type { OptionName } from './context.ts';
 import { evacuationPolicyOf } from './evacuations.ts';
 import type { EvacuateOptions } from './evacuations.ts';
 import { policyOf, policyOptionNames, readTarget } from './migration-options.ts';
 import type { MigrateOptions } from './migration-options.ts';
 import { readHostName, readVmName, refuseUnknownOptions } from './parse.ts';
+import { rolloutInputOf, type RolloutOptions } from './rollout/options.ts';
 
 /** The options of each action. Every firing is a new request, so there is no `request`. */
 export interface ScheduledOptions {
   /** The subject is a repository. */
   readonly maintain: object;
   readonly migrate: Omit<MigrateOptions, 'request'>;
+  readonly rollout: RolloutOptions;
   readonly evacuate: Omit<EvacuateOptions, 'request'>;
   readonly backup: object;
 }
@@ -72,6 +75,12 @@ export const scheduledActions: { readonly [A in ScheduledAction]: Action<Schedul
       return { input: { vm: readVmName(subject) }, vms: [subject], hosts: [] };
     },
     summary: ({ vm }) => `back up ${vm}`,
+  },
+  rollout: {
+    workflowType: rollOutType,
+    prepare: (change, options, optionName) =>
+      ({ ...rolloutInputOf(change, options, optionName), vms: [] }),
+    summary: ({ change }) => `roll out ${change}`,
   },
   evacuate: {
     workflowType: evacuateHostType,

@@ -165,7 +165,8 @@ async function create<A extends ScheduledAction>(
   const { input, ...names } = scheduledActions[action]
     .prepare(subject, options as unknown as ScheduledOptions[A], optionName);
   const schedule = {
-    name: readName(name ?? `${action}-${subject}`), action, input, paused: paused === true,
+    name: readName(name ?? `${action}-${subject.replace(/[=+]/g, '-')}`),
+    action, input, paused: paused === true,
     when: readWhen({ cron, timeZone, every }, optionName),
     catchUpMs: readSeconds(catchUp, optionName('catchUp'), catchUpMsMin),
   };

@@ -125,6 +125,8 @@ export const reprotectionId = (vm: VmName): string => `reprotect/${vm}`;
 
 /** Task queue of the control worker: workflows, planning; nothing that touches a host. */
 export const controlTaskQueue = 'control';
+/** Name of the worker deployment whose versions are the build ids of control workers. */
+export const controlDeployment = 'novacron-control';
 /** Task queue that only the runner of this host polls. */
 export const hostTaskQueue = (host: HostName): string => `host-${host}`;
 

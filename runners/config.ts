@@ -172,6 +172,21 @@ const hostFields = z.strictObject({
    * may be away for days. Let `peer` and `lanes` listen on loopback.
    */
   edge: z.boolean().default(false),
+  /** Programs that `novacron rollout start maintenance=NAME` may run as root, by name. */
+  hooks: z.record(nameField(40, 'kernel'), z.strictObject({
+    /** The program and its arguments. */
+    command: z.array(z.string().min(1), 'a program and its arguments, e.g. ["/usr/bin/true"]')
+      .min(1).max(64),
+    /** Whether it reboots the host. The rollout then waits for a new boot id. */
+    reboots: z.boolean().default(false),
+  })).default({}),
+  /** Versions to which a rollout may switch this runner. */
+  builds: z.strictObject({
+    /** Folder that holds each as `novacron-VERSION`. */
+    directory: path.default('/opt'),
+    /** Time for a new version to reach the ledger and Temporal before it is undone. */
+    trialMs: durationField(1_000, 3_600_000, '60s').default(60_000),
+  }).prefault({}),
   /** Whether this host exchanges liveness and capacity with others, by UDP on the `peer` port. */
   gossip: z.boolean().default(false),
   /** First of 1000 uids for QEMU processes, one per VM. Keep them out of /etc/subuid's ranges. */
@@ -336,6 +351,9 @@ export const controlConfig = z.strictObject({
     /** Name of this site. */
     name: siteName,
   }).nullable().default(null),
+  /** The Prometheus server that rollouts ask with `--promql`; null for none. */
+  prometheusUrl: textField(/^https?:\/\/[^\s@]+$/,
+    'a URL without a password, e.g. http://127.0.0.1:9090').nullable().default(null),
   /** Worker deployment version. After a change, running migrations stay on the old workers. */
   buildId: textField(/^[A-Za-z0-9._-]{1,64}$/,
     "1 to 64 letters, digits, '.', '_' and '-', in quotes, e.g. \"0.1.0\""),

@@ -10,6 +10,7 @@ import type { CommandResult } from '../output.ts';
 import { untilInterrupted } from '../watch.ts';
 import { withEvacuationOptions } from './evacuation.ts';
 import { withPolicyOptions } from './migrate.ts';
+import { changeHelp, withRolloutOptions } from './rollout/rollout.ts';
 
 /** The subcommand of `schedule create` for each action. */
 const actionCommands: Readonly<Record<ScheduledAction, (create: Command) => Command>> = {
@@ -22,6 +23,8 @@ const actionCommands: Readonly<Record<ScheduledAction, (create: Command) => Comm
     .description('schedule a recovery point of a protected VM'),
   maintain: (create) => create.command('maintain <repository>')
     .description('schedule the merging and deleting of a repository\'s points'),
+  rollout: (create) => withRolloutOptions(create.command('rollout <change>')
+    .description(`schedule a rollout of ${changeHelp}`)),
   evacuate: (create) => withEvacuationOptions(create.command('evacuate <host>')
     .description('schedule the evacuation of a host')
     .option('--cordon', 'cordon the host first, as `host drain` does')),
@@ -47,6 +50,9 @@ function commandFor({ runsAs, workflowId }: Firing, { action, input }: Schedule,
     return `temporal workflow ${verb.replace('watch', 'result')} --workflow-id ${workflowId}`;
   }
   const { host = 'HOST' } = { ...input as { host?: string } };
+  if (action === 'rollout') {
+    return `novacron rollout ${verb === 'cancel' ? 'abort' : verb} ${workflowId}`;
+  }
   return action === 'evacuate' ? `novacron evacuation ${verb} ${host}`
     : `novacron migration ${verb} ${runsAs ?? workflowId}`;
 }

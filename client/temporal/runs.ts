@@ -23,7 +23,7 @@ const [grpcInvalidArgument, grpcNotFound] = [3, 5];
 /** A workflow type with its input and start options. */
 export type WorkflowRun = Pick<WorkflowStartOptions,
   'workflowId' | 'workflowExecutionTimeout' | 'workflowIdConflictPolicy' | 'workflowIdReusePolicy'
-  | 'staticSummary' | 'typedSearchAttributes' | 'memo'>
+  | 'staticSummary' | 'typedSearchAttributes' | 'memo' | 'versioningOverride'>
   & { readonly type: string; readonly input: object };
 
 /** A handle whose `result` returns the outcome of a Failed or Canceled run too. */

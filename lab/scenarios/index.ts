@@ -4,4 +4,5 @@ import type { Scenario } from './scenario.ts';
 /** By name; `migration`, the default, is the demo itself. */
 export const scenarios: Readonly<Record<string, () => Promise<Scenario>>> = {
   edge: () => import('./edge/main.ts'),
+  rollout: () => import('./rollout/main.ts'),
 };

@@ -22,10 +22,10 @@ import { connectSite } from '../../client/site-client.ts';
 import { workerDataConverter } from '../../client/temporal/connection.ts';
 import type { ControlConfig } from '../config.ts';
 import { maintenanceActivities } from './repository-maintenance.ts';
+import { rolloutActivities, type RolloutParts } from './rollout/activities.ts';
 import { workflowBundle } from './workflow-bundle.ts';
 
-/** Name of the worker deployment whose versions are the build ids of control workers. */
-export const controlDeployment = 'novacron-control';
+export { controlDeployment } from '../../contracts/identity.ts';
 
 /** True while a workflow with that id runs. Activities use it to find orphaned migrations. */
 const workflowRuns = (client: Client) => async (workflowId: string): Promise<boolean> => {
@@ -50,6 +50,8 @@ export interface ControlParts {
   /** Used to check on workflows and to forward an evacuation's commands to its migrations. */
   readonly client: Client;
   readonly payloadKeysPath: string | null;
+  /** Absent in a worker that serves no rollouts. */
+  readonly rollouts?: RolloutParts;
 }
 
 /** This site's replica as configured, connected on first use. */
@@ -62,7 +64,7 @@ export function ownSiteOf(
 
 /** Queue, workflows, activities and converter. The caller adds connection and version. */
 export async function controlWorkerOptions(
-  { ledger, site, client, payloadKeysPath }: ControlParts,
+  { ledger, site, client, payloadKeysPath, rollouts }: ControlParts,
 ): Promise<Pick<WorkerOptions,
   'taskQueue' | 'workflowBundle' | 'activities' | 'dataConverter' | 'maxCachedWorkflows'
   | 'stickyQueueScheduleToStartTimeout'>> {
@@ -78,6 +80,7 @@ export async function controlWorkerOptions(
         },
         hearHosts: (hosts) => gossipViewOf(client, hosts),
       }),
+      ...(rollouts && rolloutActivities(rollouts, client, workflowRuns(client))),
     },
     dataConverter: workerDataConverter(payloadKeysPath),
     // A cached migration takes about 1 MB; further ones are replayed, which takes milliseconds.

@@ -20,13 +20,15 @@ export async function describeDeployment(client: Client, deploymentName: string)
     await client.workflowService.describeWorkerDeployment({
       namespace: client.options.namespace, deploymentName });
   const current = info?.routingConfig?.currentDeploymentVersion?.buildId ?? '';
-  return { current, conflictToken };
+  const ramping = info?.routingConfig?.rampingDeploymentVersion?.buildId ?? '';
+  const known = (info?.versionSummaries ?? []).map((one) => one.deploymentVersion?.buildId ?? '');
+  return { current, ramping, known, conflictToken };
 }
 
 /**
  * Makes a build current once its pollers have registered, and returns whether it is current.
  * Running PINNED workflows stay on their build. In production only the first build makes itself
- * current; the operator rolls out later ones (`temporal worker deployment set-current-version`).
+ * current; the operator rolls out later ones (`novacron rollout start control=BUILD`).
  */
 export async function makeCurrent(
   client: Client,

@@ -38,6 +38,7 @@ const ledger = connectLedger({ ...config.ledger, tls: config.tls, revoked, logge
 followRevocations({ ledger, revoked, log: logger });
 const parts = await controlWorkerOptions({
   ledger, site: ownSiteOf(config, revoked), client, payloadKeysPath: config.payloadKeysPath,
+  rollouts: { ledger, prometheusUrl: config.prometheusUrl },
 });
 const connectionOptions = await temporalConnectionOptions(config.temporal);
 const version = { deploymentName: controlDeployment, buildId: config.buildId };

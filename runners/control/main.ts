@@ -44,11 +44,10 @@ async function run(config: ControlConfig, logger: Logger): Promise<void> {
     ...(await controlWorkerOptions({
       ledger: ledgerWithFaultPoints(ledger, points, controlLedgerSteps),
       site, client, payloadKeysPath: config.payloadKeysPath,
+      rollouts: { ledger, prometheusUrl: config.prometheusUrl },
     })),
-    connection: connection.current,
-    namespace: config.temporal.namespace,
-    identity: `control@${config.buildId}`,
-    shutdownGraceTime: drainMs,
+    connection: connection.current, namespace: config.temporal.namespace,
+    identity: `control@${config.buildId}`, shutdownGraceTime: drainMs,
     workerDeploymentOptions: {
       version, useWorkerVersioning: true, defaultVersioningBehavior: 'PINNED',
     },

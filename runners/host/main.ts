@@ -75,6 +75,8 @@ import type { MigrationNote } from './migration/ports.ts';
 import { HostGates, type HostGatesOptions } from './fencing/vm-gates.ts';
 import { HostReplication } from './replication/host-replication.ts';
 import { registerReplicationMetrics } from './replication/replication-metrics.ts';
+import { startRolloutActivities } from './rollout/activities.ts';
+import { launchChosenBuild } from './rollout/runner-builds.ts';
 import { SettingsStore } from './rollout/settings-store.ts';
 import { MemoryAdmission } from './vm/memory-admission.ts';
 
@@ -383,7 +385,7 @@ interface Polling {
 }
 
 async function openWorker(
-  context: HostContext, operations: HostOperations,
+  context: HostContext, operations: HostOperations, finish: HostRunner['finish'],
 ): Promise<Polling> {
   const { config, host, log } = context;
   const connection = await WorkerConnection.open(config.temporal, log);
@@ -392,6 +394,7 @@ async function openWorker(
     taskQueue: hostTaskQueue(host),
     activities: {
       ...createHostActivities(operations), ...createReplicationActivities(context.replication),
+      ...startRolloutActivities(context, finish),
     },
     dataConverter: workerDataConverter(config.payloadKeysPath),
     identity: `host@${host}`,
@@ -472,7 +475,8 @@ async function run(config: HostConfig, log: Logger): Promise<void> {
     await runner.adopt();
     runner.watch(edge?.isAtRest);
     edge?.connect();
-    return openWorker(context, operationsOf({ runner, context, registry, crossSite }));
+    return openWorker(
+      context, operationsOf({ runner, context, registry, crossSite }), runner.finish);
   };
   let faults: Awaited<ReturnType<typeof openFaultPoints>> = null;
   try {
@@ -498,6 +502,7 @@ const config = loadConfig({
 });
 const log = createLogger({ process: 'host', name: config.name, level: config.logLevel });
 try {
+  await launchChosenBuild(config, log);
   warnAboutConfig(config, log);
   await run(config, log);
   log.info('stopped');

@@ -26,14 +26,19 @@ const edits: readonly (readonly [file: string, now: string, then: string])[] = [
     '    diskDigests: z.array(z.string().regex(/^[0-9a-f]{32}$/)).max(64).optional(),\n', ''],
 ];
 
-/** Installs it; answers its folder. Throws where a text to replace is not there exactly once. */
-export async function installEarlierBuild(folder: string): Promise<string> {
+/** Installs a copy of this build. */
+export async function installCopy(folder: string): Promise<void> {
   await mkdir(join(folder, 'build'), { recursive: true });
   for (const name of copied) {
     await cp(join(installationRoot, name), join(folder, name), {
       recursive: true, preserveTimestamps: true });
   }
   for (const name of shared) await symlink(join(installationRoot, name), join(folder, name));
+}
+
+/** Installs it; answers its folder. Throws where a text to replace is not there exactly once. */
+export async function installEarlierBuild(folder: string): Promise<string> {
+  await installCopy(folder);
   for (const [file, now, then] of edits) {
     const parts = (await readFile(join(folder, file), 'utf8')).split(now);
     if (parts.length !== 2) throw new Error(`${file} has ${parts.length - 1} times: ${now}`);

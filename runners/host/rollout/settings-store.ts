@@ -9,6 +9,7 @@ export class SettingsStore {
   readonly #path: string;
   readonly #log: Logger;
   readonly #listeners: ((settings: HostSettings) => void)[] = [];
+  readonly #delivered = Promise.withResolvers<void>();
   #current: HostSettings = {};
   #saved: Promise<void> = Promise.resolve();
 
@@ -31,12 +32,18 @@ export class SettingsStore {
     return this.#current;
   }
 
+  /** Resolves once the ledger has answered this process. */
+  get delivered(): Promise<void> {
+    return this.#delivered.promise;
+  }
+
   onChange(listener: (settings: HostSettings) => void): void {
     this.#listeners.push(listener);
   }
 
   /** Applies settings at once and saves them in the background. The ledger omits empty ones. */
   take(settings: HostSettings = {}): void {
+    this.#delivered.resolve();
     if (isDeepStrictEqual(settings, this.#current)) return;
     this.#current = settings;
     this.#log.info({ settings }, 'settings changed');

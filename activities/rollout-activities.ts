@@ -1,0 +1,83 @@
+/** The control worker's rollout activities that use the ledger. */
+import { isEdge } from '../contracts/edge/host.ts';
+import { CodedError } from '../contracts/failures.ts';
+import type { HostName } from '../contracts/identity.ts';
+import { timing } from '../contracts/limits.ts';
+import { rethrowOutdatedLedger } from '../contracts/outdated-ledger.ts';
+import type { HostView, Ledger, VmEntry } from '../contracts/ownership.ts';
+import { placementHosts, placementVm, placeVms } from '../contracts/placement.ts';
+import type { PlacementHost } from '../contracts/placement.ts';
+import { hostsText } from '../contracts/rollout/report.ts';
+import { claimKey, rolloutName } from '../contracts/rollout/rollout.ts';
+import type { HostConfiguration, RolloutActivities } from '../contracts/rollout/rollout.ts';
+import { settingsFeature } from '../contracts/rollout/settings.ts';
+
+/** Proposals in flight; they share the ledger's syncs. */
+const concurrentProposalsMax = 100;
+
+async function configureHosts(
+  ledger: Ledger, changes: readonly HostConfiguration[],
+): Promise<HostName[]> {
+  const refused: HostName[] = [];
+  for (let at = 0; at < changes.length; at += concurrentProposalsMax) {
+    await Promise.all(changes.slice(at, at + concurrentProposalsMax).map(async (change) => {
+      const [verdict] = await ledger.propose([{ kind: 'configure-host', ...change }])
+        .catch(rethrowOutdatedLedger('host settings'));
+      if (verdict?.accepted !== true) refused.push(change.host);
+    }));
+  }
+  return refused;
+}
+
+/** Why the VMs of a host could not leave it and return; null if they could. */
+function drainObstacle(
+  host: HostView, entries: readonly VmEntry[], hosts: readonly PlacementHost[],
+): string | null {
+  if (host.cordoned) return 'it is cordoned, so neither a probe nor its VMs could go there';
+  const vms = entries.filter(({ owner }) => owner === host.facts.name).map((entry) =>
+    (entry.desired === 'stopped'
+      ? { ...placementVm(entry), memoryBytes: 0, offline: true as const } : placementVm(entry)))
+    .toSorted((a, b) => b.memoryBytes - a.memoryBytes);
+  if (isEdge(host.facts) && vms.length > 0) return 'no VM can migrate back to an edge host';
+  const [stuck] = placeVms({ vms, hosts, targets: null }).unplaced;
+  return stuck === undefined ? null : `no host can take ${stuck.vm} (${
+    hostsText(stuck.refusals.map((one) => `${one.host}: ${one.detail}`)) || 'there is no other'})`;
+}
+
+export const rolloutLedgerSteps = (
+  ledger: Ledger, isWorkflowRunning: (workflowId: string) => Promise<boolean>,
+): Pick<RolloutActivities,
+  'listRolloutHosts' | 'claimHosts' | 'configureHosts' | 'uncordonHost' | 'checkDrainable'> => ({
+  listRolloutHosts: async ({ key = '' }) => (await ledger.listHosts()).map((host) => ({
+    host: host.facts.name as HostName, isEdge: isEdge(host.facts), isCordoned: host.cordoned,
+    isSilent: host.silentForMs > timing.hostSilentMsMax,
+    isOutdated: !host.facts.features.includes(settingsFeature), value: host.settings?.[key] ?? null,
+  })).toSorted((a, b) => (a.host < b.host ? -1 : 1)),
+  claimHosts: async ({ hosts, by }) => {
+    const holders = new Map((await ledger.listHosts())
+      .map(({ facts, settings }) => [facts.name, settings?.[claimKey] ?? null]));
+    for (const holder of new Set(hosts.map((host) => holders.get(host)))) {
+      if (!holder || holder === by || !await isWorkflowRunning(holder)) continue;
+      throw new CodedError('rollout/open', `${rolloutName(holder)} has ${
+        hostsText(hosts.filter((host) => holders.get(host) === holder))}`);
+    }
+    const lost = await configureHosts(ledger, hosts.map((host) =>
+      ({ host, set: { [claimKey]: by }, expect: { [claimKey]: holders.get(host) ?? null } })));
+    if (lost.length > 0) throw new CodedError('rollout/open', `it just took ${hostsText(lost)}`);
+  },
+  configureHosts: ({ changes }) => configureHosts(ledger, changes),
+  uncordonHost: async ({ host }) => {
+    const [verdict] = await ledger.propose([{ kind: 'cordon-host', host, cordoned: false }]);
+    if (verdict?.accepted === false) throw new CodedError(verdict.code, verdict.reason);
+  },
+  checkDrainable: async ({ hosts: names }) => {
+    const [hosts, entries] = await Promise.all([ledger.listHosts(), ledger.listVms()]);
+    const candidates = placementHosts(hosts, entries);
+    const problems = hosts.filter(({ facts }) => names.includes(facts.name as HostName))
+      .flatMap((host) => {
+        const obstacle = drainObstacle(host, entries, candidates);
+        return obstacle === null ? [] : [`${host.facts.name} cannot be emptied: ${obstacle}`];
+      });
+    if (problems.length > 0) throw new CodedError('rollout/refused', hostsText(problems));
+  },
+});

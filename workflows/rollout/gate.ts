@@ -1,0 +1,67 @@
+/** The measurements of a gate. judgement.ts turns them into verdicts. */
+import { WorkflowExecutionAlreadyStartedError } from '@temporalio/common';
+import { executeChild, ParentClosePolicy, sleep, uuid4 } from '@temporalio/workflow';
+import { failureReport } from '../../contracts/failures.ts';
+import { timing } from '../../contracts/limits.ts';
+import type { RollOutInput } from '../../contracts/rollout/input.ts';
+import { checkText } from '../../contracts/rollout/report.ts';
+import type { GateCheck, ProbeInput, ProbeResult } from '../../contracts/rollout/rollout.ts';
+import { codedFailure, failureOf } from '../failure-of.ts';
+import { judgeProbe, judgeSamples } from './judgement.ts';
+import { probeHost } from './probe-host.ts';
+import { boundedSteps, promptMs } from './steps.ts';
+
+const probeBusyPollMs = 5_000;
+
+/** A probe with its result from before the change. */
+export interface Baseline {
+  readonly probe: ProbeInput;
+  readonly before: ProbeResult;
+}
+
+/** Waits for the probe of an aborted rollout, which has the same VM. */
+export async function runProbe(probe: ProbeInput): Promise<ProbeResult> {
+  for (;; await sleep(probeBusyPollMs)) {
+    try {
+      return await executeChild(probeHost, {
+        workflowId: `probe/${probe.host}`, args: [probe],
+        parentClosePolicy: ParentClosePolicy.ABANDON,
+        workflowTaskTimeout: timing.workflowTaskTimeoutMs,
+      });
+    } catch (error) {
+      if (!(error instanceof WorkflowExecutionAlreadyStartedError)) throw error;
+    }
+  }
+}
+
+const probeOnBuild = ({ change, timeout }: RollOutInput, probe: ProbeInput): Promise<ProbeResult> =>
+  boundedSteps(timeout).probeOnBuild({
+    buildId: change.value, probe, timeoutMs: timeout, workflowId: `probe/${probe.host}/${uuid4()}`,
+  }).catch(() => ({
+    migrations: [],
+    failure: failureReport('control/unreachable', `${change.value} did not finish the probe`),
+  }));
+
+/** Probes a changed host again and compares. */
+export async function checkHost(
+  input: RollOutInput, { probe, before }: Baseline,
+): Promise<GateCheck[]> {
+  const after = await (input.change.kind === 'control'
+    ? probeOnBuild(input, probe) : runProbe(probe));
+  return judgeProbe(probe, before, after, input);
+}
+
+export async function checkMetrics({ promql, promqlMax }: RollOutInput): Promise<GateCheck[]> {
+  if (promql === undefined) return [];
+  try {
+    const samples = await boundedSteps(promptMs).queryPrometheus({ query: promql });
+    return [judgeSamples(samples, promqlMax)];
+  } catch (error) {
+    return [{ figure: 'promql', host: null, verdict: 'no-data', detail: failureOf(error).detail }];
+  }
+}
+
+export function requirePass(checks: readonly GateCheck[]): void {
+  const failed = checks.filter(({ verdict }) => verdict !== 'pass');
+  if (failed.length > 0) throw codedFailure('rollout/gate', failed.map(checkText).join('; '));
+}
