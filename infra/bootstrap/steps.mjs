@@ -11,6 +11,7 @@ import { buildZstd, installNodePackages } from './node-packages.mjs';
 import { cache, isCheckout, root } from './paths.mjs';
 import { SetupError, runProgram } from './process.mjs';
 import { checkKernel, checkTools, parseVersion } from './requirements.mjs';
+import { storeSteps } from './stores.mjs';
 import { installSystemPackages } from './system-packages.mjs';
 import { ensureTemporal, goInstall } from './temporal.mjs';
 
@@ -184,6 +185,7 @@ const allSteps = (purpose) => [
     outputs: ['node_modules/.package-lock.json'],
     run: installNodePackages,
   },
+  ...(purpose === 'long' ? storeSteps : []),
   ...(purpose === 'models' ? [tlcStep] : []),
   { name: 'zstd binding', after: ['npm packages', 'system packages'], run: buildZstd },
   {

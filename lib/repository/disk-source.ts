@@ -27,7 +27,9 @@ export async function withExport<Result>(
   disk: DiskSource, access: 'read' | 'write', use: (nbd: NbdExport) => Promise<Result>,
 ): Promise<Result> {
   if ('socketPath' in disk) return use(disk);
-  const directory = await mkdtemp(join(tmpdir(), 'novacron-nbd-'));
+  // The runner's systemd unit makes /tmp read-only.
+  const parent = process.env['RUNTIME_DIRECTORY']?.split(':')[0] ?? tmpdir();
+  const directory = await mkdtemp(join(parent, 'novacron-nbd-'));
   const [socketPath, pidPath] = [join(directory, 'socket'), join(directory, 'pid')];
   const { uid } = disk;
   if (uid !== undefined) await chown(directory, uid, uid);

@@ -18,7 +18,8 @@ import { untilInterrupted } from '../../watch.ts';
 const pointText = ({ branch, sequence }: PointId): string => `${branch}/${sequence}`;
 const time = (ms: number): string => new Date(ms).toISOString();
 const retentionText = (tiers: readonly RetentionTier[]): string => tiers.map((tier) =>
-  `${tier.everyMs === 0 ? 'all' : intervalText(tier.everyMs)}:${intervalText(tier.keepMs)}`).join(',');
+  `${tier.everyMs === 0 ? 'all' : intervalText(tier.everyMs)}:${intervalText(tier.keepMs)}`,
+).join(',');
 
 async function add(
   context: Context, name: string, location: string, options: AddRepositoryOptions,
@@ -32,7 +33,8 @@ async function add(
     ...(created ? [`  copy ${options.keyFile} off this site: nothing can be restored without it`]
       : []),
     ...(url.startsWith('file:')
-      ? ['  every host and control worker needs this directory at the same path'] : []),
+      ? ['  hosts and control workers must be able to write to this path: see '
+        + 'docs/operations/repository.md'] : []),
   ] };
 }
 

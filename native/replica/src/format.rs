@@ -1,4 +1,4 @@
-//! The stored format, version 1.
+//! The stored format, version 1; docs/operations/repository.md describes it.
 //!
 //! ```text
 //! object   "NCRP" | version | salt | head bytes | index bytes | head | index | inline part

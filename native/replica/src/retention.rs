@@ -112,3 +112,80 @@ impl Retention<'_> {
         Ok(log.entries().rev().filter(is_surplus).collect())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::log::{merged_name, plain_name};
+    use crate::store::Listed;
+
+    const MINUTE: u64 = 60_000;
+    const HOUR: u64 = 60 * MINUTE;
+    const DAY: u64 = 24 * HOUR;
+    const TIERS: [Tier; 3] = [
+        Tier { every_ms: 0, keep_ms: HOUR },
+        Tier { every_ms: HOUR, keep_ms: 7 * DAY },
+        Tier { every_ms: DAY, keep_ms: 28 * DAY },
+    ];
+
+    fn object(name: String, stored_at_ms: u64) -> Listed {
+        Listed { path: name.clone(), name, bytes: 0, stored_at_ms }
+    }
+
+    fn retention(last: u64, now_ms: u64) -> Retention<'static> {
+        Retention { tiers: &TIERS, now_ms, first_point: 1, seal: None, kept: [last].into() }
+    }
+
+    /// A point every 20 minutes and maintenance every hour. Also counts merges and full copies.
+    fn simulate(days: u64, pins: &[u64]) -> (Log, usize, usize) {
+        let (mut objects, mut merge_count, mut full_count) = (Vec::new(), 0, 0);
+        for sequence in 1..=days * 72 {
+            let now_ms = sequence * 20 * MINUTE;
+            objects.push(object(plain_name(sequence), now_ms));
+            if sequence % 3 != 0 {
+                continue;
+            }
+            let (retention, log) = (retention(sequence, now_ms), Log::new(objects.clone()));
+            for (last, base) in retention.merges(&log) {
+                assert!(log.routes(base.unwrap_or(0), |_| true).0.contains_key(&last));
+                objects.push(object(merged_name(log.at(last).expect("listed"), base), now_ms));
+                merge_count += 1;
+                full_count += usize::from(base.is_none());
+            }
+            let log = Log::new(objects.clone());
+            let surplus = retention.surplus(&log, pins).expect("no gap");
+            objects.retain(|one| !surplus.iter().any(|gone| gone.object.name == one.name));
+        }
+        (Log::new(objects), merge_count, full_count)
+    }
+
+    #[test]
+    fn sixty_days_keep_each_tier_and_little_more() {
+        let (log, merge_count, full_count) = simulate(60, &[]);
+        let (routes, last) = (log.routes(0, |_| true), 60 * 72);
+        let hours = (0..7 * 24).map(|hour| last - 1 - hour * 3);
+        let days = (0..28).map(|day| last - 1 - day * 72);
+        for sequence in (last - 3..=last).chain(hours).chain(days) {
+            assert!((1..=36 + 24 + 3).contains(&routes.chain(sequence).count()), "{sequence}");
+        }
+        assert_eq!(routes.0.len(), log.0.len());
+        assert!(log.entries().count() <= 8 * 24 + 36, "{}", log.entries().count());
+        assert!(log.entries().all(|one| one.time_ms >= 24 * DAY));
+        assert!(merge_count <= 60 * 24 + full_count);
+        assert_eq!(full_count, 4);
+    }
+
+    #[test]
+    fn a_pinned_point_outlives_its_tier_without_keeping_later_ones() {
+        let (log, ..) = simulate(60, &[100]);
+        assert!(log.routes(0, |_| true).0.contains_key(&100));
+        assert_eq!(log.0.range(101..24 * 72).count(), 0);
+    }
+
+    #[test]
+    fn nothing_is_deleted_behind_a_gap() {
+        let log = Log::new([1, 2, 4].map(|sequence| object(plain_name(sequence), 0)).into());
+        assert_eq!(retention(4, 99 * DAY).surplus(&log, &[]).err(), Some(4));
+        assert_eq!(log.gap_below(4), 3);
+    }
+}

@@ -1,0 +1,43 @@
+// Installs the object stores of lab/stores into the cache. As a program, it takes their names.
+import { existsSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { cache } from './paths.mjs';
+import { SetupError, findProgram, runProgram } from './process.mjs';
+
+const installers = {
+  seaweedfs: (folder, options) => {
+    if (!findProgram('micromamba')) {
+      throw new SetupError('SeaweedFS comes from conda-forge: install micromamba and try again');
+    }
+    return runProgram('micromamba', [
+      'create', '--yes', '--prefix', folder, '--override-channels', '--channel', 'conda-forge',
+      'seaweedfs=4.18',
+    ], options);
+  },
+  // Kept apart from the project's packages, which it would outnumber.
+  azurite: (folder, options) => {
+    mkdirSync(folder, { recursive: true });
+    const manifest = { private: true, dependencies: { azurite: '3.37.0' } };
+    writeFileSync(join(folder, 'package.json'), JSON.stringify(manifest));
+    return runProgram('npm', ['install', '--ignore-scripts', '--no-audit', '--no-fund'],
+      { ...options, cwd: folder });
+  },
+};
+
+const install = async (name, { env, log, onLine } = {}) => {
+  const folder = join(cache, 'stores', name);
+  if (existsSync(join(folder, 'installed'))) return 'cached';
+  rmSync(folder, { recursive: true, force: true });
+  await installers[name](folder, { env, log, onLine });
+  writeFileSync(join(folder, 'installed'), '');
+  return 'done';
+};
+
+export const storeSteps = Object.keys(installers).map((name) => ({
+  name: `object store ${name}`, after: ['tools'], run: (context) => install(name, context),
+}));
+
+if (process.argv[1] === fileURLToPath(import.meta.url)) {
+  for (const name of process.argv.slice(2)) await install(name);
+}
