@@ -20,6 +20,7 @@ describeInLab('a repository', () => {
       site.ask('repository', 'add', name, site.directory, '--key-file', file);
     expect(await add('offsite', keyFile))
       .toMatchObject({ created: true, keyCreated: true, schedule: 'maintain-offsite' });
+    await site.run('schedule', 'pause', 'maintain-offsite');
     expect(statSync(keyFile).mode & 0o777).toBe(0o600);
     const [entry] = await stage.ledger.listRepositories();
     expect(Buffer.from(entry?.secrets.split(':')[1] ?? '', 'base64').toString('latin1'))

@@ -201,6 +201,16 @@ describe('damage', () => {
     expect(await readPoint(repository, first, 0, 65_536)).toEqual(noise(1, 65_536));
   });
 
+  it('stops maintenance at a missing object, and lists no point behind it', async () => {
+    const { repository, directory } = await directoryRepository();
+    const writer = await openWriter(repository);
+    for (const seed of [1, 2, 3]) await commitWrite(writer, 0, noise(seed, 4096));
+    rmSync(logPath(directory, 4));
+    await expect(repository.maintain(keepNothing)).rejects.toMatchObject(coded('repository/damaged', '4 is missing'));
+    await expect(openWriter(repository)).rejects.toMatchObject(coded('repository/damaged', '4 is missing'));
+    expect(await repository.listPoints(main)).toMatchObject([{ sequence: 3 }]);
+  });
+
   it('in a merged object costs none of the objects that it was to replace', async () => {
     const { repository, directory } = await directoryRepository();
     const writer = await openWriter(repository);

@@ -199,10 +199,11 @@ impl Branch {
         }))
     }
 
-    /// Newest first. A damaged object is left out, so that the points before it can be found.
+    /// Newest first. It leaves out a point whose head is corrupt or whose chain has a gap, which an
+    /// interrupted deletion can leave among expired points.
     pub(crate) fn points(&self, until_ms: Option<f64>, count_max: usize) -> Result<Vec<Value>> {
         let log = self.log(0)?;
-        let mut rest: Vec<&Entry> = log.0.values().map(|entries| &entries[0]).collect();
+        let mut rest: Vec<&Entry> = log.routes(0, |_| true).0.into_values().collect();
         let manifest = |entry: &&Entry| match self.repository.head(&entry.object.path) {
             Ok(head) => Ok(head.point.filter(|_| head.seal.is_none())),
             Err(error) if error.code == DAMAGED => Ok(None),

@@ -107,7 +107,9 @@ fn handle(access: &Access, op: &str, input: &Value, data: &mut Vec<u8>) -> Resul
         "maintain" => json!(maintenance::maintain(repository, &parse(input)?)?),
         "open-writer" => {
             let (outcome, writer) = Writer::open(repository, &parse(input)?)?;
-            writer.map(|writer| WRITER.set(writer));
+            if let Some(writer) = writer {
+                WRITER.get_or_init(|| writer);
+            }
             outcome
         }
         "capture" => opened(&WRITER)?.capture(&parse(input)?)?,

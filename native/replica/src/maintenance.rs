@@ -180,7 +180,7 @@ fn sweep(branch: &Branch, retention: &Retention) -> Result<Vec<Listed>> {
         }
     });
     if !parts.is_empty() {
-        let named = parallel(&Vec::from_iter(log.entries()), REQUESTS, |entry| {
+        let named = parallel(&log.entries().collect::<Vec<_>>(), REQUESTS, |entry| {
             Ok(repository.object(&entry.object.path)?.index.parts)
         })?;
         let named: HashSet<_> = named.into_iter().flatten().filter_map(|part| part.name).collect();

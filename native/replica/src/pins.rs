@@ -5,7 +5,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use crate::branch::Branch;
-use crate::error::{NO_POINT, Result, fail};
+use crate::error::{DAMAGED, NO_POINT, Result, fail};
 use crate::format::{Head, PointId, random_name};
 use crate::repository::{Repository, checked};
 use crate::store::Listed;
@@ -72,7 +72,7 @@ pub(crate) fn pin(
         let head = repository.head(&chain[0].object.path)?;
         if head.point.is_some() { Ok(head) } else { fail(NO_POINT, &chain[0].object.path) }
     });
-    if head.as_ref().is_err_and(|error| error.code == NO_POINT) {
+    if head.as_ref().is_err_and(|error| [NO_POINT, DAMAGED].contains(&error.code)) {
         let _ = store.delete(&path);
     }
     head
@@ -98,8 +98,7 @@ pub(crate) fn active(branch: &Branch, now_ms: u64) -> Result<Vec<Pin>> {
     Ok(pins)
 }
 
-/// Deletes what `choose` picks in view of the pins, and returns it. Each batch is deleted before
-/// the next, and a batch's objects in any order.
+/// Deletes what `choose` picks in view of the pins, and returns it.
 pub(crate) fn delete_unpinned(
     branch: &Branch,
     now_ms: u64,

@@ -160,7 +160,7 @@ impl Reader {
             json!({ "offset": range.start, "length": range.end - range.start, "zero": zero })
         });
         let next = (at < end).then_some(at * BLOCK);
-        Ok(json!({ "extents": Value::from_iter(extents), "next": next }))
+        Ok(json!({ "extents": extents.collect::<Value>(), "next": next }))
     }
 
     pub(crate) fn patch(&self, disk: &str, export: &Export) -> Result<Value> {

@@ -122,7 +122,7 @@ impl Store {
                 mounted = Some(PathBuf::from(place).join(MARKER));
             }
             let directory = LocalFileSystem::new_with_prefix(place).context(UNREACHABLE, &url)?;
-            Box::new(directory.with_fsync(true).with_automatic_cleanup(true))
+            Box::new(directory.with_fsync(true))
         } else {
             let (bucket, prefix) = place.split_once('/').unwrap_or((place, ""));
             Box::new(PrefixStore::new(remote(access, scheme, bucket)?, prefix))

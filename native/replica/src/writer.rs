@@ -265,7 +265,7 @@ impl Writer {
             return fail(INVALID, "a point needs capturedAtMs");
         }
         self.settle()?;
-        for name in Vec::from_iter(next.files.keys().cloned()) {
+        for name in next.files.keys().cloned().collect::<Vec<_>>() {
             if !files.contains_key(&name) {
                 next.forget_file(&name);
             }
