@@ -31,6 +31,7 @@ import { isOpen, LedgerSteps, refusalError } from './ledger-steps.ts';
 import { planNewVm } from './new-vm.ts';
 import { protectionSteps, requireReplication } from './replication-activities.ts';
 import { reprotectionSteps } from './reprotection-activities.ts';
+import { restoreSteps } from './restore-activities.ts';
 import { siteFailbackSteps } from './site-failback-activities.ts';
 import { SiteSteps } from './site-steps.ts';
 
@@ -320,6 +321,7 @@ export function createControlActivities(
     ...siteFailbackSteps(parties),
     ...reprotectionSteps(parties),
     ...protectionSteps(dependencies.ledger),
+    ...restoreSteps(dependencies.ledger),
     ...evacuationSteps(dependencies),
     ...dependencies.runs,
   });

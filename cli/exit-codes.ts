@@ -42,7 +42,8 @@ const refusedFamilies = ['preflight', 'vm', 'host', 'site', 'migration', 'evacua
 const refusedCodes: readonly FailureCode[] = ['ownership/refused', 'ownership/outdated',
   'rollout/unknown', 'rollout/open', 'rollout/refused',
   'recovery/unconfirmed', 'recovery/unfenced', 'recovery/alive', 'recovery/claimed',
-  'repository/unknown', 'repository/refused', 'repository/key', 'repository/no-point'];
+  'repository/unknown', 'repository/refused', 'repository/key', 'repository/no-point',
+  'restore/running', 'restore/incomplete', 'drill/unknown'];
 /** Codes in those families that mean a step failed after it had started. */
 const failedCodes: readonly FailureCode[] = ['vm/start-failed', 'vm/stopped-itself',
   'migration/deadline', 'migration/not-converging', 'migration/digest', 'migration/torn',
@@ -55,7 +56,7 @@ export function exitCodeOfFailure(code: FailureCode): ExitCode {
   if (family === 'input' || code === 'temporal/unprepared') return exitCodes.usage;
   if (kind === 'unreachable' || code === 'link/lost') return exitCodes.unreachable;
   if (notAllowedCodes.includes(code)) return exitCodes.notAllowed;
-  if (code === 'migration/cancelled') return exitCodes.cancelled;
+  if (kind === 'cancelled') return exitCodes.cancelled;
   if (failedCodes.includes(code)) return exitCodes.moveFailed;
   if (refusedFamilies.includes(family) || refusedCodes.includes(code)) return exitCodes.refused;
   return exitCodes.moveFailed;

@@ -24,6 +24,8 @@ import { addProtectCommands } from './commands/replication/protect.ts';
 import { addRepositoryCommands } from './commands/replication/repository.ts';
 import { addFlagCommands } from './commands/rollout/flag.ts';
 import { addRolloutCommands } from './commands/rollout/rollout.ts';
+import { addDrillCommands } from './commands/restore/drill.ts';
+import { addRestoreCommand } from './commands/restore/restore.ts';
 import { addScheduleCommands } from './commands/schedule.ts';
 import { addSiteCommands } from './commands/site.ts';
 import { addStatusCommand } from './commands/status.ts';
@@ -92,6 +94,8 @@ function buildTree({ world, run, backend }: { world: World; run: Run; backend: B
   addEvacuationCommands(program, context);
   addRolloutCommands(program, context);
   addFlagCommands(program, context);
+  addRestoreCommand(program, context);
+  addDrillCommands(program, context);
   addScheduleCommands(program, context);
   addProtectCommands(program, context);
   addRepositoryCommands(program, context);

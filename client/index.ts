@@ -37,6 +37,8 @@ export type { RolloutStatus } from '../contracts/rollout/rollout.ts';
 export type { Flag, FlagOptions, Flags } from './rollout/flags.ts';
 export type { RolloutOptions } from './rollout/options.ts';
 export type { Rollouts } from './rollout/rollouts.ts';
+export type { Drill, Drills } from './restore/drills.ts';
+export type { RestoreOptions, Restores } from './restore/restores.ts';
 export type { ScheduledAction, ScheduledOptions } from './scheduled-actions.ts';
 export type { Firing, Schedule, ScheduleOptions, Schedules } from './schedules.ts';
 export type { EvacuationView } from './temporal/evacuation.ts';

@@ -21,6 +21,10 @@ import { protectionsOf } from './replication/protection.ts';
 import type { Protections } from './replication/protection.ts';
 import { flagsOf, type Flags } from './rollout/flags.ts';
 import { rolloutsOf, type Rollouts } from './rollout/rollouts.ts';
+import { drillsOf } from './restore/drills.ts';
+import type { Drills } from './restore/drills.ts';
+import { restoresOf } from './restore/restores.ts';
+import type { Restores } from './restore/restores.ts';
 import { schedulesOf } from './schedules.ts';
 import type { Schedules } from './schedules.ts';
 import type { EvacuationView } from './temporal/evacuation.ts';
@@ -41,6 +45,8 @@ export interface NovaCron {
   readonly evacuations: Evacuations;
   readonly rollouts: Rollouts;
   readonly flags: Flags;
+  readonly restores: Restores;
+  readonly drills: Drills;
   readonly schedules: Schedules;
   readonly protections: Protections;
   readonly vms: Vms;
@@ -64,6 +70,7 @@ export function createClient(
     vms: vmsOf(context), hosts: hostsOf(context), protections: protectionsOf(context),
     edge: edgeHostsOf(context),
     rollouts: rolloutsOf(context), flags: flagsOf(context),
+    restores: restoresOf(context), drills: drillsOf(context),
     migrate: async (vm, given) => {
       const { onProgress, signal, ...options } = { ...given };
       signal?.throwIfAborted();

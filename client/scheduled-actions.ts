@@ -8,6 +8,7 @@ import { defaultPolicy, migrateVmType } from '../contracts/migration.ts';
 import { backupVmType } from '../contracts/replication/protection.ts';
 import { maintainRepositoryType } from '../contracts/replication/maintenance.ts';
 import { rollOutType } from '../contracts/rollout/rollout.ts';
+import { runDrillType } from '../contracts/replication/drill.ts';
 import type { OptionName } from './context.ts';
 import { evacuationPolicyOf } from './evacuations.ts';
 import type { EvacuateOptions } from './evacuations.ts';
@@ -15,6 +16,7 @@ import { policyOf, policyOptionNames, readTarget } from './migration-options.ts'
 import type { MigrateOptions } from './migration-options.ts';
 import { readHostName, readVmName, refuseUnknownOptions } from './parse.ts';
 import { rolloutInputOf, type RolloutOptions } from './rollout/options.ts';
+import { readRecoveryPlan } from './restore/plan-file.ts';
 
 /** The options of each action. Every firing is a new request, so there is no `request`. */
 export interface ScheduledOptions {
@@ -24,6 +26,8 @@ export interface ScheduledOptions {
   readonly rollout: RolloutOptions;
   readonly evacuate: Omit<EvacuateOptions, 'request'>;
   readonly backup: object;
+  /** The subject is the path of a recovery plan. The schedule keeps its own copy of the plan. */
+  readonly drill: object;
 }
 export type ScheduledAction = keyof ScheduledOptions;
 
@@ -35,6 +39,8 @@ interface Action<Options> {
   readonly prepare: (subject: string, options: Options, optionName: OptionName) => {
     readonly input: ShortInput; readonly vms: readonly string[]; readonly hosts: readonly string[];
     readonly repositories?: readonly string[];
+    /** Stands for the subject in the schedule's default name. */
+    readonly label?: string;
   };
   /** One line about an input, which another tool may have written. */
   readonly summary: (input: ShortInput) => string;
@@ -95,6 +101,16 @@ export const scheduledActions: { readonly [A in ScheduledAction]: Action<Schedul
     },
     summary: ({ host, policy }) =>
       `${(policy as ShortInput | null)?.['cordon'] === true ? 'drain' : 'evacuate'} ${host}`,
+  },
+  drill: {
+    workflowType: runDrillType,
+    prepare: (subject, options) => {
+      refuseUnknownOptions(options, []);
+      const plan = readRecoveryPlan(subject);
+      // The VMs may belong to another site, whose ledger this one does not know.
+      return { input: { plan }, label: plan.name, vms: [], hosts: plan.host ? [plan.host] : [] };
+    },
+    summary: ({ plan }) => `drill ${(plan as ShortInput | null)?.['name']}`,
   },
 };
 

@@ -162,10 +162,10 @@ async function create<A extends ScheduledAction>(
   const { optionName } = context;
   readChoice({ text: action, option: 'the action', choices: Object.keys(scheduledActions) });
   const { name, cron, timeZone, every, catchUp = '60s', paused, ...options } = { ...given };
-  const { input, ...names } = scheduledActions[action]
+  const { input, label = subject, ...names } = scheduledActions[action]
     .prepare(subject, options as unknown as ScheduledOptions[A], optionName);
   const schedule = {
-    name: readName(name ?? `${action}-${subject.replace(/[=+]/g, '-')}`),
+    name: readName(name ?? `${action}-${label.replace(/[=+]/g, '-')}`),
     action, input, paused: paused === true,
     when: readWhen({ cron, timeZone, every }, optionName),
     catchUpMs: readSeconds(catchUp, optionName('catchUp'), catchUpMsMin),

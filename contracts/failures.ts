@@ -196,6 +196,13 @@ export const failures = {
   'restore/unhealthy': row('A restored VM did not pass its health checks', false, 'operator',
     'Check the named service and the plan\'s `timeout`. `novacron restore VM --as NAME` gives you '
       + 'a copy to inspect.'),
+  'restore/skipped': row('A VM of an earlier boot group did not come up', false, 'operator',
+    'Correct that VM\'s failure first.'),
+  'restore/fill': row('The disks of a restored VM could not be filled', false, 'operator',
+    'Run `novacron repository check`, and check the host\'s free space. The VM keeps running '
+      + 'and its host keeps trying.'),
+  'restore/cancelled': row('The restore or drill was cancelled', false, 'nobody',
+    'Start a new one.'),
   'restore/running': row('The VM must be stopped before its disks are replaced', false, 'requester',
     'Stop it with `novacron vm stop VM`, or restore a copy with `--as NAME`.'),
   'restore/incomplete': row('The restored VM cannot leave its host yet', false, 'requester',
@@ -219,6 +226,8 @@ export const failures = {
     'See the timeline in the report, and `novacron why VM` for a missed RPO.'),
   'drill/leftovers': row('The drill could not remove everything it created', false, 'operator',
     'Bring the named host back; its runner removes the copies.'),
+  'drill/open': row('A drill of that plan is already running', false, 'requester',
+    'Wait for it or cancel it; see `novacron drill list`.'),
   'drill/unknown': row('No such drill', false, 'requester', 'See `novacron drill list`.'),
   'drill/signature': row('The drill report is not authentic', false, 'requester',
     'Get the report again with `novacron drill show ID --out DIRECTORY`.'),

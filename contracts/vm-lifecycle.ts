@@ -107,7 +107,7 @@ export type LifecycleOutcome = LifecycleCompleted | LifecycleFailed | LifecycleC
 
 // ---- 3. status ------------------------------------------------------------------------------
 export type LifecyclePhase =
-  | 'record' | 'host' | 'start' | 'stop' | 'delete' | 'compensating' | 'done';
+  | 'record' | 'host' | 'start' | 'fill' | 'stop' | 'delete' | 'compensating' | 'done';
 export interface LifecycleStatus {
   readonly version: 1;
   readonly vm: VmName;

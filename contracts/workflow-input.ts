@@ -27,6 +27,10 @@ import { transports } from './migration/transport.ts';
 import { defaultVerification, verificationModes } from './migration/verification.ts';
 import type { MaintainRepositoryInput } from './replication/maintenance.ts';
 import { repositoryName } from './replication/repository.ts';
+import type { RunDrillInput } from './replication/drill.ts';
+import { recoveryPlan } from './replication/plan.ts';
+import { parsePointText } from './replication/restore.ts';
+import type { ConnectVmInput, RestoreVmInput } from './replication/restore.ts';
 import type { FailbackSiteInput } from './sites/failback.ts';
 import type { ReprotectVmInput } from './sites/reprotection.ts';
 import { parseDurationMs, parseRate } from './units.ts';
@@ -174,6 +178,23 @@ export const parseStopVmInput = parser<StopVmInput>(
 
 export const parseResolveVmInput = parser<ResolveVmInput>(
   'resolveVm', ['request'], () => ({ vm, request, choice: z.enum(['accept', 'cold']) }));
+
+const point = z.string('"latest", a point\'s id, or a time with its zone, e.g. "2027-01-05T14:30Z"')
+  .refine((text) => text === 'latest' || parsePointText(text) !== null || z.iso
+    .datetime({ offset: true }).safeParse(text.replace(/(T\d\d:\d\d)(?!:)/, '$1:00')).success);
+
+export const parseRestoreVmInput = parser<RestoreVmInput>(
+  'restoreVm', ['request', 'wait'], () => ({
+    vm, request, point, as: vm.optional(), host: host.optional(),
+    repository: recoveryPlan.shape.repository.optional(), wait: z.boolean().default(false),
+    replace: z.boolean().default(false),
+  }));
+
+export const parseConnectVmInput = parser<ConnectVmInput>(
+  'connectVm', ['request', 'force'], () => ({ vm, request, force: z.boolean().default(false) }));
+
+export const parseRunDrillInput = parser<RunDrillInput>(
+  'runDrill', ['request'], () => ({ plan: recoveryPlan, request }));
 
 export const parseFailoverVmInput = parser<FailoverVmInput>(
   'failoverVm', ['request', 'epoch'], () => ({

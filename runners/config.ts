@@ -354,6 +354,8 @@ export const controlConfig = z.strictObject({
   /** The Prometheus server that rollouts ask with `--promql`; null for none. */
   prometheusUrl: textField(/^https?:\/\/[^\s@]+$/,
     'a URL without a password, e.g. http://127.0.0.1:9090').nullable().default(null),
+  /** Where the worker archives every drill's report; null leaves them to Temporal's retention. */
+  drillReportDir: path.nullable().default(null),
   /** Worker deployment version. After a change, running migrations stay on the old workers. */
   buildId: textField(/^[A-Za-z0-9._-]{1,64}$/,
     "1 to 64 letters, digits, '.', '_' and '-', in quotes, e.g. \"0.1.0\""),

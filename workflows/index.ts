@@ -1,6 +1,7 @@
 /** Every workflow of the control worker; the bundle is made from this file. */
 export { createVm } from './vm/create-vm.ts';
 export { deleteVm } from './vm/delete-vm.ts';
+export { drillOnHost } from './restore/drill-on-host.ts';
 export { evacuateHost } from './evacuation/evacuate-host.ts';
 export { failbackSite } from './failover/failback-site.ts';
 export { failoverHost } from './failover/failover-host.ts';
@@ -19,6 +20,8 @@ export { probeHost } from './rollout/probe-host.ts';
 export { reprotectVm } from './failover/reprotect-vm.ts';
 export { resolveVm } from './vm/resolve-vm.ts';
 export { rollOut } from './rollout/roll-out.ts';
+export { connectVm, restoreVm } from './restore/restore-vm.ts';
+export { runDrill } from './restore/run-drill.ts';
 export { startVm } from './vm/start-vm.ts';
 export { stopVm } from './vm/stop-vm.ts';
 export { sweepMigrations } from './migration/sweep-migrations.ts';

@@ -16,6 +16,7 @@ import type { ControlActivities, HostActivities, StepInput } from '../contracts/
 import type { OfflineHostActivities } from '../contracts/migration/offline.ts';
 import type { PlanHostActivities } from '../contracts/migration/plan.ts';
 import type { DrillControlActivities } from '../contracts/replication/drill.ts';
+import type { ReplicationHostActivities } from '../contracts/replication/protection.ts';
 import type {
   RestoreControlActivities, RestoreHostActivities,
 } from '../contracts/replication/restore.ts';
@@ -78,11 +79,18 @@ export const creationSteps = (host: HostName): HostSteps => onHost(host, {
  * Steps that read a point or wait for a guest, which takes as long as it takes. They wait for a
  * runner that restarts, and the attempts cover about two minutes of failures.
  */
-export const restoreSteps = (host: HostName): RestoreHostActivities & LifecycleHostActivities =>
-  proxyActivities<RestoreHostActivities & LifecycleHostActivities>({
-    ...hostDefaults, taskQueue: hostTaskQueue(host), retry: { ...retry, maximumAttempts: 45 },
-    scheduleToStartTimeout: shortStepMs, startToCloseTimeout: '30 days',
-  });
+export const restoreSteps = (host: HostName): RestoreSteps => proxyActivities<RestoreSteps>({
+  ...hostDefaults, taskQueue: hostTaskQueue(host), retry: { ...retry, maximumAttempts: 45 },
+  scheduleToStartTimeout: shortStepMs, startToCloseTimeout: '30 days',
+});
+type RestoreSteps = RestoreHostActivities & LifecycleHostActivities
+  & Pick<ReplicationHostActivities, 'takePoint'>;
+
+/** The removal of a copy waits long enough for its host to reboot. */
+export const hostCleanUpSteps = (host: HostName): HostSteps => onHost(host, {
+  scheduleToStartTimeout: '10 minutes', startToCloseTimeout: shortStepMs,
+  scheduleToCloseTimeout: '10 minutes',
+});
 
 /** A merge may copy whole disks. After a few failures, the schedule's next firing takes over. */
 export const maintenanceSteps = proxyActivities<MaintenanceActivities>({
@@ -92,7 +100,7 @@ export const maintenanceSteps = proxyActivities<MaintenanceActivities>({
 
 /** The control worker's part of restores and drills. It waits for a worker that restarts. */
 export const restoreControlSteps = proxyActivities<
-  RestoreControlActivities & DrillControlActivities
+  RestoreControlActivities & DrillControlActivities & LifecycleControlActivities
 >({
   retry: { ...retry, maximumAttempts: 45 }, taskQueue: controlTaskQueue,
   startToCloseTimeout: 10_000,

@@ -28,6 +28,8 @@ const actionCommands: Readonly<Record<ScheduledAction, (create: Command) => Comm
   evacuate: (create) => withEvacuationOptions(create.command('evacuate <host>')
     .description('schedule the evacuation of a host')
     .option('--cordon', 'cordon the host first, as `host drain` does')),
+  drill: (create) => create.command('drill <plan>')
+    .description('schedule a drill; the schedule keeps a copy of the plan as it is now'),
 };
 
 const withScheduleOptions = (command: Command): Command => command
@@ -53,6 +55,7 @@ function commandFor({ runsAs, workflowId }: Firing, { action, input }: Schedule,
   if (action === 'rollout') {
     return `novacron rollout ${verb === 'cancel' ? 'abort' : verb} ${workflowId}`;
   }
+  if (action === 'drill') return `novacron drill ${verb.replace('watch', 'show')} ${workflowId}`;
   return action === 'evacuate' ? `novacron evacuation ${verb} ${host}`
     : `novacron migration ${verb} ${runsAs ?? workflowId}`;
 }

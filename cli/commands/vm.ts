@@ -14,6 +14,7 @@ import { failoverPartsText } from '../failover-parts.ts';
 import { failureLines, table } from '../output.ts';
 import type { CommandResult } from '../output.ts';
 import { addReprotectCommand } from './reprotect.ts';
+import { addConnectCommand } from './restore/restore.ts';
 import { addCreateOptions, creationOf } from './vm-create.ts';
 import type { CreateOptions } from './vm-create.ts';
 
@@ -171,6 +172,7 @@ export function addVmCommands(program: Command, context: Context): void {
     .option('--destroyed', 'its edge host is destroyed or wiped; do not wait for it')
     .option(...requestOption),
   (name: string, options: { yes?: boolean; request?: string }) => remove(context, name, options));
+  addConnectCommand(vm, context);
   addReprotectCommand(vm, context);
   act(vm.command('resolve <vm>')
     .description('resolve a VM that a migration left damaged, and delete its source image')

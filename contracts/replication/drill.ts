@@ -1,14 +1,20 @@
 /** Contract of the workflow `runDrill`, and its report. Times named `…AtMs` are Unix times. */
 import { z } from 'zod';
+import { failureReport } from '../failures.ts';
 import type { FailureReport } from '../failures.ts';
 import type { RequestId, VmName } from '../identity.ts';
-import type { RunOptions } from '../run-end.ts';
+import { endByRows } from '../run-end.ts';
+import type { RunEnd, RunOptions } from '../run-end.ts';
+import { formatMillis } from '../units.ts';
 import type { RecoveryPlan } from './plan.ts';
 import type { CheckResult } from './restore.ts';
 
 export const runDrillType = 'runDrill';
 export const drillWorkflowId = (plan: string, request: RequestId): string =>
   `drill/${plan}/${request}`;
+
+/** Query of a site's child workflow; returns the `DrillStep`s that have ended. */
+export const drillTimelineQuery = 'timeline';
 
 export interface RunDrillInput extends RunOptions {
   readonly version: 1;
@@ -94,3 +100,48 @@ export interface DrillControlActivities {
   /** Also writes the report to the worker's `drillReportDir`, if it has one. Idempotent. */
   signDrillReport(report: DrillReport): Promise<SignedDrillReport['signature']>;
 }
+
+/** Eight hex digits (FNV-1a) that stand for a name where the name itself would be too long. */
+export const nameHash = (name: string): string => name.split('')
+  .reduce((hash, letter) => Math.imul(hash ^ letter.charCodeAt(0), 0x01000193) >>> 0, 0x811c9dc5)
+  .toString(16).padStart(8, '0');
+
+const worstOf = (values: readonly (number | null)[]): number | null =>
+  (values.length === 0 || values.includes(null) ? null : Math.max(...values as number[]));
+
+/** Completes a site's result: the worst figures, and the first reason why it has not passed. */
+export function judgeSiteDrill(
+  plan: Pick<RecoveryPlan, 'rpo' | 'rto'>,
+  site: Omit<SiteDrill, 'passed' | 'achievedRpoMs' | 'achievedRtoMs'>,
+): SiteDrill {
+  const achievedRpoMs = worstOf(site.vms.map((vm) => vm.achievedRpoMs));
+  const achievedRtoMs = worstOf(site.vms.map((vm) => vm.achievedRtoMs));
+  const missed = ([['RPO', achievedRpoMs, plan.rpo], ['RTO', achievedRtoMs, plan.rto]] as const)
+    .flatMap(([name, achievedMs, objectiveMs = Infinity]) => ((achievedMs ?? 0) <= objectiveMs ? []
+      : [`${name} ${formatMillis(achievedMs ?? 0)}, objective ${formatMillis(objectiveMs)}`]));
+  // A VM that was never started only follows from the failure of another.
+  const rows = site.vms.toSorted((a, b) => Number(wasSkipped(a)) - Number(wasSkipped(b)));
+  const end = endByRows({ failure: site.failure, rows });
+  const failure = typeof end === 'object' ? end : site.failure
+    ?? (missed.length > 0 ? failureReport('drill/objective', missed.join('; ')) : null)
+    ?? (site.leftovers.length > 0 ? failureReport('drill/leftovers', site.leftovers.join('; '))
+      : null);
+  return { ...site, achievedRpoMs, achievedRtoMs, failure, passed: failure === null };
+}
+
+const wasSkipped = ({ failure }: VmDrill): boolean => failure?.code === 'restore/skipped';
+
+export const failedSiteDrill = (site: string, failure: FailureReport): SiteDrill =>
+  judgeSiteDrill({}, { site, vms: [], timeline: [], notes: {}, leftovers: [], failure });
+
+/** One line without any text from the plan's checks, so it is safe in Markdown. */
+export function siteDrillSummary(drill: SiteDrill): string {
+  const { site, failure, achievedRpoMs, achievedRtoMs } = drill;
+  const shown = (ms: number | null): string => (ms === null ? '-' : formatMillis(ms));
+  return `${site}: ${failure === null ? 'passed' : `failed (${failure.code})`}, `
+    + `RPO ${shown(achievedRpoMs)}, RTO ${shown(achievedRtoMs)}`;
+}
+
+export const drillRunEnd = ({ report: { outcome, sites } }: SignedDrillReport): RunEnd =>
+  (outcome === 'cancelled' ? outcome
+    : sites.find(({ failure }) => failure)?.failure ?? 'completed');

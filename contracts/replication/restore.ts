@@ -3,7 +3,7 @@ import type { FailureReport } from '../failures.ts';
 import type { HostName, RequestId, VmName } from '../identity.ts';
 import type { RunOptions } from '../run-end.ts';
 import type { NicSpec, VmSpec } from '../runner.ts';
-import type { VmInput, VmStep } from '../vm-lifecycle.ts';
+import type { LifecycleOutcome, VmInput, VmStep } from '../vm-lifecycle.ts';
 import type { HealthCheck } from './plan.ts';
 
 export const restoreVmType = 'restoreVm';
@@ -20,13 +20,25 @@ export interface RestoreVmInput extends RunOptions {
   readonly point: string;
   /** Default: the repository that protects the VM. */
   readonly repository?: string;
-  /** The name of a copy. Without it the VM's own disks are replaced. */
+  /** The name of a copy. */
   readonly as?: VmName;
+  /** Confirms, instead of `as`, that the VM's own disks are replaced. */
+  readonly replace: boolean;
   /** The host of a copy. Default: the one with the most free memory. */
   readonly host?: HostName;
   /** Whether the workflow ends only when the disks no longer depend on the repository. */
   readonly wait: boolean;
 }
+
+export type RestoredPoint =
+  Pick<PointSource, 'branch' | 'sequence'> & { readonly takenAtMs: number };
+
+/** `vm` is the copy, if there is one. */
+export type RestoreOutcome = LifecycleOutcome & {
+  readonly point: RestoredPoint | null;
+  /** The point of the disks that a restore in place has replaced. */
+  readonly undoPoint: RestoredPoint | null;
+};
 
 export interface ConnectVmInput extends VmInput {
   /** Connects although a running VM has the same address in its spec. */
@@ -61,6 +73,8 @@ export interface RestoreFilesInput extends VmStep {
   readonly source: PointSource;
   /** Keeps the NICs closed until `connectVm`. */
   readonly disconnected?: boolean;
+  /** Never fills the disks, and keeps cloud-init from noticing the copy's name. */
+  readonly isDrill?: boolean;
   /** Replaces the files of a stopped VM of that name. Repeating it with this key does nothing. */
   readonly replaceKey?: string;
 }
@@ -71,6 +85,10 @@ export interface RestoreHostActivities {
   findPoint(input: {
     readonly repository: string; readonly vm: VmName; readonly point: string;
   }): Promise<FoundPoint>;
+  /** Exempts a point from retention for `ttlMs`. */
+  pinPoint(input: {
+    readonly source: PointSource; readonly holder: string; readonly ttlMs: number;
+  }): Promise<void>;
   /**
    * Creates the files of a VM that the ledger gives to this host, with empty disks over the point.
    * `startVm` then boots it at once, and the runner fills the disks while it runs.
@@ -97,6 +115,17 @@ export interface RestoreControlActivities {
   chooseRestoreHost(input: {
     readonly specs: readonly VmSpec[]; readonly host: HostName | null;
   }): Promise<HostName>;
+  /** Checks that the copy's name is free, and returns the repository to read. */
+  planCopy(input: {
+    readonly vm: VmName; readonly as: VmName; readonly repository: string | null;
+  }): Promise<{ readonly repository: string }>;
+  /** Checks that the VM is stopped and protected. */
+  planRestoreInPlace(input: { readonly vm: VmName }): Promise<{
+    readonly host: HostName; readonly epoch: number; readonly spec: VmSpec;
+    readonly repository: string;
+  }>;
+  /** Failure: preflight/address-taken, if another running VM has one of its addresses. */
+  requireFreeAddresses(input: { readonly vm: VmName }): Promise<void>;
 }
 
 /** The health of one VM of a plan. */
@@ -117,6 +146,21 @@ export function restoredSpec(
       ({ ...disk, format: 'qcow2', sourceImage: null, volume: 'local' })),
     nics: spec.nics.map((nic) => changes.nic?.(nic) ?? nic),
   };
+}
+
+/** A copy is nobody's production: nothing restarts it elsewhere, and it shares no pages. */
+export const independentSpec = (
+  { pageGroup: _group, autonomy: _autonomy, ...spec }: VmSpec,
+): VmSpec => ({ ...spec, failover: 'none' });
+
+/** A point's id as operators see and type it. */
+export const pointText = ({ branch, sequence }: Pick<PointSource, 'branch' | 'sequence'>): string =>
+  `${branch}/${sequence}`;
+
+/** Inverse of `pointText`; null for other text. */
+export function parsePointText(text: string): Pick<PointSource, 'branch' | 'sequence'> | null {
+  const [, branch, sequence] = /^([a-z][a-z0-9-]{0,79})\/([1-9]\d{0,14})$/.exec(text) ?? [];
+  return branch === undefined ? null : { branch, sequence: Number(sequence) };
 }
 
 /** A segment that exists only inside one host, for one drill. */

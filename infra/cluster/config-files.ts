@@ -119,6 +119,7 @@ export async function writeFounderConfigs(
   await writeConfig(layout, 'control', {
     profile: 'production', buildId: version, ...clientKeys(machine, 'control'), revokedPath,
     codec: null, metrics: loopback(ports.controlMetrics),
+    drillReportDir: join(layout.state('control'), 'drills'),
   });
   const front = {
     listen: { address, port: ports.temporalFront }, revokedPath,

@@ -25,7 +25,7 @@ export interface Layout {
   readonly run: string;
   readonly logs: string;
   readonly memory: string;
-  readonly state: (part: 'host' | 'ledger' | 'temporal' | 'authority') => string;
+  readonly state: (part: 'host' | 'ledger' | 'temporal' | 'authority' | 'control') => string;
 }
 
 export function layoutOf(dir: string | null): Layout {

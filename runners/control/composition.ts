@@ -23,6 +23,7 @@ import { workerDataConverter } from '../../client/temporal/connection.ts';
 import type { ControlConfig } from '../config.ts';
 import { maintenanceActivities } from './repository-maintenance.ts';
 import { rolloutActivities, type RolloutParts } from './rollout/activities.ts';
+import { drillReportActivities, type DrillReportSettings } from './drill-reports.ts';
 import { workflowBundle } from './workflow-bundle.ts';
 
 export { controlDeployment } from '../../contracts/identity.ts';
@@ -52,6 +53,8 @@ export interface ControlParts {
   readonly payloadKeysPath: string | null;
   /** Absent in a worker that serves no rollouts. */
   readonly rollouts?: RolloutParts;
+  /** A worker without it cannot finish drills. */
+  readonly reports?: DrillReportSettings;
 }
 
 /** This site's replica as configured, connected on first use. */
@@ -64,7 +67,7 @@ export function ownSiteOf(
 
 /** Queue, workflows, activities and converter. The caller adds connection and version. */
 export async function controlWorkerOptions(
-  { ledger, site, client, payloadKeysPath, rollouts }: ControlParts,
+  { ledger, site, client, payloadKeysPath, rollouts, reports }: ControlParts,
 ): Promise<Pick<WorkerOptions,
   'taskQueue' | 'workflowBundle' | 'activities' | 'dataConverter' | 'maxCachedWorkflows'
   | 'stickyQueueScheduleToStartTimeout'>> {
@@ -81,6 +84,7 @@ export async function controlWorkerOptions(
         hearHosts: (hosts) => gossipViewOf(client, hosts),
       }),
       ...(rollouts && rolloutActivities(rollouts, client, workflowRuns(client))),
+      ...(reports && drillReportActivities(reports)),
     },
     dataConverter: workerDataConverter(payloadKeysPath),
     // A cached migration takes about 1 MB; further ones are replayed, which takes milliseconds.

@@ -39,6 +39,7 @@ followRevocations({ ledger, revoked, log: logger });
 const parts = await controlWorkerOptions({
   ledger, site: ownSiteOf(config, revoked), client, payloadKeysPath: config.payloadKeysPath,
   rollouts: { ledger, prometheusUrl: config.prometheusUrl },
+  reports: config,
 });
 const connectionOptions = await temporalConnectionOptions(config.temporal);
 const version = { deploymentName: controlDeployment, buildId: config.buildId };

@@ -45,6 +45,7 @@ async function run(config: ControlConfig, logger: Logger): Promise<void> {
       ledger: ledgerWithFaultPoints(ledger, points, controlLedgerSteps),
       site, client, payloadKeysPath: config.payloadKeysPath,
       rollouts: { ledger, prometheusUrl: config.prometheusUrl },
+      reports: config,
     })),
     connection: connection.current, namespace: config.temporal.namespace,
     identity: `control@${config.buildId}`, shutdownGraceTime: drainMs,

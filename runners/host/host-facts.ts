@@ -7,6 +7,7 @@ import { cloudInitNetworkFeature } from '../../contracts/input/vm-defaults.ts';
 import type { HostFacts } from '../../contracts/runner.ts';
 import { offlineFeature } from '../../contracts/migration/offline.ts';
 import { quicFeature } from '../../contracts/migration/transport.ts';
+import { restoreFeature } from '../../contracts/replication/restore.ts';
 import { settingsFeature } from '../../contracts/rollout/settings.ts';
 import { replicationFeature } from '../../contracts/replication/protection.ts';
 import type { HostConfig } from '../config.ts';
@@ -48,7 +49,7 @@ export async function gatherFacts(options: {
       ...(obstacle === null ? ['direct-engine'] : []), ...(config.gossip ? [gossipFeature] : []),
       ...(config.switchedOff.includes('quic') ? [] : [quicFeature]), cloudInitNetworkFeature,
       ...(config.edge ? [edgeFeature] : []),
-      offlineFeature, replicationFeature, settingsFeature,
+      offlineFeature, replicationFeature, restoreFeature, settingsFeature,
     ],
   };
 }

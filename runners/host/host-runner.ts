@@ -31,6 +31,7 @@ import { OfflineMigrations } from './offline/offline-migrations.ts';
 import { observeSource } from './outgoing/observe-source.ts';
 import { OrphanSweep } from './vm/orphan-sweep.ts';
 import { MigrationProbes } from './plan/migration-probes.ts';
+import { Restores } from './restore/restores.ts';
 import { settleHere } from './incoming/settle-here.ts';
 import { damageOf } from './incoming/since-start.ts';
 import { OutgoingMigrations } from './outgoing/outgoing-migrations.ts';
@@ -53,6 +54,7 @@ export class HostRunner {
   readonly #targets: IncomingMigrations;
   readonly offline: OfflineMigrations;
   readonly autonomy: LocalAutonomy;
+  readonly restores: Restores;
   readonly #probes: MigrationProbes;
   readonly #orphans: OrphanSweep;
   readonly #reconciler: VmReconciler;
@@ -75,6 +77,7 @@ export class HostRunner {
     this.#sources = new OutgoingMigrations(context, this.#turns, this.#vms);
     this.#targets = new IncomingMigrations(context, this.#turns, this.#vms);
     this.offline = new OfflineMigrations(context, this.#turns, this.#vms);
+    this.restores = new Restores(context, this.#turns, this.#vms);
     const [sources, targets] = [this.#sources, this.#targets];
     this.#probes = new MigrationProbes({ context, sources, targets });
     this.#shutdown = new HostShutdown(context, this.#turns, (vm) => this.isMoving(vm));
@@ -341,6 +344,7 @@ export class HostRunner {
       const vms = await this.#context.hypervisor.list();
       await this.#reconciler.take(vms, async ({ vm, runState }) => {
         if (this.#vms.creations.has(vm) || this.offline.has(vm)) return;
+        void this.restores.tend(vm);
         if (runState === 'running') this.#ran.add(vm);
         else if (runState !== 'stopped' || !this.#isAtRest(vm)) await this.#reconcile(vm);
         if (runState !== 'running' && runState !== 'paused') return;

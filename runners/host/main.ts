@@ -78,6 +78,7 @@ import { registerReplicationMetrics } from './replication/replication-metrics.ts
 import { startRolloutActivities } from './rollout/activities.ts';
 import { launchChosenBuild } from './rollout/runner-builds.ts';
 import { SettingsStore } from './rollout/settings-store.ts';
+import { restoreActivities } from './restore/restore-activities.ts';
 import { MemoryAdmission } from './vm/memory-admission.ts';
 
 /** Activities that are asked to end get this long; sessions do not need it, they are re-joined. */
@@ -385,7 +386,7 @@ interface Polling {
 }
 
 async function openWorker(
-  context: HostContext, operations: HostOperations, finish: HostRunner['finish'],
+  context: HostContext, { finish, restores }: HostRunner, operations: HostOperations,
 ): Promise<Polling> {
   const { config, host, log } = context;
   const connection = await WorkerConnection.open(config.temporal, log);
@@ -395,6 +396,7 @@ async function openWorker(
     activities: {
       ...createHostActivities(operations), ...createReplicationActivities(context.replication),
       ...startRolloutActivities(context, finish),
+      ...restoreActivities(context, restores),
     },
     dataConverter: workerDataConverter(config.payloadKeysPath),
     identity: `host@${host}`,
@@ -475,8 +477,7 @@ async function run(config: HostConfig, log: Logger): Promise<void> {
     await runner.adopt();
     runner.watch(edge?.isAtRest);
     edge?.connect();
-    return openWorker(
-      context, operationsOf({ runner, context, registry, crossSite }), runner.finish);
+    return openWorker(context, runner, operationsOf({ runner, context, registry, crossSite }));
   };
   let faults: Awaited<ReturnType<typeof openFaultPoints>> = null;
   try {

@@ -5,6 +5,7 @@
  */
 import type { DiskSpec, VmSpec } from '../../contracts/runner.ts';
 import { diskPath, type VmPaths } from './vm-directory.ts';
+import { pointSocket } from './disk/restore-record.ts';
 import { volumeSocket } from './disk/volume-links.ts';
 
 /** PCI slots are fixed per index, so that source and target agree without asking. */
@@ -31,6 +32,8 @@ export interface LaunchPlan {
   readonly qemuVersion: string;
   /** Flags of the CPU model that the guest must not get. */
   readonly cpuFlagsOff: readonly string[];
+  /** The images are overlays on a recovery point. */
+  readonly isOverPoint?: boolean;
 }
 
 /**
@@ -42,6 +45,8 @@ export const diskNode = (disk: string): string => `disk-${disk}`;
 export const imageNode = (disk: string): string => `image-${disk}`;
 /** Only in a restored VM: the qcow2 image that is filled from a repository. */
 export const fillNode = (disk: string): string => `fill-${disk}`;
+/** Its backing node, until the image is filled. */
+export const pointNode = (disk: string): string => `point-${disk}`;
 export const diskFileNode = (disk: string): string => `file-${disk}`;
 /** Id of the virtio-blk device of a disk, of a network card, and of its backend. */
 export const diskDevice = (disk: string): string => `blk-${disk}`;
@@ -185,15 +190,25 @@ function diskFile(paths: VmPaths, disk: DiskSpec): Readonly<Record<string, unkno
   };
 }
 
-function disks({ spec, paths }: LaunchPlan, bus: string): readonly string[] {
+/** The backing node is not in the image's header, so a filled image is an ordinary one. */
+const overlay = (paths: VmPaths, disk: string): Readonly<Record<string, unknown>> => ({
+  driver: 'qcow2', 'node-name': fillNode(disk), file: diskFileNode(disk), discard: 'unmap',
+  backing: {
+    driver: 'nbd', server: { type: 'unix', path: pointSocket(paths) }, export: disk,
+    'node-name': pointNode(disk), 'reconnect-delay': reconnectSeconds, 'read-only': true,
+  },
+});
+
+function disks({ spec, paths, isOverPoint = false }: LaunchPlan, bus: string): readonly string[] {
   const ofSpec = spec.disks.flatMap((disk, index) => [
     '-blockdev',
     json({ 'node-name': diskFileNode(disk.name), discard: 'unmap', ...diskFile(paths, disk) }),
+    ...(isOverPoint ? ['-blockdev', json(overlay(paths, disk.name))] : []),
     '-blockdev',
     json({
-      driver: disk.format,
+      driver: isOverPoint ? 'raw' : disk.format,
       'node-name': imageNode(disk.name),
-      file: diskFileNode(disk.name),
+      file: (isOverPoint ? fillNode : diskFileNode)(disk.name),
       discard: 'unmap',
     }),
     '-blockdev',

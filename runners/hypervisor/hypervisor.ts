@@ -8,6 +8,7 @@ import { join } from 'node:path';
 import type { Logger } from 'pino';
 import { CodedError } from '../../contracts/failures.ts';
 import type { Incarnation, VmName } from '../../contracts/identity.ts';
+import { isIsolatedSegment } from '../../contracts/replication/restore.ts';
 import {
   vmSpec, type RunningDisk, type RunningVm, type VmRunState, type VmSpec,
 } from '../../contracts/runner.ts';
@@ -20,6 +21,9 @@ import {
   requireBootFiles, usesUefi, type FetchBootFile,
 } from './boot-files.ts';
 import { measureQcow2 } from './disk/image.ts';
+import {
+  readRestoreRecord, requireRestoreComplete, type PointStore,
+} from './disk/restore-record.ts';
 import { keepSnapshotDisks } from './disk/snapshot-disks.ts';
 import { readTail } from './durable-file.ts';
 import {
@@ -27,6 +31,7 @@ import {
 } from './guard-process.ts';
 import type { HypervisorConfig } from './hypervisor-config.ts';
 import { describeRunning, readFacts, specOfRunning } from './inspection.ts';
+import { IsolatedSegments } from './isolated-segments.ts';
 import { previousLog } from './log-rotation.ts';
 import { MonitorConnections } from './monitor-connections.ts';
 import { askGuestAgent, type AgentOptions } from './qmp/guest-agent.ts';
@@ -69,17 +74,29 @@ interface Launch {
 
 /** The VMs of one host. All failures are CodedErrors. One instance per host process. */
 export class Hypervisor {
+  readonly isolatedSegments: IsolatedSegments;
   readonly #config: HypervisorConfig;
   readonly #log: Logger;
   readonly #connections = new MonitorConnections((vm) => this.#onVmmGone(vm));
   readonly #creation: VmCreation;
   #watcher: DiskWatcher | null = null;
   #onVmmGone: (vm: VmName) => void = () => undefined;
+  #points: PointStore | null = null;
 
   constructor(config: HypervisorConfig) {
     this.#config = config;
     this.#log = config.logger;
     this.#creation = new VmCreation(config);
+    this.isolatedSegments = new IsolatedSegments(config.vmsDirectory);
+  }
+
+  get config(): HypervisorConfig {
+    return this.#config;
+  }
+
+  /** Needed before a restored VM starts or is deleted. */
+  usePointStore(points: PointStore): void {
+    this.#points = points;
   }
 
   /** Makes the directories that all VMs share. Idempotent. */
@@ -201,6 +218,8 @@ export class Hypervisor {
     if (before !== null && (await isVmmAlive(before))) {
       throw new CodedError('vm/exists', `${vm} has a living VMM (${before.vmmPid})`);
     }
+    const restore = await readRestoreRecord(paths);
+    if (restore !== null) await this.#points?.serve(paths, restore);
     this.#connections.forget(vm);
     await removeMemory(identity);
     await removeSockets(paths);
@@ -213,9 +232,12 @@ export class Hypervisor {
     try {
       const guard = await startVmm(this.#config, {
         spec, paths, identity: next, memoryPath, tapNames, incarnation, epoch, cpuFlagsOff,
-        incoming: role === 'incoming',
+        incoming: role === 'incoming', isOverPoint: restore !== null,
       });
       const monitor = await this.#connections.awaitFresh(vm, paths, guard);
+      for (const { name, segment } of spec.nics.filter((nic) => isIsolatedSegment(nic.segment))) {
+        await this.isolatedSegments.attach(segment, this.tapName(vm, name));
+      }
       this.#log.info({ vm, incarnation, role, vmmPid: guard.vmmPid }, 'vmm started, paused');
       return monitor;
     } catch (error) {
@@ -255,6 +277,7 @@ export class Hypervisor {
 
   /** Like `inspect`, with what preflight needs from the VM's files. */
   async describe(vm: VmName): Promise<RunningVm> {
+    requireRestoreComplete(vm, this.paths(vm));
     const running = await this.inspect(vm);
     await this.#keepFirmware(vm);
     const [bootFiles, disks] = await Promise.all([
@@ -394,9 +417,12 @@ export class Hypervisor {
   async deleteVm(vm: VmName, heir?: Heir): Promise<void> {
     const remove = async (): Promise<void> => {
       await this.killVm(vm, heir);
+      const restore = await readRestoreRecord(this.paths(vm)).catch(() => null);
+      if (restore !== null) await this.#points?.release(this.paths(vm), restore);
       await removeVmDirectory(this.#config.vmsDirectory, this.paths(vm));
     };
     await (this.#watcher?.aroundRemoval(vm, remove) ?? remove());
+    await this.isolatedSegments.prune();
     this.#log.info({ vm }, 'vm removed from this host');
   }
 

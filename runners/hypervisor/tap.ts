@@ -66,13 +66,18 @@ async function attach(name: string, port: SegmentPort): Promise<void> {
   await ip('link', 'set', 'dev', name, 'up');
 }
 
+/** Creates a tap that is down and on no bridge, replacing one of that name. */
+export async function makeLooseTap(name: string, uid: number): Promise<void> {
+  await openTunDevice();
+  await removeTap(name);
+  await ip('tuntap', 'add', 'dev', name, 'mode', 'tap', 'user', String(uid));
+}
+
 /** Creates a tap, replacing one of that name, and attaches it to its segment. */
 export async function makeTap(
   { name, uid, ...port }: SegmentPort & { readonly name: string; readonly uid: number },
 ): Promise<void> {
-  await openTunDevice();
-  await removeTap(name);
-  await ip('tuntap', 'add', 'dev', name, 'mode', 'tap', 'user', String(uid));
+  await makeLooseTap(name, uid);
   await attach(name, port);
 }
 

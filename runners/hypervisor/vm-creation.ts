@@ -5,6 +5,7 @@
  */
 import { chown, stat, writeFile } from 'node:fs/promises';
 import { CodedError } from '../../contracts/failures.ts';
+import { isIsolatedSegment } from '../../contracts/replication/restore.ts';
 import { localDisks, type VmSpec } from '../../contracts/runner.ts';
 import type { CreateProgress } from '../../contracts/vm-lifecycle.ts';
 import { installBootFiles } from './boot-files.ts';
@@ -56,7 +57,9 @@ export class VmCreation {
    * vm/image-refused, disk/full, vm/start-failed (no user left).
    */
   async make(spec: VmSpec, options: CreationOptions = {}): Promise<void> {
-    for (const nic of spec.nics) bridgeOf(this.#config, nic.segment);
+    for (const { segment } of spec.nics) {
+      if (!isIsolatedSegment(segment)) bridgeOf(this.#config, segment);
+    }
     if (this.#creating.has(spec.name)) throw new CodedError('vm/exists', spec.name);
     this.#creating.add(spec.name);
     await this.#makeAs(spec, options).finally(() => this.#creating.delete(spec.name));

@@ -5,12 +5,13 @@
 import { open, rm } from 'node:fs/promises';
 import { CodedError } from '../../contracts/failures.ts';
 import type { Incarnation } from '../../contracts/identity.ts';
+import { isIsolatedSegment } from '../../contracts/replication/restore.ts';
 import type { VmSpec } from '../../contracts/runner.ts';
 import { buildArguments, type LaunchPlan } from './command-line.ts';
 import { deviceGroup } from './device-group.ts';
 import { launchGuarded, type GuardedVmm } from './guard-process.ts';
 import type { HypervisorConfig } from './hypervisor-config.ts';
-import { makeTap, tapName } from './tap.ts';
+import { makeLooseTap, makeTap, tapName } from './tap.ts';
 import { bridgeOf } from './vm-creation.ts';
 import { arrivalsPath, type VmIdentity, type VmPaths } from './vm-directory.ts';
 import { startLinks } from './disk/volume-links.ts';
@@ -58,7 +59,8 @@ export async function makeTaps(
   const names: string[] = [];
   for (const nic of spec.nics) {
     const name = tapName({ host: config.host, vm: spec.name, nic: nic.name });
-    await makeTap({ name, uid, ...bridgeOf(config, nic.segment) });
+    await (isIsolatedSegment(nic.segment) ? makeLooseTap(name, uid)
+      : makeTap({ name, uid, ...bridgeOf(config, nic.segment) }));
     names.push(name);
   }
   return names;

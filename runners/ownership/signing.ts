@@ -7,17 +7,9 @@ import type { KeyObject } from 'node:crypto';
 import { createPublicKey, sign, verify } from 'node:crypto';
 import type { Incarnation, MigrationId, VmName } from '../../contracts/identity.ts';
 import type { TransferRecord } from '../../contracts/ownership.ts';
+import { canonicalJson } from '../../lib/canonical-json.ts';
 
-/** JSON with sorted keys and no white space: the same bytes for the same value everywhere. */
-export function canonicalJson(value: unknown): string {
-  if (Array.isArray(value)) return `[${value.map(canonicalJson).join(',')}]`;
-  if (typeof value !== 'object' || value === null) return JSON.stringify(value);
-  const fields = Object.entries(value)
-    .filter(([, field]) => field !== undefined)
-    .sort(([a], [b]) => (a < b ? -1 : 1))
-    .map(([key, field]) => `${JSON.stringify(key)}:${canonicalJson(field)}`);
-  return `{${fields.join(',')}}`;
-}
+export { canonicalJson };
 
 /** A transfer record before its signature. */
 export type UnsignedTransferRecord = Omit<TransferRecord, 'signature'>;

@@ -6,14 +6,36 @@ import { bootGroups } from '../../contracts/replication/plan.ts';
 import type { PlanVm, RecoveryPlan } from '../../contracts/replication/plan.ts';
 import type { RestoreFilesInput, VmHealth } from '../../contracts/replication/restore.ts';
 import { failureOf } from '../failure-of.ts';
-import { controlSteps, restoreSteps } from '../step-options.ts';
+import { hostCleanUpSteps, restoreControlSteps, restoreSteps } from '../step-options.ts';
 
 /** Creates a VM's files from a point and starts it. The ledger has given the VM to `host`. */
 export async function bootFromPoint(host: HostName, files: RestoreFilesInput) {
   const { version, vm, epoch } = files;
   await restoreSteps(host).restoreVmFiles(files);
-  await controlSteps.desire({ vm, desired: 'running' });
+  await restoreControlSteps.desire({ vm, desired: 'running' });
   return restoreSteps(host).startVm({ version, vm, epoch });
+}
+
+/**
+ * Deletes a copy if it exists. If its host stays away, this throws but still frees the name; the
+ * runner removes the copy when it returns.
+ */
+export async function removeCopy(vm: VmName): Promise<void> {
+  const { desire, locate, deleteEntry } = restoreControlSteps;
+  const location = await desire({ vm, desired: 'stopped' }).catch((error: unknown) => {
+    if (failureOf(error).code === 'vm/unknown') return null;
+    throw error;
+  });
+  if (location === null) return;
+  const host = hostCleanUpSteps(location.host);
+  const step = { version: 1, vm, epoch: location.epoch } as const;
+  try {
+    await host.stopVm({ ...step, graceMs: 0 });
+  } finally {
+    // A restart by the runner may have raised the epoch meanwhile.
+    await deleteEntry({ vm, epoch: (await locate({ vm })).epoch });
+  }
+  await host.destroyVmFiles(step);
 }
 
 /** Runs a plan's checks side by side against `vm`, which may be a copy with another name. */
@@ -44,7 +66,7 @@ export async function walkBootOrder(
     const [blocker] = keepGoing ? [] : failures.keys();
     await Promise.all(group.map(async (vm) => {
       const failure = blocker === undefined ? await bringUp(vm).catch(failureOf)
-        : failureReport('restore/unhealthy', `not started, because ${blocker} did not come up`);
+        : failureReport('restore/skipped', `not started, because ${blocker} did not come up`);
       if (failure !== null) failures.set(vm.name, failure);
     }));
   }

@@ -3,6 +3,7 @@
  * shared volume servers, and the NIC gate in nftables. Decides when and for how long a NIC may
  * send. The ledger determines epochs, and the lease keeper the length of leases.
  */
+import { existsSync } from 'node:fs';
 import type { Logger } from 'pino';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { CodedError } from '../../../contracts/failures.ts';
@@ -12,6 +13,7 @@ import type { AddressRoutes, RoutedNic } from '../../gates/address-routes.ts';
 import { EpochGate } from '../../gates/epoch-gate.ts';
 import type { GatedNic, NicGate } from '../../gates/nic-gate.ts';
 import type { Hypervisor } from '../../hypervisor/hypervisor.ts';
+import { disconnectedPath } from '../../hypervisor/disk/restore-record.ts';
 import { keepVolumeEpoch } from '../../hypervisor/disk/volume-links.ts';
 import type { LeaseKeeper } from './lease-keeper.ts';
 import type { FencedDisks, VmGates } from '../migration/ports.ts';
@@ -175,7 +177,9 @@ export class HostGates {
   }> {
     const { hypervisor } = this.#options;
     const spec = await hypervisor.spec(vm);
-    const { nics, failover } = spec;
+    const { failover } = spec;
+    const nics = spec.nics.length > 0 && existsSync(disconnectedPath(hypervisor.paths(vm)))
+      ? [] : spec.nics;
     return {
       isLeased: failover === 'automatic',
       volumes: sharedDisks(spec).map(({ volume }) => volume),

@@ -12,6 +12,7 @@ import { sharedDisks } from '../../../contracts/runner.ts';
 import { formatBytes } from '../../../contracts/units.ts';
 import { withdrawPermit } from '../../edge/boot-permit.ts';
 import { keepInstalledFirmware, usesUefi } from '../../hypervisor/boot-files.ts';
+import { requireRestoreComplete } from '../../hypervisor/disk/restore-record.ts';
 import type { HostContext } from '../host-context.ts';
 import { volumeObstacles } from '../incoming/observe-target.ts';
 import { readEntry } from '../migration/ledger-steps.ts';
@@ -69,6 +70,7 @@ export class OfflineMigrations {
       }
       const [spec, { uid }] = await Promise.all([hypervisor.spec(vm), hypervisor.identity(vm)]);
       const paths = hypervisor.paths(vm);
+      requireRestoreComplete(vm, paths);
       await withdrawPermit(paths);
       if (usesUefi(spec.boot)) {
         await keepInstalledFirmware({ ...config, host, logger: log }, { paths, uid });

@@ -8,6 +8,7 @@ import type { TakenPoint } from '../../../contracts/replication/protection.ts';
 import type { Point } from '../../../contracts/replication/repository.ts';
 import { sharedDisks, type VmSpec } from '../../../contracts/runner.ts';
 import type { ImageFile } from '../../../lib/repository/disk-source.ts';
+import { restoreRecordPath } from '../../hypervisor/disk/restore-record.ts';
 import { readChecked, readTailBytes, writeDurably } from '../../hypervisor/durable-file.ts';
 import { diskPath, type VmPaths } from '../../hypervisor/vm-directory.ts';
 import { markOf } from './capture-session.ts';
@@ -36,7 +37,7 @@ export async function sideFiles(paths: VmPaths): Promise<Record<string, string>>
 /** The images of a VM without a VMM. Failure: vm/not-running if they are not all there is. */
 export function imageFiles(paths: VmPaths, spec: VmSpec, uid: number): Map<string, ImageFile> {
   const obstacle = sharedDisks(spec).length > 0 ? 'shared volumes are read through its VMM'
-    : existsSync(join(paths.directory, 'restore.json')) ? 'its disks are still being filled' : null;
+    : existsSync(restoreRecordPath(paths)) ? 'its disks are still being filled' : null;
   if (obstacle !== null) throw new CodedError('vm/not-running', `${spec.name}: ${obstacle}`);
   return new Map(spec.disks.map(({ name, format }) =>
     [name, { path: diskPath(paths, name), format, uid }]));

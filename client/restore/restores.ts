@@ -1,0 +1,92 @@
+/** Restoring a VM from a recovery point, and connecting a restored copy. */
+import { connectVmType, restoreVmType } from '../../contracts/replication/restore.ts';
+import type { RestoreOutcome } from '../../contracts/replication/restore.ts';
+import { parseDurationMs } from '../../contracts/units.ts';
+import type { LifecycleOutcome } from '../../contracts/vm-lifecycle.ts';
+import { parseRestoreVmInput } from '../../contracts/workflow-input.ts';
+import type { ClientContext } from '../context.ts';
+import { abortably, pollProgress } from '../follow.ts';
+import type { WaitOptions } from '../follow.ts';
+import { OutcomeError } from '../outcome-error.ts';
+import { invalid, readRequestId, readVmName, refuseUnknownOptions } from '../parse.ts';
+
+export interface RestoreOptions extends WaitOptions<{ readonly filledPercent: number | null }> {
+  /** `latest`, a point's id, a time with its zone, or an age such as "10min ago". */
+  readonly point: string;
+  /** The name of a copy. */
+  readonly as?: string | undefined;
+  /** Confirms, instead of `as`, that the disks of the stopped VM are replaced. */
+  readonly replace?: boolean | undefined;
+  /** The repository. Default: the one that protects the VM. */
+  readonly from?: string | undefined;
+  /** The host of a copy. */
+  readonly host?: string | undefined;
+  /** Also waits until the disks are filled. */
+  readonly wait?: boolean | undefined;
+  readonly request?: string | undefined;
+}
+
+type Result<Outcome> = Extract<Outcome, { kind: 'completed' }> & { readonly workflowId: string };
+
+/** Both methods throw an OutcomeError unless they completed. */
+export interface Restores {
+  /** Returns when the VM runs. */
+  restore(vm: string, options: RestoreOptions): Promise<Result<RestoreOutcome>>;
+  /** Lets a copy use its network. `force` skips the check for an address that is in use. */
+  connect(vm: string, options?: { readonly force?: boolean }): Promise<Result<LifecycleOutcome>>;
+}
+
+const runs = () => import('../temporal/runs.ts');
+
+function readPoint(text: string, nowMs: number): string {
+  const [, age] = /^(.+) ago$/.exec(text) ?? [];
+  if (age === undefined) return text.replace(/^(\d{4}-\d\d-\d\d) /, '$1T').replace(/ UTC$/, 'Z');
+  try {
+    return new Date(nowMs - parseDurationMs(age, 's')).toISOString();
+  } catch {
+    throw invalid(text, 'write an age like "90s ago", "10min ago" or "2h ago"');
+  }
+}
+
+function completed<Outcome extends LifecycleOutcome>(outcome: Outcome, workflowId: string) {
+  const result = { ...outcome, workflowId };
+  if (outcome.kind === 'completed') return result as unknown as Result<Outcome>;
+  throw new OutcomeError(outcome.kind === 'failed' ? outcome.failure
+    : { code: 'restore/cancelled', detail: workflowId }, result);
+}
+
+async function restore(context: ClientContext, vm: string, options: RestoreOptions) {
+  const { backend, world } = context;
+  const { point, from, onProgress, signal: given, ...rest } = options;
+  refuseUnknownOptions(rest, ['as', 'replace', 'host', 'wait', 'request']);
+  const request = readRequestId({ text: options.request, world });
+  const input = parseRestoreVmInput(
+    { ...rest, vm, request, repository: from, point: readPoint(String(point), world.now()) },
+    { runId: request, isScheduled: false });
+  const workflowId = `restore/${input.as ?? vm}/${request}`;
+  const [client, { startOnce, outcomeOf }, { heartbeatDetail }] = await Promise.all(
+    [backend.temporal(), runs(), import('../temporal/heartbeat.ts')]);
+  const handle = await startOnce(client,
+    { type: restoreVmType, workflowId, input, staticSummary: `restore ${vm}` });
+  const read = async () => {
+    const { status, raw } = await handle.describe();
+    const fill = await heartbeatDetail<{ readonly percent: number }>(client,
+      raw.pendingActivities?.find(({ activityType }) => activityType?.name === 'awaitFilled'));
+    return { hasEnded: status.name !== 'RUNNING', filledPercent: fill?.percent ?? null };
+  };
+  await abortably(context, given, (signal) => pollProgress(context,
+    { read, everyMs: 250, onProgress, signal, outcomeOf: ({ hasEnded }) => hasEnded || null }));
+  return completed(await outcomeOf<RestoreOutcome>(client, workflowId), workflowId);
+}
+
+export const restoresOf = (context: ClientContext): Restores => ({
+  restore: (vm, options) => restore(context, vm, options),
+  connect: async (name, { force = false } = {}) => {
+    const vm = readVmName(name);
+    const workflowId = `connect/${vm}/${readRequestId({ text: undefined, world: context.world })}`;
+    return completed(await (await runs()).runWorkflow<LifecycleOutcome>(
+      await context.backend.temporal(),
+      { type: connectVmType, workflowId, input: { vm, force }, staticSummary: `connect ${vm}` },
+    ), workflowId);
+  },
+});

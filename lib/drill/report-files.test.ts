@@ -1,0 +1,71 @@
+import { X509Certificate } from 'node:crypto';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterAll, expect, it } from 'vitest';
+import { failureReport } from '../../contracts/failures.ts';
+import { vmName, type Role } from '../../contracts/identity.ts';
+import { judgeSiteDrill, type DrillReport } from '../../contracts/replication/drill.ts';
+import { recoveryPlan } from '../../contracts/replication/plan.ts';
+import { createAuthority, issueCertificate } from '../pki/certificates.ts';
+import { verifyReportFile, writeReportFiles } from './report-files.ts';
+import { signReport } from './signature.ts';
+
+const directory = mkdtempSync(join(tmpdir(), 'novacron-drill-'));
+afterAll(() => rmSync(directory, { recursive: true }));
+
+const nowMs = Date.now();
+const markup = '</script><img src=x onerror="alert(1)"> & \'é\'';
+const plan = recoveryPlan.parse(
+  { name: 'shop', repository: 'offsite', vms: [{ name: 'db', checks: [{ console: markup }] }] });
+const vm = vmName('db');
+const report: DrillReport = {
+  version: 1, id: markup, plan, outcome: 'failed', startedAtMs: nowMs, endedAtMs: nowMs + 9_000,
+  sites: [judgeSiteDrill(plan, {
+    site: markup, notes: { z: markup, [markup]: '1' }, leftovers: [markup], failure: null,
+    timeline: [{ vm, name: markup, startedAtMs: nowMs, endedAtMs: nowMs + 5, passed: false }],
+    vms: [{
+      vm, passed: false, point: { id: markup, takenAtMs: nowMs }, achievedRpoMs: 1, achievedRtoMs: null,
+      checks: [{ check: markup, passed: false, detail: markup }], verified: true,
+      failure: failureReport('restore/unhealthy', markup),
+    }],
+  })],
+};
+
+async function written(name: string, role: Role, signed = report) {
+  const dir = join(directory, name);
+  const { caPem } = await createAuthority({ dir, nowMs });
+  const tls = await issueCertificate({ dir, identity: { role, name: 'one' }, addresses: [], nowMs });
+  const files = await writeReportFiles(dir, { report: signed, signature: await signReport(signed, tls) });
+  return { json: files[0] ?? '', page: files[1] ?? '', authority: new X509Certificate(caPem) };
+}
+
+it('verifies both files, and shows text as text', async () => {
+  const { json, page, authority } = await written('good', 'control');
+  for (const file of [json, page]) {
+    expect(await verifyReportFile(file, authority)).toMatchObject({ report, signer: 'control/one' });
+  }
+  const text = readFileSync(page, 'utf8');
+  expect(text).not.toContain('<img');
+  expect(text.match(/<\/script>/g)).toHaveLength(1);
+});
+
+it.each([
+  ['json', '"outcome": "failed"', '"outcome": "passed"', 'changed after it was signed'],
+  ['page', '"outcome":"failed"', '"outcome":"passed"', 'changed after it was signed'],
+  ['page', '>failed</span>', '>passed</span>', 'differs from the signed report'],
+  ['json', '"signature"', '"other"', 'not a signed drill report'],
+  ['json', 'BEGIN CERTIFICATE', 'BEGIN', 'certificate is damaged'],
+] as const)('refuses an edited %s: %s', async (kind, from, to, reason) => {
+  const files = await written('edited', 'control');
+  writeFileSync(files[kind], readFileSync(files[kind], 'utf8').replace(from, to));
+  await expect(verifyReportFile(files[kind], files.authority)).rejects.toThrow(reason);
+});
+
+it('refuses another authority, another role and a time outside the certificate', async () => {
+  const byHost = await written('host', 'host');
+  const late = await written('late', 'control', { ...report, endedAtMs: nowMs + 1e11 });
+  await expect(verifyReportFile(late.json, byHost.authority)).rejects.toThrow('another authority');
+  await expect(verifyReportFile(byHost.json, byHost.authority)).rejects.toThrow('not a control worker');
+  await expect(verifyReportFile(late.json, late.authority)).rejects.toThrow('not valid at the time');
+});

@@ -1,0 +1,45 @@
+/** Finds a recovery point from what an operator knows: a VM's name, and a time or a point's id. */
+import { CodedError } from '../../contracts/failures.ts';
+import { currentBranch } from '../../contracts/replication/repository.ts';
+import type { Point } from '../../contracts/replication/repository.ts';
+import { parsePointText } from '../../contracts/replication/restore.ts';
+import type { Repository } from './repository.ts';
+
+const newestOf = (points: readonly (Point | null | undefined)[]): Point | null =>
+  points.reduce<Point | null>((best, point) =>
+    (point != null && point.capturedAtMs >= (best?.capturedAtMs ?? 0) ? point : best), null);
+
+/** The repository's id for a VM. Of several VMs that had the name, that with the newest point. */
+export async function findHistory(repository: Repository, vm: string): Promise<string> {
+  const points: Point[] = [];
+  for (const id of (await repository.listVms()).filter((one) => one.startsWith(vm))) {
+    const point = currentBranch(await repository.listBranches(id))?.newest;
+    if (point?.spec.name === vm) points.push({ ...point, vm: id });
+  }
+  const newest = newestOf(points);
+  if (newest === null) throw new CodedError('repository/no-point', `${vm} has none`);
+  return newest.vm;
+}
+
+/** `point` is `latest`, `BRANCH/SEQUENCE`, or a time: the newest point at or before it. */
+export async function findPoint(
+  repository: Repository,
+  query: { readonly vm: string; readonly id?: string | undefined; readonly point: string },
+): Promise<Point> {
+  const vm = query.id ?? await findHistory(repository, query.vm);
+  const named = parsePointText(query.point);
+  if (named !== null) {
+    const reader = await repository.openPoint({ vm, ...named });
+    await reader.close();
+    return reader.point;
+  }
+  const branches = await repository.listBranches(vm);
+  const isLatest = query.point === 'latest';
+  const capturedUntilMs = Date.parse(query.point);
+  const point = isLatest ? currentBranch(branches)?.newest : newestOf(await Promise.all(
+    branches.filter(({ salvage }) => !salvage).map(async ({ branch }) =>
+      (await repository.listPoints({ vm, branch, capturedUntilMs, countMax: 1 }))[0])));
+  if (point != null) return point;
+  throw new CodedError('repository/no-point',
+    `${query.vm} has none ${isLatest ? 'yet' : `at or before ${query.point}`}`);
+}

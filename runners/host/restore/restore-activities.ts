@@ -1,0 +1,29 @@
+/** The restore activities of a host's task queue. */
+import { codedActivities, withHeartbeat } from '../../../activities/coded-activity.ts';
+import type { RestoreHostActivities } from '../../../contracts/replication/restore.ts';
+import { findPoint } from '../../../lib/repository/find-point.ts';
+import type { HostContext } from '../host-context.ts';
+import { runHealthCheck } from './health-checks.ts';
+import type { Restores } from './restores.ts';
+
+export const restoreActivities = (
+  { hypervisor, ledger }: HostContext, restores: Restores,
+): RestoreHostActivities => codedActivities<RestoreHostActivities>({
+  findPoint: ({ repository, vm, point }) => withHeartbeat(async (signal) => {
+    const entry = await ledger.readVm(vm);
+    const { id } = [entry?.protection, entry?.formerProtection]
+      .find((known) => known?.repository === repository) ?? {};
+    const found = await findPoint(await restores.store.open(repository, signal), { vm, id, point });
+    const { branch, sequence, capturedAtMs: takenAtMs, spec } = found;
+    return { source: { repository, vm: found.vm, branch, sequence }, takenAtMs, spec };
+  }),
+  pinPoint: ({ source: { repository, ...point }, ...pin }) => withHeartbeat(async (signal) =>
+    (await restores.store.open(repository, signal)).pin({ point, ...pin })),
+  restoreVmFiles: (input) => withHeartbeat((signal) => restores.create(input, signal)),
+  awaitFilled: ({ vm }) => withHeartbeat(
+    (signal) => restores.awaitFilled(vm, signal), () => ({ percent: restores.percentOf(vm) })),
+  verifyPoint: (source) => withHeartbeat((signal) =>
+    restores.withPoint(source, signal, async (reader) => void await reader.verify())),
+  runHealthCheck: (input) => withHeartbeat((signal) => runHealthCheck(hypervisor, input, signal)),
+  connectVm: ({ vm }) => withHeartbeat(() => restores.connect(vm)),
+});

@@ -1,0 +1,65 @@
+/** Writes the files of a VM that boots from a point: boot files, seed, and empty disks. */
+import { chmod, chown, rename } from 'node:fs/promises';
+import { join } from 'node:path';
+import { CodedError } from '../../../contracts/failures.ts';
+import type { Point } from '../../../contracts/replication/repository.ts';
+import type { VmSpec } from '../../../contracts/runner.ts';
+import type { PointReader } from '../../../lib/repository/point-reader.ts';
+import { bootFileNames, installBootFiles, usesUefi } from '../../hypervisor/boot-files.ts';
+import { buildSeed } from '../../hypervisor/cloud-init-seed.ts';
+import { makeDisk } from '../../hypervisor/disk/image.ts';
+import { flushDirectory, writeDurably } from '../../hypervisor/durable-file.ts';
+import type { HypervisorConfig } from '../../hypervisor/hypervisor-config.ts';
+import { diskPath, type VmPaths } from '../../hypervisor/vm-directory.ts';
+
+const variablesFile = 'firmware-vars';
+
+/** Refuses a point that lacks a disk of the spec. */
+export function requireFit(spec: VmSpec, { disks }: Point): void {
+  const missing = spec.disks.find(({ name, sizeBytes }) => disks[name] !== sizeBytes);
+  if (missing === undefined) return;
+  throw new CodedError('vm/image-refused',
+    `the point has no disk ${missing.name} of ${missing.sizeBytes} bytes`);
+}
+
+interface Restoration {
+  readonly reader: PointReader;
+  readonly spec: VmSpec;
+  readonly paths: VmPaths;
+  readonly uid: number;
+  readonly isDrill: boolean;
+}
+
+async function writeBootFiles(config: HypervisorConfig, restoration: Restoration): Promise<void> {
+  const { reader, spec: { boot }, paths, uid } = restoration;
+  const has = (name: string): boolean => Object.hasOwn(reader.point.files, name);
+  // A point that was taken in a cloud has none.
+  if (usesUefi(boot) ? !has(variablesFile) : !has('kernel')) {
+    return installBootFiles(config, boot, { paths, uid });
+  }
+  for (const name of bootFileNames(boot).filter(has)) {
+    await reader.saveFile({ name, path: paths[name] });
+    await chown(paths[name], 0, uid);
+    await chmod(paths[name], 0o640);
+  }
+  if (!usesUefi(boot)) return;
+  // Its own directory belongs to the VM's user, so root prepares the file elsewhere.
+  const path = join(paths.directory, variablesFile);
+  await reader.saveFile({ name: variablesFile, path });
+  await chown(path, uid, uid);
+  await rename(path, paths.firmwareVars);
+}
+
+export async function writeRestoredFiles(
+  config: HypervisorConfig, restoration: Restoration,
+): Promise<void> {
+  const { reader, spec, paths, uid, isDrill } = restoration;
+  await writeBootFiles(config, restoration);
+  // Under its copy's name, cloud-init would treat a drilled guest as a new machine.
+  const seed = buildSeed(isDrill ? reader.point.spec : spec);
+  if (seed !== null) await writeDurably(paths.seed, seed, { mode: 0o400, uid });
+  for (const disk of spec.disks) {
+    await makeDisk({ disk, path: diskPath(paths, disk.name) }, { ...config, uid, gid: uid });
+  }
+  await flushDirectory(paths.disksDirectory);
+}
