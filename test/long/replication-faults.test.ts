@@ -19,8 +19,14 @@ const load = { ...lightLoad, diskBytesPerSecond: 500_000 };
 describeInLab('replication', () => {
   let stage: MoveStage, site: ProtectStage, db: StageGuest, web: StageGuest;
   const volume = { name: 'web', sizeBytes: 64 * mib };
-  const passes = async (guest = db): Promise<string[]> =>
-    site.fullPasses(await guest.host(), guest.vm);
+  /** The passes over whole disks that any host has begun since the last call. */
+  const passes = (guest = db): string[] => stage.lab.plan.hosts.flatMap((host) => {
+    const [key, all] = [`${host.name} ${guest.vm}`, site.fullPasses(host, guest.vm)];
+    const fresh = all.slice(seenCounts.get(key));
+    seenCounts.set(key, all.length);
+    return fresh;
+  });
+  const seenCounts = new Map<string, number>();
 
   /** Lets a guest that has booted again write to its disk. */
   async function writeAfterBoot({ address }: StageGuest): Promise<void> {
@@ -61,6 +67,7 @@ describeInLab('replication', () => {
     }, 120_000);
     expect(set.members.toSorted()).toEqual(['db', 'web']);
     await db.expectWhole(before);
+    expect([passes(db), passes(web)]).toEqual([['copying'], ['copying']]);
     await site.run('protect', 'web', '--group', 'none', '--rpo', '10s');
   });
 
@@ -68,7 +75,7 @@ describeInLab('replication', () => {
     await db.begin(load);
     await stage.killAndRestart('host-h1');
     await site.untilNextPoint(db.vm);
-    expect(await passes()).toEqual([]);
+    expect(passes()).toEqual([]);
   });
 
   it('says that and why the RPO is missed while the store is away, and catches up', async () => {
@@ -90,7 +97,7 @@ describeInLab('replication', () => {
       renameSync(`${site.directory}.away`, site.directory);
     }
     await site.untilNextPoint(db.vm);
-    expect(await passes()).toEqual([]);
+    expect(passes()).toEqual([]);
   });
 
   it('takes points during a slow migration, and goes on after its cancellation', async () => {
@@ -112,7 +119,7 @@ describeInLab('replication', () => {
     await site.run('vm', 'start', 'db');
     await writeAfterBoot(db);
     await site.untilNextPoint(db.vm);
-    expect(await passes()).toEqual([]);
+    expect(passes()).toEqual([]);
   });
 
   it('compares the disks after a crash of the VMM', async () => {
@@ -122,17 +129,18 @@ describeInLab('replication', () => {
     process.kill(guard.vmmPid, 'SIGKILL');
     await until('the restart', async () => (await stage.entry(db.vm)).lastStarted > epoch || null, 60_000);
     await site.untilNextPoint(db.vm);
-    expect(await passes()).toEqual(['comparing']);
+    expect(passes()).toEqual(['comparing']);
   });
 
   it('reads the closing point from the files after a hard stop, and migrates offline', async () => {
     await writeAfterBoot(db);
     await site.run('vm', 'stop', 'db', '--grace', '0');
     await site.stopAndCompare(db);
+    expect(passes()).toEqual(['comparing']);
     await site.run('migrate', 'db', '--to', 'h2', '--watch');
     const { newestPoint } = await site.untilStatus(db.vm, ({ host, lagMs, state }) =>
       host === 'h2' && state === 'stopped' && lagMs === 0);
-    expect([newestPoint?.changedBytes, await passes()]).toEqual([0, ['comparing']]);
+    expect([newestPoint?.changedBytes, passes()]).toEqual([0, ['comparing']]);
   });
 
   it('continues a VM on a shared volume after the failover of its host', async () => {
@@ -140,7 +148,7 @@ describeInLab('replication', () => {
     await powerOff(stage.lab, stage.lab.host(2));
     await site.run('failover', 'web', '--fence', 'the power is off');
     await site.untilNextPoint(web.vm);
-    expect(await passes(web)).toEqual(['comparing']);
+    expect(passes(web)).toEqual(['comparing']);
   });
 
   it('leaves nothing in the VMM after unprotect, and continues the history later', async () => {

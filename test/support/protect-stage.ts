@@ -1,5 +1,6 @@
 /** A stage with a repository in a directory, and checks of what its hosts replicate there. */
 import { randomBytes } from 'node:crypto';
+import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'vitest';
 import { readReplication } from '../../client/replication/protection.ts';
@@ -20,10 +21,13 @@ export const repositoryName = 'offsite';
 export class ProtectStage {
   readonly stage: MoveStage;
   readonly directory: string;
+  readonly #logPaths: ReadonlyMap<string, string>;
 
   constructor(stage: MoveStage) {
     this.stage = stage;
     this.directory = join(stage.lab.directories.data, 'repository');
+    this.#logPaths = new Map(stage.lab.plan.hosts.map(({ name }) =>
+      [name, stage.process(`host-${name}`).logPath]));
   }
 
   /** Adds the repository. */
@@ -86,9 +90,9 @@ export class ProtectStage {
     return this.untilStatus(vm, ({ newestPoint }) => (newestPoint?.capturedAtMs ?? 0) > nowMs);
   }
 
-  /** The passes over whole disks that the host's present runner has begun. */
+  /** The passes over whole disks that the host has begun. */
   fullPasses(host: LabHost, vm: VmName): string[] {
-    return this.stage.process(`host-${host.name}`).log().split('\n')
+    return readFileSync(this.#logPaths.get(host.name) ?? '', 'utf8').split('\n')
       .filter((line) => line.includes('a pass over the disks') && line.includes(`"vm":"${vm}"`))
       .flatMap((line) => /"state":"(copying|comparing)"/.exec(line)?.[1] ?? []);
   }
