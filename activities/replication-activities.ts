@@ -57,7 +57,11 @@ export function protectionSteps(ledger: Ledger): ProtectionControlActivities {
     planProtection: async ({ vm, unique, ...settings }) => {
       const entry = await steps.entry(vm);
       const [host, protection] = [steps.owner(entry), nextProtection(entry, settings, unique)];
-      const [hosts, entries] = await Promise.all([ledger.listHosts(), ledger.listVms()]);
+      const [hosts, entries, repositories] = await Promise.all(
+        [ledger.listHosts(), ledger.listVms(), ledger.listRepositories()]);
+      if (!repositories.some(({ name }) => name === protection.repository)) {
+        throw new CodedError('repository/unknown', protection.repository);
+      }
       requireReplication({ ...entry, protection }, hosts.find(({ facts }) => facts.name === host));
       const apart = protectedVms(entries).find((other) => other.vm !== vm
         && protection.group !== null && other.protection.group === protection.group

@@ -114,18 +114,32 @@ for (const [version, programOf, missing] of [
           await cut();
           atCut = model.map((bytes) => Buffer.from(bytes));
           await scribble();
-          if (fault === 0) await takeOver().then((next) => { writer = next; });
           if (fault <= 1) abort.abort(new Error('abandoned'));
           return {};
         },
       });
       if (fault <= 1) await expect(point).rejects.toThrow('abandoned');
       else stored.push([await point, atCut]);
+      if (fault === 0) writer = await takeOver();
     }
     stored.push([await writer.pointOfVmm(capture, { snapshot: false, signal }), model]);
     for (const [point, wanted] of stored) await expectContent(point, wanted);
     expect(passes.filter((state) => state !== 'catching-up')).toEqual(['copying']);
     expect(await capture.bitmaps()).toMatchObject([{ dirtyBytes: 0, isRecording: true }]);
+  });
+
+  it('continues after a runner that died with a snapshot open', async () => {
+    const writer = await takeOver();
+    await writer.pointOfVmm(capture, { snapshot: true, signal });
+    await write(1, 0, 4096, 1);
+    await new Promise<void>((died) => void writer.pointOfVmm(capture, {
+      snapshot: true, signal, quiescer: (cut) => cut().then(() => new Promise(() => died())) }));
+    await write(1, 4096, 4096, 2);
+    qmp.close();
+    qmp = await QmpClient.connect({ socketPath: join(directory, 'qmp') });
+    const point = await (await takeOver()).pointOfVmm(capture, { snapshot: true, signal });
+    expect([passes, await qmp.execute('query-block-jobs')]).toEqual([['copying'], []]);
+    await expectContent(point, model);
   });
 
   it('compares the disks when the bitmaps are lost, and sends only what differs', async () => {

@@ -21,13 +21,10 @@ export const repositoryName = 'offsite';
 export class ProtectStage {
   readonly stage: MoveStage;
   readonly directory: string;
-  readonly #logPaths: ReadonlyMap<string, string>;
 
   constructor(stage: MoveStage) {
     this.stage = stage;
     this.directory = join(stage.lab.directories.data, 'repository');
-    this.#logPaths = new Map(stage.lab.plan.hosts.map(({ name }) =>
-      [name, stage.process(`host-${name}`).logPath]));
   }
 
   /** Adds the repository. */
@@ -92,7 +89,7 @@ export class ProtectStage {
 
   /** The passes over whole disks that the host has begun. */
   fullPasses(host: LabHost, vm: VmName): string[] {
-    return readFileSync(this.#logPaths.get(host.name) ?? '', 'utf8').split('\n')
+    return readFileSync(this.stage.lab.logPath(`host-${host.name}`), 'utf8').split('\n')
       .filter((line) => line.includes('a pass over the disks') && line.includes(`"vm":"${vm}"`))
       .flatMap((line) => /"state":"(copying|comparing)"/.exec(line)?.[1] ?? []);
   }

@@ -11,7 +11,7 @@ import {
 import { codedFailure, failureOf } from '../failure-of.ts';
 import { runPublic } from '../public-workflow.ts';
 import { keepGroupPoints } from './group-points.ts';
-import { pointSteps, policySteps } from './protection-steps.ts';
+import { checkSteps, pointSteps, policySteps } from './protection-steps.ts';
 
 /** A VM may migrate between the lookup of its host and the point. */
 const relocationCountMax = 5;
@@ -55,7 +55,7 @@ export const protectVm = (raw: unknown): Promise<ProtectionOutcome> =>
   run<ProtectVmInput>(raw, parseProtectVmInput, async ({ vm, wait, settings }, reached) => {
     const unique = uuid4().slice(0, 8);
     const { host, protection } = await policySteps.planProtection({ vm, unique, ...settings });
-    await pointSteps(host).checkProtection({ vm, protection });
+    await checkSteps(host).checkProtection({ vm, protection });
     await policySteps.recordProtection({ vm, protection });
     reached.protection = protection;
     if (protection.group !== null) await keepGroupPoints(protection.group);

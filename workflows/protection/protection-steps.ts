@@ -22,6 +22,10 @@ const onHost = (host: HostName, options: ActivityOptions): ReplicationHostActivi
 export const pointSteps = (host: HostName): ReplicationHostActivities =>
   onHost(host, { retry: { ...retry, maximumAttempts: 12 }, startToCloseTimeout: '30 days' });
 
+/** An operator waits for these, so an unreachable store is reported soon. */
+export const checkSteps = (host: HostName): ReplicationHostActivities =>
+  onHost(host, { retry: { ...retry, maximumAttempts: 2 }, startToCloseTimeout: 120_000 });
+
 /** Steps that are worthless when they are late. */
 export const promptSteps = (host: HostName, timeoutMs: number): ReplicationHostActivities =>
   onHost(host, {

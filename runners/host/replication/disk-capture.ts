@@ -9,20 +9,25 @@ import { randomBytes } from 'node:crypto';
 import { open, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { CodedError } from '../../../contracts/failures.ts';
-import { pollUntil, retryOnError } from '../../../lib/poll.ts';
+import { retryOnError } from '../../../lib/poll.ts';
 import type { NbdExport } from '../../../lib/repository/disk-source.ts';
 import { imageNode } from '../../hypervisor/command-line.ts';
+import { busyMirrors, withMirrorsPaused } from '../../hypervisor/disk/graph-lock.ts';
 import { ignoreRefusal } from '../../hypervisor/disk/mirror-end.ts';
 import { removeExports, startNbdServer } from '../../hypervisor/disk/nbd-server.ts';
 import { QmpRefusal, type QmpClient } from '../../hypervisor/qmp/client.ts';
-import { blockJobsReply, blockNodesReply } from '../../hypervisor/qmp/replies.ts';
+import { blockNodesReply } from '../../hypervisor/qmp/replies.ts';
 import type { VmPaths } from '../../hypervisor/vm-directory.ts';
 
 const prefixes = { bitmap: 'after-', job: 'capture-', view: 'snapshot-', scratch: 'scratch-' };
 const granularityBytes = 4096;
 /** Changes of the block graph wait for the guest's requests in flight. */
 const graphTimeoutMs = 30_000;
-const mirrorPauseTimeoutMs = 2_000;
+/**
+ * Behind a write-blocking mirror those requests cross the network, and the whole guest waits. After
+ * a longer wait than this, a mirror is left alone for ten times as long.
+ */
+const stallMsMax = 1_000;
 
 export const newMark = (): string => randomBytes(12).toString('hex');
 const bitmapOf = (mark: string): string => `${prefixes.bitmap}${mark}`;
@@ -72,13 +77,18 @@ export class DiskCapture {
   #reading: Promise<unknown> = Promise.resolve();
   /** An earlier runner may have left a snapshot. */
   #mayBeOpen = true;
+  #avoidMirrorsUntilMs = 0;
 
   constructor(target: CaptureTarget) {
     this.target = target;
   }
 
-  #run(command: string, args: Readonly<Record<string, unknown>>): Promise<unknown> {
-    return this.target.qmp.execute(command, { arguments: args, timeoutMs: graphTimeoutMs });
+  async #run(command: string, args: Readonly<Record<string, unknown>>): Promise<void> {
+    const startedAtMs = Date.now();
+    await this.target.qmp.execute(
+      command, { arguments: args, timeoutMs: graphTimeoutMs, mayBlock: true });
+    const tookMs = Date.now() - startedAtMs;
+    if (tookMs > stallMsMax) this.#avoidMirrorsUntilMs = Date.now() + 10 * tookMs;
   }
 
   async #nodes() {
@@ -95,10 +105,6 @@ export class DiskCapture {
       throw new CodedError('replication/unsupported', 'an earlier release started this VM without '
         + 'a block node for snapshots; migrate it once, or stop and start it');
     });
-  }
-
-  #jobs() {
-    return this.target.qmp.execute('query-block-jobs', { reply: blockJobsReply });
   }
 
   /** The bitmaps that every disk has. Failure: replication/unsupported. */
@@ -155,23 +161,28 @@ export class DiskCapture {
     const { qmp, disks, paths } = this.target;
     const { signal, changes: [changes] } = plan;
     signal.throwIfAborted();
+    if (Date.now() < this.#avoidMirrorsUntilMs && (await busyMirrors(qmp)).length > 0) {
+      throw new CodedError('vmm/timeout', 'snapshots would stall the guest during its migration');
+    }
     let [markedAtMs, hasScratchFailed] = [0, false];
-    const stopListening = qmp.onEvent(({ name }) => {
-      hasScratchFailed ||= name === 'QUORUM_REPORT_BAD';
-    });
-    try {
-      await plan.around(() => this.#withMirrorsPaused(signal, async () => {
-        markedAtMs = await this.#open(plan);
-      }));
+    const begin = (): Promise<void> =>
+      plan.around(async () => { markedAtMs = await this.#open(plan); });
+    const readAll = async (): Promise<void> => {
       for (const disk of disks) {
         signal.throwIfAborted();
         const source = { socketPath: paths.nbdSocket, exportName: `${plan.mark}-${disk}` };
         await unlessAborted(
           readDisk(disk, source, changes === undefined ? null : bitmapOf(changes)), signal);
       }
-    } finally {
-      await this.tidy().finally(stopListening);
-    }
+    };
+    const stopListening = qmp.onEvent(({ name }) => {
+      hasScratchFailed ||= name === 'QUORUM_REPORT_BAD';
+    });
+    // A live pass waits for the store, so a mirror goes on meanwhile.
+    await (plan.snapshot
+      ? withMirrorsPaused(qmp, signal, () => begin().then(readAll).finally(() => this.#close()))
+      : withMirrorsPaused(qmp, signal, begin).then(readAll).finally(() => this.tidy())
+    ).finally(stopListening);
     if (!hasScratchFailed) return markedAtMs;
     throw new CodedError('repository/spool-full', `no room for a snapshot in ${paths.directory}`);
   }
@@ -237,7 +248,7 @@ export class DiskCapture {
 
   /** Removes any snapshot and export. The bitmaps stay. */
   async tidy(): Promise<void> {
-    if (this.#mayBeOpen) await this.#withMirrorsPaused(null, () => this.#close());
+    if (this.#mayBeOpen) await withMirrorsPaused(this.target.qmp, undefined, () => this.#close());
   }
 
   /** Like `tidy`, after the current read has ended, and even if a mirror is busy. */
@@ -265,33 +276,5 @@ export class DiskCapture {
     }
     await remove(prefixes.scratch);
     this.#mayBeOpen = false;
-  }
-
-  /**
-   * A change of the block graph holds the guest's I/O until all requests have ended, those of a
-   * migration's mirror included, and these wait for the network. A paused mirror has none.
-   */
-  async #withMirrorsPaused(signal: AbortSignal | null, work: () => Promise<void>): Promise<void> {
-    const busyMirrors = async (): Promise<string[]> => (await this.#jobs())
-      .filter(({ type, status }) => type === 'mirror' && ['running', 'ready'].includes(status))
-      .map(({ device }) => device);
-    const paused: string[] = [];
-    try {
-      for (const device of await busyMirrors()) {
-        await ignoreRefusal(this.#run('block-job-pause', { device })
-          .then(() => paused.push(device)));
-      }
-      const isQuiet = paused.length === 0 || await pollUntil(async () => {
-        signal?.throwIfAborted();
-        return (await busyMirrors()).length === 0;
-      }, { timeoutMs: mirrorPauseTimeoutMs, intervalMs: 5 });
-      if (isQuiet === null) {
-        throw new CodedError('repository/interrupted', 'a migration\'s disk mirror is stalled');
-      }
-      signal?.throwIfAborted();
-      await work();
-    } finally {
-      for (const device of paused) await ignoreRefusal(this.#run('block-job-resume', { device }));
-    }
   }
 }

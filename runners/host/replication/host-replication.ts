@@ -133,6 +133,9 @@ export class HostReplication implements DiskWatcher {
   /** See ReplicationHostActivities. */
   async check(vm: VmName, { repository }: Protection, signal: AbortSignal): Promise<void> {
     await (await (await this.#current(vm)).captureOfVmm())?.bitmaps();
+    // An edge host learns of a repository only once it protects one of its VMs.
+    const known = await this.#options.ledger.listRepositories();
+    if (!known.some(({ name }) => name === repository)) return;
     await (await this.openRepository(repository)).withSignal(signal).check();
   }
 

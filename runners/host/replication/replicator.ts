@@ -45,6 +45,13 @@ export const switchoverMark = (migration: MigrationId): string =>
 export const interrupted = (why: string): CodedError =>
   new CodedError('repository/interrupted', why);
 
+/** The VM is between two states for a moment, which is no failure of replication. */
+class InTransition extends CodedError {
+  constructor(vm: VmName) {
+    super('repository/interrupted', `${vm} is starting or migrating`);
+  }
+}
+
 export interface ReplicatorParts {
   readonly host: HostName;
   readonly hypervisor: Hypervisor;
@@ -177,7 +184,7 @@ export class Replicator {
       if (entry?.protection === undefined) {
         throw new CodedError('replication/unprotected', this.#vm);
       }
-      if (this.isSuspended) throw interrupted(`${this.#vm} is starting or migrating`);
+      if (this.isSuspended) throw new InTransition(this.#vm);
       const { signal } = this.#abort = new AbortController();
       const startedAtMs = this.#busySinceMs = Date.now();
       const { rpoMs } = entry.protection;
@@ -192,7 +199,8 @@ export class Replicator {
         return point;
       } catch (error) {
         if (signal.aborted) throw signal.reason;
-        this.#fail(error);
+        if (error instanceof InTransition) this.#dueAtMs = Date.now() + retryMs.first;
+        else this.#fail(error);
         throw error;
       } finally {
         this.#busySinceMs = null;
@@ -225,7 +233,7 @@ export class Replicator {
     const { status } = await capture.target.qmp.execute('query-status', { reply: statusReply });
     const isSwitchingOver = status !== 'running' && entry.phase !== 'owned';
     if (!isLastStarted(identity, entry) || status === 'postmigrate' || isSwitchingOver) {
-      throw interrupted(`${this.#vm} is starting or migrating`);
+      throw new InTransition(this.#vm);
     }
     this.#switchoverAtMs = null;
     await capture.tidy();

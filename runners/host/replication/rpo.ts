@@ -22,7 +22,7 @@ function reasonOf({ state, failure, progress, busySinceMs }: ReplicationFacts, n
   if (state === 'comparing') return `the disks are being compared with the newest point${done}`;
   if (state === 'catching-up') return `the guest has written more than the link has carried${done}`;
   if (failure !== null) return `${failure.message}: ${failure.detail}`;
-  return busySinceMs === null ? 'the last point took too long to store'
+  return busySinceMs === null ? 'the VM is starting or migrating, or its last upload was slow'
     : `the store has not accepted the next point after ${formatMillis(nowMs - busySinceMs)}`;
 }
 

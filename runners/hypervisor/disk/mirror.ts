@@ -7,6 +7,7 @@ import { CodedError } from '../../../contracts/failures.ts';
 import type { QmpClient } from '../qmp/client.ts';
 import { blockJobsReply, blockNodesReply } from '../qmp/replies.ts';
 import { diskNode } from '../command-line.ts';
+import { withGraphLock } from './graph-lock.ts';
 import { ignoreRefusal, mirrorJob, mirrorNode, removeMirrorNode } from './mirror-end.ts';
 import { removeExports, startNbdServer } from './nbd-server.ts';
 
@@ -104,7 +105,7 @@ export async function startMirror(
     },
   });
   try {
-    await qmp.execute('blockdev-mirror', {
+    await withGraphLock(qmp, () => qmp.execute('blockdev-mirror', {
       arguments: {
         'job-id': mirrorJob(disk),
         device: diskNode(disk),
@@ -118,7 +119,7 @@ export async function startMirror(
         'on-target-error': 'stop',
         'on-source-error': 'report',
       },
-    });
+    }));
   } catch (error) {
     await removeMirrorNode(qmp, disk);
     throw new CodedError(

@@ -113,6 +113,19 @@ describe('commands', () => {
     expect(qmp.failure).toBeNull();
   });
 
+  test('a command behind one that may block fails only after that one', async () => {
+    await peer((socket) => {
+      socket.write(greeting);
+      socket.once('data', () => socket.write('{"return":{},"id":1}\r\n'));
+    });
+    const qmp = await QmpClient.connect({ socketPath });
+    const failed: string[] = [];
+    await Promise.all([
+      qmp.execute('transaction', { timeoutMs: 200, mayBlock: true }),
+      qmp.execute('query-status', { timeoutMs: 10 }),
+    ].map((call, index) => call.catch(() => failed.push(index === 0 ? 'first' : 'second'))));
+    expect(failed).toEqual(['first', 'second']);
+  });
   test('a VMM that answers slowly, one by one, does not hang', async () => {
     await peer((socket) => {
       socket.write(greeting);

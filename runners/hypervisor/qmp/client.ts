@@ -45,6 +45,8 @@ export interface CommandOptions<T> {
   readonly reply?: z.ZodType<T>;
   /** Replies to earlier commands reset it: a long queue does not mean that the VMM hangs. */
   readonly timeoutMs?: number;
+  /** The VMM may be silent during it: later commands do not time out before this one does. */
+  readonly mayBlock?: boolean;
   /** Answered even while the VMM's main loop hangs; only for commands that QEMU allows it for. */
   readonly outOfBand?: boolean;
 }
@@ -92,6 +94,7 @@ const messageShape = z.object({
 interface Pending {
   readonly command: string;
   readonly isInOrder: boolean;
+  readonly mayBlock: boolean;
   readonly resolve: (value: unknown) => void;
   readonly reject: (error: Error) => void;
   timer: NodeJS.Timeout;
@@ -257,7 +260,8 @@ export class QmpClient {
       const id = this.#nextId;
       this.#nextId += 1;
       const giveUp = (): void => {
-        const silentMs = performance.now() - this.#answeredAtMs;
+        const isBehind = [...this.#pending].some(([other, one]) => other < id && one.mayBlock);
+        const silentMs = isBehind ? 0 : performance.now() - this.#answeredAtMs;
         if (isInOrder && silentMs < timeoutMs) {
           pending.timer = setTimeout(giveUp, timeoutMs - silentMs);
           return;
@@ -266,7 +270,10 @@ export class QmpClient {
         this.#pending.delete(id);
         reject(new CodedError('vmm/timeout', `${command}: no answer in ${timeoutMs} ms`));
       };
-      const pending = { command, isInOrder, resolve, reject, timer: setTimeout(giveUp, timeoutMs) };
+      const pending = {
+        command, isInOrder, resolve, reject, mayBlock: options.mayBlock === true,
+        timer: setTimeout(giveUp, timeoutMs),
+      };
       this.#pending.set(id, pending);
       const { arguments: args } = options;
       const verb = isInOrder ? 'execute' : 'exec-oob';

@@ -6,7 +6,7 @@ import { CodedError } from '../../../contracts/failures.ts';
 import { commandTimeoutMsDefault, type CommandOptions } from './client.ts';
 import { LineReader, lineBytesMax } from './line-reader.ts';
 
-export type AgentOptions<T> = Omit<CommandOptions<T>, 'outOfBand'>;
+export type AgentOptions<T> = Omit<CommandOptions<T>, 'outOfBand' | 'mayBlock'>;
 
 const message = z.object({
   return: z.unknown().optional(), error: z.object({ desc: z.string() }).optional() });
