@@ -47,12 +47,12 @@ export async function readReplication(
 ): Promise<readonly ReplicationStatus[]> {
   const wanted = protectedVms(entries);
   if (wanted.length === 0) return [];
-  const { runWorkflow } = await import('../temporal/runs.ts');
-  const heard = client === null ? [] : await runWorkflow<readonly ReplicationStatus[]>(client, {
-    type: replicationStatusType, input: { hosts: [...new Set(wanted.map(({ host }) => host))] },
-    workflowId: `replication-status/${randomUUID()}`, workflowExecutionTimeout: statusMsMax,
-    staticSummary: 'state of replication',
-  }).catch(() => []);
+  const heard = client === null ? [] : await import('../temporal/runs.ts').then(({ runWorkflow }) =>
+    runWorkflow<readonly ReplicationStatus[]>(client, {
+      type: replicationStatusType, input: { hosts: [...new Set(wanted.map(({ host }) => host))] },
+      workflowId: `replication-status/${randomUUID()}`, workflowExecutionTimeout: statusMsMax,
+      staticSummary: 'state of replication',
+    })).catch(() => []);
   return wanted.map(({ vm, host, protection: { repository, rpoMs } }) =>
     heard.find((one) => one.vm === vm && one.host === host) ?? {
       vm, host, repository, rpoMs, state: 'unknown', newestPoint: null, pointAgeMs: null,

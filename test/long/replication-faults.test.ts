@@ -45,7 +45,7 @@ describeInLab('replication', () => {
       stage.guest({ name: 'web', octet: 152, host: 2, volume, outsideEveryMs: 50 }),
     ]);
   }, stageMsMax);
-  afterAll(() => stage.lower(), stageMsMax);
+  afterAll(() => stage?.lower(), stageMsMax);
 
   it('refuses what it cannot do, and changes nothing', async () => {
     const codeOf = async (...args: string[]) =>

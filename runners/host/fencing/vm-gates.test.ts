@@ -1,0 +1,36 @@
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect, onTestFinished, test } from 'vitest';
+import { vmName } from '../../../contracts/identity.ts';
+import { HostGates, type HostGatesOptions } from './vm-gates.ts';
+
+const vm = vmName('db');
+
+async function openGates() {
+  const directory = mkdtempSync(join(tmpdir(), 'novacron-gates-'));
+  onTestFinished(() => rmSync(directory, { recursive: true }));
+  const nic = { isOpen: false };
+  const gates = new HostGates({
+    routes: null, epochPath: () => join(directory, 'epoch'),
+    nicGate: { admit: async () => { nic.isOpen = true; }, shut: async () => { nic.isOpen = false; } },
+    hypervisor: { spec: async () => ({ nics: [{ name: 'n0' }], disks: [] }), tapName: () => 'tap' },
+  } as unknown as HostGatesOptions);
+  await (await gates.of(vm)).openNics();
+  return { gates, nic };
+}
+
+test('a pause outlasts a lease renewal, and ends even if its work fails', async () => {
+  const { gates, nic } = await openGates();
+  await expect(gates.pause(vm, async () => {
+    await gates.admit(vm, 1_000);
+    throw new Error(`open: ${nic.isOpen}`);
+  })).rejects.toThrow('open: false');
+  expect(nic.isOpen).toBe(true);
+});
+
+test('a pause does not reopen a gate that fencing has closed meanwhile', async () => {
+  const { gates, nic } = await openGates();
+  await gates.pause(vm, async () => (await gates.of(vm)).closeNics());
+  expect(nic.isOpen).toBe(false);
+});
