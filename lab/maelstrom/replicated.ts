@@ -6,9 +6,9 @@ import { randomInt } from 'node:crypto';
 import { z } from 'zod';
 import type { Replica } from '../../runners/gossip/crdt/anti-entropy.ts';
 import { AntiEntropy, syncMessageOf } from '../../runners/gossip/crdt/anti-entropy.ts';
-import { PNCounter, pnCounterDelta } from '../../runners/gossip/crdt/counters.ts';
-import { GSet, gSetDelta } from '../../runners/gossip/crdt/g-set.ts';
+import { GSet, gSetDelta } from './g-set.ts';
 import type { Place, Workload } from './node.ts';
+import { PNCounter, pnCounterDelta } from './pn-counter.ts';
 
 /** A message crosses several hops in a part of a second, and many share one line. */
 const beatEveryMs = 50;

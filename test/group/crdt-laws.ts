@@ -5,13 +5,11 @@
 import { z } from 'zod';
 import type { Random } from '../../lab/sim/random.ts';
 import type { Replica } from '../../runners/gossip/crdt/anti-entropy.ts';
-import {
-  countsDelta, GCounter, PNCounter, pnCounterDelta, VectorClock,
-} from '../../runners/gossip/crdt/counters.ts';
-import { GSet, gSetDelta } from '../../runners/gossip/crdt/g-set.ts';
+import { PNCounter, pnCounterDelta } from '../../lab/maelstrom/pn-counter.ts';
+import { countsDelta, GCounter, VectorClock } from '../../runners/gossip/crdt/counters.ts';
+import { GSet, gSetDelta } from '../../lab/maelstrom/g-set.ts';
 import { LWWMap } from '../../runners/gossip/crdt/lww-map.ts';
 import { LWWRegister, registerDelta } from '../../runners/gossip/crdt/lww-register.ts';
-import { ORSet, orSetDelta } from '../../runners/gossip/crdt/or-set.ts';
 
 const members = ['a', 'b', 'c'];
 const elements = ['1', '2', '3', '4', '5'];
@@ -46,11 +44,6 @@ export const kinds: readonly Kind<unknown>[] = [
   kindOf({
     name: 'G-set', delta: gSetDelta, create: () => new GSet(),
     act: (set, _, random) => set.add(random.pick(elements)),
-  }),
-  kindOf({
-    name: 'OR-set', delta: orSetDelta, create: () => new ORSet(),
-    act: (set, member, random) => (random.isHit(0.6) ? set.add(member, random.pick(elements))
-      : set.remove(random.pick(elements))),
   }),
   kindOf({
     name: 'LWW-register', delta: registerDelta(0), create: () => new LWWRegister(),

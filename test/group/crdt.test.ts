@@ -4,12 +4,11 @@ import { Random } from '../../lab/sim/random.ts';
 import { AntiEntropy, syncMessageOf } from '../../runners/gossip/crdt/anti-entropy.ts';
 import type { SyncMessage } from '../../runners/gossip/crdt/anti-entropy.ts';
 import type { Counts } from '../../runners/gossip/crdt/counters.ts';
-import { countsDelta, GCounter, PNCounter, VectorClock } from '../../runners/gossip/crdt/counters.ts';
-import { GSet, gSetDelta } from '../../runners/gossip/crdt/g-set.ts';
+import { PNCounter } from '../../lab/maelstrom/pn-counter.ts';
+import { countsDelta, GCounter } from '../../runners/gossip/crdt/counters.ts';
+import { GSet, gSetDelta } from '../../lab/maelstrom/g-set.ts';
 import { crdtLimits } from '../../runners/gossip/crdt/limits.ts';
 import { HybridClock, LWWRegister, registerDelta } from '../../runners/gossip/crdt/lww-register.ts';
-import { ORSet, orSetDelta } from '../../runners/gossip/crdt/or-set.ts';
-import type { ORSetDelta } from '../../runners/gossip/crdt/or-set.ts';
 import { checkManyLaws, kinds, textOf } from './crdt-laws.ts';
 
 const seed = Math.floor(Math.random() * 2 ** 32);
@@ -25,29 +24,6 @@ describe('what they mean', () => {
     const deltas = [here.add('a', 5), here.add('a', -7), there.add('b', 1), there.add('b', 0)];
     for (const delta of deltas) if (delta !== null) there.merge(delta);
     expect([here.value, there.value]).toEqual([-2, -1]);
-  });
-
-  it('a clock tells before from after from neither', () => {
-    const [one, other] = [new VectorClock(), new VectorClock()];
-    expect(one.compare(other)).toBe('same');
-    const event = one.add('a');
-    expect([one.compare(other), other.compare(one)]).toEqual(['after', 'before']);
-    other.add('b');
-    expect(one.compare(other)).toBe('concurrent');
-    other.merge(event);
-    expect(one.compare(other)).toBe('before');
-  });
-
-  it('an element stays when it is added again while another member takes it out', () => {
-    const [here, there] = [new ORSet(), new ORSet()];
-    there.merge(here.add('a', 'x') as ORSetDelta);
-    const added = there.add('b', 'x') as ORSetDelta;
-    const taken = here.remove('x') as ORSetDelta;
-    there.merge(taken);
-    here.merge(added);
-    expect([here.elements, there.elements]).toEqual([['x'], ['x']]);
-    here.merge(there.remove('x') as ORSetDelta);
-    expect([here.elements, there.elements, there.remove('x')]).toEqual([[], [], null]);
   });
 
   it('the last writer wins, also one whose clock is behind what it has read', () => {
@@ -73,9 +49,6 @@ describe('what they mean', () => {
 });
 
 describe('the wire form refuses', () => {
-  const dots = (count: number, from: number) =>
-    Array.from({ length: count }, (_, at) => [`a`, from + 2 * at, from + 2 * at]);
-
   it.each([
     ['a count of none', countsDelta, [['a', 0]]],
     ['a count that does not add up exactly', countsDelta, [['a', crdtLimits.countMax + 1]]],
@@ -83,10 +56,6 @@ describe('the wire form refuses', () => {
     ['a member without a name', countsDelta, [['', 1]]],
     ['more elements than a set holds', gSetDelta, Array(crdtLimits.setSizeMax + 1).fill('x')],
     ['an element without end', gSetDelta, ['x'.repeat(crdtLimits.elementLengthMax + 1)]],
-    ['an adding that nobody has seen', orSetDelta, { live: [['a', 2, 'x']], seen: [['a', 1, 1]] }],
-    ['one dot for two elements', orSetDelta,
-      { live: [['a', 1, 'x'], ['a', 1, 'y']], seen: [['a', 1, 1]] }],
-    ['a run that ends before it begins', orSetDelta, { live: [], seen: [['a', 2, 1]] }],
     ['a timestamp out of the future', registerDelta(1_000),
       { timestamp: { ms: 1_001 + crdtLimits.skewMsMax, turn: 0, member: 'a' }, value: '' }],
     ['words that it does not know', syncMessageOf(countsDelta),
@@ -94,17 +63,6 @@ describe('the wire form refuses', () => {
     ['places before the first', syncMessageOf(countsDelta), { kind: 'want', log: 1, after: -1 }],
   ])('%s', (_, form, value) => {
     expect(form.safeParse(value).success).toBe(false);
-  });
-
-  it('nothing that only takes room: the largest deltas are merged at once', () => {
-    const count = crdtLimits.setSizeMax;
-    const seen = dots(count, 1);
-    const set = new ORSet();
-    const largest = { live: seen.map(([member, number]) => [member, number, 'x']), seen };
-    set.merge(orSetDelta.parse(largest));
-    set.merge(orSetDelta.parse({ live: [], seen: [['a', 1, 2 * count]] }));
-    expect(set.elements).toEqual([]);
-    expect(set.whole()?.seen).toEqual([['a', 1, 2 * count]]);
   });
 
   it('states that would not fit a message', () => {

@@ -29,7 +29,6 @@ const revocation = inFile('lib/pki/revocation.ts', 'client/ledger/revocation-fee
 const frames = inFile('lib/rpc/frames.ts', 'lib/rpc/frames.test.ts');
 const datagrams = inFile(
   'runners/gossip/sealed-datagrams.ts', 'runners/gossip/sealed-datagrams.test.ts');
-const sets = inFile('runners/gossip/crdt/or-set.ts', 'test/group/crdt.test.ts');
 const registers = inFile('runners/gossip/crdt/lww-register.ts', 'test/group/crdt.test.ts');
 const waves = inFile('workflows/policy/evacuation-plan.ts', 'workflows/policy/evacuation-plan.test.ts');
 const guard = inFile('native/guard/src/lease.rs', '-p novacron-guard --test lease');
@@ -79,8 +78,6 @@ export const codeMutants: readonly TestedMutant[] = [
   datagrams('what somebody repeats counts as new', ' || Math.abs(ageMs) > ageMsMax', ''),
   datagrams('nobody looks at signatures',
     'if (!verify(null, Buffer.concat([purpose, timed]), key, signature)) return null;', ''),
-  sets('what was taken out comes back',
-    '.filter(([member, number]) => !this.seen.has([member, number]))', ''),
   registers('of two values of one moment the last to arrive counts', 'return order > 0;',
     'return order >= 0 || delta.timestamp.ms === this.written.timestamp.ms;'),
   waves('a wave does not count what is on its way', 'hosts: hostsLessMoving(rows, survey)',

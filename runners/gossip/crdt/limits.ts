@@ -7,7 +7,7 @@ import { z } from 'zod';
 export const crdtLimits = {
   nameLengthMax: 128,
   elementLengthMax: 1_024,
-  /** Elements of a set, and runs of dots that it has seen: more than all VMs of a large site. */
+  /** Entries of a set or map: more than all VMs of a large site. */
   setSizeMax: 65_536,
   /** Members that have counted something, each of their lives included. */
   counterCountMax: 4_096,

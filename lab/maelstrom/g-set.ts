@@ -1,7 +1,7 @@
-/** A set that only grows. */
+/** A set that only grows: the state of Maelstrom's `g-set` and `broadcast` workloads. */
 import { z } from 'zod';
-import type { Replica } from './anti-entropy.ts';
-import { checkRoom, crdtLimits, elementText } from './limits.ts';
+import type { Replica } from '../../runners/gossip/crdt/anti-entropy.ts';
+import { checkRoom, crdtLimits, elementText } from '../../runners/gossip/crdt/limits.ts';
 
 export const gSetDelta: z.ZodType<readonly string[]> =
   z.array(elementText).max(crdtLimits.setSizeMax);
