@@ -2,7 +2,7 @@
 import type { HostJournal } from './edge/journal.ts';
 import type { HostName, VmName } from './identity.ts';
 import type { LedgerBackup } from './ledger-backup.ts';
-import type { HostPoll, VmEntry } from './ownership.ts';
+import type { HostHeartbeat, HostPoll, VmEntry } from './ownership.ts';
 import type { SiteOutcome } from './sites/ownership.ts';
 
 export interface LedgerMemberView {
@@ -90,6 +90,8 @@ export interface LedgerKeeping {
    * differ from the answer `after`. Null if they do not. Failure: ownership/outdated.
    */
   pollHost(after: number | null): Promise<HostPoll | null>;
+  /** Like `listHosts`, at a fiftieth of its size. */
+  listHeartbeats(): Promise<readonly HostHeartbeat[]>;
   /** Null for a host that has not reported. Failures: ownership/role, ownership/outdated. */
   readJournal(host: HostName): Promise<HostJournal | null>;
 }

@@ -235,6 +235,11 @@ export interface HostView extends HostEntry {
   readonly silentForMs: number;
 }
 
+/** The part of a host's view that failure detection needs. */
+export interface HostHeartbeat extends Pick<HostView, 'silentForMs'> {
+  readonly facts: Pick<HostFacts, 'name'>;
+}
+
 /** The answer to an edge host's poll: all VMs that it owns. */
 export interface HostPoll {
   /** Log position to give to the next poll. */

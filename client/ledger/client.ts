@@ -90,6 +90,10 @@ const ledgerOf = (client: LedgerClient): Ledger & LedgerKeeping => ({
     (await client.ask({ op: 'publish-revocations', list }))[0] === true,
   newerRevocations: async (thanMs) =>
     (await client.ask({ op: 'newer-revocations', thanMs }))[0] as string | null,
+  listHeartbeats: async () => await client.ask({ op: 'list-heartbeats' }).catch((error) => {
+    const isOlder = error instanceof CodedError && error.code === 'ownership/outdated';
+    return isOlder ? client.ask({ op: 'list-hosts' }) : Promise.reject(error as Error);
+  }) as HostView[],
   pollHost: async (after) => {
     const [index, ...entries] = await client.ask({ op: 'poll-host', after });
     return index === undefined ? null : { index: index as number, entries: entries as VmEntry[] };

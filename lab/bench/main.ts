@@ -8,6 +8,7 @@ import { runCommandLine } from '../command-line.ts';
 import { addChoiceCommand } from './compression/choice-command.ts';
 import { addCodecCommand } from './compression/codec-command.ts';
 import { addDiskCommand } from './disk/command.ts';
+import { addEdgeCommand } from './edge/command.ts';
 import { addEngineCommand } from './engine/command.ts';
 import { addGroupCommand } from './group/command.ts';
 import { addLinkCommand } from './link/command.ts';
@@ -30,6 +31,7 @@ addRdmaCommand(program);
 addEngineCommand(program);
 addCodecCommand(program);
 addChoiceCommand(program);
+addEdgeCommand(program);
 addGroupCommand(program);
 addSitesCommand(program);
 

@@ -24,6 +24,7 @@ export const clientMessage = z.discriminatedUnion('op', [
   z.strictObject({ ...base, op: z.literal('read-vm'), vm: name }),
   z.strictObject({ ...base, op: z.literal('list-vms') }),
   z.strictObject({ ...base, op: z.literal('list-hosts') }),
+  z.strictObject({ ...base, op: z.literal('list-heartbeats') }),
   z.strictObject({ ...base, op: z.literal('list-repositories') }),
   z.strictObject({ ...base, op: z.literal('migration-end'), migration: name }),
   z.strictObject({ ...base, op: z.literal('read-group') }),

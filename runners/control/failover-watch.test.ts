@@ -76,7 +76,7 @@ describe('a silent host', () => {
   ): Promise<readonly number[]> {
     const epochs: number[] = [];
     const watch = watchForFailover({
-      ledger: { listHosts: async () => silent, listVms: async () => [one()] },
+      ledger: { listHeartbeats: async () => silent, listVms: async () => [one()] },
       failover: (asked) => {
         epochs.push(asked.epoch);
         return failover();
@@ -104,7 +104,7 @@ describe('a silent host', () => {
     let hosts: readonly HostView[] = silent;
     const epochs: number[] = [];
     const watch = watchForFailover({
-      ledger: { listHosts: async () => hosts, listVms: async () => [now] },
+      ledger: { listHeartbeats: async () => hosts, listVms: async () => [now] },
       failover: async (asked) => {
         epochs.push(asked.epoch);
         if (epochs.length === 3) now = { ...now, lastStarted: 4 };
@@ -147,7 +147,7 @@ describe('a silent host', () => {
       const asked: string[] = [];
       const ends = new Map<string, (outcome: LifecycleOutcome) => void>();
       const watch = watchForFailover({
-        ledger: { listHosts: async () => dead, listVms: async () => entries },
+        ledger: { listHeartbeats: async () => dead, listVms: async () => entries },
         failover: ({ vm }) => {
           asked.push(vm);
           return new Promise((resolve) => ends.set(vm, resolve));
@@ -208,7 +208,7 @@ describe('a silent host without a VM to fail over', () => {
     const asked: string[] = [];
     const watch = watchForFailover({
       ledger: {
-        listHosts: async () => hosts,
+        listHeartbeats: async () => hosts,
         listVms: async () => {
           readCount += 1;
           return [entry(), entry({ vm: vmName('local'), owner: hostName('retired') }, { disks: [local] })];

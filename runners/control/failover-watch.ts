@@ -7,13 +7,14 @@ import type { Client } from '@temporalio/client';
 import type { Logger } from 'pino';
 import { defaultHostFailoverPolicy } from '../../contracts/host-failover.ts';
 import { failoverRequest, type VmName } from '../../contracts/identity.ts';
+import type { LedgerKeeping } from '../../contracts/ledger-group.ts';
 import { timing } from '../../contracts/limits.ts';
-import type { HostView, Ledger, VmEntry } from '../../contracts/ownership.ts';
+import type { HostHeartbeat, Ledger, VmEntry } from '../../contracts/ownership.ts';
 import { outlivesItsHost } from '../../contracts/runner.ts';
 import type { LifecycleOutcome } from '../../contracts/vm-lifecycle.ts';
 import { runLifecycle } from '../../client/temporal/lifecycle.ts';
 
-const silentHosts = (hosts: readonly HostView[]): ReadonlySet<string> => new Set(hosts
+const silentHosts = (hosts: readonly HostHeartbeat[]): ReadonlySet<string> => new Set(hosts
   .filter(({ silentForMs }) => silentForMs > timing.failoverSilentMsMin)
   .map(({ facts }) => facts.name));
 
@@ -22,7 +23,7 @@ const canFailOver = ({ spec }: VmEntry): boolean =>
 
 /** VMs of silent hosts that should run, have automatic failover and can start elsewhere. */
 export function abandonedVms(
-  hosts: readonly HostView[], entries: readonly VmEntry[],
+  hosts: readonly HostHeartbeat[], entries: readonly VmEntry[],
 ): readonly VmEntry[] {
   const silent = silentHosts(hosts);
   return entries.filter((entry) =>
@@ -64,7 +65,7 @@ class IdleHosts {
  * reachable but has not started them. Their failover resumes where it stopped.
  */
 export function unstartedVms(
-  failed: readonly VmEntry[], hosts: readonly HostView[], entries: readonly VmEntry[],
+  failed: readonly VmEntry[], hosts: readonly HostHeartbeat[], entries: readonly VmEntry[],
 ): readonly VmEntry[] {
   const abandoned = new Set(abandonedVms(hosts, entries).map(({ vm }) => vm));
   return failed.filter(({ vm, epoch }) => !abandoned.has(vm) && entries.some((now) =>
@@ -137,7 +138,7 @@ export const failoverBy = (client: Client) =>
 /** Polls every timing.failoverLookEveryMs until closed. */
 export function watchForFailover(
   { ledger, failover, log }: {
-    readonly ledger: Pick<Ledger, 'listHosts' | 'listVms'>;
+    readonly ledger: Pick<Ledger, 'listVms'> & Pick<LedgerKeeping, 'listHeartbeats'>;
     readonly failover: (entry: VmEntry) => Promise<LifecycleOutcome>;
     readonly log: Logger;
   },
@@ -168,7 +169,7 @@ export function watchForFailover(
     ).finally(() => attempts.ended(entry, performance.now()));
   };
   const poll = async (): Promise<void> => {
-    const hosts = await ledger.listHosts();
+    const hosts = await ledger.listHeartbeats();
     const silent = silentHosts(hosts);
     if (!idle.needsRead(silent, performance.now()) && failed.size === 0) return;
     const known = [...failed.values()];

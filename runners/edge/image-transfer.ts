@@ -15,7 +15,7 @@ import { codedErrorOf } from '../../contracts/foreign-errors.ts';
 import { isVmName, type HostName, type VmName } from '../../contracts/identity.ts';
 import { limits } from '../../contracts/limits.ts';
 import type { VmEntry } from '../../contracts/ownership.ts';
-import { formatBytes, mib } from '../../contracts/units.ts';
+import { formatBytes, kib, mib } from '../../contracts/units.ts';
 import { connectTls } from '../../lib/pki/tls.ts';
 import type { HostContext } from '../host/host-context.ts';
 import type { SidePeers } from '../host/migration/peer-link.ts';
@@ -27,6 +27,10 @@ const protocol = 'novacron-images';
 const idleTimeoutMs = 30_000;
 /** The partial file is synced at every multiple of this, and resumes at the last one. */
 const checkpointBytes = 8 * mib;
+/** The unit of holes. It divides `checkpointBytes`. */
+const zeros = Buffer.alloc(256 * kib);
+/** An offset behind the end of any image, which fetches only the headers. */
+const endOffset = 10 ** 14;
 
 type Server = Pick<HostContext, 'ledger' | 'config'>;
 type Fetcher = Pick<HostContext, 'ledger' | 'config' | 'revoked' | 'log'>;
@@ -46,8 +50,10 @@ async function serve(
     response.writeHead(200, {
       etag: `${size}-${Math.floor(ctimeMs)}`, 'image-bytes': size, 'allocated-bytes': blocks * 512,
     }).flushHeaders();
-    const data = file.createReadStream({ start: Number(offset), autoClose: false });
-    await pipeline(data, createZstdCompress(), response).finally(() => data.destroy());
+    const data = file.createReadStream(
+      { start: Number(offset), autoClose: false, highWaterMark: mib });
+    await pipeline(data, createZstdCompress({ chunkSize: mib }), response)
+      .finally(() => data.destroy());
   });
 }
 
@@ -95,11 +101,12 @@ async function request(
 /** Writes the stream from `offset` on and leaves holes for zeros. Returns its end. */
 async function receive(response: IncomingMessage, file: FileHandle, offset: number) {
   let position = offset;
-  await pipeline(response, createZstdDecompress(), async (chunks: AsyncIterable<Buffer>) => {
+  const decompress = createZstdDecompress({ chunkSize: mib });
+  await pipeline(response, decompress, async (chunks: AsyncIterable<Buffer>) => {
     for await (const chunk of chunks) {
       for (let rest = chunk; rest.length > 0;) {
-        const part = rest.subarray(0, checkpointBytes - position % checkpointBytes);
-        if (part.some((byte) => byte !== 0)) {
+        const part = rest.subarray(0, zeros.length - position % zeros.length);
+        if (!part.equals(zeros.subarray(0, part.length))) {
           const { bytesWritten } = await file.write(part, 0, part.length, position);
           if (bytesWritten < part.length) throw new CodedError('disk/full', 'writing an image');
         }
@@ -116,7 +123,7 @@ async function fetchImage(fetcher: Fetcher, wanted: Wanted): Promise<void> {
   const directory = dirname(requireImagePath(path, fetcher.config.imageDirectories));
   if (existsSync(path)) return;
   await mkdir(directory, { recursive: true, mode: 0o755 });
-  const { headers } = (await request(fetcher, wanted, 0)).destroy();
+  const { headers } = (await request(fetcher, wanted, endOffset)).destroy();
   const partPath = join(directory, `.${basename(path)}.${headers.etag?.replace(/[^\d-]/g, '')}`);
   const held = await stat(partPath).catch(() => ({ size: 0, blocks: 0 }));
   // Everything below the last boundary that the file exceeds was synced.

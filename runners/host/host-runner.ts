@@ -398,8 +398,14 @@ export class HostRunner {
     return this.#turns.take(vm, async () => {
       if (this.#sources.has(vm) || !(await this.#targets.letGo(vm))) return;
       const { runState } = await this.#context.hypervisor.look(vm);
-      if (runState === 'stopped' && await this.autonomy.holds(vm)) return this.autonomy.tend(vm);
-      const entry = runState === 'absent' ? null : await readEntry(this.#context.world, vm);
+      const isHeld = await this.autonomy.holds(vm);
+      if (isHeld && (runState === 'stopped' || runState === 'running')) {
+        return this.autonomy.tend(vm);
+      }
+      // Waiting for the ledger under the mutex would block the VM's next local boot.
+      const { ledger, world } = this.#context;
+      const entry = runState === 'absent' ? null
+        : await (isHeld ? ledger.readVm(vm) : readEntry(world, vm));
       if (entry === null) return;
       if (runState === 'stopped') await this.#settleStopped(entry);
       await this.#settlePaused(entry, runState);

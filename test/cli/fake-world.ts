@@ -333,6 +333,7 @@ function backendOf(on: Scene): Backend {
       takeBackup: async () => backupIn(on),
       publishRevocations: async () => false,
       newerRevocations: async () => null,
+      listHeartbeats: async () => [],
       pollHost: async () => null,
       readJournal: async () => null,
       transferLead: async (to) => {

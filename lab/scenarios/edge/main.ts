@@ -80,7 +80,8 @@ async function show(site: EdgeSite, tell: Tell): Promise<Omit<EdgeResult, 'runni
   await Promise.all([
     site.json(core, ...site.creation('till', 10)),
     site.json(core, ...site.creation('old', 12), '--no-start')]);
-  const [client, { epoch }] = await Promise.all([site.client(10), site.entry('till')]);
+  const client = await site.client(10);
+  const { epoch } = await site.entry('till');
   try {
     await client.startWriting();
     await site.cutLink();

@@ -1,0 +1,89 @@
+/** Images travel from a core host's peer port to an edge host, through a link that breaks. */
+import { randomBytes } from 'node:crypto';
+import { mkdirSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { connect, createServer, type AddressInfo } from 'node:net';
+import { join } from 'node:path';
+import { afterAll, beforeAll, expect, it, vi } from 'vitest';
+import type { VmEntry } from '../../contracts/ownership.ts';
+import { mib } from '../../contracts/units.ts';
+import { fetchImages, imageServer } from '../../runners/edge/image-transfer.ts';
+import type { HostContext } from '../../runners/host/host-context.ts';
+import { servePeerLinks } from '../../runners/host/migration/peer-link.ts';
+import {
+  asHost, control, facts, hostA, hostB, hostKey, joinHost, must, servedLedger, silent, spec, vm,
+} from '../support/ledger-fixtures.ts';
+
+/** Both hosts use one path, so the core host's reads are led to a folder of its own. */
+vi.mock('../../runners/hypervisor/disk/source-image.ts', async (original) => {
+  const real = await original<typeof import('../../runners/hypervisor/disk/source-image.ts')>();
+  const withSource: typeof real.withSource = (source, directories, use) => real.withSource(
+    { ...source, sourcePath: source.sourcePath.replace('/images/', '/images/core/') }, directories, use);
+  return { ...real, withSource };
+});
+
+const served = await servedLedger([control, asHost(hostA), asHost(hostB)]);
+const images = join(served.dir, 'images');
+const path = join(images, 'disk.raw');
+const content = Buffer.concat([randomBytes(12 * mib), Buffer.alloc(20 * mib)]);
+const contextOf = (name: typeof hostA) => ({
+  ledger: served.as(asHost(name)), revoked: served.revoked, log: silent,
+  config: { name, tls: served.files(asHost(name)), imageDirectories: [images] },
+}) as unknown as HostContext;
+const peers = await servePeerLinks({
+  address: '127.0.0.1', port: 0, log: silent, tunnelSocket: null,
+  tls: { material: served.files(asHost(hostB)), revoked: served.revoked },
+  greet: () => ({ code: 'link/lost', detail: '' }), sides: [imageServer(contextOf(hostB))],
+});
+let [carriedBytes, breakAfterBytes] = [0, Infinity];
+const link = createServer((near) => {
+  const far = connect(peers.port, '127.0.0.1');
+  for (const side of [near, far]) side.on('error', () => undefined).on('close', () => near.destroy() && far.destroy());
+  near.pipe(far).on('data', (chunk: Buffer) => {
+    carriedBytes += chunk.length;
+    if (carriedBytes > breakAfterBytes) far.destroy();
+  }).pipe(near);
+}).listen(0, '127.0.0.1');
+let entry: VmEntry;
+const fetch = (of = entry) => fetchImages(contextOf(hostA), of, new AbortController().signal);
+
+beforeAll(async () => {
+  mkdirSync(join(images, 'core'), { recursive: true });
+  for (const name of ['disk.raw', 'other.raw']) writeFileSync(join(images, 'core', name), content);
+  entry = await must(served.as(control).propose([
+    joinHost(hostA), { kind: 'join-host', publicKeyPem: hostKey(hostB).publicKeyPem, facts: {
+      ...facts(hostB), migrationAddress: '127.0.0.1', peerPort: (link.address() as AddressInfo).port } },
+    { kind: 'create', vm, host: hostA, spec: spec({
+      boot: { kind: 'disk', firmware: 'bios', cloudInitUserData: null },
+      disks: [{ name: 'root', format: 'raw', sizeBytes: 32 * mib, sourceImage: path, volume: 'local' }] }) },
+    { kind: 'defer', vm, host: hostA, command: 'create', desired: 'stopped', imageHost: hostB },
+  ])) as VmEntry;
+});
+afterAll(async () => {
+  link.close();
+  await peers.close();
+  await served.close();
+});
+
+it('resumes after a broken link, keeps holes, and fetches nothing twice', async () => {
+  breakAfterBytes = 11.9 * mib;
+  await expect(fetch()).rejects.toMatchObject({ code: expect.stringMatching(/link\/lost|ECONNRESET/) });
+  expect(readdirSync(images)).not.toContain('disk.raw');
+  [carriedBytes, breakAfterBytes] = [0, Infinity];
+  await fetch();
+  expect(readFileSync(path).equals(content)).toBe(true);
+  expect(carriedBytes).toBeLessThan(5 * mib);
+  expect(statSync(path).blocks * 512).toBeLessThan(13 * mib);
+  expect(readdirSync(images).toSorted()).toEqual(['core', 'disk.raw']);
+  carriedBytes = 0;
+  await fetch();
+  expect(carriedBytes).toBe(0);
+}, 60_000);
+
+it('serves no image that the pending VM does not name', async () => {
+  const disks = entry.spec.disks.map((disk) => ({ ...disk, sourceImage: join(images, 'other.raw') }));
+  await expect(fetch({ ...entry, spec: { ...entry.spec, disks } }))
+    .rejects.toMatchObject({ code: 'vm/image-refused', detail: expect.stringContaining('no pending VM') });
+  rmSync(path);
+  await must(served.as(asHost(hostA)).propose([{ kind: 'applied', vm, index: entry.pending?.index ?? 0 }]));
+  await expect(fetch()).rejects.toMatchObject({ code: 'vm/image-refused' });
+});
