@@ -1,14 +1,17 @@
 /** An edge host behind NAT through mistakes, outages, a wrong clock and an expired certificate. */
+import { spawn } from 'node:child_process';
 import { createPublicKey } from 'node:crypto';
-import { existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, openSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, afterEach, beforeAll, expect, it } from 'vitest';
 import type { EdgeHostReport } from '../../client/edge/edge-hosts.ts';
 import { askHost } from '../../client/host-socket.ts';
+import { scriptPath } from '../../lib/installation.ts';
 import { signCertificate } from '../../lib/pki/certificates.ts';
 import { imageDirectory } from '../../lab/compose.ts';
 import { ProcessClock } from '../../lab/faults/inject/clocks.ts';
+import { commandIn } from '../../lab/processes.ts';
 import { core, edge, EdgeSite } from '../../lab/scenarios/edge/edge-site.ts';
 import { describeInLab } from '../support/lab-needs.ts';
 
@@ -85,12 +88,16 @@ describeInLab('an edge host', () => {
     expect(await services('stop', '--guests')).toMatchObject({ vms: [{ vm: 'till', result: 'powered-off' }] });
     await site.powerOff();
     clock.set({ wallOffsetMs: -3 * dayMs, rate: 1 });
-    site.edgeEnvironment = clock.environment;
     await site.mendLink();
-    await site.powerOn();
+    // Started directly, because the lab's clock does not pass to child processes.
+    const [program = '', ...words] = commandIn(site.lab.host(edge).namespace, [process.execPath,
+      scriptPath('runners/host/main.ts'), '--config', join(site.dir(edge), 'etc/host.json')]);
+    const log = openSync(join(site.dir(edge), 'log/runner.log'), 'a');
+    spawn(program, words, { stdio: ['ignore', log, log], env: { ...process.env, ...clock.environment } });
     const booted = await bootId();
     expect((await checks())['clock']).toMatch(/the clock is 7[12] h .* behind/);
-    expect(await site.json(core, 'status')).toMatchObject({ hosts: [{ host: 'h2', state: 'absent' }, {}] });
+    await expect.poll(() => site.json(core, 'status'), patiently)
+      .toMatchObject({ hosts: [{ host: 'h2', state: 'absent' }, {}] });
     clock.set({ wallOffsetMs: 0, rate: 1 });
     await expect.poll(isRecorded, patiently).toBe(true);
     expect(await bootId()).toBe(booted);
@@ -104,7 +111,6 @@ describeInLab('an edge host', () => {
 
   it('serves with an expired certificate, and returns with a new token', async () => {
     await site.powerOff();
-    site.edgeEnvironment = {};
     const path = join(site.dir(edge), 'etc/tls/host-h2.pem');
     const { certPem } = await signCertificate({
       dir: join(site.dir(core), 'authority'), identity: { role: 'host', name: 'h2' }, addresses: [],

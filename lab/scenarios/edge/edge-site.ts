@@ -40,8 +40,6 @@ const addressOf = (guest: number): string => `198.18.1.${guest}`;
 
 export class EdgeSite {
   readonly lab: Lab;
-  /** Added to the environment of commands on the edge host, and of the services they start. */
-  edgeEnvironment: Readonly<Record<string, string>> = {};
 
   private constructor(lab: Lab) {
     this.lab = lab;
@@ -90,7 +88,7 @@ export class EdgeSite {
     const [program = '', ...rest] = commandIn(this.lab.host(side).namespace,
       [...side === edge ? ownImages : [], process.execPath, scriptPath('cli/main.ts'), ...args]);
     const env = {
-      ...process.env, ...side === edge && this.edgeEnvironment, [labVariable]: this.lab.id,
+      ...process.env, [labVariable]: this.lab.id,
       NOVACRON_CONFIG: join(this.dir(core), 'etc/operator.json'),
     };
     return new Promise((resolve) => execFile(program, rest, { env }, (error, stdout, stderr) =>
@@ -110,12 +108,12 @@ export class EdgeSite {
 
   /** Returns the arguments that create a lab guest with local autonomy on the edge host. */
   creation(name: string, guest: number, changes: object = {}): string[] {
-    const { kernel, initrd, dataRaw, kernelCommandLine } =
+    const { kernel, initrd, dataQcow2, kernelCommandLine } =
       placeGuestImage(imageDirectory(this.lab));
     const path = join(this.lab.directories.data, `${name}.json`);
     const address = `${addressOf(guest)}/24`;
     writeFileSync(path, JSON.stringify({
-      name, memory: '192MiB', cpuModel: 'qemu64', autonomy: 'local', image: dataRaw,
+      name, memory: '192MiB', cpuModel: 'qemu64', autonomy: 'local', image: dataQcow2,
       nics: [{ address }],
       boot: { kernel, initrd, commandLine: `${kernelCommandLine} novacron.ip=${address}` },
       ...changes,
@@ -143,7 +141,7 @@ export class EdgeSite {
   }
 
   async mendLink(): Promise<void> {
-    await this.#onRouter(['nft', 'delete table ip cut']);
+    await this.#onRouter(['nft', 'add table ip cut; delete table ip cut']);
   }
 
   /** Bytes that the edge host has sent and received on its link, with Ethernet headers. */
