@@ -33,7 +33,9 @@ export function headline(status: RolloutStatus): string {
 }
 
 /** Everything below the headline and above the failure; checks are indented. */
-export function reportLines({ waves, hosts, rollbackMs, warnings }: RolloutStatus): string[] {
+export function reportLines(status: RolloutStatus): string[] {
+  const { waves, hosts, rollbackMs, warnings, outcome } = status;
+  if (outcome === 'refused' && warnings.length === 0) return [];
   const states = [...new Set(Object.values(hosts))];
   return [
     ...waves.flatMap((wave, index) => [

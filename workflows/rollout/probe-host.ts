@@ -37,7 +37,9 @@ export function migrate(vm: VmName, target: HostName, policy = {}): Promise<Migr
   }), migrationRunEnd);
 }
 
-function lifecycle(verb: 'create' | 'delete', vm: VmName, input: object): Promise<unknown> {
+function lifecycle(
+  verb: 'create' | 'delete', vm: VmName, input: object,
+): Promise<LifecycleOutcome> {
   const request = requestId(uuid4());
   return succeeded(runChild<LifecycleOutcome>(verb === 'create' ? createVmType : deleteVmType, {
     workflowId: lifecycleWorkflowId(verb, vm, request), args: [{ ...input, request }],
@@ -49,7 +51,11 @@ export function probeHost({ host, partner, probe, roundTrips }: ProbeInput): Pro
   // The ledger keeps every name for good, so each host has one. A leftover VM is used again.
   const vm = vmName(`nc-probe-${host}`);
   const migrations: ProbeResult['migrations'][number][] = [];
-  const travel = async (): Promise<void> => {
+  const travel = async (created: LifecycleOutcome): Promise<void> => {
+    // A creation on an edge host that has just left is only pending.
+    if (created.kind === 'completed' && created.runState !== 'running') {
+      throw codedFailure('vm/not-running', `${vm} is ${created.runState}`);
+    }
     if (partner === null) return;
     // Not measured: whether the partner still has a baseline of this VM is chance.
     await migrate(vm, partner, probePolicy);
@@ -66,10 +72,11 @@ export function probeHost({ host, partner, probe, roundTrips }: ProbeInput): Pro
   const attempt = (step: Promise<unknown>): Promise<FailureReport | null> =>
     step.then(() => null, failureOf);
   return CancellationScope.nonCancellable(async () => {
-    const refusal = await attempt(lifecycle('create', vm, { host, spec: { ...probe, name: vm } }));
+    const creation = lifecycle('create', vm, { host, spec: { ...probe, name: vm } });
+    const refusal = await attempt(creation);
     // A VM of that name with another spec is not ours to delete.
     if (refusal !== null) return { failure: refusal, migrations };
-    const failure = await attempt(travel());
+    const failure = await attempt(creation.then(travel));
     const leftover = await attempt(lifecycle('delete', vm, { vm }));
     return { failure: failure ?? leftover, migrations };
   });

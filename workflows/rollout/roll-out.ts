@@ -121,6 +121,11 @@ async function advance(
     await runWave(run, steps, wave);
     wave.state = 'passed';
   }
+  if (isForAll && input.hosts === undefined) {
+    const joined = (await rolloutSteps.listRolloutHosts({})).map(({ host }) => host)
+      .filter((host) => !Object.hasOwn(status.hosts, host));
+    if (joined.length > 0) status.warnings.push(`joined later, not changed: ${hostsText(joined)}`);
+  }
   if (absent.length === 0 || steps.defer === undefined) return;
   await steps.defer(absent);
   for (const host of absent) status.hosts[host] = 'deferred';

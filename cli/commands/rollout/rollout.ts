@@ -30,9 +30,9 @@ const commandHelp: Readonly<Record<Exclude<RolloutCommand, 'undo'>, string>> = {
   abort: 'stop, and leave the changed hosts as they are',
 };
 
-function exitCodeOf({ failure, outcome }: RolloutStatus, wanted: string): ExitCode {
+function exitCodeOf({ failure, stoppedBy }: RolloutStatus, isStopWanted = false): ExitCode {
   if (failure !== null) return exitCodeOfFailure(failure.code);
-  return outcome === null || outcome === wanted ? exitCodes.ok : exitCodes.cancelled;
+  return stoppedBy === null || isStopWanted ? exitCodes.ok : exitCodes.cancelled;
 }
 
 const shown = (rollout: RolloutStatus, exitCode: ExitCode = exitCodes.ok): CommandResult => ({
@@ -45,7 +45,7 @@ const shown = (rollout: RolloutStatus, exitCode: ExitCode = exitCodes.ok): Comma
 });
 
 async function watch(
-  context: Context, first: RolloutStatus, wanted = 'completed',
+  context: Context, first: RolloutStatus, isStopWanted = false,
 ): Promise<CommandResult> {
   let [last, lastLine] = [first, ''];
   const onProgress = (status: RolloutStatus): void => {
@@ -59,7 +59,7 @@ async function watch(
   const ended = await untilInterrupted(context,
     (signal) => context.client.rollouts.wait(first.name, { onProgress, signal }));
   if (ended === null) return shown(last, exitCodes.interrupted);
-  return shown(ended, exitCodeOf(ended, wanted));
+  return shown(ended, exitCodeOf(ended, isStopWanted));
 }
 
 export function addRolloutCommands(program: Command, context: Context): void {
@@ -71,7 +71,7 @@ export function addRolloutCommands(program: Command, context: Context): void {
     .option('--watch', 'show progress until it ends, and exit with its code'),
   async (change: string, { watch: isWatched, ...options }: RolloutOptions & { watch?: true }) => {
     const status = await rollouts.start(change, options);
-    return isWatched ? watch(context, status) : shown(status, exitCodeOf(status, 'completed'));
+    return isWatched ? watch(context, status) : shown(status, exitCodeOf(status));
   });
   act(group.command('list').description('list rollouts, the newest first')
     .option('--limit <count>', 'maximum number', '20'),
@@ -97,5 +97,5 @@ export function addRolloutCommands(program: Command, context: Context): void {
   }
   act(group.command('undo <name>')
     .description('restore what a running or ended rollout has changed, and wait for that'),
-  async (name: string) => watch(context, await rollouts.command(name, 'undo'), 'undone'));
+  async (name: string) => watch(context, await rollouts.command(name, 'undo'), true));
 }

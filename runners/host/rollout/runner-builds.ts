@@ -47,7 +47,9 @@ function commandOf(config: BuildsConfig, version: string): readonly [string, str
     .find(existsSync);
   const manifest = join(home, 'package.json');
   if (main === undefined || !existsSync(manifest)) return null;
-  if (!readFileSync(manifest, 'utf8').includes(`"version": "${version}"`)) return null;
+  // Not parsed, because a damaged file must not keep the launcher from starting.
+  const [, found] = /"version":\s*"([^"]*)"/.exec(readFileSync(manifest, 'utf8')) ?? [];
+  if (found !== version) return null;
   const node = join(home, 'node_modules/.bin/node');
   return [existsSync(node) ? node : process.execPath, main];
 }
