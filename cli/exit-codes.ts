@@ -41,6 +41,7 @@ const notAllowedCodes: readonly FailureCode[] = ['link/refused', 'ownership/role
 const refusedFamilies = ['preflight', 'vm', 'host', 'site', 'migration', 'evacuation', 'schedule'];
 const refusedCodes: readonly FailureCode[] = ['ownership/refused', 'ownership/outdated',
   'rollout/unknown', 'rollout/open', 'rollout/refused',
+  'function/unknown', 'function/refused',
   'recovery/unconfirmed', 'recovery/unfenced', 'recovery/alive', 'recovery/claimed',
   'repository/unknown', 'repository/refused', 'repository/key', 'repository/no-point',
   'restore/running', 'restore/incomplete', 'drill/unknown'];

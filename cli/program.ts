@@ -14,6 +14,7 @@ import { addCompletionCommands } from './commands/completion.ts';
 import { addEdgeCommands } from './commands/edge/edge.ts';
 import { addEvacuationCommands } from './commands/evacuation.ts';
 import { addFailoverCommand } from './commands/failover.ts';
+import { addFunctionCommands } from './commands/functions/function.ts';
 import { addGroupCommands } from './commands/group.ts';
 import { addHostCommands } from './commands/host.ts';
 import { addMigrateCommand } from './commands/migrate.ts';
@@ -102,6 +103,7 @@ function buildTree({ world, run, backend }: { world: World; run: Run; backend: B
   addFailoverCommand(program, context);
   addOwnerCommand(program, context);
   addRebalanceCommand(program, context);
+  addFunctionCommands(program, context);
   addGroupCommands(program, context);
   addSiteCommands(program, context);
   addWhyCommand(program, context);

@@ -9,12 +9,15 @@ import { connect } from 'node:net';
 import type { Socket } from 'node:net';
 import { z } from 'zod';
 import { CodedError, isFailureCode } from '../contracts/failures.ts';
+import {
+  functionInput, functionLimits, functionName, functionResult,
+} from '../contracts/functions/function.ts';
 import { isVmName } from '../contracts/identity.ts';
 import type { VmName } from '../contracts/identity.ts';
 
-/** The longest line is a reply that lists all VMs of one host. */
-export const localLineBytesMax = 256 * 1024;
-/** Only `stop` and `shutdown` wait, for guests; other requests return at once. */
+/** The longest line is a function's output with every character escaped. */
+export const localLineBytesMax = 512 * 1024;
+/** Only `stop`, `shutdown` and `invoke` wait; other requests return at once. */
 const answerTimeoutMs = 5_000;
 const stopTimeoutMs = 10 * 60_000;
 
@@ -31,6 +34,9 @@ export const localRequest = z.discriminatedUnion('op', [
   z.strictObject({ version: z.literal(1), op: z.literal('finish') }),
   z.strictObject({ version: z.literal(1), op: z.literal('console'), vm }),
   z.strictObject({ version: z.literal(1), op: z.literal('baselines') }),
+  z.strictObject({
+    version: z.literal(1), op: z.literal('invoke'), name: functionName, input: functionInput,
+  }),
   z.strictObject({
     version: z.literal(1), op: z.literal('clear-baselines'),
     /** Null: of all VMs. */
@@ -108,6 +114,7 @@ const answerOf = {
   console: z.strictObject({ version: z.literal(1), ok: z.literal(true) }),
   baselines: z.strictObject({ version: z.literal(1), ok: z.literal(true),
     baselines: z.array(localBaseline) }),
+  invoke: z.strictObject({ version: z.literal(1), ok: z.literal(true), result: functionResult }),
   'clear-baselines': z.strictObject({ version: z.literal(1), ok: z.literal(true),
     freedBytes: z.int() }),
 } as const;
@@ -175,7 +182,8 @@ export async function askHost<Op extends Exclude<LocalRequest['op'], 'console'>>
   },
 ): Promise<LocalAnswer<Op>> {
   const timeoutMs = request.op === 'stop' ? stopTimeoutMs
-    : request.op === 'shutdown' ? 3 * stopTimeoutMs : answerTimeoutMs;
+    : request.op === 'shutdown' ? 3 * stopTimeoutMs
+      : request.op === 'invoke' ? 2 * functionLimits.timeoutMsMax : answerTimeoutMs;
   const { socket, line } = await firstLine({ socketPath, request, timeoutMs });
   socket.destroy();
   return readAnswer(request.op as Op, line);

@@ -12,6 +12,8 @@ import type { EdgeHosts } from './edge/edge-hosts.ts';
 import { completedEvacuation, evacuationsOf } from './evacuations.ts';
 import type { EvacuateOptions, Evacuations } from './evacuations.ts';
 import type { WaitOptions } from './follow.ts';
+import { functionsOf } from './functions/functions.ts';
+import type { Functions } from './functions/functions.ts';
 import { hostsOf } from './hosts.ts';
 import type { Hosts } from './hosts.ts';
 import type { MigrateOptions } from './migration-options.ts';
@@ -51,6 +53,7 @@ export interface NovaCron {
   readonly protections: Protections;
   readonly vms: Vms;
   readonly hosts: Hosts;
+  readonly functions: Functions;
   readonly edge: EdgeHosts;
   /** Closes the connections and ends every wait. Running operations continue in the cluster. */
   close(): Promise<void>;
@@ -68,7 +71,7 @@ export function createClient(
   const client: NovaCron = {
     migrations, evacuations, schedules: schedulesOf(context),
     vms: vmsOf(context), hosts: hostsOf(context), protections: protectionsOf(context),
-    edge: edgeHostsOf(context),
+    edge: edgeHostsOf(context), functions: functionsOf(context),
     rollouts: rolloutsOf(context), flags: flagsOf(context),
     restores: restoresOf(context), drills: drillsOf(context),
     migrate: async (vm, given) => {

@@ -71,6 +71,13 @@ export const failures = {
     'Check the cloud\'s configuration, and whether someone deleted the named resource.'),
   'cloud/sdk-missing': row('The cloud provider\'s SDK is not installed', false, 'operator',
     'Run the named command on the cloud worker\'s machine.'),
+  'function/unknown': row('No function of that name on the host', false, 'requester',
+    'See `novacron function list`.'),
+  'function/refused': row('The function cannot be deployed or started', false, 'requester',
+    'Correct the named problem and deploy it again. A function is a WASI preview 1 command.'),
+  'function/failed': row('The function failed', false, 'requester',
+    'Read its output. If it reached a limit, deploy it with more `--fuel`, `--memory` or '
+      + '`--timeout`.'),
   'host/unknown': row('No host of that name', false, 'requester', 'See `novacron host list`.'),
   'host/unreachable': row('The host is unreachable', true, 'operator',
     'Check its runner and its network.'),

@@ -38,8 +38,7 @@ export const hostTriple = () => {
 };
 
 /** Puts a built program or library where everybody looks for it; one that runs is not disturbed. */
-export const placeRelease = (triple, file) => {
-  const built = join(target, triple, 'release', file);
+export const placeRelease = (triple, file, built = join(target, triple, 'release', file)) => {
   if (!existsSync(built)) return false;
   const place = join(target, 'release', file);
   mkdirSync(join(target, 'release'), { recursive: true });
@@ -47,6 +46,14 @@ export const placeRelease = (triple, file) => {
   renameSync(`${place}.new`, place);
   return true;
 };
+
+/** Options for cargo that select the function sandbox, a workspace with its own output folder. */
+export const functionArguments = [
+  '--release', '--manifest-path', join(target, '../function/Cargo.toml'),
+  '--target-dir', join(target, 'function'),
+];
+
+export const builtFunctionSandbox = join(target, 'function/release/novacron-function');
 
 /** Links the guest's witness statically, so that the guest's C library may differ from ours. */
 export const witnessWords = [

@@ -126,6 +126,8 @@ const hostFields = z.strictObject({
   qemuImg: command('/usr/bin/qemu-img'),
   /** Folders from which new VMs may take source images and kernels. */
   imageDirectories: z.array(path).max(16).default(['/var/lib/novacron/images']),
+  /** Folders within which `function deploy --dir` may grant access. */
+  functionDirectories: z.array(path).max(16).default([]),
   /** Firmware for new UEFI VMs. If it is missing, the distribution's OVMF is used. */
   firmware: z.strictObject({
     /** UEFI code image. */

@@ -8,6 +8,9 @@ export { failoverHost } from './failover/failover-host.ts';
 export { failoverSite } from './failover/failover-site.ts';
 export { failoverVm } from './failover/failover-vm.ts';
 export { finishMigration } from './migration/finish-migration.ts';
+export {
+  deleteFunction, deployFunction, invokeFunction, listFunctions,
+} from './functions/function-workflows.ts';
 export { hearHosts } from './evacuation/gossip-view.ts';
 export { maintainRepository } from './replication/maintain-repository.ts';
 export { maintainHost } from './rollout/maintain-host.ts';

@@ -10,6 +10,8 @@ import { controlTaskQueue, hostTaskQueue } from '../contracts/identity.ts';
 import { timing } from '../contracts/limits.ts';
 import type { EdgeActivities } from '../contracts/edge/activities.ts';
 import type { EvacuationActivities } from '../contracts/evacuation.ts';
+import { functionLimits } from '../contracts/functions/function.ts';
+import type { FunctionActivities } from '../contracts/functions/function.ts';
 import type { GossipViewActivities } from '../contracts/gossip-view.ts';
 import type { HostFailoverActivities } from '../contracts/host-failover.ts';
 import type { ControlActivities, HostActivities, StepInput } from '../contracts/migration.ts';
@@ -55,7 +57,7 @@ const verifyMs = 24 * 3_600_000;
 
 export type HostSteps =
   HostActivities & PlanHostActivities & LifecycleHostActivities & GossipViewActivities
-  & OfflineHostActivities;
+  & OfflineHostActivities & FunctionActivities;
 export type ControlSteps = ControlActivities & LifecycleControlActivities & EvacuationActivities
   & EdgeActivities
   & HostFailoverActivities & SiteFailbackActivities & ReprotectionActivities & RunActivities;
@@ -131,6 +133,17 @@ export const copySteps = (host: HostName, remainingMs: number): HostSteps => onH
   scheduleToStartTimeout: timing.linkAwayMsMax,
   startToCloseTimeout: remainingMs + shortStepMs,
   scheduleToCloseTimeout: remainingMs + shortStepMs,
+});
+
+/** Steps that wait for an absent edge host to return. */
+export const pendingSteps = (host: HostName): HostSteps => onHost(host, {
+  retry: { ...retry, maximumAttempts: 100 },
+  scheduleToStartTimeout: '365 days', startToCloseTimeout: '20 minutes',
+});
+
+/** One run of a function. It may have side effects, so it is not retried. */
+export const invocationSteps = (host: HostName): HostSteps => onHost(host, {
+  retry: { maximumAttempts: 1 }, startToCloseTimeout: 2 * functionLimits.timeoutMsMax,
 });
 
 // The next three kinds end soon by themselves, so they need no cancellation.

@@ -8,7 +8,7 @@
 import { spawn } from 'node:child_process';
 import { existsSync, mkdirSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { releaseWords } from '../../native/release.mjs';
+import { functionArguments, releaseWords } from '../../native/release.mjs';
 import { cache, root } from './paths.mjs';
 
 const native = join(root, 'native');
@@ -149,6 +149,9 @@ const stagesFor = (gate, filters) => {
     ['Rust lint', () => check('cargo', [
       'clippy', ...releaseWords, '--workspace', '--all-targets', '--quiet', '--', '-D', 'warnings',
     ], native)],
+    ['function sandbox lint', () => check('cargo', [
+      'clippy', ...functionArguments, '--quiet', '--', '-D', 'warnings',
+    ])],
     ['Rust tests', cargoTests],
     ...tests,
   ];

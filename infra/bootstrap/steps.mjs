@@ -4,7 +4,8 @@ import { chmodSync, mkdirSync, renameSync, rmSync, writeFileSync } from 'node:fs
 import { platform, release } from 'node:os';
 import { join } from 'node:path';
 import {
-  hostTriple, packageWords, placeRelease, programs, releaseWords,
+  builtFunctionSandbox, functionArguments, hostTriple, packageWords, placeRelease, programs,
+  releaseWords,
 } from '../../native/release.mjs';
 import { checkDigest } from './checksum.mjs';
 import { buildZstd, installNodePackages } from './node-packages.mjs';
@@ -73,6 +74,19 @@ const buildPrograms = async ({ log, onLine, env }) => {
   }
   return 'done';
 };
+
+const buildFunctionSandbox = async ({ log, onLine, env }) => {
+  await runProgram('cargo', ['build', ...functionArguments], { env, log, onLine });
+  placeRelease(hostTriple(), 'novacron-function', builtFunctionSandbox);
+  return 'done';
+};
+
+/** Compiling wasmtime takes minutes, which the demo and the simulators need not wait for. */
+const functionSteps = (purpose) => ([null, 'test', 'long', 'bench', 'ready'].includes(purpose) ? [{
+  name: 'function sandbox', after: ['native programs'],
+  inputs: { paths: ['native/function'], words: [] },
+  outputs: ['native/target/release/novacron-function'], run: buildFunctionSandbox,
+}] : []);
 
 const buildAddon = async ({ env, log, onLine }) => {
   const script = join(root, 'native/build.mjs');
@@ -208,6 +222,7 @@ const allSteps = (purpose) => [
     inputs: { paths: ['native'], words: ['addon'] },
     outputs: ['native/generated/novacron.linux-x64-gnu.node'], run: buildAddon,
   },
+  ...functionSteps(purpose),
   {
     name: 'guest image', after: ['system packages', 'native addon'],
     inputs: {

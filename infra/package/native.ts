@@ -4,7 +4,8 @@ import { join } from 'node:path';
 import { installationRoot } from '../../lib/installation.ts';
 import { run } from './run.ts';
 
-const programs = ['guard', 'volume', 'relay', 'replica', 'wan', 'probe', 'image-digest', 'witness'];
+const programs = [
+  'guard', 'volume', 'relay', 'replica', 'function', 'wan', 'probe', 'image-digest', 'witness'];
 
 /** Builds without fault injection. Returns Cargo's output directory. */
 export function buildNative(): string {

@@ -11,8 +11,8 @@ import { run } from './run.ts';
 
 /** Files that are not compiled. */
 const assets = [
-  'README.md', 'CHANGELOG.md', 'LICENSE', 'SECURITY.md', 'docs/**/*.{md,svg,png}', 'examples/*',
-  'build/workflows.js', 'native/generated/index.{js,d.ts}', 'infra/host/*',
+  'README.md', 'CHANGELOG.md', 'LICENSE', 'SECURITY.md', 'docs/**/*.{md,svg,png}', 'examples/*.*',
+  'examples/functions/*', 'build/workflows.js', 'native/generated/index.{js,d.ts}', 'infra/host/*',
   'lab/guest/**', 'lab/debian-guest/*.sh',
 ];
 

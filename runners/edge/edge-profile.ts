@@ -75,6 +75,10 @@ export class EdgeProfile {
     void this.#link.run();
   }
 
+  get isConnected(): boolean {
+    return this.#link.isConnected;
+  }
+
   /** True for a VM that is meant to be stopped, which the sweep need not read from the ledger. */
   readonly isAtRest = (vm: VmName): boolean => this.#entries.some((entry) =>
     entry.vm === vm && entry.phase === 'owned' && entry.desired === 'stopped');

@@ -183,7 +183,9 @@ export class HostRunner {
   }
 
   /** The operations of the local socket, which work without Temporal. */
-  localOperations(checks: () => Promise<Readonly<Record<string, string>>>): LocalHostOperations {
+  localOperations(
+    checks: () => Promise<Readonly<Record<string, string>>>,
+  ): Omit<LocalHostOperations, 'invokeFunction'> {
     return {
       listVms: () => this.#listVms(),
       status: async (): Promise<LocalStatus> => ({

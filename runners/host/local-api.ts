@@ -12,6 +12,7 @@ import type { Duplex } from 'node:stream';
 import type { Logger } from 'pino';
 import { z } from 'zod';
 import { CodedError, failureReport, readFailure } from '../../contracts/failures.ts';
+import type { FunctionActivities } from '../../contracts/functions/function.ts';
 import { vmName } from '../../contracts/identity.ts';
 import type { VmName } from '../../contracts/identity.ts';
 import type { VmRunState } from '../../contracts/runner.ts';
@@ -27,7 +28,7 @@ const connectionCountMax = 16;
 const requestTimeoutMs = 5_000;
 
 /** The operations of the socket; the runner implements them. */
-export interface LocalHostOperations {
+export interface LocalHostOperations extends Pick<FunctionActivities, 'invokeFunction'> {
   listVms(): Promise<readonly LocalVm[]>;
   status(): Promise<LocalStatus>;
   /** Makes the runner refuse new migrations and exit when its open ones have ended. */
@@ -92,6 +93,9 @@ async function perform(
     case 'clear-baselines': {
       const vm = request.vm === null ? null : vmName(request.vm);
       return send(socket, { ok: true, freedBytes: await operations.clearBaselines({ vm }) });
+    }
+    case 'invoke': {
+      return send(socket, { ok: true, result: await operations.invokeFunction(request) });
     }
     case 'console': {
       const console = await operations.openConsole({ vm: vmName(request.vm) });

@@ -8,6 +8,7 @@ import { dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Command, CommanderError, Option } from 'commander';
 import { CodedError, failureReport, readFailure } from '../../contracts/failures.ts';
+import { functionFailure } from '../../contracts/functions/function.ts';
 import { isVmName } from '../../contracts/identity.ts';
 import type { VmName } from '../../contracts/identity.ts';
 import { formatBytes } from '../../contracts/units.ts';
@@ -147,6 +148,18 @@ async function stop(
   process.stdout.write(`${vm}: ${runState}\n`);
 }
 
+async function invoke(
+  name: string, { socket, json, input }: Options & { input: string },
+): Promise<void> {
+  const { result } = await askHost(
+    { socketPath: socket, request: { version: 1, op: 'invoke', name, input } });
+  if (json !== true) process.stdout.write(result.stdout);
+  process.stderr.write(result.stderr);
+  const failure = functionFailure(name, result);
+  if (failure !== null) throw new CodedError(failure.code, failure.detail);
+  if (json === true) printJson('invoke', { name, ...result });
+}
+
 async function attach(vm: string, { socket }: Options): Promise<void> {
   const { stdin, stdout, stderr } = process;
   const vmName = checkedVm(vm);
@@ -191,6 +204,9 @@ export function hostProgram(): Command {
     .option('--clear', 'delete the baselines of this VM, or of all')
     .action((vm: string | undefined, own: { clear?: boolean }) =>
       baselines(vm, { ...options(), ...own }));
+  program.command('invoke <function>').description('run a deployed WASM function once')
+    .option('--input <text>', 'its standard input', '')
+    .action((name: string, own: { input: string }) => invoke(name, { ...options(), ...own }));
   program.command('console <vm>').description('attach to a serial console; Ctrl-] detaches')
     .action((vm: string) => attach(vm, options()));
   return program;

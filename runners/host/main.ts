@@ -13,6 +13,7 @@ import { Worker } from '@temporalio/worker';
 import type { Logger } from 'pino';
 import type { Registry } from 'prom-client';
 import { z } from 'zod';
+import { codedActivities, heartbeating } from '../../activities/coded-activity.ts';
 import { createHostActivities } from '../../activities/host-activities.ts';
 import type { HostOperations } from '../../activities/host-operations.ts';
 import { createReplicationActivities } from '../../activities/replication-activities.ts';
@@ -61,6 +62,7 @@ import { bootFileServer } from './incoming/boot-file-transfer.ts';
 import { CrossSiteSteps } from './incoming/cross-site-steps.ts';
 import type { HostContext } from './host-context.ts';
 import { gatherFacts } from './host-facts.ts';
+import { HostFunctions } from './functions/host-functions.ts';
 import { HostGossip } from './gossip/host-gossip.ts';
 import { HostRunner } from './host-runner.ts';
 import { countedMigrations, registerHostMetrics } from './host-metrics.ts';
@@ -337,15 +339,17 @@ async function joinOrLeave(
   });
 }
 
+/** Returns whether the ledger responded. */
 function sendHeartbeat(
   { ledger, settings, log }: HostContext, event: LedgerEvent, runner: HostRunner,
-): void {
-  ledger.propose([event]).then(async ([verdict]) => {
+): Promise<boolean> {
+  return ledger.propose([event]).then(async ([verdict]) => {
     if (verdict?.accepted === true) settings.take(verdict.settings);
-    if (verdict?.accepted !== false || verdict.code !== 'host/removed') return;
-    await runner.leave(verdict.reason);
+    else if (verdict?.code === 'host/removed') await runner.leave(verdict.reason);
+    return true;
   }).catch((error: unknown) => {
     log.debug({ error: String(error) }, 'the ledger did not take the heartbeat');
+    return false;
   });
 }
 
@@ -387,6 +391,7 @@ interface Polling {
 
 async function openWorker(
   context: HostContext, { finish, restores }: HostRunner, operations: HostOperations,
+  functions: HostFunctions,
 ): Promise<Polling> {
   const { config, host, log } = context;
   const connection = await WorkerConnection.open(config.temporal, log);
@@ -394,6 +399,7 @@ async function openWorker(
     connection: connection.current, namespace: config.temporal.namespace,
     taskQueue: hostTaskQueue(host),
     activities: {
+      ...codedActivities(heartbeating(functions.operations)),
       ...createHostActivities(operations), ...createReplicationActivities(context.replication),
       ...startRolloutActivities(context, finish),
       ...restoreActivities(context, restores),
@@ -411,7 +417,8 @@ async function openWorker(
 }
 
 /** Opens the local socket and the metrics port, which need neither the ledger nor Temporal. */
-async function serveLocally({ context, runner, edge, registry, polling }: {
+async function serveLocally({ context, runner, edge, functions, registry, polling }: {
+  readonly functions: HostFunctions;
   readonly context: HostContext; readonly runner: HostRunner; readonly edge: EdgeProfile | null;
   readonly registry: Registry; readonly polling: () => Polling | null;
 }): Promise<() => Promise<unknown>> {
@@ -437,9 +444,13 @@ async function serveLocally({ context, runner, edge, registry, polling }: {
   });
   const local = await serveLocalApi({
     socketPath: join(config.runtimeDir, 'host.sock'),
-    operations: runner.localOperations(async () => (await checkHealth(checks)).checks),
+    operations: {
+      ...runner.localOperations(async () => (await checkHealth(checks)).checks),
+      invokeFunction: functions.operations.invokeFunction,
+    },
     logger: log,
   });
+  await functions.start();
   return () => Promise.all([telemetry?.close(), local.close()]);
 }
 
@@ -456,12 +467,17 @@ async function run(config: HostConfig, log: Logger): Promise<void> {
     config, log, { runner: () => (hasJoined ? runner : null), gossip });
   const runner: HostRunner = new HostRunner(context);
   const heartbeat = joinEvent(context);
-  const rejoin = (): void => sendHeartbeat(context, heartbeat, runner);
+  let isConnected = false;
+  const rejoin = (): void =>
+    void sendHeartbeat(context, heartbeat, runner).then((responded) => (isConnected = responded));
   const edge = config.edge ? await EdgeProfile.open({ context, ledger, runner, rejoin }) : null;
   const registry = createMetrics({ process: 'host', name: config.name });
   registerCertificateMetrics(registry, config.tls);
+  const functions = new HostFunctions(config, log, async () => ({
+    runningVms: await context.hypervisor.living(), isConnected: edge?.isConnected ?? isConnected,
+  }));
   const closeLocal = await serveLocally(
-    { context, runner, edge, registry, polling: () => polling });
+    { context, runner, edge, functions, registry, polling: () => polling });
   runner.autonomy.start();
   log.info('serving locally');
   const stopped = untilStopped(runner, log);
@@ -477,7 +493,8 @@ async function run(config: HostConfig, log: Logger): Promise<void> {
     await runner.adopt();
     runner.watch(edge?.isAtRest);
     edge?.connect();
-    return openWorker(context, runner, operationsOf({ runner, context, registry, crossSite }));
+    return openWorker(
+      context, runner, operationsOf({ runner, context, registry, crossSite }), functions);
   };
   let faults: Awaited<ReturnType<typeof openFaultPoints>> = null;
   try {
@@ -490,6 +507,7 @@ async function run(config: HostConfig, log: Logger): Promise<void> {
     await running;
   } finally {
     clearInterval(renewing);
+    functions.close();
     await Promise.all([
       closeLocal(), faults?.close(), gossip?.close(), edge?.close(), runner.close(),
     ]);

@@ -25,6 +25,7 @@ let finish = (): void => {};
 
 const operations: LocalHostOperations = {
   listVms: async () => vms,
+  invokeFunction: async ({ name }) => { throw new CodedError('function/unknown', name); },
   finish: async () => finish(),
   shutdown: async () => [],
   status: async () => ({ host: 'h1', ...runner, startedAtMs: 0,
