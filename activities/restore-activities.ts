@@ -28,10 +28,12 @@ const placeOf = ({ segment, address }: NicSpec): string[] =>
   (address === undefined ? [] : [`${address.split('/')[0]} on ${segment}`]);
 
 export const restoreSteps = (ledger: Ledger): RestoreControlActivities => ({
-  chooseRestoreHost: async ({ specs, host }) => {
+  chooseRestoreHost: async ({ specs, host, planned = [] }) => {
     const [views, entries] = await Promise.all([ledger.listHosts(), ledger.listVms()]);
     const hosts = placementHosts(views, entries.filter(({ vm }) => !specs.some(
-      ({ name }) => name === vm))).filter((one) => one.host === (host ?? one.host));
+      ({ name }) => name === vm))).filter((one) => one.host === (host ?? one.host))
+      .map((one) => ({ ...one, memoryFreeBytes: planned.filter((vm) => vm.host === one.host)
+        .reduce((free, { memoryBytes }) => free - memoryBytes, one.memoryFreeBytes) }));
     if (hosts.length === 0) throw new CodedError('host/unknown', host ?? 'no host has joined yet');
     const able = views.filter(({ facts }) => facts.features.includes(restoreFeature))
       .map(({ facts }) => facts.name);

@@ -22,6 +22,7 @@ import { addMigrationCommands } from './commands/migration.ts';
 import { addOwnerCommand } from './commands/owner.ts';
 import { addRebalanceCommand } from './commands/rebalance.ts';
 import { addProtectCommands } from './commands/replication/protect.ts';
+import { addRecoverCommands } from './commands/replication/recover.ts';
 import { addRepositoryCommands } from './commands/replication/repository.ts';
 import { addFlagCommands } from './commands/rollout/flag.ts';
 import { addRolloutCommands } from './commands/rollout/rollout.ts';
@@ -100,6 +101,7 @@ function buildTree({ world, run, backend }: { world: World; run: Run; backend: B
   addScheduleCommands(program, context);
   addProtectCommands(program, context);
   addRepositoryCommands(program, context);
+  addRecoverCommands(program, context);
   addFailoverCommand(program, context);
   addOwnerCommand(program, context);
   addRebalanceCommand(program, context);

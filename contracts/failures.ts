@@ -227,7 +227,7 @@ export const failures = {
   'recovery/old-copy': row('The host has an old copy with unsaved writes', true, 'operator',
     'The host saves them once it reaches the repository. Retry then, or choose another host.'),
   'recovery/held': row('The host cannot confirm that the VM was not recovered elsewhere', false,
-    'operator', 'It starts the VM once the repository accepts a write. If you are sure that the VM '
+    'operator', 'Retry when the repository is reachable. If you are sure that the VM '
       + 'runs nowhere else, `novacron unprotect VM` lifts the hold.'),
   'drill/objective': row('The drill missed an objective of its plan', false, 'operator',
     'See the timeline in the report, and `novacron why VM` for a missed RPO.'),

@@ -18,6 +18,8 @@ export { migrateVm } from './migration/migrate-vm.ts';
 export { planMove } from './migration/plan-migration.ts';
 export { backupVm, protectVm, unprotectVm } from './protection/protect-vm.ts';
 export { groupPoints } from './protection/group-points.ts';
+export { handOverVms } from './recovery/handover.ts';
+export { recoverVms } from './recovery/recover-vms.ts';
 export { replicationStatus } from './protection/replication-status.ts';
 export { probeHost } from './rollout/probe-host.ts';
 export { reprotectVm } from './failover/reprotect-vm.ts';

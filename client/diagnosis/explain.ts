@@ -77,7 +77,9 @@ function explainSilence(entry: VmEntry, { host, sinceMs }: Silence): Explanation
       + `since ${heard}`,
     waitsFor: 'its host to come back', on: host, sinceMs,
     because: [
-      `its disks are local to ${diskHolder}: no other host can start it, and none will`,
+      `its disks are local to ${diskHolder}: ${entry.protection === undefined
+        ? 'no other host can start it, and none will'
+        : `\`novacron recover PLAN\` starts it elsewhere from ${entry.protection.repository}`}`,
       entry.spec.failover === 'automatic'
         ? 'its lease has expired: if it was still running, its guard has paused it'
         : 'it has no lease, so it may still be running there',
@@ -123,8 +125,15 @@ function explainCloudVm(
   };
 }
 
+const explainCeded = ({ vm, owner, ceded, cause }: VmEntry): Explanation => stay({
+  state: `${vm} was ${ceded}; ${owner} keeps its old disks for a failback`,
+  because: ['only a recovery starts it here again', `last entry: ${cause}`],
+  nextCommand: `novacron points ${vm}`,
+});
+
 /** Explains a VM from its ledger entry and its owner's silence, if any. */
 export function explainEntry(entry: VmEntry, silence: Silence | null = null): Explanation {
+  if (entry.ceded !== undefined) return explainCeded(entry);
   if (silence !== null && entry.phase === 'owned' && entry.desired === 'running') {
     return outlivesItsHost(entry.spec)
       ? explainFailover(entry, silence) : explainSilence(entry, silence);

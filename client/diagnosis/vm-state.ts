@@ -13,6 +13,7 @@ export function vmState(entry: VmEntry, silence: Silence | null): string {
   if (entry.owner === null) return 'elsewhere';
   const { pending } = entry;
   if (pending !== undefined) return `${pending.command}-${pending.failure ? 'failed' : 'pending'}`;
+  if (entry.ceded !== undefined) return 'elsewhere';
   if (entry.desired === 'stopped') return 'stopped';
   if (silence !== null) return 'host-silent';
   return entry.lastStarted === entry.epoch ? 'running' : 'starting';

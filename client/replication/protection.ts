@@ -35,7 +35,8 @@ export interface ProtectOptions extends WaitOptions<ReplicationStatus> {
 /** Each method returns the workflow's outcome, whose `failure` is null on success. */
 export interface Protections {
   protect(vm: string, options: ProtectOptions): Promise<ProtectionOutcome>;
-  unprotect(vm: string): Promise<ProtectionOutcome>;
+  /** `force` ends witness fencing although the repository is unreachable. */
+  unprotect(vm: string, options?: { readonly force?: boolean }): Promise<ProtectionOutcome>;
   backup(vm: string, options?: WaitOptions<ReplicationStatus>): Promise<ProtectionOutcome>;
   /** Every protected VM of the site. */
   status(): Promise<readonly ReplicationStatus[]>;
@@ -95,8 +96,10 @@ export const protectionsOf = (context: ClientContext): Protections => ({
     const input = { vm: readVmName(vm), wait, ...settings };
     return run(context, { type: protectVmType, verb: 'protect' }, input, { onProgress, signal });
   },
-  unprotect: async (vm) =>
-    run(context, { type: unprotectVmType, verb: 'unprotect' }, { vm: readVmName(vm) }),
+  unprotect: async (vm, { force = false } = {}) => {
+    const input = { vm: readVmName(vm), force };
+    return run(context, { type: unprotectVmType, verb: 'unprotect' }, input);
+  },
   backup: async (vm, options) =>
     run(context, { type: backupVmType, verb: 'backup' }, { vm: readVmName(vm) }, options),
   status: async () => readReplication(

@@ -5,7 +5,9 @@ import { parseDurationMs } from '../units.ts';
 import { parser } from '../workflow-input.ts';
 import type { RunContext } from '../workflow-input.ts';
 import { fencingModes, protectionLimits } from './protection.ts';
-import type { ProtectionSettings, ProtectVmInput, VmRequest } from './protection.ts';
+import type {
+  ProtectionSettings, ProtectVmInput, UnprotectVmInput, VmRequest,
+} from './protection.ts';
 
 const vm = nameField(40, 'db');
 const orNone = <Schema extends z.ZodType>(schema: Schema) =>
@@ -39,5 +41,6 @@ export function parseProtectVmInput(raw: unknown, context: RunContext): ProtectV
   return { ...input, settings: Object.fromEntries(given) as Partial<ProtectionSettings> };
 }
 
-export const parseUnprotectVmInput = parser<VmRequest>('unprotectVm', [], () => ({ vm }));
+export const parseUnprotectVmInput = parser<UnprotectVmInput>(
+  'unprotectVm', [], () => ({ vm, force: z.boolean().default(false) }));
 export const parseBackupVmInput = parser<VmRequest>('backupVm', [], () => ({ vm }));

@@ -101,6 +101,11 @@ export interface ProtectVmInput extends VmRequest {
   readonly wait: boolean;
 }
 
+export interface UnprotectVmInput extends VmRequest {
+  /** Ends witness fencing without telling the repository, which still promises it. */
+  readonly force: boolean;
+}
+
 export interface ProtectionOutcome {
   readonly version: 1;
   readonly vm: VmName;

@@ -51,6 +51,8 @@ export interface RecoverVmsInput extends RunOptions {
   readonly request: RequestId;
   /** `survey` only reports. `prefetch` also updates the disks that a failback will reuse. */
   readonly mode: 'recover' | 'survey' | 'prefetch';
+  /** `latest`, or an ISO 8601 time. */
+  readonly point: string;
   /** How the operator knows that the old hosts are off or isolated. */
   readonly fence: string | null;
   /** The old hosts are destroyed or wiped, so they cannot boot a VM again. */
@@ -64,6 +66,7 @@ export interface VmSurvey {
   readonly vm: VmName;
   readonly point: FoundPoint;
   readonly pointAgeMs: number;
+  readonly isNewest: boolean;
   /** The newest object of the current branch. The seal must directly follow it. */
   readonly head: { readonly branch: string; readonly sequence: number; readonly epoch: number };
   /** The host that wrote that object, or that an unfinished recovery has chosen. */
@@ -84,7 +87,7 @@ export interface VmSurvey {
 export interface RecoveryRow {
   readonly vm: VmName;
   /** Null if the repository has no point of it. */
-  readonly survey: (Pick<VmSurvey, 'pointAgeMs' | 'writer' | 'silentForMs'> & {
+  readonly survey: (Pick<VmSurvey, 'pointAgeMs' | 'isNewest' | 'writer' | 'silentForMs'> & {
     readonly point: PointSource; readonly pointTakenAtMs: number;
   }) | null;
   /** `none`: this site has the VM already. Null: nothing fences the old copy. */
@@ -128,7 +131,9 @@ export interface Claim {
 
 /** Steps on the control worker's queue. All are idempotent. */
 export interface RecoveryControlActivities {
-  surveyRecovery(input: { readonly repository: string; readonly vm: VmName }): Promise<VmSurvey>;
+  surveyRecovery(input: {
+    readonly repository: string; readonly vm: VmName; readonly point: string;
+  }): Promise<VmSurvey>;
   /** Failures: recovery/claimed, recovery/alive. `tag` is unique to the run. */
   sealBranch(input: {
     readonly survey: VmSurvey; readonly evidence: FenceEvidence; readonly tag: string;
@@ -165,6 +170,6 @@ export interface RecoveryHostActivities {
     Promise<ReusedDisks | null>;
   /** Cedes a stopped VM whose closing point is stored, and marks its branch as released. */
   releaseVm(input: { readonly vm: VmName }): Promise<void>;
-  /** Returns once the store has accepted a write with the VM's present policy. */
-  confirmProtection(input: { readonly vm: VmName }): Promise<void>;
+  /** Returns once the store has accepted a write that no longer promises a witness lease. */
+  confirmWitnessEnding(input: { readonly vm: VmName }): Promise<void>;
 }

@@ -114,6 +114,8 @@ export interface RestoreControlActivities {
    */
   chooseRestoreHost(input: {
     readonly specs: readonly VmSpec[]; readonly host: HostName | null;
+    /** Memory that earlier choices have taken, which the ledger does not show yet. */
+    readonly planned?: readonly { readonly host: HostName; readonly memoryBytes: number }[];
   }): Promise<HostName>;
   /** Checks that the copy's name is free, and returns the repository to read. */
   planCopy(input: {

@@ -42,13 +42,14 @@ Tick ==
 
 \* ---- Hosts ----
 Stopped(h) == [host[h] EXCEPT !.vmm=FALSE, !.lease=0, !.asking=FALSE, !.answer=0]
-Fail(h) == host[h].power="on" /\ \E p \in {"off", "destroyed"}:
+\* Leases depend on neither guest writes nor destruction, so witness configurations leave them out.
+Fail(h) == host[h].power="on" /\ \E p \in IF Witness THEN {"off"} ELSE {"off", "destroyed"}:
   Change(h, [Stopped(h) EXCEPT !.power=p, !.cleared=@ /\ Wrong="boot"])
 Return(h) == host[h].power="off" /\ Change(h, [host[h] EXCEPT !.power="on"])
 Start(h) ==
   /\ Holds(h) /\ (~host[h].ceded \/ Wrong="ceded") /\ (host[h].cleared \/ Local)
   /\ Change(h, [host[h] EXCEPT !.vmm=TRUE])
-GuestWrite(h) == Runs(h) /\ Change(h, [host[h] EXCEPT !.dirty=TRUE])
+GuestWrite(h) == ~Witness /\ Runs(h) /\ Change(h, [host[h] EXCEPT !.dirty=TRUE])
 
 \* A point, a heartbeat, or the last point of a VM that the host has given up.
 Append(h, released) == LET b == host[h].branch IN

@@ -93,6 +93,9 @@ async function connectGuest(settings: ClientSettings, meter: GapMeter): Promise<
   }
 }
 
+/** A Redis that has just booted refuses reads until it has loaded its data. */
+const loadingMsMax = 60_000;
+
 /** A guest that does not answer a new connection in so long is asked again. */
 const probeMsMax = 1_000;
 
@@ -130,6 +133,8 @@ async function run(settings: ClientSettings): Promise<void> {
       case 'mark': echo.mark(); redis.mark(); return {};
       case 'report': return report();
       case 'read-back-anew': return await writer.readBackAnew();
+      case 'lost-write-times': return { times: await retryOnError(
+        () => writer.lostWriteTimes(), { timeoutMs: loadingMsMax, intervalMs: 200 }) };
       case 'probe': return await probe(settings);
       case 'read-back': return await writer.readBack();
       case 'fill': await writer.fill(command.bytes ?? 0, randomBytes); return {};

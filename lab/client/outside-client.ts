@@ -75,6 +75,10 @@ export class OutsideClient {
   async readBackAnew(): Promise<ReadBack> {
     return await this.#ask({ op: 'read-back-anew' }) as unknown as ReadBack;
   }
+  /** When each write that the guest no longer has was acknowledged, in ms since 1970. */
+  async lostWriteTimes(): Promise<number[]> {
+    return (await this.#ask({ op: 'lost-write-times' }))['times'] as number[];
+  }
   /** Asks the witness over a new connection; null when nothing answers within a second or two. */
   async probe(): Promise<WitnessStatus | null> {
     const { status } = await this.#ask({ op: 'probe' });

@@ -37,6 +37,7 @@ export class RedisWriter {
   readonly #prefix: string;
   readonly #options: { readonly address: string; readonly port: number };
   readonly #acked = new Map<string, string>();
+  readonly #ackedAtMs = new Map<string, number>();
   #next = 0;
   #open = 0;
   #failed = 0;
@@ -59,6 +60,8 @@ export class RedisWriter {
 
   async connect(): Promise<void> {
     await this.#client.connect();
+    // Fails while Redis is still loading its data.
+    await this.#client.ping();
   }
 
   /** Begins to write every `everyMs`. */
@@ -78,7 +81,7 @@ export class RedisWriter {
     let lostWrites = 0;
     for (const part of this.#parts()) {
       try {
-        lostWrites += await this.#lostOf(part, this.#client);
+        lostWrites += (await this.#lostOf(part, this.#client)).length;
         await this.#client.unlink(part);
       } catch {
         this.#lost = true;
@@ -93,13 +96,18 @@ export class RedisWriter {
    * counted, while its database does not answer yet; the keys stay.
    */
   async readBackAnew(): Promise<ReadBack> {
+    return this.#countAnew((await this.lostWriteTimes()).length);
+  }
+
+  /** When each write that the guest no longer has was acknowledged. Uses a new connection. */
+  async lostWriteTimes(): Promise<number[]> {
     const client = redisAt(this.#options);
     client.on('error', () => undefined);
     await client.connect();
     try {
-      let lostWrites = 0;
-      for (const part of this.#parts()) lostWrites += await this.#lostOf(part, client);
-      return this.#countAnew(lostWrites);
+      const lost: string[] = [];
+      for (const part of this.#parts()) lost.push(...await this.#lostOf(part, client));
+      return lost.map((key) => this.#ackedAtMs.get(key) ?? 0);
     } finally {
       client.destroy();
     }
@@ -111,9 +119,9 @@ export class RedisWriter {
       keys.slice(index * keysPerCommand, (index + 1) * keysPerCommand));
   }
 
-  async #lostOf(part: readonly string[], client: RedisClient): Promise<number> {
+  async #lostOf(part: readonly string[], client: RedisClient): Promise<string[]> {
     const values = await client.mGet([...part]);
-    return part.filter((key, index) => values[index] !== this.#acked.get(key)).length;
+    return part.filter((key, index) => values[index] !== this.#acked.get(key));
   }
 
   #countAnew(lostWrites: number): ReadBack {
@@ -123,6 +131,7 @@ export class RedisWriter {
       connectionLost: this.#lost,
     };
     this.#acked.clear();
+    this.#ackedAtMs.clear();
     this.#failed = 0;
     return report;
   }
@@ -157,6 +166,7 @@ export class RedisWriter {
     this.#client.set(key, value).then(
       () => {
         this.#acked.set(key, value);
+        this.#ackedAtMs.set(key, nowMs());
         this.#meter.tick(nowMs());
       },
       () => (this.#failed += 1),

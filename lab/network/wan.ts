@@ -37,7 +37,7 @@ export const wanDevice = 'wan0';
 const program = nativeProgram('wan');
 
 /** The queue: one bandwidth-delay product, at least 256 KiB. */
-function shapeArguments(link: WanShape): string[] {
+export function shapeArguments(link: WanShape): string[] {
   const product = ((link.rateBytesPerSecond ?? 62_500_000) * link.rttMs) / 1000;
   return [
     link.trace === undefined

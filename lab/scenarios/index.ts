@@ -3,6 +3,7 @@ import type { Scenario } from './scenario.ts';
 
 /** By name; `migration`, the default, is the demo itself. */
 export const scenarios: Readonly<Record<string, () => Promise<Scenario>>> = {
+  dr: () => import('./dr/main.ts'),
   edge: () => import('./edge/main.ts'),
   rollout: () => import('./rollout/main.ts'),
 };

@@ -24,6 +24,7 @@ import type { ControlConfig } from '../config.ts';
 import { maintenanceActivities } from './repository-maintenance.ts';
 import { rolloutActivities, type RolloutParts } from './rollout/activities.ts';
 import { drillReportActivities, type DrillReportSettings } from './drill-reports.ts';
+import { recoveryActivities } from './recovery-activities.ts';
 import { workflowBundle } from './workflow-bundle.ts';
 
 export { controlDeployment } from '../../contracts/identity.ts';
@@ -76,6 +77,7 @@ export async function controlWorkerOptions(
     workflowBundle: await workflowBundle(),
     activities: {
       ...maintenanceActivities({ ledger, payloadKeysPath }),
+      ...recoveryActivities({ ledger, payloadKeysPath }),
       ...createControlActivities({
         ledger, site, isWorkflowRunning: workflowRuns(client), runs: runActivities(client),
         commandMigration: async (migration, command) => {

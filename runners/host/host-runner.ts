@@ -31,6 +31,7 @@ import { OfflineMigrations } from './offline/offline-migrations.ts';
 import { observeSource } from './outgoing/observe-source.ts';
 import { OrphanSweep } from './vm/orphan-sweep.ts';
 import { MigrationProbes } from './plan/migration-probes.ts';
+import { HostRecovery } from './recovery/host-recovery.ts';
 import { Restores } from './restore/restores.ts';
 import { settleHere } from './incoming/settle-here.ts';
 import { damageOf } from './incoming/since-start.ts';
@@ -55,6 +56,7 @@ export class HostRunner {
   readonly offline: OfflineMigrations;
   readonly autonomy: LocalAutonomy;
   readonly restores: Restores;
+  readonly recovery: HostRecovery;
   readonly #probes: MigrationProbes;
   readonly #orphans: OrphanSweep;
   readonly #reconciler: VmReconciler;
@@ -78,6 +80,9 @@ export class HostRunner {
     this.#targets = new IncomingMigrations(context, this.#turns, this.#vms);
     this.offline = new OfflineMigrations(context, this.#turns, this.#vms);
     this.restores = new Restores(context, this.#turns, this.#vms);
+    this.recovery = new HostRecovery(
+      { context, turns: this.#turns, vms: this.#vms, restores: this.restores });
+    this.#vms.useGuard(this.recovery.guard);
     const [sources, targets] = [this.#sources, this.#targets];
     this.#probes = new MigrationProbes({ context, sources, targets });
     this.#shutdown = new HostShutdown(context, this.#turns, (vm) => this.isMoving(vm));
@@ -347,6 +352,7 @@ export class HostRunner {
       await this.#reconciler.take(vms, async ({ vm, runState }) => {
         if (this.#vms.creations.has(vm) || this.offline.has(vm)) return;
         void this.restores.tend(vm);
+        this.recovery.guard.tend(vm, runState === 'running');
         if (runState === 'running') this.#ran.add(vm);
         else if (runState !== 'stopped' || !this.#isAtRest(vm)) await this.#reconcile(vm);
         if (runState !== 'running' && runState !== 'paused') return;
@@ -432,6 +438,8 @@ export class HostRunner {
     if (step === 'record') {
       await proposeUntilAnswered(world, [{ kind: 'desire', vm, epoch, desired: 'stopped' }]);
       log.warn({ vm, exit, endedHere }, 'the VM was ended on purpose: the ledger is told');
+    } else if (step === 'start' && await this.#isHeld(entry)) {
+      return;
     } else if (step === 'start' && this.#restarts.take(vm, world.nowMs())) {
       log.warn({ vm, epoch, exit }, 'its VMM is gone: the VM is started again');
       try {
@@ -441,6 +449,14 @@ export class HostRunner {
       }
     }
     this.#ran.delete(vm);
+  }
+
+  /** A wait for the repository must not use up the VM's restarts. */
+  #isHeld(entry: VmEntry): Promise<boolean> {
+    return this.recovery.guard.admit(entry).then(() => false, (error: unknown) => {
+      this.#context.log.warn({ vm: entry.vm, error: String(error) }, 'the VM is not started');
+      return true;
+    });
   }
 
   async #settlePaused(entry: VmEntry, runState: VmRunState): Promise<void> {

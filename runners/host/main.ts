@@ -66,7 +66,9 @@ import { HostFunctions } from './functions/host-functions.ts';
 import { HostGossip } from './gossip/host-gossip.ts';
 import { HostRunner } from './host-runner.ts';
 import { countedMigrations, registerHostMetrics } from './host-metrics.ts';
-import { boottimeMs, callGuard, LeaseKeeper } from './fencing/lease-keeper.ts';
+import {
+  boottimeMs, callGuard, LeaseKeeper, type LeaseKeeperOptions,
+} from './fencing/lease-keeper.ts';
 import { serveLocalApi } from './local-api.ts';
 import {
   nowMs, servePeerLinks, type PeerGreeter, type SidePeers,
@@ -137,10 +139,12 @@ async function openStores(config: HostConfig): Promise<Stores> {
   };
 }
 
+type Witness = Pick<LeaseKeeperOptions, 'witnessEndsAtMs'>;
+
 /** Opens leases and gates together, because a renewed lease keeps the NIC gates open. */
 async function openGates(
   parts: Pick<HostGatesOptions, 'epochPath' | 'log' | 'raiseVolume' | 'routes'>
-    & Pick<HostContext, 'ledger' | 'hypervisor'>,
+    & Pick<HostContext, 'ledger' | 'hypervisor'> & Witness,
 ): Promise<{ readonly leases: LeaseKeeper; readonly gates: HostGates }> {
   const leases = new LeaseKeeper({
     ...parts, callGuard, boottimeMs,
@@ -244,7 +248,8 @@ interface OpenContext {
 
 async function openContext(
   config: HostConfig, log: Logger,
-  { gossip, runner }: { gossip: HostGossip | null; runner: () => HostRunner | null },
+  { gossip, runner, witnessEndsAtMs }:
+    { gossip: HostGossip | null; runner: () => HostRunner | null } & Witness,
 ): Promise<OpenContext> {
   for (const directory of [config.stateDir, config.runtimeDir]) {
     await mkdir(directory, { recursive: true, mode: 0o711 });
@@ -258,7 +263,7 @@ async function openContext(
   const stores = await openStores(config);
   const ledger = joinedLedger(config, revoked, log);
   const { leases, gates } = await openGates({
-    ledger, hypervisor, log, epochPath: stores.gatePath,
+    ledger, hypervisor, log, epochPath: stores.gatePath, witnessEndsAtMs,
     raiseVolume: volumeRaiser({ material: config.tls, revoked }),
     routes: config.routed === null ? null : new AddressRoutes({ ...config.routed, log }),
   });
@@ -390,7 +395,7 @@ interface Polling {
 }
 
 async function openWorker(
-  context: HostContext, { finish, restores }: HostRunner, operations: HostOperations,
+  context: HostContext, { finish, restores, recovery }: HostRunner, operations: HostOperations,
   functions: HostFunctions,
 ): Promise<Polling> {
   const { config, host, log } = context;
@@ -402,7 +407,7 @@ async function openWorker(
       ...codedActivities(heartbeating(functions.operations)),
       ...createHostActivities(operations), ...createReplicationActivities(context.replication),
       ...startRolloutActivities(context, finish),
-      ...restoreActivities(context, restores),
+      ...restoreActivities(context, restores), ...recovery.activities(),
     },
     dataConverter: workerDataConverter(config.payloadKeysPath),
     identity: `host@${host}`,
@@ -463,8 +468,10 @@ async function run(config: HostConfig, log: Logger): Promise<void> {
   let polling: Polling | null = null;
   let renewing: NodeJS.Timeout | undefined;
   const gossip = config.gossip ? new HostGossip() : null;
-  const { context, ledger, leases, crossSite, close } = await openContext(
-    config, log, { runner: () => (hasJoined ? runner : null), gossip });
+  const { context, ledger, leases, crossSite, close } = await openContext(config, log, {
+    runner: () => (hasJoined ? runner : null), gossip,
+    witnessEndsAtMs: (entry) => runner.recovery.guard.witness.endsAtMs(entry),
+  });
   const runner: HostRunner = new HostRunner(context);
   const heartbeat = joinEvent(context);
   let isConnected = false;

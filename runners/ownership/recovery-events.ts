@@ -80,10 +80,13 @@ export function decideCedeProtected(context: VmCase<Of<'cede'>>): Decision {
 /** Refuses what would break a promise that the VM's branch makes to recoveries. */
 export function refusedByRepository(view: LedgerView, event: LedgerEvent): Decision | null {
   const record = 'vm' in event ? view.vm(event.vm) : undefined;
-  const { vm, ceded, protection } = visibleEntry(record) ?? {};
-  if (event.kind === 'cloud-open' && protection?.fencing === 'witness') {
-    return refused(record, 'ownership/refused',
-      `no lease binds a VM in a cloud; run \`novacron protect ${vm} --fencing manual\` first`);
+  const { vm, ceded, protection, site } = visibleEntry(record) ?? {};
+  const mayLeave = site !== undefined || event.kind === 'cloud-open'
+    || (event.kind === 'share' && event.site !== null);
+  const policy = event.kind === 'protect' ? event.protection : protection;
+  if (mayLeave && policy?.fencing === 'witness') {
+    return refused(record, 'ownership/refused', 'a witness lease would not follow '
+      + `${vm} to a cloud or a recovery site; use \`novacron protect ${vm} --fencing manual\``);
   }
   const revives = event.kind === 'prepare' || event.kind === 'cloud-open'
     || (event.kind === 'protect' && event.protection !== null)

@@ -25,7 +25,7 @@ const sound = [
   { module: 'VmSites', config: 'sites_fair', statesMin: 130_000 },
   { module: 'VmRecovery', config: 'recovery', statesMin: 1_100_000 },
   { module: 'VmRecovery', config: 'recovery_local', statesMin: 160_000 },
-  { module: 'VmRecovery', config: 'recovery_witness', statesMin: 100_000 },
+  { module: 'VmRecovery', config: 'recovery_witness', statesMin: 130_000 },
   { module: 'VmAutonomy', config: 'autonomy', statesMin: 10_000 },
   { module: 'VmShared', config: 'shared', statesMin: 200_000 },
 ] as const;

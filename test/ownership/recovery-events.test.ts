@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import type { Identity } from '../../contracts/identity.ts';
+import type { Identity, SiteVm } from '../../contracts/identity.ts';
 import type { LedgerEvent } from '../../contracts/ownership.ts';
 import type { Protection } from '../../contracts/replication/protection.ts';
 import type { FenceEvidence } from '../../contracts/replication/recovery.ts';
@@ -115,6 +115,14 @@ describe('witness fencing', () => {
     const { run, protect } = site();
     run();
     expect(protect(policy(1, { fencing: 'witness' }))).toBe('input/invalid');
+  });
+
+  it('excludes the group of sites, which could start the VM without that lease', () => {
+    const { run, protect, ask, at } = site();
+    const share = () => ask({ kind: 'share', ...at(), site: { vm: 'a/vm-1' as SiteVm, epoch: 1 }, naming: 1 });
+    run('automatic');
+    protect(policy(1, { fencing: 'witness' }));
+    expect(share()).toBe('ownership/refused');
   });
 
   it('ends only in two steps', () => {

@@ -2,7 +2,7 @@
 import { setCurrentDetails, setWorkflowOptions, sleep, uuid4 } from '@temporalio/workflow';
 import type { VmName } from '../../contracts/identity.ts';
 import type {
-  Protection, ProtectionOutcome, ProtectVmInput, TakenPoint, VmRequest,
+  Protection, ProtectionOutcome, ProtectVmInput, TakenPoint, UnprotectVmInput, VmRequest,
 } from '../../contracts/replication/protection.ts';
 import { endByFailure } from '../../contracts/run-end.ts';
 import {
@@ -10,6 +10,7 @@ import {
 } from '../../contracts/replication/protection-input.ts';
 import { codedFailure, failureOf } from '../failure-of.ts';
 import { runPublic } from '../public-workflow.ts';
+import { recoveryHostSteps } from '../recovery/recovery-steps.ts';
 import { keepGroupPoints } from './group-points.ts';
 import { checkSteps, pointSteps, policySteps } from './protection-steps.ts';
 
@@ -50,13 +51,25 @@ async function takePoint(vm: VmName, reached: Reached): Promise<void> {
   }
 }
 
+/** Records a policy. A witness lease ends only once the branch no longer promises it. */
+async function record(vm: VmName, protection: Protection | null, force = false): Promise<void> {
+  const [before] = await policySteps.listProtected({ vm });
+  if (before?.protection.fencing === 'witness'
+    && (protection?.fencing !== 'witness' || protection.branch !== before.protection.branch)) {
+    await policySteps.recordProtection(
+      { vm, protection: { ...before.protection, witnessEnding: true } });
+    if (!force) await recoveryHostSteps(before.host).confirmWitnessEnding({ vm });
+  }
+  await policySteps.recordProtection({ vm, protection });
+}
+
 /** Workflow `protectVm`. The policy stays if the first point fails, and the host keeps trying. */
 export const protectVm = (raw: unknown): Promise<ProtectionOutcome> =>
   run<ProtectVmInput>(raw, parseProtectVmInput, async ({ vm, wait, settings }, reached) => {
     const unique = uuid4().slice(0, 8);
     const { host, protection } = await policySteps.planProtection({ vm, unique, ...settings });
     await checkSteps(host).checkProtection({ vm, protection });
-    await policySteps.recordProtection({ vm, protection });
+    await record(vm, protection);
     reached.protection = protection;
     if (protection.group !== null) await keepGroupPoints(protection.group);
     if (wait) await takePoint(vm, reached);
@@ -64,8 +77,8 @@ export const protectVm = (raw: unknown): Promise<ProtectionOutcome> =>
 setWorkflowOptions({ versioningBehavior: 'AUTO_UPGRADE' }, protectVm);
 
 /** Workflow `unprotectVm`. The points stay in the repository. */
-export const unprotectVm = (raw: unknown): Promise<ProtectionOutcome> => run(
-  raw, parseUnprotectVmInput, ({ vm }) => policySteps.recordProtection({ vm, protection: null }));
+export const unprotectVm = (raw: unknown): Promise<ProtectionOutcome> =>
+  run<UnprotectVmInput>(raw, parseUnprotectVmInput, ({ vm, force }) => record(vm, null, force));
 setWorkflowOptions({ versioningBehavior: 'AUTO_UPGRADE' }, unprotectVm);
 
 /** Workflow `backupVm`: one point of a protected VM, running or stopped. */

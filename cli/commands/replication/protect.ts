@@ -60,10 +60,11 @@ export function addProtectCommands(program: Command, context: Context): void {
   (vm: string, options: ProtectOptions) => follow(context, vm,
     (outcome) => [...policyLines(outcome), ...pointLines(outcome)],
     (wait) => protections.protect(vm, { ...options, ...wait })));
-  act(program.command('unprotect <vm>').description('stop replicating a VM; its points stay'),
-    (vm: string) => follow(context, vm,
-      () => [`${vm} is not protected; its points stay in the repository`],
-      () => protections.unprotect(vm)));
+  act(program.command('unprotect <vm>').description('stop replicating a VM; its points stay')
+    .option('--force', 'end witness fencing without the repository; never recover from it then'),
+  (vm: string, options: { force?: boolean }) => follow(context, vm,
+    () => [`${vm} is not protected; its points stay in the repository`],
+    () => protections.unprotect(vm, options)));
   act(program.command('backup <vm>').description('store one point of a protected VM now'),
     (vm: string) => follow(context, vm, pointLines, (wait) => protections.backup(vm, wait)));
 }

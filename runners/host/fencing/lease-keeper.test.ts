@@ -21,6 +21,7 @@ function stage(change: {
   readonly silentFor?: number;
   /** What passes on the clock of leases while a proposal is under way, ms. */
   readonly askingMs?: number;
+  readonly witnessEndsAtMs?: number;
 } = {}) {
   const proposed: LedgerEvent[] = [];
   const told: Record<string, unknown>[] = [];
@@ -50,6 +51,7 @@ function stage(change: {
         }];
       },
     } as unknown as Ledger,
+    witnessEndsAtMs: async () => change.witnessEndsAtMs ?? Infinity,
     hypervisor: {
       living: async () => Promise.resolve([vm]),
       spec: async () => Promise.resolve({ failover: change.failover ?? 'automatic' }),
@@ -91,6 +93,13 @@ test('a renewed lease reaches guard and NIC gate, counted from when it was asked
   expect(told).toEqual([{ renew: { ttlMs: timing.leaseTtlMs, sentAtBoottimeMs: 5_000 } }]);
   expect(admitted).toEqual([timing.leaseTtlMs - 300]);
   expect(await keeper.leftMs(vm)).toBe(timing.leaseTtlMs - 300);
+});
+
+test.each([[9_000, [4_000]], [5_000, []]])('no lease outlives a witness lease that ends at %i', async (witnessEndsAtMs, ttls) => {
+  const { keeper, told, admitted } = stage({ witnessEndsAtMs });
+  await keeper.renewAll();
+  expect(told).toEqual(ttls.map((ttlMs) => ({ renew: { ttlMs, sentAtBoottimeMs: 5_000 } })));
+  expect(admitted).toEqual(ttls);
 });
 
 test('the ledger says how long a lease is', async () => {

@@ -10,7 +10,7 @@ import { z } from 'zod';
 import { CodedError } from '../../../contracts/failures.ts';
 import type { VmName } from '../../../contracts/identity.ts';
 import { timing } from '../../../contracts/limits.ts';
-import type { Ledger } from '../../../contracts/ownership.ts';
+import type { Acceptance, Ledger, VmEntry } from '../../../contracts/ownership.ts';
 import type { Hypervisor } from '../../hypervisor/hypervisor.ts';
 import { proposeUntilAnswered } from '../migration/ledger-steps.ts';
 
@@ -65,6 +65,8 @@ export interface LeaseKeeperOptions {
   readonly hypervisor: Pick<Hypervisor, 'living' | 'spec' | 'identity' | 'paths'>;
   /** Opens the VM's NIC gates for `leaseMs` from now, unless they were closed deliberately. */
   readonly admitNics: (vm: VmName, leaseMs: number) => Promise<void>;
+  /** The end of the VM's witness lease, on the clock of leases; Infinity if it needs none. */
+  readonly witnessEndsAtMs: (entry: VmEntry) => Promise<number>;
   readonly callGuard: GuardCall;
   readonly boottimeMs: () => Promise<number>;
   readonly sleep: (ms: number) => Promise<void>;
@@ -106,21 +108,27 @@ export class LeaseKeeper {
       const sentAtBoottimeMs = await this.#options.boottimeMs();
       const verdict = await proposeUntilAnswered(
         { ledger, sleep }, [{ kind: 'renew', vm, epoch }]);
-      if (!verdict.accepted && verdict.code === 'ownership/lease') {
-        // A stop request must not have to wait for the lease as well.
-        if (verdict.entry?.phase === 'owned' && verdict.entry.desired === 'stopped') {
-          throw new CodedError('ownership/refused', 'it is to be stopped');
-        }
-        // The site's own lease is over, or not known yet to a ledger that has just started.
-        await sleep(askAgainMs);
-        continue;
+      if (!verdict.accepted && verdict.code !== 'ownership/lease') {
+        throw new CodedError('ownership/refused', verdict.reason);
       }
-      if (!verdict.accepted) throw new CodedError('ownership/refused', verdict.reason);
-      const ttlMs = verdict.leaseTtlMs ?? timing.leaseTtlMs;
-      if (await this.#leaveToGuard(vm, { ttlMs, sentAtBoottimeMs })) return;
-      // An answer that came after the end of what it grants is asked for again.
+      const grant = verdict.accepted ? await this.#grantOf(verdict, sentAtBoottimeMs) : null;
+      if (grant !== null && await this.#leaveToGuard(vm, grant)) return;
+      // A stop request must not have to wait for the lease as well.
+      if (verdict.entry?.phase === 'owned' && verdict.entry.desired === 'stopped') {
+        throw new CodedError('ownership/refused', 'it is to be stopped');
+      }
+      // The site or the witness has no lease, or the answer came after the end of what it grants.
       await sleep(askAgainMs);
     }
+  }
+
+  /** The ledger's lease, cut to the witness lease; null if that has expired. */
+  async #grantOf(
+    { entry, leaseTtlMs }: Acceptance, sentAtBoottimeMs: number,
+  ): Promise<Grant | null> {
+    const endsAtMs = entry === null ? Infinity : await this.#options.witnessEndsAtMs(entry);
+    const ttlMs = Math.min(leaseTtlMs ?? timing.leaseTtlMs, endsAtMs - sentAtBoottimeMs);
+    return ttlMs > 0 ? { ttlMs, sentAtBoottimeMs } : null;
   }
 
   /** Renews every lease once; called every timing.leaseRenewEveryMs. Failures are logged per VM. */
@@ -154,8 +162,8 @@ export class LeaseKeeper {
       log.warn({ vm, epoch, reason: verdict?.reason }, 'the ledger does not renew the lease');
       return;
     }
-    const ttlMs = verdict.leaseTtlMs ?? timing.leaseTtlMs;
-    if (!await this.#leaveToGuard(vm, { ttlMs, sentAtBoottimeMs })) return;
+    const grant = await this.#grantOf(verdict, sentAtBoottimeMs);
+    if (grant === null || !await this.#leaveToGuard(vm, grant)) return;
     const leftMs = await this.leftMs(vm);
     if (leftMs > 0) await this.#options.admitNics(vm, leftMs);
   }

@@ -93,6 +93,9 @@ export class Restores {
           await this.store.release(hypervisor.paths(vm), record);
           throw error;
         });
+        // A recovery's branch starts from this point, so replication needs no comparison.
+        const isRecovery = entry.recovery?.epoch === epoch && replaceKey === undefined;
+        if (isRecovery) await this.#context.replication.expectDisks(vm, reader.point);
       });
     });
   }

@@ -39,15 +39,26 @@ export const isLastStarted = <Image extends Pick<VmIdentity, 'incarnation' | 'im
   image.incarnation !== null
     && (startedBy === null ? image.imageStamp === lastStarted : startedBy === image.incarnation);
 
+/** Vetoes starts and removals of a protected VM; see ../recovery/copy-guard.ts. */
+export interface VmGuard {
+  admit(entry: VmEntry): Promise<void>;
+  requireSaved(vm: VmName): Promise<void>;
+}
+
 export class VmOperations {
   readonly creations: VmCreations;
   readonly #context: HostContext;
   readonly #turns: VmMutex;
+  #guard: VmGuard | null = null;
 
   constructor(context: HostContext, turns: VmMutex) {
     this.#context = context;
     this.#turns = turns;
     this.creations = new VmCreations(context);
+  }
+
+  useGuard(guard: VmGuard): void {
+    this.#guard = guard;
   }
 
   /** Reads the entry of a VM that this host owns. Failures: vm/unknown, ownership/refused. */
@@ -158,6 +169,7 @@ export class VmOperations {
     readonly runState: VmRunState; readonly incarnation: Incarnation; readonly epoch: number;
   }> {
     const { hypervisor, world } = this.#context;
+    await this.#guard?.admit(before);
     const exit = await hypervisor.killVm(before.vm);
     let entry = before;
     if (entry.lastStarted === entry.epoch && entry.startedBy !== null) {
@@ -247,6 +259,7 @@ export class VmOperations {
     const note = await readNote(vm);
     const wasComing = note?.side === 'target';
     if (wasComing && await this.#mayCommit(vm, note.migration)) return;
+    await this.#guard?.requireSaved(vm);
     await this.remove(vm, async (remains) => {
       if (remains.hasRun) await hypervisor.keepSnapshots(remains);
       if (wasComing) await baselines.setAside(remains);

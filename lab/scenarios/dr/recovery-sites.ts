@@ -1,0 +1,165 @@
+/**
+ * Two independent sites, each a lab with its own authority, Temporal, ledger and host. They share
+ * only an S3 server, which stands at the second site, so the first reaches it through the WAN
+ * emulator. Their VM segments are joined without delay: one client sees every copy that answers.
+ */
+import { execFile } from 'node:child_process';
+import { readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { CodedError } from '../../../contracts/failures.ts';
+import type { Ledger } from '../../../contracts/ownership.ts';
+import { scriptPath } from '../../../lib/installation.ts';
+import { retryOnError } from '../../../lib/poll.ts';
+import { runCommand } from '../../command.ts';
+import { composeLab, connectLabLedger } from '../../compose.ts';
+import type { LabServices } from '../../compose.ts';
+import { powerOffAll } from '../../faults/inject/power.ts';
+import { systemQemuProgram } from '../../guest-image.ts';
+import { Lab } from '../../lab.ts';
+import { ledgerPlaces } from '../../ledger.ts';
+import { labNetworks, storageAddress, vmBridge } from '../../network/plan.ts';
+import type { LabHost } from '../../network/plan.ts';
+import { shapeArguments, startEmulator } from '../../network/wan.ts';
+import type { WanShape } from '../../network/wan.ts';
+import { labPorts } from '../../ports.ts';
+import { commandIn, labVariable } from '../../processes.ts';
+import { startS3Store } from '../../stores/object-store.ts';
+import type { ObjectStore } from '../../stores/object-store.ts';
+
+export const repository = 'offsite';
+const wanPort = 'wan';
+
+/** The last line of `novacron --json`. */
+export type Reply<Fields> = Fields & {
+  readonly ok: boolean; readonly exitCode: number;
+  readonly failure?: { readonly code: string; readonly detail: string };
+};
+
+export class Site {
+  readonly lab: Lab;
+  readonly ledger: Ledger;
+  readonly #configPath: string;
+
+  constructor(lab: Lab, services: LabServices) {
+    this.lab = lab;
+    this.ledger = connectLabLedger(lab, services);
+    const outside = JSON.parse(readFileSync(services.operatorConfigPath, 'utf8')) as object;
+    this.#configPath = this.file('operator-inside', {
+      ...outside, ledger: ledgerPlaces(lab.plan),
+      temporal: { ...services.temporal, address: `127.0.0.1:${labPorts.temporal}` },
+    });
+  }
+
+  /** Runs `novacron … --json` on the site's control machine, which also reaches the store. */
+  attempt<Fields = object>(...args: string[]): Promise<Reply<Fields>> {
+    const env = { ...process.env, NOVACRON_CONFIG: this.#configPath, [labVariable]: this.lab.id };
+    const [program = '', ...rest] = commandIn(this.lab.plan.controlNamespace,
+      [process.execPath, scriptPath('cli/main.ts'), ...args, '--json']);
+    return new Promise((resolve, reject) => execFile(program, rest, { env }, (error, stdout) => {
+      const line = stdout.trim().split('\n').at(-1) ?? '';
+      if (line.startsWith('{')) resolve(JSON.parse(line) as Reply<Fields>);
+      else reject(new CodedError('internal', `novacron ${args.join(' ')}: ${error?.message}`));
+    }));
+  }
+
+  /** The same, but throws unless the command succeeds. */
+  async run<Fields = object>(...args: string[]): Promise<Fields> {
+    const reply = await this.attempt<Fields>(...args);
+    if (reply.ok) return reply;
+    throw new CodedError('internal', `novacron ${args.join(' ')}: ${JSON.stringify(reply)}`);
+  }
+
+  /** Writes a JSON file for a command, and returns its path. */
+  file(name: string, content: object): string {
+    const path = join(this.lab.directories.data, `${name}.json`);
+    writeFileSync(path, JSON.stringify(content));
+    return path;
+  }
+
+  /** Cuts the power of hosts, ledger, Temporal and control worker. The result restores it. */
+  async powerOff(): Promise<() => Promise<void>> {
+    const powerOn = await powerOffAll(this.lab);
+    return () => powerOn(() =>
+      retryOnError(() => this.ledger.listHosts(), { timeoutMs: 60_000, intervalMs: 200 }));
+  }
+}
+
+/** Gives a host the address on the VM segment that a recovery's network checks come from. */
+export const addGuestAddress = ({ namespace }: LabHost, octet: number): Promise<string> =>
+  runCommand(['ip', '-n', namespace, 'address', 'add', `${labNetworks.vmSegment}.${octet}/24`,
+    'dev', vmBridge]);
+
+async function joinLabs(labs: readonly [Lab, Lab], link: WanShape): Promise<void> {
+  const [near = '', far = ''] = labs.map(({ plan }) => plan.switchNamespace);
+  await startEmulator(labs[1], wanPort, [
+    `ns_a=${near}`, `ns_b=${far}`, `dev=${wanPort}`, 'frames=1', ...shapeArguments(link), 'rt=10']);
+  await runCommand(
+    ['ip', 'link', 'add', 'guests', 'netns', near, 'type', 'veth', 'peer', 'guests', 'netns', far]);
+  for (const namespace of [near, far]) {
+    await runCommand(['ip', '-n', namespace, '-batch', '-'], {
+      input: `link set ${wanPort} master br-mgmt up\nlink set guests master ${vmBridge} up\n` });
+  }
+  await Promise.all(labs.map((lab, index) => addGuestAddress(lab.host(1), 3 + index)));
+}
+
+export class RecoverySites {
+  readonly labs: readonly [Lab, Lab];
+  readonly #sites: Site[] = [];
+  #store: ObjectStore | null = null;
+
+  private constructor(labs: readonly [Lab, Lab]) {
+    this.labs = labs;
+  }
+
+  /** Creates only the networks; `lower` also ends whatever `compose` has started. */
+  static async raise(): Promise<RecoverySites> {
+    const second = await Lab.raise({ hostCount: 1 });
+    return new RecoverySites([await Lab.raise({ hostCount: 1, place: 1 }), second]);
+  }
+
+  /** Starts both sites and the store, and adds the repository at each. */
+  async compose({ link, accelerator = 'tcg' }: {
+    readonly link: WanShape; readonly accelerator?: 'tcg' | 'kvm';
+  }): Promise<readonly [Site, Site]> {
+    await joinLabs(this.labs, link);
+    const compose = async (lab: Lab): Promise<Site> => {
+      const services = await composeLab({ lab, program: systemQemuProgram, accelerator });
+      const site = new Site(lab, services);
+      this.#sites.push(site);
+      return site;
+    };
+    const { plan, directories } = this.labs[1];
+    const { addArguments } = this.#store = await startS3Store({
+      directory: join(directories.data, 'store'), namespace: plan.storageNamespace,
+      address: storageAddress,
+    });
+    const sites = await Promise.all([compose(this.labs[0]), compose(this.labs[1])]);
+    for (const site of sites) await site.run('repository', 'add', repository, ...addArguments);
+    return sites;
+  }
+
+  get store(): ObjectStore | null {
+    return this.#store;
+  }
+
+  /** Bytes that the first site has received from the WAN. */
+  async receivedBytes(): Promise<number> {
+    return Number(await runCommand(['ip', 'netns', 'exec', this.labs[0].plan.switchNamespace,
+      'cat', `/sys/class/net/${wanPort}/statistics/rx_bytes`]));
+  }
+
+  /** Drops every packet between a site's host and the store. The result ends the cut. */
+  async cutFromStore({ lab }: Site): Promise<() => Promise<void>> {
+    const route = (verb: string): Promise<string> => runCommand(['ip', '-n',
+      this.labs[1].plan.storageNamespace, 'route', verb, 'blackhole',
+      lab.host(1).managementAddress]);
+    await route('add');
+    return async () => void await route('del');
+  }
+
+  async lower(): Promise<void> {
+    await Promise.all(this.#sites.map(({ ledger }) => ledger.close()));
+    await this.#store?.stop();
+    await Promise.all(this.labs.map((lab) => lab.lower()));
+  }
+}

@@ -1,0 +1,230 @@
+/** A host's part of failovers by a repository: it releases, salvages and reuses a VM's disks. */
+import { chown, rename, rm, stat } from 'node:fs/promises';
+import { join } from 'node:path';
+import { codedActivities, withHeartbeat } from '../../../activities/coded-activity.ts';
+import { CodedError } from '../../../contracts/failures.ts';
+import type { VmName } from '../../../contracts/identity.ts';
+import type { VmEntry } from '../../../contracts/ownership.ts';
+import type {
+  RecoveryHostActivities, ReusedDisks,
+} from '../../../contracts/replication/recovery.ts';
+import { branchName } from '../../../contracts/replication/repository.ts';
+import type { Point } from '../../../contracts/replication/repository.ts';
+import { pointText } from '../../../contracts/replication/restore.ts';
+import type { PointSource } from '../../../contracts/replication/restore.ts';
+import { sharedDisks } from '../../../contracts/runner.ts';
+import { pollUntil } from '../../../lib/poll.ts';
+import type { PointReader } from '../../../lib/repository/point-reader.ts';
+import {
+  pointSocket, readRestoreRecord, restoreRecordPath,
+} from '../../hypervisor/disk/restore-record.ts';
+import { flushDirectory } from '../../hypervisor/durable-file.ts';
+import { runProgram } from '../../hypervisor/run-program.ts';
+import { diskPath } from '../../hypervisor/vm-directory.ts';
+import type { HostContext } from '../host-context.ts';
+import { proposeUntilAnswered, readEntry } from '../migration/ledger-steps.ts';
+import { accepted } from '../replication/capture-session.ts';
+import { imageFiles, sideFiles } from '../replication/vm-files.ts';
+import type { Restores } from '../restore/restores.ts';
+import type { VmMutex } from '../vm/vm-mutex.ts';
+import type { VmOperations } from '../vm/vm-operations.ts';
+import { CopyGuard } from './copy-guard.ts';
+import { isReplaced } from './copy-record.ts';
+import type { CopyRecord } from './copy-record.ts';
+
+const handedOver = 'handed over';
+
+export interface RecoveryParts {
+  readonly context: HostContext;
+  readonly turns: VmMutex;
+  readonly vms: VmOperations;
+  readonly restores: Restores;
+}
+
+export class HostRecovery {
+  readonly guard: CopyGuard;
+  readonly #parts: RecoveryParts;
+
+  constructor(parts: RecoveryParts) {
+    this.#parts = parts;
+    this.guard = new CopyGuard(parts.context, parts.turns, (vm, copy) => this.#salvage(vm, copy));
+  }
+
+  activities(): RecoveryHostActivities {
+    const { turns } = this.#parts;
+    return codedActivities<RecoveryHostActivities>({
+      reuseDisks: ({ vm, source }) =>
+        withHeartbeat((signal) => turns.take(vm, () => this.#reuse(vm, source, signal))),
+      releaseVm: ({ vm }) => withHeartbeat(() => turns.take(vm, () => this.#release(vm))),
+      confirmWitnessEnding: ({ vm }) => withHeartbeat((signal) => this.#confirmEnding(vm, signal)),
+    });
+  }
+
+  async #confirmEnding(vm: VmName, signal: AbortSignal): Promise<void> {
+    const { context: { replication }, vms } = this.#parts;
+    const entry = await vms.ownEntry(vm);
+    // Until replication has the new policy, it could still repeat the promise.
+    await pollUntil(() => this.guard.entryOf(vm)?.protection?.witnessEnding,
+      { timeoutMs: Infinity, intervalMs: 50, signal });
+    if (entry.ceded !== undefined || await replication.confirm(entry) === 'accepted') return;
+    await this.guard.recheck(vm);
+    throw new CodedError('replication/sealed', vm);
+  }
+
+  async #release(vm: VmName): Promise<void> {
+    const { context: { host, hypervisor, replication, world }, vms } = this.#parts;
+    let entry = await vms.ownEntry(vm);
+    const { protection, ceded } = entry;
+    if (protection === undefined) throw new CodedError('replication/unprotected', vm);
+    const isLost = new CodedError('recovery/claimed', `${vm} has been recovered elsewhere`);
+    if (ceded !== undefined && ceded !== handedOver) throw isLost;
+    if ((await this.guard.record(vm))?.state === 'saved') return;
+    const store = await replication.openRepository(protection.repository);
+    const branch = { vm: protection.id, branch: protection.branch };
+    if (ceded === undefined) {
+      const [newest] = await store.listPoints({ ...branch, countMax: 1 });
+      const isClosed = newest?.consistency === 'stopped' && newest.epoch >= entry.lastStarted;
+      if (!isClosed || entry.desired !== 'stopped' || await hypervisor.vmmPid(vm) !== null) {
+        throw new CodedError('restore/running', `${vm} was started during its handover`);
+      }
+      const verdict = await proposeUntilAnswered(
+        world, [{ kind: 'cede', vm, epoch: entry.epoch, reason: handedOver }]);
+      if (!verdict.accepted) throw new CodedError(verdict.code, verdict.reason);
+      entry = verdict.entry ?? entry;
+    }
+    const opened = await replication.suspended(vm, () => store.openWriter({
+      ...branch, epoch: entry.epoch, details: { host, protection, released: true },
+      spoolDirectory: hypervisor.paths(vm).directory,
+    }));
+    if (opened.outcome === 'sealed') throw isLost;
+    const { writer, newest } = accepted(opened);
+    await writer.close();
+    const point = newest && pointText(newest);
+    await this.guard.update(
+      vm, () => ({ version: 1, epoch: entry.epoch, protection, state: 'saved', point }));
+  }
+
+  /** Stores what an old copy has beyond its branch's last point, on a branch of its own. */
+  async #salvage(vm: VmName, { protection, epoch }: CopyRecord): Promise<void> {
+    const { host, hypervisor, replication, log } = this.#parts.context;
+    const [paths, spec] = [hypervisor.paths(vm), await hypervisor.spec(vm)];
+    const { uid, imageStamp } = await hypervisor.identity(vm);
+    const isUnused = imageStamp === null && await readRestoreRecord(paths) !== null;
+    // Shared volumes stay on their server.
+    if (isUnused || sharedDisks(spec).length > 0) return;
+    const writtenAtMs = Math.max(...await Promise.all(
+      spec.disks.map(async ({ name }) => (await stat(diskPath(paths, name))).mtimeMs)));
+    await this.#fillOffline(vm, uid);
+    const store = await replication.openRepository(protection.repository);
+    const [last] = await store.listPoints(
+      { vm: protection.id, branch: protection.branch, countMax: 1 });
+    const { writer } = accepted(await store.openWriter({
+      vm: protection.id, branch: branchName(epoch, `salvage-${host}`), epoch, salvage: true,
+      parent: last === undefined ? null
+        : { vm: last.vm, branch: last.branch, sequence: last.sequence },
+      details: { host }, spoolDirectory: paths.directory,
+    }));
+    try {
+      for (const [disk, source] of imageFiles(paths, spec, uid)) {
+        await writer.capture({ disk, source, bitmap: null, upload: true });
+      }
+      const { point } = accepted(await writer.commit({
+        capturedAtMs: Math.max(Math.round(writtenAtMs), last?.capturedAtMs ?? 0), spec,
+        consistency: 'crash', details: { host }, files: await sideFiles(paths),
+      }));
+      log.warn({ vm, point: pointText(point), changedBytes: point.changedBytes },
+        'the unreplicated writes of the old copy are saved');
+    } finally {
+      await writer.close();
+    }
+  }
+
+  /** Completes disks that still depend on the point that they booted from. */
+  async #fillOffline(vm: VmName, uid: number): Promise<void> {
+    const { context: { hypervisor, config }, restores } = this.#parts;
+    const paths = hypervisor.paths(vm);
+    const restore = await readRestoreRecord(paths);
+    if (restore === null) return;
+    await restores.store.serve(paths, restore);
+    const server = { type: 'unix', path: pointSocket(paths) };
+    for (const { name } of (await hypervisor.spec(vm)).disks) {
+      const image = {
+        driver: 'qcow2', file: { driver: 'file', filename: diskPath(paths, name) },
+        backing: { driver: 'nbd', export: name, server },
+      };
+      await runProgram([...config.qemuImg, 'rebase', '-b', '', `json:${JSON.stringify(image)}`],
+        { failure: 'host/files', environment: config.qemu.environment, timeoutMs: 0, uid });
+    }
+    await rm(restoreRecordPath(paths));
+    await flushDirectory(paths.directory);
+    await rm(pointSocket(paths), { force: true });
+    await restores.store.release(paths, restore);
+  }
+
+  async #reuse(vm: VmName, source: PointSource, signal: AbortSignal): Promise<ReusedDisks | null> {
+    const { context: { host, hypervisor, replication, world }, vms, restores } = this.#parts;
+    const [record, entry] = [await this.guard.record(vm), await readEntry(world, vm)];
+    const isRecorded = entry?.owner === host && entry.lastStarted === 0
+      && entry.ceded === undefined && entry.recovery !== undefined
+      && pointText(entry.recovery.point) === pointText(source);
+    if (record === null) {
+      const isInTheWay = (await hypervisor.look(vm)).runState !== 'absent'
+        || (entry?.owner === host && entry.ceded === undefined && entry.lastStarted > 0);
+      if (isRecorded || !isInTheWay) return null;
+      throw new CodedError('vm/exists', `${host} has a ${vm} of unknown history; delete it first`);
+    }
+    const spec = await hypervisor.spec(vm);
+    if (isRecorded && record.state === 'current' && !isReplaced(record, entry)) {
+      // An earlier attempt has made these files.
+      return record.point === null ? null : { spec, changedBytes: 0, downloadedBytes: 0 };
+    }
+    if (record.state !== 'saved') {
+      await this.guard.recheck(vm);
+      throw new CodedError('recovery/old-copy', `${vm} on ${host}`);
+    }
+    return restores.withPoint(source, signal, async (reader) => {
+      const { disks } = reader.point;
+      const isUsable = (entry?.owner ?? host) === host && sharedDisks(spec).length === 0
+        && await readRestoreRecord(hypervisor.paths(vm)) === null
+        && spec.disks.length === Object.keys(disks).length
+        && spec.disks.every(({ name, sizeBytes }) => disks[name] === sizeBytes);
+      if (!isUsable) return vms.remove(vm).then(() => null);
+      const changedBytes = record.point === pointText(source) ? 0
+        : await replication.suspended(vm, () => this.#patch(vm, reader));
+      if (isRecorded) await this.#adopt(entry, reader.point);
+      return { spec, changedBytes, downloadedBytes: (await reader.traffic()).downloadedBytes };
+    });
+  }
+
+  async #patch(vm: VmName, reader: PointReader): Promise<number> {
+    const { hypervisor } = this.#parts.context;
+    const [paths, spec] = [hypervisor.paths(vm), await hypervisor.spec(vm)];
+    const { uid } = await hypervisor.identity(vm);
+    await this.guard.update(vm, (record) => record && { ...record, point: null });
+    let changedBytes = 0;
+    for (const [disk, target] of imageFiles(paths, spec, uid)) {
+      changedBytes += (await reader.patch({ disk, target })).changedBytes;
+    }
+    if (Object.hasOwn(reader.point.files, 'firmware-vars')) {
+      // Its own directory belongs to the VM's user, so root prepares the file elsewhere.
+      const path = join(paths.directory, 'firmware-vars');
+      await reader.saveFile({ name: 'firmware-vars', path });
+      await chown(path, uid, uid);
+      await rename(path, paths.firmwareVars);
+      await flushDirectory(paths.disksDirectory);
+    }
+    const point = pointText(reader.point);
+    await this.guard.update(vm, (record) => record && { ...record, point });
+    return changedBytes;
+  }
+
+  /** The kept disks join the branch that the recovery has opened. */
+  async #adopt({ vm, epoch, protection }: VmEntry, point: Point): Promise<void> {
+    const { hypervisor, replication } = this.#parts.context;
+    // A console check must not match what the old copy printed.
+    await rm(hypervisor.paths(vm).serialLog, { force: true });
+    await replication.expectDisks(vm, point);
+    await this.guard.update(vm, (record) =>
+      (record && protection ? { ...record, epoch, protection, state: 'current' } : null));
+  }
+}

@@ -1,0 +1,39 @@
+/** Decides what proves that a VM's old copy has stopped. Pure. */
+import { failureReport } from '../../contracts/failures.ts';
+import type { FailureReport } from '../../contracts/failures.ts';
+import { recoveryTiming } from '../../contracts/replication/recovery.ts';
+import type {
+  FenceEvidence, RecoverVmsInput, VmSurvey,
+} from '../../contracts/replication/recovery.ts';
+import { formatMillis } from '../../contracts/units.ts';
+
+export type Fencing = FenceEvidence | FailureReport;
+
+export function fencingOf(
+  { state, writer, silentForMs, protection, point: { spec }, local }: VmSurvey,
+  { fence, hostDestroyed }: Pick<RecoverVmsInput, 'fence' | 'hostDestroyed'>,
+): Fencing {
+  if (state === 'released') return { kind: 'planned', statement: null };
+  const host = writer ?? 'its host';
+  const ago = `${formatMillis(silentForMs)} ago`;
+  if (state === 'claimed' && silentForMs < recoveryTiming.claimSilenceMsMin) {
+    return failureReport('recovery/claimed', `it was claimed for ${host} ${ago}`);
+  }
+  if (silentForMs < recoveryTiming.silenceMsMin) {
+    return failureReport('recovery/alive', `${host} wrote ${ago}`);
+  }
+  // A lease outranks the operator's word: the word covers one host, the wait every earlier one.
+  if (protection.fencing === 'witness' && protection.witnessEnding !== true) {
+    return { kind: 'witness', statement: fence };
+  }
+  if (hostDestroyed) return { kind: 'destroyed', statement: fence };
+  if (spec.autonomy === 'local') {
+    return failureReport('recovery/unfenced', `${host} boots it by itself when the power returns`);
+  }
+  if (local?.state === 'lost' && spec.failover === 'automatic') {
+    return { kind: 'lease', statement: fence };
+  }
+  return fence === null
+    ? failureReport('recovery/unfenced', `${host} may be down, or only cut off from the repository`)
+    : { kind: 'manual', statement: fence };
+}

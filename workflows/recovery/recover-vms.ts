@@ -1,0 +1,127 @@
+/**
+ * Recovers the VMs of a plan at this site from their repository. Everything that can refuse does so
+ * before the first seal. There are no compensations: a repeated run continues where one stopped.
+ */
+import {
+  defineQuery, setCurrentDetails, setHandler, setWorkflowOptions,
+} from '@temporalio/workflow';
+import type { FailureReport } from '../../contracts/failures.ts';
+import type { HostName } from '../../contracts/identity.ts';
+import { mappedSegment } from '../../contracts/replication/plan.ts';
+import type { PlanVm, RecoveryPlan } from '../../contracts/replication/plan.ts';
+import { parseRecoverVmsInput } from '../../contracts/replication/recovery-input.ts';
+import { recoveryRowsQuery } from '../../contracts/replication/recovery.ts';
+import type {
+  RecoverVmsInput, RecoveryOutcome, RecoveryRow,
+} from '../../contracts/replication/recovery.ts';
+import { restoredSpec } from '../../contracts/replication/restore.ts';
+import type { PointSource } from '../../contracts/replication/restore.ts';
+import { endByRows } from '../../contracts/run-end.ts';
+import type { VmSpec } from '../../contracts/runner.ts';
+import { failureOf } from '../failure-of.ts';
+import { runPublic } from '../public-workflow.ts';
+import { checkHealth, walkBootOrder } from '../restore/plan-steps.ts';
+import { restoreControlSteps, restoreSteps } from '../step-options.ts';
+import { claimVms, forEachRow, newRow, surveyVms, unconfirmedLoss } from './claim.ts';
+import type { Candidate } from './claim.ts';
+import { claimSteps, recoveryHostSteps, recoverySteps } from './recovery-steps.ts';
+
+type Row = Candidate['row'];
+interface Placed extends Candidate {
+  readonly host: HostName;
+  readonly spec: VmSpec;
+}
+
+const rowsQuery = defineQuery<readonly RecoveryRow[]>(recoveryRowsQuery);
+
+/** Workflow `recoverVms`, id `recover/<plan>/<request>`. */
+export function recoverVms(raw: unknown): Promise<RecoveryOutcome> {
+  return runPublic(raw, { parse: parseRecoverVmsInput, run, endOf: endByRows });
+}
+setWorkflowOptions({ versioningBehavior: 'AUTO_UPGRADE' }, recoverVms);
+
+async function run(input: RecoverVmsInput): Promise<RecoveryOutcome> {
+  const rows = input.plan.vms.map(({ name }) => newRow(name));
+  setHandler(rowsQuery, () => rows);
+  const failure = await recover(input, rows).catch(failureOf);
+  setCurrentDetails(rows.map((row) =>
+    `- \`${row.vm}\` **${row.state}** ${row.failure?.code ?? ''}`).join('\n'));
+  return { version: 1, rows, failure };
+}
+
+async function recover(input: RecoverVmsInput, rows: Row[]): Promise<FailureReport | null> {
+  const { plan, mode } = input;
+  const beganAtMs = Date.now();
+  const hasFailed = (): boolean => rows.some(({ failure }) => failure !== null);
+  const candidates = await surveyVms(rows, input);
+  if (hasFailed()) return null;
+  const placed = await place(plan, candidates.filter(({ row }) => row.fencing !== 'none'));
+  if (hasFailed() || mode === 'survey') return null;
+  const unconfirmed = mode === 'recover' ? unconfirmedLoss(candidates, input) : null;
+  if (unconfirmed !== null) return unconfirmed;
+  const prepared = await forEachRow(placed, async (item) => ({
+    ...item, spec: await reuseDisks(item.row, item.host, item.survey.point.source) ?? item.spec,
+  }));
+  if (hasFailed() || mode === 'prefetch') return null;
+  await claimVms(prepared, {
+    targetOf: ({ host }) => host,
+    record: ({ host, spec }, claim) => claimSteps.recordRecovery({ ...claim, host, spec }),
+  });
+  if (hasFailed() && rows.every(({ state }) => state === 'unchanged')) return null;
+  // A sealed VM runs nowhere else, so it starts even if an earlier boot group has failed.
+  const failures = await walkBootOrder(plan, async (vm) => {
+    const row = rows.find((one) => one.vm === vm.name);
+    return row?.host == null || row.failure !== null ? null : bringUp(row, row.host, vm, beganAtMs);
+  }, { keepGoing: true });
+  for (const row of rows) row.failure ??= failures.get(row.vm) ?? null;
+  return null;
+}
+
+/** Chooses hosts one VM after another, so that each choice counts the earlier ones. */
+async function place(plan: RecoveryPlan, candidates: readonly Candidate[]): Promise<Placed[]> {
+  const placed: Placed[] = [];
+  for (const candidate of candidates) {
+    placed.push(...await forEachRow([candidate], async ({ row, survey: { point, local } }) => {
+      const spec = restoredSpec(point.spec,
+        { nic: (nic) => ({ ...nic, segment: mappedSegment(plan, nic.segment) }) });
+      const named = plan.vms.find(({ name }) => name === row.vm)?.host ?? plan.host;
+      // The host of the old copy has most of the data, and has run this VM before.
+      row.host = local?.state === 'former' && (named ?? local.host) === local.host ? local.host
+        : await restoreControlSteps.chooseRestoreHost({
+          specs: [spec], host: named ?? null,
+          planned: placed.map(({ host, spec: { memoryBytes } }) => ({ host, memoryBytes })),
+        });
+      return { ...candidate, host: row.host, spec };
+    }));
+  }
+  return placed;
+}
+
+/** Returns the spec of the disks that the host had kept, or null. */
+async function reuseDisks(row: Row, host: HostName, source: PointSource): Promise<VmSpec | null> {
+  const reused = await recoveryHostSteps(host).reuseDisks({ vm: row.vm, source });
+  if (reused === null) return null;
+  row.reused = {
+    changedBytes: reused.changedBytes + (row.reused?.changedBytes ?? 0),
+    downloadedBytes: reused.downloadedBytes + (row.reused?.downloadedBytes ?? 0),
+  };
+  return reused.spec;
+}
+
+async function bringUp(
+  row: Row, host: HostName, planVm: PlanVm, beganAtMs: number,
+): Promise<FailureReport | null> {
+  const { vm } = row;
+  const { epoch, spec, unstarted: source } = await recoverySteps.readRecovered({ vm });
+  const step = { version: 1, vm, epoch } as const;
+  if (source !== null && await reuseDisks(row, host, source) === null) {
+    await restoreSteps(host).restoreVmFiles({ ...step, spec, source });
+  }
+  await restoreControlSteps.desire({ vm, desired: 'running' });
+  await restoreSteps(host).startVm(step);
+  row.state = 'running';
+  const { checks, failure } = await checkHealth(host, vm, planVm);
+  row.checks = checks;
+  if (failure === null) [row.state, row.achievedRtoMs] = ['healthy', Date.now() - beganAtMs];
+  return failure;
+}
