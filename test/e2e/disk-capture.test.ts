@@ -1,10 +1,10 @@
 /** Points of a real VMM's disks, without a guest, against a model of what was written. */
 import { spawn, type ChildProcess } from 'node:child_process';
 import { randomInt } from 'node:crypto';
-import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
+import { existsSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterEach, beforeEach, expect, it } from 'vitest';
+import { afterEach, beforeEach, expect, it, onTestFinished } from 'vitest';
 import type { CaptureDetails } from '../../contracts/replication/protection.ts';
 import type { Point } from '../../contracts/replication/repository.ts';
 import type { VmSpec } from '../../contracts/runner.ts';
@@ -12,11 +12,13 @@ import { mib } from '../../contracts/units.ts';
 import { runCommand } from '../../lab/command.ts';
 import { readQemuProgram, systemQemuProgram } from '../../lab/guest-image.ts';
 import { Random } from '../../lab/sim/random.ts';
-import { retryOnError } from '../../lib/poll.ts';
+import { pollUntil, retryOnError } from '../../lib/poll.ts';
 import { Repository } from '../../lib/repository/repository.ts';
 import { accepted, CaptureSession } from '../../runners/host/replication/capture-session.ts';
 import { DiskCapture } from '../../runners/host/replication/disk-capture.ts';
 import { diskNode, imageNode } from '../../runners/hypervisor/command-line.ts';
+import { startMirror, waitMirrorReady } from '../../runners/hypervisor/disk/mirror.ts';
+import { busyMirrors } from '../../runners/hypervisor/disk/graph-lock.ts';
 import { QmpClient } from '../../runners/hypervisor/qmp/client.ts';
 import { describeWith, missingPrograms, missingRoot } from '../support/lab-needs.ts';
 import { missingQemuTen } from '../support/qemu-ten.ts';
@@ -140,6 +142,35 @@ for (const [version, programOf, missing] of [
     const point = await (await takeOver()).pointOfVmm(capture, { snapshot: true, signal });
     expect([passes, await qmp.execute('query-block-jobs')]).toEqual([['copying'], []]);
     await expectContent(point, model);
+  });
+
+  it('never changes the block graph beside a mirror that is starting or copying', async () => {
+    const socketPath = join(directory, 'target');
+    const target = spawn('qemu-nbd', ['--socket', socketPath, '--export-name', 'a', '--image-opts',
+      `driver=null-co,size=${sizeBytes},latency-ns=300000000`], { stdio: 'ignore' });
+    onTestFinished(() => void target.kill('SIGKILL'));
+    await pollUntil(() => existsSync(socketPath), { timeoutMs: 30_000 });
+    const writer = await takeOver();
+    await write(0, 0, sizeBytes, 1);
+    const busyAtCuts: string[][] = [];
+    const point = (atCut: () => Promise<unknown>) => writer.pointOfVmm(capture, {
+      snapshot: true, signal,
+      quiescer: async (cut) => {
+        await atCut();
+        await cut();
+        busyAtCuts.push(await busyMirrors(qmp));
+        return {};
+      },
+    });
+    let started: Promise<void> = Promise.resolve();
+    await point(async () => {
+      started = startMirror(
+        qmp, { disk: 'a', socketPath, bandwidthBytesPerSecond: 0, mode: 'write-blocking' });
+    });
+    await started;
+    await expectContent(await point(() => write(1, 0, 4096, 2)), model);
+    expect(busyAtCuts).toEqual([[], []]);
+    await waitMirrorReady(qmp, { disk: 'a', timeoutMs: 60_000 });
   });
 
   it('compares the disks when the bitmaps are lost, and sends only what differs', async () => {

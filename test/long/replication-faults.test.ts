@@ -60,7 +60,7 @@ describeInLab('replication', () => {
     await Promise.all([db, web].map(({ vm }) =>
       site.run('protect', vm, '--to', 'offsite', '--rpo', '3s', '--group', 'shop')));
     const set = await until('a complete set', async () => {
-      const [ofDb = [], ofWeb = []] = await Promise.all([site.points(db.vm), site.points(web.vm)]);
+      const [ofDb, ofWeb] = await Promise.all([site.points(db.vm), site.points(web.vm)]);
       const isIn = (points: readonly Point[], id: string) => points.some(({ group }) => group?.id === id);
       return ofDb.find(({ group }) => group != null && isIn(ofWeb, group.id))?.group
         ?? new Promise<null>((resolve) => { setTimeout(resolve, 1_000, null); });
