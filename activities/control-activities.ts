@@ -21,6 +21,7 @@ import type { OpenMigration, VmLocation } from '../contracts/migration/vm-locati
 import type { EdgeActivities } from '../contracts/edge/activities.ts';
 import type { EvacuationActivities } from '../contracts/evacuation.ts';
 import type { HostFailoverActivities } from '../contracts/host-failover.ts';
+import { cloudControlSteps } from './cloud-control-activities.ts';
 import { codedActivities } from './coded-activity.ts';
 import { edgeSteps, withEdgeMark } from './edge-activities.ts';
 import { evacuationSteps } from './evacuation-activities.ts';
@@ -234,6 +235,12 @@ function offlineMark(
   throw new CodedError('host/outdated', `${outdated.facts.name} cannot migrate stopped VMs`);
 }
 
+/** The migration workflow takes this failure as its cue to use the steps of a cloud move. */
+function refuseCloudMove(entry: VmEntry): VmEntry {
+  if (entry.cloudMove === undefined) return entry;
+  throw new CodedError('vm/in-cloud', `${entry.cloudMove.migration} is open`);
+}
+
 /** Migration activities. */
 function migrationSteps({ ledger, isWorkflowRunning }: ControlDependencies): ControlActivities {
   const steps = new LedgerSteps(ledger);
@@ -250,7 +257,7 @@ function migrationSteps({ ledger, isWorkflowRunning }: ControlDependencies): Con
       const hosts = await ledger.listHosts();
       const view = far === undefined ? hosts.find(({ facts }) => facts.name === target) : undefined;
       if (far === undefined && view === undefined) throw new CodedError('host/unknown', target);
-      const entry = await steps.entry(vm);
+      const entry = refuseCloudMove(await steps.entry(vm));
       if (entry.migration !== migration) requireReplication(entry, view);
       const own = await ownState(ledger, entry, migration);
       const committed = own === 'unsettled' || own === 'committed';
@@ -322,6 +329,7 @@ export function createControlActivities(
     ...reprotectionSteps(parties),
     ...protectionSteps(dependencies.ledger),
     ...restoreSteps(dependencies.ledger),
+    ...cloudControlSteps(dependencies),
     ...evacuationSteps(dependencies),
     ...dependencies.runs,
   });

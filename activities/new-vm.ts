@@ -20,7 +20,8 @@ import type { HostFacts, VmSpec } from '../contracts/runner.ts';
 import type { NewVmPlan } from '../contracts/vm-lifecycle.ts';
 
 /** 52:54 is QEMU's locally administered prefix; 32 random bits make a collision negligible. */
-const randomMac = (): string => `52:54${randomBytes(4).toString('hex').replace(/../g, ':$&')}`;
+export const randomMac = (): string =>
+  `52:54${randomBytes(4).toString('hex').replace(/../g, ':$&')}`;
 
 /** Whether the request, given the defaults that were chosen then, yields the stored spec. */
 function isRepeatOf(request: VmRequest, spec: VmSpec, host: HostName): boolean {

@@ -44,7 +44,8 @@ const refusedCodes: readonly FailureCode[] = ['ownership/refused', 'ownership/ou
   'function/unknown', 'function/refused',
   'recovery/unconfirmed', 'recovery/unfenced', 'recovery/alive', 'recovery/claimed',
   'repository/unknown', 'repository/refused', 'repository/key', 'repository/no-point',
-  'restore/running', 'restore/incomplete', 'drill/unknown'];
+  'restore/running', 'restore/incomplete', 'drill/unknown',
+  'cloud/unknown', 'cloud/guest', 'cloud/cost'];
 /** Codes in those families that mean a step failed after it had started. */
 const failedCodes: readonly FailureCode[] = ['vm/start-failed', 'vm/stopped-itself',
   'migration/deadline', 'migration/not-converging', 'migration/digest', 'migration/torn',

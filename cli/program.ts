@@ -9,6 +9,7 @@ import { rateWarning } from '../contracts/units.ts';
 import { version } from '../lib/installation.ts';
 import { addCertCommands } from './commands/cert.ts';
 import { addChildCommands, childPrograms } from './commands/children.ts';
+import { addCloudCommands } from './commands/cloud/cloud.ts';
 import { addClusterCommands } from './commands/cluster.ts';
 import { addCompletionCommands } from './commands/completion.ts';
 import { addEdgeCommands } from './commands/edge/edge.ts';
@@ -98,6 +99,7 @@ function buildTree({ world, run, backend }: { world: World; run: Run; backend: B
   addFlagCommands(program, context);
   addRestoreCommand(program, context);
   addDrillCommands(program, context);
+  addCloudCommands(program, context, (code) => { run.childCode = code; });
   addScheduleCommands(program, context);
   addProtectCommands(program, context);
   addRepositoryCommands(program, context);

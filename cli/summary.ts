@@ -14,6 +14,7 @@ import { formatTransport } from '../contracts/migration/transport.ts';
 import { interruptionSentence } from '../contracts/migration/interrupted-switchover.ts';
 import { formatBytes, formatMillis } from '../contracts/units.ts';
 import { stateOn, whereItRuns } from '../contracts/migration/vm-location.ts';
+import { cloudStats } from './commands/cloud/move.ts';
 import { exitCodeOfOutcome } from './exit-codes.ts';
 import type { CommandResult } from './output.ts';
 
@@ -88,6 +89,7 @@ function statsOf(outcome: MigrationOutcome): {
 } {
   if (outcome.kind !== 'completed' || outcome.wasOnTarget) return { fields: {}, lines: [] };
   if (outcome.offline) return offlineStats(outcome);
+  if (outcome.cloud !== undefined) return cloudStats(outcome.figures, outcome.cloud);
   const { figures, epochBefore, epochAfter, digest, exactness } = outcome;
   const { connections, encoding, path, rdma, stream, throttlePercent, transport } = figures;
   const parts = downtimeParts({

@@ -13,6 +13,8 @@ import { transports } from '../contracts/migration/transport.ts';
 import type { Transport } from '../contracts/migration/transport.ts';
 import { verificationModes } from '../contracts/migration/verification.ts';
 import type { VerificationMode } from '../contracts/migration/verification.ts';
+import { readCloudName } from './cloud/clouds.ts';
+import type { CloudMigrateOptions } from './cloud/clouds.ts';
 import type { OptionName } from './context.ts';
 import {
   durationText, readBandwidth, readChoice, readCount, readDurationMs, readHostName, readSiteName,
@@ -47,8 +49,8 @@ export interface PolicyOptions {
   readonly throttle?: number | string | undefined;
 }
 
-export interface MigrateOptions extends PolicyOptions {
-  /** Target host, or SITE/HOST for a host at another site. */
+export interface MigrateOptions extends PolicyOptions, CloudMigrateOptions {
+  /** Target host, SITE/HOST for a host at another site, or a cloud such as aws:eu-west-1. */
   readonly to: string;
   /** ADDRESS:PORT of the runner of a host at another site. */
   readonly at?: string | undefined;
@@ -108,6 +110,9 @@ export function readTarget(
 ): { readonly target: HostName; readonly far?: RemoteTarget } {
   if (typeof to !== 'string') {
     throw new CodedError('input/invalid', `${optionName('to')} is missing: name the target host`);
+  }
+  if (to.includes(':') && at === undefined) {
+    return { target: readCloudName(to) as string as HostName };
   }
   const [site = '', host] = to.split('/');
   if (host === undefined && at === undefined) return { target: readHostName(to) };

@@ -8,6 +8,7 @@ import type {
 } from '../contracts/migration.ts';
 import type { MigrationPlan } from '../contracts/migration/plan.ts';
 import type { MigrationRow, MigrationView, Workflows } from './backend.ts';
+import { cloudOptionNames, cloudOptionsOf } from './cloud/clouds.ts';
 import { operatorName } from './context.ts';
 import type { ClientContext, OptionName } from './context.ts';
 import { failureOfError } from './failure-of-error.ts';
@@ -179,8 +180,10 @@ async function findMigration(context: ClientContext, text: string): Promise<Migr
 function inputOf(
   { world, optionName }: ClientContext, vm: string, options: Partial<MigrateOptions> = {},
 ): MigrateVmInput {
-  refuseUnknownOptions(options, ['to', 'at', 'request', ...policyOptionNames]);
+  refuseUnknownOptions(options, ['to', 'at', 'request', ...policyOptionNames, ...cloudOptionNames]);
+  const cloud = cloudOptionsOf(options, optionName);
   return {
+    ...(cloud && { cloud }),
     version: 1, vm: readVmName(vm), ...readTarget(options as MigrateOptions, optionName),
     request: readRequestId({ text: options.request, world }), policy: policyOf(options, optionName),
   };

@@ -6,6 +6,8 @@ import { setMaxListeners } from 'node:events';
 import type { EvacuationOutcome } from '../contracts/evacuation.ts';
 import { CodedError } from '../contracts/failures.ts';
 import type { MigrationCompleted } from '../contracts/migration.ts';
+import { cloudsOf } from './cloud/clouds.ts';
+import type { Clouds } from './cloud/clouds.ts';
 import type { ClientContext } from './context.ts';
 import { edgeHostsOf } from './edge/edge-hosts.ts';
 import type { EdgeHosts } from './edge/edge-hosts.ts';
@@ -49,6 +51,7 @@ export interface NovaCron {
   readonly flags: Flags;
   readonly restores: Restores;
   readonly drills: Drills;
+  readonly clouds: Clouds;
   readonly schedules: Schedules;
   readonly protections: Protections;
   readonly vms: Vms;
@@ -74,6 +77,7 @@ export function createClient(
     edge: edgeHostsOf(context), functions: functionsOf(context),
     rollouts: rolloutsOf(context), flags: flagsOf(context),
     restores: restoresOf(context), drills: drillsOf(context),
+    clouds: cloudsOf(context),
     migrate: async (vm, given) => {
       const { onProgress, signal, ...options } = { ...given };
       signal?.throwIfAborted();

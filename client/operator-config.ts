@@ -43,6 +43,8 @@ export const operatorConfig = z.strictObject({
   certificatesDir: path.optional(),
   /** The authority's endpoint, for `novacron status`, `join-token` and `cert renew`. */
   authority: endpointField.optional(),
+  /** Folder of the cloud worker's settings and prices. Default: clouds beside this file. */
+  cloudDir: path.optional(),
   /** Hosts whose runner is on this machine, by name. */
   hosts: z.record(z.string(), z.looseObject({
     /** The runner's local socket, for `vm console`. */
@@ -51,7 +53,8 @@ export const operatorConfig = z.strictObject({
     imageDirectories: z.array(path).max(16).optional(),
   })).default({}),
 });
-export type OperatorConfig = z.infer<typeof operatorConfig> & { readonly revokedPath: string };
+export type OperatorConfig = z.infer<typeof operatorConfig>
+  & { readonly revokedPath: string; readonly cloudDir: string };
 
 /** Inputs of the search for a configuration file. */
 export interface ConfigPlaces {
@@ -82,7 +85,8 @@ export function findConfigPath(places: ConfigPlaces): string {
 
 /** Reads the configuration; `input/invalid` names file and field. */
 export function loadOperatorConfig(places: ConfigPlaces): OperatorConfig {
-  const config = readConfigFile({ path: findConfigPath(places), schema: operatorConfig });
+  const file = findConfigPath(places);
+  const config = readConfigFile({ path: file, schema: operatorConfig });
   const { tls, revokedPath = join(dirname(tls.caPath), 'revoked.json') } = config;
-  return { ...config, revokedPath };
+  return { ...config, revokedPath, cloudDir: config.cloudDir ?? join(dirname(file), 'clouds') };
 }

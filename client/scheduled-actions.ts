@@ -3,12 +3,14 @@
  * cli/commands/schedule.ts.
  */
 import { isDeepStrictEqual } from 'node:util';
+import { isCloudName } from '../contracts/cloud/ownership.ts';
 import { defaultEvacuationPolicy, evacuateHostType } from '../contracts/evacuation.ts';
 import { defaultPolicy, migrateVmType } from '../contracts/migration.ts';
 import { backupVmType } from '../contracts/replication/protection.ts';
 import { maintainRepositoryType } from '../contracts/replication/maintenance.ts';
 import { rollOutType } from '../contracts/rollout/rollout.ts';
 import { runDrillType } from '../contracts/replication/drill.ts';
+import { cloudOptionNames, cloudOptionsOf } from './cloud/clouds.ts';
 import type { OptionName } from './context.ts';
 import { evacuationPolicyOf } from './evacuations.ts';
 import type { EvacuateOptions } from './evacuations.ts';
@@ -65,11 +67,15 @@ export const scheduledActions: { readonly [A in ScheduledAction]: Action<Schedul
   migrate: {
     workflowType: migrateVmType,
     prepare: (subject, options, optionName) => {
-      refuseUnknownOptions(options, ['to', 'at', ...policyOptionNames]);
+      refuseUnknownOptions(options, ['to', 'at', ...policyOptionNames, ...cloudOptionNames]);
+      const cloud = cloudOptionsOf(options, optionName);
       const [vm, to] = [readVmName(subject), readTarget(options, optionName)];
       return {
-        input: { vm, ...to, ...changes('policy', policyOf(options, optionName), defaultPolicy) },
-        vms: [vm], hosts: to.far === undefined ? [to.target] : [],
+        input: {
+          vm, ...to, ...changes('policy', policyOf(options, optionName), defaultPolicy),
+          ...(cloud && { cloud }),
+        },
+        vms: [vm], hosts: to.far === undefined && !isCloudName(to.target) ? [to.target] : [],
       };
     },
     summary: ({ vm, target }) => `migrate ${vm} to ${target}`,

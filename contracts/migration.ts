@@ -1,4 +1,5 @@
 /** Contract of the `migrateVm` workflow: names, input and outcome, status, messages, activities. */
+import type { CloudMoveOptions, CloudMoveReport } from './cloud/move.ts';
 import type { TransferReport } from './migration/transfer-report.ts';
 import type { Engine } from './migration/engine.ts';
 import { defaultVerification } from './migration/verification.ts';
@@ -60,9 +61,12 @@ export const defaultPolicy: MigrationPolicy = {
 export interface MigrateVmInput extends RunOptions {
   readonly version: 1;
   readonly vm: VmName;
+  /** A host, or a cloud such as `aws:eu-west-1`; likewise in statuses and outcomes. */
   readonly target: HostName;
   readonly request: RequestId;
   readonly policy: MigrationPolicy;
+  /** Used if the source or the target is a cloud. */
+  readonly cloud?: CloudMoveOptions;
   /** Set if the target is at another site. */
   readonly far?: RemoteTarget;
   /** For a VM already on the target. Default: `refuse`, or `succeed` in a short input. */
@@ -162,6 +166,8 @@ export interface MigrationCompleted extends MigrationNames {
   readonly warnings: readonly FailureReport[];
   /** Set if the VM was already on the target: nothing was transferred, and `figures` are zero. */
   readonly wasOnTarget?: true;
+  /** Set if the source or the target is a cloud. */
+  readonly cloud?: CloudMoveReport;
 }
 /**
  * The guest wrote to a corrupt page before verification repaired it. The VM is paused on the target

@@ -7,6 +7,8 @@
  * callers that know neither `throwOnFailure` nor `sameHost`.
  */
 import { z } from 'zod';
+import { cloudMoveOptions } from './cloud/move.ts';
+import { isCloudName } from './cloud/ownership.ts';
 import { defaultEvacuationPolicy } from './evacuation.ts';
 import type { EvacuateHostInput } from './evacuation.ts';
 import { defaultHostFailoverPolicy } from './host-failover.ts';
@@ -48,6 +50,8 @@ export interface RunContext {
 const nameRule = "a-z, 0-9 and '-', starting with a letter";
 const vm = z.string(`a VM name of 1 to 40 of ${nameRule}, e.g. "db"`).refine(isVmName);
 const host = z.string(`a host name of 1 to 30 of ${nameRule}, e.g. "h2"`).refine(isHostName);
+const place = z.string(`a host name of 1 to 30 of ${nameRule}, e.g. "h2", or a cloud`)
+  .refine((text) => isHostName(text) || isCloudName(text));
 const site = z.string(`a site name of 1 to 30 of ${nameRule}, e.g. "west"`).refine(isSiteName);
 const requestOf = (lengthMax: number) =>
   z.string(`1 to ${lengthMax} of A-Z, a-z, 0-9, '.', '_' and '-', e.g. "ticket-42"`)
@@ -147,7 +151,7 @@ export function parser<Input>(
 
 export const parseMigrateVmInput = parser<MigrateVmInput>(
   'migrateVm', ['request', ...under('policy', migrationPaths)], (group, isComplete) => ({
-    vm, target: host, request, policy: migrationPolicy(group),
+    vm, target: place, request, policy: migrationPolicy(group), cloud: cloudMoveOptions.optional(),
     far: group({ site, address: z.string().min(1), port: countField(1, 65_535, 7401) }).optional(),
     sameHost: z.enum(['succeed', 'refuse']).default(isComplete ? 'refuse' : 'succeed'),
   }));

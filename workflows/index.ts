@@ -14,6 +14,9 @@ export {
 export { hearHosts } from './evacuation/gossip-view.ts';
 export { maintainRepository } from './replication/maintain-repository.ts';
 export { maintainHost } from './rollout/maintain-host.ts';
+export { drillInCloud } from './cloud/drill-in-cloud.ts';
+export { keepStandby } from './cloud/standby.ts';
+export { manageCloud, verifyCloud } from './cloud/manage-cloud.ts';
 export { migrateVm } from './migration/migrate-vm.ts';
 export { planMove } from './migration/plan-migration.ts';
 export { backupVm, protectVm, unprotectVm } from './protection/protect-vm.ts';

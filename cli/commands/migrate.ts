@@ -1,6 +1,7 @@
 /** `novacron migrate`: starts a live migration and, with --watch, follows it to its end. */
 import { Option } from 'commander';
 import type { Command } from 'commander';
+import { CodedError } from '../../contracts/failures.ts';
 import { limits } from '../../contracts/limits.ts';
 import { engines } from '../../contracts/migration/engine.ts';
 import { pathModes } from '../../contracts/migration/path-mode.ts';
@@ -14,6 +15,7 @@ import type { CommandResult } from '../output.ts';
 import { migrationResult } from '../summary.ts';
 import type { MigrationLinks } from '../summary.ts';
 import { ProgressDisplay, untilInterrupted } from '../watch.ts';
+import { cloudPlanResult, withCloudOptions } from './cloud/move.ts';
 import { planCommand } from './plan.ts';
 
 interface Flags extends MigrateOptions {
@@ -40,6 +42,15 @@ export async function watchToEnd(context: Context, migration: Migration): Promis
   return outcome === null ? stillRunning(migration) : migrationResult(outcome, linksOf(migration));
 }
 
+async function dryRun(context: Context, vm: string, options: MigrateOptions) {
+  const withCloud = async () => cloudPlanResult(await context.client.clouds.plan(vm, options));
+  if (options.to.includes(':')) return withCloud();
+  return planCommand(context, vm, options).catch((error: unknown) => {
+    if (error instanceof CodedError && error.code === 'vm/in-cloud') return withCloud();
+    throw error;
+  });
+}
+
 /**
  * Starts the migration, or joins the one with the same request id. `watch` follows it to its end;
  * otherwise the command returns after the preflight. `plan` only estimates it.
@@ -47,7 +58,7 @@ export async function watchToEnd(context: Context, migration: Migration): Promis
 export async function migrate(
   context: Context, vm: string, { watch, plan, ...options }: Flags,
 ): Promise<CommandResult> {
-  if (plan === true) return planCommand(context, vm, options);
+  if (plan === true) return dryRun(context, vm, options);
   const migration = await context.client.migrations.submit(vm, options);
   const { id, url } = migration;
   if (watch === true) {
@@ -99,14 +110,14 @@ export const withPolicyOptions = (command: Command): Command => command
 
 export function addMigrateCommand(program: Command, context: Context): void {
   context.act(
-    withPolicyOptions(program.command('migrate <vm>')
-      .description('live-migrate a VM to another host')
-      .requiredOption('--to <host>', 'target host; SITE/HOST for a host at another site')
+    withCloudOptions(withPolicyOptions(program.command('migrate <vm>')
+      .description('live-migrate a VM to another host, or move it to or from a cloud')
+      .requiredOption('--to <host>', 'target host; SITE/HOST at another site; a cloud: aws:REGION')
       .option('--at <address>', 'ADDRESS:PORT where the runner of a host at another site listens')
       .option('--watch', 'follow it to its end and print the summary')
       .option('--plan', 'dry run: estimate duration and downtime without migrating')
       .option('--request <id>', 'request id; repeating it joins that migration and starts nothing')
-      .option('--bandwidth <rate>', 'limit for memory and disks together, e.g. 100MB, or none')),
+      .option('--bandwidth <rate>', 'limit for memory and disks together, e.g. 100MB, or none'))),
     (vm: string, options: Flags) => migrate(context, vm, options),
   );
 }

@@ -8,17 +8,18 @@ import { exitCodeOfFailure, exitCodes } from '../exit-codes.ts';
 import { failureLines, table } from '../output.ts';
 import type { CommandResult } from '../output.ts';
 import { untilInterrupted } from '../watch.ts';
+import { withCloudOptions } from './cloud/move.ts';
 import { withEvacuationOptions } from './evacuation.ts';
 import { withPolicyOptions } from './migrate.ts';
 import { changeHelp, withRolloutOptions } from './rollout/rollout.ts';
 
 /** The subcommand of `schedule create` for each action. */
 const actionCommands: Readonly<Record<ScheduledAction, (create: Command) => Command>> = {
-  migrate: (create) => withPolicyOptions(create.command('migrate <vm>')
+  migrate: (create) => withCloudOptions(withPolicyOptions(create.command('migrate <vm>')
     .description('schedule a live migration; a VM that is already on the target is a success')
     .requiredOption('--to <host>', 'target host; SITE/HOST for a host at another site')
     .option('--at <address>', 'ADDRESS:PORT where the runner of a host at another site listens')
-    .option('--bandwidth <rate>', 'limit for memory and disks together, e.g. 100MB, or none')),
+    .option('--bandwidth <rate>', 'limit for memory and disks together, e.g. 100MB, or none'))),
   backup: (create) => create.command('backup <vm>')
     .description('schedule a recovery point of a protected VM'),
   maintain: (create) => create.command('maintain <repository>')

@@ -21,7 +21,9 @@ import type { OutcomeHandle } from './runs.ts';
 type MigrationHandle = OutcomeHandle<MigrationOutcome>;
 
 /** Activities whose heartbeats carry SessionProgress. */
-const copyingActivities = ['copyDisk', 'copyMemoryAndSwitchOver', 'copyStoppedVm'];
+const copyingActivities = [
+  'copyDisk', 'copyMemoryAndSwitchOver', 'copyStoppedVm', 'uploadDisks', 'downloadDisks',
+];
 /** The one whose heartbeats carry CheckProgress. */
 const checkingActivity = 'verifyTarget';
 

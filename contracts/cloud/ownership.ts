@@ -2,6 +2,8 @@
 import { z } from 'zod';
 import { isHostName, parseMigrationId } from '../identity.ts';
 import type { HostName, MigrationId, VmName } from '../identity.ts';
+import { repositoryName } from '../replication/repository.ts';
+import type { BranchId } from '../replication/repository.ts';
 import type { VmSpec } from '../runner.ts';
 import { cloudRunPattern } from './adapter.ts';
 import { cloudProviders } from './config.ts';
@@ -22,6 +24,8 @@ const matching = <T extends string>(is: (text: string) => boolean, expected: str
   z.custom<T>((value) => typeof value === 'string' && is(value), expected);
 export const cloudNameField = matching<CloudName>(
   isCloudName, 'a cloud such as aws:eu-west-1, azure:westeurope or gcp:us-east1');
+export const placeField =
+  matching<Place>((text) => isHostName(text) || isCloudName(text), 'a host or a cloud');
 export const cloudRunField = z.string().regex(cloudRunPattern);
 
 export const cloudResidence = z.strictObject({
@@ -40,7 +44,9 @@ export const cloudMoveRequest = z.strictObject({
   migration: matching<MigrationId>((text) => parseMigrationId(text) !== null, 'a migration id'),
   /** Identifies the move in the ledger, and tags what it creates at the providers. */
   run: cloudRunField,
-  to: matching<Place>((text) => isHostName(text) || isCloudName(text), 'a host or a cloud'),
+  to: placeField,
+  /** The repository that the disks pass through. */
+  repository: repositoryName,
 });
 
 /** An open move to or from a cloud. */
@@ -53,7 +59,12 @@ export interface CloudMove extends z.infer<typeof cloudMoveRequest> {
   readonly stage: 'copying' | 'stopping' | 'committed' | 'revoking';
   /** The desired state that a failed move restores. */
   readonly desired: 'running' | 'stopped';
+  /** From Commit on, for a target cloud: the PreparedVm as JSON, which a revocation needs. */
+  readonly launch?: string | undefined;
 }
+
+/** Holds a move's points, unless the VM is protected and has a branch of its own. */
+export const stagingBranch = (run: string): BranchId => ({ vm: run, branch: 'staging' });
 
 /** The cloud fields of a VM's ledger entry. */
 export interface CloudTenure {
@@ -73,8 +84,10 @@ interface OfRun {
 export type CloudEvent =
   | ({ readonly kind: 'cloud-open'; readonly vm: VmName; readonly epoch: number }
     & z.infer<typeof cloudMoveRequest>)
-  /** Stop, then Commit. Return follows an Abort once the target is confirmed gone. */
-  | ({ readonly kind: 'cloud-stop' | 'cloud-commit' | 'cloud-abort' | 'cloud-return' } & OfRun)
+  /** `launch` for a target cloud; for a host, the `spec` that the VM has there. */
+  | ({ readonly kind: 'cloud-commit'; readonly launch?: string; readonly spec?: VmSpec } & OfRun)
+  /** Return follows an Abort once the target is confirmed gone. */
+  | ({ readonly kind: 'cloud-stop' | 'cloud-abort' | 'cloud-return' } & OfRun)
   /** The target is healthy. `cloud` is null if it is a host. */
   | ({ readonly kind: 'cloud-settle'; readonly cloud: CloudResidence | null } & OfRun)
   | {

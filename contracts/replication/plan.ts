@@ -3,6 +3,7 @@
  * plan is a valid plan again, so workflows check their input with the same schema.
  */
 import { z } from 'zod';
+import { cloudNameField } from '../cloud/ownership.ts';
 import type { HostName, VmName } from '../identity.ts';
 import {
   countField, durationField, isIpAddress, nameField, segmentField, textField,
@@ -70,6 +71,8 @@ export const recoveryPlan = z.strictObject({
   repository: nameField(30, 'offsite'),
   /** Default: the host with the most free memory. */
   host: hostField.optional(),
+  /** Clouds to drill in, in place of a host unless `host` is given too. */
+  clouds: z.array(cloudNameField).max(8).optional(),
   /** Objectives. A drill that misses one fails. */
   rpo: durationField(1_000, 365 * dayMs, '30s').optional(),
   rto: durationField(1_000, 365 * dayMs, '10min').optional(),
@@ -79,8 +82,13 @@ export const recoveryPlan = z.strictObject({
   networks: z.record(segmentField, segmentField, { error: ({ code }) => (code === 'invalid_key'
     ? "a key that names a segment: 1 to 20 of a-z, 0-9 and '-'" : undefined) }).default({}),
   vms: z.array(planVm).min(1).max(planLimits.vmCountMax),
-}).superRefine(({ vms }, context) => {
-  for (const [index, { name }] of vms.entries()) {
+}).superRefine(({ vms, clouds = [] }, context) => {
+  if (new Set(clouds).size < clouds.length) addProblem(context, ['clouds'], 'one is listed twice');
+  for (const [index, { name, checks }] of vms.entries()) {
+    if (clouds.length > 0 && checks.every((check) => check.console === undefined)) {
+      addProblem(context, ['vms', index, 'checks'],
+        'only a console check works in a cloud: add one, e.g. {console: "login:"}');
+    }
     if (vms.findIndex((vm) => vm.name === name) === index) continue;
     addProblem(context, ['vms', index, 'name'], `${name} is listed twice`);
   }

@@ -1,5 +1,7 @@
 /** Options of the demo, read and checked. */
 import { Command, InvalidArgumentError, Option } from 'commander';
+import { cloudProviders } from '../../contracts/cloud/config.ts';
+import type { CloudProvider } from '../../contracts/cloud/config.ts';
 import { limits } from '../../contracts/limits.ts';
 import { mib } from '../../contracts/units.ts';
 import { finiteOrNull, milliseconds, rate, size } from '../bench/options.ts';
@@ -20,6 +22,8 @@ export interface DemoOptions {
   /** The link between the sites of a scenario, in bytes a second. Null: unlimited. */
   readonly rate: number | null;
   readonly rttMs: number;
+  /** The test clouds of the cloud scenarios, in order. */
+  readonly route: readonly CloudProvider[];
   readonly down: boolean;
   readonly json: boolean;
 }
@@ -31,6 +35,14 @@ const wholeMebibytes = (least: number) => (text: string): number => {
   }
   return bytes;
 };
+
+function route(text: string): CloudProvider[] {
+  return text.split(',').map((word, index, words) => {
+    const provider = cloudProviders.find((known) => known === word && word !== words[index - 1]);
+    if (provider !== undefined) return provider;
+    throw new InvalidArgumentError(`Use a list such as ${cloudProviders.join(',')}.`);
+  });
+}
 
 /** Reads the command line (without node and script); throws commander's errors, exits on --help. */
 export function readDemoOptions(argv: readonly string[]): DemoOptions {
@@ -58,18 +70,21 @@ export function readDemoOptions(argv: readonly string[]): DemoOptions {
       + 'debian: space added to its 2 GiB disk (default: 0)', wholeMebibytes(0))
     .option('--rate <rate>', 'scenarios: rate of the link between sites (default: no limit)', rate)
     .option('--rtt <time>', 'scenarios: round-trip time of that link (default: 0ms)', milliseconds)
+    .option('--route <providers>', 'cloud scenarios: test clouds', route, [...cloudProviders])
     .option('--down', 'stop the demo and remove its lab', false)
     .option('--json', 'print the result as one JSON object on standard output', false);
   const options = program.parse(argv, { from: 'user' })
     .opts<Omit<DemoOptions, 'disk' | 'rate'>
       & { dirtyRate: number; disk?: number; rate?: number; rtt?: number }>();
+  const isStock = options.scenario === 'cloud' && program.getOptionValueSource('guest') !== 'cli';
   const needed = debianSystemBytes + options.workingSet;
   if (options.guest === 'debian' && options.memory < needed) {
     program.error(`error: the Debian guest needs --memory ${Math.ceil(needed / mib)}MiB or more: `
       + `${debianSystemBytes / mib} MiB for the system, plus --working-set`);
   }
   return {
-    ...options, dirtyRate: finiteOrNull(options.dirtyRate),
+    ...options, guest: isStock ? 'debian' : options.guest,
+    dirtyRate: finiteOrNull(options.dirtyRate),
     rate: finiteOrNull(options.rate ?? Infinity), rttMs: options.rtt ?? 0,
     disk: options.disk ?? (options.guest === 'debian' ? 0 : 256 * mib),
   };

@@ -4,6 +4,8 @@ import type { Scenario } from './scenario.ts';
 /** By name; `migration`, the default, is the demo itself. */
 export const scenarios: Readonly<Record<string, () => Promise<Scenario>>> = {
   dr: () => import('./dr/main.ts'),
+  'cloud': () => import('./cloud/main.ts'),
+  'cloud-drill': () => import('./cloud-drill/main.ts'),
   edge: () => import('./edge/main.ts'),
   rollout: () => import('./rollout/main.ts'),
 };

@@ -76,6 +76,7 @@ import {
 import { offlineProtocol } from './offline/file-link.ts';
 import { operationsWithFaultPoints } from './fault-injection/ports-with-fault-points.ts';
 import type { MigrationNote } from './migration/ports.ts';
+import { createGuestActivities } from './cloud/guest-steps.ts';
 import { HostGates, type HostGatesOptions } from './fencing/vm-gates.ts';
 import { HostReplication } from './replication/host-replication.ts';
 import { registerReplicationMetrics } from './replication/replication-metrics.ts';
@@ -408,6 +409,7 @@ async function openWorker(
       ...createHostActivities(operations), ...createReplicationActivities(context.replication),
       ...startRolloutActivities(context, finish),
       ...restoreActivities(context, restores), ...recovery.activities(),
+      ...createGuestActivities(context.hypervisor),
     },
     dataConverter: workerDataConverter(config.payloadKeysPath),
     identity: `host@${host}`,

@@ -3,7 +3,7 @@
  * stays the owner until the move is settled, so that it keeps the disks; the stage decides who may
  * run.
  */
-import { isCloudName } from '../../contracts/cloud/ownership.ts';
+import { isCloudName, stagingBranch } from '../../contracts/cloud/ownership.ts';
 import type { CloudEvent, CloudMove } from '../../contracts/cloud/ownership.ts';
 import type { LedgerEvent, VmEntry } from '../../contracts/ownership.ts';
 import type { Circumstances, Decision, VmCase } from './decision.ts';
@@ -28,7 +28,7 @@ function allows({ stage, to }: CloudMove, event: LedgerEvent): boolean {
   if (event.kind === 'started' || event.kind === 'restart') {
     return stage === 'copying' || (stage === 'committed' && !isCloudName(to));
   }
-  return ['renew', 'protect'].includes(event.kind);
+  return event.kind === 'renew';
 }
 
 /** Returns the refusal of an ordinary event about a VM that is in a cloud or moving, or null. */
@@ -91,7 +91,7 @@ function decideRelease(context: VmCase<Of<'cloud-release'>>): Decision {
 }
 
 function decideOpen(context: VmCase<Of<'cloud-open'>>): Decision {
-  const { view, event: { migration, run, to, epoch }, record } = context;
+  const { view, event: { migration, run, to, repository, epoch }, record } = context;
   const { entry } = record;
   const no = (reason: string): Decision => refused(record, 'ownership/refused', reason);
   if (entry.cloudMove?.run === run) return repeated(view, record);
@@ -106,36 +106,61 @@ function decideOpen(context: VmCase<Of<'cloud-open'>>): Decision {
   }
   if (from === to) return refused(record, 'migration/same-host', `${entry.vm} is in ${to}`);
   if (!isCloudName(from) && !isCloudName(to)) return no('neither end of the move is a cloud');
-  const cloudMove = { migration, run, from, to, stage: 'copying', desired: entry.desired } as const;
+  const cloudMove: CloudMove =
+    { migration, run, from, to, repository, stage: 'copying', desired: entry.desired };
+  // The source host takes the move's points as it does those of any protected VM.
+  const { vm: id, branch } = stagingBranch(run);
+  const protection = isCloudName(from) ? undefined : entry.protection ?? {
+    repository, id, branch, rpoMs: null, fencing: 'manual', group: null,
+    applicationConsistentEveryMs: null,
+  };
   return (isCloudName(to) ? null : refusedHost(context, to))
-    ?? decided(view, record, { vm: changedRecord(context, { cloudMove }) });
+    ?? decided(view, record, { vm: changedRecord(context, { cloudMove, protection }) });
 }
 
 /** Who holds the files of a VM that is in that place. */
 const heldIn = (place: CloudMove['to']): Pick<VmEntry, 'owner' | 'diskHolder'> =>
   (isCloudName(place) ? { owner: null, diskHolder: null } : { owner: place, diskHolder: place });
 
-/** The change that a step makes in that stage; null if it is not allowed there. */
-function effectOf(event: StepEvent, move: CloudMove): Partial<VmEntry> | null {
+/** The end of a move also ends its staging, and a VM that has left its host is not protected. */
+function ending(
+  { protection, formerProtection }: VmEntry, run: string, end: 'settled' | 'returned',
+): Partial<VmEntry> {
+  const isStaging = protection?.id === stagingBranch(run).vm;
+  return {
+    cloudMove: undefined, lastCloudMove: { run, end },
+    protection: isStaging || end === 'settled' ? undefined : protection,
+    formerProtection: isStaging || end === 'returned' ? formerProtection
+      : protection ?? formerProtection,
+  };
+}
+
+/** The change that a step makes; null if the move's stage does not allow it. */
+function effectOf(event: StepEvent, entry: VmEntry, move: CloudMove): Partial<VmEntry> | null {
   const { run, from, to, stage, desired } = move;
-  const enter = (next: CloudMove['stage']) => ({ cloudMove: { ...move, stage: next } });
-  const end = (how: 'settled' | 'returned') =>
-    ({ cloudMove: undefined, lastCloudMove: { run, end: how } });
-  switch (`${stage} ${event.kind}` as const) {
-    case 'copying cloud-stop': return { ...enter('stopping'), desired: 'stopped' };
-    case 'stopping cloud-commit':
-      return isCloudName(to) ? enter('committed')
-        : { ...enter('committed'), ...heldIn(to), desired: 'running' };
-    case 'committed cloud-settle': {
-      const cloud = event.kind === 'cloud-settle' ? event.cloud ?? undefined : undefined;
-      if (cloud?.cloud !== (isCloudName(to) ? to : undefined)) return null;
-      return { ...end('settled'), ...heldIn(to), cloud, ...(cloud && { desired: 'running' }) };
+  const enter = (next: CloudMove['stage'], launch = move.launch) =>
+    ({ cloudMove: { ...move, stage: next, launch } });
+  const returned = ending(entry, run, 'returned');
+  switch (event.kind) {
+    case 'cloud-stop':
+      return stage === 'copying' ? { ...enter('stopping'), desired: 'stopped' } : null;
+    case 'cloud-commit':
+      if (stage !== 'stopping' || isCloudName(to) !== (event.launch !== undefined)) return null;
+      return isCloudName(to) ? enter('committed', event.launch) : {
+        ...enter('committed'), ...heldIn(to), desired: 'running', spec: event.spec ?? entry.spec };
+    case 'cloud-settle': {
+      const cloud = event.cloud ?? undefined;
+      if (stage !== 'committed' || cloud?.cloud !== (isCloudName(to) ? to : undefined)) return null;
+      return {
+        ...ending(entry, run, 'settled'), ...heldIn(to), cloud,
+        ...(cloud && { desired: 'running' }),
+      };
     }
-    case 'copying cloud-abort': return end('returned');
-    case 'stopping cloud-abort': return { ...end('returned'), desired };
-    case 'committed cloud-abort': return { ...enter('revoking'), desired: 'stopped' };
-    case 'revoking cloud-return': return { ...end('returned'), ...heldIn(from), desired };
-    default: return null;
+    case 'cloud-abort':
+      if (stage === 'committed') return { ...enter('revoking'), desired: 'stopped' };
+      return stage === 'copying' ? returned : { ...returned, desired };
+    case 'cloud-return':
+      return stage === 'revoking' ? { ...returned, ...heldIn(from), desired } : null;
   }
 }
 
@@ -153,7 +178,7 @@ function decideStep(context: VmCase<StepEvent>): Decision {
   const { view, event, record, now } = context;
   if (isRepeat(event, record.entry)) return repeated(view, record);
   const { cloudMove: move } = record.entry;
-  const effect = move?.run === event.run ? effectOf(event, move) : null;
+  const effect = move?.run === event.run ? effectOf(event, record.entry, move) : null;
   if (move === undefined || effect === null) {
     return refused(record, 'ownership/refused',
       `${event.kind} does not fit the move: ${move?.run === event.run ? move.stage : 'not open'}`);

@@ -99,8 +99,10 @@ const ledgerEvent = z.discriminatedUnion('kind', [
   z.strictObject({ kind: z.literal('renew'), ...ofEpoch }),
   cloudMoveRequest.extend({ kind: z.literal('cloud-open'), ...ofEpoch }),
   z.strictObject({
-    kind: z.enum(['cloud-stop', 'cloud-commit', 'cloud-abort', 'cloud-return']), vm,
-    run: cloudRunField,
+    kind: z.enum(['cloud-stop', 'cloud-abort', 'cloud-return']), vm, run: cloudRunField }),
+  z.strictObject({
+    kind: z.literal('cloud-commit'), vm, run: cloudRunField,
+    launch: z.string().max(32_768).exactOptional(), spec: vmSpec.exactOptional(),
   }),
   z.strictObject({
     kind: z.literal('cloud-settle'), vm, run: cloudRunField, cloud: cloudResidence.nullable() }),

@@ -298,7 +298,7 @@ function backendOf(on: Scene): Backend {
   return {
     config: async () => ({ version: 1, temporal: { address: '127.0.0.1:7233', namespace: 'default',
       tls: null, uiUrl: null }, payloadKeysPath: null, ledger: { address: '127.0.0.1', port: 1, others: [] },
-    tls: { certPath: '/c', keyPath: '/k', caPath: '/a' }, revokedPath: '/r', hosts: on.localHosts }),
+    tls: { certPath: '/c', keyPath: '/k', caPath: '/a' }, revokedPath: '/r', cloudDir: '/clouds', hosts: on.localHosts }),
     workflows: async () => {
       if (on.temporalFails !== null) throw on.temporalFails;
       return workflows;

@@ -33,9 +33,9 @@ function runningVm() {
     ask({ kind: 'started', vm, epoch: entry().epoch, incarnation: vmm(entry().epoch), imageStamp: null }, asHost(host));
   const wish = (): string => ask({ kind: 'desire', vm, epoch: entry().epoch, desired: 'running' });
   const open = (to: Place, run = 'r1'): string =>
-    ask({ kind: 'cloud-open', vm, epoch: entry().epoch, migration: moveId(run), run, to });
+    ask({ kind: 'cloud-open', vm, epoch: entry().epoch, migration: moveId(run), run, to, repository: 'hub' });
   const step = (name: 'stop' | 'commit' | 'abort' | 'return', run = 'r1'): string =>
-    ask({ kind: `cloud-${name}`, vm, run });
+    ask({ kind: `cloud-${name}`, vm, run, ...(name === 'commit' && entry().cloudMove?.to.includes(':') && { launch: '{}' }) });
   const settle = (cloud: Extract<CloudEvent, { kind: 'cloud-settle' }>['cloud'] = residence, run = 'r1') =>
     ask({ kind: 'cloud-settle', vm, run, cloud });
   for (const host of [hostA, hostB]) ask(joinHost(host));
@@ -55,12 +55,13 @@ describe('a move into a cloud', () => {
   it('keeps the source from starting between Stop and Return', () => {
     const { open, step, wish, start, entry } = runningVm();
     open('aws:us-east-1');
+    expect(entry().protection).toMatchObject({ repository: 'hub', id: 'r1' });
     for (const name of ['stop', 'commit', 'abort'] as const) {
       expect([step(name), step(name), wish(), start()])
         .toEqual(['changed', 'repeat', 'migration/open', 'migration/open']);
     }
     expect([step('return'), step('return'), start()]).toEqual(['changed', 'repeat', 'changed']);
-    expect(entry()).toMatchObject({ owner: hostA, epoch: 3, cloudMove: undefined });
+    expect(entry()).toMatchObject({ owner: hostA, epoch: 3, cloudMove: undefined, protection: undefined });
   });
 
   it('ends in exactly one way, and only in order', () => {

@@ -103,7 +103,7 @@ describe('a ceded VM', () => {
     expect([cede(hostB), cede(), cede()]).toEqual(['ownership/role', 'changed', 'repeat']);
     expect(entry()).toMatchObject({ phase: 'owned', owner: hostA, epoch: 2, ceded: 'handed over' });
     expect(protect(null)).toBe('changed');
-    const toCloud = ask({ kind: 'cloud-open', ...at(), migration: moveId('r2'), run: 'r2', to: 'aws:us-east-1' });
+    const toCloud = ask({ kind: 'cloud-open', ...at(), migration: moveId('r2'), run: 'r2', to: 'aws:us-east-1', repository: 'hub' });
     expect(new Set([...start(), prepare(), protect(policy(1)), toCloud])).toEqual(new Set(['ownership/refused']));
     expect(recover({ host: hostA })).toBe('changed');
     expect(start()).toEqual(['changed', 'changed']);
@@ -129,7 +129,7 @@ describe('witness fencing', () => {
     const { run, protect, ask, at } = site();
     run('automatic');
     expect(protect(policy(1, { fencing: 'witness' }))).toBe('changed');
-    const toCloud = ask({ kind: 'cloud-open', ...at(), migration: moveId('r2'), run: 'r2', to: 'aws:us-east-1' });
+    const toCloud = ask({ kind: 'cloud-open', ...at(), migration: moveId('r2'), run: 'r2', to: 'aws:us-east-1', repository: 'hub' });
     expect(new Set([protect(null), protect(policy(1)), protect(policy(2, { fencing: 'witness' })), toCloud]))
       .toEqual(new Set(['ownership/refused']));
     expect(protect(policy(1, { fencing: 'witness', witnessEnding: true }))).toBe('changed');

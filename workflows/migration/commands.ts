@@ -51,12 +51,13 @@ async function apply(run: MigrationRun, command: SessionCommand): Promise<Migrat
   // A `resume` must not overtake the pause that is being restored.
   if (command.kind === 'resume' && run.background.pause !== undefined) await run.background.pause;
   if (command.kind === 'cancel') await cancel(run, command);
-  else if (isCopying(run.status.phase)) await sendToSession(run, command);
+  else if (isCopying(run.status.phase) && run.hasSession) await sendToSession(run, command);
   if (command.kind === 'pause' || command.kind === 'resume') {
     run.isPaused = command.kind === 'pause';
   }
   if (command.kind === 'set-deadline') run.setDeadline(command.deadlineMs);
   run.status.policy = policyAfter(run.status.policy, command);
+  if (isCopying(run.status.phase) && !run.hasSession) run.stepScope?.cancel();
   return run.shown;
 }
 
@@ -81,7 +82,7 @@ async function cancel(
   run: MigrationRun, command: SessionCommand & { kind: 'cancel' },
 ): Promise<void> {
   if (run.cancelledBy !== null) return;
-  const isDelivered = isCopying(run.status.phase)
+  const isDelivered = isCopying(run.status.phase) && run.hasSession
     && await sendToSession(run, command).then(() => true, (error: unknown) => {
       if (failureOf(error).code === 'migration/past-return') throw error;
       return false;

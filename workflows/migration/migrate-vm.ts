@@ -7,9 +7,11 @@
  * first and the migration completes.
  */
 import { CancellationScope, setWorkflowOptions } from '@temporalio/workflow';
+import { isCloudName } from '../../contracts/cloud/ownership.ts';
 import type { MigrateVmInput, MigrationOutcome } from '../../contracts/migration.ts';
 import { migrationRunEnd } from '../../contracts/run-end.ts';
 import { parseMigrateVmInput } from '../../contracts/workflow-input.ts';
+import { migrateWithCloud } from '../cloud/cloud-move.ts';
 import { failureOf } from '../failure-of.ts';
 import { runPublic } from '../public-workflow.ts';
 import { listenForCommands } from './commands.ts';
@@ -39,6 +41,7 @@ function runMigration(input: MigrateVmInput): Promise<MigrationOutcome> {
 }
 
 async function migrate(run: MigrationRun): Promise<MigrationOutcome> {
+  if (isCloudName(run.input.target)) return migrateWithCloud(run);
   try {
     await locate(run);
     await resumeEarlierRun(run);
@@ -55,6 +58,7 @@ async function migrate(run: MigrationRun): Promise<MigrationOutcome> {
     }
   } catch (error) {
     const failure = failureOf(error);
+    if (failure.code === 'vm/in-cloud' && run.status.source === null) return migrateWithCloud(run);
     const { isCommitted, failedOverTo } = await abortInLedger(run, failure);
     if (!isCommitted) return rollBack(run, failure, failedOverTo);
   }

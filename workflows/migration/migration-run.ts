@@ -49,6 +49,8 @@ export class MigrationRun {
   stats: TransferStats = unknownStats;
   /** Another switchover attempt follows the rollback, so the target keeps what it has received. */
   willRetry = false;
+  /** False for a cloud move, whose steps are interrupted by commands and then repeated. */
+  hasSession = true;
   isPaused: boolean;
   cancelledBy: string | null = null;
   /** Scope of the current step, which a cancel can interrupt. */

@@ -1,5 +1,6 @@
 /** Workflow `runDrill`: drills each site of a plan in a child workflow, and signs the report. */
 import { CancellationScope, setCurrentDetails, uuid4, workflowInfo } from '@temporalio/workflow';
+import { cloudRunWorkflowId } from '../../contracts/cloud/move.ts';
 import { failureReport } from '../../contracts/failures.ts';
 import {
   drillRunEnd, failedSiteDrill, nameHash, siteDrillSummary,
@@ -7,22 +8,25 @@ import {
 import type {
   DrillReport, RunDrillInput, SignedDrillReport, SiteDrill, SiteDrillInput,
 } from '../../contracts/replication/drill.ts';
-import type { RecoveryPlan } from '../../contracts/replication/plan.ts';
 import { parseRunDrillInput } from '../../contracts/workflow-input.ts';
+import { drillRun } from '../cloud/drill-in-cloud.ts';
 import { failureOf } from '../failure-of.ts';
 import { runPublic } from '../public-workflow.ts';
 import { runChild } from '../relay.ts';
 import { restoreControlSteps } from '../step-options.ts';
 
-/** A child workflow that drills one site. Its id allows one drill of a plan at a time. */
+/** A child workflow that drills one site. A host's id allows one drill of a plan at a time. */
 interface Site {
   readonly site: string;
   readonly type: string;
   readonly workflowId: string;
 }
 
-const sitesOf = (plan: RecoveryPlan): Site[] => [
-  { site: plan.host ?? 'cluster', type: 'drillOnHost', workflowId: `drill-${nameHash(plan.name)}` },
+const sitesOf = ({ plan: { name, host, clouds = [] }, tag }: SiteDrillInput): Site[] => [
+  ...(host === undefined && clouds.length > 0 ? []
+    : [{ site: host ?? 'cluster', type: 'drillOnHost', workflowId: `drill-${nameHash(name)}` }]),
+  ...clouds.map((site) =>
+    ({ site, type: 'drillInCloud', workflowId: cloudRunWorkflowId(drillRun(tag, site)) })),
 ];
 
 export function runDrill(raw: unknown): Promise<SignedDrillReport> {
@@ -33,7 +37,8 @@ export function runDrill(raw: unknown): Promise<SignedDrillReport> {
 async function drillSite({ site, type, workflowId }: Site, input: SiteDrillInput) {
   const staticSummary = `drill ${input.plan.name} on ${site}`;
   try {
-    return await runChild<SiteDrill>(type, { workflowId, args: [input], staticSummary })
+    const args: [object] = [{ ...input, site }];
+    return await runChild<SiteDrill>(type, { workflowId, args, staticSummary })
       ?? failedSiteDrill(site, failureReport('drill/open', `workflow ${workflowId}`));
   } catch (error) {
     return failedSiteDrill(site, failureOf(error));
@@ -44,7 +49,7 @@ async function drill({ plan }: RunDrillInput): Promise<SignedDrillReport> {
   const startedAtMs = Date.now();
   const input = { plan, tag: uuid4().slice(0, 8) };
   setCurrentDetails(`Drilling \`${plan.name}\`. Each child workflow shows the steps of one site.`);
-  const sites = await Promise.all(sitesOf(plan).map((site) => drillSite(site, input)));
+  const sites = await Promise.all(sitesOf(input).map((site) => drillSite(site, input)));
   const report: DrillReport = {
     version: 1, id: workflowInfo().workflowId, plan, startedAtMs, endedAtMs: Date.now(), sites,
     outcome: sites.every(({ passed }) => passed) ? 'passed'

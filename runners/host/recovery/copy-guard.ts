@@ -107,7 +107,8 @@ export class CopyGuard {
     const { seal, sequence } = await (await this.#context.replication.openRepository(repository))
       .withSignal(AbortSignal.timeout(readMsMax)).findSeal({ vm: id, branch, ...from });
     this.#heads.set(vm, { branch, sequence });
-    if (seal !== null) await this.#abandon(vm, branch);
+    // A cloud move deletes its staging branch, which gives the VM to nobody.
+    if (seal !== null && seal.successor !== 'deleted') await this.#abandon(vm, branch);
     return seal !== null;
   }
 

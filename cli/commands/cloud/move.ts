@@ -1,0 +1,58 @@
+/** The parts of `novacron migrate` for a source or target in a cloud. */
+import type { Command } from 'commander';
+import { formatCost } from '../../../contracts/cloud/cost.ts';
+import type { CostEstimate } from '../../../contracts/cloud/cost.ts';
+import type { CloudMovePlan, CloudMoveReport } from '../../../contracts/cloud/move.ts';
+import type { TransferStats } from '../../../contracts/migration.ts';
+import { formatBytes, formatMillis } from '../../../contracts/units.ts';
+import { exitCodeOfFailure, exitCodes } from '../../exit-codes.ts';
+import type { CommandResult } from '../../output.ts';
+
+export const withCloudOptions = (command: Command): Command => command
+  .option('--via <repository>', 'cloud: the repository that the disks pass through')
+  .option('--instance-type <name>', 'cloud: default is the cheapest type that fits')
+  .option('--max-cost <dollars>', 'cloud: refuse a higher or unknown cost for the first month')
+  .option('--prepare-guest', 'cloud: change the guest so that it boots there')
+  .option('--trust-guest', 'cloud: skip the inspection of the guest')
+  .option('--health-text <text>', 'cloud: console text that shows a healthy VM')
+  .option('--boot-timeout <time>', 'cloud: time for that text to appear; default: 10min');
+
+const line = (label: string, text: string): string => `  ${label.padEnd(10)} ${text}`;
+
+const costLines = (cost: CostEstimate): string[] => [
+  line('cost', `first month ${formatCost(cost)}`),
+  line('prices', cost.prices.join('; ') || 'none are known'),
+];
+
+export function cloudPlanResult(plan: CloudMovePlan): CommandResult {
+  const { vm, from, to, repository, instanceType, cost, guestChanges, notes, obstacles } = plan;
+  return {
+    exitCode: obstacles[0] === undefined ? exitCodes.ok : exitCodeOfFailure(obstacles[0].code),
+    fields: { outcome: 'planned', ...plan },
+    lines: [
+      `${vm} from ${from} to ${to}: dry run, nothing was migrated`,
+      line('method', `disk rounds through ${repository}, a shutdown and a boot`),
+      ...(instanceType === null ? [] : [line('instance', instanceType)]), ...costLines(cost),
+      ...guestChanges.map((change) => line('to prepare', change)),
+      ...notes.map((note) => line('note', note)),
+      ...obstacles.flatMap(({ code, detail, remedy }) =>
+        [line('refused', `${code}: ${detail}`), line('', remedy)]),
+    ],
+  };
+}
+
+export function cloudStats(figures: TransferStats, report: CloudMoveReport) {
+  const { totalMs, downtimeMs, rounds } = figures;
+  const { instance, bytesSent, changedBytes, cost, notes } = report;
+  return {
+    fields: { totalMs, downtimeMs, rounds, ...report },
+    lines: [
+      ...(instance === null ? [] : [line('instance', `${instance.id}, ${
+        instance.instanceType}, address ${instance.privateAddress ?? 'unknown'}`)]),
+      line('total', `${formatMillis(totalMs)}, ${rounds} rounds, ${
+        formatBytes(bytesSent)} sent for ${formatBytes(changedBytes)} of data`),
+      line('downtime', `${formatMillis(downtimeMs)}, from the shutdown until it was connected`),
+      ...costLines(cost), ...notes.map((note) => line('note', note)),
+    ],
+  };
+}

@@ -1,0 +1,39 @@
+import { describe, expect, it } from 'vitest';
+import { gib } from '../units.ts';
+import { cheapestType, costRefusal, estimateCost, hourlyPrice, priceTable } from './cost.ts';
+
+const type = (name: string, vcpus: number, memoryGib: number, firmware = ['bios', 'uefi'] as const) =>
+  ({ name, vcpus, memoryBytes: memoryGib * gib, firmware });
+const types = [type('tiny', 1, 1), type('unpriced', 2, 4), type('dear', 2, 8), type('cheap', 4, 8)];
+const needs = { vcpus: 2, memoryBytes: 4 * gib, firmware: 'bios' } as const;
+const prices = priceTable.parse({ 'aws:eu-west-1': {
+  date: '2026-01-02', instances: { tiny: 0.01, dear: 0.3, cheap: 0.2 }, storagePerGibMonth: 0.1,
+} })['aws:eu-west-1']!;
+
+describe('the instance type', () => {
+  it('is the cheapest priced one that fits, else the smallest', () => {
+    expect(cheapestType(types, needs, prices)?.name).toBe('cheap');
+    expect(cheapestType(types, needs, null)?.name).toBe('unpriced');
+    expect(cheapestType(types, { ...needs, vcpus: 8 }, prices)).toBeNull();
+    expect(cheapestType([{ ...types[3]!, firmware: ['uefi'] }], needs, prices)).toBeNull();
+    expect(hourlyPrice(prices, 'constructor')).toBeNull();
+  });
+});
+
+describe('a cost', () => {
+  const running = { prices, hourlyUsd: [0.2], diskBytes: 100 * gib };
+
+  it('adds up, and names the date of its prices', () => {
+    const cost = estimateCost({ hours: 730, running, leaving: null });
+    expect(cost).toMatchObject({ computeUsd: 146, storageUsd: 10, egressUsd: 0, totalUsd: 156,
+      prices: ['your price table, 2026-01-02'] });
+    expect([156, 155.99, null].map((max) => costRefusal(cost, max)?.code))
+      .toEqual([undefined, 'cloud/cost', undefined]);
+  });
+
+  it('is unknown if one part is, and then above every limit', () => {
+    const cost = estimateCost({ hours: 730, running, leaving: { prices, bytes: gib } });
+    expect(cost).toMatchObject({ computeUsd: 146, egressUsd: null, totalUsd: null });
+    expect(costRefusal(cost, 1e9)?.detail).toContain('egress unknown');
+  });
+});

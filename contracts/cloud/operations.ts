@@ -1,0 +1,52 @@
+/** Contract of the workflow `manageCloud`, which runs the operator's other cloud commands. */
+import { z } from 'zod';
+import type { FailureReport } from '../failures.ts';
+import type { VmName } from '../identity.ts';
+import { nameField, segmentField } from '../input/fields.ts';
+import type { CloudFinding, CloudResource, CloudVm } from './adapter.ts';
+import { usdField } from './cost.ts';
+import type { CostEstimate } from './cost.ts';
+import { cloudMoveOptions } from './move.ts';
+import type { CloudMovePlan, Conformance } from './move.ts';
+import { cloudNameField as cloud, cloudRunField, placeField } from './ownership.ts';
+
+export const manageCloudType = 'manageCloud';
+
+const vm = nameField(40, 'db').transform((name) => name as VmName);
+const operation = <Op extends string, Shape extends z.ZodRawShape>(op: Op, shape: Shape) =>
+  z.strictObject({ op: z.literal(op), throwOnFailure: z.boolean().default(true), ...shape });
+
+export const cloudOperation = z.discriminatedUnion('op', [
+  operation('check', { cloud }),
+  operation('plan', { vm, to: placeField, options: cloudMoveOptions.prefault({}) }),
+  operation('sweep', { cloud, dryRun: z.boolean().default(false), run: cloudRunField.optional() }),
+  operation('verify', { cloud, maxCost: usdField.nullable() }),
+  operation('adopt', {
+    cloud, instance: z.string().min(1).max(256), vm, segment: segmentField.optional() }),
+  operation('release', { vm }),
+  operation('prepare', { vm }),
+]);
+export type CloudOperation = z.infer<typeof cloudOperation>;
+export type CloudOperationInput = z.input<typeof cloudOperation>;
+
+export interface SweptRun {
+  readonly run: string;
+  readonly resources: readonly CloudResource[];
+  /** Why it stays; null if it was removed, or would be. */
+  readonly keptFor: string | null;
+}
+
+export interface CloudResults {
+  readonly check: { readonly findings: readonly CloudFinding[]; readonly policy: object };
+  readonly plan: CloudMovePlan;
+  readonly sweep: { readonly runs: readonly SweptRun[]; readonly undone: readonly VmName[] };
+  readonly verify: Conformance & { readonly instanceType: string; readonly cost: CostEstimate };
+  readonly adopt: { readonly instance: CloudVm };
+  /** What would still keep the guest from working, by provider. */
+  readonly prepare: { readonly problems: Readonly<Record<string, readonly string[]>> };
+  readonly release: { readonly cloud: string; readonly instance: string };
+}
+
+export type CloudOutcome<Result = CloudResults[keyof CloudResults]> =
+  | { readonly failure: null; readonly result: Result }
+  | { readonly failure: FailureReport; readonly result: null };

@@ -1,0 +1,46 @@
+/** The worker's clouds and prices. Their files are read at each use, so changes need no restart. */
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
+import { readCloud } from '../../client/cloud/cloud-files.ts';
+import { openCloud } from '../../cloud-adapters/index.ts';
+import type { CloudAdapter } from '../../contracts/cloud/adapter.ts';
+import type { CloudConfig } from '../../contracts/cloud/config.ts';
+import { priceTable } from '../../contracts/cloud/cost.ts';
+import type { CloudPrices } from '../../contracts/cloud/cost.ts';
+import type { CloudName } from '../../contracts/cloud/ownership.ts';
+import { readConfigFile } from '../../lib/input-file.ts';
+import { publicPrices } from './public-prices.ts';
+
+export class Accounts {
+  readonly #directory: string;
+  /** By their settings. Steps share an adapter, and with it its rate limits. */
+  readonly #adapters = new Map<string, Promise<CloudAdapter>>();
+
+  constructor(directory: string) {
+    this.#directory = directory;
+  }
+
+  config(cloud: CloudName): CloudConfig {
+    return readCloud(this.#directory, cloud);
+  }
+
+  async adapter(cloud: CloudName, signal: AbortSignal): Promise<CloudAdapter> {
+    const config = this.config(cloud);
+    const key = JSON.stringify(config);
+    const adapter = this.#adapters.get(key) ?? openCloud(config);
+    this.#adapters.set(key, adapter);
+    try {
+      return (await adapter).withSignal(signal);
+    } catch (error) {
+      this.#adapters.delete(key);
+      throw error;
+    }
+  }
+
+  /** A cloud's entry in the operator's table replaces the public one whole, with its date. */
+  prices(cloud: CloudName): CloudPrices | null {
+    const path = join(this.#directory, 'prices.yaml');
+    const own = existsSync(path) ? readConfigFile({ path, schema: priceTable }) : {};
+    return own[cloud] ?? publicPrices[cloud] ?? null;
+  }
+}

@@ -1,0 +1,76 @@
+/**
+ * On-demand Linux prices in US dollars an hour, for common x86-64 families in a few regions. They
+ * are the public list prices as recorded by the Karpenter projects aws/karpenter-provider-aws and
+ * Azure/karpenter-provider-azure (Apache-2.0), which record no storage or egress prices.
+ */
+import type { CloudPrices, PriceTable } from '../../contracts/cloud/cost.ts';
+
+const listOf = (source: string, date: string) =>
+  (instances: CloudPrices['instances']): CloudPrices =>
+    ({ source, date, instances, storagePerGibMonth: null, egressPerGib: null });
+const aws = listOf('AWS list prices from Karpenter', '2026-07-20');
+const azure = listOf('Azure list prices from Karpenter', '2026-06-18');
+
+export const publicPrices: PriceTable = {
+  'aws:us-east-1': aws({
+    'c6a.12xlarge': 1.836, 'c6a.16xlarge': 2.448, 'c6a.24xlarge': 3.672, 'c6a.2xlarge': 0.306,
+    'c6a.32xlarge': 4.896, 'c6a.48xlarge': 7.344, 'c6a.4xlarge': 0.612, 'c6a.8xlarge': 1.224,
+    'c6a.large': 0.0765, 'c6a.xlarge': 0.153, 'c6i.12xlarge': 2.04, 'c6i.16xlarge': 2.72,
+    'c6i.24xlarge': 4.08, 'c6i.2xlarge': 0.34, 'c6i.32xlarge': 5.44, 'c6i.4xlarge': 0.68,
+    'c6i.8xlarge': 1.36, 'c6i.large': 0.085, 'c6i.xlarge': 0.17, 'm6a.12xlarge': 2.0736,
+    'm6a.16xlarge': 2.7648, 'm6a.24xlarge': 4.1472, 'm6a.2xlarge': 0.3456, 'm6a.32xlarge': 5.5296,
+    'm6a.48xlarge': 8.2944, 'm6a.4xlarge': 0.6912, 'm6a.8xlarge': 1.3824, 'm6a.large': 0.0864,
+    'm6a.xlarge': 0.1728, 'm6i.12xlarge': 2.304, 'm6i.16xlarge': 3.072, 'm6i.24xlarge': 4.608,
+    'm6i.2xlarge': 0.384, 'm6i.32xlarge': 6.144, 'm6i.4xlarge': 0.768, 'm6i.8xlarge': 1.536,
+    'm6i.large': 0.096, 'm6i.xlarge': 0.192, 'r6a.12xlarge': 2.7216, 'r6a.16xlarge': 3.6288,
+    'r6a.24xlarge': 5.4432, 'r6a.2xlarge': 0.4536, 'r6a.32xlarge': 7.2576, 'r6a.48xlarge': 10.8864,
+    'r6a.4xlarge': 0.9072, 'r6a.8xlarge': 1.8144, 'r6a.large': 0.1134, 'r6a.xlarge': 0.2268,
+    'r6i.12xlarge': 3.024, 'r6i.16xlarge': 4.032, 'r6i.24xlarge': 6.048, 'r6i.2xlarge': 0.504,
+    'r6i.32xlarge': 8.064, 'r6i.4xlarge': 1.008, 'r6i.8xlarge': 2.016, 'r6i.large': 0.126,
+    'r6i.xlarge': 0.252, 't3.2xlarge': 0.3328, 't3.large': 0.0832, 't3.medium': 0.0416,
+    't3.micro': 0.0104, 't3.nano': 0.0052, 't3.small': 0.0208, 't3.xlarge': 0.1664,
+    't3a.2xlarge': 0.3008, 't3a.large': 0.0752, 't3a.medium': 0.0376, 't3a.micro': 0.0094,
+    't3a.nano': 0.0047, 't3a.small': 0.0188, 't3a.xlarge': 0.1504,
+  }),
+  'azure:eastus': azure({
+    Standard_D16as_v5: 0.688, Standard_D16ls_v5: 0.68, Standard_D16s_v3: 0.768,
+    Standard_D16s_v5: 0.768, Standard_D2as_v5: 0.178, Standard_D2ls_v5: 0.085,
+    Standard_D2s_v3: 0.096, Standard_D2s_v5: 0.096, Standard_D32as_v5: 1.376,
+    Standard_D32ls_v5: 1.36, Standard_D32s_v3: 1.536, Standard_D32s_v5: 1.536,
+    Standard_D48as_v5: 2.064, Standard_D48ls_v5: 2.04, Standard_D48s_v3: 2.304,
+    Standard_D48s_v5: 2.304, Standard_D4as_v5: 0.172, Standard_D4ls_v5: 0.17,
+    Standard_D4s_v3: 0.192, Standard_D4s_v5: 0.192, Standard_D64as_v5: 5.696,
+    Standard_D64ls_v5: 2.72, Standard_D64s_v3: 3.072, Standard_D64s_v5: 3.072,
+    Standard_D8as_v5: 0.344, Standard_D8ls_v5: 0.34, Standard_D8s_v3: 0.384, Standard_D8s_v5: 0.384,
+    Standard_D96as_v5: 8.544, Standard_D96ls_v5: 4.08, Standard_D96s_v5: 4.608,
+    Standard_E16as_v5: 0.904, Standard_E16s_v3: 1.008, Standard_E16s_v5: 1.008,
+    Standard_E20as_v5: 2.05, Standard_E20s_v3: 1.26, Standard_E20s_v5: 1.26,
+    Standard_E2as_v5: 0.113, Standard_E2s_v3: 0.126, Standard_E2s_v5: 0.126,
+    Standard_E32as_v5: 3.28, Standard_E32s_v3: 2.016, Standard_E32s_v5: 2.016,
+    Standard_E48as_v5: 2.712, Standard_E48s_v3: 3.024, Standard_E48s_v5: 3.024,
+    Standard_E4as_v5: 0.41, Standard_E4s_v3: 0.252, Standard_E4s_v5: 0.252, Standard_E64as_v5: 6.56,
+    Standard_E64s_v3: 3.629, Standard_E64s_v5: 4.032, Standard_E8as_v5: 0.82,
+    Standard_E8s_v3: 0.504, Standard_E8s_v5: 0.504, Standard_E96as_v5: 9.84,
+    Standard_E96s_v5: 6.048,
+  }),
+  'azure:westeurope': azure({
+    Standard_D16as_v5: 1.568, Standard_D16ls_v5: 0.776, Standard_D16s_v3: 0.96,
+    Standard_D16s_v5: 0.92, Standard_D2as_v5: 0.104, Standard_D2ls_v5: 0.097, Standard_D2s_v3: 0.12,
+    Standard_D2s_v5: 0.115, Standard_D32as_v5: 1.664, Standard_D32ls_v5: 1.552,
+    Standard_D32s_v3: 1.92, Standard_D32s_v5: 1.84, Standard_D48as_v5: 4.704,
+    Standard_D48ls_v5: 2.328, Standard_D48s_v3: 2.88, Standard_D48s_v5: 2.76,
+    Standard_D4as_v5: 0.208, Standard_D4ls_v5: 0.194, Standard_D4s_v3: 0.24, Standard_D4s_v5: 0.23,
+    Standard_D64as_v5: 6.272, Standard_D64ls_v5: 3.104, Standard_D64s_v3: 3.84,
+    Standard_D64s_v5: 3.68, Standard_D8as_v5: 0.416, Standard_D8ls_v5: 0.388, Standard_D8s_v3: 0.48,
+    Standard_D8s_v5: 0.46, Standard_D96as_v5: 9.408, Standard_D96ls_v5: 4.656,
+    Standard_D96s_v5: 5.52, Standard_E16as_v5: 1.832, Standard_E16s_v3: 1.28,
+    Standard_E16s_v5: 1.216, Standard_E20as_v5: 1.37, Standard_E20s_v3: 1.6, Standard_E20s_v5: 1.52,
+    Standard_E2as_v5: 0.229, Standard_E2s_v3: 0.16, Standard_E2s_v5: 0.152,
+    Standard_E32as_v5: 3.664, Standard_E32s_v3: 2.56, Standard_E32s_v5: 2.432,
+    Standard_E48as_v5: 5.496, Standard_E48s_v3: 3.647, Standard_E48s_v5: 3.648,
+    Standard_E4as_v5: 0.274, Standard_E4s_v3: 0.32, Standard_E4s_v5: 0.304,
+    Standard_E64as_v5: 7.328, Standard_E64s_v3: 4.376, Standard_E64s_v5: 4.864,
+    Standard_E8as_v5: 0.916, Standard_E8s_v3: 0.64, Standard_E8s_v5: 0.608,
+    Standard_E96as_v5: 10.992, Standard_E96s_v5: 7.296,
+  }),
+};

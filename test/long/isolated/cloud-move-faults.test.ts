@@ -1,0 +1,181 @@
+/** Cloud moves that are refused, fail, are paused, cancelled or terminated, and lose their worker. */
+import { createHash, randomBytes } from 'node:crypto';
+import { createReadStream, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { Client } from '@temporalio/client';
+import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
+import type { Migration } from '../../../client/index.ts';
+import { cloudProviders } from '../../../contracts/cloud/config.ts';
+import type { CloudName } from '../../../contracts/cloud/ownership.ts';
+import type { MigrationStatus } from '../../../contracts/migration.ts';
+import { mib } from '../../../contracts/units.ts';
+import type { TestCloud } from '../../../lab/cloud/test-cloud.ts';
+import { connectLabTemporal, imageDirectory } from '../../../lab/compose.ts';
+import { CloudStage, vm } from '../../../lab/scenarios/cloud/stage.ts';
+import { until } from '../../support/move-stage.ts';
+
+const data = randomBytes(48 * mib);
+const digestOf = (bytes: Buffer): string => createHash('sha256').update(bytes).digest('hex');
+
+let stage: CloudStage;
+let temporal: Client;
+let [to, aws] = [] as unknown as [CloudName, TestCloud];
+beforeAll(async () => {
+  stage = await CloudStage.raise(cloudProviders);
+  temporal = await connectLabTemporal(stage.services);
+  const sourceImage = join(imageDirectory(stage.lab), 'data.raw');
+  writeFileSync(sourceImage, data, { mode: 0o644 });
+  await stage.createVm('small', { dataDisks:
+    [{ name: 'data', format: 'raw', sizeBytes: data.length, sourceImage, volume: 'local' }] });
+  to = stage.nameOf('aws');
+  aws = stage.clouds.get(to)!;
+});
+afterEach(() => {
+  for (const { faults } of stage.clouds.values()) {
+    Object.assign(faults, { onRequest: () => undefined, hasCapacity: true, hasExpiredCredentials: false });
+  }
+});
+afterAll(async () => {
+  await temporal?.connection.close();
+  await stage?.lower();
+});
+
+const submit = (options: object = {}): Promise<Migration> =>
+  stage.novacron.migrations.submit(vm, { to, trustGuest: true, ...options });
+const reach = (move: Migration, what: string, holds: (status: MigrationStatus) => boolean) =>
+  until(what, async () => holds((await move.progress()).status) || null, 180_000);
+
+async function expectIntact(host: string | null = 'h1'): Promise<void> {
+  await stage.followVm();
+  expect(await stage.novacron.vms.get(vm)).toMatchObject({ host, state: host ? 'running' : 'in-cloud' });
+  expect({ lost: stage.lostWrites, most: stage.runningCopiesMax, now: stage.runningCopies() })
+    .toEqual({ lost: 0, most: 1, now: 1 });
+  if (host !== null) expect(stage.leftovers()).toEqual([]);
+}
+
+async function restartWorker(): Promise<void> {
+  await stage.lab.started('cloud').kill();
+  await stage.startWorker();
+}
+
+describe('a move that does not complete', () => {
+  it('is refused before anything exists', async () => {
+    const codeOf = async (options: object) => {
+      const outcome = await (await submit(options)).wait();
+      return outcome.kind === 'failed' && outcome.runsOn === 'h1' && outcome.failure.code;
+    };
+    expect(await codeOf({ to: 'aws:nowhere-1' })).toBe('cloud/unknown');
+    expect(await codeOf({ trustGuest: false })).toBe('cloud/guest');
+    expect(await codeOf({ maxCost: 1_000 })).toBe('cloud/cost');
+    expect(await codeOf({ instanceType: 'z9.huge' })).toBe('cloud/rejected');
+    aws.faults.hasExpiredCredentials = true;
+    expect(await codeOf({})).toBe('cloud/credentials');
+    expect(stage.leftovers()).toEqual([]);
+  });
+
+  it('pauses, resumes after a killed worker with little sent twice, and is cancelled', async () => {
+    const [before, move] = [aws.traffic.bytesIn, await submit({ bandwidth: '2MB' })];
+    const sent = (bytes: number) =>
+      until(`${bytes} sent`, () => aws.traffic.bytesIn - before >= bytes || null, 180_000);
+    await sent(10 * mib);
+    await move.pause();
+    await reach(move, 'the pause', ({ progress }) => progress?.paused === true);
+    const paused = aws.traffic.bytesIn;
+    await sleep(2_000);
+    expect(aws.traffic.bytesIn).toBe(paused);
+    await move.resume();
+    await sent(30 * mib);
+    await restartWorker();
+    await sent(40 * mib);
+    const { bytesPlanned } = (await move.progress()).status.progress!;
+    await move.set({ bandwidth: 'none' });
+    let firstRound = 0;
+    let completions = 0;
+    aws.faults.onRequest = async (operation) => {
+      if (operation !== 'CompleteSnapshot' || (completions += 1) > 1) return undefined;
+      firstRound = aws.traffic.bytesIn - before;
+      await move.cancel();
+      return undefined;
+    };
+    expect(await move.wait()).toMatchObject({ kind: 'cancelled', compensationFailures: [] });
+    expect(firstRound).toBeGreaterThanOrEqual(bytesPlanned);
+    expect(firstRound).toBeLessThanOrEqual(1.1 * bytesPlanned);
+    await expectIntact();
+  });
+
+  it('boots the source again if the provider has no capacity', async () => {
+    aws.faults.hasCapacity = false;
+    expect(await (await submit()).wait()).toMatchObject(
+      { failure: { code: 'cloud/capacity' }, runsOn: 'h1', compensationFailures: [] });
+    await expectIntact();
+  });
+
+  it('keeps the source down until the provider confirms that an unhealthy VM is gone', async () => {
+    const move = await submit({ healthText: 'never printed', bootTimeout: '10min' });
+    await reach(move, 'the health check', ({ phase }) => phase === 'verify');
+    expect(aws.guestPort(aws.runningVms()[0]!, 6379)).toBeNull();
+    aws.faults.hasExpiredCredentials = true;
+    await reach(move, 'the refused revocation',
+      ({ waitingFor }) => waitingFor?.what.includes('cloud/credentials') === true);
+    await expect(stage.novacron.vms.start(vm)).rejects.toMatchObject({ code: 'migration/open' });
+    aws.faults.hasExpiredCredentials = false;
+    expect(await move.wait()).toMatchObject({ kind: 'failed', runsOn: 'h1', compensationFailures: [] });
+    await expectIntact();
+  });
+
+  it('is undone by the sweep after its workflow was terminated', async () => {
+    const move = await submit({ healthText: 'never printed' });
+    await reach(move, 'the health check', ({ phase }) => phase === 'verify');
+    await temporal.workflow.getHandle(move.id).terminate();
+    expect(await stage.novacron.clouds.sweep(to)).toMatchObject({ undone: [vm] });
+    await expectIntact();
+  });
+});
+
+describe('with the worker killed and the answer lost at the first call of every operation', () => {
+  const killed = new Set<string>();
+
+  /** Fails the dead worker's activity at once; Temporal would after its heartbeat timeout. */
+  function killAtEachOperation(move: Migration): void {
+    let restart = Promise.resolve();
+    for (const [name, { faults }] of stage.clouds) {
+      faults.onRequest = async (operation) => {
+        const key = `${name} ${operation}`;
+        if (killed.has(key) || (await move.progress()).phase === 'preflight') return undefined;
+        if (!stage.lab.isRunning('cloud') || killed.has(key)) return undefined;
+        killed.add(key);
+        await stage.lab.started('cloud').kill();
+        restart = restart.then(async () => {
+          const { raw } = await temporal.workflow.getHandle(move.id).describe();
+          for (const { activityId } of raw.pendingActivities ?? []) {
+            await temporal.activity.fail({ workflowId: move.id, activityId: activityId! }, new Error('killed'))
+              .catch(() => undefined);
+          }
+          if (!stage.lab.isRunning('cloud')) await stage.startWorker();
+        });
+        return 'lose-answer';
+      };
+    }
+  }
+
+  it.each([...cloudProviders, 'h1'] as const)('the VM moves on to %s', async (place) => {
+    const move = await submit({ to: place === 'h1' ? place : stage.nameOf(place) });
+    const killedBefore = killed.size;
+    killAtEachOperation(move);
+    const outcome = await move.wait();
+    console.info(`${place}: ${killed.size - killedBefore} kills`);
+    expect(outcome).toMatchObject({ kind: 'completed', warnings: [] });
+    expect(killed.size).toBeGreaterThan(killedBefore + 3);
+    await expectIntact(place === 'h1' ? place : null);
+    for (const [name, cloud] of stage.clouds) {
+      if (!name.startsWith(place)) {
+        expect(cloud.leftovers()).toEqual([]);
+        continue;
+      }
+      const file = cloud.diskFiles(cloud.runningVms()[0]!)[1]!;
+      const stored = Buffer.concat(await createReadStream(file, { end: data.length - 1 }).toArray());
+      expect(digestOf(stored)).toBe(digestOf(data));
+    }
+  }, 1_200_000);
+});

@@ -1,0 +1,229 @@
+/**
+ * A migration to, from or between clouds (docs/models/VmCloud.tla): disk rounds, a shutdown, the
+ * last round and an isolated boot. The point of no return is the ledger's Settle, which follows the
+ * health check.
+ */
+import type { CloudVm, PreparedVm } from '../../contracts/cloud/adapter.ts';
+import { healthTextOf } from '../../contracts/cloud/guest.ts';
+import { cloudMoveOptions } from '../../contracts/cloud/move.ts';
+import type { CloudMoveOptions, CloudMovePlan } from '../../contracts/cloud/move.ts';
+import { isCloudName } from '../../contracts/cloud/ownership.ts';
+import type { CloudEvent, CloudName, Place } from '../../contracts/cloud/ownership.ts';
+import { failureReport } from '../../contracts/failures.ts';
+import type { FailureReport } from '../../contracts/failures.ts';
+import type { HostName } from '../../contracts/identity.ts';
+import type { MigrationOutcome } from '../../contracts/migration.ts';
+import type { VmEntry } from '../../contracts/ownership.ts';
+import { restoredSpec } from '../../contracts/replication/restore.ts';
+import type { PointSource } from '../../contracts/replication/restore.ts';
+import { codedFailure, failureOf, ReportedFailure } from '../failure-of.ts';
+import type { MigrationRun } from '../migration/migration-run.ts';
+import { alreadyOnTarget, unknownStats } from '../policy/outcome.ts';
+import { restoreSteps, stopSteps } from '../step-options.ts';
+import { DiskRounds } from './copy-rounds.ts';
+import { releaseSource, undoMove } from './end-move.ts';
+import type { MovingVm } from './end-move.ts';
+import { firmwareOf, planCloudMove, total } from './plan-move.ts';
+import { cloudLedger, cloudSteps, newRun, persist, sourceHostSteps } from './steps.ts';
+
+/** After this a guest that ignores the power button is powered off. */
+const graceMs = 300_000;
+
+/** The new VM, healthy and still isolated. */
+interface Arrival {
+  readonly instance: CloudVm | null;
+  readonly connect: () => Promise<unknown>;
+}
+
+/** Statuses and outcomes name a cloud where they name a host. */
+const asHost = (place: Place): HostName => place as HostName;
+
+export function migrateWithCloud(run: MigrationRun): Promise<MigrationOutcome> {
+  run.hasSession = false;
+  return new CloudMigration(run).outcome();
+}
+
+class CloudMigration {
+  readonly #run: MigrationRun;
+  readonly #options: CloudMoveOptions;
+  readonly #name = newRun('move');
+  /** The entry after this move's last event; null before the first. */
+  #moving: MovingVm | null = null;
+  #epochBefore = 0;
+
+  constructor(run: MigrationRun) {
+    this.#run = run;
+    this.#options = run.input.cloud ?? cloudMoveOptions.parse({});
+  }
+
+  async outcome(): Promise<MigrationOutcome> {
+    const run = this.#run;
+    const startedAtMs = Date.now();
+    try {
+      const plan = await this.#open();
+      const rounds = new DiskRounds(run, this.#moving!.cloudMove, this.#moving!);
+      run.enter('copy-disk', null);
+      await rounds.copyLive();
+      const stoppedAtMs = Date.now();
+      await this.#stopSource();
+      const point = await rounds.copyLast();
+      const { instance, connect } = isCloudName(plan.to)
+        ? await this.#launch(plan.to, plan, rounds)
+        : await this.#boot(plan.to, plan, rounds, point);
+      await this.#settle(plan, instance);
+      await persist(connect, ({ code, detail }) =>
+        run.waitFor(`the network of the new VM (${code}: ${detail})`));
+      const [downtimeMs, totalMs] = [Date.now() - stoppedAtMs, Date.now() - startedAtMs];
+      run.enter('release', null);
+      const warnings = await releaseSource(this.#moving!, (what) => run.waitFor(what));
+      const { count, changedBytes, bytesSent } = rounds;
+      return {
+        ...run.names, kind: 'completed', source: asHost(plan.from), digest: '', warnings,
+        epochBefore: this.#epochBefore, epochAfter: this.#moving!.epoch,
+        figures: {
+          ...unknownStats, totalMs, downtimeMs, rounds: count, bytesOnWire: bytesSent,
+          diskBytesSent: bytesSent, convergence: 'shutdown and boot',
+        },
+        cloud: { instance, changedBytes, bytesSent, cost: plan.cost, notes: plan.notes },
+      };
+    } catch (error) {
+      return this.#undo(failureOf(error));
+    }
+  }
+
+  async #record(event: CloudEvent): Promise<void> {
+    this.#moving = await cloudLedger.recordCloudEvent(event) as MovingVm;
+  }
+
+  get #ofMove() {
+    return { vm: this.#run.input.vm, run: this.#name };
+  }
+
+  /** Reads the VM, after undoing a move of it that has lost its workflow. */
+  async #locate(): Promise<{ entry: VmEntry; repositories: readonly string[] }> {
+    const run = this.#run;
+    const read = () => run.interruptible(() => cloudLedger.readCloudVm({ vm: run.input.vm }));
+    let found = await read();
+    if (found.isAbandoned || found.entry.cloudMove?.migration === run.migration) {
+      await undoMove(found.entry as MovingVm, (what) => run.waitFor(`an earlier move: ${what}`));
+      found = await read();
+    }
+    const { cloud, owner, epoch, spec } = found.entry;
+    run.status.source = cloud === undefined ? owner : asHost(cloud.cloud);
+    const diskBytes = total(spec.disks.map(({ sizeBytes }) => sizeBytes));
+    run.status.size = { memoryBytes: 0, diskBytes };
+    this.#epochBefore = epoch;
+    return found;
+  }
+
+  async #open(): Promise<CloudMovePlan> {
+    const run = this.#run;
+    const { vm, target: to } = run.input;
+    run.enter('preflight', 'the ledger');
+    const found = await this.#locate();
+    const check = async (options: CloudMoveOptions): Promise<CloudMovePlan> => {
+      const checked = await run.interruptible(() => planCloudMove(found, to, options));
+      if (checked.obstacles[0] !== undefined) throw new ReportedFailure(checked.obstacles[0]);
+      return checked;
+    };
+    run.enter('preflight', 'the checks of account, guest and cost');
+    let plan = await check(this.#options);
+    const { owner } = found.entry;
+    if (this.#options.guest === 'prepare' && owner !== null) {
+      run.waitFor('the preparation of the guest');
+      await run.interruptible(() => sourceHostSteps(owner).prepareGuest({ vm }));
+      plan = await check({ ...this.#options, guest: 'check' });
+    }
+    run.enter('reserve', 'the ledger');
+    await this.#record({
+      kind: 'cloud-open', ...this.#ofMove, epoch: found.entry.epoch, migration: run.migration, to,
+      repository: plan.repository,
+    });
+    return plan;
+  }
+
+  async #stopSource(): Promise<void> {
+    const run = this.#run;
+    await run.interruptible(async () => run.enter('switchover', 'the shutdown of the guest'));
+    await this.#record({ kind: 'cloud-stop', ...this.#ofMove });
+    const { vm, epoch, cloud, owner } = this.#moving!;
+    await (cloud === undefined
+      ? stopSteps(owner!, graceMs).stopVm({ version: 1, vm, epoch, graceMs })
+      : cloudSteps.stopInstance({ cloud: cloud.cloud, instance: cloud.instance }));
+  }
+
+  #healthCheck({ guest }: CloudMovePlan) {
+    const { healthText: text = healthTextOf(guest), bootTimeout: timeoutMs } = this.#options;
+    this.#run.enter('verify', `${JSON.stringify(text)} on the console`);
+    const failure = (seen: string) => codedFailure('cloud/unhealthy',
+      `no ${JSON.stringify(text)} on the console within ${timeoutMs / 1_000} s: ${seen}`);
+    return { text, timeoutMs, failure };
+  }
+
+  async #launch(cloud: CloudName, plan: CloudMovePlan, rounds: DiskRounds): Promise<Arrival> {
+    const run = this.#run;
+    run.waitFor(`the launch in ${cloud}`);
+    // Not interruptible: the sweep could miss a part that is still being created.
+    const prepared: PreparedVm = await cloudSteps.prepareInstance({
+      cloud, key: { run: this.#name, name: plan.vm }, instanceType: plan.instanceType!,
+      firmware: firmwareOf(rounds.spec), disks: rounds.uploaded,
+    });
+    await this.#record({ kind: 'cloud-commit', ...this.#ofMove, launch: JSON.stringify(prepared) });
+    const instance = await run.interruptible(() => cloudSteps.launchInstance({ cloud, prepared }));
+    const { failure, ...check } = this.#healthCheck(plan);
+    const { passed, seen } = await run.interruptible(
+      () => cloudSteps.awaitConsole({ cloud, instance: instance.id, ...check }));
+    if (!passed) throw failure(seen);
+    return { instance, connect: () => cloudSteps.connectInstance({ cloud, prepared }) };
+  }
+
+  async #boot(
+    host: HostName, plan: CloudMovePlan, rounds: DiskRounds, source: PointSource,
+  ): Promise<Arrival> {
+    const run = this.#run;
+    const [steps, spec] = [restoreSteps(host), restoredSpec(rounds.spec)];
+    run.waitFor(`the start on ${host}`);
+    await this.#record({ kind: 'cloud-commit', ...this.#ofMove, spec });
+    const step = { version: 1, vm: plan.vm, epoch: this.#moving!.epoch } as const;
+    await steps.restoreVmFiles({ ...step, spec, source, replaceKey: this.#name });
+    await steps.startVm(step);
+    const { text, timeoutMs, failure } = this.#healthCheck(plan);
+    const { passed, detail } = await run.interruptible(
+      () => steps.runHealthCheck({ vm: plan.vm, check: { console: text }, timeoutMs }));
+    if (!passed) throw failure(detail);
+    // Starting a running VM opens its NICs.
+    return { instance: null, connect: () => steps.startVm(step) };
+  }
+
+  async #settle({ to, guest }: CloudMovePlan, instance: CloudVm | null): Promise<void> {
+    const run = this.#run;
+    if (run.cancelledBy !== null) throw codedFailure('migration/cancelled', run.cancelledBy);
+    run.status.pointOfNoReturnPassed = true;
+    run.enter('settle', 'the ledger');
+    await cloudLedger.recordCloudEvent({
+      kind: 'cloud-settle', ...this.#ofMove, cloud: instance && {
+        cloud: to as CloudName, instance: instance.id, instanceType: instance.instanceType,
+        run: this.#name, guest,
+      },
+    });
+  }
+
+  async #undo(failure: FailureReport): Promise<MigrationOutcome> {
+    const run = this.#run;
+    if (failure.code === 'migration/same-host' && run.input.sameHost === 'succeed') {
+      return alreadyOnTarget(run.names, this.#epochBefore);
+    }
+    if (this.#moving !== null) run.enter('compensating', 'the ledger');
+    const { isRunning, failures: compensationFailures } = this.#moving === null
+      ? { isRunning: failure.code !== 'vm/not-running', failures: [] }
+      : await undoMove(this.#moving, (what) => run.waitFor(what)).catch((error: unknown) => ({
+        isRunning: false,
+        failures: [failureReport('ownership/refused', `not undone: ${failureOf(error).detail}`)],
+      }));
+    const { names, cancelledBy } = run;
+    return failure.code === 'migration/cancelled' && isRunning
+      ? { ...names, kind: 'cancelled', by: cancelledBy ?? failure.detail, compensationFailures }
+      : { ...names, kind: 'failed', failure, compensationFailures,
+        runsOn: isRunning ? names.source : null };
+  }
+}

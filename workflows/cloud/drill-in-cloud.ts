@@ -1,0 +1,138 @@
+/**
+ * Child workflow `drillInCloud`: boots copies of a plan's VMs in an isolated network of one cloud,
+ * checks their consoles, and deletes everything.
+ */
+import { CancellationScope } from '@temporalio/workflow';
+import type { IsolatedNetwork } from '../../contracts/cloud/adapter.ts';
+import { estimateCost, formatCost } from '../../contracts/cloud/cost.ts';
+import type { CloudName } from '../../contracts/cloud/ownership.ts';
+import { failureReport } from '../../contracts/failures.ts';
+import type { FailureReport } from '../../contracts/failures.ts';
+import type { VmName } from '../../contracts/identity.ts';
+import { judgeSiteDrill, nameHash } from '../../contracts/replication/drill.ts';
+import type { SiteDrill, SiteDrillInput, VmDrill } from '../../contracts/replication/drill.ts';
+import { describeCheck } from '../../contracts/replication/plan.ts';
+import type { PlanVm, RecoveryPlan } from '../../contracts/replication/plan.ts';
+import { pointText } from '../../contracts/replication/restore.ts';
+import { failureOf } from '../failure-of.ts';
+import { DrillTimeline } from '../restore/drill-timeline.ts';
+import { walkBootOrder } from '../restore/plan-steps.ts';
+import { total } from './plan-move.ts';
+import { checkConsole, fitInCloud } from './recovery-steps.ts';
+import type { Fitted } from './recovery-steps.ts';
+import { CloudDisks } from './standby.ts';
+import { cloudSteps, firstCloudSteps } from './steps.ts';
+
+export const drillRun = (tag: string, cloud: CloudName): string =>
+  `drill-${tag}-${nameHash(cloud)}`;
+
+class CloudDrill {
+  readonly timeline = new DrillTimeline();
+  readonly rows: Map<VmName, VmDrill>;
+  readonly #fitted = new Map<VmName, Fitted>();
+  readonly #startedAtMs = Date.now();
+  readonly #plan: RecoveryPlan;
+  readonly #cloud: CloudName;
+  readonly #run: string;
+  readonly #disks: CloudDisks;
+  #mayHaveResources = false;
+
+  constructor(plan: RecoveryPlan, cloud: CloudName, run: string) {
+    [this.#plan, this.#cloud, this.#run] = [plan, cloud, run];
+    this.#disks = new CloudDisks(plan.name, cloud);
+    this.rows = new Map(plan.vms.map(({ name: vm }) => [vm, {
+      vm, passed: false, point: null, achievedRpoMs: null, achievedRtoMs: null, checks: [],
+      verified: false, failure: null,
+    }]));
+  }
+
+  async run(): Promise<void> {
+    const [cloud, plan] = [this.#cloud, this.#plan];
+    const found = await this.timeline.step(null, 'find points, check account', () =>
+      Promise.all(plan.vms.map(async ({ name: vm }) => {
+        const point = await firstCloudSteps.findNewest({ repository: plan.repository, vm });
+        this.#note(vm, {
+          point: { id: pointText(point.source), takenAtMs: point.takenAtMs },
+          achievedRpoMs: Math.max(0, Date.now() - point.takenAtMs),
+        });
+        this.#fitted.set(vm, await fitInCloud(cloud, point.spec));
+        return { vm, point };
+      })));
+    this.#mayHaveResources = true;
+    const network = await this.timeline.step(null, 'isolate network',
+      () => cloudSteps.isolateNetwork({ cloud, key: { run: this.#run, name: 'network' } }));
+    const failures = await walkBootOrder(plan, (planned) =>
+      this.#bringUp(planned, found.find(({ vm }) => vm === planned.name)!.point, network));
+    for (const { name: vm } of plan.vms) {
+      this.#note(vm, { passed: !failures.has(vm), failure: failures.get(vm) ?? null });
+    }
+  }
+
+  async #bringUp(
+    planned: PlanVm, point: Parameters<CloudDisks['of']>[1], network: IsolatedNetwork,
+  ): Promise<FailureReport | null> {
+    const [cloud, vm] = [this.#cloud, planned.name];
+    const { instanceType, firmware } = this.#fitted.get(vm)!;
+    const disks =
+      await this.timeline.step(vm, 'update disks', () => this.#disks.of(vm, point, this.#run));
+    const instance = await this.timeline.step(vm, 'launch', async () => {
+      // The clean-up could miss a part that a cancelled attempt is still creating.
+      const prepared = await CancellationScope.nonCancellable(() => cloudSteps.prepareInstance(
+        { cloud, key: { run: this.#run, name: vm }, instanceType, firmware, disks, network }));
+      return cloudSteps.launchInstance({ cloud, prepared });
+    });
+    const { checks, failure } = await this.timeline.step(vm, 'health checks',
+      () => checkConsole(cloud, instance.id, planned), (health) => health.failure === null);
+    this.#note(vm,
+      { checks, achievedRtoMs: failure === null ? Date.now() - this.#startedAtMs : null });
+    return failure;
+  }
+
+  #note(vm: VmName, change: Partial<VmDrill>): void {
+    this.rows.set(vm, { ...this.rows.get(vm)!, ...change });
+  }
+
+  /** Returns what could not be removed. */
+  async cleanUp(): Promise<string[]> {
+    const [cloud, run] = [this.#cloud, this.#run];
+    if (!this.#mayHaveResources) return [];
+    return cloudSteps.sweepRun({ cloud, run }).then(() => this.#disks.release()).then(() => [],
+      (error: unknown) => [`resources of ${run} (${failureOf(error).detail}); `
+        + `run novacron cloud sweep ${cloud}`]);
+  }
+
+  notes(): Record<string, string> {
+    const fitted = [...this.#fitted.values()];
+    const skipped = this.#plan.vms.flatMap(({ name, checks }) => checks
+      .filter((check) => check.console === undefined)
+      .map((check) => `${name}: ${describeCheck(check)}`));
+    const cost = estimateCost({
+      hours: (Date.now() - this.#startedAtMs) / 3_600_000, leaving: null, running: {
+        prices: fitted[0]?.prices ?? null, diskBytes: total(fitted.flatMap((one) => one.diskBytes)),
+        hourlyUsd: fitted.map(({ hourlyUsd }) => hourlyUsd),
+      },
+    });
+    const uploaded = [...this.#disks.uploaded.keys()];
+    return fitted.length === 0 ? {} : {
+      'Instance types': fitted.map(({ instanceType }) => instanceType).join(', '),
+      'Estimated cost': formatCost(cost), 'Prices': cost.prices.join('; ') || 'none are known',
+      ...(uploaded.length > 0 && { 'Uploaded in full, without a standby': uploaded.join(', ') }),
+      ...(skipped.length > 0 && { 'Checks that cannot run in a cloud': skipped.join('; ') }),
+    };
+  }
+}
+
+export async function drillInCloud(
+  { plan, tag, site: cloud }: SiteDrillInput & { readonly site: CloudName },
+): Promise<SiteDrill> {
+  const drill = new CloudDrill(plan, cloud, drillRun(tag, cloud));
+  const ended = await drill.run().then(() => null, failureOf);
+  const failure = CancellationScope.current().consideredCancelled
+    ? failureReport('restore/cancelled', plan.name) : ended;
+  const leftovers = await CancellationScope.nonCancellable(() =>
+    drill.timeline.step(null, 'clean up', () => drill.cleanUp(), (left) => left.length === 0));
+  return judgeSiteDrill(plan, {
+    site: cloud, vms: [...drill.rows.values()], timeline: drill.timeline.steps,
+    notes: drill.notes(), leftovers, failure,
+  });
+}

@@ -1,0 +1,135 @@
+/** The preflight of a cloud move, which is also its dry run. It changes and creates nothing. */
+import type { CloudFinding, Firmware } from '../../contracts/cloud/adapter.ts';
+import { costRefusal, estimateCost, hoursPerMonth } from '../../contracts/cloud/cost.ts';
+import type { Needs } from '../../contracts/cloud/cost.ts';
+import { guestProblems } from '../../contracts/cloud/guest.ts';
+import type { CloudMoveOptions, CloudMovePlan } from '../../contracts/cloud/move.ts';
+import { isCloudName, providerOf } from '../../contracts/cloud/ownership.ts';
+import type { CloudName, Place } from '../../contracts/cloud/ownership.ts';
+import { cloudTraits } from '../../contracts/cloud/traits.ts';
+import { failureReport } from '../../contracts/failures.ts';
+import type { FailureReport } from '../../contracts/failures.ts';
+import type { VmEntry } from '../../contracts/ownership.ts';
+import { restoredSpec } from '../../contracts/replication/restore.ts';
+import { sharedDisks } from '../../contracts/runner.ts';
+import type { VmSpec } from '../../contracts/runner.ts';
+import { codedFailure } from '../failure-of.ts';
+import { restoreControlSteps } from '../step-options.ts';
+import { firstCloudSteps, sourceHostSteps } from './steps.ts';
+
+export const findingFailure = ({ kind, detail }: CloudFinding): FailureReport =>
+  failureReport(`cloud/${kind}`, detail);
+
+/** Throws cloud/guest if no cloud can boot the VM. */
+export function firmwareOf({ name, boot, disks }: VmSpec): Firmware {
+  if (boot.kind === 'disk' && disks.length > 0) return boot.firmware;
+  throw codedFailure('cloud/guest',
+    `${name} boots a kernel from its host; a cloud needs a boot loader on the first disk`);
+}
+
+export function needsOf(spec: VmSpec, cloud: CloudName): Needs & { readonly diskBytes: number[] } {
+  const unit = cloudTraits[providerOf(cloud)].diskUnitBytes;
+  return {
+    vcpus: spec.vcpuCount, memoryBytes: spec.memoryBytes, firmware: firmwareOf(spec),
+    diskBytes: spec.disks.map(({ sizeBytes }) => Math.ceil(sizeBytes / unit) * unit),
+  };
+}
+
+export const total = (amounts: readonly number[]): number => amounts.reduce((a, b) => a + b, 0);
+
+/** Where the VM is. Throws if it cannot leave for `to`. */
+function sourceOf(entry: VmEntry, to: Place): Place {
+  const { vm, spec, cloud, owner } = entry;
+  const open = entry.cloudMove?.migration ?? (entry.phase === 'owned' ? null : entry.migration);
+  if (open !== null) throw codedFailure('migration/open', open);
+  const from = cloud?.cloud ?? owner;
+  if (from === null) throw codedFailure('vm/unknown', `${vm} is at another site`);
+  if (from === to) throw codedFailure('migration/same-host', to);
+  if (!isCloudName(from) && !isCloudName(to)) {
+    throw codedFailure('ownership/refused', `${vm} is on ${from} by now; repeat the request`);
+  }
+  if (entry.desired !== 'running') {
+    throw codedFailure('vm/not-running', `${vm} must run, because a move ends with a health check`);
+  }
+  if (sharedDisks(spec).length > 0) {
+    throw codedFailure('input/invalid', `${vm} has a shared volume, which cannot move to a cloud`);
+  }
+  return from;
+}
+
+function repositoryFor(
+  { vm, protection }: VmEntry, known: readonly string[], via: string | undefined,
+): string {
+  const name = via ?? protection?.repository ?? (known.length === 1 ? known[0] : undefined);
+  if (name === undefined || !known.includes(name)) {
+    throw codedFailure('repository/unknown', known.length === 0
+      ? 'the disks pass through a repository, and none has been added'
+      : `name the one that the disks pass through with --via: ${known.join(', ')}`);
+  }
+  if (protection === undefined || protection.repository === name) return name;
+  throw codedFailure('input/invalid', `${vm} is protected to ${protection.repository}; omit --via`);
+}
+
+async function planGuest(
+  entry: VmEntry, to: Place, { guest: mode }: CloudMoveOptions,
+): Promise<Pick<CloudMovePlan, 'guest' | 'guestChanges' | 'obstacles'>> {
+  const { vm, spec, owner } = entry;
+  const known = { guest: entry.cloud?.guest ?? null, guestChanges: [], obstacles: [] };
+  if (!isCloudName(to) || mode === 'trust') return known;
+  const refuse = (detail: string) => [failureReport('cloud/guest', detail)];
+  const guest = owner !== null && spec.guestAgent === true
+    ? await sourceHostSteps(owner).inspectGuest({ vm }) : known.guest;
+  if (guest === null) {
+    return { ...known, obstacles: refuse(`${vm} cannot be inspected ${owner === null
+      ? 'in a cloud' : 'without guestAgent in its spec'}; --trust-guest skips this check`) };
+  }
+  const problems = guestProblems(guest, providerOf(to), firmwareOf(spec));
+  return mode === 'prepare' && owner !== null ? { ...known, guest, guestChanges: problems }
+    : { ...known, guest, obstacles: problems.length === 0 ? [] : refuse(problems.join('; ')) };
+}
+
+function notesOf({ vm, spec, cloud, protection }: VmEntry, to: Place): string[] {
+  const notes: readonly (readonly [applies: boolean, note: string])[] = [
+    [isCloudName(to) && spec.nics.length > 1,
+      `${vm} has ${spec.nics.length} network cards here, and one in a cloud`],
+    [protection !== undefined, `the protection of ${vm} ends with the move; its points stay`],
+    [cloud?.run === null, `${cloud?.instance} was adopted, so it is stopped but not deleted, `
+      + 'and its disks are billed until you delete it'],
+  ];
+  return notes.filter(([applies]) => applies).map(([, note]) => note);
+}
+
+export async function planCloudMove(
+  { entry, repositories }: { readonly entry: VmEntry; readonly repositories: readonly string[] },
+  to: Place, options: CloudMoveOptions,
+): Promise<CloudMovePlan> {
+  const { vm, spec, cloud } = entry;
+  const from = sourceOf(entry, to);
+  const repository = repositoryFor(entry, repositories, options.via);
+  const needs = isCloudName(to) ? needsOf(spec, to) : null;
+  const target = isCloudName(to)
+    ? await firstCloudSteps.surveyCloud(
+      { cloud: to, vm: needs, instanceType: options.instanceType })
+    : await restoreControlSteps.chooseRestoreHost({ specs: [restoredSpec(spec)], host: to })
+      .then(() => null);
+  const source = cloud && await firstCloudSteps.surveyCloud({ cloud: cloud.cloud, vm: null });
+  const instanceType = target?.instanceType ?? null;
+  const cost = estimateCost({
+    hours: hoursPerMonth,
+    running: target && {
+      prices: target.prices, hourlyUsd: [target.hourlyUsd],
+      diskBytes: total(needs?.diskBytes ?? []),
+    },
+    leaving: cloud && source
+      ? { prices: source.prices, bytes: total(needsOf(spec, cloud.cloud).diskBytes) } : null,
+  });
+  const guest = await planGuest(entry, to, options);
+  const overLimit = costRefusal(cost, options.maxCost ?? null);
+  return {
+    vm, from, to, repository, instanceType, cost, ...guest, notes: notesOf(entry, to),
+    obstacles: [
+      ...[...source?.findings ?? [], ...target?.findings ?? []].map(findingFailure),
+      ...guest.obstacles, ...(overLimit === null ? [] : [overLimit]),
+    ],
+  };
+}

@@ -1,0 +1,42 @@
+/** The steps that drills and recoveries in a cloud share. */
+import type { VmShape } from '../../contracts/cloud/adapter.ts';
+import type { PriceList } from '../../contracts/cloud/cost.ts';
+import type { CloudName } from '../../contracts/cloud/ownership.ts';
+import { failureReport } from '../../contracts/failures.ts';
+import { describeCheck } from '../../contracts/replication/plan.ts';
+import type { PlanVm } from '../../contracts/replication/plan.ts';
+import type { VmHealth } from '../../contracts/replication/restore.ts';
+import type { VmSpec } from '../../contracts/runner.ts';
+import { ReportedFailure } from '../failure-of.ts';
+import { findingFailure, needsOf } from './plan-move.ts';
+import { cloudSteps, firstCloudSteps } from './steps.ts';
+
+export interface Fitted extends VmShape {
+  readonly prices: PriceList | null;
+  readonly hourlyUsd: number | null;
+}
+
+/** Chooses a VM's instance type. Throws the first reason why the account cannot run it. */
+export async function fitInCloud(cloud: CloudName, spec: VmSpec): Promise<Fitted> {
+  const vm = needsOf(spec, cloud);
+  const { instanceType, findings, ...cost } = await firstCloudSteps.surveyCloud({ cloud, vm });
+  if (findings[0] !== undefined) throw new ReportedFailure(findingFailure(findings[0]));
+  return { instanceType: instanceType!, firmware: vm.firmware, diskBytes: vm.diskBytes, ...cost };
+}
+
+/** Runs a VM's console checks, the only kind that reaches into an isolated cloud network. */
+export async function checkConsole(
+  cloud: CloudName, instance: string, { checks, timeout: timeoutMs }: PlanVm,
+): Promise<VmHealth> {
+  const results = await Promise.all(checks.flatMap(({ console: text }) => text ?? [])
+    .map(async (text) => {
+      const { passed, seen } = await cloudSteps.awaitConsole({ cloud, instance, text, timeoutMs });
+      return { check: describeCheck({ console: text }), passed, detail: seen };
+    }));
+  const failed = results.find(({ passed }) => !passed);
+  return {
+    checks: results,
+    failure: failed === undefined ? null
+      : failureReport('restore/unhealthy', `${failed.check}: ${failed.detail}`),
+  };
+}
