@@ -20,13 +20,13 @@ interface Service extends Endpoint {
 
 /** Opens the forwards; answers the ports on this machine's loopback in the order of `services`. */
 export async function openPortForwards(
-  lab: Lab, services: readonly Service[],
+  lab: Lab, services: readonly Service[], name = 'forward',
 ): Promise<number[]> {
   const ports: number[] = [];
   const inside: Passage[] = [];
   const outside: Passage[] = [];
   for (const [index, { address, port: inPort, outsidePort, credentials }] of services.entries()) {
-    const path = join(lab.directories.runtime, `forward-${index}.sock`);
+    const path = join(lab.directories.runtime, `${name}-${index}.sock`);
     const port = outsidePort ?? await freePort();
     ports.push(port);
     inside.push({
@@ -37,11 +37,11 @@ export async function openPortForwards(
   }
   const forward = scriptPath('lab/port-forward.ts');
   await lab.start({
-    name: 'forward-inside', namespace: lab.plan.controlNamespace, ready: 'line',
+    name: `${name}-inside`, namespace: lab.plan.controlNamespace, ready: 'line',
     command: [process.execPath, forward, JSON.stringify(inside)],
   });
   await lab.start({
-    name: 'forward-outside', namespace: null, ready: 'line',
+    name: `${name}-outside`, namespace: null, ready: 'line',
     command: [process.execPath, forward, JSON.stringify(outside)],
   });
   return ports;

@@ -60,7 +60,8 @@ export function readCredentials(path: string): Record<string, string> {
   const isOption = ([name, value]: [string, unknown]): boolean =>
     /^[a-z]\w{1,63}$/i.test(name) && typeof value === 'string' && value !== '';
   if (options.length > 0 && options.every(isOption)) {
-    return Object.fromEntries(options.map(([name, value]) => [name.toLowerCase(), `${value}`]));
+    return Object.fromEntries(
+      options.map(([name, value]) => [name.toLowerCase(), `${value}`.trim()]));
   }
   throw new CodedError('input/invalid', `${path}: expected YAML or JSON with text values, such as `
     + '"aws_access_key_id: ID" and "aws_secret_access_key: SECRET"');

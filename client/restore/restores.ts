@@ -38,7 +38,7 @@ export interface Restores {
 
 const runs = () => import('../temporal/runs.ts');
 
-function readPoint(text: string, nowMs: number): string {
+export function readPoint(text: string, nowMs: number): string {
   const [, age] = /^(.+) ago$/.exec(text) ?? [];
   if (age === undefined) return text.replace(/^(\d{4}-\d\d-\d\d) /, '$1T').replace(/ UTC$/, 'Z');
   try {

@@ -31,6 +31,7 @@ const forLong = [
 ];
 const forPurpose = {
   test: forTests, ready: forTests, long: forLong, cluster: ['postgresql'], models: forModels,
+  bench: ['curl'], demo: ['curl'],
 };
 const supported = { debian: ['12', '13'], ubuntu: ['24.04'] };
 

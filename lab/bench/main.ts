@@ -14,6 +14,7 @@ import { addGroupCommand } from './group/command.ts';
 import { addLinkCommand } from './link/command.ts';
 import { addMigrateCommand } from './migrate-command.ts';
 import { addRdmaCommand } from './link/rdma-command.ts';
+import { addReplicationCommand } from './replication/command.ts';
 import { addReturnCommand } from './return-command.ts';
 import { addSitesCommand } from './sites-command.ts';
 import { addUpgradeCommand } from './upgrade-command.ts';
@@ -24,6 +25,7 @@ const program = new Command('bench')
 addMigrateCommand(program);
 addDiskCommand(program);
 addReturnCommand(program);
+addReplicationCommand(program);
 addWaveCommand(program);
 addUpgradeCommand(program);
 addLinkCommand(program);

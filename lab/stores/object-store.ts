@@ -61,6 +61,17 @@ async function start(server: Server): Promise<ObjectStore> {
     '--endpoint', access.endpoint, '--credentials-file', credentialsFile] };
 }
 
+/** Writes an object with curl, from a namespace. Without a name it creates the bucket. */
+export const putToS3 = (
+  { endpoint, credentials }: Server['access'], namespace: string | null, name: string,
+  ...curlWords: string[]
+): Promise<string> => runCommand(commandIn(namespace, [
+  'curl', '--silent', '--fail', '--noproxy', '*', '--request', 'PUT',
+  '--header', 'x-amz-content-sha256: UNSIGNED-PAYLOAD', '--aws-sigv4', 'aws:amz:us-east-1:s3',
+  '--user', `${credentials['aws_access_key_id']}:${credentials['aws_secret_access_key']}`,
+  ...curlWords, `${endpoint}/${join(bucket, name)}`,
+]));
+
 /** SeaweedFS. Only its S3 service listens on `address`; the namespace needs its loopback up. */
 export async function startS3Store({ directory, namespace = null, address = '127.0.0.1' }: {
   readonly directory: string; readonly namespace?: string | null; readonly address?: string;
@@ -76,24 +87,19 @@ export async function startS3Store({ directory, namespace = null, address = '127
     for (const port of ['port', 'port.grpc']) ports[`${service}.${port}`] = await freePort();
   }
   const endpoint = `http://${address}:${ports['s3.port']}`;
-  const put = (path: string, ...words: string[]) => runCommand(commandIn(namespace, [
-    'curl', '--silent', '--fail', '--noproxy', '*', '--max-time', '20', '--request', 'PUT',
-    '--header', 'x-amz-content-sha256: UNSIGNED-PAYLOAD', '--aws-sigv4', 'aws:amz:us-east-1:s3',
-    '--user', `${accessKey}:${secretKey}`, ...words, `${endpoint}/${path}`,
-  ]));
+  const access = { url: `s3://${bucket}/lab`, endpoint,
+    credentials: { aws_access_key_id: accessKey, aws_secret_access_key: secretKey } };
   return start({
-    directory,
+    directory, access,
     command: [...weed, 'server', '-dir=data', '-ip=127.0.0.1', '-master.telemetry=false',
       '-master.peers=none', '-master.volumeSizeLimitMB=4096', '-volume.max=64', '-filer',
       '-filer.localSocket=filer.sock', '-s3', '-s3.config=s3.json', `-s3.ip.bind=${address}`,
       '-s3.localSocket=s3.sock', '-s3.port.iceberg=0',
       ...Object.entries(ports).map(([flag, port]) => `-${flag}=${port}`)],
-    access: { url: `s3://${bucket}/lab`, endpoint,
-      credentials: { aws_access_key_id: accessKey, aws_secret_access_key: secretKey } },
     createBucket: async () => {
-      await put(bucket).catch(() => undefined);
+      await putToS3(access, namespace, '').catch(() => undefined);
       // The first object waits until the bucket has its volumes.
-      await put(`${bucket}/ready`, '--data', 'ready');
+      await putToS3(access, namespace, 'ready', '--data', 'ready');
     },
   });
 }

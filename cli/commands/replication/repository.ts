@@ -1,13 +1,15 @@
 /** `novacron repository …` and `novacron points`. */
 import type { Command } from 'commander';
 import { CodedError } from '../../../contracts/failures.ts';
-import type { PointId, RetentionTier } from '../../../contracts/replication/repository.ts';
+import type { RetentionTier } from '../../../contracts/replication/repository.ts';
+import { pointText } from '../../../contracts/replication/restore.ts';
 import { bytes, formatBytes } from '../../../contracts/units.ts';
 import {
   addRepository, checkRepository, deleteBranch, listPoints, listRepositories,
 } from '../../../client/replication/repositories.ts';
 import type { AddRepositoryOptions, CheckedVm } from '../../../client/replication/repositories.ts';
 import { intervalText, invalid } from '../../../client/parse.ts';
+import { readPoint } from '../../../client/restore/restores.ts';
 import { readCount } from '../../context.ts';
 import type { Context } from '../../context.ts';
 import { exitCodeOfFailure, exitCodes } from '../../exit-codes.ts';
@@ -15,7 +17,6 @@ import { failureLines, table } from '../../output.ts';
 import type { CommandResult } from '../../output.ts';
 import { untilInterrupted } from '../../watch.ts';
 
-const pointText = ({ branch, sequence }: PointId): string => `${branch}/${sequence}`;
 const time = (ms: number): string => new Date(ms).toISOString();
 const retentionText = (tiers: readonly RetentionTier[]): string => tiers.map((tier) =>
   `${tier.everyMs === 0 ? 'all' : intervalText(tier.everyMs)}:${intervalText(tier.keepMs)}`,
@@ -70,17 +71,18 @@ async function check(context: Context, name: string, verify: boolean): Promise<C
 async function points(context: Context, vm: string, options: {
   readonly from?: string; readonly until?: string; readonly limit?: string;
 }): Promise<CommandResult> {
-  const { from, until, limit = '20' } = options;
+  const { from, limit = '20' } = options;
+  const until = options.until && readPoint(options.until, context.world.now());
   const countMax = readCount({ text: limit, option: '--limit', min: 1, max: 100_000 });
   if (until !== undefined && (!/T.*(Z|[+-][\d:]+)$/.test(until) || !Date.parse(until))) {
-    throw invalid(until, '--until takes a time with its zone, e.g. 2026-03-01T14:00Z');
+    throw invalid(until, '--until takes a time with a zone, e.g. 2026-03-01T14:00Z, or "2h ago"');
   }
   const found = await listPoints(context, vm,
     { from, countMax, ...(until === undefined ? {} : { capturedUntilMs: Date.parse(until) }) });
   return {
     exitCode: exitCodes.ok,
     fields: { points: found.map((point) => ({ id: pointText(point), ...point })) },
-    lines: found.length === 0 ? [`${vm} has no such points; see \`novacron protect --help\``] : [
+    lines: found.length === 0 ? [`${vm} has no such points`] : [
       ...table(['CAPTURED', 'CONSISTENCY', 'CHANGED', 'REPOSITORY', 'POINT', ''], found.map(
         (one) => [time(one.capturedAtMs), one.consistency, formatBytes(bytes(one.changedBytes)),
           one.repository, pointText(one), one.salvage ? 'salvage' : one.group ? 'group' : ''])),
@@ -117,7 +119,7 @@ export function addRepositoryCommands(program: Command, context: Context): void 
   });
   act(program.command('points <vm>').description('list a VM\'s recovery points, newest first')
     .option('--from <repository>', 'default: the one that protects the VM, else all')
-    .option('--until <time>', 'only points up to this time, e.g. 2026-03-01T14:00Z')
+    .option('--until <time>', 'only points up to this time: 2026-03-01T14:00Z, or "2h ago"')
     .option('--limit <count>', 'at most this many; default: 20'),
   (vm: string, options: object) => points(context, vm, options));
 }

@@ -142,10 +142,13 @@ export class RecoverySites {
     return this.#store;
   }
 
-  /** Bytes that the first site has received from the WAN. */
-  async receivedBytes(): Promise<number> {
+  /** Bytes that the first site has received from the WAN, or sent to it. */
+  receivedBytes = (): Promise<number> => this.#wanBytes('rx');
+  sentBytes = (): Promise<number> => this.#wanBytes('tx');
+
+  async #wanBytes(way: 'rx' | 'tx'): Promise<number> {
     return Number(await runCommand(['ip', 'netns', 'exec', this.labs[0].plan.switchNamespace,
-      'cat', `/sys/class/net/${wanPort}/statistics/rx_bytes`]));
+      'cat', `/sys/class/net/${wanPort}/statistics/${way}_bytes`]));
   }
 
   /** Drops every packet between a site's host and the store. The result ends the cut. */

@@ -1,0 +1,203 @@
+/** The measurements of `bench replication`. The far site reaches the store over the link. */
+import { mkdirSync, readFileSync } from 'node:fs';
+import { basename } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { vmName } from '../../../contracts/identity.ts';
+import type { VmName } from '../../../contracts/identity.ts';
+import type { RecoveryRow } from '../../../contracts/replication/recovery.ts';
+import type { RepositoryAccess } from '../../../contracts/replication/repository.ts';
+import { bytes, formatBytes, gib, mib } from '../../../contracts/units.ts';
+import { pointIntervalMs } from '../../../runners/host/replication/rpo.ts';
+import { nowMs } from '../../client/gaps.ts';
+import { OutsideClient } from '../../client/outside-client.ts';
+import { imageDirectory } from '../../compose.ts';
+import { placeGuestImage, systemQemuProgram } from '../../guest-image.ts';
+import { processesOfLab } from '../../processes.ts';
+import { repository } from '../../scenarios/dr/recovery-sites.ts';
+import type { RecoverySites, Site } from '../../scenarios/dr/recovery-sites.ts';
+import { putToS3 } from '../../stores/object-store.ts';
+import type { ObjectStore } from '../../stores/object-store.ts';
+import { makeImages } from '../disk/series.ts';
+import { observerSocketOf, specOf } from '../engines/direct.ts';
+import { tell } from '../surroundings.ts';
+import { loopIncrementalBackups, pointArrivals, watchBranch } from './contenders.ts';
+import { rpoMsP99, writeMsP99 } from './exposure.ts';
+import type { Window } from './exposure.ts';
+import { startProbe } from './probe.ts';
+
+const rpoMs = 5_000;
+/** Lets a contender catch up before its window begins. */
+const settleMs = 5_000;
+
+interface Guest {
+  readonly vm: VmName;
+  readonly address: string;
+  readonly macAddress: string;
+}
+/** Each has addresses of its own, because a site keeps the entry of a VM that it has ceded. */
+const guestOf = (number: number): Guest => ({
+  vm: vmName(`guest-${number}`), address: `198.18.1.${100 + number}`,
+  macAddress: `52:4e:43:00:01:${number.toString(16).padStart(2, '0')}`,
+});
+
+export interface Stage {
+  readonly sites: RecoverySites;
+  readonly far: Site;
+  readonly near: Site;
+  readonly store: ObjectStore;
+  /** The store as this process reaches it. */
+  readonly access: RepositoryAccess;
+  readonly windowMs: number;
+  readonly writeBytesPerSecond: number;
+}
+
+const ratio = (part: number, whole: number): number => Number((part / whole).toFixed(3));
+
+/** The highest peak of resident memory among a site's running repository processes. */
+function replicaMemoryBytes({ lab }: Site): number {
+  return Math.max(0, ...processesOfLab(lab.id).map(({ pid }) => {
+    try {
+      const status = readFileSync(`/proc/${pid}/status`, 'utf8');
+      return 1024 * Number(/^Name:\s*novacron-replic[^]*VmHWM:\s*(\d+)/.exec(status)?.[1]);
+    } catch {
+      return 0;
+    }
+  }).filter(Number.isFinite));
+}
+
+/** Runs a command that boots the VM, and times it until the guest's database answers. */
+async function timedBoot<Result>(
+  { near: { lab } }: Stage, { address }: Guest, boot: () => Promise<Result>,
+) {
+  const beganMs = nowMs();
+  const result = await boot();
+  const client = await OutsideClient.whenGuestAnswers(
+    { labId: lab.id, namespace: lab.plan.clientNamespace, address, echoEveryMs: 1_000 }, 120_000);
+  return { result, client, ms: Math.round(nowMs() - beganMs) };
+}
+
+function create(stage: Stage, site: Site, guest: Guest, diskBytes: number, sourceImage?: string) {
+  const { vm, address, macAddress } = guest;
+  const image = placeGuestImage(imageDirectory(site.lab));
+  const spec = specOf({ vm, image, guest: {
+    address: `${address}/24`, macAddress, memoryBytes: 256 * mib, vcpuCount: 1,
+    diskBytes, disk: { format: 'qcow2', sourceImage: sourceImage ?? null },
+    commandLine: `${image.kernelCommandLine} novacron.ip=${address}/24 novacron.disk=256M`,
+  } });
+  return timedBoot(stage, guest, () => site.run('vm', 'create', '--spec', site.file('spec', spec)));
+}
+
+/** A planned failover. Its time counts from when the old copy has stopped. */
+async function failOver(stage: Stage, guest: Guest, from: Site, to: Site) {
+  const plan = to.file('plan', { name: 'bench', repository, vms: [{ name: guest.vm }] });
+  await from.run('handover', plan);
+  return timedBoot(stage, guest, () => to.run<{ vms: [RecoveryRow] }>('recover', plan));
+}
+
+/** Protects a disk beside the store, and boots it at the far site, which has none of its blocks. */
+export async function measureRecovery(stage: Stage, { number, diskBytes, usedBytes }: {
+  readonly number: number; readonly diskBytes: number; readonly usedBytes: number;
+}) {
+  const [{ near, far }, guest] = [stage, guestOf(number)];
+  const { vm } = guest;
+  tell(`${formatBytes(bytes(diskBytes))}: cold boot, first copy, and recovery over the link`);
+  mkdirSync(imageDirectory(near.lab), { recursive: true });
+  const { byFormat } = await makeImages({ lab: near.lab, program: systemQemuProgram },
+    { sizeBytes: diskBytes, usedBytes, formats: ['qcow2'] });
+  await (await create(stage, near, guest, diskBytes, byFormat.get('qcow2'))).client.close();
+  await near.run('vm', 'stop', vm);
+  const cold = await timedBoot(stage, guest, () => near.run('vm', 'start', vm));
+  await cold.client.close();
+  await near.run('protect', vm, '--to', repository);
+  const writerMemoryBytes = replicaMemoryBytes(near);
+  const recovered = await failOver(stage, guest, near, far);
+  await recovered.client.close();
+  const readerMemoryBytes = replicaMemoryBytes(far);
+  await far.run('vm', 'delete', vm, '--yes');
+  return {
+    diskBytes, usedBytes, coldBootMs: cold.ms, rtoMs: recovered.ms, writerMemoryBytes,
+    readerMemoryBytes,
+  };
+}
+
+/** Runs a contender for a window, with the bytes that the far site has sent meanwhile. */
+async function windowOf<Result>(stage: Stage, contender: (signal: AbortSignal) => Promise<Result>) {
+  const end = new AbortController();
+  const measure = async (): Promise<Window & { sentBytes: number }> => {
+    await sleep(settleMs);
+    const [before, fromMs] = [await stage.sites.sentBytes(), nowMs()];
+    await sleep(stage.windowMs);
+    return { fromMs, untilMs: nowMs(), sentBytes: await stage.sites.sentBytes() - before };
+  };
+  const [window, result] =
+    await Promise.all([measure().finally(() => end.abort()), contender(end.signal)]);
+  return { ...window, result };
+}
+
+async function measureWindows(stage: Stage, { vm, address }: Guest, client: OutsideClient) {
+  const { far, sites, access, store, windowMs } = stage;
+  const { writes, stop } = startProbe(stage.near.lab.plan.clientNamespace, address);
+  const writtenBytes = async () =>
+    Number((await client.witness({ op: 'status' }))['diskBytesWritten']);
+  try {
+    tell('unprotected, then a loop of QEMU incremental backups');
+    const plain = await windowOf(stage, async () => null);
+    const host = far.lab.host(1);
+    const peer = await windowOf(stage, (signal) => loopIncrementalBackups({
+      monitorPath: observerSocketOf(far.lab, host, vm), sizeBytes: gib, signal,
+      everyMs: pointIntervalMs(rpoMs),
+      upload: (path) => putToS3(store.access, host.namespace, basename(path),
+        '--expect100-timeout', '0.001', '--upload-file', path),
+    }));
+    tell('protected, then cut off from the store');
+    await far.run('protect', vm, '--to', repository, '--rpo', `${rpoMs}ms`);
+    const { id = '', branch = '' } = (await far.ledger.readVm(vm))?.protection ?? {};
+    const [writtenBefore, beganMs] = [await writtenBytes(), nowMs()];
+    const ours = await windowOf(stage, (signal) => watchBranch(access, { vm: id, branch }, signal));
+    const guestRate = (await writtenBytes() - writtenBefore) * 1_000 / (nowMs() - beganMs);
+    const reconnect = await sites.cutFromStore(far);
+    const cut = await windowOf(stage, async () => null).finally(reconnect);
+    // The last window's slowest writes count too.
+    await sleep(settleMs);
+    await stop();
+    const arrivals = await pointArrivals(access, { vm: id, branch }, ours.result);
+    const changedBytes = arrivals.filter(({ atMs }) => atMs >= ours.fromMs && atMs < ours.untilMs)
+      .reduce((sum, one) => sum + one.changedBytes, 0);
+    const p99 = (window: Window): number => writeMsP99(writes, window);
+    return {
+      windowMs, guestBytesPerSecond: Math.round(guestRate), unprotectedWriteMsP99: p99(plain),
+      novacron: {
+        rpoMsP99: rpoMsP99(writes, arrivals, ours), writeMsP99: p99(ours),
+        writeRatio: ratio(p99(ours), p99(plain)), outageWriteRatio: ratio(p99(cut), p99(plain)),
+        sentBytes: ours.sentBytes, changedBytes, sentRatio: ratio(ours.sentBytes, changedBytes),
+        memoryBytes: replicaMemoryBytes(far),
+      },
+      qemuIncremental: {
+        rpoMsP99: rpoMsP99(writes, peer.result, peer), writeMsP99: p99(peer),
+        writeRatio: ratio(p99(peer), p99(plain)), sentBytes: peer.sentBytes,
+      },
+    };
+  } finally {
+    await stop();
+  }
+}
+
+/** One writing guest: unprotected, under the peer, protected, cut off, and through a failback. */
+export async function measureReplication(stage: Stage, say: (record: object) => void) {
+  const [{ far, near, windowMs }, guest] = [stage, guestOf(0)];
+  const load = { op: 'set', diskRateBytesPerSecond: stage.writeBytesPerSecond };
+  const { client } = await create(stage, far, guest, gib);
+  await client.witness(load);
+  const windows = await measureWindows(stage, guest, client).finally(() => client.close());
+  say({ msg: 'replication', ...windows });
+  tell('failover, writes at the other site, and failback');
+  const away = await failOver(stage, guest, far, near);
+  await away.client.witness(load).then(() => sleep(windowMs)).finally(() => away.client.close());
+  const back = await failOver(stage, guest, near, far);
+  await back.client.close();
+  const { downloadedBytes = NaN, changedBytes = NaN } = back.result.vms[0].reused ?? {};
+  await far.run('vm', 'delete', guest.vm, '--yes');
+  const failback = { downloadedBytes, changedBytes, ratio: ratio(downloadedBytes, changedBytes) };
+  say({ msg: 'failback', ...failback });
+  return { ...windows, failback };
+}
