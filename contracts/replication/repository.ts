@@ -98,6 +98,9 @@ export interface Seal {
   readonly details?: Readonly<Record<string, unknown>>;
 }
 
+/** The successor in the seal of a branch that was deleted, not recovered. */
+export const deletedSuccessor = 'deleted';
+
 export interface Branch extends BranchId {
   readonly parent: PointId | null;
   /** A side branch with the unreplicated writes of a lost site; never the VM's current one. */

@@ -12,7 +12,9 @@ import { recoveryTiming } from '../../contracts/replication/recovery.ts';
 import type {
   Claim, RecoveryControlActivities, VmSurvey,
 } from '../../contracts/replication/recovery.ts';
-import { branchName, currentBranch } from '../../contracts/replication/repository.ts';
+import {
+  branchName, currentBranch, deletedSuccessor,
+} from '../../contracts/replication/repository.ts';
 import type { Branch, PointId, Seal } from '../../contracts/replication/repository.ts';
 import { findHistory, findPoint } from '../../lib/repository/find-point.ts';
 import { findGroupPoint } from '../../lib/repository/group-sets.ts';
@@ -71,8 +73,11 @@ async function survey(
   const id = known?.id ?? await findHistory(store, vm);
   const branches = await store.listBranches(id);
   let branch = lastSuccessor(branches, known?.branch) ?? currentBranch(branches);
-  if (branch?.seal) branch = await openSuccessor(store, id, branch.seal);
-  if (branch?.newest == null) throw new CodedError('repository/no-point', `${vm} has none yet`);
+  if (branch?.seal) {
+    branch = branch.seal.successor === deletedSuccessor ? null
+      : await openSuccessor(store, id, branch.seal);
+  }
+  if (branch?.newest == null) throw new CodedError('repository/no-point', `${vm} has none`);
   const { sequence, epoch, storedAtMs, details } = branch.head;
   const policy = policyOf(branch, repository);
   // The closing points of a handover are consistent with each other.

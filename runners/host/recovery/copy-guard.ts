@@ -8,6 +8,7 @@ import { codedErrorOf } from '../../../contracts/foreign-errors.ts';
 import type { VmName } from '../../../contracts/identity.ts';
 import type { VmEntry } from '../../../contracts/ownership.ts';
 import type { Protection } from '../../../contracts/replication/protection.ts';
+import { deletedSuccessor } from '../../../contracts/replication/repository.ts';
 import { withdrawPermit } from '../../edge/boot-permit.ts';
 import { boottimeMs } from '../fencing/lease-keeper.ts';
 import type { HostContext } from '../host-context.ts';
@@ -107,9 +108,10 @@ export class CopyGuard {
     const { seal, sequence } = await (await this.#context.replication.openRepository(repository))
       .withSignal(AbortSignal.timeout(readMsMax)).findSeal({ vm: id, branch, ...from });
     this.#heads.set(vm, { branch, sequence });
-    // A cloud move deletes its staging branch, which gives the VM to nobody.
-    if (seal !== null && seal.successor !== 'deleted') await this.#abandon(vm, branch);
-    return seal !== null;
+    // Nobody can recover a VM from a deleted branch.
+    if (seal === null || seal.successor === deletedSuccessor) return false;
+    await this.#abandon(vm, branch);
+    return true;
   }
 
   /** Looks for a seal now. */
@@ -147,12 +149,13 @@ export class CopyGuard {
     if (protection === undefined || this.#cleared.get(vm) === protection.branch) return;
     // Nobody recovers an autonomous VM on the word that its host is off.
     if (spec.autonomy === 'local' && !(recovery !== undefined && lastStarted === 0)) return;
-    const outcome = await this.#context.replication.confirm(entry).catch((error: unknown) => {
-      throw new CodedError('recovery/held', codedErrorOf(error).message, error);
-    });
-    if (outcome === 'accepted') return void this.#cleared.set(vm, protection.branch);
-    await this.#abandon(vm, protection.branch);
-    throw isOld;
+    const isLost = await this.#context.replication.confirm(entry)
+      .then((outcome) => outcome === 'sealed' && this.#isSealed(vm, protection))
+      .catch((error: unknown) => {
+        throw new CodedError('recovery/held', codedErrorOf(error).message, error);
+      });
+    if (isLost) throw isOld;
+    this.#cleared.set(vm, protection.branch);
   }
 
   /** Before the files of a VM that another host owns are removed. Failure: recovery/old-copy. */

@@ -68,7 +68,8 @@ export class HostRecovery {
       { timeoutMs: Infinity, intervalMs: 50, signal });
     if (entry.ceded !== undefined || await replication.confirm(entry) === 'accepted') return;
     await this.guard.recheck(vm);
-    throw new CodedError('replication/sealed', vm);
+    const isLost = (await this.guard.record(vm))?.state !== 'current';
+    if (isLost) throw new CodedError('replication/sealed', vm);
   }
 
   async #release(vm: VmName): Promise<void> {

@@ -14,14 +14,18 @@ import { imageDirectory } from '../../../lab/compose.ts';
 import { placeGuestImage } from '../../../lab/guest-image.ts';
 import { CopyWatch } from '../../../lab/scenarios/dr/copy-watch.ts';
 import { RecoverySites, repository } from '../../../lab/scenarios/dr/recovery-sites.ts';
-import type { Site } from '../../../lab/scenarios/dr/recovery-sites.ts';
+import type { Reply, Site } from '../../../lab/scenarios/dr/recovery-sites.ts';
 import { scriptPath } from '../../../lib/installation.ts';
+import { retryOnError } from '../../../lib/poll.ts';
 import { describeInLab } from '../../support/lab-needs.ts';
 
 const vms = ['m0', 'm1', 'm2', 'w0', 'w1', 'w2'].map((name, index) =>
   ({ vm: vmName(name), address: `198.18.1.${20 + index}`, isWitnessed: name.startsWith('w') }));
-const waiting = { timeout: 240_000, interval: 500 };
 const word = ['--fence', 'the test says so', '--yes'];
+
+/** `expect.poll` is not available in hooks. */
+const eventually = (check: () => Promise<void>, intervalMs = 500): Promise<void> =>
+  retryOnError(check, { timeoutMs: 240_000, intervalMs });
 
 let sites: RecoverySites;
 let both: readonly [Site, Site];
@@ -35,14 +39,14 @@ const redis = (address: string, command: string): Promise<string> => runCommand(
 /** Appends to each VM's list, and returns once the repository has that. */
 async function record(site: Site, round: number): Promise<void> {
   for (const { address } of vms) {
-    await expect.poll(() => redis(address, 'LLEN rounds'), waiting).toBe(`:${round}\r\n+OK\r\n`);
+    await eventually(async () => expect(await redis(address, 'LLEN rounds')).toBe(`:${round}\r\n+OK\r\n`));
     expect(await redis(address, `RPUSH rounds ${round}`)).toBe(`:${round + 1}\r\n+OK\r\n`);
   }
   const writtenAtMs = Date.now();
-  await expect.poll(async () => {
+  await eventually(async () => {
     const { vms: rows } = await site.run<{ vms: RecoveryRow[] }>('recover', plan, '--dry-run');
-    return Math.min(...rows.map(({ survey }) => survey?.pointTakenAtMs ?? 0));
-  }, { ...waiting, interval: 3_000 }).toBeGreaterThan(writtenAtMs);
+    expect(Math.min(...rows.map(({ survey }) => survey?.pointTakenAtMs ?? 0))).toBeGreaterThan(writtenAtMs);
+  }, 3_000);
 }
 
 /** Only the lab's network reaches the store. */
@@ -52,7 +56,11 @@ const branchesOf = async (vm: string): Promise<Branch[]> => JSON.parse(await run
   const store = new Repository(${JSON.stringify(sites.store?.access)});
   console.log(JSON.stringify(await store.listBranches('${vm}')));` })) as Branch[];
 
-const recover = (site: Site) => site.attempt<{ vms: RecoveryRow[] }>('recover', plan, ...word);
+/** Repeats a refusal: a write that was under way at a cut restarts the required silence. */
+async function recover(site: Site): Promise<Reply<{ vms: RecoveryRow[] }>> {
+  const reply = await site.attempt<{ vms: RecoveryRow[] }>('recover', plan, ...word);
+  return reply.failure?.code === 'recovery/alive' ? recover(site) : reply;
+}
 
 async function restart({ lab }: Site, name: string): Promise<void> {
   await lab.started(name).kill();
@@ -61,10 +69,10 @@ async function restart({ lab }: Site, name: string): Promise<void> {
 const runnerOf = ({ lab }: Site): string => `host-${lab.host(1).name}`;
 
 /** Resolves once the site's ledger has the first VM again: all seals are written, or about to be. */
-const whenRecorded = (site: Site): Promise<void> => expect.poll(async () => {
+const whenRecorded = (site: Site): Promise<void> => eventually(async () => {
   const entry = await site.ledger.readVm(vmName('m0'));
-  return entry !== null && entry.ceded === undefined;
-}, { ...waiting, interval: 100 }).toBe(true);
+  expect(entry !== null && entry.ceded === undefined).toBe(true);
+}, 100);
 
 interface Round {
   readonly name: string;
@@ -105,8 +113,7 @@ const rounds: readonly Round[] = [{
 }, {
   name: 'both runners are killed during a planned failover', isFenced: true,
   play: async (from, to) => {
-    const firstStop = expect.poll(() => copies.sample().length, { ...waiting, interval: 50 })
-      .toBeLessThan(vms.length);
+    const firstStop = eventually(async () => expect(copies.sample().length).toBeLessThan(vms.length), 100);
     await Promise.all([from.attempt('handover', plan), firstStop.then(() => restart(from, runnerOf(from)))]);
     await from.run('handover', plan);
     const [reply] = await Promise.all([
@@ -136,7 +143,7 @@ describeInLab('recoveries with kills and cuts', () => {
     await Promise.all(vms.map(async ({ vm, address, isWitnessed }, index) => {
       const spec = specOf({ vm, image, guest: {
         address: `${address}/24`, macAddress: `52:4e:43:00:02:0${index}`, vcpuCount: 1,
-        memoryBytes: 160 * mib, diskBytes: 32 * mib,
+        memoryBytes: 192 * mib, diskBytes: 32 * mib,
         commandLine: `${image.kernelCommandLine} novacron.ip=${address}/24 novacron.pattern=1M`,
       } });
       await first.run('vm', 'create', '--spec',
@@ -155,8 +162,8 @@ describeInLab('recoveries with kills and cuts', () => {
   it.each(rounds.map((round, index) => ({ ...round, index })))('$name', async ({ play, isFenced, index }) => {
     const [from, to] = index % 2 === 0 ? both : [both[1], both[0]];
     await play(from, to);
-    await expect.poll(async () =>
-      (await from.ledger.listVms()).filter(({ ceded }) => ceded !== undefined).length, waiting).toBe(vms.length);
+    await eventually(async () =>
+      expect((await from.ledger.listVms()).filter(({ ceded }) => ceded !== undefined)).toHaveLength(vms.length));
     await record(to, index + 1);
     expect(copies.sample().toSorted()).toEqual(vms.map(({ vm }) => vm));
     for (const { vm, isWitnessed } of vms) {
