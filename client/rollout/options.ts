@@ -19,6 +19,7 @@ export interface RolloutOptions {
   readonly probe?: object | string | undefined;
   readonly promql?: string | undefined;
   readonly promqlMax?: number | string | undefined;
+  readonly function?: string | undefined;
 }
 
 /** Returns the short input and the hosts that it names. Failure: input/invalid. */

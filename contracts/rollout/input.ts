@@ -1,5 +1,6 @@
 /** The input of `rollOut`. The client checks it with the same schema as the workflow. */
 import { z } from 'zod';
+import { functionName } from '../functions/function.ts';
 import { isHostName, type HostName } from '../identity.ts';
 import { countField, fromText, textField } from '../input/fields.ts';
 import { addProblem, checkInput } from '../input/problems.ts';
@@ -64,6 +65,7 @@ const fields = z.strictObject({
   probe: z.looseObject({}).default({ memory: '64MiB', disks: [], nics: [] }),
   promql: z.string().min(1).max(4_096).optional(),
   promqlMax: decimal(z.number('a number, e.g. 0.001')).default(0),
+  function: functionName.optional(),
   /** Undoes an ended rollout of `change` instead: its `previous`. */
   restore: z.record(z.string().max(64), z.string().max(64).nullable()).optional(),
 }).superRefine(({ change: { kind }, hosts, waves, restore }, context) => {

@@ -1,6 +1,9 @@
 /** Flags and flag rollouts through the CLI, with real runners and a real probe VM. */
+import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { connect, type NovaCron } from '../../client/index.ts';
+import { ranked } from '../../contracts/rollout/cohort.ts';
+import { installationRoot } from '../../lib/installation.ts';
 import { describeInLab } from '../support/lab-needs.ts';
 import { MoveStage, until } from '../support/move-stage.ts';
 import { askOperator } from '../support/operator.ts';
@@ -18,6 +21,15 @@ describeInLab('a flag rollout', () => {
   afterAll(async () => {
     await client?.close();
     await stage?.lower();
+  });
+
+  it('has a direct form, `flag set`, with stable cohorts and checked input', async () => {
+    await expect(client.flags.set('quick', 'off')).rejects.toThrow('the flag takes one of kill-switch, ');
+    await expect(client.flags.set('bundles', 'off', { percent: 101 })).rejects.toThrow('from 0 to 100');
+    await expect(client.flags.set('bundles', 'off', { hosts: ['h9'] })).rejects.toMatchObject({ code: 'host/unknown' });
+    expect(await askOperator(stage, 'flag', 'set', 'bundles', 'off', '--percent', '10'))
+      .toBe(`bundles is off for 1 of 2: ${ranked(['h1', 'h2'], 'bundles')[0]}\n`);
+    expect((await client.flags.reset('bundles')).off).toEqual([]);
   });
 
   it('waits for approval after the canary, excludes other rollouts, and is undone', async () => {
@@ -39,6 +51,16 @@ describeInLab('a flag rollout', () => {
 
     expect(await askOperator(stage, 'rollout', 'undo', 'one')).toContain('one.undo (quic=off): undone');
     expect(await hostsWithout('quic')).toEqual([]);
+  });
+
+  it('runs a function as a health check, and does not begin without it', async () => {
+    const options = { hosts: 'h1', soak: 0, roundTrips: 0, function: 'echo' };
+    expect(await client.rollouts.start('filler=off', options)).toMatchObject({
+      outcome: 'refused', failure: { detail: expect.stringContaining('function on h1: no data') } });
+    await askOperator(stage, 'function', 'deploy', 'echo', join(installationRoot, 'examples/functions/echo.wat'), '--host', 'h1');
+    const { name } = await client.rollouts.start('filler=off', options);
+    expect(await client.rollouts.wait(name)).toMatchObject({
+      outcome: 'completed', waves: [{ checks: [{ figure: 'boot' }, { figure: 'function', verdict: 'pass' }] }] });
   });
 
   it('is rolled back when the probe sends more bytes, and names that figure', async () => {

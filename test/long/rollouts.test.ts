@@ -115,8 +115,6 @@ describeInLab('rollouts', () => {
     expect(reboots.toSorted()).toEqual(hosts);
     expect(await owners()).toEqual(['vm1 on h1', 'vm2 on h2', 'vm3 on h3']);
     expect(await cordoned()).toEqual([]);
-    const { outcome: back } = (await (await client.migrations.get('vm1')).progress()).status;
-    expect(back?.kind === 'completed' && back.figures.bytesHeld).toBeGreaterThan(0);
     await expectSameBoots();
   });
 

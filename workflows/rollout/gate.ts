@@ -2,11 +2,14 @@
 import { WorkflowExecutionAlreadyStartedError } from '@temporalio/common';
 import { executeChild, ParentClosePolicy, sleep, uuid4 } from '@temporalio/workflow';
 import { failureReport } from '../../contracts/failures.ts';
+import { functionFailure } from '../../contracts/functions/function.ts';
+import type { HostName } from '../../contracts/identity.ts';
 import { timing } from '../../contracts/limits.ts';
-import type { RollOutInput } from '../../contracts/rollout/input.ts';
+import { changeText, type RollOutInput } from '../../contracts/rollout/input.ts';
 import { checkText } from '../../contracts/rollout/report.ts';
 import type { GateCheck, ProbeInput, ProbeResult } from '../../contracts/rollout/rollout.ts';
 import { codedFailure, failureOf } from '../failure-of.ts';
+import { invocationSteps } from '../step-options.ts';
 import { judgeProbe, judgeSamples } from './judgement.ts';
 import { probeHost } from './probe-host.ts';
 import { boundedSteps, promptMs } from './steps.ts';
@@ -42,13 +45,36 @@ const probeOnBuild = ({ change, timeout }: RollOutInput, probe: ProbeInput): Pro
     failure: failureReport('control/unreachable', `${change.value} did not finish the probe`),
   }));
 
+async function checkFunction(
+  { function: name, change }: RollOutInput, host: HostName,
+): Promise<GateCheck[]> {
+  if (name === undefined) return [];
+  const check = { figure: 'function', host } as const;
+  const input = JSON.stringify({ host, change: changeText(change) });
+  try {
+    const result = await invocationSteps(host).invokeFunction({ name, input });
+    const { detail = `${name} exited with 0` } = functionFailure(name, result) ?? {};
+    return [{ ...check, verdict: result.exitCode === 0 ? 'pass' : 'fail', detail }];
+  } catch (error) {
+    const { code, detail } = failureOf(error);
+    return [{ ...check, verdict: 'no-data', detail: `${code}: ${detail}` }];
+  }
+}
+
+/** Refuses optional checks that have no data now: they would only undo the canary. */
+export async function requireData(input: RollOutInput, canary?: HostName): Promise<void> {
+  const checks = await checkMetrics(input);
+  if (canary !== undefined) checks.push(...await checkFunction(input, canary));
+  requirePass(checks.filter(({ verdict }) => verdict === 'no-data'));
+}
+
 /** Probes a changed host again and compares. */
 export async function checkHost(
   input: RollOutInput, { probe, before }: Baseline,
 ): Promise<GateCheck[]> {
   const after = await (input.change.kind === 'control'
     ? probeOnBuild(input, probe) : runProbe(probe));
-  return judgeProbe(probe, before, after, input);
+  return [...judgeProbe(probe, before, after, input), ...await checkFunction(input, probe.host)];
 }
 
 export async function checkMetrics({ promql, promqlMax }: RollOutInput): Promise<GateCheck[]> {

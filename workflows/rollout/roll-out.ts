@@ -16,7 +16,7 @@ import type {
 import { codedFailure, failureOf } from '../failure-of.ts';
 import { runPublic } from '../public-workflow.ts';
 import { changeStepsOf, type ChangeSteps } from './changes.ts';
-import { checkHost, checkMetrics, requirePass, runProbe, type Baseline } from './gate.ts';
+import { checkHost, checkMetrics, requireData, runProbe, type Baseline } from './gate.ts';
 import { missingBaseline, planProbe } from './judgement.ts';
 import { RolloutRun } from './rollout-run.ts';
 import { rolloutSteps } from './steps.ts';
@@ -108,9 +108,7 @@ async function advance(
   for (const host of planned) status.hosts[host] = 'waiting';
   for (const host of absent) status.hosts[host] = 'skipped';
   await run.unlessStopped(steps.check(planned));
-  // A query that has no data now would only roll the canary back.
-  const metrics = await run.unlessStopped(checkMetrics(input));
-  requirePass(metrics.filter(({ verdict }) => verdict === 'no-data'));
+  await run.unlessStopped(requireData(input, planned[0]));
   for (const [index, wave] of status.waves.entries()) {
     if (index > 0 && input.approval) {
       run.enter('approval');

@@ -20,6 +20,7 @@ export const withRolloutOptions = (command: Command): Command => command
   .option('--downtime-margin <time>', 'downtime may be twice the old plus this; default: 50ms')
   .option('--bytes-factor <factor>', 'also fail if the probe sends this many times the old bytes')
   .option('--probe <file>', 'spec of the probe VM; default: 64 MiB, firmware only')
+  .option('--function <name>', 'also fail unless this function exits with 0 on the probed hosts')
   .option('--promql <query>', 'also fail if this query has no sample, or one above --promql-max')
   .option('--promql-max <number>', 'default: 0');
 
