@@ -282,8 +282,8 @@ export function planRebalance(request: {
   readonly hosts: readonly PlacementHost[];
   readonly moveCountMax: number;
 }): RebalancePlan {
-  const open = request.hosts.filter(({ cordoned, silent, suspected = false }) =>
-    !cordoned && !silent && !suspected);
+  const open = request.hosts.filter(({ cordoned, silent, suspected = false, edge = false }) =>
+    !cordoned && !silent && !suspected && !edge);
   const hosts = new Map(open.map((host) => [host.host, host]));
   let vms = request.vms.filter(({ host }) => hosts.has(host));
   const moves: PlannedMigration[] = [];

@@ -197,6 +197,15 @@ describe('rebalancing', () => {
     expect(planRebalance({ hosts: some, vms: all, moveCountMax: 2 }).moves).toHaveLength(2);
   });
 
+  it('moves nothing to or from an edge host', () => {
+    const all = Array.from({ length: 10 }, (_, index) => vmOf(index));
+    for (const edge of [true, false]) {
+      const some = [hostOf(0, { memoryFreeBytes: 2 * gib, edge }), hostOf(1, { edge: !edge })];
+      expect(planRebalance({ hosts: some, vms: all, moveCountMax: 50 }).moves).toEqual([]);
+    }
+    expect(refusalOf(vmOf(0), hostOf(1, { edge: true }))?.detail).toBe('it is an edge host');
+  });
+
   it('leaves alone what is even', () => {
     const some = [hostOf(0, { memoryFreeBytes: 8 * gib }), hostOf(1, { memoryFreeBytes: 8 * gib })];
     const plan = planRebalance({ hosts: some, vms: [vmOf(1)], moveCountMax: 5 });
