@@ -90,10 +90,11 @@ describeInLab('an edge host', () => {
     clock.set({ wallOffsetMs: -3 * dayMs, rate: 1 });
     await site.mendLink();
     // Started directly, because the lab's clock does not pass to child processes.
-    const [program = '', ...words] = commandIn(site.lab.host(edge).namespace, [process.execPath,
+    const [program = '', ...words] = commandIn(site.lab.host(edge).namespace, [
+      'env', ...Object.entries(clock.environment).map((pair) => pair.join('=')), process.execPath,
       scriptPath('runners/host/main.ts'), '--config', join(site.dir(edge), 'etc/host.json')]);
     const log = openSync(join(site.dir(edge), 'log/runner.log'), 'a');
-    spawn(program, words, { stdio: ['ignore', log, log], env: { ...process.env, ...clock.environment } });
+    spawn(program, words, { stdio: ['ignore', log, log] });
     const booted = await bootId();
     expect((await checks())['clock']).toMatch(/the clock is 7[12] h .* behind/);
     await expect.poll(() => site.json(core, 'status'), patiently)
