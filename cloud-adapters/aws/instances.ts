@@ -7,7 +7,7 @@ import { CloudError } from '../../contracts/cloud/errors.ts';
 import { gib } from '../../contracts/units.ts';
 import { nameOf } from '../naming.ts';
 import { ifFound, present, shutdownMsMax } from '../session.ts';
-import { list, tagged, where } from './account.ts';
+import { list, named, tagged, where } from './account.ts';
 import type { Aws } from './account.ts';
 import { closedGroup, configuredSubnet } from './network.ts';
 
@@ -88,7 +88,7 @@ export async function prepare(aws: Aws, request: PrepareRequest): Promise<Prepar
   // From here on, a NIC that is not listed has been deleted.
   await session.until(`network interface ${nic}`, async () =>
     (await list.nics(aws, where('network-interface-id', nic)))[0], shutdownMsMax);
-  return { ...request, parts: { image, nic, firewall } };
+  return { ...request, parts: { image, nic } };
 }
 
 async function awaitRunning(aws: Aws, id: string): Promise<void> {
@@ -123,10 +123,9 @@ export async function terminate(aws: Aws, id: string): Promise<void> {
 
 /** No instance can start without the NIC, and EC2 refuses to delete one that is attached. */
 export async function revoke(aws: Aws, { key, parts }: PreparedVm): Promise<void> {
-  const token = nameOf(aws.config.owner, key, 'instance');
-  await aws.session.until(`the launch ${token} to settle`, async () => {
+  await aws.session.until(`the launch of ${key.name} to settle`, async () => {
     for (const { InstanceId = '', State } of
-      await list.instances(aws, where('client-token', token))) {
+      await list.instances(aws, named(aws, key, 'instance'))) {
       if (State?.Name !== 'terminated') await terminate(aws, InstanceId);
     }
     return await ifFound(aws.session.change('DeleteNetworkInterface', (abortSignal) =>

@@ -5,7 +5,7 @@ import { NetworkManagementClient } from '@azure/arm-network';
 import {
   createDefaultHttpClient, createPipelineRequest, RestError,
 } from '@azure/core-rest-pipeline';
-import type { HttpHeaders } from '@azure/core-rest-pipeline';
+import type { HttpHeaders, PipelineResponse } from '@azure/core-rest-pipeline';
 import { DefaultAzureCredential } from '@azure/identity';
 import type { TokenCredential } from '@azure/identity';
 import { AnonymousCredential, ContainerClient, PageBlobClient } from '@azure/storage-blob';
@@ -99,7 +99,7 @@ export const getJson = <T>(azure: Azure, operation: string, url: string): Promis
 
 export interface CallOptions {
   readonly abortSignal: AbortSignal;
-  readonly onResponse?: (response: { headers: HttpHeaders }) => void;
+  readonly onResponse?: (response: PipelineResponse) => void;
 }
 
 export type Submit = (options: CallOptions) => { submitted(): Promise<void> };
@@ -165,4 +165,12 @@ export async function ensure<T extends Provisioned>(
 
 export const listAll = <T>(
   { session }: Azure, operation: string, list: (options: CallOptions) => AsyncIterable<T>,
-): Promise<T[]> => session.read(operation, (abortSignal) => Array.fromAsync(list({ abortSignal })));
+): Promise<T[]> => session.read(operation, async (abortSignal) => {
+  let body: string | null | undefined;
+  const onResponse: CallOptions['onResponse'] = (response) => { body = response.bodyAsText; };
+  return await Array.fromAsync(list({ abortSignal, onResponse })).catch((error: Error) => {
+    // The SDK's pager replaces Azure's message with "Pagination failed".
+    error.message = /"message":\s*"((?:[^"\\]|\\.)*)"/.exec(body ?? '')?.[1] ?? error.message;
+    throw error;
+  });
+});

@@ -8,7 +8,7 @@ import {
 import type { protos } from '@google-cloud/compute';
 import { GoogleAuth, OAuth2Client } from 'google-auth-library';
 import type { GcpConfig } from '../../contracts/cloud/config.ts';
-import { CloudError } from '../../contracts/cloud/errors.ts';
+import { CloudError, isCloudError } from '../../contracts/cloud/errors.ts';
 import type { CloudErrorKind } from '../../contracts/cloud/errors.ts';
 import { readCredentials } from '../credentials-file.ts';
 import { describeError, ifFound, ignoring, kindOfStatus } from '../session.ts';
@@ -87,7 +87,8 @@ export function toCloudError(error: unknown, operation: string): CloudError {
   const { message, cause, response, httpStatusCode } = error as Error & {
     cause?: Error; httpStatusCode?: number; response?: { status: number; data: unknown };
   };
-  if (/default credentials|invalid_grant|invalid_rapt|credentialsFile/.test(message)) {
+  if (isCloudError(cause)) return cause;
+  if (/default credentials|invalid_grant|invalid_rapt/.test(message)) {
     return new CloudError('credentials', describeError(operation, '', message));
   }
   const body = parsed(response?.data) ?? parsed(cause?.message) ?? parsed(message);

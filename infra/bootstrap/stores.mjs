@@ -23,6 +23,13 @@ const installers = {
     return runProgram('npm', ['install', '--ignore-scripts', '--no-audit', '--no-fund'],
       { ...options, cwd: folder });
   },
+  // With AWS's and Google's API models, against which tests check the cloud adapters' requests.
+  moto: async (folder, options) => {
+    await runProgram('python3', ['-m', 'venv', folder], options);
+    const pip = (...words) => runProgram(join(folder, 'bin/pip'), ['install', ...words], options);
+    await pip('moto[ec2]==5.2.7', 'flask', 'flask-cors');
+    await pip('--no-deps', 'google-api-python-client==2.204.1');
+  },
 };
 
 const install = async (name, { env, log, onLine } = {}) => {
@@ -35,7 +42,8 @@ const install = async (name, { env, log, onLine } = {}) => {
 };
 
 export const storeSteps = Object.keys(installers).map((name) => ({
-  name: `object store ${name}`, after: ['tools'], run: (context) => install(name, context),
+  name: `object store ${name}`, after: ['system packages'],
+  run: (context) => install(name, context),
 }));
 
 if (process.argv[1] === fileURLToPath(import.meta.url)) {

@@ -5,6 +5,7 @@
  */
 import { Command } from 'commander';
 import { runCommandLine } from '../command-line.ts';
+import { addCloudCommand } from './cloud/command.ts';
 import { addChoiceCommand } from './compression/choice-command.ts';
 import { addCodecCommand } from './compression/codec-command.ts';
 import { addDiskCommand } from './disk/command.ts';
@@ -26,6 +27,7 @@ addMigrateCommand(program);
 addDiskCommand(program);
 addReturnCommand(program);
 addReplicationCommand(program);
+addCloudCommand(program);
 addWaveCommand(program);
 addUpgradeCommand(program);
 addLinkCommand(program);

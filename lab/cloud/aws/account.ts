@@ -34,7 +34,7 @@ interface Fields {
     mappings: { device: string; snapshotId: string; deletesWithVm: boolean }[];
   };
   'instance': {
-    type: string; vcpus: number; token: string; nicId: string; machine: Machine; root: string;
+    type: string; vcpus: number; nicId: string; machine: Machine; root: string;
     end: 'shutting-down' | 'terminated' | null;
     volumes: { device: string; id: string; deletesWithVm: boolean }[];
   };

@@ -35,7 +35,6 @@ function checkRoom(account: Account, vcpus: number): void {
 export interface Launch {
   readonly type: string;
   readonly nicId: string;
-  readonly token: string;
   readonly isUefi: boolean;
   /** The root device first. */
   readonly disks: {
@@ -44,7 +43,7 @@ export interface Launch {
   tags(kind: 'instance' | 'volume'): Tag[];
 }
 
-export function launch(account: Account, { type, nicId, token, isUefi, disks, tags }: Launch):
+export function launch(account: Account, { type, nicId, isUefi, disks, tags }: Launch):
 Instance {
   const { world } = account;
   const { vcpus } = types.find(({ name }) => name === type) ?? invalid(`Invalid type '${type}'`);
@@ -61,7 +60,7 @@ Instance {
     Promise.all(volumes.map(({ from, file, sizeGib }) => copyFile(from, file, sizeGib * gib)))));
   const root = disks[0]?.device ?? '';
   return account.add('instance',
-    { type, vcpus, token, nicId, machine, volumes, root, end: null }, tags('instance'), id);
+    { type, vcpus, nicId, machine, volumes, root, end: null }, tags('instance'), id);
 }
 
 function run(account: Account, query: Query): Instance {
@@ -76,7 +75,7 @@ function run(account: Account, query: Query): Instance {
     refuse(400, 'InvalidNetworkInterface.InUse', `Interface: [${nicId}] in use.`);
   }
   return launch(account, {
-    type: query.require('InstanceType'), nicId, token: query.get('ClientToken') ?? '',
+    type: query.require('InstanceType'), nicId,
     isUefi: image.isUefi, tags: query.tags,
     disks: image.mappings
       .toSorted((a, b) => +(b.device === image.root) - +(a.device === image.root))
@@ -168,7 +167,7 @@ export const computeActions: Record<string, Action> = {
     // The API promises no order.
     blockDeviceMapping: vm.volumes.toReversed()
       .map(({ device, id }) => ({ deviceName: device, ebs: { volumeId: id } })),
-  }, { 'instance-id': vm.id, 'client-token': vm.token, 'instance-state-name': stateOf(vm) }]),
+  }, { 'instance-id': vm.id, 'instance-state-name': stateOf(vm) }]),
   GetConsoleOutput(account, query) {
     const { machine } = account.get('instance', query.get('InstanceId'));
     const output = query.get('Latest') === 'true' ? machine.console().subarray(-65_536) : undefined;

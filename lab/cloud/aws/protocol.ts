@@ -72,7 +72,7 @@ export function awsProtocol(world: World): Protocol {
       .map(({ kind, id }) => `${kind} ${id}`),
     async createForeignVm(diskFiles) {
       const { id, machine } = asForeign(() => launch(account, {
-        type: instanceType, token: '', isUefi: false, tags: () => [],
+        type: instanceType, isUefi: false, tags: () => [],
         nicId: addNic(account, subnet, groups).id,
         disks: diskFiles.map((file, index) => ({
           file, device: `/dev/xvd${'abcdefgh'[index]}`, lineage: randomHex(8), deletesWithVm: true,

@@ -1,0 +1,102 @@
+/** The adapters against what others wrote: the providers' API models, moto and Azurite. */
+import { spawn } from 'node:child_process';
+import { randomBytes } from 'node:crypto';
+import { readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { EC2 } from '@aws-sdk/client-ec2';
+import { expect, it, onTestFinished } from 'vitest';
+import { azureClients } from '../../../cloud-adapters/azure/account.ts';
+import { runConformance } from '../../../cloud-adapters/conformance.ts';
+import { openCloud, sweep } from '../../../cloud-adapters/index.ts';
+import { patchedDisk } from '../../../cloud-adapters/probe-disk.ts';
+import { awsConfig, azureConfig } from '../../../contracts/cloud/config.ts';
+import { gib, mib } from '../../../contracts/units.ts';
+import { killed } from '../../../lab/child-process.ts';
+import type { WireRequest } from '../../../lab/cloud/test-cloud.ts';
+import { cacheDirectory } from '../../../lib/installation.ts';
+import { retryOnError } from '../../../lib/poll.ts';
+import { freePort } from '../../../runners/free-port.ts';
+import { awsProblems, gcpProblems } from '../../support/api-models.ts';
+import { cloudStage } from '../../support/cloud-stage.ts';
+
+it.each([
+  ['aws', awsProblems, 'RegisterImage', [['=hvm', '=hvm&Ena=true'], ['=x86_64', '=amd64']]],
+  ['gcp', (_: string, request: WireRequest) => gcpProblems(request), 'firewalls.insert', [['IPProtocol', 'ipProtocol'], ['GRESS', '']]],
+] as const)('every request to %s fits its API model', async (provider, problemsOf, sample, mistakes) => {
+  const { cloud, adapter, instanceType } = await cloudStage(provider);
+  const requests: [string, WireRequest][] = [];
+  cloud.faults.onRequest = (...request) => void requests.push(request);
+  expect((await runConformance(adapter, { run: 'models', instanceType })).passed).toBe(true);
+  expect([...new Set(requests.flatMap((request) => problemsOf(...request)))]).toEqual([]);
+  const [, request] = requests.findLast(([operation]) => operation === sample)!;
+  for (const [right, wrong] of mistakes) {
+    expect(problemsOf(sample, { ...request, body: Buffer.from(String(request.body).replace(right, wrong)) })).toHaveLength(1);
+  }
+});
+
+function serve(program: string, words: string[], cwd: string): void {
+  const child = spawn('setpriv', ['--pdeathsig=KILL', program, ...words], { cwd, stdio: 'ignore' });
+  onTestFinished(() => killed(child));
+}
+
+const key = { run: 'emulated', name: 'full' };
+const full = [{ offset: 3, data: randomBytes(2 * mib) }];
+const starting = { timeoutMs: 120_000, intervalMs: 500 };
+
+/** moto boots nothing, and its snapshots inherit no blocks, so it cannot take the whole suite. */
+it('takes a VM through its life on moto', async () => {
+  const { cloud, directory } = await cloudStage('aws');
+  const port = await freePort();
+  serve(join(cacheDirectory, 'stores/moto/bin/moto_server'), ['-H', '127.0.0.1', '-p', `${port}`], directory);
+  const endpoint = `http://127.0.0.1:${port}`;
+  const ec2 = new EC2({ endpoint, region: 'us-east-1', credentials: { accessKeyId: 'test', secretAccessKey: 'test' } });
+  const { Subnets } = await retryOnError(() => ec2.describeSubnets(), starting);
+  const adapter = await openCloud(awsConfig.parse({ ...cloud.config, endpoint, subnet: Subnets?.[0]?.SubnetId }));
+  expect(await adapter.instanceTypes()).toContainEqual(
+    expect.objectContaining({ name: 't3.micro', vcpus: 2, memoryBytes: gib, firmware: ['bios', 'uefi'] }));
+  const source = patchedDisk(4 * mib, full);
+  const point = await adapter.write({ key, source });
+  const network = await adapter.isolate(key);
+  expect(await adapter.isolate(key)).toEqual(network);
+  const [group] = (await ec2.describeSecurityGroups({ GroupIds: [network.firewall] })).SecurityGroups ?? [];
+  expect(group?.IpPermissionsEgress).toMatchObject([{ IpRanges: [], UserIdGroupPairs: [{ GroupId: network.firewall }] }]);
+  const prepared = await adapter.prepare({ key, instanceType: 't3.micro', firmware: 'bios', disks: [point], network });
+  const { id } = await adapter.launch(prepared);
+  await adapter.stop(id, false);
+  expect(await adapter.describe(id)).toMatchObject({ power: 'stopped', instanceType: 't3.micro' });
+  await adapter.start(id);
+  await adapter.revoke(prepared);
+  expect(await adapter.describe(id)).toBeNull();
+  expect((await sweep(adapter, key.run)).map(({ kind }) => kind)).toEqual(
+    expect.arrayContaining(['point', 'firewall', 'subnet', 'network']));
+});
+
+/** Azurite has only the Blob service, and its page-range diffs are wrong. */
+it('writes a full copy and a round to Azurite', async () => {
+  // The test cloud supplies a certificate and the rest of the configuration.
+  const { cloud, directory } = await cloudStage('azure');
+  const port = await freePort();
+  serve(process.execPath, [join(cacheDirectory, 'stores/azurite/node_modules/azurite/dist/src/blob/main.js'),
+    '--blobHost', '127.0.0.1', '--blobPort', `${port}`, '--oauth', 'basic', '--cert', 'cloud/ca.pem',
+    '--key', 'cloud/key.pem', '--inMemoryPersistence', '--disableTelemetry', '--skipApiVersionCheck', '--silent'], directory);
+  const now = Math.floor(Date.now() / 1000);
+  const claims = { aud: 'https://storage.azure.com', iss: 'https://sts.windows.net/test/', iat: now, nbf: now, exp: now + 3600 };
+  const credentialsFile = join(directory, 'token');
+  writeFileSync(credentialsFile, [{ alg: 'none' }, claims, 'unsigned']
+    .map((part) => Buffer.from(JSON.stringify(part)).toString('base64url')).join('.'));
+  const config = azureConfig.parse(
+    { ...cloud.config, credentialsFile, endpoint: `https://127.0.0.1:${port}`, storageAccount: 'devstoreaccount1' });
+  const { container } = azureClients(config);
+  await retryOnError(() => container.exists(), starting);
+  const adapter = await openCloud(config);
+  const round = [{ offset: mib, data: Buffer.alloc(mib) }, { offset: 3 * mib, data: readFileSync(credentialsFile) }];
+  const parent = await adapter.write({ key, source: patchedDisk(4 * mib, full) });
+  const source = patchedDisk(4 * mib, full, round);
+  const point = await adapter.write({ key: { ...key, name: 'round' }, source, parent });
+  await adapter.remove(parent);
+  const blob = container.getBlobClient(point.id);
+  expect(Buffer.compare(await blob.downloadToBuffer(0, 4 * mib), await source.read(0, 4 * mib))).toBe(0);
+  expect(String(await blob.downloadToBuffer(gib, 8))).toBe('conectix');
+  await adapter.remove(point);
+  expect(await container.listBlobsFlat().next()).toMatchObject({ done: true });
+});
