@@ -6,6 +6,7 @@ import { runCommand } from '../../command.ts';
 import { count, listOf, seconds } from '../options.ts';
 import { openOutput, tell } from '../surroundings.ts';
 import type { FleetRecord, FleetSettings } from './fleet.ts';
+import { measureFunctionStart } from './function-start.ts';
 
 const explained = `
 Each host is the runner's ledger client with a certificate, a TLS connection and a spool of its own;
@@ -14,7 +15,8 @@ and leaves out the runner's poll of Temporal. A change is timed from its proposa
 it, while the control worker's watch for failed hosts runs.
 In the outage the ledger is killed; "all back" runs from its restart until every host has its
 entries, has joined and has reported its spool.
-Aims: a change in 100 ms; 20 MB a day; all back in 60 s; the same CPU time for each host.`;
+Aims: a change in 100 ms; 20 MB a day; all back in 60 s; the same CPU time for each host;
+a function's cold start in 10 ms and 10 MB.`;
 
 const fleetMsMax = 3_600_000;
 
@@ -51,7 +53,8 @@ async function benchEdge(flags: EdgeFlags): Promise<void> {
   }
   const cpuOf = (record?: FleetRecord): number => record?.ledgerCpuSecondsPerHostDay ?? NaN;
   const ratio = cpuOf(fleets.at(-1)) / cpuOf(fleets[0]);
-  const figures = { cpuPerHostRatio: Math.round(ratio * 100) / 100 };
+  const figures = {
+    cpuPerHostRatio: Math.round(ratio * 100) / 100, ...await measureFunctionStart() };
   output.line({ msg: 'summary', fleets, ...figures, settings: flags }, textOf(figures));
 }
 
