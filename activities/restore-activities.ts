@@ -1,4 +1,5 @@
 /** The control worker's steps of restores and drills: ledger reads only. */
+import { isEdge } from '../contracts/edge/host.ts';
 import { CodedError } from '../contracts/failures.ts';
 import type { HostName } from '../contracts/identity.ts';
 import type { Ledger } from '../contracts/ownership.ts';
@@ -30,7 +31,9 @@ const placeOf = ({ segment, address }: NicSpec): string[] =>
 export const restoreSteps = (ledger: Ledger): RestoreControlActivities => ({
   chooseRestoreHost: async ({ specs, host, planned = [] }) => {
     const [views, entries] = await Promise.all([ledger.listHosts(), ledger.listVms()]);
-    const hosts = placementHosts(views, entries.filter(({ vm }) => !specs.some(
+    // An edge host runs a restored VM only if it is named.
+    const offered = views.filter(({ facts }) => host !== null || !isEdge(facts));
+    const hosts = placementHosts(offered, entries.filter(({ vm }) => !specs.some(
       ({ name }) => name === vm))).filter((one) => one.host === (host ?? one.host))
       .map((one) => ({ ...one, memoryFreeBytes: planned.filter((vm) => vm.host === one.host)
         .reduce((free, { memoryBytes }) => free - memoryBytes, one.memoryFreeBytes) }));

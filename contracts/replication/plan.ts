@@ -36,6 +36,8 @@ const checkKinds = {
   agent: z.literal(true).optional(),
   /** The serial console has shown this text. */
   console: searchText.optional(),
+  /** This WASM function, deployed on the VM's host, exits with 0. */
+  function: nameField(40, 'db-ready').optional(),
 };
 
 export const healthCheck = z.strictObject({
@@ -105,7 +107,9 @@ export const mappedSegment = ({ networks }: Pick<RecoveryPlan, 'networks'>, segm
   (Object.hasOwn(networks, segment) ? networks[segment] ?? segment : segment);
 
 /** The name of a check in reports. */
-export function describeCheck({ tcp, http, agent, console: text, address }: HealthCheck): string {
+export function describeCheck(check: HealthCheck): string {
+  const { tcp, http, agent, console: text, address } = check;
+  if (check.function !== undefined) return `function ${check.function}`;
   const at = address === undefined ? '' : ` at ${address}`;
   if (tcp !== undefined) return `TCP port ${tcp}${at}`;
   if (http !== undefined) return `HTTP GET ${http.path} on port ${http.port}${at}`;

@@ -84,6 +84,8 @@ export interface RestoreHostActivities {
   /** The newest point at or before `point`. */
   findPoint(input: {
     readonly repository: string; readonly vm: VmName; readonly point: string;
+    /** With `latest`: for a member of a consistency group, its point in the last complete set. */
+    readonly inGroupSet?: boolean;
   }): Promise<FoundPoint>;
   /** Exempts a point from retention for `ttlMs`. */
   pinPoint(input: {

@@ -1,8 +1,10 @@
 /** Finds a recovery point from what an operator knows: a VM's name, and a time or a point's id. */
 import { CodedError } from '../../contracts/failures.ts';
+import type { CaptureDetails } from '../../contracts/replication/protection.ts';
 import { currentBranch } from '../../contracts/replication/repository.ts';
 import type { Point } from '../../contracts/replication/repository.ts';
 import { parsePointText } from '../../contracts/replication/restore.ts';
+import { findGroupPoint } from './group-sets.ts';
 import type { Repository } from './repository.ts';
 
 const newestOf = (points: readonly (Point | null | undefined)[]): Point | null =>
@@ -42,4 +44,11 @@ export async function findPoint(
   if (point != null) return point;
   throw new CodedError('repository/no-point',
     `${query.vm} has none ${isLatest ? 'yet' : `at or before ${query.point}`}`);
+}
+
+/** The point that a recovery would boot in place of a VM's newest: that of its group's last set. */
+export async function recoveryPointOf(repository: Repository, newest: Point): Promise<Point> {
+  const group = (newest.details as Partial<CaptureDetails> | undefined)?.protection?.group ?? null;
+  const { vm, branch } = newest;
+  return (group === null ? null : await findGroupPoint(repository, { vm, branch })) ?? newest;
 }

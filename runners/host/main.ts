@@ -408,7 +408,7 @@ async function openWorker(
       ...codedActivities(heartbeating(functions.operations)),
       ...createHostActivities(operations), ...createReplicationActivities(context.replication),
       ...startRolloutActivities(context, finish),
-      ...restoreActivities(context, restores), ...recovery.activities(),
+      ...restoreActivities(context, restores, functions.operations), ...recovery.activities(),
       ...createGuestActivities(context.hypervisor),
     },
     dataConverter: workerDataConverter(config.payloadKeysPath),

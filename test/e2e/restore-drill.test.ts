@@ -50,6 +50,7 @@ vms:
 
     const said = await lab.ok('restore', 'db', '--point', good, '--yes', '--wait');
     expect(await lab.untilRedis(guest.address, 'GET state')).toBe('good');
+    await lab.ok('backup', 'db');
 
     const [, undo = ''] = /--point (\S+) --yes/.exec(said) ?? [];
     await lab.client.restores.restore('db', { point: undo, as: 'before' });

@@ -31,7 +31,7 @@ describeInLab('drills and restores', () => {
     (await lab.client.drills.wait(id)).signed?.report.sites[0];
   const drill = async (of: object = plan) => siteOf(await lab.client.drills.start(of));
 
-  /** Waits until the running drill has scheduled `count` activities, or has ended. */
+  /** Waits until the drill has scheduled such activities; false if it has ended. */
   async function untilActivities(id: string, isReached: (names: string[]) => boolean): Promise<boolean> {
     const { workflow } = lab.stage.client;
     return (await until('the drill gets there', async () => {
@@ -59,7 +59,6 @@ describeInLab('drills and restores', () => {
     await guest.expectWhole(before);
   }, 900_000);
 
-  // Without a control worker a drill cannot advance, so each of its deaths lets it take few steps.
   it.each(['control', 'host-h2'])('passes although %s is killed at every step', async (name) => {
     const id = await lab.client.drills.start(plan);
     const isOwn = (activity: string): boolean => (name === 'host-h2')
@@ -108,7 +107,17 @@ describeInLab('drills and restores', () => {
     expect(await lab.ok('drill', 'list')).toMatch(/drill-shop-\S+ +\S+ +failed/);
   });
 
-  it('fills a copy through a killed runner and VMM, and lets it migrate only afterwards', async () => {
+  it('boots groups in order, and reports a missed objective', async () => {
+    const web = await lab.protectedGuest('web', 41);
+    const site = await drill({ ...plan, rto: '1s', vms: [{ ...db, name: 'web', order: 2 }, db] });
+    await web.discard();
+    expect(site, JSON.stringify(site)).toMatchObject(
+      { failure: { code: 'drill/objective' }, vms: [{ passed: true }, { passed: true }] });
+    const step = (vm: string, name: string) => site?.timeline.find((one) => one.vm === vm && one.name === name);
+    expect(step('web', 'start')?.startedAtMs).toBeGreaterThanOrEqual(step('db', 'health checks')?.endedAtMs ?? Infinity);
+  });
+
+  it('fills a copy through a killed runner and a restart, and lets it migrate only afterwards', async () => {
     await lab.client.restores.restore('db', { point: 'latest', as: 'copy', host: 'h2' });
     const runner = lab.stage.process('host-h2');
     await runner.kill();
@@ -150,6 +159,7 @@ describeInLab('drills and restores', () => {
 
   it('fails for a corrupt object, and never calls its point verified', async () => {
     const [largest] = readdirSync(lab.store, { recursive: true, withFileTypes: true })
+      .filter(({ parentPath }) => parentPath.includes('/db/'))
       .filter((entry) => entry.isFile()).map((entry) => join(entry.parentPath, entry.name))
       .map((path) => ({ path, bytes: readFileSync(path) })).toSorted((a, b) => b.bytes.length - a.bytes.length);
     if (largest === undefined) throw new Error('the repository is empty');

@@ -86,7 +86,7 @@ class HostDrill {
   async #findPoint(reader: HostName, vm: VmName): Promise<void> {
     const { name: plan, repository } = this.#plan;
     const { source, takenAtMs, spec } = await this.timeline.step(vm, 'find point',
-      () => restoreSteps(reader).findPoint({ repository, vm, point: 'latest' }));
+      () => restoreSteps(reader).findPoint({ repository, vm, point: 'latest', inGroupSet: true }));
     this.#note(vm, {
       point: { id: pointText(source), takenAtMs },
       achievedRpoMs: Math.max(0, Date.now() - takenAtMs),

@@ -1,5 +1,8 @@
 /** Runs the health checks of a recovery plan against a VM on this host. */
 import { isIPv6 } from 'node:net';
+import { CodedError } from '../../../contracts/failures.ts';
+import { functionFailure } from '../../../contracts/functions/function.ts';
+import type { FunctionActivities } from '../../../contracts/functions/function.ts';
 import { describeCheck } from '../../../contracts/replication/plan.ts';
 import { isIsolatedSegment } from '../../../contracts/replication/restore.ts';
 import type { CheckResult, RestoreHostActivities } from '../../../contracts/replication/restore.ts';
@@ -13,8 +16,11 @@ import type { Probe } from './probe.ts';
 
 type Input = Parameters<RestoreHostActivities['runHealthCheck']>[0];
 type Result = Omit<CheckResult, 'check'>;
+type Host = Pick<FunctionActivities, 'invokeFunction'> & { readonly hypervisor: Hypervisor };
 
 const consoleBytesMax = 1 << 20;
+/** Even with every character escaped, this much fits a function's input. */
+const functionConsoleBytes = 4_096;
 const hostPart = (cidr = ''): string => cidr.split('/')[0] ?? '';
 
 /**
@@ -58,7 +64,7 @@ async function enterSegment(
 }
 
 async function checkNetwork(
-  hypervisor: Hypervisor, { vm, check, timeoutMs }: Input, signal: AbortSignal,
+  { hypervisor }: Host, { vm, check, timeoutMs }: Input, signal: AbortSignal,
 ): Promise<Result> {
   const { nics } = await hypervisor.spec(vm);
   const address = check.address ?? hostPart(nics.find((one) => one.address)?.address);
@@ -76,7 +82,7 @@ async function checkNetwork(
 }
 
 async function checkAgent(
-  hypervisor: Hypervisor, { vm, timeoutMs }: Input, signal: AbortSignal,
+  { hypervisor }: Host, { vm, timeoutMs }: Input, signal: AbortSignal,
 ): Promise<Result> {
   if ((await hypervisor.spec(vm)).guestAgent !== true) {
     return { passed: false, detail: 'the spec lacks `guestAgent: true`' };
@@ -89,7 +95,7 @@ async function checkAgent(
 }
 
 async function checkConsole(
-  hypervisor: Hypervisor, { vm, check, timeoutMs }: Input, signal: AbortSignal,
+  { hypervisor }: Host, { vm, check, timeoutMs }: Input, signal: AbortSignal,
 ): Promise<Result> {
   const passed = await pollUntil(async () =>
     (await hypervisor.consoleTail({ vm, bytesMax: consoleBytesMax })).includes(check.console ?? ''),
@@ -98,11 +104,33 @@ async function checkConsole(
   return { passed, detail: passed ? 'the text appeared' : 'the text did not appear' };
 }
 
+/** A function has no network, so it judges the console and the folders that it was granted. */
+async function checkFunction(
+  { hypervisor, invokeFunction }: Host, { vm, check, timeoutMs }: Input, signal: AbortSignal,
+): Promise<Result> {
+  const name = check.function ?? '';
+  const addresses = (await hypervisor.spec(vm)).nics.flatMap(({ address }) => address ?? []);
+  let detail = '';
+  const passed = await pollUntil(async () => {
+    const console = await hypervisor.consoleTail({ vm, bytesMax: functionConsoleBytes });
+    const input = JSON.stringify({ vm, addresses: addresses.map(hostPart), console });
+    const failure = functionFailure(name, await invokeFunction({ name, input }));
+    detail = failure?.detail ?? 'it exited with 0';
+    return failure === null;
+  }, { timeoutMs, intervalMs: 1_000, signal }).catch((error: unknown) => {
+    if (!(error instanceof CodedError && error.code === 'function/unknown')) throw error;
+    detail = 'it is not deployed on this host';
+    return null;
+  }) !== null;
+  return { passed, detail };
+}
+
 export async function runHealthCheck(
-  hypervisor: Hypervisor, input: Input, signal: AbortSignal,
+  host: Host, input: Input, signal: AbortSignal,
 ): Promise<CheckResult> {
   const { check } = input;
   const run = check.console !== undefined ? checkConsole
+    : check.function !== undefined ? checkFunction
     : check.agent === true ? checkAgent : checkNetwork;
-  return { check: describeCheck(check), ...await run(hypervisor, input, signal) };
+  return { check: describeCheck(check), ...await run(host, input, signal) };
 }

@@ -44,6 +44,8 @@ async function attempt({ address, tcp, http }: Probe): Promise<string> {
   }
 }
 
+// The pipe closes when the runner dies, and the next runner starts its own probe.
+process.stdin.on('end', () => process.exit(1)).resume();
 const probe = JSON.parse(process.argv[2] ?? '') as Probe;
 const result = await retryOnError(() => attempt(probe), probe).then(
   (detail) => ({ passed: true, detail }),
@@ -51,3 +53,4 @@ const result = await retryOnError(() => attempt(probe), probe).then(
     passed: false, detail: name === 'AbortError' ? `${probe.address} did not answer` : message,
   }));
 process.stdout.write(JSON.stringify(result));
+process.stdin.destroy();
