@@ -91,9 +91,10 @@ describe('a move that does not complete', () => {
     const { bytesPlanned } = (await move.progress()).status.progress!;
     await move.set({ bandwidth: 'none' });
     let firstRound = 0;
+    // The first round ends with the second disk's snapshot.
     let completions = 0;
     aws.faults.onRequest = async (operation) => {
-      if (operation !== 'CompleteSnapshot' || (completions += 1) > 1) return undefined;
+      if (operation !== 'CompleteSnapshot' || (completions += 1) !== 2) return undefined;
       firstRound = aws.traffic.bytesIn - before;
       await move.cancel();
       return undefined;
