@@ -139,8 +139,10 @@ export interface ProtectedVm {
 /** Takes ledger entries. */
 export const protectedVms = (entries: readonly (Pick<ProtectedVm, 'vm' | 'desired'> & {
   readonly owner: HostName | null; readonly protection?: Protection | undefined;
-})[]): ProtectedVm[] => entries.flatMap(({ vm, owner: host, desired, protection: policy }) =>
-  (host === null || policy === undefined ? [] : [{ vm, host, desired, protection: policy }]));
+  readonly ceded?: string | undefined;
+})[]): ProtectedVm[] => entries.flatMap(({ vm, owner: host, desired, protection: policy, ceded }) =>
+  (host === null || policy === undefined || ceded !== undefined ? []
+    : [{ vm, host, desired, protection: policy }]));
 
 /** A group's workflow sends each step to all members before the next. */
 export interface GroupStep {

@@ -19,6 +19,7 @@ export function decideProtect(
   }
   // The branch promises the lease until the store has accepted a write with `witnessEnding`.
   if (protection?.fencing === 'witness' && protection.witnessEnding !== true
+    && record.entry.ceded === undefined
     && !(isWitness && event.protection?.branch === protection.branch)) {
     return refused(record, 'ownership/refused', 'its repository still promises witness fencing');
   }

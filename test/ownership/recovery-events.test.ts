@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import type { Identity, SiteVm } from '../../contracts/identity.ts';
 import type { LedgerEvent } from '../../contracts/ownership.ts';
+import { protectedVms } from '../../contracts/replication/protection.ts';
 import type { Protection } from '../../contracts/replication/protection.ts';
 import type { FenceEvidence } from '../../contracts/replication/recovery.ts';
 import { branchName } from '../../contracts/replication/repository.ts';
@@ -123,6 +124,15 @@ describe('witness fencing', () => {
     run('automatic');
     protect(policy(1, { fencing: 'witness' }));
     expect(share()).toBe('ownership/refused');
+  });
+
+  it('ends at once for a ceded VM, which is no longer listed as protected', () => {
+    const { run, protect, cede, entry } = site();
+    run('automatic');
+    protect(policy(1, { fencing: 'witness' }));
+    cede();
+    expect(protectedVms([entry()])).toEqual([]);
+    expect(protect(null)).toBe('changed');
   });
 
   it('ends only in two steps', () => {

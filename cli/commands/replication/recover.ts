@@ -80,9 +80,9 @@ function recoveryResult(outcome: RecoveryOutcome): CommandResult {
   };
 }
 
-const interrupted = (what: string): CommandResult => ({
+const interrupted = (what: string, option = ''): CommandResult => ({
   exitCode: exitCodes.interrupted, fields: {},
-  lines: [`the ${what} continues; repeat the command to see its result`],
+  lines: [`the ${what} continues; repeat the command${option} to see its result`],
 });
 
 async function recover(
@@ -104,7 +104,8 @@ async function recover(
   const shown = new Set<string>();
   for (;;) {
     const end = await Promise.race([ended, world.sleep(pollEveryMs)]);
-    if (end !== undefined) return end === null ? interrupted('recovery') : recoveryResult(end);
+    if (end === null) return interrupted('recovery', ` with --request ${input.request}`);
+    if (end !== undefined) return recoveryResult(end);
     // A failed poll is harmless: the outcome is awaited separately.
     const rows = await Promise.race([readRecoveryRows(client, input), ended.then(() => [])])
       .catch(() => []);
