@@ -3,6 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { vmName } from '../../../contracts/identity.ts';
+import { vmPaths } from '../../hypervisor/vm-directory.ts';
 import { HostGates, type HostGatesOptions } from './vm-gates.ts';
 
 const vm = vmName('db');
@@ -14,7 +15,10 @@ async function openGates() {
   const gates = new HostGates({
     routes: null, epochPath: () => join(directory, 'epoch'),
     nicGate: { admit: async () => { nic.isOpen = true; }, shut: async () => { nic.isOpen = false; } },
-    hypervisor: { spec: async () => ({ nics: [{ name: 'n0' }], disks: [] }), tapName: () => 'tap' },
+    hypervisor: {
+      spec: async () => ({ nics: [{ name: 'n0' }], disks: [] }), tapName: () => 'tap',
+      paths: () => vmPaths(directory, vm),
+    },
   } as unknown as HostGatesOptions);
   await (await gates.of(vm)).openNics();
   return { gates, nic };
