@@ -34,9 +34,12 @@ interface Guest {
   readonly address: string;
   readonly macAddress: string;
 }
-/** Each has addresses of its own, because a site keeps the entry of a VM that it has ceded. */
+/**
+ * Each has addresses of its own, because a site keeps the entry of a VM that it has ceded. The
+ * second site's own machines have the addresses from 101 on.
+ */
 const guestOf = (number: number): Guest => ({
-  vm: vmName(`guest-${number}`), address: `198.18.1.${100 + number}`,
+  vm: vmName(`guest-${number}`), address: `198.18.1.${150 + number}`,
   macAddress: `52:4e:43:00:01:${number.toString(16).padStart(2, '0')}`,
 });
 
