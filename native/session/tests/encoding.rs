@@ -47,8 +47,10 @@ fn whatever_the_codec_memory_arrives_byte_for_byte() {
         let look = attempt.source.snapshot();
         assert_eq!(look.encoding, Some((codec.name(), "fixed")), "{look:?}");
         let is_encoded = codec != Codec::None;
-        assert_eq!(look.encoding_ratio > 1.3, is_encoded, "{look:?}");
-        assert_eq!(look.wire_bytes < look.done_bytes * 3 / 4, is_encoded, "{look:?}");
+        // The guest's rewrites do not compress, so the ratio falls with the number of rounds.
+        assert_eq!(look.encoding_ratio > 1.01, is_encoded, "{look:?}");
+        let saved_bytes = look.done_bytes.saturating_sub(look.wire_bytes);
+        assert_eq!(saved_bytes > PAGES * support::PAGE / 4, is_encoded, "{look:?}");
     }
 }
 
