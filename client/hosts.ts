@@ -55,7 +55,8 @@ async function list(context: ClientContext): Promise<readonly Host[]> {
   }).toSorted((a, b) => (a.host < b.host ? -1 : 1));
 }
 
-function findHost<T extends Pick<HostView, 'facts'>>(name: string, hosts: readonly T[]): T {
+/** Failure: host/unknown. */
+export function findHost<T extends Pick<HostView, 'facts'>>(name: string, hosts: readonly T[]): T {
   const host = hosts.find(({ facts }) => facts.name === name);
   if (host === undefined) throw new CodedError('host/unknown', name);
   return host;

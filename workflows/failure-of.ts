@@ -9,6 +9,12 @@ import type { FailureCode, FailureReport } from '../contracts/failures.ts';
 export const codedFailure = (code: FailureCode, detail: string): ApplicationFailure =>
   ApplicationFailure.create(failureFields(code, detail));
 
+/** Rethrows any error as a `codedFailure`, so that callers and Temporal's UI see its code. */
+export function rethrowCoded(error: unknown): never {
+  const { code, detail } = failureOf(error);
+  throw codedFailure(code, detail);
+}
+
 /** Carries a report unchanged, because a newer runner may use a code that this build lacks. */
 export class ReportedFailure extends Error {
   readonly report: FailureReport;

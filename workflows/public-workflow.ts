@@ -10,7 +10,7 @@ import { failureFields } from '../contracts/failures.ts';
 import { requestId } from '../contracts/identity.ts';
 import type { RunEnd, RunOptions } from '../contracts/run-end.ts';
 import type { RunContext } from '../contracts/workflow-input.ts';
-import { codedFailure, failureOf } from './failure-of.ts';
+import { rethrowCoded } from './failure-of.ts';
 import { patches } from './patches.ts';
 import { isScheduled } from './search-attributes.ts';
 import { controlSteps } from './step-options.ts';
@@ -51,7 +51,6 @@ function parseOrFail<Input>(raw: unknown, parse: PublicWorkflow<Input, never>['p
     return parse(raw, { runId, isScheduled: isScheduled() || cronSchedule !== undefined });
   } catch (error) {
     if (!patched(patches.validatesInput)) return raw as Input;
-    const { code, detail } = failureOf(error);
-    throw codedFailure(code, detail);
+    return rethrowCoded(error);
   }
 }

@@ -12,7 +12,7 @@ import type { ChildWorkflowOptions } from '@temporalio/workflow';
 import { controlTaskQueue } from '../contracts/identity.ts';
 import { timing } from '../contracts/limits.ts';
 import { outcomeInFailure } from '../contracts/run-end.ts';
-import { codedFailure, failureOf } from './failure-of.ts';
+import { codedFailure, rethrowCoded } from './failure-of.ts';
 import { patches } from './patches.ts';
 import { controlSteps, forwardingSteps } from './step-options.ts';
 
@@ -22,10 +22,7 @@ export const isForeignId = (canonicalId: string): boolean =>
 /** Forwards every update to that workflow. */
 export function forwardUpdatesTo(workflowId: string): void {
   setDefaultUpdateHandler((name, ...args) =>
-    forwardingSteps.forwardUpdate({ workflowId, name, args }).catch((error: unknown) => {
-      const { code, detail } = failureOf(error);
-      throw codedFailure(code, detail);
-    }));
+    forwardingSteps.forwardUpdate({ workflowId, name, args }).catch(rethrowCoded));
 }
 
 /**

@@ -15,6 +15,7 @@ import { timing } from '../../contracts/limits.ts';
 import { bytes, formatBytes } from '../../contracts/units.ts';
 import type { ClientContext } from '../context.ts';
 import { failureOfError } from '../failure-of-error.ts';
+import { findHost } from '../hosts.ts';
 import { readRequestId, refuseUnknownOptions } from '../parse.ts';
 import type { Duration } from '../parse.ts';
 import type { OutcomeHandle, WorkflowRun } from '../temporal/runs.ts';
@@ -58,11 +59,12 @@ interface Target {
 }
 
 async function targetsOf(context: ClientContext, names: readonly string[]): Promise<Target[]> {
-  const known = (await (await context.backend.ledger()).listHosts()).map((one) =>
-    ({ host: hostName(one.facts.name), isAbsent: one.silentForMs > timing.hostSilentMsMax }));
-  if (names.includes('all')) return known.toSorted((a, b) => a.host.localeCompare(b.host));
-  return [...new Set(names)].map((name) => known.find(({ host }) => host === name)
-    ?? (() => { throw new CodedError('host/unknown', name); })());
+  const known = await (await context.backend.ledger()).listHosts();
+  const chosen = names.includes('all')
+    ? known.toSorted((a, b) => a.facts.name.localeCompare(b.facts.name))
+    : [...new Set(names)].map((name) => findHost(name, known));
+  return chosen.map(({ facts, silentForMs }) =>
+    ({ host: hostName(facts.name), isAbsent: silentForMs > timing.hostSilentMsMax }));
 }
 
 async function start<T>(context: ClientContext, run: WorkflowRun): Promise<OutcomeHandle<T>> {

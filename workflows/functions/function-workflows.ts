@@ -13,15 +13,9 @@ import { hostName } from '../../contracts/identity.ts';
 import type { HostName } from '../../contracts/identity.ts';
 import { nameField } from '../../contracts/input/fields.ts';
 import { checkInput } from '../../contracts/input/problems.ts';
-import { codedFailure, failureOf } from '../failure-of.ts';
+import { codedFailure, rethrowCoded } from '../failure-of.ts';
 import { runPublic } from '../public-workflow.ts';
 import { hintSteps, invocationSteps, pendingSteps } from '../step-options.ts';
-
-/** Rethrows an activity's failure with its code, which Temporal's UI then shows. */
-function rethrowCoded(error: unknown): never {
-  const { code, detail } = failureOf(error);
-  throw codedFailure(code, detail);
-}
 
 /** Receives a module in parts, which keeps each payload small, and installs it on one host. */
 export async function deployFunction(

@@ -4,7 +4,7 @@ import {
 } from '@temporalio/workflow';
 import { migrationMessages, sessionCommandKinds } from '../../contracts/migration.ts';
 import type { MigrationStatus, SessionCommand } from '../../contracts/migration.ts';
-import { codedFailure, failureOf } from '../failure-of.ts';
+import { codedFailure, failureOf, rethrowCoded } from '../failure-of.ts';
 import { isCopying, policyAfter, refusalOf } from '../policy/accept-command.ts';
 import { commandSteps } from '../step-options.ts';
 import type { MigrationRun } from './migration-run.ts';
@@ -63,10 +63,7 @@ async function apply(run: MigrationRun, command: SessionCommand): Promise<Migrat
 
 async function sendToSession({ step }: MigrationRun, command: SessionCommand): Promise<void> {
   const applied = await commandSteps(step.source).commandSession({ ...step, command })
-    .catch((error: unknown) => {
-      const { code, detail } = failureOf(error);
-      throw codedFailure(code, detail);
-    });
+    .catch(rethrowCoded);
   // Older runners ignore a command that they do not know.
   if (command.kind === 'set-deadline' && applied !== command.kind) {
     throw codedFailure('input/invalid',
