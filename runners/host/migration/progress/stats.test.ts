@@ -34,3 +34,8 @@ test('what was foreseen stands beside what came', () => {
 test('pages that were missing at the start make it a post-copy', () => {
   expect(transferStats({ ...facts, missingPageCount: 1 }).mode).toBe('post-copy');
 });
+
+test.each([[10_035, 15], [9_000, 60]])('a misjudged clock offset of %i ms gives %i ms of downtime',
+  (clockOffsetMs, downtimeMs) => {
+    expect(transferStats({ ...facts, clockOffsetMs }).downtimeMs).toBe(downtimeMs);
+  });

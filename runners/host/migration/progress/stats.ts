@@ -31,11 +31,23 @@ export interface SwitchoverFacts {
   readonly predicted: MigrationPrediction | null;
 }
 
+/**
+ * Pings on a busy machine can misjudge the clock offset by more than the whole downtime. Causality
+ * bounds it: the last pass arrived after the VM stopped, and the VM resumed before its report came.
+ */
+function possibleOffsetMs(facts: SwitchoverFacts): number {
+  const { targetMarks: marks, clockOffsetMs, stopEventMs, nowMs } = facts;
+  if (marks === null) return clockOffsetMs;
+  const arrivedMs = marks.memoryInMs > 0 ? marks.memoryInMs : marks.resumeEventMs;
+  return Math.min(Math.max(clockOffsetMs, marks.resumeEventMs - nowMs), arrivedMs - stopEventMs);
+}
+
 /** Returns the downtime and its parts on the source's clock, and the counters at the VM's start. */
 export function transferStats(facts: SwitchoverFacts): TransferStats {
   const { targetMarks, snapshot, stopEventMs, stoppedMs, throttlePercent = 0 } = facts;
+  const offsetMs = possibleOffsetMs(facts);
   const here = (mark: number | undefined): number =>
-    mark === undefined ? facts.nowMs : mark - facts.clockOffsetMs;
+    mark === undefined ? facts.nowMs : mark - offsetMs;
   const resumeEventMs = here(targetMarks?.resumeEventMs);
   return {
     totalMs: facts.nowMs - facts.startedAtMs,
