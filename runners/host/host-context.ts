@@ -1,4 +1,4 @@
-/** Dependencies shared by all parts of the host runner; built once in main.ts. */
+/** Dependencies shared by all parts of the host runner; built once at start-up. */
 import type { KeyObject } from 'node:crypto';
 import type { EventEmitter } from 'node:events';
 import type { Logger } from 'pino';

@@ -1,0 +1,223 @@
+/** Opens the parts that the whole host runner shares. */
+import { createPrivateKey } from 'node:crypto';
+import { EventEmitter } from 'node:events';
+import { mkdir, readFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { Logger } from 'pino';
+import { hostName } from '../../../contracts/identity.ts';
+import { edgeTiming } from '../../../contracts/edge/host.ts';
+import type { LedgerKeeping } from '../../../contracts/ledger-group.ts';
+import type { Ledger } from '../../../contracts/ownership.ts';
+import { switchedOffBy } from '../../../contracts/rollout/flags.ts';
+import { followRevocations } from '../../../client/ledger/revocation-feed.ts';
+import { openRevocationList, type RevocationList } from '../../../lib/pki/revocation.ts';
+import { vmUidCount } from '../../../lib/uid-range.ts';
+import type { HostConfig } from '../../config.ts';
+import { openMemoryEngine } from '../../data-plane/memory-engine.ts';
+import { imageServer } from '../../edge/image-transfer.ts';
+import { edgeConnection } from '../../edge/ledger-link.ts';
+import { FaultPoints } from '../../fault-injection/fault-points.ts';
+import { AddressRoutes } from '../../gates/address-routes.ts';
+import { NicGate } from '../../gates/nic-gate.ts';
+import { volumeRaiser } from '../../gates/volume-gate.ts';
+import { signDeclined, signTransferRecord } from '../../ownership/signing.ts';
+import { Hypervisor } from '../../hypervisor/hypervisor.ts';
+import { probeQemu, type QemuBinary } from '../../hypervisor/qemu-binary.ts';
+import { QemuOffer } from '../../hypervisor/qemu-offer.ts';
+import { tapPrefix } from '../../hypervisor/tap.ts';
+import type { VolumeLinkConfig } from '../../hypervisor/disk/volume-links.ts';
+import { connectLedger } from '../../../client/ledger/client.ts';
+import { segmentPorts } from '../../segments.ts';
+import { BaseImages } from '../baselines/base-images.ts';
+import { BaselineStore } from '../baselines/baseline-store.ts';
+import { RegionalCache } from '../baselines/regional-cache.ts';
+import { bootFileServer } from '../incoming/boot-file-transfer.ts';
+import { CrossSiteSteps } from '../incoming/cross-site-steps.ts';
+import type { HostContext } from '../host-context.ts';
+import { gatherFacts } from '../host-facts.ts';
+import { HostGossip } from '../gossip/host-gossip.ts';
+import { HostRunner } from '../host-runner.ts';
+import {
+  boottimeMs, callGuard, LeaseKeeper, type LeaseKeeperOptions,
+} from '../fencing/lease-keeper.ts';
+import { nowMs, servePeerLinks, type PeerGreeter, type SidePeers } from '../migration/peer-link.ts';
+import { offlineProtocol } from '../offline/file-link.ts';
+import { HostGates, type HostGatesOptions } from '../fencing/vm-gates.ts';
+import { HostReplication } from '../replication/host-replication.ts';
+import { SettingsStore } from '../rollout/settings-store.ts';
+import { MemoryAdmission } from '../vm/memory-admission.ts';
+import { openStores } from './stores.ts';
+
+type Witness = Pick<LeaseKeeperOptions, 'witnessEndsAtMs'>;
+
+/** Opens leases and gates together, because a renewed lease keeps the NIC gates open. */
+async function openGates(
+  parts: Pick<HostGatesOptions, 'epochPath' | 'log' | 'raiseVolume' | 'routes'>
+    & Pick<HostContext, 'ledger' | 'hypervisor'> & Witness,
+): Promise<{ readonly leases: LeaseKeeper; readonly gates: HostGates }> {
+  const leases = new LeaseKeeper({
+    ...parts, callGuard, boottimeMs,
+    sleep: async (ms) => { await sleep(ms); },
+    admitNics: (vm, leaseMs) => gates.admit(vm, leaseMs),
+  });
+  const gates = new HostGates({
+    ...parts, leases, nicGate: await NicGate.open({ tapPrefix }),
+  });
+  return { leases, gates };
+}
+
+/** Configuration of the links to shared volumes; null on a host without them. */
+const volumeLinksOf = ({ volumePath, tls, revokedPath }: HostConfig): VolumeLinkConfig | null =>
+  volumePath === null ? null : { command: [volumePath], tls: { ...tls, revokedPath } };
+
+const vmsDirectoryOf = ({ stateDir }: HostConfig): string => join(stateDir, 'vms');
+
+async function openBaselines(
+  config: HostConfig, qemu: QemuBinary, log: Logger,
+): Promise<BaselineStore> {
+  const { memoryDir, baselines } = config;
+  const store = new BaselineStore({
+    directories: { memory: memoryDir, disk: vmsDirectoryOf(config) }, qemu, log,
+    bytesMax: { memory: baselines.memoryBytesMax, disk: baselines.diskBytesMax },
+    ageMsMax: baselines.hoursMax * 3600_000,
+  });
+  await store.open();
+  return store;
+}
+
+const baseImagesOf = (
+  { baseImages: isOn, imageDirectories, regionalCache }: HostConfig, log: Logger,
+): BaseImages => new BaseImages({
+  isOn, imageDirectories, cache: regionalCache && new RegionalCache({ ...regionalCache, log }),
+});
+
+/** The host's facts, and the parts that account for its CPUs, memory and cached images. */
+async function openResources(options: {
+  readonly config: HostConfig; readonly qemu: QemuBinary; readonly log: Logger;
+  readonly peerPort: number; readonly lanePort: number;
+}): Promise<Pick<HostContext, 'facts' | 'offer' | 'memory' | 'baselines' | 'baseImages'>> {
+  const { config, qemu, log } = options;
+  const offer = await QemuOffer.probe(
+    { qemu, accelerator: config.accelerator, runtimeDirectory: config.runtimeDir });
+  const baselines = await openBaselines(config, qemu, log);
+  return {
+    offer, baselines, facts: await gatherFacts({ ...options, offer }),
+    memory: new MemoryAdmission(config, baselines), baseImages: baseImagesOf(config, log),
+  };
+}
+
+async function openHypervisor(
+  config: HostConfig, qemu: QemuBinary, log: Logger,
+): Promise<Hypervisor> {
+  const hypervisor = new Hypervisor({
+    host: hostName(config.name), qemu, logger: log, vmsDirectory: vmsDirectoryOf(config),
+    memoryDirectory: config.memoryDir,
+    guardCommand: [config.guardPath],
+    volumes: volumeLinksOf(config),
+    accelerator: config.accelerator,
+    uids: { first: config.uidBase, count: vmUidCount },
+    imageDirectories: config.imageDirectories,
+    bridges: segmentPorts(config),
+    firmware: config.firmware,
+  });
+  await hypervisor.open();
+  return hypervisor;
+}
+
+/** Connects to the ledger and follows certificate revocations over that connection. */
+function joinedLedger(
+  { ledger: place, tls, edge }: HostConfig, revoked: RevocationList, log: Logger,
+): Ledger & LedgerKeeping {
+  const ledger = connectLedger(
+    { ...place, tls, revoked, logger: log, ...(edge && edgeConnection) });
+  followRevocations(
+    { ledger, revoked, log, ...(edge && { everyMs: edgeTiming.revocationsEveryMs }) });
+  return ledger;
+}
+
+/** The peer port opens before the runner exists; until then its callers must retry. */
+const peerHandlers = (
+  runner: () => HostRunner | null, sides: readonly (SidePeers | null)[],
+): { readonly greet: PeerGreeter; readonly sides: readonly SidePeers[] } => ({
+  greet: (...args) =>
+    runner()?.greet(...args) ?? { code: 'link/lost', detail: 'the runner is starting' },
+  sides: [...sides.filter((side) => side !== null), {
+    protocol: offlineProtocol,
+    take: (socket, from) => void (runner()?.offline.receive(socket, from) ?? socket.destroy()),
+  }],
+});
+
+interface OpenContext {
+  readonly context: HostContext;
+  readonly ledger: Ledger & LedgerKeeping;
+  readonly leases: LeaseKeeper;
+  readonly crossSite: CrossSiteSteps;
+  readonly close: () => Promise<void>;
+}
+
+export async function openContext(
+  config: HostConfig, log: Logger,
+  { gossip, runner, witnessEndsAtMs }:
+    { gossip: HostGossip | null; runner: () => HostRunner | null } & Witness,
+): Promise<OpenContext> {
+  for (const directory of [config.stateDir, config.runtimeDir]) {
+    await mkdir(directory, { recursive: true, mode: 0o711 });
+  }
+  const host = hostName(config.name);
+  const revoked = openRevocationList({ path: config.revokedPath, caPath: config.tls.caPath });
+  const qemu = await probeQemu({
+    command: config.qemu.command, imgCommand: config.qemuImg, environment: config.qemu.environment,
+  });
+  const hypervisor = await openHypervisor(config, qemu, log);
+  const stores = await openStores(config);
+  const ledger = joinedLedger(config, revoked, log);
+  const { leases, gates } = await openGates({
+    ledger, hypervisor, log, epochPath: stores.gatePath, witnessEndsAtMs,
+    raiseVolume: volumeRaiser({ material: config.tls, revoked }),
+    routes: config.routed === null ? null : new AddressRoutes({ ...config.routed, log }),
+  });
+  const engine = openMemoryEngine();
+  const tunnelSocket = config.switchedOff.includes('quic')
+    ? null : join(config.runtimeDir, 'peer.sock');
+  const lanes = engine.openListener({
+    ...config.lanes, quicControlSocket: tunnelSocket,
+    tls: { ...config.tls, revokedSerials: revoked.revokedSerials() } });
+  revoked.onChange(() => lanes.revoke(revoked.revokedSerials()));
+  const crossSite = new CrossSiteSteps();
+  const peers = await servePeerLinks({
+    ...config.peer, log, tls: { material: config.tls, revoked }, tunnelSocket,
+    ...peerHandlers(runner, [
+      crossSite, bootFileServer({ hypervisor, ledger }), imageServer({ config, ledger }), gossip]),
+  });
+  const { facts, ...resources } = await openResources(
+    { config, qemu, log, peerPort: peers.port, lanePort: lanes.port });
+  const signingKey = createPrivateKey(await readFile(config.tls.keyPath));
+  const settings = await SettingsStore.open(config.stateDir, log);
+  const context: HostContext = {
+    config, host, facts, hypervisor, ledger, engine, lanes, revoked, signingKey, log,
+    ...resources, points: new FaultPoints(), events: new EventEmitter(), settings,
+    switchedOff: () => [...config.switchedOff, ...switchedOffBy(settings.current)],
+    world: {
+      host, ledger, nowMs,
+      sign: (record) => signTransferRecord(record, signingKey),
+      signDeclined: (statement) => signDeclined(statement, signingKey),
+      note: stores.note,
+      sleep: async (ms) => { await sleep(ms); },
+    },
+    replication: new HostReplication({ ...config, host, hypervisor, ledger, log, gates }),
+    heardHosts: () => gossip?.heard() ?? [],
+    gatesOf: gates.of,
+    forgetGates: gates.forget,
+    readNote: stores.readNote,
+    noteEnded: stores.noteEnded,
+    wasEnded: stores.wasEnded,
+  };
+  const close = async (): Promise<void> => {
+    await Promise.all([peers.close(), context.replication.close()]);
+    await lanes.close();
+    hypervisor.close();
+    await ledger.close();
+  };
+  return { context, ledger, leases, crossSite, close };
+}

@@ -1,0 +1,119 @@
+/** What the host runner serves: its task queue, its local socket and its metrics port. */
+import { join } from 'node:path';
+import { Worker } from '@temporalio/worker';
+import type { Registry } from 'prom-client';
+import { codedActivities, heartbeating } from '../../../activities/coded-activity.ts';
+import { createHostActivities } from '../../../activities/host-activities.ts';
+import type { HostOperations } from '../../../activities/host-operations.ts';
+import { createReplicationActivities } from '../../../activities/replication-activities.ts';
+import { hostTaskQueue, vmName } from '../../../contracts/identity.ts';
+import { timing } from '../../../contracts/limits.ts';
+import { checkTemporal, workerDataConverter } from '../../../client/temporal/connection.ts';
+import { EdgeProfile } from '../../edge/edge-profile.ts';
+import { checkHealth, serveTelemetry } from '../../telemetry.ts';
+import { installTemporalRuntime } from '../../temporal-runtime.ts';
+import { WorkerConnection } from '../../worker-connection.ts';
+import { CrossSiteSteps } from '../incoming/cross-site-steps.ts';
+import type { HostContext } from '../host-context.ts';
+import { HostFunctions } from '../functions/host-functions.ts';
+import { HostRunner } from '../host-runner.ts';
+import { countedMigrations, registerHostMetrics } from '../host-metrics.ts';
+import { serveLocalApi } from '../local-api.ts';
+import { operationsWithFaultPoints } from '../fault-injection/ports-with-fault-points.ts';
+import { createGuestActivities } from '../cloud/guest-steps.ts';
+import { registerReplicationMetrics } from '../replication/replication-metrics.ts';
+import { startRolloutActivities } from '../rollout/activities.ts';
+import { restoreActivities } from '../restore/restore-activities.ts';
+
+/** Activities that are asked to end get this long; sessions do not need it, they are re-joined. */
+export const drainMs = 2_000;
+
+/** The runner's operations with metrics, fault points and cross-site forwarding. */
+export function operationsOf(
+  { runner, context, registry, crossSite }: {
+    readonly runner: HostRunner; readonly context: HostContext; readonly registry: Registry;
+    readonly crossSite: CrossSiteSteps;
+  },
+): HostOperations {
+  const noteMove = registerHostMetrics(registry, {
+    livingVmCount: async () => (await context.hypervisor.living()).length,
+    openMoveCount: () => runner.openMoveCount,
+    baselines: context.baselines, regionalCache: context.baseImages.cache,
+  });
+  registerReplicationMetrics(registry, context.replication);
+  const own = operationsWithFaultPoints(
+    countedMigrations(runner.operations(), noteMove), context.points);
+  return crossSite.join(own, context);
+}
+
+/** The worker of this host's task queue, once Temporal has answered. */
+export interface Polling {
+  readonly connection: WorkerConnection;
+  readonly worker: Worker;
+}
+
+export async function openWorker(
+  context: HostContext, { finish, restores, recovery }: HostRunner, operations: HostOperations,
+  functions: HostFunctions,
+): Promise<Polling> {
+  const { config, host, log } = context;
+  const connection = await WorkerConnection.open(config.temporal, log);
+  const worker = await Worker.create({
+    connection: connection.current, namespace: config.temporal.namespace,
+    taskQueue: hostTaskQueue(host),
+    activities: {
+      ...codedActivities(heartbeating(functions.operations)),
+      ...createHostActivities(operations), ...createReplicationActivities(context.replication),
+      ...startRolloutActivities(context, finish),
+      ...restoreActivities(context, restores, functions.operations), ...recovery.activities(),
+      ...createGuestActivities(context.hypervisor),
+    },
+    dataConverter: workerDataConverter(config.payloadKeysPath),
+    identity: `host@${host}`,
+    shutdownGraceTime: drainMs,
+    // Else the SDK holds heartbeats back for 0.8 of their timeout: one late one would be a failure.
+    maxHeartbeatThrottleInterval: timing.heartbeatEveryMs,
+    // Each idle poll costs traffic.
+    ...(config.edge ? { maxConcurrentActivityTaskPolls: 1 } : {}),
+  });
+  connection.follow(worker);
+  return { connection, worker };
+}
+
+/** Opens the local socket and the metrics port, which need neither the ledger nor Temporal. */
+export async function serveLocally({ context, runner, edge, functions, registry, polling }: {
+  readonly functions: HostFunctions;
+  readonly context: HostContext; readonly runner: HostRunner; readonly edge: EdgeProfile | null;
+  readonly registry: Registry; readonly polling: () => Polling | null;
+}): Promise<() => Promise<unknown>> {
+  const { config, ledger, log } = context;
+  const started = (): Polling => {
+    const found = polling();
+    if (found !== null) return found;
+    throw new Error(`waiting for the ledger (${config.ledger.address}:${config.ledger.port}) and `
+      + `Temporal (${config.temporal.address})`);
+  };
+  const checks = {
+    worker: (): void => {
+      const state = started().worker.getState();
+      if (state !== 'RUNNING') throw new Error(state);
+    },
+    ledger: async (): Promise<void> => { await ledger.readVm(vmName('health-check')); },
+    temporal: () => checkTemporal(started().connection.current, config.temporal.namespace),
+    ...(edge === null ? {} : { clock: edge.checkClock }),
+  };
+  const extraMetrics = await installTemporalRuntime(log, { sendsWorkerHeartbeats: edge === null });
+  const telemetry = config.metrics === null ? null : await serveTelemetry({
+    ...config.metrics, logger: log, checks, extraMetrics, registry,
+  });
+  const local = await serveLocalApi({
+    socketPath: join(config.runtimeDir, 'host.sock'),
+    operations: {
+      ...runner.localOperations(async () => (await checkHealth(checks)).checks),
+      invokeFunction: functions.operations.invokeFunction,
+    },
+    logger: log,
+  });
+  await functions.start();
+  return () => Promise.all([telemetry?.close(), local.close()]);
+}
