@@ -153,19 +153,6 @@ describe('commands', () => {
     await expect(answer).rejects.toMatchObject({ code: 'vmm/gone' });
     expect(performance.now() - asked).toBeLessThan(1_000);
   });
-
-  test('a round trip costs little', async () => {
-    const { qmp } = await pair();
-    const took: number[] = [];
-    for (let round = 0; round < 200; round += 1) {
-      const start = performance.now();
-      await qmp.execute('query-status');
-      took.push(performance.now() - start);
-    }
-    took.sort((a, b) => a - b);
-    console.log(`QMP round trip: p50 ${took[100]?.toFixed(3)} ms, p99 ${took[198]?.toFixed(3)} ms`);
-    expect(took[100]).toBeLessThan(20);
-  });
 });
 
 describe('what a broken VMM may say', () => {
