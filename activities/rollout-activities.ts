@@ -2,7 +2,7 @@
 import { isEdge } from '../contracts/edge/host.ts';
 import { CodedError } from '../contracts/failures.ts';
 import type { HostName } from '../contracts/identity.ts';
-import { timing } from '../contracts/limits.ts';
+import { isSilent } from '../contracts/limits.ts';
 import { rethrowOutdatedLedger } from '../contracts/outdated-ledger.ts';
 import type { HostView, Ledger, VmEntry } from '../contracts/ownership.ts';
 import { placementHosts, placementVm, placeVms } from '../contracts/placement.ts';
@@ -50,7 +50,7 @@ export const rolloutLedgerSteps = (
   'listRolloutHosts' | 'claimHosts' | 'configureHosts' | 'uncordonHost' | 'checkDrainable'> => ({
   listRolloutHosts: async ({ key = '' }) => (await ledger.listHosts()).map((host) => ({
     host: host.facts.name as HostName, isEdge: isEdge(host.facts), isCordoned: host.cordoned,
-    isSilent: host.silentForMs > timing.hostSilentMsMax,
+    isSilent: isSilent(host),
     isOutdated: !host.facts.features.includes(settingsFeature), value: host.settings?.[key] ?? null,
   })).toSorted((a, b) => (a.host < b.host ? -1 : 1)),
   claimHosts: async ({ hosts, by }) => {

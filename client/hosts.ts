@@ -2,7 +2,7 @@
 import { CodedError } from '../contracts/failures.ts';
 import { hostStatusOf } from '../contracts/gossip-view.ts';
 import type { HostStatus } from '../contracts/gossip-view.ts';
-import { timing } from '../contracts/limits.ts';
+import { isSilent } from '../contracts/limits.ts';
 import { rethrowOutdatedLedger } from '../contracts/outdated-ledger.ts';
 import type { HostView } from '../contracts/ownership.ts';
 import type { ClientContext } from './context.ts';
@@ -48,7 +48,7 @@ async function list(context: ClientContext): Promise<readonly Host[]> {
     const owned = entries.filter(({ owner }) => owner === facts.name);
     return {
       host: facts.name, cordoned, joinedAtMs, silentForMs, facts,
-      silent: silentForMs > timing.hostSilentMsMax,
+      silent: isSilent({ silentForMs }),
       vms: owned.map(({ vm }) => vm), vmsStarting: waitingVms(owned).map(({ vm }) => vm),
       gossip: hostStatusOf(gossip, facts.name),
     };

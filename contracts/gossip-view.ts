@@ -2,7 +2,7 @@
 import { gossipFeature } from './host-capacity.ts';
 import type { GossipedHost, GossipedCapacity } from './host-capacity.ts';
 import type { HostName, RequestId } from './identity.ts';
-import { timing } from './limits.ts';
+import { isSilent } from './limits.ts';
 import type { HostView } from './ownership.ts';
 
 // ---- 1. names -------------------------------------------------------------------------------
@@ -27,8 +27,7 @@ const askedMax = 3;
 
 /** Chooses the hosts to query; none if no host has gossip on. */
 export const whomToAsk = (hosts: readonly HostView[]): readonly HostName[] => hosts
-  .filter(({ facts, silentForMs }) =>
-    facts.features.includes(gossipFeature) && silentForMs <= timing.hostSilentMsMax)
+  .filter((host) => host.facts.features.includes(gossipFeature) && !isSilent(host))
   .slice(0, askedMax).map(({ facts }) => facts.name as HostName);
 
 export interface HostStatus {

@@ -103,3 +103,7 @@ export const timing = {
   /** Interval between polls for silent hosts, and between failover proposals. */
   failoverLookEveryMs: 500,
 } as const;
+
+/** Whether the ledger has had no heartbeat from a host for so long that it is unreachable. */
+export const isSilent = ({ silentForMs }: { readonly silentForMs: number }): boolean =>
+  silentForMs > timing.hostSilentMsMax;

@@ -5,7 +5,7 @@ import { silenceOf } from '../../client/diagnosis/explain.ts';
 import { ageText, rpoText, stateText } from '../../client/diagnosis/replication-text.ts';
 import { vmState } from '../../client/diagnosis/vm-state.ts';
 import { isAbsent } from '../../contracts/edge/host.ts';
-import { timing } from '../../contracts/limits.ts';
+import { isSilent } from '../../contracts/limits.ts';
 import { expiryState, expiryText } from '../../lib/pki/expiry.ts';
 import type { Context } from '../context.ts';
 import { exitCodes } from '../exit-codes.ts';
@@ -41,7 +41,7 @@ function fieldsOf(status: ClusterStatus, nowMs: number) {
     hosts: hosts && troubleFirst(hosts.map(({ facts, cordoned, silentForMs }) => ({
       host: facts.name, address: facts.migrationAddress, accelerator: facts.accelerator,
       state: isAbsent({ facts, silentForMs }) ? 'absent'
-        : silentForMs > timing.hostSilentMsMax ? 'silent' : cordoned ? 'cordoned' : 'open',
+        : isSilent({ silentForMs }) ? 'silent' : cordoned ? 'cordoned' : 'open',
       vmCount: vms?.filter(({ owner }) => owner === facts.name).length ?? 0,
     })), ({ host }) => host, ['open']),
     vms: vms && troubleFirst(vms.map((entry) => ({

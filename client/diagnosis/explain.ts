@@ -5,7 +5,7 @@
 import { epochText } from '../../contracts/epoch.ts';
 import { parseMigrationId } from '../../contracts/identity.ts';
 import type { OwnerProof } from '../../contracts/ledger-group.ts';
-import { timing } from '../../contracts/limits.ts';
+import { isSilent, timing } from '../../contracts/limits.ts';
 import type { HostView, MigrationEnd, VmEntry } from '../../contracts/ownership.ts';
 import { outlivesItsHost } from '../../contracts/runner.ts';
 import { interruptionSentence } from '../../contracts/migration/interrupted-switchover.ts';
@@ -39,7 +39,7 @@ export function silenceOf(
   },
 ): Silence | null {
   const view = hosts.find(({ facts }) => facts.name === host);
-  return view === undefined || host === null || view.silentForMs <= timing.hostSilentMsMax
+  return view === undefined || host === null || !isSilent(view)
     ? null : { host, sinceMs: nowMs - view.silentForMs };
 }
 

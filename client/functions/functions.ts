@@ -11,7 +11,7 @@ import type { DeployedFunction, InvocationOutcome } from '../../contracts/functi
 import { hostName } from '../../contracts/identity.ts';
 import type { HostName } from '../../contracts/identity.ts';
 import { checkInput } from '../../contracts/input/problems.ts';
-import { timing } from '../../contracts/limits.ts';
+import { isSilent } from '../../contracts/limits.ts';
 import { bytes, formatBytes } from '../../contracts/units.ts';
 import type { ClientContext } from '../context.ts';
 import { failureOfError } from '../failure-of-error.ts';
@@ -64,7 +64,7 @@ async function targetsOf(context: ClientContext, names: readonly string[]): Prom
     ? known.toSorted((a, b) => a.facts.name.localeCompare(b.facts.name))
     : [...new Set(names)].map((name) => findHost(name, known));
   return chosen.map(({ facts, silentForMs }) =>
-    ({ host: hostName(facts.name), isAbsent: silentForMs > timing.hostSilentMsMax }));
+    ({ host: hostName(facts.name), isAbsent: isSilent({ silentForMs }) }));
 }
 
 async function start<T>(context: ClientContext, run: WorkflowRun): Promise<OutcomeHandle<T>> {

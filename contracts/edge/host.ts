@@ -1,7 +1,7 @@
 /** Edge hosts (docs/guides/edge.md): how to recognise one, and the commands that wait for it. */
 import type { FailureReport } from '../failures.ts';
 import type { HostName, VmName } from '../identity.ts';
-import { timing } from '../limits.ts';
+import { isSilent } from '../limits.ts';
 import type { HostFacts, VmSpec } from '../runner.ts';
 import type { JournalReport } from './journal.ts';
 
@@ -28,8 +28,8 @@ export const isEdge = ({ features }: Pick<HostFacts, 'features'>): boolean =>
 
 /** An edge host that is away. Unlike a silent core host, it is not a failure. */
 export const isAbsent = (
-  { facts, silentForMs }: { readonly facts: HostFacts; readonly silentForMs: number },
-): boolean => isEdge(facts) && silentForMs > timing.hostSilentMsMax;
+  host: { readonly facts: HostFacts; readonly silentForMs: number },
+): boolean => isEdge(host.facts) && isSilent(host);
 
 /** The files that a host needs to create a VM. */
 export const imagePathsOf = (
