@@ -8,7 +8,7 @@ import type { GossipView } from '../contracts/gossip-view.ts';
 import type { HostName, MigrationId } from '../contracts/identity.ts';
 import type { SessionCommand } from '../contracts/migration.ts';
 import type { HostView, Ledger, VmEntry } from '../contracts/ownership.ts';
-import { placementHosts, placementVm } from '../contracts/placement.ts';
+import { placementHosts, placementVm } from '../placement/fleet.ts';
 
 export interface EvacuationDependencies {
   readonly ledger: Ledger;

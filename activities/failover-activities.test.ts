@@ -12,7 +12,7 @@ const host = (name: string, silentForMs: number): HostView => ({
 }) as unknown as HostView;
 const vmOn = (owner: string, name: string): VmEntry => ({
   vm: vmName(name), phase: 'owned', owner: hostName(owner), epoch: 1, desired: 'running',
-  spec: { disks: [{ volume: { kind: 'shared' } }], nics: [], boot: { kind: 'kernel' },
+  spec: { name, disks: [{ volume: { kind: 'shared' } }], nics: [], boot: { kind: 'kernel' },
     memoryBytes: 3 * gib, machineType: 'pc', failover: 'automatic' },
 }) as unknown as VmEntry;
 

@@ -8,9 +8,10 @@ import { siteEpochOf } from '../contracts/epoch.ts';
 import type { HostName, SiteName } from '../contracts/identity.ts';
 import { timing } from '../contracts/limits.ts';
 import type { HostView, Ledger, VmEntry } from '../contracts/ownership.ts';
-import { placementHosts, placementVm, placeVms } from '../contracts/placement.ts';
 import { outlivesItsHost } from '../contracts/runner.ts';
 import type { LifecycleControlActivities } from '../contracts/vm-lifecycle.ts';
+import { placementHosts, placementVm } from '../placement/fleet.ts';
+import { placeVms } from '../placement/place.ts';
 import { LedgerSteps } from './ledger-steps.ts';
 import type { SiteSteps } from './site-steps.ts';
 

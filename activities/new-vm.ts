@@ -15,9 +15,10 @@ import type { HostDefaults } from '../contracts/input/vm-defaults.ts';
 import type { VmRequest } from '../contracts/input/vm-request.ts';
 import { limits, timing } from '../contracts/limits.ts';
 import type { HostView, Ledger, VmEntry } from '../contracts/ownership.ts';
-import { placementHosts, refusalOf } from '../contracts/placement.ts';
 import type { HostFacts, VmSpec } from '../contracts/runner.ts';
 import type { NewVmPlan } from '../contracts/vm-lifecycle.ts';
+import { refusalOf } from '../placement/filters.ts';
+import { placementHosts } from '../placement/fleet.ts';
 
 /** 52:54 is QEMU's locally administered prefix; 32 random bits make a collision negligible. */
 export const randomMac = (): string =>

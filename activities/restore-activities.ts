@@ -3,12 +3,13 @@ import { isEdge } from '../contracts/edge/host.ts';
 import { CodedError } from '../contracts/failures.ts';
 import type { HostName } from '../contracts/identity.ts';
 import type { Ledger } from '../contracts/ownership.ts';
-import { hostWith, placementHosts, refusalOf } from '../contracts/placement.ts';
 import type { PlacementHost } from '../contracts/placement.ts';
 import { isIsolatedSegment, restoreFeature } from '../contracts/replication/restore.ts';
 import type { RestoreControlActivities } from '../contracts/replication/restore.ts';
 import { sharedDisks } from '../contracts/runner.ts';
 import type { NicSpec, VmSpec } from '../contracts/runner.ts';
+import { refusalOf } from '../placement/filters.ts';
+import { hostWith, placementHosts } from '../placement/fleet.ts';
 import { LedgerSteps } from './ledger-steps.ts';
 
 /** Why the host cannot run all these VMs, or null. */

@@ -5,12 +5,13 @@ import type { HostName } from '../contracts/identity.ts';
 import { isSilent } from '../contracts/limits.ts';
 import { rethrowOutdatedLedger } from '../contracts/outdated-ledger.ts';
 import type { HostView, Ledger, VmEntry } from '../contracts/ownership.ts';
-import { placementHosts, placementVm, placeVms } from '../contracts/placement.ts';
 import type { PlacementHost } from '../contracts/placement.ts';
 import { hostsText } from '../contracts/rollout/report.ts';
 import { claimKey, rolloutName } from '../contracts/rollout/rollout.ts';
 import type { HostConfiguration, RolloutActivities } from '../contracts/rollout/rollout.ts';
 import { settingsFeature } from '../contracts/rollout/settings.ts';
+import { placementHosts, placementVm } from '../placement/fleet.ts';
+import { placeVms } from '../placement/place.ts';
 
 /** Proposals in flight; they share the ledger's syncs. */
 const concurrentProposalsMax = 100;

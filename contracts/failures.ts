@@ -124,6 +124,8 @@ export const failures = {
   'preflight/address-taken': row(
     'Another machine on the segment uses the address', false, 'operator',
     'Find that machine, or give the VM another address.'),
+  'preflight/rule': row('The VM would break a hard placement rule there', false, 'requester',
+    'Leave the choice of the host to NovaCron, or see `novacron place VM --explain`.'),
   'preflight/segment': row(
     'The target is not connected to the VM\'s network segment', false, 'requester',
     'Choose another target, or add the segment to its `segments`.'),

@@ -9,6 +9,7 @@ import type { RemoteTarget } from './migration/remote-target.ts';
 import type {
   HostName, Identity, Incarnation, MigrationId, SiteVm, VmName,
 } from './identity.ts';
+import type { VmPlacement } from './placement/rules.ts';
 import type { HostSettings, SettingsPatch } from './rollout/settings.ts';
 import type { Protection } from './replication/protection.ts';
 import type { RecoveryRecord } from './replication/recovery.ts';
@@ -150,6 +151,10 @@ export type LedgerEvent =
   /** The group of sites has assigned the VM to this site, after a migration or its rollback. */
   | ({ readonly kind: 'given'; readonly site: SiteTenure } & OfEpoch)
   | ({ readonly kind: 'protect'; readonly protection: Protection | null } & OfEpoch)
+  /** Patches the labels of a VM's spec, and replaces its placement. */
+  | ({
+      readonly kind: 'label-vm'; readonly labels?: SettingsPatch; readonly placement?: VmPlacement;
+    } & OfVm)
   | ({ readonly kind: 'delete' } & OfEpoch)
   | ({ readonly kind: 'desire'; readonly desired: 'running' | 'stopped' } & OfEpoch)
   | ({
@@ -252,6 +257,7 @@ export interface Refusal {
   readonly accepted: false;
   readonly code: 'ownership/refused' | 'ownership/role' | 'ownership/lease' | 'migration/open'
     | 'vm/unknown' | 'vm/exists' | 'host/unknown' | 'host/cordoned' | 'migration/same-host'
+    | 'preflight/rule'
     | 'input/invalid' | 'host/in-use' | 'host/removed' | 'vm/in-cloud';
   readonly reason: string;
   readonly entry: VmEntry | null;

@@ -7,6 +7,7 @@ import { z } from 'zod';
 import { limits } from './limits.ts';
 import type { HostName, Incarnation, VmName } from './identity.ts';
 import { isVmName } from './identity.ts';
+import { labelsField, placementField } from './placement/rules.ts';
 
 const isPlainAddress = (text: string): boolean =>
   /^\d{1,3}(\.\d{1,3}){3}$/.test(text) || /^[0-9a-fA-F:]{2,39}$/.test(text);
@@ -102,6 +103,9 @@ export const vmSpec = z.strictObject({
    * `automatic` binds the VM to its lease; `none` never pauses it when the ledger is unreachable.
    */
   failover: z.enum(['none', 'automatic']),
+  /** The ledger's entry has the current labels and rules; a host's copy may be older. */
+  labels: labelsField.optional(),
+  placement: placementField.optional(),
   /** `local`: its host boots it without the ledger (docs/guides/edge.md). */
   autonomy: z.literal('local').optional(),
   /**

@@ -2,11 +2,12 @@
 import type { Command } from 'commander';
 import type { HostName } from '../../contracts/identity.ts';
 import type { VmEntry } from '../../contracts/ownership.ts';
-import { placementHosts, placementVm, planRebalance } from '../../contracts/placement.ts';
 import { readCount } from '../context.ts';
 import type { Context } from '../context.ts';
 import { exitCodes } from '../exit-codes.ts';
 import { hearHosts } from '../../client/gossip-view.ts';
+import { placementHosts, placementVm } from '../../placement/fleet.ts';
+import { planRebalance } from '../../placement/rebalance.ts';
 import { table } from '../output.ts';
 import type { CommandResult } from '../output.ts';
 

@@ -5,6 +5,7 @@
  */
 import { z } from 'zod';
 import { limits } from '../limits.ts';
+import { labelsField, placementField } from '../placement/rules.ts';
 import { mib } from '../units.ts';
 import {
   countField, isIpAddress, nameField, segmentField, sizeField, textField,
@@ -134,6 +135,8 @@ const fields = z.strictObject({
   nics: z.array(nic).max(limits.nicCountMax).optional(),
   boot: boot.prefault({}),
   failover: z.enum(['none', 'automatic']).default('none'),
+  labels: optional(labelsField),
+  placement: optional(placementField),
   autonomy: optional(z.enum(['none', 'local'])
     .transform((value) => (value === 'local' ? value : undefined))),
   pageGroup: optional(nameField(40, 'web')),

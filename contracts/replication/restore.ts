@@ -154,8 +154,12 @@ export function restoredSpec(
 
 /** A copy is nobody's production: nothing restarts it elsewhere, and it shares no pages. */
 export const independentSpec = (
-  { pageGroup: _group, autonomy: _autonomy, ...spec }: VmSpec,
-): VmSpec => ({ ...spec, failover: 'none' });
+  { pageGroup: _group, autonomy: _autonomy, labels: _labels, placement, ...spec }: VmSpec,
+): VmSpec => {
+  // It holds the same data, so residency binds it too; the rules about other VMs do not.
+  const rules = placement?.rules?.filter((rule) => rule.startsWith('on ')) ?? [];
+  return { ...spec, failover: 'none', ...(rules.length > 0 && { placement: { rules } }) };
+};
 
 /** A point's id as operators see and type it. */
 export const pointText = ({ branch, sequence }: Pick<PointSource, 'branch' | 'sequence'>): string =>

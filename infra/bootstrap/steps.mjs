@@ -244,7 +244,7 @@ const allSteps = (purpose) => [
   {
     name: 'workflow bundle', after: ['zstd binding'],
     inputs: {
-      paths: ['workflows', 'contracts', 'lib', 'package-lock.json'], words: [],
+      paths: ['workflows', 'contracts', 'placement', 'lib', 'package-lock.json'], words: [],
     },
     outputs: ['build/workflows.js'],
     run: bundleWorkflows,

@@ -12,7 +12,9 @@ import { installationRoot as root, isCheckout } from '../../lib/installation.ts'
 const workflowsPath = join(root, 'workflows/index.ts');
 /** Where the prebuilt script lies. */
 export const bundlePath = join(root, 'build/workflows.js');
-const sourcePatterns = ['workflows/**/*.ts', 'contracts/**/*.ts', 'lib/codec/failure-converter.ts'];
+const sourcePatterns = [
+  'workflows/**/*.ts', 'contracts/**/*.ts', 'placement/**/*.ts', 'lib/codec/failure-converter.ts',
+];
 
 async function isFresh(): Promise<boolean> {
   const built = await stat(bundlePath).catch(() => null);

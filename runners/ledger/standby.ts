@@ -5,10 +5,11 @@
  */
 import type { Logger } from 'pino';
 import type { HostView, SiteTenure, VmEntry } from '../../contracts/ownership.ts';
-import { placementHosts, placementVm, refusalOf } from '../../contracts/placement.ts';
 import type { PlacementHost } from '../../contracts/placement.ts';
 import type { Standby } from '../../contracts/sites/ownership.ts';
 import type { SiteClient } from '../../client/site-client.ts';
+import { refusalOf } from '../../placement/filters.ts';
+import { placementHosts, placementVm } from '../../placement/fleet.ts';
 import { isElsewhere } from '../ownership/decision.ts';
 import { lookedAtMax } from '../group/sites/site-ownership.ts';
 

@@ -19,6 +19,7 @@ import {
   decideAbort, decideCommit, decideDeclined, decidePrepare, decideRevert, decideSettle,
   decideTransferRecord,
 } from './migration-events.ts';
+import { decideLabelVm, refusedByRules } from './placement-events.ts';
 import { decideProtect } from './protection-events.ts';
 import { decideCedeProtected, decideRecover, refusedByRepository } from './recovery-events.ts';
 import { decideAddRepository } from './repository-events.ts';
@@ -35,6 +36,15 @@ import {
  */
 export function decide(
   view: LedgerView, event: LedgerEvent, circumstances: Circumstances,
+): Decision {
+  if (event.kind === 'label-vm') return decideLabelVm(view, event, circumstances);
+  const decision = decideOwnership(view, event, circumstances);
+  return refusedByRules(view, event, decision) ?? decision;
+}
+
+function decideOwnership(
+  view: LedgerView, event: Exclude<LedgerEvent, { readonly kind: 'label-vm' }>,
+  circumstances: Circumstances,
 ): Decision {
   const refusal = refusedByRepository(view, event);
   if (refusal !== null) return refusal;
@@ -61,7 +71,7 @@ type VmEvent = Exclude<
   LedgerEvent,
   | CloudEvent
   | { readonly kind: `${string}-${'host' | 'repository'}` }
-  | { readonly kind: 'create' | 'recover' | 'expect' | 'delete' }
+  | { readonly kind: 'create' | 'recover' | 'expect' | 'delete' | 'label-vm' }
 >;
 
 function decideAboutVm(

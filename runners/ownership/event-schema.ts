@@ -17,6 +17,7 @@ import { journalReport } from '../../contracts/edge/journal.ts';
 import { siteEpochMax } from '../../contracts/epoch.ts';
 import { limits } from '../../contracts/limits.ts';
 import type { LedgerEvent } from '../../contracts/ownership.ts';
+import { labelKey, labelValue, placementField } from '../../contracts/placement/rules.ts';
 import { settingsPatch } from '../../contracts/rollout/settings.ts';
 import { fenceEvidence } from '../../contracts/replication/recovery.ts';
 import { protection } from '../../contracts/replication/protection.ts';
@@ -69,6 +70,10 @@ const ledgerEvent = z.discriminatedUnion('kind', [
     kind: z.literal('share'), ...ofEpoch, site: site.nullable(), naming: count }),
   z.strictObject({ kind: z.literal('given'), ...ofEpoch, site }),
   z.strictObject({ kind: z.literal('protect'), ...ofEpoch, protection: protection.nullable() }),
+  z.strictObject({
+    kind: z.literal('label-vm'), vm, placement: placementField.exactOptional(),
+    labels: z.record(labelKey, labelValue.nullable()).exactOptional(),
+  }),
   z.strictObject({ kind: z.literal('delete'), ...ofEpoch }),
   z.strictObject({
     kind: z.literal('desire'), ...ofEpoch, desired: z.enum(['running', 'stopped']),

@@ -185,6 +185,7 @@ export const actionsOfEvent: Readonly<Record<string, readonly ModelAction[]>> = 
   'delete': ['Delete'],
   'desire': ['Stutter'],
   'protect': ['Stutter'],
+  'label-vm': ['Stutter'],
   'defer': ['Stutter'],
   'applied': ['Stutter', 'Delete'],
   'share': ['Stutter'],

@@ -38,7 +38,7 @@ export async function describeInterface(root: string): Promise<Record<string, st
     workflows: Object.keys(await load('workflows/index.ts')),
     patches: Object.values<string>((await load('workflows/patches.ts')).patches),
     /** JSON fields, activity names and message names. */
-    contractMembers: matches(root, 'contracts/**/*.ts', /(?:readonly |^ {2})(\w+)\??[:(]/gm),
+    contractMembers: matches(root, '{contracts,placement}/**/*.ts', /(?:readonly |^ {2})(\w+)\??[:(]/gm),
     contractStrings: matches(root, 'contracts/**/*.ts', /(?:[=|:] )'([a-zA-Z][\w/-]*)'/g),
     metrics: matches(root, product, /['`](novacron_\w+)['`]/g),
     environment: matches(root, product, /\b(NOVACRON_[A-Z_]+)\b/g),

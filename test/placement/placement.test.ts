@@ -6,12 +6,13 @@ import { gossipedHost } from '../../contracts/host-capacity.ts';
 import type { GossipedCapacity } from '../../contracts/host-capacity.ts';
 import { hostName, vmName } from '../../contracts/identity.ts';
 import { limits } from '../../contracts/limits.ts';
-import {
-  hostWith, imbalanceOf, placementHosts, placeVms, planRebalance, refusalOf,
-} from '../../contracts/placement.ts';
 import type { HostView } from '../../contracts/ownership.ts';
 import type { PlacementHost, PlacementVm } from '../../contracts/placement.ts';
 import { gib, mib } from '../../contracts/units.ts';
+import { refusalOf } from '../../placement/filters.ts';
+import { hostWith, placementHosts } from '../../placement/fleet.ts';
+import { placeVms } from '../../placement/place.ts';
+import { imbalanceOf, planRebalance } from '../../placement/rebalance.ts';
 
 const seed = Number(process.env['NOVACRON_TEST_SEED'] ?? Math.floor(Math.random() * 2 ** 31));
 const check = <Ts>(property: fc.IProperty<Ts>): void =>

@@ -6,7 +6,7 @@ import { cp, mkdir, readFile, symlink, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { installationRoot } from '../../lib/installation.ts';
 
-const copied = ['contracts', 'lib', 'client', 'activities', 'runners', 'workflows',
+const copied = ['contracts', 'placement', 'lib', 'client', 'activities', 'runners', 'workflows',
   'build/workflows.js', 'package.json'];
 const shared = ['node_modules', 'native'];
 

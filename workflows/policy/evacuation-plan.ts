@@ -8,10 +8,11 @@ import type {
 import { failureReport } from '../../contracts/failures.ts';
 import type { FailureCode, FailureReport } from '../../contracts/failures.ts';
 import type { MigrationOutcome } from '../../contracts/migration.ts';
-import { hostWith, placeVms } from '../../contracts/placement.ts';
 import type {
   PlannedMigration, PlacementHost, PlacementRefusal,
 } from '../../contracts/placement.ts';
+import { hostWith } from '../../placement/fleet.ts';
+import { placeVms } from '../../placement/place.ts';
 
 /** Attempts after a transient failure; retries wait 5 s, 10 s, 20 s and 40 s. */
 const triesMax = 5;

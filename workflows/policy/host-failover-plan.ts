@@ -9,9 +9,9 @@ import type {
   OfSite,
 } from '../../contracts/host-failover.ts';
 import type { HostName, SiteName, VmName } from '../../contracts/identity.ts';
-import { placeVms } from '../../contracts/placement.ts';
 import type { Placement } from '../../contracts/placement.ts';
 import type { FailoverParts, LifecycleOutcome } from '../../contracts/vm-lifecycle.ts';
+import { placeVms } from '../../placement/place.ts';
 import { noTarget } from './evacuation-plan.ts';
 
 /**
