@@ -78,6 +78,10 @@ export const failures = {
   'function/failed': row('The function failed', false, 'requester',
     'Read its output. If it reached a limit, deploy it with more `--fuel`, `--memory` or '
       + '`--timeout`.'),
+  'model/runtime-missing': row('ONNX Runtime is not installed', false, 'operator',
+    'Install it with the named command, and restart the process.'),
+  'model/invalid': row('The model cannot be used', false, 'operator',
+    'Train it again, or reinstall NovaCron if the model came with it.'),
   'host/unknown': row('No host of that name', false, 'requester', 'See `novacron host list`.'),
   'host/unreachable': row('The host is unreachable', true, 'operator',
     'Check its runner and its network.'),

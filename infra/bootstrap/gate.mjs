@@ -49,6 +49,9 @@ const check = async (command, args, cwd = root) => {
   return { passed: 1 - failed, failed, skipped: 0, tests: [], reasons: [], failures };
 };
 
+const checkPython = (program, args) =>
+  check(join(cache, 'python-lint/bin', program), args, join(root, 'training'));
+
 /** Runs the failed files again, and lists the tests that then pass as `unsteady`. */
 const withSecondTry = async (first, runAgain) => {
   const { broken } = first;
@@ -145,6 +148,8 @@ const stagesFor = (gate, filters) => {
   return [
     ['types', () => check('tsc', ['-b'])],
     ['lint', () => check('oxlint', ['--type-aware', '.'])],
+    ['Python lint', () => checkPython('ruff', ['check', '.'])],
+    ['Python types', () => checkPython('mypy', ['.'])],
     ['generated files', generatedFiles],
     ['Rust lint', () => check('cargo', [
       'clippy', ...releaseWords, '--workspace', '--all-targets', '--quiet', '--', '-D', 'warnings',

@@ -61,6 +61,23 @@ const tlcStep = {
   inputs: { paths: [], words: Object.values(tlc) }, outputs: [tlcJar], run: fetchTlc,
 };
 
+const pythonCheckers = ['ruff==0.17.8', 'mypy==2.5.0'];
+
+const pythonCheckersStep = {
+  name: 'ruff and mypy', after: ['system packages'],
+  inputs: { paths: [], words: pythonCheckers }, outputs: [join(cache, 'python-lint/bin/mypy')],
+  run: async ({ env, log, onLine }) => {
+    const [folder, options] = [join(cache, 'python-lint'), { env, log, onLine }];
+    await runProgram('python3', ['-m', 'venv', folder], options);
+    await runProgram(join(folder, 'bin/pip'), ['install', ...pythonCheckers], options);
+    return 'done';
+  },
+};
+
+const toolSteps = {
+  long: storeSteps, models: [tlcStep], test: [pythonCheckersStep], ready: [pythonCheckersStep],
+};
+
 const buildPrograms = async ({ log, onLine, env }) => {
   const triple = hostTriple();
   await runProgram('cargo', ['build', ...releaseWords, ...packageWords], {
@@ -199,8 +216,7 @@ const allSteps = (purpose) => [
     outputs: ['node_modules/.package-lock.json'],
     run: installNodePackages,
   },
-  ...(purpose === 'long' ? storeSteps : []),
-  ...(purpose === 'models' ? [tlcStep] : []),
+  ...(toolSteps[purpose] ?? []),
   { name: 'zstd binding', after: ['npm packages', 'system packages'], run: buildZstd },
   {
     name: 'Temporal', after: ['system packages'],

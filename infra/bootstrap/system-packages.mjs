@@ -14,10 +14,11 @@ const base = [
 ];
 /**
  * Only for tests: Temporal's time-skipping server, the production profile, Redis' tools, writes by
- * libfabric, completion in other shells.
+ * libfabric, completion in other shells, the Python checkers.
  */
 const forTests = [
-  'maven', 'default-jre-headless', 'redis-server', 'postgresql', 'libfabric1', 'zsh', 'fish'];
+  'maven', 'default-jre-headless', 'redis-server', 'postgresql', 'libfabric1', 'zsh', 'fish',
+  'python3-venv'];
 /** TLC is a Java program, and Maven fetches it. */
 const forModels = ['maven', 'default-jre-headless'];
 /**

@@ -55,15 +55,16 @@ function collect(name: string, from: string, found: Set<string>): void {
 }
 
 /**
- * The cloud SDKs take 300 MB, so they are optional. Each provider's folder gets a manifest with
- * the tested versions, which `npm install --prefix FOLDER` installs.
+ * The cloud SDKs and ONNX Runtime take 300 MB each, so they are optional. The folder that loads one
+ * gets a manifest with the tested versions, which `npm install --prefix FOLDER` installs.
  */
-export function declareCloudSdks(tree: string): void {
+export function declareOptionalPackages(tree: string): void {
   const manifest = readFileSync(join(installationRoot, 'package.json'), 'utf8');
   const { devDependencies } = JSON.parse(manifest) as { devDependencies: Record<string, string> };
-  for (const folder of globSync('cloud-adapters/*/provider.js', { cwd: tree }).map(dirname)) {
-    const dependencies = Object.fromEntries(
-      [...importedPackages(join(tree, folder))].map((name) => [name, devDependencies[name]]));
+  const sdks = globSync('cloud-adapters/*/provider.js', { cwd: tree }).map(dirname)
+    .map((folder) => ({ folder, names: [...importedPackages(join(tree, folder))] }));
+  for (const { folder, names } of [...sdks, { folder: 'lib/onnx', names: ['onnxruntime-node'] }]) {
+    const dependencies = Object.fromEntries(names.map((name) => [name, devDependencies[name]]));
     writeFileSync(join(tree, folder, 'package.json'),
       `${JSON.stringify({ private: true, type: 'module', dependencies }, null, 2)}\n`);
   }

@@ -5,7 +5,7 @@
 import { cpSync, globSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { installationRoot, version } from '../../lib/installation.ts';
-import { declareCloudSdks, stageDependencies } from './dependencies.ts';
+import { declareOptionalPackages, stageDependencies } from './dependencies.ts';
 import { stageNative } from './native.ts';
 import { run } from './run.ts';
 
@@ -14,6 +14,7 @@ const assets = [
   'README.md', 'CHANGELOG.md', 'LICENSE', 'SECURITY.md', 'docs/**/*.{md,svg,png}', 'examples/*.*',
   'examples/functions/*', 'build/workflows.js', 'native/generated/index.{js,d.ts}', 'infra/host/*',
   'lab/guest/**', 'lab/debian-guest/*.sh', 'runners/host/cloud/*.sh',
+  'training/*.{py,yml}', 'training/models/*',
 ];
 
 const commands = { 'novacron': 'cli/main.js', 'novacron-host': 'runners/host/local-cli.js' };
@@ -42,7 +43,7 @@ export function stageTree(
   run(join(installationRoot, 'node_modules/.bin/tsc'),
     ['-p', 'infra/package/tsconfig.dist.json', '--outDir', tree]);
   stageDependencies(tree);
-  declareCloudSdks(tree);
+  declareOptionalPackages(tree);
   copyAssets(tree);
   stageNative({ tree, from: nativeDirectory });
   mkdirSync(join(tree, 'bin'));
