@@ -290,7 +290,7 @@ export const failures = {
   'rollout/open': row('Another rollout is changing the host', false, 'requester',
     'Wait for that rollout, abort it, or name other hosts.'),
   'rollout/refused': row('The rollout cannot take this step', false, 'requester',
-    'Remove the named obstacle, or leave that host out with `--hosts`.'),
+    'Remove the named obstacle. If it is a host, `--hosts` can leave it out.'),
   'rollout/gate': row('A gate of the rollout failed or had no data', false, 'operator',
     'Find the cause of the named figure, then start another rollout.'),
   'rollout/host': row('A host did not complete its change', false, 'operator',

@@ -18,8 +18,8 @@ export type FlagValue = 'on' | 'off';
 /** What each flag controls. */
 export const flagDescriptions: Readonly<Record<FlagName, string>> = {
   [killSwitch]: 'Plain migrations: overrides every flag but stream-engine with off',
-  'transport': 'quic, bundles, filler and list-filler together',
-  'compression': 'encoding and packed-disks together',
+  'transport': 'While off, overrides quic, bundles, filler and list-filler',
+  'compression': 'While off, overrides encoding and packed-disks',
   'state-sync': 'Reuse of baselines, base images and page groups on the target',
   'encoding': 'Compression and delta encoding',
   'prefixes': 'Codecs above zstd-3, and base images for disks',
