@@ -4,7 +4,7 @@
  * activity, `cancelRun`. An encrypted memo would break listing for clients without the key.
  */
 import type { EvacuationOutcome } from './evacuation.ts';
-import { failureReport } from './failures.ts';
+import { failureReport, failures } from './failures.ts';
 import type { FailureReport } from './failures.ts';
 import type { FailoverOutcome } from './host-failover.ts';
 import type { MigrationOutcome } from './migration.ts';
@@ -24,6 +24,22 @@ export const outcomeInFailure = (failure: unknown): unknown =>
   (failure as { readonly details?: readonly unknown[] | null } | undefined)?.details?.[1] ?? null;
 
 export type RunEnd = 'completed' | 'cancelled' | FailureReport;
+
+export const runResults = ['completed', 'cancelled', 'refused', 'failed'] as const;
+export type RunResult = typeof runResults[number];
+
+/** For metrics, where a mistaken request must not count as a failure of the cluster. */
+export function runResultOf(end: RunEnd): RunResult {
+  if (typeof end === 'string') return end;
+  // The requester also acts on a migration that began and then missed its budget or deadline.
+  const isRefused = end.code.startsWith('migration/')
+    ? end.code === 'migration/open' || end.code === 'migration/same-host'
+    : end.code.startsWith('preflight/') || failures[end.code].actor === 'requester';
+  return isRefused ? 'refused' : 'failed';
+}
+
+/** Temporal's sinks: calls from a workflow to its worker that leave nothing in the history. */
+export type RunSinks = { readonly runs: { ended(result: RunResult): void } };
 
 /** The end of a run that reports at most one failure. */
 export const endByFailure = (failure: FailureReport | null): RunEnd =>

@@ -47,7 +47,7 @@ export async function startLedger(lab: Lab, options: LabLedgerOptions): Promise<
       profile: 'lab', stateDir, revokedPath, leaseTtlMs, tls: tlsOf(name),
       listen: { address: controlAddress, port: labPorts.ledger + index },
       site: voices === null ? null : { voices },
-      metrics: index === 0 ? { address: controlAddress, port: labPorts.metrics } : null,
+      metrics: { address: controlAddress, port: labPorts.metrics - index },
       group: count === 1 ? null : {
         id: index + 1, members, founders: members.map(({ id }) => id),
         listen: { address: controlAddress, port: labPorts.ledgerMembers + index },

@@ -4,16 +4,19 @@
  */
 import {
   allHandlersFinished, ApplicationFailure, CancellationScope, CancelledFailure, condition, patched,
-  workflowInfo,
+  proxySinks, workflowInfo,
 } from '@temporalio/workflow';
 import { failureFields } from '../contracts/failures.ts';
 import { requestId } from '../contracts/identity.ts';
-import type { RunEnd, RunOptions } from '../contracts/run-end.ts';
+import { runResultOf } from '../contracts/run-end.ts';
+import type { RunEnd, RunOptions, RunSinks } from '../contracts/run-end.ts';
 import type { RunContext } from '../contracts/workflow-input.ts';
 import { rethrowCoded } from './failure-of.ts';
 import { patches } from './patches.ts';
 import { isScheduled } from './search-attributes.ts';
 import { controlSteps } from './step-options.ts';
+
+const { runs } = proxySinks<RunSinks>();
 
 export interface PublicWorkflow<Input, Outcome> {
   /** Applies the defaults; throws input/invalid. */
@@ -29,6 +32,8 @@ export async function runPublic<Input extends RunOptions, Outcome>(
   const outcome = await run(input);
   await CancellationScope.nonCancellable(() => condition(allHandlersFinished));
   const end = endOf(outcome);
+  // A relayed run is counted by its parent.
+  if (!('isRelayed' in input && input.isRelayed === true)) runs.ended(runResultOf(end));
   if (end === 'completed' || input.throwOnFailure !== true || !patched(patches.closesByOutcome)) {
     return outcome;
   }

@@ -23,12 +23,12 @@ const forTests = [
 const forModels = ['maven', 'default-jre-headless'];
 /**
  * Writes by libfabric, a routing daemon for addresses that follow their VMs, libvirt without its
- * services, and what QEMU's migration-test is compiled with.
+ * services, what QEMU's migration-test is compiled with, and Prometheus.
  */
 const forLong = [
   'libfabric1', 'ibverbs-providers', 'bird2', 'libvirt-daemon', 'libvirt-daemon-driver-qemu',
   'libvirt-clients', 'ninja-build', 'python3-venv', 'libglib2.0-dev', 'libzstd-dev', 'zlib1g-dev',
-  'curl',
+  'curl', 'prometheus', 'prometheus-alertmanager',
 ];
 const forPurpose = {
   test: forTests, ready: forTests, long: forLong, cluster: ['postgresql'], models: forModels,

@@ -15,6 +15,7 @@ import { linkPage } from '../../lab/faults/link/results.ts';
 import { sitesPage } from '../../lab/faults/sites/results.ts';
 import { fuzzPage } from '../../lab/fuzz/results.ts';
 import { hostProgram } from '../../runners/host/local-cli.ts';
+import { dashboardFiles } from '../monitoring/dashboards.ts';
 import { configurationPage } from './configuration-page.ts';
 import { metricsPage } from './metrics-page.ts';
 
@@ -29,6 +30,7 @@ const pages = {
   'docs/reference/configuration.md':
     `${notice('the configuration schemas')}\n\n${configuration.text}`,
   'docs/reference/metrics.md': `${notice('the metric definitions')}\n\n${metrics.text}`,
+  ...dashboardFiles(),
   'docs/reference/failures.md': failuresPage(),
   'docs/measurements/faults.md': coverage('faults', 'Fault campaign results'),
   'docs/measurements/faults-group.md':

@@ -14,10 +14,13 @@ type Register = (...parameters: unknown[]) => unknown;
 const sources: readonly (readonly [title: string, source: string, name: string])[] = [
   ['Every process', 'runners/certificate-metrics.ts', 'registerCertificateMetrics'],
   ['Host runner', 'runners/host/host-metrics.ts', 'registerHostMetrics'],
+  ['Host runner: VMs', 'runners/metrics/guest-metrics.ts', 'registerGuestMetrics'],
   ['Host runner with gossip', 'runners/host/gossip/gossip-metrics.ts', 'registerGossipMetrics'],
   ['Host runner: replication', 'runners/host/replication/replication-metrics.ts',
     'registerReplicationMetrics'],
+  ['Control worker', 'runners/metrics/control-metrics.ts', 'registerControlMetrics'],
   ['Ledger', 'runners/ledger/ledger-metrics.ts', 'registerLedgerMetrics'],
+  ['Ledger: the cluster', 'runners/metrics/cluster-metrics.ts', 'registerClusterMetrics'],
   ['Site replica', 'runners/site/site-metrics.ts', 'registerSiteMetrics'],
 ];
 
@@ -25,7 +28,7 @@ const preface = [
   'Each process serves these at `/metrics` on its `metrics` address, with the labels `process` and',
   '`name`. It also serves the standard Node.js metrics (`novacron_process_*`,',
   '`novacron_nodejs_*`); host runners and control workers add those of the Temporal SDK',
-  '(`temporal_*`). See [monitoring](../operations/monitoring.md) for what to alert on.',
+  '(`temporal_*`). See [monitoring](../operations/monitoring.md) for alerts and dashboards.',
 ];
 
 interface Metric {
@@ -52,9 +55,7 @@ function missingFrom(names: ReadonlySet<string>): string[] {
     .filter((path) => !path.endsWith('.test.ts') && !path.startsWith('infra/docs/'));
   return paths.flatMap((path) => {
     const text = readFileSync(join(installationRoot, path), 'utf8');
-    if (!/new (Counter|Gauge|Histogram|Summary)\b/.test(text) || !text.includes('prom-client')) {
-      return [];
-    }
+    if (!text.includes('prom-client') || !/['`]novacron_\w/.test(text)) return [];
     if (!sources.some(([, source]) => source === path)) {
       return [`${path} defines metrics: add it to the sources in infra/docs/metrics-page.ts`];
     }
@@ -63,8 +64,9 @@ function missingFrom(names: ReadonlySet<string>): string[] {
   });
 }
 
-/** The page without its notice, and one problem for each metric that it lacks. */
-export async function metricsPage(): Promise<{ text: string; problems: string[] }> {
+/** The page without its notice, its metrics, and one problem for each metric that it lacks. */
+export async function metricsPage(
+): Promise<{ text: string; names: ReadonlySet<string>; problems: string[] }> {
   const lines = ['# Metrics', '', ...preface, ''];
   const names = new Set<string>();
   for (const [title, source, registerName] of sources) {
@@ -75,5 +77,5 @@ export async function metricsPage(): Promise<{ text: string; problems: string[] 
     lines.push(
       `## ${title}`, '', ...markdownTable(['Metric', 'Type', 'Labels', 'Meaning'], rows), '');
   }
-  return { text: lines.join('\n'), problems: missingFrom(names) };
+  return { text: lines.join('\n'), names, problems: missingFrom(names) };
 }

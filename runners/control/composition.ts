@@ -5,7 +5,7 @@
 import { randomUUID } from 'node:crypto';
 import { WorkflowNotFoundError } from '@temporalio/client';
 import type { Client } from '@temporalio/client';
-import type { WorkerOptions } from '@temporalio/worker';
+import type { InjectedSinks, WorkerOptions } from '@temporalio/worker';
 import { createControlActivities } from '../../activities/control-activities.ts';
 import { whomToAsk } from '../../contracts/gossip-view.ts';
 import type { GossipView } from '../../contracts/gossip-view.ts';
@@ -13,6 +13,7 @@ import { controlTaskQueue, requestId } from '../../contracts/identity.ts';
 import type { SiteName } from '../../contracts/identity.ts';
 import { timing } from '../../contracts/limits.ts';
 import type { HostView, Ledger } from '../../contracts/ownership.ts';
+import type { RunSinks } from '../../contracts/run-end.ts';
 import type { OwnSite } from '../../contracts/sites/ownership.ts';
 import { hearHosts } from '../../client/temporal/gossip-view.ts';
 import { commandMigration } from '../../client/temporal/migration.ts';
@@ -21,6 +22,7 @@ import type { RevocationList } from '../../lib/pki/revocation.ts';
 import { connectSite } from '../../client/site-client.ts';
 import { workerDataConverter } from '../../client/temporal/connection.ts';
 import type { ControlConfig } from '../config.ts';
+import type { ControlMetrics } from '../metrics/control-metrics.ts';
 import { maintenanceActivities } from './repository-maintenance.ts';
 import { rolloutActivities, type RolloutParts } from './rollout/activities.ts';
 import { drillReportActivities, type DrillReportSettings } from './drill-reports.ts';
@@ -56,6 +58,7 @@ export interface ControlParts {
   readonly rollouts?: RolloutParts;
   /** A worker without it cannot finish drills. */
   readonly reports?: DrillReportSettings;
+  readonly metrics?: ControlMetrics;
 }
 
 /** This site's replica as configured, connected on first use. */
@@ -68,12 +71,15 @@ export function ownSiteOf(
 
 /** Queue, workflows, activities and converter. The caller adds connection and version. */
 export async function controlWorkerOptions(
-  { ledger, site, client, payloadKeysPath, rollouts, reports }: ControlParts,
+  { ledger, site, client, payloadKeysPath, rollouts, reports, metrics }: ControlParts,
 ): Promise<Pick<WorkerOptions,
   'taskQueue' | 'workflowBundle' | 'activities' | 'dataConverter' | 'maxCachedWorkflows'
-  | 'stickyQueueScheduleToStartTimeout'>> {
+  | 'stickyQueueScheduleToStartTimeout' | 'sinks'>> {
+  const sinks: InjectedSinks<RunSinks> = {
+    runs: { ended: { fn: ({ workflowType }, result) => metrics?.noteRun(workflowType, result) } },
+  };
   return {
-    taskQueue: controlTaskQueue,
+    taskQueue: controlTaskQueue, sinks,
     workflowBundle: await workflowBundle(),
     activities: {
       ...maintenanceActivities({ ledger, payloadKeysPath }),
@@ -86,7 +92,7 @@ export async function controlWorkerOptions(
         hearHosts: (hosts) => gossipViewOf(client, hosts),
       }),
       ...(rollouts && rolloutActivities(rollouts, client, workflowRuns(client))),
-      ...(reports && drillReportActivities(reports)),
+      ...(reports && drillReportActivities(reports, metrics?.noteDrill)),
     },
     dataConverter: workerDataConverter(payloadKeysPath),
     // A cached migration takes about 1 MB; further ones are replayed, which takes milliseconds.

@@ -1,7 +1,7 @@
 /** The control worker's signature on drill reports, and its archive of them. */
 import { log } from '@temporalio/activity';
 import { codedActivities } from '../../activities/coded-activity.ts';
-import type { DrillControlActivities } from '../../contracts/replication/drill.ts';
+import type { DrillControlActivities, DrillReport } from '../../contracts/replication/drill.ts';
 import { writeReportFiles } from '../../lib/drill/report-files.ts';
 import { signReport } from '../../lib/drill/signature.ts';
 import type { ControlConfig } from '../config.ts';
@@ -9,10 +9,11 @@ import type { ControlConfig } from '../config.ts';
 export type DrillReportSettings = Pick<ControlConfig, 'tls' | 'drillReportDir'>;
 
 export const drillReportActivities = (
-  { tls, drillReportDir }: DrillReportSettings,
+  { tls, drillReportDir }: DrillReportSettings, onSigned?: (report: DrillReport) => void,
 ): DrillControlActivities => codedActivities<DrillControlActivities>({
   signDrillReport: async (report) => {
     const signature = await signReport(report, tls);
+    onSigned?.(report);
     if (drillReportDir === null) return signature;
     // Failing here would lose the report altogether; Temporal still has it for its retention.
     await writeReportFiles(drillReportDir, { report, signature }).catch((error: unknown) =>

@@ -16,6 +16,7 @@ import {
 import { FaultPoints } from '../fault-injection/fault-points.ts';
 import { openFaultPoints } from '../fault-injection/fault-points-server.ts';
 import { connectLedger } from '../../client/ledger/client.ts';
+import { registerControlMetrics } from '../metrics/control-metrics.ts';
 import { createLogger, createMetrics, serveTelemetry } from '../telemetry.ts';
 import { installTemporalRuntime } from '../temporal-runtime.ts';
 import { WorkerConnection } from '../worker-connection.ts';
@@ -40,12 +41,13 @@ async function run(config: ControlConfig, logger: Logger): Promise<void> {
   const points = new FaultPoints();
   const searchAttributes = checkSearchAttributes(client, logger);
   const version = { deploymentName: controlDeployment, buildId: config.buildId };
+  const registry = createMetrics({ process: 'control', name: config.buildId });
   const worker = await Worker.create({
     ...(await controlWorkerOptions({
       ledger: ledgerWithFaultPoints(ledger, points, controlLedgerSteps),
       site, client, payloadKeysPath: config.payloadKeysPath,
       rollouts: { ledger, prometheusUrl: config.prometheusUrl },
-      reports: config,
+      reports: config, metrics: registerControlMetrics(registry, client),
     })),
     connection: connection.current, namespace: config.temporal.namespace,
     identity: `control@${config.buildId}`, shutdownGraceTime: drainMs,
@@ -54,7 +56,6 @@ async function run(config: ControlConfig, logger: Logger): Promise<void> {
     },
   });
   connection.follow(worker);
-  const registry = createMetrics({ process: 'control', name: config.buildId });
   registerCertificateMetrics(registry, config.tls);
   const telemetry = config.metrics === null ? null : await serveTelemetry({
     ...config.metrics, registry, logger, extraMetrics: sdkMetrics,

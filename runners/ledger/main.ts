@@ -17,6 +17,7 @@ import { loadLiveLog } from '../group/ledger-log/durable-log.ts';
 import { directoryStorage } from '../group/ledger-log/log-storage.ts';
 import { verifyLedger } from '../group/ledger-log/verify.ts';
 import { LedgerState } from '../ownership/state.ts';
+import { registerClusterMetrics } from '../metrics/cluster-metrics.ts';
 import { createLogger, createMetrics, serveTelemetry } from '../telemetry.ts';
 import { registerLedgerMetrics } from './ledger-metrics.ts';
 import { memberForm } from './member-form.ts';
@@ -79,6 +80,7 @@ async function serve(configPath: string): Promise<number> {
     const registry = createMetrics({ process: 'ledger', name: 'ledger' });
     registerCertificateMetrics(registry, config.tls);
     registerLedgerMetrics(registry, served);
+    registerClusterMetrics(registry, () => served.deciding()?.core ?? null);
     const telemetry = config.metrics === null ? null : await serveTelemetry({
       ...config.metrics, registry, logger,
       checks: { disk: () => void served.deciding()?.core.listHosts() },

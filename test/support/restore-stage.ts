@@ -12,7 +12,7 @@ import { commandIn, labVariable, processesOfLab } from '../../lab/processes.ts';
 import { scriptPath } from '../../lib/installation.ts';
 import { retryOnError } from '../../lib/poll.ts';
 import { vmPaths, type VmPaths } from '../../runners/hypervisor/vm-directory.ts';
-import { MoveStage, type StageGuest } from './move-stage.ts';
+import { MoveStage, type StageGuest, type StageWish } from './move-stage.ts';
 
 const askRedis = `const [host, line] = process.argv.slice(1);
   const socket = require('net').connect(6379, host, () => socket.write(line + '\\r\\n'));
@@ -30,8 +30,8 @@ export class RestoreStage {
     this.store = this.file('store');
   }
 
-  static async raise(hostCount: number): Promise<RestoreStage> {
-    const stage = await MoveStage.raise({ hostCount });
+  static async raise(hostCount: number, more: Partial<StageWish> = {}): Promise<RestoreStage> {
+    const stage = await MoveStage.raise({ hostCount, ...more });
     try {
       const lab = new RestoreStage(stage, await connect({ config: stage.services.operatorConfigPath }));
       await lab.ok('repository', 'add', 'offsite', lab.store, '--key-file', lab.file('store.key'));

@@ -10,6 +10,7 @@ import { hostTaskQueue, vmName } from '../../../contracts/identity.ts';
 import { timing } from '../../../contracts/limits.ts';
 import { checkTemporal, workerDataConverter } from '../../../client/temporal/connection.ts';
 import { EdgeProfile } from '../../edge/edge-profile.ts';
+import { registerGuestMetrics } from '../../metrics/guest-metrics.ts';
 import { checkHealth, serveTelemetry } from '../../telemetry.ts';
 import { installTemporalRuntime } from '../../temporal-runtime.ts';
 import { WorkerConnection } from '../../worker-connection.ts';
@@ -41,6 +42,8 @@ export function operationsOf(
     baselines: context.baselines, regionalCache: context.baseImages.cache,
   });
   registerReplicationMetrics(registry, context.replication);
+  registerGuestMetrics(
+    registry, { hypervisor: context.hypervisor, isMoving: (vm) => runner.isMoving(vm) });
   const own = operationsWithFaultPoints(
     countedMigrations(runner.operations(), noteMove), context.points);
   return crossSite.join(own, context);

@@ -1,0 +1,178 @@
+# `promtool test rules alerts.test.yaml`. Each alert is quiet at minute 9 and fires later, once.
+rule_files: [slo.yaml, alerts.yaml]
+tests:
+  - name: NovaCronHostSilent
+    interval: 1m
+    input_series:
+      - {series: 'novacron_host_silent_seconds{host="h1"}', values: 1x9 60x9}
+      - {series: 'novacron_host_edge{host="h1"}', values: 0x19}
+      - {series: 'novacron_host_silent_seconds{host="shop"}', values: 900x19}
+      - {series: 'novacron_host_edge{host="shop"}', values: 1x19}
+    alert_rule_test: [{alertname: NovaCronHostSilent, eval_time: 9m}]
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="NovaCronHostSilent", alertstate="firing"})'
+        eval_time: 12m
+        exp_samples: [{value: 1}]
+  - name: NovaCronVmDown
+    interval: 1m
+    input_series:
+      - {series: 'novacron_vm_starting{vm="db", host="h1"}', values: _x8 1x9}
+    alert_rule_test: [{alertname: NovaCronVmDown, eval_time: 9m}]
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="NovaCronVmDown", alertstate="firing"})'
+        eval_time: 13m
+        exp_samples: [{value: 1}]
+  - name: NovaCronMigrationUnsettled
+    interval: 1m
+    input_series:
+      - {series: 'novacron_vm_unsettled{vm="db"}', values: 1x19}
+    alert_rule_test: [{alertname: NovaCronMigrationUnsettled, eval_time: 9m}]
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="NovaCronMigrationUnsettled", alertstate="firing"})'
+        eval_time: 11m
+        exp_samples: [{value: 1}]
+  - name: NovaCronWorkflowFailed
+    interval: 1m
+    input_series:
+      - {series: 'novacron_workflows_total{workflow="migrateVm", result="failed"}', values: 0x9 1x9}
+      - {series: 'novacron_workflows_total{workflow="rollOut", result="refused"}', values: 0+1x19}
+    alert_rule_test: [{alertname: NovaCronWorkflowFailed, eval_time: 9m}]
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="NovaCronWorkflowFailed", alertstate="firing"})'
+        eval_time: 11m
+        exp_samples: [{value: 1}]
+  - name: NovaCronRpoMissed
+    interval: 1m
+    input_series:
+      - {series: 'novacron_replication_rpo_missed{vm="db"}', values: 0x9 1x9}
+    alert_rule_test: [{alertname: NovaCronRpoMissed, eval_time: 9m}]
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="NovaCronRpoMissed", alertstate="firing"})'
+        eval_time: 11m
+        exp_samples: [{value: 1}]
+  - name: NovaCronDrillFailed
+    interval: 1m
+    input_series:
+      - {series: 'novacron_drill_timestamp_seconds{plan="shop", outcome="passed"}', values: 10x19}
+      - {series: 'novacron_drill_timestamp_seconds{plan="shop", outcome="failed"}', values: 5x9 600x9}
+    alert_rule_test: [{alertname: NovaCronDrillFailed, eval_time: 9m}]
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="NovaCronDrillFailed", alertstate="firing"})'
+        eval_time: 12m
+        exp_samples: [{value: 1}]
+  - name: NovaCronScheduleMissed
+    interval: 1m
+    input_series:
+      - {series: 'novacron_schedule_missed_total{schedule="nightly"}', values: 0x9 1x9}
+    alert_rule_test: [{alertname: NovaCronScheduleMissed, eval_time: 9m}]
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="NovaCronScheduleMissed", alertstate="firing"})'
+        eval_time: 11m
+        exp_samples: [{value: 1}]
+  - name: NovaCronHostCordoned
+    interval: 1m
+    input_series:
+      - {series: 'novacron_host_cordoned{host="h1"}', values: 1x1450}
+    alert_rule_test: [{alertname: NovaCronHostCordoned, eval_time: 9m}]
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="NovaCronHostCordoned", alertstate="firing"})'
+        eval_time: 24h1m
+        exp_samples: [{value: 1}]
+  - name: NovaCronHostMemoryFull
+    interval: 1m
+    input_series:
+      - {series: 'novacron_host_memory_assigned_bytes{host="h1"}', values: 50x9 99x19}
+      - {series: 'novacron_host_memory_bytes{host="h1"}', values: 100x29}
+    alert_rule_test: [{alertname: NovaCronHostMemoryFull, eval_time: 9m}]
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="NovaCronHostMemoryFull", alertstate="firing"})'
+        eval_time: 26m
+        exp_samples: [{value: 1}]
+  - name: NovaCronNoLedgerLeader
+    interval: 1m
+    input_series:
+      - {series: 'novacron_ledger_leader{instance="a"}', values: 1x9 0x9}
+      - {series: 'novacron_ledger_leader{instance="b"}', values: 0x19}
+    alert_rule_test: [{alertname: NovaCronNoLedgerLeader, eval_time: 9m}]
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="NovaCronNoLedgerLeader", alertstate="firing"})'
+        eval_time: 11m
+        exp_samples: [{value: 1}]
+  - name: NovaCronLedgerMemberSilent
+    interval: 1m
+    input_series:
+      - {series: 'novacron_ledger_member_silent_seconds{member="b"}', values: 0x9 60x9}
+    alert_rule_test: [{alertname: NovaCronLedgerMemberSilent, eval_time: 9m}]
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="NovaCronLedgerMemberSilent", alertstate="firing"})'
+        eval_time: 13m
+        exp_samples: [{value: 1}]
+  - name: NovaCronLedgerDiskFull
+    interval: 1m
+    input_series:
+      - {series: 'novacron_ledger_disk_full_total', values: 0x9 1x9}
+    alert_rule_test: [{alertname: NovaCronLedgerDiskFull, eval_time: 9m}]
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="NovaCronLedgerDiskFull", alertstate="firing"})'
+        eval_time: 11m
+        exp_samples: [{value: 1}]
+  - name: NovaCronNoControlWorker
+    interval: 1m
+    input_series:
+      - {series: 'novacron_workflows_open{workflow="migrateVm"}', values: 0x9 stale}
+    alert_rule_test: [{alertname: NovaCronNoControlWorker, eval_time: 9m}]
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="NovaCronNoControlWorker", alertstate="firing"})'
+        eval_time: 13m
+        exp_samples: [{value: 1}]
+  - name: NovaCronTargetDown
+    interval: 1m
+    input_series:
+      - {series: 'up{job="novacron"}', values: 1x9 0x9}
+    alert_rule_test: [{alertname: NovaCronTargetDown, eval_time: 9m}]
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="NovaCronTargetDown", alertstate="firing"})'
+        eval_time: 16m
+        exp_samples: [{value: 1}]
+  - name: NovaCronCertificateNotRenewed
+    interval: 1m
+    input_series:
+      - {series: 'novacron_certificate_renewal_overdue', values: 0x9 1x19}
+    alert_rule_test: [{alertname: NovaCronCertificateNotRenewed, eval_time: 9m}]
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="NovaCronCertificateNotRenewed", alertstate="firing"})'
+        eval_time: 26m
+        exp_samples: [{value: 1}]
+  - name: NovaCronSiteSuspect
+    interval: 1m
+    input_series:
+      - {series: 'novacron_site_trust{site="b"}', values: 1x9 0.4x9}
+    alert_rule_test: [{alertname: NovaCronSiteSuspect, eval_time: 9m}]
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="NovaCronSiteSuspect", alertstate="firing"})'
+        eval_time: 16m
+        exp_samples: [{value: 1}]
+  - name: NovaCronSiteByzantine
+    interval: 1m
+    input_series:
+      - {series: 'novacron_site_liar{site="b"}', values: 0x9 1x9}
+    alert_rule_test: [{alertname: NovaCronSiteByzantine, eval_time: 9m}]
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="NovaCronSiteByzantine", alertstate="firing"})'
+        eval_time: 11m
+        exp_samples: [{value: 1}]
+  - name: service levels
+    interval: 1m
+    input_series:
+      - {series: 'novacron_workflows_total{workflow="migrateVm", result="completed"}', values: 0 3x9}
+      - {series: 'novacron_workflows_total{workflow="migrateVm", result="failed"}', values: 0 1x9}
+      - {series: 'novacron_workflows_total{workflow="migrateVm", result="refused"}', values: 0 9x9}
+      - {series: 'novacron_replication_rpo_missed{vm="db", name="h1"}', values: 0x4 stale}
+      - {series: 'novacron_replication_rpo_missed{vm="db", name="h2"}', values: _x5 1x4}
+    promql_expr_test:
+      - expr: round(100 * novacron:migration_success:ratio14d)
+        eval_time: 9m
+        exp_samples: [{value: 75}]
+      - expr: round(100 * novacron:rpo_met:ratio14d)
+        eval_time: 9m
+        exp_samples: [{labels: '{vm="db"}', value: 50}]

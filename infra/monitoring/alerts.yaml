@@ -1,0 +1,124 @@
+# Each alert has a runbook in docs/operations/alerts.md and a case in alerts.test.yaml.
+groups:
+  - name: novacron
+    rules:
+      - alert: NovaCronHostSilent
+        expr: max by (host) (novacron_host_silent_seconds and novacron_host_edge == 0) > 20
+        for: 15s
+        labels: {severity: critical}
+        annotations:
+          summary: Host {{ $labels.host }} sends no heartbeat
+          runbook: docs/operations/alerts.md#novacronhostsilent
+      - alert: NovaCronVmDown
+        expr: max by (vm, host) (novacron_vm_starting) == 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: VM {{ $labels.vm }} should run on {{ $labels.host }} but does not
+          runbook: docs/operations/alerts.md#novacronvmdown
+      - alert: NovaCronMigrationUnsettled
+        expr: max by (vm) (novacron_vm_unsettled) == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The migration of {{ $labels.vm }} has not settled
+          runbook: docs/operations/alerts.md#novacronmigrationunsettled
+      - alert: NovaCronWorkflowFailed
+        expr: >
+          sum by (workflow) (increase(novacron_workflows_total{result="failed",
+          workflow!="runDrill"}[30m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: A {{ $labels.workflow }} workflow has failed
+          runbook: docs/operations/alerts.md#novacronworkflowfailed
+      - alert: NovaCronRpoMissed
+        expr: max by (vm) (novacron_replication_rpo_missed) == 1
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: VM {{ $labels.vm }} misses its recovery point objective
+          runbook: docs/operations/alerts.md#novacronrpomissed
+      - alert: NovaCronDrillFailed
+        expr: >
+          novacron:drill_timestamp:max14d{outcome="failed"} unless on (plan)
+          (novacron:drill_timestamp:max14d{outcome="passed"} > on (plan)
+          novacron:drill_timestamp:max14d{outcome="failed"})
+        labels: {severity: warning}
+        annotations:
+          summary: The last drill of plan {{ $labels.plan }} failed
+          runbook: docs/operations/alerts.md#novacrondrillfailed
+      - alert: NovaCronScheduleMissed
+        expr: max by (schedule) (increase(novacron_schedule_missed_total[1h])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: Schedule {{ $labels.schedule }} missed a firing
+          runbook: docs/operations/alerts.md#novacronschedulemissed
+      - alert: NovaCronHostCordoned
+        expr: max by (host) (novacron_host_cordoned) == 1
+        for: 1d
+        labels: {severity: info}
+        annotations:
+          summary: Host {{ $labels.host }} has been cordoned for a day
+          runbook: docs/operations/alerts.md#novacronhostcordoned
+      - alert: NovaCronHostMemoryFull
+        expr: >
+          max by (host) (novacron_host_memory_assigned_bytes / novacron_host_memory_bytes) > 0.95
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Host {{ $labels.host }} has almost no memory left for VMs
+          runbook: docs/operations/alerts.md#novacronhostmemoryfull
+      - alert: NovaCronNoLedgerLeader
+        expr: absent(novacron_ledger_leader == 1)
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: The ledger has no leader
+          runbook: docs/operations/alerts.md#novacronnoledgerleader
+      - alert: NovaCronLedgerMemberSilent
+        expr: max by (member) (novacron_ledger_member_silent_seconds) > 30
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: Ledger member {{ $labels.member }} does not respond
+          runbook: docs/operations/alerts.md#novacronledgermembersilent
+      - alert: NovaCronLedgerDiskFull
+        expr: increase(novacron_ledger_disk_full_total[10m]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: The ledger at {{ $labels.instance }} cannot write
+          runbook: docs/operations/alerts.md#novacronledgerdiskfull
+      - alert: NovaCronNoControlWorker
+        expr: absent(novacron_workflows_open)
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: No control worker reaches Temporal
+          runbook: docs/operations/alerts.md#novacronnocontrolworker
+      - alert: NovaCronTargetDown
+        expr: up{job="novacron"} == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Prometheus cannot scrape {{ $labels.instance }}
+          runbook: docs/operations/alerts.md#novacrontargetdown
+      - alert: NovaCronCertificateNotRenewed
+        expr: novacron_certificate_renewal_overdue == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: The certificate of {{ $labels.process }} {{ $labels.name }} expires soon
+          runbook: docs/operations/alerts.md#novacroncertificatenotrenewed
+      - alert: NovaCronSiteSuspect
+        expr: min by (site) (novacron_site_trust) < 0.5
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Site {{ $labels.site }} is suspect
+          runbook: docs/operations/alerts.md#novacronsitesuspect
+      - alert: NovaCronSiteByzantine
+        expr: max by (site) (novacron_site_liar) == 1
+        labels: {severity: critical}
+        annotations:
+          summary: Site {{ $labels.site }} is proven Byzantine
+          runbook: docs/operations/alerts.md#novacronsitebyzantine

@@ -1,0 +1,84 @@
+/**
+ * The cluster as the ledger's leader sees it. The leader has it in memory, whereas another process
+ * would have to fetch every VM's entry for each scrape.
+ */
+import type { Registry } from 'prom-client';
+import { silenceOf } from '../../client/diagnosis/explain.ts';
+import { vmState } from '../../client/diagnosis/vm-state.ts';
+import { isEdge } from '../../contracts/edge/host.ts';
+import type { HostView, VmEntry } from '../../contracts/ownership.ts';
+import type { LedgerCore } from '../ledger/core.ts';
+import { registerCollected, type Sample } from './collected.ts';
+
+type Core = Pick<LedgerCore, 'listHosts' | 'listVms' | 'keepers'>;
+
+/** These have a series even while no VM is in them. */
+const commonStates = ['running', 'stopped', 'migrating', 'starting', 'host-silent'];
+
+function readCluster(core: Core, nowMs: number) {
+  const hosts = core.listHosts();
+  const silences = new Map(hosts.map((view) =>
+    [view.facts.name, silenceOf({ hosts: [view], host: view.facts.name, nowMs })]));
+  const vms = core.listVms().filter(({ phase }) => phase !== 'absent').map((entry) =>
+    ({ entry, state: vmState(entry, silences.get(entry.owner ?? '') ?? null) }));
+  const owned = Map.groupBy(vms.map(({ entry }) => entry), ({ owner }): string | null => owner);
+  const { keepers } = core;
+  return { hosts, vms, owned, term: keepers?.place().term, group: keepers?.view() };
+}
+type Cluster = ReturnType<typeof readCluster>;
+
+const perHost = (value: (host: HostView, owned: readonly VmEntry[]) => number) => ({
+  labelNames: ['host'],
+  samples: ({ hosts, owned }: Cluster) => hosts.map((host): Sample =>
+    [{ host: host.facts.name }, value(host, owned.get(host.facts.name) ?? [])]),
+});
+
+const perMember = (field: 'behind' | 'silentForMs', divisor: number) => ({
+  labelNames: ['member'],
+  samples: ({ group }: Cluster) => (group?.members ?? []).filter(({ role }) => role !== 'outside')
+    .map((member): Sample => [{ member: member.name }, member[field] / divisor]),
+});
+
+/** `leading` returns null on a follower. */
+export function registerClusterMetrics(registry: Registry, leading: () => Core | null): void {
+  registerCollected(registry, () => leading() !== null, [{
+    name: 'novacron_ledger_leader', help: '1 on the leader or a single ledger, 0 on a follower',
+    samples: (isLeader) => [[{}, Number(isLeader)]],
+  }]);
+  const read = (): Cluster | null => {
+    const core = leading();
+    return core && readCluster(core, Date.now());
+  };
+  registerCollected(registry, read, [
+    { name: 'novacron_ledger_term', help: 'Raft term; only the leader reports this and the rest',
+      samples: ({ term }) => (term === undefined ? [] : [[{}, term]]) },
+    { name: 'novacron_ledger_member_behind_entries', ...perMember('behind', 1),
+      help: 'Log entries that a Raft member is not known to have' },
+    { name: 'novacron_ledger_member_silent_seconds', ...perMember('silentForMs', 1_000),
+      help: 'Time since the leader heard from a Raft member' },
+    { name: 'novacron_host_silent_seconds', help: 'Time since a host\'s last heartbeat',
+      ...perHost(({ silentForMs }) => silentForMs / 1_000) },
+    { name: 'novacron_host_edge', help: '1 for an edge host, which may be offline for long',
+      ...perHost(({ facts }) => Number(isEdge(facts))) },
+    { name: 'novacron_host_cordoned', help: '1 while a host accepts no new VMs',
+      ...perHost(({ cordoned }) => Number(cordoned)) },
+    { name: 'novacron_host_memory_bytes', help: 'Memory that a host has for guests',
+      ...perHost(({ facts }) => facts.memoryBytes) },
+    { name: 'novacron_host_memory_assigned_bytes',
+      help: 'Memory of the VMs that should run on a host',
+      ...perHost((_, owned) => owned.filter(({ desired }) => desired === 'running')
+        .reduce((sum, { spec }) => sum + spec.memoryBytes, 0)) },
+    { name: 'novacron_cluster_vms', labelNames: ['state'],
+      help: 'VMs by their state in `novacron vm list`',
+      samples: ({ vms }) => [...commonStates.map((state): Sample => [{ state }, 0]),
+        ...vms.map(({ state }): Sample => [{ state }, 1])] },
+    { name: 'novacron_vm_starting', labelNames: ['vm', 'host'],
+      help: '1 for each VM that should run on a responsive host but has not started',
+      samples: ({ vms }) => vms.filter(({ state }) => state === 'starting')
+        .map(({ entry }) => [{ vm: entry.vm, host: entry.owner ?? '' }, 1]) },
+    { name: 'novacron_vm_unsettled', labelNames: ['vm'],
+      help: '1 for each VM whose migration has committed but is not settled',
+      samples: ({ vms }) => vms.filter(({ entry }) => entry.phase === 'unsettled')
+        .map(({ entry }) => [{ vm: entry.vm }, 1]) },
+  ]);
+}
