@@ -41,7 +41,7 @@ function ledgerOf(hosts: Record<string, Labels>) {
     ask, state,
     create: (name: string, host: string, rules: string[] = [], labels: Labels = { app: 'web' }) => ask({
       kind: 'create', vm: vmName(name), host: hostName(host),
-      spec: spec({ name, labels, placement: { rules }, disks: shared }) }),
+      spec: spec({ name: vmName(name), labels, placement: { rules }, disks: shared }) }),
     prepare: (name: string, host: string) => ask({
       kind: 'prepare', ...of(name), migration: migration(name), target: hostName(host),
       postCopyAllowed: false, commitDelegated: true }),
@@ -109,7 +109,7 @@ describe('the ledger', () => {
     const event = { kind: 'label-vm', vm: vmName('a'), labels: { app: null }, placement: {} } as const;
     expect(ask(event, asHost(hostName('h1')))).toContain('ownership/role');
     expect(ask(event, { role: 'operator', name: 'ann' })).toBe('ok');
-    expect(state.vm(vmName('a'))?.entry.spec).toEqual(spec({ name: 'a', disks: shared }));
+    expect(state.vm(vmName('a'))?.entry.spec).toEqual(spec({ name: vmName('a'), disks: shared }));
     expect(create('b', 'h1')).toBe('ok');
   });
 });
