@@ -37,8 +37,9 @@ export const exitCodeMeanings: Readonly<Record<ExitCode, string>> = {
 };
 
 const notAllowedCodes: readonly FailureCode[] = ['link/refused', 'ownership/role',
-  'certificate/revoked', 'temporal/refused'];
-const refusedFamilies = ['preflight', 'vm', 'host', 'site', 'migration', 'evacuation', 'schedule'];
+  'certificate/revoked', 'temporal/refused', 'api/unauthenticated', 'api/forbidden'];
+const refusedFamilies = ['preflight', 'vm', 'host', 'site', 'migration', 'evacuation', 'schedule',
+  'api'];
 const refusedCodes: readonly FailureCode[] = ['ownership/refused', 'ownership/outdated',
   'rollout/unknown', 'rollout/open', 'rollout/refused',
   'function/unknown', 'function/refused',

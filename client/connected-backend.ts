@@ -1,6 +1,6 @@
 /** The real backend: Temporal's client and a connection to the ledger, opened when first needed. */
 import { connect } from 'node:net';
-import type { Client } from '@temporalio/client';
+import type { Client, ClientInterceptors } from '@temporalio/client';
 import { CodedError } from '../contracts/failures.ts';
 import { evacuationId } from '../contracts/identity.ts';
 import { commandEvacuation, startEvacuation, viewEvacuation,
@@ -146,10 +146,12 @@ async function probeTemporal(address: string): Promise<void> {
   }
 }
 
-async function openClient(config: OperatorConfig): Promise<Client> {
+async function openClient(
+  config: OperatorConfig, interceptors: ClientInterceptors,
+): Promise<Client> {
   const { temporal: { uiUrl: _, ...target }, payloadKeysPath } = config;
   await probeTemporal(target.address);
-  return connectTemporal(target, payloadKeysPath);
+  return connectTemporal(target, payloadKeysPath, interceptors);
 }
 
 /** Makes every method that rejects do so with a CodedError. */
@@ -183,7 +185,9 @@ function onDemand<T>(open: (onLost: () => void) => Promise<T> | T, close: (opene
 }
 
 /** Connects lazily. A failure appears on first use and names the unreachable service. */
-export function connectedBackend(places: ConfigPlaces): Backend {
+export function connectedBackend(
+  places: ConfigPlaces, interceptors: ClientInterceptors = {},
+): Backend {
   let config: OperatorConfig | null = null;
   const configuration = (): OperatorConfig => config ??= loadOperatorConfig(places);
   const credentials = (): Pick<LedgerConnection, 'tls' | 'revoked'> => {
@@ -197,7 +201,8 @@ export function connectedBackend(places: ConfigPlaces): Backend {
     throw new CodedError('input/invalid', 'the configuration lists no site replicas: '
       + 'write "site": { "voices": [{ "address": …, "port": 7500 }] }');
   };
-  const temporal = onDemand(() => openClient(configuration()), (one) => one.connection.close());
+  const temporal = onDemand(
+    () => openClient(configuration(), interceptors), (one) => one.connection.close());
   const ledger = onDemand((onLost) => openLedger(connection(), onLost), (one) => one.close());
   const keeping = onDemand(() => connectLedger(connection()), (one) => one.close());
   const site = onDemand(connectOwnSite, (one) => one.close());

@@ -43,6 +43,11 @@ export const operatorConfig = z.strictObject({
   certificatesDir: path.optional(),
   /** The authority's endpoint, for `novacron status`, `join-token` and `cert renew`. */
   authority: endpointField.optional(),
+  /** The API server, which keeps tokens and the audit log. */
+  api: z.strictObject({
+    /** Its base URL. An authority for https is added with NODE_EXTRA_CA_CERTS. */
+    url: z.url({ protocol: /^https?$/, error: 'a URL, e.g. http://127.0.0.1:7480' }),
+  }).optional(),
   /** Folder of the cloud worker's settings and prices. Default: clouds beside this file. */
   cloudDir: path.optional(),
   /** Hosts whose runner is on this machine, by name. */

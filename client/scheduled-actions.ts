@@ -28,8 +28,8 @@ export interface ScheduledOptions {
   readonly rollout: RolloutOptions;
   readonly evacuate: Omit<EvacuateOptions, 'request'>;
   readonly backup: object;
-  /** The subject is the path of a recovery plan. The schedule keeps its own copy of the plan. */
-  readonly drill: object;
+  /** The subject is the path of a recovery plan, unless `plan` is given. The schedule copies it. */
+  readonly drill: { readonly plan?: object };
 }
 export type ScheduledAction = keyof ScheduledOptions;
 
@@ -111,8 +111,8 @@ export const scheduledActions: { readonly [A in ScheduledAction]: Action<Schedul
   drill: {
     workflowType: runDrillType,
     prepare: (subject, options) => {
-      refuseUnknownOptions(options, []);
-      const plan = readRecoveryPlan(subject);
+      refuseUnknownOptions(options, ['plan']);
+      const plan = readRecoveryPlan(options.plan ?? subject);
       // The VMs may belong to another site, whose ledger this one does not know.
       return { input: { plan }, label: plan.name, vms: [], hosts: plan.host ? [plan.host] : [] };
     },

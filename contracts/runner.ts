@@ -83,6 +83,8 @@ const diskBoot = z.strictObject({
 export const vmSpec = z.strictObject({
   version: z.literal(1),
   name: z.string().refine(isVmName, "1 to 40 of a-z, 0-9 and '-', starting with a letter"),
+  /** The project whose quota and members apply (docs/operations/access.md). */
+  project: z.string().regex(/^[a-z][a-z0-9-]{0,39}$/).optional(),
   vcpuCount: z.int().min(1).max(limits.vcpuCountMax),
   memoryBytes: z
     .int()

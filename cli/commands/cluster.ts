@@ -3,7 +3,7 @@ import { resolve } from 'node:path';
 import { Option } from 'commander';
 import type { Command } from 'commander';
 import { CodedError } from '../../contracts/failures.ts';
-import { configPath, defaultBridge, layoutOf, ports, readMachine,
+import { apiUrl, configPath, defaultBridge, layoutOf, ports, readMachine,
 } from '../../infra/cluster/machine.ts';
 import type { Machine } from '../../infra/cluster/machine.ts';
 import type { InitFlags } from '../../infra/cluster/setup.ts';
@@ -32,7 +32,7 @@ function readFlags({ world }: Context, options: Options): InitFlags {
     ...options,
     ...Object.fromEntries(pathOptions.flatMap((key) => (options[key] === undefined ? []
       : [[key, resolve(world.workingDirectory, options[key])]]))),
-    systemd: systemd === false ? false : undefined,
+    systemd: systemd === false ? false : undefined, api: options.api === false ? false : undefined,
     uidBase: uidBase === undefined ? undefined
       : readCount({ text: uidBase, option: '--uid-base', min: 1_000, max: 2_000_000_000 }),
     certificateLifeMs: certificateLife === undefined ? undefined
@@ -103,9 +103,13 @@ async function init(context: Context, options: Options): Promise<CommandResult> 
   const summary = hostSummary(machine);
   return {
     exitCode: exitCodes.ok,
-    fields: { ...summary.fields, operatorConfigPath, uiUrl, ...invite.fields },
+    fields: {
+      ...summary.fields, operatorConfigPath, uiUrl, apiUrl: founder?.api ? apiUrl : null,
+      ...invite.fields,
+    },
     lines: [
       `The cluster is running, with the host ${host.name} at ${host.address}.`,
+      ...founder?.api ? [`  API and page   ${apiUrl} (sign in: \`novacron token create\`)`] : [],
       ...uiUrl === null ? [] : [`  Temporal's UI  ${uiUrl}`], ...summary.lines,
       ...isFound ? [] : ['', 'For the following commands:',
         `  export NOVACRON_CONFIG=${shellWord(operatorConfigPath)}`],
@@ -191,6 +195,7 @@ export function addClusterCommands(program: Command, context: Context): void {
   act(withHostOptions(program.command('init'), 'that of the default route')
     .description('make this machine a cluster of one host and print a join command')
     .option('--certificate-life <time>', 'life of certificates, which renew; default: 90 days')
+    .option('--no-api', 'do not run the API server, which also serves the page and the audit log')
     .option('--temporal <address:port>', 'use an existing Temporal instead of the embedded one')
     .option('--temporal-namespace <name>', 'default: novacron, or default if embedded')
     .option('--temporal-ca <file>', "authority of Temporal's server certificate")

@@ -4,14 +4,15 @@
  * failed host can start are reported.
  */
 import type { Command } from 'commander';
+import { startFailover } from '../../client/failovers.ts';
 import { CodedError } from '../../contracts/failures.ts';
 import { defaultHostFailoverPolicy, failoverId } from '../../contracts/host-failover.ts';
 import type {
-  FailoverOutcome, HostFailoverPolicy, HostFailoverRow, OfHost, OfSite, StartOrder,
+  FailoverOutcome, HostFailoverRow, OfHost, OfSite, StartOrder,
 } from '../../contracts/host-failover.ts';
 import { limits } from '../../contracts/limits.ts';
 import { formatMillis } from '../../contracts/units.ts';
-import { listOf, readCount, readHostName, readSiteName, readVmName } from '../context.ts';
+import { listOf, readHostName, readSiteName, readVmName } from '../context.ts';
 import type { Context } from '../context.ts';
 import { exitCodeOfHost, exitCodes } from '../exit-codes.ts';
 import { failoverPartsText } from '../failover-parts.ts';
@@ -36,27 +37,6 @@ function readOrder(text: string): StartOrder {
   const [vm = '', needs = '', ...more] = text.split('=');
   if (more.length === 0) return { vm: readVmName(vm), needs: readVmName(needs) };
   throw new CodedError('input/invalid', `--after ${JSON.stringify(text.slice(0, 80))}: write A=B`);
-}
-
-const policyOf = ({ to, fence, first, after, concurrency }: Options): HostFailoverPolicy => ({
-  targets: to === undefined ? null : listOf(to).map(readHostName),
-  first: listOf(first).map(readVmName), after: listOf(after).map(readOrder),
-  fenceProof: fence ?? null,
-  concurrency: concurrency === undefined ? defaultHostFailoverPolicy.concurrency : readCount({
-    text: concurrency, option: '--concurrency', min: 1, max: limits.failoverConcurrencyMax }),
-});
-
-/** Rejects unknown names, which the workflow would ignore (VMs) or treat as full (hosts). */
-async function checkNames(context: Context, policy: HostFailoverPolicy): Promise<void> {
-  const { first, after, targets } = policy;
-  const named = [...first, ...after.flatMap(({ vm, needs }) => [vm, needs])];
-  if (named.length === 0 && targets === null) return;
-  const ledger = await context.backend.ledger();
-  const [vms, hosts] = await Promise.all([ledger.listVms(), ledger.listHosts()]);
-  const unknownVm = named.find((name) => !vms.some(({ vm }) => vm === name));
-  if (unknownVm !== undefined) throw new CodedError('vm/unknown', unknownVm);
-  const unknownHost = targets?.find((name) => !hosts.some(({ facts }) => facts.name === name));
-  if (unknownHost !== undefined) throw new CodedError('host/unknown', unknownHost);
 }
 
 function rowText(row: HostFailoverRow): string {
@@ -114,18 +94,16 @@ function resultOf(
 async function failover(
   context: Context, of: OfHost | OfSite, options: Options,
 ): Promise<CommandResult> {
-  const policy = policyOf(options);
-  await checkNames(context, policy);
-  const workflows = await context.backend.workflows();
-  const offeredOnly = options.offered === true;
-  const { joined } = await workflows.startFailover('host' in of ? { version: 1, ...of, policy }
-    : { version: 1, ...of, offeredOnly, policy: { ...policy, fenceProof: null } });
+  const { to, first, after } = options;
+  const { joined, workflowId } = await startFailover(context, of, {
+    ...options, to: to === undefined ? undefined : listOf(to), first: listOf(first),
+    after: listOf(after).map(readOrder),
+  });
   if (joined) {
     context.world.stderr.write(
       `joined the running failover of ${nameOf(of)}, which keeps its own options\n`);
   }
-  const workflowId = failoverId(of);
-  const workflowUrl = workflows.workflowUrl({ workflowId, runId: null });
+  const workflowUrl = (await context.backend.workflows()).workflowUrl({ workflowId, runId: null });
   const outcome = await follow(context, of, options.watch === true);
   const again = 'host' in of ? `host failover ${of.host}` : `site failover ${of.site}`;
   return outcome !== null ? resultOf(of, outcome, workflowUrl) : {

@@ -1,138 +1,19 @@
 /** `novacron why`: explains what a VM or migration is waiting for and suggests the next command. */
 import type { Command } from 'commander';
-import { CodedError } from '../../contracts/failures.ts';
-import { isVmName, migrationId, parseMigrationId } from '../../contracts/identity.ts';
-import type { MigrationId, VmName } from '../../contracts/identity.ts';
-import type { VmEntry } from '../../contracts/ownership.ts';
-import type { MigrationView } from '../../client/backend.ts';
-import { readVmName } from '../context.ts';
+import { explanationLines } from '../../client/diagnosis/explain.ts';
+import { why } from '../../client/diagnosis/why.ts';
 import type { Context } from '../context.ts';
-import { codedOf } from '../../client/failure-of-error.ts';
-import {
-  explainEntry, explainMigrationState, explainSiteLease, explanationLines, silenceOf,
-} from '../../client/diagnosis/explain.ts';
-import type { Explanation, Silence } from '../../client/diagnosis/explain.ts';
-import { withReplication } from '../../client/diagnosis/replication-text.ts';
-import { readReplication } from '../../client/replication/protection.ts';
 import { exitCodes } from '../exit-codes.ts';
-import type { CommandResult } from '../output.ts';
-
-/** Records an unreachable service as a finding instead of failing. */
-async function orSilent<T>(
-  answer: Promise<T>, silent: string[],
-): Promise<T | null> {
-  try {
-    return await answer;
-  } catch (error) {
-    const { code, detail } = codedOf(error);
-    if (code !== 'migration/unknown') silent.push(`${code}: ${detail}`);
-    return null;
-  }
-}
-
-async function viewOf(context: Context, migration: MigrationId): Promise<MigrationView> {
-  return (await context.backend.workflows()).viewMigration(migration);
-}
-
-/** The VM's running migration according to the ledger, which knows it once it is reserved. */
-function openMigrationOf(entry: VmEntry | null): MigrationId | null {
-  return entry !== null && (entry.phase === 'preparing' || entry.phase === 'unsettled')
-    ? entry.migration : null;
-}
-
-async function runningMigrationOf(context: Context, vm: VmName): Promise<MigrationId | null> {
-  const rows = await (await context.backend.workflows())
-    .listMigrations({ vm, openOnly: true, countMax: 1 });
-  const id = rows[0]?.migration;
-  return id !== undefined && parseMigrationId(id) !== null ? id as MigrationId : null;
-}
-
-/** How long the VM's owner has been silent, if it is. */
-async function ownerSilence(
-  context: Context, entry: VmEntry | null, silent: string[],
-): Promise<Silence | null> {
-  if (entry === null) return null;
-  const ledger = await orSilent(context.backend.ledger(), silent);
-  const hosts = ledger === null ? null : await orSilent(ledger.listHosts(), silent);
-  return hosts === null
-    ? null : silenceOf({ hosts, host: entry.owner, nowMs: context.world.now() });
-}
-
-async function explainVm(context: Context, vm: VmName, silent: string[]): Promise<Explanation> {
-  const ledger = await orSilent(context.backend.ledger(), silent);
-  const entry = ledger === null ? null : await orSilent(ledger.readVm(vm), silent);
-  if (ledger !== null && entry === null && silent.length === 0) {
-    throw new CodedError('vm/unknown', vm);
-  }
-  const silence = await ownerSilence(context, entry, silent);
-  const migration = openMigrationOf(entry)
-    ?? await orSilent(runningMigrationOf(context, vm), silent);
-  if (migration !== null) {
-    const view = await orSilent(viewOf(context, migration), silent);
-    const explanation = explainMigrationState({ migration, view, entry, end: null, silence,
-      silent: silent.length > 0 });
-    if (view === null || view.status.outcome === null || openMigrationOf(entry) !== null) {
-      return explanation;
-    }
-  }
-  if (ledger !== null && entry?.site !== undefined && silence === null) {
-    const proof = await orSilent(ledger.proveOwner(vm), silent);
-    const paused = explainSiteLease(
-      entry, { lease: proof?.lease ?? null, nowMs: context.world.now() });
-    if (paused !== null) return paused;
-  }
-  if (entry !== null) return explainEntry(entry, silence);
-  return { state: `the state of ${vm} is unknown`, waitsFor: 'the ledger', on: 'the ledger',
-    sinceMs: null, because: [], nextCommand: 'novacron doctor' };
-}
-
-async function explainMigration(
-  context: Context, asked: MigrationId, silent: string[],
-): Promise<Explanation> {
-  const parsed = parseMigrationId(asked);
-  const vm = parsed?.vm;
-  const view = await orSilent(viewOf(context, asked), silent);
-  // The ledger has one id per switchover attempt; use the latest.
-  const torn = view?.status.torn;
-  const migration = parsed === null || torn === undefined
-    ? asked : migrationId(parsed.vm, parsed.request, torn.count + 1);
-  const ledger = await orSilent(context.backend.ledger(), silent);
-  const entry = ledger === null || vm === undefined
-    ? null : await orSilent(ledger.readVm(vm), silent);
-  const end = ledger === null ? null : await orSilent(ledger.migrationEnd(migration), silent);
-  if (view === null && end === null && entry?.migration !== migration && silent.length === 0) {
-    throw new CodedError('migration/unknown', migration);
-  }
-  return explainMigrationState({ migration: asked, view, end, silent: silent.length > 0,
-    entry: entry?.migration === migration ? entry : null });
-}
-
-async function replicationOf({ backend }: Context, vm: VmName) {
-  const entry = await (await backend.ledger()).readVm(vm);
-  if (entry?.protection === undefined) return undefined;
-  return (await readReplication(await backend.temporal().catch(() => null), [entry]))[0];
-}
-
-async function why(context: Context, text: string): Promise<CommandResult> {
-  const silent: string[] = [];
-  const isMigration = parseMigrationId(text) !== null;
-  if (!isMigration && !isVmName(text)) readVmName(text);
-  const found = isMigration ? await explainMigration(context, text as MigrationId, silent)
-    : await explainVm(context, readVmName(text), silent);
-  const replication = isMigration || found.waitsFor === 'the ledger' ? undefined
-    : await replicationOf(context, readVmName(text)).catch(() => undefined);
-  const whole = replication === undefined ? found : withReplication(found, replication);
-  const explanation = { ...whole, because: [...whole.because, ...silent] };
-  return {
-    exitCode: silent.length === 0 ? exitCodes.ok : exitCodes.unreachable,
-    fields: { subject: text, ...explanation, ...replication && { replication } },
-    lines: explanationLines({ explanation, nowMs: context.world.now() }),
-  };
-}
 
 export function addWhyCommand(program: Command, context: Context): void {
-  context.act(
-    program.command('why <vm-or-migration>')
-      .description('explain what a VM or migration is waiting for, and what to do next'),
-    (text: string) => why(context, text));
+  context.act(program.command('why <vm-or-migration>')
+    .description('explain what a VM or migration is waiting for, and what to do next'),
+  async (subject: string) => {
+    const { explanation, replication, isComplete } = await why(context, subject);
+    return {
+      exitCode: isComplete ? exitCodes.ok : exitCodes.unreachable,
+      fields: { subject, ...explanation, ...replication && { replication } },
+      lines: explanationLines({ explanation, nowMs: context.world.now() }),
+    };
+  });
 }

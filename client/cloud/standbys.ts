@@ -13,7 +13,7 @@ import type { RecoveryPlan } from '../../contracts/replication/plan.ts';
 import type { ClientContext } from '../context.ts';
 import { durationText, readDurationMs } from '../parse.ts';
 import type { Duration } from '../parse.ts';
-import { readRecoveryPlan } from '../restore/plan-file.ts';
+import { readRecoveryPlan, type PlanSource } from '../restore/plan-file.ts';
 
 export interface Standby {
   readonly cloud: CloudName;
@@ -21,19 +21,20 @@ export interface Standby {
   readonly vms: readonly StandbyVm[] | null;
 }
 
-/** Each method takes the path of a recovery plan. */
+/** Each method takes a recovery plan or its path. */
 export interface Standbys {
   /** Starts the standbys, or applies the plan to those that run. `every` defaults to a minute. */
-  start(plan: string, options?: { readonly every?: Duration }): Promise<readonly CloudName[]>;
-  get(plan: string): Promise<readonly Standby[]>;
+  start(plan: PlanSource, options?: { readonly every?: Duration }): Promise<readonly CloudName[]>;
+  get(plan: PlanSource): Promise<readonly Standby[]>;
   /** Deletes the standby disks, and returns when they are gone. */
-  stop(plan: string): Promise<readonly CloudName[]>;
+  stop(plan: PlanSource): Promise<readonly CloudName[]>;
 }
 
-function readPlan(path: string): RecoveryPlan & { readonly clouds: readonly CloudName[] } {
-  const { clouds = [], ...plan } = readRecoveryPlan(path);
+function readPlan(source: PlanSource): RecoveryPlan & { readonly clouds: readonly CloudName[] } {
+  const { clouds = [], ...plan } = readRecoveryPlan(source);
   if (clouds.length > 0) return { ...plan, clouds };
-  throw new CodedError('input/invalid', `${path} names no cloud: add clouds: [aws:eu-west-1]`);
+  const name = typeof source === 'string' ? source : 'the plan';
+  throw new CodedError('input/invalid', `${name} names no cloud: add clouds: [aws:eu-west-1]`);
 }
 
 async function runningStandby(client: Client, plan: string, cloud: CloudName) {
@@ -46,8 +47,8 @@ async function runningStandby(client: Client, plan: string, cloud: CloudName) {
 }
 
 export const standbysOf = ({ backend, optionName }: ClientContext): Standbys => ({
-  start: async (path, { every = '1min' } = {}) => {
-    const { name: plan, clouds, repository, vms } = readPlan(path);
+  start: async (source, { every = '1min' } = {}) => {
+    const { name: plan, clouds, repository, vms } = readPlan(source);
     const everyMs =
       readDurationMs({ text: durationText(every), option: optionName('every'), bareUnit: 's' });
     const client = await backend.temporal();
@@ -64,14 +65,14 @@ export const standbysOf = ({ backend, optionName }: ClientContext): Standbys => 
     }
     return clouds;
   },
-  get: async (path) => {
-    const { name, clouds } = readPlan(path);
+  get: async (source) => {
+    const { name, clouds } = readPlan(source);
     const client = await backend.temporal();
     return Promise.all(clouds.map(async (cloud) => ({ cloud, vms: await (await runningStandby(
       client, name, cloud))?.query<StandbyVm[]>(standbyMessages.status) ?? null })));
   },
-  stop: async (path) => {
-    const { name, clouds } = readPlan(path);
+  stop: async (source) => {
+    const { name, clouds } = readPlan(source);
     const client = await backend.temporal();
     await Promise.all(clouds.map(async (cloud) => {
       const handle = await runningStandby(client, name, cloud);

@@ -4,7 +4,9 @@
  */
 import { readFile } from 'node:fs/promises';
 import { Client, Connection } from '@temporalio/client';
-import type { ConnectionLike, ConnectionOptions, TLSConfig } from '@temporalio/client';
+import type {
+  ClientInterceptors, ConnectionLike, ConnectionOptions, TLSConfig,
+} from '@temporalio/client';
 import { defaultPayloadConverter } from '@temporalio/common';
 import type { DataConverter, LoadedDataConverter, PayloadCodec } from '@temporalio/common';
 import { z } from 'zod';
@@ -138,6 +140,7 @@ async function failedCall(options: ConnectionOptions): Promise<ReturnType<typeof
 export async function connectTemporal(
   target: TemporalTarget,
   payloadKeysPath: string | null,
+  interceptors: ClientInterceptors = {},
 ): Promise<Client> {
   const options = renewing(target, await temporalConnectionOptions(target));
   const dataConverter = clientDataConverter(payloadKeysPath);
@@ -153,7 +156,7 @@ export async function connectTemporal(
     throw new CodedError('temporal/unreachable',
       typeof reason === 'string' ? `${target.address}: ${reason}` : target.address, cause);
   }
-  return new Client({ connection, namespace: target.namespace, dataConverter });
+  return new Client({ connection, namespace: target.namespace, dataConverter, interceptors });
 }
 
 /** Health check: a round trip to the namespace. `ensureConnected` only repeats its first result. */

@@ -14,10 +14,10 @@ import type {
   ClusterSettings, EndpointAddress, SharedFiles,
 } from '../../lib/rpc/authority-wire.ts';
 import { findProgram } from './detect.ts';
-import { configPath, ports } from './machine.ts';
+import { apiUrl, configPath, ports } from './machine.ts';
 import type { FounderChoices, Layout, Machine } from './machine.ts';
 
-export const founderRoles = ['ledger', 'control', 'temporal', 'operator', 'host'] as const;
+export const founderRoles = ['ledger', 'control', 'temporal', 'operator', 'host', 'api'] as const;
 export type MachineRole = (typeof founderRoles)[number];
 
 const loopback = (port: number): EndpointAddress => ({ address: '127.0.0.1', port });
@@ -31,12 +31,21 @@ export const parseAddress = (text: string): EndpointAddress => ({
 });
 
 /** The runner's unit may write only to `tls`. */
-export const credentialsDir = ({ etc }: Layout, role: Identity['role']): string =>
+export const credentialsDir = ({ etc }: Layout, role: MachineRole): string =>
   join(etc, role === 'host' ? 'tls' : role);
 
-export function materialOf(layout: Layout, identity: Identity): TlsMaterial {
-  const dir = credentialsDir(layout, identity.role);
-  const stem = join(dir, identityFileStem(identity));
+interface Holder {
+  readonly role: MachineRole;
+  readonly name: string;
+}
+
+/** The API server acts as an operator, under a name of its own. */
+export const identityOf = ({ role, name }: Holder): Identity =>
+  (role === 'api' ? { role: 'operator', name: 'api' } : { role, name });
+
+export function materialOf(layout: Layout, holder: Holder): TlsMaterial {
+  const dir = credentialsDir(layout, holder.role);
+  const stem = join(dir, identityFileStem(identityOf(holder)));
   return { certPath: `${stem}.pem`, keyPath: `${stem}-key.pem`, caPath: join(dir, 'ca.pem') };
 }
 
@@ -99,7 +108,8 @@ export async function writeHostConfigs(machine: Machine): Promise<void> {
 
 /** The roles for which a machine holds a certificate. */
 export const rolesOf = (founder: FounderChoices | null): readonly MachineRole[] => (founder === null
-  ? ['host'] : founderRoles.filter((role) => role !== 'temporal' || founder.hasFront));
+  ? ['host'] : founderRoles.filter((role) =>
+    (role !== 'temporal' || founder.hasFront) && (role !== 'api' || founder.api)));
 
 /** Writes the files of the first machine. `temporalPath` is null unless Temporal is embedded. */
 export async function writeFounderConfigs(
@@ -142,5 +152,14 @@ export async function writeFounderConfigs(
     ...operator, temporal: { ...operator.temporal, uiUrl }, revokedPath, certificatesDir: dir,
     authority, hosts: { [name]: {
       localSocket: join(layout.run, 'host.sock'), imageDirectories: [machine.host.images] } },
+    ...(founder.api && { api: { url: apiUrl } }),
+  });
+  if (!founder.api) return;
+  const own = clientKeys(machine, 'api');
+  await writeConfig(layout, 'api-operator',
+    { ...own, temporal: { ...own.temporal, uiUrl }, revokedPath, authority });
+  await writeConfig(layout, 'api', {
+    operatorConfigPath: configPath(layout, 'api-operator'), stateDir: layout.state('api'),
+    listen: loopback(ports.api),
   });
 }

@@ -10,6 +10,7 @@ export const ports = {
   ledger: 7400, peer: 7410, lanes: 7411, temporalFront: 7430, authority: 7440,
   // These listen on loopback.
   temporal: 7233, temporalUi: 8233, hostMetrics: 9464, ledgerMetrics: 9465, controlMetrics: 9466,
+  api: 7480,
 } as const;
 
 /** Created when the operator names no bridge; novacron-bridge.service has the same name. */
@@ -18,6 +19,8 @@ export const defaultBridge = 'novacron0';
 /** A socket path has at most 107 bytes, and those of a VM with the longest name add 68. */
 const dirBytesMax = 39;
 
+export const apiUrl = `http://127.0.0.1:${ports.api}`;
+
 export interface Layout {
   /** The `--dir` option; null for the system's directories, which the units expect. */
   readonly dir: string | null;
@@ -25,7 +28,8 @@ export interface Layout {
   readonly run: string;
   readonly logs: string;
   readonly memory: string;
-  readonly state: (part: 'host' | 'ledger' | 'temporal' | 'authority' | 'control') => string;
+  readonly state: (
+    part: 'host' | 'ledger' | 'temporal' | 'authority' | 'control' | 'api') => string;
 }
 
 export function layoutOf(dir: string | null): Layout {
@@ -63,6 +67,8 @@ const founderChoices = z.object({
   /** Whether hosts reach Temporal through this machine's mutual TLS front. */
   hasFront: z.boolean(),
   certificateLifeMs: z.number(),
+  /** Whether the machine runs the API server. */
+  api: z.boolean().default(false),
 });
 export type FounderChoices = z.infer<typeof founderChoices>;
 

@@ -3,8 +3,9 @@ import { askHost } from '../../client/host-socket.ts';
 import { readClusterStatus } from '../../client/diagnosis/cluster-status.ts';
 import { loadOperatorConfig } from '../../client/operator-config.ts';
 import { CodedError } from '../../contracts/failures.ts';
+import { readInputFile } from '../../lib/input-file.ts';
 import { pollUntil } from '../../lib/poll.ts';
-import { configPath } from './machine.ts';
+import { apiUrl, configPath } from './machine.ts';
 import type { Machine } from './machine.ts';
 import { runnerSocket, servicesOf, supervisorOf } from './services.ts';
 import type { Service } from './services.ts';
@@ -30,11 +31,20 @@ async function runnerObstacle(machine: Machine, mayBeOffline: boolean): Promise<
   return problem === undefined ? null : { service: 'runner', problem };
 }
 
+/** The operator may have moved the server to an address that this machine cannot check. */
+async function apiObstacle({ layout }: Machine): Promise<Obstacle | null> {
+  const { listen, https } = readInputFile(configPath(layout, 'api')) as
+    { listen?: { address?: string; port?: number }; https?: object };
+  if (https || `http://${listen?.address}:${listen?.port}` !== apiUrl) return null;
+  return fetch(`${apiUrl}/healthz`)
+    .then(() => null, () => ({ service: 'api', problem: 'it does not listen yet' }));
+}
+
 async function founderObstacle(machine: Machine): Promise<Obstacle | null> {
   const { parts } = await readClusterStatus(loadOperatorConfig({
     flag: configPath(machine.layout, 'operator'), environment: {}, workingDirectory: '/' }));
   const down = parts.find(({ problem }) => problem !== null);
-  if (down === undefined) return null;
+  if (down === undefined) return machine.founder?.api ? apiObstacle(machine) : null;
   const service = servicesOf(machine).find((name) => name.startsWith(down.name)) ?? 'control';
   return { service, problem: down.problem ?? '' };
 }

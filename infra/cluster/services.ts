@@ -21,7 +21,7 @@ import { configPath, defaultBridge } from './machine.ts';
 import type { Machine } from './machine.ts';
 
 export type Service =
-  'authority' | 'ledger' | 'temporal' | 'temporal-front' | 'control' | 'renewal' | 'runner';
+  'authority' | 'ledger' | 'temporal' | 'temporal-front' | 'control' | 'renewal' | 'runner' | 'api';
 
 const unitRoot = '/opt/novacron/';
 const unitNode = `${unitRoot}node_modules/.bin/node`;
@@ -35,7 +35,7 @@ export function servicesOf({ founder }: Pick<Machine, 'founder'>): readonly Serv
   if (founder === null) return ['renewal', 'runner'];
   const temporal: Service = founder.temporal === null ? 'temporal' : 'temporal-front';
   return ['authority', 'ledger', ...(founder.hasFront ? [temporal] : []), 'control', 'renewal',
-    'runner'];
+    'runner', ...(founder.api ? ['api' as const] : [])];
 }
 
 const unitName = (service: string): string => `novacron-${service}.service`;

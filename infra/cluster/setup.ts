@@ -19,8 +19,8 @@ import { parseJoinToken } from '../../lib/pki/join-token.ts';
 import { createRevocationList, openRevocationList } from '../../lib/pki/revocation.ts';
 import { isLoopbackHost } from '../temporal/front-config.ts';
 import {
-  addressText, credentialsDir, materialOf, parseAddress, rolesOf, temporalTargetOf, writeConfig,
-  writeFounderConfigs, writeHostConfigs, writeIfMissing, writeSharedFiles,
+  addressText, credentialsDir, identityOf, materialOf, parseAddress, rolesOf, temporalTargetOf,
+  writeConfig, writeFounderConfigs, writeHostConfigs, writeIfMissing, writeSharedFiles,
 } from './config-files.ts';
 import type { MachineRole } from './config-files.ts';
 import {
@@ -46,6 +46,7 @@ export interface InitFlags extends JoinFlags, TemporalCredentials {
   readonly temporal?: string | undefined;
   readonly temporalNamespace?: string | undefined;
   readonly certificateLifeMs?: number | undefined;
+  readonly api?: boolean | undefined;
 }
 
 const invalid = (detail: string): CodedError => new CodedError('input/invalid', detail);
@@ -90,7 +91,8 @@ async function ensureCredentials(
   const { certPath, caPath } = materialOf(layout, { role, name });
   // Only Temporal's clients check an address.
   const addresses = role === 'temporal' ? [address] : [];
-  const request = { dir, identity: { role, name }, addresses, validMs, nowMs: Date.now() };
+  const identity = identityOf({ role, name });
+  const request = { dir, identity, addresses, validMs, nowMs: Date.now() };
   await writeIfMissing(caPath, readFileSync(join(dir, 'ca.pem'), 'utf8'), publicFileMode);
   if (!existsSync(certPath)) await issueCertificate({ ...request, outDir });
   const { serial, notAfterMs } = await readCertificate(certPath);
@@ -125,7 +127,7 @@ function chooseFounder(flags: InitFlags): FounderChoices {
   }
   const hasFront = temporal === null
     || (isLoopbackHost(parseAddress(temporal).address) && !hasCredentials(flags));
-  return { temporal, temporalNamespace, hasFront, certificateLifeMs };
+  return { temporal, temporalNamespace, hasFront, certificateLifeMs, api: flags.api ?? true };
 }
 
 /** The first run's choices. Nothing that depends on them is written until Temporal has answered. */
@@ -136,7 +138,8 @@ async function planCluster(layout: Layout, flags: InitFlags, report: Report): Pr
   const at = (port: number) => ({ address: host.address, port });
   await requireFreePorts(host.address, [ports.ledger, ports.authority, ports.temporalFront]);
   await requireFreePorts('127.0.0.1', [ports.ledgerMetrics, ports.controlMetrics,
-    ...temporal === null ? [ports.temporal, ports.temporalUi] : []]);
+    ...temporal === null ? [ports.temporal, ports.temporalUi] : [],
+    ...founder.api ? [ports.api] : []]);
   const [dir, nowMs] = [layout.state('authority'), Date.now()];
   await createAuthority({ dir, nowMs });
   await storeCredentials(dir, flags);

@@ -23,6 +23,8 @@ import {
 } from '../../client/temporal/migration.ts';
 import { commandName, installationRoot } from '../../lib/installation.ts';
 import { textTable } from '../../lib/table.ts';
+import { startApi } from '../api.ts';
+import type { LabApi } from '../api.ts';
 import { loadRequest } from '../bench/measure.ts';
 import { OutsideClient } from '../client/outside-client.ts';
 import { connectLabLedger, connectLabTemporal } from '../compose.ts';
@@ -32,7 +34,7 @@ import { closingLines, closingOf, demoFaults } from './closing.ts';
 import { demoAddress, demoVm, prepareGuest } from './guests.ts';
 import { readDemoOptions } from './options.ts';
 import type { DemoOptions } from './options.ts';
-import { demoName, removeDemo, setStage } from './stage.ts';
+import { demoConfigPath, demoName, removeDemo, setStage } from './stage.ts';
 import type { Stage } from './stage.ts';
 import { downCommand, seizeTurn, takeTurn } from './turn.ts';
 
@@ -107,6 +109,7 @@ interface Actors {
   readonly client: Client;
   readonly ledger: Ledger;
   readonly outside: OutsideClient;
+  readonly api: LabApi;
 }
 
 async function moveAndWatch(actors: Actors, options: DemoOptions): Promise<boolean> {
@@ -154,7 +157,10 @@ async function moveAndWatch(actors: Actors, options: DemoOptions): Promise<boole
   for (const line of closingLines(closing, around.redis.gapMsMax, faults)) {
     process.stderr.write(`${line}\n`);
   }
-  if (options.json) process.stdout.write(`${JSON.stringify(closing)}\n`);
+  const { url: apiUrl, token: apiToken, webUrl } = actors.api;
+  if (options.json) {
+    process.stdout.write(`${JSON.stringify({ ...closing, apiUrl, apiToken, webUrl })}\n`);
+  }
   return faults.length === 0;
 }
 
@@ -164,6 +170,9 @@ async function demo(options: DemoOptions): Promise<boolean> {
   const client = await connectLabTemporal(stage.services);
   const ledger = connectLabLedger(stage.lab, stage.services);
   let login: string | null = null;
+  // It starts while the guest boots.
+  const starting = startApi(stage.lab, stage.services, { copyTo: demoConfigPath });
+  const started = starting.catch(() => null);
   try {
     const guest = await prepareGuest(stage.lab, options, tell);
     await removeOldVm(client, ledger);
@@ -175,15 +184,17 @@ async function demo(options: DemoOptions): Promise<boolean> {
     }, guest.bootMsMax);
     try {
       tell('Redis is up; a client outside the VM starts writing');
-      return await moveAndWatch({ stage, client, ledger, outside }, options);
+      return await moveAndWatch({ stage, client, ledger, outside, api: await starting }, options);
     } finally {
       await outside.close();
     }
   } finally {
     await ledger.close();
     await client.connection.close();
+    const api = await started;
     turn.leave();
     process.stderr.write(['', 'The lab is still running.', ...textTable([
+      ...(api === null ? [] : [['  web page', api.webUrl], ['  API', `${api.url}/openapi.json`]]),
       ['  Temporal UI', stage.services.uiUrl ?? 'not available'],
       ['  list its VMs', `${commandName} vm list`],
       ...(login === null ? [] : [['  log in to the VM', login]]),

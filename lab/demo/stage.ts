@@ -20,6 +20,7 @@ import { downCommand } from './turn.ts';
 export const demoName = process.env['NOVACRON_DEMO'] ?? 'demo';
 /** Where `novacron` looks for the lab (client/operator-config.ts). */
 const operatorDirectory = join(writableRoot, '.novacron', demoName === 'demo' ? 'lab' : demoName);
+export const demoConfigPath = join(operatorDirectory, 'operator.json');
 
 /** The lab and how it is reached. */
 export interface Stage {
@@ -100,7 +101,7 @@ async function raiseStage(tell: Tell): Promise<Stage> {
       lab, program: systemQemuProgram, accelerator, onStep: tell });
     lab.note('code', codeStamp());
     mkdirSync(operatorDirectory, { recursive: true });
-    copyFileSync(services.operatorConfigPath, join(operatorDirectory, 'operator.json'));
+    copyFileSync(services.operatorConfigPath, demoConfigPath);
     lab.keep(true);
     process.removeListener('SIGINT', leave).removeListener('SIGTERM', leave);
     return { lab, services };

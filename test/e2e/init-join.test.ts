@@ -20,7 +20,7 @@ describeInLab('init and join', () => {
       .map((path) => [path, readFileSync(path, 'utf8')]));
 
   it('init makes a cluster; repeated, it keeps keys and edits and restores the rest', async () => {
-    await cluster.json(1, 'init', ...cluster.flags(1));
+    await cluster.json(1, 'init', ...cluster.flags(1, { api: true }));
     const edited = join(cluster.dir(1), 'etc/host.json');
     writeFileSync(edited, `${readFileSync(edited, 'utf8')}\n\n`);
     const before = files(1);
@@ -30,6 +30,8 @@ describeInLab('init and join', () => {
     expect(stdout).toContain('will not survive a reboot');
     expect(stdout, 'it is set already').not.toContain('export NOVACRON_CONFIG');
     expect(files(1)).toEqual(before);
+    expect(stdout).toContain('http://127.0.0.1:7480');
+    expect(await cluster.json(1, 'token', 'create', 'ci')).toMatchObject({ role: 'viewer' });
     token = / join (novacron-join-\S+)/.exec(stdout)?.[1] ?? '';
   });
 

@@ -33,11 +33,11 @@ export class JoinedCluster {
   }
 
   /** Flags that keep a host's files inside the lab and put its VMs on the lab's network. */
-  flags(host: number): string[] {
+  flags(host: number, { api = false } = {}): string[] {
     const { name, managementAddress } = this.lab.host(host);
     return ['--dir', this.dir(host), '--memory-dir', join(this.lab.directories.memory, name),
       '--images', imageDirectory(this.lab), '--name', name, '--bridge', vmBridge,
-      '--accelerator', 'tcg', ...host === 1 ? ['--address', managementAddress] : []];
+      '--accelerator', 'tcg', ...host === 1 ? ['--address', managementAddress, ...api ? [] : ['--no-api']] : []];
   }
 
   /** Runs `novacron …` in a host's namespace, with the first host's operator configuration. */

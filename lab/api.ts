@@ -1,0 +1,50 @@
+/** The API server of a lab, on this machine's loopback. Only labs that need it start it. */
+import { copyFileSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { ApiCaller } from '../client/api/api-caller.ts';
+import type { OperatorConfig } from '../client/operator-config.ts';
+import { scriptPath } from '../lib/installation.ts';
+import { freePort } from '../runners/free-port.ts';
+import type { LabServices } from './compose.ts';
+import type { Lab } from './lab.ts';
+import { loopback } from './port-forwards.ts';
+
+export interface LabApi {
+  readonly url: string;
+  /** An admin's token, for this lab only. */
+  readonly token: string;
+  /** The page, signed in with that token. */
+  readonly webUrl: string;
+}
+
+/**
+ * Starts the server unless it runs, and names it in the lab's operator configuration. `settings`
+ * are further keys of its configuration; `copyTo` gets a copy of the operator's.
+ */
+export async function startApi(
+  lab: Lab, { operatorConfigPath }: Pick<LabServices, 'operatorConfigPath'>,
+  { settings = {}, copyTo }: { readonly settings?: object; readonly copyTo?: string } = {},
+): Promise<LabApi> {
+  const known = lab.notes['api'] as LabApi | undefined;
+  if (known !== undefined && lab.isRunning('api')) return known;
+  const port = known === undefined ? await freePort() : Number(new URL(known.url).port);
+  const url = `http://${loopback}:${port}`;
+  const operator = {
+    ...JSON.parse(readFileSync(operatorConfigPath, 'utf8')) as OperatorConfig, api: { url } };
+  lab.writeConfig('operator', operator);
+  if (copyTo !== undefined) copyFileSync(operatorConfigPath, copyTo);
+  const config = lab.writeConfig('api', {
+    operatorConfigPath, stateDir: join(lab.directories.data, 'api'),
+    listen: { address: loopback, port }, ...settings,
+  });
+  await lab.start({
+    name: 'api', namespace: null, ready: 'line',
+    command: [process.execPath, scriptPath('runners/api/main.ts'), '--config', config],
+  });
+  if (known !== undefined) return known;
+  const { secret: token } = await new ApiCaller(operator).call<{ secret: string }>(
+    'POST /v1/tokens', { name: `lab-${process.pid}`, role: 'admin' });
+  const api = { url, token, webUrl: `${url}/#token=${token}` };
+  lab.note('api', api);
+  return api;
+}

@@ -1,0 +1,121 @@
+/** The routes. Each request passes identity, rate limit, policy and validation, in that order. */
+import { randomBytes } from 'node:crypto';
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { getConnInfo } from '@hono/node-server/conninfo';
+import { serveStatic } from '@hono/node-server/serve-static';
+import { Hono } from 'hono';
+import type { Context } from 'hono';
+import { secureHeaders } from 'hono/secure-headers';
+import { failureOfError } from '../../client/failure-of-error.ts';
+import { createClient } from '../../client/novacron.ts';
+import type { Principal } from '../../contracts/api/access.ts';
+import { idempotencyKey } from '../../contracts/api/requests.ts';
+import type { OperationView } from '../../contracts/api/resources.ts';
+import { CodedError, failureReport } from '../../contracts/failures.ts';
+import { checkInput } from '../../contracts/input/problems.ts';
+import { installationRoot } from '../../lib/installation.ts';
+import { authorise } from './authorise.ts';
+import type { PathValues } from './authorise.ts';
+import { openApiDocument } from './openapi.ts';
+import type { Call, Operation } from './operation.ts';
+import { problemResponse } from './problem.ts';
+import { rateLimit } from './rate-limit.ts';
+import { rawInput } from './request-input.ts';
+import type { Services } from './services.ts';
+import { findRun, viewOfRun } from './workflow-runs.ts';
+
+const webRoot = join(installationRoot, 'build/web');
+const anonymous: Principal = { name: 'anonymous', grants: [] };
+
+/** Browsers name the page that sent a request; other clients send neither header. */
+function refuseCrossSite({ req }: Context, { config: { publicUrl } }: Services): void {
+  const [origin, site] = [req.header('origin'), req.header('sec-fetch-site') ?? 'none'];
+  const ownHosts = [req.header('host'), URL.parse(publicUrl ?? '')?.host];
+  const isOwn = origin === undefined ? site === 'none' || site === 'same-origin'
+    : ownHosts.includes(URL.parse(origin)?.host ?? origin);
+  if (!isOwn) throw new CodedError('api/cross-site', `sent by ${origin ?? 'another site'}`);
+}
+
+function clientOf({ backend, now }: Services, { name }: Principal) {
+  const randomText = (): string => randomBytes(3).toString('hex');
+  const world = { environment: { USER: name }, now, sleep, randomText };
+  return createClient({ backend, world, optionName: (key) => key });
+}
+
+async function perform(
+  services: Services, http: Context, row: Operation, principal: Principal,
+): Promise<Response> {
+  const path = checkInput(
+    { schema: row.parameters, value: http.req.param(), source: 'the path' }) as PathValues;
+  let reading: Promise<unknown> | undefined;
+  const raw = (): Promise<unknown> => reading ??= rawInput(http, row);
+  const key = row.isLong && checkInput({ schema: idempotencyKey.optional(),
+    value: http.req.header('idempotency-key'), source: 'Idempotency-Key' });
+  const context = clientOf(services, principal);
+  const run = async (): Promise<unknown> => {
+    const scope = await authorise(services, principal, row, path);
+    const input = checkInput(
+      { schema: row.input, value: await raw(), source: row.hasBody ? 'the body' : 'the query' });
+    const call: Call = { ...context, ...scope, services, http, principal, request: key };
+    return row.run(call, { ...input, ...path } as never);
+  };
+  const once = async (given: string): Promise<OperationView> => {
+    const id = await services.idempotencyKeys.once(
+      { actor: principal.name, key: given, request: { id: row.id, path, raw: await raw() } },
+      async () => (await run() as OperationView).id);
+    return viewOfRun(context, await findRun(services.backend, id), { withProgress: false });
+  };
+  const result = await (key === undefined ? run() : once(key));
+  if (typeof row.output === 'string') return result as Response;
+  if (row.isLong) http.header('location', `/v1/operations/${(result as OperationView).id}`);
+  return http.json(row.output.parse(result) as object, row.isLong ? 202 : 200);
+}
+
+function handlerOf(services: Services): (http: Context, row: Operation) => Promise<Response> {
+  const { config, identities, log, now } = services;
+  const limit = rateLimit(config.requestsPerSecond, now);
+  return async (http, row) => {
+    const address = getConnInfo(http).remote.address ?? '';
+    let principal = anonymous;
+    try {
+      try {
+        // An OIDC provider sends the browser back from its own site.
+        if (row.access !== 'public' || row.method !== 'GET') refuseCrossSite(http, services);
+        if (row.access !== 'public') principal = await identities.ofRequest(http);
+      } finally {
+        limit(principal === anonymous ? address : principal.name);
+      }
+      return await perform(services, http, row, principal);
+    } catch (error) {
+      const failure = failureOfError(error);
+      if (failure.code === 'internal') log.error({ err: error, action: row.id }, 'request failed');
+      return problemResponse(failure);
+    }
+  };
+}
+
+export function createApp(services: Services, table: readonly Operation[]): Hono {
+  const app = new Hono();
+  const handle = handlerOf(services);
+  const self = ["'self'"];
+  app.use(secureHeaders({ strictTransportSecurity: false, contentSecurityPolicy: {
+    defaultSrc: self, styleSrc: [...self, "'unsafe-inline'"], imgSrc: [...self, 'data:'],
+    frameAncestors: ["'none'"], baseUri: ["'none'"], formAction: self,
+  } }));
+  app.use('/v1/*', async (http, next) => {
+    await next();
+    http.header('cache-control', 'no-store');
+  });
+  for (const row of table) {
+    app.on(row.method, row.path.replace(/{(\w+)}/g, ':$1'), (http) => handle(http, row));
+  }
+  let document: object | undefined;
+  app.get('/openapi.json', (http) => http.json(document ??= openApiDocument(table)));
+  if (existsSync(webRoot)) app.get('*', serveStatic({ root: webRoot }));
+  app.notFound(({ req }) => problemResponse(failureReport(
+    'api/unknown', `no route ${req.method} ${req.path.slice(0, 200)}; see /openapi.json`)));
+  app.onError((error) => problemResponse(failureOfError(error)));
+  return app;
+}

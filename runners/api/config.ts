@@ -1,0 +1,37 @@
+/** Configuration file of the API server. */
+import { z } from 'zod';
+import { countField, endpointField, pathField } from '../../contracts/input/fields.ts';
+import { addProblem } from '../../contracts/input/problems.ts';
+
+export const apiConfig = z.strictObject({
+  /** Version of the file format. */
+  version: z.literal(1).default(1),
+  /** A command-line configuration, with whose certificate the server acts. */
+  operatorConfigPath: pathField,
+  /** Folder of the server's tokens and its other state. */
+  stateDir: pathField,
+  /** Listen address. Beyond loopback it needs `https`, or an https `publicUrl` of a proxy. */
+  listen: endpointField,
+  /** The server's own TLS; null serves plain HTTP. */
+  https: z.strictObject({
+    /** Certificate chain (PEM). It is read again when it changes. */
+    certPath: pathField,
+    /** Its private key (PEM). */
+    keyPath: pathField,
+  }).nullable().default(null),
+  /** The address that browsers use, if a proxy is in front. */
+  publicUrl: z.url({ protocol: /^https?$/, error: 'a URL, e.g. https://vms.example.net' })
+    .nullable().default(null),
+  /** Cedar policies that are added to the built-in ones. */
+  policyPath: pathField.nullable().default(null),
+  /** Rate limit for each identity. */
+  requestsPerSecond: countField(1, 100_000, 100).default(100),
+  /** Least severe level that is logged. */
+  logLevel: z.enum(['trace', 'debug', 'info', 'warn', 'error', 'silent']).default('info'),
+}).superRefine(({ listen, https, publicUrl }, context) => {
+  if (https !== null || publicUrl?.startsWith('https:') === true) return;
+  if (/^(localhost|127\.[\d.]+|::1)$/.test(listen.address)) return;
+  addProblem(context, ['listen'], `tokens would reach ${listen.address} unencrypted: set https, `
+    + 'or set publicUrl to the https address of your proxy');
+});
+export type ApiConfig = z.infer<typeof apiConfig>;

@@ -1,0 +1,78 @@
+/** Finds out who sent a request: by its bearer token, or by the session cookie of a browser. */
+import { randomBytes } from 'node:crypto';
+import type { Context } from 'hono';
+import { deleteCookie, getCookie, setCookie } from 'hono/cookie';
+import { decodeProtectedHeader } from 'jose';
+import type { OperatorConfig } from '../../../client/operator-config.ts';
+import type { Principal } from '../../../contracts/api/access.ts';
+import { CodedError } from '../../../contracts/failures.ts';
+import type { ApiConfig } from '../config.ts';
+import { certificateVerifier } from './operator-certificate.ts';
+import { tokenPrefix } from './tokens.ts';
+import type { Tokens } from './tokens.ts';
+
+const sessionCookie = 'novacron_session';
+const sessionLifeMs = 12 * 3_600_000;
+const sessionCountMax = 10_000;
+
+const refusal = (why: string): CodedError => new CodedError('api/unauthenticated', why);
+
+interface Parts {
+  readonly config: ApiConfig;
+  readonly operator: OperatorConfig;
+  readonly tokens: Tokens;
+  readonly now: () => number;
+}
+
+export class Identities {
+  readonly #parts: Parts;
+  readonly #ofCertificate: ReturnType<typeof certificateVerifier>;
+  /** `verify` runs on every request, so a session ends when its token is revoked. */
+  readonly #sessions = new Map<string, { verify: () => Promise<Principal>; endsAtMs: number }>();
+
+  constructor(parts: Parts) {
+    this.#parts = parts;
+    this.#ofCertificate = certificateVerifier(parts.operator);
+  }
+
+  /** Failure: api/unauthenticated, with the cause. */
+  async ofRequest(http: Context): Promise<Principal> {
+    const header = http.req.header('authorization');
+    if (header !== undefined) return this.ofToken(header.replace(/^bearer +/i, ''));
+    const id = getCookie(http, sessionCookie);
+    if (id === undefined) throw refusal('the request has no token');
+    const session = this.#sessions.get(id);
+    if (session !== undefined && this.#parts.now() < session.endsAtMs) return session.verify();
+    throw refusal('the session has ended');
+  }
+
+  async ofToken(token: string): Promise<Principal> {
+    const { tokens, now } = this.#parts;
+    if (token.startsWith(tokenPrefix)) return tokens.authenticate(token, now());
+    try {
+      const [certificate] = decodeProtectedHeader(token).x5c ?? [];
+      if (certificate !== undefined) return await this.#ofCertificate(token, certificate, now());
+      throw new Error('this server accepts no OIDC tokens');
+    } catch (error) {
+      throw refusal(`the token is not valid: ${(error as Error).message}`);
+    }
+  }
+
+  async signIn(http: Context, verify: () => Promise<Principal>): Promise<Principal> {
+    const principal = await verify();
+    const { config: { https, publicUrl }, now } = this.#parts;
+    const id = randomBytes(32).toString('base64url');
+    const [oldest = ''] = this.#sessions.keys();
+    if (this.#sessions.size >= sessionCountMax) this.#sessions.delete(oldest);
+    this.#sessions.set(id, { verify, endsAtMs: now() + sessionLifeMs });
+    setCookie(http, sessionCookie, id, {
+      httpOnly: true, sameSite: 'Strict', maxAge: sessionLifeMs / 1_000,
+      secure: https !== null || publicUrl?.startsWith('https:') === true,
+    });
+    return principal;
+  }
+
+  signOut(http: Context): boolean {
+    return this.#sessions.delete(deleteCookie(http, sessionCookie) ?? '');
+  }
+}

@@ -1,0 +1,74 @@
+/** Authorisation by Cedar. Any error denies, because Cedar skips a `forbid` that fails. */
+import { randomUUID } from 'node:crypto';
+import { preparsePolicySet, statefulIsAuthorized, validate } from '@cedar-policy/cedar-wasm/nodejs';
+import type { Principal } from '../../../contracts/api/access.ts';
+import { CodedError } from '../../../contracts/failures.ts';
+
+const builtIn = `
+permit (principal, action in Action::"read", resource)
+when { context.roles.containsAny(["viewer", "operator", "admin"]) };
+permit (principal, action in Action::"operate", resource)
+when { context.roles.containsAny(["operator", "admin"]) };
+permit (principal, action in Action::"administer", resource)
+when { context.roles.contains("admin") };
+`;
+
+interface Action {
+  readonly id: string;
+  readonly access: string;
+}
+
+const schemaOf = (actions: readonly Action[]): string => `
+entity User, Cluster, Project;
+type Request = { roles: Set<String>, vm?: String, host?: String };
+action public, self, read, operate, administer;
+${actions.map(({ id, access }) => `action "${id}" in ["${access}"] appliesTo {
+  principal: User, resource: [Cluster, Project], context: Request };`).join('\n')}`;
+
+export interface Question {
+  readonly principal: Principal;
+  readonly action: Action;
+  /** The resource; the cluster if undefined. */
+  readonly project: string | undefined;
+  readonly vm?: string | undefined;
+  readonly host?: string | undefined;
+}
+
+/** Returns the reason for a denial, or null. */
+export type Policy = (question: Question) => string | null;
+
+/** Validates the `added` policies against the actions. Failure: input/invalid, naming `source`. */
+export function loadPolicy(actions: readonly Action[], added = '', source = 'policy'): Policy {
+  const policies = { staticPolicies: `${added}\n${builtIn}` };
+  // Validation takes a tenth of a second, which the built-in policies alone do not need.
+  const checked = added === '' ? null : validate({ schema: schemaOf(actions), policies });
+  const errors = checked?.type === 'failure' ? checked.errors
+    : checked?.validationErrors.map(({ error }) => error) ?? [];
+  if (errors.length > 0) {
+    throw new CodedError('input/invalid', `${source}: ${[...new Set(errors.map((error) => {
+      const before = Buffer.from(added).subarray(0, error.sourceLocations?.[0]?.start ?? 0);
+      return `line ${before.toString().split('\n').length}: ${error.message}`;
+    }))].join('; ')}`);
+  }
+  const preparsedPolicySetId = randomUUID();
+  preparsePolicySet(preparsedPolicySetId, policies);
+  return ({ principal: { name, grants }, action: { id, access }, project, vm, host }) => {
+    const roles = grants.filter((one) => (one.project ?? project) === project)
+      .map(({ role }) => role);
+    const action = { type: 'Action', id };
+    const answer = statefulIsAuthorized({
+      preparsedPolicySetId, principal: { type: 'User', id: name }, action,
+      resource: project === undefined
+        ? { type: 'Cluster', id: 'local' } : { type: 'Project', id: project },
+      context: { roles, ...(vm && { vm }), ...(host && { host }) },
+      entities: [{ uid: action, attrs: {}, parents: [{ type: 'Action', id: access }] }],
+    });
+    if (answer.type === 'failure') return `the policy failed: ${answer.errors[0]?.message}`;
+    const { decision, diagnostics: { errors: [failed], reason } } = answer.response;
+    if (failed !== undefined) return `the policy failed: ${failed.error.message}`;
+    if (decision === 'allow') return null;
+    if (reason.length > 0) return 'a policy forbids it';
+    const where = project === undefined ? 'the cluster' : `the project ${project}`;
+    return `it has ${roles.length === 0 ? 'no role' : `only the role ${roles.join()}`} in ${where}`;
+  };
+}

@@ -1,0 +1,28 @@
+/** The API server: `node runners/api/main.ts --config FILE`. Logs "ready" once it listens. */
+import { once } from 'node:events';
+import { connectedBackend } from '../../client/connected-backend.ts';
+import { configPathOf, loadConfig } from '../config.ts';
+import { createLogger } from '../telemetry.ts';
+import { apiConfig } from './config.ts';
+import { serveApi } from './server.ts';
+import { startInterceptor } from './workflow-runs.ts';
+
+const config = loadConfig({
+  path: configPathOf({ argv: process.argv, environment: process.env }), schema: apiConfig,
+});
+const log = createLogger({ process: 'api', name: 'api', level: config.logLevel });
+try {
+  const backend = connectedBackend(
+    { flag: config.operatorConfigPath, environment: {}, workingDirectory: '/' },
+    { workflow: [startInterceptor] });
+  const server = await serveApi({ config, backend, log, now: Date.now });
+  log.info({ ...config.listen, port: server.port }, 'ready');
+  await Promise.race([once(process, 'SIGTERM'), once(process, 'SIGINT')]);
+  await server.close();
+  log.info('stopped');
+  // Open calls to Temporal would keep the process alive.
+  process.exit(0);
+} catch (error) {
+  log.fatal({ err: error }, 'API server failed');
+  process.exit(1);
+}

@@ -1,0 +1,60 @@
+/** Health, sign-in and API tokens. */
+import { z } from 'zod';
+import { readDurationMs } from '../../../client/parse.ts';
+import { apiToken, principal, roles } from '../../../contracts/api/access.ts';
+import { duration } from '../../../contracts/api/requests.ts';
+import { change } from '../../../contracts/api/resources.ts';
+import { nameField } from '../../../contracts/input/fields.ts';
+import { listOperation, operation } from '../operation.ts';
+import type { Operation } from '../operation.ts';
+
+export const accessOperations: readonly Operation[] = [
+  operation({
+    id: 'getHealth', route: 'GET /healthz', access: 'public',
+    summary: 'Check that the API server runs; `getStatus` checks the cluster',
+    output: z.object({ healthy: z.boolean() }), run: async () => ({ healthy: true }),
+  }),
+  operation({
+    id: 'getSignIn', route: 'GET /v1/sign-in', access: 'public',
+    summary: 'Show where a browser signs in with OIDC, if that is configured',
+    output: z.object({ oidcUrl: z.string().nullable() }), run: async () => ({ oidcUrl: null }),
+  }),
+  operation({
+    id: 'signIn', route: 'POST /v1/session', access: 'public',
+    summary: 'Exchange a token for a session cookie',
+    input: { token: z.string().max(16_384) }, output: principal,
+    run: ({ services: { identities }, http }, { token }) =>
+      identities.signIn(http, () => identities.ofToken(token)),
+  }),
+  operation({
+    id: 'getSession', route: 'GET /v1/session', access: 'self', summary: 'Show who you are',
+    output: principal, run: async (call) => call.principal,
+  }),
+  operation({
+    id: 'signOut', route: 'DELETE /v1/session', access: 'self', summary: 'End the session',
+    output: change,
+    run: async ({ services, http }) => ({ changed: services.identities.signOut(http) }),
+  }),
+  listOperation({
+    id: 'listTokens', route: 'GET /v1/tokens', access: 'administer', cli: ['token list'],
+    summary: 'List API tokens', item: apiToken,
+    list: async ({ services }) => services.tokens.list(), key: ({ name }) => name,
+  }),
+  operation({
+    id: 'createToken', route: 'POST /v1/tokens', access: 'administer', cli: ['token create'],
+    summary: 'Create an API token; its secret is shown only once',
+    input: { name: nameField(40, 'ci'), role: z.enum(roles), valid: duration.default('90d') },
+    output: apiToken.extend({ secret: z.string() }),
+    run: async ({ services: { tokens, now }, principal: { name } }, { valid, ...fields }) => {
+      const validMs = Math.ceil(readDurationMs({ text: valid, option: 'valid', bareUnit: 's' }));
+      const createdAtMs = now();
+      const token = { ...fields, createdBy: name, createdAtMs, expiresAtMs: createdAtMs + validMs };
+      return { ...token, secret: await tokens.create(token) };
+    },
+  }),
+  operation({
+    id: 'revokeToken', route: 'DELETE /v1/tokens/{name}', access: 'administer',
+    summary: 'Revoke an API token and end its sessions', cli: ['token revoke'], output: apiToken,
+    run: ({ services }, { name }) => services.tokens.revoke(name),
+  }),
+];

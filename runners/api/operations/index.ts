@@ -1,0 +1,27 @@
+/** The operation table. */
+import type { Operation } from '../operation.ts';
+import { accessOperations } from './access.ts';
+import { cloudOperations } from './clouds.ts';
+import { clusterOperations } from './cluster.ts';
+import { functionOperations } from './functions.ts';
+import { hostOperations } from './hosts.ts';
+import { migrationOperations } from './migrations.ts';
+import { protectionOperations } from './protection.ts';
+import { rolloutOperations } from './rollouts.ts';
+import { runOperations } from './runs.ts';
+import { scheduleOperations } from './schedules.ts';
+import { vmOperations } from './vms.ts';
+
+export const operations: readonly Operation[] = [
+  ...vmOperations,
+  ...migrationOperations,
+  ...runOperations,
+  ...hostOperations,
+  ...clusterOperations,
+  ...protectionOperations,
+  ...rolloutOperations,
+  ...scheduleOperations,
+  ...cloudOperations,
+  ...functionOperations,
+  ...accessOperations,
+];

@@ -1,0 +1,140 @@
+/** Protection, repositories, restores, drills and recoveries. */
+import { z } from 'zod';
+import { readDurationMs, readRequestId } from '../../../client/parse.ts';
+import {
+  checkRepository, deleteBranch, listPoints, listRepositories,
+} from '../../../client/replication/repositories.ts';
+import type { Drill } from '../../../client/restore/drills.ts';
+import { runHandover, runRecovery } from '../../../client/temporal/recovery.ts';
+import { duration, hostName, optional, text, vmName } from '../../../contracts/api/requests.ts';
+import * as resources from '../../../contracts/api/resources.ts';
+import { recoveryPlan as plan } from '../../../contracts/replication/plan.ts';
+import {
+  backupVmType, fencingModes, protectVmType, unprotectVmType,
+} from '../../../contracts/replication/protection.ts';
+import { handOverVmsType, recoverVmsType } from '../../../contracts/replication/recovery.ts';
+import { restoreVmType } from '../../../contracts/replication/restore.ts';
+import { listOperation, longOperation, operation } from '../operation.ts';
+import type { Call, Operation } from '../operation.ts';
+
+const drillOf = async ({ backend }: Call, drill: Drill) => ({
+  ...drill, signed: drill.signed ?? undefined,
+  workflowUrl: (await backend.workflows()).workflowUrl({ workflowId: drill.id, runId: null }),
+});
+
+export const protectionOperations: readonly Operation[] = [
+  listOperation({
+    id: 'listProtections', route: 'GET /v1/protections', access: 'read', inProjects: true,
+    summary: 'List protected VMs with the age of their newest point', item: resources.protection,
+    list: async ({ client, may }) => {
+      const [rows, vms] = await Promise.all([client.protections.status(), client.vms.list()]);
+      const visible = new Set(vms.flatMap(({ vm, entry }) => (may(entry.spec.project) ? vm : [])));
+      return rows.filter(({ vm }) => visible.has(vm));
+    },
+    key: ({ vm }) => vm,
+  }),
+  longOperation({
+    id: 'protectVm', route: 'POST /v1/vms/{vm}/protect', access: 'operate', cli: ['protect'],
+    summary: 'Replicate a VM to a repository; fields that are left out keep their values',
+    input: optional({
+      to: text, rpo: duration, fencing: z.enum(fencingModes), group: text,
+      applicationConsistentEvery: duration, wait: z.boolean(),
+    }),
+    workflow: protectVmType,
+    start: ({ client }, { vm, ...options }) => client.protections.protect(vm, options),
+  }),
+  longOperation({
+    id: 'unprotectVm', route: 'POST /v1/vms/{vm}/unprotect', access: 'administer',
+    summary: 'Stop replicating a VM', cli: ['unprotect'], input: { force: z.boolean().optional() },
+    workflow: unprotectVmType,
+    start: ({ client }, { vm, ...options }) => client.protections.unprotect(vm, options),
+  }),
+  longOperation({
+    id: 'backupVm', route: 'POST /v1/vms/{vm}/backup', access: 'operate', inProjects: true,
+    summary: 'Take a recovery point now', cli: ['backup'], workflow: backupVmType,
+    start: ({ client }, { vm }) => client.protections.backup(vm),
+  }),
+  listOperation({
+    id: 'listPoints', route: 'GET /v1/vms/{vm}/points', access: 'read', cli: ['points'],
+    summary: 'List the recovery points of a VM, newest first', history: true,
+    input: { from: text.optional() }, item: resources.point,
+    list: (call, { vm, from }, countMax) => listPoints(call, vm, { from, countMax }),
+    key: ({ repository, branch, sequence }) => `${repository} ${branch} ${sequence}`,
+  }),
+  longOperation({
+    id: 'restoreVm', route: 'POST /v1/vms/{vm}/restore', access: 'operate', cli: ['restore'],
+    summary: 'Restore a VM, or a copy of it, from a recovery point', workflow: restoreVmType,
+    input: { point: text.default('latest'), ...optional(
+      { as: vmName, replace: z.boolean(), from: text, host: hostName, wait: z.boolean() }) },
+    start: ({ client, request }, { vm, ...options }) =>
+      client.restores.restore(vm, { ...options, request }),
+  }),
+  listOperation({
+    id: 'listRepositories', route: 'GET /v1/repositories', access: 'read', cli: ['repository list'],
+    summary: 'List repositories', item: resources.repository,
+    list: (call) => listRepositories(call), key: ({ name }) => name,
+  }),
+  operation({
+    id: 'checkRepository', route: 'POST /v1/repositories/{name}/check', access: 'operate',
+    summary: 'Check that the newest point of each VM opens', cli: ['repository check'],
+    output: resources.details,
+    run: async (call, { name }) => {
+      const vms = [];
+      for await (const { id, failure } of checkRepository(call, name)) vms.push({ id, failure });
+      return { vms };
+    },
+  }),
+  operation({
+    id: 'deleteBranch', route: 'POST /v1/repositories/{name}/delete-branch', access: 'administer',
+    summary: 'Delete all points of a branch', cli: ['repository delete-branch'],
+    input: { vm: vmName, branch: text }, output: resources.details,
+    run: (call, { name, vm, branch }) => deleteBranch(call, name, vm, branch),
+  }),
+  longOperation({
+    id: 'runDrill', route: 'POST /v1/drills', access: 'operate', cli: ['drill run'],
+    summary: 'Run a drill of a recovery plan', input: { plan },
+    start: ({ client, request }, input) => client.drills.start(input.plan, { request }),
+  }),
+  listOperation({
+    id: 'listDrills', route: 'GET /v1/drills', access: 'read', cli: ['drill list'],
+    summary: 'List drills with their reports, newest first', history: true, item: resources.drill,
+    list: async (call, _, countMax) =>
+      Promise.all((await call.client.drills.list({ countMax })).map((one) => drillOf(call, one))),
+    key: ({ id }) => id,
+  }),
+  operation({
+    id: 'getDrill', route: 'GET /v1/drills/{drill}', access: 'read', cli: ['drill show'],
+    summary: 'Show a drill with its signed report', output: resources.drill,
+    run: async (call, { drill }) => drillOf(call, await call.client.drills.get(drill)),
+  }),
+  operation({
+    id: 'cancelDrill', route: 'POST /v1/drills/{drill}/cancel', access: 'operate',
+    summary: 'Cancel a drill', cli: ['drill cancel'], output: resources.drill,
+    run: async (call, { drill }) => {
+      await call.client.drills.cancel(drill);
+      return drillOf(call, await call.client.drills.get(drill));
+    },
+  }),
+  longOperation({
+    id: 'recoverVms', route: 'POST /v1/recoveries', access: 'administer', cli: ['recover'],
+    summary: 'Start the VMs of a recovery plan at this site; `survey` is a dry run',
+    input: {
+      plan, mode: z.enum(['recover', 'survey', 'prefetch']).default('recover'),
+      point: text.default('latest'), fence: text.optional(),
+      hostDestroyed: z.boolean().default(false), acceptLoss: z.boolean().default(false),
+    },
+    workflow: recoverVmsType,
+    start: async ({ backend, world, request }, { fence, ...input }) => runRecovery(
+      await backend.temporal(),
+      { ...input, fence: fence ?? null, request: readRequestId({ text: request, world }) }),
+  }),
+  longOperation({
+    id: 'handOverVms', route: 'POST /v1/handovers', access: 'administer', cli: ['handover'],
+    summary: 'Shut down the VMs of a recovery plan and release them for a lossless recovery',
+    input: { plan, grace: duration.default('60s') }, workflow: handOverVmsType,
+    start: async ({ backend }, input) => runHandover(await backend.temporal(), {
+      plan: input.plan,
+      graceMs: readDurationMs({ text: input.grace, option: 'grace', bareUnit: 's' }),
+    }),
+  }),
+];

@@ -1,0 +1,109 @@
+/** VMs and their life cycle. */
+import { z } from 'zod';
+import { readDurationMs, readSiteName, readVmName } from '../../../client/parse.ts';
+import type { Vm, VmSpecInput } from '../../../client/vms.ts';
+import { readEntry } from '../../../client/vms.ts';
+import { duration, hostName, names, optional, text } from '../../../contracts/api/requests.ts';
+import * as resources from '../../../contracts/api/resources.ts';
+import { vmRequest } from '../../../contracts/input/vm-request.ts';
+import { connectVmType } from '../../../contracts/replication/restore.ts';
+import { reprotectVmType } from '../../../contracts/sites/reprotection.ts';
+import {
+  createVmType, deleteVmType, failoverVmType, resolveVmType, startVmType, stopVmType,
+} from '../../../contracts/vm-lifecycle.ts';
+import { listOperation, longOperation, operation } from '../operation.ts';
+import type { Operation } from '../operation.ts';
+
+const vmOf = ({ entry: { spec, protection }, ...vm }: Vm) => ({
+  ...vm, project: spec.project, repository: protection?.repository,
+  addresses: spec.nics.flatMap(({ address }) => address ?? []),
+});
+
+export const vmOperations: readonly Operation[] = [
+  listOperation({
+    id: 'listVms', route: 'GET /v1/vms', access: 'read', inProjects: true, cli: ['vm list'],
+    summary: 'List VMs', input: { host: hostName.optional() }, item: resources.vm,
+    list: async ({ client, may }, { host }) => (await client.vms.list())
+      .filter((vm) => may(vm.entry.spec.project) && (host ?? vm.host) === vm.host).map(vmOf),
+    key: ({ vm }) => vm,
+  }),
+  operation({
+    id: 'getVm', route: 'GET /v1/vms/{vm}', access: 'read', inProjects: true, cli: ['vm show'],
+    summary: 'Show a VM with its spec', output: resources.vm,
+    run: async ({ client }, input) => {
+      const vm = await client.vms.get(input.vm);
+      const { spec } = vm.entry;
+      const boot = { ...spec.boot, cloudInitUserData: undefined };
+      return { ...vmOf(vm), spec: { ...spec, boot } };
+    },
+  }),
+  longOperation({
+    id: 'createVm', route: 'POST /v1/vms', access: 'operate', cli: ['vm create'],
+    summary: 'Create a VM from a spec, whose images are on the hosts already',
+    input: {
+      spec: vmRequest, ...optional({ host: hostName, start: z.boolean(), recovery: names }) },
+    workflow: createVmType,
+    start: ({ client, request }, { spec, ...options }) =>
+      client.vms.create(spec as VmSpecInput, { ...options, request }),
+  }),
+  longOperation({
+    id: 'startVm', route: 'POST /v1/vms/{vm}/start', access: 'operate', inProjects: true,
+    summary: 'Start a VM', cli: ['vm start'], workflow: startVmType,
+    start: ({ client, request }, { vm }) => client.vms.start(vm, { request }),
+  }),
+  longOperation({
+    id: 'stopVm', route: 'POST /v1/vms/{vm}/stop', access: 'operate', inProjects: true,
+    summary: 'Shut a VM down', cli: ['vm stop'], input: { grace: duration.optional() },
+    workflow: stopVmType,
+    start: ({ client, request }, { vm, grace }) => client.vms.stop(vm, { grace, request }),
+  }),
+  longOperation({
+    id: 'deleteVm', route: 'DELETE /v1/vms/{vm}', access: 'operate', inProjects: true,
+    summary: 'Delete a stopped VM and its disks', cli: ['vm delete'], workflow: deleteVmType,
+    start: ({ client, request }, { vm }) => client.vms.delete(vm, { request }),
+  }),
+  longOperation({
+    id: 'abandonVm', route: 'POST /v1/vms/{vm}/abandon', access: 'administer',
+    summary: 'Delete a VM whose edge host is destroyed, without waiting for that host',
+    workflow: deleteVmType,
+    start: ({ client, request }, { vm }) => client.vms.delete(vm, { destroyed: true, request }),
+  }),
+  longOperation({
+    id: 'resolveVm', route: 'POST /v1/vms/{vm}/resolve', access: 'operate', inProjects: true,
+    summary: 'Resume or reboot a VM that a migration left damaged', cli: ['vm resolve'],
+    input: { choice: z.enum(['accept', 'cold']) }, workflow: resolveVmType,
+    start: ({ client, request }, { vm, choice }) => client.vms.resolve(vm, { choice, request }),
+  }),
+  longOperation({
+    id: 'connectVm', route: 'POST /v1/vms/{vm}/connect', access: 'operate', cli: ['vm connect'],
+    summary: 'Let a restored copy use its network', input: { force: z.boolean().optional() },
+    workflow: connectVmType,
+    start: ({ client }, { vm, ...options }) => client.restores.connect(vm, options),
+  }),
+  longOperation({
+    id: 'failoverVm', route: 'POST /v1/vms/{vm}/failover', access: 'administer', cli: ['failover'],
+    summary: 'Restart a VM on another host after its host has failed',
+    input: optional({ to: hostName, fence: text }), workflow: failoverVmType,
+    start: ({ client }, { vm, ...options }) => client.vms.failover(vm, options),
+  }),
+  longOperation({
+    id: 'reprotectVm', route: 'POST /v1/vms/{vm}/reprotect', access: 'operate',
+    summary: 'Set the sites that may take a VM over', cli: ['vm reprotect'],
+    input: { recovery: names.optional(), wait: duration.default('60s') }, workflow: reprotectVmType,
+    start: async ({ backend }, { vm, recovery, wait }) => (await backend.workflows())
+      .runReprotection({
+        version: 1, vm: readVmName(vm), recovery: recovery?.map(readSiteName) ?? null,
+        waitMs: readDurationMs({ text: wait, option: 'wait', bareUnit: 's' }),
+      }),
+  }),
+  operation({
+    id: 'getOwner', route: 'GET /v1/vms/{vm}/owner', access: 'read', cli: ['owner'],
+    summary: 'Show which host owns a VM, with the proof', output: resources.details,
+    run: async (call, input) => {
+      const { vm, owner, epoch } = await readEntry(call, input.vm);
+      const { entry = { owner, epoch }, ...proof } =
+        await (await call.backend.ledger()).proveOwner(vm) ?? {};
+      return { vm, owner: entry.owner, epoch: entry.epoch, ...proof };
+    },
+  }),
+];

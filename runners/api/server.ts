@@ -1,0 +1,49 @@
+/** The HTTP server around the routes. */
+import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
+import { createServer } from 'node:http';
+import { createServer as createTlsServer, Server as TlsServer } from 'node:https';
+import type { AddressInfo } from 'node:net';
+import { getRequestListener } from '@hono/node-server';
+import { watchCertificate } from '../../lib/pki/tls.ts';
+import { createApp } from './app.ts';
+import { operations } from './operations/index.ts';
+import { openServices } from './services.ts';
+import type { ServiceParts, Services } from './services.ts';
+
+const connectionCountMax = 2_048;
+const timeouts = { headersTimeout: 10_000, requestTimeout: 60_000 };
+const cleanUpEveryMs = 3_600_000;
+
+export interface ApiServer {
+  readonly port: number;
+  readonly services: Services;
+  close(): Promise<void>;
+}
+
+export async function serveApi(parts: ServiceParts): Promise<ApiServer> {
+  const { config: { listen, https }, log, now } = parts;
+  const services = await openServices(parts, operations);
+  const listener = getRequestListener(createApp(services, operations).fetch,
+    { overrideGlobalObjects: false });
+  const server = https === null ? createServer(timeouts, listener) : createTlsServer({
+    ...timeouts, cert: readFileSync(https.certPath), key: readFileSync(https.keyPath),
+  }, listener);
+  const unwatch = https && watchCertificate({ ...https, onChange: (pair) => {
+    if (server instanceof TlsServer) server.setSecureContext(pair);
+  } });
+  server.maxConnections = connectionCountMax;
+  await once(server.listen(listen.port, listen.address), 'listening');
+  const cleaning = setInterval(() => void services.idempotencyKeys.dropExpired(now())
+    .catch((error: unknown) => log.warn({ err: error }, 'could not drop old idempotency keys')),
+  cleanUpEveryMs);
+  return {
+    port: (server.address() as AddressInfo).port, services,
+    close: async () => {
+      clearInterval(cleaning);
+      unwatch?.();
+      server.close().closeAllConnections();
+      await once(server, 'close');
+    },
+  };
+}

@@ -1,0 +1,39 @@
+/** The parts that all requests share. */
+import { join } from 'node:path';
+import type { Logger } from 'pino';
+import type { Backend } from '../../client/backend.ts';
+import { readInputText } from '../../lib/input-file.ts';
+import type { ApiConfig } from './config.ts';
+import { IdempotencyKeys } from './idempotency.ts';
+import { Identities } from './identity/identities.ts';
+import { loadPolicy } from './identity/policy.ts';
+import type { Policy } from './identity/policy.ts';
+import { Tokens } from './identity/tokens.ts';
+
+export interface ServiceParts {
+  readonly config: ApiConfig;
+  readonly backend: Backend;
+  readonly log: Logger;
+  readonly now: () => number;
+}
+
+export interface Services extends ServiceParts {
+  readonly tokens: Tokens;
+  readonly identities: Identities;
+  readonly policy: Policy;
+  readonly idempotencyKeys: IdempotencyKeys;
+}
+
+export async function openServices(
+  parts: ServiceParts, actions: Parameters<typeof loadPolicy>[0],
+): Promise<Services> {
+  const { config: { stateDir, policyPath }, backend } = parts;
+  const tokens = new Tokens(join(stateDir, 'tokens.json'));
+  return {
+    ...parts, tokens,
+    identities: new Identities({ ...parts, tokens, operator: await backend.config() }),
+    policy: policyPath === null ? loadPolicy(actions)
+      : loadPolicy(actions, readInputText(policyPath), policyPath),
+    idempotencyKeys: new IdempotencyKeys(join(stateDir, 'idempotency')),
+  };
+}

@@ -1,0 +1,54 @@
+/** Every CLI command is offered by the API, or is left out for a stated reason. */
+import type { Command } from 'commander';
+import { expect, it } from 'vitest';
+import { childPrograms } from '../../cli/commands/children.ts';
+import { describeProgram } from '../../cli/program.ts';
+import { operations } from '../../runners/api/operations/index.ts';
+
+/** A key stands for that command and its subcommands. */
+const leftOut: Readonly<Record<string, string>> = {
+  'init': 'sets up this machine',
+  'join': 'sets up this machine',
+  'host join': 'sets up this machine',
+  'services': 'controls processes of this machine',
+  'cloud worker': 'runs a process on this machine',
+  ...Object.fromEntries(Object.keys(childPrograms).map((name) => [name, 'a local program'])),
+  'names': 'for the shell',
+  'completion': 'for the shell',
+  'join-token': 'needs the authority\'s key',
+  'cert': 'works on local keys',
+  'cloud add': 'writes a local file',
+  'cloud remove': 'removes a local file',
+  'repository add': 'reads local keys and credentials',
+  'group backup': 'writes local files',
+  'group restore': 'works on local files',
+  'drill verify': 'checks a local file',
+  'site check': 'checks a local file',
+  'vm console': 'uses a local socket',
+  'rebalance': 'its planner is part of the CLI',
+};
+
+const leaves = (command: Command, path: string[] = []): string[] => (command.commands.length === 0
+  ? [path.join(' ')] : command.commands.flatMap((one) => leaves(one, [...path, one.name()])));
+const commands = leaves(describeProgram());
+const offered = operations.flatMap(({ cli = [] }) => cli);
+const covers = (key: string, name: string): boolean => `${name} `.startsWith(`${key} `);
+
+it('offers every CLI command or says why not', () => {
+  const missing = commands.filter((name) =>
+    !offered.includes(name) && !Object.keys(leftOut).some((key) => covers(key, name)));
+  expect(missing, 'For each of these commands, add a row with `cli: [\'COMMAND\']` to a file in '
+    + 'runners/api/operations/ (copy a neighbour: it only calls client/). If the command works on '
+    + 'local files, keys or processes, add it with that reason to `leftOut` in '
+    + 'test/api/coverage.test.ts instead').toEqual([]);
+});
+
+it('names only commands that exist', () => {
+  expect([...offered, ...Object.keys(leftOut)]
+    .filter((key) => !commands.some((name) => covers(key, name)))).toEqual([]);
+});
+
+it('has one row for each id and each route', () => {
+  expect(new Set(operations.map(({ id }) => id)).size).toBe(operations.length);
+  expect(new Set(operations.map(({ route }) => route)).size).toBe(operations.length);
+});

@@ -1,0 +1,63 @@
+/** A VM's life through the HTTP API of a real lab. */
+import { afterAll, beforeAll, expect, it } from 'vitest';
+import { startApi } from '../../lab/api.ts';
+import { follow, sender } from '../api/requests.ts';
+import type { Send } from '../api/requests.ts';
+import { describeInLab } from '../support/lab-needs.ts';
+import { MoveStage } from '../support/move-stage.ts';
+
+describeInLab('the API', () => {
+  let stage: MoveStage;
+  let admin: Send;
+  const ended = async (...request: Parameters<Send>) =>
+    (await follow(admin, await admin(...request))).at(-1);
+
+  beforeAll(async () => {
+    stage = await MoveStage.raise({ hostCount: 2 });
+    const { url, token } = await startApi(stage.lab, stage.services);
+    admin = sender(url, token);
+  });
+  afterAll(() => stage?.lower());
+
+  it('creates a VM', async () => {
+    const spec = stage.spec({ name: 'db', octet: 10 });
+    expect(await ended('POST /v1/vms', { spec, host: 'h1' })).toMatchObject({ state: 'succeeded' });
+    expect((await admin('GET /v1/vms')).body)
+      .toMatchObject({ items: [{ vm: 'db', host: 'h1', state: 'running' }], nextCursor: null });
+  });
+
+  it('migrates it once for a repeated key, and streams the progress', async () => {
+    const migrate = (to: string) =>
+      admin('POST /v1/vms/db/migrate', { to }, { 'idempotency-key': 'ticket-1' });
+    const [first, second] = await Promise.all([migrate('h2'), migrate('h2')]);
+    expect(second.body.id).toBe(first.body.id);
+    const events = await follow(admin, first);
+    expect(events[0]).toMatchObject({ state: 'running', percent: expect.any(Number) });
+    expect(events.at(-1)).toMatchObject({ state: 'succeeded', result: { kind: 'completed' } });
+    expect((await migrate('h2')).body).toMatchObject({ id: first.body.id, state: 'succeeded' });
+    expect((await migrate('h1')).body).toMatchObject({ status: 422, code: 'api/key-reused' });
+    expect((await admin('GET /v1/migrations/migrate%2Fdb%2Fticket-1')).body)
+      .toMatchObject({ percent: 100, status: { outcome: { kind: 'completed' } } });
+    expect((await admin('GET /v1/vms/db')).body).toMatchObject({ host: 'h2' });
+  });
+
+  it('reports the cause of a failed operation', async () => {
+    expect(await ended('POST /v1/vms/db/migrate', { to: 'h9' }))
+      .toMatchObject({ state: 'failed', failure: { code: 'host/unknown' } });
+  });
+
+  it('answers every read without parameters', async () => {
+    const { paths } = (await admin('GET /openapi.json')).body;
+    for (const path of Object.keys(paths).filter((one) => paths[one].get && !/{|oidc/.test(one))) {
+      expect(await admin(`GET ${path}`), path).toMatchObject({ status: 200 });
+    }
+  });
+
+  it('stops and deletes the VM, and drains its host', async () => {
+    expect(await ended('POST /v1/vms/db/stop', { grace: '0' })).toMatchObject({ state: 'succeeded' });
+    expect(await ended('DELETE /v1/vms/db')).toMatchObject({ state: 'succeeded' });
+    expect((await admin('GET /v1/vms/db')).body).toMatchObject({ status: 404, code: 'vm/unknown' });
+    expect(await ended('POST /v1/hosts/h2/drain')).toMatchObject({ state: 'succeeded' });
+    expect((await admin('GET /v1/hosts/h2')).body).toMatchObject({ cordoned: true });
+  });
+});
