@@ -8,24 +8,16 @@ import type {
   CloudAdapter, CloudKey, DiskPoint, DiskSource,
 } from '../contracts/cloud/adapter.ts';
 import { CloudError } from '../contracts/cloud/errors.ts';
+import type { Conformance } from '../contracts/cloud/move.ts';
 import { gib, mib } from '../contracts/units.ts';
 import { pollUntil } from '../lib/poll.ts';
 import { sweep } from './index.ts';
 import { patchedDisk, probeBootSector, probeMessage, rangesOf } from './probe-disk.ts';
 import type { Patch } from './probe-disk.ts';
 
-export interface ConformanceStep {
-  readonly name: string;
-  readonly passed: boolean;
-  /** Why it failed; empty if it passed. */
-  readonly detail: string;
-  readonly durationMs: number;
-}
-
-export interface ConformanceOptions {
+interface ConformanceOptions {
   readonly run: string;
   readonly instanceType: string;
-  readonly onStep?: ((step: ConformanceStep) => void) | undefined;
 }
 
 type Step = <T>(name: string, action: () => Promise<T>) => Promise<T>;
@@ -153,14 +145,12 @@ async function runSteps(suite: Suite): Promise<void> {
 
 /** Stops at the first step that fails, and always ends with the sweep. */
 export async function runConformance(cloud: CloudAdapter, options: ConformanceOptions):
-Promise<{ passed: boolean; steps: ConformanceStep[] }> {
-  const steps: ConformanceStep[] = [];
+Promise<Conformance> {
+  const steps: Conformance['steps'][number][] = [];
   const step: Step = async (name, action) => {
     const startMs = performance.now();
     const record = (passed: boolean, detail: string): void => {
-      const done = { name, passed, detail, durationMs: Math.round(performance.now() - startMs) };
-      steps.push(done);
-      options.onStep?.(done);
+      steps.push({ name, passed, detail, durationMs: Math.round(performance.now() - startMs) });
     };
     const result = await action().catch((error: Error) => {
       record(false, error.message);

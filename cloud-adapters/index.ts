@@ -39,17 +39,16 @@ function checkWrite({ provider }: CloudConfig, { key, source, parent }: WriteReq
   throw new CloudError('rejected', `${parent.id} has another size or run: write a full copy`);
 }
 
-/** Keep the result: its rate limits cover all of its calls. A dry run only reads. */
-export async function openCloud(config: CloudConfig, options: { dryRun?: boolean } = {}):
-Promise<CloudAdapter> {
+/** Keep the result: its rate limits cover all of its calls. */
+export async function openCloud(config: CloudConfig): Promise<CloudAdapter> {
   const provider = await loadProvider(config);
-  const sendAll: Send = retrying(rateLimited((request) => request.send(), provider.rateOf));
-  const send = options.dryRun ? dryRun(sendAll) : sendAll;
+  const send: Send = retrying(rateLimited((request) => request.send(), provider.rateOf));
   const adapter = (signal: AbortSignal): CloudAdapter => {
     // Each request in flight listens.
     setMaxListeners(0, signal);
     const lagMs = config.listingLagMs;
     const methods = provider.methods(new Session({ send, provider, signal, lagMs }));
+    const readOnly = provider.methods(new Session({ send: dryRun(send), provider, signal, lagMs }));
     return {
       ...methods,
       provider: config.provider,
@@ -57,7 +56,7 @@ Promise<CloudAdapter> {
       awaitListings: () => sleep(lagMs, undefined, { signal }),
       preflight: async (vm) => [
         ...await findings(async () => vm && checkDisks(config.provider, vm)),
-        ...await methods.preflight(vm),
+        ...await readOnly.preflight(vm),
       ],
       write: async (request) => {
         checkWrite(config, request);

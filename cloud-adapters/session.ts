@@ -15,7 +15,7 @@ export interface Provider {
 }
 
 /** Not every SDK has a timeout. This one lets the upload window pass at 2 Mbit/s. */
-const requestMsMax = 180_000;
+export const requestMsMax = 180_000;
 /** The first snapshot or import of a large disk takes hours. */
 const waitMsMax = 24 * 3_600_000;
 /** How long a guest may take to shut down. */

@@ -144,8 +144,11 @@ Promise<CloudVm> {
     networkProfile: { networkInterfaces: [{ id: present(parts['nic'], 'a NIC') }] },
     diagnosticsProfile: { bootDiagnostics: { enabled: true } },
   };
+  // A VM that found no capacity still exists, and only another PUT makes Azure try again.
+  const hasFailed = (await findVm(azure, name))?.provisioningState === 'Failed';
+  const condition = hasFailed ? {} : { ifNoneMatch: '*' };
   await ignoring(operate(azure, 'virtualMachines.createOrUpdate', (options) =>
-    compute.virtualMachines.createOrUpdate(group, name, vm, { ...options, ifNoneMatch: '*' })),
+    compute.virtualMachines.createOrUpdate(group, name, vm, { ...options, ...condition })),
   'PreconditionFailed');
   await awaitRunning(azure, name);
   return present(await describe(azure, name), `VM ${name}`);

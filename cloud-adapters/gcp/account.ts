@@ -82,7 +82,9 @@ function parsed(body: unknown): ErrorBody['error'] {
   }
 }
 
-/** The Compute SDK replaces the HTTP status with a gRPC code, and keeps the body in a message. */
+const rawBody = Symbol.for('google-gax.rawHttpResponsePayload');
+
+/** The Compute SDK drops the status and the reason, but keeps the body elsewhere. */
 export function toCloudError(error: unknown, operation: string): CloudError {
   const { message, cause, response, httpStatusCode } = error as Error & {
     cause?: Error; httpStatusCode?: number; response?: { status: number; data: unknown };
@@ -91,7 +93,8 @@ export function toCloudError(error: unknown, operation: string): CloudError {
   if (/default credentials|invalid_grant|invalid_rapt/.test(message)) {
     return new CloudError('credentials', describeError(operation, '', message));
   }
-  const body = parsed(response?.data) ?? parsed(cause?.message) ?? parsed(message);
+  const body = parsed(response?.data) ?? parsed((error as Record<symbol, unknown>)[rawBody])
+    ?? parsed(cause?.message) ?? parsed(message);
   return failure(operation, body?.errors?.[0]?.reason ?? '', body?.message ?? message,
     response?.status ?? httpStatusCode ?? body?.code);
 }

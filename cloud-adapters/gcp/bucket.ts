@@ -1,7 +1,7 @@
 /** The few calls of Cloud Storage's JSON API that the adapter needs, for the objects of one run. */
 import { createHash } from 'node:crypto';
 import type { gaxios } from 'google-auth-library';
-import { ifFound, ignoring, present } from '../session.ts';
+import { ifFound, ignoring, present, requestMsMax } from '../session.ts';
 import type { Gcp } from './account.ts';
 
 export class RunFolder {
@@ -88,6 +88,10 @@ export class RunFolder {
   Promise<gaxios.GaxiosResponse<T>> {
     const { session, auth, urlOf } = this.#gcp;
     return session[options.method === undefined ? 'read' : 'change'](operation, (signal) =>
-      auth.request<T>({ ...options, url: `${urlOf('storage')}/${path}`, signal, retry: false }));
+      auth.request<T>({
+        ...options, url: `${urlOf('storage')}/${path}`, retry: false,
+        // node-fetch crashes the process if a request with a body is aborted before it is sent.
+        ...options.data === undefined ? { signal } : { timeout: requestMsMax },
+      }));
   }
 }

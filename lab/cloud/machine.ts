@@ -4,9 +4,8 @@ import type { ChildProcess } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { appendFileSync, copyFileSync, readFileSync, writeFileSync } from 'node:fs';
-import { createServer } from 'node:net';
-import type { AddressInfo } from 'node:net';
 import type { CloudProvider } from '../../contracts/cloud/config.ts';
+import { freePort } from '../../runners/free-port.ts';
 import { copyFile } from './disk-files.ts';
 import { missingDrivers } from './guest/drivers.ts';
 import type { Drivers } from './guest/drivers.ts';
@@ -33,14 +32,6 @@ export interface MachineSpec {
   readonly guestPorts: readonly number[];
   /** Whether the cloud's firewalls let the lab reach it now. */
   isReachable(): boolean;
-}
-
-async function freePort(): Promise<number> {
-  const server = createServer().listen(0, '127.0.0.1');
-  await once(server, 'listening');
-  const { port } = server.address() as AddressInfo;
-  await once(server.close(), 'close');
-  return port;
 }
 
 export class Machine {

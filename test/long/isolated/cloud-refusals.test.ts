@@ -34,7 +34,7 @@ describe.each(cloudProviders)('%s', (provider) => {
     const found = async (change: { config?: object; faults?: object; shape?: Partial<VmShape> }) => {
       const before = { ...cloud.faults };
       Object.assign(cloud.faults, change.faults);
-      const adapter = await openCloud(cloudConfig.parse({ ...cloud.config, ...change.config }), { dryRun: true });
+      const adapter = await openCloud(cloudConfig.parse({ ...cloud.config, ...change.config }));
       const findings = await adapter.preflight({ instanceType, firmware: 'bios', diskBytes: [gib], ...change.shape });
       Object.assign(cloud.faults, before);
       return findings.map(({ kind, detail }) => `${kind}: ${detail}`).join('\n');
@@ -53,7 +53,6 @@ describe.each(cloudProviders)('%s', (provider) => {
     expect(await found({ shape: { diskBytes: [gib, 100_000 * gib] } })).toMatch(/^rejected: a disk of 97.7 TiB/);
     expect(await found({ shape: { instanceType: 'huge' } })).toMatch(/^rejected: instance type huge/);
     expect(await found({ shape: { diskBytes: Array(40).fill(gib) } })).toMatch(/takes at most \d+ disks/);
-    await expect((await openCloud(cloud.config, { dryRun: true })).write({ key, source })).rejects.toThrow('a dry run');
     expect(cloud.leftovers()).toEqual([]);
   });
 
@@ -66,6 +65,15 @@ describe.each(cloudProviders)('%s', (provider) => {
     await adapter.revoke(prepared);
     await sweep(adapter, key.run);
     expect([cloud.leftovers(), cloud.runningVms()]).toEqual([[], []]);
+  });
+
+  it('completes a launch once there is capacity again', async () => {
+    const { cloud, adapter, prepared } = await preparedStage(provider);
+    cloud.faults.hasCapacity = false;
+    await expect(adapter.launch(prepared)).rejects.toMatchObject({ code: 'cloud/capacity' });
+    cloud.faults.hasCapacity = true;
+    const { id } = await adapter.launch(prepared);
+    expect(cloud.runningVms()).toEqual([id]);
   });
 
   it('starts no VM when a launch request arrives after revoke', async () => {
