@@ -1,6 +1,8 @@
 import { describe, expect, it } from 'vitest';
 import { gib } from '../units.ts';
-import { cheapestType, costRefusal, estimateCost, hourlyPrice, priceTable } from './cost.ts';
+import {
+  cheapestType, costRefusal, estimateCost, hourlyPrice, overlayPrices, priceTable,
+} from './cost.ts';
 
 const type = (name: string, vcpus: number, memoryGib: number, firmware = ['bios', 'uefi'] as const) =>
   ({ name, vcpus, memoryBytes: memoryGib * gib, firmware });
@@ -18,6 +20,14 @@ describe('the instance type', () => {
     expect(cheapestType([{ ...types[3]!, firmware: ['uefi'] }], needs, prices)).toBeNull();
     expect(hourlyPrice(prices, 'constructor')).toBeNull();
   });
+});
+
+it('fills the gaps of the operator\'s prices from the public ones, and names both', () => {
+  const shipped = { source: 'list', date: '2025-01-01', instances: { other: 1 }, storagePerGibMonth: 9, egressPerGib: 0.09 };
+  expect(overlayPrices(prices, shipped)).toEqual(
+    { ...prices, egressPerGib: 0.09, source: 'list, 2025-01-01; your price table' });
+  expect(overlayPrices(prices, { ...shipped, egressPerGib: null })).toEqual(prices);
+  expect([overlayPrices(undefined, shipped), overlayPrices()]).toEqual([shipped, null]);
 });
 
 describe('a cost', () => {

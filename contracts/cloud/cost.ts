@@ -26,6 +26,20 @@ export const priceTable = z.record(z.string().refine(isCloudName), cloudPrices, 
 });
 export type PriceTable = z.infer<typeof priceTable>;
 
+/** The operator's prices, with the public ones for each of the three kinds that they leave out. */
+export function overlayPrices(own?: CloudPrices, shipped?: CloudPrices): CloudPrices | null {
+  if (own === undefined || shipped === undefined) return own ?? shipped ?? null;
+  const merged = {
+    instances: Object.keys(own.instances).length > 0 ? own.instances : shipped.instances,
+    storagePerGibMonth: own.storagePerGibMonth ?? shipped.storagePerGibMonth,
+    egressPerGib: own.egressPerGib ?? shipped.egressPerGib,
+  };
+  const isAllOwn = (['instances', 'storagePerGibMonth', 'egressPerGib'] as const)
+    .every((kind) => own[kind] === merged[kind]);
+  return isAllOwn ? own
+    : { ...merged, source: `${shipped.source}, ${shipped.date}; ${own.source}`, date: own.date };
+}
+
 export const hoursPerMonth = 730;
 
 export interface Needs {
@@ -88,8 +102,11 @@ export function estimateCost({ hours, running, leaving }: Usage): CostEstimate {
   };
 }
 
-export const formatUsd = (usd: number | null): string =>
-  (usd === null ? 'unknown' : `$${usd.toFixed(usd > 0 && usd < 0.1 ? 4 : 2)}`);
+export function formatUsd(usd: number | null): string {
+  if (usd === null) return 'unknown';
+  if (usd > 0 && usd < 0.0001) return 'under $0.0001';
+  return `$${usd.toFixed(usd > 0 && usd < 0.1 ? 4 : 2)}`;
+}
 
 export const formatCost = (cost: CostEstimate): string =>
   `${formatUsd(cost.totalUsd)} (compute ${formatUsd(cost.computeUsd)}, storage ${

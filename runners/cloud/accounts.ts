@@ -5,7 +5,7 @@ import { readCloud } from '../../client/cloud/cloud-files.ts';
 import { openCloud } from '../../cloud-adapters/index.ts';
 import type { CloudAdapter } from '../../contracts/cloud/adapter.ts';
 import type { CloudConfig } from '../../contracts/cloud/config.ts';
-import { priceTable } from '../../contracts/cloud/cost.ts';
+import { overlayPrices, priceTable } from '../../contracts/cloud/cost.ts';
 import type { CloudPrices } from '../../contracts/cloud/cost.ts';
 import type { CloudName } from '../../contracts/cloud/ownership.ts';
 import { readConfigFile } from '../../lib/input-file.ts';
@@ -37,10 +37,9 @@ export class Accounts {
     }
   }
 
-  /** A cloud's entry in the operator's table replaces the public one whole, with its date. */
   prices(cloud: CloudName): CloudPrices | null {
     const path = join(this.#directory, 'prices.yaml');
     const own = existsSync(path) ? readConfigFile({ path, schema: priceTable }) : {};
-    return own[cloud] ?? publicPrices[cloud] ?? null;
+    return overlayPrices(own[cloud], publicPrices[cloud]);
   }
 }
