@@ -23,19 +23,20 @@ command_line() {
   elif [ -n "$grub" ]; then sed -n 's/^[[:space:]]*linux[[:space:]]*[^ ]* *//p' "$grub" | head -n 1
   else cat /proc/cmdline; fi
 }
-module_names() { tr ' :' '\n\n' | sed -n 's/.*\///; s/\.ko.*//p' | tr - _; }
-is_built_in() { module_names <"$modules/modules.builtin" | grep -qx "$1"; }
-# The module and those that it depends on; nothing if the kernel lacks it.
-needed_by() { tr - _ <"$modules/modules.dep" | grep "/$1\.ko[^ ]*:" | module_names; }
-list_initrd() { if has lsinitramfs; then lsinitramfs "$initrd"; else lsinitrd "$initrd"; fi; }
-boot_drivers() {
-  packed=$(list_initrd 2>/dev/null | module_names)
-  for driver in $disk_drivers; do
-    needed=$(needed_by "$driver")
-    if is_built_in "$driver" ||
-      { [ -n "$needed" ] && ! echo "$needed" | grep -qvxF "${packed:--}"; }
-    then echo "$driver"; fi
-  done
+module_names() { sed -n 's/.*\///; s/\.ko.*//p' | tr - _; }
+packed=$(if has lsinitramfs; then lsinitramfs "$initrd"; else lsinitrd "$initrd"; fi 2>/dev/null ||
+  true)
+# Prints "NAME STATE" for those of the drivers that the kernel has. A module is "packed" if it and
+# all that it depends on are in the initramfs, else "unpacked"; the third state is "built-in".
+driver_states() {
+  echo "$packed" | module_names | awk -v wanted=" $* " '
+    function name(path) { gsub(/.*\/|\.ko.*/, "", path); gsub(/-/, "_", path); return path }
+    !list { packed[$1]; next }
+    !index(wanted, " " name($1) " ") { next }
+    list == "built-in" { print name($1), list; next }
+    { state = "packed"; for (n = 1; n <= NF; n++) if (!(name($n) in packed)) state = "unpacked"
+      print name($1), state }
+  ' - list=built-in "$modules/modules.builtin" list=modules "$modules/modules.dep"
 }
 device_paths() {
   { awk '$1 !~ /^#/ && $4 !~ /nofail|noauto/ { print $1 }' /etc/fstab; command_line; } |
@@ -68,10 +69,8 @@ keeps_identity() {
 
 inspect() {
   echo "kernel $release"
-  for driver in $disk_drivers $network_drivers; do
-    if is_built_in "$driver" || [ -n "$(needed_by "$driver")" ]; then echo "driver $driver"; fi
-  done
-  boot_drivers | sed 's/^/bootDriver /'
+  driver_states $disk_drivers $network_drivers |
+    awk '{ print "driver", $1 } $2 != "unpacked" { print "bootDriver", $1 }'
   device_paths | sed 's/^/devicePath /'
   for fact in has_serial_console has_fallback_loader has_dhcp keeps_identity; do
     if "$fact"; then echo "true $fact"; fi
@@ -94,17 +93,12 @@ keep_old_boot_entry() {
 
 # With the generator that made the present one, and so that kernel updates keep the drivers.
 add_boot_drivers() {
-  present=$(boot_drivers) wanted= missing=
-  for driver in $disk_drivers virtio_blk; do
-    if is_built_in "$driver" || [ -z "$(needed_by "$driver")" ]; then continue; fi
-    wanted="$wanted $driver"
-    [ "$driver" = virtio_blk ] || echo "$present" | grep -qx "$driver" || missing=yes
-  done
-  [ -n "$missing" ] || return 0
+  driver_states $disk_drivers | grep -q unpacked || return 0
+  wanted=$(driver_states $disk_drivers virtio_blk | awk '$2 != "built-in" { printf " %s", $1 }')
   if [ -d /etc/initramfs-tools ]; then printf '%s\n' $wanted >>/etc/initramfs-tools/modules; fi
-  if has mktirfs && ! list_initrd | grep -q scripts/; then
+  if has mktirfs && ! echo "$packed" | grep -q scripts/; then
     mktirfs -o "$initrd.new" --auto-modules=no \
-      --include-modules="$(echo $(list_initrd | module_names) $wanted | tr ' ' ,)" "$release"
+      --include-modules="$(echo $(echo "$packed" | module_names) $wanted | tr ' ' ,)" "$release"
   elif has mkinitramfs; then mkinitramfs -o "$initrd.new" "$release"
   else
     echo "add_drivers+=\"$wanted \"" >/etc/dracut.conf.d/novacron.conf
