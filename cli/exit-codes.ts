@@ -44,6 +44,7 @@ const refusedCodes: readonly FailureCode[] = ['ownership/refused', 'ownership/ou
   'rollout/unknown', 'rollout/open', 'rollout/refused',
   'function/unknown', 'function/refused',
   'recovery/unconfirmed', 'recovery/unfenced', 'recovery/alive', 'recovery/claimed',
+  'recovery/in-cloud',
   'repository/unknown', 'repository/refused', 'repository/key', 'repository/no-point',
   'restore/running', 'restore/incomplete', 'drill/unknown',
   'cloud/unknown', 'cloud/guest', 'cloud/cost'];

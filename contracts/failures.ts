@@ -226,6 +226,9 @@ export const failures = {
   'recovery/unfenced': row('The old copy may still be running', false, 'operator',
     'Power off or isolate its host and say so with `--fence "how you know"`. For a VM with local '
       + 'autonomy, wipe or destroy the host and add `--host-destroyed`.'),
+  'recovery/in-cloud': row('The VM was recovered into a cloud', false, 'operator',
+    'Fail back with `novacron cloud adopt` and `novacron migrate`. To give up that copy and its '
+      + 'writes, delete it and its disks there, and add `--deleted-in CLOUD`.'),
   'recovery/alive': row('The old host is still writing to the repository', false, 'operator',
     'Run `novacron handover PLAN` at its site, or retry once it has been silent for 15 s.'),
   'recovery/claimed': row('Another recovery has claimed the VM', false, 'requester',

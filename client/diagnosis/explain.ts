@@ -115,6 +115,12 @@ export function explainSiteLease(
 function explainCloudVm(
   { vm, cloud, cloudMove: move, changedAtMs }: VmEntry, because: readonly string[],
 ): Explanation {
+  if (cloud?.launch !== undefined) {
+    return stay({
+      state: `${vm} is being recovered into ${cloud.cloud}, and its launch is not finished`,
+      because, nextCommand: `novacron recover PLAN --to ${cloud.cloud}`,
+    });
+  }
   return move === undefined ? stay({
     state: `${vm} is ${cloud?.instance} in ${cloud?.cloud}`, because,
     nextCommand: 'novacron cloud list',

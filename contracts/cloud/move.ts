@@ -152,8 +152,9 @@ export interface CloudActivities {
 export interface Conformance {
   readonly passed: boolean;
   readonly steps: readonly {
-    readonly name: string; readonly passed: boolean; readonly detail: string;
-    readonly durationMs: number;
+    readonly name: string; readonly passed: boolean; readonly durationMs: number;
+    /** Why it failed; empty if it passed. */
+    readonly detail: string;
   }[];
 }
 

@@ -44,7 +44,9 @@ export interface CloudResults {
   readonly adopt: { readonly instance: CloudVm };
   /** What would still keep the guest from working, by provider. */
   readonly prepare: { readonly problems: Readonly<Record<string, readonly string[]>> };
-  readonly release: { readonly cloud: string; readonly instance: string };
+  /** `run` holds its resources; null if it was adopted. */
+  readonly release:
+    { readonly cloud: string; readonly instance: string; readonly run: string | null };
 }
 
 export type CloudOutcome<Result = CloudResults[keyof CloudResults]> =

@@ -2,6 +2,7 @@
 import { z } from 'zod';
 import { isHostName, parseMigrationId } from '../identity.ts';
 import type { HostName, MigrationId, VmName } from '../identity.ts';
+import type { Claim } from '../replication/recovery.ts';
 import { repositoryName } from '../replication/repository.ts';
 import type { BranchId } from '../replication/repository.ts';
 import type { VmSpec } from '../runner.ts';
@@ -27,16 +28,19 @@ export const cloudNameField = matching<CloudName>(
 export const placeField =
   matching<Place>((text) => isHostName(text) || isCloudName(text), 'a host or a cloud');
 export const cloudRunField = z.string().regex(cloudRunPattern);
+export const launchField = z.string().max(32_768);
 
 export const cloudResidence = z.strictObject({
   cloud: cloudNameField,
-  /** The provider's id of the VM. */
+  /** The provider's id of the VM; the run's name until `launch` is done. */
   instance: z.string().min(1).max(256),
   instanceType: z.string().min(1).max(100),
   /** The run that created its resources; null for an adopted VM, which NovaCron never deletes. */
   run: cloudRunField.nullable(),
   /** From the guest's last inspection on a host; null if there was none. */
   guest: guestFacts.nullable(),
+  /** The PreparedVm as JSON, while a recovery has not finished its launch. */
+  launch: launchField.optional(),
 });
 export type CloudResidence = z.infer<typeof cloudResidence>;
 
@@ -94,6 +98,10 @@ export type CloudEvent =
       readonly kind: 'cloud-adopt'; readonly vm: VmName; readonly spec: VmSpec;
       readonly cloud: CloudResidence;
     }
+  /** Gives a VM to a cloud after a won seal, before its launch is requested. */
+  | ({ readonly kind: 'cloud-recover'; readonly spec: VmSpec; readonly cloud: CloudResidence }
+    & Claim)
+  | ({ readonly kind: 'cloud-launched'; readonly instance: string } & OfRun)
   /** Forgets a VM that is in a cloud. */
   | { readonly kind: 'cloud-release'; readonly vm: VmName; readonly epoch: number };
 

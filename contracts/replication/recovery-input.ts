@@ -1,5 +1,6 @@
 /** Parsers for the input of `recoverVms` and `handOverVms`. */
 import { z } from 'zod';
+import { cloudNameField } from '../cloud/ownership.ts';
 import { isRequestId } from '../identity.ts';
 import { durationField } from '../input/fields.ts';
 import { parser } from '../workflow-input.ts';
@@ -15,6 +16,8 @@ export const parseRecoverVmsInput = parser<RecoverVmsInput>('recoverVms', ['requ
   fence: z.string('text of 1 to 1000 characters, e.g. "power is off"').trim().min(1).max(1_000)
     .nullable().default(null),
   hostDestroyed: z.boolean().default(false),
+  to: cloudNameField.optional(),
+  deletedIn: cloudNameField.optional(),
   acceptLoss: z.boolean().default(false),
 }));
 

@@ -3,6 +3,7 @@
  * repository. The protocol is in docs/design/replication.md.
  */
 import { z } from 'zod';
+import type { CloudName } from '../cloud/ownership.ts';
 import type { FailureReport } from '../failures.ts';
 import type { HostName, RequestId, VmName } from '../identity.ts';
 import { timing } from '../limits.ts';
@@ -57,6 +58,10 @@ export interface RecoverVmsInput extends RunOptions {
   readonly fence: string | null;
   /** The old hosts are destroyed or wiped, so they cannot boot a VM again. */
   readonly hostDestroyed: boolean;
+  /** A cloud of the plan to recover into. Default: this site's hosts. */
+  readonly to?: CloudName | undefined;
+  /** The operator has deleted the VMs that an earlier recovery gave to this cloud. */
+  readonly deletedIn?: CloudName | undefined;
   /** The operator accepts the loss of the writes after the newest points. */
   readonly acceptLoss: boolean;
 }
@@ -69,7 +74,7 @@ export interface VmSurvey {
   readonly isNewest: boolean;
   /** The newest object of the current branch. The seal must directly follow it. */
   readonly head: { readonly branch: string; readonly sequence: number; readonly epoch: number };
-  /** The host that wrote that object, or that an unfinished recovery has chosen. */
+  /** The host that wrote that object, or the host or cloud that a recovery has chosen. */
   readonly writer: string | null;
   /** The age of that object, by the store's clock. */
   readonly silentForMs: number;

@@ -2,6 +2,8 @@
 \* Recovery of a replicated VM through its repository (docs/design/replication.md). The hosts share
 \* nothing but the store, in which a branch is a sequence of create-only objects. A cut link is a
 \* host that takes no step with the store. Operators may stall or give up after any step.
+\* A cloud is a host under Local: it starts the VM without asking the store, so only its destruction,
+\* the deletion of the VM and its disks there, fences it.
 EXTENDS Naturals
 CONSTANTS Hosts, First, Operators, MaxBranch, MaxLength,
           Ttl, Drift,   \* a lease in ticks, and how much longer the slowest clock makes it

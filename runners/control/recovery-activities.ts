@@ -66,6 +66,8 @@ async function survey(
   ledger: Ledger, store: Repository, { repository, vm, point: wanted }: InputOf<'surveyRecovery'>,
 ): Promise<VmSurvey> {
   const entry = await ledger.readVm(vm);
+  if (entry?.cloudMove) throw new CodedError('migration/open', entry.cloudMove.migration);
+  if (entry?.cloud) throw new CodedError('vm/in-cloud', `${vm} is in ${entry.cloud.cloud}`);
   const known = entry?.protection ?? entry?.formerProtection;
   if (entry !== null && (known?.repository !== repository || entry.owner === null)) {
     throw new CodedError('vm/exists', `this site has a VM ${vm} that is not from ${repository}`);

@@ -8,16 +8,18 @@ import type { CloudEvent, CloudMove } from '../../contracts/cloud/ownership.ts';
 import type { LedgerEvent, VmEntry } from '../../contracts/ownership.ts';
 import type { Circumstances, Decision, VmCase } from './decision.ts';
 import {
-  changedRecord, decided, firstRecord, leaseFrom, nextEpoch, refused, refusedHost, refusedName,
-  repeated, visibleEntry, wrongEpoch, wrongRole,
+  causeText, changedRecord, decided, firstRecord, leaseFrom, moveAfterEpochChange, nextEpoch,
+  refused, refusedHost, refusedName, repeated, visibleEntry, wrongEpoch, wrongRole,
 } from './decision.ts';
 import { refusedWhilePending } from './edge-events.ts';
+import { refusedReplacement } from './recovery-events.ts';
 import { canonicalJson } from './signing.ts';
 import { firstEpochAfter } from './site-events.ts';
 import type { LedgerView } from './state.ts';
 
 type Of<K extends CloudEvent['kind']> = Extract<CloudEvent, { readonly kind: K }>;
-type StepEvent = Exclude<CloudEvent, Of<'cloud-open' | 'cloud-adopt' | 'cloud-release'>>;
+type StepEvent = Exclude<CloudEvent,
+  Of<'cloud-open' | 'cloud-adopt' | 'cloud-recover' | 'cloud-launched' | 'cloud-release'>>;
 
 export const isCloudEvent = (event: LedgerEvent): event is CloudEvent =>
   event.kind.startsWith('cloud-');
@@ -49,6 +51,7 @@ export function decideCloud(
   const record = view.vm(event.vm);
   if (proposer.role !== 'control') return wrongRole(record, proposer, event, 'control');
   if (event.kind === 'cloud-adopt') return decideAdopt(view, event, circumstances);
+  if (event.kind === 'cloud-recover') return decideRecover(view, event, circumstances);
   if (record === undefined || record.entry.phase === 'absent') {
     return refused(record, 'vm/unknown', event.vm);
   }
@@ -56,16 +59,19 @@ export function decideCloud(
   if (event.kind === 'cloud-open') {
     return refusedWhilePending({ ...context, event }) ?? decideOpen({ ...context, event });
   }
+  if (event.kind === 'cloud-launched') return decideLaunched({ ...context, event });
   if (event.kind === 'cloud-release') return decideRelease({ ...context, event });
   return decideStep({ ...context, event });
 }
 
+/** It may take the name of a VM that this site has ceded to a recovery: that is a failback. */
 function decideAdopt(
   view: LedgerView, event: Of<'cloud-adopt'>, circumstances: Circumstances,
 ): Decision {
   const old = view.vm(event.vm);
   const { cloud, instance } = event.cloud;
-  if (visibleEntry(old) !== null) {
+  const known = visibleEntry(old);
+  if (known !== null && (known.ceded === undefined || known.protection === undefined)) {
     return canonicalJson(old?.entry.cloud ?? null) === canonicalJson(event.cloud)
       ? repeated(view, old) : refused(old, 'vm/exists', event.vm);
   }
@@ -78,6 +84,39 @@ function decideAdopt(
   });
   return refusedName(view, event)
     ?? decided(view, old, { vm: { ...vm, entry: { ...vm.entry, cloud: event.cloud } } });
+}
+
+/** A cloud is a host with local autonomy in docs/models/VmRecovery.tla. */
+function decideRecover(
+  view: LedgerView, event: Of<'cloud-recover'>, circumstances: Circumstances,
+): Decision {
+  const { vm, cloud, protection, point, evidence } = event;
+  const old = view.vm(vm);
+  if (old?.entry.cloud?.run === cloud.run) return repeated(view, old);
+  const refusal = refusedByCloud(view, event) ?? refusedName(view, event)
+    ?? (old === undefined || old.entry.phase === 'absent' ? null
+      : refusedReplacement(view, old, event, circumstances));
+  if (refusal !== null) return refusal;
+  const epoch = Math.max(event.epoch, (old?.entry.epoch ?? 0) + 1);
+  const first = firstRecord(old, event, circumstances,
+    { epoch, owner: null, diskHolder: null, desired: 'running' });
+  const entry = {
+    // `recovery` makes the old host save its unreplicated writes before it removes its copy.
+    ...first.entry, cloud, formerProtection: protection, recovery: { epoch, point, evidence },
+    cause: causeText(event, circumstances.proposer, evidence.statement ?? evidence.kind),
+  };
+  return decided(view, old,
+    { vm: { ...first, entry }, ended: old === undefined ? null : moveAfterEpochChange(old) });
+}
+
+function decideLaunched(context: VmCase<Of<'cloud-launched'>>): Decision {
+  const { view, event: { vm, run, instance }, record } = context;
+  if (record.entry.cloud?.run !== run) {
+    return refused(record, 'ownership/refused', `${run} is not the launch of ${vm}`);
+  }
+  const { launch, ...cloud } = record.entry.cloud;
+  return launch === undefined ? repeated(view, record)
+    : decided(view, record, { vm: changedRecord(context, { cloud: { ...cloud, instance } }) });
 }
 
 function decideRelease(context: VmCase<Of<'cloud-release'>>): Decision {
@@ -100,6 +139,7 @@ function decideOpen(context: VmCase<Of<'cloud-open'>>): Decision {
     return refused(record, 'migration/open', `${(entry.cloudMove ?? entry).migration} is open`);
   }
   if (entry.epoch !== epoch) return wrongEpoch(record, epoch);
+  if (entry.cloud?.launch !== undefined) return no(`repeat the recovery of ${entry.vm} first`);
   const from = entry.cloud?.cloud ?? entry.owner;
   if (from === null || entry.site !== undefined) {
     return no(`other sites may take ${entry.vm} over; remove its recovery sites first`);

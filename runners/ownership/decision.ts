@@ -111,7 +111,8 @@ export function causeText(event: LedgerEvent, proposer: Identity, reason?: strin
 /** Returns the record of a new VM; `given` carries the epoch of a reused name. */
 export const firstRecord = (
   old: VmRecord | undefined,
-  event: Extract<LedgerEvent, { readonly kind: 'create' | 'recover' | 'expect' | 'cloud-adopt' }>,
+  event: Extract<LedgerEvent, {
+    readonly kind: 'create' | 'recover' | 'expect' | 'cloud-adopt' | 'cloud-recover' }>,
   { proposer, now }: Circumstances,
   given: Pick<VmEntry, 'epoch' | 'owner' | 'diskHolder' | 'desired' | 'site'>,
 ): VmRecord => ({

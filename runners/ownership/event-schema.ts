@@ -10,7 +10,7 @@ import type {
   HostName, Incarnation, MigrationId, SiteName, SiteVm, VmName,
 } from '../../contracts/identity.ts';
 import {
-  cloudMoveRequest, cloudResidence, cloudRunField,
+  cloudMoveRequest, cloudResidence, cloudRunField, launchField,
 } from '../../contracts/cloud/ownership.ts';
 import { deferredCommands } from '../../contracts/edge/host.ts';
 import { journalReport } from '../../contracts/edge/journal.ts';
@@ -56,16 +56,17 @@ const far = z.strictObject({
 const arrival = z.strictObject({ incarnation, quiesced: signature });
 const ofMove = { vm, migration, epoch };
 const ofEpoch = { vm, epoch };
+const ofRecovery = {
+  ...ofEpoch, spec: vmSpec, protection, evidence: fenceEvidence,
+  point: z.strictObject({ repository: reason, vm: reason, branch: reason, sequence: count }),
+};
 const offline = z.literal(true).exactOptional();
 
 const ledgerEvent = z.discriminatedUnion('kind', [
   z.strictObject({ kind: z.literal('create'), vm, host, spec: vmSpec, site: site.exactOptional() }),
   z.strictObject({ kind: z.literal('expect'), vm, of: siteVm, spec: vmSpec }),
   z.strictObject({ kind: z.literal('cede'), ...ofEpoch, reason: reason.exactOptional() }),
-  z.strictObject({
-    kind: z.literal('recover'), ...ofEpoch, host, spec: vmSpec, protection, evidence: fenceEvidence,
-    point: z.strictObject({ repository: reason, vm: reason, branch: reason, sequence: count }),
-  }),
+  z.strictObject({ kind: z.literal('recover'), ...ofRecovery, host }),
   z.strictObject({
     kind: z.literal('share'), ...ofEpoch, site: site.nullable(), naming: count }),
   z.strictObject({ kind: z.literal('given'), ...ofEpoch, site }),
@@ -107,11 +108,16 @@ const ledgerEvent = z.discriminatedUnion('kind', [
     kind: z.enum(['cloud-stop', 'cloud-abort', 'cloud-return']), vm, run: cloudRunField }),
   z.strictObject({
     kind: z.literal('cloud-commit'), vm, run: cloudRunField,
-    launch: z.string().max(32_768).exactOptional(), spec: vmSpec.exactOptional(),
+    launch: launchField.exactOptional(), spec: vmSpec.exactOptional(),
   }),
   z.strictObject({
     kind: z.literal('cloud-settle'), vm, run: cloudRunField, cloud: cloudResidence.nullable() }),
   z.strictObject({ kind: z.literal('cloud-adopt'), vm, spec: vmSpec, cloud: cloudResidence }),
+  z.strictObject({ kind: z.literal('cloud-recover'), ...ofRecovery, cloud: cloudResidence }),
+  z.strictObject({
+    kind: z.literal('cloud-launched'), vm, run: cloudRunField,
+    instance: cloudResidence.shape.instance,
+  }),
   z.strictObject({ kind: z.literal('cloud-release'), ...ofEpoch }),
   z.strictObject({ kind: z.literal('add-repository'), repository: repositoryEntry }),
   z.strictObject({

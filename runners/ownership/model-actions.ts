@@ -143,7 +143,11 @@ export function modelActions(before: VmEntry | null, after: VmEntry): readonly M
       after.cloudMove?.stage ?? after.lastCloudMove?.end}`;
     return Object.entries(cloudActions).flatMap(([key, action]) => (key === stages ? action : []));
   }
-  if (after.cloud !== undefined && (before?.phase ?? 'absent') === 'absent') return ['Init'];
+  if (after.cloud !== undefined && before?.cloud === undefined) {
+    if (after.recovery?.epoch === after.epoch) return ['Recover'];
+    return before === null || before.phase === 'absent' || before.ceded ? ['Init'] : [];
+  }
+  if (after.cloud !== undefined && before?.cloud?.launch !== undefined) return ['Stutter'];
   if (after.recovery?.epoch === after.epoch && after.epoch > (before?.epoch ?? 0)) {
     return isFresh(after) ? ['Recover'] : [];
   }
@@ -208,5 +212,7 @@ export const actionsOfEvent: Readonly<Record<string, readonly ModelAction[]>> = 
   'cloud-abort': ['CloudAbort'],
   'cloud-return': ['CloudReturn'],
   'cloud-adopt': ['Init'],
+  'cloud-recover': ['Recover'],
+  'cloud-launched': ['Stutter'],
   'cloud-release': ['Delete'],
 };

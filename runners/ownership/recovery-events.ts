@@ -14,8 +14,9 @@ import type { LedgerView, VmRecord } from './state.ts';
 type Of<K extends LedgerEvent['kind']> = Extract<LedgerEvent, { readonly kind: K }>;
 
 /** Refuses to replace a VM with another history, a newer branch, or a copy that may still run. */
-function refusedReplacement(
-  view: LedgerView, old: VmRecord, event: Of<'recover'>, circumstances: Circumstances,
+export function refusedReplacement(
+  view: LedgerView, old: VmRecord, event: Of<'recover' | 'cloud-recover'>,
+  circumstances: Circumstances,
 ): Decision | null {
   const { vm, owner, ceded, lastStarted, protection, formerProtection } = old.entry;
   const history = protection ?? formerProtection;
@@ -25,7 +26,7 @@ function refusedReplacement(
     return refused(old, 'ownership/refused', `a later recovery has opened ${history.branch}`);
   }
   if (ceded !== undefined) return null;
-  if (owner === event.host && lastStarted > 0) {
+  if (event.kind === 'recover' && owner === event.host && lastStarted > 0) {
     return refused(old, 'ownership/lease', `${owner} has not given up its old copy yet`);
   }
   return event.evidence.kind === 'lease' && !hasLeaseRunOut(view, vm, circumstances)

@@ -3,6 +3,7 @@ import type { CloudEvent, Place } from '../../contracts/cloud/ownership.ts';
 import type { Identity } from '../../contracts/identity.ts';
 import { vmName } from '../../contracts/identity.ts';
 import type { LedgerEvent } from '../../contracts/ownership.ts';
+import { branchName } from '../../contracts/replication/repository.ts';
 import {
   asHost, control, hostA, hostB, joinHost, moveId, spec, vm, vmm,
 } from '../support/ledger-fixtures.ts';
@@ -85,6 +86,52 @@ describe('a move into a cloud', () => {
     expect(ask({ kind: 'prepare', vm, migration: moveId('x'), epoch: 1, target: hostB,
       postCopyAllowed: false, commitDelegated: true })).toBe('migration/open');
     expect(ask({ kind: 'cloud-stop', vm, run: 'r1' }, asHost(hostA))).toBe('ownership/role');
+  });
+});
+
+describe('a recovery into a cloud', () => {
+  const protectionOn = (branch: string) => ({
+    repository: 'hub', id: vm, branch, rpoMs: null, fencing: 'manual', group: null,
+    applicationConsistentEveryMs: null,
+  } as const);
+  const recover = (branch: string, run: string) => ({
+    kind: 'cloud-recover', vm, epoch: 2, spec: spec(), protection: protectionOn(branch),
+    point: { repository: 'hub', vm, branch: branchName(1, 'a'), sequence: 1 },
+    evidence: { kind: 'manual', statement: 'power is off' },
+    cloud: { ...residence, run, instance: run, launch: '{}' },
+  } as const);
+  const launched = (run: string) => ({ kind: 'cloud-launched', vm, run, instance: 'i-1' } as const);
+  function protectedVm() {
+    const it = runningVm();
+    expect(it.ask({ kind: 'protect', vm, epoch: 1, protection: protectionOn(branchName(1, 'a')) })).toBe('changed');
+    return it;
+  }
+
+  it('takes the VM from its host, and launches it once', () => {
+    const { ask, start, open, entry } = protectedVm();
+    const first = recover(branchName(2, 'b'), 'r1');
+    expect([ask(first), ask(first), ask(recover(branchName(3, 'c'), 'r2')), start(), open(hostB, 'r3')])
+      .toEqual(['changed', 'repeat', 'vm/in-cloud', 'vm/in-cloud', 'ownership/refused']);
+    expect([ask(launched('r2')), ask(launched('r1')), ask(launched('r1')), ask(first)])
+      .toEqual(['ownership/refused', 'changed', 'repeat', 'repeat']);
+    expect(entry()).toMatchObject({ owner: null, recovery: { epoch: 2 } });
+    expect(entry().cloud).toEqual(residence);
+    expect(open(hostB, 'r3')).toBe('changed');
+  });
+
+  it('does not replace another VM of that name, or one that is moving', () => {
+    const event = recover(branchName(2, 'b'), 'r2');
+    const moving = protectedVm();
+    moving.open('gcp:us-east1');
+    expect([runningVm().ask(event), moving.ask(event)]).toEqual(['vm/exists', 'migration/open']);
+  });
+
+  it('is adopted by the old site only after that has ceded its copy', () => {
+    const { ask, entry } = protectedVm();
+    const adopt = { kind: 'cloud-adopt', vm, spec: spec(), cloud: { ...residence, run: null } } as const;
+    const cede = { kind: 'cede', vm, epoch: 1, reason: 'recovered elsewhere' } as const;
+    expect([ask(adopt), ask(cede, asHost(hostA)), ask(adopt)]).toEqual(['vm/exists', 'changed', 'changed']);
+    expect(entry()).toMatchObject({ owner: null, epoch: 3, cloud: adopt.cloud });
   });
 });
 

@@ -8,7 +8,7 @@ import { healthTextOf } from '../../contracts/cloud/guest.ts';
 import { cloudMoveOptions } from '../../contracts/cloud/move.ts';
 import type { CloudMoveOptions, CloudMovePlan } from '../../contracts/cloud/move.ts';
 import { isCloudName } from '../../contracts/cloud/ownership.ts';
-import type { CloudEvent, CloudName, Place } from '../../contracts/cloud/ownership.ts';
+import type { CloudEvent, CloudName } from '../../contracts/cloud/ownership.ts';
 import { failureReport } from '../../contracts/failures.ts';
 import type { FailureReport } from '../../contracts/failures.ts';
 import type { HostName } from '../../contracts/identity.ts';
@@ -24,7 +24,7 @@ import { DiskRounds } from './copy-rounds.ts';
 import { releaseSource, undoMove } from './end-move.ts';
 import type { MovingVm } from './end-move.ts';
 import { firmwareOf, planCloudMove, total } from './plan-move.ts';
-import { cloudLedger, cloudSteps, newRun, persist, sourceHostSteps } from './steps.ts';
+import { asHost, cloudLedger, cloudSteps, newRun, persist, sourceHostSteps } from './steps.ts';
 
 /** After this a guest that ignores the power button is powered off. */
 const graceMs = 300_000;
@@ -34,9 +34,6 @@ interface Arrival {
   readonly instance: CloudVm | null;
   readonly connect: () => Promise<unknown>;
 }
-
-/** Statuses and outcomes name a cloud where they name a host. */
-const asHost = (place: Place): HostName => place as HostName;
 
 export function migrateWithCloud(run: MigrationRun): Promise<MigrationOutcome> {
   run.hasSession = false;

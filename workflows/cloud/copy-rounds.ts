@@ -49,7 +49,7 @@ export class DiskRounds {
     for (let before = Infinity; this.count < countMax;) {
       const startedAtMs = Date.now();
       const changed = await this.#copy();
-      if (Date.now() - startedAtMs < shortRoundMs || changed > 0.8 * before) return;
+      if (Date.now() - startedAtMs < shortRoundMs || changed >= 0.8 * before) return;
       before = changed;
     }
   }

@@ -42,10 +42,12 @@ async function sweep({ cloud, dryRun, run: named }: Of<'sweep'>): Promise<CloudR
   const runs = names.map((run): SweptRun => {
     const resources = owned.filter((resource) => resource.run === run);
     // A released VM, or one that a restored ledger has forgotten, may be in production.
-    const mayMatter = named === undefined && !isDisposable(run)
-      && resources.some(({ kind }) => kind === 'vm');
+    const doubt = !isDisposable(run) && resources.some(({ kind }) => kind === 'vm')
+      ? 'a VM that the ledger does not know'
+      // A recovery uploads and prepares before the ledger knows its run.
+      : run.startsWith('recover-') ? 'a recovery that may be under way' : null;
     return { run, resources, keptFor: users[run]
-      ?? (mayMatter ? `a VM that the ledger does not know; --run ${run} deletes it` : null) };
+      ?? (doubt !== null && named === undefined ? `${doubt}; --run ${run} deletes it` : null) };
   });
   for (const { run, keptFor } of runs) {
     if (keptFor === null && !dryRun) await cloudSteps.sweepRun({ cloud, run });
@@ -58,6 +60,15 @@ const verification = {
   vm: { vcpus: 1, memoryBytes: gib / 2, firmware: 'bios', diskBytes: [gib, gib] },
   hours: 2, storedBytes: 16 * gib, egressBytes: 6 * gib,
 } as const;
+
+async function check({ cloud }: Of<'check'>): Promise<CloudResults['check']> {
+  const policy = await firstCloudSteps.describePolicy({ cloud });
+  const { findings } = await firstCloudSteps.surveyCloud({ cloud, vm: null });
+  if (findings.length > 0) return { policy, findings };
+  // Quotas are tested for a VM, so this takes the smallest.
+  const forVm = await firstCloudSteps.surveyCloud({ cloud, vm: verification.vm });
+  return { policy, findings: forVm.findings };
+}
 
 async function verify({ cloud, maxCost }: Of<'verify'>): Promise<CloudResults['verify']> {
   const { vm, hours, storedBytes, egressBytes } = verification;
@@ -118,18 +129,14 @@ async function prepare({ vm }: Of<'prepare'>): Promise<CloudResults['prepare']> 
 const handlers: {
   readonly [Op in CloudOperation['op']]: (input: Of<Op>) => Promise<CloudResults[Op]>
 } = {
-  sweep, verify, adopt, prepare,
-  check: async ({ cloud }) => ({
-    policy: await firstCloudSteps.describePolicy({ cloud }),
-    findings: (await firstCloudSteps.surveyCloud({ cloud, vm: null })).findings,
-  }),
+  check, sweep, verify, adopt, prepare,
   plan: async ({ vm, to, options }) =>
     planCloudMove(await cloudLedger.readCloudVm({ vm }), to, options),
   release: async ({ vm }) => {
     const { entry: { epoch, cloud } } = await cloudLedger.readCloudVm({ vm });
     if (cloud === undefined) throw codedFailure('ownership/refused', `${vm} is in no cloud`);
     await cloudLedger.recordCloudEvent({ kind: 'cloud-release', vm, epoch });
-    return { cloud: cloud.cloud, instance: cloud.instance };
+    return { cloud: cloud.cloud, instance: cloud.instance, run: cloud.run };
   },
 };
 

@@ -7,6 +7,7 @@ import { cloudTaskQueue } from '../../contracts/cloud/move.ts';
 import type {
   CloudActivities, CloudControlActivities, GuestActivities,
 } from '../../contracts/cloud/move.ts';
+import type { Place } from '../../contracts/cloud/ownership.ts';
 import { nonRetryableCodes } from '../../contracts/failures.ts';
 import type { FailureReport } from '../../contracts/failures.ts';
 import { controlTaskQueue, hostTaskQueue } from '../../contracts/identity.ts';
@@ -56,6 +57,9 @@ export const sourceHostSteps = (host: HostName) =>
     ...longSteps, taskQueue: hostTaskQueue(host), retry: { ...retry, maximumAttempts: 20 },
     scheduleToStartTimeout: '2 minutes',
   });
+
+/** Statuses and outcomes name a cloud where they name a host. */
+export const asHost = (place: Place): HostName => place as HostName;
 
 /** A new run's name: short, because providers limit the length of names. */
 export const newRun = (prefix: string): string =>

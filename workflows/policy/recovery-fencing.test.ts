@@ -5,6 +5,7 @@ import { fencingOf } from './recovery-fencing.ts';
 const witness = { fencing: 'witness' };
 const lostHere = { host: 'h1', state: 'lost' };
 const word = { fence: 'power is off' };
+const aws = 'aws:eu-west-1' as const;
 const destroyed = { hostDestroyed: true };
 
 it.each([
@@ -23,6 +24,10 @@ it.each([
   ['a lease of this site', { local: lostHere, spec: { failover: 'automatic' } }, {}, 'lease'],
   ['a lease of another site', { spec: { failover: 'automatic' } }, {}, 'recovery/unfenced'],
   ['a lost host here without a lease', { local: lostHere }, {}, 'recovery/unfenced'],
+  ['a cloud, whatever is said of hosts', { writer: aws }, { ...word, ...destroyed }, 'recovery/in-cloud'],
+  ['a cloud, and a deletion in another', { writer: aws }, { deletedIn: 'gcp:us-east1' as const }, 'recovery/in-cloud'],
+  ['a cloud VM that was deleted', { writer: aws }, { deletedIn: aws }, 'destroyed'],
+  ['a host, and a deletion in a cloud', {}, { deletedIn: aws }, 'recovery/unfenced'],
 ])('%s', (_name, facts: { readonly spec?: object; readonly [key: string]: unknown }, said, expected) => {
   const survey = {
     state: 'active', writer: 'h1', silentForMs: 15_000, protection: { fencing: 'manual' }, local: null,

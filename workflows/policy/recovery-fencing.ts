@@ -1,4 +1,5 @@
 /** Decides what proves that a VM's old copy has stopped. Pure. */
+import { isCloudName } from '../../contracts/cloud/ownership.ts';
 import { failureReport } from '../../contracts/failures.ts';
 import type { FailureReport } from '../../contracts/failures.ts';
 import { recoveryTiming } from '../../contracts/replication/recovery.ts';
@@ -11,11 +12,14 @@ export type Fencing = FenceEvidence | FailureReport;
 
 export function fencingOf(
   { state, writer, silentForMs, protection, point: { spec }, local }: VmSurvey,
-  { fence, hostDestroyed }: Pick<RecoverVmsInput, 'fence' | 'hostDestroyed'>,
+  { fence, hostDestroyed, deletedIn }:
+    Pick<RecoverVmsInput, 'fence' | 'hostDestroyed' | 'deletedIn'>,
 ): Fencing {
   if (state === 'released') return { kind: 'planned', statement: null };
   const host = writer ?? 'its host';
   const ago = `${formatMillis(silentForMs)} ago`;
+  // A VM in a cloud runs without writing to its branch, and never looks for a seal.
+  if (isCloudName(host) && deletedIn !== host) return failureReport('recovery/in-cloud', host);
   if (state === 'claimed' && silentForMs < recoveryTiming.claimSilenceMsMin) {
     return failureReport('recovery/claimed', `it was claimed for ${host} ${ago}`);
   }
@@ -26,7 +30,7 @@ export function fencingOf(
   if (protection.fencing === 'witness' && protection.witnessEnding !== true) {
     return { kind: 'witness', statement: fence };
   }
-  if (hostDestroyed) return { kind: 'destroyed', statement: fence };
+  if (hostDestroyed || isCloudName(host)) return { kind: 'destroyed', statement: fence };
   if (spec.autonomy === 'local') {
     return failureReport('recovery/unfenced', `${host} boots it by itself when the power returns`);
   }

@@ -18,6 +18,7 @@ import { restoredSpec } from '../../contracts/replication/restore.ts';
 import type { PointSource } from '../../contracts/replication/restore.ts';
 import { endByRows } from '../../contracts/run-end.ts';
 import type { VmSpec } from '../../contracts/runner.ts';
+import { recoverInCloud } from '../cloud/recover-in-cloud.ts';
 import { failureOf } from '../failure-of.ts';
 import { runPublic } from '../public-workflow.ts';
 import { checkHealth, walkBootOrder } from '../restore/plan-steps.ts';
@@ -43,7 +44,8 @@ setWorkflowOptions({ versioningBehavior: 'AUTO_UPGRADE' }, recoverVms);
 async function run(input: RecoverVmsInput): Promise<RecoveryOutcome> {
   const rows = input.plan.vms.map(({ name }) => newRow(name));
   setHandler(rowsQuery, () => rows);
-  const failure = await recover(input, rows).catch(failureOf);
+  const failure = await (input.to === undefined ? recover(input, rows)
+    : recoverInCloud(input, rows, input.to)).catch(failureOf);
   setCurrentDetails(rows.map((row) =>
     `- \`${row.vm}\` **${row.state}** ${row.failure?.code ?? ''}`).join('\n'));
   return { version: 1, rows, failure };

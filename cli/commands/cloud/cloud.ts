@@ -16,9 +16,9 @@ const done = (fields: CommandResult['fields'], ...lines: string[]): CommandResul
 async function list({ client }: Context): Promise<CommandResult> {
   const clouds = await client.clouds.list();
   return done({ clouds }, ...(clouds.length === 0 ? ['no clouds; see novacron cloud add --help']
-    : table(['CLOUD', 'SUBNET', 'VMS'], clouds.map(({ cloud, config, vms }) => [
-      cloud, config?.subnet ?? '(not added on this machine)',
-      vms.map(({ vm, instance }) => `${vm} (${instance})`).join(', ') || '-']))));
+    : table(['CLOUD', 'VMS', 'SUBNET'], clouds.map(({ cloud, config, vms }) => [
+      cloud, vms.map(({ vm, instance }) => `${vm} (${instance})`).join(', ') || '-',
+      config?.subnet ?? '(not added on this machine)']))));
 }
 
 async function check({ client }: Context, cloud: string): Promise<CommandResult> {
@@ -42,7 +42,7 @@ async function sweep(
   const was = options.dryRun === true ? 'would be' : 'was';
   return done({ cloud, runs, undone },
     ...undone.map((vm) => `the abandoned move of ${vm} ${was} undone`),
-    ...(runs.length === 0 ? [`NovaCron has nothing in ${cloud}`] : []),
+    ...(runs.length === 0 ? [`${options.run ?? 'NovaCron'} has nothing in ${cloud}`] : []),
     ...runs.flatMap(({ run, resources, keptFor }) => [
       `${run} ${keptFor === null ? `${was} deleted` : `is kept for ${keptFor}`}`,
       ...resources.map(({ kind, id }) => `  ${kind} ${id}`)]));
@@ -136,7 +136,8 @@ export function addCloudCommands(
   });
   act(group.command('release <vm>').description('stop managing a cloud VM, and leave it running'),
     async (vm: string) => {
-      const { cloud, instance } = await clouds.release(vm);
-      return done({ vm, cloud, instance }, `${instance} stays in ${cloud}, and is still billed`);
+      const { cloud, instance, run } = await clouds.release(vm);
+      return done({ vm, cloud, instance, run }, `${instance} stays in ${cloud} and is still billed`,
+        ...(run === null ? [] : [`  to delete it: novacron cloud sweep ${cloud} --run ${run}`]));
     });
 }

@@ -1,6 +1,7 @@
 /** `novacron recover PLAN` and `novacron handover PLAN`: failover and failback by a repository. */
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
+import { readCloudName } from '../../../client/cloud/clouds.ts';
 import { readRecoveryPlan } from '../../../client/restore/plan-file.ts';
 import { CodedError } from '../../../contracts/failures.ts';
 import type { FailureReport } from '../../../contracts/failures.ts';
@@ -15,6 +16,8 @@ import type { CommandResult } from '../../output.ts';
 interface RecoverOptions {
   readonly fence?: string;
   readonly hostDestroyed?: boolean;
+  readonly to?: string;
+  readonly deletedIn?: string;
   readonly point: string;
   readonly yes?: boolean;
   readonly dryRun?: boolean;
@@ -98,6 +101,8 @@ async function recover(
     mode: options.dryRun === true ? 'survey' : options.prefetch === true ? 'prefetch' : 'recover',
     point: options.point, fence: options.fence ?? null,
     hostDestroyed: options.hostDestroyed === true, acceptLoss: options.yes === true,
+    ...(options.to !== undefined && { to: readCloudName(options.to) }),
+    ...(options.deletedIn !== undefined && { deletedIn: readCloudName(options.deletedIn) }),
   } as const;
   const [client, { readRecoveryRows, runRecovery }] = [await backend.temporal(), await workflows()];
   const ended = Promise.race([runRecovery(client, input), world.interrupted.then(() => null)]);
@@ -145,6 +150,8 @@ export function addRecoverCommands(program: Command, context: Context): void {
     .description('start the VMs of a recovery plan at this site, from their repository')
     .option('--fence <how>', 'how you know that the old hosts are off or isolated')
     .option('--host-destroyed', 'the old hosts are destroyed or wiped; for VMs with local autonomy')
+    .option('--to <cloud>', 'recover into a cloud of the plan, such as aws:eu-west-1')
+    .option('--deleted-in <cloud>', 'you have deleted the VMs of an earlier recovery in this cloud')
     .option('--point <time>', 'use the newest points at or before this ISO 8601 time', 'latest')
     .option('--yes', 'confirm the loss of the writes after the points')
     .option('--dry-run', 'only show the points, the data at risk and the fencing')

@@ -32,7 +32,7 @@ export async function startStandbys({ novacron }: CloudStage, plan: string): Pro
 
 export async function run({ options: { route, json }, tell }: ScenarioContext) {
   tell(`one host, and test clouds for ${route.join(', ')}; no real account is used`);
-  const stage = await CloudStage.raise(route);
+  const stage = (await CloudStage.raise(route)).lowerOnSignal();
   try {
     const { schedules, drills, clouds } = stage.novacron;
     await stage.createVm('small');

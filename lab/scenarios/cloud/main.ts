@@ -5,7 +5,7 @@ import { CloudStage, vm } from './stage.ts';
 
 export async function run({ options: { route, guest }, tell }: ScenarioContext) {
   tell(`one host, and test clouds for ${route.join(', ')}; no real account is used`);
-  const stage = await CloudStage.raise(route);
+  const stage = (await CloudStage.raise(route)).lowerOnSignal();
   try {
     tell(`booting the ${guest} guest; a client writes to its Redis wherever it runs`);
     await stage.createVm(guest, { tell });

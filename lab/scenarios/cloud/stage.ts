@@ -1,5 +1,5 @@
 /** A lab with one host, a repository, test clouds, a cloud worker and a database VM. */
-import { spawn } from 'node:child_process';
+import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { chmodSync, mkdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -9,6 +9,7 @@ import type { NovaCron } from '../../../client/index.ts';
 import type { CloudProvider } from '../../../contracts/cloud/config.ts';
 import { healthLine } from '../../../contracts/cloud/guest.ts';
 import type { CloudName } from '../../../contracts/cloud/ownership.ts';
+import type { FailureReport } from '../../../contracts/failures.ts';
 import { vmName } from '../../../contracts/identity.ts';
 import type { VmSpec } from '../../../contracts/runner.ts';
 import { mib } from '../../../contracts/units.ts';
@@ -44,34 +45,38 @@ export class CloudStage {
   readonly lab: Lab;
   readonly services: LabServices;
   readonly novacron: NovaCron;
-  readonly clouds = new Map<CloudName, TestCloud>();
+  readonly clouds: Map<CloudName, TestCloud>;
   /** The most copies of the VM that ran at once, on the host and in all clouds. */
   runningCopiesMax = 0;
   acknowledgedWrites = 0;
   lostWrites = 0;
-  #stopWriter = async (): Promise<void> => undefined;
+  stopWriter = async (): Promise<void> => undefined;
   readonly #sampler = setInterval(() => {
     this.runningCopiesMax = Math.max(this.runningCopiesMax, this.runningCopies());
   }, sampleEveryMs);
+  /** The stage whose clouds and repository this one shares. */
+  readonly #first: CloudStage;
 
-  private constructor(lab: Lab, services: LabServices, novacron: NovaCron) {
+  private constructor(lab: Lab, services: LabServices, novacron: NovaCron, first?: CloudStage) {
     [this.lab, this.services, this.novacron] = [lab, services, novacron];
+    this.#first = first ?? this;
+    this.clouds = first?.clouds ?? new Map();
   }
 
-  /** With `boots` false, cloud VMs only change their power state. */
-  static async raise(providers: readonly CloudProvider[], boots = true): Promise<CloudStage> {
-    const lab = await Lab.raise({ hostCount: 1 });
+  static async raise(providers: readonly CloudProvider[], first?: CloudStage): Promise<CloudStage> {
+    const lab = await Lab.raise({ hostCount: 1, place: first === undefined ? 0 : 1 });
     let stage: CloudStage | undefined;
     try {
       mkdirSync(imageDirectory(lab), { recursive: true });
       const services = await composeLab({ lab, program: systemQemuProgram });
-      stage = new CloudStage(lab, services, await connect({ config: services.operatorConfigPath }));
-      const { data } = lab.directories;
+      const novacron = await connect({ config: services.operatorConfigPath });
+      stage = new CloudStage(lab, services, novacron, first);
+      const { data } = stage.#first.lab.directories;
       for (const provider of new Set(providers)) {
-        const cloud = await startTestCloud({ provider, boots, directory: join(data, provider) });
+        const cloud = await startTestCloud({ provider, directory: join(data, provider) });
         stage.clouds.set(`${provider}:${cloud.config.region}`, cloud);
-        await stage.novacron.clouds.add(`${provider}:${cloud.config.region}`, cloud.config);
       }
+      for (const [name, { config }] of stage.clouds) await novacron.clouds.add(name, config);
       await Promise.all([stage.startWorker(), stage.command(
         'repository', 'add', repository, join(data, repository), '--key-file', join(data, 'key'))]);
       return stage;
@@ -79,6 +84,18 @@ export class CloudStage {
       await (stage ?? lab).lower();
       throw error;
     }
+  }
+
+  /** A second site, with its own ledger and workers, and the clouds and repository of `first`. */
+  static raiseBeside(first: CloudStage): Promise<CloudStage> {
+    return CloudStage.raise([], first);
+  }
+
+  /** For a demo: Ctrl-C removes the lab. */
+  lowerOnSignal(): this {
+    const leave = (): void => void this.lower().finally(() => process.exit(130));
+    process.once('SIGINT', leave).once('SIGTERM', leave);
+    return this;
   }
 
   startWorker(): Promise<LabProcess> {
@@ -93,6 +110,15 @@ export class CloudStage {
   command(...words: string[]): Promise<string> {
     return runCommand([process.execPath, scriptPath('cli/main.ts'),
       '--config', this.services.operatorConfigPath, ...words], { timeoutMs: 1_800_000 });
+  }
+
+  /** Runs `novacron … --json`, which may fail, and returns its result. */
+  ask(...words: string[]): Promise<{ readonly ok: boolean; readonly failure?: FailureReport }> {
+    const { promise, resolve } = Promise.withResolvers<string>();
+    execFile(process.execPath,
+      [scriptPath('cli/main.ts'), '--config', this.services.operatorConfigPath, ...words, '--json'],
+      (_error, stdout) => resolve(stdout));
+    return promise.then((stdout) => JSON.parse(stdout.trim().split('\n').at(-1) ?? ''));
   }
 
   nameOf(provider: CloudProvider): CloudName {
@@ -126,7 +152,7 @@ export class CloudStage {
 
   /** Connects the writer to the VM where it is now, and counts the writes that are missing. */
   async followVm(): Promise<void> {
-    await this.#stopWriter();
+    await this.stopWriter();
     const { cloud } = (await this.novacron.vms.get(vm)).entry;
     const port = cloud && this.clouds.get(cloud.cloud)?.guestPort(cloud.instance, redisPort);
     if (port === null) throw new Error(`${vm} is not reachable in ${cloud?.cloud}`);
@@ -136,7 +162,7 @@ export class CloudStage {
     const writer = spawn(program, args, {
       stdio: ['ignore', 'pipe', 'inherit'], env: { ...process.env, [labVariable]: this.lab.id } });
     const closed = once(writer, 'close');
-    this.#stopWriter = async () => void await (writer.kill(), closed);
+    this.stopWriter = async () => void await (writer.kill(), closed);
     const before = this.acknowledgedWrites;
     createInterface({ input: writer.stdout }).on('line', (line) => {
       const { missing = 0, acknowledged } = JSON.parse(line) as Record<string, number | undefined>;
@@ -150,7 +176,8 @@ export class CloudStage {
   }
 
   runningCopies(): number {
-    const onHost = processesNaming(hostStateDirectory(this.lab, this.lab.host(1)))
+    const { lab } = this.#first;
+    const onHost = processesNaming(hostStateDirectory(lab, lab.host(1)))
       .filter(({ pid }) => isQemu(pid));
     return [...this.clouds.values()]
       .reduce((count, cloud) => count + cloud.runningVms().length, onHost.length);
@@ -164,8 +191,8 @@ export class CloudStage {
 
   async lower(): Promise<void> {
     clearInterval(this.#sampler);
-    await Promise.all([this.#stopWriter(), this.novacron.close()]);
-    await Promise.all([...this.clouds.values()].map((cloud) => cloud.stop()));
+    await Promise.all([this.stopWriter(), this.novacron.close()]);
+    if (this.#first === this) await Promise.all([...this.clouds.values()].map((one) => one.stop()));
     await this.lab.lower();
   }
 }

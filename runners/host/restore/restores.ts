@@ -82,7 +82,7 @@ export class Restores {
       }
       await this.withPoint(source, signal, async (reader) => {
         requireFit(spec, reader.point);
-        await this.#vms.remove(vm);
+        await this.#vms.removeReplaced(vm);
         this.#fills.delete(vm);
         await hypervisor.createVm(spec, { fill: async ({ paths, uid }) => {
           await writeDurably(restoreRecordPath(paths), `${JSON.stringify(record)}\n`);

@@ -277,6 +277,12 @@ export class VmOperations {
       && (entry.phase === 'preparing' || entry.owner === this.#context.host);
   }
 
+  /** Like `remove`, before new files are made. Failure: recovery/old-copy. */
+  async removeReplaced(vm: VmName): Promise<void> {
+    await this.#guard?.requireSaved(vm);
+    await this.remove(vm);
+  }
+
   /** Removes everything of the VM from this host. The caller has checked the ledger. */
   async remove(vm: VmName, heir?: Heir): Promise<void> {
     await this.#context.forgetGates(vm);

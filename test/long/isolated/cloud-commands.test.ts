@@ -13,12 +13,16 @@ const subject = () => {
   return { name, cloud: stage.clouds.get(name)!, clouds: stage.novacron.clouds };
 };
 
-it('check names a missing right, prints the policy and creates nothing', async () => {
+it('check names a missing right, quota or sign-in, prints the policy and creates nothing', async () => {
   const { name, cloud, clouds } = subject();
   expect(await stage.command('cloud', 'check', name)).toMatch(/ec2:RunInstances[^]*is ready/);
   cloud.faults.deniedPermissions = ['ec2:RunInstances'];
   expect((await clouds.check(name)).findings).toMatchObject([{ kind: 'denied' }]);
-  cloud.faults.deniedPermissions = [];
+  Object.assign(cloud.faults, { deniedPermissions: [], vcpuQuota: 0 });
+  expect(await stage.ask('cloud', 'check', name)).toMatchObject({ exitCode: 3, problems: [{ code: 'cloud/quota' }] });
+  Object.assign(cloud.faults, { vcpuQuota: 8, hasExpiredCredentials: true });
+  expect((await clouds.check(name)).findings).toMatchObject([{ kind: 'credentials' }]);
+  cloud.faults.hasExpiredCredentials = false;
   expect(stage.leftovers()).toEqual([]);
 });
 

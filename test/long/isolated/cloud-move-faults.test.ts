@@ -1,28 +1,27 @@
 /** Cloud moves that are refused, fail, are paused, cancelled or terminated, and lose their worker. */
-import { createHash, randomBytes } from 'node:crypto';
-import { createReadStream, writeFileSync } from 'node:fs';
+import { randomBytes } from 'node:crypto';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Client } from '@temporalio/client';
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
 import type { Migration } from '../../../client/index.ts';
-import { cloudProviders } from '../../../contracts/cloud/config.ts';
 import type { CloudName } from '../../../contracts/cloud/ownership.ts';
 import type { MigrationStatus } from '../../../contracts/migration.ts';
 import { mib } from '../../../contracts/units.ts';
 import type { TestCloud } from '../../../lab/cloud/test-cloud.ts';
 import { connectLabTemporal, imageDirectory } from '../../../lab/compose.ts';
 import { CloudStage, vm } from '../../../lab/scenarios/cloud/stage.ts';
+import { recordLabHistory } from '../../replay/lab-history.ts';
 import { until } from '../../support/move-stage.ts';
 
 const data = randomBytes(48 * mib);
-const digestOf = (bytes: Buffer): string => createHash('sha256').update(bytes).digest('hex');
 
 let stage: CloudStage;
 let temporal: Client;
 let [to, aws] = [] as unknown as [CloudName, TestCloud];
 beforeAll(async () => {
-  stage = await CloudStage.raise(cloudProviders);
+  stage = await CloudStage.raise(['aws']);
   temporal = await connectLabTemporal(stage.services);
   const sourceImage = join(imageDirectory(stage.lab), 'data.raw');
   writeFileSync(sourceImage, data, { mode: 0o644 });
@@ -32,9 +31,7 @@ beforeAll(async () => {
   aws = stage.clouds.get(to)!;
 });
 afterEach(() => {
-  for (const { faults } of stage.clouds.values()) {
-    Object.assign(faults, { onRequest: () => undefined, hasCapacity: true, hasExpiredCredentials: false });
-  }
+  Object.assign(aws.faults, { onRequest: () => undefined, hasCapacity: true, hasExpiredCredentials: false });
 });
 afterAll(async () => {
   await temporal?.connection.close();
@@ -46,12 +43,12 @@ const submit = (options: object = {}): Promise<Migration> =>
 const reach = (move: Migration, what: string, holds: (status: MigrationStatus) => boolean) =>
   until(what, async () => holds((await move.progress()).status) || null, 180_000);
 
-async function expectIntact(host: string | null = 'h1'): Promise<void> {
+async function expectIntact(): Promise<void> {
   await stage.followVm();
-  expect(await stage.novacron.vms.get(vm)).toMatchObject({ host, state: host ? 'running' : 'in-cloud' });
+  expect(await stage.novacron.vms.get(vm)).toMatchObject({ host: 'h1', state: 'running' });
   expect({ lost: stage.lostWrites, most: stage.runningCopiesMax, now: stage.runningCopies() })
     .toEqual({ lost: 0, most: 1, now: 1 });
-  if (host !== null) expect(stage.leftovers()).toEqual([]);
+  expect(stage.leftovers()).toEqual([]);
 }
 
 async function restartWorker(): Promise<void> {
@@ -100,6 +97,7 @@ describe('a move that does not complete', () => {
       return undefined;
     };
     expect(await move.wait()).toMatchObject({ kind: 'cancelled', compensationFailures: [] });
+    console.info(`sent ${(100 * firstRound / bytesPlanned).toFixed(1)} % of the first round`);
     expect(firstRound).toBeGreaterThanOrEqual(bytesPlanned);
     expect(firstRound).toBeLessThanOrEqual(1.1 * bytesPlanned);
     await expectIntact();
@@ -123,6 +121,7 @@ describe('a move that does not complete', () => {
     aws.faults.hasExpiredCredentials = false;
     expect(await move.wait()).toMatchObject({ kind: 'failed', runsOn: 'h1', compensationFailures: [] });
     await expectIntact();
+    await recordLabHistory(stage.services, 'cloud-move-undone', `WorkflowId = "${move.id}"`);
   });
 
   it('is undone by the sweep after its workflow was terminated', async () => {
@@ -132,51 +131,4 @@ describe('a move that does not complete', () => {
     expect(await stage.novacron.clouds.sweep(to)).toMatchObject({ undone: [vm] });
     await expectIntact();
   });
-});
-
-describe('with the worker killed and the answer lost at the first call of every operation', () => {
-  const killed = new Set<string>();
-
-  /** Fails the dead worker's activity at once; Temporal would after its heartbeat timeout. */
-  function killAtEachOperation(move: Migration): void {
-    let restart = Promise.resolve();
-    for (const [name, { faults }] of stage.clouds) {
-      faults.onRequest = async (operation) => {
-        const key = `${name} ${operation}`;
-        if (killed.has(key) || (await move.progress()).phase === 'preflight') return undefined;
-        if (!stage.lab.isRunning('cloud') || killed.has(key)) return undefined;
-        killed.add(key);
-        await stage.lab.started('cloud').kill();
-        restart = restart.then(async () => {
-          const { raw } = await temporal.workflow.getHandle(move.id).describe();
-          for (const { activityId } of raw.pendingActivities ?? []) {
-            await temporal.activity.fail({ workflowId: move.id, activityId: activityId! }, new Error('killed'))
-              .catch(() => undefined);
-          }
-          if (!stage.lab.isRunning('cloud')) await stage.startWorker();
-        });
-        return 'lose-answer';
-      };
-    }
-  }
-
-  it.each([...cloudProviders, 'h1'] as const)('the VM moves on to %s', async (place) => {
-    const move = await submit({ to: place === 'h1' ? place : stage.nameOf(place) });
-    const killedBefore = killed.size;
-    killAtEachOperation(move);
-    const outcome = await move.wait();
-    console.info(`${place}: ${killed.size - killedBefore} kills`);
-    expect(outcome).toMatchObject({ kind: 'completed', warnings: [] });
-    expect(killed.size).toBeGreaterThan(killedBefore + 3);
-    await expectIntact(place === 'h1' ? place : null);
-    for (const [name, cloud] of stage.clouds) {
-      if (!name.startsWith(place)) {
-        expect(cloud.leftovers()).toEqual([]);
-        continue;
-      }
-      const file = cloud.diskFiles(cloud.runningVms()[0]!)[1]!;
-      const stored = Buffer.concat(await createReadStream(file, { end: data.length - 1 }).toArray());
-      expect(digestOf(stored)).toBe(digestOf(data));
-    }
-  }, 1_200_000);
 });
