@@ -39,7 +39,7 @@ export const exitCodeMeanings: Readonly<Record<ExitCode, string>> = {
 const notAllowedCodes: readonly FailureCode[] = ['link/refused', 'ownership/role',
   'certificate/revoked', 'temporal/refused', 'api/unauthenticated', 'api/forbidden'];
 const refusedFamilies = ['preflight', 'vm', 'host', 'site', 'migration', 'evacuation', 'schedule',
-  'api'];
+  'api', 'project'];
 const refusedCodes: readonly FailureCode[] = ['ownership/refused', 'ownership/outdated',
   'rollout/unknown', 'rollout/open', 'rollout/refused',
   'function/unknown', 'function/refused',

@@ -7,6 +7,7 @@ import { failureReport } from '../contracts/failures.ts';
 import type { FailureReport } from '../contracts/failures.ts';
 import { rateWarning } from '../contracts/units.ts';
 import { version } from '../lib/installation.ts';
+import { addProjectCommands } from './commands/api/project.ts';
 import { addTokenCommands } from './commands/api/token.ts';
 import { addCertCommands } from './commands/cert.ts';
 import { addChildCommands, childPrograms } from './commands/children.ts';
@@ -114,6 +115,7 @@ function buildTree({ world, run, backend }: { world: World; run: Run; backend: B
   addWhyCommand(program, context);
   addChildCommands({ program, context, onExit: (code) => { run.childCode = code; } });
   addTokenCommands(program, context);
+  addProjectCommands(program, context);
   addCertCommands(program, context);
   addCompletionCommands(program, context);
   return program;

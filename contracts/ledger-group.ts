@@ -1,4 +1,5 @@
 /** The members of a replicated ledger, as operators inspect and change them. */
+import type { ProjectEntry } from './api/project.ts';
 import type { HostJournal } from './edge/journal.ts';
 import type { HostName, VmName } from './identity.ts';
 import type { LedgerBackup } from './ledger-backup.ts';
@@ -61,6 +62,8 @@ export interface OwnerProof {
 
 /** Administrative operations of a ledger. */
 export interface LedgerKeeping {
+  /** Failures: ownership/role, ownership/outdated. */
+  listProjects(): Promise<readonly ProjectEntry[]>;
   /** Returns null for a single ledger process. */
   readGroup(): Promise<LedgerGroupView | null>;
   /**

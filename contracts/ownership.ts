@@ -2,6 +2,7 @@
  * VM ownership: the ledger's entries, the events that change them, and the records that hosts sign.
  * The model-checked rules are in docs/design/ownership.md; this file only has the types.
  */
+import type { ProjectEvent } from './api/project.ts';
 import type { CloudEvent, CloudTenure } from './cloud/ownership.ts';
 import type { EdgeEvent, PendingCommand } from './edge/host.ts';
 import type { HostJournal } from './edge/journal.ts';
@@ -200,6 +201,7 @@ export type LedgerEvent =
   | ({ readonly kind: 'renew' } & OfEpoch)
   | CloudEvent
   | { readonly kind: 'add-repository'; readonly repository: RepositoryEntry }
+  | ProjectEvent
   | EdgeEvent
   | { readonly kind: 'join-host'; readonly facts: HostFacts; readonly publicKeyPem: string }
   | { readonly kind: 'cordon-host'; readonly host: HostName; readonly cordoned: boolean }
@@ -258,7 +260,8 @@ export interface Refusal {
   readonly code: 'ownership/refused' | 'ownership/role' | 'ownership/lease' | 'migration/open'
     | 'vm/unknown' | 'vm/exists' | 'host/unknown' | 'host/cordoned' | 'migration/same-host'
     | 'preflight/rule'
-    | 'input/invalid' | 'host/in-use' | 'host/removed' | 'vm/in-cloud';
+    | 'input/invalid' | 'host/in-use' | 'host/removed' | 'vm/in-cloud'
+    | 'project/unknown' | 'project/refused';
   readonly reason: string;
   readonly entry: VmEntry | null;
 }

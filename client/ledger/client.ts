@@ -11,6 +11,7 @@ import type { LedgerGroupView, LedgerKeeping, OwnerProof } from '../../contracts
 import type {
   HostView, Ledger, MigrationEnd, Verdict, VmEntry,
 } from '../../contracts/ownership.ts';
+import type { ProjectEntry } from '../../contracts/api/project.ts';
 import type { RepositoryEntry } from '../../contracts/replication/repository.ts';
 import { EntryQueue } from './entry-queue.ts';
 import { FrameDecoder, encodeFrame } from '../../lib/rpc/frames.ts';
@@ -76,6 +77,7 @@ const ledgerOf = (client: LedgerClient): Ledger & LedgerKeeping => ({
   listHosts: async () => await client.ask({ op: 'list-hosts' }) as HostView[],
   listRepositories: async () =>
     await client.ask({ op: 'list-repositories' }) as RepositoryEntry[],
+  listProjects: async () => await client.ask({ op: 'list-projects' }) as ProjectEntry[],
   migrationEnd: async (migration) =>
     (await client.ask({ op: 'migration-end', migration }))[0] as MigrationEnd | null,
   readGroup: async () => (await client.ask({ op: 'read-group' }))[0] as LedgerGroupView | null,

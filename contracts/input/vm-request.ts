@@ -122,6 +122,7 @@ const fields = z.strictObject({
   description: z.string().optional(),
   version: z.literal(1).default(1),
   name: nameField(40, 'web1'),
+  project: optional(nameField(40, 'shop')),
   vcpuCount: countField(1, limits.vcpuCountMax, 2).default(1),
   memory: memorySize.optional(),
   memoryBytes: memorySize.optional(),

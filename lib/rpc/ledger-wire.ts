@@ -26,6 +26,7 @@ export const clientMessage = z.discriminatedUnion('op', [
   z.strictObject({ ...base, op: z.literal('list-hosts') }),
   z.strictObject({ ...base, op: z.literal('list-heartbeats') }),
   z.strictObject({ ...base, op: z.literal('list-repositories') }),
+  z.strictObject({ ...base, op: z.literal('list-projects') }),
   z.strictObject({ ...base, op: z.literal('migration-end'), migration: name }),
   z.strictObject({ ...base, op: z.literal('read-group') }),
   z.strictObject({ ...base, op: z.literal('transfer-lead'), to: z.int().min(1) }),

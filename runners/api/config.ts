@@ -1,7 +1,11 @@
 /** Configuration file of the API server. */
 import { z } from 'zod';
+import { projectName, roles } from '../../contracts/api/access.ts';
 import { countField, endpointField, pathField } from '../../contracts/input/fields.ts';
 import { addProblem } from '../../contracts/input/problems.ts';
+
+const secureUrl = z.url('an https URL without a password, or http on loopback')
+  .regex(/^(https:\/\/[^@/]+|http:\/\/(localhost|127\.0\.0\.1|\[::1\])(:\d+)?)(\/|$)/);
 
 export const apiConfig = z.strictObject({
   /** Version of the file format. */
@@ -22,6 +26,32 @@ export const apiConfig = z.strictObject({
   /** The address that browsers use, if a proxy is in front. */
   publicUrl: z.url({ protocol: /^https?$/, error: 'a URL, e.g. https://vms.example.net' })
     .nullable().default(null),
+  /** An OpenID Connect provider; null for API tokens only. */
+  oidc: z.strictObject({
+    /** The provider's issuer URL. */
+    issuer: secureUrl,
+    /** The `aud` that access tokens must have. */
+    audience: z.string().min(1),
+    /** The client with which browsers sign in. */
+    clientId: z.string().min(1).optional(),
+    /** File with that client's secret; none for a public client. */
+    clientSecretPath: pathField.optional(),
+    /** Scopes that a browser asks for. */
+    scope: z.string().default('openid'),
+    /** The claim that names the user. */
+    userClaim: z.string().default('sub'),
+    /** The claim that lists the user's groups. */
+    groupsClaim: z.string().default('groups'),
+    /** The roles of groups. */
+    grants: z.array(z.strictObject({
+      /** A value of the groups claim. */
+      group: z.string(),
+      /** Its role. */
+      role: z.enum(roles),
+      /** Limits the role to this project. */
+      project: projectName.optional(),
+    })).max(10_000),
+  }).nullable().default(null),
   /** Cedar policies that are added to the built-in ones. */
   policyPath: pathField.nullable().default(null),
   /** Rate limit for each identity. */

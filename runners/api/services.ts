@@ -2,6 +2,7 @@
 import { join } from 'node:path';
 import type { Logger } from 'pino';
 import type { Backend } from '../../client/backend.ts';
+import type { VmRequest } from '../../contracts/input/vm-request.ts';
 import { readInputText } from '../../lib/input-file.ts';
 import type { ApiConfig } from './config.ts';
 import { IdempotencyKeys } from './idempotency.ts';
@@ -9,6 +10,7 @@ import { Identities } from './identity/identities.ts';
 import { loadPolicy } from './identity/policy.ts';
 import type { Policy } from './identity/policy.ts';
 import { Tokens } from './identity/tokens.ts';
+import { StateFile } from './state-file.ts';
 
 export interface ServiceParts {
   readonly config: ApiConfig;
@@ -19,6 +21,7 @@ export interface ServiceParts {
 
 export interface Services extends ServiceParts {
   readonly tokens: Tokens;
+  readonly templates: StateFile<VmRequest>;
   readonly identities: Identities;
   readonly policy: Policy;
   readonly idempotencyKeys: IdempotencyKeys;
@@ -30,7 +33,7 @@ export async function openServices(
   const { config: { stateDir, policyPath }, backend } = parts;
   const tokens = new Tokens(join(stateDir, 'tokens.json'));
   return {
-    ...parts, tokens,
+    ...parts, tokens, templates: new StateFile(join(stateDir, 'templates.json')),
     identities: new Identities({ ...parts, tokens, operator: await backend.config() }),
     policy: policyPath === null ? loadPolicy(actions)
       : loadPolicy(actions, readInputText(policyPath), policyPath),

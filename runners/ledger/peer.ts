@@ -166,6 +166,9 @@ export class LedgerPeer {
       case 'list-hosts': return this.core.listHosts();
       case 'list-repositories': return this.identity.role === 'host'
         ? repositoriesFor(this.identity.name, this.core.state) : this.core.listRepositories();
+      case 'list-projects':
+        this.assertOperator(message.op);
+        return [...this.core.state.projects.values()];
       case 'list-heartbeats': return this.core.listHosts()
         .map(({ facts: { name }, silentForMs }) => ({ facts: { name }, silentForMs }));
       case 'poll-host': return this.pollHost(message.after);

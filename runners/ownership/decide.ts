@@ -20,6 +20,7 @@ import {
   decideTransferRecord,
 } from './migration-events.ts';
 import { decideLabelVm, refusedByRules } from './placement-events.ts';
+import { decideProject, refusedByProject } from './project-events.ts';
 import { decideProtect } from './protection-events.ts';
 import { decideCedeProtected, decideRecover, refusedByRepository } from './recovery-events.ts';
 import { decideAddRepository } from './repository-events.ts';
@@ -39,7 +40,8 @@ export function decide(
 ): Decision {
   if (event.kind === 'label-vm') return decideLabelVm(view, event, circumstances);
   const decision = decideOwnership(view, event, circumstances);
-  return refusedByRules(view, event, decision) ?? decision;
+  return refusedByProject(view, event, decision) ?? refusedByRules(view, event, decision)
+    ?? decision;
 }
 
 function decideOwnership(
@@ -59,6 +61,7 @@ function decideOwnership(
     case 'remove-host': return decideRemoveHost(view, event, circumstances);
     case 'readmit-host': return decideReadmitHost(view, event, circumstances);
     case 'add-repository': return decideAddRepository(view, event, circumstances);
+    case 'set-project': case 'remove-project': return decideProject(view, event, circumstances);
     case 'create': return decideCreate(view, event, circumstances);
     case 'recover': return decideRecover(view, event, circumstances);
     case 'expect': return decideExpect(view, event, circumstances);
@@ -70,7 +73,7 @@ function decideOwnership(
 type VmEvent = Exclude<
   LedgerEvent,
   | CloudEvent
-  | { readonly kind: `${string}-${'host' | 'repository'}` }
+  | { readonly kind: `${string}-${'host' | 'repository' | 'project'}` }
   | { readonly kind: 'create' | 'recover' | 'expect' | 'delete' | 'label-vm' }
 >;
 

@@ -21,6 +21,7 @@ import { labelKey, labelValue, placementField } from '../../contracts/placement/
 import { settingsPatch } from '../../contracts/rollout/settings.ts';
 import { fenceEvidence } from '../../contracts/replication/recovery.ts';
 import { protection } from '../../contracts/replication/protection.ts';
+import { projectEntry } from '../../contracts/api/project.ts';
 import { repositoryEntry } from '../../contracts/replication/repository.ts';
 import { hostFacts, vmSpec } from '../../contracts/runner.ts';
 import { ledgerBounds } from './state.ts';
@@ -119,6 +120,8 @@ const ledgerEvent = z.discriminatedUnion('kind', [
     instance: cloudResidence.shape.instance,
   }),
   z.strictObject({ kind: z.literal('cloud-release'), ...ofEpoch }),
+  z.strictObject({ kind: z.literal('set-project'), project: projectEntry }),
+  z.strictObject({ kind: z.literal('remove-project'), name: projectEntry.shape.name }),
   z.strictObject({ kind: z.literal('add-repository'), repository: repositoryEntry }),
   z.strictObject({
     kind: z.literal('defer'), vm, host, desired: z.enum(['running', 'stopped']),

@@ -2,6 +2,7 @@
  * The ledger's state, and how a decided change is applied to it. This module decides only
  * retention: decide.ts has the rules, ../group/ledger-log the durability.
  */
+import type { ProjectEntry } from '../../contracts/api/project.ts';
 import type {
   HostName, Identity, Incarnation, MigrationId, VmName,
 } from '../../contracts/identity.ts';
@@ -77,6 +78,7 @@ export interface LedgerView {
   activeHosts(): readonly HostEntry[];
   ended(migration: MigrationId): MigrationRecord | undefined;
   allRepositories(): readonly RepositoryEntry[];
+  allProjects(): ReadonlyMap<string, ProjectEntry>;
   /** Steady-clock time of the last renewal of the owner's lease. */
   leaseRenewedAtMs(vm: VmName): number;
 }
@@ -87,13 +89,20 @@ export interface Change {
   readonly host: HostEntry | null;
   readonly ended: MigrationRecord | null;
   readonly repository?: RepositoryEntry;
+  /** A null entry removes the project. */
+  readonly project?: { readonly name: string; readonly entry: ProjectEntry | null };
   /** Leases live in memory: a ledger that restarts treats every lease as just renewed. */
   readonly lease: { readonly vm: VmName; readonly renewedAtMs: number } | null;
 }
 
 export const isDurable = (change: Omit<Change, 'lease'>): boolean =>
   change.vm !== null || change.host !== null || change.ended !== null
-  || change.repository !== undefined;
+  || change.repository !== undefined || change.project !== undefined;
+
+function applyProject(projects: Map<string, ProjectEntry>, { project }: Partial<Change>): void {
+  if (project?.entry) projects.set(project.name, project.entry);
+  else if (project) projects.delete(project.name);
+}
 
 /** Wall clock for display and switchover timeouts; monotonic clock for leases. */
 export interface Moment {
@@ -129,6 +138,7 @@ export interface StoredState {
   readonly ended: readonly MigrationRecord[];
   /** Absent where there are none. */
   readonly repositories?: readonly RepositoryEntry[];
+  readonly projects?: readonly ProjectEntry[];
   /** Absent where it is 0. */
   readonly epochFloor?: number;
   /** Absent in checkpoints of older ledgers, and where a restore has changed the entries. */
@@ -148,6 +158,7 @@ export class LedgerState implements LedgerView {
   readonly hosts = new Map<HostName, HostEntry>();
   readonly endedMoves = new Map<MigrationId, MigrationRecord>();
   readonly repositories = new Map<string, RepositoryEntry>();
+  readonly projects = new Map<string, ProjectEntry>();
   readonly provenance = new Map<VmName, Provenance>();
   private readonly leases = new Map<VmName, number>();
   private readonly leaseFloorMs: number;
@@ -183,6 +194,9 @@ export class LedgerState implements LedgerView {
   allRepositories(): readonly RepositoryEntry[] {
     return [...this.repositories.values()];
   }
+  allProjects(): ReadonlyMap<string, ProjectEntry> {
+    return this.projects;
+  }
   leaseRenewedAtMs(vm: VmName): number {
     return this.leases.get(vm) ?? this.leaseFloorMs;
   }
@@ -200,6 +214,7 @@ export class LedgerState implements LedgerView {
     }
     if (change.lease) this.leases.set(change.lease.vm, change.lease.renewedAtMs);
     if (change.repository) this.repositories.set(change.repository.name, change.repository);
+    applyProject(this.projects, change);
     if (isDurable(change)) this.index += 1;
   }
 
@@ -233,6 +248,7 @@ export class LedgerState implements LedgerView {
       ended: [...this.endedMoves.values()],
       provenance: [...this.provenance],
       ...(this.repositories.size === 0 ? {} : { repositories: this.allRepositories() }),
+      ...(this.projects.size === 0 ? {} : { projects: [...this.projects.values()] }),
       ...(this.epochFloor === 0 ? {} : { epochFloor: this.epochFloor }),
     };
   }
@@ -245,6 +261,7 @@ export class LedgerState implements LedgerView {
     for (const record of stored.vms) state.vms.set(record.entry.vm, record);
     for (const host of stored.hosts) state.hosts.set(host.facts.name as HostName, host);
     for (const entry of stored.repositories ?? []) state.repositories.set(entry.name, entry);
+    for (const entry of stored.projects ?? []) state.projects.set(entry.name, entry);
     for (const move of stored.ended) state.endedMoves.set(move.migration, move);
     for (const [vm, lines] of stored.provenance ?? []) state.provenance.set(vm, lines);
     return state;
@@ -297,6 +314,11 @@ export class PendingState implements LedgerView {
     const added = this.changes.flatMap(({ repository }) => repository ?? []);
     const all = [...this.base.allRepositories(), ...added];
     return [...new Map(all.map((entry) => [entry.name, entry])).values()];
+  }
+  allProjects(): ReadonlyMap<string, ProjectEntry> {
+    const projects = new Map(this.base.projects);
+    for (const change of this.changes) applyProject(projects, change);
+    return projects;
   }
   leaseRenewedAtMs(vm: VmName): number {
     return this.leases.get(vm) ?? this.base.leaseRenewedAtMs(vm);

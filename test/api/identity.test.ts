@@ -15,7 +15,8 @@ import type { Send } from './requests.ts';
 let api: LocalApi;
 beforeAll(async () => {
   api = await localApi();
-  await api.addVm('db');
+  for (const name of ['shop', 'blog']) await api.admin(`PUT /v1/projects/${name}`, {});
+  await api.addVm('db', { project: 'shop' });
 });
 afterAll(() => api.close());
 
@@ -40,7 +41,7 @@ const refusalOf = async (token: string): Promise<string> => {
 describe('every route', () => {
   it('needs an identity, except health and sign-in', async () => {
     expect(await notAnswering(401, api.anonymous, [...operations]))
-      .toEqual(['getHealth', 'getSignIn', 'signIn']);
+      .toEqual(['getHealth', 'getSignIn', 'startOidc', 'finishOidc', 'signIn']);
   });
 
   it('refuses a viewer unless it only reads', async () => {
@@ -48,6 +49,26 @@ describe('every route', () => {
     expect(await notAnswering(403, viewer, walked.filter(({ method }) => method !== 'GET')))
       .toEqual(['showStandby', 'signIn', 'signOut']);
     expect((await viewer('GET /v1/tokens')).body.detail).toMatch(/only the role viewer/);
+  });
+
+  it('refuses another project\'s operator, whose lists are empty', async () => {
+    const stranger = sender(api.url, await api.token({ role: 'operator', project: 'blog' }));
+    const open = await notAnswering(403, stranger,
+      walked.filter(({ access }) => access !== 'public' && access !== 'self'));
+    expect(open.filter((id) => !id.startsWith('list'))).toEqual([]);
+    expect(open).toEqual(walked.filter(({ inProjects, path }) => inProjects && !path.includes('{'))
+      .map(({ id }) => id));
+    expect((await stranger('GET /v1/vms')).body.items).toEqual([]);
+    expect((await stranger('GET /v1/projects')).body.items).toMatchObject([{ name: 'blog' }]);
+    expect((await stranger('GET /v1/vms/db')).body.detail).toMatch(/no role in the project shop/);
+  });
+
+  it('lets a project\'s operator use its VMs, but not send them elsewhere', async () => {
+    const member = sender(api.url, await api.token({ role: 'operator', project: 'shop' }));
+    expect((await member('GET /v1/vms')).body.items).toMatchObject([{ vm: 'db', project: 'shop' }]);
+    for (const body of [{ to: 'aws:eu-west-1' }, { to: 'west/h1', at: '127.0.0.1:1' }]) {
+      expect((await member('POST /v1/vms/db/migrate', body)).status).toBe(403);
+    }
   });
 
   it('refuses an operator what is for admins', async () => {

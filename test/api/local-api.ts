@@ -41,7 +41,8 @@ export async function localApi(settings: object = {}) {
   const operator = { tls, revokedPath, cloudDir: dir } as unknown as OperatorConfig;
   const backend = {
     config: async () => operator, ledger: async () => ledger.as({ role: 'operator', name: 'api' }),
-    workflows: absent, temporal: absent, schedules: absent, keeping: absent, site: absent,
+    workflows: absent, temporal: absent, schedules: absent, site: absent,
+    keeping: async () => ({ listProjects: async () => [...ledger.core.state.projects.values()] }),
   } as unknown as Backend;
   const config = apiConfig.parse({
     operatorConfigPath: 'unused', stateDir: join(dir, 'state'), listen: '127.0.0.1:0',

@@ -335,6 +335,7 @@ function backendOf(on: Scene): Backend {
       newerRevocations: async () => null,
       listHeartbeats: async () => [],
       pollHost: async () => null,
+      listProjects: async () => [],
       readJournal: async () => null,
       transferLead: async (to) => {
         on.leadsWanted.push(to);

@@ -9,13 +9,15 @@ import { MoveStage } from '../support/move-stage.ts';
 describeInLab('the API', () => {
   let stage: MoveStage;
   let admin: Send;
+  let url: string;
   const ended = async (...request: Parameters<Send>) =>
     (await follow(admin, await admin(...request))).at(-1);
 
   beforeAll(async () => {
     stage = await MoveStage.raise({ hostCount: 2 });
-    const { url, token } = await startApi(stage.lab, stage.services);
-    admin = sender(url, token);
+    const api = await startApi(stage.lab, stage.services);
+    url = api.url;
+    admin = sender(url, api.token);
   });
   afterAll(() => stage?.lower());
 
@@ -51,6 +53,27 @@ describeInLab('the API', () => {
     for (const path of Object.keys(paths).filter((one) => paths[one].get && !/{|oidc/.test(one))) {
       expect(await admin(`GET ${path}`), path).toMatchObject({ status: 200 });
     }
+  });
+
+  it('lets a project create VMs from a template, within its quota', async () => {
+    const spec = { ...stage.spec({ name: 'any', octet: 11 }), nics: undefined };
+    await admin('PUT /v1/templates/small', { spec });
+    await admin('PUT /v1/projects/shop',
+      { quota: { vmCount: 1 }, segments: ['lab'], templates: ['small'] });
+    await admin('PUT /v1/projects/blog', {});
+    const operatorOf = async (project: string): Promise<Send> => sender(url,
+      (await admin('POST /v1/tokens', { name: project, role: 'operator', project })).body.secret);
+    const [member, stranger] = [await operatorOf('shop'), await operatorOf('blog')];
+    const create = async (name: string) => (await follow(member, await member(
+      'POST /v1/projects/shop/vms', { name, template: 'small', start: false }))).at(-1);
+    const first = await create('web1');
+    expect(first).toMatchObject({ state: 'succeeded' });
+    expect(await create('web2')).toMatchObject({ failure: { code: 'project/refused' } });
+    expect((await member('GET /v1/vms')).body.items).toMatchObject([{ vm: 'web1' }]);
+    for (const path of [first.id, `${first.id}/events`]) {
+      expect((await stranger(`GET /v1/operations/${path}`)).status).toBe(403);
+    }
+    await follow(member, await member('DELETE /v1/vms/web1'));
   });
 
   it('stops and deletes the VM, and drains its host', async () => {

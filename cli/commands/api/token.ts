@@ -13,6 +13,7 @@ export function addTokenCommands(program: Command, context: Context): void {
   const token = program.command('token').description('manage tokens for the API and the web page');
   act(token.command('create <name>').description('create a token and print its secret, once')
     .addOption(new Option('--role <role>', 'what it may do').choices(roles).default('viewer'))
+    .option('--project <name>', 'limit the role to this project')
     .option('--valid <time>', 'time until it expires', '90d'),
   async (name: string, options: object) => {
     const made = await (await apiOf(context))

@@ -3,10 +3,12 @@ import { randomBytes } from 'node:crypto';
 import type { Context } from 'hono';
 import { deleteCookie, getCookie, setCookie } from 'hono/cookie';
 import { decodeProtectedHeader } from 'jose';
+import { failureOfError } from '../../../client/failure-of-error.ts';
 import type { OperatorConfig } from '../../../client/operator-config.ts';
 import type { Principal } from '../../../contracts/api/access.ts';
 import { CodedError } from '../../../contracts/failures.ts';
 import type { ApiConfig } from '../config.ts';
+import { Oidc } from './oidc.ts';
 import { certificateVerifier } from './operator-certificate.ts';
 import { tokenPrefix } from './tokens.ts';
 import type { Tokens } from './tokens.ts';
@@ -27,12 +29,19 @@ interface Parts {
 export class Identities {
   readonly #parts: Parts;
   readonly #ofCertificate: ReturnType<typeof certificateVerifier>;
+  readonly #oidc: Oidc | null;
   /** `verify` runs on every request, so a session ends when its token is revoked. */
   readonly #sessions = new Map<string, { verify: () => Promise<Principal>; endsAtMs: number }>();
 
   constructor(parts: Parts) {
     this.#parts = parts;
     this.#ofCertificate = certificateVerifier(parts.operator);
+    this.#oidc = parts.config.oidc && new Oidc(parts.config.oidc, parts.config.publicUrl);
+  }
+
+  oidc(): Oidc {
+    if (this.#oidc === null) throw new CodedError('api/unknown', 'OIDC is not configured');
+    return this.#oidc;
   }
 
   /** Failure: api/unauthenticated, with the cause. */
@@ -52,9 +61,9 @@ export class Identities {
     try {
       const [certificate] = decodeProtectedHeader(token).x5c ?? [];
       if (certificate !== undefined) return await this.#ofCertificate(token, certificate, now());
-      throw new Error('this server accepts no OIDC tokens');
+      return await this.oidc().ofAccessToken(token, now());
     } catch (error) {
-      throw refusal(`the token is not valid: ${(error as Error).message}`);
+      throw refusal(`the token is not valid: ${failureOfError(error).detail}`);
     }
   }
 

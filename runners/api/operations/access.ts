@@ -1,12 +1,13 @@
 /** Health, sign-in and API tokens. */
 import { z } from 'zod';
 import { readDurationMs } from '../../../client/parse.ts';
-import { apiToken, principal, roles } from '../../../contracts/api/access.ts';
+import { apiToken, grant, principal } from '../../../contracts/api/access.ts';
 import { duration } from '../../../contracts/api/requests.ts';
 import { change } from '../../../contracts/api/resources.ts';
 import { nameField } from '../../../contracts/input/fields.ts';
 import { listOperation, operation } from '../operation.ts';
 import type { Operation } from '../operation.ts';
+import { findProject } from './projects.ts';
 
 export const accessOperations: readonly Operation[] = [
   operation({
@@ -17,7 +18,25 @@ export const accessOperations: readonly Operation[] = [
   operation({
     id: 'getSignIn', route: 'GET /v1/sign-in', access: 'public',
     summary: 'Show where a browser signs in with OIDC, if that is configured',
-    output: z.object({ oidcUrl: z.string().nullable() }), run: async () => ({ oidcUrl: null }),
+    output: z.object({ oidcUrl: z.string().nullable() }),
+    run: async ({ services }) =>
+      ({ oidcUrl: services.config.oidc?.clientId === undefined ? null : '/v1/oidc/start' }),
+  }),
+  operation({
+    id: 'startOidc', route: 'GET /v1/oidc/start', access: 'public', output: 'redirect',
+    summary: 'Send a browser to the OIDC provider',
+    run: async ({ services, http }) => http.redirect(await services.identities.oidc().begin(http)),
+  }),
+  operation({
+    id: 'finishOidc', route: 'GET /v1/oidc/callback', access: 'public', output: 'redirect',
+    summary: 'Take the OIDC provider\'s answer and start a session',
+    input: Object.fromEntries(['code', 'state', 'iss', 'session_state', 'scope', 'error',
+      'error_description'].map((name) => [name, z.string().optional()])),
+    run: async ({ services: { identities }, http }) => {
+      const user = await identities.oidc().finish(http);
+      await identities.signIn(http, async () => user);
+      return http.redirect('/');
+    },
   }),
   operation({
     id: 'signIn', route: 'POST /v1/session', access: 'public',
@@ -43,9 +62,11 @@ export const accessOperations: readonly Operation[] = [
   operation({
     id: 'createToken', route: 'POST /v1/tokens', access: 'administer', cli: ['token create'],
     summary: 'Create an API token; its secret is shown only once',
-    input: { name: nameField(40, 'ci'), role: z.enum(roles), valid: duration.default('90d') },
+    input: { name: nameField(40, 'ci'), ...grant.shape, valid: duration.default('90d') },
     output: apiToken.extend({ secret: z.string() }),
-    run: async ({ services: { tokens, now }, principal: { name } }, { valid, ...fields }) => {
+    run: async (call, { valid, ...fields }) => {
+      const { services: { tokens, now }, principal: { name } } = call;
+      if (fields.project !== undefined) await findProject(call, fields.project);
       const validMs = Math.ceil(readDurationMs({ text: valid, option: 'valid', bareUnit: 's' }));
       const createdAtMs = now();
       const token = { ...fields, createdBy: name, createdAtMs, expiresAtMs: createdAtMs + validMs };

@@ -6,6 +6,7 @@ import { clusterOperations } from './cluster.ts';
 import { functionOperations } from './functions.ts';
 import { hostOperations } from './hosts.ts';
 import { migrationOperations } from './migrations.ts';
+import { projectOperations } from './projects.ts';
 import { protectionOperations } from './protection.ts';
 import { rolloutOperations } from './rollouts.ts';
 import { runOperations } from './runs.ts';
@@ -23,5 +24,6 @@ export const operations: readonly Operation[] = [
   ...scheduleOperations,
   ...cloudOperations,
   ...functionOperations,
+  ...projectOperations,
   ...accessOperations,
 ];

@@ -6,6 +6,7 @@ import {
   apiLimits, migrationRequest, migrationSettings, optional, vmName,
 } from '../../../contracts/api/requests.ts';
 import * as resources from '../../../contracts/api/resources.ts';
+import { CodedError } from '../../../contracts/failures.ts';
 import { listOperation, longOperation, operation } from '../operation.ts';
 import type { Operation } from '../operation.ts';
 
@@ -23,8 +24,12 @@ export const migrationOperations: readonly Operation[] = [
   longOperation({
     id: 'migrateVm', route: 'POST /v1/vms/{vm}/migrate', access: 'operate', inProjects: true,
     summary: 'Live-migrate a VM', cli: ['migrate'], input: migrationRequest,
-    start: async ({ client, request }, { vm, ...options }) =>
-      (await client.migrations.submit(vm, { ...options, request })).id,
+    start: async ({ client, request, may }, { vm, ...options }) => {
+      if (!may(undefined) && (/[:/]/.test(options.to ?? '') || options.at || options.rdma)) {
+        throw new CodedError('api/forbidden', 'sites, clouds and RDMA need a cluster-wide role');
+      }
+      return (await client.migrations.submit(vm, { ...options, request })).id;
+    },
   }),
   operation({
     id: 'planMigration', route: 'POST /v1/vms/{vm}/plan', access: 'operate',

@@ -1,0 +1,147 @@
+/** Projects, and the templates from which their members create VMs without naming a host path. */
+import { hash } from 'node:crypto';
+import { z } from 'zod';
+import { proposeOne } from '../../../client/ledger/propose-one.ts';
+import type { VmSpecInput } from '../../../client/vms.ts';
+import {
+  amounts, hostRulesOf, projectEntry, specsOf, templateName, usageOf,
+} from '../../../contracts/api/project.ts';
+import type { ProjectEntry } from '../../../contracts/api/project.ts';
+import { hostName, optional, text, vmName } from '../../../contracts/api/requests.ts';
+import { change } from '../../../contracts/api/resources.ts';
+import { CodedError } from '../../../contracts/failures.ts';
+import { checkInput } from '../../../contracts/input/problems.ts';
+import { parseVmRequest } from '../../../contracts/input/vm-request.ts';
+import type { VmRequest } from '../../../contracts/input/vm-request.ts';
+import { rethrowOutdatedLedger } from '../../../contracts/outdated-ledger.ts';
+import { createVmType } from '../../../contracts/vm-lifecycle.ts';
+import { listOperation, longOperation, operation } from '../operation.ts';
+import type { Call, Operation } from '../operation.ts';
+
+const projectsOf = async ({ backend }: Pick<Call, 'backend'>): Promise<readonly ProjectEntry[]> =>
+  (await backend.keeping()).listProjects();
+
+export async function findProject(call: Call, name: string): Promise<ProjectEntry> {
+  const project = (await projectsOf(call)).find((one) => one.name === name);
+  if (project === undefined) throw new CodedError('project/unknown', name);
+  return project;
+}
+
+const choices = optional({
+  vcpuCount: z.int(), memory: text.describe('Such as `2GiB`'), segment: text,
+  address: text.describe('Such as `192.0.2.10/24`'), cloudInitUserData: z.string(),
+});
+
+/** The ledger checks the result against the project's segments and quota. */
+function specOf(
+  template: VmRequest, project: ProjectEntry, name: string,
+  { vcpuCount, memory, segment, address, cloudInitUserData }: z.infer<z.ZodObject<typeof choices>>,
+): VmSpecInput {
+  const { nics = project.segments.length > 0 ? [{}] : [], placement, pageGroup, boot } = template;
+  const [first, ...others] = nics as NonNullable<VmRequest['nics']>;
+  if (first === undefined && (segment ?? address) !== undefined) {
+    throw new CodedError('input/invalid', 'the template or the project has no network');
+  }
+  const rules = [...placement?.rules ?? [], ...hostRulesOf(project)];
+  return {
+    ...template, name, project: project.name, vcpuCount: vcpuCount ?? template.vcpuCount,
+    memoryBytes: memory ?? template.memoryBytes,
+    nics: [...first ? [{ ...first, ...(segment && { segment }), ...(address && { address }) }] : [],
+      ...others].map((nic) => ({ ...nic, segment: nic.segment ?? project.segments[0] })),
+    boot: { ...boot, ...(cloudInitUserData !== undefined && { cloudInitUserData }) },
+    ...(rules.length > 0 && { placement: { ...placement, rules } }),
+    // VMs of different projects never share memory pages.
+    pageGroup: pageGroup && `p${hash('sha256', `${project.name}/${pageGroup}`).slice(0, 32)}`,
+  } as VmSpecInput;
+}
+
+function readTemplate(name: string, spec: object): VmRequest {
+  checkInput({ schema: templateName, value: name, source: 'the name' });
+  const template = parseVmRequest({ ...spec, name }, 'the template');
+  if (template.disks.every(({ volume }) => volume === 'local')
+    && !template.nics?.some((nic) => nic.macAddress ?? nic.address)) return template;
+  throw new CodedError('input/invalid',
+    'a template makes many VMs, so it names no shared volume, address or MAC address');
+}
+
+export const projectOperations: readonly Operation[] = [
+  listOperation({
+    id: 'listProjects', route: 'GET /v1/projects', access: 'read', inProjects: true,
+    summary: 'List projects with their quotas and usage', cli: ['project list'],
+    item: z.object({ ...projectEntry.shape, usage: amounts }).meta({ id: 'Project' }),
+    list: async (call) => {
+      const entries = await (await call.backend.ledger()).listVms();
+      return (await projectsOf(call)).filter(({ name }) => call.may(name))
+        .map((project) => ({ ...project, usage: usageOf(specsOf(project.name, entries)) }));
+    },
+    key: ({ name }) => name,
+  }),
+  operation({
+    id: 'setProject', route: 'PUT /v1/projects/{project}', access: 'administer',
+    summary: 'Create a project or replace its settings', cli: ['project set'],
+    input: projectEntry.omit({ name: true }).shape, output: change,
+    run: async (call, { project: name, ...settings }) => {
+      const unknown = settings.templates.find((one) => !call.services.templates.records.has(one));
+      if (unknown) throw new CodedError('api/unknown', `no template is named ${unknown}`);
+      const event = { kind: 'set-project', project: { name, ...settings } } as const;
+      return { changed: await proposeOne(call, event).catch(rethrowOutdatedLedger('projects')) };
+    },
+  }),
+  operation({
+    id: 'deleteProject', route: 'DELETE /v1/projects/{project}', access: 'administer',
+    summary: 'Delete a project that has no VMs, and revoke its tokens', cli: ['project delete'],
+    output: change,
+    run: async (call, { project: name }) => {
+      const changed = await proposeOne(call, { kind: 'remove-project', name });
+      const { tokens } = call.services;
+      for (const one of tokens.list()) if (one.project === name) await tokens.revoke(one.name);
+      return { changed };
+    },
+  }),
+  longOperation({
+    id: 'createProjectVm', route: 'POST /v1/projects/{project}/vms', access: 'operate',
+    summary: 'Create a VM in a project from one of its templates', inProjects: true,
+    input: {
+      name: vmName, template: templateName, ...choices,
+      ...optional({ host: hostName, start: z.boolean() }),
+    },
+    workflow: createVmType,
+    start: async (call, { name, host, start, ...input }) => {
+      const project = await findProject(call, input.project);
+      const template = call.services.templates.records.get(input.template);
+      if (template === undefined || !project.templates.includes(input.template)) {
+        throw new CodedError('project/refused', `it has no template ${input.template}`);
+      }
+      return call.client.vms
+        .create(specOf(template, project, name, input), { host, start, request: call.request });
+    },
+  }),
+  listOperation({
+    id: 'listTemplates', route: 'GET /v1/templates', access: 'read', inProjects: true,
+    summary: 'List the templates that you may use', cli: ['template list'],
+    item: z.object({ name: z.string(), vcpuCount: z.int(), memoryBytes: z.int() })
+      .meta({ id: 'Template' }),
+    list: async (call) => {
+      const own = (await projectsOf(call))
+        .flatMap((one) => (call.may(one.name) ? one.templates : []));
+      return [...call.services.templates.records.values()]
+        .filter(({ name }) => call.may(undefined) || own.includes(name));
+    },
+    key: ({ name }) => name,
+  }),
+  operation({
+    id: 'setTemplate', route: 'PUT /v1/templates/{name}', access: 'administer',
+    summary: 'Store a VM spec as a template', cli: ['template set'], output: change,
+    input: { spec: z.record(z.string(), z.unknown()) },
+    run: ({ services }, { name, spec }) => services.templates.update((templates) => {
+      templates.set(name, readTemplate(name, spec));
+      return { changed: true };
+    }),
+  }),
+  operation({
+    id: 'deleteTemplate', route: 'DELETE /v1/templates/{name}', access: 'administer',
+    summary: 'Delete a template; its VMs stay', cli: ['template delete'], output: change,
+    run: ({ services }, { name }) =>
+      services.templates.update((templates) => ({ changed: templates.delete(name) })),
+  }),
+];

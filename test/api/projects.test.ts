@@ -1,0 +1,50 @@
+/** The ledger's checks for projects. */
+import { afterAll, beforeAll, expect, it } from 'vitest';
+import { LedgerState } from '../../runners/ownership/state.ts';
+import { spec } from '../cli/fake-world.ts';
+import { localApi } from './local-api.ts';
+import type { LocalApi } from './local-api.ts';
+
+let api: LocalApi;
+beforeAll(async () => { api = await localApi(); });
+afterAll(() => api.close());
+
+it('keeps a quota against parallel creations, and in a checkpoint', async () => {
+  await api.admin('PUT /v1/projects/shop', { quota: { vcpuCount: 5 } });
+  const verdicts =
+    await Promise.all(['a', 'b', 'c'].map((name) => api.addVm(name, { project: 'shop' })));
+  expect(verdicts).toMatchObject([{ accepted: true }, { accepted: true },
+    { code: 'project/refused', reason: 'c in shop: vcpuCount would be 6, above the quota of 5' }]);
+  expect((await api.admin('GET /v1/projects')).body.items)
+    .toMatchObject([{ name: 'shop', usage: { vmCount: 2, vcpuCount: 4 } }]);
+  const { state } = api.ledger.core;
+  expect(LedgerState.restore(state.store(), 0).projects).toEqual(state.projects);
+  expect((await api.admin('DELETE /v1/projects/shop')).body.detail).toMatch(/still has the VM a/);
+});
+
+it('refuses unknown projects, other segments and other hosts', async () => {
+  const project = 'blog';
+  expect(await api.addVm('d', { project })).toMatchObject({ code: 'project/unknown' });
+  await api.admin('PUT /v1/projects/blog', { hosts: 'pool=blog' });
+  expect(await api.addVm('d', { project, nics: spec.nics }))
+    .toMatchObject({ reason: expect.stringContaining('segment lab is not allowed') });
+  expect(await api.addVm('d', { project }))
+    .toMatchObject({ reason: expect.stringContaining('needs the rule "on pool=blog"') });
+  expect(await api.addVm('d', { project, placement: { rules: ['on pool=blog'] } }))
+    .toMatchObject({ code: 'preflight/rule' });
+});
+
+it('revokes the tokens of a deleted project', async () => {
+  await api.admin('PUT /v1/projects/old', {});
+  await api.token({ role: 'viewer', project: 'old' });
+  expect((await api.admin('DELETE /v1/projects/old')).body).toEqual({ changed: true });
+  expect((await api.admin('GET /v1/tokens')).body.items).toEqual([]);
+});
+
+it('takes no path from a member, and no template that is not the project\'s', async () => {
+  await api.admin('PUT /v1/templates/small', { spec: { memory: '1G', image: '/images/a.qcow2' } });
+  const create = async (more: object) =>
+    (await api.admin('POST /v1/projects/shop/vms', { name: 'e', template: 'small', ...more })).body;
+  expect(await create({ image: '/images/b.qcow2' })).toMatchObject({ status: 400 });
+  expect(await create({})).toMatchObject({ code: 'project/refused' });
+});
