@@ -7,6 +7,8 @@ import { failureReport } from '../contracts/failures.ts';
 import type { FailureReport } from '../contracts/failures.ts';
 import { rateWarning } from '../contracts/units.ts';
 import { version } from '../lib/installation.ts';
+import { addAuditCommands } from './commands/api/audit.ts';
+import { withAudit } from './commands/api/command-trail.ts';
 import { addProjectCommands } from './commands/api/project.ts';
 import { addTokenCommands } from './commands/api/token.ts';
 import { addCertCommands } from './commands/cert.ts';
@@ -86,7 +88,8 @@ function buildTree({ world, run, backend }: { world: World; run: Run; backend: B
       run.command = pathOf(command);
       warnAboutRate(world, command.opts<{ bandwidth?: string }>().bandwidth);
       // Commander's last argument is the command itself, which actions do not take.
-      run.result = await action(...args.slice(0, -1) as Parameters<typeof action>);
+      run.result = await withAudit(context, run.command, command,
+        async () => action(...args.slice(0, -1) as Parameters<typeof action>));
     }),
   };
   addClusterCommands(program, context);
@@ -116,6 +119,7 @@ function buildTree({ world, run, backend }: { world: World; run: Run; backend: B
   addChildCommands({ program, context, onExit: (code) => { run.childCode = code; } });
   addTokenCommands(program, context);
   addProjectCommands(program, context);
+  addAuditCommands(program, context);
   addCertCommands(program, context);
   addCompletionCommands(program, context);
   return program;

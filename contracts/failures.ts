@@ -309,6 +309,11 @@ export const failures = {
     'See `novacron project list`.'),
   'project/refused': row('The project does not allow it', false, 'requester',
     'Stay within its settings, or ask an admin to change them with `novacron project set`.'),
+  'audit/damaged': row('The audit log has been altered', false, 'operator',
+    'Keep its folder as evidence and compare it with an export. To start a new log, move the '
+      + 'folder away.'),
+  'audit/unreachable': row('The audit log cannot be written', true, 'operator',
+    'Free space in the API server\'s `stateDir`.'),
   'api/unauthenticated': row('The request has no valid identity', false, 'requester',
     'Send `Authorization: Bearer TOKEN`, with a token from `novacron token create`.'),
   'api/forbidden': row('The policy does not allow the request', false, 'requester',

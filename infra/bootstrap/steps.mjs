@@ -63,19 +63,24 @@ const tlcStep = {
 
 const pythonCheckers = ['ruff==0.17.8', 'mypy==2.5.0'];
 
-const pythonCheckersStep = {
-  name: 'ruff and mypy', after: ['system packages'],
-  inputs: { paths: [], words: pythonCheckers }, outputs: [join(cache, 'python-lint/bin/mypy')],
+/** Installs Python packages into a virtual environment in the cache. */
+const pythonStep = (name, environment, program, packages) => ({
+  name, after: ['system packages'],
+  inputs: { paths: [], words: packages }, outputs: [join(cache, environment, 'bin', program)],
   run: async ({ env, log, onLine }) => {
-    const [folder, options] = [join(cache, 'python-lint'), { env, log, onLine }];
+    const [folder, options] = [join(cache, environment), { env, log, onLine }];
     await runProgram('python3', ['-m', 'venv', folder], options);
-    await runProgram(join(folder, 'bin/pip'), ['install', ...pythonCheckers], options);
+    await runProgram(join(folder, 'bin/pip'), ['install', ...packages], options);
     return 'done';
   },
-};
+});
+const pythonCheckersStep = pythonStep('ruff and mypy', 'python-lint', 'mypy', pythonCheckers);
+const schemathesisStep =
+  pythonStep('schemathesis', 'schemathesis', 'schemathesis', ['schemathesis==4.32.*']);
 
 const toolSteps = {
-  long: storeSteps, models: [tlcStep], test: [pythonCheckersStep], ready: [pythonCheckersStep],
+  long: [...storeSteps, schemathesisStep], models: [tlcStep],
+  test: [pythonCheckersStep], ready: [pythonCheckersStep],
 };
 
 const buildPrograms = async ({ log, onLine, env }) => {

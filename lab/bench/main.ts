@@ -9,6 +9,7 @@ import { addCloudCommand } from './cloud/command.ts';
 import { addChoiceCommand } from './compression/choice-command.ts';
 import { addCodecCommand } from './compression/codec-command.ts';
 import { addDiskCommand } from './disk/command.ts';
+import { addApiCommand } from './api/command.ts';
 import { addEdgeCommand } from './edge/command.ts';
 import { addEngineCommand } from './engine/command.ts';
 import { addGroupCommand } from './group/command.ts';
@@ -36,6 +37,7 @@ addEngineCommand(program);
 addCodecCommand(program);
 addChoiceCommand(program);
 addEdgeCommand(program);
+addApiCommand(program);
 addGroupCommand(program);
 addSitesCommand(program);
 

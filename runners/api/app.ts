@@ -16,6 +16,8 @@ import type { OperationView } from '../../contracts/api/resources.ts';
 import { CodedError, failureReport } from '../../contracts/failures.ts';
 import { checkInput } from '../../contracts/input/problems.ts';
 import { installationRoot } from '../../lib/installation.ts';
+import { trailsOf } from './audit/request-trail.ts';
+import type { Trail } from './audit/request-trail.ts';
 import { authorise } from './authorise.ts';
 import type { PathValues } from './authorise.ts';
 import { openApiDocument } from './openapi.ts';
@@ -45,7 +47,7 @@ function clientOf({ backend, now }: Services, { name }: Principal) {
 }
 
 async function perform(
-  services: Services, http: Context, row: Operation, principal: Principal,
+  services: Services, http: Context, row: Operation, principal: Principal, trail: Trail,
 ): Promise<Response> {
   const path = checkInput(
     { schema: row.parameters, value: http.req.param(), source: 'the path' }) as PathValues;
@@ -56,10 +58,14 @@ async function perform(
   const context = clientOf(services, principal);
   const run = async (): Promise<unknown> => {
     const scope = await authorise(services, principal, row, path);
+    trail.note({ project: scope.project });
     const input = checkInput(
       { schema: row.input, value: await raw(), source: row.hasBody ? 'the body' : 'the query' });
     const call: Call = { ...context, ...scope, services, http, principal, request: key };
-    return row.run(call, { ...input, ...path } as never);
+    await trail.begin({ ...input, ...path });
+    const result = await row.run(call, { ...input, ...path } as never);
+    await trail.end(result);
+    return result;
   };
   const once = async (given: string): Promise<OperationView> => {
     const id = await services.idempotencyKeys.once(
@@ -76,8 +82,10 @@ async function perform(
 function handlerOf(services: Services): (http: Context, row: Operation) => Promise<Response> {
   const { config, identities, log, now } = services;
   const limit = rateLimit(config.requestsPerSecond, now);
+  const trailOf = trailsOf(services);
   return async (http, row) => {
     const address = getConnInfo(http).remote.address ?? '';
+    const trail = trailOf(row, http.req.param());
     let principal = anonymous;
     try {
       try {
@@ -85,12 +93,14 @@ function handlerOf(services: Services): (http: Context, row: Operation) => Promi
         if (row.access !== 'public' || row.method !== 'GET') refuseCrossSite(http, services);
         if (row.access !== 'public') principal = await identities.ofRequest(http);
       } finally {
+        trail.note({ actor: principal.name, address });
         limit(principal === anonymous ? address : principal.name);
       }
-      return await perform(services, http, row, principal);
+      return await perform(services, http, row, principal, trail);
     } catch (error) {
       const failure = failureOfError(error);
       if (failure.code === 'internal') log.error({ err: error, action: row.id }, 'request failed');
+      await trail.fail(failure);
       return problemResponse(failure);
     }
   };

@@ -12,7 +12,7 @@ export const apiConfig = z.strictObject({
   version: z.literal(1).default(1),
   /** A command-line configuration, with whose certificate the server acts. */
   operatorConfigPath: pathField,
-  /** Folder of the server's tokens and its other state. */
+  /** Folder of the server's tokens, templates and audit log. */
   stateDir: pathField,
   /** Listen address. Beyond loopback it needs `https`, or an https `publicUrl` of a proxy. */
   listen: endpointField,
@@ -52,6 +52,13 @@ export const apiConfig = z.strictObject({
       project: projectName.optional(),
     })).max(10_000),
   }).nullable().default(null),
+  /** Addresses that get each event of the audit log. */
+  webhooks: z.array(z.strictObject({
+    /** Where events are posted. Redirects are not followed. */
+    url: secureUrl,
+    /** File with the signing secret, in base64. */
+    secretPath: pathField,
+  })).max(32).default([]),
   /** Cedar policies that are added to the built-in ones. */
   policyPath: pathField.nullable().default(null),
   /** Rate limit for each identity. */

@@ -46,6 +46,8 @@ interface Head<R extends Route, Shape> {
   readonly cli?: readonly string[];
   /** The JSON body, or the query of GET and DELETE. */
   readonly input?: Shape;
+  /** Only its refusals are audited, because it changes nothing or writes its own record. */
+  readonly isUnaudited?: true;
   /** Default: `apiLimits.bodyBytesMax`. */
   readonly bodyBytesMax?: number;
 }

@@ -7,13 +7,13 @@ import type { AddressInfo } from 'node:net';
 import { getRequestListener } from '@hono/node-server';
 import { watchCertificate } from '../../lib/pki/tls.ts';
 import { createApp } from './app.ts';
+import { startBackground } from './background.ts';
 import { operations } from './operations/index.ts';
 import { openServices } from './services.ts';
 import type { ServiceParts, Services } from './services.ts';
 
 const connectionCountMax = 2_048;
 const timeouts = { headersTimeout: 10_000, requestTimeout: 60_000 };
-const cleanUpEveryMs = 3_600_000;
 
 export interface ApiServer {
   readonly port: number;
@@ -22,7 +22,7 @@ export interface ApiServer {
 }
 
 export async function serveApi(parts: ServiceParts): Promise<ApiServer> {
-  const { config: { listen, https }, log, now } = parts;
+  const { listen, https } = parts.config;
   const services = await openServices(parts, operations);
   const listener = getRequestListener(createApp(services, operations).fetch,
     { overrideGlobalObjects: false });
@@ -32,18 +32,17 @@ export async function serveApi(parts: ServiceParts): Promise<ApiServer> {
   const unwatch = https && watchCertificate({ ...https, onChange: (pair) => {
     if (server instanceof TlsServer) server.setSecureContext(pair);
   } });
+  const stopBackground = await startBackground(services);
   server.maxConnections = connectionCountMax;
   await once(server.listen(listen.port, listen.address), 'listening');
-  const cleaning = setInterval(() => void services.idempotencyKeys.dropExpired(now())
-    .catch((error: unknown) => log.warn({ err: error }, 'could not drop old idempotency keys')),
-  cleanUpEveryMs);
   return {
     port: (server.address() as AddressInfo).port, services,
     close: async () => {
-      clearInterval(cleaning);
+      stopBackground();
       unwatch?.();
       server.close().closeAllConnections();
       await once(server, 'close');
+      await services.audit.close();
     },
   };
 }

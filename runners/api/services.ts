@@ -4,6 +4,7 @@ import type { Logger } from 'pino';
 import type { Backend } from '../../client/backend.ts';
 import type { VmRequest } from '../../contracts/input/vm-request.ts';
 import { readInputText } from '../../lib/input-file.ts';
+import { AuditLog } from './audit/audit-log.ts';
 import type { ApiConfig } from './config.ts';
 import { IdempotencyKeys } from './idempotency.ts';
 import { Identities } from './identity/identities.ts';
@@ -20,6 +21,7 @@ export interface ServiceParts {
 }
 
 export interface Services extends ServiceParts {
+  readonly audit: AuditLog;
   readonly tokens: Tokens;
   readonly templates: StateFile<VmRequest>;
   readonly identities: Identities;
@@ -31,10 +33,11 @@ export async function openServices(
   parts: ServiceParts, actions: Parameters<typeof loadPolicy>[0],
 ): Promise<Services> {
   const { config: { stateDir, policyPath }, backend } = parts;
+  const audit = await AuditLog.open(join(stateDir, 'audit'), parts.now);
   const tokens = new Tokens(join(stateDir, 'tokens.json'));
   return {
-    ...parts, tokens, templates: new StateFile(join(stateDir, 'templates.json')),
-    identities: new Identities({ ...parts, tokens, operator: await backend.config() }),
+    ...parts, audit, tokens, templates: new StateFile(join(stateDir, 'templates.json')),
+    identities: new Identities({ ...parts, audit, tokens, operator: await backend.config() }),
     policy: policyPath === null ? loadPolicy(actions)
       : loadPolicy(actions, readInputText(policyPath), policyPath),
     idempotencyKeys: new IdempotencyKeys(join(stateDir, 'idempotency')),

@@ -3,7 +3,9 @@ import { AsyncLocalStorage } from 'node:async_hooks';
 import {
   WorkflowExecutionAlreadyStartedError, WorkflowFailedError, WorkflowNotFoundError,
 } from '@temporalio/client';
-import type { WorkflowClientInterceptor, WorkflowExecutionDescription } from '@temporalio/client';
+import type {
+  WorkflowClientInterceptor, WorkflowExecutionDescription, WorkflowExecutionInfo,
+} from '@temporalio/client';
 import type { Backend } from '../../client/backend.ts';
 import { failureOfError } from '../../client/failure-of-error.ts';
 import type { NovaCron } from '../../client/novacron.ts';
@@ -94,9 +96,11 @@ async function progressOf(
   }
 }
 
-async function endOf(
-  { backend }: Caller, { workflowId, runId, status }: WorkflowExecutionDescription,
-): Promise<Pick<OperationView, 'state' | 'result' | 'failure'>> {
+export async function endOf(
+  { backend }: Pick<Caller, 'backend'>,
+  { workflowId, runId, status }: Omit<WorkflowExecutionInfo, 'raw'>,
+): Promise<Pick<OperationView, 'result' | 'failure'>
+  & { readonly state: Exclude<OperationView['state'], 'running'> }> {
   const temporal = await backend.temporal();
   const failed = (error: unknown): WorkflowFailedError => {
     if (error instanceof WorkflowFailedError) return error;

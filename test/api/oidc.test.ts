@@ -26,6 +26,8 @@ beforeAll(async () => {
       { client_id: 'web', token_endpoint_auth_method: 'none',
         redirect_uris: [`${api.url}/v1/oidc/callback`] },
     ],
+    ttl: Object.fromEntries(['ClientCredentials', 'Interaction', 'Session', 'Grant', 'AccessToken',
+      'IdToken'].map((kind) => [kind, 600])),
     claims: { openid: ['sub', 'groups'] },
     findAccount: (_, sub) => ({ accountId: sub, claims: () => ({ sub, groups: ['ops'] }) }),
     extraTokenClaims: () => ({ groups: ['ops'] }),

@@ -1,6 +1,8 @@
 /** A VM's life through the HTTP API of a real lab. */
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { startApi } from '../../lab/api.ts';
+import { runCommand } from '../../lab/command.ts';
+import { scriptPath } from '../../lib/installation.ts';
 import { follow, sender } from '../api/requests.ts';
 import type { Send } from '../api/requests.ts';
 import { describeInLab } from '../support/lab-needs.ts';
@@ -82,5 +84,22 @@ describeInLab('the API', () => {
     expect((await admin('GET /v1/vms/db')).body).toMatchObject({ status: 404, code: 'vm/unknown' });
     expect(await ended('POST /v1/hosts/h2/drain')).toMatchObject({ state: 'succeeded' });
     expect((await admin('GET /v1/hosts/h2')).body).toMatchObject({ cordoned: true });
+  });
+
+  it('audits the API, the CLI and schedules, each with its actor', async () => {
+    const cli = (...words: string[]): Promise<string> => runCommand([process.execPath,
+      scriptPath('cli/main.ts'), '--config', stage.services.operatorConfigPath, ...words]);
+    await admin('POST /v1/scheduled/evacuate', { host: 'h2', every: '24h', paused: true });
+    await admin('POST /v1/schedules/evacuate-h2/trigger');
+    await cli('host', 'uncordon', 'h2');
+    const records = async () => (await admin('GET /v1/audit?limit=1000')).body.items;
+    await expect.poll(records, { timeout: 60_000 }).toEqual(expect.arrayContaining([
+      { via: 'cli', actor: 'certificate:lab', action: 'host uncordon', outcome: 'succeeded' },
+      { via: 'schedule', actor: 'schedule:evacuate-h2', action: 'evacuateHost' },
+      { via: 'workflow', actor: 'token:shop', action: 'createVm', code: 'project/refused' },
+      { via: 'api', action: 'migrateVm', outcome: 'refused', code: 'api/key-reused' },
+    ].map((record) => expect.objectContaining(record))));
+    expect(await cli('events')).toMatch(/token:lab-\d+ +migrateVm +succeeded +migrate\/db\/ticket-1/);
+    expect(await cli('report', 'compliance')).toMatch(/not a certification[^]*host\/h1: 0 days old/);
   });
 });

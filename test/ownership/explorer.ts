@@ -97,7 +97,7 @@ function viewOf(world: World): LedgerView {
     vm: () => world.record,
     allVms: () => [world.record],
     host: (name) => hostEntries.get(name),
-    removedHost: () => undefined, allRepositories: () => [], activeHosts: () => [],
+    removedHost: () => undefined, allRepositories: () => [], allProjects: () => new Map(), activeHosts: () => [],
     ended: (id) => world.ended[moveIds.indexOf(id)] ?? undefined,
     leaseRenewedAtMs: () => (lease === 'exp' ? nowMs - leaseOutAfterMs() - 1 : nowMs),
   };

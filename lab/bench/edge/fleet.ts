@@ -9,12 +9,10 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { pino } from 'pino';
 import { connectLedger } from '../../../client/ledger/client.ts';
 import { followRevocations } from '../../../client/ledger/revocation-feed.ts';
-import { edgeFeature, edgeTiming } from '../../../contracts/edge/host.ts';
+import { edgeTiming } from '../../../contracts/edge/host.ts';
 import { CodedError } from '../../../contracts/failures.ts';
 import { hostName, vmName, type HostName } from '../../../contracts/identity.ts';
 import type { Ledger, LedgerEvent } from '../../../contracts/ownership.ts';
-import type { HostFacts, VmSpec } from '../../../contracts/runner.ts';
-import { gib } from '../../../contracts/units.ts';
 import { pollUntil } from '../../../lib/poll.ts';
 import { quantile } from '../../../lib/quantile.ts';
 import { watchForFailover } from '../../../runners/control/failover-watch.ts';
@@ -24,6 +22,7 @@ import { proposeUntilAnswered } from '../../../runners/host/migration/ledger-ste
 import { LedgerProcesses } from '../../histories/ledger-processes.ts';
 import { interfaceBytes } from '../../network/network.ts';
 import { cpuSecondsOf } from '../../processes.ts';
+import { factsOf, numbered, specOf } from './fleet-entries.ts';
 
 export interface FleetSettings {
   readonly hosts: number;
@@ -37,22 +36,6 @@ const waitMsMax = 300_000;
 /** Spreads the changes over several rounds of the hosts' polls. */
 const changeEveryMs = 40;
 const log = pino({ level: 'silent' });
-const numbered = (prefix: string, length: number): string[] =>
-  Array.from({ length }, (_, index) => `${prefix}${index}`);
-
-/** As large as those of a real host. */
-const factsOf = (name: HostName): HostFacts => ({
-  version: 1, name, migrationAddress: '127.0.0.1', peerPort: 7410, lanePort: 7411,
-  segments: ['default'], accelerator: 'kvm', qemuVersion: '10.0.0', kernelRelease: '6.12.0',
-  machineTypes: numbered('pc-i440fx-', 60), cpuFlags: numbered('flag', 120),
-  memoryBytes: 16 * gib, diskFreeBytes: 200 * gib, features: [edgeFeature],
-});
-const specOf = (name: string): VmSpec => ({
-  version: 1, name: vmName(name), vcpuCount: 1, memoryBytes: gib, machineType: 'pc-i440fx-7.2',
-  nics: [], cpuModel: 'qemu64', failover: 'none', autonomy: 'local',
-  disks: [{ name: 'root', format: 'raw', sizeBytes: gib, sourceImage: null, volume: 'local' }],
-  boot: { kind: 'disk', firmware: 'bios', cloudInitUserData: null },
-});
 
 async function accept(ledger: Ledger, event: LedgerEvent): Promise<void> {
   const verdict = await proposeUntilAnswered({ ledger, sleep }, [event]);

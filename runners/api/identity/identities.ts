@@ -7,6 +7,7 @@ import { failureOfError } from '../../../client/failure-of-error.ts';
 import type { OperatorConfig } from '../../../client/operator-config.ts';
 import type { Principal } from '../../../contracts/api/access.ts';
 import { CodedError } from '../../../contracts/failures.ts';
+import type { AuditLog } from '../audit/audit-log.ts';
 import type { ApiConfig } from '../config.ts';
 import { Oidc } from './oidc.ts';
 import { certificateVerifier } from './operator-certificate.ts';
@@ -22,6 +23,7 @@ const refusal = (why: string): CodedError => new CodedError('api/unauthenticated
 interface Parts {
   readonly config: ApiConfig;
   readonly operator: OperatorConfig;
+  readonly audit: AuditLog;
   readonly tokens: Tokens;
   readonly now: () => number;
 }
@@ -69,7 +71,9 @@ export class Identities {
 
   async signIn(http: Context, verify: () => Promise<Principal>): Promise<Principal> {
     const principal = await verify();
-    const { config: { https, publicUrl }, now } = this.#parts;
+    const { config: { https, publicUrl }, audit, now } = this.#parts;
+    await audit.append(
+      { via: 'api', actor: principal.name, action: 'signIn', outcome: 'accepted' });
     const id = randomBytes(32).toString('base64url');
     const [oldest = ''] = this.#sessions.keys();
     if (this.#sessions.size >= sessionCountMax) this.#sessions.delete(oldest);

@@ -1,6 +1,7 @@
 /** The operation table. */
 import type { Operation } from '../operation.ts';
 import { accessOperations } from './access.ts';
+import { auditOperations } from './audit.ts';
 import { cloudOperations } from './clouds.ts';
 import { clusterOperations } from './cluster.ts';
 import { functionOperations } from './functions.ts';
@@ -26,4 +27,5 @@ export const operations: readonly Operation[] = [
   ...functionOperations,
   ...projectOperations,
   ...accessOperations,
+  ...auditOperations,
 ];

@@ -33,7 +33,7 @@ export const migrationOperations: readonly Operation[] = [
   }),
   operation({
     id: 'planMigration', route: 'POST /v1/vms/{vm}/plan', access: 'operate',
-    summary: 'Estimate a migration, and list what would be refused',
+    summary: 'Estimate a migration, and list what would be refused', isUnaudited: true,
     input: migrationRequest, output: resources.details,
     run: ({ client }, { vm, ...options }) => (options.to.includes(':')
       ? client.clouds.plan(vm, options) : client.migrations.plan(vm, options)),

@@ -1,0 +1,117 @@
+/** `novacron audit …`, `novacron events` and `novacron report compliance`. */
+import { resolve } from 'node:path';
+import type { Command } from 'commander';
+import type { AuditRecord } from '../../../contracts/api/audit.ts';
+import type { ComplianceReport } from '../../../contracts/api/compliance.ts';
+import { readCount } from '../../context.ts';
+import type { Context } from '../../context.ts';
+import { exitCodes } from '../../exit-codes.ts';
+import { printable, table } from '../../output.ts';
+import type { CommandResult } from '../../output.ts';
+import { apiOf, timeText } from './caller.ts';
+
+const followEveryMs = 1_000;
+const exporting = () => import('../../../client/api/audit-export.ts');
+
+interface ListOptions {
+  readonly limit: string;
+  readonly actor?: string;
+  readonly action?: string;
+  readonly follow?: boolean;
+}
+
+/** The newest `countMax` records, oldest first. */
+async function read(
+  context: Context, path: string, filter: Record<string, string>, countMax: number,
+): Promise<AuditRecord[]> {
+  const api = await apiOf(context);
+  const found: AuditRecord[] = [];
+  for (let cursor: string | null = ''; cursor !== null && found.length < countMax;) {
+    const query: URLSearchParams =
+      new URLSearchParams({ ...filter, limit: '1000', ...(cursor && { cursor }) });
+    const page = await api
+      .call<{ items: AuditRecord[]; nextCursor: string | null }>(`GET ${path}?${query}`);
+    found.push(...page.items);
+    cursor = page.nextCursor;
+  }
+  return found.slice(0, countMax).toReversed();
+}
+
+/** A line break in a user's text must not look like another record. */
+const cellsOf = (one: AuditRecord): string[] => [
+  timeText(one.atMs), one.via, one.actor, one.action, one.outcome, [
+    one.workflowId ?? Object.entries(one.input ?? {}).map((pair) => pair.join('=')).join(' '),
+    ...(one.code === undefined ? [] : [`${one.code}: ${one.detail}`]),
+  ].join(' ').trim(),
+].map((cell) => printable(cell).replace(/\s/g, ' '));
+
+async function list(
+  context: Context, path: string, { limit, follow, ...filter }: ListOptions,
+): Promise<CommandResult> {
+  const { world, json } = context;
+  const countMax = readCount({ text: limit, option: '--limit', min: 1, max: 100_000 });
+  let records = await read(context, path, filter, countMax);
+  for (let from = 0; follow === true;) {
+    for (const one of records) {
+      world.stdout.write(`${json() ? JSON.stringify(one) : cellsOf(one).join('  ')}\n`);
+      from = one.index + 1;
+    }
+    if (await Promise.race([world.sleep(followEveryMs), world.interrupted.then(() => true)])) {
+      return { exitCode: exitCodes.ok, fields: {}, lines: [] };
+    }
+    records = await read(context, path, { ...filter, from: String(from) }, Infinity);
+  }
+  return { exitCode: exitCodes.ok, fields: { records },
+    lines: table(['TIME', 'VIA', 'ACTOR', 'ACTION', 'OUTCOME', 'DETAIL'], records.map(cellsOf)) };
+}
+
+async function compliance(context: Context): Promise<CommandResult> {
+  const report = await (await apiOf(context)).call<ComplianceReport>('GET /v1/compliance');
+  const { certificateEvidence } = await import('../../../client/api/certificate-evidence.ts');
+  const local = await certificateEvidence(await context.backend.config(), context.world.now());
+  const evidence =
+    report.evidence.map((one) => (one.topic === 'certificates' ? { ...one, ...local } : one));
+  return { exitCode: exitCodes.ok, fields: { ...report, evidence }, lines: [
+    report.notice, ...evidence.flatMap(({ topic, controls, facts, findings }) => [
+      '', `${topic} (${controls.join(', ')})`, ...facts.map((fact) => `  ${fact}`),
+      ...findings.map((finding) => `  FINDING: ${finding}`),
+      ...(facts.length + findings.length === 0 ? ['  no evidence'] : []),
+    ]),
+  ] };
+}
+
+const withFilters = (command: Command): Command => command
+  .option('--actor <name>', 'only this actor, e.g. token:ci')
+  .option('--action <name>', 'only this action, e.g. migrateVm')
+  .option('--limit <count>', 'number of records', '50');
+
+export function addAuditCommands(program: Command, context: Context): void {
+  const { act, world } = context;
+  const path = (text: string): string => resolve(world.workingDirectory, text);
+  const audit = program.command('audit').description('read and verify the audit log');
+  act(withFilters(audit.command('list')).description('list the newest changes and refusals'),
+    (options: ListOptions) => list(context, '/v1/audit', options));
+  act(audit.command('export <dir>').description('copy the log and a checkpoint to an empty folder'),
+    async (dir: string) => {
+      const head = await (await exporting()).exportAudit(await apiOf(context), path(dir));
+      const lines = [`wrote ${head.size} records to ${dir}`];
+      return { exitCode: exitCodes.ok, fields: head, lines };
+    });
+  act(audit.command('verify [dir]').description('verify the server\'s log, or an export offline')
+    .option('--since <dir>', 'an earlier export, which the log must continue under the same key'),
+  async (dir: string | undefined, { since }: { since?: string }) => {
+    const fields = await (await exporting())
+      .verifyAudit(dir === undefined ? await apiOf(context) : path(dir), since && path(since));
+    return { exitCode: exitCodes.ok, fields, lines: [
+      `${fields.size} records are as signed by ${fields.verifierKey}`,
+      ...(since ? [] : ['to detect a shortened or replaced log too, pass --since']),
+    ] };
+  });
+  act(withFilters(program.command('events')).description('list finished changes')
+    .option('--follow', 'keep printing new ones until Ctrl-C'),
+  (options: ListOptions) => list(context, '/v1/events', options));
+  const report = program.commands.find((one) => one.name() === 'report')
+    ?? program.command('report').description('print reports');
+  act(report.command('compliance')
+    .description('collect evidence for SOC 2, GDPR and HIPAA controls'), () => compliance(context));
+}

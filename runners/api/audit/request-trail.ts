@@ -1,0 +1,62 @@
+/** The audit records of one request: its intent before it acts, then its end or its refusal. */
+import { auditedFailure, auditedInput } from '../../../contracts/api/audit.ts';
+import type { AuditOutcome, NewRecord } from '../../../contracts/api/audit.ts';
+import type { FailureReport } from '../../../contracts/failures.ts';
+import type { Operation } from '../operation.ts';
+import { statusOf } from '../problem.ts';
+import { rateLimit } from '../rate-limit.ts';
+import type { Services } from '../services.ts';
+
+/** Keeps refused requests from filling the disk. */
+const refusalsPerSecond = 20;
+
+export interface Trail {
+  /** Adds facts to the records that follow. */
+  note(facts: Partial<NewRecord>): void;
+  /** Throws if the intent cannot be stored, so that nothing changes unrecorded. */
+  begin(input: object): Promise<void>;
+  end(result: unknown): Promise<void>;
+  fail(failure: FailureReport): Promise<void>;
+}
+
+export function trailsOf({ audit, log, now }: Services): (row: Operation, path: object) => Trail {
+  const limit = rateLimit(refusalsPerSecond, now);
+  let omittedCount = 0;
+  return (row, path) => {
+    const isChange = row.method !== 'GET' && row.access !== 'read' && !row.isUnaudited;
+    const record: Omit<NewRecord, 'outcome'> =
+      { via: 'api', actor: '', action: row.id, input: auditedInput(path) };
+    let hasBegun = false;
+    const write = (outcome: AuditOutcome, more?: Partial<NewRecord>): Promise<void> =>
+      audit.append({ ...record, outcome, ...more })
+        .catch((error: unknown) => log.error({ err: error, ...record, outcome }, 'audit failed'));
+    return {
+      note: (facts) => void Object.assign(record, facts),
+      begin: async (input) => {
+        if (!isChange || row.access === 'public') return;
+        record.input = auditedInput(input);
+        await audit.append({ ...record, outcome: 'requested' });
+        hasBegun = true;
+      },
+      end: async (result) => {
+        if (!hasBegun) return;
+        const { workflowId } = result as { readonly workflowId?: string };
+        await (row.isLong ? write('accepted', { workflowId }) : write('succeeded'));
+      },
+      fail: async (failure) => {
+        const status = statusOf(failure.code);
+        if (!isChange && (status === 404 || status >= 500)) return;
+        try {
+          if (!hasBegun) limit(`${record.actor} ${record.address}`);
+        } catch {
+          omittedCount += 1;
+          return;
+        }
+        const omitted = omittedCount > 0 && { omittedCount };
+        omittedCount = 0;
+        await write(status >= 500 && hasBegun ? 'failed' : 'refused',
+          { ...auditedFailure(failure), ...omitted });
+      },
+    };
+  };
+}

@@ -1,0 +1,25 @@
+/** The server's recurring work. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { webhookSenders } from './audit/webhooks.ts';
+import { workflowEndCollector } from './audit/workflow-ends.ts';
+import type { Services } from './services.ts';
+
+const backoffMsMax = 60_000;
+
+/** Returns a function that stops it. */
+export async function startBackground(services: Services): Promise<() => void> {
+  const { idempotencyKeys, log, now } = services;
+  const stopping = new AbortController();
+  const repeat = async (name: string, everyMs: number, round: () => Promise<void>) => {
+    for (let waitMs = everyMs; await sleep(waitMs, true, stopping).catch(() => false);) {
+      waitMs = await round().then(() => everyMs, (error: unknown) => {
+        log.warn({ err: error }, `${name} failed; will retry`);
+        return Math.max(everyMs, Math.min(2 * waitMs, backoffMsMax));
+      });
+    }
+  };
+  for (const send of await webhookSenders(services)) void repeat('a webhook', 500, send);
+  void repeat('recording workflows', 2_000, workflowEndCollector(services));
+  void repeat('dropping idempotency keys', 3_600_000, () => idempotencyKeys.dropExpired(now()));
+  return () => stopping.abort();
+}
