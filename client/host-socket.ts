@@ -21,6 +21,9 @@ export const localLineBytesMax = 512 * 1024;
 const answerTimeoutMs = 5_000;
 const stopTimeoutMs = 10 * 60_000;
 
+/** ALPN name on the peer port, where an operator may send the request `console` and no other. */
+export const consoleProtocol = 'novacron-console';
+
 /** File in a runner's runtimeDir that keeps guests off after `shutdown`. */
 export const shutdownFlagName = 'shutdown';
 
@@ -32,7 +35,11 @@ export const localRequest = z.discriminatedUnion('op', [
   z.strictObject({ version: z.literal(1), op: z.literal('status') }),
   /** Accepts no new migrations and exits when the running ones have ended. */
   z.strictObject({ version: z.literal(1), op: z.literal('finish') }),
-  z.strictObject({ version: z.literal(1), op: z.literal('console'), vm }),
+  z.strictObject({
+    version: z.literal(1), op: z.literal('console'), vm,
+    /** Begins with the end of the console's log. */
+    history: z.literal(true).optional(),
+  }),
   z.strictObject({ version: z.literal(1), op: z.literal('baselines') }),
   z.strictObject({
     version: z.literal(1), op: z.literal('invoke'), name: functionName, input: functionInput,
@@ -132,11 +139,10 @@ function refusalOfSocket(error: NodeJS.ErrnoException, socketPath: string): Code
  * Connects, sends the request, resolves with the socket and the first line and what followed it.
  */
 async function firstLine(
-  { socketPath, request, timeoutMs }:
-    { socketPath: string; request: LocalRequest; timeoutMs: number },
+  { socketPath, request, timeoutMs, socket = connect(socketPath) }:
+    { socketPath: string; request: LocalRequest; timeoutMs: number; socket?: Socket },
 ): Promise<{ socket: Socket; line: string; rest: Buffer }> {
   const { promise, resolve, reject } = Promise.withResolvers<{ line: string; rest: Buffer }>();
-  const socket = connect(socketPath);
   let received = Buffer.alloc(0);
   const onData = (chunk: Buffer): void => {
     received = Buffer.concat([received, chunk]);
@@ -187,6 +193,22 @@ export async function askHost<Op extends Exclude<LocalRequest['op'], 'console'>>
   const { socket, line } = await firstLine({ socketPath, request, timeoutMs });
   socket.destroy();
   return readAnswer(request.op as Op, line);
+}
+
+/** A paused console with its history. With a `socket`, `socketPath` only names it in errors. */
+export async function openConsoleStream(
+  { vm: name, ...place }: { socketPath: string; socket?: Socket; vm: VmName },
+): Promise<Socket> {
+  const { socket, line, rest } = await firstLine({ ...place, timeoutMs: answerTimeoutMs,
+    request: { version: 1, op: 'console', vm: name, history: true } });
+  try {
+    readAnswer('console', line);
+  } catch (error) {
+    socket.destroy();
+    throw error;
+  }
+  socket.unshift(rest);
+  return socket;
 }
 
 /** Ctrl-], as in telnet: detaches from the console and leaves the VM running. */

@@ -15,7 +15,7 @@ const limits = {
 
 const isTest = (path: string): boolean =>
   path.startsWith('test/') || path.includes('.test.') || path.includes('/tests/');
-const isSource = (path: string): boolean => /\.(ts|mts|mjs|rs|sh)$/.test(path);
+const isSource = (path: string): boolean => /\.(tsx?|mts|mjs|rs|sh)$/.test(path);
 const isGenerated = (path: string): boolean =>
   path.startsWith('native/generated/') || path === 'package-lock.json' || path === 'native/Cargo.lock';
 
@@ -88,7 +88,7 @@ describe('names of files', () => {
     const wrong = sources.map(({ path }) => path).filter((path) => {
       const name = basename(path);
       return path.endsWith('.rs') ? !/^[a-z0-9_]+\.rs$/.test(name)
-        : !/^[a-z0-9]+(-[a-z0-9]+)*(\.(test|config))?\.(ts|mts|mjs|sh)$/.test(name);
+        : !/^[a-z0-9]+(-[a-z0-9]+)*(\.(test|config))?\.(tsx?|mts|mjs|sh)$/.test(name);
     });
     expect(wrong).toEqual([]);
   });

@@ -48,8 +48,8 @@ export async function readReplication(
 ): Promise<readonly ReplicationStatus[]> {
   const wanted = protectedVms(entries);
   if (wanted.length === 0) return [];
-  const heard = client === null ? [] : await import('../temporal/runs.ts').then(({ runWorkflow }) =>
-    runWorkflow<readonly ReplicationStatus[]>(client, {
+  const heard = client === null ? [] : await import('../temporal/runs.ts').then(({ runProbe }) =>
+    runProbe<readonly ReplicationStatus[]>(client, {
       type: replicationStatusType, input: { hosts: [...new Set(wanted.map(({ host }) => host))] },
       workflowId: `replication-status/${randomUUID()}`, workflowExecutionTimeout: statusMsMax,
       staticSummary: 'state of replication',

@@ -107,6 +107,7 @@ export const rolloutRow = z.object({ name: text, change: text, state: text, star
 
 export const rollout = z.object({
   name: text, change: details, startedAtMs: ms, phase: text, paused: z.boolean(),
+  summary: text.describe('The change as `rollout start` takes it'), workflowUrl: textOrNull,
   waves: z.array(details), hosts: details, soakEndsAtMs: ms.nullable(), stoppedBy: textOrNull,
   warnings: texts, failure: failureOrNull, outcome: textOrNull,
 }).meta({ id: 'Rollout' });

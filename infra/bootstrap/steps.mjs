@@ -110,8 +110,8 @@ const functionSteps = (purpose) => ([null, 'test', 'long', 'bench', 'ready'].inc
   outputs: ['native/target/release/novacron-function'], run: buildFunctionSandbox,
 }] : []);
 
-const buildAddon = async ({ env, log, onLine }) => {
-  const script = join(root, 'native/build.mjs');
+const runScript = (path) => async ({ env, log, onLine }) => {
+  const script = join(root, path);
   await runProgram(join(root, 'node_modules/.bin/node'), [script], { cwd: root, env, log, onLine });
   return 'done';
 };
@@ -166,6 +166,22 @@ const bundleWorkflows = async ({ env, log, onLine }) => {
   return 'done';
 };
 
+const bundleSteps = [
+  {
+    name: 'workflow bundle', after: ['zstd binding'],
+    inputs: {
+      paths: ['workflows', 'contracts', 'placement', 'lib', 'package-lock.json'], words: [],
+    },
+    outputs: ['build/workflows.js'],
+    run: bundleWorkflows,
+  },
+  {
+    name: 'web page', after: ['npm packages'],
+    inputs: { paths: ['web', 'contracts', 'package-lock.json'], words: [] },
+    outputs: ['build/web/index.html'], run: runScript('web/build.mjs'),
+  },
+];
+
 /** Whether a purpose needs QEMU of Debian 13 beside the machine's own. */
 const needsSecondQemu = (purpose) => ['test', 'long', 'bench', 'ready'].includes(purpose);
 
@@ -180,7 +196,7 @@ const stepsOfPart = {
   attack: () => scriptSteps,
   fuzz: () => compilerSteps,
   histories: () => addonSteps,
-  package: () => [...compilerSteps, 'zstd binding', 'workflow bundle'],
+  package: () => [...compilerSteps, 'zstd binding', 'workflow bundle', 'web page'],
 };
 /** A package comes with everything that is compiled. */
 const installedSteps = ['kernel', 'system packages', 'Temporal', 'guest image'];
@@ -241,7 +257,7 @@ const allSteps = (purpose) => [
   {
     name: 'native addon', after: ['npm packages', 'native programs'],
     inputs: { paths: ['native'], words: ['addon'] },
-    outputs: ['native/generated/novacron.linux-x64-gnu.node'], run: buildAddon,
+    outputs: ['native/generated/novacron.linux-x64-gnu.node'], run: runScript('native/build.mjs'),
   },
   ...functionSteps(purpose),
   {
@@ -262,12 +278,5 @@ const allSteps = (purpose) => [
     inputs: { paths: [], words: ['qemu-10', root, '1'] }, outputs: ['.cache/qemu-10/qemu.json'],
     run: unpackQemu,
   }] : []),
-  {
-    name: 'workflow bundle', after: ['zstd binding'],
-    inputs: {
-      paths: ['workflows', 'contracts', 'placement', 'lib', 'package-lock.json'], words: [],
-    },
-    outputs: ['build/workflows.js'],
-    run: bundleWorkflows,
-  },
+  ...bundleSteps,
 ];

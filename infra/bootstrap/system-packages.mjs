@@ -12,13 +12,15 @@ const base = [
   'mmdebstrap', 'debian-archive-keyring', 'openssl', 'busybox', 'openssh-client',
   'grub-pc-bin',
 ];
+/** For the tests of the web page. Ubuntu has it only as a snap. */
+const browser = distribution().id === 'debian' ? ['chromium'] : [];
 /**
  * Only for tests: Temporal's time-skipping server, the production profile, Redis' tools, writes by
  * libfabric, completion in other shells, the Python checkers.
  */
 const forTests = [
   'maven', 'default-jre-headless', 'redis-server', 'postgresql', 'libfabric1', 'zsh', 'fish',
-  'python3-venv'];
+  'python3-venv', ...browser];
 /** TLC is a Java program, and Maven fetches it. */
 const forModels = ['maven', 'default-jre-headless'];
 /**
@@ -28,7 +30,7 @@ const forModels = ['maven', 'default-jre-headless'];
 const forLong = [
   'libfabric1', 'ibverbs-providers', 'bird2', 'libvirt-daemon', 'libvirt-daemon-driver-qemu',
   'libvirt-clients', 'ninja-build', 'python3-venv', 'libglib2.0-dev', 'libzstd-dev', 'zlib1g-dev',
-  'curl', 'prometheus', 'prometheus-alertmanager',
+  'curl', 'prometheus', 'prometheus-alertmanager', ...browser,
 ];
 const forPurpose = {
   test: forTests, ready: forTests, long: forLong, cluster: ['postgresql'], models: forModels,

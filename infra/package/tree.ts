@@ -15,7 +15,7 @@ const assets = [
   'examples/functions/*', 'build/workflows.js', 'native/generated/index.{js,d.ts}', 'infra/host/*',
   'lab/guest/**', 'lab/debian-guest/*.sh', 'runners/host/cloud/*.sh',
   'training/*.{py,yml}', 'training/models/*',
-  'infra/monitoring/**/*.{yaml,json}',
+  'infra/monitoring/**/*.{yaml,json}', 'build/web/*',
 ];
 
 const commands = { 'novacron': 'cli/main.js', 'novacron-host': 'runners/host/local-cli.js' };

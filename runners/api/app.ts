@@ -118,6 +118,7 @@ export function createApp(services: Services, table: readonly Operation[]): Hono
     await next();
     http.header('cache-control', 'no-store');
   });
+  if (services.tracing) app.use('/v1/*', services.tracing.requests);
   for (const row of table) {
     app.on(row.method, row.path.replace(/{(\w+)}/g, ':$1'), (http) => handle(http, row));
   }

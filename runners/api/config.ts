@@ -61,6 +61,15 @@ export const apiConfig = z.strictObject({
   })).max(32).default([]),
   /** Cedar policies that are added to the built-in ones. */
   policyPath: pathField.nullable().default(null),
+  /** What Alertmanager's webhook does. */
+  alerts: z.strictObject({
+    /** The action for each alert name: `cordon` or `drain`, of the host in the label `host`. */
+    actions: z.record(z.string(), z.enum(['cordon', 'drain'])).default({}),
+    /** Only logs what it would do. */
+    dryRun: z.boolean().default(true),
+    /** Most actions in any 60 minutes. */
+    actionsPerHour: countField(1, 1_000, 2).default(2),
+  }).prefault({}),
   /** Rate limit for each identity. */
   requestsPerSecond: countField(1, 100_000, 100).default(100),
   /** Least severe level that is logged. */

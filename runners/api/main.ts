@@ -2,6 +2,7 @@
 import { once } from 'node:events';
 import { connectedBackend } from '../../client/connected-backend.ts';
 import { configPathOf, loadConfig } from '../config.ts';
+import { openTracing } from '../metrics/tracing.ts';
 import { createLogger } from '../telemetry.ts';
 import { apiConfig } from './config.ts';
 import { serveApi } from './server.ts';
@@ -12,10 +13,11 @@ const config = loadConfig({
 });
 const log = createLogger({ process: 'api', name: 'api', level: config.logLevel });
 try {
+  const tracing = await openTracing('novacron-api');
   const backend = connectedBackend(
     { flag: config.operatorConfigPath, environment: {}, workingDirectory: '/' },
-    { workflow: [startInterceptor] });
-  const server = await serveApi({ config, backend, log, now: Date.now });
+    { workflow: [startInterceptor, ...tracing ? [tracing.client] : []] });
+  const server = await serveApi({ config, backend, log, now: Date.now, tracing });
   log.info({ ...config.listen, port: server.port }, 'ready');
   await Promise.race([once(process, 'SIGTERM'), once(process, 'SIGINT')]);
   await server.close();

@@ -48,6 +48,8 @@ interface Head<R extends Route, Shape> {
   readonly input?: Shape;
   /** Only its refusals are audited, because it changes nothing or writes its own record. */
   readonly isUnaudited?: true;
+  /** Ignores unknown fields, in a body whose format another program owns. */
+  readonly isLenient?: true;
   /** Default: `apiLimits.bodyBytesMax`. */
   readonly bodyBytesMax?: number;
 }
@@ -81,7 +83,8 @@ function rowOf(
   const parameters = z.object(Object.fromEntries([...path.matchAll(/{(\w+)}/g)]
     .map(([, name]) => [name, pathParameters[name as keyof typeof pathParameters]])));
   const hasBody = method !== 'GET' && method !== 'DELETE';
-  return { ...row, method, path, parameters, hasBody, input: z.strictObject(input) };
+  const schema = row.isLenient ? z.object(input) : z.strictObject(input);
+  return { ...row, method, path, parameters, hasBody, input: schema };
 }
 
 /** An operation that answers when it is done. */

@@ -33,6 +33,8 @@ export async function serveApi(parts: ServiceParts): Promise<ApiServer> {
     if (server instanceof TlsServer) server.setSecureContext(pair);
   } });
   const stopBackground = await startBackground(services);
+  server.on('upgrade', (request, link, head) =>
+    services.consoles.upgrade(request, link, head, parts.config.publicUrl));
   server.maxConnections = connectionCountMax;
   await once(server.listen(listen.port, listen.address), 'listening');
   return {
@@ -40,6 +42,7 @@ export async function serveApi(parts: ServiceParts): Promise<ApiServer> {
     close: async () => {
       stopBackground();
       unwatch?.();
+      services.consoles.close();
       server.close().closeAllConnections();
       await once(server, 'close');
       await services.audit.close();

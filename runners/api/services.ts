@@ -5,7 +5,9 @@ import type { Backend } from '../../client/backend.ts';
 import type { VmRequest } from '../../contracts/input/vm-request.ts';
 import { readInputText } from '../../lib/input-file.ts';
 import { AuditLog } from './audit/audit-log.ts';
+import type { Tracing } from '../metrics/otlp-tracing.ts';
 import type { ApiConfig } from './config.ts';
+import { Consoles } from './console.ts';
 import { IdempotencyKeys } from './idempotency.ts';
 import { Identities } from './identity/identities.ts';
 import { loadPolicy } from './identity/policy.ts';
@@ -18,6 +20,7 @@ export interface ServiceParts {
   readonly backend: Backend;
   readonly log: Logger;
   readonly now: () => number;
+  readonly tracing?: Tracing | null;
 }
 
 export interface Services extends ServiceParts {
@@ -27,6 +30,9 @@ export interface Services extends ServiceParts {
   readonly identities: Identities;
   readonly policy: Policy;
   readonly idempotencyKeys: IdempotencyKeys;
+  readonly consoles: Consoles;
+  /** When each alert was acted on, by request id. */
+  readonly handledAlerts: StateFile<number>;
 }
 
 export async function openServices(
@@ -41,5 +47,6 @@ export async function openServices(
     policy: policyPath === null ? loadPolicy(actions)
       : loadPolicy(actions, readInputText(policyPath), policyPath),
     idempotencyKeys: new IdempotencyKeys(join(stateDir, 'idempotency')),
+    consoles: new Consoles(), handledAlerts: new StateFile(join(stateDir, 'alerts.json')),
   };
 }

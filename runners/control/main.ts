@@ -17,6 +17,7 @@ import { FaultPoints } from '../fault-injection/fault-points.ts';
 import { openFaultPoints } from '../fault-injection/fault-points-server.ts';
 import { connectLedger } from '../../client/ledger/client.ts';
 import { registerControlMetrics } from '../metrics/control-metrics.ts';
+import { openTracing } from '../metrics/tracing.ts';
 import { createLogger, createMetrics, serveTelemetry } from '../telemetry.ts';
 import { installTemporalRuntime } from '../temporal-runtime.ts';
 import { WorkerConnection } from '../worker-connection.ts';
@@ -51,9 +52,9 @@ async function run(config: ControlConfig, logger: Logger): Promise<void> {
     })),
     connection: connection.current, namespace: config.temporal.namespace,
     identity: `control@${config.buildId}`, shutdownGraceTime: drainMs,
-    workerDeploymentOptions: {
-      version, useWorkerVersioning: true, defaultVersioningBehavior: 'PINNED',
-    },
+    interceptors: (await openTracing('novacron-control'))?.worker ?? {},
+    workerDeploymentOptions:
+      { version, useWorkerVersioning: true, defaultVersioningBehavior: 'PINNED' },
   });
   connection.follow(worker);
   registerCertificateMetrics(registry, config.tls);

@@ -30,6 +30,7 @@ export async function workflowBundle(): Promise<{ readonly code: string }> {
   if (!isCheckout || await isFresh()) return { code: await readFile(bundlePath, 'utf8') };
   const { code } = await bundleWorkflowCode({
     workflowsPath,
+    workflowInterceptorModules: [join(root, 'workflows/trace-context.ts')],
     failureConverterPath,
     logger: new DefaultLogger('WARN'),
   });

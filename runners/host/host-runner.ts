@@ -210,6 +210,7 @@ export class HostRunner {
       listBaselines: async () => baselinesByVm(await this.#context.baselines.list()),
       clearBaselines: ({ vm }) => this.#context.baselines.clear(vm),
       openConsole: ({ vm }) => this.#openConsole(vm),
+      consoleHistory: ({ vm }) => this.#context.hypervisor.consoleTail({ vm, bytesMax: 64 * 1024 }),
     };
   }
 

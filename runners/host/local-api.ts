@@ -16,16 +16,18 @@ import type { FunctionActivities } from '../../contracts/functions/function.ts';
 import { vmName } from '../../contracts/identity.ts';
 import type { VmName } from '../../contracts/identity.ts';
 import type { VmRunState } from '../../contracts/runner.ts';
-import { localLineBytesMax, localRequest } from '../../client/host-socket.ts';
+import { consoleProtocol, localLineBytesMax, localRequest } from '../../client/host-socket.ts';
 import type {
   GuestShutdown, LocalBaseline, LocalRequest, LocalStatus, LocalVm,
 } from '../../client/host-socket.ts';
 import { listenPrivately } from '../private-socket.ts';
+import type { SidePeers } from './migration/peer-link.ts';
 
 /** One person at a keyboard and a few scripts. */
 const connectionCountMax = 16;
 /** A client that connects and sends nothing is disconnected after this. */
 const requestTimeoutMs = 5_000;
+const keepAliveMs = 30_000;
 
 /** The operations of the socket; the runner implements them. */
 export interface LocalHostOperations extends Pick<FunctionActivities, 'invokeFunction'> {
@@ -46,7 +48,10 @@ export interface LocalHostOperations extends Pick<FunctionActivities, 'invokeFun
   clearBaselines(input: { readonly vm: VmName | null }): Promise<number>;
   /** Opens the VM's serial console. Failures: vm/unknown, vm/not-running. */
   openConsole(input: { readonly vm: VmName }): Promise<Duplex>;
+  /** The end of what the VM has printed on this host. */
+  consoleHistory(input: { readonly vm: VmName }): Promise<string>;
 }
+type ConsoleOperations = Pick<LocalHostOperations, 'openConsole' | 'consoleHistory'>;
 
 export interface LocalApi {
   readonly socketPath: string;
@@ -67,6 +72,28 @@ async function isAlive(socketPath: string): Promise<boolean> {
 const send = (socket: Socket, answer: object): void => {
   socket.end(`${JSON.stringify({ version: 1, ...answer })}\n`);
 };
+
+/** A query to a terminal. Replaying it would make the terminal type an answer into the guest. */
+const terminalQuery = /\x1b\[[?>]?[\d;]*[cn]/g;
+
+async function attach(
+  socket: Socket, request: LocalRequest, operations: ConsoleOperations,
+): Promise<void> {
+  if (request.op !== 'console') throw new CodedError('input/invalid', 'this port serves consoles');
+  const vm = vmName(request.vm);
+  const history = request.history ? await operations.consoleHistory({ vm }) : '';
+  const console = await operations.openConsole({ vm });
+  console.once('error', () => socket.destroy());
+  // The VMM serves one client at a time, so none may be left behind.
+  if (socket.destroyed) return void console.destroy();
+  socket.write(`${JSON.stringify({ version: 1, ok: true })}\n`);
+  socket.write(history.replace(terminalQuery, ''));
+  console.once('close', () => socket.end());
+  socket.once('close', () => console.destroy());
+  socket.pipe(console);
+  console.pipe(socket);
+  socket.resume();
+}
 
 async function perform(
   { socket, request, operations }:
@@ -97,17 +124,7 @@ async function perform(
     case 'invoke': {
       return send(socket, { ok: true, result: await operations.invokeFunction(request) });
     }
-    case 'console': {
-      const console = await operations.openConsole({ vm: vmName(request.vm) });
-      socket.write(`${JSON.stringify({ version: 1, ok: true })}\n`);
-      socket.setTimeout(0);
-      console.once('error', () => socket.destroy());
-      console.once('close', () => socket.end());
-      socket.once('close', () => console.destroy());
-      socket.pipe(console);
-      console.pipe(socket);
-      socket.resume();
-    }
+    case 'console': return attach(socket, request, operations);
   }
 }
 
@@ -119,8 +136,7 @@ function refuse(socket: Socket, error: unknown, logger: Logger): void {
 }
 
 function serve(
-  { socket, operations, logger }:
-    { socket: Socket; operations: LocalHostOperations; logger: Logger },
+  socket: Socket, logger: Logger, answer: (request: LocalRequest) => Promise<void>,
 ): void {
   let received = Buffer.alloc(0);
   socket.setTimeout(requestTimeoutMs, () => socket.destroy());
@@ -142,14 +158,28 @@ function serve(
       if (!parsed.success) throw new CodedError('input/invalid', z.prettifyError(parsed.error));
       logger.info({ op: parsed.data.op, vm: 'vm' in parsed.data ? parsed.data.vm : null },
         'local request');
-      perform({ socket, request: parsed.data, operations })
-        .catch((error: unknown) => refuse(socket, error, logger));
+      answer(parsed.data).catch((error: unknown) => refuse(socket, error, logger));
     } catch (error) {
       refuse(socket, error instanceof SyntaxError
         ? new CodedError('input/invalid', 'the request is not a line of JSON') : error, logger);
     }
   };
   socket.on('data', onData);
+}
+
+/** Serves consoles to operators on the peer port. `operations` is null while the runner starts. */
+export function consoleServer(operations: () => ConsoleOperations | null, log: Logger): SidePeers {
+  let count = 0;
+  return {
+    protocol: consoleProtocol, role: 'operator',
+    take(socket, operator) {
+      const ready = operations();
+      if (ready === null || count >= connectionCountMax) return void socket.destroy();
+      count += 1;
+      socket.setKeepAlive(true, keepAliveMs).once('close', () => { count -= 1; });
+      serve(socket, log.child({ operator }), (request) => attach(socket, request, ready));
+    },
+  };
 }
 
 /**
@@ -163,7 +193,8 @@ export async function serveLocalApi({ socketPath, operations, logger }: {
   if (await isAlive(socketPath)) {
     throw new CodedError('internal', `${socketPath}: another runner answers there`);
   }
-  const server = createServer((socket) => serve({ socket, operations, logger }));
+  const server = createServer((socket) =>
+    serve(socket, logger, (request) => perform({ socket, request, operations })));
   const { close } = await listenPrivately(server, { socketPath, connectionCountMax });
   await chmod(socketPath, 0o600);
   return { socketPath, close };

@@ -24,7 +24,6 @@ const leftOut: Readonly<Record<string, string>> = {
   'group restore': 'works on local files',
   'drill verify': 'checks a local file',
   'site check': 'checks a local file',
-  'vm console': 'uses a local socket',
   'rebalance': 'its planner is part of the CLI',
 };
 

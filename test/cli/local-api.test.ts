@@ -41,6 +41,7 @@ const operations: LocalHostOperations = {
     { vm: 'web', memoryBytes: 1 << 30, diskBytes: 1 << 20, keptAtMs: Date.UTC(2026, 0, 2) }],
   clearBaselines: async ({ vm }) => (vm === null ? 2_048 : 1_024),
   // A guest that answers in capitals, and hangs up at "bye".
+  consoleHistory: async () => '',
   openConsole: async () => new Duplex({
     read() {},
     write(chunk: Buffer, _encoding, done) {

@@ -30,7 +30,8 @@ describe('recorded histories', () => {
   beforeAll(async () => { bundle = await workflowBundle(); }, 60_000);
   const replay = ({ workflowId, history }: Recorded, workflowBundleOf = bundle): Promise<void> =>
     Worker.runReplayHistory(
-      { workflowBundle: workflowBundleOf, dataConverter: { failureConverterPath } },
+      { workflowBundle: workflowBundleOf, dataConverter: { failureConverterPath },
+        sinks: { runs: { ended: { fn: () => undefined } } } },
       history, workflowId,
     );
 

@@ -9,6 +9,7 @@ import {
   evacuationRequest, failoverRequest, optional, rate, text,
 } from '../../../contracts/api/requests.ts';
 import * as resources from '../../../contracts/api/resources.ts';
+import { actOnAlerts, alert, alertResult } from '../alert-actions.ts';
 import { listOperation, longOperation, operation } from '../operation.ts';
 import type { Operation } from '../operation.ts';
 
@@ -69,6 +70,13 @@ export const hostOperations: readonly Operation[] = [
     output: resources.details,
     run: async ({ client }, { host }) => (await client.evacuations.get(host))[verb](),
   })),
+  operation({
+    id: 'receiveAlerts', route: 'POST /v1/alerts', access: 'operate', isLenient: true,
+    summary: 'Take the configured actions for an Alertmanager notification',
+    input: { alerts: z.array(alert).max(1_000) },
+    output: z.object({ results: z.array(alertResult) }),
+    run: async (call, { alerts }) => ({ results: await actOnAlerts(call, alerts) }),
+  }),
   longOperation({
     id: 'failoverHost', route: 'POST /v1/hosts/{host}/failover', access: 'administer',
     summary: 'Restart the VMs of a failed host elsewhere', cli: ['host failover'],

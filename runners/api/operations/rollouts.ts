@@ -2,9 +2,17 @@
 import { z } from 'zod';
 import { names, optional, rolloutRequest } from '../../../contracts/api/requests.ts';
 import * as resources from '../../../contracts/api/resources.ts';
+import { changeText } from '../../../contracts/rollout/input.ts';
 import { rolloutCommands, rolloutIdPrefix } from '../../../contracts/rollout/rollout.ts';
+import type { RolloutStatus } from '../../../contracts/rollout/rollout.ts';
 import { listOperation, longOperation, operation } from '../operation.ts';
-import type { Operation } from '../operation.ts';
+import type { Call, Operation } from '../operation.ts';
+
+const rolloutOf = async ({ backend }: Call, status: RolloutStatus) => ({
+  ...status, summary: changeText(status.change),
+  workflowUrl: (await backend.workflows())
+    .workflowUrl({ workflowId: `${rolloutIdPrefix}${status.name}`, runId: null }),
+});
 
 export const rolloutOperations: readonly Operation[] = [
   longOperation({
@@ -22,13 +30,13 @@ export const rolloutOperations: readonly Operation[] = [
   operation({
     id: 'getRollout', route: 'GET /v1/rollouts/{name}', access: 'read', cli: ['rollout show'],
     summary: 'Show a rollout', output: resources.rollout,
-    run: ({ client }, { name }) => client.rollouts.get(name),
+    run: async (call, { name }) => rolloutOf(call, await call.client.rollouts.get(name)),
   }),
   ...rolloutCommands.map((verb) => operation({
     id: `${verb}Rollout`, route: `POST /v1/rollouts/{name}/${verb}`, access: 'operate',
     summary: verb === 'approve' ? 'Approve the next wave' : `Tell a rollout to ${verb}`,
     cli: [`rollout ${verb}`], output: resources.rollout,
-    run: ({ client }, { name }) => client.rollouts.command(name, verb),
+    run: async (call, { name }) => rolloutOf(call, await call.client.rollouts.command(name, verb)),
   })),
   listOperation({
     id: 'listFlags', route: 'GET /v1/flags', access: 'read', cli: ['flag list'],

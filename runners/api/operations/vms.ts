@@ -1,5 +1,6 @@
 /** VMs and their life cycle. */
 import { z } from 'zod';
+import { openConsole } from '../../../client/console/open-console.ts';
 import { readDurationMs, readSiteName, readVmName } from '../../../client/parse.ts';
 import type { Vm, VmSpecInput } from '../../../client/vms.ts';
 import { readEntry } from '../../../client/vms.ts';
@@ -56,6 +57,15 @@ export const vmOperations: readonly Operation[] = [
     summary: 'Shut a VM down', cli: ['vm stop'], input: { grace: duration.optional() },
     workflow: stopVmType,
     start: ({ client, request }, { vm, grace }) => client.vms.stop(vm, { grace, request }),
+  }),
+  operation({
+    id: 'openConsole', route: 'POST /v1/vms/{vm}/console', access: 'operate', inProjects: true,
+    summary: 'Open the serial console: connect a WebSocket to /v1/console?ticket=… within 10 s',
+    cli: ['vm console'], output: z.object({ ticket: z.string() }),
+    run: async (call, { vm }) => ({ ticket: call.services.consoles.issueTicket({
+      vm, stream: await openConsole(call, vm),
+      verify: () => call.services.identities.ofRequest(call.http),
+    }) }),
   }),
   longOperation({
     id: 'deleteVm', route: 'DELETE /v1/vms/{vm}', access: 'operate', inProjects: true,

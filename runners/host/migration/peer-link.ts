@@ -243,6 +243,8 @@ export type PeerGreeter = (
 export interface SidePeers {
   /** Name in the handshake (ALPN) of such a link. */
   readonly protocol: string;
+  /** Who may connect. Default: hosts. */
+  readonly role?: 'operator';
   take(socket: TLSSocket, from: HostName): void;
 }
 
@@ -309,17 +311,17 @@ export async function servePeerLinks(
 function acceptPeer(
   socket: TLSSocket, options: PeerLinksOptions, known: () => void,
 ): void {
+  const side = options.sides.find(({ protocol }) => protocol === socket.alpnProtocol);
   let identity: Identity;
   try {
     const { revoked } = options.tls;
-    identity = authorizePeer({ socket, expected: [{ role: 'host' }], revoked });
+    identity = authorizePeer({ socket, expected: [{ role: side?.role ?? 'host' }], revoked });
   } catch (error) {
     options.log.warn({ peer: socket.remoteAddress, reason: String(error) }, 'peer is refused');
     socket.destroy();
     return;
   }
   endWhenRevoked({ socket, revoked: options.tls.revoked });
-  const side = options.sides.find(({ protocol }) => protocol === socket.alpnProtocol);
   if (side !== undefined) {
     known();
     side.take(socket, identity.name as HostName);

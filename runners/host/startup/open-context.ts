@@ -36,6 +36,7 @@ import { bootFileServer } from '../incoming/boot-file-transfer.ts';
 import { CrossSiteSteps } from '../incoming/cross-site-steps.ts';
 import type { HostContext } from '../host-context.ts';
 import { gatherFacts } from '../host-facts.ts';
+import { consoleServer } from '../local-api.ts';
 import { HostGossip } from '../gossip/host-gossip.ts';
 import { HostRunner } from '../host-runner.ts';
 import {
@@ -188,7 +189,8 @@ export async function openContext(
   const peers = await servePeerLinks({
     ...config.peer, log, tls: { material: config.tls, revoked }, tunnelSocket,
     ...peerHandlers(runner, [
-      crossSite, bootFileServer({ hypervisor, ledger }), imageServer({ config, ledger }), gossip]),
+      crossSite, bootFileServer({ hypervisor, ledger }), imageServer({ config, ledger }), gossip,
+      consoleServer(() => runner()?.localOperations(async () => ({})) ?? null, log)]),
   });
   const { facts, ...resources } = await openResources(
     { config, qemu, log, peerPort: peers.port, lanePort: lanes.port });

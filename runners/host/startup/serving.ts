@@ -11,6 +11,7 @@ import { timing } from '../../../contracts/limits.ts';
 import { checkTemporal, workerDataConverter } from '../../../client/temporal/connection.ts';
 import { EdgeProfile } from '../../edge/edge-profile.ts';
 import { registerGuestMetrics } from '../../metrics/guest-metrics.ts';
+import { openTracing } from '../../metrics/tracing.ts';
 import { checkHealth, serveTelemetry } from '../../telemetry.ts';
 import { installTemporalRuntime } from '../../temporal-runtime.ts';
 import { WorkerConnection } from '../../worker-connection.ts';
@@ -73,6 +74,7 @@ export async function openWorker(
     },
     dataConverter: workerDataConverter(config.payloadKeysPath),
     identity: `host@${host}`,
+    interceptors: (await openTracing(`novacron-host-${host}`))?.worker ?? {},
     shutdownGraceTime: drainMs,
     // Else the SDK holds heartbeats back for 0.8 of their timeout: one late one would be a failure.
     maxHeartbeatThrottleInterval: timing.heartbeatEveryMs,

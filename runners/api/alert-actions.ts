@@ -1,0 +1,93 @@
+/** Acts on Alertmanager's notifications: once for each alert, and within an hourly limit. */
+import { createHash } from 'node:crypto';
+import { z } from 'zod';
+import { failureOfError } from '../../client/failure-of-error.ts';
+import { findHost } from '../../client/hosts.ts';
+import { CodedError } from '../../contracts/failures.ts';
+import type { ApiConfig } from './config.ts';
+import type { Call } from './operation.ts';
+
+const hourMs = 3_600_000;
+/** An alert that fires for longer is acted on again. */
+const rememberedMs = 30 * 24 * hourMs;
+
+type Action = ApiConfig['alerts']['actions'][string];
+
+/** The part of Alertmanager's webhook payload, version 4, that is used. */
+export const alert = z.object({
+  status: z.enum(['firing', 'resolved']),
+  labels: z.record(z.string(), z.string()),
+  fingerprint: z.string(),
+  startsAt: z.string(),
+});
+type Alert = z.infer<typeof alert>;
+
+export const alertResult = z.object({
+  alert: z.string(), action: z.string(), host: z.string().optional(),
+  result: z.enum(['started', 'dry-run', 'repeated', 'over-limit', 'failed']),
+  detail: z.string().optional(),
+}).meta({ id: 'AlertResult' });
+type Result = Pick<z.infer<typeof alertResult>, 'result' | 'detail'>;
+
+const actions: Readonly<Record<Action, {
+  /** The operation whose policy applies. */
+  readonly id: string;
+  readonly run: (call: Call, host: string, request: string) => Promise<unknown>;
+}>> = {
+  cordon: { id: 'cordonHost', run: ({ client }, host) => client.hosts.cordon(host) },
+  drain: { id: 'drainHost', run: ({ client }, host, request) =>
+    client.evacuations.submit(host, { cordon: true, request }) },
+};
+
+async function act(call: Call, action: Action, one: Alert): Promise<Result> {
+  const { principal, backend, services: { config, policy, handledAlerts, now } } = call;
+  const { id, run } = actions[action];
+  const { host } = one.labels;
+  const denial = policy({ principal, action: { id, access: 'operate' }, project: undefined, host });
+  if (denial !== null) throw new CodedError('api/forbidden', `${id}: ${denial}`);
+  if (host === undefined) throw new CodedError('input/invalid', 'the alert has no label `host`');
+  findHost(host, await (await backend.ledger()).listHosts());
+  if (config.alerts.dryRun) return { result: 'dry-run' };
+  // Alertmanager repeats an alert with the same fingerprint and start.
+  const request = `alert-${
+    createHash('sha256').update(`${one.fingerprint} ${one.startsAt}`).digest('hex').slice(0, 16)}`;
+  const result = await handledAlerts.update((times): Result['result'] => {
+    for (const [key, atMs] of times) if (atMs < now() - rememberedMs) times.delete(key);
+    if (times.has(request)) return 'repeated';
+    const recentCount = [...times.values()].filter((atMs) => atMs > now() - hourMs).length;
+    if (recentCount >= config.alerts.actionsPerHour) return 'over-limit';
+    times.set(request, now());
+    return 'started';
+  });
+  if (result !== 'started') return { result };
+  await run(call, host, request).catch(async (error: unknown) => {
+    // The next notification tries again, under the same request id.
+    await handledAlerts.update((times) => times.delete(request));
+    throw error;
+  });
+  return { result };
+}
+
+/** One result for each firing alert that has an action. */
+export async function actOnAlerts(
+  call: Call, alerts: readonly Alert[],
+): Promise<z.infer<typeof alertResult>[]> {
+  const { config, log } = call.services;
+  const configured = new Map(Object.entries(config.alerts.actions));
+  const results = [];
+  for (const one of alerts) {
+    const { alertname: name = '', host } = one.labels;
+    const action = configured.get(name);
+    if (one.status !== 'firing' || action === undefined) continue;
+    const outcome = await act(call, action, one).catch((error: unknown): Result => {
+      const { code, message, detail } = failureOfError(error);
+      // Alertmanager retries after a status of 5xx.
+      if (code.endsWith('/unreachable')) throw error;
+      return { result: 'failed', detail: `${message}: ${detail}` };
+    });
+    const row = { alert: name, action, host, ...outcome };
+    log.info(row, 'alert received');
+    results.push(row);
+  }
+  return results;
+}

@@ -1,0 +1,89 @@
+/**
+ * Serial consoles over WebSockets. An ordinary operation authorises the caller, opens the console
+ * and returns a ticket, which the WebSocket then redeems once.
+ */
+import { randomBytes } from 'node:crypto';
+import type { IncomingMessage } from 'node:http';
+import type { Duplex } from 'node:stream';
+import { WebSocketServer, type WebSocket } from 'ws';
+
+const ticketLifeMs = 10_000;
+const checkEveryMs = 10_000;
+/** For a paste. */
+const messageBytesMax = 64 * 1024;
+
+interface Console {
+  readonly vm: string;
+  readonly stream: Duplex;
+  /** Rejects once the caller's token or session has ended. */
+  readonly verify: () => Promise<unknown>;
+}
+
+/** Each side waits for the other, so neither a guest nor a browser can fill the server's memory. */
+function relay(socket: WebSocket, { stream, verify }: Console): void {
+  stream.on('data', (chunk: Buffer) => {
+    stream.pause();
+    socket.send(chunk, () => stream.resume());
+  }).resume();
+  socket.on('message', (chunk: Buffer) => {
+    socket.pause();
+    stream.write(chunk, () => socket.resume());
+  });
+  const checks = setInterval(() => void verify().then(() => socket.ping(), () => {
+    socket.close(1008, 'The session has ended');
+    stream.destroy();
+  }), checkEveryMs).unref();
+  stream.once('close', () => socket.close(1000, 'The VM stopped or left its host'));
+  socket.on('error', () => socket.terminate()).once('close', () => {
+    clearInterval(checks);
+    stream.destroy();
+  });
+}
+
+export class Consoles {
+  readonly #server = new WebSocketServer({ noServer: true, maxPayload: messageBytesMax });
+  readonly #tickets = new Map<string, Console>();
+  /** QEMU serves one client at a time, so a VM's newest console ends the one before. */
+  readonly #newest = new Map<string, { readonly stream: Duplex; socket?: WebSocket }>();
+
+  issueTicket(console: Console): string {
+    const { vm, stream } = console;
+    const earlier = this.#newest.get(vm);
+    earlier?.socket?.close(1000, 'The console was opened in another window');
+    earlier?.stream.destroy();
+    this.#newest.set(vm, { stream });
+    const ticket = randomBytes(32).toString('base64url');
+    this.#tickets.set(ticket, console);
+    setTimeout(() => this.#tickets.has(ticket) && stream.destroy(), ticketLifeMs).unref();
+    stream.once('close', () => {
+      this.#tickets.delete(ticket);
+      if (this.#newest.get(vm)?.stream === stream) this.#newest.delete(vm);
+    });
+    return ticket;
+  }
+
+  /** Handles the server's `upgrade` event. */
+  upgrade(request: IncomingMessage, link: Duplex, head: Buffer, publicUrl: string | null): void {
+    const { url = '', headers: { origin, host } } = request;
+    const [, ticket = ''] = /^\/v1\/console\?ticket=([\w-]+)$/.exec(url) ?? [];
+    const console = this.#tickets.get(ticket);
+    const isOwn = origin === undefined || URL.parse(origin)?.host === host
+      || origin === URL.parse(publicUrl ?? '')?.origin;
+    if (console === undefined || !isOwn) {
+      link.on('error', () => link.destroy()).end(
+        `HTTP/1.1 ${isOwn ? '401 Unknown, Used or Expired Ticket' : '403 Cross-Site Request'}`
+        + '\r\nConnection: close\r\n\r\n', () => link.destroy());
+      return;
+    }
+    this.#server.handleUpgrade(request, link, head, (socket) => {
+      this.#tickets.delete(ticket);
+      this.#newest.set(console.vm, { stream: console.stream, socket });
+      relay(socket, console);
+    });
+  }
+
+  close(): void {
+    for (const socket of this.#server.clients) socket.terminate();
+    for (const { stream } of this.#newest.values()) stream.destroy();
+  }
+}

@@ -1,0 +1,93 @@
+/** A console from a WebSocket through the API and a host's peer port to a stand-in for QEMU's socket. */
+import { generateKeyPairSync } from 'node:crypto';
+import { once } from 'node:events';
+import { PassThrough } from 'node:stream';
+import { pino } from 'pino';
+import { afterAll, expect, it } from 'vitest';
+import { WebSocket } from 'ws';
+import { consoleProtocol, openConsoleStream } from '../../client/host-socket.ts';
+import { CodedError } from '../../contracts/failures.ts';
+import { vmName } from '../../contracts/identity.ts';
+import { openRevocationList } from '../../lib/pki/revocation.ts';
+import { connectTls } from '../../lib/pki/tls.ts';
+import { consoleServer } from '../../runners/host/local-api.ts';
+import { servePeerLinks } from '../../runners/host/migration/peer-link.ts';
+import { hostOf } from '../cli/fake-world.ts';
+import { localApi } from './local-api.ts';
+
+const api = await localApi();
+const log = pino({ level: 'silent' });
+const operator = Object.assign(await api.backend.config(), { hosts: {} });
+const revoked = openRevocationList({ path: operator.revokedPath, caPath: api.tls.caPath });
+const serials: PassThrough[] = [];
+const peers = await servePeerLinks({
+  address: '127.0.0.1', port: 0, log, greet: () => ({ code: 'link/lost', detail: '' }),
+  tls: { material: await api.issue({ role: 'host', name: 'h1' }), revoked },
+  sides: [consoleServer(() => ({
+    consoleHistory: async () => 'login: \x1b[6n',
+    openConsole: async ({ vm }) => {
+      if (vm === 'off') throw new CodedError('vm/not-running', 'off is stopped');
+      return serials[serials.push(new PassThrough()) - 1]!;
+    },
+  }), log)],
+});
+await api.ledger.as({ role: 'host', name: 'h1' }).propose([{
+  kind: 'join-host', facts: { ...hostOf('h1').facts, migrationAddress: '127.0.0.1', peerPort: peers.port },
+  publicKeyPem: generateKeyPairSync('ed25519').publicKey.export({ type: 'spki', format: 'pem' }).toString(),
+}]);
+await api.addVm('db');
+await api.addVm('off');
+afterAll(async () => {
+  await api.close();
+  await peers.close();
+});
+
+const newTicket = async (): Promise<string> => (await api.admin('POST /v1/vms/db/console')).body.ticket;
+
+async function redeem(ticket: string, origin = api.url) {
+  const socket = new WebSocket(`${api.url}/v1/console?ticket=${ticket}`, { origin });
+  const seen = { text: '', reason: '' };
+  socket.on('message', (data: Buffer) => { seen.text += data.toString(); });
+  socket.on('close', (_, reason) => { seen.reason = reason.toString(); });
+  await once(socket, 'open');
+  return { socket, seen };
+}
+
+it('replays the log without its terminal queries, relays both ways, and frees the console', async () => {
+  const { socket, seen } = await redeem(await newTicket());
+  socket.send('root');
+  await expect.poll(() => seen.text).toBe('login: root');
+  socket.close();
+  await expect.poll(() => serials.at(-1)?.destroyed).toBe(true);
+});
+
+it('refuses another site, and a used or invented ticket', async () => {
+  const ticket = await newTicket();
+  await expect(redeem(ticket, 'https://other.example')).rejects.toThrow('403');
+  await redeem(ticket);
+  await expect(redeem(ticket)).rejects.toThrow('401');
+  await expect(redeem('invented')).rejects.toThrow('401');
+});
+
+it('tells a window that a newer one has taken over', async () => {
+  const first = await redeem(await newTicket());
+  await redeem(await newTicket());
+  await expect.poll(() => first.seen.reason).toMatch(/another window/);
+});
+
+it('passes on the host\'s refusal', async () => {
+  expect((await api.admin('POST /v1/vms/off/console')).body)
+    .toMatchObject({ code: 'vm/not-running', detail: 'off is stopped' });
+});
+
+it('is closed to other hosts, and serves operators nothing else', async () => {
+  const dial = (material: typeof api.tls) => connectTls({
+    host: '127.0.0.1', port: peers.port, protocol: consoleProtocol, material, revoked, expected: [{ role: 'host' }] });
+  const socket = await dial(await api.issue({ role: 'host', name: 'h2' }));
+  await expect(openConsoleStream({ socketPath: 'h1', socket, vm: vmName('db') }))
+    .rejects.toMatchObject({ code: 'host/unreachable' });
+  const own = await dial(api.tls);
+  own.write(`${JSON.stringify({ version: 1, op: 'shutdown', graceMs: 0 })}\n`);
+  expect(String((await once(own, 'data'))[0])).toContain('this port serves consoles');
+  own.destroy();
+});

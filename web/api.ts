@@ -1,0 +1,130 @@
+/** Calls to the API, and hooks that keep a resource current. */
+import { createContext } from 'preact';
+import { useContext, useEffect, useState } from 'preact/hooks';
+import type { Principal } from '../contracts/api/access.ts';
+import type { Problem } from '../contracts/api/resources.ts';
+import type { Failure, Operation } from './resources.ts';
+
+export class ApiError extends Error {
+  readonly failure: Failure;
+
+  constructor(failure: Failure) {
+    super(failure.message);
+    this.failure = failure;
+  }
+}
+
+export const failureOf = (error: unknown): Failure => (error instanceof ApiError ? error.failure
+  : { code: '', message: (error as Error).message, detail: '', remedy: '' });
+
+/** `changed`: a request may have changed the cluster. `signed-out`: the session has ended. */
+export const events = new EventTarget();
+const latest = new Map<string, unknown>();
+events.addEventListener('signed-out', () => latest.clear());
+
+/** A path or link whose interpolated parts are percent-encoded. */
+export const url = (parts: TemplateStringsArray, ...values: string[]): string =>
+  String.raw(parts, ...values.map(encodeURIComponent));
+
+export async function request<T>(method: string, path: string, body?: object): Promise<T> {
+  const response = await fetch(`v1/${path}`, {
+    method, signal: AbortSignal.timeout(60_000),
+    ...(body && { body: JSON.stringify(body), headers: { 'content-type': 'application/json' } }),
+  }).catch(() => null);
+  const answer: unknown = await response?.json().catch(() => null) ?? null;
+  if (response === null || answer === null) {
+    throw new ApiError({ code: '', message: 'The API server does not respond', detail: '',
+      remedy: 'Check your connection, and that the server runs.' });
+  }
+  if (response.ok) return answer as T;
+  if (response.status === 401) events.dispatchEvent(new Event('signed-out'));
+  const { title: message, code, detail, remedy } = answer as Problem;
+  throw new ApiError({ message, code, detail, remedy });
+}
+
+export const post = <T = Operation>(path: string, body: object = {}): Promise<T> =>
+  request<T>('POST', path, body).finally(() => events.dispatchEvent(new Event('changed')));
+
+/** Starts a long operation and waits for its end. Throws its failure. */
+export async function complete(path: string): Promise<void> {
+  let operation = await post(path);
+  while (operation.state === 'running') {
+    await new Promise((resolve) => setTimeout(resolve, 700));
+    operation = await request('GET', `operations/${operation.id}`);
+  }
+  events.dispatchEvent(new Event('changed'));
+  if (operation.failure) throw new ApiError(operation.failure);
+}
+
+/** A list comes whole, unless its path has a `limit`. */
+async function read(path: string): Promise<unknown> {
+  type Page = { items?: unknown[]; nextCursor?: string | null };
+  const first = await request<Page>('GET', path);
+  if (first.items === undefined || path.includes('limit=')) return first.items ?? first;
+  for (let page = first; page.nextCursor;) {
+    page = await request('GET', `${path}${path.includes('?') ? '&' : '?'}limit=1000&cursor=${
+      page.nextCursor}`);
+    first.items.push(...page.items ?? []);
+  }
+  return first.items;
+}
+
+export interface Resource<T> {
+  /** The last answer, which stays while later requests fail. */
+  readonly data: T | undefined;
+  readonly failure: Failure | undefined;
+}
+
+/** Polls while the tab is visible, and after each change. A null path reads nothing. */
+export function useResource<T>(
+  path: string | null, everyMs: number | ((data: T | undefined) => number) = 3_000,
+): Resource<T> {
+  const [state, setState] = useState<{ path?: string; failure?: Failure }>({});
+  useEffect(() => {
+    if (path === null) return undefined;
+    let [timer, turn] = [0, 0];
+    const poll = async (): Promise<void> => {
+      clearTimeout(timer);
+      if (document.hidden) return;
+      const [ownTurn, startedAtMs] = [turn += 1, Date.now()];
+      const result = await read(path)
+        .then((data) => ({ data }), (error: unknown) => ({ failure: failureOf(error) }));
+      if (ownTurn !== turn) return;
+      if ('data' in result) latest.set(path, result.data);
+      setState({ path, ...result });
+      const waitMs = typeof everyMs === 'number' ? everyMs : everyMs(latest.get(path) as T);
+      // A large or overloaded cluster is asked less often.
+      const restMs = Math.min(30_000, 3 * (Date.now() - startedAtMs));
+      timer = window.setTimeout(wake, Math.max(waitMs, restMs));
+    };
+    const wake = (): void => void poll();
+    const left = new AbortController();
+    events.addEventListener('changed', wake, left);
+    document.addEventListener('visibilitychange', wake, left);
+    wake();
+    return () => {
+      turn += 1;
+      clearTimeout(timer);
+      left.abort();
+    };
+  }, [path]);
+  return {
+    data: latest.get(path ?? '') as T | undefined,
+    failure: state.path === path ? state.failure : undefined,
+  };
+}
+
+/** Intervals for resources whose reading runs a workflow, and for those that have ended. */
+export const [slowMs, endedMs] = [10_000, 60_000];
+
+export const Session = createContext<Principal>({ name: '', grants: [] });
+
+/** What to offer the user. The server decides what is allowed. */
+export function useRights(project?: string): { seesCluster: boolean; operates: boolean } {
+  const { grants } = useContext(Session);
+  return {
+    seesCluster: grants.some((grant) => grant.project === undefined),
+    operates: grants.some((grant) =>
+      grant.role !== 'viewer' && (grant.project ?? project) === project),
+  };
+}

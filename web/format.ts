@@ -1,0 +1,15 @@
+/** Numbers, times and identifiers as text. */
+import { bytes, formatBytes, formatMillis } from '../contracts/units.ts';
+
+export const sizeText = (value: number): string => formatBytes(bytes(Math.round(value)));
+export const rateText = (value: number): string => `${sizeText(value)}/s`;
+export const spanText = (ms: number | null | undefined): string =>
+  (ms == null ? '–' : formatMillis(Math.max(0, ms)));
+export const timeText = (ms: number): string =>
+  new Date(ms).toLocaleString(undefined, { dateStyle: 'medium', timeStyle: 'medium' });
+export const countText = (count: number, noun: string): string =>
+  `${count.toLocaleString()} ${noun}${count === 1 ? '' : 's'}`;
+
+/** `copy-memory` and `lastPassMs` become "Copy memory" and "Last pass". */
+export const labelText = (name: string): string => name.replace(/Ms$/, '')
+  .replaceAll(/-|(?=[A-Z])/g, ' ').toLowerCase().replace(/^./, (first) => first.toUpperCase());

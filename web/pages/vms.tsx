@@ -1,0 +1,135 @@
+/** The list of VMs, and one VM with its actions. */
+import type { ComponentChildren } from 'preact';
+import { useState } from 'preact/hooks';
+import type { Explanation } from '../../client/diagnosis/explain.ts';
+import { complete, post, slowMs, url, useResource, useRights } from '../api.ts';
+import { countText, sizeText } from '../format.ts';
+import { Action, Field, FormAction, goTo } from '../parts/actions.tsx';
+import { Badge, Card, Facts, Heading, Loaded, Problem, Table, VmLink } from '../parts/layout.tsx';
+import type { Host, Vm } from '../resources.ts';
+import { MigrationProgress, MigrationTable } from './migrations.tsx';
+
+function HostLink({ host }: { host: string | null }) {
+  const { seesCluster } = useRights();
+  return host && seesCluster ? <a href={url`#/hosts/${host}`}>{host}</a> : <>{host ?? '–'}</>;
+}
+
+export const VmTable = ({ vms, empty }: { vms: readonly Vm[]; empty: ComponentChildren }) => (
+  <Table rows={vms} empty={empty} columns={{
+    VM: ({ vm }) => <VmLink vm={vm} />,
+    State: ({ state }) => <Badge state={state} />,
+    Host: ({ host }) => <HostLink host={host} />,
+    Size: ({ vcpuCount, memoryBytes }) => `${vcpuCount} vCPU, ${sizeText(memoryBytes)}`,
+    Addresses: ({ addresses }) => addresses.join(', '),
+    Repository: ({ repository }) => repository,
+  }} />
+);
+
+export function VmsPage() {
+  const [filter, setFilter] = useState('');
+  const words = filter.toLowerCase().split(/\s+/);
+  const matches = ({ vm, state, host, project, addresses }: Vm): boolean =>
+    words.every((word) => [vm, state, host, project, ...addresses].join(' ').includes(word));
+  return (
+    <>
+      <Heading title="VMs">
+        <input type="search" aria-label="Filter" placeholder="Name, host, state or address"
+          onInput={({ currentTarget }) => setFilter(currentTarget.value)} />
+      </Heading>
+      <Card>
+        <Loaded from={useResource<Vm[]>('vms')}>
+          {(vms) => (
+            <VmTable vms={vms.filter(matches)} empty={vms.length > 0 ? 'No VM matches the filter.'
+              : <>There are no VMs. Create one with <code>novacron vm create</code>.</>} />
+          )}
+        </Loaded>
+      </Card>
+    </>
+  );
+}
+
+function TargetField({ source }: { source: string | null }) {
+  const { seesCluster } = useRights();
+  const { data, failure } = useResource<Host[]>(seesCluster ? 'hosts' : null, slowMs);
+  const hosts = data?.filter(({ host, silent, cordoned }) =>
+    host !== source && !silent && !cordoned);
+  return !seesCluster ? <Field label="Target host" name="to" hint="" /> : (
+    <label>
+      Target host
+      <select name="to" required>
+        {hosts?.length === 0 && <option value="">No other host accepts VMs</option>}
+        {hosts?.map(({ host, vms }) =>
+          <option key={host} value={host}>{host} ({countText(vms.length, 'VM')})</option>)}
+      </select>
+      <Problem failure={failure} />
+    </label>
+  );
+}
+
+function VmActions({ vm: { vm, state, host } }: { vm: Vm }) {
+  const path = url`vms/${vm}`;
+  return (
+    <>
+      {state === 'stopped' ? <Action label="Start" run={() => complete(`${path}/start`)} /> : (
+        <>
+          <FormAction label="Stop" kind="danger" title={`Stop ${vm}`}
+            run={() => complete(`${path}/stop`)}>
+            <p>Asks the guest to shut down, and powers it off after 60 s.</p>
+          </FormAction>
+          <a class="button" href={url`#/console/${vm}`}>Console</a>
+        </>
+      )}
+      <FormAction label="Migrate" kind="primary" title={`Migrate ${vm}`}
+        run={async (fields) =>
+          goTo(url`#/migrations/${(await post(`${path}/migrate`, fields)).workflowId}`)}>
+        <TargetField source={host} />
+        <Field label="Downtime budget" name="downtimeBudget" hint="100ms" />
+        <Field label="Bandwidth limit" name="bandwidth" hint="none, or e.g. 100MB/s" />
+      </FormAction>
+    </>
+  );
+}
+
+const Why = ({ vm }: { vm: string }) => (
+  <Card title="Why it is not running">
+    <Loaded from={useResource<Explanation>(url`vms/${vm}/why`, slowMs)}>
+      {({ waitsFor, because, nextCommand }) => (
+        <>
+          {waitsFor && <p>It waits for {waitsFor}.</p>}
+          {because.map((line) => <p>{line}</p>)}
+          {nextCommand && <p>Next: <code>{nextCommand}</code></p>}
+        </>
+      )}
+    </Loaded>
+  </Card>
+);
+
+export function VmPage({ id }: { id: string }) {
+  const vm = useResource<Vm>(url`vms/${id}`);
+  const { operates } = useRights(vm.data?.project);
+  return (
+    <>
+      <Heading title={id} state={vm.data?.state}>
+        {operates && vm.data && <VmActions vm={vm.data} />}
+      </Heading>
+      <Loaded from={vm}>
+        {({ state, host, migration, vcpuCount, memoryBytes, addresses, project, repository }) => (
+          <>
+            <Card>
+              <Facts of={{
+                Host: <HostLink host={host} />, vCPUs: vcpuCount, Memory: sizeText(memoryBytes),
+                Addresses: addresses.join(', ') || '–', Project: project,
+                Protection: repository ? <a href="#/protection">{repository}</a> : 'None',
+              }} />
+              {state === 'migrating' && migration && <MigrationProgress id={migration} />}
+            </Card>
+            {!/^(running|stopped|migrating|in-cloud)$/.test(state) && <Why vm={id} />}
+            <Card title="Migrations">
+              <MigrationTable path={url`migrations?vm=${id}&limit=20`} />
+            </Card>
+          </>
+        )}
+      </Loaded>
+    </>
+  );
+}
