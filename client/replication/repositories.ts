@@ -149,11 +149,8 @@ async function branchesOf(context: ClientContext, vm: string, name: string | und
   const found: { name: string; repository: Repository; branch: Branch }[] = [];
   for (const one of name === undefined ? await listRepositories(context) : [{ name }]) {
     const repository = await open(context, one.name);
-    for (const id of (await repository.listVms()).filter((any) => any.startsWith(vm))) {
-      const branches = await repository.listBranches(id);
-      found.push(...branches.filter(({ newest }) => (newest?.spec.name ?? vm) === vm)
-        .map((branch) => ({ name: one.name, repository, branch })));
-    }
+    found.push(...(await repository.listBranches(vm))
+      .map((branch) => ({ name: one.name, repository, branch })));
   }
   return found;
 }

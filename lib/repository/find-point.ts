@@ -11,24 +11,12 @@ const newestOf = (points: readonly (Point | null | undefined)[]): Point | null =
   points.reduce<Point | null>((best, point) =>
     (point != null && point.capturedAtMs >= (best?.capturedAtMs ?? 0) ? point : best), null);
 
-/** The repository's id for a VM. Of several VMs that had the name, that with the newest point. */
-export async function findHistory(repository: Repository, vm: string): Promise<string> {
-  const points: Point[] = [];
-  for (const id of (await repository.listVms()).filter((one) => one.startsWith(vm))) {
-    const point = currentBranch(await repository.listBranches(id))?.newest;
-    if (point?.spec.name === vm) points.push({ ...point, vm: id });
-  }
-  const newest = newestOf(points);
-  if (newest === null) throw new CodedError('repository/no-point', `${vm} has none`);
-  return newest.vm;
-}
-
 /** `point` is `latest`, `BRANCH/SEQUENCE`, or a time: the newest point at or before it. */
 export async function findPoint(
   repository: Repository,
   query: { readonly vm: string; readonly id?: string | undefined; readonly point: string },
 ): Promise<Point> {
-  const vm = query.id ?? await findHistory(repository, query.vm);
+  const vm = query.id ?? query.vm;
   const named = parsePointText(query.point);
   if (named !== null) {
     const reader = await repository.openPoint({ vm, ...named });
@@ -49,6 +37,5 @@ export async function findPoint(
 /** The point that a recovery would boot in place of a VM's newest: that of its group's last set. */
 export async function recoveryPointOf(repository: Repository, newest: Point): Promise<Point> {
   const group = (newest.details as Partial<CaptureDetails> | undefined)?.protection?.group ?? null;
-  const { vm, branch } = newest;
-  return (group === null ? null : await findGroupPoint(repository, { vm, branch })) ?? newest;
+  return (group === null ? null : await findGroupPoint(repository, newest)) ?? newest;
 }

@@ -7,7 +7,7 @@ import type { Repository } from './repository.ts';
 const pointCountMax = 1_000;
 
 /** The branch's point in the newest set that every member has stored; null if there is none. */
-export async function findGroupPoint(store: Repository, own: BranchId): Promise<Point | null> {
+async function newestSetPoint(store: Repository, own: BranchId): Promise<Point | null> {
   const pointsOf = (branch: BranchId) => store.listPoints({ ...branch, countMax: pointCountMax });
   const sets = new Map<string, Set<string | undefined>>();
   const setsOf = async (vm: string): Promise<Set<string | undefined>> => {
@@ -25,4 +25,17 @@ export async function findGroupPoint(store: Repository, own: BranchId): Promise<
     if (members.every((vm) => sets.get(vm)?.has(id))) return point;
   }
   return null;
+}
+
+/** The point that fits those of the other members; null if that is simply the VM's newest. */
+export async function findGroupPoint(store: Repository, newest: Point): Promise<Point | null> {
+  const point = await newestSetPoint(store, { vm: newest.vm, branch: newest.branch });
+  if (newest.consistency !== 'stopped') return point;
+  // Once the group has a set without a stopped member, that member's closing point fits it.
+  for (const vm of point?.group?.members.filter((one) => one !== newest.vm) ?? []) {
+    const branch = currentBranch(await store.listBranches(vm))?.branch;
+    const theirs = branch === undefined ? null : await newestSetPoint(store, { vm, branch });
+    if (theirs?.group?.members.includes(newest.vm) === false) return null;
+  }
+  return point;
 }

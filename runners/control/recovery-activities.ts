@@ -16,7 +16,7 @@ import {
   branchName, currentBranch, deletedSuccessor,
 } from '../../contracts/replication/repository.ts';
 import type { Branch, PointId, Seal } from '../../contracts/replication/repository.ts';
-import { findHistory, findPoint } from '../../lib/repository/find-point.ts';
+import { findPoint } from '../../lib/repository/find-point.ts';
 import { findGroupPoint } from '../../lib/repository/group-sets.ts';
 import { openRepository } from '../../lib/repository/registry.ts';
 import type { Repository } from '../../lib/repository/repository.ts';
@@ -72,7 +72,7 @@ async function survey(
   if (entry !== null && (known?.repository !== repository || entry.owner === null)) {
     throw new CodedError('vm/exists', `this site has a VM ${vm} that is not from ${repository}`);
   }
-  const id = known?.id ?? await findHistory(store, vm);
+  const id = known?.id ?? vm;
   const branches = await store.listBranches(id);
   let branch = lastSuccessor(branches, known?.branch) ?? currentBranch(branches);
   if (branch?.seal) {
@@ -85,8 +85,7 @@ async function survey(
   // The closing points of a handover are consistent with each other.
   const needsSet = policy.group !== null && details?.['released'] !== true;
   const point = wanted !== 'latest' ? await findPoint(store, { vm, id, point: wanted })
-    : (needsSet ? await findGroupPoint(store, { vm: id, branch: branch.branch }) : null)
-      ?? branch.newest;
+    : (needsSet ? await findGroupPoint(store, branch.newest) : null) ?? branch.newest;
   const nowMs = await store.storeTimeMs();
   const source = { repository, vm: id, branch: point.branch, sequence: point.sequence };
   return {

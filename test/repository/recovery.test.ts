@@ -82,3 +82,15 @@ it('recovers a group\'s member to the newest set that every member has', async (
   const [complete] = [await inSet(writer, 'one'), await inSet(web, 'one'), await inSet(writer, 'two')];
   expect(await survey()).toMatchObject({ isNewest: false, point: { source: { sequence: complete.sequence } } });
 });
+
+it('recovers a stopped member to its closing point once the group has a set without it', async () => {
+  const { repository, survey, writer } = await site({ ...policy, group: 'shop' });
+  const web = await openWriter(repository, { vm: 'web' });
+  await commitWrite(web, 0, noise(2, 4096));
+  const both = described({ group: { id: 'one', members: ['db', 'web'] } });
+  await Promise.all([writer.commit(both), web.commit(both)]);
+  await writer.commit(described({ consistency: 'stopped' }));
+  expect(await survey()).toMatchObject({ isNewest: false });
+  await web.commit(described({ group: { id: 'two', members: ['web'] } }));
+  expect(await survey()).toMatchObject({ isNewest: true });
+});

@@ -37,13 +37,18 @@ async function takeSet(group: string, members: readonly ProtectedVm[]): Promise<
 
 /** Workflow `groupPoints`, id `group-points/<group>`. It ends when the group has no members. */
 export async function groupPoints({ group }: { readonly group: string }): Promise<void> {
+  let setAtMs = Date.now();
   for (let [stepCount, failedCount] = [0, 0]; stepCount < stepCountMax; stepCount += 1) {
     try {
       const members = await policySteps.listProtected({ group });
       if (members.length === 0) return;
       const running = members.filter(({ desired }) => desired === 'running');
       stepCount += 3 * running.length;
-      if (running.length > 1) await takeSet(group, running);
+      // Without sets of its own, a sole member would be recovered to an ever older one.
+      if (running.length > 1 || (running.length === 1 && Date.now() - setAtMs >= everyMs)) {
+        await takeSet(group, running);
+        setAtMs = Date.now();
+      }
       failedCount = running.length > 1 ? 0 : failedCount + 1;
       setCurrentDetails(`${running.length} running members at ${new Date().toISOString()}`);
     } catch (error) {
