@@ -95,8 +95,8 @@ export function reportPage({ report: given, signature }: SignedDrillReport): str
 <p>Started ${time(startedAtMs)}, took ${duration(endedAtMs - startedAtMs)}.
 Repository ${plan.repository}. <small>Workflow ${id}</small></p>
 ${sites.map((site) => siteSection(site, report))}
-<footer>RPO is the age of the newest recovery point when the drill began. RTO runs from then until
-the last health check passed; a real recovery adds the time to notice, decide and fence.
+<footer>RPO is the age of the newest recovery point when the drill looked for it. RTO runs from the
+start until the last health check passed; a real recovery adds the time to notice, decide and fence.
 To check this page and its signature, run <code>novacron drill verify FILE</code>.</footer>
 ${new Markup(`${dataStart}${json.replaceAll('<', '\\u003c')}</script>`)}
 </html>

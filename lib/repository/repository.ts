@@ -1,6 +1,6 @@
 /**
- * The client of a recovery repository. It holds no resources: each call, writer and reader runs in
- * a `novacron-replica` process of its own. Get one by name from registry.ts.
+ * The client of a recovery repository. It needs no closing: each call, writer and reader has a
+ * `novacron-replica` process to itself. Get one by name from registry.ts.
  */
 import type { Maintenance } from '../../contracts/replication/maintenance.ts';
 import type {
@@ -29,6 +29,8 @@ export interface WriterOptions extends NewBranch {
 export class Repository {
   readonly #access: RepositoryAccess;
   readonly #signal: AbortSignal | undefined;
+  /** The last call's process. A call that follows at once saves its start and two round trips. */
+  #idle: ReplicaProcess | null = null;
 
   /** `signal` cancels calls, but not the writers, readers and servers that they have returned. */
   constructor(access: RepositoryAccess, signal?: AbortSignal) {
@@ -41,10 +43,10 @@ export class Repository {
   }
 
   async #begin<Result>(
-    op: string, input: object, options = {},
+    op: string, input: object, start = () => new ReplicaProcess(this.#access),
   ): Promise<[Result, ReplicaProcess]> {
     this.#signal?.throwIfAborted();
-    const process = new ReplicaProcess(this.#access, options);
+    const process = start();
     const cancel = (): void => void process.close();
     this.#signal?.addEventListener('abort', cancel);
     try {
@@ -55,13 +57,24 @@ export class Repository {
   }
 
   async #call<Result>(op: string, input: object = {}): Promise<Result> {
-    const [result, process] = await this.#begin<Result>(op, input);
-    await process.close();
+    const [result, process] = await this.#begin<Result>(
+      op, input, () => this.#takeIdle() ?? new ReplicaProcess(this.#access));
+    void this.#takeIdle()?.close();
+    this.#idle = process;
+    setImmediate(() => void this.#takeIdle()?.close());
     return result;
+  }
+
+  #takeIdle(): ReplicaProcess | null {
+    const process = this.#idle;
+    this.#idle = null;
+    return process;
   }
 
   /** Checks the key, the format version and create-only writes. `create` formats an empty store. */
   check({ create = false } = {}): Promise<{ readonly created: boolean }> {
+    // A process reads the marker only when it starts.
+    void this.#takeIdle()?.close();
     return this.#call('check', { create });
   }
 
@@ -149,7 +162,8 @@ export class Repository {
   async serve(
     input: { readonly point: PointId; readonly socketPath: string },
   ): Promise<{ readonly point: Point; readonly pid: number }> {
-    const [point, process] = await this.#begin<Point>('serve', input, { detached: true });
+    const [point, process] = await this.#begin<Point>(
+      'serve', input, () => new ReplicaProcess(this.#access, { detached: true }));
     process.release();
     return { point, pid: process.pid ?? 0 };
   }

@@ -75,6 +75,21 @@ describe('opening', () => {
     expect(requests).toEqual([['/points/east/novacron-repository', 'Bearer token']]);
   });
 
+  it('refuses a store that rejects its writes as bad requests, instead of calling it unreachable', async () => {
+    const server = createServer(({ method, url }, answer) => {
+      if (url?.includes('list-type') === true) answer.end('<ListBucketResult/>');
+      else answer.writeHead(method === 'PUT' ? 400 : 404).end('invalid uploadType');
+    }).listen(0, '127.0.0.1');
+    await once(server, 'listening');
+    onTestFinished(() => void server.close());
+    const repository = new Repository({
+      url: 'gs://points/east', endpoint: `http://127.0.0.1:${(server.address() as AddressInfo).port}`,
+      key: '0'.repeat(64), credentials: { google_bearer_token: 'token' },
+    });
+    await expect(repository.check({ create: true })).rejects
+      .toMatchObject(coded('repository/refused', 'invalid uploadType'));
+  });
+
   it('refuses a name that is no single path segment', async () => {
     const { repository } = await directoryRepository();
     await expect(repository.listBranches('a/b')).rejects.toMatchObject(coded('input/invalid'));

@@ -10,7 +10,6 @@ import {
 } from '../../contracts/replication/protection-input.ts';
 import { codedFailure, failureOf } from '../failure-of.ts';
 import { runPublic } from '../public-workflow.ts';
-import { recoveryHostSteps } from '../recovery/recovery-steps.ts';
 import { keepGroupPoints } from './group-points.ts';
 import { checkSteps, pointSteps, policySteps } from './protection-steps.ts';
 
@@ -58,7 +57,7 @@ async function record(vm: VmName, protection: Protection | null, force = false):
     && (protection?.fencing !== 'witness' || protection.branch !== before.protection.branch)) {
     await policySteps.recordProtection(
       { vm, protection: { ...before.protection, witnessEnding: true } });
-    if (!force) await recoveryHostSteps(before.host).confirmWitnessEnding({ vm });
+    if (!force) await checkSteps(before.host).confirmWitnessEnding({ vm });
   }
   await policySteps.recordProtection({ vm, protection });
 }

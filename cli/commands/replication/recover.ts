@@ -3,6 +3,7 @@ import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import { readCloudName } from '../../../client/cloud/clouds.ts';
 import { readRecoveryPlan } from '../../../client/restore/plan-file.ts';
+import { readPoint } from '../../../client/restore/restores.ts';
 import { CodedError } from '../../../contracts/failures.ts';
 import type { FailureReport } from '../../../contracts/failures.ts';
 import type { RecoveryOutcome, RecoveryRow } from '../../../contracts/replication/recovery.ts';
@@ -99,7 +100,7 @@ async function recover(
     plan: readRecoveryPlan(resolve(world.workingDirectory, file)),
     request: readRequestId({ text: options.request, world }),
     mode: options.dryRun === true ? 'survey' : options.prefetch === true ? 'prefetch' : 'recover',
-    point: options.point, fence: options.fence ?? null,
+    point: readPoint(options.point, world.now()), fence: options.fence ?? null,
     hostDestroyed: options.hostDestroyed === true, acceptLoss: options.yes === true,
     ...(options.to !== undefined && { to: readCloudName(options.to) }),
     ...(options.deletedIn !== undefined && { deletedIn: readCloudName(options.deletedIn) }),
@@ -152,7 +153,8 @@ export function addRecoverCommands(program: Command, context: Context): void {
     .option('--host-destroyed', 'the old hosts are destroyed or wiped; for VMs with local autonomy')
     .option('--to <cloud>', 'recover into a cloud of the plan, such as aws:eu-west-1')
     .option('--deleted-in <cloud>', 'you have deleted the VMs of an earlier recovery in this cloud')
-    .option('--point <time>', 'use the newest points at or before this ISO 8601 time', 'latest')
+    .option('--point <time>', 'use the newest points up to a time: 2027-01-05T14:30Z or '
+      + '"10min ago"', 'latest')
     .option('--yes', 'confirm the loss of the writes after the points')
     .option('--dry-run', 'only show the points, the data at risk and the fencing')
     .option('--prefetch', 'only update the disks that this site has kept, before a failback')

@@ -15,10 +15,12 @@ use crate::error::{Context, DAMAGED, Error, FILES, INVALID, NO_POINT, Result, fa
 use crate::format::{BLOCK, BLOCK_BYTES, Manifest, PointId, file_volume};
 use crate::local_disk::{Export, LocalDisk, WINDOW_BLOCKS};
 use crate::repository::Repository;
-use crate::threads::lock;
+use crate::threads::{lock, parallel};
 use crate::view::{BATCH_BLOCKS, View};
 
 const READ_BYTES_MAX: u64 = 32 << 20;
+/// Batches in flight. One at a time would leave the link idle between them.
+const DOWNLOADS: usize = 4;
 /// A page of extents ends with the window in which it reaches this length.
 const PAGE_EXTENTS: usize = 4096;
 
@@ -73,9 +75,13 @@ impl Reader {
 
     fn read_volume(&self, volume: &str, range: Range<u64>) -> Result<Vec<u8>> {
         let blocks: Vec<u64> = (range.start / BLOCK..range.end.div_ceil(BLOCK)).collect();
+        let batches = Vec::from_iter(blocks.chunks(BATCH_BLOCKS));
+        let read = |batch: &&[u64]| self.with_view(|view| view.read(volume, batch));
         let mut bytes = Vec::with_capacity(blocks.len() * BLOCK_BYTES);
-        for batch in blocks.chunks(BATCH_BLOCKS) {
-            bytes.extend(self.with_view(|view| view.read(volume, batch))?);
+        for group in batches.chunks(DOWNLOADS) {
+            for batch in parallel(group, DOWNLOADS, read)? {
+                bytes.extend(batch);
+            }
         }
         bytes.drain(..(range.start % BLOCK) as usize);
         bytes.truncate((range.end - range.start) as usize);

@@ -37,6 +37,15 @@ pub(crate) fn checked(name: &str) -> Result<&str> {
     fail(INVALID, format!("the name {name:?} is not 1 to 80 of a-z, 0-9 and '-'"))
 }
 
+/// A store that rejects the probe's requests themselves is unsuitable, so no retry would help.
+fn unsupported(error: Error) -> Error {
+    let statuses = ["400 Bad Request", "405 Method Not Allowed", "501 Not Implemented"];
+    if !statuses.iter().any(|status| error.detail.contains(status)) {
+        return error;
+    }
+    Error::new(REFUSED, format!("it rejects a plain or create-only write: {}", error.detail))
+}
+
 impl Repository {
     /// Also tells whether `create` has formatted the store.
     pub(crate) fn open(access: &Access, create: bool) -> Result<(Self, bool)> {
@@ -71,8 +80,8 @@ impl Repository {
     /// Refuses a store on which two writers could both take one sequence number.
     pub(crate) fn probe(&self) -> Result<()> {
         let (store, path) = (&self.store, format!("probes/{}", random_name()));
-        store.put(&path, "first")?;
-        let is_replaced = store.create(&path, "second")? || self.read(&path, 0..5)? != b"first";
+        let is_created = store.put(&path, "first").and_then(|()| store.create(&path, "second"));
+        let is_replaced = is_created.map_err(unsupported)? || self.read(&path, 0..5)? != b"first";
         let is_listed = store.list("probes", None)?.iter().any(|one| one.path == path);
         // Credentials without the right to delete are usable.
         let _ = store.delete(&path);

@@ -1,8 +1,8 @@
 /** A host's part of failovers by a repository: it releases, salvages and reuses a VM's disks. */
-import { chown, rename, rm, stat } from 'node:fs/promises';
-import { join } from 'node:path';
+import { rm, stat } from 'node:fs/promises';
 import { codedActivities, withHeartbeat } from '../../../activities/coded-activity.ts';
 import { CodedError } from '../../../contracts/failures.ts';
+import { codedErrorOf } from '../../../contracts/foreign-errors.ts';
 import type { VmName } from '../../../contracts/identity.ts';
 import type { VmEntry } from '../../../contracts/ownership.ts';
 import type {
@@ -15,16 +15,14 @@ import type { PointSource } from '../../../contracts/replication/restore.ts';
 import { sharedDisks } from '../../../contracts/runner.ts';
 import { pollUntil } from '../../../lib/poll.ts';
 import type { PointReader } from '../../../lib/repository/point-reader.ts';
-import {
-  pointSocket, readRestoreRecord, restoreRecordPath,
-} from '../../hypervisor/disk/restore-record.ts';
-import { flushDirectory } from '../../hypervisor/durable-file.ts';
+import { pointSocket, readRestoreRecord } from '../../hypervisor/disk/restore-record.ts';
 import { runProgram } from '../../hypervisor/run-program.ts';
 import { diskPath } from '../../hypervisor/vm-directory.ts';
 import type { HostContext } from '../host-context.ts';
 import { proposeUntilAnswered, readEntry } from '../migration/ledger-steps.ts';
 import { accepted } from '../replication/capture-session.ts';
 import { imageFiles, sideFiles } from '../replication/vm-files.ts';
+import { restoreFirmwareVars } from '../restore/restored-files.ts';
 import type { Restores } from '../restore/restores.ts';
 import type { VmMutex } from '../vm/vm-mutex.ts';
 import type { VmOperations } from '../vm/vm-operations.ts';
@@ -66,7 +64,13 @@ export class HostRecovery {
     // Until replication has the new policy, it could still repeat the promise.
     await pollUntil(() => this.guard.entryOf(vm)?.protection?.witnessEnding,
       { timeoutMs: Infinity, intervalMs: 50, signal });
-    if (entry.ceded !== undefined || await replication.confirm(entry) === 'accepted') return;
+    if (entry.ceded !== undefined) return;
+    const outcome = await replication.confirm(entry).catch((error: unknown) => {
+      const { code, detail } = codedErrorOf(error);
+      throw new CodedError(code, 'ending witness fencing needs the repository; if it is gone for '
+        + `good, use \`novacron unprotect ${vm} --force\`. ${detail}`, error);
+    });
+    if (outcome === 'accepted') return;
     await this.guard.recheck(vm);
     const isLost = (await this.guard.record(vm))?.state !== 'current';
     if (isLost) throw new CodedError('replication/sealed', vm);
@@ -156,10 +160,7 @@ export class HostRecovery {
       await runProgram([...config.qemuImg, 'rebase', '-b', '', `json:${JSON.stringify(image)}`],
         { failure: 'host/files', environment: config.qemu.environment, timeoutMs: 0, uid });
     }
-    await rm(restoreRecordPath(paths));
-    await flushDirectory(paths.directory);
-    await rm(pointSocket(paths), { force: true });
-    await restores.store.release(paths, restore);
+    await restores.store.detach(paths, restore);
   }
 
   async #reuse(vm: VmName, source: PointSource, signal: AbortSignal): Promise<ReusedDisks | null> {
@@ -206,14 +207,7 @@ export class HostRecovery {
     for (const [disk, target] of imageFiles(paths, spec, uid)) {
       changedBytes += (await reader.patch({ disk, target })).changedBytes;
     }
-    if (Object.hasOwn(reader.point.files, 'firmware-vars')) {
-      // Its own directory belongs to the VM's user, so root prepares the file elsewhere.
-      const path = join(paths.directory, 'firmware-vars');
-      await reader.saveFile({ name: 'firmware-vars', path });
-      await chown(path, uid, uid);
-      await rename(path, paths.firmwareVars);
-      await flushDirectory(paths.disksDirectory);
-    }
+    await restoreFirmwareVars(reader, paths, uid);
     const point = pointText(reader.point);
     await this.guard.update(vm, (record) => record && { ...record, point });
     return changedBytes;

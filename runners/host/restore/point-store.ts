@@ -1,12 +1,13 @@
 /** The points that this host's VMs boot from: their NBD servers and their pins. */
 import { once } from 'node:events';
-import { chown, stat } from 'node:fs/promises';
+import { chown, rm, stat } from 'node:fs/promises';
 import { connect } from 'node:net';
 import { basename } from 'node:path';
 import { openRepository } from '../../../lib/repository/registry.ts';
 import type { Repository } from '../../../lib/repository/repository.ts';
-import { pointSocket } from '../../hypervisor/disk/restore-record.ts';
+import { pointSocket, restoreRecordPath } from '../../hypervisor/disk/restore-record.ts';
 import type { PointStore, RestoreRecord } from '../../hypervisor/disk/restore-record.ts';
+import { flushDirectory } from '../../hypervisor/durable-file.ts';
 import type { VmPaths } from '../../hypervisor/vm-directory.ts';
 import type { HostContext } from '../host-context.ts';
 
@@ -48,6 +49,14 @@ export class HostPointStore implements PointStore {
     const { repository, ...point } = source;
     const store = await this.open(repository, AbortSignal.timeout(storeCallMsMax));
     await store.pin({ point, holder: this.#holder(paths), ttlMs: (isDrill ? 1 : 90) * dayMs });
+  }
+
+  /** Ends the dependence of disks that are complete and durable. */
+  async detach(paths: VmPaths, record: RestoreRecord): Promise<void> {
+    await rm(restoreRecordPath(paths));
+    await flushDirectory(paths.directory);
+    await rm(pointSocket(paths), { force: true });
+    await this.release(paths, record);
   }
 
   async release(paths: VmPaths, { source: { repository, vm } }: RestoreRecord): Promise<void> {

@@ -22,6 +22,25 @@ export function requireFit(spec: VmSpec, { disks }: Point): void {
     `the point has no disk ${missing.name} of ${missing.sizeBytes} bytes`);
 }
 
+/** Like `Promise.all`, but throws only when all have ended, so that a clean-up may follow. */
+export async function allEnded(steps: readonly Promise<unknown>[]): Promise<void> {
+  await Promise.allSettled(steps);
+  await Promise.all(steps);
+}
+
+/** Replaces the VM's UEFI variables with the point's, if it has any. */
+export async function restoreFirmwareVars(
+  reader: PointReader, paths: VmPaths, uid: number,
+): Promise<void> {
+  if (!Object.hasOwn(reader.point.files, variablesFile)) return;
+  // Their own directory belongs to the VM's user, so root prepares the file elsewhere.
+  const path = join(paths.directory, variablesFile);
+  await reader.saveFile({ name: variablesFile, path });
+  await chown(path, uid, uid);
+  await rename(path, paths.firmwareVars);
+  await flushDirectory(paths.disksDirectory);
+}
+
 interface Restoration {
   readonly reader: PointReader;
   readonly spec: VmSpec;
@@ -37,17 +56,12 @@ async function writeBootFiles(config: HypervisorConfig, restoration: Restoration
   if (usesUefi(boot) ? !has(variablesFile) : !has('kernel')) {
     return installBootFiles(config, boot, { paths, uid });
   }
-  for (const name of bootFileNames(boot).filter(has)) {
+  await allEnded(bootFileNames(boot).filter(has).map(async (name) => {
     await reader.saveFile({ name, path: paths[name] });
     await chown(paths[name], 0, uid);
     await chmod(paths[name], 0o640);
-  }
-  if (!usesUefi(boot)) return;
-  // Its own directory belongs to the VM's user, so root prepares the file elsewhere.
-  const path = join(paths.directory, variablesFile);
-  await reader.saveFile({ name: variablesFile, path });
-  await chown(path, uid, uid);
-  await rename(path, paths.firmwareVars);
+  }));
+  await restoreFirmwareVars(reader, paths, uid);
 }
 
 export async function writeRestoredFiles(

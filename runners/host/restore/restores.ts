@@ -10,7 +10,7 @@ import { pollUntil } from '../../../lib/poll.ts';
 import type { PointReader } from '../../../lib/repository/point-reader.ts';
 import { advanceFill } from '../../hypervisor/disk/fill.ts';
 import {
-  disconnectedPath, pointSocket, readRestoreRecord, restoreRecordPath, type RestoreRecord,
+  disconnectedPath, readRestoreRecord, restoreRecordPath, type RestoreRecord,
 } from '../../hypervisor/disk/restore-record.ts';
 import { flushDirectory, writeDurably } from '../../hypervisor/durable-file.ts';
 import { diskPath } from '../../hypervisor/vm-directory.ts';
@@ -18,7 +18,7 @@ import type { HostContext } from '../host-context.ts';
 import type { VmMutex } from '../vm/vm-mutex.ts';
 import type { VmOperations } from '../vm/vm-operations.ts';
 import { HostPointStore } from './point-store.ts';
-import { requireFit, writeRestoredFiles } from './restored-files.ts';
+import { allEnded, requireFit, writeRestoredFiles } from './restored-files.ts';
 
 const pinRenewalMs = 3_600_000;
 const retryMs = 15_000;
@@ -31,6 +31,9 @@ interface Fill {
   pinnedAtMs: number;
   failure: { readonly error: unknown; readonly atMs: number } | null;
 }
+
+const newFill = (pinnedAtMs: number): Fill =>
+  ({ percent: 0, hasRoom: false, pinnedAtMs, failure: null });
 
 export class Restores {
   readonly store: HostPointStore;
@@ -63,7 +66,7 @@ export class Restores {
 
   /** See `RestoreHostActivities.restoreVmFiles`. */
   create(input: RestoreFilesInput, signal: AbortSignal): Promise<void> {
-    const { hypervisor } = this.#context;
+    const { hypervisor, world } = this.#context;
     const { vm, epoch, source, replaceKey } = input;
     const spec = hypervisor.checkedSpec(input.spec);
     const isDrill = input.isDrill === true;
@@ -83,16 +86,18 @@ export class Restores {
       await this.withPoint(source, signal, async (reader) => {
         requireFit(spec, reader.point);
         await this.#vms.removeReplaced(vm);
-        this.#fills.delete(vm);
         await hypervisor.createVm(spec, { fill: async ({ paths, uid }) => {
           await writeDurably(restoreRecordPath(paths), `${JSON.stringify(record)}\n`);
           if (input.disconnected === true) await writeDurably(disconnectedPath(paths), '');
-          await this.store.pin(paths, record);
-          await writeRestoredFiles(hypervisor.config, { reader, spec, paths, uid, isDrill });
+          await allEnded([
+            this.store.pin(paths, record),
+            writeRestoredFiles(hypervisor.config, { reader, spec, paths, uid, isDrill }),
+          ]);
         } }).catch(async (error: unknown) => {
           await this.store.release(hypervisor.paths(vm), record);
           throw error;
         });
+        this.#fills.set(vm, newFill(world.nowMs()));
         // A recovery's branch starts from this point, so replication needs no comparison.
         const isRecovery = entry.recovery?.epoch === epoch && replaceKey === undefined;
         if (isRecovery) await this.#context.replication.expectDisks(vm, reader.point);
@@ -144,15 +149,15 @@ export class Restores {
 
   async #tend(vm: VmName): Promise<void> {
     const { hypervisor, world, log } = this.#context;
-    const fill = this.#fills.get(vm)
-      ?? { percent: 0, hasRoom: false, pinnedAtMs: -Infinity, failure: null };
+    const fill = this.#fills.get(vm) ?? newFill(-Infinity);
     if (world.nowMs() < (fill.failure?.atMs ?? -Infinity) + retryMs) return;
     try {
       const record = await readRestoreRecord(hypervisor.paths(vm));
       if (record === null) return void this.#fills.delete(vm);
       this.#fills.set(vm, fill);
       fill.failure = null;
-      await this.#turns.take(vm, () => this.#advance(vm, fill));
+      // `create` may have replaced the state while this round waited for its turn.
+      await this.#turns.take(vm, () => this.#advance(vm, this.#fills.get(vm) ?? fill));
       if (fill.hasRoom || record.isDrill) return;
       await this.#requireRoom(vm, record);
       fill.hasRoom = true;
@@ -179,10 +184,7 @@ export class Restores {
     const disks = (await hypervisor.spec(vm)).disks.map(({ name }) => name);
     fill.percent = await advanceFill((await hypervisor.monitor(vm)).qmp, paths, disks);
     if (fill.percent < 100) return;
-    await rm(restoreRecordPath(paths));
-    await flushDirectory(paths.directory);
-    await rm(pointSocket(paths), { force: true });
-    await this.store.release(paths, record);
+    await this.store.detach(paths, record);
     log.info({ vm }, 'the restored disks are filled');
   }
 
