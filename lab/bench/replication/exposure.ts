@@ -32,16 +32,23 @@ function within(writes: readonly ProbeWrite[], { fromMs, untilMs }: Window): Pro
   return writes.filter(({ sentAtMs }) => sentAtMs >= fromMs && sentAtMs < untilMs);
 }
 
-export function writeMsP99(writes: readonly ProbeWrite[], window: Window): number {
-  const times = within(writes, window).map(({ sentAtMs, ackedAtMs }) => ackedAtMs - sentAtMs);
-  return Number(quantile(times, 0.99).toFixed(1));
+/** The p99 of all windows, of each, and the median of those, which one stall cannot move. */
+export function writeLatency(writes: readonly ProbeWrite[], windows: readonly Window[]) {
+  const times = windows.map((window) =>
+    within(writes, window).map(({ sentAtMs, ackedAtMs }) => ackedAtMs - sentAtMs));
+  const at = (q: number, some: readonly number[]): number => Number(quantile(some, q).toFixed(1));
+  const p99MsByRound = times.map((some) => at(0.99, some));
+  return {
+    p50Ms: at(0.5, times.flat()), p99Ms: at(0.99, times.flat()), p99MsByRound,
+    medianP99Ms: at(0.5, p99MsByRound),
+  };
 }
 
-/** At each write of the window: the age of the oldest acknowledged write that the store lacks. */
+/** At each write of the windows: the age of the oldest acknowledged write that the store lacks. */
 export function rpoMsP99(
-  writes: readonly ProbeWrite[], arrivals: readonly Arrival[], window: Window,
+  writes: readonly ProbeWrite[], arrivals: readonly Arrival[], windows: readonly Window[],
 ): number {
-  const ages = within(writes, window).map(({ sentAtMs: nowMs }) => {
+  const ages = windows.flatMap((window) => within(writes, window)).map(({ sentAtMs: nowMs }) => {
     const stored = arrivals.reduce((last, { atMs, lastWrite }) =>
       (atMs <= nowMs ? Math.max(last, lastWrite) : last), -1);
     return Math.max(0, nowMs - (writes[stored + 1]?.ackedAtMs ?? nowMs));

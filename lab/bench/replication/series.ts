@@ -4,6 +4,7 @@ import { basename } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { vmName } from '../../../contracts/identity.ts';
 import type { VmName } from '../../../contracts/identity.ts';
+import type { Protection } from '../../../contracts/replication/protection.ts';
 import type { RecoveryRow } from '../../../contracts/replication/recovery.ts';
 import type { RepositoryAccess } from '../../../contracts/replication/repository.ts';
 import { bytes, formatBytes, gib, mib } from '../../../contracts/units.ts';
@@ -21,13 +22,15 @@ import { makeImages } from '../disk/series.ts';
 import { observerSocketOf, specOf } from '../engines/direct.ts';
 import { tell } from '../surroundings.ts';
 import { loopIncrementalBackups, pointArrivals, watchBranch } from './contenders.ts';
-import { rpoMsP99, writeMsP99 } from './exposure.ts';
-import type { Window } from './exposure.ts';
+import { rpoMsP99, writeLatency } from './exposure.ts';
+import type { ProbeWrite, Window } from './exposure.ts';
 import { startProbe } from './probe.ts';
 
 const rpoMs = 5_000;
 /** Lets a contender catch up before its window begins. */
-const settleMs = 5_000;
+const settleMs = 4_000;
+/** A new guest initialises its file system, and QEMU translates its code. */
+const warmUpMs = 10_000;
 
 interface Guest {
   readonly vm: VmName;
@@ -51,6 +54,7 @@ export interface Stage {
   /** The store as this process reaches it. */
   readonly access: RepositoryAccess;
   readonly windowMs: number;
+  readonly roundCount: number;
   readonly writeBytesPerSecond: number;
 }
 
@@ -137,52 +141,79 @@ async function windowOf<Result>(stage: Stage, contender: (signal: AbortSignal) =
   return { ...window, result };
 }
 
+/** One window for each contender. It leaves the VM protected. */
+async function measureRound(stage: Stage, vm: VmName) {
+  const { far, sites, access, store } = stage;
+  const host = far.lab.host(1);
+  const plain = await windowOf(stage, async () => null);
+  const peer = await windowOf(stage, (signal) => loopIncrementalBackups({
+    monitorPath: observerSocketOf(far.lab, host, vm), sizeBytes: gib, signal,
+    everyMs: pointIntervalMs(rpoMs),
+    upload: (path) => putToS3(store.access, host.namespace, basename(path),
+      '--expect100-timeout', '0.001', '--upload-file', path),
+  }));
+  const { protection: { id, branch } } = await far.run<{ protection: Protection }>(
+    'protect', vm, '--to', repository, '--rpo', `${rpoMs}ms`);
+  const ours = await windowOf(stage, (signal) => watchBranch(access, { vm: id, branch }, signal));
+  const reconnect = await sites.cutFromStore(far);
+  const cut = await windowOf(stage, async () => null).finally(reconnect);
+  return { plain, peer, ours, cut, branch: { vm: id, branch } };
+}
+type Round = Awaited<ReturnType<typeof measureRound>>;
+
+async function judge(stage: Stage, rounds: readonly Round[], writes: readonly ProbeWrite[]) {
+  const all = <Key extends keyof Round>(key: Key): Round[Key][] => rounds.map((one) => one[key]);
+  const [ours, peer] = [all('ours'), all('peer')];
+  const [branch = { vm: '', branch: '' }] = all('branch');
+  const arrivals = await pointArrivals(stage.access, branch, ours.flatMap(({ result }) => result));
+  const changedBytes = arrivals
+    .filter(({ atMs }) => ours.some(({ fromMs, untilMs }) => atMs >= fromMs && atMs < untilMs))
+    .reduce((sum, one) => sum + one.changedBytes, 0);
+  const sentBytesOf = (windows: readonly { sentBytes: number }[]): number =>
+    windows.reduce((sum, { sentBytes }) => sum + sentBytes, 0);
+  const unprotected = writeLatency(writes, all('plain'));
+  const compared = (windows: readonly Window[]) => {
+    const latency = writeLatency(writes, windows);
+    return { ...latency, ratio: ratio(latency.medianP99Ms, unprotected.medianP99Ms) };
+  };
+  return {
+    unprotected: { writes: unprotected },
+    novacron: {
+      rpoMsP99: rpoMsP99(writes, arrivals, ours), writes: compared(ours),
+      outageWrites: compared(all('cut')), sentBytes: sentBytesOf(ours), changedBytes,
+      sentRatio: ratio(sentBytesOf(ours), changedBytes), memoryBytes: replicaMemoryBytes(stage.far),
+    },
+    qemuIncremental: {
+      rpoMsP99: rpoMsP99(writes, peer.flatMap(({ result }) => result), peer),
+      writes: compared(peer), sentBytes: sentBytesOf(peer),
+    },
+  };
+}
+
+/** The contenders take turns, so that a drift of the machine or the guest affects them alike. */
 async function measureWindows(stage: Stage, { vm, address }: Guest, client: OutsideClient) {
-  const { far, sites, access, store, windowMs } = stage;
-  const { writes, stop } = startProbe(stage.near.lab.plan.clientNamespace, address);
+  const { far, near, windowMs, roundCount } = stage;
+  const { writes, stop } = startProbe(near.lab.plan.clientNamespace, address);
   const writtenBytes = async () =>
     Number((await client.witness({ op: 'status' }))['diskBytesWritten']);
+  const rounds: Round[] = [];
+  let guestBytesPerSecond: number;
   try {
-    tell('unprotected, then a loop of QEMU incremental backups');
-    const plain = await windowOf(stage, async () => null);
-    const host = far.lab.host(1);
-    const peer = await windowOf(stage, (signal) => loopIncrementalBackups({
-      monitorPath: observerSocketOf(far.lab, host, vm), sizeBytes: gib, signal,
-      everyMs: pointIntervalMs(rpoMs),
-      upload: (path) => putToS3(store.access, host.namespace, basename(path),
-        '--expect100-timeout', '0.001', '--upload-file', path),
-    }));
-    tell('protected, then cut off from the store');
-    await far.run('protect', vm, '--to', repository, '--rpo', `${rpoMs}ms`);
-    const { id = '', branch = '' } = (await far.ledger.readVm(vm))?.protection ?? {};
+    await sleep(warmUpMs);
     const [writtenBefore, beganMs] = [await writtenBytes(), nowMs()];
-    const ours = await windowOf(stage, (signal) => watchBranch(access, { vm: id, branch }, signal));
-    const guestRate = (await writtenBytes() - writtenBefore) * 1_000 / (nowMs() - beganMs);
-    const reconnect = await sites.cutFromStore(far);
-    const cut = await windowOf(stage, async () => null).finally(reconnect);
+    while (rounds.length < roundCount) {
+      tell(`round ${rounds.length + 1}: unprotected, QEMU's backups, protected, store cut off`);
+      if (rounds.length > 0) await far.run('unprotect', vm);
+      rounds.push(await measureRound(stage, vm));
+    }
+    guestBytesPerSecond =
+      Math.round((await writtenBytes() - writtenBefore) * 1_000 / (nowMs() - beganMs));
     // The last window's slowest writes count too.
     await sleep(settleMs);
-    await stop();
-    const arrivals = await pointArrivals(access, { vm: id, branch }, ours.result);
-    const changedBytes = arrivals.filter(({ atMs }) => atMs >= ours.fromMs && atMs < ours.untilMs)
-      .reduce((sum, one) => sum + one.changedBytes, 0);
-    const p99 = (window: Window): number => writeMsP99(writes, window);
-    return {
-      windowMs, guestBytesPerSecond: Math.round(guestRate), unprotectedWriteMsP99: p99(plain),
-      novacron: {
-        rpoMsP99: rpoMsP99(writes, arrivals, ours), writeMsP99: p99(ours),
-        writeRatio: ratio(p99(ours), p99(plain)), outageWriteRatio: ratio(p99(cut), p99(plain)),
-        sentBytes: ours.sentBytes, changedBytes, sentRatio: ratio(ours.sentBytes, changedBytes),
-        memoryBytes: replicaMemoryBytes(far),
-      },
-      qemuIncremental: {
-        rpoMsP99: rpoMsP99(writes, peer.result, peer), writeMsP99: p99(peer),
-        writeRatio: ratio(p99(peer), p99(plain)), sentBytes: peer.sentBytes,
-      },
-    };
   } finally {
     await stop();
   }
+  return { windowMs, guestBytesPerSecond, ...await judge(stage, rounds, writes) };
 }
 
 /** One writing guest: unprotected, under the peer, protected, cut off, and through a failback. */

@@ -27,7 +27,7 @@ import { startS3Store } from '../../stores/object-store.ts';
 import type { ObjectStore } from '../../stores/object-store.ts';
 
 export const repository = 'offsite';
-const wanPort = 'wan';
+export const wanPort = 'wan';
 
 /** The last line of `novacron --json`. */
 export type Reply<Fields> = Fields & {
@@ -118,8 +118,10 @@ export class RecoverySites {
   }
 
   /** Starts both sites and the store, and adds the repository at each. */
-  async compose({ link, accelerator = 'tcg' }: {
+  async compose({ link, accelerator = 'tcg', storeInMemory = false }: {
     readonly link: WanShape; readonly accelerator?: 'tcg' | 'kvm';
+    /** Keeps the store's writes off the disk that the guests use. */
+    readonly storeInMemory?: boolean;
   }): Promise<readonly [Site, Site]> {
     await joinLabs(this.labs, link);
     const compose = async (lab: Lab): Promise<Site> => {
@@ -130,8 +132,8 @@ export class RecoverySites {
     };
     const { plan, directories } = this.labs[1];
     const { addArguments } = this.#store = await startS3Store({
-      directory: join(directories.data, 'store'), namespace: plan.storageNamespace,
-      address: storageAddress,
+      directory: join(storeInMemory ? directories.memory : directories.data, 'store'),
+      namespace: plan.storageNamespace, address: storageAddress,
     });
     const sites = await Promise.all([compose(this.labs[0]), compose(this.labs[1])]);
     for (const site of sites) await site.run('repository', 'add', repository, ...addArguments);
@@ -149,6 +151,13 @@ export class RecoverySites {
   async #wanBytes(way: 'rx' | 'tx'): Promise<number> {
     return Number(await runCommand(['ip', 'netns', 'exec', this.labs[0].plan.switchNamespace,
       'cat', `/sys/class/net/${wanPort}/statistics/${way}_bytes`]));
+  }
+
+  /** The raw answer to a command and to QUIT, from whichever copy of the guest answers. */
+  askRedis(address: string, command: string): Promise<string> {
+    const client = ['busybox', 'nc', '-w', '5', address, '6379'];
+    return runCommand(commandIn(this.labs[1].plan.clientNamespace, client),
+      { input: `${command}\r\nQUIT\r\n` });
   }
 
   /** Drops every packet between a site's host and the store. The result ends the cut. */

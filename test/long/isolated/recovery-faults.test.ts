@@ -32,9 +32,7 @@ let both: readonly [Site, Site];
 let copies: CopyWatch;
 let plan: string;
 
-const redis = (address: string, command: string): Promise<string> => runCommand(
-  ['ip', 'netns', 'exec', sites.labs[1].plan.clientNamespace, 'busybox', 'nc', '-w', '5', address, '6379'],
-  { input: `${command}\r\nQUIT\r\n` });
+const redis = (address: string, command: string): Promise<string> => sites.askRedis(address, command);
 
 /** Appends to each VM's list, and returns once the repository has that. */
 async function record(site: Site, round: number): Promise<void> {
