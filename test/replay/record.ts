@@ -2,10 +2,7 @@
  * Records histories for the replay test: `node test/replay/record.ts [NAME…]`. Run it when a new kind
  * of run appears; existing files stay as they are, they stand for runs that began with older code.
  */
-import { existsSync, writeFileSync } from 'node:fs';
-import { fileURLToPath } from 'node:url';
 import { setTimeout as sleep } from 'node:timers/promises';
-import proto from '@temporalio/proto';
 import { defaultEvacuationPolicy } from '../../contracts/evacuation.ts';
 import type { EvacuationPolicy } from '../../contracts/evacuation.ts';
 import { plainReport } from '../../contracts/migration/verification.ts';
@@ -31,6 +28,7 @@ import { createSchedules, sweepScheduleId } from '../../infra/temporal/namespace
 import { FakeDatacentre } from '../workflows/support/fake-datacentre.ts';
 import { FakeSites, siteA, siteC } from '../workflows/support/fake-sites.ts';
 import { allWorkers, devServerBench } from '../workflows/support/workbench.ts';
+import { isToRecord, saveHistory } from './history-file.ts';
 
 const [source, target] = [hostName('host-a'), hostName('host-b')];
 const bench = await devServerBench();
@@ -410,22 +408,13 @@ const scenes: Readonly<Record<string, Scene>> = {
   },
 };
 
-const wanted = process.argv.slice(2);
 for (const [name, scene] of Object.entries(scenes)) {
-  const path = fileURLToPath(new URL(`histories/${name}.history`, import.meta.url));
-  if (wanted.length === 0 ? existsSync(path) : !wanted.includes(name)) continue;
+  if (!isToRecord(name)) continue;
   const centre = await FakeDatacentre.open();
   const sites = new FakeSites(centre);
   const workers = await allWorkers({ env, centre });
   const [workflowId = '', runId] = [await scene(centre, sites)].flat();
-  const history = await env.client.workflow.getHandle(workflowId, runId).fetchHistory();
-  // A replay does not ask why earlier attempts of a step failed; the words name folders of this machine.
-  for (const { activityTaskStartedEventAttributes: started } of history.events ?? []) {
-    if (started) started.lastFailure = null;
-  }
-  const bytes = proto.temporal.api.history.v1.History.encode(history).finish();
-  writeFileSync(path, `${workflowId}\n${Buffer.from(bytes).toString('base64')}\n`);
-  console.log(`${name}: ${history.events?.length} events`);
+  await saveHistory(name, env.client.workflow.getHandle(workflowId, runId));
   await workers.stop();
   await centre.close();
 }
