@@ -10,10 +10,14 @@ import { patchedDisk } from './probe-disk.ts';
 import { describeError } from './session.ts';
 
 it('joins pieces into an archive that GNU tar unpacks', async () => {
-  const pieces = [randomBytes(4096), Buffer.alloc(4096), randomBytes(4096)];
-  const { head, tail } = await archiveEnds(pieces.map((piece) => crc32(piece)), 4096);
+  const pieces = [randomBytes(1 << 18), Buffer.alloc(1 << 18), randomBytes(1 << 18)];
+  const { head, tail } = await archiveEnds(pieces.map((piece) => crc32(piece)), 1 << 18);
   const input = Buffer.concat([head, ...await Promise.all(pieces.map(deflatePiece)), tail]);
   expect(execFileSync('tar', ['-xzO', 'disk.raw'], { input }).equals(Buffer.concat(pieces))).toBe(true);
+});
+
+it('shrinks a piece that is partly empty', async () => {
+  expect((await deflatePiece(Buffer.concat([randomBytes(3 << 20)], 4 << 20))).length).toBeLessThan(3.1 * 2 ** 20);
 });
 
 it('writes a size of 8 GiB and more as GNU tar reads it', async () => {

@@ -5,8 +5,19 @@
 import { promisify } from 'node:util';
 import { constants, crc32, deflateRaw, deflateRawSync } from 'node:zlib';
 
-export const deflatePiece = (data: Buffer): Promise<Buffer> => promisify(deflateRaw)(
-  data, { level: 1, finishFlush: constants.Z_SYNC_FLUSH, chunkSize: 1 << 20 });
+const sample = { count: 32, bytes: 2_048 };
+
+/** Deflate is slowest on data that it cannot shrink, such as an encrypted disk's. */
+function isCompressible(data: Buffer): boolean {
+  const stride = Math.floor(data.length / sample.count);
+  if (stride <= sample.bytes) return true;
+  const samples = Buffer.concat(Array.from({ length: sample.count },
+    (_, index) => data.subarray(index * stride, index * stride + sample.bytes)));
+  return deflateRawSync(samples, { level: 1 }).length < 0.98 * samples.length;
+}
+
+export const deflatePiece = (data: Buffer): Promise<Buffer> => promisify(deflateRaw)(data,
+  { level: isCompressible(data) ? 1 : 0, finishFlush: constants.Z_SYNC_FLUSH, chunkSize: 1 << 20 });
 
 function tarHeader(sizeBytes: number): Buffer {
   const header = Buffer.alloc(512);
