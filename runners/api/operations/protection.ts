@@ -1,12 +1,15 @@
 /** Protection, repositories, restores, drills and recoveries. */
 import { z } from 'zod';
+import { readCloudName } from '../../../client/cloud/clouds.ts';
 import { readDurationMs, readRequestId } from '../../../client/parse.ts';
 import {
   checkRepository, deleteBranch, listPoints, listRepositories,
 } from '../../../client/replication/repositories.ts';
 import type { Drill } from '../../../client/restore/drills.ts';
 import { runHandover, runRecovery } from '../../../client/temporal/recovery.ts';
-import { duration, hostName, optional, text, vmName } from '../../../contracts/api/requests.ts';
+import {
+  duration, hostName, optional, pathParameters, text, vmName,
+} from '../../../contracts/api/requests.ts';
 import * as resources from '../../../contracts/api/resources.ts';
 import { recoveryPlan as plan } from '../../../contracts/replication/plan.ts';
 import {
@@ -122,11 +125,15 @@ export const protectionOperations: readonly Operation[] = [
       plan, mode: z.enum(['recover', 'survey', 'prefetch']).default('recover'),
       point: text.default('latest'), fence: text.optional(),
       hostDestroyed: z.boolean().default(false), acceptLoss: z.boolean().default(false),
+      ...optional({ to: pathParameters.cloud, deletedIn: pathParameters.cloud }),
     },
     workflow: recoverVmsType,
-    start: async ({ backend, world, request }, { fence, ...input }) => runRecovery(
-      await backend.temporal(),
-      { ...input, fence: fence ?? null, request: readRequestId({ text: request, world }) }),
+    start: async ({ backend, world, request }, { fence, to, deletedIn, ...input }) =>
+      runRecovery(await backend.temporal(), {
+        ...input, fence: fence ?? null, request: readRequestId({ text: request, world }),
+        ...(to !== undefined && { to: readCloudName(to) }),
+        ...(deletedIn !== undefined && { deletedIn: readCloudName(deletedIn) }),
+      }),
   }),
   longOperation({
     id: 'handOverVms', route: 'POST /v1/handovers', access: 'administer', cli: ['handover'],
