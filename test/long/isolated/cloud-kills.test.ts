@@ -14,6 +14,7 @@ import { createFile, readAt, writeAt } from '../../../lab/cloud/disk-files.ts';
 import { connectLabTemporal } from '../../../lab/compose.ts';
 import { CloudStage, vm } from '../../../lab/scenarios/cloud/stage.ts';
 import { recordLabHistory } from '../../replay/lab-history.ts';
+import { until } from '../../support/move-stage.ts';
 
 const payload = { offset: 8 * mib, data: randomBytes(6 * mib) };
 /** A restart takes seconds, so look-ups are left to cloud-faults.test.ts. Downloads count. */
@@ -31,8 +32,8 @@ beforeAll(async () => {
   const cloud = stage.clouds.get(first)!;
   const instance = await cloud.createForeignVm([disk]);
   await stage.novacron.clouds.adopt(first, instance, { as: vm });
-  await expect.poll(() => String(readAt(cloud.diskFiles(instance)[0]!, probeMessage(1, vm).offset, 1)), { timeout: 60_000 })
-    .toBe('1');
+  const { offset, data } = probeMessage(1, vm);
+  await until('the first boot', () => readAt(cloud.diskFiles(instance)[0]!, offset, data.length).equals(data) || null, 60_000);
 });
 afterAll(async () => {
   await temporal?.connection.close();
