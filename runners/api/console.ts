@@ -6,7 +6,10 @@ import { randomBytes } from 'node:crypto';
 import type { IncomingMessage } from 'node:http';
 import type { Duplex } from 'node:stream';
 import { WebSocketServer, type WebSocket } from 'ws';
+import { failureReport, type FailureReport } from '../../contracts/failures.ts';
+import { statusOf } from './problem.ts';
 
+const ticketPath = '/v1/console?ticket=';
 const ticketLifeMs = 10_000;
 const checkEveryMs = 10_000;
 /** For a paste. */
@@ -40,6 +43,18 @@ function relay(socket: WebSocket, { stream, verify }: Console): void {
   });
 }
 
+/** Other upgrades, such as to HTTP/2, are served as ordinary requests. */
+export const isConsoleRequest = ({ url = '' }: IncomingMessage): boolean =>
+  url.startsWith(ticketPath);
+
+function refuse(link: Duplex, failure: FailureReport): FailureReport {
+  link.on('error', () => link.destroy()).end(
+    `HTTP/1.1 ${statusOf(failure.code)} Refused\r\nContent-Type: text/plain\r\n`
+    + `Connection: close\r\n\r\n${failure.detail}\n`,
+    () => link.destroy());
+  return failure;
+}
+
 export class Consoles {
   readonly #server = new WebSocketServer({ noServer: true, maxPayload: messageBytesMax });
   readonly #tickets = new Map<string, Console>();
@@ -62,24 +77,26 @@ export class Consoles {
     return ticket;
   }
 
-  /** Handles the server's `upgrade` event. */
-  upgrade(request: IncomingMessage, link: Duplex, head: Buffer, publicUrl: string | null): void {
+  /** Handles the server's `upgrade` event. Returns the refusal that it sent, if any. */
+  upgrade(
+    request: IncomingMessage, link: Duplex, head: Buffer, publicUrl: string | null,
+  ): FailureReport | null {
     const { url = '', headers: { origin, host } } = request;
-    const [, ticket = ''] = /^\/v1\/console\?ticket=([\w-]+)$/.exec(url) ?? [];
+    const ticket = url.slice(ticketPath.length);
     const console = this.#tickets.get(ticket);
     const isOwn = origin === undefined || URL.parse(origin)?.host === host
       || origin === URL.parse(publicUrl ?? '')?.origin;
-    if (console === undefined || !isOwn) {
-      link.on('error', () => link.destroy()).end(
-        `HTTP/1.1 ${isOwn ? '401 Unknown, Used or Expired Ticket' : '403 Cross-Site Request'}`
-        + '\r\nConnection: close\r\n\r\n', () => link.destroy());
-      return;
+    if (!isOwn) return refuse(link, failureReport('api/cross-site', `sent by ${origin}`));
+    if (console === undefined) {
+      return refuse(
+        link, failureReport('api/unauthenticated', 'the ticket is unknown, used or expired'));
     }
     this.#server.handleUpgrade(request, link, head, (socket) => {
       this.#tickets.delete(ticket);
       this.#newest.set(console.vm, { stream: console.stream, socket });
       relay(socket, console);
     });
+    return null;
   }
 
   close(): void {

@@ -1,6 +1,7 @@
 /** A console from a WebSocket through the API and a host's peer port to a stand-in for QEMU's socket. */
 import { generateKeyPairSync } from 'node:crypto';
 import { once } from 'node:events';
+import { get } from 'node:http';
 import { PassThrough } from 'node:stream';
 import { pino } from 'pino';
 import { afterAll, expect, it } from 'vitest';
@@ -67,6 +68,12 @@ it('refuses another site, and a used or invented ticket', async () => {
   await redeem(ticket);
   await expect(redeem(ticket)).rejects.toThrow('401');
   await expect(redeem('invented')).rejects.toThrow('401');
+  await expect.poll(async () => JSON.stringify((await api.admin('GET /v1/audit')).body)).toContain('api/cross-site');
+});
+
+it('leaves other upgrades to the routes', async () => {
+  const request = get(`${api.url}/healthz`, { headers: { connection: 'upgrade', upgrade: 'h2c' } });
+  expect((await once(request, 'response'))[0].resume().statusCode).toBe(200);
 });
 
 it('tells a window that a newer one has taken over', async () => {
