@@ -134,9 +134,9 @@ export function MigrationPage({ id }: { id: string }) {
   // The cluster keeps no history of rates, so the chart starts when the page opens.
   const [samples, setSamples] = useState<RateSample[]>([]);
   useEffect(() => {
-    const progress = status?.outcome === null ? status.progress : null;
-    if (!progress || !/^(disk|memory|post-copy)$/.test(progress.phase)) return;
-    const { sendBytesPerSecond: sent, dirtyBytesPerSecond: dirtied } = progress;
+    // Later phases keep the last heartbeat, whose rates no longer hold.
+    if (!status?.progress || !status.phase.includes('copy')) return;
+    const { sendBytesPerSecond: sent, dirtyBytesPerSecond: dirtied } = status.progress;
     setSamples([...samples.slice(-sampleCountMax), { atMs: Date.now(), sent, dirtied }]);
   }, [status]);
   return (
