@@ -32,6 +32,7 @@ import { isOpen, LedgerSteps, refusalError } from './ledger-steps.ts';
 import { planNewVm } from './new-vm.ts';
 import { protectionSteps, requireReplication } from './replication-activities.ts';
 import { reprotectionSteps } from './reprotection-activities.ts';
+import { editSteps } from './edit-activities.ts';
 import { restoreSteps } from './restore-activities.ts';
 import { siteFailbackSteps } from './site-failback-activities.ts';
 import { SiteSteps } from './site-steps.ts';
@@ -329,6 +330,7 @@ export function createControlActivities(
     ...reprotectionSteps(parties),
     ...protectionSteps(dependencies.ledger),
     ...restoreSteps(dependencies.ledger),
+    ...editSteps(dependencies.ledger),
     ...cloudControlSteps(dependencies),
     ...evacuationSteps(dependencies),
     ...dependencies.runs,

@@ -7,6 +7,7 @@ import { isIPv6, SocketAddress } from 'node:net';
 import { isDeepStrictEqual } from 'node:util';
 import { isAbsent, isEdge } from '../contracts/edge/host.ts';
 import { CodedError } from '../contracts/failures.ts';
+import { hardwareFeature, hardwareNeeds, hardwareObstacle } from '../contracts/guest/hardware.ts';
 import type { HostName, VmName } from '../contracts/identity.ts';
 import {
   cloudInitNetworkFeature, completeSpec, defaultCpuModel, defaultMachineType,
@@ -36,6 +37,7 @@ function isRepeatOf(request: VmRequest, spec: VmSpec, host: HostName): boolean {
     (_, index) => spec.nics[index]?.macAddress ?? randomMac());
   return isDeepStrictEqual(spec, completeSpec({ ...request, nics }, {
     host, machineType, macAddresses, cpuModel: spec.cpuModel,
+    oneSocket: spec.cpuTopology !== undefined,
     segments: spec.nics.slice(0, 1).map(({ segment }) => segment),
     cloudInitNetwork: spec.boot.kind === 'disk' && spec.boot.cloudInitNetwork === true,
   }, spec.disks.map(({ format, sizeBytes }) => ({ format, virtualBytes: sizeBytes }))));
@@ -48,7 +50,7 @@ function plainAddress(cidr: string): string {
 }
 
 /** Stopped VMs count too. An IP address may repeat on another segment. */
-function refuseTakenAddresses(
+export function refuseTakenAddresses(
   { nics = [] }: VmRequest, others: readonly VmEntry[], hostSegments: readonly string[],
 ): void {
   for (const { macAddress, address, segment } of nics) {
@@ -77,6 +79,7 @@ function fittingHosts(
     .filter(({ name }) => name === host.host).map((facts) => ({ facts, host, refusal: refusalOf({
       vm: request.name as VmName, host: '' as HostName, memoryBytes: request.memoryBytes,
       diskBytes: 0, segments: request.nics?.flatMap(({ segment }) => segment ?? []) ?? [],
+      needs: hardwareNeeds(request),
       machineType: defaultMachineType(request.machineType, facts, cluster) ?? 'such machine type',
     }, { ...host, tracks: true }) })));
   const fitting = judged.filter(({ refusal }) => refusal === null)
@@ -113,6 +116,10 @@ export async function planNewVm(
   const chosen = host === null ? fittingHosts(request, hosts, entries)
     : cluster.filter(({ name }) => name === host);
   if (chosen.length === 0) throw new CodedError('host/unknown', `${host}`);
+  for (const facts of chosen) {
+    const obstacle = hardwareObstacle(hardwareNeeds(request), facts);
+    if (obstacle !== null) throw new CodedError('preflight/device', `${facts.name} ${obstacle}`);
+  }
   refuseTakenAddresses(request, entries.filter(({ vm }) => vm !== request.name),
     chosen.flatMap(({ segments }) => segments));
   const macAddresses = Array.from({ length: limits.nicCountMax }, randomMac);
@@ -121,5 +128,6 @@ export async function planNewVm(
     machineType: defaultMachineType(request.machineType, facts, cluster),
     cpuModel: defaultCpuModel(cluster),
     cloudInitNetwork: facts.features.includes(cloudInitNetworkFeature),
+    ...(cluster.every(({ features }) => features.includes(hardwareFeature)) && { oneSocket: true }),
   })), ...edgePlan(hosts, chosen[0]?.name) };
 }

@@ -1,6 +1,7 @@
 /** The control worker's steps of restores and drills: ledger reads only. */
 import { isEdge } from '../contracts/edge/host.ts';
 import { CodedError } from '../contracts/failures.ts';
+import { hardwareNeeds } from '../contracts/guest/hardware.ts';
 import type { HostName } from '../contracts/identity.ts';
 import type { Ledger } from '../contracts/ownership.ts';
 import type { PlacementHost } from '../contracts/placement.ts';
@@ -16,10 +17,11 @@ import { LedgerSteps } from './ledger-steps.ts';
 function obstacleOf(host: PlacementHost, specs: readonly VmSpec[]): string | null {
   if (host.silent) return 'its runner is silent';
   let rest = host;
-  for (const { name, memoryBytes, machineType, nics } of specs) {
+  for (const spec of specs) {
+    const { name, memoryBytes, machineType, nics } = spec;
     const segments = nics.map(({ segment }) => segment).filter((one) => !isIsolatedSegment(one));
     const vm = { vm: name, host: '' as HostName, memoryBytes, machineType, segments, diskBytes: 0 };
-    const refusal = refusalOf(vm, { ...rest, tracks: true });
+    const refusal = refusalOf({ ...vm, needs: hardwareNeeds(spec) }, { ...rest, tracks: true });
     if (refusal !== null) return `${refusal.detail} (${name})`;
     rest = hostWith(rest, vm);
   }

@@ -21,6 +21,7 @@ import { addEvacuationCommands } from './commands/evacuation.ts';
 import { addFailoverCommand } from './commands/failover.ts';
 import { addFunctionCommands } from './commands/functions/function.ts';
 import { addGroupCommands } from './commands/group.ts';
+import { addImageCommands } from './commands/guest/image.ts';
 import { addHostCommands } from './commands/host.ts';
 import { addMigrateCommand } from './commands/migrate.ts';
 import { addMigrationCommands } from './commands/migration.ts';
@@ -97,6 +98,7 @@ function buildTree({ world, run, backend }: { world: World; run: Run; backend: B
   addHostCommands(program, context);
   addEdgeCommands(program, context);
   addVmCommands(program, context);
+  addImageCommands(program, context);
   addMigrateCommand(program, context);
   addMigrationCommands(program, context);
   addEvacuationCommands(program, context);

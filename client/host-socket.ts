@@ -14,6 +14,7 @@ import {
 } from '../contracts/functions/function.ts';
 import { isVmName } from '../contracts/identity.ts';
 import type { VmName } from '../contracts/identity.ts';
+import { vmSpec } from '../contracts/runner.ts';
 
 /** The longest line is a function's output with every character escaped. */
 export const localLineBytesMax = 512 * 1024;
@@ -40,6 +41,7 @@ export const localRequest = z.discriminatedUnion('op', [
     /** Begins with the end of the console's log. */
     history: z.literal(true).optional(),
   }),
+  z.strictObject({ version: z.literal(1), op: z.literal('files'), vm }),
   z.strictObject({ version: z.literal(1), op: z.literal('baselines') }),
   z.strictObject({
     version: z.literal(1), op: z.literal('invoke'), name: functionName, input: functionInput,
@@ -100,6 +102,12 @@ export const localBaseline = z.strictObject({
 });
 export type LocalBaseline = z.infer<typeof localBaseline>;
 
+/** A stopped VM with the paths of its files. Each start changes `incarnation`. */
+const localVmFiles = z.strictObject({
+  spec: vmSpec, incarnation: z.string().nullable(), files: z.record(z.string(), z.string()),
+});
+export type LocalVmFiles = z.infer<typeof localVmFiles>;
+
 /** `killed`: the guest did not power off in time. */
 const guestShutdown = z.strictObject({
   vm: z.string(), result: z.enum(['powered-off', 'killed', 'not-running', 'failed']),
@@ -119,6 +127,7 @@ const answerOf = {
   shutdown: z.strictObject({ version: z.literal(1), ok: z.literal(true),
     vms: z.array(guestShutdown) }),
   console: z.strictObject({ version: z.literal(1), ok: z.literal(true) }),
+  files: localVmFiles.extend({ version: z.literal(1), ok: z.literal(true) }),
   baselines: z.strictObject({ version: z.literal(1), ok: z.literal(true),
     baselines: z.array(localBaseline) }),
   invoke: z.strictObject({ version: z.literal(1), ok: z.literal(true), result: functionResult }),

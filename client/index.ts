@@ -42,9 +42,12 @@ export type { RestoreOptions, Restores } from './restore/restores.ts';
 export type { ScheduledAction, ScheduledOptions } from './scheduled-actions.ts';
 export type { Firing, Schedule, ScheduleOptions, Schedules } from './schedules.ts';
 export type { EvacuationView } from './temporal/evacuation.ts';
+export type { ExportedVm, ExportVmOptions } from './vm-import/exports.ts';
+export type { AddImageOptions, Image, Images } from './vm-import/images.ts';
+export type { ImportPlan, ImportVmOptions, PlanImportOptions } from './vm-import/imports.ts';
 export type {
-  CreateVmOptions, DeleteVmOptions, FailoverVmOptions, StopVmOptions, Vm, VmRequestOptions,
-  VmResult, Vms, VmSpecInput,
+  CreateVmOptions, DeleteVmOptions, EditVmOptions, FailoverVmOptions, StopVmOptions, Vm,
+  VmRequestOptions, VmResult, Vms, VmSpecInput,
 } from './vms.ts';
 
 export interface ConnectOptions {

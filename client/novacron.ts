@@ -32,6 +32,8 @@ import type { Restores } from './restore/restores.ts';
 import { schedulesOf } from './schedules.ts';
 import type { Schedules } from './schedules.ts';
 import type { EvacuationView } from './temporal/evacuation.ts';
+import { imagesOf, type Images } from './vm-import/images.ts';
+import { withTransfers, type VmTransfers } from './vm-import/transfers.ts';
 import { vmsOf } from './vms.ts';
 import type { Vms } from './vms.ts';
 
@@ -54,7 +56,8 @@ export interface NovaCron {
   readonly clouds: Clouds;
   readonly schedules: Schedules;
   readonly protections: Protections;
-  readonly vms: Vms;
+  readonly vms: Vms & VmTransfers;
+  readonly images: Images;
   readonly hosts: Hosts;
   readonly functions: Functions;
   readonly edge: EdgeHosts;
@@ -73,7 +76,8 @@ export function createClient(
   const [migrations, evacuations] = [migrationsOf(context), evacuationsOf(context)];
   const client: NovaCron = {
     migrations, evacuations, schedules: schedulesOf(context),
-    vms: vmsOf(context), hosts: hostsOf(context), protections: protectionsOf(context),
+    vms: withTransfers(context, vmsOf(context)), images: imagesOf(context),
+    hosts: hostsOf(context), protections: protectionsOf(context),
     edge: edgeHostsOf(context), functions: functionsOf(context),
     rollouts: rolloutsOf(context), flags: flagsOf(context),
     restores: restoresOf(context), drills: drillsOf(context),

@@ -1,12 +1,16 @@
 /** VMs: their state in the ledger, and their life cycle. */
 import { CodedError } from '../contracts/failures.ts';
+import { specChanges, type SpecChanges } from '../contracts/guest/edit.ts';
 import { failoverRequest } from '../contracts/identity.ts';
+import { checkInput } from '../contracts/input/problems.ts';
 import { parseVmRequest } from '../contracts/input/vm-request.ts';
 import type { VmSpecInput } from '../contracts/input/vm-request.ts';
 import type { DamageChoice } from '../contracts/migration/verification.ts';
 import type { HostView, VmEntry } from '../contracts/ownership.ts';
 import { outlivesItsHost } from '../contracts/runner.ts';
-import type { CreateProgress, LifecycleOutcome, VmInput } from '../contracts/vm-lifecycle.ts';
+import type {
+  CreateProgress, LifecycleCompleted, LifecycleOutcome, StopVmInput, VmInput, VmLogs,
+} from '../contracts/vm-lifecycle.ts';
 import type { ClientContext } from './context.ts';
 import { silenceOf } from './diagnosis/explain.ts';
 import { OutcomeError } from './outcome-error.ts';
@@ -65,6 +69,10 @@ export interface StopVmOptions extends VmRequestOptions {
   /** Time for the guest to shut down; 0 powers it off. Default: 60 s. */
   readonly grace?: Duration | undefined;
 }
+export interface EditVmOptions extends StopVmOptions {
+  /** Allows a running VM to be shut down and started again. */
+  readonly restart?: boolean | undefined;
+}
 export interface DeleteVmOptions extends VmRequestOptions {
   /** Its edge host is destroyed or wiped: forget the VM without waiting for that host. */
   readonly destroyed?: boolean | undefined;
@@ -84,6 +92,12 @@ export interface Vms {
   create(spec: VmSpecInput, options?: CreateVmOptions): Promise<VmResult>;
   start(vm: string, options?: VmRequestOptions): Promise<VmResult>;
   stop(vm: string, options?: StopVmOptions): Promise<VmResult>;
+  /** Shuts a VM down and boots it again; with `grace: 0` this is a reset. */
+  reboot(vm: string, options?: StopVmOptions): Promise<VmResult>;
+  /** Changes its spec, e.g. `{ memory: '4G', 'disks.root.size': '40G' }`. Null removes a field. */
+  edit(vm: string, changes: SpecChanges, options?: EditVmOptions): Promise<VmResult>;
+  /** The ends of its serial console and of QEMU's log. */
+  logs(vm: string): Promise<VmLogs>;
   /** Deletes a VM and its disks. */
   delete(vm: string, options?: DeleteVmOptions): Promise<VmResult>;
   /** Resolves a VM that a migration left damaged: resume it (`accept`) or boot it (`cold`). */
@@ -134,6 +148,14 @@ function inputOf(
   return { version: 1, vm: readVmName(vm), request };
 }
 
+const stopInputOf = (
+  context: ClientContext, vm: string, options: StopVmOptions, ...otherOptions: string[]
+): StopVmInput => ({
+  ...inputOf(context, vm, options, 'grace', ...otherOptions),
+  graceMs: readDurationMs({ text: durationText(options.grace ?? '60s'),
+    option: context.optionName('grace'), bareUnit: 's' }),
+});
+
 async function create(
   context: ClientContext, given: VmSpecInput, options: CreateVmOptions,
 ): Promise<VmResult> {
@@ -175,11 +197,18 @@ export const vmsOf = (context: ClientContext): Vms => ({
   create: (spec, options = {}) => create(context, spec, options),
   start: async (vm, options = {}) =>
     run(context, options, { step: 'start', input: inputOf(context, vm, options) }),
-  stop: async (vm, options = {}) => run(context, options, { step: 'stop', input: {
-    ...inputOf(context, vm, options, 'grace'),
-    graceMs: readDurationMs({ text: durationText(options.grace ?? '60s'),
-      option: context.optionName('grace'), bareUnit: 's' }),
+  stop: async (vm, options = {}) =>
+    run(context, options, { step: 'stop', input: stopInputOf(context, vm, options) }),
+  reboot: async (vm, options = {}) =>
+    run(context, options, { step: 'reboot', input: stopInputOf(context, vm, options) }),
+  edit: async (vm, changes, options = {}) => run(context, options, { step: 'edit', input: {
+    ...stopInputOf(context, vm, options, 'restart'), restart: options.restart === true,
+    changes: checkInput({ schema: specChanges, value: changes, source: 'the changes' }),
   } }),
+  logs: async (vm) => {
+    const result = await run(context, {}, { step: 'logs', input: inputOf(context, vm, {}) });
+    return (result as Required<LifecycleCompleted>).logs;
+  },
   delete: async (vm, options = {}) => run(context, options, { step: 'delete', input: {
     ...inputOf(context, vm, options, 'destroyed'), ...(options.destroyed && { destroyed: true }),
   } }),

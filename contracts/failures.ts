@@ -36,7 +36,7 @@ export const failures = {
     false, 'operator',
     'Data that was only in memory is lost. See `novacron why VM` and the QEMU log for the cause.'),
   'vm/start-failed': row('The VM could not be started', false, 'operator',
-    'Read its log with `novacron vm console`.'),
+    'Read its log with `novacron vm logs VM --qemu`.'),
   'vm/agent': row('The guest agent did not carry out the command', false, 'operator',
     'Create the VM with `guestAgent: true`, and run `qemu-guest-agent` in the guest.'),
   'vm/image-refused': row('The disk image is refused', false, 'requester',
@@ -115,6 +115,8 @@ export const failures = {
   'preflight/boot-file': row(
     'The target cannot get the VM\'s kernel, initrd or firmware', false, 'operator',
     'Let the target reach the source\'s peer port over TCP, or install the same file there.'),
+  'preflight/device': row('The host cannot provide the VM\'s devices', false, 'requester',
+    'Choose another host, or upgrade or install what is named.'),
   'preflight/offload': row(
     'The target lacks a network offload that the guest uses', false, 'operator',
     'Upgrade the target\'s kernel (UDP segmentation needs Linux 6.2), or choose another target.'),

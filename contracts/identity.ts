@@ -97,7 +97,8 @@ export const evacuationMoveRequest = (request: RequestId, attempt: number): Requ
 
 /** Workflow id of a lifecycle request. */
 export const lifecycleWorkflowId = (
-  step: 'create' | 'delete' | 'start' | 'stop' | 'resolve' | 'failover',
+  step: 'create' | 'delete' | 'start' | 'stop' | 'resolve' | 'failover' | 'edit' | 'reboot'
+    | 'logs',
   vm: VmName,
   request: RequestId,
 ): string => `${step}/${vm}/${request}`;

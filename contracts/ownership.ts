@@ -90,6 +90,8 @@ export interface VmEntry extends CloudTenure {
   /** A command that waits for the owner, an edge host, to apply it. */
   readonly pending?: PendingCommand | undefined;
   readonly spec: VmSpec;
+  /** Counts the versions of the spec; absent for the first. */
+  readonly specVersion?: number | undefined;
   /** Set while the owner replicates the VM to a repository. */
   readonly protection?: Protection | undefined;
   /** The policy that was ended last, so that a new one can continue its history. */
@@ -156,6 +158,8 @@ export type LedgerEvent =
   | ({
       readonly kind: 'label-vm'; readonly labels?: SettingsPatch; readonly placement?: VmPlacement;
     } & OfVm)
+  /** Replaces the version `specVersion` of a stopped VM's spec. */
+  | ({ readonly kind: 'edit-spec'; readonly spec: VmSpec; readonly specVersion: number } & OfEpoch)
   | ({ readonly kind: 'delete' } & OfEpoch)
   | ({ readonly kind: 'desire'; readonly desired: 'running' | 'stopped' } & OfEpoch)
   | ({

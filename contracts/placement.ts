@@ -19,6 +19,8 @@ export interface PlacementHost {
   readonly segments: readonly string[];
   readonly machineTypes: readonly string[];
   readonly cpuFlags: readonly string[];
+  /** Absent for a runner that knows no optional hardware. */
+  readonly features?: readonly string[];
   /** Kernel and devices can track dirty memory from outside. */
   readonly tracks: boolean;
   /** Total memory for VMs, and the free part of it. */
@@ -63,6 +65,8 @@ export interface PlacementVm extends Resident {
   /** It is stopped and migrates offline, which needs neither memory nor dirty tracking. */
   readonly offline?: true;
   readonly machineType: string;
+  /** See `hardwareNeeds`; absent if there are none. */
+  readonly needs?: readonly string[];
   readonly segments: readonly string[];
   readonly policy?: PlacementPolicy;
   readonly burst?: VmPlacement['burst'];

@@ -4,6 +4,9 @@
  * permissive; checks for new VMs belong in input/vm-request.ts.
  */
 import { z } from 'zod';
+import {
+  bootHardware, diskHardware, machineHardware, nicHardware, type RunningHardware,
+} from './guest/hardware.ts';
 import { limits } from './limits.ts';
 import type { HostName, Incarnation, VmName } from './identity.ts';
 import { isVmName } from './identity.ts';
@@ -43,6 +46,7 @@ export const diskSpec = z.strictObject({
   /** Image that is copied into a new disk at `vm create`; null for an empty one. */
   sourceImage: imagePath.nullable(),
   volume: z.union([z.literal('local'), sharedVolume]),
+  ...diskHardware,
 }).refine(
   ({ volume, format, sourceImage }) =>
     volume === 'local' || (format === 'raw' && sourceImage === null),
@@ -61,6 +65,7 @@ export const nicSpec = z.strictObject({
   gateway: z.string().refine(isPlainAddress).optional(),
   /** DNS servers, given to the guest by cloud-init. */
   nameServers: z.array(z.string().refine(isPlainAddress)).max(8).optional(),
+  ...nicHardware,
 });
 
 const kernelBoot = z.strictObject({
@@ -77,6 +82,7 @@ const diskBoot = z.strictObject({
   cloudInitUserData: z.string().max(limits.cloudInitLengthMax).nullable(),
   /** Whether the seed image also configures the network cards. */
   cloudInitNetwork: z.boolean().optional(),
+  ...bootHardware,
 });
 
 /** A complete VM spec, with every default resolved. */
@@ -117,6 +123,11 @@ export const vmSpec = z.strictObject({
   pageGroup: z.string().regex(/^[a-z][a-z0-9-]{0,39}$/).optional(),
   /** Gives the guest a channel for the QEMU guest agent. Absent: no such device. */
   guestAgent: z.literal(true).optional(),
+  ...machineHardware,
+  /** UEFI variables and TPM state that are copied at `vm create`, like a disk's source image. */
+  sourceState: z.strictObject({
+    variablesPath: imagePath.optional(), tpmPath: imagePath.optional(),
+  }).optional(),
 });
 export type VmSpec = z.infer<typeof vmSpec>;
 export type DiskSpec = z.infer<typeof diskSpec>;
@@ -130,11 +141,12 @@ export const localDisks = ({ disks }: Pick<VmSpec, 'disks'>): readonly DiskSpec[
   disks.filter(({ volume }) => volume === 'local');
 /**
  * Whether another host can start the VM after its own is lost: it has disks, all are shared, and it
- * keeps no firmware variables on its host.
+ * keeps neither firmware variables nor TPM state on its host.
  */
-export const outlivesItsHost = ({ disks, boot }: Pick<VmSpec, 'disks' | 'boot'>): boolean =>
-  disks.length > 0 && disks.every(({ volume }) => volume !== 'local')
-  && !(boot.kind === 'disk' && boot.firmware === 'uefi');
+export const outlivesItsHost = (
+  { disks, boot, tpm }: Pick<VmSpec, 'disks' | 'boot' | 'tpm'>,
+): boolean => disks.length > 0 && disks.every(({ volume }) => volume !== 'local')
+  && !(boot.kind === 'disk' && boot.firmware === 'uefi') && tpm === undefined;
 /** Whether its host may boot it without the ledger: only if no other host can take it over. */
 export const isAutonomous = (spec: VmSpec): boolean =>
   spec.autonomy === 'local' && spec.failover === 'none' && sharedDisks(spec).length === 0;
@@ -213,7 +225,12 @@ export interface RunningVm {
   readonly autonomy?: VmSpec['autonomy'];
   readonly pageGroup?: VmSpec['pageGroup'];
   readonly guestAgent?: true;
-  /** Enabled CPU feature flags that the target must have. */
+  /** Absent: the hardware of release 0.1.0. */
+  readonly hardware?: RunningHardware;
+  /**
+   * Enabled CPU feature flags that the target must have. With `hardware` they include
+   * `hardwareFeature`, so that an older target refuses the VM instead of ignoring its devices.
+   */
   readonly cpuFlags: readonly string[];
   /** Flags of the CPU model that the guest did not get, and must not gain at the target. */
   readonly cpuFlagsOff?: readonly string[];

@@ -93,6 +93,13 @@ export interface LifecycleCompleted extends OutcomeCommon {
   readonly parts?: FailoverParts;
   /** For a creation: anything in a source image that its disk does not have. */
   readonly warnings?: readonly FailureReport[];
+  /** For `readVmLogs`. */
+  readonly logs?: VmLogs;
+}
+/** The ends of a VM's logs on its present host. */
+export interface VmLogs {
+  readonly console: string;
+  readonly qemu: string;
 }
 export interface LifecycleFailed extends OutcomeCommon {
   readonly kind: 'failed';

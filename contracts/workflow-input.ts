@@ -7,6 +7,7 @@
  * callers that know neither `throwOnFailure` nor `sameHost`.
  */
 import { z } from 'zod';
+import { specChanges, type EditVmInput } from './guest/edit.ts';
 import { cloudMoveOptions } from './cloud/move.ts';
 import { isCloudName } from './cloud/ownership.ts';
 import { defaultEvacuationPolicy } from './evacuation.ts';
@@ -179,6 +180,17 @@ export const parseDeleteVmInput = parser<DeleteVmInput>(
 
 export const parseStopVmInput = parser<StopVmInput>(
   'stopVm', ['request', 'graceMs'], () => ({ vm, request, graceMs: duration.default(minuteMs) }));
+
+export const parseRebootVmInput = parser<StopVmInput>(
+  'rebootVm', ['request', 'graceMs'], () => ({ vm, request, graceMs: duration.default(minuteMs) }));
+
+export const parseEditVmInput = parser<EditVmInput>('editVm', ['request', 'graceMs'], () => ({
+  vm, request, changes: specChanges, restart: z.boolean().default(false),
+  graceMs: duration.default(minuteMs),
+}));
+
+export const parseReadVmLogsInput = parser<VmInput>(
+  'readVmLogs', ['request'], () => ({ vm, request }));
 
 export const parseResolveVmInput = parser<ResolveVmInput>(
   'resolveVm', ['request'], () => ({ vm, request, choice: z.enum(['accept', 'cold']) }));

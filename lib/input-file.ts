@@ -161,8 +161,8 @@ export function readInputFile(file: string): unknown {
   const text = readInputText(file).replace(/\r\n?/g, '\n');
   const foreign = foreignFormats.find(([pattern]) => pattern.test(text));
   if (foreign === undefined) return parseText(text, file);
-  throw invalid(file, `this is ${foreign[1]}, which NovaCron cannot read. Write a spec `
-    + '(docs/reference/vm-spec.md), or create the VM from its disk: '
+  throw invalid(file, `this is ${foreign[1]}, not a spec (docs/reference/vm-spec.md). `
+    + 'Use `novacron vm import FILE` for libvirt, Proxmox and OVF, or create the VM from its disk: '
     + '`novacron vm create NAME --image DISK --memory 2G`');
 }
 

@@ -1,5 +1,6 @@
 /** Whether a host is able to run a VM, whatever the rules say. */
 import type { FailureCode } from '../contracts/failures.ts';
+import { hardwareObstacle } from '../contracts/guest/hardware.ts';
 import { limits } from '../contracts/limits.ts';
 import type { PlacementHost, PlacementRefusal, PlacementVm } from '../contracts/placement.ts';
 import { formatBytes } from '../contracts/units.ts';
@@ -24,6 +25,8 @@ export function refusalOf(vm: PlacementVm, host: PlacementHost): PlacementRefusa
   if (!host.machineTypes.includes(vm.machineType)) {
     return refusal(host, 'preflight/machine', `it has no ${vm.machineType}`);
   }
+  const lack = hardwareObstacle(vm.needs ?? [], host);
+  if (lack !== null) return refusal(host, 'preflight/device', `it ${lack}`);
   const segment = vm.segments.find((one) => !host.segments.includes(one));
   if (segment !== undefined) {
     return refusal(host, 'preflight/segment', `it does not carry ${segment}`);

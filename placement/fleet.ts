@@ -5,6 +5,7 @@
 import { isEdge } from '../contracts/edge/host.ts';
 import { hostStatusOf } from '../contracts/gossip-view.ts';
 import type { GossipView } from '../contracts/gossip-view.ts';
+import { hardwareFeature, hardwareNeeds, type HardwareSpec } from '../contracts/guest/hardware.ts';
 import { statusAgeMsMax } from '../contracts/host-capacity.ts';
 import type { HostName, VmName } from '../contracts/identity.ts';
 import { limits, timing } from '../contracts/limits.ts';
@@ -43,8 +44,9 @@ const residentOf = ({ name, memoryBytes, labels, placement }: Described): Reside
 });
 
 /** The part of a VM's description that a request for a new VM already has. */
-export const describedVm = (spec: Described & Pick<VmSpec, 'vcpuCount'>) => ({
+export const describedVm = (spec: Described & HardwareSpec & Pick<VmSpec, 'vcpuCount'>) => ({
   ...residentOf(spec), vcpuCount: spec.vcpuCount,
+  ...(hardwareNeeds(spec).length > 0 && { needs: hardwareNeeds(spec) }),
   ...(spec.placement?.policy && { policy: spec.placement.policy }),
   ...(spec.placement?.burst && { burst: spec.placement.burst }),
 });
@@ -131,6 +133,7 @@ export function placementHosts(
         Math.max(0, Math.min(memoryBytes - runningBytes, heard?.memoryFreeBytes ?? Infinity)),
       diskFreeBytes: Math.max(0, facts.diskFreeBytes - addedDiskBytes),
       diskReportedBytes: facts.diskFreeBytes, labels, residents, stoppedBytes,
+      ...(facts.features.includes(hardwareFeature) && { features: facts.features }),
       ...(suspected && { suspected }), ...(isEdge(facts) && { edge: true }),
       ...(limit !== null && { vcpus: { limit, free: limit - vcpuCount } }),
       ...(heard && { load: heard.load / Math.max(1, heard.coreCount) }),

@@ -26,6 +26,7 @@ export { recoverVms } from './recovery/recover-vms.ts';
 export { replicationStatus } from './protection/replication-status.ts';
 export { probeHost } from './rollout/probe-host.ts';
 export { reprotectVm } from './failover/reprotect-vm.ts';
+export { editVm, readVmLogs, rebootVm } from './vm/edit-vm.ts';
 export { resolveVm } from './vm/resolve-vm.ts';
 export { rollOut } from './rollout/roll-out.ts';
 export { connectVm, restoreVm } from './restore/restore-vm.ts';

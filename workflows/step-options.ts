@@ -26,6 +26,7 @@ import type { MaintenanceActivities } from '../contracts/replication/maintenance
 import type { RunActivities } from '../contracts/run-end.ts';
 import type { ReprotectionActivities } from '../contracts/sites/reprotection.ts';
 import type { SiteFailbackActivities } from '../contracts/sites/failback.ts';
+import type { EditControlActivities, EditHostActivities } from '../contracts/guest/edit.ts';
 import type {
   LifecycleControlActivities, LifecycleHostActivities,
 } from '../contracts/vm-lifecycle.ts';
@@ -57,9 +58,9 @@ const verifyMs = 24 * 3_600_000;
 
 export type HostSteps =
   HostActivities & PlanHostActivities & LifecycleHostActivities & GossipViewActivities
-  & OfflineHostActivities & FunctionActivities;
+  & OfflineHostActivities & FunctionActivities & EditHostActivities;
 export type ControlSteps = ControlActivities & LifecycleControlActivities & EvacuationActivities
-  & EdgeActivities
+  & EdgeActivities & EditControlActivities
   & HostFailoverActivities & SiteFailbackActivities & ReprotectionActivities & RunActivities;
 
 const onHost = (host: HostName, options: ActivityOptions): HostSteps =>

@@ -10,7 +10,7 @@ import { readEntry } from '../../client/vms.ts';
 import type { Context } from '../context.ts';
 import type { CommandResult } from '../output.ts';
 import { migrate } from './migrate.ts';
-import { lifecycle } from './vm.ts';
+import { lifecycle } from './guest/lifecycle.ts';
 
 interface FailoverOptions {
   readonly to?: string;

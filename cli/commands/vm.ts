@@ -2,17 +2,19 @@
 import type { Command } from 'commander';
 import { epochText } from '../../contracts/epoch.ts';
 import { CodedError } from '../../contracts/failures.ts';
+import { hardwareWords } from '../../contracts/guest/hardware.ts';
 import { formatBytes } from '../../contracts/units.ts';
-import { OutcomeError } from '../../client/outcome-error.ts';
 import { readEntry } from '../../client/vms.ts';
-import type { StopVmOptions, VmRequestOptions, VmResult } from '../../client/vms.ts';
+import type { StopVmOptions, VmRequestOptions } from '../../client/vms.ts';
 import { readVmName } from '../context.ts';
 import type { Context } from '../context.ts';
 import { explainEntry, explanationLines } from '../../client/diagnosis/explain.ts';
-import { exitCodeOfFailure, exitCodes } from '../exit-codes.ts';
-import { failoverPartsText } from '../failover-parts.ts';
-import { failureLines, table } from '../output.ts';
+import { exitCodes } from '../exit-codes.ts';
+import { table } from '../output.ts';
 import type { CommandResult } from '../output.ts';
+import { addEditCommands } from './guest/edit.ts';
+import { addImportCommands } from './guest/import.ts';
+import { lifecycle } from './guest/lifecycle.ts';
 import { addReprotectCommand } from './reprotect.ts';
 import { addConnectCommand } from './restore/restore.ts';
 import { addCreateOptions, creationOf } from './vm-create.ts';
@@ -45,7 +47,9 @@ async function show(context: Context, text: string, isSpecOnly: boolean): Promis
         : explanationLines({ explanation, nowMs: context.world.now() })),
       `  ${spec.vcpuCount} vCPUs, ${formatBytes(spec.memoryBytes)}, ${spec.machineType}, `
         + `${spec.cpuModel}, failover ${spec.failover}${spec.autonomy ? ', autonomy local' : ''}`,
-      ...spec.disks.map((disk) => `  disk ${disk.name}: ${disk.format}, `
+      ...(hardwareWords(spec).length === 0 ? [] : [`  ${hardwareWords(spec).join(', ')}`]),
+      ...spec.disks.map((disk) => `  ${disk.cdrom ? 'CD-ROM' : 'disk'} ${disk.name}: `
+        + `${disk.bus === undefined ? '' : `${disk.bus}, `}${disk.format}, `
         + `${formatBytes(disk.sizeBytes)}, on ${disk.volume === 'local' ? entry.diskHolder
           : `volume ${disk.volume.name} at ${disk.volume.server.name}`}`),
       ...spec.nics.map((nic) => `  nic ${nic.name}: ${nic.address ?? 'DHCP'} `
@@ -54,51 +58,6 @@ async function show(context: Context, text: string, isSpecOnly: boolean): Promis
       ...(silence === null ? [`  last entry: ${entry.cause}`] : []),
     ],
   };
-}
-
-function lifecycleResult(outcome: VmResult): CommandResult {
-  const { step } = outcome;
-  const fields = { ...outcome };
-  switch (outcome.kind) {
-    case 'completed':
-      return { exitCode: exitCodes.ok, fields, lines: [
-        outcome.runState === 'pending' ? `${step} of ${outcome.vm} is pending until `
-          + `${outcome.host} has applied it; see \`novacron edge show ${outcome.host}\``
-          : step === 'delete' ? `${outcome.vm} is deleted`
-          : `${outcome.vm} is ${outcome.runState} on ${outcome.host ?? '?'}, `
-            + `epoch ${epochText(outcome.epoch)}`,
-        ...(outcome.warnings ?? []).map(({ code, detail }) => `  warning: ${code}: ${detail}`),
-        ...(outcome.parts === undefined ? [] : [`  ${failoverPartsText(outcome.parts)}`])] };
-    case 'cancelled':
-      return { exitCode: exitCodes.cancelled, fields,
-        lines: [`${step} of ${outcome.vm} was cancelled`, ...outcome.compensationFailures.map(
-          ({ code, detail }) => `  left behind: ${code}: ${detail}`)] };
-    case 'failed':
-      return { exitCode: exitCodeOfFailure(outcome.failure.code), fields,
-        lines: [...failureLines(outcome.failure),
-          ...outcome.compensationFailures.map(
-            ({ code, detail }) => `  left behind: ${code}: ${detail}`)] };
-  }
-}
-
-/** Runs a life-cycle request of the client and prints its outcome, whatever it is. */
-export async function lifecycle(
-  { world }: Context,
-  run: (options: Pick<VmRequestOptions, 'onWaiting' | 'onProgress'>) => Promise<VmResult>,
-): Promise<CommandResult> {
-  const onWaiting = (step: string): void =>
-    world.stderr.write(`${step}: waiting for the workers; Ctrl-C leaves it running\n`);
-  let shown = '';
-  const onProgress: VmRequestOptions['onProgress'] = ({ disk, percent }) => {
-    const line = `  disk ${disk}: ${percent} %\n`;
-    if (shown === '') world.stderr.write('  to cancel, delete the VM\n');
-    if (line !== shown) world.stderr.write(line);
-    shown = line;
-  };
-  return lifecycleResult(await run({ onWaiting, onProgress }).catch((error: unknown) => {
-    if (error instanceof OutcomeError) return error.outcome as VmResult;
-    throw error;
-  }));
 }
 
 async function create(
@@ -159,6 +118,7 @@ export function addVmCommands(program: Command, context: Context): void {
     .description('create a VM from an image or a spec file (docs/reference/vm-spec.md)')
     .option(...requestOption),
   (name: string | undefined, options: CreateOptions) => create(context, name, options));
+  addImportCommands(vm, context);
   act(vm.command('start <vm>').description('boot a VM on its host').option(...requestOption),
     (name: string, options: VmRequestOptions) =>
       lifecycle(context, (more) => client.vms.start(name, { ...options, ...more })));
@@ -172,6 +132,7 @@ export function addVmCommands(program: Command, context: Context): void {
     .option('--destroyed', 'its edge host is destroyed or wiped; do not wait for it')
     .option(...requestOption),
   (name: string, options: { yes?: boolean; request?: string }) => remove(context, name, options));
+  addEditCommands(vm, context);
   addConnectCommand(vm, context);
   addReprotectCommand(vm, context);
   act(vm.command('resolve <vm>')

@@ -1,5 +1,8 @@
 /** Client for the lifecycle workflows: start or join a request, and wait for its outcome. */
 import type { Client } from '@temporalio/client';
+import {
+  editVmType, readVmLogsType, rebootVmType, type EditVmInput,
+} from '../../contracts/guest/edit.ts';
 import { failoverRequest, lifecycleWorkflowId } from '../../contracts/identity.ts';
 import type { VmName } from '../../contracts/identity.ts';
 import {
@@ -15,15 +18,17 @@ import { outcomeOf, startOnce, startRun } from './runs.ts';
 
 const types = {
   create: createVmType, delete: deleteVmType, start: startVmType, stop: stopVmType,
-  resolve: resolveVmType, failover: failoverVmType,
+  resolve: resolveVmType, failover: failoverVmType, edit: editVmType, reboot: rebootVmType,
+  logs: readVmLogsType,
 };
 
 /** One lifecycle request. */
 export type LifecycleRequest =
   | { readonly step: 'create'; readonly input: CreateVmInput }
   | { readonly step: 'delete'; readonly input: DeleteVmInput }
-  | { readonly step: 'start'; readonly input: VmInput }
-  | { readonly step: 'stop'; readonly input: StopVmInput }
+  | { readonly step: 'start' | 'logs'; readonly input: VmInput }
+  | { readonly step: 'stop' | 'reboot'; readonly input: StopVmInput }
+  | { readonly step: 'edit'; readonly input: EditVmInput }
   | { readonly step: 'resolve'; readonly input: ResolveVmInput }
   | { readonly step: 'failover'; readonly input: FailoverVmInput };
 

@@ -15,6 +15,10 @@ export const fromText = (parse: (text: string) => unknown) => (value: unknown): 
   }
 };
 
+/** Null, and an empty value in YAML, mean the same as leaving the key out. */
+export const optional = <S extends z.ZodType>(schema: S) =>
+  z.preprocess((value) => value ?? undefined, schema.optional()).optional();
+
 export const textField = (pattern: RegExp, expected: string) => z.string(expected).regex(pattern);
 
 /** Templates often put numbers in quotes. */
@@ -95,7 +99,7 @@ export const ledgerField = endpointWith({
 });
 
 /** The closest valid name, or null: "Web01.example.com" becomes "web01-example-com". */
-function proposedName(input: unknown, lengthMax: number): string | null {
+export function proposedName(input: unknown, lengthMax: number): string | null {
   const text = typeof input === 'string' || typeof input === 'number' ? String(input) : '';
   return text.normalize('NFKD').replace(/\p{M}/gu, '').toLowerCase().replace(/[^a-z0-9]+/g, '-')
     .replace(/^-/, '').replace(/^\d/, 'n$&').slice(0, lengthMax).replace(/-$/, '') || null;

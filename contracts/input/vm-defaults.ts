@@ -27,13 +27,17 @@ export interface HostDefaults {
   /** An unused address for each possible network card. */
   readonly macAddresses: readonly string[];
   readonly cloudInitNetwork: boolean;
+  /** Whether all hosts understand `cpuTopology`. */
+  readonly oneSocket?: boolean;
 }
+
+const isVersioned = (machineType: string): boolean => /\.\d$/.test(machineType);
 
 /** The newest type of the family that all hosts offer, so that the VM can migrate to each. */
 export function defaultMachineType(
   wanted: string | undefined, host: HostFacts, cluster: readonly HostFacts[],
 ): string | null {
-  if (wanted !== undefined && /\.\d$/.test(wanted)) return wanted;
+  if (wanted !== undefined && isVersioned(wanted)) return wanted;
   const family = wanted?.endsWith('q35') === true ? 'q35' : 'i440fx';
   const versionOf = (type: string): number => Number(type.split('-')[2]);
   const offered = host.machineTypes
@@ -58,6 +62,14 @@ function onlySegment({ host, segments }: HostDefaults): string {
   throw new CodedError('input/invalid', `${host} has the segments ${segments.join(', ')}: `
     + `name one for each network card, e.g. segment: ${segment}, or --segment ${segment}`);
 }
+
+/**
+ * One socket, because desktop Windows uses at most two. A spec with a versioned machine type
+ * describes fixed hardware, and keeps the socket for each vCPU that release 0.1.0 gave it.
+ */
+const defaultTopology = ({ vcpuCount, machineType = '' }: VmRequest, { oneSocket }: HostDefaults) =>
+  (oneSocket === true && vcpuCount > 1 && !isVersioned(machineType)
+    ? { sockets: 1, cores: vcpuCount, threads: 1 } : undefined);
 
 function completeBoot(request: VmRequest, nicCount: number, defaults: HostDefaults) {
   const { boot, disks, nics = [] } = request;
@@ -85,6 +97,7 @@ export function completeSpec(
   const nics: NonNullable<VmRequest['nics']> = request.nics ?? (segments.length > 0 ? [{}] : []);
   const spec = {
     ...request, machineType, cpuModel: request.cpuModel ?? defaults.cpuModel,
+    cpuTopology: request.cpuTopology ?? defaultTopology(request, defaults),
     disks: request.disks.map((disk, index) => {
       const { format = 'raw', virtualBytes = 0 } = images[index] ?? {};
       return { ...disk, name: disk.name ?? diskNameAt(index),

@@ -4,11 +4,15 @@
  * own output changes nothing, so the client and the workflow both parse it.
  */
 import { z } from 'zod';
+import {
+  bootHardwareRequest, diskHardwareRequest, hardwareProblems, machineHardwareRequest,
+  nicHardwareRequest, vcpusOf,
+} from '../guest/hardware-request.ts';
 import { limits } from '../limits.ts';
 import { labelsField, placementField } from '../placement/rules.ts';
 import { mib } from '../units.ts';
 import {
-  countField, isIpAddress, nameField, segmentField, sizeField, textField,
+  countField, isIpAddress, nameField, optional, segmentField, sizeField, textField,
 } from './fields.ts';
 import { addProblem, checkInput } from './problems.ts';
 
@@ -24,10 +28,6 @@ export const isImagePath = (path: string): boolean => imagePath.safeParse(path).
 
 const ipAddress = z.string('an IP address without a prefix length, e.g. 198.18.1.1')
   .refine((text) => isIpAddress(text) && /^[0-9a-fA-F:.]{2,39}$/.test(text));
-
-/** Null, and an empty value in YAML, mean the same as leaving the key out. */
-const optional = <S extends z.ZodType>(schema: S) =>
-  z.preprocess((value) => value ?? undefined, schema.optional()).optional();
 
 /** Sizes with a unit are rounded up to whole MiB, so that "2GB" works. */
 const memorySize = sizeField({ min: limits.memoryBytesMin, max: limits.memoryBytesMax,
@@ -59,17 +59,23 @@ const disk = z.strictObject({
   sourceImage: imagePath.nullable().default(null),
   volume: z.union([z.literal('local'), sharedVolume],
     '"local" or a shared volume (docs/operations/storage.md)').default('local'),
+  ...diskHardwareRequest,
 }).superRefine((value, context) => {
   const { size, sizeBytes, sourceImage, format, volume } = value;
   refuseBoth(value, ['size', 'sizeBytes'], context);
   if ((size ?? sizeBytes) === undefined && sourceImage === null) {
     addProblem(context, ['size'], 'missing: a disk without sourceImage needs a size, e.g. "20GiB"');
   }
+  if (value.cdrom && sourceImage === null && volume === 'local' && format === undefined) {
+    addProblem(context, ['sourceImage'], 'missing: a CD-ROM needs an ISO image');
+  }
   if (volume !== 'local' && (format === 'qcow2' || sourceImage !== null)) {
     addProblem(context, ['volume'], 'a shared volume is raw and is filled on its server: '
       + 'leave out format and sourceImage');
   }
-}).transform(({ size, sizeBytes, ...rest }) => ({ ...rest, sizeBytes: sizeBytes ?? size }));
+}).transform(({ size, sizeBytes, ...rest }) => ({
+  ...rest, sizeBytes: sizeBytes ?? size, ...(rest.cdrom && { bus: rest.bus ?? 'sata' }),
+}));
 
 const macAddress = z.string('a unicast MAC address (even first byte), e.g. 52:54:00:12:34:56')
   .overwrite((text) => text.toLowerCase().replaceAll('-', ':'))
@@ -91,6 +97,7 @@ const nic = z.strictObject({
   segment: optional(segmentField),
   gateway: optional(ipAddress),
   nameServers: optional(z.array(ipAddress, 'a list of up to 8 addresses, e.g. [9.9.9.9]').max(8)),
+  ...nicHardwareRequest,
 }).superRefine(({ address, gateway }, context) => {
   if (gateway === undefined || address?.includes(':') === gateway.includes(':')) return;
   addProblem(context, ['gateway'], `${gateway} needs an address of the same IP version beside it, `
@@ -112,6 +119,7 @@ const diskBoot = z.strictObject({
     `text of up to ${limits.cloudInitLengthMax} characters, e.g. "#cloud-config\\n..."`,
   ).max(limits.cloudInitLengthMax).nullable().optional(),
   cloudInitNetwork: z.boolean().optional(),
+  ...bootHardwareRequest,
 });
 const boot = z.preprocess((value = {}) => (typeof value === 'object' && value !== null
   ? { kind: 'kernel' in value ? 'kernel' : 'disk', ...value } : value),
@@ -123,7 +131,7 @@ const fields = z.strictObject({
   version: z.literal(1).default(1),
   name: nameField(40, 'web1'),
   project: optional(nameField(40, 'shop')),
-  vcpuCount: countField(1, limits.vcpuCountMax, 2).default(1),
+  vcpuCount: countField(1, limits.vcpuCountMax, 2).optional(),
   memory: memorySize.optional(),
   memoryBytes: memorySize.optional(),
   machineType: optional(textField(/^(pc|(pc-)?(i440fx|q35)|pc-(i440fx|q35)-\d{1,2}\.\d)$/,
@@ -143,6 +151,10 @@ const fields = z.strictObject({
   pageGroup: optional(nameField(40, 'web')),
   guestAgent: optional(z.boolean()).transform((isOn) => (isOn === true ? isOn : undefined))
     .optional(),
+  ...machineHardwareRequest,
+  sourceState: optional(z.strictObject({
+    variablesPath: optional(imagePath), tpmPath: optional(imagePath),
+  })),
 });
 
 function refuseRepeats(
@@ -159,10 +171,24 @@ function refuseRepeats(
 export const diskNameAt = (index: number): string => `disk${index}`;
 export const nicNameAt = (index: number): string => `eth${index}`;
 
+function checkHardware(spec: z.infer<typeof fields>, context: Context): void {
+  const { disks = spec.image === undefined ? [] : [{}], sourceState = {} } = spec;
+  const named = disks.map((one: { name?: string | undefined }, at) =>
+    ({ ...one, name: one.name ?? diskNameAt(at) }));
+  for (const [, path, message] of hardwareProblems({ ...spec, disks: named })) {
+    addProblem(context, path, message);
+  }
+  const isUefi = spec.boot.kind === 'disk' && spec.boot.firmware === 'uefi';
+  if ((sourceState.variablesPath && !isUefi) || (sourceState.tpmPath && !spec.tpm)) {
+    addProblem(context, ['sourceState'], 'variablesPath needs firmware: uefi, tpmPath tpm: true');
+  }
+}
+
 function checkWhole(spec: z.infer<typeof fields>, context: Context): void {
   const { disks = [], nics = [] } = spec;
   refuseBoth(spec, ['memory', 'memoryBytes'], context);
   refuseBoth(spec, ['image', 'disks'], context);
+  checkHardware(spec, context);
   if ((spec.memory ?? spec.memoryBytes) === undefined) {
     addProblem(context, ['memory'], 'missing, expected a size, e.g. "2GiB"');
   }
@@ -186,6 +212,9 @@ export const vmRequest = fields.superRefine(checkWhole).transform(
   ({ $schema: _schema, description: _description, memory, memoryBytes, image, disks, ...rest }) => (
     {
       ...rest,
+      vcpuCount: rest.vcpuCount ?? (rest.cpuTopology ? vcpusOf(rest.cpuTopology) : 1),
+      ...(rest.boot.kind === 'disk' && rest.boot.secureBoot
+        && { machineType: rest.machineType ?? 'q35' }),
       memoryBytes: memoryBytes ?? memory ?? 0,
       disks: disks ?? (image === undefined ? [] : [disk.parse({ sourceImage: image })]),
     }));

@@ -23,7 +23,7 @@ Priority: optional
 Installed-Size: ${installedKib}
 Provides: novacron
 Depends: libc6 (>= ${libcVersion()}), libstdc++6, ca-certificates, qemu-system-x86, qemu-utils,
- seabios, ovmf, nftables, iproute2, busybox
+ seabios, ovmf, swtpm, nftables, iproute2, busybox
 Description: live migration of virtual machines as durable workflows
  NovaCron migrates and protects running QEMU virtual machines.
  Run "novacron init" to make this machine a cluster, or "novacron join" to add it to one.

@@ -2,6 +2,7 @@
 import { statfs } from 'node:fs/promises';
 import { release } from 'node:os';
 import { edgeFeature } from '../../contracts/edge/host.ts';
+import { hardwareFeature, tpmFeature } from '../../contracts/guest/hardware.ts';
 import { gossipFeature } from '../../contracts/host-capacity.ts';
 import { cloudInitNetworkFeature } from '../../contracts/input/vm-defaults.ts';
 import type { HostFacts } from '../../contracts/runner.ts';
@@ -11,6 +12,7 @@ import { restoreFeature } from '../../contracts/replication/restore.ts';
 import { settingsFeature } from '../../contracts/rollout/settings.ts';
 import { replicationFeature } from '../../contracts/replication/protection.ts';
 import type { HostConfig } from '../config.ts';
+import { hasSwtpm } from '../hypervisor/hardware/tpm.ts';
 import { listMachineTypes, type QemuBinary } from '../hypervisor/qemu-binary.ts';
 import type { QemuOffer } from '../hypervisor/qemu-offer.ts';
 import { segmentPorts } from '../segments.ts';
@@ -49,6 +51,7 @@ export async function gatherFacts(options: {
       ...(obstacle === null ? ['direct-engine'] : []), ...(config.gossip ? [gossipFeature] : []),
       ...(config.switchedOff.includes('quic') ? [] : [quicFeature]), cloudInitNetworkFeature,
       ...(config.edge ? [edgeFeature] : []),
+      hardwareFeature, ...(await hasSwtpm() ? [tpmFeature] : []),
       offlineFeature, replicationFeature, restoreFeature, settingsFeature,
     ],
   };

@@ -7,6 +7,7 @@ import { connect } from 'node:net';
 import type { Duplex } from 'node:stream';
 import type { HostOperations } from '../../activities/host-operations.ts';
 import { isQuarantined } from '../../contracts/cloud/ownership.ts';
+import type { EditHostActivities } from '../../contracts/guest/edit.ts';
 import { CodedError } from '../../contracts/failures.ts';
 import type { VmName } from '../../contracts/identity.ts';
 import { timing } from '../../contracts/limits.ts';
@@ -37,6 +38,8 @@ import { settleHere } from './incoming/settle-here.ts';
 import { damageOf } from './incoming/since-start.ts';
 import { OutgoingMigrations } from './outgoing/outgoing-migrations.ts';
 import { IncomingMigrations } from './incoming/incoming-migrations.ts';
+import { stoppedFiles } from './vm/stopped-files.ts';
+import { editActivities } from './vm/vm-edits.ts';
 import { VmMutex } from './vm/vm-mutex.ts';
 import { VmOperations } from './vm/vm-operations.ts';
 import { VmReconciler } from './vm/vm-reconciler.ts';
@@ -56,6 +59,7 @@ export class HostRunner {
   readonly offline: OfflineMigrations;
   readonly autonomy: LocalAutonomy;
   readonly restores: Restores;
+  readonly edits: EditHostActivities;
   readonly recovery: HostRecovery;
   readonly #probes: MigrationProbes;
   readonly #orphans: OrphanSweep;
@@ -79,6 +83,7 @@ export class HostRunner {
     this.#sources = new OutgoingMigrations(context, this.#turns, this.#vms);
     this.#targets = new IncomingMigrations(context, this.#turns, this.#vms);
     this.offline = new OfflineMigrations(context, this.#turns, this.#vms);
+    this.edits = editActivities(context, this.#turns, (vm) => this.#vms.ownEntry(vm));
     this.restores = new Restores(context, this.#turns, this.#vms);
     this.recovery = new HostRecovery(
       { context, turns: this.#turns, vms: this.#vms, restores: this.restores });
@@ -207,6 +212,8 @@ export class HostRunner {
       finish: async () => this.finish.ask(),
       shutdown: (graceMs) => this.#shutdown.run(graceMs),
       stopVm: ({ vm, graceMs }) => this.#stopLocally(vm, graceMs),
+      vmFiles: async ({ vm }) =>
+        stoppedFiles(this.#context.hypervisor, await this.#vms.ownEntry(vm)),
       listBaselines: async () => baselinesByVm(await this.#context.baselines.list()),
       clearBaselines: ({ vm }) => this.#context.baselines.clear(vm),
       openConsole: ({ vm }) => this.#openConsole(vm),

@@ -18,7 +18,7 @@ import type { VmName } from '../../contracts/identity.ts';
 import type { VmRunState } from '../../contracts/runner.ts';
 import { consoleProtocol, localLineBytesMax, localRequest } from '../../client/host-socket.ts';
 import type {
-  GuestShutdown, LocalBaseline, LocalRequest, LocalStatus, LocalVm,
+  GuestShutdown, LocalBaseline, LocalRequest, LocalStatus, LocalVm, LocalVmFiles,
 } from '../../client/host-socket.ts';
 import { listenPrivately } from '../private-socket.ts';
 import type { SidePeers } from './migration/peer-link.ts';
@@ -42,6 +42,8 @@ export interface LocalHostOperations extends Pick<FunctionActivities, 'invokeFun
    * Works without the ledger: it only ever stops.
    */
   stopVm(input: { readonly vm: VmName; readonly graceMs: number }): Promise<VmRunState>;
+  /** Names the files of a stopped VM that this host owns. */
+  vmFiles(input: { readonly vm: VmName }): Promise<LocalVmFiles>;
   /** Lists the baselines of VMs that left this host. */
   listBaselines(): Promise<readonly LocalBaseline[]>;
   /** Deletes the baselines of one VM, or of all; returns the bytes freed. */
@@ -113,6 +115,9 @@ async function perform(
       const { graceMs } = request;
       const runState = await operations.stopVm({ vm: vmName(request.vm), graceMs });
       return send(socket, { ok: true, runState });
+    }
+    case 'files': {
+      return send(socket, { ok: true, ...await operations.vmFiles({ vm: vmName(request.vm) }) });
     }
     case 'baselines': {
       return send(socket, { ok: true, baselines: await operations.listBaselines() });

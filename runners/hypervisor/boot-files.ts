@@ -32,6 +32,13 @@ const distributionFirmware: readonly Firmware[] = [
   uefiVars: join('/usr/share', code.replace('CODE', 'VARS').replace('code', 'vars')),
 }));
 
+/** Images with Secure Boot, whose variables hold Microsoft's keys. */
+const secureFirmware: readonly Firmware[] = [
+  ['OVMF/OVMF_CODE_4M.secboot.fd', 'OVMF/OVMF_VARS_4M.ms.fd'],
+  ['OVMF/OVMF_CODE.secboot.fd', 'OVMF/OVMF_VARS.ms.fd'],
+  ['edk2/ovmf/OVMF_CODE.secboot.fd', 'edk2/ovmf/OVMF_VARS.secboot.fd'],
+].map(([code, vars]) => ({ uefiCode: `/usr/share/${code}`, uefiVars: `/usr/share/${vars}` }));
+
 type BootConfig = Pick<HypervisorConfig, 'firmware' | 'imageDirectories' | 'host' | 'logger'>;
 type Boot = VmSpec['boot'];
 /** A VM's directory and its user. */
@@ -83,20 +90,27 @@ export const describeBootFiles = (paths: VmPaths, boot: Boot): Promise<readonly 
   Promise.all(bootFileNames(boot).map(async (name) =>
     ({ name, ...await describePath(paths[name]) })));
 
+const isSecure = (boot: Boot): boolean => boot.kind === 'disk' && boot.secureBoot === true;
+const firmwareFor = (config: BootConfig, boot: Boot): readonly Firmware[] =>
+  (isSecure(boot) ? secureFirmware : [config.firmware, ...distributionFirmware]);
+
 /**
  * Returns the configured firmware, or else the distribution's. With `varsBytes`, only one that fits
  * a variable store of that size. Failure: host/files.
  */
-async function installedFirmware(config: BootConfig, varsBytes?: number): Promise<Firmware> {
-  for (const firmware of [config.firmware, ...distributionFirmware]) {
+async function installedFirmware(
+  config: BootConfig, boot: Boot, varsBytes?: number,
+): Promise<Firmware> {
+  for (const firmware of firmwareFor(config, boot)) {
     const [code, vars] = await Promise.all([sizeOf(firmware.uefiCode), sizeOf(firmware.uefiVars)]);
     if (code === null || vars === null || vars !== (varsBytes ?? vars)) continue;
-    if (firmware !== config.firmware) {
+    if (firmware !== config.firmware && !isSecure(boot)) {
       config.logger.warn({ firmware, configured: config.firmware }, 'using other UEFI firmware');
     }
     return firmware;
   }
-  const which = varsBytes === undefined ? '' : ` for a variable store of ${varsBytes} bytes`;
+  const which = (isSecure(boot) ? ' with Secure Boot' : '')
+    + (varsBytes === undefined ? '' : ` for a variable store of ${varsBytes} bytes`);
   throw new CodedError('host/files', `${config.host} has no UEFI firmware${which}; install the `
     + 'ovmf package, or set "firmware" in the host\'s configuration');
 }
@@ -119,22 +133,24 @@ const copyKernelFile = (
   { sourcePath, path, bytesMax: bootFileBytesMax }, { imageDirectories, uid, gid: uid });
 
 /** Gives a new VM its boot files from this host. Failures: vm/image-refused, host/files. */
-export async function installBootFiles(config: BootConfig, boot: Boot, home: Home): Promise<void> {
+export async function installBootFiles(
+  config: BootConfig, boot: Boot, home: Home, variables?: Buffer,
+): Promise<void> {
   for (const name of bootFileNames(boot)) {
     const sourcePath = specPath(boot, name);
     if (sourcePath !== null) await copyKernelFile(config, sourcePath, home.paths[name], home.uid);
   }
   if (!usesUefi(boot)) return;
-  const { uefiCode, uefiVars } = await installedFirmware(config);
+  const { uefiCode, uefiVars } = await installedFirmware(config, boot, variables?.length);
   await writeFirmware(await readFile(uefiCode), home);
-  await writeVariables(await readFile(uefiVars), home);
+  await writeVariables(variables ?? await readFile(uefiVars), home);
 }
 
 /** Throws what `installBootFiles` would, without copying anything. */
 export async function requireBootFiles(config: BootConfig, boot: Boot): Promise<void> {
   for (const name of bootFileNames(boot)) {
     const sourcePath = specPath(boot, name);
-    await (sourcePath === null ? installedFirmware(config) : withSource(
+    await (sourcePath === null ? installedFirmware(config, boot) : withSource(
       { sourcePath, bytesMax: bootFileBytesMax }, config.imageDirectories, async () => null));
   }
 }
@@ -149,7 +165,7 @@ export async function findBootFile(
       { sourcePath, bytesMax: sizeBytes }, config.imageDirectories, describe).catch(() => null);
     return found?.sha256 === sha256 ? sourcePath : null;
   }
-  for (const { uefiCode } of [config.firmware, ...distributionFirmware]) {
+  for (const { uefiCode } of firmwareFor(config, boot)) {
     if (await sizeOf(uefiCode) !== sizeBytes) continue;
     if ((await describePath(uefiCode)).sha256 === sha256) return uefiCode;
   }
@@ -203,8 +219,10 @@ export async function keepRunningFirmware(qmp: QmpClient, home: Home): Promise<v
 }
 
 /** For a stopped VM without its own firmware file: copies the one that fits its variables. */
-export async function keepInstalledFirmware(config: BootConfig, home: Home): Promise<void> {
+export async function keepInstalledFirmware(
+  config: BootConfig, boot: Boot, home: Home,
+): Promise<void> {
   if (await sizeOf(home.paths.firmware) !== null) return;
   const { size } = await stat(home.paths.firmwareVars);
-  await writeFirmware(await readFile((await installedFirmware(config, size)).uefiCode), home);
+  await writeFirmware(await readFile((await installedFirmware(config, boot, size)).uefiCode), home);
 }

@@ -7,12 +7,11 @@ import type { DiskSpec, VmSpec } from '../../contracts/runner.ts';
 import { diskPath, type VmPaths } from './vm-directory.ts';
 import { pointSocket } from './disk/restore-record.ts';
 import { volumeSocket } from './disk/volume-links.ts';
+import {
+  agentChannelDevices, diskDevices, diskNode, nicDevices, optionalDevices, seedDevice, type Device,
+} from './hardware/devices.ts';
 
-/** PCI slots are fixed per index, so that source and target agree without asking. */
-export const firstDiskSlot = 4;
-export const seedSlot = 12;
-export const agentSlot = 13;
-export const firstNicSlot = 16;
+export { diskNode };
 
 /** Of the greatest number that an epoch can be. */
 const epochDigits = String(Number.MAX_SAFE_INTEGER).length;
@@ -41,30 +40,42 @@ export interface LaunchPlan {
  * pass-through `diskNode` while replication snapshots `imageNode`. In VMMs that release 0.1.0
  * started, `diskNode` reads the format and there is no `imageNode`.
  */
-export const diskNode = (disk: string): string => `disk-${disk}`;
 export const imageNode = (disk: string): string => `image-${disk}`;
 /** Only in a restored VM: the qcow2 image that is filled from a repository. */
 export const fillNode = (disk: string): string => `fill-${disk}`;
 /** Its backing node, until the image is filled. */
 export const pointNode = (disk: string): string => `point-${disk}`;
 export const diskFileNode = (disk: string): string => `file-${disk}`;
-/** Id of the virtio-blk device of a disk, of a network card, and of its backend. */
-export const diskDevice = (disk: string): string => `blk-${disk}`;
-export const nicDevice = (nic: string): string => `nic-${nic}`;
-export const agentDevices = { bus: 'agent-bus', port: 'agent-port' } as const;
-export const nicBackend = (nic: string): string => `tap-${nic}`;
 
 const json = (value: Readonly<Record<string, unknown>>): string => JSON.stringify(value);
 /** QEMU's own escape for values inside comma lists. */
 const escaped = (value: string): string => value.replaceAll(',', ',,');
-const slot = (index: number): string => `0x${index.toString(16)}`;
+const device = (options: Device): readonly string[] => ['-device', json(options)];
+
+/** The enlightenments that Windows uses and that every KVM host can take over in a migration. */
+const hypervFlags = [
+  'relaxed', 'vapic', 'vpindex', 'runtime', 'time', 'synic', 'stimer', 'reset', 'ipi', 'tlbflush',
+].map((name) => `hv-${name}=on`).concat('hv-spinlocks=0x1fff');
+
+function cpu({ spec, cpuFlagsOff, accelerator }: LaunchPlan): readonly string[] {
+  const { cpuModel, cpuFlags = [], vcpuCount } = spec;
+  // Only KVM implements them; under TCG QEMU would refuse to start.
+  const hyperv = spec.hyperv === true && accelerator === 'kvm';
+  const { sockets = vcpuCount, cores = 1, threads = 1 } = spec.cpuTopology ?? {};
+  // The last setting of a flag wins.
+  const flags = [...cpuFlags, ...cpuFlagsOff.map((flag) => `-${flag}`)]
+    .map((flag) => `${flag.slice(1)}=${flag.startsWith('+') ? 'on' : 'off'}`);
+  return [
+    '-cpu', [cpuModel, ...hyperv ? hypervFlags : [], ...flags].join(','),
+    '-smp', `cpus=${vcpuCount},sockets=${sockets},cores=${cores},threads=${threads}`,
+  ];
+}
 
 /**
  * Arguments after the QEMU binary's own. The VM always starts paused; `cont` is a separate step.
  */
 export function buildArguments(plan: LaunchPlan): readonly string[] {
   const { spec, paths } = plan;
-  const bus = spec.machineType.startsWith('pc-q35') ? 'pcie.0' : 'pci.0';
   return [
     '-name',
     // The throttle finds vCPU threads by name. QEMU 11 always names them, and drops the option.
@@ -80,17 +91,14 @@ export function buildArguments(plan: LaunchPlan): readonly string[] {
     '-msg',
     'timestamp=on',
     '-rtc',
-    'base=utc',
+    spec.clock === 'localtime' ? 'base=localtime,driftfix=slew' : 'base=utc',
     '-S',
     '-fw_cfg',
     // As long for every epoch: the guest asks for its length only once.
     `name=opt/novacron/epoch,string=${String(plan.epoch).padStart(epochDigits, '0')}`,
     '-accel',
     plan.accelerator === 'kvm' ? 'kvm' : 'tcg,thread=multi',
-    '-cpu',
-    [spec.cpuModel, ...plan.cpuFlagsOff.map((flag) => `${flag}=off`)].join(','),
-    '-smp',
-    `cpus=${spec.vcpuCount},sockets=${spec.vcpuCount},cores=1,threads=1`,
+    ...cpu(plan),
     '-m',
     `size=${spec.memoryBytes / (1 << 20)}M`,
     '-object',
@@ -109,9 +117,10 @@ export function buildArguments(plan: LaunchPlan): readonly string[] {
       `logfile=${escaped(paths.serialLog)},logappend=on`,
     '-serial',
     'chardev:serial0',
-    ...disks(plan, bus),
-    ...nics(plan, bus),
-    ...(spec.guestAgent === true ? agentChannel(paths, bus) : []),
+    ...disks(plan),
+    ...nics(plan),
+    ...(spec.guestAgent === true ? agentChannel(plan) : []),
+    ...optionalHardware(plan),
     ...(plan.incoming ? ['-incoming', 'defer'] : []),
   ];
 }
@@ -125,19 +134,19 @@ function monitor(id: string, path: string): readonly string[] {
   ];
 }
 
-function agentChannel(paths: VmPaths, bus: string): readonly string[] {
-  return [
-    '-chardev',
-    `socket,id=agent,path=${escaped(paths.agentSocket)},server=on,wait=off`,
-    '-device',
-    json({ driver: 'virtio-serial-pci', id: agentDevices.bus, bus, addr: slot(agentSlot) }),
-    '-device',
-    json({
-      driver: 'virtserialport', id: agentDevices.port, chardev: 'agent',
-      name: 'org.qemu.guest_agent.0',
-    }),
-  ];
-}
+const agentChannel = ({ spec, paths }: LaunchPlan): readonly string[] => [
+  '-chardev',
+  `socket,id=agent,path=${escaped(paths.agentSocket)},server=on,wait=off`,
+  ...agentChannelDevices(spec).flatMap(device),
+];
+
+const optionalHardware = ({ spec, paths }: LaunchPlan): readonly string[] => [
+  ...spec.uuid === undefined ? [] : ['-uuid', spec.uuid],
+  ...spec.screen ? ['-vnc', `unix:${escaped(paths.vncSocket)}`] : [],
+  ...spec.tpm ? ['-chardev', `socket,id=swtpm-control,path=${escaped(paths.tpmSocket)}`,
+    '-tpmdev', 'emulator,id=swtpm,chardev=swtpm-control'] : [],
+  ...optionalDevices(spec).flatMap(device),
+];
 
 function machine({ spec, paths }: LaunchPlan): readonly string[] {
   const type = `${spec.machineType},memory-backend=ram0`;
@@ -153,6 +162,7 @@ function machine({ spec, paths }: LaunchPlan): readonly string[] {
     ];
   }
   if (spec.boot.firmware === 'bios') return ['-machine', type];
+  const { secureBoot } = spec.boot;
   return [
     '-blockdev',
     json({
@@ -164,7 +174,9 @@ function machine({ spec, paths }: LaunchPlan): readonly string[] {
     '-blockdev',
     json({ driver: 'file', 'node-name': 'firmware-vars', filename: paths.firmwareVars }),
     '-machine',
-    `${type},pflash0=firmware-code,pflash1=firmware-vars`,
+    `${type},pflash0=firmware-code,pflash1=firmware-vars${secureBoot ? ',smm=on' : ''}`,
+    // Only the firmware, in system management mode, may then write the variables.
+    ...secureBoot ? ['-global', 'driver=cfi.pflash01,property=secure,value=on'] : [],
   ];
 }
 
@@ -199,7 +211,7 @@ const overlay = (paths: VmPaths, disk: string): Readonly<Record<string, unknown>
   },
 });
 
-function disks({ spec, paths, isOverPoint = false }: LaunchPlan, bus: string): readonly string[] {
+function disks({ spec, paths, isOverPoint = false }: LaunchPlan): readonly string[] {
   const ofSpec = spec.disks.flatMap((disk, index) => [
     '-blockdev',
     json({ 'node-name': diskFileNode(disk.name), discard: 'unmap', ...diskFile(paths, disk) }),
@@ -215,16 +227,7 @@ function disks({ spec, paths, isOverPoint = false }: LaunchPlan, bus: string): r
     json({
       driver: 'raw', 'node-name': diskNode(disk.name), file: imageNode(disk.name), discard: 'unmap',
     }),
-    '-device',
-    json({
-      driver: 'virtio-blk-pci',
-      id: diskDevice(disk.name),
-      drive: diskNode(disk.name),
-      bus,
-      addr: slot(firstDiskSlot + index),
-      serial: disk.name,
-      ...(spec.boot.kind === 'disk' ? { bootindex: index + 1 } : {}),
-    }),
+    ...diskDevices(spec, disk, index).flatMap(device),
   ]);
   if (spec.boot.kind !== 'disk' || spec.boot.cloudInitUserData === null) return ofSpec;
   return [
@@ -239,31 +242,20 @@ function disks({ spec, paths, isOverPoint = false }: LaunchPlan, bus: string): r
     }),
     '-blockdev',
     json({ driver: 'raw', 'node-name': 'seed', file: 'seed-file', 'read-only': true }),
-    '-device',
-    json({ driver: 'virtio-blk-pci', id: 'seed-device', drive: 'seed', bus, addr: slot(seedSlot) }),
+    ...device(seedDevice(spec)),
   ];
 }
 
-function nics({ spec, tapNames }: LaunchPlan, bus: string): readonly string[] {
-  return spec.nics.flatMap((nic, index) => [
+const nics = ({ spec, tapNames }: LaunchPlan): readonly string[] =>
+  nicDevices(spec).flatMap((nic, index) => [
     '-netdev',
     json({
       type: 'tap',
-      id: nicBackend(nic.name),
+      id: nic['netdev'],
       ifname: tapNames[index],
       script: 'no',
       downscript: 'no',
       vhost: false,
     }),
-    '-device',
-    json({
-      driver: 'virtio-net-pci',
-      id: nicDevice(nic.name),
-      netdev: nicBackend(nic.name),
-      mac: nic.macAddress,
-      bus,
-      addr: slot(firstNicSlot + index),
-      romfile: '',
-    }),
+    ...device(nic),
   ]);
-}

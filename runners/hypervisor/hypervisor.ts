@@ -7,6 +7,7 @@ import { chmod, lchown, mkdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Logger } from 'pino';
 import { CodedError } from '../../contracts/failures.ts';
+import { addedCpuFlags } from '../../contracts/guest/hardware.ts';
 import type { Incarnation, VmName } from '../../contracts/identity.ts';
 import { isIsolatedSegment } from '../../contracts/replication/restore.ts';
 import {
@@ -29,6 +30,8 @@ import { readTail } from './durable-file.ts';
 import {
   awaitReaped, isVmmAlive, killAndReap, readExit, readGuard, type GuardedVmm, type VmmExit,
 } from './guard-process.ts';
+import { applyDiskLimits } from './hardware/disk-backends.ts';
+import { flushTpmState } from './hardware/state-files.ts';
 import type { HypervisorConfig } from './hypervisor-config.ts';
 import { describeRunning, readFacts, specOfRunning } from './inspection.ts';
 import { IsolatedSegments } from './isolated-segments.ts';
@@ -154,7 +157,7 @@ export class Hypervisor {
   async startCold(launch: Launch): Promise<VmMonitor> {
     const [{ boot }, { uid }] = await Promise.all([this.spec(launch.vm), this.identity(launch.vm)]);
     const home = { paths: this.paths(launch.vm), uid };
-    if (usesUefi(boot)) await keepInstalledFirmware(this.#config, home);
+    if (usesUefi(boot)) await keepInstalledFirmware(this.#config, boot, home);
     const start = (): Promise<VmMonitor> => this.#launch({ ...launch, role: 'cold' });
     return this.#watcher?.aroundColdStart(launch.vm, start) ?? start();
   }
@@ -228,13 +231,14 @@ export class Hypervisor {
     await writeIdentity(paths, next);
     await makeMemoryFile(memoryPath, { sizeBytes: spec.memoryBytes, uid: identity.uid });
     await fill?.({ paths, memoryPath, uid: identity.uid });
-    const tapNames = await makeTaps(this.#config, spec, identity.uid);
     try {
+      const tapNames = await makeTaps(this.#config, spec, identity.uid);
       const guard = await startVmm(this.#config, {
         spec, paths, identity: next, memoryPath, tapNames, incarnation, epoch, cpuFlagsOff,
         incoming: role === 'incoming', isOverPoint: restore !== null,
       });
       const monitor = await this.#connections.awaitFresh(vm, paths, guard);
+      await applyDiskLimits(monitor.qmp, spec);
       for (const { name, segment } of spec.nics.filter((nic) => isIsolatedSegment(nic.segment))) {
         await this.isolatedSegments.attach(segment, this.tapName(vm, name));
       }
@@ -308,12 +312,13 @@ export class Hypervisor {
     const { identity, guard } = await this.#living(vm);
     const { qmp } = await this.monitor(vm);
     if (identity.incarnation === null) throw new CodedError('vm/not-running', vm);
-    return describeRunning(await readFacts(qmp), {
+    const spec = await this.spec(vm);
+    return describeRunning(await readFacts(qmp, addedCpuFlags(spec)), {
       host: this.#config.host,
       incarnation: identity.incarnation,
       vmmPid: guard.vmmPid,
       qemuVersion: qmp.greeting.version,
-      spec: await this.spec(vm),
+      spec,
     });
   }
 
@@ -326,6 +331,7 @@ export class Hypervisor {
   async stampImage(options: { readonly vm: VmName; readonly epoch: number }): Promise<void> {
     const identity = await this.identity(options.vm);
     await writeIdentity(this.paths(options.vm), { ...identity, imageStamp: options.epoch });
+    await flushTpmState(this.paths(options.vm));
   }
 
   /** Restarts links to shared volumes that died under a live VMM. Failure: vm/unknown. */

@@ -6,20 +6,18 @@
 import { statfs } from 'node:fs/promises';
 import { z } from 'zod';
 import { CodedError } from '../../contracts/failures.ts';
+import {
+  addedCpuFlags, hardwareFeature, hardwareNeeds, hardwareOf,
+} from '../../contracts/guest/hardware.ts';
 import type { HostName, Incarnation } from '../../contracts/identity.ts';
 import {
-  sharedDisks, type RunningDisk, type RunningVm, type VmSpec,
+  sharedDisks, type DiskSpec, type RunningDisk, type RunningVm, type VmSpec,
 } from '../../contracts/runner.ts';
-import {
-  agentDevices,
-  diskDevice,
-  diskFileNode,
-  diskNode,
-  firstDiskSlot,
-  firstNicSlot,
-  nicDevice,
-} from './command-line.ts';
+import { diskFileNode, diskNode } from './command-line.ts';
 import { formatNodeOf } from './disk/allocation.ts';
+import {
+  agentDevices, devicesOf, diskDevice, firstDiskSlot, nicDevice, seedDevice,
+} from './hardware/devices.ts';
 import { QmpRefusal, type QmpClient } from './qmp/client.ts';
 import {
   blockNodesReply,
@@ -72,7 +70,9 @@ const anyProperty = z.unknown();
 /**
  * Reads the facts; all questions of one step are sent at once. About 40 ms: not for the blackout.
  */
-export async function readFacts(qmp: QmpClient): Promise<VmmFacts> {
+export async function readFacts(
+  qmp: QmpClient, addedFlags: readonly string[] = [],
+): Promise<VmmFacts> {
   const get = async (path: string, property: string): Promise<string> =>
     await qmp.execute('qom-get', { arguments: { path, property }, reply: textReply });
   const [status, machine, machineBackend, cpus, memory, nodes, named, anonymous, pci, filters] =
@@ -101,7 +101,7 @@ export async function readFacts(qmp: QmpClient): Promise<VmmFacts> {
     machineType: machine.replace(/-machine$/, ''),
     machineBackend: machineBackend.split('/').at(-1) ?? '',
     cpuTypes,
-    ...await readCpuFlags(qmp, cpuTypes[0] ?? '', cpuPath),
+    ...await readCpuFlags(qmp, cpuTypes[0] ?? '', cpuPath, addedFlags),
     cpuVendor: await get(cpuPath, 'vendor'),
     nicOffloads: [...new Set(offloads.flat())],
     backends: await Promise.all(memory.map((backend) => readBackend(qmp, backend))),
@@ -151,13 +151,13 @@ const notFlags = new RegExp(
 );
 
 /**
- * Flags that the CPU really has. Only those of its model are asked for: our VMMs are started with a
- * named model and nothing added, and QEMU takes a millisecond of the guest's time for each answer.
+ * Flags that the CPU really has. Only those of its model and those that the spec adds are asked
+ * for, because QEMU takes a millisecond of the guest's time for each answer.
  */
 async function readCpuFlags(
-  qmp: QmpClient, model: string, path: string,
+  qmp: QmpClient, model: string, path: string, addedFlags: readonly string[],
 ): Promise<Pick<VmmFacts, 'cpuFlags' | 'cpuFlagsOff'>> {
-  const { flags } = await readModel(qmp, model);
+  const flags = inOneSpelling([...(await readModel(qmp, model)).flags, ...addedFlags]);
   const values = await Promise.all(flags.map((property) =>
     qmp.execute('qom-get', { arguments: { path, property }, reply: anyProperty })));
   return {
@@ -214,6 +214,7 @@ export interface VmmPlace {
 /** The running VM in the contract's form. Pure. */
 export function describeRunning(facts: VmmFacts, place: VmmPlace): RunningVm {
   const { spec } = place;
+  const hasHardware = hardwareNeeds(spec).length > 0;
   const variables = facts.nodes.find((node) => node['node-name'] === 'firmware-vars');
   const backend = facts.backends.find((candidate) => candidate.id === facts.machineBackend);
   return {
@@ -228,7 +229,7 @@ export function describeRunning(facts: VmmFacts, place: VmmPlace): RunningVm {
     cpuModel: facts.cpuTypes[0] ?? '',
     vcpuCount: facts.cpuTypes.length,
     memoryBytes: backend?.sizeBytes ?? 0,
-    disks: withVolumes(describeDisks(facts), spec),
+    disks: withVolumes(describeDisks(facts, spec), spec),
     nics: spec.nics.map((nic) => ({
       ...nic,
       macAddress: facts.macs[nicDevice(nic.name)] ?? nic.macAddress,
@@ -238,19 +239,20 @@ export function describeRunning(facts: VmmFacts, place: VmmPlace): RunningVm {
     ...(spec.autonomy === undefined ? {} : { autonomy: spec.autonomy }),
     ...(spec.pageGroup === undefined ? {} : { pageGroup: spec.pageGroup }),
     ...(facts.devices.some(({ id }) => id === agentDevices.port) ? { guestAgent: true } : {}),
-    cpuFlags: facts.cpuFlags,
+    ...(hasHardware && { hardware: hardwareOf(spec) }),
+    cpuFlags: hasHardware ? [hardwareFeature, ...facts.cpuFlags] : facts.cpuFlags,
     cpuFlagsOff: facts.cpuFlagsOff,
     cpuVendor: facts.cpuVendor,
     nicOffloads: facts.nicOffloads,
     ...(variables === undefined ? {} : { firmwareVarsBytes: variables.image['virtual-size'] }),
-    exactnessObstacles: [...directIo(facts), ...obstacles(facts, spec)],
+    exactnessObstacles: [...directIo(facts), ...nesting(spec), ...obstacles(facts, spec)],
     streamObstacles: obstacles(facts, spec),
     balloon: hasBalloon(facts),
   };
 }
 
 /** Disks in the order of their PCI slots, which is the order that the target plugs them in. */
-function describeDisks(facts: VmmFacts): readonly RunningDisk[] {
+function describeDisks(facts: VmmFacts, spec: VmSpec): readonly RunningDisk[] {
   const nodes = new Map(facts.nodes.map((node) => [node['node-name'], node]));
   const found = facts.nodes.flatMap((top): readonly (RunningDisk & { slot: number })[] => {
     const name = /^disk-([a-z][a-z0-9]*)$/.exec(top['node-name'])?.[1];
@@ -271,7 +273,8 @@ function describeDisks(facts: VmmFacts): readonly RunningDisk[] {
         ...(snapshots.length === 0 ? {} : { snapshots: snapshots.map((one) => one.name) }),
         path: file?.file ?? node.file,
         buffered: file !== undefined && !file.cache.direct,
-        slot: facts.slots[diskDevice(name)] ?? 0,
+        slot: facts.slots[diskDevice(name)]
+          ?? firstDiskSlot + spec.disks.findIndex((disk) => disk.name === name),
       },
     ];
   });
@@ -289,7 +292,7 @@ function withVolumes(disks: readonly RunningDisk[], spec: VmSpec): readonly Runn
 
 /** Devices whose DMA or second mapping of guest memory dirty tracking can't see. */
 const unseenDevices =
-  /^(vfio|vhost-user|vhost-vsock|vhost-scsi|ivshmem|x-pci-proxy|nvme|cxl|intel-iommu)/;
+  /^(vfio|vhost-user|vhost-vsock|vhost-scsi|ivshmem|x-pci-proxy|cxl|intel-iommu)/;
 /** Memory besides the one backend: not tracked, not moved. */
 const otherMemory = /^(pc-dimm|nvdimm|virtio-mem|virtio-pmem)/;
 const ours = /^(virtio-blk-pci|virtio-net-pci)$/;
@@ -301,6 +304,11 @@ const hasBalloon = (facts: VmmFacts): boolean =>
 const directIo = ({ nodes }: VmmFacts): readonly string[] => nodes
   .filter(({ cache }) => cache.direct)
   .map((node) => `block node ${node['node-name']} uses O_DIRECT`);
+
+/** KVM keeps pages of a nested guest mapped, and writes them without a page fault. */
+const nesting = (spec: VmSpec): readonly string[] => addedCpuFlags(spec)
+  .filter((flag) => flag === 'vmx' || flag === 'svm')
+  .map((flag) => `nested virtualization (+${flag}) writes memory unseen`);
 
 /** What a target would not be built with, whichever engine fills it. */
 function obstacles(facts: VmmFacts, spec: VmSpec): readonly string[] {
@@ -318,10 +326,13 @@ function obstacles(facts: VmmFacts, spec: VmSpec): readonly string[] {
       found.push(`block node ${node['node-name']} has a backing file`);
     }
   }
+  const planned = new Map(devicesOf(spec).map(({ id, driver }) => [id, driver]));
   for (const { id, type } of facts.devices) {
-    if (unseenDevices.test(type)) found.push(`device ${id} (${type}) writes memory unseen`);
+    if (type === 'nvme') {
+      found.push(`QEMU cannot migrate NVMe (device ${id}); stop the VM to migrate it offline`);
+    } else if (unseenDevices.test(type)) found.push(`device ${id} (${type}) writes memory unseen`);
     else if (otherMemory.test(type)) found.push(`device ${id} (${type}) is memory of its own`);
-    else if (id === agentDevices.bus || id === agentDevices.port) continue;
+    else if (planned.get(id) === type) continue;
     else if (!ours.test(type)) found.push(`device ${id} (${type}) is unknown to the target`);
   }
   return [...found, ...misplaced(facts, spec)];
@@ -331,35 +342,29 @@ function obstacles(facts: VmmFacts, spec: VmSpec): readonly string[] {
  * The target plugs by index; a device that sits elsewhere would make the device state fail there.
  */
 function misplaced(facts: VmmFacts, spec: VmSpec): readonly string[] {
-  const expected = [
-    ...describeDisks(facts).map(
-      (disk, index) => [diskDevice(disk.name), firstDiskSlot + index] as const,
-    ),
-    ...spec.nics.map((nic, index) => [nicDevice(nic.name), firstNicSlot + index] as const),
-  ];
-  return expected.flatMap(([id, slot]) =>
-    facts.slots[id] === slot
-      ? []
-      : [`device ${id} sits at slot ${facts.slots[id] ?? '?'}, not ${slot}`],
-  );
+  const disks = describeDisks(facts, spec).map((disk): DiskSpec => (
+    { ...spec.disks.find(({ name }) => name === disk.name), ...emptyDiskLike(disk) }));
+  const optional = [seedDevice(spec).id, agentDevices.bus].filter((id) => !(id in facts.slots));
+  return devicesOf({ ...spec, disks }).flatMap(({ id, addr }) =>
+    (addr === undefined || optional.includes(id) || facts.slots[id] === Number(addr) ? []
+      : [`device ${id} sits at slot ${facts.slots[id] ?? '?'}, not ${Number(addr)}`]));
 }
+
+const emptyDiskLike = ({ name, format, sizeBytes, shared }: RunningDisk): DiskSpec =>
+  ({ name, format, sizeBytes, sourceImage: null, volume: shared ?? 'local' });
 
 /** Returns the spec of an equal VMM on another host, with empty disks. Pure. */
 export function specOfRunning(running: RunningVm): VmSpec {
   return {
+    ...running.hardware?.machine,
     version: 1,
     name: running.name,
     vcpuCount: running.vcpuCount,
     memoryBytes: running.memoryBytes,
     machineType: running.machineType,
     cpuModel: running.cpuModel,
-    disks: running.disks.map(({ name, format, sizeBytes, shared }) => ({
-      name,
-      format,
-      sizeBytes,
-      sourceImage: null,
-      volume: shared ?? ('local' as const),
-    })),
+    disks: running.disks.map((disk, index) =>
+      ({ ...running.hardware?.disks[index], ...emptyDiskLike(disk) })),
     nics: [...running.nics],
     boot: running.boot,
     failover: running.failover,

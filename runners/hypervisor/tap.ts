@@ -73,11 +73,23 @@ export async function makeLooseTap(name: string, uid: number): Promise<void> {
   await ip('tuntap', 'add', 'dev', name, 'mode', 'tap', 'user', String(uid));
 }
 
+const defaultMtu = 1500;
+
+/** Failure: preflight/segment, if the bridge would drop the card's larger frames. */
+async function raiseMtu(name: string, bridge: string, mtu: number): Promise<void> {
+  const [, offered] = /\bmtu (\d+)/.exec(await ip('link', 'show', 'dev', bridge)) ?? [];
+  if (Number(offered) >= mtu) return void await ip('link', 'set', 'dev', name, 'mtu', String(mtu));
+  throw new CodedError('preflight/segment', `${bridge} has an MTU of ${offered}, and the VM needs `
+    + `${mtu}: raise it on the bridge and its uplink`);
+}
+
 /** Creates a tap, replacing one of that name, and attaches it to its segment. */
-export async function makeTap(
-  { name, uid, ...port }: SegmentPort & { readonly name: string; readonly uid: number },
-): Promise<void> {
+export async function makeTap({ name, uid, mtu = defaultMtu, ...port }: SegmentPort & {
+  readonly name: string; readonly uid: number; readonly mtu?: number | undefined;
+}): Promise<void> {
   await makeLooseTap(name, uid);
+  // A smaller MTU is only told to the guest: on the tap it would lower that of the bridge.
+  if (mtu > defaultMtu) await raiseMtu(name, port.bridge, mtu);
   await attach(name, port);
 }
 

@@ -11,6 +11,7 @@ import type { CreateProgress } from '../../contracts/vm-lifecycle.ts';
 import { installBootFiles } from './boot-files.ts';
 import { buildSeed } from './cloud-init-seed.ts';
 import { makeDisk } from './disk/image.ts';
+import { createTpmState, readSourceState } from './hardware/state-files.ts';
 import type { HypervisorConfig } from './hypervisor-config.ts';
 import type { SegmentPort } from './tap.ts';
 import {
@@ -116,7 +117,11 @@ export class VmCreation {
     const { signal, onProgress, placeBootFiles } = options;
     const home = { paths, uid };
     // First, so that a missing kernel or firmware does not waste a long copy.
-    await (placeBootFiles?.(home) ?? installBootFiles(this.#config, spec.boot, home));
+    const { variablesPath, tpmPath } = spec.sourceState ?? {};
+    const [variables, tpmState] = await Promise.all([variablesPath, tpmPath].map(async (path) =>
+      (path === undefined ? undefined : readSourceState(path, imageDirectories))));
+    await (placeBootFiles?.(home) ?? installBootFiles(this.#config, spec.boot, home, variables));
+    await createTpmState(spec, home, tpmState);
     for (const disk of localDisks(spec)) {
       await makeDisk({ disk, path: diskPath(paths, disk.name) }, {
         qemu, uid, gid: uid, imageDirectories, signal,

@@ -34,6 +34,8 @@ export interface VmPaths {
   /** The VM's copy of the UEFI code. */
   readonly firmware: string;
   readonly firmwareVars: string;
+  /** swtpm chooses this name. */
+  readonly tpmState: string;
   readonly disksDirectory: string;
   /** Sockets that the VMM makes, and those of ours that it connects to. */
   readonly runDirectory: string;
@@ -42,6 +44,8 @@ export interface VmPaths {
   readonly observerSocket: string;
   readonly consoleSocket: string;
   readonly agentSocket: string;
+  readonly vncSocket: string;
+  readonly tpmSocket: string;
   readonly serialLog: string;
   readonly nbdSocket: string;
   readonly incomingSocket: string;
@@ -65,11 +69,14 @@ export function vmPaths(vmsDirectory: string, vm: VmName): VmPaths {
     firmware: join(directory, 'firmware-code.fd'),
     disksDirectory: join(directory, 'disks'),
     firmwareVars: join(directory, 'disks', 'firmware-vars.fd'),
+    tpmState: join(directory, 'disks', 'tpm2-00.permall'),
     runDirectory: run,
     qmpSocket: join(run, 'qmp.sock'),
     observerSocket: join(run, 'observer.sock'),
     consoleSocket: join(run, 'console.sock'),
     agentSocket: join(run, 'agent.sock'),
+    vncSocket: join(run, 'vnc.sock'),
+    tpmSocket: join(run, 'tpm.sock'),
     serialLog: join(run, 'serial.log'),
     nbdSocket: join(run, 'nbd.sock'),
     incomingSocket: join(run, 'incoming.sock'),

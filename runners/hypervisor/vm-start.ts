@@ -10,6 +10,7 @@ import type { VmSpec } from '../../contracts/runner.ts';
 import { buildArguments, type LaunchPlan } from './command-line.ts';
 import { deviceGroup } from './device-group.ts';
 import { launchGuarded, type GuardedVmm } from './guard-process.ts';
+import { startTpm } from './hardware/tpm.ts';
 import type { HypervisorConfig } from './hypervisor-config.ts';
 import { makeLooseTap, makeTap, tapName } from './tap.ts';
 import { bridgeOf } from './vm-creation.ts';
@@ -60,7 +61,7 @@ export async function makeTaps(
   for (const nic of spec.nics) {
     const name = tapName({ host: config.host, vm: spec.name, nic: nic.name });
     await (isIsolatedSegment(nic.segment) ? makeLooseTap(name, uid)
-      : makeTap({ name, uid, ...bridgeOf(config, nic.segment) }));
+      : makeTap({ name, uid, mtu: nic.mtu, ...bridgeOf(config, nic.segment) }));
     names.push(name);
   }
   return names;
@@ -79,6 +80,7 @@ export async function startVmm(config: HypervisorConfig, start: VmmStart): Promi
   const argv = [
     ...qemu.command, ...buildArguments({ ...start, accelerator, qemuVersion: qemu.version })];
   await startLinks({ config: volumes, vm: identity.vm, spec, paths, uid: identity.uid });
+  if (spec.tpm) await startTpm(paths, identity.uid);
   return launchGuarded({
     guardCommand, paths, identity, incarnation, argv,
     failover: spec.failover,
@@ -91,7 +93,7 @@ export async function startVmm(config: HypervisorConfig, start: VmmStart): Promi
 export async function removeSockets(paths: VmPaths): Promise<void> {
   const { qmpSocket, observerSocket, consoleSocket, nbdSocket, incomingSocket } = paths;
   const sockets = [qmpSocket, observerSocket, consoleSocket, nbdSocket, incomingSocket];
-  for (const path of [...sockets, paths.agentSocket]) {
+  for (const path of [...sockets, paths.agentSocket, paths.vncSocket, paths.tpmSocket]) {
     await rm(path, { force: true });
   }
 }

@@ -4,7 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Registry } from 'prom-client';
 import { z } from 'zod';
 import type { VmName } from '../../contracts/identity.ts';
-import { diskDevice } from '../hypervisor/command-line.ts';
+import { diskDevice } from '../hypervisor/hardware/devices.ts';
 import type { Hypervisor } from '../hypervisor/hypervisor.ts';
 import { registerCollected, type Sample } from './collected.ts';
 

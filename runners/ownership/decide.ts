@@ -19,6 +19,7 @@ import {
   decideAbort, decideCommit, decideDeclined, decidePrepare, decideRevert, decideSettle,
   decideTransferRecord,
 } from './migration-events.ts';
+import { decideEditSpec } from './edit-events.ts';
 import { decideLabelVm, refusedByRules } from './placement-events.ts';
 import { decideProject, refusedByProject } from './project-events.ts';
 import { decideProtect } from './protection-events.ts';
@@ -93,6 +94,7 @@ function decideAboutVm(
   switch (event.kind) {
     case 'desire': return decideDesire(context(event));
     case 'protect': return decideProtect(context(event));
+    case 'edit-spec': return decideEditSpec(context(event));
     case 'defer': return decideDefer(context(event));
     case 'applied': return decideApplied(context(event));
     case 'prepare': return decidePrepare(context(event));

@@ -76,6 +76,7 @@ const ledgerEvent = z.discriminatedUnion('kind', [
     kind: z.literal('label-vm'), vm, placement: placementField.exactOptional(),
     labels: z.record(labelKey, labelValue.nullable()).exactOptional(),
   }),
+  z.strictObject({ kind: z.literal('edit-spec'), ...ofEpoch, spec: vmSpec, specVersion: count }),
   z.strictObject({ kind: z.literal('delete'), ...ofEpoch }),
   z.strictObject({
     kind: z.literal('desire'), ...ofEpoch, desired: z.enum(['running', 'stopped']),

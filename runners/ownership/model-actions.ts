@@ -190,6 +190,7 @@ export const actionsOfEvent: Readonly<Record<string, readonly ModelAction[]>> = 
   'desire': ['Stutter'],
   'protect': ['Stutter'],
   'label-vm': ['Stutter'],
+  'edit-spec': ['Stutter'],
   'defer': ['Stutter'],
   'applied': ['Stutter', 'Delete'],
   'share': ['Stutter'],

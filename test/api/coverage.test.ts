@@ -24,6 +24,10 @@ const leftOut: Readonly<Record<string, string>> = {
   'group restore': 'works on local files',
   'drill verify': 'checks a local file',
   'site check': 'checks a local file',
+  'vm import': 'reads local files',
+  'vm export': 'writes local files',
+  'image': 'works on local files',
+  ...Object.fromEntries(['edit', 'resize', 'reboot', 'reset', 'logs'].map((name) => [`vm ${name}`, 'not offered yet'])),
   'rebalance': 'its planner is part of the CLI',
 };
 

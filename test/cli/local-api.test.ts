@@ -42,6 +42,7 @@ const operations: LocalHostOperations = {
   clearBaselines: async ({ vm }) => (vm === null ? 2_048 : 1_024),
   // A guest that answers in capitals, and hangs up at "bye".
   consoleHistory: async () => '',
+  vmFiles: async ({ vm }) => { throw new CodedError('vm/unknown', vm); },
   openConsole: async () => new Duplex({
     read() {},
     write(chunk: Buffer, _encoding, done) {

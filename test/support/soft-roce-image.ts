@@ -3,12 +3,11 @@
  * and this machine's busybox, iproute2, libfabric and verbs.
  */
 import { globSync } from 'node:fs';
-import { cp, mkdir, readFile, rm, writeFile } from 'node:fs/promises';
-import { basename, join } from 'node:path';
+import { cp, mkdir, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
 import { runCommand } from '../../lab/command.ts';
-import { buildMsMax, buildOnce } from './build-once.ts';
+import { debianKernel } from './debian-kernel.ts';
 
-const kernelPackage = ['--include=linux-image-amd64', 'bookworm'];
 const modules = ['virtio_pci', 'virtio_net', 'crc32_generic', 'rdma_rxe', 'rdma_ucm'];
 /** Patterns; each file goes to the same path in the guest, with the libraries that it needs. */
 const hostFiles = [
@@ -20,31 +19,11 @@ const hostFiles = [
 export const missingForSoftRoce = (): string[] =>
   hostFiles.filter((pattern) => globSync(pattern).length === 0);
 
-/** Leaves `vmlinuz`, and `modules/` with names in the order of loading. */
-async function fetchKernel(folder: string): Promise<void> {
-  const tree = join(folder, 'tree');
-  await runCommand(
-    ['mmdebstrap', '--variant=extract', ...kernelPackage, tree], { timeoutMs: buildMsMax });
-  await cp(globSync(`${tree}/boot/vmlinuz-*`)[0] ?? 'vmlinuz', join(folder, 'vmlinuz'));
-  const all = new Map(
-    globSync(`${tree}/lib/modules/**/*.ko`).map((path) => [basename(path, '.ko'), path]));
-  const taken = new Set<string>();
-  const take = async (name: string): Promise<void> => {
-    if (taken.has(name)) return;
-    const path = all.get(name) ?? `${name}.ko`;
-    const needs = /depends=([\w,-]+)/.exec(await readFile(path, 'latin1'))?.[1]?.split(',') ?? [];
-    for (const need of needs) await take(need);
-    await cp(path, join(folder, `modules/${100 + taken.add(name).size}-${name}.ko`));
-  };
-  for (const name of modules) await take(name);
-  await rm(tree, { recursive: true });
-}
-
 /** Makes an image in `dir` that has `program` as /program and runs the shell script `init`. */
 export async function buildSoftRoceImage({ dir, program, init }: {
   readonly dir: string; readonly program: string; readonly init: string;
 }): Promise<{ readonly kernel: string; readonly initrd: string }> {
-  const kernel = await buildOnce('soft-roce-kernel', [...kernelPackage, ...modules], fetchKernel);
+  const kernel = await debianKernel('soft-roce-kernel', modules);
   const [root, initrd] = [join(dir, 'root'), join(dir, 'initrd')];
   const files = globSync(hostFiles);
   // A static busybox needs none, which ldd takes for a failure.

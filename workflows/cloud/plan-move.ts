@@ -21,7 +21,11 @@ export const findingFailure = ({ kind, detail }: CloudFinding): FailureReport =>
   failureReport(`cloud/${kind}`, detail);
 
 /** Throws cloud/guest if no cloud can boot the VM. */
-export function firmwareOf({ name, boot, disks }: VmSpec): Firmware {
+export function firmwareOf({ name, boot, disks, tpm }: VmSpec): Firmware {
+  if (tpm || disks.some(({ cdrom }) => cdrom) || (boot.kind === 'disk' && boot.secureBoot)) {
+    throw codedFailure('cloud/guest',
+      `${name} has a TPM, Secure Boot or a CD-ROM, which it would lose in a cloud`);
+  }
   if (boot.kind === 'disk' && disks.length > 0) return boot.firmware;
   throw codedFailure('cloud/guest',
     `${name} boots a kernel from its host; a cloud needs a boot loader on the first disk`);

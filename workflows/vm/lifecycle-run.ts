@@ -13,8 +13,7 @@ import { failureOf } from '../failure-of.ts';
 const statusQuery = defineQuery<LifecycleStatus>(lifecycleMessages.status);
 
 /** The part of a completed outcome that the steps return. */
-export type Reached =
-  Pick<LifecycleCompleted, 'host' | 'runState' | 'epoch' | 'incarnation' | 'parts' | 'warnings'>;
+export type Reached = Omit<LifecycleCompleted, 'version' | 'vm' | 'kind'>;
 
 /** One lifecycle workflow in progress. */
 export class LifecycleRun {

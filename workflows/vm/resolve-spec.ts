@@ -20,7 +20,7 @@ export interface ResolvedVm {
 }
 
 /** With `isSearch`, inspects every image, to learn whether this host has them all. */
-async function inspectImages(
+export async function inspectImages(
   { disks }: VmRequest, host: HostName, isSearch: boolean,
 ): Promise<(ImageFacts | null)[]> {
   const images = [];

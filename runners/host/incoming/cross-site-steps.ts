@@ -8,6 +8,7 @@ import type { TLSSocket } from 'node:tls';
 import { z } from 'zod';
 import type { HostOperations, OperationCall } from '../../../activities/host-operations.ts';
 import { epochAmongSites, firstEpochOf, siteEpochOf } from '../../../contracts/epoch.ts';
+import { hardwareOf } from '../../../contracts/guest/hardware.ts';
 import { CodedError } from '../../../contracts/failures.ts';
 import { codedErrorOf } from '../../../contracts/foreign-errors.ts';
 import { isVmName, parseMigrationId } from '../../../contracts/identity.ts';
@@ -19,6 +20,7 @@ import { encodeFrame, FrameDecoder } from '../../../lib/rpc/frames.ts';
 import { errorOf } from '../../../lib/rpc/ledger-wire.ts';
 import { connectTls } from '../../../lib/pki/tls.ts';
 import { canonicalJson } from '../../ownership/signing.ts';
+import { specOfRunning } from '../../hypervisor/inspection.ts';
 import type { HostContext } from '../host-context.ts';
 import { proposeUntilAnswered, readEntry } from '../migration/ledger-steps.ts';
 import type { SidePeers } from '../migration/peer-link.ts';
@@ -181,7 +183,8 @@ function asExpected(running: RunningVm, { spec }: VmEntry): RunningVm {
     vm.machineType, vm.cpuModel, vm.vcpuCount, vm.memoryBytes,
     vm.disks.map((disk) => [disk.name, disk.format, 'shared' in disk ? disk.shared
       : 'volume' in disk ? disk.volume : null]),
-    vm.nics.map(({ name, macAddress }) => [name, macAddress]),
+    vm.nics.map(({ name, macAddress, model, mtu }) => [name, macAddress, model ?? 0, mtu ?? 0]),
+    hardwareOf('incarnation' in vm ? specOfRunning(vm) : vm),
   ]);
   if (machineOf(running) !== machineOf(spec)) {
     throw new CodedError('preflight/layout',

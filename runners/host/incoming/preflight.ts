@@ -4,6 +4,9 @@
  */
 import { isIPv4 } from 'node:net';
 import type { FailureCode } from '../../../contracts/failures.ts';
+import {
+  hardwareFeature, hardwareObstacle, tpmFeature,
+} from '../../../contracts/guest/hardware.ts';
 import { limits } from '../../../contracts/limits.ts';
 import { neededDiskBytes, runningLocalDisks } from '../../../contracts/runner.ts';
 import type { HostFacts, RunningVm } from '../../../contracts/runner.ts';
@@ -69,7 +72,7 @@ function cpuDifference(
   if (cpu.vendor !== null && (vm.cpuVendor ?? cpu.vendor) !== cpu.vendor) {
     return `the guest's CPU is ${vm.cpuVendor}, that of ${target.name} is ${cpu.vendor}`;
   }
-  return lacking(target, vm.cpuFlags, target.cpuFlags);
+  return lacking(target, vm.cpuFlags, [...target.cpuFlags, hardwareFeature]);
 }
 
 function lacking(
@@ -107,6 +110,10 @@ const checks: readonly Check[] = [
           detail: `${seen.volumeObstacles.join('; ')} (${vm.name} from ${target.name})`,
         },
   (vm, target, seen) => refusal('preflight/cpu', cpuDifference(vm, target, seen)),
+  (vm, target) => {
+    const lack = hardwareObstacle(vm.hardware?.machine.tpm ? [tpmFeature] : [], target);
+    return refusal('preflight/device', lack && `${target.name} ${lack}`);
+  },
   (vm, target, seen) =>
     refusal('preflight/offload', lacking(target, vm.nicOffloads ?? [], seen.nicOffloads)),
   (_vm, _target, seen) => refusal('preflight/boot-file', seen.bootFileObstacle),

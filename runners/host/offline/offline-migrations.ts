@@ -5,6 +5,7 @@ import { CodedError, failureReport } from '../../../contracts/failures.ts';
 import type { FailureCode, FailureReport } from '../../../contracts/failures.ts';
 import { codedErrorOf } from '../../../contracts/foreign-errors.ts';
 import type { HostName, VmName } from '../../../contracts/identity.ts';
+import { hardwareNeeds, hardwareObstacle } from '../../../contracts/guest/hardware.ts';
 import { limits } from '../../../contracts/limits.ts';
 import type { MigrationPolicy, StepInput } from '../../../contracts/migration.ts';
 import type { OfflineStats, StoppedVm } from '../../../contracts/migration/offline.ts';
@@ -73,7 +74,7 @@ export class OfflineMigrations {
       requireRestoreComplete(vm, paths);
       await withdrawPermit(paths);
       if (usesUefi(spec.boot)) {
-        await keepInstalledFirmware({ ...config, host, logger: log }, { paths, uid });
+        await keepInstalledFirmware({ ...config, host, logger: log }, spec.boot, { paths, uid });
       }
       return { spec, files: await mapFiles(filesOf(paths, spec), config) };
     });
@@ -92,11 +93,13 @@ export class OfflineMigrations {
     const segment = spec.nics.find((nic) => !facts.segments.includes(nic.segment))?.segment;
     const neededBytes = dataBytes + limits.diskReserveBytes;
     const freeBytes = disk.bavail * disk.bsize + kept.disk;
+    const lack = hardwareObstacle(hardwareNeeds(spec), facts);
     const checks: readonly (readonly [isRefused: boolean, FailureCode, string])[] = [
       [!facts.machineTypes.includes(spec.machineType), 'preflight/machine',
         `QEMU ${facts.qemuVersion} on ${host} has no ${spec.machineType}`],
       [!offer.cpu.models.includes(spec.cpuModel), 'preflight/cpu',
         `QEMU ${facts.qemuVersion} on ${host} has no CPU model ${spec.cpuModel}`],
+      [lack !== null, 'preflight/device', `${host} ${lack}`],
       [volumes.length > 0, 'preflight/volume', `${volumes.join('; ')} (${vm} from ${host})`],
       [neededBytes > freeBytes, 'preflight/disk',
         `${formatBytes(neededBytes)} needed, ${formatBytes(freeBytes)} free on ${host}`],

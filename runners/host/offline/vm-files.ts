@@ -32,6 +32,7 @@ export function filesOf(paths: VmPaths, spec: VmSpec): readonly VmFile[] {
   const writable = [
     ...localDisks(spec).map(({ name }) => diskPath(paths, name)),
     ...usesUefi(spec.boot) ? [paths.firmwareVars] : [],
+    ...spec.tpm ? [paths.tpmState] : [],
   ];
   const readOnly = [
     ...bootFileNames(spec.boot).map((name) => paths[name]),

@@ -16,13 +16,13 @@ import { sharedDisks } from '../../../contracts/runner.ts';
 import { pollUntil } from '../../../lib/poll.ts';
 import type { PointReader } from '../../../lib/repository/point-reader.ts';
 import { pointSocket, readRestoreRecord } from '../../hypervisor/disk/restore-record.ts';
+import { restoreStateFiles } from '../../hypervisor/hardware/state-files.ts';
 import { runProgram } from '../../hypervisor/run-program.ts';
 import { diskPath } from '../../hypervisor/vm-directory.ts';
 import type { HostContext } from '../host-context.ts';
 import { proposeUntilAnswered, readEntry } from '../migration/ledger-steps.ts';
 import { accepted } from '../replication/capture-session.ts';
 import { imageFiles, sideFiles } from '../replication/vm-files.ts';
-import { restoreFirmwareVars } from '../restore/restored-files.ts';
 import type { Restores } from '../restore/restores.ts';
 import type { VmMutex } from '../vm/vm-mutex.ts';
 import type { VmOperations } from '../vm/vm-operations.ts';
@@ -207,7 +207,7 @@ export class HostRecovery {
     for (const [disk, target] of imageFiles(paths, spec, uid)) {
       changedBytes += (await reader.patch({ disk, target })).changedBytes;
     }
-    await restoreFirmwareVars(reader, paths, uid);
+    await restoreStateFiles(reader, { paths, uid });
     const point = pointText(reader.point);
     await this.guard.update(vm, (record) => record && { ...record, point });
     return changedBytes;

@@ -10,10 +10,9 @@ import { sharedDisks, type VmSpec } from '../../../contracts/runner.ts';
 import type { ImageFile } from '../../../lib/repository/disk-source.ts';
 import { restoreRecordPath } from '../../hypervisor/disk/restore-record.ts';
 import { readChecked, readTailBytes, writeDurably } from '../../hypervisor/durable-file.ts';
+import { stateFileBytesMax, stateFiles } from '../../hypervisor/hardware/state-files.ts';
 import { diskPath, type VmPaths } from '../../hypervisor/vm-directory.ts';
 import { markOf } from './capture-session.ts';
-
-const firmwareVarsBytesMax = 16 << 20;
 
 export const takenPoint = (
   { vm, branch, sequence, capturedAtMs, consistency, changedBytes }: TakenPoint,
@@ -24,14 +23,17 @@ export async function sideFiles(paths: VmPaths): Promise<Record<string, string>>
   const { kernel, initrd, seed, firmware } = paths;
   const files = Object.fromEntries(Object.entries({ kernel, initrd, seed, firmware })
     .filter(([, path]) => existsSync(path)));
-  // The VMM owns this file and could replace it with a link, so the repository reads a copy.
-  const variables = await readTailBytes(paths.firmwareVars, firmwareVarsBytesMax);
-  if (variables.length === 0) return files;
-  const copy = join(paths.directory, 'firmware-vars.copy');
-  if (!variables.equals(await readFile(copy).catch(() => Buffer.alloc(0)))) {
-    await writeDurably(copy, variables);
+  for (const [name, path] of Object.entries(stateFiles(paths))) {
+    // The VMM owns this file and could replace it with a link, so the repository reads a copy.
+    const content = await readTailBytes(path, stateFileBytesMax);
+    if (content.length === 0) continue;
+    const copy = join(paths.directory, `${name}.copy`);
+    if (!content.equals(await readFile(copy).catch(() => Buffer.alloc(0)))) {
+      await writeDurably(copy, content);
+    }
+    files[name] = copy;
   }
-  return { ...files, 'firmware-vars': copy };
+  return files;
 }
 
 /** The images of a VM without a VMM. Failure: vm/not-running if they are not all there is. */

@@ -1,6 +1,5 @@
 /** Writes the files of a VM that boots from a point: boot files, seed, and empty disks. */
-import { chmod, chown, rename } from 'node:fs/promises';
-import { join } from 'node:path';
+import { chmod, chown } from 'node:fs/promises';
 import { CodedError } from '../../../contracts/failures.ts';
 import type { Point } from '../../../contracts/replication/repository.ts';
 import type { VmSpec } from '../../../contracts/runner.ts';
@@ -9,10 +8,9 @@ import { bootFileNames, installBootFiles, usesUefi } from '../../hypervisor/boot
 import { buildSeed } from '../../hypervisor/cloud-init-seed.ts';
 import { makeDisk } from '../../hypervisor/disk/image.ts';
 import { flushDirectory, writeDurably } from '../../hypervisor/durable-file.ts';
+import { createTpmState, restoreStateFiles } from '../../hypervisor/hardware/state-files.ts';
 import type { HypervisorConfig } from '../../hypervisor/hypervisor-config.ts';
 import { diskPath, type VmPaths } from '../../hypervisor/vm-directory.ts';
-
-const variablesFile = 'firmware-vars';
 
 /** Refuses a point that lacks a disk of the spec. */
 export function requireFit(spec: VmSpec, { disks }: Point): void {
@@ -28,19 +26,6 @@ export async function allEnded(steps: readonly Promise<unknown>[]): Promise<void
   await Promise.all(steps);
 }
 
-/** Replaces the VM's UEFI variables with the point's, if it has any. */
-export async function restoreFirmwareVars(
-  reader: PointReader, paths: VmPaths, uid: number,
-): Promise<void> {
-  if (!Object.hasOwn(reader.point.files, variablesFile)) return;
-  // Their own directory belongs to the VM's user, so root prepares the file elsewhere.
-  const path = join(paths.directory, variablesFile);
-  await reader.saveFile({ name: variablesFile, path });
-  await chown(path, uid, uid);
-  await rename(path, paths.firmwareVars);
-  await flushDirectory(paths.disksDirectory);
-}
-
 interface Restoration {
   readonly reader: PointReader;
   readonly spec: VmSpec;
@@ -53,7 +38,7 @@ async function writeBootFiles(config: HypervisorConfig, restoration: Restoration
   const { reader, spec: { boot }, paths, uid } = restoration;
   const has = (name: string): boolean => Object.hasOwn(reader.point.files, name);
   // A point that was taken in a cloud has none.
-  if (usesUefi(boot) ? !has(variablesFile) : !has('kernel')) {
+  if (usesUefi(boot) ? !has('firmware-vars') : !has('kernel')) {
     return installBootFiles(config, boot, { paths, uid });
   }
   await allEnded(bootFileNames(boot).filter(has).map(async (name) => {
@@ -61,7 +46,6 @@ async function writeBootFiles(config: HypervisorConfig, restoration: Restoration
     await chown(paths[name], 0, uid);
     await chmod(paths[name], 0o640);
   }));
-  await restoreFirmwareVars(reader, paths, uid);
 }
 
 export async function writeRestoredFiles(
@@ -69,6 +53,8 @@ export async function writeRestoredFiles(
 ): Promise<void> {
   const { reader, spec, paths, uid, isDrill } = restoration;
   await writeBootFiles(config, restoration);
+  await createTpmState(spec, { paths, uid });
+  await restoreStateFiles(reader, { paths, uid });
   // Under its copy's name, cloud-init would treat a drilled guest as a new machine.
   const seed = buildSeed(isDrill ? reader.point.spec : spec);
   if (seed !== null) await writeDurably(paths.seed, seed, { mode: 0o400, uid });

@@ -57,7 +57,8 @@ export interface Polling {
 }
 
 export async function openWorker(
-  context: HostContext, { finish, restores, recovery }: HostRunner, operations: HostOperations,
+  context: HostContext, { finish, restores, recovery, edits }: HostRunner,
+  operations: HostOperations,
   functions: HostFunctions,
 ): Promise<Polling> {
   const { config, host, log } = context;
@@ -70,6 +71,7 @@ export async function openWorker(
       ...createHostActivities(operations), ...createReplicationActivities(context.replication),
       ...startRolloutActivities(context, finish),
       ...restoreActivities(context, restores, functions.operations), ...recovery.activities(),
+      ...edits,
       ...createGuestActivities(context.hypervisor),
     },
     dataConverter: workerDataConverter(config.payloadKeysPath),

@@ -19,6 +19,7 @@ import type { HostContext } from '../host-context.ts';
 import { exitText } from './lost-vms.ts';
 import { proposeUntilAnswered, readEntry } from '../migration/ledger-steps.ts';
 import { VmCreations } from './vm-creations.ts';
+import { followEdits } from './vm-edits.ts';
 import type { VmMutex } from './vm-mutex.ts';
 
 type Step<Name extends keyof LifecycleHostActivities> = Parameters<
@@ -182,6 +183,7 @@ export class VmOperations {
     }
     // The VMM opens the disks when it starts: nobody of before may write them any more.
     await (await this.#context.gatesOf(entry.vm)).raise(entry.epoch);
+    await followEdits(hypervisor, entry);
     const { memoryBytes } = await hypervisor.spec(entry.vm);
     const fresh = newIncarnation();
     const { vm, epoch } = entry;

@@ -4,7 +4,8 @@
  * wrong.
  */
 import { CodedError } from '../../../contracts/failures.ts';
-import { diskDevice, diskNode } from '../command-line.ts';
+import { diskNode } from '../command-line.ts';
+import { diskBackendPath } from '../hardware/disk-backends.ts';
 import { closeExports, openExports } from './mirror.ts';
 import { ignoreRefusal } from './mirror-end.ts';
 import type { CorrectBlock } from '../../data-plane/comparisons.ts';
@@ -91,7 +92,7 @@ export class DiskImages {
       const name = this.#disks[disk];
       if (name === undefined) throw new CodedError('internal', `there is no disk ${disk}`);
       // The guest's device lets nobody else write: this goes through the device.
-      const device = `/machine/peripheral/${diskDevice(name)}/virtio-backend`;
+      const device = await diskBackendPath(this.#qmp, name);
       const refusal = await this.#qmp.execute('human-monitor-command', {
         arguments: {
           'command-line': `qemu-io -d ${device} "write -s ${path} ${offset} ${blockBytes}"`,

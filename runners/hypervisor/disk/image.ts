@@ -10,7 +10,7 @@ import type { DiskSpec } from '../../../contracts/runner.ts';
 import { formatBytes } from '../../../contracts/units.ts';
 import type { QemuBinary } from '../qemu-binary.ts';
 import { runProgram, type ProgramOptions } from '../run-program.ts';
-import { qcow2Header, readImageHeader, type ImageHeader } from './image-format.ts';
+import { qcow2Header, readImageHeader, type ImageHeader } from '../../../lib/image-format.ts';
 import {
   copyGuarded, imageRefused, inspectImage, type CopyControl, type SourceImage,
 } from './source-image.ts';
@@ -88,7 +88,8 @@ export async function makeDisk(
     if (image.format === 'qcow2') await checkQcow2(context, copy);
     if (asIs) {
       await rename(copy, path);
-      await grow({ disk, path }, context);
+      await (disk.format === 'raw' ? truncate(path, disk.sizeBytes)
+        : growDisk({ disk, path }, context));
     } else {
       await convert({ disk, path, from: explicitly(image.format, copy) }, phase(0.5, 1));
     }
@@ -143,9 +144,9 @@ async function stage(
   await chown(copy, context.uid, context.gid);
 }
 
-async function grow({ disk, path }: NewDisk, tool: ImageTool): Promise<void> {
-  if (disk.format === 'raw') await truncate(path, disk.sizeBytes);
-  else await runImg(tool, ['resize', '-q', '-f', 'qcow2', path, String(disk.sizeBytes)]);
+/** Raises an image to the disk's size. qemu-img refuses to shrink one. */
+export async function growDisk({ disk, path }: NewDisk, tool: ImageTool): Promise<void> {
+  await runImg(tool, ['resize', '-q', '-f', disk.format, path, String(disk.sizeBytes)]);
 }
 
 /** Converts into an existing disk, so qemu-img itself refuses an image that does not fit. */

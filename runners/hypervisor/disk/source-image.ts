@@ -7,7 +7,7 @@ import { chmod, chown, open, readlink, stat, type FileHandle } from 'node:fs/pro
 import { dirname, resolve } from 'node:path';
 import { CodedError } from '../../../contracts/failures.ts';
 import { runProgram } from '../run-program.ts';
-import { readImageHeader, type ImageHeader, type VmdkExtent } from './image-format.ts';
+import { readImageHeader, type ImageHeader, type VmdkExtent } from '../../../lib/image-format.ts';
 
 const progressEveryMs = 500;
 

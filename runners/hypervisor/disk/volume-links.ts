@@ -76,6 +76,11 @@ export async function mendLinks(links: Links): Promise<readonly string[]> {
   return mended;
 }
 
+/** Has `endLinks` end another process that serves the VMM, too. */
+export const recordSideProcess = async (paths: VmPaths, name: string, pid: number): Promise<void> =>
+  writeDurably(recordPath(paths, name),
+    JSON.stringify({ version: 1, pid, startTime: await processStartTime(pid) }));
+
 /** Ends all links below a VM's directory. Idempotent; also where there is no such directory. */
 export async function endLinks(paths: VmPaths): Promise<void> {
   const names = await readdir(paths.directory).catch((): string[] => []);

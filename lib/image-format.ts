@@ -39,7 +39,7 @@ const cutOff = 'its header is cut off';
 
 /** Offset, signature, name and remedy of files that are often mistaken for disk images. */
 const notImages: readonly (readonly [number, string, string, string])[] = [
-  [257, 'ustar', 'a tar archive (OVA)', 'unpack it with `tar -xf` and use the disk image inside'],
+  [257, 'ustar', 'a tar archive (OVA)', 'use `novacron vm import`, or `tar -xf` for its disk'],
   [0, '\x1f\x8b\x08', 'gzip-compressed', 'unpack it with `gunzip`'],
   [0, '\xfd7zXZ\0', 'xz-compressed', 'unpack it with `unxz`'],
   [0, '\x28\xb5\x2f\xfd', 'zstd-compressed', 'unpack it with `unzstd`'],
@@ -83,6 +83,38 @@ export function qcow2Header(head: Buffer): ImageHeader | string {
   if ((features & ~qcow2FeaturesAllowed) !== 0n) return 'it uses unknown qcow2 features';
   const virtualBytes = Number(head.readBigUInt64BE(24));
   return { format: 'qcow2', virtualBytes, snapshotCount: head.readUInt32BE(60) };
+}
+
+/** A qcow2 image that may lie on another. `header` is a reason if it is refused even so. */
+export interface Qcow2Layer {
+  readonly header: ImageHeader | string;
+  readonly backing: { readonly file: string; readonly format: string | undefined } | null;
+}
+
+const backingFormatExtension = 0xe2792aca;
+
+function backingFormat(head: Buffer): string | undefined {
+  let at = head.readUInt32BE(4) === 2 ? 72 : head.readUInt32BE(100);
+  for (; at + 8 <= head.length && head.readUInt32BE(at) !== 0;) {
+    const length = head.readUInt32BE(at + 4);
+    if (head.readUInt32BE(at) === backingFormatExtension) {
+      return head.toString('latin1', at + 8, at + 8 + length);
+    }
+    at += 8 + Math.ceil(length / 8) * 8;
+  }
+  return undefined;
+}
+
+/** Null for another format. */
+export async function readQcow2Layer(file: FileHandle): Promise<Qcow2Layer | null> {
+  const head = await read(file, 0, headBytes);
+  if (!has(head, 0, qcow2Magic)) return null;
+  if (head.length < 104) return { header: cutOff, backing: null };
+  const [start, length] = [Number(head.readBigUInt64BE(8)), head.readUInt32BE(16)];
+  const backing = start === 0 ? null : {
+    file: head.toString('utf8', start, start + Math.min(length, 1023)), format: backingFormat(head),
+  };
+  return { header: qcow2Header(head.fill(0, 8, 20)), backing };
 }
 
 const namesParent = (descriptor: string): boolean =>

@@ -1,0 +1,51 @@
+/** `novacron image …`: the images of the host on this machine. */
+import type { Command } from 'commander';
+import { formatBytes, mib } from '../../../contracts/units.ts';
+import { absolutePath } from '../../../lib/input-file.ts';
+import type { Context } from '../../context.ts';
+import { exitCodes } from '../../exit-codes.ts';
+import { table, type CommandResult } from '../../output.ts';
+import { untilInterrupted } from './lifecycle.ts';
+
+const progressStepBytes = 100 * mib;
+
+async function add(
+  { client, world }: Context, source: string, options: { name?: string; checksum?: string },
+): Promise<CommandResult> {
+  let shownBytes = 0;
+  const onProgress = (bytes: number): void => {
+    if (bytes - shownBytes < progressStepBytes) return;
+    world.stderr.write(`  ${formatBytes(shownBytes = bytes)} downloaded\n`);
+  };
+  const image = await client.images.add(
+    source.includes('://') ? source : absolutePath(source, world.workingDirectory),
+    { ...options, onProgress, signal: untilInterrupted(world) });
+  return { exitCode: exitCodes.ok, fields: { image },
+    lines: [`added; use it with \`novacron vm create NAME --image ${image.path} --memory 2G\``] };
+}
+
+async function list({ client }: Context): Promise<CommandResult> {
+  const images = await client.images.list();
+  return { exitCode: exitCodes.ok, fields: { images },
+    lines: images.length === 0 ? ['no images; add one with `novacron image add`'] : table(
+      ['NAME', 'FORMAT', 'DISK', 'FILE', 'PATH'],
+      images.map(({ name, format, virtualBytes, fileBytes, path }) => [name, format ?? '-',
+        virtualBytes === null ? '-' : formatBytes(virtualBytes), formatBytes(fileBytes), path])) };
+}
+
+export function addImageCommands(program: Command, context: Context): void {
+  const { act, client } = context;
+  const image = program.command('image')
+    .description('manage the disk and ISO images of the host on this machine');
+  act(image.command('add <file-or-url>').description('copy or download an image')
+    .option('--name <name>', "name of the image; default: the file's")
+    .option('--checksum <hex>', 'its SHA-256 or SHA-512; required for a URL'),
+  (source: string, options: { name?: string; checksum?: string }) => add(context, source, options));
+  act(image.command('list').description('list the images'), () => list(context));
+  act(image.command('delete <name>').description('delete an image; VMs keep their disks'),
+    async (name: string) => {
+      const deleted = await client.images.delete(name);
+      return { exitCode: exitCodes.ok, fields: { image: deleted },
+        lines: [`${deleted.path} is deleted`] };
+    });
+}

@@ -1,0 +1,60 @@
+/** Runs and prints the life-cycle requests of `novacron vm`. */
+import { epochText } from '../../../contracts/epoch.ts';
+import { OutcomeError } from '../../../client/outcome-error.ts';
+import type { VmRequestOptions, VmResult } from '../../../client/vms.ts';
+import type { Context, World } from '../../context.ts';
+import { exitCodeOfFailure, exitCodes } from '../../exit-codes.ts';
+import { failoverPartsText } from '../../failover-parts.ts';
+import { failureLines, type CommandResult } from '../../output.ts';
+
+/** A signal for work on this machine, which Ctrl-C ends. */
+export function untilInterrupted(world: World): AbortSignal {
+  const interruption = new AbortController();
+  void world.interrupted.then(() => interruption.abort());
+  return interruption.signal;
+}
+
+function lifecycleResult(outcome: VmResult): CommandResult {
+  const { step } = outcome;
+  const fields = { ...outcome };
+  switch (outcome.kind) {
+    case 'completed':
+      return { exitCode: exitCodes.ok, fields, lines: [
+        outcome.runState === 'pending' ? `${step} of ${outcome.vm} is pending until `
+          + `${outcome.host} has applied it; see \`novacron edge show ${outcome.host}\``
+          : step === 'delete' ? `${outcome.vm} is deleted`
+          : `${outcome.vm} is ${outcome.runState} on ${outcome.host ?? '?'}, `
+            + `epoch ${epochText(outcome.epoch)}`,
+        ...(outcome.warnings ?? []).map(({ code, detail }) => `  warning: ${code}: ${detail}`),
+        ...(outcome.parts === undefined ? [] : [`  ${failoverPartsText(outcome.parts)}`])] };
+    case 'cancelled':
+      return { exitCode: exitCodes.cancelled, fields,
+        lines: [`${step} of ${outcome.vm} was cancelled`, ...outcome.compensationFailures.map(
+          ({ code, detail }) => `  left behind: ${code}: ${detail}`)] };
+    case 'failed':
+      return { exitCode: exitCodeOfFailure(outcome.failure.code), fields,
+        lines: [...failureLines(outcome.failure),
+          ...outcome.compensationFailures.map(
+            ({ code, detail }) => `  left behind: ${code}: ${detail}`)] };
+  }
+}
+
+/** Runs a life-cycle request of the client and prints its outcome, whatever it is. */
+export async function lifecycle(
+  { world }: Context,
+  run: (options: Pick<VmRequestOptions, 'onWaiting' | 'onProgress'>) => Promise<VmResult>,
+): Promise<CommandResult> {
+  const onWaiting = (step: string): void =>
+    world.stderr.write(`${step}: waiting for the workers; Ctrl-C leaves it running\n`);
+  let shown = '';
+  const onProgress: VmRequestOptions['onProgress'] = ({ disk, percent }) => {
+    const line = `  disk ${disk}: ${percent} %\n`;
+    if (shown === '') world.stderr.write('  to cancel, delete the VM\n');
+    if (line !== shown) world.stderr.write(line);
+    shown = line;
+  };
+  return lifecycleResult(await run({ onWaiting, onProgress }).catch((error: unknown) => {
+    if (error instanceof OutcomeError) return error.outcome as VmResult;
+    throw error;
+  }));
+}

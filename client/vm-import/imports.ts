@@ -1,0 +1,220 @@
+/** Imports a VM of libvirt, Proxmox VE or an OVF or OVA (docs/guides/import.md). */
+import { mkdir, mkdtemp, open, rm } from 'node:fs/promises';
+import { basename, dirname, join, resolve } from 'node:path';
+import { isEdge } from '../../contracts/edge/host.ts';
+import { CodedError } from '../../contracts/failures.ts';
+import { hardwareNeeds, hardwareObstacle } from '../../contracts/guest/hardware.ts';
+import { parseVmRequest, type VmSpecInput } from '../../contracts/input/vm-request.ts';
+import type { ClientContext } from '../context.ts';
+import { readVmName, refuseUnknownOptions } from '../parse.ts';
+import type { CreateVmOptions, VmResult, Vms } from '../vms.ts';
+import {
+  specOf, unreadable, withFiles,
+  type Choices, type Difference, type ForeignVm, type LeftOut, type SourceFile,
+} from './foreign-vm.ts';
+import { readLibvirt } from './libvirt.ts';
+import { localImageHost, refused } from './local-files.ts';
+import { descriptionBytesMax, readOvaDescriptor, unpackOva } from './ova.ts';
+import { readOvf } from './ovf.ts';
+import { readProxmox } from './proxmox.ts';
+import { Staging } from './staging.ts';
+import { nameOf, parseXml } from './xml.ts';
+
+export interface ImportPlan {
+  readonly format: 'libvirt' | 'proxmox' | 'ovf' | 'ova';
+  /** Its paths are those of the source files. */
+  readonly spec: VmSpecInput;
+  readonly changed: readonly Difference[];
+  readonly leftOut: readonly LeftOut[];
+}
+
+export type PlanImportOptions = Choices;
+
+export interface ImportVmOptions extends Choices, Omit<CreateVmOptions, 'recovery' | 'request'> {
+  /** Further folders that the description may name files in. */
+  readonly allow?: readonly string[] | undefined;
+  /** Imports it although devices that the guest may depend on are left out. */
+  readonly leaveOut?: boolean | undefined;
+  /** Called before each file is copied. */
+  readonly onCopy?: ((file: string) => void) | undefined;
+  /** Stops the copying, and removes the copies. */
+  readonly signal?: AbortSignal | undefined;
+}
+
+/** Where each product keeps the files of its VMs. */
+const usualFolders = {
+  libvirt: ['images', 'boot', 'qemu/nvram', 'swtpm'].map((name) => `/var/lib/libvirt/${name}`),
+  proxmox: ['/var/lib/vz/images', '/var/lib/vz/template/iso'], ovf: [], ova: [],
+};
+
+/** Keys that a spec of ours does not have. */
+const proxmoxKey =
+  /^\s*((scsi|virtio|ide|sata|net|smbios)\d+|cores|cpu|ostype|bios|machine|agent|vga)\s*:/m;
+
+/** Windows shells write UTF-16. Other encodings differ only in names and comments. */
+function decode(bytes: Buffer): string {
+  const start = bytes.toString('hex', 0, 2);
+  const encoding = /^(fffe|[1-7].00)/.test(start) ? 'utf-16le'
+    : /^(feff|00[1-7])/.test(start) ? 'utf-16be' : 'utf-8';
+  return new TextDecoder(encoding).decode(bytes).replace(/^\ufeff/, '');
+}
+
+async function readStart(path: string): Promise<Buffer> {
+  const file = await open(path);
+  const chunks: Buffer[] = [];
+  for await (const chunk of file.createReadStream({ end: descriptionBytesMax })) {
+    chunks.push(chunk as Buffer);
+  }
+  return Buffer.concat(chunks);
+}
+
+interface Description {
+  readonly format: ImportPlan['format'];
+  readonly vm: ForeignVm;
+  /** The descriptor's folder within an archive. */
+  readonly inner?: string;
+}
+
+async function describe(path: string): Promise<Description> {
+  const bytes = await readStart(path).catch((error: Error) => {
+    throw unreadable(`it cannot be read (${error.message.split(',')[0]})`);
+  });
+  if (bytes.toString('latin1', 257, 262) === 'ustar') {
+    const { name, bytes: descriptor } = await readOvaDescriptor(path);
+    return { format: 'ova', vm: readOvf(parseXml(decode(descriptor))), inner: dirname(name) };
+  }
+  const text = bytes.length > descriptionBytesMax ? '\0' : decode(bytes);
+  if (text.trim() === '') throw unreadable('the file is empty');
+  if (/^\s*</.test(text)) {
+    const root = parseXml(text);
+    if (nameOf(root) === 'domain') return { format: 'libvirt', vm: readLibvirt(root) };
+    if (nameOf(root) === 'Envelope') return { format: 'ovf', vm: readOvf(root) };
+  } else if (!text.includes('\0') && proxmoxKey.test(text)) {
+    return { format: 'proxmox', vm: readProxmox(text, basename(path)) };
+  }
+  throw unreadable('it is not a libvirt domain, a Proxmox VM configuration, an OVF or an '
+    + 'uncompressed OVA. For a disk image or a spec, use `novacron vm create`');
+}
+
+/** Puts the file's name before the problems of its content. */
+const about = <T>(path: string, work: Promise<T>): Promise<T> => work.catch((error: unknown) => {
+  if (!(error instanceof CodedError) || error.code !== 'input/invalid') throw error;
+  throw new CodedError(error.code, `${path}: ${error.detail}`, error);
+});
+
+const translate = (path: string, choices: Choices) => about(path, describe(path).then((found) => {
+  const sources = Object.entries(choices.sources ?? {})
+    .map(([name, file]): [string, string] => [name, file === 'none' ? file : resolve(file)]);
+  const spec = specOf(found.vm, { ...choices, sources: Object.fromEntries(sources) });
+  const { drives, files: sideFiles, changed, leftOut } = found.vm;
+  const files = new Map<string, SourceFile>([...Object.entries(sideFiles),
+    ...drives.flatMap(({ name, file }) => (file === null ? [] : [[name, file] as const]))]);
+  const shown = withFiles(spec, (name) => {
+    const named = files.get(name)?.path ?? '';
+    return named.includes('://') ? named : resolve(dirname(path), found.inner ?? '', named);
+  });
+  const plan: ImportPlan = { format: found.format, spec: shown, changed, leftOut };
+  return { ...found, files, plan };
+}));
+
+const choiceKeys = ['name', 'cpuModel', 'segments', 'sources'];
+
+/** Reads only the description: it needs neither a cluster nor the disks. */
+export async function planImport(file: string, options: PlanImportOptions): Promise<ImportPlan> {
+  refuseUnknownOptions(options, choiceKeys);
+  return (await translate(resolve(file), options)).plan;
+}
+
+/** Finds the host on this machine, and refuses early what `create` would refuse after the copy. */
+async function localHost(context: ClientContext, spec: VmSpecInput, wanted?: string) {
+  const local = await localImageHost(context, wanted);
+  const { host } = local;
+  const ledger = await context.backend.ledger();
+  const entry = await ledger.readVm(readVmName(spec.name));
+  if (entry !== null && entry.phase !== 'absent') {
+    throw new CodedError('vm/exists', `${spec.name}; choose another with --name`);
+  }
+  const hosts = await ledger.listHosts();
+  const facts = hosts.find((one) => one.facts.name === host)?.facts;
+  if (facts === undefined) throw new CodedError('host/unknown', host);
+  // It may create the VM later, when the copies are gone.
+  if (isEdge(facts)) throw unreadable(`${host} is an edge host, which imports no VMs`);
+  const request = parseVmRequest(withFiles(spec, () => '/file'), 'its spec');
+  const lack = hardwareObstacle(hardwareNeeds(request), facts);
+  if (lack !== null) throw new CodedError('preflight/device', `${host} ${lack}`);
+  const { segments } = facts;
+  if (spec.nics?.some(({ segment }) =>
+    (typeof segment === 'string' ? !segments.includes(segment) : segments.length !== 1))) {
+    throw new CodedError('preflight/segment', `${host} has the segments ${segments.join(', ')}; `
+      + 'choose one for each network that --dry-run names, with --segment NETWORK=SEGMENT');
+  }
+  return local;
+}
+
+/** Finds and checks all files before it copies any. Returns the copies by name. */
+async function copyFiles(
+  staging: Staging, home: string, { files, vm, format }: Awaited<ReturnType<typeof translate>>,
+  { sources = {}, onCopy }: ImportVmOptions,
+): Promise<Map<string, string>> {
+  const found: { name: string; real: string; source: SourceFile }[] = [];
+  const driveOf = (name: string) => vm.drives.find((one) => one.name === name);
+  for (const [name, source] of files) {
+    const remedy = `; name it with --source ${name}=FILE, or =none`;
+    const real = Object.hasOwn(sources, name) ? source.path
+      : await staging.find(source.path, home, remedy);
+    const twin = found.find((one) => one.real === real && one.source.path !== source.path);
+    if (twin !== undefined) throw refused(real, `it would also be ${twin.name}${remedy}`);
+    await staging.check(real, source, driveOf(name)?.isCdrom === false || name === 'nvram');
+    found.push({ name, real, source });
+  }
+  const copies = new Map<string, string>();
+  for (const { name, real, source } of found) {
+    onCopy?.(format === 'ova' ? source.path : real);
+    if (format.startsWith('ov')) await staging.verify(real, source.path);
+    copies.set(name, await staging[driveOf(name) ? 'disk' : 'sideFile'](name, real, source));
+  }
+  return copies;
+}
+
+/** Copies the VM's files to the host on this machine and creates the VM. */
+export async function importVm(
+  context: ClientContext, vms: Pick<Vms, 'create'>, file: string, options: ImportVmOptions,
+): Promise<VmResult & ImportPlan> {
+  refuseUnknownOptions(options, [...choiceKeys, 'host', 'start', 'allow', 'leaveOut', 'onCopy',
+    'signal', 'onWaiting', 'onProgress']);
+  const { allow = [], sources = {}, signal = context.closed, onCopy, start } = options;
+  const path = resolve(file);
+  const translated = await translate(path, options);
+  const { format, plan, inner = '' } = translated;
+  const lacking = plan.leftOut.filter(({ needsConsent }) => needsConsent);
+  if (lacking.length > 0 && options.leaveOut !== true) {
+    throw unreadable(`${path}: the VM would lose ${lacking.map(({ item, reason }) =>
+      `${item} (${reason})`).join('; ')}. To import it anyway, add --leave-out`);
+  }
+  const { host, directory, imageDirectories } = await localHost(context, plan.spec, options.host);
+  await mkdir(directory, { recursive: true });
+  const folder = await mkdtemp(join(directory, `import-${plan.spec.name}-`));
+  try {
+    const archive = join(folder, 'archive.unpacked');
+    if (format === 'ova') {
+      onCopy?.(path);
+      await about(path, unpackOva(path, archive, signal));
+    }
+    const home = format === 'ova' ? join(archive, inner) : dirname(path);
+    const staging = new Staging({ folder, home, signal, allowed: [
+      home, ...usualFolders[format], ...format.startsWith('ov') ? [] : imageDirectories,
+      ...allow.map((one) => resolve(one)),
+      ...Object.values(sources).flatMap((one) => (one === 'none' ? [] : dirname(resolve(one)))),
+    ] });
+    const copies = await copyFiles(staging, home, translated, options);
+    await rm(archive, { recursive: true, force: true });
+    signal.throwIfAborted();
+    const { onWaiting, onProgress } = options;
+    return { ...plan, ...await vms.create(withFiles(plan.spec, (name) => copies.get(name) ?? ''),
+      { host, start, onWaiting, onProgress }) };
+  } catch (error) {
+    throw signal.aborted ? new CodedError('migration/cancelled', `the import of ${path}`) : error;
+  } finally {
+    await rm(folder, { recursive: true, force: true });
+  }
+}

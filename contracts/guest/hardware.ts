@@ -1,0 +1,124 @@
+/**
+ * Optional virtual hardware in a stored spec (docs/reference/vm-hardware.md). An absent key means
+ * the hardware of release 0.1.0. These schemas read old logs, so they may only become more
+ * permissive; checks for new VMs are in hardware-request.ts.
+ */
+import { z } from 'zod';
+
+const on = z.literal(true).optional();
+const count = z.int().min(1);
+
+export const uuidPattern = /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/;
+export const cpuFlagPattern = /^[+-][a-z0-9][a-z0-9.-]{0,39}$/;
+export const serialPattern = /^[\w.+-]{1,20}$/;
+export const diskBuses = ['scsi', 'sata', 'ide', 'nvme'] as const;
+export const nicModels = ['e1000', 'e1000e', 'rtl8139', 'vmxnet3'] as const;
+
+export const machineHardware = {
+  /** The SMBIOS system UUID. */
+  uuid: z.string().regex(uuidPattern).optional(),
+  /** Absent: one socket for each vCPU. */
+  cpuTopology: z.strictObject({ sockets: count, cores: count, threads: count }).optional(),
+  /** Changes to the CPU model, e.g. +md-clear or -aes. */
+  cpuFlags: z.array(z.string().regex(cpuFlagPattern)).max(256).optional(),
+  hyperv: on,
+  /** Absent: the hardware clock runs in UTC. */
+  clock: z.literal('localtime').optional(),
+  /** A VGA card, a USB tablet and a VNC socket. */
+  screen: on,
+  rng: on,
+  balloon: on,
+  watchdog: on,
+  tpm: on,
+};
+
+export const diskHardware = {
+  /** Absent: virtio-blk. */
+  bus: z.enum(diskBuses).optional(),
+  /** The guest sees the disk as a read-only CD-ROM. */
+  cdrom: on,
+  /** Absent: the disk's name. */
+  serial: z.string().regex(serialPattern).optional(),
+  limits: z.strictObject({ iops: count.optional(), bytesPerSecond: count.optional() }).optional(),
+};
+
+export const nicHardware = {
+  /** Absent: virtio-net. */
+  model: z.enum(nicModels).optional(),
+  mtu: count.optional(),
+};
+
+export const bootHardware = {
+  /** Names of the disks to boot from. Absent: all, in the spec's order. */
+  order: z.array(z.string()).optional(),
+  secureBoot: on,
+};
+
+export type MachineHardware = z.infer<z.ZodObject<typeof machineHardware>>;
+export type DiskHardware = z.infer<z.ZodObject<typeof diskHardware>>;
+
+/** The keys of `shape` that have a value. */
+function pick<Shape extends z.ZodRawShape>(
+  shape: Shape, value: object,
+): z.infer<z.ZodObject<Shape>> {
+  return Object.fromEntries(Object.entries(value).filter(([key, one]) =>
+    Object.hasOwn(shape, key) && one !== undefined)) as z.infer<z.ZodObject<Shape>>;
+}
+
+/** A spec, or a request for one. */
+export interface HardwareSpec extends MachineHardware {
+  readonly disks: readonly object[];
+  readonly nics?: readonly object[] | undefined;
+  readonly boot: object;
+}
+
+/** The hardware that a migration's target cannot learn from the other fields of a running VM. */
+export interface RunningHardware {
+  readonly machine: MachineHardware;
+  /** In the order of the disks. */
+  readonly disks: readonly DiskHardware[];
+}
+
+export const hardwareOf = (spec: HardwareSpec): RunningHardware => ({
+  machine: pick(machineHardware, spec), disks: spec.disks.map((disk) => pick(diskHardware, disk)),
+});
+
+/** Feature of a host whose runner knows the keys of this file. */
+export const hardwareFeature = 'guest-hardware';
+/** Feature of a host that has swtpm. */
+export const tpmFeature = 'swtpm';
+export const hardwareFeatures: readonly string[] = [hardwareFeature, tpmFeature];
+
+export const addedCpuFlags = ({ cpuFlags = [] }: MachineHardware): string[] =>
+  cpuFlags.filter((flag) => flag.startsWith('+')).map((flag) => flag.slice(1));
+
+/** The features and CPU flags that a host needs for the spec; none for one of release 0.1.0. */
+export function hardwareNeeds(spec: HardwareSpec): string[] {
+  const { machine, disks } = hardwareOf(spec);
+  const parts = [machine, ...disks, pick(bootHardware, spec.boot),
+    ...(spec.nics ?? []).map((nic) => pick(nicHardware, nic))];
+  if (parts.every((part) => Object.keys(part).length === 0)) return [];
+  return [hardwareFeature, ...(spec.tpm ? [tpmFeature] : []), ...addedCpuFlags(spec)];
+}
+
+/** Returns what a host lacks, as a sentence without its subject, or null. */
+export function hardwareObstacle(
+  needs: readonly string[],
+  { features = [], cpuFlags }: {
+    readonly features?: readonly string[]; readonly cpuFlags: readonly string[];
+  },
+): string | null {
+  const missing = needs.filter((need) => !features.includes(need) && !cpuFlags.includes(need));
+  if (missing.includes(hardwareFeature)) return "has a runner that is too old for the VM's devices";
+  if (missing.includes(tpmFeature)) return "lacks swtpm, which the VM's TPM needs";
+  return missing.length === 0 ? null : `lacks the CPU flags ${missing.slice(0, 8).join(', ')}`;
+}
+
+/** The optional hardware in words, for `vm show`. */
+export const hardwareWords = (spec: MachineHardware): string[] => [
+  ...(spec.cpuTopology ? [Object.entries(spec.cpuTopology)
+    .map(([part, number]) => `${part} ${number}`).join(' x ')] : []),
+  ...spec.cpuFlags ?? [],
+  ...(['hyperv', 'screen', 'rng', 'balloon', 'watchdog', 'tpm'] as const)
+    .filter((key) => spec[key]),
+];

@@ -1,0 +1,73 @@
+/** The host's part of `editVm` and `readVmLogs`. */
+import { isDeepStrictEqual } from 'node:util';
+import { codedActivities, withHeartbeat } from '../../../activities/coded-activity.ts';
+import { CodedError } from '../../../contracts/failures.ts';
+import type { EditHostActivities } from '../../../contracts/guest/edit.ts';
+import type { VmName } from '../../../contracts/identity.ts';
+import type { VmEntry } from '../../../contracts/ownership.ts';
+import type { VmSpec } from '../../../contracts/runner.ts';
+import { readTail } from '../../hypervisor/durable-file.ts';
+import {
+  applySpecEdit, dropDisksAside, writeDisksAside, type SpecEdit,
+} from '../../hypervisor/hardware/spec-edit.ts';
+import type { Hypervisor } from '../../hypervisor/hypervisor.ts';
+import type { HostContext } from '../host-context.ts';
+import type { VmMutex } from './vm-mutex.ts';
+
+const consoleBytesMax = 64 * 1024;
+const qemuLogBytesMax = 16 * 1024;
+
+async function editOf(hypervisor: Hypervisor, vm: VmName, after: VmSpec): Promise<SpecEdit> {
+  const [before, { uid }] = await Promise.all([hypervisor.spec(vm), hypervisor.identity(vm)]);
+  return { config: hypervisor.config, paths: hypervisor.paths(vm), uid, before, after };
+}
+
+/** Applies the ledger's edits to a VM that has no VMM. Every cold start does this first. */
+export async function followEdits(hypervisor: Hypervisor, entry: VmEntry): Promise<void> {
+  if (entry.specVersion === undefined) return;
+  const edit = await editOf(hypervisor, entry.vm, hypervisor.checkedSpec(entry.spec));
+  if (!isDeepStrictEqual(edit.before, edit.after)) await applySpecEdit(edit);
+}
+
+/** Refuses a spec with which the VM would not start here. */
+function requireFit({ facts, offer, host }: HostContext, spec: VmSpec): void {
+  const segment = spec.nics.find((nic) => !facts.segments.includes(nic.segment))?.segment;
+  if (segment !== undefined) {
+    throw new CodedError('preflight/segment', `${host} does not carry ${segment}`);
+  }
+  if (!facts.machineTypes.includes(spec.machineType)) {
+    throw new CodedError('preflight/machine', `${host} has no ${spec.machineType}`);
+  }
+  if (!offer.cpu.models.includes(spec.cpuModel)) {
+    throw new CodedError('preflight/cpu', `${host} has no CPU model ${spec.cpuModel}`);
+  }
+  if (spec.memoryBytes > facts.memoryBytes) {
+    throw new CodedError('preflight/memory', `${host} has too little memory for it`);
+  }
+}
+
+export function editActivities(
+  context: HostContext, turns: VmMutex, ownEntry: (vm: VmName) => Promise<VmEntry>,
+): EditHostActivities {
+  const { hypervisor } = context;
+  return codedActivities<EditHostActivities>({
+    prepareEdit: ({ vm, spec }) => withHeartbeat(() => turns.take(vm, async () => {
+      await ownEntry(vm);
+      requireFit(context, spec);
+      await writeDisksAside(await editOf(hypervisor, vm, hypervisor.checkedSpec(spec)));
+    })),
+    applyEdit: ({ vm }) => withHeartbeat(() => turns.take(vm, async () => {
+      const entry = await ownEntry(vm);
+      const isAtRest = entry.phase === 'owned' && await hypervisor.vmmPid(vm) === null;
+      if (isAtRest) await followEdits(hypervisor, entry);
+      await dropDisksAside(hypervisor.paths(vm));
+    })),
+    readVmLogs: ({ vm }) => withHeartbeat(async () => {
+      const { runState, incarnation } = await hypervisor.look(vm);
+      return { runState, incarnation, logs: {
+        console: await hypervisor.consoleTail({ vm, bytesMax: consoleBytesMax }),
+        qemu: await readTail(hypervisor.paths(vm).vmmLog, qemuLogBytesMax),
+      } };
+    }),
+  });
+}

@@ -1,0 +1,88 @@
+/**
+ * Brings the files of a VM without a VMM in line with an edited spec. Every step can be repeated,
+ * and `spec.json` is written only when its disks exist.
+ */
+import { createHash } from 'node:crypto';
+import { existsSync } from 'node:fs';
+import { readdir, rename, rm } from 'node:fs/promises';
+import { join } from 'node:path';
+import { localDisks, type DiskSpec, type VmSpec } from '../../../contracts/runner.ts';
+import { buildSeed } from '../cloud-init-seed.ts';
+import { growDisk, makeDisk } from '../disk/image.ts';
+import { requireRestoreComplete } from '../disk/restore-record.ts';
+import { flushDirectory, writeDurably } from '../durable-file.ts';
+import type { HypervisorConfig } from '../hypervisor-config.ts';
+import { diskPath, type VmPaths } from '../vm-directory.ts';
+import { createTpmState } from './state-files.ts';
+
+export interface SpecEdit {
+  readonly config: HypervisorConfig;
+  readonly paths: VmPaths;
+  readonly uid: number;
+  /** The spec that the files match now. */
+  readonly before: VmSpec;
+  readonly after: VmSpec;
+}
+
+const asideSuffix = '.aside';
+
+/** Named by its spec, so that one edit never takes the disk of another. */
+const asidePath = (paths: VmPaths, { name, format, sizeBytes, sourceImage }: DiskSpec): string => {
+  const digest = createHash('sha256').update(`${format} ${sizeBytes} ${sourceImage}`).digest('hex');
+  return join(paths.disksDirectory, `${name}-${digest.slice(0, 16)}${asideSuffix}`);
+};
+
+const onlyIn = (one: VmSpec, other: VmSpec): readonly DiskSpec[] =>
+  localDisks(one).filter(({ name }) => !other.disks.some((disk) => disk.name === name));
+
+const grown = ({ before, after }: SpecEdit): readonly DiskSpec[] =>
+  localDisks(before).flatMap((disk) => {
+    const { sizeBytes = 0 } = after.disks.find(({ name }) => name === disk.name) ?? {};
+    return sizeBytes > disk.sizeBytes ? [{ ...disk, sizeBytes }] : [];
+  });
+
+/** Writes the new disks beside the VM's. Failures: vm/image-refused, disk/full. */
+export async function writeDisksAside(edit: SpecEdit): Promise<void> {
+  const { config, paths, uid, before, after } = edit;
+  const added = onlyIn(after, before);
+  if (added.length + grown(edit).length + onlyIn(before, after).length > 0) {
+    requireRestoreComplete(after.name, paths);
+  }
+  for (const disk of added.filter((one) => !existsSync(asidePath(paths, one)))) {
+    const path = join(paths.disksDirectory, `partial${asideSuffix}`);
+    await rm(path, { force: true });
+    await makeDisk({ disk, path }, { ...config, uid, gid: uid });
+    await rename(path, asidePath(paths, disk));
+  }
+}
+
+export async function dropDisksAside({ disksDirectory }: VmPaths): Promise<void> {
+  const names = (await readdir(disksDirectory)).filter((name) => name.endsWith(asideSuffix));
+  for (const name of names) await rm(join(disksDirectory, name), { force: true });
+}
+
+export async function applySpecEdit(edit: SpecEdit): Promise<void> {
+  const { config, paths, uid, before } = edit;
+  // The files decide these: QEMU must never open an image in another format than it has.
+  const after = { ...edit.after, disks: edit.after.disks.map((disk) => {
+    const { format, volume, sizeBytes } =
+      before.disks.find(({ name }) => name === disk.name) ?? disk;
+    return { ...disk, format, volume, sizeBytes: Math.max(sizeBytes, disk.sizeBytes) };
+  }) };
+  await writeDisksAside(edit);
+  for (const disk of onlyIn(after, before)) {
+    await rename(asidePath(paths, disk), diskPath(paths, disk.name));
+  }
+  for (const disk of grown(edit)) {
+    await growDisk({ disk, path: diskPath(paths, disk.name) }, { ...config, uid, gid: uid });
+  }
+  await flushDirectory(paths.disksDirectory);
+  if (!existsSync(paths.tpmState)) await createTpmState(after, { paths, uid });
+  // A migration's target builds the seed from the spec, and the two must be equal.
+  const seed = buildSeed(after);
+  if (seed !== null) await writeDurably(paths.seed, seed, { mode: 0o400, uid });
+  await writeDurably(paths.spec, `${JSON.stringify(after)}\n`);
+  for (const { name } of onlyIn(before, after).filter(({ cdrom }) => cdrom)) {
+    await rm(diskPath(paths, name), { force: true });
+  }
+}

@@ -1,0 +1,36 @@
+/** The rule for a new version of a VM's spec, which changes no variable of the ownership model. */
+import { editObstacle } from '../../contracts/guest/edit.ts';
+import type { LedgerEvent } from '../../contracts/ownership.ts';
+import { outlivesItsHost, type VmSpec } from '../../contracts/runner.ts';
+import type { Decision, VmCase } from './decision.ts';
+import { changedRecord, decided, refused, repeated, wrongEpoch, wrongRole } from './decision.ts';
+import { canonicalJson } from './signing.ts';
+
+/** What other rules read from a spec. */
+const ownershipFacts = (spec: VmSpec): string =>
+  canonicalJson([spec.name, spec.failover, spec.autonomy ?? null, outlivesItsHost(spec)]);
+
+export function decideEditSpec(
+  context: VmCase<Extract<LedgerEvent, { readonly kind: 'edit-spec' }>>,
+): Decision {
+  const { view, event, record, proposer } = context;
+  const { vm, epoch, phase, desired, specVersion = 1, protection, site } = record.entry;
+  const before = record.entry.spec;
+  if (proposer.role !== 'control') return wrongRole(record, proposer, event, 'control');
+  // Labels and rules have their own event, which may have come between.
+  const { labels: _labels, placement: _placement, ...rest } = event.spec;
+  const { labels, placement } = before;
+  const spec = { ...rest, ...(labels && { labels }), ...(placement && { placement }) };
+  if (canonicalJson(spec) === canonicalJson(before)) return repeated(view, record);
+  if (phase !== 'owned') return refused(record, 'migration/open', `${vm} is ${phase}`);
+  if (epoch !== event.epoch) return wrongEpoch(record, event.epoch);
+  if (specVersion !== event.specVersion || desired !== 'stopped') {
+    return refused(record, 'ownership/refused', `${vm} was edited or started meanwhile`);
+  }
+  const obstacle = site !== undefined ? 'its recovery sites have its spec, too'
+    : ownershipFacts(spec) !== ownershipFacts(before) ? 'the edit would change its failover'
+      : editObstacle(before, spec, protection !== undefined);
+  if (obstacle !== null) return refused(record, 'input/invalid', `${vm}: ${obstacle}`);
+  return decided(view, record,
+    { vm: changedRecord(context, { spec, specVersion: specVersion + 1 }) });
+}

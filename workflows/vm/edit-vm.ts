@@ -1,0 +1,98 @@
+/** Day-two operations on a VM: a new spec, a reboot, and its logs. */
+import { setWorkflowOptions } from '@temporalio/workflow';
+import { editObstacle, type EditVmInput } from '../../contracts/guest/edit.ts';
+import type { HostName } from '../../contracts/identity.ts';
+import { completeSpec } from '../../contracts/input/vm-defaults.ts';
+import { lifecycleRunEnd } from '../../contracts/run-end.ts';
+import type { LifecycleOutcome, StopVmInput, VmInput } from '../../contracts/vm-lifecycle.ts';
+import {
+  parseEditVmInput, parseReadVmLogsInput, parseRebootVmInput,
+} from '../../contracts/workflow-input.ts';
+import { codedFailure } from '../failure-of.ts';
+import { runPublic } from '../public-workflow.ts';
+import { controlSteps, creationSteps, hostSteps, stopSteps } from '../step-options.ts';
+import { LifecycleRun, type Reached } from './lifecycle-run.ts';
+import { inspectImages } from './resolve-spec.ts';
+
+/** Workflow `editVm`, id `edit/<vm>/<request>`. A refused edit changes nothing. */
+export function editVm(raw: unknown): Promise<LifecycleOutcome> {
+  return runPublic(raw, { parse: parseEditVmInput, run: edit, endOf: lifecycleRunEnd });
+}
+setWorkflowOptions({ versioningBehavior: 'AUTO_UPGRADE' }, editVm);
+
+/** Workflow `rebootVm`, id `reboot/<vm>/<request>`. The guest gets a new QEMU process. */
+export function rebootVm(raw: unknown): Promise<LifecycleOutcome> {
+  return runPublic(raw, { parse: parseRebootVmInput, run: reboot, endOf: lifecycleRunEnd });
+}
+setWorkflowOptions({ versioningBehavior: 'AUTO_UPGRADE' }, rebootVm);
+
+/** Workflow `readVmLogs`, id `logs/<vm>/<request>`. */
+export function readVmLogs(raw: unknown): Promise<LifecycleOutcome> {
+  return runPublic(raw, { parse: parseReadVmLogsInput, run: logs, endOf: lifecycleRunEnd });
+}
+setWorkflowOptions({ versioningBehavior: 'AUTO_UPGRADE' }, readVmLogs);
+
+/** Stops the VM for `work`, and starts it again even if that fails or is cancelled. */
+async function whileStopped(
+  run: LifecycleRun, { vm, graceMs }: StopVmInput,
+  work?: (place: { host: HostName; epoch: number }) => Promise<void>,
+): Promise<Reached> {
+  const start = async (): Promise<Reached> => {
+    const { host, epoch } = await controlSteps.desire({ vm, desired: 'running' });
+    run.enter('start', host);
+    return { host, ...await hostSteps(host).startVm({ version: 1, vm, epoch }) };
+  };
+  const { host, epoch } = await controlSteps.desire({ vm, desired: 'stopped' });
+  run.undo.push('start', async () => void await start());
+  run.enter('stop', host);
+  await stopSteps(host, graceMs).stopVm({ version: 1, vm, epoch, graceMs });
+  await work?.({ host, epoch });
+  return start();
+}
+
+async function edit(input: EditVmInput): Promise<LifecycleOutcome> {
+  const { vm, changes } = input;
+  const run = new LifecycleRun(vm, 'edit');
+  return run.outcomeOf(async () => {
+    const plan = await controlSteps.planEdit({ vm, changes });
+    const { host, epoch, specVersion, request } = plan;
+    run.enter('host', host);
+    const spec = completeSpec(request, plan.defaults, await inspectImages(request, host, false));
+    const obstacle = editObstacle(plan.spec, spec, plan.isProtected);
+    if (obstacle !== null) throw codedFailure('input/invalid', `${vm}: ${obstacle}`);
+    if (plan.isRunning && !input.restart) {
+      throw codedFailure('input/invalid', `changing ${Object.keys(changes).join(', ')} needs a `
+        + `restart of ${vm}: add --restart, or stop it first`);
+    }
+    const step = { version: 1, vm, epoch } as const;
+    run.undo.push('applyEdit', () => creationSteps(host).applyEdit(step));
+    await creationSteps(host).prepareEdit({ ...step, spec });
+    const commit = async (place: { host: HostName; epoch: number }): Promise<void> => {
+      await controlSteps.commitEdit({ ...step, epoch: place.epoch, spec, specVersion });
+      await creationSteps(place.host).applyEdit(step);
+    };
+    if (plan.isRunning) return whileStopped(run, input, commit);
+    await commit(plan);
+    return { host, epoch, runState: 'stopped', incarnation: null };
+  });
+}
+
+async function reboot(input: StopVmInput): Promise<LifecycleOutcome> {
+  const { vm } = input;
+  const run = new LifecycleRun(vm, 'reboot');
+  return run.outcomeOf(async () => {
+    const { desired, edge } = await controlSteps.locate({ vm });
+    if (desired === 'stopped') throw codedFailure('vm/not-running', vm);
+    if (edge) throw codedFailure('input/invalid', `${vm} is on an edge host: stop it and start it`);
+    return whileStopped(run, input);
+  });
+}
+
+async function logs({ vm }: VmInput): Promise<LifecycleOutcome> {
+  const run = new LifecycleRun(vm, 'logs');
+  return run.outcomeOf(async () => {
+    const { host, epoch } = await controlSteps.locate({ vm });
+    run.enter('host', host);
+    return { host, epoch, ...await hostSteps(host).readVmLogs({ version: 1, vm, epoch }) };
+  });
+}
