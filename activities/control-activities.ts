@@ -30,6 +30,8 @@ import type { FailoverActivities, FailoverParties } from './failover-activities.
 import type { EvacuationDependencies } from './evacuation-activities.ts';
 import { isOpen, LedgerSteps, refusalError } from './ledger-steps.ts';
 import { planNewVm } from './new-vm.ts';
+import { placementSteps, solvingEvacuations, solvingFailovers } from './placement-activities.ts';
+import type { PlacementTools } from './placement-activities.ts';
 import { protectionSteps, requireReplication } from './replication-activities.ts';
 import { reprotectionSteps } from './reprotection-activities.ts';
 import { editSteps } from './edit-activities.ts';
@@ -44,6 +46,7 @@ export interface ControlDependencies extends EvacuationDependencies {
   /** True while a workflow of that id runs: it will end its migration itself. */
   readonly isWorkflowRunning: (workflowId: string) => Promise<boolean>;
   readonly runs: RunActivities;
+  readonly placement: PlacementTools;
 }
 
 const hasStarted = (entry: VmEntry): boolean =>
@@ -70,11 +73,11 @@ export function openMigrationOf(entry: VmEntry, driven: boolean): OpenMigration 
 
 /** Lifecycle activities: Create, Desire, Delete. */
 export function lifecycleSteps(
-  { ledger, sites }: FailoverParties,
+  { ledger, sites }: FailoverParties, model?: PlacementTools['model'],
 ): Omit<LifecycleControlActivities, keyof FailoverActivities> {
   const steps = new LedgerSteps(ledger);
   return {
-    planNewVm: (input) => planNewVm(ledger, input),
+    planNewVm: (input) => planNewVm(ledger, input, model),
     createEntry: async ({ spec, host, recovery }) => {
       const vm = spec.name as VmName;
       const known = recovery === undefined ? null : await ledger.readVm(vm);
@@ -320,19 +323,21 @@ export function createControlActivities(
 ): ControlActivities & LifecycleControlActivities & EdgeActivities & EvacuationActivities
   & HostFailoverActivities & SiteFailbackActivities & ReprotectionActivities & RunActivities {
   const parties = { ledger: dependencies.ledger, sites: new SiteSteps(dependencies.site) };
+  const { placement } = dependencies;
   return codedActivities({
     ...migrationSteps(dependencies),
-    ...lifecycleSteps(parties),
+    ...lifecycleSteps(parties, placement.model),
     ...edgeSteps(dependencies.ledger),
     ...failoverSteps(parties),
-    ...hostFailoverSteps(parties),
+    ...solvingFailovers(hostFailoverSteps(parties), placement),
     ...siteFailbackSteps(parties),
     ...reprotectionSteps(parties),
     ...protectionSteps(dependencies.ledger),
     ...restoreSteps(dependencies.ledger),
     ...editSteps(dependencies.ledger),
     ...cloudControlSteps(dependencies),
-    ...evacuationSteps(dependencies),
+    ...solvingEvacuations(evacuationSteps(dependencies), placement),
+    ...placementSteps(dependencies, placement, parties.sites),
     ...dependencies.runs,
   });
 }

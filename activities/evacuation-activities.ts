@@ -8,7 +8,7 @@ import type { GossipView } from '../contracts/gossip-view.ts';
 import type { HostName, MigrationId } from '../contracts/identity.ts';
 import type { SessionCommand } from '../contracts/migration.ts';
 import type { HostView, Ledger, VmEntry } from '../contracts/ownership.ts';
-import { placementHosts, placementVm } from '../placement/fleet.ts';
+import { asOffline, hintedVm, placementHosts } from '../placement/fleet.ts';
 
 export interface EvacuationDependencies {
   readonly ledger: Ledger;
@@ -22,11 +22,9 @@ const isOwnedBy = (host: HostName) =>
   (entry: VmEntry): entry is VmEntry & { readonly owner: HostName } =>
     entry.owner === host && entry.phase !== 'absent';
 const surveyed = (entry: VmEntry & { readonly owner: HostName }): InventoryVm => ({
-  ...placementVm(entry), desired: entry.desired,
+  ...hintedVm(entry, Date.now()), desired: entry.desired,
   migration: entry.phase === 'owned' ? null : entry.migration,
 });
-
-const asOffline = (vm: InventoryVm): InventoryVm => ({ ...vm, memoryBytes: 0, offline: true });
 
 export function evacuationSteps(
   { ledger, commandMigration, hearHosts }: EvacuationDependencies,

@@ -8,6 +8,7 @@ import { siteEpochOf } from '../contracts/epoch.ts';
 import type { HostName, SiteName } from '../contracts/identity.ts';
 import { timing } from '../contracts/limits.ts';
 import type { HostView, Ledger, VmEntry } from '../contracts/ownership.ts';
+import type { PlacementHost } from '../contracts/placement.ts';
 import { outlivesItsHost } from '../contracts/runner.ts';
 import type { LifecycleControlActivities } from '../contracts/vm-lifecycle.ts';
 import { placementHosts, placementVm } from '../placement/fleet.ts';
@@ -20,6 +21,11 @@ export type FailoverActivities = Pick<
 >;
 
 const isHeard = ({ silentForMs }: HostView): boolean => silentForMs <= timing.failoverSilentMsMin;
+
+/** The hosts that are heard from. A silent one stays, as silent, if rules must see its VMs. */
+const survivors = (hosts: readonly HostView[], entries: readonly VmEntry[]): PlacementHost[] =>
+  placementHosts(hosts, entries).map((host, at) => ({ ...host, silent: !isHeard(hosts[at]!) }))
+    .filter(({ silent, residents = [] }) => !silent || residents.length > 0);
 
 /**
  * The VM and its host's other VMs with automatic failover, by name. Their parallel runs all compute
@@ -53,10 +59,9 @@ export function failoverSteps({ ledger, sites }: FailoverParties): FailoverActiv
       if (!outlivesItsHost(spec)) {
         throw new CodedError('preflight/local-disk', `${vm} waits for ${entry.diskHolder}`);
       }
-      const heard = hosts.filter(isHeard);
       const { moves, unplaced } = placeVms({
         vms: (to === null ? placedTogether(entry, entries) : [entry]).map(placementVm),
-        hosts: placementHosts(heard, entries), targets: to === null ? null : [to],
+        hosts: survivors(hosts, entries), targets: to === null ? null : [to],
       });
       const move = moves.find((one) => one.vm === vm);
       if (move === undefined) {
@@ -148,7 +153,7 @@ export function hostFailoverSteps({ ledger, sites }: FailoverParties): HostFailo
       return {
         silentForMs: gone.silentForMs,
         vms: entries.flatMap((entry) => goneVm(host, entry)),
-        hosts: placementHosts(hosts.filter(isHeard), entries),
+        hosts: survivors(hosts, entries),
       };
     },
     surveyGoneSite: async ({ site, offeredOnly }) => {
@@ -162,7 +167,7 @@ export function hostFailoverSteps({ ledger, sites }: FailoverParties): HostFailo
       return {
         isOver: offeredOnly || !expected.some(isTheirs) || await sites.isOver(site),
         vms: [...expected.filter(canBegin).map(({ vm }) => vm), ...entries.flatMap(begunVm)],
-        hosts: placementHosts(hosts.filter(isHeard), entries),
+        hosts: survivors(hosts, entries),
       };
     },
     findStarted: async ({ vm, epoch }) => {

@@ -8,7 +8,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { isAbsent, isEdge } from '../contracts/edge/host.ts';
 import { CodedError } from '../contracts/failures.ts';
 import { hardwareFeature, hardwareNeeds, hardwareObstacle } from '../contracts/guest/hardware.ts';
-import type { HostName, VmName } from '../contracts/identity.ts';
+import type { HostName } from '../contracts/identity.ts';
 import {
   cloudInitNetworkFeature, completeSpec, defaultCpuModel, defaultMachineType,
 } from '../contracts/input/vm-defaults.ts';
@@ -16,10 +16,14 @@ import type { HostDefaults } from '../contracts/input/vm-defaults.ts';
 import type { VmRequest } from '../contracts/input/vm-request.ts';
 import { limits, timing } from '../contracts/limits.ts';
 import type { HostView, Ledger, VmEntry } from '../contracts/ownership.ts';
+import type { PlacementHost } from '../contracts/placement.ts';
 import type { HostFacts, VmSpec } from '../contracts/runner.ts';
 import type { NewVmPlan } from '../contracts/vm-lifecycle.ts';
-import { refusalOf } from '../placement/filters.ts';
-import { placementHosts } from '../placement/fleet.ts';
+import { asOffline, describedVm, nowhere, placementHosts } from '../placement/fleet.ts';
+import type { LearnedModel } from '../placement/learned.ts';
+import { describeMisses, rankHosts } from '../placement/place.ts';
+import type { Ranking } from '../placement/place.ts';
+import { rankWithModel } from './placement-activities.ts';
 
 /** 52:54 is QEMU's locally administered prefix; 32 random bits make a collision negligible. */
 export const randomMac = (): string =>
@@ -68,25 +72,34 @@ export function refuseTakenAddresses(
   }
 }
 
-/** The hosts that can take the VM, the one with the most free memory first. */
-function fittingHosts(
-  request: VmRequest, hosts: readonly HostView[], entries: readonly VmEntry[],
-): HostFacts[] {
-  const cluster = hosts.map(({ facts }) => facts);
+/** The hosts that can take the VM, best first. */
+async function fittingHosts(
+  request: VmRequest, views: readonly HostView[], entries: readonly VmEntry[],
+  model: LearnedModel | undefined,
+): Promise<{ readonly chosen: readonly HostFacts[]; readonly bursts?: true }> {
+  const cluster = views.map(({ facts }) => facts);
+  const mayBurst = request.placement?.burst !== undefined;
   // A single host is the only choice, and its own checks name what it lacks.
-  if (cluster.length === 1) return cluster;
-  const judged = placementHosts(hosts, entries).flatMap((host) => cluster
-    .filter(({ name }) => name === host.host).map((facts) => ({ facts, host, refusal: refusalOf({
-      vm: request.name as VmName, host: '' as HostName, memoryBytes: request.memoryBytes,
-      diskBytes: 0, segments: request.nics?.flatMap(({ segment }) => segment ?? []) ?? [],
-      needs: hardwareNeeds(request),
-      machineType: defaultMachineType(request.machineType, facts, cluster) ?? 'such machine type',
-    }, { ...host, tracks: true }) })));
-  const fitting = judged.filter(({ refusal }) => refusal === null)
-    .toSorted((a, b) => b.host.memoryFreeBytes - a.host.memoryFreeBytes);
-  if (fitting.length > 0) return fitting.map(({ facts }) => facts);
-  throw new CodedError('evacuation/no-target', judged.map(({ facts, refusal }) =>
-    `${facts.name}: ${refusal?.detail}`).join('; ') || 'no host has joined yet');
+  if (cluster.length === 1 && !mayBurst) return { chosen: cluster };
+  // The machine type depends on the host, so each offers the requested family under one name.
+  const machineType = request.machineType ?? 'i440fx';
+  const hosts = placementHosts(views, entries).map((host, at): PlacementHost => {
+    const type = defaultMachineType(request.machineType, cluster[at]!, []);
+    const hasType = type !== null && host.machineTypes.includes(type);
+    return { ...host, tracks: true, machineTypes: hasType ? [machineType] : [] };
+  });
+  const vm = {
+    ...describedVm(request), host: nowhere, diskBytes: 0, machineType,
+    segments: request.nics?.flatMap(({ segment }) => segment ?? []) ?? [],
+  };
+  const factsOf = ({ candidates }: Ranking): HostFacts[] =>
+    candidates.map(({ host }) => cluster[hosts.indexOf(host)]!);
+  const ranking = await rankWithModel(model, vm, hosts);
+  if (ranking.candidates.length > 0) return { chosen: factsOf(ranking) };
+  const holders = mayBurst ? factsOf(rankHosts(asOffline(vm), hosts)) : [];
+  if (holders.length > 0) return { chosen: holders, bursts: true };
+  throw new CodedError('evacuation/no-target',
+    describeMisses(ranking.refusals) || 'no host has joined yet');
 }
 
 /** Each costs a step of the workflow. */
@@ -104,6 +117,7 @@ function edgePlan(hosts: readonly HostView[], name: string | undefined) {
 export async function planNewVm(
   ledger: Pick<Ledger, 'listHosts' | 'listVms'>,
   { request, host }: { readonly request: VmRequest; readonly host: HostName | null },
+  model?: LearnedModel,
 ): Promise<NewVmPlan> {
   const [hosts, all] = await Promise.all([ledger.listHosts(), ledger.listVms()]);
   const entries = all.filter(({ phase }) => phase !== 'absent');
@@ -113,8 +127,8 @@ export async function planNewVm(
     throw new CodedError('vm/exists', `${request.name}, on ${owner}, with another spec`);
   }
   const cluster = hosts.map(({ facts }) => facts);
-  const chosen = host === null ? fittingHosts(request, hosts, entries)
-    : cluster.filter(({ name }) => name === host);
+  const { chosen, ...burst } = host === null ? await fittingHosts(request, hosts, entries, model)
+    : { chosen: cluster.filter(({ name }) => name === host) };
   if (chosen.length === 0) throw new CodedError('host/unknown', `${host}`);
   for (const facts of chosen) {
     const obstacle = hardwareObstacle(hardwareNeeds(request), facts);
@@ -123,7 +137,7 @@ export async function planNewVm(
   refuseTakenAddresses(request, entries.filter(({ vm }) => vm !== request.name),
     chosen.flatMap(({ segments }) => segments));
   const macAddresses = Array.from({ length: limits.nicCountMax }, randomMac);
-  return { kind: 'new', hosts: chosen.map((facts): HostDefaults => ({
+  return { kind: 'new', ...burst, hosts: chosen.map((facts): HostDefaults => ({
     host: facts.name as HostName, segments: facts.segments, macAddresses,
     machineType: defaultMachineType(request.machineType, facts, cluster),
     cpuModel: defaultCpuModel(cluster),

@@ -1,58 +1,67 @@
 /** The control worker's steps of restores and drills: ledger reads only. */
-import { isEdge } from '../contracts/edge/host.ts';
 import { CodedError } from '../contracts/failures.ts';
-import { hardwareNeeds } from '../contracts/guest/hardware.ts';
-import type { HostName } from '../contracts/identity.ts';
+import type { HostName, VmName } from '../contracts/identity.ts';
 import type { Ledger } from '../contracts/ownership.ts';
-import type { PlacementHost } from '../contracts/placement.ts';
+import type { PlacementHost, PlacementVm } from '../contracts/placement.ts';
 import { isIsolatedSegment, restoreFeature } from '../contracts/replication/restore.ts';
 import type { RestoreControlActivities } from '../contracts/replication/restore.ts';
 import { sharedDisks } from '../contracts/runner.ts';
 import type { NicSpec, VmSpec } from '../contracts/runner.ts';
-import { refusalOf } from '../placement/filters.ts';
-import { hostWith, placementHosts } from '../placement/fleet.ts';
+import { hostWith, placementHosts, placementVm } from '../placement/fleet.ts';
+import { assess, byRank, describeMisses, placeVms } from '../placement/place.ts';
 import { LedgerSteps } from './ledger-steps.ts';
 
+function restoredVm(spec: VmSpec): PlacementVm {
+  const vm = placementVm({ owner: null, spec });
+  const segments = vm.segments.filter((one) => !isIsolatedSegment(one));
+  return { ...vm, diskBytes: 0, segments };
+}
+
 /** Why the host cannot run all these VMs, or null. */
-function obstacleOf(host: PlacementHost, specs: readonly VmSpec[]): string | null {
-  if (host.silent) return 'its runner is silent';
-  let rest = host;
-  for (const spec of specs) {
-    const { name, memoryBytes, machineType, nics } = spec;
-    const segments = nics.map(({ segment }) => segment).filter((one) => !isIsolatedSegment(one));
-    const vm = { vm: name, host: '' as HostName, memoryBytes, machineType, segments, diskBytes: 0 };
-    const refusal = refusalOf({ ...vm, needs: hardwareNeeds(spec) }, { ...rest, tracks: true });
-    if (refusal !== null) return `${refusal.detail} (${name})`;
-    rest = hostWith(rest, vm);
+function obstacleOf(
+  target: PlacementHost, hosts: readonly PlacementHost[], vms: readonly PlacementVm[],
+): string | null {
+  if (target.silent) return 'its runner is silent';
+  const [stuck] = placeVms({ vms, hosts, targets: [target.host] }).unplaced;
+  return stuck === undefined ? null : `${stuck.refusals[0]?.detail} (${stuck.vm})`;
+}
+
+type RestoreRequest = Parameters<RestoreControlActivities['chooseRestoreHost']>[0];
+
+async function chooseRestoreHost(
+  ledger: Ledger, { specs, host, planned = [] }: RestoreRequest,
+): Promise<HostName> {
+  const [views, entries] = await Promise.all([ledger.listHosts(), ledger.listVms()]);
+  const names = new Set([...specs.map(({ name }) => name), ...planned.map(({ vm }) => vm)]);
+  const hosts = placementHosts(views, entries.filter(({ vm }) => !names.has(vm))).map((one) =>
+    planned.filter((vm) => vm.host === one.host).reduce<PlacementHost>((rest, vm) => hostWith(
+      rest, { vm: '' as VmName, diskBytes: 0, machineType: '', segments: [], ...vm }),
+    { ...one, tracks: true }));
+  // An edge host runs a restored VM only if it is named.
+  const offered = hosts.filter((one) => (host === null ? one.edge !== true : one.host === host));
+  if (offered.length === 0) throw new CodedError('host/unknown', host ?? 'no host has joined yet');
+  const able = new Set(views.filter(({ facts }) => facts.features.includes(restoreFeature))
+    .map(({ facts }) => facts.name));
+  const vms = specs.map(restoredVm);
+  const ranked = vms[0] === undefined
+    ? offered.toSorted((a, b) => b.memoryFreeBytes - a.memoryFreeBytes)
+    : offered.map(assess(vms[0], hosts).candidate).sort(byRank).map((one) => one.host);
+  const misses = [];
+  for (const one of ranked) {
+    const detail = able.has(one.host) ? obstacleOf(one, hosts, vms) : 'its runner is too old';
+    if (detail === null) return one.host;
+    misses.push({ host: one.host, detail });
   }
-  return null;
+  // A runner that restarts is silent for a moment, so this failure is retried.
+  throw new CodedError(offered.every(({ silent }) => silent) ? 'host/unreachable'
+    : 'evacuation/no-target', describeMisses(misses));
 }
 
 const placeOf = ({ segment, address }: NicSpec): string[] =>
   (address === undefined ? [] : [`${address.split('/')[0]} on ${segment}`]);
 
 export const restoreSteps = (ledger: Ledger): RestoreControlActivities => ({
-  chooseRestoreHost: async ({ specs, host, planned = [] }) => {
-    const [views, entries] = await Promise.all([ledger.listHosts(), ledger.listVms()]);
-    // An edge host runs a restored VM only if it is named.
-    const offered = views.filter(({ facts }) => host !== null || !isEdge(facts));
-    const hosts = placementHosts(offered, entries.filter(({ vm }) => !specs.some(
-      ({ name }) => name === vm))).filter((one) => one.host === (host ?? one.host))
-      .map((one) => ({ ...one, memoryFreeBytes: planned.filter((vm) => vm.host === one.host)
-        .reduce((free, { memoryBytes }) => free - memoryBytes, one.memoryFreeBytes) }));
-    if (hosts.length === 0) throw new CodedError('host/unknown', host ?? 'no host has joined yet');
-    const able = views.filter(({ facts }) => facts.features.includes(restoreFeature))
-      .map(({ facts }) => facts.name);
-    const judged = hosts.toSorted((a, b) => b.memoryFreeBytes - a.memoryFreeBytes).map((one) => ({
-      host: one.host,
-      obstacle: able.includes(one.host) ? obstacleOf(one, specs) : 'its runner is too old',
-    }));
-    const chosen = judged.find(({ obstacle }) => obstacle === null);
-    if (chosen !== undefined) return chosen.host;
-    // A runner that restarts is silent for a moment, so this failure is retried.
-    throw new CodedError(hosts.every(({ silent }) => silent) ? 'host/unreachable'
-      : 'evacuation/no-target', judged.map((one) => `${one.host}: ${one.obstacle}`).join('; '));
-  },
+  chooseRestoreHost: (request) => chooseRestoreHost(ledger, request),
 
   planCopy: async ({ vm, as, repository }) => {
     const [original, existing] = await Promise.all([ledger.readVm(vm), ledger.readVm(as)]);

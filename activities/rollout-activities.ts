@@ -10,7 +10,7 @@ import { hostsText } from '../contracts/rollout/report.ts';
 import { claimKey, rolloutName } from '../contracts/rollout/rollout.ts';
 import type { HostConfiguration, RolloutActivities } from '../contracts/rollout/rollout.ts';
 import { settingsFeature } from '../contracts/rollout/settings.ts';
-import { placementHosts, placementVm } from '../placement/fleet.ts';
+import { asOffline, placementHosts, placementVm } from '../placement/fleet.ts';
 import { placeVms } from '../placement/place.ts';
 
 /** Proposals in flight; they share the ledger's syncs. */
@@ -36,8 +36,7 @@ function drainObstacle(
 ): string | null {
   if (host.cordoned) return 'it is cordoned, so neither a probe nor its VMs could go there';
   const vms = entries.filter(({ owner }) => owner === host.facts.name).map((entry) =>
-    (entry.desired === 'stopped'
-      ? { ...placementVm(entry), memoryBytes: 0, offline: true as const } : placementVm(entry)))
+    (entry.desired === 'stopped' ? asOffline(placementVm(entry)) : placementVm(entry)))
     .toSorted((a, b) => b.memoryBytes - a.memoryBytes);
   if (isEdge(host.facts) && vms.length > 0) return 'no VM can migrate back to an edge host';
   const [stuck] = placeVms({ vms, hosts, targets: null }).unplaced;

@@ -7,7 +7,9 @@ import { CodedError } from '../contracts/failures.ts';
 import { siteVm } from '../contracts/identity.ts';
 import type { SiteName, SiteVm, VmName } from '../contracts/identity.ts';
 import type { SiteTenure } from '../contracts/ownership.ts';
+import type { Alternative } from '../contracts/placement/advice.ts';
 import type { OwnSite, SiteEntry, SiteEvent } from '../contracts/sites/ownership.ts';
+import { rankSites } from '../placement/sites.ts';
 
 /** Recovery sites that are chosen for a VM; people may name more. */
 const recoveryCount = 2;
@@ -124,13 +126,16 @@ export class SiteSteps {
     }
   }
 
+  /** The other sites as places for that VM, most trusted first. */
+  async rank(vm: SiteVm): Promise<readonly Alternative[]> {
+    return rankSites(await this.#site.look(), await this.read(vm));
+  }
+
   /** Sites that report ready, most trusted first. Throws input/invalid if there is none. */
   async chooseRecovery(entry: SiteEntry | null): Promise<readonly SiteName[]> {
-    const ready = entry?.standby?.filter(({ is }) => is === 'ready').map(({ site }) => site) ?? [];
-    const chosen = (await this.#site.look()).members
-      .filter(({ name, isLiar, standing }) =>
-        ready.includes(name) && !isLiar && standing !== 'quarantined')
-      .toSorted((a, b) => b.score - a.score).slice(0, recoveryCount).map(({ name }) => name);
+    const chosen = rankSites(await this.#site.look(), entry)
+      .filter(({ excludedBy }) => excludedBy === null).slice(0, recoveryCount)
+      .map(({ name }) => name as SiteName);
     if (chosen.length > 0) return chosen;
     throw new CodedError('input/invalid', 'no other site reports that it can start it: name some');
   }

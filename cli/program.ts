@@ -26,7 +26,8 @@ import { addHostCommands } from './commands/host.ts';
 import { addMigrateCommand } from './commands/migrate.ts';
 import { addMigrationCommands } from './commands/migration.ts';
 import { addOwnerCommand } from './commands/owner.ts';
-import { addRebalanceCommand } from './commands/rebalance.ts';
+import { addPlaceCommand } from './commands/placement/place.ts';
+import { addRebalanceCommand } from './commands/placement/rebalance.ts';
 import { addProtectCommands } from './commands/replication/protect.ts';
 import { addRecoverCommands } from './commands/replication/recover.ts';
 import { addRepositoryCommands } from './commands/replication/repository.ts';
@@ -113,6 +114,7 @@ function buildTree({ world, run, backend }: { world: World; run: Run; backend: B
   addRecoverCommands(program, context);
   addFailoverCommand(program, context);
   addOwnerCommand(program, context);
+  addPlaceCommand(program, context);
   addRebalanceCommand(program, context);
   addFunctionCommands(program, context);
   addGroupCommands(program, context);

@@ -5,6 +5,7 @@ import type { HostStatus } from '../contracts/gossip-view.ts';
 import { isSilent } from '../contracts/limits.ts';
 import { rethrowOutdatedLedger } from '../contracts/outdated-ledger.ts';
 import type { HostView } from '../contracts/ownership.ts';
+import { hostLabels, type Labels } from '../contracts/placement/rules.ts';
 import type { ClientContext } from './context.ts';
 import { hearHosts } from './gossip-view.ts';
 import { readHostName } from './parse.ts';
@@ -16,6 +17,7 @@ export interface Host extends Pick<HostView, 'facts' | 'cordoned' | 'joinedAtMs'
   readonly host: string;
   /** True if the ledger has had no heartbeat for longer than a restart of the runner takes. */
   readonly silent: boolean;
+  readonly labels: Labels;
   readonly vms: readonly string[];
   /** Those of `vms` that should be running but are not yet. */
   readonly vmsStarting: readonly string[];
@@ -44,10 +46,10 @@ async function list(context: ClientContext): Promise<readonly Host[]> {
   const ledger = await context.backend.ledger();
   const [hosts, entries] = await Promise.all([ledger.listHosts(), ledger.listVms()]);
   const gossip = await hearHosts(context, hosts);
-  return hosts.map(({ facts, cordoned, joinedAtMs, silentForMs }) => {
+  return hosts.map(({ facts, cordoned, joinedAtMs, silentForMs, settings }) => {
     const owned = entries.filter(({ owner }) => owner === facts.name);
     return {
-      host: facts.name, cordoned, joinedAtMs, silentForMs, facts,
+      host: facts.name, cordoned, joinedAtMs, silentForMs, facts, labels: hostLabels(settings),
       silent: isSilent({ silentForMs }),
       vms: owned.map(({ vm }) => vm), vmsStarting: waitingVms(owned).map(({ vm }) => vm),
       gossip: hostStatusOf(gossip, facts.name),

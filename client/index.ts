@@ -23,6 +23,7 @@ export type {
 } from './evacuations.ts';
 export type { WaitOptions } from './follow.ts';
 export type { Host, Hosts } from './hosts.ts';
+export type { Placements, RebalanceOptions } from './placement/placement.ts';
 export type { MigrateOptions, PolicyOptions } from './migration-options.ts';
 export type {
   Migration, MigrationFilter, MigrationProgress, Migrations, MigrationSettings,

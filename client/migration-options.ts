@@ -13,6 +13,7 @@ import { transports } from '../contracts/migration/transport.ts';
 import type { Transport } from '../contracts/migration/transport.ts';
 import { verificationModes } from '../contracts/migration/verification.ts';
 import type { VerificationMode } from '../contracts/migration/verification.ts';
+import { anyHost } from '../contracts/placement/advice.ts';
 import { readCloudName } from './cloud/clouds.ts';
 import type { CloudMigrateOptions } from './cloud/clouds.ts';
 import type { OptionName } from './context.ts';
@@ -50,8 +51,11 @@ export interface PolicyOptions {
 }
 
 export interface MigrateOptions extends PolicyOptions, CloudMigrateOptions {
-  /** Target host, SITE/HOST for a host at another site, or a cloud such as aws:eu-west-1. */
-  readonly to: string;
+  /**
+   * Target host, SITE/HOST for a host at another site, or a cloud such as aws:eu-west-1. Default:
+   * the choice of placement.
+   */
+  readonly to?: string | undefined;
   /** ADDRESS:PORT of the runner of a host at another site. */
   readonly at?: string | undefined;
   /** Request id. Repeating it joins that migration or returns its outcome. Default: a new one. */
@@ -108,6 +112,7 @@ export const policyOf = (options: PolicyOptions, optionName: OptionName): Migrat
 export function readTarget(
   { to, at }: Pick<MigrateOptions, 'to' | 'at'>, optionName: OptionName,
 ): { readonly target: HostName; readonly far?: RemoteTarget } {
+  if (to === undefined && at === undefined) return { target: anyHost };
   if (typeof to !== 'string') {
     throw new CodedError('input/invalid', `${optionName('to')} is missing: name the target host`);
   }

@@ -7,6 +7,7 @@ import type {
   SessionCommand,
 } from '../contracts/migration.ts';
 import type { MigrationPlan } from '../contracts/migration/plan.ts';
+import { anyHost } from '../contracts/placement/advice.ts';
 import type { MigrationRow, MigrationView, Workflows } from './backend.ts';
 import { cloudOptionNames, cloudOptionsOf } from './cloud/clouds.ts';
 import { operatorName } from './context.ts';
@@ -22,6 +23,7 @@ import { OutcomeError } from './outcome-error.ts';
 import {
   invalid, readBandwidth, readCount, readRequestId, readVmName, refuseUnknownOptions,
 } from './parse.ts';
+import { choiceFor } from './placement/placement.ts';
 import { sendAll } from './send-all.ts';
 
 /** Fast enough for a display; a query costs the worker a few milliseconds. */
@@ -196,7 +198,7 @@ async function submit(
   const workflows = await context.backend.workflows();
   const { migration, runId, target } = await workflows.startMigration(input);
   // An explicit request id may already belong to a migration to another host.
-  if (target !== null && target !== input.target) {
+  if (target !== null && target !== input.target && input.target !== anyHost) {
     throw new CodedError('migration/open',
       `${migration} is the request to migrate ${input.vm} to ${target}, not to ${input.target}`);
   }
@@ -217,7 +219,8 @@ export const migrationsOf = (context: ClientContext): Migrations => ({
       throw new CodedError('input/invalid',
         `${context.optionName('plan')} works only for hosts of this site`);
     }
-    const plan = await (await context.backend.workflows()).planMove(input);
+    const target = input.target === anyHost ? await choiceFor(context, name) : input.target;
+    const plan = await (await context.backend.workflows()).planMove({ ...input, target });
     if (plan.kind === 'failed') throw new CodedError(plan.failure.code, plan.failure.detail);
     return plan;
   },

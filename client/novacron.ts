@@ -21,6 +21,7 @@ import type { Hosts } from './hosts.ts';
 import type { MigrateOptions } from './migration-options.ts';
 import { completedMigration, migrationsOf } from './migrations.ts';
 import type { MigrationProgress, Migrations } from './migrations.ts';
+import { placementsOf, type Placements } from './placement/placement.ts';
 import { protectionsOf } from './replication/protection.ts';
 import type { Protections } from './replication/protection.ts';
 import { flagsOf, type Flags } from './rollout/flags.ts';
@@ -41,7 +42,7 @@ import type { Vms } from './vms.ts';
 export interface NovaCron {
   /** Live-migrates a VM and waits for the end. Throws an OutcomeError unless it completed. */
   migrate(
-    vm: string, options: MigrateOptions & WaitOptions<MigrationProgress>,
+    vm: string, options?: MigrateOptions & WaitOptions<MigrationProgress>,
   ): Promise<MigrationCompleted>;
   /** Migrates all VMs off a host and waits for the end. Throws an OutcomeError if any is left. */
   evacuate(
@@ -49,6 +50,7 @@ export interface NovaCron {
   ): Promise<EvacuationOutcome>;
   readonly migrations: Migrations;
   readonly evacuations: Evacuations;
+  readonly placement: Placements;
   readonly rollouts: Rollouts;
   readonly flags: Flags;
   readonly restores: Restores;
@@ -81,7 +83,7 @@ export function createClient(
     edge: edgeHostsOf(context), functions: functionsOf(context),
     rollouts: rolloutsOf(context), flags: flagsOf(context),
     restores: restoresOf(context), drills: drillsOf(context),
-    clouds: cloudsOf(context),
+    clouds: cloudsOf(context), placement: placementsOf(context),
     migrate: async (vm, given) => {
       const { onProgress, signal, ...options } = { ...given };
       signal?.throwIfAborted();

@@ -3,9 +3,11 @@
  * cli/commands/schedule.ts.
  */
 import { isDeepStrictEqual } from 'node:util';
-import { isCloudName } from '../contracts/cloud/ownership.ts';
 import { defaultEvacuationPolicy, evacuateHostType } from '../contracts/evacuation.ts';
+import { isHostName } from '../contracts/identity.ts';
 import { defaultPolicy, migrateVmType } from '../contracts/migration.ts';
+import { anyHost } from '../contracts/placement/advice.ts';
+import { rebalanceVmsType } from '../contracts/placement/rebalance.ts';
 import { backupVmType } from '../contracts/replication/protection.ts';
 import { maintainRepositoryType } from '../contracts/replication/maintenance.ts';
 import { rollOutType } from '../contracts/rollout/rollout.ts';
@@ -17,6 +19,7 @@ import type { EvacuateOptions } from './evacuations.ts';
 import { policyOf, policyOptionNames, readTarget } from './migration-options.ts';
 import type { MigrateOptions } from './migration-options.ts';
 import { readHostName, readVmName, refuseUnknownOptions } from './parse.ts';
+import { rebalanceSettingsOf, type RebalanceOptions } from './placement/placement.ts';
 import { rolloutInputOf, type RolloutOptions } from './rollout/options.ts';
 import { readRecoveryPlan } from './restore/plan-file.ts';
 
@@ -27,6 +30,8 @@ export interface ScheduledOptions {
   readonly migrate: Omit<MigrateOptions, 'request'>;
   readonly rollout: RolloutOptions;
   readonly evacuate: Omit<EvacuateOptions, 'request'>;
+  /** It has no subject. */
+  readonly rebalance: RebalanceOptions;
   readonly backup: object;
   /** The subject is the path of a recovery plan, unless `plan` is given. The schedule copies it. */
   readonly drill: { readonly plan?: object };
@@ -75,10 +80,21 @@ export const scheduledActions: { readonly [A in ScheduledAction]: Action<Schedul
           vm, ...to, ...changes('policy', policyOf(options, optionName), defaultPolicy),
           ...(cloud && { cloud }),
         },
-        vms: [vm], hosts: to.far === undefined && !isCloudName(to.target) ? [to.target] : [],
+        vms: [vm], hosts: to.far === undefined && isHostName(to.target) ? [to.target] : [],
       };
     },
-    summary: ({ vm, target }) => `migrate ${vm} to ${target}`,
+    summary: ({ vm, target = anyHost }) => `migrate ${vm} to ${target}`,
+  },
+  rebalance: {
+    workflowType: rebalanceVmsType,
+    prepare: (_, options, optionName) => ({
+      input: {
+        ...rebalanceSettingsOf(options, optionName),
+        ...changes('move', policyOf(options, optionName), defaultPolicy),
+      },
+      label: 'vms', vms: [], hosts: [],
+    }),
+    summary: () => 'rebalance',
   },
   backup: {
     workflowType: backupVmType,

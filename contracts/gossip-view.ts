@@ -37,12 +37,24 @@ export interface HostStatus {
   readonly room: GossipedCapacity | null;
 }
 
+function statusOf(heard: readonly GossipedHost[]): HostStatus {
+  const rooms = heard.flatMap(({ room }) => room ?? []).toSorted((a, b) => a.ageMs - b.ageMs);
+  return { suspected: !heard.some(({ isUp }) => isUp), room: rooms[0] ?? null };
+}
+
+/** Merges the views of each host that any of them mentions. */
+export function hostStatuses(views: readonly GossipView[]): Map<string, HostStatus> {
+  const heard = new Map<string, GossipedHost[]>();
+  for (const one of views.flatMap((view) => view.heard)) {
+    heard.set(one.host, [...heard.get(one.host) ?? [], one]);
+  }
+  return new Map([...heard].map(([host, all]) => [host, statusOf(all)]));
+}
+
 /** Merges the views of one host. Returns null if no view mentions it. */
 export function hostStatusOf(views: readonly GossipView[], host: string): HostStatus | null {
   const heard = views.flatMap((one) => one.heard.filter((other) => other.host === host));
-  if (heard.length === 0) return null;
-  const rooms = heard.flatMap(({ room }) => room ?? []).toSorted((a, b) => a.ageMs - b.ageMs);
-  return { suspected: !heard.some(({ isUp }) => isUp), room: rooms[0] ?? null };
+  return heard.length === 0 ? null : statusOf(heard);
 }
 
 // ---- 3. status ------------------------------------------------------------------------------

@@ -61,7 +61,10 @@ export const defaultPolicy: MigrationPolicy = {
 export interface MigrateVmInput extends RunOptions {
   readonly version: 1;
   readonly vm: VmName;
-  /** A host, or a cloud such as `aws:eu-west-1`; likewise in statuses and outcomes. */
+  /**
+   * A host, or a cloud such as `aws:eu-west-1`; likewise in statuses and outcomes. Default:
+   * `anyHost`, which leaves the choice to placement.
+   */
   readonly target: HostName;
   readonly request: RequestId;
   readonly policy: MigrationPolicy;

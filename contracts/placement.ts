@@ -37,6 +37,8 @@ export interface PlacementHost {
   readonly stoppedBytes?: number;
   /** Its limit of running vCPUs, from the label `vcpus`, and the free part of it. */
   readonly vcpus?: { readonly limit: number; readonly free: number };
+  /** The flag `placement` is off on it. */
+  readonly ignoresPolicies?: boolean;
   /** Load average per core, from gossip. */
   readonly load?: number;
 }
@@ -73,7 +75,7 @@ export interface PlacementVm extends Resident {
   /** Hosts that hold a baseline of it, so that a migration there sends less. */
   readonly baselineHosts?: readonly HostName[];
   /** The solver's choice, which ranks first if it passes the filters. */
-  readonly planned?: HostName;
+  readonly planned?: HostName | undefined;
 }
 
 /** The reason why a host cannot take a VM. */

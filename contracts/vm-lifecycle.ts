@@ -24,7 +24,7 @@ export interface CreateVmInput extends RunOptions {
   readonly version: 1;
   /** May leave out everything that has a default (docs/reference/vm-spec.md). */
   readonly spec: VmSpecInput;
-  /** Absent: the host with the most free memory among those that fit and have the images. */
+  /** Absent: the host that placement ranks first among those that have the images. */
   readonly host?: HostName;
   readonly request: RequestId;
   /** Start it at once; else it is left stopped. */
@@ -134,6 +134,8 @@ export type NewVmPlan =
   | { readonly kind: 'repeat'; readonly spec: VmSpec; readonly host: HostName }
   | {
       readonly kind: 'new'; readonly hosts: readonly HostDefaults[];
+      /** No host can run it: these hold its disks until it has moved to a cloud. */
+      readonly bursts?: true;
       /** For an edge host: the core hosts that may have images for it. */
       readonly edge?: { readonly isAbsent: boolean; readonly imageHosts: readonly HostName[] };
     };

@@ -40,7 +40,7 @@ describe('a short input', () => {
   it.each<[unknown, RegExp]>([
     [undefined, /input of migrateVm: missing/],
     ['db', /found "db", expected a group of keys/],
-    [{ vm: 'db' }, /target: missing, expected a host name .* e\.g\. "h2"/],
+    [{ vm: 'db', target: '' }, /target: found "", expected a host name .* e\.g\. "h2"/],
     [{ vm: 'DB', target: 'h2' }, /vm: found "DB", expected a VM name/],
     [{ vm: 'db', target: 'h2', to: 'h2' }, /unknown field to/],
     [{ vm: 'db', target: 'h2', request: 'a:b' }, /request: found "a:b"/],

@@ -28,6 +28,11 @@ import { pathModes } from './migration/path-mode.ts';
 import type { PlanMigrationInput } from './migration/plan.ts';
 import { transports } from './migration/transport.ts';
 import { defaultVerification, verificationModes } from './migration/verification.ts';
+import { anyHost } from './placement/advice.ts';
+import type { PlaceVmInput } from './placement/advice.ts';
+import { rebalanceDefaults, rebalanceLimitMax } from './placement/rebalance.ts';
+import type { RebalanceInput } from './placement/rebalance.ts';
+import { placementPolicies } from './placement/rules.ts';
 import type { MaintainRepositoryInput } from './replication/maintenance.ts';
 import { repositoryName } from './replication/repository.ts';
 import type { RunDrillInput } from './replication/drill.ts';
@@ -52,7 +57,7 @@ const nameRule = "a-z, 0-9 and '-', starting with a letter";
 const vm = z.string(`a VM name of 1 to 40 of ${nameRule}, e.g. "db"`).refine(isVmName);
 const host = z.string(`a host name of 1 to 30 of ${nameRule}, e.g. "h2"`).refine(isHostName);
 const place = z.string(`a host name of 1 to 30 of ${nameRule}, e.g. "h2", or a cloud`)
-  .refine((text) => isHostName(text) || isCloudName(text));
+  .refine((text) => isHostName(text) || isCloudName(text) || text === anyHost).default(anyHost);
 const site = z.string(`a site name of 1 to 30 of ${nameRule}, e.g. "west"`).refine(isSiteName);
 const requestOf = (lengthMax: number) =>
   z.string(`1 to ${lengthMax} of A-Z, a-z, 0-9, '.', '_' and '-', e.g. "ticket-42"`)
@@ -160,6 +165,23 @@ export const parseMigrateVmInput = parser<MigrateVmInput>(
 export const parsePlanMoveInput = parser<PlanMigrationInput>(
   'planMove', ['request', ...under('policy', migrationPaths)],
   (group) => ({ vm, target: host, request, policy: migrationPolicy(group) }));
+
+const placementPolicy = z.enum(placementPolicies).optional();
+
+export const parsePlaceVmInput = parser<PlaceVmInput>(
+  'placeVm', ['throwOnFailure'], () => ({ vm, policy: placementPolicy }));
+
+const rebalanceInput = parser<RebalanceInput & { readonly cooldown?: number }>(
+  'rebalanceVms', ['request'], (group) => ({
+    request, policy: placementPolicy, move: migrationPolicy(group),
+    limit: countField(1, rebalanceLimitMax, 20).default(rebalanceDefaults.limit),
+    cooldownMs: duration.default(rebalanceDefaults.cooldownMs), cooldown: duration.optional(),
+  }));
+
+export function parseRebalanceInput(raw: unknown, context: RunContext): RebalanceInput {
+  const { cooldown, ...input } = rebalanceInput(raw ?? {}, context);
+  return { ...input, cooldownMs: cooldown ?? input.cooldownMs };
+}
 
 export const parseEvacuateHostInput = parser<EvacuateHostInput>(
   'evacuateHost', ['request', 'policy.concurrency', ...under('policy.move', migrationPaths)],

@@ -5,7 +5,7 @@
 import type { PlacementHost, PlacementVm, Resident } from '../contracts/placement.ts';
 import { labelOf, parseRule, parseRules, satisfies } from '../contracts/placement/rules.ts';
 import type { HostRule, Labels, PeerRule } from '../contracts/placement/rules.ts';
-import { acceptsVms, memoryNeed } from './fleet.ts';
+import { acceptsVms, memoryNeed, nowhere } from './fleet.ts';
 import { spareBreach } from './spare.ts';
 
 export interface Constraint {
@@ -100,6 +100,15 @@ function togetherConstraints(
   return [peerConstraint({ rule, peers: anchors }), ...(isFirst ? [room] : [])];
 }
 
+export const ruleConstraints = (
+  vm: PlacementVm, relations: readonly Relation[], isEvacuated = false,
+): Constraint[] => [
+  ...parseRules(vm.rules).flatMap((rule): Constraint[] => (rule.kind !== 'on' ? []
+    : [{ isSoft: rule.isSoft, breach: ({ labels }) => labelBreach(rule, labels) }])),
+  ...relations.flatMap((relation) => (relation.rule.kind === 'apart' ? [peerConstraint(relation)]
+    : togetherConstraints(vm, relation, isEvacuated))),
+];
+
 /**
  * A VM that leaves a cordoned or silent host is not held back by its `together` peers there, which
  * follow it, and may use the room that `spare` keeps.
@@ -109,15 +118,10 @@ export function constraintsOf(
   relations: readonly Relation[] = relationsOf(vm, hosts),
 ): Constraint[] {
   const source = hosts.find(({ host }) => host === vm.host);
-  const isEvacuated = vm.host !== '' && (source === undefined || !acceptsVms(source));
+  const isEvacuated = vm.host !== nowhere && (source === undefined || !acceptsVms(source));
   const spare = isEvacuated ? null : spareBreach(vm, hosts);
-  return [
-    ...parseRules(vm.rules).flatMap((rule): Constraint[] => (rule.kind !== 'on' ? []
-      : [{ isSoft: rule.isSoft, breach: ({ labels }) => labelBreach(rule, labels) }])),
-    ...relations.flatMap((relation) => (relation.rule.kind === 'apart' ? [peerConstraint(relation)]
-      : togetherConstraints(vm, relation, isEvacuated))),
-    ...(spare === null ? [] : [{ isSoft: false, breach: spare }]),
-  ];
+  return [...ruleConstraints(vm, relations, isEvacuated),
+    ...(spare === null ? [] : [{ isSoft: false, breach: spare }])];
 }
 
 export function hardBreach(constraints: readonly Constraint[], host: PlacementHost): string | null {
@@ -126,6 +130,12 @@ export function hardBreach(constraints: readonly Constraint[], host: PlacementHo
     if (found !== null) return found;
   }
   return null;
+}
+
+/** The first hard rule that a VM breaks where it is. `spare` judges only arrivals. */
+export function brokenRule(vm: PlacementVm, hosts: readonly PlacementHost[]): string | null {
+  const own = hosts.find(({ host }) => host === vm.host);
+  return own === undefined ? null : hardBreach(ruleConstraints(vm, relationsOf(vm, hosts)), own);
 }
 
 /** The first hard `on` rule that a cloud breaks. Its labels are `cloud` and `region`. */

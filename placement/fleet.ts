@@ -3,7 +3,7 @@
  * date from the start of each runner, so the target's preflight has the last word on capacity.
  */
 import { isEdge } from '../contracts/edge/host.ts';
-import { hostStatusOf } from '../contracts/gossip-view.ts';
+import { hostStatuses } from '../contracts/gossip-view.ts';
 import type { GossipView } from '../contracts/gossip-view.ts';
 import { hardwareFeature, hardwareNeeds, type HardwareSpec } from '../contracts/guest/hardware.ts';
 import { statusAgeMsMax } from '../contracts/host-capacity.ts';
@@ -13,6 +13,7 @@ import type { HostView, VmEntry } from '../contracts/ownership.ts';
 import type { PlacementHost, PlacementVm, Resident } from '../contracts/placement.ts';
 import { hostLabels, labelOf } from '../contracts/placement/rules.ts';
 import type { Labels } from '../contracts/placement/rules.ts';
+import { usesPolicies } from '../contracts/rollout/flags.ts';
 import { localDisks } from '../contracts/runner.ts';
 import type { VmSpec } from '../contracts/runner.ts';
 
@@ -30,13 +31,15 @@ export const vcpuNeed = ({ vcpuCount = 0, offline }: PlacementVm): number =>
 const diskBytesOf = (spec: VmSpec): number =>
   localDisks(spec).reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
 
+export const numericLabels: readonly string[] = ['price', 'vcpus'];
+
 /** The value of a numeric label; null if it is missing or not a number from 0 up. */
 export function numberLabel(labels: Labels | undefined, key: string): number | null {
   const value = Number(labelOf(labels, key));
   return Number.isFinite(value) && value >= 0 ? value : null;
 }
 
-type Described = Pick<VmSpec, 'name' | 'memoryBytes' | 'labels' | 'placement'>;
+type Described = Pick<VmSpec, 'memoryBytes' | 'labels' | 'placement'> & { readonly name: string };
 
 const residentOf = ({ name, memoryBytes, labels, placement }: Described): Resident => ({
   vm: name as VmName, memoryBytes, ...(labels && { labels }),
@@ -57,6 +60,17 @@ export const placementVm = (
   ...describedVm(spec), host: owner ?? nowhere, diskBytes: diskBytesOf(spec), isThin: true,
   machineType: spec.machineType, segments: [...new Set(spec.nics.map(({ segment }) => segment))],
 });
+
+/**
+ * With the host that it last migrated from, for as long as that keeps a baseline. The host may have
+ * evicted it, which costs only time.
+ */
+export function hintedVm(entry: VmEntry, nowMs: number): PlacementVm {
+  const { previous, target, owner, changedAtMs } = entry;
+  const isKept = previous !== null && target === owner
+    && nowMs - changedAtMs < limits.baselineHoursMax * 3_600_000;
+  return { ...placementVm(entry), ...(isKept && { baselineHosts: [previous] }) };
+}
 
 /** A stopped VM migrates offline. */
 export const asOffline = <Vm extends PlacementVm>(vm: Vm): Vm =>
@@ -117,10 +131,11 @@ export function placementHosts(
   hosts: readonly HostView[], entries: readonly VmEntry[], views: readonly GossipView[] = [],
 ): PlacementHost[] {
   const usage = usageByHost(hosts, entries);
+  const statuses = hostStatuses(views);
   return hosts.map(({ facts, cordoned, silentForMs, settings }) => {
     const { runningBytes, stoppedBytes, addedDiskBytes, vcpuCount, residents } =
       usage.get(facts.name)!;
-    const { suspected = false, room = null } = hostStatusOf(views, facts.name) ?? {};
+    const { suspected = false, room = null } = statuses.get(facts.name) ?? {};
     const heard = room !== null && room.ageMs <= statusAgeMsMax ? room : null;
     const memoryBytes = Math.floor(facts.memoryBytes * (1 - hostMemoryReserve));
     const labels = hostLabels(settings);
@@ -135,6 +150,7 @@ export function placementHosts(
       diskReportedBytes: facts.diskFreeBytes, labels, residents, stoppedBytes,
       ...(facts.features.includes(hardwareFeature) && { features: facts.features }),
       ...(suspected && { suspected }), ...(isEdge(facts) && { edge: true }),
+      ...(settings && !usesPolicies(settings) && { ignoresPolicies: true }),
       ...(limit !== null && { vcpus: { limit, free: limit - vcpuCount } }),
       ...(heard && { load: heard.load / Math.max(1, heard.coreCount) }),
     };

@@ -7,7 +7,7 @@ import { limits } from '../contracts/limits.ts';
 import type {
   Placement, PlacementHost, PlacementRefusal, PlacementVm, PlannedMigration,
 } from '../contracts/placement.ts';
-import { constraintsOf, hardBreach, relationsOf } from './constraints.ts';
+import { constraintsOf, hardBreach, relationsOf, ruleConstraints } from './constraints.ts';
 import { refusal, refusalOf } from './filters.ts';
 import { hostWith } from './fleet.ts';
 import { migrationCost, scorerOf } from './policies.ts';
@@ -35,12 +35,12 @@ export function assess(vm: PlacementVm, hosts: readonly PlacementHost[]) {
   const soft = constraints.filter(({ isSoft }) => isSoft);
   const scoreOf = scorerOf({ vm, hosts, relations });
   const source = hosts.find(({ host }) => host === vm.host);
-  const breach = (host: PlacementHost): string | null => hardBreach(constraints, host);
   return {
-    breach,
+    /** See `brokenRule`. */
+    brokenAt: (host: PlacementHost) => hardBreach(ruleConstraints(vm, relations), host),
     refusalBy(host: PlacementHost): PlacementRefusal | null {
       // A rule is named before a shortage, because freeing capacity would not help.
-      const broken = host.host === vm.host ? null : breach(host);
+      const broken = host.host === vm.host ? null : hardBreach(constraints, host);
       return broken === null ? refusalOf(vm, host) : refusal(host, 'preflight/rule', broken);
     },
     candidate(host: PlacementHost): Candidate {

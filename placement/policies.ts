@@ -82,9 +82,12 @@ const criteria: Record<Criterion, (situation: Situation) => (host: PlacementHost
   },
 };
 
+export const policyOf = (vm: PlacementVm, hosts: readonly PlacementHost[]): PlacementPolicy =>
+  (vm.policy === undefined || hosts.some((host) => host.ignoresPolicies) ? 'balanced' : vm.policy);
+
 /** Returns the function that scores a host for the VM under the VM's policy. */
 export function scorerOf(situation: Situation): (host: PlacementHost) => number {
-  const terms = Object.entries(weights[situation.vm.policy ?? 'balanced'])
+  const terms = Object.entries(weights[policyOf(situation.vm, situation.hosts)])
     .map(([name, weight]) => ({ weight, of: criteria[name as Criterion](situation) }));
   return (host) => terms.reduce((sum, { weight, of }) => sum + weight * of(host), 0);
 }

@@ -3,7 +3,8 @@
  * the cost of the migration. It runs to a fixed point, so a second run finds nothing to move.
  */
 import type { HostName, VmName } from '../contracts/identity.ts';
-import type { PlacementHost, PlacementVm, PlannedMigration } from '../contracts/placement.ts';
+import type { PlacementHost, PlacementVm } from '../contracts/placement.ts';
+import type { RebalanceMove } from '../contracts/placement/rebalance.ts';
 import { acceptsVms, hostWith, hostWithout } from './fleet.ts';
 import { assess, byRank, penalties } from './place.ts';
 import type { Candidate } from './place.ts';
@@ -11,19 +12,6 @@ import { freeShare, migrationCost } from './policies.ts';
 
 /** Policies can pull against each other; this ends such a cycle. */
 const hopsPerVmMax = 8;
-
-export interface RebalanceMove extends PlannedMigration {
-  /** The broken rule that the move mends, or its gain and cost. */
-  readonly reason: string;
-}
-
-export interface RebalancePlan {
-  /** In an order in which each fits. */
-  readonly moves: readonly RebalanceMove[];
-  /** See `imbalanceOf`; over the hosts that accept VMs. */
-  readonly imbalanceBefore: number;
-  readonly imbalanceAfter: number;
-}
 
 export interface RebalanceRequest {
   /** The VMs that may move. */
@@ -41,7 +29,7 @@ export function imbalanceOf(hosts: readonly PlacementHost[]): number {
 export const takesPart = (host: PlacementHost): boolean =>
   acceptsVms(host) && host.suspected !== true;
 
-const afterMove = (
+export const afterMove = (
   hosts: readonly PlacementHost[], vm: PlacementVm, target: HostName,
 ): PlacementHost[] => hosts.map((host) => (host.host === vm.host ? hostWithout(host, vm)
   : host.host === target ? hostWith(host, vm) : host));
@@ -50,7 +38,7 @@ const afterMove = (
 function betterHost(
   vm: PlacementVm, hosts: readonly PlacementHost[],
 ): { readonly target: HostName; readonly reason: string } | null {
-  const { breach, refusalBy, candidate } = assess(vm, hosts);
+  const { brokenAt, refusalBy, candidate } = assess(vm, hosts);
   const source = hosts.find(({ host }) => host === vm.host)!;
   let best: Candidate | null = null;
   for (const host of hosts) {
@@ -61,9 +49,8 @@ function betterHost(
   if (best === null) return null;
   const target = best.host.host;
   const present = candidate(hostWithout(source, vm));
-  // `spare` is left out: it judges arrivals, and this VM is there already.
-  const broken = breach(source);
-  if (broken !== null && !broken.startsWith('"spare"')) return { target, reason: broken };
+  const broken = brokenAt(source);
+  if (broken !== null) return { target, reason: broken };
   const softGain = present.penalty % penalties.cpu - best.penalty;
   if (softGain !== 0) return softGain < 0 ? null : { target, reason: present.drawbacks.at(-1)! };
   // The score of the target already includes what a baseline saves.
@@ -77,8 +64,9 @@ function search({ vms, hosts: start, moveCountMax }: RebalanceRequest): Rebalanc
   let hosts = start;
   const moves = new Map<VmName, RebalanceMove>();
   const hops = new Map<VmName, number>();
-  const placed = (vm: PlacementVm): PlacementVm =>
-    ({ ...vm, host: moves.get(vm.vm)?.target ?? vm.host });
+  // As the next run will see it.
+  const placed = (vm: PlacementVm): PlacementVm => (!moves.has(vm.vm) ? vm
+    : { ...vm, host: moves.get(vm.vm)!.target, baselineHosts: [vm.host] });
   const move = (vm: PlacementVm, target: HostName, reason: string): void => {
     hosts = afterMove(hosts, placed(vm), target);
     hops.set(vm.vm, (hops.get(vm.vm) ?? 0) + 1);
@@ -102,8 +90,11 @@ function search({ vms, hosts: start, moveCountMax }: RebalanceRequest): Rebalanc
   return [...moves.values()];
 }
 
-/** Starts nothing. Each VM moves at most once; moves that wait for each other are left out. */
-export function planRebalance(request: RebalanceRequest): RebalancePlan {
+/**
+ * Each VM moves at most once, in an order in which each fits. Moves that wait for each other are
+ * left out.
+ */
+export function planRebalance(request: RebalanceRequest): RebalanceMove[] {
   const free = new Map(request.hosts.filter(takesPart).map((host) => [host.host, freeShare(host)]));
   // The limit goes to VMs with rules first, then to the fullest hosts.
   const vms = request.vms.filter(({ host }) => free.has(host)).toSorted((a, b) =>
@@ -125,8 +116,5 @@ export function planRebalance(request: RebalanceRequest): RebalancePlan {
       pending.delete(move);
     }
   }
-  return {
-    moves, imbalanceBefore: imbalanceOf(request.hosts.filter(takesPart)),
-    imbalanceAfter: imbalanceOf(hosts.filter(takesPart)),
-  };
+  return moves;
 }

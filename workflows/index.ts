@@ -18,6 +18,8 @@ export { drillInCloud } from './cloud/drill-in-cloud.ts';
 export { keepStandby } from './cloud/standby.ts';
 export { manageCloud, verifyCloud } from './cloud/manage-cloud.ts';
 export { migrateVm } from './migration/migrate-vm.ts';
+export { placeVm } from './placement/place-vm.ts';
+export { rebalanceVms } from './placement/rebalance-vms.ts';
 export { planMove } from './migration/plan-migration.ts';
 export { backupVm, protectVm, unprotectVm } from './protection/protect-vm.ts';
 export { groupPoints } from './protection/group-points.ts';

@@ -39,6 +39,8 @@ export const patches = {
   relaysForeignIds: 'relays-foreign-ids',
   /** A cancellation also reaches a child that has continued as new. */
   cancelsLatestRun: 'cancels-latest-run',
+  /** A migration without a target leaves the choice to placement; it was invalid before. */
+  choosesTarget: 'chooses-target',
   /** A scheduled sweep keeps running. */
   sweepsForHours: 'sweeps-for-hours',
   /** An evacuation's `set` commands return only after its migrations have responded. */

@@ -13,6 +13,7 @@ import { table } from '../output.ts';
 import type { CommandResult } from '../output.ts';
 import { addEvacuateCommands } from './evacuation.ts';
 import { addHostFailoverCommand } from './host-failover.ts';
+import { addHostLabelCommand, labelsText } from './placement/labels.ts';
 
 const stateOf = ({ facts, cordoned, silent, gossip }: Host): string => [
   cordoned ? 'cordoned' : 'open', ...(isEdge(facts) ? ['edge'] : []),
@@ -72,6 +73,7 @@ async function show(context: Context, text: string): Promise<CommandResult> {
       `  migrations at ${facts.migrationAddress}: control ${facts.peerPort}, `
         + `lanes ${facts.lanePort}`,
       `  segments: ${facts.segments.join(', ') || 'none'}`,
+      `  labels: ${labelsText(host.labels)}`,
       `  features: ${facts.features.join(', ') || 'none'}`,
       `  VMs: ${named.join(', ') || 'none'}`,
     ],
@@ -142,6 +144,7 @@ export function addHostCommands(program: Command, context: Context): void {
     (name: string) => cordon(context, name, true));
   act(host.command('uncordon <host>').description('let a host accept VMs again'),
     (name: string) => cordon(context, name, false));
+  addHostLabelCommand(host, context);
   addEvacuateCommands(host, context);
   addHostFailoverCommand(host, context);
   act(host.command('remove <host>').description('remove an empty host from the cluster'),

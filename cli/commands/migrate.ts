@@ -9,6 +9,7 @@ import { transports } from '../../contracts/migration/transport.ts';
 import { verificationModes } from '../../contracts/migration/verification.ts';
 import type { MigrateOptions } from '../../client/migration-options.ts';
 import type { Migration } from '../../client/migrations.ts';
+import { choiceFor } from '../../client/placement/placement.ts';
 import type { Context } from '../context.ts';
 import { exitCodes } from '../exit-codes.ts';
 import type { CommandResult } from '../output.ts';
@@ -42,7 +43,8 @@ export async function watchToEnd(context: Context, migration: Migration): Promis
   return outcome === null ? stillRunning(migration) : migrationResult(outcome, linksOf(migration));
 }
 
-async function dryRun(context: Context, vm: string, options: MigrateOptions) {
+async function dryRun(context: Context, vm: string, given: MigrateOptions) {
+  const options = { ...given, to: given.to ?? await choiceFor(context, vm) };
   const withCloud = async () => cloudPlanResult(await context.client.clouds.plan(vm, options));
   if (options.to.includes(':')) return withCloud();
   return planCommand(context, vm, options).catch((error: unknown) => {
@@ -65,11 +67,11 @@ export async function migrate(
     context.world.stderr.write(`${id}${url === null ? '' : `  ${url}`}\n`);
     return watchToEnd(context, migration);
   }
-  const target = options.to.split('/').at(-1);
   const checked = await untilInterrupted(context,
     async (signal) => ({ outcome: await migration.preflight(signal) }));
   if (checked === null) return stillRunning(migration);
   if (checked.outcome !== null) return migrationResult(checked.outcome, linksOf(migration));
+  const target = options.to?.split('/').at(-1) ?? (await migration.progress()).status.target;
   return {
     exitCode: exitCodes.ok,
     fields: { outcome: 'running', ...linksOf(migration), vm, target },
@@ -112,7 +114,8 @@ export function addMigrateCommand(program: Command, context: Context): void {
   context.act(
     withCloudOptions(withPolicyOptions(program.command('migrate <vm>')
       .description('live-migrate a VM to another host, or move it to or from a cloud')
-      .requiredOption('--to <host>', 'target host; SITE/HOST at another site; a cloud: aws:REGION')
+      .option('--to <host>', 'target host; SITE/HOST at another site; a cloud: aws:REGION; '
+        + 'default: the best other host')
       .option('--at <address>', 'ADDRESS:PORT where the runner of a host at another site listens')
       .option('--watch', 'follow it to its end and print the summary')
       .option('--plan', 'dry run: estimate duration and downtime without migrating')

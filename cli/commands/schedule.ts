@@ -11,15 +11,18 @@ import { untilInterrupted } from '../watch.ts';
 import { withCloudOptions } from './cloud/move.ts';
 import { withEvacuationOptions } from './evacuation.ts';
 import { withPolicyOptions } from './migrate.ts';
+import { withRebalanceOptions } from './placement/rebalance.ts';
 import { changeHelp, withRolloutOptions } from './rollout/rollout.ts';
 
 /** The subcommand of `schedule create` for each action. */
 const actionCommands: Readonly<Record<ScheduledAction, (create: Command) => Command>> = {
   migrate: (create) => withCloudOptions(withPolicyOptions(create.command('migrate <vm>')
     .description('schedule a live migration; a VM that is already on the target is a success')
-    .requiredOption('--to <host>', 'target host; SITE/HOST for a host at another site')
+    .option('--to <host>', 'target host; SITE/HOST at another site; default: the best other host')
     .option('--at <address>', 'ADDRESS:PORT where the runner of a host at another site listens')
     .option('--bandwidth <rate>', 'limit for memory and disks together, e.g. 100MB, or none'))),
+  rebalance: (create) => withRebalanceOptions(create.command('rebalance')
+    .description('schedule `rebalance --apply`')),
   backup: (create) => create.command('backup <vm>')
     .description('schedule a recovery point of a protected VM'),
   maintain: (create) => create.command('maintain <repository>')
@@ -49,7 +52,7 @@ const outcomeOf = ({ outcome, failure }: Firing): string =>
 
 /** The command that follows or cancels a firing's work. */
 function commandFor({ runsAs, workflowId }: Firing, { action, input }: Schedule, verb: string) {
-  if (action === 'maintain') {
+  if (action === 'maintain' || action === 'rebalance') {
     return `temporal workflow ${verb.replace('watch', 'result')} --workflow-id ${workflowId}`;
   }
   const { host = 'HOST' } = { ...input as { host?: string } };
@@ -123,8 +126,9 @@ export function addScheduleCommands(program: Command, context: Context): void {
   const create = group.command('create')
     .description('create a schedule; it skips a firing while the previous one still runs');
   for (const [action, commandOf] of Object.entries(actionCommands)) {
-    act(withScheduleOptions(commandOf(create)), async (subject: string, options: object) =>
-      show(await schedules.create(action as ScheduledAction, subject, options)));
+    const command = withScheduleOptions(commandOf(create));
+    act(command, async () => show(
+      await schedules.create(action as ScheduledAction, command.args[0] ?? '', command.opts())));
   }
   act(group.command('list').description('list schedules with their next and latest firing'),
     async () => list(await schedules.list()));

@@ -13,6 +13,8 @@ import {
 } from '../../lib/input-file.ts';
 import { listOf } from '../context.ts';
 import type { Context } from '../context.ts';
+import { labelChangesOf, placementOf, placementOptions, repeated } from './placement/labels.ts';
+import type { PlacementFlags } from './placement/labels.ts';
 
 /** Each option that replaces a spec file: its argument, its help and its field in the spec. */
 const specOptions = {
@@ -30,7 +32,7 @@ const specOptions = {
   userData: ['--user-data <file>', 'cloud-init user data', 'cloudInitUserData'],
 } as const;
 type SpecOptions = { readonly [Key in keyof typeof specOptions]?: string | undefined }
-  & { readonly guestAgent?: boolean };
+  & { readonly guestAgent?: boolean; readonly label?: readonly string[] } & PlacementFlags;
 
 export type CreateOptions = SpecOptions & CreateVmOptions & { readonly spec?: string };
 
@@ -39,10 +41,12 @@ export function addCreateOptions(command: Command): Command {
     const others = flags.startsWith('--ssh-key') ? ['spec', 'userData'] : ['spec'];
     command.addOption(new Option(flags, help).conflicts(others));
   }
+  const label = new Option('--label <key=value>', 'label; repeatable').argParser(repeated);
+  for (const option of [label, ...placementOptions()]) command.addOption(option.conflicts('spec'));
   return command
     .addOption(new Option('--guest-agent', 'add a channel for qemu-guest-agent').conflicts('spec'))
     .option('--spec <file>', 'YAML or JSON spec instead of the options above')
-    .option('--host <host>', 'host to create it on; default: the emptiest that has the image')
+    .option('--host <host>', 'host to create it on; default: the best that has the image')
     .option('--recovery <sites>', 'recovery sites that may take it over, comma-separated', listOf)
     .option('--no-start', 'leave it stopped');
 }
@@ -74,6 +78,7 @@ function specOfOptions(name: string | undefined, options: SpecOptions, folder: s
     : userDataOfKeys(absolutePath(sshKey, folder));
   return checkInput({ schema: vmRequest, source: 'vm create', fieldName: optionOf, value: {
     name, memory, vcpuCount: vcpus, autonomy, guestAgent: options.guestAgent,
+    labels: options.label && labelChangesOf(options.label), placement: placementOf(options),
     disks: image && [{ sourceImage: image, size: diskSize }],
     nics: Object.values(nic).some((value) => value !== undefined) ? [nic] : undefined,
     boot: { firmware, cloudInitUserData },

@@ -15,6 +15,7 @@ import type { CommandResult } from '../output.ts';
 import { addEditCommands } from './guest/edit.ts';
 import { addImportCommands } from './guest/import.ts';
 import { lifecycle } from './guest/lifecycle.ts';
+import { addVmLabelCommand, labelsText, placementLines } from './placement/labels.ts';
 import { addReprotectCommand } from './reprotect.ts';
 import { addConnectCommand } from './restore/restore.ts';
 import { addCreateOptions, creationOf } from './vm-create.ts';
@@ -47,6 +48,8 @@ async function show(context: Context, text: string, isSpecOnly: boolean): Promis
         : explanationLines({ explanation, nowMs: context.world.now() })),
       `  ${spec.vcpuCount} vCPUs, ${formatBytes(spec.memoryBytes)}, ${spec.machineType}, `
         + `${spec.cpuModel}, failover ${spec.failover}${spec.autonomy ? ', autonomy local' : ''}`,
+      ...(spec.labels === undefined ? [] : [`  labels: ${labelsText(spec.labels)}`]),
+      ...placementLines(spec.placement),
       ...(hardwareWords(spec).length === 0 ? [] : [`  ${hardwareWords(spec).join(', ')}`]),
       ...spec.disks.map((disk) => `  ${disk.cdrom ? 'CD-ROM' : 'disk'} ${disk.name}: `
         + `${disk.bus === undefined ? '' : `${disk.bus}, `}${disk.format}, `
@@ -133,6 +136,7 @@ export function addVmCommands(program: Command, context: Context): void {
     .option(...requestOption),
   (name: string, options: { yes?: boolean; request?: string }) => remove(context, name, options));
   addEditCommands(vm, context);
+  addVmLabelCommand(vm, context);
   addConnectCommand(vm, context);
   addReprotectCommand(vm, context);
   act(vm.command('resolve <vm>')

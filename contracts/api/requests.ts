@@ -8,6 +8,7 @@ import { engines } from '../migration/engine.ts';
 import { pathModes } from '../migration/path-mode.ts';
 import { transports } from '../migration/transport.ts';
 import { verificationModes } from '../migration/verification.ts';
+import { placementPolicies } from '../placement/rules.ts';
 
 export const apiLimits = {
   /** A spec with the longest cloud-init data has 40 KiB. */
@@ -58,12 +59,18 @@ export const migrationPolicy = {
 };
 
 export const migrationRequest = {
-  to: text.describe('A host, SITE/HOST with `at`, or a cloud such as `aws:eu-west-1`'),
+  to: text.optional().describe(
+    'A host, SITE/HOST with `at`, or a cloud such as `aws:eu-west-1`. Default: the best host'),
   ...migrationPolicy,
   ...optional({
     at: text, via: text, instanceType: text, maxCost: z.number(), prepareGuest: z.boolean(),
     trustGuest: z.boolean(), healthText: text, bootTimeout: duration,
   }),
+};
+
+export const rebalanceRequest = {
+  ...migrationPolicy,
+  ...optional({ limit: z.int(), cooldown: duration, policy: z.enum(placementPolicies) }),
 };
 
 export const evacuationRequest = {

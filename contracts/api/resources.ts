@@ -45,7 +45,7 @@ export const vm = z.object({
 
 export const host = z.object({
   host: text, cordoned: z.boolean(), silent: z.boolean(), silentForMs: ms, joinedAtMs: ms,
-  vms: texts, vmsStarting: texts, facts: details, gossip: details.optional(),
+  vms: texts, vmsStarting: texts, labels: details, facts: details, gossip: details.optional(),
 }).meta({ id: 'Host' });
 
 export const edgeHost = z.object({

@@ -34,6 +34,8 @@ export const cloudMoveOptions = z.strictObject({
   guest: z.enum(['check', 'prepare', 'trust']).default('check'),
   /** Console text that shows a healthy VM. Default: a prepared guest's line, else `login:`. */
   healthText: z.string().min(1).max(200).optional(),
+  /** Moves a stopped VM, and starts it at the target. */
+  startStopped: z.boolean().optional(),
   bootTimeout: durationField(1_000, 86_400_000, '10min').default(600_000),
 });
 export type CloudMoveOptions = z.infer<typeof cloudMoveOptions>;

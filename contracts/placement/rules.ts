@@ -1,4 +1,4 @@
-/** Labels and placement rules as operators write them. */
+/** Labels and placement rules as operators write them (docs/guides/placement.md). */
 import { z } from 'zod';
 import { usdField } from '../cloud/cost.ts';
 import { cloudNameField } from '../cloud/ownership.ts';

@@ -1,6 +1,7 @@
 /** Contract of the workflows `restoreVm` and `connectVm`, and of the steps that boot a point. */
 import type { FailureReport } from '../failures.ts';
 import type { HostName, RequestId, VmName } from '../identity.ts';
+import type { PlacementVm, Resident } from '../placement.ts';
 import type { RunOptions } from '../run-end.ts';
 import type { NicSpec, VmSpec } from '../runner.ts';
 import type { LifecycleOutcome, VmInput, VmStep } from '../vm-lifecycle.ts';
@@ -111,13 +112,13 @@ export interface RestoreHostActivities {
 /** Steps on the control worker's queue. */
 export interface RestoreControlActivities {
   /**
-   * The reachable host with the most free memory that can run all these VMs, or `host` if it can.
+   * The best host that can run all these VMs, or `host` if it can.
    * Without specs, any host that can read points. Failures: host/unknown, evacuation/no-target.
    */
   chooseRestoreHost(input: {
     readonly specs: readonly VmSpec[]; readonly host: HostName | null;
-    /** Memory that earlier choices have taken, which the ledger does not show yet. */
-    readonly planned?: readonly { readonly host: HostName; readonly memoryBytes: number }[];
+    /** Earlier choices, which the ledger does not show yet. */
+    readonly planned?: readonly (Partial<Resident> & Pick<PlacementVm, 'host' | 'memoryBytes'>)[];
   }): Promise<HostName>;
   /** Checks that the copy's name is free, and returns the repository to read. */
   planCopy(input: {

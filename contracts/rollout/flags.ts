@@ -12,7 +12,7 @@ export const switchNames = [
 export type Switch = typeof switchNames[number] | 'state-sync';
 
 export const killSwitch = 'kill-switch';
-export type FlagName = Switch | 'transport' | 'compression' | typeof killSwitch;
+export type FlagName = Switch | 'transport' | 'compression' | 'placement' | typeof killSwitch;
 export type FlagValue = 'on' | 'off';
 
 /** What each flag controls. */
@@ -21,6 +21,7 @@ export const flagDescriptions: Readonly<Record<FlagName, string>> = {
   'transport': 'While off, overrides quic, bundles, filler and list-filler',
   'compression': 'While off, overrides encoding and packed-disks',
   'state-sync': 'Reuse of baselines, base images and page groups on the target',
+  'placement': 'Placement policies; while off on any host, all VMs use balanced. Rules still hold',
   'encoding': 'Compression and delta encoding',
   'prefixes': 'Codecs above zstd-3, and base images for disks',
   'packed-disks': 'Compression of disks',
@@ -37,6 +38,7 @@ export const flagNames = Object.keys(flagDescriptions) as [FlagName, ...FlagName
 const groups: Partial<Record<FlagName, readonly Switch[]>> = {
   transport: ['quic', 'bundles', 'filler', 'list-filler'],
   compression: ['encoding', 'packed-disks'],
+  placement: [],
 };
 
 const flagPrefix = 'flag.';
@@ -47,6 +49,9 @@ export function flagValue(settings: HostSettings, flag: FlagName): FlagValue {
   const value = settings[flagKey(flag)];
   return value === 'on' || value === 'off' ? value : defaultFlagValue(flag);
 }
+
+export const usesPolicies = (settings: HostSettings): boolean =>
+  flagValue(settings, 'placement') === 'on' && flagValue(settings, killSwitch) === 'off';
 
 /** The switches that these settings turn off. */
 export function switchedOffBy(settings: HostSettings): readonly Switch[] {

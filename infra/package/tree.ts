@@ -13,7 +13,7 @@ import { run } from './run.ts';
 const assets = [
   'README.md', 'CHANGELOG.md', 'LICENSE', 'SECURITY.md', 'docs/**/*.{md,svg,png}', 'examples/*.*',
   'examples/functions/*', 'build/workflows.js', 'native/generated/index.{js,d.ts}', 'infra/host/*',
-  'lab/guest/**', 'lab/debian-guest/*.sh', 'runners/host/cloud/*.sh',
+  'lab/guest/**', 'lab/debian-guest/*.sh', 'runners/host/cloud/*.sh', 'lab/bench/placement/*.txt',
   'training/*.{py,yml}', 'training/models/*',
   'infra/monitoring/**/*.{yaml,json}', 'build/web/*',
 ];

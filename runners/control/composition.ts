@@ -26,6 +26,7 @@ import type { ControlMetrics } from '../metrics/control-metrics.ts';
 import { maintenanceActivities } from './repository-maintenance.ts';
 import { rolloutActivities, type RolloutParts } from './rollout/activities.ts';
 import { drillReportActivities, type DrillReportSettings } from './drill-reports.ts';
+import { placementTools } from './placement-tools.ts';
 import { recoveryActivities } from './recovery-activities.ts';
 import { workflowBundle } from './workflow-bundle.ts';
 
@@ -89,7 +90,7 @@ export async function controlWorkerOptions(
         commandMigration: async (migration, command) => {
           await commandMigration(client, migration, command);
         },
-        hearHosts: (hosts) => gossipViewOf(client, hosts),
+        hearHosts: (hosts) => gossipViewOf(client, hosts), placement: placementTools(),
       }),
       ...(rollouts && rolloutActivities(rollouts, client, workflowRuns(client))),
       ...(reports && drillReportActivities(reports, metrics?.noteDrill)),

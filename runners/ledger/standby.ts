@@ -8,8 +8,8 @@ import type { HostView, SiteTenure, VmEntry } from '../../contracts/ownership.ts
 import type { PlacementHost } from '../../contracts/placement.ts';
 import type { Standby } from '../../contracts/sites/ownership.ts';
 import type { SiteClient } from '../../client/site-client.ts';
-import { refusalOf } from '../../placement/filters.ts';
 import { placementHosts, placementVm } from '../../placement/fleet.ts';
+import { assess } from '../../placement/place.ts';
 import { isElsewhere } from '../ownership/decision.ts';
 import { lookedAtMax } from '../group/sites/site-ownership.ts';
 
@@ -31,7 +31,8 @@ const isExpected = (entry: VmEntry): entry is Expected =>
 
 /** Returns what the best host lacks; a host that lacks capacity has everything else. */
 export function standbyOf(entry: VmEntry, hosts: readonly PlacementHost[]): Standby {
-  const codes = hosts.map((host) => refusalOf(placementVm(entry), host)?.code ?? null);
+  const { refusalBy } = assess(placementVm(entry), hosts);
+  const codes = hosts.map((host) => refusalBy(host)?.code ?? null);
   if (codes.includes(null)) return 'ready';
   if (codes.some((code) => code === 'preflight/memory' || code === 'preflight/disk')) {
     return 'no-room';

@@ -28,7 +28,6 @@ const leftOut: Readonly<Record<string, string>> = {
   'vm export': 'writes local files',
   'image': 'works on local files',
   ...Object.fromEntries(['edit', 'resize', 'reboot', 'reset', 'logs'].map((name) => [`vm ${name}`, 'not offered yet'])),
-  'rebalance': 'its planner is part of the CLI',
 };
 
 const leaves = (command: Command, path: string[] = []): string[] => (command.commands.length === 0

@@ -42,7 +42,7 @@ it.each([
   ['GET /v1/vms/nope', undefined, 404, /nope/],
   ['GET /v1/vms/%3Cb%3E', undefined, 400, /vm: found "<b>"/],
   ['GET /v1/nothing', undefined, 404, /no route/],
-  ['POST /v1/vms/a/migrate', {}, 400, /to: missing/],
+  ['POST /v1/vms/a/migrate', { to: 2 }, 400, /to: found 2/],
   ['POST /v1/vms/a/migrate', { to: 'h2', bandwidth: 'fast' }, 400, /bandwidth/],
   ['POST /v1/vms/a/migrate', '{"to": "secret', 400, /^the body is not JSON$/],
   ['POST /v1/vms/a/migrate', `{"to": "${'x'.repeat(1 << 20)}"}`, 413, /1048576 bytes/],

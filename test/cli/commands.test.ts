@@ -188,7 +188,7 @@ describe('migrate', () => {
 
 describe('usage', () => {
   it.each([
-    [['nonsense']], [['vm']], [['migrate', 'db']], [['migrate', 'DB', '--to', 'h2']],
+    [['nonsense']], [['vm']], [['migrate']], [['migrate', 'DB', '--to', 'h2']],
     [['migrate', 'db', '--to', '../h2']], [['migrate', 'db', '--to', 'h2', '--bandwidth', 'fast']],
     [['migrate', 'db', '--to', 'h2', '--downtime-budget', '2h']],
     [['migrate', 'db', '--to', 'h2', '--lanes', '99']], [['migrate', 'db', '--to', 'h2',

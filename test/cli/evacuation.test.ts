@@ -132,7 +132,7 @@ describe('rebalance --plan', () => {
     });
     const { code, last } = await novacron(on, 'rebalance', '--plan', '--json');
     expect(code).toBe(0);
-    expect(last['moves']).toEqual([
+    expect(last['moves']).toMatchObject([
       { vm: 'a', source: 'h1', target: 'h2' }, { vm: 'b', source: 'h1', target: 'h2' }]);
     expect(last['imbalanceAfter']).toBeLessThan(last['imbalanceBefore'] as number);
     expect((await novacron(on, 'rebalance', '--plan')).stdout)

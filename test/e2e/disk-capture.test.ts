@@ -44,7 +44,7 @@ for (const [version, programOf, missing] of [
     const opened = accepted(
       await repository.openWriter({ vm: 'db', branch: 'one', epoch: 1, spoolDirectory: directory }));
     return session = new CaptureSession({
-      ...opened, spec: { disks } as VmSpec, details: {} as CaptureDetails, files: async () => ({}),
+      ...opened, spec: () => ({ disks }) as VmSpec, details: {} as CaptureDetails, files: async () => ({}),
       onPass: ({ state }) => passes.push(state), snapshotBytesMax: mib });
   }
 

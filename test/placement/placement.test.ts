@@ -12,7 +12,7 @@ import { gib, mib } from '../../contracts/units.ts';
 import { refusalOf } from '../../placement/filters.ts';
 import { hostWith, placementHosts } from '../../placement/fleet.ts';
 import { placeVms } from '../../placement/place.ts';
-import { imbalanceOf, planRebalance } from '../../placement/rebalance.ts';
+import { afterMove, imbalanceOf, planRebalance, takesPart } from '../../placement/rebalance.ts';
 
 const seed = Number(process.env['NOVACRON_TEST_SEED'] ?? Math.floor(Math.random() * 2 ** 31));
 const check = <Ts>(property: fc.IProperty<Ts>): void =>
@@ -173,10 +173,18 @@ it('takes no host to be there that has said nothing for half a minute, whatever 
     .toEqual([true, true, false, false, true]);
 });
 
+function rebalanced(before: readonly PlacementHost[], all: readonly PlacementVm[], moveCountMax: number) {
+  const moves = planRebalance({ hosts: before, vms: all, moveCountMax });
+  const after = moves.reduce((some, { vm, target }) =>
+    afterMove(some, all.find((one) => one.vm === vm)!, target), before);
+  return { moves, imbalanceBefore: imbalanceOf(before.filter(takesPart)),
+    imbalanceAfter: imbalanceOf(after.filter(takesPart)) };
+}
+
 describe('rebalancing', () => {
   it('never makes it worse, never moves a VM twice, keeps to hosts that take VMs', () => {
     check(fc.property(hosts, vms, (some, all) => {
-      const plan = planRebalance({ hosts: some, vms: all, moveCountMax: 50 });
+      const plan = rebalanced(some, all, 50);
       expect(plan.imbalanceAfter).toBeLessThanOrEqual(plan.imbalanceBefore);
       expect(new Set(plan.moves.map(({ vm }) => vm)).size).toBe(plan.moves.length);
       for (const { vm, source, target } of plan.moves) {
@@ -192,24 +200,24 @@ describe('rebalancing', () => {
   it('evens out a full host, in no more moves than allowed', () => {
     const some = [hostOf(0, { memoryFreeBytes: 2 * gib }), hostOf(1), hostOf(2)];
     const all = Array.from({ length: 10 }, (_, index) => vmOf(index));
-    const plan = planRebalance({ hosts: some, vms: all, moveCountMax: 50 });
+    const plan = rebalanced(some, all, 50);
     expect(plan.imbalanceBefore).toBeGreaterThan(0.8);
     expect(plan.imbalanceAfter).toBeLessThan(0.15);
-    expect(planRebalance({ hosts: some, vms: all, moveCountMax: 2 }).moves).toHaveLength(2);
+    expect(rebalanced(some, all, 2).moves).toHaveLength(2);
   });
 
   it('moves nothing to or from an edge host', () => {
     const all = Array.from({ length: 10 }, (_, index) => vmOf(index));
     for (const edge of [true, false]) {
       const some = [hostOf(0, { memoryFreeBytes: 2 * gib, edge }), hostOf(1, { edge: !edge })];
-      expect(planRebalance({ hosts: some, vms: all, moveCountMax: 50 }).moves).toEqual([]);
+      expect(rebalanced(some, all, 50).moves).toEqual([]);
     }
     expect(refusalOf(vmOf(0), hostOf(1, { edge: true }))?.detail).toBe('it is an edge host');
   });
 
   it('leaves alone what is even', () => {
     const some = [hostOf(0, { memoryFreeBytes: 8 * gib }), hostOf(1, { memoryFreeBytes: 8 * gib })];
-    const plan = planRebalance({ hosts: some, vms: [vmOf(1)], moveCountMax: 5 });
+    const plan = rebalanced(some, [vmOf(1)], 5);
     expect(plan).toEqual({ moves: [], imbalanceBefore: 0, imbalanceAfter: 0 });
     expect(imbalanceOf([])).toBe(0);
   });

@@ -350,7 +350,11 @@ const scenes: Readonly<Record<string, Scene>> = {
     await short('migrateVm', 'stopped', { vm, target, request: 'r1' });
     return `migrate/${vm}/r1`;
   },
-  'migration-invalid': () => short('migrateVm', 'invalid', { vm: 'db' }),
+  'migration-invalid': () => short('migrateVm', 'invalid', { target }),
+  'migration-placed': async (centre) => {
+    const [vm] = await vmsOn(centre, 1);
+    return short('migrateVm', `migrate/${vm}/r1`, { vm, request: 'r1' });
+  },
   'migration-relay': async (centre) =>
     short('migrateVm', 'nightly', { vm: (await vmsOn(centre, 1))[0], target }),
   'migration-relayed': async (centre) => {

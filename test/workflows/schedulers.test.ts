@@ -95,7 +95,7 @@ describe.skipIf(bench.env === null)('with a scheduler', () => {
   });
 
   it('fails at once on invalid input and names the field', async () => {
-    await expect(run('migrateVm', { vm })).rejects.toThrow(/input\/invalid.*target: missing/);
+    await expect(run('migrateVm', { target: hostB })).rejects.toThrow(/input\/invalid.*vm: missing/);
     expect(await closedAs()).toBe('FAILED input/invalid');
     await expect(run('stopVm', undefined)).rejects.toMatchObject({ code: 'input/invalid' });
   });

@@ -42,7 +42,7 @@ export function needsOf(spec: VmSpec, cloud: CloudName): Needs & { readonly disk
 export const total = (amounts: readonly number[]): number => amounts.reduce((a, b) => a + b, 0);
 
 /** Where the VM is. Throws if it cannot leave for `to`. */
-function sourceOf(entry: VmEntry, to: Place): Place {
+function sourceOf(entry: VmEntry, to: Place, startStopped = false): Place {
   const { vm, spec, cloud, owner } = entry;
   const open = entry.cloudMove?.migration ?? (entry.phase === 'owned' ? null : entry.migration);
   if (open !== null) throw codedFailure('migration/open', open);
@@ -52,7 +52,7 @@ function sourceOf(entry: VmEntry, to: Place): Place {
   if (!isCloudName(from) && !isCloudName(to)) {
     throw codedFailure('ownership/refused', `${vm} is on ${from} by now; repeat the request`);
   }
-  if (entry.desired !== 'running') {
+  if (entry.desired !== 'running' && !startStopped) {
     throw codedFailure('vm/not-running', `${vm} must run, because a move ends with a health check`);
   }
   if (sharedDisks(spec).length > 0) {
@@ -108,7 +108,7 @@ export async function planCloudMove(
   to: Place, options: CloudMoveOptions,
 ): Promise<CloudMovePlan> {
   const { vm, spec, cloud } = entry;
-  const from = sourceOf(entry, to);
+  const from = sourceOf(entry, to, options.startStopped);
   const repository = repositoryFor(entry, repositories, options.via);
   const needs = isCloudName(to) ? needsOf(spec, to) : null;
   const target = isCloudName(to)

@@ -3,6 +3,7 @@ import { setWorkflowOptions, workflowInfo } from '@temporalio/workflow';
 import { lifecycleRunEnd } from '../../contracts/run-end.ts';
 import type { FailoverVmInput, LifecycleOutcome } from '../../contracts/vm-lifecycle.ts';
 import { parseFailoverVmInput } from '../../contracts/workflow-input.ts';
+import { untilRulesHold } from '../placement/choose-target.ts';
 import { failoverParts } from '../policy/failover-parts.ts';
 import { runPublic } from '../public-workflow.ts';
 import { controlSteps, failoverSteps, hostSteps } from '../step-options.ts';
@@ -23,12 +24,17 @@ async function failOver(input: FailoverVmInput): Promise<LifecycleOutcome> {
   const run = new LifecycleRun(vm, 'failover');
   return run.outcomeOf(async () => {
     const epoch = input.epoch ?? (await controlSteps.locate({ vm })).epoch;
-    const { to, spec, decidedEpoch, silentForMs } = await controlSteps.planFailover(
-      { vm, epoch, to: input.to });
-    const plannedAtMs = Date.now();
-    run.enter('record', to);
-    const decided = decidedEpoch ?? (await failoverSteps.proposeFailover({
-      vm, epoch, to, fenceProof, ...(fencedHost === undefined ? {} : { fencedHost }) })).epoch;
+    const decide = async () => {
+      const plan = await controlSteps.planFailover({ vm, epoch, to: input.to });
+      const { to, decidedEpoch } = plan;
+      const plannedAtMs = Date.now();
+      run.enter('record', to);
+      const decided = decidedEpoch ?? (await failoverSteps.proposeFailover({
+        vm, epoch, to, fenceProof, ...(fencedHost === undefined ? {} : { fencedHost }) })).epoch;
+      return { ...plan, plannedAtMs, decided };
+    };
+    const { to, spec, silentForMs, plannedAtMs, decided } =
+      await untilRulesHold(input.to === null, decide);
     const decidedAtMs = Date.now();
     const step = { version: 1, vm, epoch: decided } as const;
     run.enter('host');

@@ -6,13 +6,16 @@
  * the ledger is asked to abort: either it does and everything is rolled back, or the Commit came
  * first and the migration completes.
  */
-import { CancellationScope, setWorkflowOptions } from '@temporalio/workflow';
+import { CancellationScope, patched, setWorkflowOptions } from '@temporalio/workflow';
 import { isCloudName } from '../../contracts/cloud/ownership.ts';
 import type { MigrateVmInput, MigrationOutcome } from '../../contracts/migration.ts';
+import { anyHost } from '../../contracts/placement/advice.ts';
 import { migrationRunEnd } from '../../contracts/run-end.ts';
 import { parseMigrateVmInput } from '../../contracts/workflow-input.ts';
 import { migrateWithCloud } from '../cloud/cloud-move.ts';
-import { failureOf } from '../failure-of.ts';
+import { codedFailure, failureOf } from '../failure-of.ts';
+import { patches } from '../patches.ts';
+import { migrateToBest } from '../placement/choose-target.ts';
 import { runPublic } from '../public-workflow.ts';
 import { listenForCommands } from './commands.ts';
 import { failedOnTarget, release, settle, verify } from './completion.ts';
@@ -26,7 +29,11 @@ import { copyDisks, locate, preflight, prepare, reserve, switchOver } from './tr
 /** Workflow `migrateVm`; see contracts/migration.ts. It accepts any workflow id. */
 export function migrateVm(raw: unknown): Promise<MigrationOutcome> {
   return runPublic(raw, {
-    parse: parseMigrateVmInput,
+    parse: (given, context) => {
+      const input = parseMigrateVmInput(given, context);
+      if (input.target !== anyHost || patched(patches.choosesTarget)) return input;
+      throw codedFailure('input/invalid', 'target: missing');
+    },
     run: (input) => (needsRelay(input) ? relayMigration(input) : runMigration(input)),
     endOf: migrationRunEnd,
   });
@@ -37,7 +44,8 @@ setWorkflowOptions({ versioningBehavior: 'PINNED' }, migrateVm);
 function runMigration(input: MigrateVmInput): Promise<MigrationOutcome> {
   const run = new MigrationRun(input);
   listenForCommands(run);
-  return CancellationScope.nonCancellable(async () => run.end(await migrate(run)));
+  return CancellationScope.nonCancellable(async () =>
+    run.end(await (input.target === anyHost ? migrateToBest(run, migrate) : migrate(run))));
 }
 
 async function migrate(run: MigrationRun): Promise<MigrationOutcome> {

@@ -33,7 +33,8 @@ function resultOf<T>(stepName: string, result: T | null): T {
 }
 
 export class MigrationRun {
-  readonly input: MigrateVmInput;
+  /** Changes only when placement chooses the target. */
+  input: MigrateVmInput;
   readonly status: Mutable<MigrationStatus>;
   readonly undo = new Compensations();
   /** True only while a run from before the patch is replayed; see event-limit.ts. */

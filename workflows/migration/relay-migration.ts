@@ -11,6 +11,7 @@ import { migrateVmType, migrationMessages } from '../../contracts/migration.ts';
 import type {
   MigrateVmInput, MigrationOutcome, MigrationStatus,
 } from '../../contracts/migration.ts';
+import { anyHost } from '../../contracts/placement/advice.ts';
 import { codedFailure } from '../failure-of.ts';
 import { currentDetails } from '../policy/current-details.ts';
 import { initialStatus } from '../policy/outcome.ts';
@@ -46,7 +47,7 @@ export async function relayMigration(input: MigrateVmInput): Promise<MigrationOu
     outcome = await decidingSteps.awaitOutcome({ workflowId }) as MigrationOutcome | null
       ?? await start(true);
   }
-  if (outcome.target !== target) {
+  if (outcome.target !== target && target !== anyHost) {
     throw codedFailure('input/invalid',
       `request: ${request} already names the migration of ${vm} to ${outcome.target}`);
   }

@@ -11,6 +11,7 @@ import type { MigrationOutcome } from '../../contracts/migration.ts';
 import type {
   PlannedMigration, PlacementHost, PlacementRefusal,
 } from '../../contracts/placement.ts';
+import { anyHost } from '../../contracts/placement/advice.ts';
 import { hostWith } from '../../placement/fleet.ts';
 import { placeVms } from '../../placement/place.ts';
 
@@ -125,9 +126,16 @@ export function planWave(wish: {
     vms, hosts: hostsLessMoving(rows, survey), targets: policy.targets,
     excluded: (vm) => rows.find((row) => row.vm === vm)?.refusals ?? [],
   });
-  const skips = new Map(unplaced.map(({ vm, refusals }) => [vm, noTarget(refusals)]));
+  // A VM that may burst gets one migration without a target, which chooses among its clouds.
+  const triedOf = (vm: string) => rows.find((row) => row.vm === vm && row.target === anyHost);
+  const bursts = vms.filter(({ vm, burst }) => burst !== undefined && policy.targets === null
+    && triedOf(vm) === undefined && unplaced.some((one) => one.vm === vm));
+  const skips = new Map(unplaced.filter(({ vm }) => !bursts.some((one) => one.vm === vm))
+    .map(({ vm, refusals }) => [vm, triedOf(vm)?.failure ?? noTarget(refusals)]));
+  // It goes last, or it could take the room that was planned for a VM that cannot burst.
+  const mustWait = moves.length > 0 || rows.some((row) => isSending(row) && row.target !== anyHost);
   return {
-    moves,
+    moves: mustWait ? moves : bursts.map(({ vm, host }) => ({ vm, source: host, target: anyHost })),
     rows: rows.map((row): EvacuationRow => {
       const failure = skips.get(row.vm);
       return failure === undefined ? row : { ...row, state: 'skipped', failure };
@@ -168,7 +176,8 @@ export function rowAfterMigration(
   const warnings = [...before.warnings ?? [], ...warningsOf(outcome)];
   const row = warnings.length === 0 ? before : { ...before, warnings };
   if (outcome.kind === 'completed') {
-    return { ...row, state: 'moved', endedAtMs: nowMs, failure: null };
+    const target = row.target === anyHost ? outcome.target : row.target;
+    return { ...row, state: 'moved', target, endedAtMs: nowMs, failure: null };
   }
   if (outcome.kind === 'failed' && outcome.failure.code === 'vm/memory-lost') {
     // Its host died under it there: it has left this one all the same.

@@ -18,6 +18,7 @@ import { restoredSpec } from '../../contracts/replication/restore.ts';
 import type { PointSource } from '../../contracts/replication/restore.ts';
 import { endByRows } from '../../contracts/run-end.ts';
 import type { VmSpec } from '../../contracts/runner.ts';
+import { describedVm } from '../../placement/fleet.ts';
 import { recoverInCloud } from '../cloud/recover-in-cloud.ts';
 import { failureOf } from '../failure-of.ts';
 import { runPublic } from '../public-workflow.ts';
@@ -91,7 +92,7 @@ async function place(plan: RecoveryPlan, candidates: readonly Candidate[]): Prom
       row.host = local?.state === 'former' && (named ?? local.host) === local.host ? local.host
         : await restoreControlSteps.chooseRestoreHost({
           specs: [spec], host: named ?? null,
-          planned: placed.map(({ host, spec: { memoryBytes } }) => ({ host, memoryBytes })),
+          planned: placed.map((one) => ({ ...describedVm(one.spec), host: one.host })),
         });
       return { ...candidate, host: row.host, spec };
     }));

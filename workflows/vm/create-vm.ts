@@ -3,15 +3,17 @@ import { patched, setWorkflowOptions } from '@temporalio/workflow';
 import type { HostName, VmName } from '../../contracts/identity.ts';
 import { lifecycleRunEnd } from '../../contracts/run-end.ts';
 import type { VmSpec } from '../../contracts/runner.ts';
-import type { CreateVmInput, LifecycleOutcome } from '../../contracts/vm-lifecycle.ts';
+import type { CreateVmInput, LifecycleOutcome, VmLocation } from '../../contracts/vm-lifecycle.ts';
 import { parseCreateVmInput } from '../../contracts/workflow-input.ts';
 import { Compensations } from '../compensation.ts';
 import { patches } from '../patches.ts';
+import { burstNewVm, untilRulesHold } from '../placement/choose-target.ts';
 import { runPublic } from '../public-workflow.ts';
 import { controlSteps, creationSteps, hostSteps } from '../step-options.ts';
 import { runOnEdge } from './edge-command.ts';
 import { LifecycleRun } from './lifecycle-run.ts';
 import { resolveSpec } from './resolve-spec.ts';
+import type { ResolvedVm } from './resolve-spec.ts';
 
 /** Workflow `createVm`, id `create/<vm>/<request>`. A failed creation leaves nothing behind. */
 export function createVm(raw: unknown): Promise<LifecycleOutcome> {
@@ -19,19 +21,25 @@ export function createVm(raw: unknown): Promise<LifecycleOutcome> {
 }
 setWorkflowOptions({ versioningBehavior: 'AUTO_UPGRADE' }, createVm);
 
-async function create(input: CreateVmInput): Promise<LifecycleOutcome> {
+/** Chooses the host and creates the ledger's entry. */
+async function record(input: CreateVmInput): Promise<ResolvedVm & { location: VmLocation }> {
   const { recovery } = input;
+  const resolved = patched(patches.resolvesSpec) ? await resolveSpec(input)
+    : { spec: input.spec as VmSpec, host: input.host as HostName, isRepeat: false };
+  const { spec, host } = resolved;
+  return { ...resolved, location: await controlSteps.createEntry(
+    { spec, host, ...(recovery === undefined ? {} : { recovery }) }) };
+}
+
+async function create(input: CreateVmInput): Promise<LifecycleOutcome> {
   const vm = input.spec.name as VmName;
   const run = new LifecycleRun(vm, 'create');
   return run.outcomeOf(async () => {
     run.enter('record', input.host ?? null);
-    const { spec, host, isRepeat, ...images } = patched(patches.resolvesSpec)
-      ? await resolveSpec(input)
-      : { spec: input.spec as VmSpec, host: input.host as HostName, isRepeat: false };
+    const { spec, host, isRepeat, bursts, location: { epoch, edge, desired }, ...images } =
+      await untilRulesHold(input.host === undefined, () => record(input));
     // A repeated request that fails must not delete the VM that the first one created.
     const undo = isRepeat ? new Compensations() : run.undo;
-    const { epoch, edge, desired } = await controlSteps.createEntry(
-      { spec, host, ...(recovery === undefined ? {} : { recovery }) });
     if (edge) {
       undo.push('delete', async () => {
         await runOnEdge({ vm, host, command: 'delete', desired: 'stopped' });
@@ -48,6 +56,10 @@ async function create(input: CreateVmInput): Promise<LifecycleOutcome> {
     const created = { host, ...(warnings.length === 0 ? {} : { warnings }) };
     if (!input.start) return { ...created, runState: 'stopped', epoch, incarnation: null };
     run.enter('start');
+    if (bursts === true && spec.placement?.burst !== undefined) {
+      const moved = await burstNewVm(vm, spec.placement.burst);
+      return { ...created, ...moved, runState: 'running', incarnation: null };
+    }
     undo.push('stopVm', () => hostSteps(host).stopVm({ ...step, graceMs: 0 }));
     undo.push('desire stopped', async () => {
       await controlSteps.desire({ vm, desired: 'stopped' });

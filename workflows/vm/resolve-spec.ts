@@ -15,6 +15,8 @@ export interface ResolvedVm {
   readonly host: HostName;
   /** The VM existed before this request. */
   readonly isRepeat: boolean;
+  /** See `NewVmPlan`. */
+  readonly bursts?: boolean;
   /** The core host from which an edge host fetches the images that it lacks. */
   readonly imageHost?: HostName;
 }
@@ -67,7 +69,7 @@ export async function resolveSpec({ spec, host }: CreateVmInput): Promise<Resolv
     try {
       const images = await inspectImages(request, defaults.host, plan.hosts.length > 1);
       const complete = completeSpec(request, defaults, images);
-      return { spec: complete, host: defaults.host, isRepeat: false };
+      return { spec: complete, host: defaults.host, isRepeat: false, bursts: plan.bursts === true };
     } catch (error) {
       const { code, detail } = failureOf(error);
       if (code !== 'vm/image-refused') throw error;

@@ -7,6 +7,7 @@ import { clusterOperations } from './cluster.ts';
 import { functionOperations } from './functions.ts';
 import { hostOperations } from './hosts.ts';
 import { migrationOperations } from './migrations.ts';
+import { placementOperations } from './placement.ts';
 import { projectOperations } from './projects.ts';
 import { protectionOperations } from './protection.ts';
 import { rolloutOperations } from './rollouts.ts';
@@ -19,6 +20,7 @@ export const operations: readonly Operation[] = [
   ...migrationOperations,
   ...runOperations,
   ...hostOperations,
+  ...placementOperations,
   ...clusterOperations,
   ...protectionOperations,
   ...rolloutOperations,

@@ -1,7 +1,8 @@
 /** Schedules. Only admins change them, because a firing does not pass the policy. */
 import { z } from 'zod';
 import {
-  evacuationRequest, hostName, migrationRequest, rolloutRequest, scheduleRequest, vmName,
+  evacuationRequest, hostName, migrationRequest, rebalanceRequest, rolloutRequest, scheduleRequest,
+  vmName,
 } from '../../../contracts/api/requests.ts';
 import { firing, schedule } from '../../../contracts/api/resources.ts';
 import { recoveryPlan } from '../../../contracts/replication/plan.ts';
@@ -18,6 +19,11 @@ export const scheduleOperations: readonly Operation[] = [
     ...creation('scheduleMigration', 'migrate', 'a migration'),
     input: { vm: vmName, ...scheduleRequest, ...migrationRequest },
     run: ({ client }, { vm, ...options }) => client.schedules.create('migrate', vm, options),
+  }),
+  operation({
+    ...creation('scheduleRebalance', 'rebalance', 'a rebalancing'),
+    input: { ...scheduleRequest, ...rebalanceRequest },
+    run: ({ client }, options) => client.schedules.create('rebalance', '', options),
   }),
   operation({
     ...creation('scheduleBackup', 'backup', 'recovery points'),

@@ -42,7 +42,8 @@ export interface PointRequest {
   readonly mark?: string;
 }
 
-export interface SessionParts extends Pick<PointDescription, 'spec'> {
+export interface SessionParts {
+  readonly spec: () => PointDescription['spec'];
   readonly writer: PointWriter;
   readonly newest: Point | null;
   readonly details: CaptureDetails;
@@ -158,7 +159,7 @@ export class CaptureSession {
     const { spec, writer } = this.#parts;
     this.#pass = {
       state: dirtyBytes !== null ? 'catching-up' : this.newest === null ? 'copying' : 'comparing',
-      bytesTotal: dirtyBytes ?? spec.disks.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0),
+      bytesTotal: dirtyBytes ?? spec().disks.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0),
       scannedBefore: (await writer.traffic()).scannedBytes,
     };
     this.#parts.onPass(this.#pass);
@@ -191,7 +192,7 @@ export class CaptureSession {
     const sentAtMs = Date.now();
     const { point } = accepted(await writer.commit({
       capturedAtMs: sentAtMs, consistency: 'crash', ...labels,
-      spec, details: { ...details, mark }, files: await files(),
+      spec: spec(), details: { ...details, mark }, files: await files(),
     }));
     [this.newest, this.wroteAtMs] = [point, sentAtMs];
     return point;

@@ -13,7 +13,7 @@ import type {
   Protection, ReplicationStatus, TakenPoint,
 } from '../../../contracts/replication/protection.ts';
 import type { Point } from '../../../contracts/replication/repository.ts';
-import { sharedDisks } from '../../../contracts/runner.ts';
+import { sharedDisks, type VmSpec } from '../../../contracts/runner.ts';
 import { pollUntil } from '../../../lib/poll.ts';
 import type { Repository } from '../../../lib/repository/repository.ts';
 import type { Hypervisor } from '../../hypervisor/hypervisor.ts';
@@ -80,6 +80,8 @@ export class Replicator {
   readonly freeze: GuestFreeze;
   #entry: VmEntry | null = null;
   #capture: DiskCapture | null = null;
+  /** A recovery needs them, and the host's copy of the spec loses them at a migration. */
+  #ledgerFields: Pick<VmSpec, 'labels' | 'placement' | 'project'> = {};
   #session: { readonly key: string; readonly open: CaptureSession } | null = null;
   #abort = new AbortController();
   /** Reasons for which no attempt may begin. */
@@ -367,9 +369,12 @@ export class Replicator {
 
   /** A draft belongs to one VMM, or to the files if `incarnation` is null. */
   async #sessionFor(
-    { entry: { protection }, signal }: Pick<Attempt, 'entry' | 'signal'>,
+    { entry, signal }: Pick<Attempt, 'entry' | 'signal'>,
     epoch: number, incarnation: string | null,
   ): Promise<CaptureSession> {
+    const { protection, spec: { labels, placement, project } } = entry;
+    this.#ledgerFields = {
+      ...(labels && { labels }), ...(placement && { placement }), ...(project && { project }) };
     const key = JSON.stringify([protection, epoch, incarnation]);
     if (this.#session?.key === key) {
       const { open } = this.#session;
@@ -380,13 +385,14 @@ export class Replicator {
     await this.#closeSession();
     const { host, hypervisor, openRepository, log } = this.#parts;
     const [paths, details] = [hypervisor.paths(this.#vm), { host, protection }];
-    const spec = await hypervisor.spec(this.#vm);
+    const { labels: _labels, placement: _placement, ...spec } = await hypervisor.spec(this.#vm);
     const store = (await openRepository(protection.repository)).withSignal(signal);
     const { writer, newest } = accepted(await store.openWriter({
       vm: protection.id, branch: protection.branch, epoch, details, spoolDirectory: paths.directory,
     }));
     const open = new CaptureSession({
-      writer, newest, spec, details, files: () => sideFiles(paths),
+      writer, newest, spec: () => ({ ...spec, ...this.#ledgerFields }), details,
+      files: () => sideFiles(paths),
       onPass: (pass) => log.info({ vm: this.#vm, ...pass }, 'a pass over the disks begins'),
     });
     this.#session = { key, open };

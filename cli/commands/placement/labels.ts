@@ -1,0 +1,96 @@
+/** `novacron host label` and `novacron vm label`, and the placement options of `vm create`. */
+import { Option } from 'commander';
+import type { Command } from 'commander';
+import { placementPolicies } from '../../../contracts/placement/rules.ts';
+import type { Labels, VmPlacement } from '../../../contracts/placement/rules.ts';
+import type { LabelChanges } from '../../../client/placement/placement.ts';
+import { invalid, listOf } from '../../context.ts';
+import type { Context } from '../../context.ts';
+import { exitCodes } from '../../exit-codes.ts';
+import type { CommandResult } from '../../output.ts';
+
+export interface PlacementFlags {
+  readonly rule?: readonly string[];
+  readonly policy?: VmPlacement['policy'];
+  readonly burst?: readonly string[];
+}
+
+export const repeated = (text: string, earlier: readonly string[] = []): string[] =>
+  [...earlier, text];
+
+export const policyOption = (help: string): Option =>
+  new Option('--policy <name>', `${help}; default: balanced`).choices([...placementPolicies]);
+
+export const placementOptions = (): Option[] => [
+  new Option('--rule <rule>', 'placement rule, e.g. "apart app=web"; repeat it for several')
+    .argParser(repeated),
+  policyOption('placement policy'),
+  new Option('--burst <clouds>', 'clouds that it may reboot into if no host fits, comma-separated')
+    .argParser((text) => listOf(text)),
+];
+
+/** Applies the flags to a placement; `none` removes the rules or the clouds. Unchecked. */
+export function placementOf(
+  { rule, policy, burst }: PlacementFlags, old: VmPlacement = {},
+): VmPlacement | undefined {
+  if ((rule ?? policy ?? burst) === undefined) return undefined;
+  const unlessNone = <T>(given: readonly string[], value: T) =>
+    (given.join() === 'none' ? undefined : value);
+  return JSON.parse(JSON.stringify({
+    ...old, ...(policy && { policy }), ...(rule && { rules: unlessNone(rule, rule) }),
+    ...(burst && { burst: unlessNone(burst, { ...old.burst, clouds: burst }) }),
+  })) as VmPlacement;
+}
+
+/** KEY=VALUE sets a label, and KEY- removes it. */
+export const labelChangesOf = (words: readonly string[]): LabelChanges =>
+  Object.fromEntries(words.map((word) => {
+    const at = word.indexOf('=');
+    if (at >= 0) return [word.slice(0, at), word.slice(at + 1)];
+    if (word.endsWith('-')) return [word.slice(0, -1), null];
+    throw invalid(word, 'write KEY=VALUE to set a label, or KEY- to remove it');
+  }));
+
+export const labelsText = (labels: Labels = {}): string =>
+  Object.entries(labels).map(([key, value]) => `${key}=${value}`).join(', ') || 'none';
+
+export const placementLines = ({ policy, rules = [], burst }: VmPlacement = {}): string[] => [
+  ...(policy === undefined ? [] : [`  policy: ${policy}`]),
+  ...rules.map((rule) => `  rule: ${rule}`),
+  ...(burst === undefined ? [] : [`  bursts to: ${burst.clouds.join(', ')}`]),
+];
+
+async function labelVm(
+  { client }: Context, vm: string, words: readonly string[], flags: PlacementFlags,
+): Promise<CommandResult> {
+  const old = (await client.vms.get(vm)).entry.spec.placement;
+  const result = await client.placement.labelVm(vm, labelChangesOf(words), placementOf(flags, old));
+  return {
+    exitCode: exitCodes.ok, fields: { vm, ...result },
+    lines: [`${vm}: ${labelsText(result.labels)}`, ...placementLines(result.placement),
+      ...(result.violation === null ? []
+        : [`it breaks ${result.violation}; \`novacron rebalance --apply\` moves it`])],
+  };
+}
+
+const labelsHelp = 'KEY=VALUE sets a label, KEY- removes it';
+
+export function addVmLabelCommand(vm: Command, context: Context): void {
+  const command = vm.command('label <vm> [labels...]')
+    .description(`show or change labels and placement; ${labelsHelp}. --rule and --burst replace `
+      + 'the earlier ones, and take "none"');
+  for (const option of placementOptions()) command.addOption(option);
+  context.act(command, (name: string, words: string[], flags: PlacementFlags) =>
+    labelVm(context, name, words, flags));
+}
+
+export function addHostLabelCommand(host: Command, context: Context): void {
+  context.act(host.command('label <host> [labels...]')
+    .description(`show or change labels; ${labelsHelp}`), async (name: string, words: string[]) => {
+    const labels = await context.client.placement.labelHost(name, labelChangesOf(words));
+    return {
+      exitCode: exitCodes.ok, fields: { host: name, labels },
+      lines: [`${name}: ${labelsText(labels)}`],
+    };
+  });
+}
