@@ -31,6 +31,8 @@ import { addRebalanceCommand } from './commands/placement/rebalance.ts';
 import { addProtectCommands } from './commands/replication/protect.ts';
 import { addRecoverCommands } from './commands/replication/recover.ts';
 import { addRepositoryCommands } from './commands/replication/repository.ts';
+import { addModelCommands } from './commands/report/model.ts';
+import { addReportCommands } from './commands/report/report.ts';
 import { addFlagCommands } from './commands/rollout/flag.ts';
 import { addRolloutCommands } from './commands/rollout/rollout.ts';
 import { addDrillCommands } from './commands/restore/drill.ts';
@@ -116,6 +118,8 @@ function buildTree({ world, run, backend }: { world: World; run: Run; backend: B
   addOwnerCommand(program, context);
   addPlaceCommand(program, context);
   addRebalanceCommand(program, context);
+  addReportCommands(program, context);
+  addModelCommands(program, context);
   addFunctionCommands(program, context);
   addGroupCommands(program, context);
   addSiteCommands(program, context);

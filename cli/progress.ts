@@ -2,6 +2,7 @@
  * Progress display of a running migration. Counters never run backwards; everything else is shown
  * as reported. `watch.ts` does the polling.
  */
+import { formatRange } from '../contracts/forecast/forecast.ts';
 import type { StreamReport } from '../contracts/migration/engine.ts';
 import type { CheckProgress } from '../contracts/migration/verification.ts';
 import { formatConnections } from '../contracts/migration/link-connections.ts';
@@ -27,6 +28,7 @@ export interface ProgressView {
   readonly sendBytesPerSecond: number;
   readonly dirtyBytesPerSecond: number;
   readonly etaMs: number | null;
+  readonly etaRange?: SessionProgress['etaRange'];
   readonly estimatedDowntimeMs: number | null;
   readonly paused: boolean;
   readonly convergence: string;
@@ -121,7 +123,7 @@ export function nextView(
     bytesPlanned: most('bytesPlanned'), round: most('round'),
     sendBytesPerSecond: progress?.sendBytesPerSecond ?? 0,
     dirtyBytesPerSecond: progress?.dirtyBytesPerSecond ?? 0,
-    etaMs: progress?.etaMs ?? null,
+    etaMs: progress?.etaMs ?? null, ...(progress?.etaRange && { etaRange: progress.etaRange }),
     estimatedDowntimeMs: progress?.estimatedDowntimeMs ?? null,
     paused: progress?.paused ?? false,
     convergence: progress?.convergence ?? '',
@@ -149,7 +151,11 @@ export function percentBar(percent: number): string {
 }
 const rate = (value: number): string => `${formatBytes(Math.max(0, Math.round(value)))}/s`;
 
-function etaText({ etaMs, outlook }: ProgressView): string {
+function etaText({ etaMs, etaRange, outlook }: ProgressView): string {
+  if (etaMs !== null && etaRange !== undefined) {
+    const risk = etaRange.deadline === 'fits' ? '' : ', may miss its deadline';
+    return `ETA ${formatMillis(etaMs)} (${formatRange(etaRange)}${risk})`;
+  }
   if (etaMs !== null) return `ETA ${formatMillis(etaMs)}`;
   if (outlook === 'not-converging') return 'ETA: never under this policy';
   return outlook === 'past-deadline' ? 'ETA: after its deadline' : 'ETA: estimating';

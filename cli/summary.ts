@@ -1,4 +1,5 @@
 /** Final summary of a migration, as text and JSON fields. */
+import { formatRange } from '../contracts/forecast/forecast.ts';
 import { epochText } from '../contracts/epoch.ts';
 import { formatStream } from '../contracts/migration/engine.ts';
 import type { VerificationReport } from '../contracts/migration/verification.ts';
@@ -56,7 +57,8 @@ function predictionLine({ predicted, totalMs, downtimeMs }: TransferStats): stri
   const against = (forecast: number | null, actual: number): string => forecast === null ? 'nothing'
     : `${formatMillis(forecast)} (${actual >= forecast ? '+' : ''}${
       ((actual / forecast - 1) * 100).toFixed(0)} %)`;
-  return [`  forecast   total ${against(predicted.totalMs, totalMs)}, `
+  const range = predicted.totalRange ? `range ${formatRange(predicted.totalRange)}, ` : '';
+  return [`  forecast   total ${against(predicted.totalMs, totalMs)}, ${range}`
     + `downtime ${against(predicted.downtimeMs, downtimeMs)}`];
 }
 

@@ -14,6 +14,8 @@ import type { EdgeHosts } from './edge/edge-hosts.ts';
 import { completedEvacuation, evacuationsOf } from './evacuations.ts';
 import type { EvacuateOptions, Evacuations } from './evacuations.ts';
 import type { WaitOptions } from './follow.ts';
+import { modelsOf, type Models } from './forecast/models.ts';
+import { reportsOf, type Reports } from './forecast/reports.ts';
 import { functionsOf } from './functions/functions.ts';
 import type { Functions } from './functions/functions.ts';
 import { hostsOf } from './hosts.ts';
@@ -62,6 +64,8 @@ export interface NovaCron {
   readonly images: Images;
   readonly hosts: Hosts;
   readonly functions: Functions;
+  readonly reports: Reports;
+  readonly models: Models;
   readonly edge: EdgeHosts;
   /** Closes the connections and ends every wait. Running operations continue in the cluster. */
   close(): Promise<void>;
@@ -81,6 +85,7 @@ export function createClient(
     vms: withTransfers(context, vmsOf(context)), images: imagesOf(context),
     hosts: hostsOf(context), protections: protectionsOf(context),
     edge: edgeHostsOf(context), functions: functionsOf(context),
+    reports: reportsOf(context), models: modelsOf(context),
     rollouts: rolloutsOf(context), flags: flagsOf(context),
     restores: restoresOf(context), drills: drillsOf(context),
     clouds: cloudsOf(context), placement: placementsOf(context),

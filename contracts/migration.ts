@@ -7,6 +7,7 @@ import type {
   DamageChoice, VerificationMode, VerificationReport,
 } from './migration/verification.ts';
 import type { FailureReport } from './failures.ts';
+import type { DeadlineFit, TimeRange } from './forecast/forecast.ts';
 import type { RemoteTarget } from './migration/remote-target.ts';
 import type { HostName, Incarnation, MigrationId, RequestId, VmName } from './identity.ts';
 import type { TransferRecord } from './ownership.ts';
@@ -221,6 +222,8 @@ export interface SessionProgress extends TransferReport {
   readonly sendBytesPerSecond: number;
   /** Time until the outcome; null while there is no reliable estimate. */
   readonly etaMs: number | null;
+  /** From the path's forecast, made `by` EWMA or a model; absent while it has no history. */
+  readonly etaRange?: TimeRange & { readonly by: string; readonly deadline: DeadlineFit };
   /** Absent from older runners. */
   readonly outlook?: MigrationForecast;
   /** Estimated downtime; the minimum possible if no switchover is expected. */

@@ -11,6 +11,7 @@ export { finishMigration } from './migration/finish-migration.ts';
 export {
   deleteFunction, deployFunction, invokeFunction, listFunctions,
 } from './functions/function-workflows.ts';
+export { promoteModel, readHostHistory } from './forecast/history-workflows.ts';
 export { hearHosts } from './evacuation/gossip-view.ts';
 export { maintainRepository } from './replication/maintain-repository.ts';
 export { maintainHost } from './rollout/maintain-host.ts';

@@ -47,4 +47,6 @@ export const patches = {
   awaitsSetCommands: 'awaits-set-commands',
   /** An evacuation checks its host before it waits for its window. */
   checksHostBeforeWindow: 'checks-host-before-window',
+  /** An evacuation defers a migration that is forecast to outlast the window. */
+  forecastsWindow: 'forecasts-window',
 } as const;

@@ -10,6 +10,7 @@ import { controlTaskQueue, hostTaskQueue } from '../contracts/identity.ts';
 import { timing } from '../contracts/limits.ts';
 import type { EdgeActivities } from '../contracts/edge/activities.ts';
 import type { EvacuationActivities } from '../contracts/evacuation.ts';
+import type { ForecastActivities } from '../contracts/forecast/history.ts';
 import { functionLimits } from '../contracts/functions/function.ts';
 import type { FunctionActivities } from '../contracts/functions/function.ts';
 import type { GossipViewActivities } from '../contracts/gossip-view.ts';
@@ -58,7 +59,7 @@ const verifyMs = 24 * 3_600_000;
 
 export type HostSteps =
   HostActivities & PlanHostActivities & LifecycleHostActivities & GossipViewActivities
-  & OfflineHostActivities & FunctionActivities & EditHostActivities;
+  & OfflineHostActivities & FunctionActivities & EditHostActivities & ForecastActivities;
 export type ControlSteps = ControlActivities & LifecycleControlActivities & EvacuationActivities
   & EdgeActivities & EditControlActivities
   & HostFailoverActivities & SiteFailbackActivities & ReprotectionActivities & RunActivities;

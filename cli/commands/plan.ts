@@ -1,5 +1,6 @@
 /** `novacron migrate VM --to HOST --plan`: a dry run that estimates duration and downtime. */
 import type { FailureReport } from '../../contracts/failures.ts';
+import { formatRange, type DeadlineFit } from '../../contracts/forecast/forecast.ts';
 import type { MigrationPolicy } from '../../contracts/migration.ts';
 import type {
   LinkRate, MigrationPlan, SourceProbe,
@@ -30,6 +31,12 @@ const ends: Readonly<Record<MigrationForecast, string>> = {
   'past-deadline': 'it would be aborted at its deadline',
 };
 
+const deadlineTexts: Readonly<Record<DeadlineFit, string>> = {
+  'fits': 'met even if the path is as slow as its p10',
+  'at-risk': 'at risk: missed if the path is as slow as its p10',
+  'misses': 'missed even if the path is as fast as its p90',
+};
+
 function linkText({ bytesPerSecond, from, ageMs }: LinkRate): string {
   const when = from === 'measured' ? 'measured just now' : `seen ${formatMillis(ageMs)} ago`;
   return `${rate(bytesPerSecond)}, ${when}`;
@@ -37,7 +44,7 @@ function linkText({ bytesPerSecond, from, ageMs }: LinkRate): string {
 
 function probeLines(survey: SourceProbe, policy: MigrationPolicy): string[] {
   const { memoryBytes, diskBytes, writes, link, sendBytesPerSecond, prediction } = survey;
-  const { totalMs, downtimeMs, outlook } = prediction;
+  const { totalMs, totalRange, deadline, downtimeMs, outlook } = prediction;
   const budget = formatMillis(policy.downtimeBudgetMs);
   const kept = downtimeMs !== null && downtimeMs <= policy.downtimeBudgetMs ? 'kept' : 'not kept';
   return [
@@ -47,6 +54,8 @@ function probeLines(survey: SourceProbe, policy: MigrationPolicy): string[] {
     line('link', link === null ? unknown : linkText(link)
       + (sendBytesPerSecond === null ? '' : `; ${rate(sendBytesPerSecond)} of this memory`)),
     line('total', totalMs === null ? unknown : `about ${formatMillis(totalMs)}`),
+    ...(totalRange ? [line('range', `${formatRange(totalRange)}, by the path's history`)] : []),
+    ...(deadline ? [line('deadline', deadlineTexts[deadline])] : []),
     line('downtime', downtimeMs === null ? unknown
       : `about ${formatMillis(downtimeMs)}; the budget of ${budget} is ${kept}`),
     line('end', ends[outlook]),

@@ -3,8 +3,10 @@ import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { cloudConfig } from '../../contracts/cloud/config.ts';
 import type { CloudConfig } from '../../contracts/cloud/config.ts';
+import { overlayPrices, priceTable, type CloudPrices } from '../../contracts/cloud/cost.ts';
 import { isCloudName } from '../../contracts/cloud/ownership.ts';
 import type { CloudName } from '../../contracts/cloud/ownership.ts';
+import { publicPrices } from '../../contracts/cloud/public-prices.ts';
 import { CodedError } from '../../contracts/failures.ts';
 import { readConfigFile } from '../../lib/input-file.ts';
 
@@ -26,4 +28,11 @@ export function readCloud(directory: string, cloud: CloudName): CloudConfig {
   const config = readConfigFile({ path, schema: cloudConfig });
   if (`${config.provider}:${config.region}` === cloud) return config;
   throw new CodedError('input/invalid', `${path}: provider and region must match the file's name`);
+}
+
+/** The public prices of a cloud, overlaid with the operator's prices.yaml. */
+export function readPrices(directory: string, cloud: CloudName): CloudPrices | null {
+  const path = join(directory, 'prices.yaml');
+  const own = existsSync(path) ? readConfigFile({ path, schema: priceTable }) : {};
+  return overlayPrices(own[cloud], publicPrices[cloud]);
 }

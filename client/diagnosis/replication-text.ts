@@ -1,4 +1,5 @@
 /** The state of a VM's replication in words, for `status` and `why`. */
+import { formatRange } from '../../contracts/forecast/forecast.ts';
 import type { ReplicationStatus } from '../../contracts/replication/protection.ts';
 import { formatBytes, formatMillis } from '../../contracts/units.ts';
 import type { Explanation } from './explain.ts';
@@ -10,13 +11,15 @@ export const ageText = ({ pointAgeMs, state }: ReplicationStatus): string =>
   (pointAgeMs !== null ? `${formatMillis(pointAgeMs)} old`
     : state === 'copying' ? 'none yet' : 'unknown');
 
-export function stateText({ state, progress, failure, host, lagMs }: ReplicationStatus): string {
+export function stateText(status: ReplicationStatus): string {
+  const { state, progress, failure, host, lagMs, atRisk } = status;
   if (progress !== null) {
     return `${state}, ${formatBytes(progress.bytesDone)} of ${formatBytes(progress.bytesTotal)}`;
   }
   if (state === 'unknown') return `unknown: no answer from ${host}`;
   if (state === 'stopped') return lagMs === 0 ? 'stopped, all stored' : 'stopped, not compared';
-  return failure === null ? state : `${state}: ${failure.code}`;
+  if (failure !== null) return `${state}: ${failure.code}`;
+  return atRisk ? `${state}; RPO AT RISK: a lag of ${formatRange(atRisk)} is forecast` : state;
 }
 
 /** Adds replication to a VM's explanation. A missed RPO counts as its wait if it has no other. */

@@ -4,6 +4,7 @@
  */
 import { z } from 'zod';
 import type { FailureReport } from '../failures.ts';
+import type { TimeRange } from '../forecast/forecast.ts';
 import type { HostName, VmName } from '../identity.ts';
 import type { RunOptions } from '../run-end.ts';
 
@@ -76,6 +77,8 @@ export interface ReplicationStatus {
   readonly lagMs: number | null;
   /** Since when and why the lag exceeds the RPO. */
   readonly missed: { readonly sinceMs: number; readonly reason: string } | null;
+  /** The forecast lag, while the RPO is still met but the forecast exceeds it. */
+  readonly atRisk?: TimeRange;
   /** Why the last attempt failed; the host keeps trying. */
   readonly failure: FailureReport | null;
   /** Progress of the current pass over the disks. */

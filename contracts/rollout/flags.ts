@@ -9,7 +9,7 @@ export const switchNames = [
   'encoding', 'prefixes', 'packed-disks', 'short-lists', 'filler', 'bundles', 'quic',
   'stream-engine', 'renewable-disks', 'list-filler',
 ] as const;
-export type Switch = typeof switchNames[number] | 'state-sync';
+export type Switch = typeof switchNames[number] | 'state-sync' | 'prediction';
 
 export const killSwitch = 'kill-switch';
 export type FlagName = Switch | 'transport' | 'compression' | 'placement' | typeof killSwitch;
@@ -22,6 +22,7 @@ export const flagDescriptions: Readonly<Record<FlagName, string>> = {
   'compression': 'While off, overrides encoding and packed-disks',
   'state-sync': 'Reuse of baselines, base images and page groups on the target',
   'placement': 'Placement policies; while off on any host, all VMs use balanced. Rules still hold',
+  'prediction': 'Forecast models, and delays that a forecast advises; off leaves EWMA',
   'encoding': 'Compression and delta encoding',
   'prefixes': 'Codecs above zstd-3, and base images for disks',
   'packed-disks': 'Compression of disks',

@@ -27,7 +27,7 @@ describe('flags', () => {
 
   it('yield to the kill switch, which leaves the stream engine', () => {
     expect(new Set(switchedOffBy({ 'flag.kill-switch': 'on', 'flag.quic': 'on' })))
-      .toEqual(new Set([...switchNames.filter((name) => name !== 'stream-engine'), 'state-sync']));
+      .toEqual(new Set([...switchNames.filter((name) => name !== 'stream-engine'), 'state-sync', 'prediction']));
   });
 });
 

@@ -19,6 +19,8 @@ const sources: readonly (readonly [title: string, source: string, name: string])
   ['Host runner: replication', 'runners/host/replication/replication-metrics.ts',
     'registerReplicationMetrics'],
   ['Control worker', 'runners/metrics/control-metrics.ts', 'registerControlMetrics'],
+  ['Host runner: forecasts', 'runners/host/forecast/forecast-metrics.ts',
+    'registerForecastMetrics'],
   ['Ledger', 'runners/ledger/ledger-metrics.ts', 'registerLedgerMetrics'],
   ['Ledger: the cluster', 'runners/metrics/cluster-metrics.ts', 'registerClusterMetrics'],
   ['Site replica', 'runners/site/site-metrics.ts', 'registerSiteMetrics'],

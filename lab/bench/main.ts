@@ -12,6 +12,7 @@ import { addDiskCommand } from './disk/command.ts';
 import { addApiCommand } from './api/command.ts';
 import { addEdgeCommand } from './edge/command.ts';
 import { addEngineCommand } from './engine/command.ts';
+import { addForecastCommand } from './forecast/command.ts';
 import { addGroupCommand } from './group/command.ts';
 import { addLinkCommand } from './link/command.ts';
 import { addMigrateCommand } from './migrate-command.ts';
@@ -40,6 +41,7 @@ addChoiceCommand(program);
 addPlacementCommand(program);
 addEdgeCommand(program);
 addApiCommand(program);
+addForecastCommand(program);
 addGroupCommand(program);
 addSitesCommand(program);
 

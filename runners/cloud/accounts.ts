@@ -1,15 +1,10 @@
 /** The worker's clouds and prices. Their files are read at each use, so changes need no restart. */
-import { existsSync } from 'node:fs';
-import { join } from 'node:path';
-import { readCloud } from '../../client/cloud/cloud-files.ts';
+import { readCloud, readPrices } from '../../client/cloud/cloud-files.ts';
 import { openCloud } from '../../cloud-adapters/index.ts';
 import type { CloudAdapter } from '../../contracts/cloud/adapter.ts';
 import type { CloudConfig } from '../../contracts/cloud/config.ts';
-import { overlayPrices, priceTable } from '../../contracts/cloud/cost.ts';
 import type { CloudPrices } from '../../contracts/cloud/cost.ts';
 import type { CloudName } from '../../contracts/cloud/ownership.ts';
-import { readConfigFile } from '../../lib/input-file.ts';
-import { publicPrices } from './public-prices.ts';
 
 export class Accounts {
   readonly #directory: string;
@@ -38,8 +33,6 @@ export class Accounts {
   }
 
   prices(cloud: CloudName): CloudPrices | null {
-    const path = join(this.#directory, 'prices.yaml');
-    const own = existsSync(path) ? readConfigFile({ path, schema: priceTable }) : {};
-    return overlayPrices(own[cloud], publicPrices[cloud]);
+    return readPrices(this.#directory, cloud);
   }
 }

@@ -15,6 +15,7 @@ import type { Hypervisor } from '../hypervisor/hypervisor.ts';
 import type { QemuOffer } from '../hypervisor/qemu-offer.ts';
 import type { BaseImages } from './baselines/base-images.ts';
 import type { BaselineStore } from './baselines/baseline-store.ts';
+import type { HostForecasts } from './forecast/host-forecasts.ts';
 import type { MigrationNote, MigrationWorld, VmGates } from './migration/ports.ts';
 import type { HostReplication } from './replication/host-replication.ts';
 import type { SettingsStore } from './rollout/settings-store.ts';
@@ -41,6 +42,7 @@ export interface HostContext {
   readonly baselines: BaselineStore;
   readonly baseImages: BaseImages;
   readonly replication: HostReplication;
+  readonly forecasts: HostForecasts;
   readonly ledger: Ledger;
   readonly engine: MemoryEngine;
   readonly lanes: LaneListener;

@@ -386,6 +386,21 @@ const scenes: Readonly<Record<string, Scene>> = {
         env.client, source, { kind: 'set-bandwidth', bandwidthBytesPerSecond: 4_000_000 });
     });
   },
+  'evacuation-deferred': async (centre) => {
+    await vmsOn(centre, 1);
+    const asked = Promise.withResolvers<void>();
+    centre.forecastWindow = () => {
+      asked.resolve();
+      return { lowMs: 600_000, highMs: 1_200_000 };
+    };
+    const minute = Math.floor(Date.now() / 60_000) % 1_440;
+    const window = { fromMinute: (minute + 1_380) % 1_440, untilMinute: (minute + 10) % 1_440 };
+    return evacuate({ window }, async () => {
+      await asked.promise;
+      await sleep(1_500);
+      await commandEvacuation(env.client, source, { kind: 'cancel', by: 'a test' });
+    });
+  },
   // Recorded while it waits for its second sweep.
   'sweep-scheduled': async () => {
     await createSchedules(env.client);

@@ -121,6 +121,18 @@ describe.skipIf(bench.env === null)('evacuateHost', () => {
     await expectEmpty(all);
   });
 
+  it('leaves a migration that would outlast the window for the next one', async () => {
+    const all = await vms(2);
+    centre.forecastWindow = ({ vm, leftMs }) =>
+      (vm === all[0] && leftMs < 1_200_000 ? { lowMs: 600_000, highMs: 1_200_000 } : null);
+    const minute = Math.floor(await env.currentTimeMs() / 60_000) % 1_440;
+    const window = { fromMinute: (minute + 1_380) % 1_440, untilMinute: (minute + 10) % 1_440 };
+    const outcome = await evacuate({ window });
+    expect(Math.round(outcome.totalMs / 3_600_000)).toBe(23);
+    expect(begunOrder()).toEqual(all.toReversed());
+    await expectEmpty(all);
+  });
+
   it('tries another host where one refuses, and skips what none takes', async () => {
     const [stuck, ...others] = await vms(3);
     centre.faults.set('checkTarget', ({ vm }, host) => {

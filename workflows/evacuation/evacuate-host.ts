@@ -76,6 +76,7 @@ async function empty(run: EvacuationRun): Promise<void> {
     if (run.isCancelled) break;
     const planned = run.next();
     if (planned !== null) {
+      if (isForecast(policy) && await run.defers(planned)) continue;
       run.enter('moving', null);
       const move = migrateOne(run, planned).finally(() => moves.delete(move));
       moves.add(move);
@@ -95,6 +96,9 @@ async function empty(run: EvacuationRun): Promise<void> {
   }
   await Promise.all(moves);
 }
+
+const isForecast = ({ window }: EvacuateHostInput['policy']): boolean =>
+  window !== null && patched(patches.forecastsWindow);
 
 const isHistoryLong = (historyEventsMax: number): boolean => {
   const { historyLength, continueAsNewSuggested } = workflowInfo();

@@ -17,6 +17,7 @@ import { evacuationMoveRequest, migrationId } from '../../contracts/identity.ts'
 import type { VmName } from '../../contracts/identity.ts';
 import type { MigrationOutcome, SessionCommand } from '../../contracts/migration.ts';
 import type { PlannedMigration } from '../../contracts/placement.ts';
+import { formatMillis } from '../../contracts/units.ts';
 import { codedFailure, failureOf } from '../failure-of.ts';
 import { patches } from '../patches.ts';
 import { evacuationPolicyAfter, evacuationRefusal } from '../policy/evacuation-command.ts';
@@ -24,9 +25,9 @@ import { evacuationDetails } from '../policy/evacuation-details.ts';
 import {
   bandwidthPart, isSending, planWave, rowAfterMigration, rowsAfterInventory, takesSlot,
 } from '../policy/evacuation-plan.ts';
-import { nextOpeningMs } from '../policy/migration-window.ts';
+import { nextOpeningMs, windowTimes } from '../policy/migration-window.ts';
 import { upsertKeywords } from '../search-attributes.ts';
-import { controlSteps } from '../step-options.ts';
+import { controlSteps, hintSteps } from '../step-options.ts';
 
 /** Poll interval for a VM that another request migrates; it doubles up to the maximum, ms. */
 const [busyPollMs, busyPollMsMax] = [2_000, 30_000];
@@ -147,6 +148,24 @@ export class EvacuationRun {
       if (status.opensAtMs === null) await condition(changed);
       else await condition(changed, status.opensAtMs - Date.now());
     }
+  }
+
+  /**
+   * Leaves a migration for the next window if its source expects it to outlast this one. Also true
+   * if the evacuation was paused or cancelled meanwhile; the next wave then plans the VM again.
+   */
+  async defers({ vm, target }: PlannedMigration): Promise<boolean> {
+    const times = windowTimes(this.status.policy.window, Date.now());
+    if (times === null) return false;
+    const { leftMs, lengthMs, nextAtMs } = times;
+    const range = await hintSteps(this.input.host)
+      .forecastWindow({ vm, target, leftMs, lengthMs, bytesPerSecondMax: this.bandwidthPart })
+      .catch(() => null);
+    if (range === null) return this.isCancelled || this.status.paused;
+    const failure = failureReport('evacuation/deferred',
+      `it may take ${formatMillis(range.highMs)}; the window closes in ${formatMillis(leftMs)}`);
+    this.#set(vm, (row) => ({ ...row, retryAtMs: nextAtMs, failure }));
+    return true;
   }
 
   /** Waits until a migration ends, a retry is due or a busy VM should be polled. */

@@ -17,3 +17,17 @@ export function nextOpeningMs(window: MigrationWindow | null, nowMs: number): nu
   const dayBeganMs = nowMs - passedMs;
   return passedMs < fromMs ? dayBeganMs + fromMs : dayBeganMs + dayMs + fromMs;
 }
+
+/** The open window's remaining and whole time, and its next opening; null if it never closes. */
+export function windowTimes(
+  window: MigrationWindow | null, nowMs: number,
+): { readonly leftMs: number; readonly lengthMs: number; readonly nextAtMs: number } | null {
+  if (window === null || window.fromMinute === window.untilMinute) return null;
+  const [fromMs, untilMs] = [window.fromMinute * minuteMs, window.untilMinute * minuteMs];
+  const between = (startMs: number, endMs: number): number =>
+    (endMs - startMs % dayMs + dayMs) % dayMs || dayMs;
+  return {
+    leftMs: between(nowMs, untilMs), lengthMs: between(fromMs, untilMs),
+    nextAtMs: nowMs + between(nowMs, fromMs),
+  };
+}

@@ -10,6 +10,7 @@ import { migrationOperations } from './migrations.ts';
 import { placementOperations } from './placement.ts';
 import { projectOperations } from './projects.ts';
 import { protectionOperations } from './protection.ts';
+import { reportOperations } from './reports.ts';
 import { rolloutOperations } from './rollouts.ts';
 import { runOperations } from './runs.ts';
 import { scheduleOperations } from './schedules.ts';
@@ -28,6 +29,7 @@ export const operations: readonly Operation[] = [
   ...cloudOperations,
   ...functionOperations,
   ...projectOperations,
+  ...reportOperations,
   ...accessOperations,
   ...auditOperations,
 ];

@@ -227,6 +227,8 @@ export interface SourceOptions {
   readonly gates: VmGates;
   readonly session: SourceSession;
   readonly throttle: Pick<Throttle, 'percent' | 'peakPercent' | 'hasRoom' | 'end'>;
+  /** Resolves at a good moment for a switchover that the engine is ready for. */
+  readonly awaitSwitchover?: () => Promise<void>;
   readonly openLink: () => Promise<PeerConversation>;
   readonly lanes: MigrationLanes;
   /** An earlier session, perhaps of a dead runner, began the same migration. */

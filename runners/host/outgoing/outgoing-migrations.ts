@@ -22,6 +22,7 @@ import { releaseVcpus, throttleVcpus } from '../../hypervisor/vcpu-throttle.ts';
 import { policyAsPrepared } from './engine-choice.ts';
 import { epochBetweenSites } from '../incoming/cross-site-steps.ts';
 import { untilSwitchedOver } from '../finish.ts';
+import type { MigrationForecast } from '../forecast/migration-forecast.ts';
 import { FrozenImages } from './frozen-images.ts';
 import { resolveEndpoint } from '../addresses.ts';
 import type { HostContext } from '../host-context.ts';
@@ -86,6 +87,7 @@ export class OutgoingMigrations {
     /** What was prepared for it at the target. */
     readonly attempt: string | undefined;
   }>();
+  readonly #forecasts = new WeakMap<SourceMigration, MigrationForecast>();
   readonly #frozen: FrozenImages;
   readonly #comparisons: Comparisons = new Map();
   /** Probes of VMs for dry runs. */
@@ -114,13 +116,18 @@ export class OutgoingMigrations {
 
   async copyMemoryAndSwitchOver(input: CopyInput, call: OperationCall): Promise<SessionOutcome> {
     const move = await this.#open(input);
-    const outcome = await this.#attended(move, whileCalled(move.run().catch(asEnded), call));
+    const ended = await this.#attended(move, whileCalled(move.run().catch(asEnded), call));
+    const outcome = this.#forecasts.get(move)?.ended(ended) ?? ended;
     return outcome.kind === 'handed-over' ? sleep(firstOfGuestMs, outcome) : outcome;
   }
 
   async command(input: CommandInput): Promise<void> {
     const served = this.#frozen.find(input);
-    if (served === null) return this.#find(input).command(input.command);
+    if (served === null) {
+      const move = this.#find(input);
+      await move.command(input.command);
+      return this.#forecasts.get(move)?.commanded(input.command);
+    }
     if (input.command.kind !== 'set-bandwidth') {
       throw new CodedError('migration/past-return', `${input.command.kind}: the VM runs elsewhere`);
     }
@@ -129,8 +136,9 @@ export class OutgoingMigrations {
 
   peek(step: StepInput): SessionProgress | null {
     const known = this.#moves.get(step.vm);
-    return known?.migration === step.migration && !known.move.isClosed
-      ? known.move.progress() : null;
+    if (known?.migration !== step.migration || known.move.isClosed) return null;
+    const progress = known.move.progress();
+    return this.#forecasts.get(known.move)?.annotate(progress) ?? progress;
   }
 
   /**
@@ -365,7 +373,7 @@ export class OutgoingMigrations {
         address: endpoint.laneAddress, port: endpoint.lanePort, count: policy.laneCount,
         bandwidthBytesPerSecond: policy.bandwidthBytesPerSecond,
       },
-      target: input.target,
+      target: input.target, awaitSwitchover: () => forecast.awaitSwitchover(),
       throttle: new Throttle({
         percentMax, look: () => ports.session.snapshot(), log: moveLog,
         apply: (percent) =>
@@ -381,6 +389,11 @@ export class OutgoingMigrations {
         hello: { version: 1, kind: 'hello', migration, epoch: between } }),
       log: moveLog.child({ host }),
     });
+    const forecast = this.#context.forecasts.follow(vm, input.target, {
+      policy, progress: () => (move.isClosed ? null : move.progress()),
+      snapshot: () => (move.isClosed ? null : ports.session.snapshot()),
+    });
+    this.#forecasts.set(move, forecast);
     return move;
   }
 }

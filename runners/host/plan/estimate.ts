@@ -1,5 +1,6 @@
 /** Dry-run estimate from the measurements of guest, disks and link. Pure. */
 import type { FailureReport } from '../../../contracts/failures.ts';
+import { deadlineFit, type Quantiles } from '../../../contracts/forecast/forecast.ts';
 import type { MigrationPolicy } from '../../../contracts/migration.ts';
 import type { GuestWrites, LinkRate, SourceProbe } from '../../../contracts/migration/plan.ts';
 import { bytes } from '../../../contracts/units.ts';
@@ -12,6 +13,9 @@ const roundTrips = 1;
 const mirroredRoundTrips = 3;
 /** The dirty rate is told over so long, ms. */
 const rateMs = 1_000;
+
+/** A deadline that does not cut a simulation short. */
+const unhurriedMs = 7 * 24 * 3_600_000;
 
 /** A measured link: `openMs` until its lanes were open, `roundTripMs` 0 if unknown. */
 export interface SeenLink extends LinkRate {
@@ -87,4 +91,26 @@ export function estimateOf(facts: ProbeFacts, forecast: Probes['forecast']): Sou
     }),
     gaps,
   };
+}
+
+/** `estimateOf`, simulated again at the p10 and p90 of the path's forecast, if it has one. */
+export function estimateWithRange(
+  facts: ProbeFacts, forecast: Probes['forecast'], rateOver: (ms: number) => Quantiles | null,
+): SourceProbe {
+  const estimate = estimateOf(facts, forecast);
+  const { link, policy } = facts;
+  const rates = rateOver(estimate.prediction.totalMs ?? policy.deadlineMs);
+  if (link === null || rates === null) return estimate;
+  const totalMsAt = (bytesPerSecond: number): number | null => estimateOf({
+    ...facts, link: { ...link, bytesPerSecond },
+    policy: { ...policy, deadlineMs: Math.max(policy.deadlineMs, unhurriedMs) },
+  }, forecast).prediction.totalMs;
+  const lowMs = totalMsAt(Math.max(rates.p90, link.bytesPerSecond));
+  const highMs = totalMsAt(Math.min(rates.p10, link.bytesPerSecond));
+  if (lowMs === null) return estimate;
+  return { ...estimate, prediction: {
+    ...estimate.prediction, ...(highMs !== null && { totalRange: { lowMs, highMs } }),
+    // Without a total at p10, the migration would not converge on so slow a path.
+    deadline: deadlineFit({ lowMs, highMs: highMs ?? Infinity }, policy.deadlineMs),
+  } };
 }

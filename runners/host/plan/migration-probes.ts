@@ -26,7 +26,7 @@ import { refusals } from '../incoming/preflight.ts';
 import type { OutgoingMigrations } from '../outgoing/outgoing-migrations.ts';
 import type { IncomingMigrations } from '../incoming/incoming-migrations.ts';
 import { LinkRates, type SeenRate } from './link-rates.ts';
-import { estimateOf, type SeenLink } from './estimate.ts';
+import { estimateWithRange, type SeenLink } from './estimate.ts';
 
 /** A guest's habits show in a few seconds; each page that it writes in them costs it a little. */
 const watchMs = 3_000;
@@ -75,7 +75,9 @@ export class MigrationProbes {
     const link = await tried(this.#link(target, policy));
     const reading = await tried(this.#watch(vm, running));
     const diskBytes = await tried(this.#diskBytes(running));
-    return estimateOf({ policy, reading, diskBytes, link, gaps }, this.#context.engine.forecast);
+    const { engine, forecasts } = this.#context;
+    return estimateWithRange({ policy, reading, diskBytes, link, gaps }, engine.forecast,
+      (ms) => forecasts.path(target).forecast(ms));
   }
 
   /** See PlanHostActivities. */
@@ -100,8 +102,11 @@ export class MigrationProbes {
   }
 
   /** Records an outgoing migration's throughput for later estimates. */
-  noteMove({ target, policy }: { readonly target: HostName; readonly policy: MigrationPolicy },
-    outcome: SessionOutcome): void {
+  noteMove(
+    { vm, target, policy }: StepInput & { readonly policy: MigrationPolicy },
+    outcome: SessionOutcome,
+  ): void {
+    this.#context.forecasts.migrated(vm, outcome);
     const isLimited = policy.bandwidthBytesPerSecond > 0 || policy.sharePercent !== undefined;
     this.#rates.noteMove({ target, outcome, isLimited, nowMs: this.#context.world.nowMs() });
   }

@@ -20,6 +20,7 @@ import type { DiskWatcher } from '../../hypervisor/hypervisor.ts';
 import { statusReply } from '../../hypervisor/qmp/replies.ts';
 import type { VmMonitor } from '../../hypervisor/vm-monitor.ts';
 import type { HostGates } from '../fencing/vm-gates.ts';
+import type { HostForecasts } from '../forecast/host-forecasts.ts';
 import { accepted } from './capture-session.ts';
 import { unlessAborted } from './disk-capture.ts';
 import { GroupCut } from './group-cut.ts';
@@ -37,6 +38,7 @@ export interface ReplicationOptions extends Pick<ReplicatorParts, 'host' | 'hype
   readonly ledger: Pick<Ledger, 'readVm' | 'watchVm' | 'listRepositories'>;
   readonly payloadKeysPath: string | null;
   readonly gates: Pick<HostGates, 'pause'>;
+  readonly forecasts?: Pick<HostForecasts, 'pointStored' | 'rpoRisk'>;
 }
 
 interface ReplicationEvents {
@@ -81,7 +83,10 @@ export class HostReplication implements DiskWatcher {
   #of(vm: VmName): Replicator {
     const replicator = this.#replicators.get(vm) ?? new Replicator(vm, {
       ...this.#options, openRepository: (name) => this.openRepository(name),
-      onPoint: (point) => this.events.emit('point', point),
+      onPoint: (point, { repository, rpoMs }, tookMs) => {
+        this.events.emit('point', point);
+        this.#options.forecasts?.pointStored(vm, repository, { ...point, rpoMs, tookMs });
+      },
       onFailure: ({ code }) => this.events.emit('failure', code, vm),
     });
     this.#replicators.set(vm, replicator);
@@ -163,7 +168,11 @@ export class HostReplication implements DiskWatcher {
 
   async status(): Promise<readonly ReplicationStatus[]> {
     const all = await Promise.all([...this.#replicators.values()].map((one) => one.status()));
-    return all.filter((status) => status !== null);
+    return all.filter((status) => status !== null).map((status) => {
+      const isMet = status.missed === null && status.state !== 'stopped';
+      const atRisk = isMet ? this.#options.forecasts?.rpoRisk(status.vm) : null;
+      return atRisk ? { ...status, atRisk } : status;
+    });
   }
 
   /** Writes a heartbeat to the entry's branch now. Throws if the store is unreachable. */

@@ -28,6 +28,8 @@ export function registerReplicationMetrics(
     ({ rpoMs }) => seconds(rpoMs));
   gauge('novacron_replication_rpo_missed', '1 while a VM misses its recovery point objective',
     ({ missed }) => Number(missed !== null));
+  gauge('novacron_replication_rpo_at_risk', '1 while a VM is forecast to miss that objective',
+    ({ atRisk }) => Number(atRisk !== undefined));
   const points = new Counter({
     name: 'novacron_replication_points_total', registers, labelNames: ['consistency'],
     help: 'Recovery points that this host has stored',

@@ -57,7 +57,7 @@ export interface ReplicatorParts {
   readonly hypervisor: Hypervisor;
   readonly log: Logger;
   readonly openRepository: (name: string) => Promise<Repository>;
-  readonly onPoint: (point: TakenPoint) => void;
+  readonly onPoint: (point: TakenPoint, protection: Protection, tookMs: number) => void;
   readonly onFailure: (failure: FailureReport) => void;
 }
 
@@ -197,7 +197,7 @@ export class Replicator {
         this.#dueAtMs = rpoMs === null ? Infinity : startedAtMs + pointIntervalMs(rpoMs);
         // A change of the entry during the attempt may have made more work due.
         if (this.#entry !== entry) [this.#dueAtMs, this.#isAtRest] = [0, false];
-        if (point !== null) this.#parts.onPoint(point);
+        if (point !== null) this.#parts.onPoint(point, entry.protection, Date.now() - startedAtMs);
         return point;
       } catch (error) {
         if (signal.aborted) throw signal.reason;

@@ -45,6 +45,7 @@ import {
 import { nowMs, servePeerLinks, type PeerGreeter, type SidePeers } from '../migration/peer-link.ts';
 import { offlineProtocol } from '../offline/file-link.ts';
 import { HostGates, type HostGatesOptions } from '../fencing/vm-gates.ts';
+import { HostForecasts } from '../forecast/host-forecasts.ts';
 import { HostReplication } from '../replication/host-replication.ts';
 import { SettingsStore } from '../rollout/settings-store.ts';
 import { MemoryAdmission } from '../vm/memory-admission.ts';
@@ -126,6 +127,19 @@ async function openHypervisor(
   return hypervisor;
 }
 
+/** The host's settings, and the forecasts, which follow one of its flags. */
+async function openSettings(
+  config: HostConfig, hypervisor: Hypervisor, log: Logger,
+): Promise<Pick<HostContext, 'settings' | 'switchedOff' | 'forecasts'>> {
+  const settings = await SettingsStore.open(config.stateDir, log);
+  const switchedOff = () => [...config.switchedOff, ...switchedOffBy(settings.current)];
+  const forecasts = new HostForecasts({
+    stateDir: config.stateDir, hypervisor, log, isOn: () => !switchedOff().includes('prediction'),
+  });
+  await forecasts.start();
+  return { settings, switchedOff, forecasts };
+}
+
 /** Connects to the ledger and follows certificate revocations over that connection. */
 function joinedLedger(
   { ledger: place, tls, edge }: HostConfig, revoked: RevocationList, log: Logger,
@@ -195,11 +209,11 @@ export async function openContext(
   const { facts, ...resources } = await openResources(
     { config, qemu, log, peerPort: peers.port, lanePort: lanes.port });
   const signingKey = createPrivateKey(await readFile(config.tls.keyPath));
-  const settings = await SettingsStore.open(config.stateDir, log);
+  const { settings, switchedOff, forecasts } = await openSettings(config, hypervisor, log);
   const context: HostContext = {
     config, host, facts, hypervisor, ledger, engine, lanes, revoked, signingKey, log,
     ...resources, points: new FaultPoints(), events: new EventEmitter(), settings,
-    switchedOff: () => [...config.switchedOff, ...switchedOffBy(settings.current)],
+    switchedOff, forecasts,
     world: {
       host, ledger, nowMs,
       sign: (record) => signTransferRecord(record, signingKey),
@@ -207,7 +221,8 @@ export async function openContext(
       note: stores.note,
       sleep: async (ms) => { await sleep(ms); },
     },
-    replication: new HostReplication({ ...config, host, hypervisor, ledger, log, gates }),
+    replication: new HostReplication(
+      { ...config, host, hypervisor, ledger, log, gates, forecasts }),
     heardHosts: () => gossip?.heard() ?? [],
     gatesOf: gates.of,
     forgetGates: gates.forget,
@@ -216,7 +231,7 @@ export async function openContext(
     wasEnded: stores.wasEnded,
   };
   const close = async (): Promise<void> => {
-    await Promise.all([peers.close(), context.replication.close()]);
+    await Promise.all([peers.close(), context.replication.close(), forecasts.close()]);
     await lanes.close();
     hypervisor.close();
     await ledger.close();

@@ -17,6 +17,7 @@ import { installTemporalRuntime } from '../../temporal-runtime.ts';
 import { WorkerConnection } from '../../worker-connection.ts';
 import { CrossSiteSteps } from '../incoming/cross-site-steps.ts';
 import type { HostContext } from '../host-context.ts';
+import { registerForecastMetrics } from '../forecast/forecast-metrics.ts';
 import { HostFunctions } from '../functions/host-functions.ts';
 import { HostRunner } from '../host-runner.ts';
 import { countedMigrations, registerHostMetrics } from '../host-metrics.ts';
@@ -45,6 +46,7 @@ export function operationsOf(
   registerReplicationMetrics(registry, context.replication);
   registerGuestMetrics(
     registry, { hypervisor: context.hypervisor, isMoving: (vm) => runner.isMoving(vm) });
+  registerForecastMetrics(registry, context.forecasts);
   const own = operationsWithFaultPoints(
     countedMigrations(runner.operations(), noteMove), context.points);
   return crossSite.join(own, context);
@@ -68,6 +70,7 @@ export async function openWorker(
     taskQueue: hostTaskQueue(host),
     activities: {
       ...codedActivities(heartbeating(functions.operations)),
+      ...codedActivities(heartbeating(context.forecasts.activities())),
       ...createHostActivities(operations), ...createReplicationActivities(context.replication),
       ...startRolloutActivities(context, finish),
       ...restoreActivities(context, restores, functions.operations), ...recovery.activities(),

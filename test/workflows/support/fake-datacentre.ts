@@ -2,6 +2,8 @@
  * Hosts without VMMs for the workflow tests: a real ledger (in memory, real rules, real signatures)
  * and host operations that only keep books. Faults are set by step name.
  */
+import type { TimeRange } from '../../../contracts/forecast/forecast.ts';
+import type { WindowQuestion } from '../../../contracts/forecast/history.ts';
 import { generateKeyPairSync, randomBytes } from 'node:crypto';
 import type { KeyObject } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -77,6 +79,8 @@ export class FakeDatacentre {
   copyingMax = 0;
   /** Length of the memory copy, ms of real time. */
   copyMs = 50;
+  /** A source's answer to whether a migration waits for the next window. */
+  forecastWindow: (question: WindowQuestion) => TimeRange | null = () => null;
   /** What a source says at its release that it has sent in all. */
   late: LateStats | null = null;
   /** What a target's check finds; null: it answers as runners did that knew no check. */

@@ -8,6 +8,7 @@ import type { NativeConnection } from '@temporalio/worker';
 import { TestWorkflowEnvironment } from '@temporalio/testing';
 import { defineSearchAttributeKey, SearchAttributeType } from '@temporalio/common';
 import { createHostActivities } from '../../../activities/host-activities.ts';
+import type { WindowQuestion } from '../../../contracts/forecast/history.ts';
 import type { HostName } from '../../../contracts/identity.ts';
 import { hostTaskQueue } from '../../../contracts/identity.ts';
 import { migrationSearchAttributes } from '../../../contracts/migration.ts';
@@ -167,7 +168,10 @@ export function hostWorker(
   return Worker.create({
     ...common(env),
     taskQueue: hostTaskQueue(host),
-    activities: createHostActivities(centre.operations(host)),
+    activities: {
+      ...createHostActivities(centre.operations(host)),
+      forecastWindow: async (question: WindowQuestion) => centre.forecastWindow(question),
+    },
     dataConverter: workerDataConverter(payloadKeysPath),
   });
 }

@@ -261,6 +261,8 @@ export class SourceMigration {
       const converged = Promise.race([session.waitConverged(), this.#targetLost()]);
       decision = await this.#interruption.race(converged);
       requireConverged(decision);
+      const moment = decision.decision === 'switch-over' && this.#options.awaitSwitchover?.();
+      if (moment) await this.#interruption.race(moment);
       await this.#interruption.race(this.#options.disks.tighten());
       await this.#announceStop();
     } catch (error) {

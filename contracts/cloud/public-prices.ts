@@ -8,8 +8,8 @@
  *
  * None of them records the disk prices of AWS or Azure.
  */
-import type { CloudPrices } from '../../contracts/cloud/cost.ts';
-import type { CloudName } from '../../contracts/cloud/ownership.ts';
+import type { CloudPrices } from './cost.ts';
+import type { CloudName } from './ownership.ts';
 
 type Table = Readonly<Partial<Record<CloudName, CloudPrices>>>;
 type Instances = CloudPrices['instances'];
