@@ -5,7 +5,7 @@ import { gib } from '../../../contracts/units.ts';
 import { memoryNeed } from '../../../placement/fleet.ts';
 import { priceOf } from '../../../placement/policies.ts';
 import { solveBatch } from '../../../placement/solver.ts';
-import { publicPrices } from '../../../runners/cloud/public-prices.ts';
+import { publicPrices } from '../../../contracts/cloud/public-prices.ts';
 import { syntheticWorkload } from './fleets.ts';
 import type { Random, Shape, Workload } from './fleets.ts';
 import { fill, sum } from './measures.ts';
