@@ -10,6 +10,9 @@ type Json = Record<string, unknown>;
 const capitalised = (id: string): string => id.replace(/^./, (letter) => letter.toUpperCase());
 const uri = (id: string): string => `#/components/schemas/${id}`;
 
+/** A server-sent event. */
+const event = { type: 'object', required: ['data'], properties: { data: { type: 'string' } } };
+
 const conversion = {
   target: 'openapi-3.0', io: 'input', unrepresentable: 'any',
   override: ({ jsonSchema }: { jsonSchema: Json }) => {
@@ -49,7 +52,8 @@ function describe(row: Operation, reference: Reference): Json {
       ...(output === 'redirect' ? { 302: { description: 'Redirect' } } : { [isLong ? 202 : 200]: {
         description: isLong ? 'The operation has started' : 'Success',
         content: typeof output === 'string'
-          ? { [output]: { schema: { type: 'string' } } } : json(output, 'Response'),
+          ? { [output]: { schema: output === 'text/event-stream' ? event : { type: 'string' } } }
+          : json(output, 'Response'),
       } }),
       default: { $ref: '#/components/responses/Problem' },
     },

@@ -12,6 +12,7 @@ import { exportAudit, verifyAudit } from '../../client/api/audit-export.ts';
 import { reportCommand } from '../../client/api/command-audit.ts';
 import type { ClientWorld } from '../../client/context.ts';
 import { AuditLog } from '../../runners/api/audit/audit-log.ts';
+import { workflowEndCollector } from '../../runners/api/audit/workflow-ends.ts';
 import { localApi } from './local-api.ts';
 import type { LocalApi } from './local-api.ts';
 import { sender } from './requests.ts';
@@ -87,6 +88,25 @@ it('gets the commands that the CLI ran while the server was unreachable', async 
   await report(api.url, 'host uncordon');
   expect(await newest(2)).toMatchObject(['host cordon', 'host uncordon']
     .map((action) => ({ via: 'cli', actor: 'certificate:ann', action })));
+});
+
+it('records ended workflows once, past a running and an unreadable one', async () => {
+  const run = (workflowId: string, name: string, more: object) => ({
+    workflowId, runId: workflowId, type: 'migrateVm', status: { name }, searchAttributes: {}, ...more });
+  const runs = [
+    run('open', 'RUNNING', {}), run('gone', 'COMPLETED', { closeTime: new Date(1) }),
+    run('nightly', 'COMPLETED',
+      { closeTime: new Date(2), searchAttributes: { TemporalScheduledById: ['night'] } }),
+  ];
+  const result = async (id: string) => (id === 'nightly' ? {} : Promise.reject(new Error(id)));
+  const workflow = { list: () => runs, getHandle: (id: string) => ({ result: () => result(id) }) };
+  const collect = workflowEndCollector(
+    { ...api.server.services, backend: { temporal: async () => ({ workflow }) } as any });
+  await api.admin('POST /v1/hosts/h1/uncordon');
+  await collect();
+  await collect();
+  expect(await newest(3)).toMatchObject([{ action: 'uncordonHost' }, { workflowId: 'gone' },
+    { via: 'schedule', actor: 'schedule:night', outcome: 'succeeded' }]);
 });
 
 it('signs webhooks, follows no redirect, and repeats an event until it is taken', async () => {

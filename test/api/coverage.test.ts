@@ -30,7 +30,6 @@ const leftOut: Readonly<Record<string, string>> = {
   'vm import': 'reads local files',
   'vm export': 'writes local files',
   'image': 'works on local files',
-  ...Object.fromEntries(['edit', 'resize', 'reboot', 'reset', 'logs'].map((name) => [`vm ${name}`, 'not offered yet'])),
 };
 
 const leaves = (command: Command, path: string[] = []): string[] => (command.commands.length === 0

@@ -4,6 +4,7 @@
  */
 import { join } from 'node:path';
 import type { WorkflowExecutionInfo } from '@temporalio/client';
+import { failureOfError } from '../../../client/failure-of-error.ts';
 import { auditedFailure } from '../../../contracts/api/audit.ts';
 import type { NewRecord } from '../../../contracts/api/audit.ts';
 import type { Services } from '../services.ts';
@@ -14,7 +15,7 @@ import type { RunMemo } from '../workflow-runs.ts';
 /** Temporal's list may show a run this long after it has closed. */
 const lagMsMax = 60_000;
 /** Workflow types that only read. */
-const reading = /^(hear|plan|read|list|report|explain)[A-Z]|Status$/;
+const reading = /^(hear|plan|read|list|report|explain|sweep)[A-Z]|Status$/;
 
 async function recordOf(services: Services, run: WorkflowExecutionInfo): Promise<NewRecord> {
   const { state, failure } = await endOf(services, run);
@@ -37,6 +38,12 @@ async function recordOf(services: Services, run: WorkflowExecutionInfo): Promise
   };
 }
 
+/** For a run whose history is gone or unreadable, which must not hold back the later ones. */
+const bareRecordOf = ({ type, workflowId, status }: WorkflowExecutionInfo): NewRecord => ({
+  via: 'workflow', actor: 'unknown', action: type, workflowId,
+  outcome: status.name === 'COMPLETED' ? 'succeeded' : 'failed',
+});
+
 /** Returns one round of the collection. A crash can repeat a record, but not lose one. */
 export function workflowEndCollector(services: Services): () => Promise<void> {
   /** The close time of each recently recorded run. */
@@ -47,11 +54,16 @@ export function workflowEndCollector(services: Services): () => Promise<void> {
       + " AND ExecutionStatus != 'ContinuedAsNew'";
     const runs: WorkflowExecutionInfo[] = [];
     for await (const run of (await services.backend.temporal()).workflow.list({ query })) {
-      if (!reading.test(run.type) && !seen.records.has(run.runId)) runs.push(run);
+      // Temporal's SQL stores let a running workflow match any lower bound on CloseTime.
+      const hasEnded = run.status.name !== 'RUNNING';
+      if (hasEnded && !reading.test(run.type) && !seen.records.has(run.runId)) runs.push(run);
     }
     const closedAtMs = (run: WorkflowExecutionInfo): number => run.closeTime?.getTime() ?? 0;
     for (const run of runs.toSorted((a, b) => closedAtMs(a) - closedAtMs(b))) {
-      await services.audit.append(await recordOf(services, run));
+      await services.audit.append(await recordOf(services, run).catch((error: unknown) => {
+        if (failureOfError(error).code === 'temporal/unreachable') throw error;
+        return bareRecordOf(run);
+      }));
       const oldMs = closedAtMs(run) - 2 * lagMsMax;
       await seen.update((recent) => {
         for (const [id, atMs] of recent) if (atMs < oldMs) recent.delete(id);

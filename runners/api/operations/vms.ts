@@ -6,6 +6,7 @@ import type { Vm, VmSpecInput } from '../../../client/vms.ts';
 import { readEntry } from '../../../client/vms.ts';
 import { duration, hostName, names, optional, text } from '../../../contracts/api/requests.ts';
 import * as resources from '../../../contracts/api/resources.ts';
+import { editVmType, rebootVmType } from '../../../contracts/guest/edit.ts';
 import { vmRequest } from '../../../contracts/input/vm-request.ts';
 import { connectVmType } from '../../../contracts/replication/restore.ts';
 import { reprotectVmType } from '../../../contracts/sites/reprotection.ts';
@@ -66,6 +67,28 @@ export const vmOperations: readonly Operation[] = [
       vm, stream: await openConsole(call, vm),
       verify: () => call.services.identities.ofRequest(call.http),
     }) }),
+  }),
+  longOperation({
+    id: 'rebootVm', route: 'POST /v1/vms/{vm}/reboot', access: 'operate', inProjects: true,
+    summary: 'Shut a VM down and boot it again; a `grace` of 0 resets it',
+    cli: ['vm reboot', 'vm reset'], input: { grace: duration.optional() }, workflow: rebootVmType,
+    start: ({ client, request }, { vm, grace }) => client.vms.reboot(vm, { grace, request }),
+  }),
+  longOperation({
+    id: 'editVm', route: 'PATCH /v1/vms/{vm}', access: 'operate', cli: ['vm edit', 'vm resize'],
+    summary: 'Change the spec of a VM', workflow: editVmType,
+    input: {
+      changes: z.record(z.string(), z.unknown()).describe('Such as `{"memory": "4G"}`'),
+      ...optional({ restart: z.boolean(), grace: duration }),
+    },
+    start: ({ client, request }, { vm, changes, ...options }) =>
+      client.vms.edit(vm, changes, { ...options, request }),
+  }),
+  operation({
+    id: 'getVmLogs', route: 'GET /v1/vms/{vm}/logs', access: 'operate', cli: ['vm logs'],
+    summary: 'Get the ends of the serial console and of QEMU\'s log',
+    output: z.object({ console: z.string(), qemu: z.string() }),
+    run: ({ client }, { vm }) => client.vms.logs(vm),
   }),
   longOperation({
     id: 'deleteVm', route: 'DELETE /v1/vms/{vm}', access: 'operate', inProjects: true,
