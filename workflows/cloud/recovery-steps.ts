@@ -7,7 +7,9 @@ import { describeCheck } from '../../contracts/replication/plan.ts';
 import type { PlanVm } from '../../contracts/replication/plan.ts';
 import type { VmHealth } from '../../contracts/replication/restore.ts';
 import type { VmSpec } from '../../contracts/runner.ts';
-import { ReportedFailure } from '../failure-of.ts';
+import { cloudBreach } from '../../placement/constraints.ts';
+import { describedVm } from '../../placement/fleet.ts';
+import { codedFailure, ReportedFailure } from '../failure-of.ts';
 import { findingFailure, needsOf } from './plan-move.ts';
 import { cloudSteps, firstCloudSteps } from './steps.ts';
 
@@ -16,8 +18,16 @@ export interface Fitted extends VmShape {
   readonly hourlyUsd: number | null;
 }
 
+/** No ledger event precedes these uploads, so the ledger's check of rules would come too late. */
+export function requireResidency(cloud: CloudName, spec: VmSpec): void {
+  const breach = cloudBreach(describedVm(spec), cloud);
+  if (breach === null) return;
+  throw codedFailure('preflight/rule', `${spec.name} on ${cloud} would break ${breach}`);
+}
+
 /** Chooses a VM's instance type. Throws the first reason why the account cannot run it. */
 export async function fitInCloud(cloud: CloudName, spec: VmSpec): Promise<Fitted> {
+  requireResidency(cloud, spec);
   const vm = needsOf(spec, cloud);
   const { instanceType, findings, ...cost } = await firstCloudSteps.surveyCloud({ cloud, vm });
   if (findings[0] !== undefined) throw new ReportedFailure(findingFailure(findings[0]));

@@ -16,6 +16,7 @@ import type { StandbyLoan, StandbySettings, StandbyVm } from '../../contracts/cl
 import type { VmName } from '../../contracts/identity.ts';
 import type { PointSource } from '../../contracts/replication/restore.ts';
 import { failureOf } from '../failure-of.ts';
+import { requireResidency } from './recovery-steps.ts';
 import { cloudSteps } from './steps.ts';
 
 const configure = defineSignal<[StandbySettings]>(standbyMessages.configure);
@@ -50,13 +51,21 @@ interface StandbyState {
   loans: { readonly borrower: string; readonly untilMs: number }[];
 }
 
+async function newestPoint(
+  { cloud, repository }: StandbySettings, vm: VmName,
+): Promise<StandbyLoan['point']> {
+  const point = await cloudSteps.findNewest({ repository, vm });
+  requireResidency(cloud, point.spec);
+  return point;
+}
+
 async function update(
   state: StandbyState, vm: VmName, wanted?: StandbyLoan['point'],
 ): Promise<StandbyVm> {
-  const { plan, cloud, repository } = state.settings;
+  const { plan, cloud } = state.settings;
   let current = state.vms.find((one) => one.vm === vm)?.current ?? null;
   const failure = await (async () => {
-    const { source: point, takenAtMs } = wanted ?? await cloudSteps.findNewest({ repository, vm });
+    const { source: point, takenAtMs } = wanted ?? await newestPoint(state.settings, vm);
     const isSameBranch = (['repository', 'vm', 'branch'] as const)
       .every((key) => current?.point[key] === point[key]);
     if (isSameBranch && current?.point.sequence === point.sequence) return null;
