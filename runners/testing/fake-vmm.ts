@@ -158,6 +158,7 @@ export class FakeVmm {
 
   readonly #commands: Readonly<Record<string, (args: Arguments) => unknown>> = {
     qmp_capabilities: () => undefined,
+    'qom-get': ({ property }) => (property === 'type' ? 'virtio-blk-pci' : undefined),
     'query-status': () => ({
       status: this.#state,
       running: this.#state === 'running',
