@@ -33,7 +33,8 @@ describe.skipIf(missing !== null)(`starving a process${missing === null ? '' : `
     await once(child, 'spawn');
     const starving = starve([child.pid ?? 0], `test-${process.pid}`);
     try {
-      child.stdin.write('x');
+      // The child may be killed while it starts, before it reads.
+      child.stdin.on('error', () => undefined).write('x');
       const [, signal] = await once(child, 'exit') as [number | null, string | null];
       expect(signal).toBe('SIGKILL');
     } finally {
