@@ -27,8 +27,6 @@ export default defineConfig({
       {
         test: {
           name: 'workflows', include: ['test/workflows/**/*.test.ts'], exclude,
-          // These files mostly wait for real timeouts.
-          maxWorkers: 3, sequence: { groupOrder: 2 },
           testTimeout: 240_000, hookTimeout: 300_000,
         },
       },

@@ -55,7 +55,7 @@ describe.skipIf(bench.env === null)('evacuateHost on a development server', () =
 
   it('pauses, resumes, changes its bandwidth, shows how far it is', async () => {
     const all = await vms(3);
-    centre.copyMs = 1_500;
+    centre.copyMs = 60_000;
     const { handle } = await start({
       concurrency: 2, bandwidthBytesPerSecond: 8_000_000, order: 'name' });
     await moving(2);
@@ -70,6 +70,7 @@ describe.skipIf(bench.env === null)('evacuateHost on a development server', () =
       .toEqual([3_000_000, 3_000_000]);
     await commandEvacuation(env.client, hostA, { kind: 'resume' });
     expect(sessions().map(({ paused }) => paused)).toEqual([false, false]);
+    for (const copying of [centre, ...sessions()]) copying.copyMs = 1_500;
     // The last one has the whole of it.
     await expect.poll(() => sessions().map(({ bandwidth }) => bandwidth), { timeout: 10_000 })
       .toEqual([6_000_000]);

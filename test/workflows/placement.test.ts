@@ -7,11 +7,12 @@ import type { MigrationOutcome } from '../../contracts/migration.ts';
 import type { RebalanceOutcome } from '../../contracts/placement/rebalance.ts';
 import type { LifecycleOutcome } from '../../contracts/vm-lifecycle.ts';
 import { FakeDatacentre } from './support/fake-datacentre.ts';
-import { allWorkers, timeSkippingBench } from './support/workbench.ts';
+import { allWorkers, devServerBench } from './support/workbench.ts';
 import type { Running } from './support/workbench.ts';
 
-const bench = await timeSkippingBench();
-if (bench.env === null) console.warn(`skipped: time-skipped workflow tests need ${bench.missing}`);
+// A time-skipping server can skip to a run's timeout while parallel runs are awaited.
+const bench = await devServerBench();
+if (bench.env === null) console.warn(`skipped: they need ${bench.missing}`);
 
 describe.skipIf(bench.env === null)('placement', () => {
   const env = bench.env!;
