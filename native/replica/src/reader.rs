@@ -75,7 +75,7 @@ impl Reader {
 
     fn read_volume(&self, volume: &str, range: Range<u64>) -> Result<Vec<u8>> {
         let blocks: Vec<u64> = (range.start / BLOCK..range.end.div_ceil(BLOCK)).collect();
-        let batches = Vec::from_iter(blocks.chunks(BATCH_BLOCKS));
+        let batches: Vec<_> = blocks.chunks(BATCH_BLOCKS).collect();
         let read = |batch: &&[u64]| self.with_view(|view| view.read(volume, batch));
         let mut bytes = Vec::with_capacity(blocks.len() * BLOCK_BYTES);
         for group in batches.chunks(DOWNLOADS) {
