@@ -83,7 +83,7 @@ export function timeDecisions(random: Random, hostCount: number, count: number) 
   const entries = withRules(vms).map(({ vm, memoryBytes, vcpuCount, labels, rules }, index) => ({
     vm, phase: 'owned', owner: hosts[index % hostCount]!.host, desired: 'running', changedAtMs: 0,
     spec: { name: vm, memoryBytes, vcpuCount, machineType, disks: [], nics: [], labels,
-      placement: rules && { rules } },
+      boot: { kind: 'disk', firmware: 'bios' }, placement: rules && { rules } },
   }) as unknown as VmEntry);
   const policies = ['balanced', 'pack', 'latency', 'cost', 'reliability'] as const;
   const warmUps = 5;
