@@ -23,6 +23,10 @@ export interface RunOptions {
 export const outcomeInFailure = (failure: unknown): unknown =>
   (failure as { readonly details?: readonly unknown[] | null } | undefined)?.details?.[1] ?? null;
 
+/** Whether a workflow type changes nothing; such runs are neither audited nor traced. */
+export const onlyReads = (workflowType: string): boolean =>
+  /^(hear|plan|read|list|report|explain|sweep)[A-Z]|Status$/.test(workflowType);
+
 export type RunEnd = 'completed' | 'cancelled' | FailureReport;
 
 export const runResults = ['completed', 'cancelled', 'refused', 'failed'] as const;

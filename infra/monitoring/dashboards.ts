@@ -12,13 +12,16 @@ const quantiles = (histogram: string): Record<string, string> => Object.fromEntr
   [50, 99].map((percent) => [`p${percent}`,
     `histogram_quantile(${percent / 100}, sum by (le) (increase(${histogram}_bucket[1h])))`]));
 const ofVm = '{vm=~"$vm"}';
+const memoryShare = 'novacron_host_memory_assigned_bytes / novacron_host_memory_bytes';
+/** Limits an expression to the hosts on which placement may put a VM. */
+const whereOpen = (expression: string): string => `(${expression}) and novacron_host_cordoned == 0`
+  + ' and novacron_host_edge == 0 and novacron_host_silent_seconds < 20';
+const freeMemory = whereOpen('novacron_host_memory_bytes - novacron_host_memory_assigned_bytes');
 
 export const dashboards: Readonly<Record<string, readonly Panel[]>> = {
   Cluster: [
     ['VMs', 'short', { '{{state}}': 'max by (state) (novacron_cluster_vms)' }],
     ['VMs by host', 'short', { '{{name}}': 'novacron_vms' }],
-    ['Assigned memory', 'percentunit',
-      { '{{host}}': 'novacron_host_memory_assigned_bytes / novacron_host_memory_bytes' }],
     ['Time since a heartbeat', 's', { '{{host}}': 'novacron_host_silent_seconds' }],
     ['Cordoned hosts', 'short', { cordoned: 'sum(novacron_host_cordoned)' }],
     ['Running workflows', 'short',
@@ -61,6 +64,26 @@ export const dashboards: Readonly<Record<string, readonly Panel[]>> = {
       { '{{plan}} {{site}} {{objective}}': 'novacron_drill_achieved_seconds' }],
     ['Time since a drill passed', 's',
       { '{{plan}}': 'time() - novacron:drill_timestamp:max14d{outcome="passed"}' }],
+  ],
+  Placement: [
+    ['Assigned memory', 'percentunit', { '{{host}}': memoryShare }],
+    ['Assigned vCPUs', 'short', { '{{host}}': 'novacron_host_vcpus_assigned' }],
+    ['Free memory of open hosts', 'bytes',
+      { 'in all': `sum(${freeMemory})`, 'on the emptiest host': `max(${freeMemory})` }],
+    ['Imbalance of open hosts', 'percentunit',
+      { 'fullest - emptiest': `max(${whereOpen(memoryShare)}) - min(${whereOpen(memoryShare)})` }],
+    ['Creations in the last hour', 'short', ended('createVm')],
+    ['Rebalancings in the last hour', 'short', ended('rebalanceVms')],
+  ],
+  Forecasts: [
+    ['Bandwidth in the next minute', 'Bps', { '{{name}} to {{path}} {{percentile}}':
+      'novacron_forecast_bytes_per_second{horizon="60s"}' }],
+    ['Accuracy', 'percentunit', { '{{name}} to {{path}}': 'novacron_forecast_accuracy_ratio' }],
+    ['Outcomes from p10 to p90', 'percentunit',
+      { '{{name}} to {{path}}': 'novacron_forecast_coverage_ratio' }],
+    ['Paths forecast by a model', 'short', { paths: 'sum(novacron_forecast_model_active)' }],
+    ['VMs forecast to miss their RPO', 'short', { VMs: 'sum(novacron_replication_rpo_at_risk)' }],
+    ['Anomalies', 'short', { '{{measure}}': 'count by (measure) (novacron_anomaly) or vector(0)' }],
   ],
   Ledger: [
     ['Leader', 'short', { '{{instance}}': 'novacron_ledger_leader' }],

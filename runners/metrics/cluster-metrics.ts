@@ -33,6 +33,9 @@ const perHost = (value: (host: HostView, owned: readonly VmEntry[]) => number) =
     [{ host: host.facts.name }, value(host, owned.get(host.facts.name) ?? [])]),
 });
 
+const assigned = (field: 'memoryBytes' | 'vcpuCount') => perHost((_, owned) => owned
+  .filter(({ desired }) => desired === 'running').reduce((sum, { spec }) => sum + spec[field], 0));
+
 const perMember = (field: 'behind' | 'silentForMs', divisor: number) => ({
   labelNames: ['member'],
   samples: ({ group }: Cluster) => (group?.members ?? []).filter(({ role }) => role !== 'outside')
@@ -66,8 +69,9 @@ export function registerClusterMetrics(registry: Registry, leading: () => Core |
       ...perHost(({ facts }) => facts.memoryBytes) },
     { name: 'novacron_host_memory_assigned_bytes',
       help: 'Memory of the VMs that should run on a host',
-      ...perHost((_, owned) => owned.filter(({ desired }) => desired === 'running')
-        .reduce((sum, { spec }) => sum + spec.memoryBytes, 0)) },
+      ...assigned('memoryBytes') },
+    { name: 'novacron_host_vcpus_assigned', help: 'vCPUs of the VMs that should run on a host',
+      ...assigned('vcpuCount') },
     { name: 'novacron_cluster_vms', labelNames: ['state'],
       help: 'VMs by their state in `novacron vm list`',
       samples: ({ vms }) => [...commonStates.map((state): Sample => [{ state }, 0]),

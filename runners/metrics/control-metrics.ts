@@ -2,14 +2,17 @@
 import type { Client } from '@temporalio/client';
 import { Counter, Gauge, type Registry } from 'prom-client';
 import { migrateVmType } from '../../contracts/migration.ts';
+import { rebalanceVmsType } from '../../contracts/placement/rebalance.ts';
 import { runDrillType, type DrillReport } from '../../contracts/replication/drill.ts';
 import { rollOutType } from '../../contracts/rollout/rollout.ts';
 import { runResults, type RunResult } from '../../contracts/run-end.ts';
+import { createVmType } from '../../contracts/vm-lifecycle.ts';
 import { registerCollected, type Sample } from './collected.ts';
 
 /** Their counters start at zero, because `increase` misses the first sample of a new series. */
 const watchedWorkflows = [
   migrateVmType, 'evacuateHost', 'failoverVm', 'recoverVms', 'backupVm', runDrillType, rollOutType,
+  createVmType, rebalanceVmsType,
 ];
 /** Temporal's visibility store is asked at most this often, however many scrape. */
 const refreshEveryMs = 15_000;

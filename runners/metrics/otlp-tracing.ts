@@ -3,12 +3,15 @@ import { AsyncLocalStorage } from 'node:async_hooks';
 import { ROOT_CONTEXT, SpanKind, SpanStatusCode, trace, type Span } from '@opentelemetry/api';
 import { OTLPTraceExporter } from '@opentelemetry/exporter-trace-otlp-http';
 import { Resource } from '@opentelemetry/resources';
-import { BasicTracerProvider, BatchSpanProcessor } from '@opentelemetry/sdk-trace-base';
+import {
+  BasicTracerProvider, BatchSpanProcessor, RandomIdGenerator,
+} from '@opentelemetry/sdk-trace-base';
 import type { WorkflowClientInterceptor } from '@temporalio/client';
 import { defaultPayloadConverter as converter } from '@temporalio/common';
 import type { WorkerInterceptors } from '@temporalio/worker';
 import type { MiddlewareHandler } from 'hono';
 import { readFailure } from '../../contracts/failures.ts';
+import { onlyReads } from '../../contracts/run-end.ts';
 
 export interface Tracing {
   /** A span for each request that may change something. */
@@ -27,7 +30,14 @@ function parentOf(traceparent: unknown) {
 }
 
 export function otlpTracing(service: string): Tracing {
+  /** Without a request, as from the CLI or a schedule, a run's id is the id of its trace. */
+  const runId = new AsyncLocalStorage<string | undefined>();
+  const ids = new RandomIdGenerator();
   const tracer = new BasicTracerProvider({
+    idGenerator: {
+      generateSpanId: ids.generateSpanId,
+      generateTraceId: () => runId.getStore()?.replaceAll('-', '') ?? ids.generateTraceId(),
+    },
     resource: new Resource({ 'service.name': service }),
     spanProcessors: [new BatchSpanProcessor(new OTLPTraceExporter())],
   }).getTracer('novacron');
@@ -39,6 +49,7 @@ export function otlpTracing(service: string): Tracing {
       const span = tracer.startSpan(`${method} ${path.slice(0, 200)}`, { kind: SpanKind.SERVER },
         parentOf(http.req.header('traceparent')));
       await current.run(span, next);
+      if (http.res.status >= 500) span.setStatus({ code: SpanStatusCode.ERROR });
       span.setAttribute('http.response.status_code', http.res.status).end();
     },
     client: {
@@ -53,11 +64,11 @@ export function otlpTracing(service: string): Tracing {
     worker: { activity: [({ info }) => ({ inbound: {
       execute: (input, next) => {
         const { traceparent } = input.headers;
-        if (traceparent === undefined) return next(input);
-        const span = tracer.startSpan(info.activityType, { attributes: {
-          'temporal.workflow_id': info.workflowExecution?.workflowId,
-          'temporal.attempt': info.attempt,
-        } }, parentOf(converter.fromPayload(traceparent)));
+        const { activityType, attempt, workflowExecution: run, workflowType = '' } = info;
+        if (traceparent === undefined && onlyReads(workflowType)) return next(input);
+        const span = runId.run(run?.runId, () => tracer.startSpan(activityType,
+          { attributes: { 'temporal.workflow_id': run?.workflowId, 'temporal.attempt': attempt } },
+          parentOf(traceparent && converter.fromPayload(traceparent))));
         return next(input).catch((error: unknown) => {
           span.setStatus({ code: SpanStatusCode.ERROR, message: readFailure(error)?.code ?? '' });
           throw error;

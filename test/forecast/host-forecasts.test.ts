@@ -1,5 +1,5 @@
 /** A host's histories, models and decisions, on real files and ONNX Runtime. */
-import { mkdtempSync, rmSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
@@ -43,6 +43,20 @@ afterEach(async () => {
   for (const one of opened) await one.close();
   opened = [];
   rmSync(stateDir, { recursive: true });
+});
+
+it('saves a path at the next turn after a write has failed', async () => {
+  const first = await open(false);
+  await first.path('h2').carried(2e6, 20_000);
+  const paths = join(stateDir, 'history/paths');
+  rmSync(paths, { recursive: true });
+  writeFileSync(paths, '');
+  await first.close();
+  expect(warn).toHaveBeenCalledOnce();
+  rmSync(paths);
+  mkdirSync(paths);
+  await first.close();
+  expect((await open(false)).paths()).toMatchObject([{ path: 'h2', sampleCount: 10 }]);
 });
 
 it('keeps a bounded history across a restart, and leaves out what is damaged', async () => {

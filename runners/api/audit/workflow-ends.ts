@@ -7,6 +7,7 @@ import type { WorkflowExecutionInfo } from '@temporalio/client';
 import { failureOfError } from '../../../client/failure-of-error.ts';
 import { auditedFailure } from '../../../contracts/api/audit.ts';
 import type { NewRecord } from '../../../contracts/api/audit.ts';
+import { onlyReads } from '../../../contracts/run-end.ts';
 import type { Services } from '../services.ts';
 import { StateFile } from '../state-file.ts';
 import { endOf } from '../workflow-runs.ts';
@@ -14,8 +15,6 @@ import type { RunMemo } from '../workflow-runs.ts';
 
 /** Temporal's list may show a run this long after it has closed. */
 const lagMsMax = 60_000;
-/** Workflow types that only read. */
-const reading = /^(hear|plan|read|list|report|explain|sweep)[A-Z]|Status$/;
 
 async function recordOf(services: Services, run: WorkflowExecutionInfo): Promise<NewRecord> {
   const { state, failure } = await endOf(services, run);
@@ -56,7 +55,7 @@ export function workflowEndCollector(services: Services): () => Promise<void> {
     for await (const run of (await services.backend.temporal()).workflow.list({ query })) {
       // Temporal's SQL stores let a running workflow match any lower bound on CloseTime.
       const hasEnded = run.status.name !== 'RUNNING';
-      if (hasEnded && !reading.test(run.type) && !seen.records.has(run.runId)) runs.push(run);
+      if (hasEnded && !onlyReads(run.type) && !seen.records.has(run.runId)) runs.push(run);
     }
     const closedAtMs = (run: WorkflowExecutionInfo): number => run.closeTime?.getTime() ?? 0;
     for (const run of runs.toSorted((a, b) => closedAtMs(a) - closedAtMs(b))) {

@@ -85,10 +85,11 @@ export class HostForecasts {
     try {
       await this.#sample();
       await this.#usage.save(Date.now());
-      for (const history of [...this.#paths.values()].filter(({ isSaved }) => !isSaved)) {
-        const { name: path, lastAtMs, samples } = history;
-        history.isSaved = true;
+      for (const history of [...this.#paths.values()]) {
+        const { name: path, lastAtMs, samples, addedCount } = history;
+        if (addedCount === history.savedCount) continue;
         await writeDurably(this.#fileOf(path), JSON.stringify({ path, lastAtMs, samples }));
+        history.savedCount = addedCount;
       }
       const records = JSON.stringify(this.#records);
       if (records === this.#savedRecords) return;
@@ -130,10 +131,10 @@ export class HostForecasts {
       .map((history) => history.summary());
   }
 
-  async anomalies(): Promise<HistoryAnswers['anomalies']> {
+  async anomalies(paths = this.paths()): Promise<HistoryAnswers['anomalies']> {
     return [
       ...(await this.#usage.anomalies(Date.now())).map((anomaly) => ({ ...anomaly, path: null })),
-      ...this.paths().flatMap(({ path, anomaly }) => (anomaly ? { ...anomaly, path } : [])),
+      ...paths.flatMap(({ path, anomaly }) => (anomaly ? { ...anomaly, path } : [])),
     ];
   }
 

@@ -29,7 +29,9 @@ export class PathHistory {
   readonly senders = new Set<object>();
   readonly forecaster = new Forecaster();
   lastAtMs: number;
-  isSaved = true;
+  /** Samples since the runner started, and how many of those are on disk. */
+  addedCount = 0;
+  savedCount = 0;
   readonly #models: Pick<ShadowModels, 'predict'>;
   #forecasts: readonly RateForecast[] | null;
   #partial = { bytes: 0, ms: 0 };
@@ -62,7 +64,8 @@ export class PathHistory {
   #add(rate: number): void {
     if (this.samples.push(rate) > historyLimits.samplesPerPath) this.samples.shift();
     this.forecaster.observe(rate);
-    [this.lastAtMs, this.isSaved] = [Date.now(), false];
+    this.lastAtMs = Date.now();
+    this.addedCount += 1;
     const due = this.#used.push(this.#forecasts?.[0]) < shortSteps ? undefined : this.#used.shift();
     if (due === undefined) return;
     const [actual, fade] = [mean(this.samples.slice(-shortSteps)), 1 - 1 / scoreMemory];

@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { dashboards } from '../../../infra/monitoring/dashboards.ts';
 import { runCommand } from '../../../lab/command.ts';
+import { limitRate } from '../../../lab/network/network.ts';
 import { labPorts } from '../../../lab/ports.ts';
 import { commandIn } from '../../../lab/processes.ts';
 import { installationRoot } from '../../../lib/installation.ts';
@@ -56,7 +57,9 @@ describeInLab('a real Prometheus', () => {
   afterAll(() => lab?.lower());
 
   it('has data for every query of every dashboard', async () => {
-    await lab.client.migrate('db', { to: 'h2' });
+    // Forecasts are scored once a path has been full for about 20 s.
+    await limitRate(lab.stage.lab.host(1), 1.2e6);
+    await lab.client.migrate('db', { to: 'h2', downtimeBudget: '5s' });
     await lab.client.migrate('db', { to: 'h1' });
     const drill = await lab.client.drills.start({ name: 'shop', repository: 'offsite', vms: [{ name: 'db' }] });
     expect((await lab.client.drills.wait(drill)).state).toBe('passed');
