@@ -118,7 +118,7 @@ function buildTree({ world, run, backend }: { world: World; run: Run; backend: B
   addOwnerCommand(program, context);
   addPlaceCommand(program, context);
   addRebalanceCommand(program, context);
-  addReportCommands(program, context);
+  const report = addReportCommands(program, context);
   addModelCommands(program, context);
   addFunctionCommands(program, context);
   addGroupCommands(program, context);
@@ -127,7 +127,7 @@ function buildTree({ world, run, backend }: { world: World; run: Run; backend: B
   addChildCommands({ program, context, onExit: (code) => { run.childCode = code; } });
   addTokenCommands(program, context);
   addProjectCommands(program, context);
-  addAuditCommands(program, context);
+  addAuditCommands(program, report, context);
   addCertCommands(program, context);
   addCompletionCommands(program, context);
   return program;

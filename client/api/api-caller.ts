@@ -33,7 +33,9 @@ export class ApiCaller {
     const authorization = `Bearer ${await certificateToken(this.#tls)}`;
     const unreachable = (error: Error): never => {
       const { message } = error.cause instanceof Error ? error.cause : error;
-      throw new CodedError('api/unreachable', `${this.url}: ${message}`, error);
+      const hint = /self.signed|unable to (verify|get)/.test(message)
+        ? '; name its authority\'s certificate in NODE_EXTRA_CA_CERTS' : '';
+      throw new CodedError('api/unreachable', `${this.url}: ${message}${hint}`, error);
     };
     const response = await fetch(`${this.url}${path}`, {
       method, headers: { authorization, 'content-type': 'application/json' }, redirect: 'error',

@@ -4,8 +4,10 @@ import { z } from 'zod';
 import { failureOfError } from '../../client/failure-of-error.ts';
 import { findHost } from '../../client/hosts.ts';
 import { CodedError } from '../../contracts/failures.ts';
+import { rebalanceVmsType } from '../../contracts/placement/rebalance.ts';
 import type { ApiConfig } from './config.ts';
 import type { Call } from './operation.ts';
+import { startOperation } from './workflow-runs.ts';
 
 const hourMs = 3_600_000;
 /** An alert that fires for longer is acted on again. */
@@ -35,18 +37,22 @@ const actions: Readonly<Record<Action, {
   readonly run: (call: Call, host: string, request: string) => Promise<unknown>;
 }>> = {
   cordon: { id: 'cordonHost', run: ({ client }, host) => client.hosts.cordon(host) },
-  drain: { id: 'drainHost', run: ({ client }, host, request) =>
-    client.evacuations.submit(host, { cordon: true, request }) },
+  drain: { id: 'drainHost', run: (call, host, request) => startOperation(call, undefined,
+    async () => (await call.client.evacuations.submit(host, { cordon: true, request })).id) },
+  rebalance: { id: 'rebalance', run: (call) =>
+    startOperation(call, rebalanceVmsType, () => call.client.placement.rebalance()) },
 };
 
 async function act(call: Call, action: Action, one: Alert): Promise<Result> {
   const { principal, backend, services: { config, policy, handledAlerts, now } } = call;
   const { id, run } = actions[action];
-  const { host } = one.labels;
+  const host = action === 'rebalance' ? undefined : one.labels['host'];
   const denial = policy({ principal, action: { id, access: 'operate' }, project: undefined, host });
   if (denial !== null) throw new CodedError('api/forbidden', `${id}: ${denial}`);
-  if (host === undefined) throw new CodedError('input/invalid', 'the alert has no label `host`');
-  findHost(host, await (await backend.ledger()).listHosts());
+  if (action !== 'rebalance') {
+    if (host === undefined) throw new CodedError('input/invalid', 'the alert has no label `host`');
+    findHost(host, await (await backend.ledger()).listHosts());
+  }
   if (config.alerts.dryRun) return { result: 'dry-run' };
   // Alertmanager repeats an alert with the same fingerprint and start.
   const request = `alert-${
@@ -60,7 +66,7 @@ async function act(call: Call, action: Action, one: Alert): Promise<Result> {
     return 'started';
   });
   if (result !== 'started') return { result };
-  await run(call, host, request).catch(async (error: unknown) => {
+  await run(call, host ?? '', request).catch(async (error: unknown) => {
     // The next notification tries again, under the same request id.
     await handledAlerts.update((times) => times.delete(request));
     throw error;

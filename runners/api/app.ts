@@ -114,9 +114,10 @@ export function createApp(services: Services, table: readonly Operation[]): Hono
     defaultSrc: self, styleSrc: [...self, "'unsafe-inline'"], imgSrc: [...self, 'data:'],
     frameAncestors: ["'none'"], baseUri: ["'none'"], formAction: self,
   } }));
-  app.use('/v1/*', async (http, next) => {
+  app.use(async (http, next) => {
     await next();
-    http.header('cache-control', 'no-store');
+    // After an upgrade, a cached page would ask for scripts that are gone.
+    http.header('cache-control', http.req.path.startsWith('/v1/') ? 'no-store' : 'no-cache');
   });
   if (services.tracing) app.use('/v1/*', services.tracing.requests);
   for (const row of table) {

@@ -31,21 +31,21 @@ export const apiConfig = z.strictObject({
     /** The provider's issuer URL. */
     issuer: secureUrl,
     /** The `aud` that access tokens must have. */
-    audience: z.string().min(1),
+    audience: z.string().trim().min(1),
     /** The client with which browsers sign in. */
-    clientId: z.string().min(1).optional(),
+    clientId: z.string().trim().min(1).optional(),
     /** File with that client's secret; none for a public client. */
     clientSecretPath: pathField.optional(),
     /** Scopes that a browser asks for. */
     scope: z.string().default('openid'),
     /** The claim that names the user. */
-    userClaim: z.string().default('sub'),
+    userClaim: z.string().trim().default('sub'),
     /** The claim that lists the user's groups. */
-    groupsClaim: z.string().default('groups'),
+    groupsClaim: z.string().trim().default('groups'),
     /** The roles of groups. */
     grants: z.array(z.strictObject({
       /** A value of the groups claim. */
-      group: z.string(),
+      group: z.string().trim(),
       /** Its role. */
       role: z.enum(roles),
       /** Limits the role to this project. */
@@ -63,8 +63,8 @@ export const apiConfig = z.strictObject({
   policyPath: pathField.nullable().default(null),
   /** What Alertmanager's webhook does. */
   alerts: z.strictObject({
-    /** The action for each alert name: `cordon` or `drain`, of the host in the label `host`. */
-    actions: z.record(z.string(), z.enum(['cordon', 'drain'])).default({}),
+    /** By alert name: `cordon` or `drain` the host in the label `host`, or `rebalance`. */
+    actions: z.record(z.string(), z.enum(['cordon', 'drain', 'rebalance'])).default({}),
     /** Only logs what it would do. */
     dryRun: z.boolean().default(true),
     /** Most actions in any 60 minutes. */

@@ -13,6 +13,7 @@ import { Identities } from './identity/identities.ts';
 import { loadPolicy } from './identity/policy.ts';
 import type { Policy } from './identity/policy.ts';
 import { Tokens } from './identity/tokens.ts';
+import { sharedReads, withSharedGossip, type SharedRead } from './shared-reads.ts';
 import { StateFile } from './state-file.ts';
 
 export interface ServiceParts {
@@ -31,6 +32,7 @@ export interface Services extends ServiceParts {
   readonly policy: Policy;
   readonly idempotencyKeys: IdempotencyKeys;
   readonly consoles: Consoles;
+  readonly shared: SharedRead;
   /** When each alert was acted on, by request id. */
   readonly handledAlerts: StateFile<number>;
 }
@@ -41,8 +43,10 @@ export async function openServices(
   const { config: { stateDir, policyPath }, backend } = parts;
   const audit = await AuditLog.open(join(stateDir, 'audit'), parts.now);
   const tokens = new Tokens(join(stateDir, 'tokens.json'));
+  const shared = sharedReads(parts.now);
   return {
-    ...parts, audit, tokens, templates: new StateFile(join(stateDir, 'templates.json')),
+    ...parts, shared, backend: withSharedGossip(backend, shared),
+    audit, tokens, templates: new StateFile(join(stateDir, 'templates.json')),
     identities: new Identities({ ...parts, audit, tokens, operator: await backend.config() }),
     policy: policyPath === null ? loadPolicy(actions)
       : loadPolicy(actions, readInputText(policyPath), policyPath),

@@ -85,7 +85,7 @@ const withFilters = (command: Command): Command => command
   .option('--action <name>', 'only this action, e.g. migrateVm')
   .option('--limit <count>', 'number of records', '50');
 
-export function addAuditCommands(program: Command, context: Context): void {
+export function addAuditCommands(program: Command, report: Command, context: Context): void {
   const { act, world } = context;
   const path = (text: string): string => resolve(world.workingDirectory, text);
   const audit = program.command('audit').description('read and verify the audit log');
@@ -110,8 +110,6 @@ export function addAuditCommands(program: Command, context: Context): void {
   act(withFilters(program.command('events')).description('list finished changes')
     .option('--follow', 'keep printing new ones until Ctrl-C'),
   (options: ListOptions) => list(context, '/v1/events', options));
-  const report = program.commands.find((one) => one.name() === 'report')
-    ?? program.command('report').description('print reports');
   act(report.command('compliance')
     .description('collect evidence for SOC 2, GDPR and HIPAA controls'), () => compliance(context));
 }

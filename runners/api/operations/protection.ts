@@ -2,6 +2,7 @@
 import { z } from 'zod';
 import { readCloudName } from '../../../client/cloud/clouds.ts';
 import { readDurationMs, readRequestId } from '../../../client/parse.ts';
+import { readReplication } from '../../../client/replication/protection.ts';
 import {
   checkRepository, deleteBranch, listPoints, listRepositories,
 } from '../../../client/replication/repositories.ts';
@@ -13,7 +14,7 @@ import {
 import * as resources from '../../../contracts/api/resources.ts';
 import { recoveryPlan as plan } from '../../../contracts/replication/plan.ts';
 import {
-  backupVmType, fencingModes, protectVmType, unprotectVmType,
+  backupVmType, fencingModes, protectedVms, protectVmType, unprotectVmType,
 } from '../../../contracts/replication/protection.ts';
 import { handOverVmsType, recoverVmsType } from '../../../contracts/replication/recovery.ts';
 import { restoreVmType } from '../../../contracts/replication/restore.ts';
@@ -29,9 +30,12 @@ export const protectionOperations: readonly Operation[] = [
   listOperation({
     id: 'listProtections', route: 'GET /v1/protections', access: 'read', inProjects: true,
     summary: 'List protected VMs with the age of their newest point', item: resources.protection,
-    list: async ({ client, may }) => {
-      const [rows, vms] = await Promise.all([client.protections.status(), client.vms.list()]);
-      const visible = new Set(vms.flatMap(({ vm, entry }) => (may(entry.spec.project) ? vm : [])));
+    list: async ({ backend, services, may }) => {
+      const entries = await (await backend.ledger()).listVms();
+      // A VM that was just protected or migrated shows at once.
+      const rows = await services.shared(`replication ${JSON.stringify(protectedVms(entries))}`,
+        async () => readReplication(await backend.temporal(), entries));
+      const visible = new Set(entries.flatMap(({ vm, spec }) => (may(spec.project) ? vm : [])));
       return rows.filter(({ vm }) => visible.has(vm));
     },
     key: ({ vm }) => vm,
