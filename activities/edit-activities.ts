@@ -3,6 +3,7 @@ import { isEdge } from '../contracts/edge/host.ts';
 import { CodedError } from '../contracts/failures.ts';
 import { editedRequest, type EditControlActivities } from '../contracts/guest/edit.ts';
 import { hardwareFeature, hardwareNeeds, hardwareObstacle } from '../contracts/guest/hardware.ts';
+import { imageHostsOf } from '../contracts/guest/images.ts';
 import { defaultCpuModel, defaultMachineType } from '../contracts/input/vm-defaults.ts';
 import { limits } from '../contracts/limits.ts';
 import type { Ledger } from '../contracts/ownership.ts';
@@ -31,7 +32,7 @@ export const editSteps = (ledger: Ledger): EditControlActivities => ({
       entries.filter((one) => one.vm !== vm && one.phase !== 'absent'), facts.segments);
     return {
       host, epoch, spec, specVersion, request, isRunning: desired === 'running',
-      isProtected: protection !== undefined,
+      isProtected: protection !== undefined, imageHosts: imageHostsOf(hosts),
       defaults: {
         host, segments: facts.segments, cpuModel: defaultCpuModel(cluster), cloudInitNetwork: false,
         machineType: defaultMachineType(request.machineType ?? spec.machineType, facts, cluster),

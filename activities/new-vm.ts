@@ -8,6 +8,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { isAbsent, isEdge } from '../contracts/edge/host.ts';
 import { CodedError } from '../contracts/failures.ts';
 import { hardwareFeature, hardwareNeeds, hardwareObstacle } from '../contracts/guest/hardware.ts';
+import { imageHostsOf } from '../contracts/guest/images.ts';
 import type { HostName } from '../contracts/identity.ts';
 import {
   cloudInitNetworkFeature, completeSpec, defaultCpuModel, defaultMachineType,
@@ -143,5 +144,5 @@ export async function planNewVm(
     cpuModel: defaultCpuModel(cluster),
     cloudInitNetwork: facts.features.includes(cloudInitNetworkFeature),
     ...(cluster.every(({ features }) => features.includes(hardwareFeature)) && { oneSocket: true }),
-  })), ...edgePlan(hosts, chosen[0]?.name) };
+  })), imageHosts: imageHostsOf(hosts), ...edgePlan(hosts, chosen[0]?.name) };
 }

@@ -2,10 +2,11 @@
  * The context of every command: streams, clock, backend and the client on top of it. Commands
  * return a CommandResult and do not print it themselves.
  */
+import type { Socket } from 'node:net';
 import type { Command } from 'commander';
-import type { VmName } from '../contracts/identity.ts';
 import type { Backend } from '../client/backend.ts';
 import type { ClientContext, ClientWorld } from '../client/context.ts';
+import type { ConsoleEnd } from '../client/host-socket.ts';
 import type { NovaCron } from '../client/novacron.ts';
 import type { ConfigPlaces } from '../client/operator-config.ts';
 import type { CommandResult, TextSink } from './output.ts';
@@ -28,8 +29,7 @@ export interface World extends ClientWorld {
     readonly script: string; readonly argv: readonly string[];
   }) => Promise<number>;
   /** Attaches the terminal to a VM's console until it ends. */
-  readonly joinConsole: (input: { readonly socketPath: string; readonly vm: VmName }) =>
-    Promise<'escape' | 'vm-ended' | 'input-ended'>;
+  readonly joinConsole: (socket: Socket) => Promise<ConsoleEnd>;
 }
 
 export interface Context extends ClientContext {

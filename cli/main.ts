@@ -43,19 +43,6 @@ async function runProgram(
   return promise;
 }
 
-async function joinConsole(
-  { socketPath, vm }: Parameters<World['joinConsole']>[0],
-): ReturnType<World['joinConsole']> {
-  const { stdin, stdout } = process;
-  if (stdin.isTTY) stdin.setRawMode(true);
-  try {
-    return await attachConsole({ socketPath, vmName: vm, input: stdin, output: stdout });
-  } finally {
-    if (stdin.isTTY) stdin.setRawMode(false);
-    stdin.pause();
-  }
-}
-
 /** Temporal's client takes half a second to load: only commands that need it wait for that. */
 function lazyBackend(places: ConfigPlaces): Backend {
   let real: Promise<Backend> | null = null;
@@ -101,7 +88,7 @@ const world: World = {
   // Not by its path: standard input may be a socket, which can't be opened again.
   readTextFile: (path) => path === '/dev/stdin' ? text(process.stdin) : readFile(path, 'utf8'),
   runProgram,
-  joinConsole,
+  joinConsole: (socket) => attachConsole(socket, process),
 };
 
 const exitCode = await runCommandLine({ argv: process.argv.slice(2), world });

@@ -3,10 +3,11 @@
  * console`. It works without Temporal. The server is in runners/host.
  *
  * Each connection carries one JSON line of request and one of reply. After its reply, `console`
- * carries the raw bytes of the serial console both ways until either side closes.
+ * carries the raw bytes of the serial console, or of VNC, both ways until either side closes.
  */
 import { connect } from 'node:net';
 import type { Socket } from 'node:net';
+import type { Readable } from 'node:stream';
 import { z } from 'zod';
 import { CodedError, isFailureCode } from '../contracts/failures.ts';
 import {
@@ -40,6 +41,8 @@ export const localRequest = z.discriminatedUnion('op', [
     version: z.literal(1), op: z.literal('console'), vm,
     /** Begins with the end of the console's log. */
     history: z.literal(true).optional(),
+    /** The screen, by VNC, in place of the serial console. */
+    screen: z.literal(true).optional(),
   }),
   z.strictObject({ version: z.literal(1), op: z.literal('files'), vm }),
   z.strictObject({ version: z.literal(1), op: z.literal('baselines') }),
@@ -204,12 +207,15 @@ export async function askHost<Op extends Exclude<LocalRequest['op'], 'console'>>
   return readAnswer(request.op as Op, line);
 }
 
-/** A paused console with its history. With a `socket`, `socketPath` only names it in errors. */
+export type ConsoleOptions = Pick<LocalRequest & { op: 'console' }, 'history' | 'screen'>;
+
+/** Returns a paused stream. With a `socket`, `socketPath` only names it in errors. */
 export async function openConsoleStream(
   { vm: name, ...place }: { socketPath: string; socket?: Socket; vm: VmName },
+  options: ConsoleOptions = {},
 ): Promise<Socket> {
   const { socket, line, rest } = await firstLine({ ...place, timeoutMs: answerTimeoutMs,
-    request: { version: 1, op: 'console', vm: name, history: true } });
+    request: { version: 1, op: 'console', vm: name, ...options } });
   try {
     readAnswer('console', line);
   } catch (error) {
@@ -223,35 +229,31 @@ export async function openConsoleStream(
 /** Ctrl-], as in telnet: detaches from the console and leaves the VM running. */
 export const consoleEscapeByte = 0x1d;
 
-/**
- * Attaches two streams to a VM's serial console until the escape byte, the end of the input or the
- * end of the VM, and returns which it was. The caller sets its terminal to raw mode.
- */
-export async function attachConsole({ socketPath, vmName, input, output }: {
-  readonly socketPath: string; readonly vmName: VmName;
-  readonly input: NodeJS.ReadableStream; readonly output: NodeJS.WritableStream;
-}): Promise<'escape' | 'vm-ended' | 'input-ended'> {
-  const request: LocalRequest = { version: 1, op: 'console', vm: vmName };
-  const { socket, line, rest } = await firstLine({ socketPath, request,
-    timeoutMs: answerTimeoutMs });
-  readAnswer('console', line);
-  const { promise, resolve } = Promise.withResolvers<'escape' | 'vm-ended' | 'input-ended'>();
+export type ConsoleEnd = 'escape' | 'vm-ended' | 'input-ended';
+
+/** Attaches a terminal, or a pair of pipes, to an open console and returns why that ended. */
+export async function attachConsole(socket: Socket, { stdin, stdout }: {
+  readonly stdin: Readable & { isTTY?: boolean; setRawMode?: (isRaw: boolean) => unknown };
+  readonly stdout: NodeJS.WritableStream;
+}): Promise<ConsoleEnd> {
+  const { promise, resolve } = Promise.withResolvers<ConsoleEnd>();
   const onInput = (chunk: Buffer | string): void => {
     const data = typeof chunk === 'string' ? Buffer.from(chunk) : chunk;
     const escape = data.indexOf(consoleEscapeByte);
     socket.write(escape < 0 ? data : data.subarray(0, escape));
     if (escape >= 0) resolve('escape');
   };
-  output.write(rest);
-  socket.on('data', (chunk: Buffer) => output.write(chunk));
-  socket.once('close', () => resolve('vm-ended'));
-  socket.resume();
-  input.on('data', onInput);
-  input.once('end', () => resolve('input-ended'));
+  const onEnd = (): void => resolve('input-ended');
+  if (socket.destroyed) resolve('vm-ended');
+  socket.on('data', (chunk: Buffer) => stdout.write(chunk))
+    .once('close', () => resolve('vm-ended')).resume();
+  if (stdin.isTTY) stdin.setRawMode?.(true);
+  stdin.on('data', onInput).once('end', onEnd).resume();
   try {
     return await promise;
   } finally {
-    input.off('data', onInput);
+    stdin.off('data', onInput).off('end', onEnd).pause();
+    if (stdin.isTTY) stdin.setRawMode?.(false);
     socket.destroy();
   }
 }

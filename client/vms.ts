@@ -58,7 +58,7 @@ export interface VmRequestOptions {
   readonly onProgress?: ((progress: CreateProgress) => void) | undefined;
 }
 export interface CreateVmOptions extends VmRequestOptions {
-  /** Default: the host with the most free memory among those that fit and have the images. */
+  /** Default: the best host that has the images or can fetch them. */
   readonly host?: string | undefined;
   /** Default: true. */
   readonly start?: boolean | undefined;

@@ -4,6 +4,7 @@
  */
 import type { DamageChoice } from './migration/verification.ts';
 import type { FailureReport } from './failures.ts';
+import type { SpecWithImages } from './guest/images.ts';
 import type { HostName, Incarnation, RequestId, SiteName, VmName } from './identity.ts';
 import type { HostDefaults, ImageFacts } from './input/vm-defaults.ts';
 import type { VmRequest, VmSpecInput } from './input/vm-request.ts';
@@ -24,7 +25,7 @@ export interface CreateVmInput extends RunOptions {
   readonly version: 1;
   /** May leave out everything that has a default (docs/reference/vm-spec.md). */
   readonly spec: VmSpecInput;
-  /** Absent: the host that placement ranks first among those that have the images. */
+  /** Absent: the host that placement ranks first among those that can get the images. */
   readonly host?: HostName;
   readonly request: RequestId;
   /** Start it at once; else it is left stopped. */
@@ -136,6 +137,8 @@ export type NewVmPlan =
       readonly kind: 'new'; readonly hosts: readonly HostDefaults[];
       /** No host can run it: these hold its disks until it has moved to a cloud. */
       readonly bursts?: true;
+      /** The core hosts that can fetch images from each other. */
+      readonly imageHosts?: readonly HostName[];
       /** For an edge host: the core hosts that may have images for it. */
       readonly edge?: { readonly isAbsent: boolean; readonly imageHosts: readonly HostName[] };
     };
@@ -213,6 +216,8 @@ export interface VmStep {
 /** Heartbeat detail of `createVmFiles` while it copies or converts a source image. */
 export interface CreateProgress {
   readonly disk: string;
+  /** The image that the host is fetching; `disk` is then empty. */
+  readonly fetching?: string;
   readonly percent: number;
 }
 /** Result of `createVmFiles`; older runners return nothing. */
@@ -225,7 +230,7 @@ export interface LifecycleHostActivities {
   /** Returns the format and size of a source image. Failure: vm/image-refused. */
   inspectImage(input: { readonly path: string }): Promise<ImageFacts>;
   /** Directory and disks. Failures: disk/full, vm/image-refused, preflight/*, input/invalid. */
-  createVmFiles(input: VmStep & { readonly spec: VmSpec }): Promise<CreatedFiles | void>;
+  createVmFiles(input: VmStep & SpecWithImages): Promise<CreatedFiles | void>;
   /**
    * Starts the VM, or returns the running one. The host records Started (or Restart) in the ledger
    * before the first instruction. Failures: vm/start-failed, ownership/refused.

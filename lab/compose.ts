@@ -87,6 +87,8 @@ export interface ComposeOptions {
   readonly holdDirectory?: string;
   /** Hosts keep baselines of VMs that left. Default: none, so that every move is a first one. */
   readonly baselines?: boolean;
+  /** These hosts start with an empty image directory, which the others do not see. */
+  readonly hostsWithoutImages?: readonly string[];
   /** Of every host's configuration, in the place of the lab's own. */
   readonly hostSettings?: Partial<HostConfig>;
   /** Members that keep the ledger together. Default: one, which is alone. */
@@ -194,6 +196,10 @@ async function startControl(
   });
 }
 
+/** Runs the command that follows with an empty folder over the lab's images. */
+const withoutImages = (lab: Lab): string[] => ['unshare', '--mount', 'sh', '-c',
+  'mount --bind "$(mktemp -d "$0.XXXX")" "$0" && exec "$@"', imageDirectory(lab)];
+
 async function startHost(
   { options, credentials, temporal }: WorkerParts, host: LabHost,
 ): Promise<void> {
@@ -231,7 +237,9 @@ async function startHost(
   });
   await lab.start({
     name: `host-${host.name}`, namespace: host.namespace, ready: 'line',
-    command: [process.execPath, mainOf('host'), '--config', config],
+    command: [
+      ...options.hostsWithoutImages?.includes(host.name) ? withoutImages(lab) : [],
+      process.execPath, mainOf('host'), '--config', config],
     environment: { ...unitEnvironment('runner'), ...environment },
   });
 }

@@ -88,7 +88,7 @@ describe('names of files', () => {
     const wrong = sources.map(({ path }) => path).filter((path) => {
       const name = basename(path);
       return path.endsWith('.rs') ? !/^[a-z0-9_]+\.rs$/.test(name)
-        : !/^[a-z0-9]+(-[a-z0-9]+)*(\.(test|config))?\.(tsx?|mts|mjs|sh)$/.test(name);
+        : !/^[a-z0-9]+(-[a-z0-9]+)*(\.(test|config|d))?\.(tsx?|mts|mjs|sh)$/.test(name);
     });
     expect(wrong).toEqual([]);
   });

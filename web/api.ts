@@ -42,18 +42,21 @@ export async function request<T>(method: string, path: string, body?: object): P
   throw new ApiError({ message, code, detail, remedy });
 }
 
-export const post = <T = Operation>(path: string, body: object = {}): Promise<T> =>
-  request<T>('POST', path, body).finally(() => events.dispatchEvent(new Event('changed')));
+export const change = <T = Operation>(method: string, path: string, body?: object): Promise<T> =>
+  request<T>(method, path, body).finally(() => events.dispatchEvent(new Event('changed')));
+
+export const post = (path: string, body = {}): Promise<Operation> => change('POST', path, body);
 
 /** Starts a long operation and waits for its end. Throws its failure. */
-export async function complete(path: string): Promise<void> {
-  let operation = await post(path);
+export async function complete(path: string, body = {}, method = 'POST'): Promise<void> {
+  let operation = await change(method, path, body);
   while (operation.state === 'running') {
     await new Promise((resolve) => setTimeout(resolve, 700));
     operation = await request('GET', `operations/${operation.id}`);
   }
   events.dispatchEvent(new Event('changed'));
   if (operation.failure) throw new ApiError(operation.failure);
+  if (operation.state === 'cancelled') throw new Error('The operation was cancelled');
 }
 
 /** A list comes whole, unless its path has a `limit`. */

@@ -11,6 +11,10 @@ await build({
   loader: { '.html': 'copy', '.svg': 'copy' },
   bundle: true, splitting: true, format: 'esm', minify: true, logLevel: 'warning',
 });
-const bundled = ['preact', '@xterm/xterm', '@xterm/addon-fit', 'yaml'];
-writeFileSync(`${outdir}/licenses.txt`, bundled.map((name) => `${name}\n\n${
-  readFileSync(new URL(`../node_modules/${name}/LICENSE`, import.meta.url))}`).join('\n'));
+const licenses = [
+  'preact/LICENSE', '@xterm/xterm/LICENSE', '@xterm/addon-fit/LICENSE', 'yaml/LICENSE',
+  ...['LICENSE.txt', 'docs/LICENSE.MPL-2.0', 'docs/LICENSE.BSD-2-Clause', 'vendor/pako/LICENSE']
+    .map((file) => `@novnc/novnc/${file}`),
+];
+writeFileSync(`${outdir}/licenses.txt`, licenses.map((file) => `${file}\n\n${
+  readFileSync(new URL(`../node_modules/${file}`, import.meta.url))}`).join('\n'));

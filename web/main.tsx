@@ -3,7 +3,7 @@ import { render, type ComponentType } from 'preact';
 import { useContext, useEffect, useErrorBoundary, useState } from 'preact/hooks';
 import type { Principal } from '../contracts/api/access.ts';
 import { events, failureOf, request, Session, useResource, useRights } from './api.ts';
-import { ConsolePage } from './pages/console.tsx';
+import { ConsolePage, LogsPage, ScreenPage } from './pages/console.tsx';
 import { DrillPage, DrillsPage } from './pages/drills.tsx';
 import { HostPage } from './pages/host.tsx';
 import { MigrationPage, MigrationsPage } from './pages/migrations.tsx';
@@ -28,7 +28,7 @@ interface Section {
 const sections: readonly Section[] = [
   { label: 'Overview', link: 'overview', List: OverviewPage, paths: { hosts: HostPage } },
   { label: 'VMs', link: 'vms', List: VmsPage, inProjects: true,
-    paths: { vms: VmPage, console: ConsolePage } },
+    paths: { vms: VmPage, console: ConsolePage, screen: ScreenPage, logs: LogsPage } },
   { label: 'Migrations', link: 'migrations', List: MigrationsPage, inProjects: true,
     paths: { migrations: MigrationPage } },
   { label: 'Protection', link: 'protection', List: ProtectionPage, inProjects: true, paths: {} },

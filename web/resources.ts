@@ -6,11 +6,11 @@ import type { EvacuationStatus } from '../contracts/evacuation.ts';
 import type { MigrationStatus } from '../contracts/migration.ts';
 import type { DrillStep, SignedDrillReport } from '../contracts/replication/drill.ts';
 import type { RolloutStatus } from '../contracts/rollout/rollout.ts';
-import type { HostFacts } from '../contracts/runner.ts';
+import type { HostFacts, VmSpec } from '../contracts/runner.ts';
 
 type Of<Schema, Known = unknown> = Omit<z.infer<Schema>, keyof Known> & Known;
 
-export type Vm = Of<typeof api.vm>;
+export type Vm = Of<typeof api.vm, { spec?: VmSpec }>;
 export type Host = Of<typeof api.host, { facts: HostFacts }>;
 export type Site = Of<typeof api.site>;
 export type Status = Of<typeof api.status>;

@@ -28,6 +28,7 @@ import type { RunActivities } from '../contracts/run-end.ts';
 import type { ReprotectionActivities } from '../contracts/sites/reprotection.ts';
 import type { SiteFailbackActivities } from '../contracts/sites/failback.ts';
 import type { EditControlActivities, EditHostActivities } from '../contracts/guest/edit.ts';
+import type { ImageActivities } from '../contracts/guest/images.ts';
 import type {
   LifecycleControlActivities, LifecycleHostActivities,
 } from '../contracts/vm-lifecycle.ts';
@@ -59,7 +60,8 @@ const verifyMs = 24 * 3_600_000;
 
 export type HostSteps =
   HostActivities & PlanHostActivities & LifecycleHostActivities & GossipViewActivities
-  & OfflineHostActivities & FunctionActivities & EditHostActivities & ForecastActivities;
+  & OfflineHostActivities & FunctionActivities & EditHostActivities & ForecastActivities
+  & ImageActivities;
 export type ControlSteps = ControlActivities & LifecycleControlActivities & EvacuationActivities
   & EdgeActivities & EditControlActivities
   & HostFailoverActivities & SiteFailbackActivities & ReprotectionActivities & RunActivities;

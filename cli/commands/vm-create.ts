@@ -46,7 +46,7 @@ export function addCreateOptions(command: Command): Command {
   return command
     .addOption(new Option('--guest-agent', 'add a channel for qemu-guest-agent').conflicts('spec'))
     .option('--spec <file>', 'YAML or JSON spec instead of the options above')
-    .option('--host <host>', 'host to create it on; default: the best that has the image')
+    .option('--host <host>', 'host to create it on; default: the best one')
     .option('--recovery <sites>', 'recovery sites that may take it over, comma-separated', listOf)
     .option('--no-start', 'leave it stopped');
 }

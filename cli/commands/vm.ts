@@ -4,7 +4,6 @@ import { epochText } from '../../contracts/epoch.ts';
 import { CodedError } from '../../contracts/failures.ts';
 import { hardwareWords } from '../../contracts/guest/hardware.ts';
 import { formatBytes } from '../../contracts/units.ts';
-import { readEntry } from '../../client/vms.ts';
 import type { StopVmOptions, VmRequestOptions } from '../../client/vms.ts';
 import { readVmName } from '../context.ts';
 import type { Context } from '../context.ts';
@@ -12,6 +11,7 @@ import { explainEntry, explanationLines } from '../../client/diagnosis/explain.t
 import { exitCodes } from '../exit-codes.ts';
 import { table } from '../output.ts';
 import type { CommandResult } from '../output.ts';
+import { addConsoleCommand } from './guest/console.ts';
 import { addEditCommands } from './guest/edit.ts';
 import { addImportCommands } from './guest/import.ts';
 import { lifecycle } from './guest/lifecycle.ts';
@@ -93,21 +93,6 @@ async function resolve(
     context.client.vms.resolve(vm, { choice, ...options, ...more }));
 }
 
-async function console(context: Context, text: string): Promise<CommandResult> {
-  const entry = await readEntry(context, text);
-  const host = entry.owner;
-  const { hosts } = await context.backend.config();
-  const socketPath = host === null ? undefined : hosts[host]?.localSocket;
-  if (host === null || socketPath === undefined) {
-    throw new CodedError('vm/not-running', `the console of ${entry.vm} is on ${host ?? 'no host'}: `
-      + `run \`novacron-host console ${entry.vm}\` there`);
-  }
-  context.world.stderr.write(`console of ${entry.vm} on ${host}; Ctrl-] leaves it\n`);
-  const why = await context.world.joinConsole({ socketPath, vm: entry.vm });
-  return { exitCode: exitCodes.ok, fields: { vm: entry.vm, host, ended: why },
-    lines: [why === 'vm-ended' ? 'the console was closed by the host' : 'left'] };
-}
-
 export function addVmCommands(program: Command, context: Context): void {
   const { act, client } = context;
   const vm = program.command('vm').description('create, start, stop and inspect VMs');
@@ -145,6 +130,5 @@ export function addVmCommands(program: Command, context: Context): void {
     .option('--cold', 'boot it from its disk').option(...requestOption),
   (name: string, options: { accept?: boolean; cold?: boolean; request?: string }) =>
     resolve(context, name, options));
-  act(vm.command('console <vm>').description('attach to the serial console, on the VM\'s host'),
-    (name: string) => console(context, name));
+  addConsoleCommand(vm, context);
 }

@@ -8,6 +8,7 @@ import type { VmSpec } from '../runner.ts';
 import { formatBytes } from '../units.ts';
 import type { LifecycleCompleted, StopVmInput, VmStep } from '../vm-lifecycle.ts';
 import { diskHardware, machineHardware } from './hardware.ts';
+import type { SpecWithImages } from './images.ts';
 
 export const editVmType = 'editVm';
 export const rebootVmType = 'rebootVm';
@@ -34,6 +35,8 @@ export interface EditPlan {
   readonly specVersion: number;
   readonly request: VmRequest;
   readonly defaults: HostDefaults;
+  /** As in `NewVmPlan`. */
+  readonly imageHosts?: readonly HostName[];
 }
 
 export interface EditControlActivities {
@@ -47,7 +50,7 @@ type HostState = Pick<LifecycleCompleted, 'runState' | 'incarnation'>;
 
 export interface EditHostActivities {
   /** Checks the spec and writes its new disks aside. Failures: preflight/*, vm/image-refused. */
-  prepareEdit(input: VmStep & { readonly spec: VmSpec }): Promise<void>;
+  prepareEdit(input: VmStep & SpecWithImages): Promise<void>;
   /** Makes the files of a stopped VM match the ledger, and drops what was written aside. */
   applyEdit(input: VmStep): Promise<void>;
   readVmLogs(input: VmStep): Promise<HostState & Required<Pick<LifecycleCompleted, 'logs'>>>;

@@ -47,11 +47,30 @@ export function defaultMachineType(
     ?? offered[0] ?? null;
 }
 
+/**
+ * Candidates for the default, best first. AMD's come first, because AMD hosts can also run some of
+ * Intel's. All are without TSX, which microcode updates turn off.
+ */
+const preferredCpuModels = [
+  'EPYC-Genoa-v1', 'EPYC-Milan-v1', 'EPYC-Rome-v4', 'EPYC-v2',
+  'Icelake-Server-v5', 'Cascadelake-Server-v5', 'Skylake-Server-v5', 'Skylake-Client-v4',
+  'Broadwell-v4', 'Haswell-v4', 'IvyBridge-v2', 'SandyBridge-v2',
+];
+const cpuFeature = (model: string): string => `cpu:${model}`;
 const westmereFlags = ['ssse3', 'sse4.1', 'sse4.2', 'popcnt', 'cx16', 'aes', 'pclmulqdq'];
 
-/** Westmere is x86-64-v2 with AES: many distributions need that, and qemu64 lacks it. */
+/** The features of a host that can run these CPU models with all their flags. */
+export const cpuModelFeatures = (runnable: readonly string[]): string[] =>
+  preferredCpuModels.filter((model) => runnable.includes(model)).map(cpuFeature);
+
+/**
+ * The best model that every host can run, so that the VM can migrate to each. Westmere is
+ * x86-64-v2 with AES: many distributions need that, and qemu64 lacks it.
+ */
 export const defaultCpuModel = (cluster: readonly HostFacts[]): string =>
-  (cluster.every(({ cpuFlags }) => westmereFlags.every((flag) => cpuFlags.includes(flag)))
+  preferredCpuModels.find((model) => cluster.length > 0
+    && cluster.every(({ features }) => features.includes(cpuFeature(model))))
+  ?? (cluster.every(({ cpuFlags }) => westmereFlags.every((flag) => cpuFlags.includes(flag)))
     ? 'Westmere' : 'qemu64');
 
 /** Never guesses between segments: the wrong one could put the VM on an exposed network. */

@@ -1,6 +1,6 @@
 /**
- * Serial consoles over WebSockets. An ordinary operation authorises the caller, opens the console
- * and returns a ticket, which the WebSocket then redeems once.
+ * Serial consoles and screens over WebSockets. An ordinary operation authorises the caller, opens
+ * the console and returns a ticket, which the WebSocket then redeems once.
  */
 import { randomBytes } from 'node:crypto';
 import type { IncomingMessage } from 'node:http';
@@ -16,7 +16,8 @@ const checkEveryMs = 10_000;
 const messageBytesMax = 64 * 1024;
 
 interface Console {
-  readonly vm: string;
+  /** Such as `db serial`. */
+  readonly name: string;
   readonly stream: Duplex;
   /** Rejects once the caller's token or session has ended. */
   readonly verify: () => Promise<unknown>;
@@ -58,21 +59,21 @@ function refuse(link: Duplex, failure: FailureReport): FailureReport {
 export class Consoles {
   readonly #server = new WebSocketServer({ noServer: true, maxPayload: messageBytesMax });
   readonly #tickets = new Map<string, Console>();
-  /** QEMU serves one client at a time, so a VM's newest console ends the one before. */
+  /** QEMU serves one serial client at a time, so the newest of a name ends the one before. */
   readonly #newest = new Map<string, { readonly stream: Duplex; socket?: WebSocket }>();
 
   issueTicket(console: Console): string {
-    const { vm, stream } = console;
-    const earlier = this.#newest.get(vm);
+    const { name, stream } = console;
+    const earlier = this.#newest.get(name);
     earlier?.socket?.close(1000, 'The console was opened in another window');
     earlier?.stream.destroy();
-    this.#newest.set(vm, { stream });
+    this.#newest.set(name, { stream });
     const ticket = randomBytes(32).toString('base64url');
     this.#tickets.set(ticket, console);
     setTimeout(() => this.#tickets.has(ticket) && stream.destroy(), ticketLifeMs).unref();
     stream.once('close', () => {
       this.#tickets.delete(ticket);
-      if (this.#newest.get(vm)?.stream === stream) this.#newest.delete(vm);
+      if (this.#newest.get(name)?.stream === stream) this.#newest.delete(name);
     });
     return ticket;
   }
@@ -93,7 +94,7 @@ export class Consoles {
     }
     this.#server.handleUpgrade(request, link, head, (socket) => {
       this.#tickets.delete(ticket);
-      this.#newest.set(console.vm, { stream: console.stream, socket });
+      this.#newest.set(console.name, { stream: console.stream, socket });
       relay(socket, console);
     });
     return null;

@@ -10,7 +10,7 @@ import type { HostContext } from '../host/host-context.ts';
 import { proposeUntilDecided } from '../host/migration/ledger-steps.ts';
 import { stopGraceMsDefault } from '../hypervisor/hypervisor.ts';
 import { ledgerBounds } from '../ownership/state.ts';
-import { fetchImages } from './image-transfer.ts';
+import { fetchImages, pendingImages } from '../host/images/image-transfer.ts';
 
 const retryMs = 5_000;
 /** Failures of the link or of this process, not of the command. */
@@ -87,7 +87,8 @@ export class PendingCommands {
     if (pending.command === 'delete') return this.#commands.removeVm(vm);
     // A VM that has run and lost its files must fail, not start again with empty disks.
     if (!hasFiles && lastStarted === 0) {
-      await fetchImages(this.#context, entry, signal);
+      await fetchImages(this.#context,
+        { vm: entry.vm, imageSources: pendingImages(entry), signal });
       await this.#commands.createVmFiles({ ...step, spec }, call);
       signal.throwIfAborted();
     }

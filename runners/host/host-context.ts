@@ -13,6 +13,7 @@ import type { FaultPoints } from '../fault-injection/fault-points.ts';
 import type { LaneListener, MemoryEngine } from '../data-plane/sessions.ts';
 import type { Hypervisor } from '../hypervisor/hypervisor.ts';
 import type { QemuOffer } from '../hypervisor/qemu-offer.ts';
+import type { ImageOffers } from './images/image-offers.ts';
 import type { BaseImages } from './baselines/base-images.ts';
 import type { BaselineStore } from './baselines/baseline-store.ts';
 import type { HostForecasts } from './forecast/host-forecasts.ts';
@@ -41,6 +42,7 @@ export interface HostContext {
   readonly memory: MemoryAdmission;
   readonly baselines: BaselineStore;
   readonly baseImages: BaseImages;
+  readonly imageOffers: ImageOffers;
   readonly replication: HostReplication;
   readonly forecasts: HostForecasts;
   readonly ledger: Ledger;

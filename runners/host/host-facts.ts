@@ -3,8 +3,9 @@ import { statfs } from 'node:fs/promises';
 import { release } from 'node:os';
 import { edgeFeature } from '../../contracts/edge/host.ts';
 import { hardwareFeature, tpmFeature } from '../../contracts/guest/hardware.ts';
+import { imageFetchFeature } from '../../contracts/guest/images.ts';
 import { gossipFeature } from '../../contracts/host-capacity.ts';
-import { cloudInitNetworkFeature } from '../../contracts/input/vm-defaults.ts';
+import { cloudInitNetworkFeature, cpuModelFeatures } from '../../contracts/input/vm-defaults.ts';
 import type { HostFacts } from '../../contracts/runner.ts';
 import { offlineFeature } from '../../contracts/migration/offline.ts';
 import { quicFeature } from '../../contracts/migration/transport.ts';
@@ -52,7 +53,8 @@ export async function gatherFacts(options: {
       ...(config.switchedOff.includes('quic') ? [] : [quicFeature]), cloudInitNetworkFeature,
       ...(config.edge ? [edgeFeature] : []),
       hardwareFeature, ...(await hasSwtpm() ? [tpmFeature] : []),
-      offlineFeature, replicationFeature, restoreFeature, settingsFeature,
+      offlineFeature, replicationFeature, restoreFeature, settingsFeature, imageFetchFeature,
+      ...cpuModelFeatures(options.offer.cpu.runnable),
     ],
   };
 }

@@ -3,8 +3,6 @@
  * (LocalHostOperations). Also runs the background work: adoption of VMs at startup, and a periodic
  * sweep that reconciles unattended VMs and migrations with the ledger.
  */
-import { connect } from 'node:net';
-import type { Duplex } from 'node:stream';
 import type { HostOperations } from '../../activities/host-operations.ts';
 import { isQuarantined } from '../../contracts/cloud/ownership.ts';
 import type { EditHostActivities } from '../../contracts/guest/edit.ts';
@@ -39,6 +37,7 @@ import { damageOf } from './incoming/since-start.ts';
 import { OutgoingMigrations } from './outgoing/outgoing-migrations.ts';
 import { IncomingMigrations } from './incoming/incoming-migrations.ts';
 import { stoppedFiles } from './vm/stopped-files.ts';
+import { connectConsole } from './vm/vm-console.ts';
 import { editActivities } from './vm/vm-edits.ts';
 import { VmMutex } from './vm/vm-mutex.ts';
 import { VmOperations } from './vm/vm-operations.ts';
@@ -216,7 +215,7 @@ export class HostRunner {
         stoppedFiles(this.#context.hypervisor, await this.#vms.ownEntry(vm)),
       listBaselines: async () => baselinesByVm(await this.#context.baselines.list()),
       clearBaselines: ({ vm }) => this.#context.baselines.clear(vm),
-      openConsole: ({ vm }) => this.#openConsole(vm),
+      openConsole: (input) => connectConsole(this.#context.hypervisor, input),
       consoleHistory: ({ vm }) => this.#context.hypervisor.consoleTail({ vm, bytesMax: 64 * 1024 }),
     };
   }
@@ -244,15 +243,6 @@ export class HostRunner {
     await this.#context.noteEnded(vm, true);
     await hypervisor.stopVm({ vm, graceMs });
     return (await hypervisor.look(vm)).runState;
-  }
-
-  async #openConsole(vm: VmName): Promise<Duplex> {
-    const { hypervisor } = this.#context;
-    const { runState } = await hypervisor.look(vm);
-    if (runState !== 'running' && runState !== 'paused') {
-      throw new CodedError('vm/not-running', `${vm} is ${runState}`);
-    }
-    return connect(hypervisor.paths(vm).consoleSocket);
   }
 
   /**

@@ -23,8 +23,8 @@ import type {
 import { listenPrivately } from '../private-socket.ts';
 import type { SidePeers } from './migration/peer-link.ts';
 
-/** One person at a keyboard and a few scripts. */
-const connectionCountMax = 16;
+/** Each open console holds one. */
+const connectionCountMax = 256;
 /** A client that connects and sends nothing is disconnected after this. */
 const requestTimeoutMs = 5_000;
 const keepAliveMs = 30_000;
@@ -48,8 +48,8 @@ export interface LocalHostOperations extends Pick<FunctionActivities, 'invokeFun
   listBaselines(): Promise<readonly LocalBaseline[]>;
   /** Deletes the baselines of one VM, or of all; returns the bytes freed. */
   clearBaselines(input: { readonly vm: VmName | null }): Promise<number>;
-  /** Opens the VM's serial console. Failures: vm/unknown, vm/not-running. */
-  openConsole(input: { readonly vm: VmName }): Promise<Duplex>;
+  /** Opens the VM's serial console or screen. Failures: vm/unknown, vm/not-running. */
+  openConsole(input: { readonly vm: VmName; readonly screen: boolean }): Promise<Duplex>;
   /** The end of what the VM has printed on this host. */
   consoleHistory(input: { readonly vm: VmName }): Promise<string>;
 }
@@ -84,7 +84,7 @@ async function attach(
   if (request.op !== 'console') throw new CodedError('input/invalid', 'this port serves consoles');
   const vm = vmName(request.vm);
   const history = request.history ? await operations.consoleHistory({ vm }) : '';
-  const console = await operations.openConsole({ vm });
+  const console = await operations.openConsole({ vm, screen: request.screen === true });
   console.once('error', () => socket.destroy());
   // The VMM serves one client at a time, so none may be left behind.
   if (socket.destroyed) return void console.destroy();
@@ -181,7 +181,7 @@ export function consoleServer(operations: () => ConsoleOperations | null, log: L
       const ready = operations();
       if (ready === null || count >= connectionCountMax) return void socket.destroy();
       count += 1;
-      socket.setKeepAlive(true, keepAliveMs).once('close', () => { count -= 1; });
+      socket.setNoDelay().setKeepAlive(true, keepAliveMs).once('close', () => { count -= 1; });
       serve(socket, log.child({ operator }), (request) => attach(socket, request, ready));
     },
   };

@@ -13,7 +13,9 @@ import { isVmName } from '../../contracts/identity.ts';
 import type { VmName } from '../../contracts/identity.ts';
 import { formatBytes } from '../../contracts/units.ts';
 import type { Bytes } from '../../contracts/units.ts';
-import { askHost, attachConsole, shutdownFlagName } from '../../client/host-socket.ts';
+import {
+  askHost, attachConsole, openConsoleStream, shutdownFlagName,
+} from '../../client/host-socket.ts';
 
 /** Where the systemd unit puts the runtime directory. */
 const defaultSocket = '/run/novacron/host.sock';
@@ -161,17 +163,11 @@ async function invoke(
 }
 
 async function attach(vm: string, { socket }: Options): Promise<void> {
-  const { stdin, stdout, stderr } = process;
-  const vmName = checkedVm(vm);
+  const { stderr } = process;
+  const stream = await openConsoleStream({ socketPath: socket, vm: checkedVm(vm) });
   stderr.write(`console of ${vm}; Ctrl-] leaves it\n`);
-  if (stdin.isTTY) stdin.setRawMode(true);
-  try {
-    const why = await attachConsole({ socketPath: socket, vmName, input: stdin, output: stdout });
-    stderr.write(`\r\n${why === 'vm-ended' ? 'the console was closed by the host' : 'left'}\r\n`);
-  } finally {
-    if (stdin.isTTY) stdin.setRawMode(false);
-    stdin.pause();
-  }
+  const why = await attachConsole(stream, process);
+  stderr.write(`\r\n${why === 'vm-ended' ? 'the console was closed by the host' : 'left'}\r\n`);
 }
 
 /** The command tree, for the reference. */

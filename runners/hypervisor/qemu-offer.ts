@@ -17,6 +17,8 @@ const probeTimeoutMs = 10_000;
 export interface CpuOffer {
   readonly flags: readonly string[];
   readonly models: readonly string[];
+  /** Those of `models` whose flags it has all. */
+  readonly runnable: readonly string[];
   /** The host's vendor, which every guest sees under KVM. Null under TCG: the model decides. */
   readonly vendor: string | null;
 }
@@ -68,6 +70,7 @@ export async function readCpuOffer(
   return {
     flags: epycLacks?.includes('topoext') === false ? [...max.flags, 'topoext'] : max.flags,
     models: models.map(({ name }) => name),
+    runnable: models.flatMap((one) => (one['unavailable-features']?.length === 0 ? one.name : [])),
     vendor: accelerator === 'kvm' ? max.vendor : null,
   };
 }

@@ -2,11 +2,14 @@
 import { generateKeyPairSync } from 'node:crypto';
 import { once } from 'node:events';
 import { get } from 'node:http';
+import { connect, type Socket } from 'node:net';
 import { PassThrough } from 'node:stream';
 import { pino } from 'pino';
 import { afterAll, expect, it } from 'vitest';
 import { WebSocket } from 'ws';
-import { consoleProtocol, openConsoleStream } from '../../client/host-socket.ts';
+import type { World } from '../../cli/context.ts';
+import { runCommandLine } from '../../cli/program.ts';
+import { attachConsole, consoleProtocol, openConsoleStream } from '../../client/host-socket.ts';
 import { CodedError } from '../../contracts/failures.ts';
 import { vmName } from '../../contracts/identity.ts';
 import { openRevocationList } from '../../lib/pki/revocation.ts';
@@ -26,9 +29,11 @@ const peers = await servePeerLinks({
   tls: { material: await api.issue({ role: 'host', name: 'h1' }), revoked },
   sides: [consoleServer(() => ({
     consoleHistory: async () => 'login: \x1b[6n',
-    openConsole: async ({ vm }) => {
+    openConsole: async ({ vm, screen }) => {
       if (vm === 'off') throw new CodedError('vm/not-running', 'off is stopped');
-      return serials[serials.push(new PassThrough()) - 1]!;
+      const stream = serials[serials.push(new PassThrough()) - 1]!;
+      if (screen) stream.write('RFB');
+      return stream;
     },
   }), log)],
 });
@@ -62,6 +67,13 @@ it('replays the log without its terminal queries, relays both ways, and frees th
   await expect.poll(() => serials.at(-1)?.destroyed).toBe(true);
 });
 
+it('opens the screen without the log, beside the serial console', async () => {
+  const serial = await redeem(await newTicket());
+  const screen = await redeem((await api.admin('POST /v1/vms/db/screen')).body.ticket);
+  await expect.poll(() => screen.seen.text).toBe('RFB');
+  expect(serial.seen.reason).toBe('');
+});
+
 it('refuses another site, and a used or invented ticket', async () => {
   const ticket = await newTicket();
   await expect(redeem(ticket, 'https://other.example')).rejects.toThrow('403');
@@ -85,6 +97,30 @@ it('tells a window that a newer one has taken over', async () => {
 it('passes on the host\'s refusal', async () => {
   expect((await api.admin('POST /v1/vms/off/console')).body)
     .toMatchObject({ code: 'vm/not-running', detail: 'off is stopped' });
+});
+
+it('serves the CLI on another machine: the serial console, and the screen on a local port', async () => {
+  let text = '';
+  const sink = { write: (more: string) => { text += more; }, columns: null };
+  const [stdin, interruption] = [new PassThrough(), Promise.withResolvers<void>()];
+  const stdout = new PassThrough().on('data', (chunk: Buffer) => sink.write(String(chunk)));
+  const run = (...words: string[]) => runCommandLine({ argv: ['vm', 'console', ...words], world: {
+    stdout: sink, stderr: sink, commandName: 'novacron', environment: {}, interrupted: interruption.promise,
+    openBackend: () => ({ ...api.backend, close: async () => undefined }),
+    joinConsole: (socket: Socket) => attachConsole(socket, { stdin, stdout }),
+  } as unknown as World });
+  const [serial, screen] = [run('db'), run('db', '--vnc')];
+  stdin.write('root');
+  await expect.poll(() => text).toMatch(/^(?=[^]*root)[^]*viewer at/);
+  const port = /127\.0\.0\.1:(\d+)/.exec(text)![1]!;
+  const viewer = connect(Number(port), '127.0.0.1');
+  expect(String((await once(viewer, 'data'))[0])).toBe('RFB');
+  viewer.destroy();
+  await expect.poll(() => serials.at(-1)?.destroyed).toBe(true);
+  expect([await run('db', '--listen', port), await run('off')]).toEqual([2, 3]);
+  stdin.write('\x1d');
+  interruption.resolve();
+  expect([await serial, await screen]).toEqual([0, 0]);
 });
 
 it('is closed to other hosts, and serves operators nothing else', async () => {

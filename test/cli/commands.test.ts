@@ -238,10 +238,10 @@ describe('vm', () => {
     expect(last).toMatchObject({ ok: false, failure: { code: 'migration/open' } });
     expect(on.lifecycleRequests[0]).toMatchObject({ step: 'stop', input: { graceMs: 5000 } });
   });
-  it('tells where the console is when it is not here', async () => {
-    const { code, stderr } = await novacron(scene(), 'vm', 'console', 'db');
-    expect(code).toBe(3);
-    expect(stderr).toMatch(/novacron-host console db/);
+  it('refuses a bad port for the screen', async () => {
+    const { code, stderr } = await novacron(scene(), 'vm', 'console', 'db', '--listen', '70000');
+    expect(code).toBe(2);
+    expect(stderr).toMatch(/--listen.*65535/);
   });
 });
 
@@ -523,8 +523,8 @@ describe('the top level', () => {
     const on = scene({ commandName: 'npm run novacron --' });
     expect((await novacron(on, 'why', 'db')).stdout)
       .toContain('next: npm run novacron -- vm show db');
-    expect((await novacron(on, 'vm', 'console', 'db')).stderr)
-      .toMatch(/^novacron: .*`novacron-host console db`/s);
+    expect((await novacron(on, 'vm', 'show', 'none')).stderr)
+      .toMatch(/^novacron: .*`npm run novacron -- vm list`/s);
     expect((await novacron(on, 'why', 'db', '--json')).last['nextCommand'])
       .toBe('novacron vm show db');
     expect((await novacron(on, 'completion', 'bash')).stdout).not.toContain('npm run');

@@ -9,7 +9,7 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { pino } from 'pino';
 import { CodedError } from '../../contracts/failures.ts';
 import { vmName } from '../../contracts/identity.ts';
-import { askHost, attachConsole } from '../../client/host-socket.ts';
+import { askHost, attachConsole, openConsoleStream } from '../../client/host-socket.ts';
 import { serveLocalApi } from '../../runners/host/local-api.ts';
 import type { LocalApi, LocalHostOperations } from '../../runners/host/local-api.ts';
 
@@ -107,15 +107,14 @@ describe('socket', () => {
   it('joins a console both ways until the escape or the end of the VM', async () => {
     const input = new PassThrough();
     const output = new PassThrough();
-    const ended = attachConsole(
-      { socketPath: api.socketPath, vmName: vmName('db'), input, output });
+    const open = () => openConsoleStream({ socketPath: api.socketPath, vm: vmName('db') });
+    const ended = attachConsole(await open(), { stdin: input, stdout: output });
     input.write('hello');
     const heard = await new Promise<Buffer>((resolve) => { output.once('data', resolve); });
     expect(heard.toString()).toBe('HELLO');
     input.write(Buffer.from([0x1d]));
     expect(await ended).toBe('escape');
-    const second = attachConsole({ socketPath: api.socketPath, vmName: vmName('db'),
-      input: Readable.from([Buffer.from('bye')]), output });
+    const second = attachConsole(await open(), { stdin: Readable.from([Buffer.from('bye')]), stdout: output });
     expect(['vm-ended', 'input-ended']).toContain(await second);
   });
 });

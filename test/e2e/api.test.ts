@@ -1,33 +1,61 @@
-/** A VM's life through the HTTP API of a real lab. */
-import { afterAll, beforeAll, expect, it } from 'vitest';
+/** A VM's life through the HTTP API and the web page of a real lab. */
+import { readFileSync } from 'node:fs';
+import { afterAll, afterEach, beforeAll, expect, it } from 'vitest';
 import { startApi } from '../../lab/api.ts';
 import { runCommand } from '../../lab/command.ts';
 import { scriptPath } from '../../lib/installation.ts';
 import { follow, sender } from '../api/requests.ts';
 import type { Send } from '../api/requests.ts';
-import { describeInLab } from '../support/lab-needs.ts';
+import { openBrowser, type Browser } from '../support/browser.ts';
+import { describeWith, missingForLab, missingPrograms } from '../support/lab-needs.ts';
 import { MoveStage } from '../support/move-stage.ts';
 
-describeInLab('the API', () => {
+describeWith('the API', [...missingForLab(), ...missingPrograms('chromium')], () => {
   let stage: MoveStage;
   let admin: Send;
   let url: string;
+  let browser: Browser;
   const ended = async (...request: Parameters<Send>) =>
     (await follow(admin, await admin(...request))).at(-1);
 
   beforeAll(async () => {
-    stage = await MoveStage.raise({ hostCount: 2 });
+    [stage, browser] =
+      await Promise.all([MoveStage.raise({ hostCount: 2, hostsWithoutImages: ['h2'] }), openBrowser()]);
     const api = await startApi(stage.lab, stage.services);
     url = api.url;
     admin = sender(url, api.token);
+    await browser.page.goto(api.webUrl);
   });
-  afterAll(() => stage?.lower());
+  afterEach(({ task }) => browser.check(task));
+  afterAll(async () => {
+    await browser?.close();
+    await stage?.lower();
+  });
 
-  it('creates a VM', async () => {
-    const spec = stage.spec({ name: 'db', octet: 10 });
-    expect(await ended('POST /v1/vms', { spec, host: 'h1' })).toMatchObject({ state: 'succeeded' });
+  it('creates a VM on a host that has to fetch its kernel', async () => {
+    const spec = { ...stage.spec({ name: 'db', octet: 10, memoryMib: 128 }), screen: true };
+    expect(await ended('POST /v1/vms', { spec, host: 'h2' })).toMatchObject({ state: 'succeeded' });
+    expect(readFileSync(stage.lab.logPath('host-h2'), 'utf8')).toContain('fetching an image');
     expect((await admin('GET /v1/vms')).body)
-      .toMatchObject({ items: [{ vm: 'db', host: 'h1', state: 'running' }], nextCursor: null });
+      .toMatchObject({ items: [{ vm: 'db', host: 'h2', state: 'running' }], nextCursor: null });
+  });
+
+  it('shows its console and its screen in the page, and migrates it from there', async () => {
+    const { page, click, sees, stateIs } = browser;
+    await sees('Hosts ready');
+    expect(page.url()).not.toContain('token');
+    await page.goto(`${url}/#/console/db`);
+    await sees(/tick \d+/);
+    await click('link', 'Show VM');
+    await click('link', 'Screen');
+    await page.locator('canvas[width="720"]').waitFor();
+    await click('link', 'Show VM');
+    await click('button', 'Migrate…');
+    await page.getByLabel('Downtime budget').fill('1s');
+    await click('button', 'Migrate');
+    await stateIs('Completed');
+    await sees('db: h2 → h1');
+    await page.close();
   });
 
   it('migrates it once for a repeated key, and streams the progress', async () => {

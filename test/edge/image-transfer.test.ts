@@ -1,4 +1,4 @@
-/** Images travel from a core host's peer port to an edge host, through a link that breaks. */
+/** Images travel from a core host's peer port to another host, through a link that breaks. */
 import { randomBytes } from 'node:crypto';
 import { mkdirSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { connect, createServer, type AddressInfo } from 'node:net';
@@ -6,8 +6,9 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it, vi } from 'vitest';
 import type { VmEntry } from '../../contracts/ownership.ts';
 import { mib } from '../../contracts/units.ts';
-import { fetchImages, imageServer } from '../../runners/edge/image-transfer.ts';
 import type { HostContext } from '../../runners/host/host-context.ts';
+import { ImageOffers } from '../../runners/host/images/image-offers.ts';
+import { fetchImages, imageServer, pendingImages } from '../../runners/host/images/image-transfer.ts';
 import { servePeerLinks } from '../../runners/host/migration/peer-link.ts';
 import {
   asHost, control, facts, hostA, hostB, hostKey, joinHost, must, servedLedger, silent, spec, vm,
@@ -25,8 +26,9 @@ const served = await servedLedger([control, asHost(hostA), asHost(hostB)]);
 const images = join(served.dir, 'images');
 const path = join(images, 'disk.raw');
 const content = Buffer.concat([randomBytes(12 * mib), Buffer.alloc(20 * mib)]);
+const imageOffers = new ImageOffers([images]);
 const contextOf = (name: typeof hostA) => ({
-  ledger: served.as(asHost(name)), revoked: served.revoked, log: silent,
+  ledger: served.as(asHost(name)), revoked: served.revoked, log: silent, imageOffers,
   config: { name, tls: served.files(asHost(name)), imageDirectories: [images] },
 }) as unknown as HostContext;
 const peers = await servePeerLinks({
@@ -44,7 +46,8 @@ const link = createServer((near) => {
   }).pipe(near);
 }).listen(0, '127.0.0.1');
 let entry: VmEntry;
-const fetch = (of = entry) => fetchImages(contextOf(hostA), of, new AbortController().signal);
+const fetch = (of = entry) => fetchImages(
+  contextOf(hostA), { vm, imageSources: pendingImages(of), signal: new AbortController().signal });
 
 beforeAll(async () => {
   mkdirSync(join(images, 'core'), { recursive: true });
@@ -87,3 +90,27 @@ it('serves no image that the pending VM does not name', async () => {
   await must(served.as(asHost(hostA)).propose([{ kind: 'applied', vm, index: entry.pending?.index ?? 0 }]));
   await expect(fetch()).rejects.toMatchObject({ code: 'vm/image-refused' });
 });
+
+it('serves an offered image to that host only, with progress, until it is cancelled', async () => {
+  const { offerImages, missingImages } = imageOffers.activities();
+  const own = join(images, 'core', 'other.raw');
+  expect(await missingImages({ paths: [path, own, '/elsewhere/disk.raw'] })).toEqual([path]);
+  // The offer inspects the path itself, which the redirection does not reach.
+  const offer = async (to: typeof hostA) => {
+    writeFileSync(path, content);
+    expect(await offerImages({ paths: [path, join(images, 'none.raw'), '/etc/passwd'], to })).toEqual([path]);
+    rmSync(path);
+  };
+  const wanted = { vm, imageSources: { [path]: hostB }, signal: new AbortController().signal };
+  await offer(hostB);
+  await expect(fetchImages(contextOf(hostA), wanted)).rejects.toMatchObject({ code: 'vm/image-refused' });
+  await offer(hostA);
+  const cancel = new AbortController();
+  await expect(fetchImages(contextOf(hostA), { ...wanted, signal: cancel.signal,
+    onProgress: () => cancel.abort(new Error('deleted')) })).rejects.toThrow('deleted');
+  expect(readdirSync(images)).not.toContain('disk.raw');
+  const parts: number[] = [];
+  await fetchImages(contextOf(hostA), { ...wanted, onProgress: (_, part) => parts.push(part) });
+  expect(parts.at(-1)).toBe(1);
+  expect(readFileSync(path).equals(content)).toBe(true);
+}, 60_000);

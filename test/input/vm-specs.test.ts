@@ -4,7 +4,7 @@ import { fileURLToPath } from 'node:url';
 import { describe, expect, it } from 'vitest';
 import { planNewVm } from '../../activities/new-vm.ts';
 import { hostName } from '../../contracts/identity.ts';
-import { completeSpec } from '../../contracts/input/vm-defaults.ts';
+import { completeSpec, cpuModelFeatures, defaultCpuModel } from '../../contracts/input/vm-defaults.ts';
 import type { ImageFacts } from '../../contracts/input/vm-defaults.ts';
 import { parseVmRequest } from '../../contracts/input/vm-request.ts';
 import type { HostView, VmEntry } from '../../contracts/ownership.ts';
@@ -50,6 +50,20 @@ async function resolved(input: string | object, cluster: Cluster = {}) {
   return { kind: plan.kind, host: plan.hosts[0]!.host, spec: completeSpec(request, plan.hosts[0]!, [image]) };
 }
 const specOf = async (input: string | object, cluster?: Cluster) => (await resolved(input, cluster)).spec;
+
+describe('the default CPU model', () => {
+  const cpuFlags = ['ssse3', 'sse4.1', 'sse4.2', 'popcnt', 'cx16', 'aes', 'pclmulqdq'];
+  const haswell = ['Westmere', 'SandyBridge-v2', 'Haswell-v4'];
+  const icelake = [...haswell, 'Skylake-Server-v5', 'Icelake-Server-v5'];
+  const milan = [...haswell, 'EPYC-v2', 'EPYC-Milan-v1'];
+  it.each([
+    ['Icelake-Server-v5', [icelake, icelake]], ['Haswell-v4', [icelake, haswell]], ['EPYC-Milan-v1', [milan]],
+    ['EPYC-v2', [milan, ['EPYC-v2']]], ['Westmere', [icelake, ['EPYC-v2']]], ['Westmere', [icelake, []]],
+  ])('is %s for %j', (model, hosts) => {
+    expect(defaultCpuModel(hosts.map((runnable) =>
+      hostOf('h1', { cpuFlags, features: cpuModelFeatures(runnable) }).facts))).toBe(model);
+  });
+});
 
 describe('ordinary forms', () => {
   it.each(['good.json', 'no-failover.json', 'no-nulls.json', 'bom.json', 'comment.json',

@@ -112,7 +112,7 @@ export interface StageWish
   extends Pick<
     ComposeOptions,
     'volumes' | 'controlCount' | 'leaseTtlMs' | 'profile' | 'startTemporal' | 'programOf'
-    | 'holdDirectory' | 'baselines' | 'ledgerCount' | 'hostSettings' | 'environmentOf'
+    | 'holdDirectory' | 'baselines' | 'ledgerCount' | 'hostSettings' | 'environmentOf' | 'hostsWithoutImages'
   > {
   readonly hostCount: number;
   /** Done before the first process of the product is started. */

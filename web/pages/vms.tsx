@@ -8,6 +8,7 @@ import { Action, Field, FormAction, goTo } from '../parts/actions.tsx';
 import { Badge, Card, Facts, Heading, Loaded, Problem, Table, VmLink } from '../parts/layout.tsx';
 import type { Host, Vm } from '../resources.ts';
 import { MigrationProgress, MigrationTable } from './migrations.tsx';
+import { Hardware } from './vm-hardware.tsx';
 
 function HostLink({ host }: { host: string | null }) {
   const { seesCluster } = useRights();
@@ -53,11 +54,11 @@ function TargetField({ source }: { source: string | null }) {
   const { data, failure } = useResource<Host[]>(seesCluster ? 'hosts' : null, slowMs);
   const hosts = data?.filter(({ host, silent, cordoned }) =>
     host !== source && !silent && !cordoned);
-  return !seesCluster ? <Field label="Target host" name="to" hint="" /> : (
+  return !seesCluster ? <Field label="Target host" name="to" hint="the best" /> : (
     <label>
       Target host
-      <select name="to" required>
-        {hosts?.length === 0 && <option value="">No other host accepts VMs</option>}
+      <select name="to">
+        <option value="">{hosts?.length === 0 ? 'No other host accepts VMs' : 'The best'}</option>
         {hosts?.map(({ host, vms }) =>
           <option key={host} value={host}>{host} ({countText(vms.length, 'VM')})</option>)}
       </select>
@@ -66,19 +67,29 @@ function TargetField({ source }: { source: string | null }) {
   );
 }
 
-function VmActions({ vm: { vm, state, host } }: { vm: Vm }) {
+const powerActions = [
+  ['Stop', 'stop', {}, 'Asks the guest to shut down, and powers it off after 60 s.'],
+  ['Reboot', 'reboot', {}, 'Asks the guest to shut down, waits up to 60 s, and boots it again.'],
+  ['Reset', 'reboot', { grace: '0' }, 'Powers it off at once and boots it. Unsaved data is lost.'],
+] as const;
+
+function VmActions({ vm: { vm, state, host, spec } }: { vm: Vm }) {
   const path = url`vms/${vm}`;
   return (
     <>
       {state === 'stopped' ? <Action label="Start" run={() => complete(`${path}/start`)} /> : (
         <>
-          <FormAction label="Stop" kind="danger" title={`Stop ${vm}`}
-            run={() => complete(`${path}/stop`)}>
-            <p>Asks the guest to shut down, and powers it off after 60 s.</p>
-          </FormAction>
+          {powerActions.map(([label, verb, body, text]) => (
+            <FormAction label={label} kind="danger" title={`${label} ${vm}`}
+              run={() => complete(`${path}/${verb}`, body)}>
+              <p>{text}</p>
+            </FormAction>
+          ))}
           <a class="button" href={url`#/console/${vm}`}>Console</a>
+          {spec?.screen && <a class="button" href={url`#/screen/${vm}`}>Screen</a>}
         </>
       )}
+      {useRights().operates && <a class="button" href={url`#/logs/${vm}`}>Logs</a>}
       <FormAction label="Migrate" kind="primary" title={`Migrate ${vm}`}
         run={async (fields) =>
           goTo(url`#/migrations/${(await post(`${path}/migrate`, fields)).workflowId}`)}>
@@ -113,17 +124,18 @@ export function VmPage({ id }: { id: string }) {
         {operates && vm.data && <VmActions vm={vm.data} />}
       </Heading>
       <Loaded from={vm}>
-        {({ state, host, migration, vcpuCount, memoryBytes, addresses, project, repository }) => (
+        {({ state, host, migration, addresses, project, repository, spec }) => (
           <>
             <Card>
               <Facts of={{
-                Host: <HostLink host={host} />, vCPUs: vcpuCount, Memory: sizeText(memoryBytes),
-                Addresses: addresses.join(', ') || '–', Project: project,
+                Host: <HostLink host={host} />, Addresses: addresses.join(', ') || '–',
+                Project: project,
                 Protection: repository ? <a href="#/protection">{repository}</a> : 'None',
               }} />
               {state === 'migrating' && migration && <MigrationProgress id={migration} />}
             </Card>
             {!/^(running|stopped|migrating|in-cloud)$/.test(state) && <Why vm={id} />}
+            {spec && <Hardware spec={spec} />}
             <Card title="Migrations">
               <MigrationTable path={url`migrations?vm=${id}&limit=20`} />
             </Card>

@@ -93,7 +93,33 @@ export function FormAction({ label, kind, title, run, children }: ActionProps & 
   );
 }
 
-export const Field = ({ label, name, hint }: { label: string; name: string; hint: string }) =>
-  <label>{label}<input name={name} placeholder={hint} autocomplete="off" /></label>;
+interface Labelled {
+  readonly label: string;
+  readonly name: string;
+}
+
+export const Field = (
+  { label, name, hint, isRequired }: Labelled & { hint: string; isRequired?: true },
+) => (
+  <label>
+    {label}<input name={name} placeholder={hint} required={isRequired} autocomplete="off" />
+  </label>
+);
+
+/** `blank` names the choice that leaves the field out. */
+export const Choice = (
+  { label, name, of, blank }: Labelled & { of: readonly string[]; blank?: string },
+) => (
+  <label>
+    {label}
+    <select name={name} required={blank === undefined}>
+      {blank && <option value="">{blank}</option>}
+      {of.map((value) => <option key={value}>{value}</option>)}
+    </select>
+  </label>
+);
+
+export const Check = ({ label, name, isOn = false }: Labelled & { isOn?: boolean }) =>
+  <label class="check"><input type="checkbox" name={name} defaultChecked={isOn} />{label}</label>;
 
 export const goTo = (link: string): void => { location.hash = link; };

@@ -36,8 +36,9 @@ async function create(input: CreateVmInput): Promise<LifecycleOutcome> {
   const run = new LifecycleRun(vm, 'create');
   return run.outcomeOf(async () => {
     run.enter('record', input.host ?? null);
-    const { spec, host, isRepeat, bursts, location: { epoch, edge, desired }, ...images } =
+    const { spec, host, isRepeat, bursts, location, imageSources = {}, ...images } =
       await untilRulesHold(input.host === undefined, () => record(input));
+    const { epoch, edge, desired } = location;
     // A repeated request that fails must not delete the VM that the first one created.
     const undo = isRepeat ? new Compensations() : run.undo;
     if (edge) {
@@ -52,7 +53,8 @@ async function create(input: CreateVmInput): Promise<LifecycleOutcome> {
     undo.push('destroyVmFiles', () => hostSteps(host).destroyVmFiles(step));
     undo.push('deleteEntry', () => controlSteps.deleteEntry({ vm, epoch }));
     run.enter('host', host);
-    const { warnings = [] } = await creationSteps(host).createVmFiles({ ...step, spec }) ?? {};
+    const { warnings = [] } =
+      await creationSteps(host).createVmFiles({ ...step, spec, imageSources }) ?? {};
     const created = { host, ...(warnings.length === 0 ? {} : { warnings }) };
     if (!input.start) return { ...created, runState: 'stopped', epoch, incarnation: null };
     run.enter('start');

@@ -11,6 +11,7 @@ import {
 import { codedFailure } from '../failure-of.ts';
 import { runPublic } from '../public-workflow.ts';
 import { controlSteps, creationSteps, hostSteps, stopSteps } from '../step-options.ts';
+import { addedImages, findImages } from './find-images.ts';
 import { LifecycleRun, type Reached } from './lifecycle-run.ts';
 import { inspectImages } from './resolve-spec.ts';
 
@@ -57,7 +58,9 @@ async function edit(input: EditVmInput): Promise<LifecycleOutcome> {
     const plan = await controlSteps.planEdit({ vm, changes });
     const { host, epoch, specVersion, request } = plan;
     run.enter('host', host);
-    const spec = completeSpec(request, plan.defaults, await inspectImages(request, host, false));
+    const imageSources = await findImages(addedImages(plan.spec, request), host, plan.imageHosts);
+    const images = await inspectImages(request, host, false, imageSources);
+    const spec = completeSpec(request, plan.defaults, images);
     const obstacle = editObstacle(plan.spec, spec, plan.isProtected);
     if (obstacle !== null) throw codedFailure('input/invalid', `${vm}: ${obstacle}`);
     if (plan.isRunning && !input.restart) {
@@ -66,7 +69,7 @@ async function edit(input: EditVmInput): Promise<LifecycleOutcome> {
     }
     const step = { version: 1, vm, epoch } as const;
     run.undo.push('applyEdit', () => creationSteps(host).applyEdit(step));
-    await creationSteps(host).prepareEdit({ ...step, spec });
+    await creationSteps(host).prepareEdit({ ...step, spec, imageSources });
     const commit = async (place: { host: HostName; epoch: number }): Promise<void> => {
       await controlSteps.commitEdit({ ...step, epoch: place.epoch, spec, specVersion });
       await creationSteps(place.host).applyEdit(step);

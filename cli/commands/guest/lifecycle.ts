@@ -47,8 +47,8 @@ export async function lifecycle(
   const onWaiting = (step: string): void =>
     world.stderr.write(`${step}: waiting for the workers; Ctrl-C leaves it running\n`);
   let shown = '';
-  const onProgress: VmRequestOptions['onProgress'] = ({ disk, percent }) => {
-    const line = `  disk ${disk}: ${percent} %\n`;
+  const onProgress: VmRequestOptions['onProgress'] = ({ disk, fetching, percent }) => {
+    const line = `  ${fetching ? `fetching ${fetching}` : `disk ${disk}`}: ${percent} %\n`;
     if (shown === '') world.stderr.write('  to cancel, delete the VM\n');
     if (line !== shown) world.stderr.write(line);
     shown = line;

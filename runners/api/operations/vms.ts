@@ -21,6 +21,11 @@ const vmOf = ({ entry: { spec, protection }, ...vm }: Vm) => ({
   addresses: spec.nics.flatMap(({ address }) => address ?? []),
 });
 
+const consoles = [
+  ['openConsole', 'console', 'the serial console', { history: true }],
+  ['openScreen', 'screen', 'the screen, which speaks VNC', { screen: true }],
+] as const;
+
 export const vmOperations: readonly Operation[] = [
   listOperation({
     id: 'listVms', route: 'GET /v1/vms', access: 'read', inProjects: true, cli: ['vm list'],
@@ -59,15 +64,15 @@ export const vmOperations: readonly Operation[] = [
     workflow: stopVmType,
     start: ({ client, request }, { vm, grace }) => client.vms.stop(vm, { grace, request }),
   }),
-  operation({
-    id: 'openConsole', route: 'POST /v1/vms/{vm}/console', access: 'operate', inProjects: true,
-    summary: 'Open the serial console: connect a WebSocket to /v1/console?ticket=… within 10 s',
+  ...consoles.map(([id, name, what, options]) => operation({
+    id, route: `POST /v1/vms/{vm}/${name}`, access: 'operate', inProjects: true,
+    summary: `Open ${what}: connect a WebSocket to /v1/console?ticket=… within 10 s`,
     cli: ['vm console'], output: z.object({ ticket: z.string() }),
     run: async (call, { vm }) => ({ ticket: call.services.consoles.issueTicket({
-      vm, stream: await openConsole(call, vm),
+      name: `${vm} ${name}`, stream: (await openConsole(call, vm, options)).stream,
       verify: () => call.services.identities.ofRequest(call.http),
     }) }),
-  }),
+  })),
   longOperation({
     id: 'rebootVm', route: 'POST /v1/vms/{vm}/reboot', access: 'operate', inProjects: true,
     summary: 'Shut a VM down and boot it again; a `grace` of 0 resets it',

@@ -15,7 +15,6 @@ import { openRevocationList, type RevocationList } from '../../../lib/pki/revoca
 import { vmUidCount } from '../../../lib/uid-range.ts';
 import type { HostConfig } from '../../config.ts';
 import { openMemoryEngine } from '../../data-plane/memory-engine.ts';
-import { imageServer } from '../../edge/image-transfer.ts';
 import { edgeConnection } from '../../edge/ledger-link.ts';
 import { FaultPoints } from '../../fault-injection/fault-points.ts';
 import { AddressRoutes } from '../../gates/address-routes.ts';
@@ -42,6 +41,8 @@ import { HostRunner } from '../host-runner.ts';
 import {
   boottimeMs, callGuard, LeaseKeeper, type LeaseKeeperOptions,
 } from '../fencing/lease-keeper.ts';
+import { ImageOffers } from '../images/image-offers.ts';
+import { imageServer } from '../images/image-transfer.ts';
 import { nowMs, servePeerLinks, type PeerGreeter, type SidePeers } from '../migration/peer-link.ts';
 import { offlineProtocol } from '../offline/file-link.ts';
 import { HostGates, type HostGatesOptions } from '../fencing/vm-gates.ts';
@@ -200,10 +201,12 @@ export async function openContext(
     tls: { ...config.tls, revokedSerials: revoked.revokedSerials() } });
   revoked.onChange(() => lanes.revoke(revoked.revokedSerials()));
   const crossSite = new CrossSiteSteps();
+  const imageOffers = new ImageOffers(config.imageDirectories);
   const peers = await servePeerLinks({
     ...config.peer, log, tls: { material: config.tls, revoked }, tunnelSocket,
     ...peerHandlers(runner, [
-      crossSite, bootFileServer({ hypervisor, ledger }), imageServer({ config, ledger }), gossip,
+      crossSite, bootFileServer({ hypervisor, ledger }), gossip,
+      imageServer({ config, ledger, imageOffers }),
       consoleServer(() => runner()?.localOperations(async () => ({})) ?? null, log)]),
   });
   const { facts, ...resources } = await openResources(
@@ -213,7 +216,7 @@ export async function openContext(
   const context: HostContext = {
     config, host, facts, hypervisor, ledger, engine, lanes, revoked, signingKey, log,
     ...resources, points: new FaultPoints(), events: new EventEmitter(), settings,
-    switchedOff, forecasts,
+    switchedOff, forecasts, imageOffers,
     world: {
       host, ledger, nowMs,
       sign: (record) => signTransferRecord(record, signingKey),

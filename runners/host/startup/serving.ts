@@ -74,7 +74,7 @@ export async function openWorker(
       ...createHostActivities(operations), ...createReplicationActivities(context.replication),
       ...startRolloutActivities(context, finish),
       ...restoreActivities(context, restores, functions.operations), ...recovery.activities(),
-      ...edits,
+      ...edits, ...codedActivities(heartbeating(context.imageOffers.activities())),
       ...createGuestActivities(context.hypervisor),
     },
     dataConverter: workerDataConverter(config.payloadKeysPath),

@@ -4,13 +4,15 @@
  */
 import { statfs } from 'node:fs/promises';
 import { CodedError, failureReport, type FailureReport } from '../../../contracts/failures.ts';
+import type { SpecWithImages } from '../../../contracts/guest/images.ts';
 import type { VmName } from '../../../contracts/identity.ts';
 import { limits } from '../../../contracts/limits.ts';
-import { localDisks, type VmSpec } from '../../../contracts/runner.ts';
+import { localDisks } from '../../../contracts/runner.ts';
 import { formatBytes } from '../../../contracts/units.ts';
 import type { CreatedFiles, CreateProgress } from '../../../contracts/vm-lifecycle.ts';
 import { isCopiedAsIs, sourceOf } from '../../hypervisor/disk/image.ts';
 import type { HostContext } from '../host-context.ts';
+import { fetchImages } from '../images/image-transfer.ts';
 
 interface Creation {
   readonly abort: AbortController;
@@ -33,14 +35,14 @@ export class VmCreations {
 
   /** Starts or joins a creation. `inTurn` runs it under the VM's mutex, if the ledger allows. */
   create(
-    spec: VmSpec, inTurn: (work: () => Promise<CreatedFiles>) => Promise<CreatedFiles>,
+    input: SpecWithImages, inTurn: (work: () => Promise<CreatedFiles>) => Promise<CreatedFiles>,
   ): Promise<CreatedFiles> {
-    const vm = spec.name as VmName;
+    const vm = input.spec.name as VmName;
     const known = this.#open.get(vm);
     if (known !== undefined) return known.done;
     const creation: Creation = {
       abort: new AbortController(), progress: null,
-      done: inTurn(() => this.#make(spec, creation)).finally(() => this.#open.delete(vm)),
+      done: inTurn(() => this.#make(input, creation)).finally(() => this.#open.delete(vm)),
     };
     this.#open.set(vm, creation);
     return creation.done;
@@ -59,10 +61,14 @@ export class VmCreations {
     }));
   }
 
-  async #make(spec: VmSpec, creation: Creation): Promise<CreatedFiles> {
+  async #make({ spec, imageSources }: SpecWithImages, creation: Creation): Promise<CreatedFiles> {
     const { hypervisor, baseImages, config } = this.#context;
     const vm = spec.name as VmName;
     if (await hypervisor.identity(vm).catch(() => null) !== null) return { warnings: [] };
+    const { signal } = creation.abort;
+    await fetchImages(this.#context, { vm, imageSources, signal, onProgress: (path, part) => {
+      creation.progress = { disk: '', fetching: path, percent: Math.floor(part * 100) };
+    } });
     const warnings: FailureReport[] = [];
     let diskBytes = 0;
     for (const disk of localDisks(hypervisor.checkedSpec(spec))) {
@@ -76,8 +82,7 @@ export class VmCreations {
     }
     await this.#requireSpace(vm, diskBytes);
     await hypervisor.createVm(spec, {
-      signal: creation.abort.signal,
-      onProgress: (progress) => { creation.progress = progress; },
+      signal, onProgress: (progress) => { creation.progress = progress; },
     });
     // Puts the images into the regional cache before the first migration needs them.
     await baseImages.find(spec, spec.disks);

@@ -12,6 +12,7 @@ import {
 } from '../../hypervisor/hardware/spec-edit.ts';
 import type { Hypervisor } from '../../hypervisor/hypervisor.ts';
 import type { HostContext } from '../host-context.ts';
+import { fetchImages } from '../images/image-transfer.ts';
 import type { VmMutex } from './vm-mutex.ts';
 
 const consoleBytesMax = 64 * 1024;
@@ -51,11 +52,14 @@ export function editActivities(
 ): EditHostActivities {
   const { hypervisor } = context;
   return codedActivities<EditHostActivities>({
-    prepareEdit: ({ vm, spec }) => withHeartbeat(() => turns.take(vm, async () => {
-      await ownEntry(vm);
+    prepareEdit: ({ vm, spec, imageSources }) => withHeartbeat(async (signal) => {
       requireFit(context, spec);
-      await writeDisksAside(await editOf(hypervisor, vm, hypervisor.checkedSpec(spec)));
-    })),
+      await fetchImages(context, { vm, imageSources, signal });
+      await turns.take(vm, async () => {
+        await ownEntry(vm);
+        await writeDisksAside(await editOf(hypervisor, vm, hypervisor.checkedSpec(spec)));
+      });
+    }),
     applyEdit: ({ vm }) => withHeartbeat(() => turns.take(vm, async () => {
       const entry = await ownEntry(vm);
       const isAtRest = entry.phase === 'owned' && await hypervisor.vmmPid(vm) === null;

@@ -73,7 +73,7 @@ export class VmOperations {
   }
 
   createVmFiles(step: Step<'createVmFiles'>): Promise<CreatedFiles> {
-    return this.creations.create(step.spec, (work) => this.#turns.take(step.vm, async () => {
+    return this.creations.create(step, (work) => this.#turns.take(step.vm, async () => {
       await this.ownEntry(step.vm);
       return work();
     }));

@@ -1,4 +1,4 @@
-/** The rest of the web page in Chromium, a real Alertmanager and traces, against a real lab. */
+/** The web page in Chromium, a real Alertmanager and traces, against a real lab. */
 import { readFileSync } from 'node:fs';
 import { afterAll, afterEach, beforeAll, expect, it, vi } from 'vitest';
 import { startApi, type LabApi } from '../../../lab/api.ts';
@@ -26,6 +26,10 @@ describeWith('the web page', [...missingForLab(), ...missingPrograms('chromium')
   const open = (fragment: string) => browser.page.goto(`${api.url}/#/${fragment}`);
   const newToken = async (role: string): Promise<string> =>
     (await sender(api.url, api.token)('POST /v1/tokens', { name: role, role })).body.secret;
+  const spans = () => readFileSync(lab.file('spans'), 'utf8').trim().split('\n')
+    .flatMap((line) => JSON.parse(line).resourceSpans)
+    .flatMap(({ resource, scopeSpans }) => scopeSpans[0].spans.map((span: object) =>
+      ({ ...span, service: resource.attributes.find(({ key }: any) => key === 'service.name').value.stringValue })));
 
   beforeAll(async () => {
     const port = String(await freePort());
@@ -37,7 +41,7 @@ describeWith('the web page', [...missingForLab(), ...missingPrograms('chromium')
       await lab.stage.lab.start({ name: `collector-${namespace}`, namespace, ready: 'none',
         command: [process.execPath, '-e', collector, lab.file('spans', ''), address, port] });
     }
-    const settings = { alerts: { actions: { DiskFailing: 'drain' }, dryRun: false } };
+    const settings = { alerts: { actions: { DiskFailing: 'drain', Uneven: 'rebalance' }, dryRun: false } };
     [api] = await Promise.all([
       startApi(lab.stage.lab, lab.stage.services, { settings }), lab.protectedGuest('db', 40)]);
     await browser.page.goto(api.webUrl);
@@ -47,6 +51,65 @@ describeWith('the web page', [...missingForLab(), ...missingPrograms('chromium')
   afterAll(async () => {
     await browser?.close();
     await lab?.lower();
+  });
+
+  it('migrates a VM by keyboard, after a mistake', async () => {
+    const { page, look, sees, stateIs } = browser;
+    await sees('1 VM ·');
+    await look('overview');
+    await page.getByRole('link', { name: 'db', exact: true }).press('Enter');
+    await page.getByRole('button', { name: 'Migrate…' }).press('Enter');
+    await page.getByRole('option', { name: 'h2' }).waitFor({ state: 'attached' });
+    await page.keyboard.type('h2');
+    await page.keyboard.press('Tab');
+    await page.keyboard.type('<b>soon</b>\n');
+    await page.getByRole('alert').getByText('<b>soon</b>').waitFor();
+    await look('migrate');
+    await page.getByLabel('Downtime budget').fill('1s');
+    await page.getByLabel('Bandwidth limit').fill('5MB/s');
+    await page.keyboard.press('Enter');
+    await sees('Throughput');
+    await look('migrating');
+    await stateIs('Completed');
+    await sees('Last pass');
+    await look('migrated');
+    expect((await lab.client.vms.get('db')).host).toBe('h2');
+  });
+
+  it('types into the serial console', async () => {
+    const { page, click, look, sees, stateIs } = browser;
+    await click('link', 'Show VM');
+    await click('link', 'Console');
+    await stateIs('Connected');
+    await sees(/tick \d+/);
+    await page.keyboard.type('@');
+    // The guest's echo, which would scroll off the screen.
+    await expect.poll(() => readFileSync(lab.paths('db', 2).serialLog, 'utf8'), { timeout: 30_000 }).toContain('@');
+    await look('console');
+    await page.keyboard.press('Control+]');
+    await page.keyboard.press('Enter');
+    await sees('db: h1 → h2');
+    await lab.ok('migrate', 'db', '--to', 'h1', '--request', 'by-cli');
+  });
+
+  it('runs a drill and downloads its signed report', async () => {
+    const { page, click, look, sees, stateIs } = browser;
+    await click('link', 'Protection');
+    await sees(/ ago$/);
+    await look('protection');
+    await click('link', 'Drills');
+    await sees('No drill yet');
+    await click('button', 'Run drill…');
+    const plan = page.getByLabel('Recovery plan');
+    await expect.poll(() => plan.inputValue(), { timeout: 30_000 }).toContain('"db"');
+    await plan.fill((await plan.inputValue()).replace('[]', '[{tcp: 6379}]'));
+    await look('run-drill');
+    await click('button', 'Run drill');
+    await stateIs('Passed');
+    await sees('✓ TCP port 6379');
+    await look('drill');
+    const [download] = await Promise.all([page.waitForEvent('download'), click('link', 'Download report')]);
+    expect((await lab.client.drills.verify(await download.path())).signer).toBe('control/control');
   });
 
   it('keeps the console through a drain that Alertmanager starts', async () => {
@@ -91,16 +154,27 @@ describeWith('the web page', [...missingForLab(), ...missingPrograms('chromium')
 
   it('traces that drain from its request to the activities of its migration', async () => {
     const traced = (): string[] => {
-      const spans = readFileSync(lab.file('spans'), 'utf8').trim().split('\n')
-        .flatMap((line) => JSON.parse(line).resourceSpans)
-        .flatMap(({ resource, scopeSpans }) => scopeSpans[0].spans.map((span: object) =>
-          ({ ...span, service: resource.attributes.find(({ key }: any) => key === 'service.name').value.stringValue })));
-      const request = spans.find(({ name }) => name === 'POST /v1/hosts/h2/drain');
-      return spans.filter(({ traceId, parentSpanId }) => traceId === request?.traceId && parentSpanId === request.spanId)
+      const request = spans().find(({ name }) => name === 'POST /v1/hosts/h2/drain');
+      return spans().filter(({ traceId, parentSpanId }) => traceId === request?.traceId && parentSpanId === request.spanId)
         .map(({ service, name }) => `${service} ${name}`);
     };
     await expect.poll(traced, { timeout: 20_000 }).toEqual(expect.arrayContaining([
       'novacron-control reserve', 'novacron-host-h1 prepareTarget', 'novacron-host-h2 copyMemoryAndSwitchOver']));
+  });
+
+  it('traces a migration from the CLI under the id of its run, and no mere read', async () => {
+    const { runId } = await lab.stage.client.workflow.getHandle('migrate/db/by-cli').describe();
+    expect(spans().filter(({ traceId }) => traceId === runId.replaceAll('-', '')).map(({ name }) => name))
+      .toEqual(expect.arrayContaining(['reserve', 'prepareTarget', 'copyMemoryAndSwitchOver']));
+    expect(spans().map(({ name }) => name)).not.toContain('heardHosts');
+  });
+
+  it('rebalances for an alert that names no host', async () => {
+    const send = sender(api.url, api.token);
+    const alerts = [{ status: 'firing', labels: { alertname: 'Uneven' }, fingerprint: 'f', startsAt: '' }];
+    expect((await send('POST /v1/alerts', { alerts })).body.results).toMatchObject([{ result: 'started' }]);
+    await expect.poll(async () => (await send('GET /v1/events?action=rebalanceVms')).body.items, { timeout: 30_000 })
+      .toMatchObject([{ outcome: 'succeeded', actor: expect.stringContaining('token:lab') }]);
   });
 
   it('approves a rollout that the overview points to', async () => {
@@ -121,7 +195,7 @@ describeWith('the web page', [...missingForLab(), ...missingPrograms('chromium')
     await page.setViewportSize({ width: 360, height: 700 });
     await page.emulateMedia({ colorScheme: 'dark' });
     for (const [fragment, text] of Object.entries({
-      'overview': 'Hosts ready', 'vms': '1 vCPU', 'protection': 'offsite', 'migrations/db': 'Last pass',
+      'overview': 'Hosts ready', 'vms': '1 vCPU', 'vms/db': 'Network cards', 'protection': 'offsite', 'migrations/db': 'Last pass',
       'vms/%3Cimg%20src%3Dx%3E': 'input/invalid', 'vms/%': 'could not be shown', 'nowhere': 'no such page',
     })) {
       await open(fragment);

@@ -1,7 +1,7 @@
 /**
- * Brings the images of a pending VM to its edge host, which asks a core host's peer port by HTTP
- * over mutual TLS. The transfer is compressed, and resumes after a lost link or a power cut. A core
- * host serves only the images of a VM that the ledger assigns to the caller and leaves to it.
+ * Brings images to a host that lacks them. It asks a core host's peer port by HTTP over mutual TLS.
+ * The transfer is compressed, and resumes after a lost link or a power cut. A host serves only an
+ * image that it has offered to the caller, or that a pending VM of the calling edge host names.
  */
 import { existsSync } from 'node:fs';
 import { mkdir, open, rename, rm, stat, statfs, type FileHandle } from 'node:fs/promises';
@@ -9,19 +9,20 @@ import { createServer, get, type IncomingMessage, type ServerResponse } from 'no
 import { basename, dirname, join } from 'node:path';
 import { pipeline } from 'node:stream/promises';
 import { createZstdCompress, createZstdDecompress } from 'node:zlib';
-import { imagePathsOf } from '../../contracts/edge/host.ts';
-import { CodedError } from '../../contracts/failures.ts';
-import { codedErrorOf } from '../../contracts/foreign-errors.ts';
-import { isVmName, type HostName, type VmName } from '../../contracts/identity.ts';
-import { limits } from '../../contracts/limits.ts';
-import type { VmEntry } from '../../contracts/ownership.ts';
-import { formatBytes, kib, mib } from '../../contracts/units.ts';
-import { connectTls } from '../../lib/pki/tls.ts';
-import type { HostContext } from '../host/host-context.ts';
-import type { SidePeers } from '../host/migration/peer-link.ts';
-import { VmMutex } from '../host/vm/vm-mutex.ts';
-import { imageRefused, requireImagePath, withSource } from '../hypervisor/disk/source-image.ts';
-import { flushDirectory } from '../hypervisor/durable-file.ts';
+import { imagePathsOf } from '../../../contracts/edge/host.ts';
+import { CodedError } from '../../../contracts/failures.ts';
+import { codedErrorOf } from '../../../contracts/foreign-errors.ts';
+import type { ImageSources } from '../../../contracts/guest/images.ts';
+import { isVmName, type HostName, type VmName } from '../../../contracts/identity.ts';
+import { limits } from '../../../contracts/limits.ts';
+import type { VmEntry } from '../../../contracts/ownership.ts';
+import { formatBytes, kib, mib } from '../../../contracts/units.ts';
+import { connectTls } from '../../../lib/pki/tls.ts';
+import type { HostContext } from '../host-context.ts';
+import type { SidePeers } from '../migration/peer-link.ts';
+import { VmMutex } from '../vm/vm-mutex.ts';
+import { imageRefused, requireImagePath, withSource } from '../../hypervisor/disk/source-image.ts';
+import { flushDirectory } from '../../hypervisor/durable-file.ts';
 
 const protocol = 'novacron-images';
 const idleTimeoutMs = 30_000;
@@ -32,18 +33,20 @@ const zeros = Buffer.alloc(256 * kib);
 /** An offset behind the end of any image, which fetches only the headers. */
 const endOffset = 10 ** 14;
 
-type Server = Pick<HostContext, 'ledger' | 'config'>;
+type Server = Pick<HostContext, 'ledger' | 'config' | 'imageOffers'>;
 type Fetcher = Pick<HostContext, 'ledger' | 'config' | 'revoked' | 'log'>;
 
 /** `GET /VM/OFFSET/PATH`. The headers identify the version of the file. */
 async function serve(
-  { ledger, config }: Server, from: HostName, url: string, response: ServerResponse,
+  { ledger, config, imageOffers }: Server, from: HostName, url: string, response: ServerResponse,
 ): Promise<void> {
   const [, vm = '', offset = '', sourcePath = ''] = /^\/([^/]+)\/(\d{1,15})(\/.+)$/.exec(url) ?? [];
   const entry = isVmName(vm) ? await ledger.readVm(vm) : null;
-  if (entry?.owner !== from || entry.pending?.imageHost !== config.name
-    || !imagePathsOf(entry.spec).includes(sourcePath)) {
-    throw imageRefused(sourcePath, `no pending VM of ${from} needs it`);
+  const isPending = entry?.owner === from && entry.pending?.imageHost === config.name
+    && imagePathsOf(entry.spec).includes(sourcePath);
+  if (!isPending && !imageOffers.has(sourcePath, from)) {
+    throw imageRefused(sourcePath, `no pending VM of ${from} needs it; if the runner of `
+      + `${config.name} has just restarted, repeat the request`);
   }
   await withSource({ sourcePath, bytesMax: Infinity }, config.imageDirectories, async (file) => {
     const { size, blocks, ctimeMs } = await file.stat();
@@ -76,6 +79,8 @@ interface Wanted {
   readonly from: HostName;
   readonly path: string;
   readonly signal: AbortSignal;
+  /** Called with the part that has arrived, 0 to 1. */
+  readonly onProgress?: (path: string, part: number) => void;
 }
 
 async function request(
@@ -99,7 +104,9 @@ async function request(
 }
 
 /** Writes the stream from `offset` on and leaves holes for zeros. Returns its end. */
-async function receive(response: IncomingMessage, file: FileHandle, offset: number) {
+async function receive(
+  response: IncomingMessage, file: FileHandle, offset: number, { path, onProgress }: Wanted,
+): Promise<number> {
   let position = offset;
   const decompress = createZstdDecompress({ chunkSize: mib });
   await pipeline(response, decompress, async (chunks: AsyncIterable<Buffer>) => {
@@ -113,6 +120,7 @@ async function receive(response: IncomingMessage, file: FileHandle, offset: numb
         [position, rest] = [position + part.length, rest.subarray(part.length)];
         if (position % checkpointBytes === 0) await file.datasync();
       }
+      onProgress?.(path, position / Number(response.headers['image-bytes']));
     }
   });
   return position;
@@ -141,7 +149,7 @@ async function fetchImage(fetcher: Fetcher, wanted: Wanted): Promise<void> {
     await file.truncate(offset);
     const response = await request(fetcher, wanted, offset);
     const end = response.headers.etag === headers.etag
-      ? await receive(response, file, offset) : void response.destroy();
+      ? await receive(response, file, offset, wanted) : void response.destroy();
     if (end !== Number(headers['image-bytes'])) {
       await rm(partPath);
       throw new CodedError('link/lost', `${path} changed on ${from} during the transfer`);
@@ -163,11 +171,19 @@ const transfers = new VmMutex<string>();
  * Failures: vm/image-refused, disk/full, and host/unreachable or link/lost, which may pass.
  */
 export async function fetchImages(
-  fetcher: Fetcher, { vm, spec, pending }: VmEntry, signal: AbortSignal,
+  fetcher: Fetcher,
+  { imageSources = {}, ...wanted }:
+    Omit<Wanted, 'from' | 'path'> & { readonly imageSources: ImageSources | undefined },
 ): Promise<void> {
-  const from = pending?.imageHost;
-  if (from === undefined) return;
-  for (const path of imagePathsOf(spec)) {
-    await transfers.take(path, () => fetchImage(fetcher, { vm, from, path, signal }));
+  for (const [path, from] of Object.entries(imageSources)) {
+    await transfers.take(path, () => fetchImage(fetcher, { ...wanted, from, path }))
+      .catch((error: unknown) => {
+        wanted.signal.throwIfAborted();
+        throw error;
+      });
   }
 }
+
+/** The sources of an edge host's pending VM. */
+export const pendingImages = ({ spec, pending }: VmEntry): ImageSources => Object.fromEntries(
+  imagePathsOf(spec).flatMap((path) => (pending?.imageHost ? [[path, pending.imageHost]] : [])));

@@ -1,0 +1,41 @@
+/** Connects to the serial console or the screen of a VM on this host. */
+import { once } from 'node:events';
+import { constants } from 'node:fs';
+import { open } from 'node:fs/promises';
+import { connect, type Socket } from 'node:net';
+import { CodedError } from '../../../contracts/failures.ts';
+import type { VmName } from '../../../contracts/identity.ts';
+import type { Hypervisor } from '../../hypervisor/hypervisor.ts';
+
+/** Linux's O_PATH, which Node does not name. */
+const pathOnly = 0o10_000_000;
+
+/** The VMM owns the socket's folder, so a link there could lead to a socket of root's. */
+export async function connectWithoutLink(path: string): Promise<Socket> {
+  const file = await open(path, pathOnly | constants.O_NOFOLLOW);
+  try {
+    if (!(await file.stat()).isSocket()) throw new Error(`${path} is not a socket`);
+    const socket = connect(`/proc/self/fd/${file.fd}`);
+    await once(socket, 'connect');
+    return socket.on('error', () => socket.destroy());
+  } finally {
+    await file.close();
+  }
+}
+
+export async function connectConsole(
+  hypervisor: Hypervisor, { vm, screen }: { readonly vm: VmName; readonly screen: boolean },
+): Promise<Socket> {
+  const { runState } = await hypervisor.look(vm);
+  if (runState !== 'running' && runState !== 'paused') {
+    throw new CodedError('vm/not-running', `${vm} is ${runState}`);
+  }
+  if (screen && !(await hypervisor.spec(vm)).screen) {
+    throw new CodedError('input/invalid',
+      `${vm} has no screen; add one with \`novacron vm edit ${vm} screen=true --restart\``);
+  }
+  const { vncSocket, consoleSocket } = hypervisor.paths(vm);
+  return connectWithoutLink(screen ? vncSocket : consoleSocket).catch((error: Error) => {
+    throw new CodedError('vm/not-running', `${vm} accepts no console: ${error.message}`);
+  });
+}

@@ -1,0 +1,124 @@
+/** A VM's hardware, and the edits of its spec. */
+import type { SpecChanges } from '../../contracts/guest/edit.ts';
+import type { DiskSpec, VmSpec } from '../../contracts/runner.ts';
+import { complete, url, useRights } from '../api.ts';
+import { sizeText } from '../format.ts';
+import { Check, Choice, Field, FormAction, type Fields } from '../parts/actions.tsx';
+import { Card, Facts, Table, type Parent } from '../parts/layout.tsx';
+
+interface Props {
+  readonly spec: VmSpec;
+}
+
+const switches = { screen: 'Screen', guestAgent: 'Guest agent', watchdog: 'Watchdog' } as const;
+
+function Edit({ spec, label, title, changes, children }: Props & Parent & {
+  label: string; title: string; changes: (fields: Fields) => SpecChanges;
+}) {
+  const run = async ({ restart, ...fields }: Fields) => complete(
+    url`vms/${spec.name}`, { changes: changes(fields), restart: restart !== undefined }, 'PATCH');
+  return useRights().operates ? (
+    <FormAction label={label} title={title} run={run}>
+      {children}
+      <Check label="Allow a restart (--restart)" name="restart" />
+    </FormAction>
+  ) : null;
+}
+
+/** An edit under a name in use would change that device. */
+function added(list: 'disks' | 'nics', spec: VmSpec, name: string, fields: object): SpecChanges {
+  if (spec[list].some((one) => one.name === name)) throw new Error(`${name} exists already`);
+  return Object.fromEntries(
+    Object.entries(fields).map(([key, value]) => [`${list}.${name}.${key}`, value]));
+}
+
+function freeName(prefix: string, devices: readonly { name: string }[]): string {
+  let number = devices.length;
+  while (devices.some(({ name }) => name === `${prefix}${number}`)) number += 1;
+  return `${prefix}${number}`;
+}
+
+function Machine({ spec }: Props) {
+  const keys = Object.keys(switches) as (keyof typeof switches)[];
+  const changes = (fields: Fields): SpecChanges => Object.fromEntries([
+    ...Object.entries(fields).filter(([key]) => !Object.hasOwn(switches, key)),
+    ...keys.filter((key) => (key in fields) !== (spec[key] === true))
+      .map((key) => [key, key in fields]),
+  ]);
+  return (
+    <Card title="Hardware" aside={
+      <Edit spec={spec} label="Edit" title={`Edit ${spec.name}`} changes={changes}>
+        <Field label="Memory" name="memory" hint={sizeText(spec.memoryBytes)} />
+        <Field label="vCPUs" name="vcpuCount" hint={String(spec.vcpuCount)} />
+        <Field label="CPU model" name="cpuModel" hint={spec.cpuModel} />
+        {keys.map((key) => <Check label={switches[key]} name={key} isOn={spec[key] === true} />)}
+      </Edit>
+    }>
+      <Facts of={{
+        'vCPUs': spec.vcpuCount, 'Memory': sizeText(spec.memoryBytes), 'CPU model': spec.cpuModel,
+        'Machine type': spec.machineType,
+        'Boots by': spec.boot.kind === 'disk' ? spec.boot.firmware.toUpperCase() : 'Kernel',
+        'Devices': keys.flatMap((key) => (spec[key] ? switches[key] : [])).join(', ') || null,
+      }} />
+    </Card>
+  );
+}
+
+const DiskAction = ({ spec, disk: { name, cdrom, sizeBytes } }: Props & { disk: DiskSpec }) => (
+  cdrom ? <Edit spec={spec} label="Eject" title={`Eject ${name}`}
+    changes={() => ({ [`disks.${name}`]: null })} /> : (
+    <Edit spec={spec} label="Resize" title={`Resize ${name}`}
+      changes={({ size }) => ({ [`disks.${name}.size`]: size })}>
+      <p>A disk can only grow. Afterwards, grow its partition in the guest.</p>
+      <Field label="New size" name="size" hint={`more than ${sizeText(sizeBytes)}`} isRequired />
+    </Edit>
+  ));
+
+const Disks = ({ spec }: Props) => (
+  <Card title="Disks" aside={
+    <Edit spec={spec} label="Add disk" title={`Add a disk to ${spec.name}`}
+      changes={({ name = freeName('disk', spec.disks), cdrom, ...fields }) =>
+        added('disks', spec, name, { ...fields, ...(cdrom && { cdrom: true }) })}>
+      <Field label="Name" name="name" hint={freeName('disk', spec.disks)} />
+      <Field label="Size" name="size" hint="e.g. 20G" />
+      <Field label="Image" name="sourceImage" hint="none, or its path on a host" />
+      <Choice label="Bus" name="bus" of={['scsi', 'sata', 'ide', 'nvme']} blank="Default" />
+      <Check label="CD-ROM" name="cdrom" />
+    </Edit>
+  }>
+    <Table rows={spec.disks} empty="It has no disk." columns={{
+      Disk: ({ name }) => name,
+      Size: ({ sizeBytes }) => sizeText(sizeBytes),
+      Kind: ({ cdrom, bus = 'virtio', format, volume }) =>
+        `${bus}, ${cdrom ? 'CD-ROM' : volume === 'local' ? format : `volume ${volume.name}`}`,
+      '': (disk) => disk.volume === 'local' && <DiskAction key={disk.name} {...{ spec, disk }} />,
+    }} />
+  </Card>
+);
+
+const Nics = ({ spec }: Props) => (
+  <Card title="Network cards" aside={
+    <Edit spec={spec} label="Add card" title={`Add a network card to ${spec.name}`}
+      changes={(fields) => added('nics', spec, freeName('eth', spec.nics), fields)}>
+      <Field label="Segment" name="segment" hint={`e.g. ${spec.nics[0]?.segment ?? 'dmz'}`}
+        isRequired />
+      <Choice label="Model" name="model" of={['e1000', 'e1000e', 'rtl8139', 'vmxnet3']}
+        blank="virtio" />
+    </Edit>
+  }>
+    <Table rows={spec.nics} empty="It has no network card." columns={{
+      Card: ({ name }) => name,
+      Segment: ({ segment }) => segment,
+      MAC: ({ macAddress }) => <code>{macAddress}</code>,
+      '': ({ name }) => <Edit key={name} spec={spec} label="Remove" title={`Remove ${name}`}
+        changes={() => ({ [`nics.${name}`]: null })} />,
+    }} />
+  </Card>
+);
+
+export const Hardware = ({ spec }: Props) => (
+  <>
+    <Machine spec={spec} />
+    <div class="grid wide"><Disks spec={spec} /><Nics spec={spec} /></div>
+  </>
+);
