@@ -243,6 +243,7 @@ export interface NativeGuestReading {
   dataBytes: number
   written: Array<NativeWritten>
   trials: Array<NativeTrial>
+  scanMs: number
 }
 
 export interface NativeLinkGaugeOptions {
@@ -457,6 +458,8 @@ export interface NativeSourceSnapshot {
   diskBytes: number
   diskHeldBytes: number
   hasLostDiskLane: boolean
+  disksAwaitTarget: boolean
+  blankDisks: Array<boolean>
   ioSequence: Array<number>
   missingPages: number
   postCopyFaults: number

@@ -1,12 +1,15 @@
-//! Digests of the blocks that the target's image already holds, so that a restarted mirror need not
-//! resend them. The target reports them and the source's tap compares them.
+//! What the target's image already holds, so that a mirror need not send it: the digests of its
+//! blocks, and the ranges that read as zeros. The target reports them to the source's tap.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::LazyLock;
 
 /// Size of a compared block; QEMU's mirrors copy aligned multiples of it.
 pub const HELD_BLOCK_BYTES: usize = 64 * 1024;
+const BLOCK: u64 = HELD_BLOCK_BYTES as u64;
+/// Blocks whose digests are stored together, which takes 256 MiB for a TiB of data.
+const GROUP: u64 = 256;
 
 /// Returns the first half of the block's BLAKE3 hash; 0 means unknown.
 pub fn block_digest(block: &[u8]) -> u128 {
@@ -21,51 +24,95 @@ pub fn zeros_digest() -> u128 {
     *DIGEST
 }
 
-/// Digests by block number; a block without one must be sent.
+/// The known content of an image; a block that is not known must be sent.
 #[derive(Debug, Default)]
-pub struct HeldBlocks(HashMap<u64, u128>);
+pub struct HeldBlocks {
+    digests: BTreeMap<u64, Box<[u128; GROUP as usize]>>,
+    /// By group, a bit for each block that may hold something other than zeros.
+    used: BTreeMap<u64, [u64; GROUP as usize / 64]>,
+    /// Every block that is not used reads as zeros.
+    is_complete: bool,
+}
+
+/// The blocks that a range of bytes touches.
+fn blocks_of(offset: u64, length: u64) -> Range<u64> {
+    offset / BLOCK..offset.saturating_add(length).div_ceil(BLOCK)
+}
+
+fn groups_of(blocks: &Range<u64>) -> Range<u64> {
+    blocks.start / GROUP..blocks.end.div_ceil(GROUP)
+}
+
+/// Positions within a group of those blocks that belong to it.
+fn places_in(group: u64, blocks: &Range<u64>) -> Range<usize> {
+    let first = group * GROUP;
+    blocks.start.saturating_sub(first) as usize..(blocks.end - first).min(GROUP) as usize
+}
 
 impl HeldBlocks {
-    /// Records a block's digest; 0 (unknown) is ignored.
+    /// Records a block with data, and its digest; 0 if that is unknown.
     pub fn put(&mut self, block: u64, digest: u128) {
-        if digest != 0 {
-            self.0.insert(block, digest);
-        }
+        self.mark_used(block);
+        let group = self.digests.entry(block / GROUP).or_insert_with(|| Box::new([0; _]));
+        group[(block % GROUP) as usize] = digest;
+    }
+
+    /// Declares that every block that was not `put` reads as zeros.
+    pub fn complete(&mut self) {
+        self.is_complete = true;
     }
 
     /// Bytes of the image with a known digest.
     pub fn bytes(&self) -> u64 {
-        self.0.len() as u64 * HELD_BLOCK_BYTES as u64
+        let digests = self.digests.values().flat_map(|group| group.iter());
+        digests.filter(|digest| **digest != 0).count() as u64 * BLOCK
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+    /// Whether the whole image is known to read as zeros.
+    pub fn is_blank(&self) -> bool {
+        self.is_complete && self.used.is_empty()
     }
 
-    /// Drops the digests of a range that is being written.
-    pub(crate) fn forget(&mut self, offset: u64, length: u64) {
-        let size = HELD_BLOCK_BYTES as u64;
-        let (first, end) = (offset / size, offset.saturating_add(length).div_ceil(size));
-        if end - first > self.0.len() as u64 {
-            self.0.retain(|block, _| !(first..end).contains(block));
-        } else {
-            for block in first..end {
-                self.0.remove(&block);
-            }
+    pub(crate) fn has_digests(&self) -> bool {
+        !self.digests.is_empty()
+    }
+
+    /// Whether the range is known to read as zeros.
+    pub(crate) fn is_zero(&self, offset: u64, length: u64) -> bool {
+        let blocks = blocks_of(offset, length);
+        self.is_complete && self.used.range(groups_of(&blocks)).all(|(group, bits)| {
+            places_in(*group, &blocks).all(|place| bits[place / 64] & (1 << (place % 64)) == 0)
+        })
+    }
+
+    /// Drops all knowledge of a range that is being written.
+    pub(crate) fn forget(&mut self, offset: u64, length: u32) {
+        let blocks = blocks_of(offset, length.into());
+        for (group, digests) in self.digests.range_mut(groups_of(&blocks)) {
+            digests[places_in(*group, &blocks)].fill(0);
         }
+        if self.is_complete {
+            blocks.for_each(|block| self.mark_used(block));
+        }
+    }
+
+    fn mark_used(&mut self, block: u64) {
+        let place = (block % GROUP) as usize;
+        self.used.entry(block / GROUP).or_default()[place / 64] |= 1 << (place % 64);
     }
 
     /// The part of a write of `data` at `offset` that the image does not hold, in whole blocks;
     /// empty when it holds all of it.
     pub(crate) fn differing(&self, offset: u64, data: &[u8]) -> Range<usize> {
         let size = HELD_BLOCK_BYTES;
-        if self.0.is_empty() || !offset.is_multiple_of(size as u64) {
+        if !offset.is_multiple_of(BLOCK) {
             return 0..data.len();
         }
-        let first = offset / size as u64;
         let is_held = |(number, block): (usize, &[u8])| {
-            let known = self.0.get(&(first + number as u64));
-            block.len() == size && known.is_some_and(|digest| *digest == block_digest(block))
+            let number = offset / BLOCK + number as u64;
+            let group = self.digests.get(&(number / GROUP));
+            let known = group.map_or(0, |group| group[(number % GROUP) as usize]);
+            block.len() == size && known != 0 && known == block_digest(block)
         };
         let Some(from) = data.chunks(size).enumerate().position(|one| !is_held(one)) else {
             return 0..0;
@@ -113,7 +160,21 @@ mod tests {
         let mut held = held(0, &[1, 2, 3]);
         held.forget(SIZE as u64 + 10, 1);
         assert_eq!(held.differing(0, &blocks(&[1, 2, 3])), SIZE..2 * SIZE);
-        held.forget(0, u64::MAX);
+        held.forget(0, u32::MAX);
         assert_eq!(held.differing(0, &blocks(&[1, 2, 3])), 0..3 * SIZE);
+    }
+
+    #[test]
+    fn only_unlisted_and_unwritten_blocks_of_a_complete_list_are_zero() {
+        let mut held = held(255, &[1, 2]);
+        assert!(!held.is_zero(0, BLOCK), "an older target lists nothing of a new image");
+        held.complete();
+        held.forget(1000 * BLOCK + 5, 1);
+        let is_zero = |blocks: Range<u64>| {
+            held.is_zero(blocks.start * BLOCK, (blocks.end - blocks.start) * BLOCK)
+        };
+        assert!(is_zero(0..255) && is_zero(257..1000) && is_zero(1001..1 << 30));
+        assert!(!is_zero(0..256) && !is_zero(256..257) && !is_zero(257..1001));
+        assert!(!held.is_zero(255 * BLOCK - 1, 2) && !held.is_blank());
     }
 }

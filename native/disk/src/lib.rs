@@ -3,7 +3,7 @@
 //! A mirror job at the source writes over NBD into the target's image. The gate sits in between and
 //! parses both directions. It counts the writes (ioSequence) and sums their digests, flushes the
 //! server independently of the client, and refuses every write below its epoch. At the target it
-//! turns writes of zeroes into holes. For a restarted mirror, a tap forwards only what the image
+//! turns writes of zeroes into holes. A tap forwards only the data and zeroes that the image
 //! does not already hold. The caller provides sockets, lanes and the mirror, and stores the epoch
 //! durably before it calls `raise`.
 //!

@@ -119,6 +119,10 @@ fn pass_request(
     if is_write {
         shared.check_writer(id)?;
     }
+    if command == COMMAND_WRITE_ZEROES && shared.held().is_zero(offset, length.into()) {
+        acknowledge(to_client, cookie);
+        return Ok(true);
+    }
     if is_compared(shared, command, offset, length) {
         return pass_changed(shared, id, client, piece, to_client);
     }
@@ -175,10 +179,8 @@ fn forward_request(
 fn is_compared(shared: &Shared, command: u16, offset: u64, length: u32) -> bool {
     let mut held = shared.held();
     match command {
-        COMMAND_WRITE if length as usize <= COMPARED_BYTES_MAX && !held.is_empty() => return true,
-        COMMAND_WRITE | COMMAND_TRIM | COMMAND_WRITE_ZEROES => {
-            held.forget(offset, u64::from(length));
-        }
+        COMMAND_WRITE if length as usize <= COMPARED_BYTES_MAX && held.has_digests() => return true,
+        COMMAND_WRITE | COMMAND_TRIM | COMMAND_WRITE_ZEROES => held.forget(offset, length),
         // The answers of our own must not fall between the pieces of a long reply.
         COMMAND_READ => *held = HeldBlocks::default(),
         _ => {}
@@ -201,14 +203,11 @@ fn pass_changed(
     let changed = shared.held().differing(offset, &whole[REQUEST_BYTES..]);
     shared.note_spared((length - changed.len()) as u64);
     if changed.is_empty() {
-        let mut reply = [0; SIMPLE_REPLY_BYTES];
-        reply[..4].copy_from_slice(&SIMPLE_REPLY_MAGIC.to_be_bytes());
-        reply[8..].copy_from_slice(&cookie.to_be_bytes());
-        send(to_client, &reply);
+        acknowledge(to_client, cookie);
         return Ok(true);
     }
     let offset = offset.wrapping_add(changed.start as u64);
-    shared.held().forget(offset, changed.len() as u64);
+    shared.held().forget(offset, changed.len() as u32);
     // The header moves up to the first byte that has changed: a reply names only its cookie.
     let mut header = [0; REQUEST_BYTES];
     header.copy_from_slice(&whole[..REQUEST_BYTES]);
@@ -224,6 +223,14 @@ fn pass_changed(
     shared.forward(id, request, Some((cookie, in_flight, changed.len() as u64)))?;
     shared.end_request(id)?;
     Ok(true)
+}
+
+/// Answers a write that would not change the image, without a round trip.
+fn acknowledge(to_client: &ToClient, cookie: u64) {
+    let mut reply = [0; SIMPLE_REPLY_BYTES];
+    reply[..4].copy_from_slice(&SIMPLE_REPLY_MAGIC.to_be_bytes());
+    reply[8..].copy_from_slice(&cookie.to_be_bytes());
+    send(to_client, &reply);
 }
 
 fn first_half(hash: &blake3::Hash) -> u128 {

@@ -77,7 +77,9 @@ impl Shared {
 
     pub(crate) fn counts(&self) -> GateCounts {
         let state = self.lock();
-        GateCounts { writes_in_flight: state.writes_in_flight(), ..state.counts }
+        let awaits_server =
+            state.connections.values().any(|one| one.forwarding || !one.in_flight.is_empty());
+        GateCounts { writes_in_flight: state.writes_in_flight(), awaits_server, ..state.counts }
     }
 
     pub(crate) fn open(

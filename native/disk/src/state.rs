@@ -17,6 +17,8 @@ pub struct GateCounts {
     pub writes_digest: u128,
     pub writes_failed: u64,
     pub writes_in_flight: u64,
+    /// A request of any kind is on its way to the server, or has no answer yet.
+    pub awaits_server: bool,
     /// Writes whose connection to the server ended before it answered, until `settle_lost`.
     pub writes_lost: u64,
     /// Bytes of data in writes; zeroes and trims carry none.

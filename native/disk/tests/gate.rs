@@ -239,6 +239,28 @@ fn a_restarted_copy_sends_only_what_the_image_does_not_hold() {
 }
 
 #[test]
+fn zeroes_for_a_hole_stay_at_the_tap_and_those_for_data_pass() {
+    if !has_qemu() {
+        return;
+    }
+    let bench = Bench::new("qcow2", "8G", GateOptions::TAP);
+    assert!(bench.qemu_io(&["write -P 1 1G 64k"]).status.success());
+    let mut held = HeldBlocks::default();
+    held.put((1 << 30) / 65_536, 1);
+    held.complete();
+    bench.gate.skip_held_blocks(held);
+    let before = bench.gate.counts().writes_sent;
+    let output = bench.qemu_io(&[
+        "write -P 2 2G 4k", "write -z 0 1G", "write -z 1G 1G", "write -z 2G 1G", "write -z 3G 1G",
+        "read -P 0 1G 64k", "read -P 0 2G 64k",
+    ]);
+    let text = String::from_utf8_lossy(&output.stdout).into_owned();
+    assert!(output.status.success() && !text.contains("fail"), "{text}");
+    // The write, and the zeroes for the two requests of 128 that meet data.
+    assert_eq!(bench.gate.counts().writes_sent - before, 3);
+}
+
+#[test]
 fn every_kind_of_request_passes() {
     if !has_qemu() {
         return;

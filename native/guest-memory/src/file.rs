@@ -6,6 +6,8 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 
+use novacron_core::PAGE_BYTES;
+
 use crate::MemoryError;
 
 /// A guest's memory file, opened for one side of a migration.
@@ -108,6 +110,12 @@ impl MemoryFile {
             at = data;
         }
         Ok(())
+    }
+
+    /// The first page from `page` on that is not a hole.
+    pub(crate) fn next_data_page(&self, page: u64) -> Result<Option<u64>, MemoryError> {
+        let size = PAGE_BYTES as u64;
+        Ok(self.seek(page * size, libc::SEEK_DATA)?.map(|offset| offset / size))
     }
 
     /// `None` when nothing of that kind follows.

@@ -8,6 +8,10 @@ use novacron_core::PAGE_BYTES;
 
 use crate::MemoryError;
 
+/// The most memory that one call protects or unprotects. Either holds up the guest's page faults,
+/// for about half a millisecond at this size.
+pub(crate) const SLICE_BYTES: u64 = 32 << 20;
+
 /// A part of the file and where the process sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MappedRange {
@@ -79,6 +83,10 @@ impl GuestMapping {
     /// The parts, ordered by file offset.
     pub fn ranges(&self) -> &[MappedRange] {
         &self.ranges
+    }
+
+    pub(crate) fn page_count(&self) -> u64 {
+        self.ranges.iter().map(|range| range.length).sum::<u64>() / PAGE_BYTES as u64
     }
 
     /// Page number in the file of an address in the process.

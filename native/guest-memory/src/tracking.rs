@@ -1,124 +1,188 @@
-//! Dirty page tracking: asynchronous write protection, collected by `PAGEMAP_SCAN`.
+//! Dirty page tracking by asynchronous write protection, at a cost that follows the guest's data
+//! and writes instead of its size.
+//!
+//! Protecting a range makes KVM unmap all of it. A collection therefore looks for written pages
+//! first, and protects only around them. It reports what the protecting scan finds, never what the
+//! look found: a page written in between is either in that report or stays marked for the next one.
+//!
+//! Memory is armed in slices, and a slice without data is left alone. The guest cannot write to a
+//! hole without the file getting a page there, so each collection asks the file for such slices,
+//! arms them, and only then reports their data.
 
-use std::fs::File;
-use std::os::fd::AsRawFd;
+use std::ops::Range;
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::thread;
+use std::time::{Duration, Instant};
 
 use novacron_core::PAGE_BYTES;
 
-use crate::mapping::GuestMapping;
-use crate::userfault::{FaultMode, Userfault};
 use crate::MemoryError;
+use crate::file::MemoryFile;
+use crate::mapping::{GuestMapping, SLICE_BYTES};
+use crate::pagemap::{Pagemap, Scan};
+use crate::userfault::{FaultMode, Userfault};
 
-/// `_IOWR('f', 16, struct pm_scan_arg)`
-const PAGEMAP_SCAN: u64 = 0xC060_6610;
-const WP_MATCHING: u64 = 1;
-const CHECK_WPASYNC: u64 = 2;
-const PAGE_IS_WRITTEN: u64 = 2;
-const PAGE_IS_PRESENT: u64 = 8;
-/// Regions taken in one call: 384 KiB of them, so that even a scattered dirty set needs few calls.
-const REGIONS_MAX: usize = 16_384;
-/// A chunk of 256 pages has at most 128 runs.
-const MARKED_REGIONS_MAX: usize = 128;
-
-#[repr(C)]
-#[derive(Clone, Copy, Default)]
-struct Region {
-    start: u64,
-    end: u64,
-    categories: u64,
-}
-
-#[repr(C)]
-#[derive(Default)]
-struct ScanArgument {
-    size: u64,
-    flags: u64,
-    start: u64,
-    end: u64,
-    walk_end: u64,
-    regions: u64,
-    regions_max: u64,
-    pages_max: u64,
-    category_inverted: u64,
-    category_mask: u64,
-    category_anyof_mask: u64,
-    return_mask: u64,
-}
-
-/// Which pages a pass looks for: those in the category, or those outside of it.
-#[derive(Clone, Copy)]
-struct Wanted {
-    inverted: u64,
-    category: u64,
-}
-
-impl Wanted {
-    fn plain(category: u64) -> Self {
-        Self { inverted: 0, category }
-    }
-}
+const SLICE_PAGES: u64 = SLICE_BYTES / PAGE_BYTES as u64;
+/// Written pages at most this far apart share a protecting scan, because each scan interrupts all
+/// vCPUs to flush their TLBs.
+const GAP_PAGES_MAX: u64 = 64;
+/// One more thread for each 2 GiB of armed memory, which take a millisecond to look through.
+const SLICES_PER_THREAD: usize = 64;
+const THREADS_MAX: usize = 8;
 
 /// Totals of one scan.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ScanTotals {
+    /// Pages that were reported.
     pub pages: u64,
-    pub regions: u64,
+    /// Pages in the ranges that were protected, which KVM has to map again.
+    pub protected_pages: u64,
+    /// Duration without the protecting scans: what `collect_last` would have taken.
+    pub look_time: Duration,
+    /// Time in protecting scans, summed over all threads.
+    pub protect_time: Duration,
+}
+
+impl ScanTotals {
+    fn add(&mut self, other: Self) {
+        self.pages += other.pages;
+        self.protected_pages += other.protected_pages;
+        self.protect_time += other.protect_time;
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Pass {
+    Look,
+    Protect,
+}
+
+#[derive(Debug)]
+struct Shared {
+    pagemap: Pagemap,
+    /// For each slice: its marks are valid, and a later collection will report them.
+    armed: Box<[AtomicBool]>,
+}
+
+impl Shared {
+    fn is_armed(&self, slice: u64) -> bool {
+        self.armed[slice as usize].load(Ordering::SeqCst)
+    }
+
+    /// Scans armed slices. Each look holds the VMM's memory lock, so it covers only one.
+    fn scan_slices(
+        &self,
+        slices: &[u64],
+        pass: Pass,
+        report: &(impl Fn(&[(u64, u64)]) + Sync),
+    ) -> Result<ScanTotals, MemoryError> {
+        let (mut totals, mut runs) = (ScanTotals::default(), Vec::new());
+        for slice in slices {
+            let pages = (slice * SLICE_PAGES, SLICE_PAGES);
+            self.pagemap.scan(Scan::Written, pages, |first, count| runs.push((first, count)))?;
+            if runs.is_empty() {
+                continue;
+            }
+            if pass == Pass::Protect {
+                let began = Instant::now();
+                for span in spans_around(runs.drain(..)) {
+                    let pages = (span.start, span.end - span.start);
+                    totals.protected_pages += pages.1;
+                    let keep = |first, count| runs.push((first, count));
+                    self.pagemap.scan(Scan::Protect, pages, keep)?;
+                }
+                totals.protect_time += began.elapsed();
+            }
+            report(&runs);
+            totals.pages += runs.drain(..).map(|(_, count)| count).sum::<u64>();
+        }
+        Ok(totals)
+    }
+}
+
+/// Joins ascending runs of pages that lie close together.
+fn spans_around(runs: impl Iterator<Item = (u64, u64)>) -> Vec<Range<u64>> {
+    let mut spans: Vec<Range<u64>> = Vec::new();
+    for (first, count) in runs {
+        match spans.last_mut() {
+            Some(last) if first <= last.end + GAP_PAGES_MAX => last.end = first + count,
+            _ => spans.push(first..first + count),
+        }
+    }
+    spans
 }
 
 /// The dirty tracking of one guest, from outside its VMM.
+#[derive(Debug)]
 pub struct DirtyTracker {
-    pagemap: File,
+    shared: Arc<Shared>,
+    file: MemoryFile,
     userfault: Userfault,
-    mapping: GuestMapping,
-    regions: Vec<Region>,
+    threads_max: usize,
     registered: bool,
 }
 
 impl DirtyTracker {
-    /// Registers the guest's memory for write tracking. The first `collect` arms it and reports
-    /// every page, so its result is meaningless.
+    /// Starts tracking. Pages that hold data when it returns count as written already, and are not
+    /// necessarily reported.
     pub fn start(pid: i32, path: &Path, memory_bytes: u64) -> Result<Self, MemoryError> {
-        let mapping = GuestMapping::find(pid, path, memory_bytes)?;
-        let pagemap = open_pagemap(pid)?;
+        let pagemap = Pagemap::open(pid, GuestMapping::find(pid, path, memory_bytes)?)?;
+        let file = MemoryFile::open_source(path, memory_bytes)?;
         let userfault = Userfault::obtain(pid)?;
-        userfault.register(&mapping, FaultMode::TrackWrites)?;
-        let regions = vec![Region::default(); REGIONS_MAX];
-        Ok(Self { pagemap, userfault, mapping, regions, registered: true })
+        userfault.register(&pagemap.mapping, FaultMode::TrackWrites)?;
+        let armed = (0..memory_bytes.div_ceil(SLICE_BYTES)).map(|_| AtomicBool::new(false));
+        let shared = Arc::new(Shared { pagemap, armed: armed.collect() });
+        let threads_max = thread::available_parallelism().map_or(1, usize::from).min(THREADS_MAX);
+        let tracker = Self { shared, file, userfault, threads_max, registered: true };
+        tracker.unarmed_with_data()?.into_iter().try_for_each(|slice| tracker.arm(slice))?;
+        Ok(tracker)
+    }
+
+    /// Arms the slices without data too, so that `marks` tells the guest's writes from those made
+    /// to the file. Call it before the guest runs.
+    pub fn arm_holes(&mut self) -> Result<(), MemoryError> {
+        self.slices().filter(|slice| !self.shared.is_armed(*slice))
+            .try_for_each(|slice| self.arm(slice))
     }
 
     /// Reports pages written since the last call as (first page, count), and protects them again.
-    pub fn collect(&mut self, each: impl FnMut(u64, u64)) -> Result<ScanTotals, MemoryError> {
-        self.scan(WP_MATCHING | CHECK_WPASYNC, each)
+    pub fn collect(
+        &mut self,
+        each: impl FnMut(u64, u64) + Send,
+    ) -> Result<ScanTotals, MemoryError> {
+        self.scan(Pass::Protect, &self.armed_slices(), &self.unarmed_with_data()?, each)
+    }
+
+    /// Like `collect`, for a guest that is paused for good: it protects nothing. `WriteMarks` shows
+    /// no mark from here on, because no further collection would report it.
+    pub fn collect_last(
+        &mut self,
+        each: impl FnMut(u64, u64) + Send,
+    ) -> Result<ScanTotals, MemoryError> {
+        let (armed, fresh) = (self.armed_slices(), self.unarmed_with_data()?);
+        self.shared.armed.iter().for_each(|slice| slice.store(false, Ordering::SeqCst));
+        self.scan(Pass::Look, &armed, &fresh, each)
     }
 
     /// Counts pages written since the last `collect` and leaves them written.
     pub fn peek(&mut self) -> Result<ScanTotals, MemoryError> {
-        self.scan(CHECK_WPASYNC, |_, _| {})
+        self.scan(Pass::Look, &self.armed_slices(), &self.unarmed_with_data()?, |_, _| {})
     }
 
     /// A view of the marks for another thread; it never changes one.
-    pub fn marks(&self) -> Result<WriteMarks, MemoryError> {
-        let pagemap = self.pagemap.try_clone().map_err(MemoryError::system("sharing the pagemap"))?;
-        let regions = vec![Region::default(); MARKED_REGIONS_MAX];
-        Ok(WriteMarks { pagemap, mapping: self.mapping.clone(), regions })
+    pub fn marks(&self) -> WriteMarks {
+        WriteMarks(self.shared.clone())
     }
 
     /// Reports pages of `first..first + count` that the VMM has not mapped, as (first page, count).
     pub fn unmapped(
-        &mut self,
-        (first, count): (u64, u64),
-        mut each: impl FnMut(u64, u64),
+        &self,
+        pages: (u64, u64),
+        each: impl FnMut(u64, u64),
     ) -> Result<(), MemoryError> {
-        let wanted = Wanted { inverted: PAGE_IS_PRESENT, category: PAGE_IS_PRESENT };
-        for (page, address, length) in self.mapping.spans(first, count) {
-            let span = (address, length);
-            scan_range(&self.pagemap, &mut self.regions, 0, wanted, span, |start, end| {
-                let size = PAGE_BYTES as u64;
-                each(page + (start - address) / size, (end - start) / size);
-            })?;
-        }
-        Ok(())
+        self.shared.pagemap.scan(Scan::Unmapped, pages, each)
     }
 
     /// Stops tracking but keeps the registration, which post-copy fault handling still uses.
@@ -131,7 +195,7 @@ impl DirtyTracker {
         if !std::mem::take(&mut self.registered) {
             return Ok(());
         }
-        match self.userfault.unregister(&self.mapping) {
+        match self.userfault.unregister(&self.shared.pagemap.mapping) {
             // ESRCH: the VMM is gone, and its tracking with it.
             Err(MemoryError::System { source, .. })
                 if matches!(source.raw_os_error(), Some(libc::ESRCH | libc::ENOMEM)) => Ok(()),
@@ -139,59 +203,92 @@ impl DirtyTracker {
         }
     }
 
+    fn slices(&self) -> Range<u64> {
+        0..self.shared.armed.len() as u64
+    }
+
+    fn armed_slices(&self) -> Vec<u64> {
+        self.slices().filter(|slice| self.shared.is_armed(*slice)).collect()
+    }
+
+    fn unarmed_with_data(&self) -> Result<Vec<u64>, MemoryError> {
+        let (mut found, mut slices) = (Vec::new(), self.slices());
+        while let Some(from) = slices.find(|slice| !self.shared.is_armed(*slice)) {
+            let Some(page) = self.file.next_data_page(from * SLICE_PAGES)? else { break };
+            let slice = page / SLICE_PAGES;
+            if !self.shared.is_armed(slice) {
+                found.push(slice);
+            }
+            slices.start = slice + 1;
+        }
+        Ok(found)
+    }
+
+    fn arm(&self, slice: u64) -> Result<(), MemoryError> {
+        self.shared.pagemap.scan(Scan::Protect, (slice * SLICE_PAGES, SLICE_PAGES), |_, _| {})?;
+        self.shared.armed[slice as usize].store(true, Ordering::SeqCst);
+        Ok(())
+    }
+
+    /// Reports the marks of the `armed` slices, and all data of the `fresh` ones.
     fn scan(
-        &mut self,
-        flags: u64,
-        mut each: impl FnMut(u64, u64),
+        &self,
+        pass: Pass,
+        armed: &[u64],
+        fresh: &[u64],
+        mut each: impl FnMut(u64, u64) + Send,
     ) -> Result<ScanTotals, MemoryError> {
-        let mut totals = ScanTotals::default();
-        for range in self.mapping.ranges() {
-            let found = scan_range(
-                &self.pagemap, &mut self.regions, flags, Wanted::plain(PAGE_IS_WRITTEN),
-                (range.address, range.length),
-                |start, end| {
-                    let first = (range.file_offset + (start - range.address)) / PAGE_BYTES as u64;
-                    each(first, (end - start) / PAGE_BYTES as u64);
-                },
-            )?;
-            totals.pages += found.pages;
-            totals.regions += found.regions;
+        let mut totals = self.scan_armed(pass, armed, &mut each)?;
+        for slice in fresh {
+            if pass == Pass::Protect {
+                let began = Instant::now();
+                self.arm(*slice)?;
+                totals.protected_pages += SLICE_PAGES;
+                totals.protect_time += began.elapsed();
+            }
+            // Page by page: a search for the next hole would walk all adjacent data as well.
+            let mut pages = slice * SLICE_PAGES..(slice + 1) * SLICE_PAGES;
+            while let Some(page) = self.file.next_data_page(pages.start)?
+                && pages.contains(&page)
+            {
+                each(page, 1);
+                totals.pages += 1;
+                pages.start = page + 1;
+            }
         }
         Ok(totals)
     }
-}
 
-/// Read-only view of the pages written since the last `collect`, for another thread.
-pub struct WriteMarks {
-    pagemap: File,
-    mapping: GuestMapping,
-    regions: Vec<Region>,
-}
-
-impl WriteMarks {
-    /// Reports pages of `first..first + count` that are marked now, as (first page, count);
-    /// the next `collect` reports them, too.
-    pub fn written(
-        &mut self,
-        (first, count): (u64, u64),
-        mut each: impl FnMut(u64, u64),
-    ) -> Result<(), MemoryError> {
-        let wanted = Wanted::plain(PAGE_IS_WRITTEN);
-        for (page, address, length) in self.mapping.spans(first, count) {
-            let span = (address, length);
-            let regions = &mut self.regions;
-            scan_range(&self.pagemap, regions, CHECK_WPASYNC, wanted, span, |start, end| {
-                let size = PAGE_BYTES as u64;
-                each(page + (start - address) / size, (end - start) / size);
-            })?;
-        }
-        Ok(())
-    }
-}
-
-impl std::fmt::Debug for WriteMarks {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("WriteMarks").field("mapping", &self.mapping).finish_non_exhaustive()
+    fn scan_armed(
+        &self,
+        pass: Pass,
+        slices: &[u64],
+        each: impl FnMut(u64, u64) + Send,
+    ) -> Result<ScanTotals, MemoryError> {
+        let (began, each) = (Instant::now(), Mutex::new(each));
+        let report = |runs: &[(u64, u64)]| {
+            let mut each = each.lock().unwrap_or_else(PoisonError::into_inner);
+            for (first, count) in runs {
+                each(*first, *count);
+            }
+        };
+        let threads = (slices.len() / SLICES_PER_THREAD).clamp(1, self.threads_max);
+        let mut shares = slices.chunks(slices.len().div_ceil(threads).max(1));
+        let scan = |share| self.shared.scan_slices(share, pass, &report);
+        let mut totals = thread::scope(|scope| {
+            let own = shares.next().unwrap_or_default();
+            let others = shares
+                .map(|share| thread::Builder::new().spawn_scoped(scope, move || scan(share)))
+                .collect::<Result<Vec<_>, _>>()
+                .map_err(MemoryError::system("starting a scan thread"))?;
+            let mut totals = scan(own)?;
+            for other in others {
+                totals.add(other.join().map_err(|_| MemoryError::TrackingLost)??);
+            }
+            Ok::<_, MemoryError>(totals)
+        })?;
+        totals.look_time = began.elapsed().saturating_sub(totals.protect_time / threads as u32);
+        Ok(totals)
     }
 }
 
@@ -202,82 +299,25 @@ impl Drop for DirtyTracker {
     }
 }
 
-impl std::fmt::Debug for DirtyTracker {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("DirtyTracker").field("mapping", &self.mapping).finish_non_exhaustive()
-    }
-}
+/// Read-only view of the pages written since the last `collect`, for another thread.
+#[derive(Debug)]
+pub struct WriteMarks(Arc<Shared>);
 
-/// Pages of the guest that a process has mapped already, as (first page, count).
-pub fn pages_mapped_by(
-    pid: i32,
-    mapping: &GuestMapping,
-    mut each: impl FnMut(u64, u64),
-) -> Result<(), MemoryError> {
-    let pagemap = open_pagemap(pid)?;
-    let mut regions = vec![Region::default(); REGIONS_MAX];
-    for range in mapping.ranges() {
-        let span = (range.address, range.length);
-        scan_range(&pagemap, &mut regions, 0, Wanted::plain(PAGE_IS_PRESENT), span, |start, end| {
-            let first = (range.file_offset + (start - range.address)) / PAGE_BYTES as u64;
-            each(first, (end - start) / PAGE_BYTES as u64);
-        })?;
+impl WriteMarks {
+    /// Reports pages of `first..first + count` that are marked now, as (first page, count). A
+    /// collection that ends later reports them too. Slices that are not armed have no marks.
+    pub fn written(
+        &self,
+        (first, count): (u64, u64),
+        mut each: impl FnMut(u64, u64),
+    ) -> Result<(), MemoryError> {
+        let end = (first + count).min(self.0.pagemap.mapping.page_count());
+        for slice in first / SLICE_PAGES..end.div_ceil(SLICE_PAGES) {
+            let (from, to) = (first.max(slice * SLICE_PAGES), end.min((slice + 1) * SLICE_PAGES));
+            if self.0.is_armed(slice) {
+                self.0.pagemap.scan(Scan::Written, (from, to.saturating_sub(from)), &mut each)?;
+            }
+        }
+        Ok(())
     }
-    Ok(())
-}
-
-fn open_pagemap(pid: i32) -> Result<File, MemoryError> {
-    File::open(format!("/proc/{pid}/pagemap"))
-        .map_err(MemoryError::system("opening the pagemap of the VMM"))
-}
-
-fn scan_range(
-    pagemap: &File,
-    regions: &mut [Region],
-    flags: u64,
-    wanted: Wanted,
-    (address, length): (u64, u64),
-    mut each: impl FnMut(u64, u64),
-) -> Result<ScanTotals, MemoryError> {
-    let (mut at, end) = (address, address + length);
-    let mut totals = ScanTotals::default();
-    while at < end {
-        let mut argument = ScanArgument {
-            size: size_of::<ScanArgument>() as u64,
-            flags,
-            start: at,
-            end,
-            regions: regions.as_mut_ptr() as u64,
-            regions_max: regions.len() as u64,
-            category_inverted: wanted.inverted,
-            category_mask: wanted.category,
-            return_mask: wanted.category,
-            ..ScanArgument::default()
-        };
-        // SAFETY: the argument has the size it names; `regions` has `regions_max` elements of the
-        // kernel's layout; both live across the call.
-        let found = unsafe {
-            libc::ioctl(pagemap.as_raw_fd(), PAGEMAP_SCAN, &raw mut argument)
-        };
-        if found < 0 {
-            let error = std::io::Error::last_os_error();
-            return Err(match error.raw_os_error() {
-                Some(libc::EPERM) => MemoryError::TrackingLost,
-                Some(libc::ENOTTY) => {
-                    MemoryError::Unsupported("the kernel has no PAGEMAP_SCAN (Linux 6.7)".into())
-                }
-                _ => MemoryError::System { what: "scanning guest memory", source: error },
-            });
-        }
-        for region in &regions[..found as usize] {
-            totals.pages += (region.end - region.start) / PAGE_BYTES as u64;
-            each(region.start, region.end);
-        }
-        totals.regions += found as u64;
-        if argument.walk_end <= at {
-            return Err(MemoryError::TrackingLost);
-        }
-        at = argument.walk_end;
-    }
-    Ok(totals)
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use novacron_core::PAGE_BYTES;
 
 use crate::inject::{SyscallCall, run_in_process};
-use crate::mapping::GuestMapping;
+use crate::mapping::{GuestMapping, SLICE_BYTES};
 use crate::MemoryError;
 
 const API: u64 = 0xAA;
@@ -151,15 +151,19 @@ impl Userfault {
         Ok(())
     }
 
-    /// Ends tracking and fault handling for the whole guest; waiting threads resume.
+    /// Ends tracking and fault handling for the whole guest; waiting threads resume. The kernel
+    /// walks the range under the VMM's memory lock, so each call covers only a slice.
     pub fn unregister(&self, mapping: &GuestMapping) -> Result<(), MemoryError> {
-        for range in mapping.ranges() {
-            self.ioctl(IOCTL_UNREGISTER, &mut [range.address, range.length])
+        let slice_pages = SLICE_BYTES / PAGE_BYTES as u64;
+        let firsts = (0..mapping.page_count()).step_by(slice_pages as usize);
+        for (_, address, length) in firsts.flat_map(|first| mapping.spans(first, slice_pages)) {
+            self.ioctl(IOCTL_UNREGISTER, &mut [address, length])
                 .map_err(MemoryError::system("unregistering guest memory from userfaultfd"))?;
+            // The kernel wakes waiters before it clears the registration (Linux 6.18), so a thread
+            // that faults in between would wait for ever.
+            self.wake(address, length)?;
         }
-        // The kernel wakes them before it clears the registration (Linux 6.18): who comes to a page
-        // in between, under the lock of the mapping alone, would wait for ever.
-        self.wake_all(mapping)
+        Ok(())
     }
 
     /// Maps pages that are in the file and resumes their waiting threads.

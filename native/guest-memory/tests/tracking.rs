@@ -62,9 +62,9 @@ fn exactly_the_written_pages_are_reported() {
 #[test]
 fn another_thread_sees_the_marks_and_leaves_them() {
     let guest = guest("marks");
+    guest.write_pages(0, 1, 1);
     let mut tracker = tracker(&guest);
-    let mut marks = tracker.marks().expect("a second view");
-    collect(&mut tracker);
+    let marks = tracker.marks();
     // Every second page of a chunk: as many runs as a chunk can have.
     (0..128).for_each(|pair| guest.write_pages(256 + 2 * pair, 1, 7));
     guest.write_pages(600, 1, 7);
@@ -80,6 +80,74 @@ fn another_thread_sees_the_marks_and_leaves_them() {
     marks.written((256, 256), |first, _| panic!("{first} was collected")).expect("a look");
     tracker.stop().expect("tracking stops");
     assert!(marks.written((0, 256), |_, _| ()).is_err(), "a lost tracking is said");
+}
+
+/// KVM unmaps every protected range, so their size is the guest's cost.
+#[test]
+fn protection_follows_the_writes_and_not_the_size_of_memory() {
+    let guest = guest_of("large", 64 << 30);
+    let places: Vec<u64> = (0..200).map(|number| number * 80_000).collect();
+    for page in &places {
+        guest.write_pages(*page, 1, 1);
+    }
+    let mut tracker = tracker(&guest);
+    let mut protected = |expected: &[u64]| {
+        let mut pages = BTreeSet::new();
+        let totals = tracker.collect(|first, count| pages.extend(first..first + count));
+        assert_eq!(pages, expected.iter().copied().collect());
+        totals.expect("a scan").protected_pages
+    };
+    assert_eq!(protected(&[]), 0);
+    for page in &places {
+        guest.write_pages(*page, 1, 2);
+    }
+    assert_eq!(protected(&places), 200);
+    guest.write_pages(40_000, 1, 2);
+    assert_eq!(protected(&[40_000]), 8192, "a slice is armed when it gets its first page");
+    guest.write_pages(40_000, 1, 3);
+    guest.write_pages(40_010, 1, 3);
+    assert_eq!(protected(&[40_000, 40_010]), 11);
+}
+
+/// The guest writes between every look and its protecting scan, and into slices as they are armed.
+#[test]
+fn a_copy_of_the_reported_pages_equals_a_guest_that_wrote_all_the_time() {
+    let pages = 1 << 16;
+    for seed in 0..8 {
+        let guest = guest_of("racing", pages * 4096);
+        let file = MemoryFile::open_source(guest.path(), guest.bytes()).expect("the file");
+        let (mut tracker, mut copy) = (tracker(&guest), vec![0; guest.bytes() as usize]);
+        let mut take = |first: u64, count: u64| {
+            let bytes = &mut copy[first as usize * 4096..][..count as usize * 4096];
+            file.read(bytes, first * 4096).expect("read");
+        };
+        for round in 0..8 {
+            guest.run(round * pages / 8 + 7500, 600, seed * 8 + round + 1, 0);
+            for _ in 0..20 {
+                tracker.collect(&mut take).expect("a scan");
+            }
+            guest.stop();
+        }
+        assert_eq!(tracker.collect_last(&mut take).expect("a scan").protected_pages, 0);
+        assert!(copy == guest.contents(), "seed {seed}");
+    }
+}
+
+/// A lane leaves a marked page to the next collection, so there must be one that reports it.
+#[test]
+fn no_mark_is_shown_that_no_collection_would_report() {
+    let guest = guest("unreported");
+    guest.write_pages(0, 1, 1);
+    let mut tracker = tracker(&guest);
+    let marks = tracker.marks();
+    guest.write_pages(5, 1, 2);
+    let marked = || {
+        let mut pages = Vec::new();
+        marks.written((0, BYTES / 4096), |first, count| pages.push((first, count))).expect("a look");
+        pages
+    };
+    assert_eq!(marked(), [(5, 1)], "the second slice is a hole, and not armed");
+    assert_eq!(tracker.collect_last(|_, _| assert_eq!(marked(), [])).expect("a scan").pages, 1);
 }
 
 #[test]
@@ -185,7 +253,7 @@ fn nobody_waits_on_after_faults_are_off() {
     for round in 0..30 {
         let mut tracker =
             DirtyTracker::start(guest.pid(), guest.path(), bytes).expect("a tracker");
-        tracker.collect(|_, _| {}).expect("armed");
+        tracker.arm_holes().expect("armed");
         let mapping = GuestMapping::find(guest.pid(), guest.path(), bytes).expect("mapped");
         let userfault = Userfault::obtain(guest.pid()).expect("a userfaultfd");
         userfault.register(&mapping, FaultMode::WaitForPages).expect("registered");
@@ -250,13 +318,12 @@ fn figures_of_a_gibibyte() {
     guest.write_pages(0, 1 << 18, 1);
     let began = Instant::now();
     let mut tracker = tracker(&guest);
-    println!("start {:.2} ms", began.elapsed().as_secs_f64() * 1e3);
+    println!("start and arm {:.2} ms", began.elapsed().as_secs_f64() * 1e3);
     let time = |tracker: &mut DirtyTracker, name: &str| {
         let began = Instant::now();
         let pages = tracker.collect(|_, _| {}).expect("a scan").pages;
         println!("{name}: {pages} pages, {:.2} ms", began.elapsed().as_secs_f64() * 1e3);
     };
-    time(&mut tracker, "arm");
     time(&mut tracker, "clean");
     guest.write_pages(0, 1000, 2);
     time(&mut tracker, "1000 in a row");

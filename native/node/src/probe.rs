@@ -43,6 +43,7 @@ pub struct NativeGuestReading {
     pub data_bytes: f64,
     pub written: Vec<NativeWritten>,
     pub trials: Vec<NativeTrial>,
+    pub scan_ms: f64,
 }
 
 impl From<GuestReading> for NativeGuestReading {
@@ -55,6 +56,7 @@ impl From<GuestReading> for NativeGuestReading {
             data_bytes: reading.data_bytes.round(),
             written: reading.written.into_iter().map(written).collect(),
             trials: reading.trials.into_iter().map(trial).collect(),
+            scan_ms: reading.scan_ms,
         }
     }
 }
@@ -178,6 +180,7 @@ pub fn foresee_native(
     });
     let reading = GuestReading {
         data_bytes: reading.data_bytes, written, trials: trials.collect::<Result<_>>()?,
+        scan_ms: millis(reading.scan_ms, "scanMs")?,
     };
     Ok(estimate(&reading, &MigrationPolicy {
         link_bytes_per_second: policy.link_bytes_per_second,

@@ -23,9 +23,8 @@ impl Scans {
         let guest = GuestProcess::start(&settings.directory.join("scanned"), bytes);
         let pages = bytes / PAGE;
         guest.write_pages(0, pages, 1);
-        let mut tracker =
+        let tracker =
             DirtyTracker::start(guest.pid(), guest.path(), bytes).expect("tracking starts");
-        tracker.collect(|_, _| {}).expect("armed");
         Self { guest, tracker, pages }
     }
 

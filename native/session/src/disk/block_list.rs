@@ -9,6 +9,10 @@ use crate::link::frames::send_now;
 /// Blocks of one frame.
 pub(crate) const GROUP: u64 = CHUNK_PAGES as u64;
 
+/// Sequence number of a `ListEnd` which says that every block left out reads as zeros. Release
+/// 0.1.0 sends 0, and ignores it.
+pub(crate) const COMPLETE: u64 = 1;
+
 /// Blocks of one disk, ascending; those that are left out have a digest of 0.
 pub(crate) struct BlockList {
     disk: u64,

@@ -25,13 +25,15 @@ pub(crate) struct Disks {
     /// Of the streams: a gate that was raised above it lets none of them pass.
     epoch: u64,
     held_bytes: AtomicU64,
+    blank: Vec<AtomicBool>,
     has_lost_lane: Arc<AtomicBool>,
 }
 
 impl Disks {
     pub(crate) fn new(count: usize, epoch: u64, options: GateOptions) -> Self {
         let gates = (0..count).map(|_| NbdGate::new(epoch, options)).collect();
-        Self { gates, epoch, held_bytes: AtomicU64::new(0), has_lost_lane: Arc::default() }
+        let blank = (0..count).map(|_| AtomicBool::new(false)).collect();
+        Self { gates, epoch, held_bytes: AtomicU64::new(0), blank, has_lost_lane: Arc::default() }
     }
 
     /// Whether the lane of a mirror has ended before the mirror did.
@@ -101,8 +103,19 @@ impl Disks {
     pub(crate) fn skip_held_blocks(&self, index: usize, held: HeldBlocks) {
         if let Some(gate) = self.gates.get(index) {
             self.held_bytes.fetch_add(held.bytes(), Ordering::Relaxed);
+            self.blank[index].store(held.is_blank(), Ordering::Relaxed);
             gate.skip_held_blocks(held);
         }
+    }
+
+    /// For each disk, whether the target's image read as zeros when this session began.
+    pub(crate) fn blank(&self) -> Vec<bool> {
+        self.blank.iter().map(|is_blank| is_blank.load(Ordering::Relaxed)).collect()
+    }
+
+    /// Whether a mirror has a request without an answer.
+    pub(crate) fn await_target(&self) -> bool {
+        self.gates.iter().any(|gate| gate.counts().awaits_server)
     }
 
     /// Bytes that the target's images held when this session began, all disks together.

@@ -24,11 +24,14 @@ use crate::memory::page_bits::{PageBits, chunk_count, pages_of_chunk};
 /// Most pages that are sent for repair (64 MiB); more cannot come from one faulty scan.
 pub(crate) const WRONG_PAGES_MAX: u64 = 16_384;
 
-/// More threads would only take memory bandwidth from guests.
-const THREADS_MAX: usize = 4;
+/// Beside guests, more threads would only take their memory bandwidth.
+const THREADS_BESIDE_MAX: usize = 4;
+const THREADS_MAX: usize = 16;
+/// Threads pause after this much work, because each pause costs as much as an empty chunk.
+const WORK_BETWEEN_PAUSES: Duration = Duration::from_micros(200);
 /// Part of its core that a thread takes beside running guests, as long as that is enough.
 const DUTY_MIN: f64 = 0.25;
-/// A check beside guests aims to be over by then: Settle waits for it, a minute at most.
+/// A check beside guests aims to be over by then, because Settle waits for it.
 const AIM: Duration = Duration::from_secs(20);
 /// A MiB of a disk is no more work than that: whatever it took beyond was waiting.
 const READ_WORK_MAX: Duration = Duration::from_millis(4);
@@ -150,8 +153,9 @@ impl Comparison<'_> {
             wrong.fetch_add(pages.count() as u64, Ordering::Relaxed);
             differ(chunk, pages);
         };
-        let threads = thread::available_parallelism().map_or(1, usize::from).min(THREADS_MAX);
-        let rest = self.pace.rest(self.memory.length() / threads as u64);
+        let threads_max = if self.pace == Pace::Full { THREADS_MAX } else { THREADS_BESIDE_MAX };
+        let threads = thread::available_parallelism().map_or(1, usize::from).min(threads_max);
+        let rest = self.pace.rest(data.count() * PAGE_BYTES as u64 / threads as u64);
         let work = || {
             be_nice();
             let worked = Worker::new(self, &data).work(&next, rest, &count);
@@ -202,33 +206,38 @@ impl<'a> Worker<'a> {
         differ: &dyn Fn(usize, PageSet),
     ) -> Result<(), Failure> {
         let chunks = chunk_count(self.of.memory.length());
+        let mut began = thread_cpu_time();
         loop {
             let chunk = next.fetch_add(1, Ordering::Relaxed);
             if chunk >= chunks || (self.of.ended)() {
                 return Ok(());
             }
-            let began = thread_cpu_time();
             let wrong = self.compare(chunk)?;
             if !wrong.is_empty() {
                 differ(chunk, wrong);
             }
             self.of.done_pages.fetch_add(CHUNK_PAGES as u64, Ordering::Relaxed);
-            if rest > 0.0 {
-                thread::sleep(thread_cpu_time().saturating_sub(began).mul_f64(rest));
+            let worked = thread_cpu_time().saturating_sub(began);
+            if rest > 0.0 && worked >= WORK_BETWEEN_PAUSES {
+                thread::sleep(worked.mul_f64(rest));
+                began = thread_cpu_time();
             }
         }
     }
 
     /// Returns the chunk's pages that do not match its table, where 0 means zeros or a hole.
     fn compare(&mut self, chunk: usize) -> Result<PageSet, Failure> {
-        let existing = pages_of_chunk(chunk, self.of.memory.length());
-        let polled_at = existing.difference(&(self.of.leave_out)(chunk));
         let lanes = self.of.tables.len();
         let mut expected = [0; CHUNK_PAGES];
         {
             let table = lock(&self.of.tables[chunk % lanes].0);
             expected.copy_from_slice(table.entries(chunk / lanes * CHUNK_PAGES, CHUNK_PAGES));
         }
+        if self.data.get(chunk).is_empty() && expected == [0; CHUNK_PAGES] {
+            return Ok(PageSet::EMPTY);
+        }
+        let existing = pages_of_chunk(chunk, self.of.memory.length());
+        let polled_at = existing.difference(&(self.of.leave_out)(chunk));
         let read = (chunk, polled_at.intersection(&self.data.get(chunk)));
         let found = contributions_of(self.of.memory, &self.of.hasher, read, &mut self.buffer)?;
         let mut wrong = PageSet::EMPTY;

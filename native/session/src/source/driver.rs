@@ -9,13 +9,14 @@ use novacron_core::convergence::{self, Decision, Situation, Trend};
 use novacron_core::digest::MissingHasher;
 use novacron_core::pages::PageSet;
 use novacron_delta::Encoder;
-use novacron_guest_memory::DirtyTracker;
+use novacron_guest_memory::{DirtyTracker, ScanTotals};
 
 use crate::completion::lock;
 use crate::failure::Failure;
 use crate::memory::verification::VerificationMode;
 use crate::source::memory::{check, sampling};
 use crate::source::rates::Applied;
+use crate::source::scan_cost::ScanCost;
 use crate::source::snapshot::{FIXED_DOWNTIME_MS, remaining_bytes};
 use crate::source::{ConvergenceAnswer, FinishMode, FinishedMemory, Shared};
 
@@ -54,6 +55,7 @@ struct Driver<'a> {
     tracker: DirtyTracker,
     began: Instant,
     collected_at: Instant,
+    scans: ScanCost,
     rounds_sent: u32,
     trend: Trend,
     swept_at: Instant,
@@ -67,12 +69,10 @@ struct Ended;
 impl<'a> Driver<'a> {
     fn start(shared: &'a Arc<Shared>) -> Result<Self, Failure> {
         let options = &shared.options;
-        let mut tracker =
+        let tracker =
             DirtyTracker::start(options.vmm_pid, &options.memory_path, options.memory_bytes)?;
-        // The first pass reports every page and means "armed".
-        tracker.collect(|_, _| {})?;
         for _ in 0..shared.lane_count {
-            lock(&shared.marks).push(tracker.marks()?);
+            lock(&shared.marks).push(tracker.marks());
         }
         let now = Instant::now();
         shared.dirty.insert_data(&shared.memory)?;
@@ -92,6 +92,7 @@ impl<'a> Driver<'a> {
             tracker,
             began: now,
             collected_at: now,
+            scans: ScanCost::default(),
             rounds_sent: 0,
             trend: Trend::UNKNOWN,
             swept_at: now,
@@ -106,8 +107,8 @@ impl<'a> Driver<'a> {
             Ok(Ok(mode)) => {
                 if let Some(finished) = self.last_pass(mode)? {
                     self.shared.finished.give(Ok(finished));
-                    // Letting the marks go walks every page under the VMM's memory lock: 15 ms for
-                    // 1 GiB, in which its device state would not get on.
+                    // Ending the tracking takes the VMM's memory lock for 15 ms per GiB, which
+                    // would delay its device state.
                     self.shared.orders.wait_ended();
                 }
                 self.tracker.stop()?;
@@ -127,7 +128,7 @@ impl<'a> Driver<'a> {
             }
             let timeout = match decided {
                 None => self.spacing(),
-                Some(_) if sending => WARM_ROUND_EVERY,
+                Some(_) if sending => WARM_ROUND_EVERY.max(self.scans.pause()),
                 Some(_) => Duration::from_secs(1),
             };
             match self.shared.orders.wait_finish(timeout) {
@@ -232,7 +233,9 @@ impl<'a> Driver<'a> {
     /// that leaves the marks.
     fn sample_remaining(&mut self) -> Result<(), Failure> {
         self.measure_sending();
-        let dirty = self.tracker.peek()?.pages * PAGE_BYTES as u64;
+        let totals = self.tracker.peek()?;
+        self.note_scan(&totals);
+        let dirty = totals.pages * PAGE_BYTES as u64;
         let seconds = self.collected_at.elapsed().as_secs_f64();
         let changed_part =
             if self.rounds_sent == 0 { sampling::changed_part(self.shared) } else { 1.0 };
@@ -252,20 +255,15 @@ impl<'a> Driver<'a> {
         lock(&self.shared.view).rates.sent(self.began.elapsed().as_secs_f64(), applied, paused);
     }
 
+    fn note_scan(&mut self, totals: &ScanTotals) {
+        self.scans.note(totals);
+        lock(&self.shared.view).scan_ms = self.scans.downtime_ms();
+    }
+
     /// Adds what the guest has written since the last time to the dirty set.
-    fn collect(&mut self) -> Result<u64, Failure> {
-        let dirty = &self.shared.dirty;
-        let mut added = 0;
-        let totals = self.tracker.collect(|first, count| {
-            #[cfg(feature = "fault-injection")]
-            if self.shared.injector.faults().skipped.is_some() {
-                let is_seen = |page: &u64| !self.shared.injector.skips(&self.shared.memory, *page);
-                let seen = (first..first + count).filter(is_seen);
-                added += seen.map(|page| dirty.insert_run(page, 1)).sum::<u64>();
-                return;
-            }
-            added += dirty.insert_run(first, count);
-        })?;
+    fn collect(&mut self) -> Result<(), Failure> {
+        let totals = self.tracker.collect(|first, count| mark_dirty(self.shared, first, count))?;
+        self.note_scan(&totals);
         let seconds = self.collected_at.elapsed().as_secs_f64();
         self.collected_at = Instant::now();
         let bytes = (totals.pages * PAGE_BYTES as u64) as f64;
@@ -274,12 +272,12 @@ impl<'a> Driver<'a> {
         view.collected_at = self.collected_at;
         // What was just written is hardly ever zero; a longer round looks again.
         view.data_part = 1.0;
-        Ok(totals.pages)
+        Ok(())
     }
 
     /// A pause between rounds that are shorter than a scan is worth.
     fn spacing(&self) -> Duration {
-        ROUND_SPACING_MIN.saturating_sub(self.collected_at.elapsed())
+        ROUND_SPACING_MIN.max(self.scans.pause()).saturating_sub(self.collected_at.elapsed())
     }
 
     fn situation(&self) -> Situation {
@@ -292,7 +290,7 @@ impl<'a> Driver<'a> {
             send_bytes_per_second: view.rates.send().or(Some(1e8)),
             dirty_bytes_per_second: view.rates.dirty(),
             downtime_budget_ms: view.downtime_budget_ms,
-            fixed_downtime_ms: FIXED_DOWNTIME_MS,
+            fixed_downtime_ms: FIXED_DOWNTIME_MS + view.scan_ms,
             post_copy_allowed: options.post_copy,
             post_copy_after_rounds: self.shared.path.rules().post_copy_after_rounds,
             post_copy_requested: view.post_copy_requested,
@@ -322,13 +320,14 @@ impl<'a> Driver<'a> {
     fn answer(&self, situation: &Situation, decision: Decision) {
         let reason = format!(
             "{}: {:.1} MB left after {} rounds, sent at {:.0} MB/s, dirtied at {:.0} MB/s, \
-             blackout of about {:.0} ms, budget {:.0} ms",
+             blackout of about {:.0} ms ({:.0} ms of it scanning), budget {:.0} ms",
             decision.reason().name(),
             situation.remaining_bytes / 1e6,
             situation.rounds_sent,
             situation.send_bytes_per_second.unwrap_or(0.0) / 1e6,
             situation.dirty_bytes_per_second / 1e6,
             convergence::estimated_downtime_ms(situation).unwrap_or(0.0),
+            self.scans.downtime_ms(),
             situation.downtime_budget_ms,
         );
         self.shared.converged.give(Ok(ConvergenceAnswer { decision, reason }));
@@ -338,7 +337,9 @@ impl<'a> Driver<'a> {
     fn last_pass(&mut self, mode: FinishMode) -> Result<Option<FinishedMemory>, Failure> {
         let shared = self.shared;
         let began = Instant::now();
-        let pages = self.collect()?;
+        let pages =
+            self.tracker.collect_last(|first, count| mark_dirty(shared, first, count))?.pages;
+        lock(&shared.view).data_part = 1.0;
         let scanned = Instant::now();
         let mut missing = MissingHasher::default();
         let holes_ms;
@@ -416,6 +417,18 @@ impl<'a> Driver<'a> {
         }
         Ok(())
     }
+}
+
+fn mark_dirty(shared: &Shared, first: u64, count: u64) {
+    #[cfg(feature = "fault-injection")]
+    if shared.injector.faults().skipped.is_some() {
+        let is_seen = |page: &u64| !shared.injector.skips(&shared.memory, *page);
+        for page in (first..first + count).filter(is_seen) {
+            shared.dirty.insert(page);
+        }
+        return;
+    }
+    shared.dirty.insert_run(first, count);
 }
 
 /// Runs of pages of `from..to` that the target holds data for.

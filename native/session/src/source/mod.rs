@@ -8,6 +8,7 @@ mod memory;
 mod options;
 mod orders;
 mod rates;
+mod scan_cost;
 mod snapshot;
 mod stats;
 mod stream;

@@ -37,6 +37,8 @@ pub(crate) struct View {
     pub(crate) deadline_ms: f64,
     /// Part of the dirty pages that has data: the rest costs nothing on the link.
     pub(crate) data_part: f64,
+    /// What scanning adds to the blackout; it grows with the guest's data.
+    pub(crate) scan_ms: f64,
     /// As after the last round; `None` before the first.
     pub(crate) situation: Option<Situation>,
     /// The rounds are over.
@@ -60,6 +62,7 @@ impl View {
             downtime_budget_ms,
             deadline_ms,
             data_part: 1.0,
+            scan_ms: 0.0,
             situation: None,
             decided: false,
             collected_at: Instant::now(),
@@ -107,6 +110,10 @@ pub struct SourceSnapshot {
     pub disk_held_bytes: u64,
     /// The lane of a mirror has ended before the mirror did.
     pub has_lost_disk_lane: bool,
+    /// A mirror has a request that the target has not answered yet.
+    pub disks_await_target: bool,
+    /// For each disk: the target's image read as zeros throughout when this session began.
+    pub blank_disks: Vec<bool>,
     /// Mirror writes of each disk so far.
     pub io_sequence: Vec<u64>,
     pub missing_pages: u64,
@@ -188,7 +195,8 @@ pub(crate) fn take(shared: &Shared, aborted: bool) -> SourceSnapshot {
         eta_ms: outlook.eta_ms(),
         outlook: outlook.name(),
         left_bytes: left as u64,
-        estimated_downtime_ms: outlook.last_pass_ms().map(|pass| pass + SWITCHOVER_MS + path_ms),
+        estimated_downtime_ms: outlook.last_pass_ms()
+            .map(|pass| pass + SWITCHOVER_MS + view.scan_ms + path_ms),
         convergence: view.convergence,
         lanes_connected: load(&shared.stats.lanes_open),
         connections: shared.wire.connections().map(|(count, path)| (count, path.name())),
@@ -197,6 +205,8 @@ pub(crate) fn take(shared: &Shared, aborted: bool) -> SourceSnapshot {
         disk_bytes: shared.disks.write_bytes(),
         disk_held_bytes: shared.disks.held_bytes(),
         has_lost_disk_lane: shared.disks.has_lost_lane(),
+        disks_await_target: shared.disks.await_target(),
+        blank_disks: shared.disks.blank(),
         io_sequence: shared.disks.io_sequence(),
         disk_digests: shared.disks.digests(),
         missing_pages: shared.missing.count(),
@@ -229,6 +239,7 @@ fn situation(shared: &Shared, view: &View, elapsed_ms: f64) -> Situation {
     });
     Situation {
         downtime_budget_ms: view.downtime_budget_ms,
+        fixed_downtime_ms: FIXED_DOWNTIME_MS + view.scan_ms,
         post_copy_after_rounds: shared.path.rules().post_copy_after_rounds,
         post_copy_requested: view.post_copy_requested,
         elapsed_ms,

@@ -79,6 +79,11 @@ impl CheckState {
         self.compared_pages.load(Ordering::Relaxed)
     }
 
+    /// Counts compared disk data towards the progress.
+    pub(crate) fn note_compared(&self, bytes: u64) {
+        self.compared_pages.fetch_add(bytes / PAGE_BYTES as u64, Ordering::Relaxed);
+    }
+
     pub(crate) fn is_armed(&self) -> bool {
         lock(&self.tracked).is_some()
     }
@@ -111,14 +116,14 @@ pub(crate) fn arm(shared: &Shared) -> Result<(), Failure> {
     }
     let mut tracker =
         DirtyTracker::start(options.vmm_pid, &options.memory_path, options.memory_bytes)?;
-    tracker.collect(|_, _| {})?;
-    let marks = tracker.marks()?;
+    tracker.arm_holes()?;
+    let marks = tracker.marks();
     *lock(&shared.check.tracked) = Some(Tracked { tracker, marks });
     Ok(())
 }
 
 /// Whether the guest may have written the page: a mark that can't be read is no proof.
-fn is_written(tracked: &mut Option<Tracked>, page: u64) -> bool {
+fn is_written(tracked: Option<&Tracked>, page: u64) -> bool {
     let Some(tracked) = tracked else { return true };
     let mut written = false;
     tracked.marks.written((page, 1), |_, _| written = true).is_err() || written
@@ -166,7 +171,7 @@ fn compare_own(shared: &Shared) -> Result<Option<Own>, Failure> {
     let (written, wrong) = (AtomicU64::new(0), Mutex::new(Vec::new()));
     // The mark is looked at after the page was read: what had no mark then was as it had arrived.
     let checked = compare(shared, Pace::BesideGuests, &|page| {
-        let touched = is_written(&mut lock(&shared.check.tracked), page);
+        let touched = is_written(lock(&shared.check.tracked).as_ref(), page);
         if touched || was_taken_away(shared, page) {
             written.fetch_add(1, Ordering::Relaxed);
         } else {
@@ -285,12 +290,12 @@ fn repair_pages(shared: &Shared) -> Result<Repair, Failure> {
         return Err(Failure::new(FailureCode::Internal, "there is nothing to repair yet"));
     }
     let wrong = shared.check.done.peek().and_then(Result::ok).map_or(0, |done| done.wrong_pages);
-    let mut tracked = lock(&shared.check.tracked);
+    let tracked = lock(&shared.check.tracked);
     let mut repair = Repair::default();
     let right = lock(&shared.check.right);
     for (page, content) in right.iter() {
         let offset = page * PAGE_BYTES as u64;
-        if is_written(&mut tracked, *page) {
+        if is_written(tracked.as_ref(), *page) {
             repair.written_pages += 1;
             continue;
         }

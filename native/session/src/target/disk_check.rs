@@ -215,8 +215,12 @@ fn compare(
     let mut image = open_image(disk, Marks::Data, || shared.ended())?;
     let (pages, mut wrong) = (block_count(&image), 0);
     let groups = pages.div_ceil(GROUP);
-    let pauses = shared.options.verification.pace().pauses(image.marked_bytes()?);
-    let mut own = image.blocks(pauses).peekable();
+    let mut pause = shared.options.verification.pace().pauses(image.marked_bytes()?);
+    let after_read = |bytes, took| {
+        shared.check.note_compared(bytes);
+        pause(bytes, took);
+    };
+    let mut own = image.blocks(after_read).peekable();
     let mut differ = |block, digest| {
         wrong += 1;
         differ(block, digest);

@@ -5,7 +5,7 @@ use novacron_core::frame::{Frame, Refusal};
 use novacron_disk::{Marks, block_digest, zeros_digest};
 use novacron_transport::{Lane, LaneWriter};
 
-use crate::disk::block_list::BlockList;
+use crate::disk::block_list::{BlockList, COMPLETE};
 use crate::disk::vmm_image::open_image;
 use crate::failure::{Failure, FailureCode};
 use crate::link::frames::{refuse, send_now};
@@ -24,7 +24,7 @@ fn send_digests(shared: &Shared, writer: &mut LaneWriter, index: u16) -> Result<
     let unknown = || Failure::new(FailureCode::LinkRefused, "no such disk");
     let disk = shared.options.disks.get(usize::from(index)).ok_or_else(unknown)?;
     let was_written = shared.disks.restart(usize::from(index))?;
-    if was_written || shared.options.adopted {
+    let is_complete = if was_written || shared.options.adopted {
         let (mut image, mut list) =
             (open_image(disk, Marks::Data, || shared.ended())?, BlockList::of(0));
         for block in image.blocks(|_, _| {}) {
@@ -32,8 +32,13 @@ fn send_digests(shared: &Shared, writer: &mut LaneWriter, index: u16) -> Result<
             list.put(writer, number, digest)?;
         }
         list.send(writer)?;
-    }
-    send_now(writer, 0, Frame::ListEnd)?;
+        true
+    } else {
+        // A new image is not read: on a file system without holes, all of it counts as data.
+        open_image(disk, Marks::Data, || shared.ended())
+            .is_ok_and(|mut image| matches!(image.next_marked(0), Ok(None)))
+    };
+    send_now(writer, if is_complete { COMPLETE } else { 0 }, Frame::ListEnd)?;
     Ok(())
 }
 

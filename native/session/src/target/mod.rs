@@ -110,7 +110,7 @@ pub struct TargetSnapshot {
     pub stalls: Option<StallSummary>,
     /// Sums over each disk's answered writes.
     pub disk_digests: Vec<u128>,
-    /// Pages verified so far.
+    /// Memory and disk data verified so far, in pages.
     pub compared_pages: u64,
     pub failure: Option<Failure>,
 }

@@ -17,14 +17,12 @@ use crate::disk::vmm_image::{DiskEndpoint, VmmImage, block_count, open_image};
 use crate::failure::{Failure, FailureCode};
 use crate::link::frames::{FrameReader, send_now};
 use crate::memory::verification::{VerificationMode, be_nice, thread_cpu_time};
-use crate::source::memory::check::{SEND_RETRY_PAUSE, SEND_WAIT_MAX, on_lane};
+use crate::source::memory::check::{SEND_RETRY_PAUSE, SEND_TRIES_MAX, on_lane};
 use crate::source::{Shared, SourceSession};
 use crate::threads::start;
 
-/// Timeout for the target. Both sides read at the same time, and before the start the VM is paused
-/// meanwhile; afterwards the target may have to pause it for a repair.
+/// Timeout for the target while the VM is paused; both sides read at the same time.
 const PAUSED_WAIT_MAX: Duration = Duration::from_secs(15);
-const RUNNING_WAIT_MAX: Duration = Duration::from_mins(2);
 
 impl SourceSession {
     /// Sends the disks' block digests in order, once nothing writes to them; completes when the
@@ -46,14 +44,16 @@ fn run(shared: &Shared, images: &[DiskEndpoint]) -> Result<Checked, Failure> {
     be_nice();
     let began = Instant::now();
     let stands = shared.options.verification == VerificationMode::BeforeResume;
-    let timeout = if stands { PAUSED_WAIT_MAX } else { RUNNING_WAIT_MAX };
+    let (timeout, mut tries) = (stands.then_some(PAUSED_WAIT_MAX), 0);
     loop {
+        tries += 1;
         let converse = |lane| converse(shared, lane, images, timeout);
         match on_lane(shared, LaneRole::CheckDisks, converse) {
             Err(failure)
                 if failure.code == FailureCode::LinkLost
                     && !shared.ended()
-                    && began.elapsed() < SEND_WAIT_MAX.min(timeout) =>
+                    && tries < SEND_TRIES_MAX
+                    && timeout.is_none_or(|timeout| began.elapsed() < timeout) =>
             {
                 thread::sleep(SEND_RETRY_PAUSE);
             }
@@ -66,7 +66,7 @@ fn converse(
     shared: &Shared,
     lane: Lane,
     images: &[DiskEndpoint],
-    timeout: Duration,
+    timeout: Option<Duration>,
 ) -> Result<Checked, Failure> {
     let Lane { reader, mut writer, .. } = lane;
     let mut frames = FrameReader::new(reader);
@@ -79,9 +79,10 @@ fn converse(
         sum.cpu_micros += checked.cpu_micros;
         open.push(image);
     }
-    let until = Instant::now() + timeout;
-    frames.wait_until(until);
-    writer.set_deadline(Some(until));
+    if let Some(until) = timeout.map(|timeout| Instant::now() + timeout) {
+        frames.wait_until(until);
+        writer.set_deadline(Some(until));
+    }
     loop {
         let (disk, block) = match frames.next()? {
             (disk, Frame::Fault { page }) => (disk as usize, page),
@@ -99,7 +100,7 @@ fn list(
     shared: &Shared,
     image: &mut VmmImage,
     writer: &mut LaneWriter,
-    (disk, timeout): (u64, Duration),
+    (disk, timeout): (u64, Option<Duration>),
 ) -> Result<Checked, Failure> {
     let (began, cpu) = (Instant::now(), thread_cpu_time());
     let pauses = shared.options.verification.pace().pauses(image.marked_bytes()?);
@@ -109,7 +110,7 @@ fn list(
         if shared.ended() {
             return Err(Failure::cancelled());
         }
-        writer.set_deadline(Some(Instant::now() + timeout));
+        writer.set_deadline(timeout.map(|timeout| Instant::now() + timeout));
         if digest != zeros {
             list.put(writer, number, digest)?;
         }

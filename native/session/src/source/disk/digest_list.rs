@@ -8,19 +8,20 @@ use novacron_core::frame::Frame;
 use novacron_core::hello::LaneRole;
 
 use crate::REFUSED_PAUSE;
+use crate::disk::block_list::COMPLETE;
 use crate::link::frames::FrameReader;
 use crate::source::Shared;
 
 /// Between two pieces of the list: the target reads and hashes its image meanwhile.
 const LIST_WAIT_MAX: Duration = Duration::from_secs(30);
 
-/// Requests block digests until the target replies, and passes each to `put`; returns `None` if the
-/// session ended.
+/// Requests block digests until the target replies, and passes each to `put`. Also returns whether
+/// all other blocks are zeros; `None` if the session ended.
 pub(crate) fn ask_list<T: Default>(
     shared: &Shared,
     role: LaneRole,
     put: impl Fn(&mut T, u64, u128),
-) -> Option<T> {
+) -> Option<(T, bool)> {
     loop {
         let lane = shared.open_lane(role)?;
         let ticket = shared.wire.add(lane.control.clone());
@@ -35,7 +36,10 @@ pub(crate) fn ask_list<T: Default>(
 }
 
 /// `None` when the lane broke. A target that can't say holds nothing that may be relied on.
-fn read_list<T: Default>(mut frames: FrameReader, put: impl Fn(&mut T, u64, u128)) -> Option<T> {
+fn read_list<T: Default>(
+    mut frames: FrameReader,
+    put: impl Fn(&mut T, u64, u128),
+) -> Option<(T, bool)> {
     let mut held = T::default();
     loop {
         frames.wait_until(Instant::now() + LIST_WAIT_MAX);
@@ -48,8 +52,8 @@ fn read_list<T: Default>(mut frames: FrameReader, put: impl Fn(&mut T, u64, u128
                     }
                 }
             }
-            Ok((_, Frame::ListEnd)) => return Some(held),
-            Ok(_) => return Some(T::default()),
+            Ok((end, Frame::ListEnd)) => return Some((held, end == COMPLETE)),
+            Ok(_) => return Some((T::default(), false)),
             Err(_) => return None,
         }
     }

@@ -70,7 +70,10 @@ pub(crate) fn device_tunnel(shared: &Arc<Shared>, listener: &tunnel::SocketListe
 /// mirror job over its own lane.
 pub(crate) fn disk_tunnel(shared: &Arc<Shared>, listener: &tunnel::SocketListener, index: u16) {
     let held = ask_list(shared, LaneRole::HeldDisk { index }, HeldBlocks::put);
-    let Some(held) = held else { return };
+    let Some((mut held, is_complete)) = held else { return };
+    if is_complete {
+        held.complete();
+    }
     shared.disks.skip_held_blocks(usize::from(index), held);
     shared.one_ready();
     while let Some(client) = listener.accept(|| shared.ended()) {

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use novacron_core::frame::{Checked, Frame};
 use novacron_core::hello::{Hello, LaneRole};
@@ -20,8 +20,9 @@ use crate::memory::page_bits::pages_of_chunk;
 use crate::memory::verification::{Comparison, Pace, VerificationMode, WRONG_PAGES_MAX};
 use crate::source::Shared;
 
-/// Time during which sending the result is retried; the target waits no longer.
-pub(crate) const SEND_WAIT_MAX: Duration = Duration::from_mins(1);
+/// Attempts to send the result, which cover an outage of a minute. An open lane has no timeout:
+/// the target limits the verification by its progress, and the session's end cuts the lane.
+pub(crate) const SEND_TRIES_MAX: u32 = 200;
 pub(crate) const SEND_RETRY_PAUSE: Duration = Duration::from_millis(300);
 
 /// In the blackout: marks pages that differ from what was sent as dirty, so the last pass sends
@@ -53,12 +54,11 @@ pub(crate) fn after_start(shared: &Arc<Shared>) {
             Err(failure) => return shared.checked.give(Err(failure)),
         }
     }
-    let began = Instant::now();
-    while !shared.ended() && began.elapsed() < SEND_WAIT_MAX {
-        match send_digests(shared) {
-            Ok(()) => return,
-            Err(_) => thread::sleep(SEND_RETRY_PAUSE),
+    for _ in 0..SEND_TRIES_MAX {
+        if shared.ended() || send_digests(shared).is_ok() {
+            return;
         }
+        thread::sleep(SEND_RETRY_PAUSE);
     }
 }
 
@@ -108,8 +108,7 @@ pub(crate) fn on_lane<T>(
 }
 
 fn converse(shared: &Shared, lane: Lane, checked: Checked) -> Result<(), Failure> {
-    let Lane { mut reader, mut writer, .. } = lane;
-    reader.set_deadline(Some(Instant::now() + SEND_WAIT_MAX));
+    let Lane { reader, mut writer, .. } = lane;
     let mut frames = FrameReader::new(reader);
     let unexpected = || Failure::new(FailureCode::LinkRefused, "an unexpected frame came back");
     let (_, Frame::Resume { key }) = frames.next()? else { return Err(unexpected()) };

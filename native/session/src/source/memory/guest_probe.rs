@@ -2,9 +2,9 @@
 //! writes it.
 //!
 //! Tracking is armed once and only read afterwards, so the guest pays the cost of one round: a
-//! kernel fault for each page it writes meanwhile, and two page table walks (about 15 ms per GiB)
-//! that delay faults but not writes to mapped pages. The caller must ensure that no session has the
-//! VM, because the probe would take that session's dirty marks.
+//! kernel fault for each page it writes meanwhile, and two walks over the page tables of its data,
+//! in slices. The caller must ensure that no session has the VM, because the probe would take that
+//! session's dirty marks.
 
 use std::path::PathBuf;
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
@@ -20,6 +20,7 @@ use novacron_guest_memory::{DirtyTracker, MemoryFile};
 use crate::completion::{Answer, lock};
 use crate::failure::Failure;
 use crate::source::memory::sampling;
+use crate::source::scan_cost::ScanCost;
 use crate::source::snapshot::{FIXED_DOWNTIME_MS, SWITCHOVER_MS};
 use crate::threads::start;
 
@@ -47,6 +48,8 @@ pub struct GuestReading {
     pub written: Vec<(f64, f64)>,
     /// Result of each codec on some of the guest's pages.
     pub trials: Vec<Trial>,
+    /// What scanning this guest adds to the blackout.
+    pub scan_ms: f64,
 }
 
 /// A measurement under way. Dropping it ends it.
@@ -99,19 +102,19 @@ fn observe(
 ) -> Result<Option<GuestReading>, Failure> {
     let memory = MemoryFile::open_source(&options.memory_path, options.memory_bytes)?;
     let (data_bytes, sampled) = sampling::data_bytes(&memory)?;
-    let Some(written) = watch_writes(options, &mut ended)? else { return Ok(None) };
+    let mut scans = ScanCost::default();
+    let Some(written) = watch_writes(options, &mut scans, &mut ended)? else { return Ok(None) };
     let trials = try_codecs(&sampling::data_pages(&memory, &sampled)?);
-    Ok(Some(GuestReading { data_bytes, written, trials }))
+    Ok(Some(GuestReading { data_bytes, written, trials, scan_ms: scans.downtime_ms() }))
 }
 
 fn watch_writes(
     options: &ProbeOptions,
+    scans: &mut ScanCost,
     ended: &mut impl FnMut(Instant) -> bool,
 ) -> Result<Option<Vec<(f64, f64)>>, Failure> {
     let (path, bytes) = (&options.memory_path, options.memory_bytes);
     let mut tracker = DirtyTracker::start(options.vmm_pid, path, bytes)?;
-    // The first pass reports every page and means "armed".
-    tracker.collect(|_, _| {})?;
     let armed = Instant::now();
     let (mut written, mut after) = (Vec::new(), FIRST_SAMPLE);
     loop {
@@ -120,8 +123,9 @@ fn watch_writes(
             return tracker.stop().map(|()| None).map_err(Failure::from);
         }
         let looked = Instant::now();
-        let pages = tracker.peek()?.pages;
-        written.push(((looked - armed).as_secs_f64(), (pages * PAGE_BYTES as u64) as f64));
+        let totals = tracker.peek()?;
+        scans.note(&totals);
+        written.push(((looked - armed).as_secs_f64(), (totals.pages * PAGE_BYTES as u64) as f64));
         if after_all == options.duration {
             tracker.stop()?;
             return Ok(Some(written));
@@ -186,10 +190,10 @@ pub fn estimate(reading: &GuestReading, policy: &MigrationPolicy) -> Estimate {
         curve,
         send_bytes_per_second,
         downtime_budget_ms: policy.downtime_budget_ms,
-        fixed_downtime_ms: FIXED_DOWNTIME_MS,
+        fixed_downtime_ms: FIXED_DOWNTIME_MS + reading.scan_ms,
         post_copy_allowed: policy.post_copy,
         deadline_ms: policy.deadline_ms,
     });
-    let downtime_ms = outlook.last_pass_ms().map(|pass| pass + SWITCHOVER_MS);
+    let downtime_ms = outlook.last_pass_ms().map(|pass| pass + SWITCHOVER_MS + reading.scan_ms);
     Estimate { outlook, send_bytes_per_second, downtime_ms }
 }

@@ -307,7 +307,7 @@ impl LaneSender {
         if self.marks.is_none() {
             self.marks = lock(&self.shared.marks).pop();
         }
-        let Some(marks) = &mut self.marks else { return pages };
+        let Some(marks) = &self.marks else { return pages };
         let first = (chunk * CHUNK_PAGES) as u64;
         let mut written = PageSet::EMPTY;
         let looked = marks.written((first, CHUNK_PAGES as u64), |page, count| {
