@@ -13,8 +13,9 @@
  *    second call joins the running session. An aborted `signal` rejects that call at once; the
  *    session continues.
  * 4. A session is attended while such a call waits for it. After `timing.sessionUnattendedMsMax`
- *    without one it ends itself: before Quiesced it proposes Abort and the VM keeps running; after
- *    Quiesced the ledger decides. A terminated workflow therefore leaves no session behind.
+ *    without one (longer for a long copy) it ends itself: before Quiesced it proposes Abort and the
+ *    VM keeps running; after Quiesced the ledger decides. A terminated workflow therefore leaves no
+ *    session behind.
  * 5. Failures are CodedErrors; `retryable` in the failure table decides whether the step is
  *    retried.
  */

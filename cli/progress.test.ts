@@ -33,7 +33,7 @@ describe('nextView', () => {
     const status = statusOf('verify', 96.8, null);
     const view = nextView(null, { status, heartbeat: null, check });
     expect(progressLine(view, null))
-      .toContain('96.8 %  verify  ETA 1.8 s  memory verified to 40 %');
+      .toContain('96.8 %  verify  ETA 1.8 s  verified to 40 %');
     expect(progressLine({ ...view, check: { ...check, etaMs: null } }, null))
       .toContain('ETA: estimating');
     expect(progressLine({ ...view, check: { ...check, pagesDone: 1_000, etaMs: null } }, null))

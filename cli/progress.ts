@@ -163,12 +163,12 @@ function etaText({ etaMs, etaRange, outlook }: ProgressView): string {
 
 function checkTexts({ pagesDone, pagesTotal, etaMs }: CheckProgress): readonly string[] {
   if (pagesDone === pagesTotal) {
-    return ['memory verified on the target, waiting for the source; the VM runs at the target'];
+    return ['verified on the target, waiting for the source; the VM runs at the target'];
   }
   const percent = (pagesDone / Math.max(1, pagesTotal) * 100).toFixed(0);
   return [
     etaMs === null ? 'ETA: estimating' : `ETA ${formatMillis(etaMs)}`,
-    `memory verified to ${percent} %; the VM runs at the target`,
+    `verified to ${percent} %; the VM runs at the target`,
   ];
 }
 

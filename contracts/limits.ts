@@ -27,16 +27,16 @@ export const limits = {
   laneCountMax: 16,
   /** Share of a guest's CPU time that throttling may take; 100 would be a blackout. */
   throttlePercentMax: 99,
-  /** Page tables, the VMM's own heap and the digest table: kept beside a guest's memory. */
+  /** Least memory that is kept free beside a guest's; see `vmmOverheadOf`. */
   vmmOverheadBytes: 192 * mib,
   /** A target's disk may never be filled to its last byte by a copy. */
   diskReserveBytes: 256 * mib,
   /**
-   * Space for baselines of VMs that left a host. Free memory and disk space are nearly always the
-   * tighter bounds (runners/host/baselines/eviction.ts).
+   * Space for baselines of VMs that left a host: enough for the largest memory and disk, so that
+   * free space is the bound (runners/host/baselines/eviction.ts).
    */
-  baselineMemoryBytesMax: 64 * gib,
-  baselineDiskBytesMax: 1024 * gib,
+  baselineMemoryBytesMax: 1024 * gib,
+  baselineDiskBytesMax: 16 * 1024 * gib,
   /** A host that was emptied for maintenance has its VMs back within the day. */
   baselineHoursMax: 24,
   /** Concurrent migrations of one evacuation; each has its own lanes and share of the link. */
@@ -55,6 +55,13 @@ export const limits = {
   durationMsMax: 3650 * 86_400_000,
 } as const;
 
+/**
+ * Memory that a guest needs beside its own: 128 MiB for the VMM's heap, and for each GiB 2 MiB of
+ * page tables, as much for KVM's, and 4 MiB for a migration's digest table.
+ */
+export const vmmOverheadOf = (memoryBytes: number): number =>
+  Math.max(limits.vmmOverheadBytes, 128 * mib + Math.ceil(memoryBytes / 128));
+
 /** Times that the protocol and the workflows agree on, milliseconds. */
 export const timing = {
   workflowTaskTimeoutMs: 2_000,
@@ -64,7 +71,7 @@ export const timing = {
   /**
    * A session that no activity attempt has attended for this long ends itself by the ledger's rules
    * (before Quiesced: Abort, and the VM keeps running). Longer than a restart of Temporal or a
-   * worker.
+   * worker. A copy that has taken longer waits that long instead, up to half an hour.
    */
   sessionUnattendedMsMax: 30_000,
   /**
@@ -77,7 +84,7 @@ export const timing = {
    * every page that it touches, and its clients would notice a shared core.
    */
   exactnessCheckAfterMs: 500,
-  /** Settle waits this long for verification; after that the outcome is `unverified`. */
+  /** Longest verification in the blackout; afterwards, the least wait for one that is stuck. */
   exactnessCheckMsMax: 60_000,
   /** A migration waits this long for a host that is cut off or whose runner is restarting. */
   linkAwayMsMax: 90_000,

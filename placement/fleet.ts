@@ -8,7 +8,7 @@ import type { GossipView } from '../contracts/gossip-view.ts';
 import { hardwareFeature, hardwareNeeds, type HardwareSpec } from '../contracts/guest/hardware.ts';
 import { statusAgeMsMax } from '../contracts/host-capacity.ts';
 import type { HostName, VmName } from '../contracts/identity.ts';
-import { limits, timing } from '../contracts/limits.ts';
+import { limits, timing, vmmOverheadOf } from '../contracts/limits.ts';
 import type { HostView, VmEntry } from '../contracts/ownership.ts';
 import type { PlacementHost, PlacementVm, Resident } from '../contracts/placement.ts';
 import { hostLabels, labelOf } from '../contracts/placement/rules.ts';
@@ -25,7 +25,7 @@ export const nowhere = '' as HostName;
 
 export const memoryNeed = (
   { memoryBytes, offline }: Pick<PlacementVm, 'memoryBytes' | 'offline'>,
-): number => (offline === true ? 0 : memoryBytes + limits.vmmOverheadBytes);
+): number => (offline === true ? 0 : memoryBytes + vmmOverheadOf(memoryBytes));
 export const vcpuNeed = ({ vcpuCount = 0, offline }: PlacementVm): number =>
   (offline === true ? 0 : vcpuCount);
 const diskBytesOf = (spec: VmSpec): number =>

@@ -335,8 +335,8 @@ const nativeProbes = (addon: typeof Addon): Probes => ({
   },
   gaugeLink: ({ laneCount, beside = null, ...route }) => guardedPromise(
     () => addon.gaugeNativeLink({ route: nativeRoute(route), laneCount, beside })),
-  forecast: ({ dataBytes, written, trials }, policy) => guarded(() => addon.foreseeNative(
-    { dataBytes, written: [...written], trials: [...trials] }, policy) as MemoryForecast),
+  forecast: ({ written, trials, ...rest }, policy) => guarded(() => addon.foreseeNative(
+    { ...rest, written: [...written], trials: [...trials] }, policy) as MemoryForecast),
 });
 
 /** Loads the addon; throws as `loadAddon`. */

@@ -9,6 +9,8 @@ import type { LaneRoute } from './routes.ts';
 export interface GuestReading {
   /** Size of the non-zero pages, estimated from a sample. */
   readonly dataBytes: number;
+  /** What scanning this guest for dirty pages adds to the downtime. */
+  readonly scanMs: number;
   /** Distinct bytes dirtied after each interval, in increasing order of time. */
   readonly written: readonly { readonly afterMs: number; readonly bytes: number }[];
   /** Each codec's result on sample pages: CPU nanoseconds per byte, and the share that remains. */

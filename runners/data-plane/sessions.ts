@@ -104,6 +104,10 @@ export interface SourceSnapshot {
   readonly diskHeldBytes: Bytes;
   /** The lane of a mirror has ended before the mirror did. */
   readonly hasLostDiskLane: boolean;
+  /** A mirror has a request that the target has not answered. */
+  readonly disksAwaitTarget?: boolean;
+  /** For each disk: the target's image read as zeros throughout when this session began. */
+  readonly blankDisks?: readonly boolean[];
   /** Mirror writes of each disk so far; read again once the mirrors are drained and detached. */
   readonly ioSequence: readonly number[];
   readonly missingPages: Pages;

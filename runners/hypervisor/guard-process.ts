@@ -8,14 +8,15 @@ import { open, readdir, readFile, rm } from 'node:fs/promises';
 import { z } from 'zod';
 import { CodedError } from '../../contracts/failures.ts';
 import type { Incarnation } from '../../contracts/identity.ts';
+import { gib, pageSizeBytes } from '../../contracts/units.ts';
 import { pollUntil } from '../../lib/poll.ts';
 import { readChecked, readTail } from './durable-file.ts';
 import type { VmIdentity, VmPaths } from './vm-directory.ts';
 
 /** From exec of the guard to a VMM that listens; slow on a loaded machine with TCG. */
 export const launchTimeoutMs = 20_000;
-/** A killed VMM has to give back all its memory before it can be reaped. */
-export const reapTimeoutMs = 10_000;
+/** A killed VMM has to unmap all its memory before it can be reaped, which takes longer per GiB. */
+const reapTimeoutMs = { least: 10_000, perGib: 250 };
 const pollEveryMs = 10;
 /** Shown of the log when a start fails. */
 const logTailBytes = 600;
@@ -224,11 +225,19 @@ export async function startFailure(paths: VmPaths, why: string): Promise<CodedEr
 export async function killAndReap(paths: VmPaths): Promise<VmmExit | null> {
   const guard = await readGuard(paths);
   if (guard === null) return readExit(paths);
+  const { least, perGib } = reapTimeoutMs;
+  const timeoutMs = least + Math.ceil(await residentBytes(guard.vmmPid) / gib * perGib);
   if (await isVmmAlive(guard)) {
     signalProcess(guard.vmmPid, 'SIGKILL');
     // A VMM that the lease guard has stopped takes SIGKILL all the same.
   }
-  return awaitReaped(paths, guard, reapTimeoutMs);
+  return awaitReaped(paths, guard, timeoutMs);
+}
+
+/** 0 for a process that is gone. */
+async function residentBytes(pid: number): Promise<number> {
+  const [, pages = 0] = (await readFile(`/proc/${pid}/statm`, 'utf8').catch(() => '')).split(' ');
+  return Number(pages) * pageSizeBytes;
 }
 
 /** Waits for the proof that the VMM is reaped. Failure: vmm/timeout. */

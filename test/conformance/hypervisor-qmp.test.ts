@@ -10,7 +10,6 @@ import { z } from 'zod';
 import { DiskImages } from '../../runners/hypervisor/disk/image-exports.ts';
 import {
   closeExports,
-  flushDisks,
   mirrorProgress,
   openExports,
   setMirrorSpeed,
@@ -269,7 +268,6 @@ describe.each(kinds)('$name', (kind) => {
         await (end === 'finish' ? finishMirror(qmp, 'root') : cancelMirror(qmp, 'root'));
         expect(await mirrorProgress(qmp, 'root')).toBeNull();
         await cancelMirror(qmp, 'root');
-        await flushDisks(target.qmp, ['root']);
         await closeExports(target.qmp);
         await closeExports(target.qmp);
       }

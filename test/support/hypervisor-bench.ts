@@ -24,7 +24,6 @@ import { mib } from '../../contracts/units.ts';
 import { pollUntil } from '../../lib/poll.ts';
 import {
   closeExports,
-  flushDisks,
   openExports,
   startMirror,
   waitMirrorDrained,
@@ -288,7 +287,6 @@ export async function moveVm(options: {
   execFileSync('cp', ['--sparse=always', memory.from ?? '', memory.to ?? '']);
   const { bytesSent } = await from.migrateDeviceState(targetPaths.incomingSocket);
   await loaded;
-  await flushDisks(to.qmp, disks);
   if (options.abortAfterState === true) {
     await target.deleteVm(vm);
     const resumed = await from.cont();

@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { HostName, VmName } from '../../../contracts/identity.ts';
-import { limits } from '../../../contracts/limits.ts';
+import { vmmOverheadOf } from '../../../contracts/limits.ts';
 import type { PlacementHost, PlacementVm } from '../../../contracts/placement.ts';
 import type { Labels } from '../../../contracts/placement/rules.ts';
 import { gib } from '../../../contracts/units.ts';
@@ -27,10 +27,18 @@ const hostOf = ([vcpus, gibCount]: Shape, index: number, labels: Labels = {}): P
   vcpus: { limit: vcpus, free: vcpus },
 });
 
+/** The memory of the guest that needs `neededBytes` in all, or a few bytes less. */
+function withoutOverhead(neededBytes: number): number {
+  let memoryBytes = neededBytes;
+  // The steps alternate around the result, and an odd number of them ends below it.
+  for (let step = 0; step < 5; step += 1) memoryBytes = neededBytes - vmmOverheadOf(memoryBytes);
+  return memoryBytes;
+}
+
 /** The size includes the VMM's overhead, so that the figures compare with other work. */
 const vmOf = ([vcpuCount, gibCount]: Shape, index: number): PlacementVm => ({
   vm: `v${index}` as VmName, host: nowhere, vcpuCount, diskBytes: 0, machineType, segments: [],
-  memoryBytes: gibCount * gib - limits.vmmOverheadBytes,
+  memoryBytes: withoutOverhead(gibCount * gib),
 });
 
 export function huaweiWorkloads(): Workload[] {

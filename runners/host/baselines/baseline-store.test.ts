@@ -11,7 +11,7 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { hostName, vmName } from '../../../contracts/identity.ts';
 import type { HostName } from '../../../contracts/identity.ts';
 import type { RunningVm } from '../../../contracts/runner.ts';
-import { kib, mib } from '../../../contracts/units.ts';
+import { gib, kib, mib } from '../../../contracts/units.ts';
 import { missingForImages } from '../../testing/disk-image-needs.ts';
 import { diskPath, listVmDirectories, vmPaths } from '../../hypervisor/vm-directory.ts';
 import type { VmRemains } from '../../hypervisor/vm-directory.ts';
@@ -132,6 +132,19 @@ describe.skipIf(lacking !== null)('baselines', () => {
     expect(await store.list()).toHaveLength(2);
     await store.forgetTry(vm);
     expect(await store.list()).toEqual([]);
+  });
+
+  it('of a long copy outlive its migration, without its memory', async () => {
+    const store = await open({ bytesMax: { memory: gib, disk: 2 * gib }, ageMsMax: 3_600_000 });
+    const old = ground(7);
+    execFileSync('fallocate', ['-l', '1G', diskPath(old.paths, 'data')]);
+    await store.setAside({ ...remains(old), hasRun: false });
+    await store.forgetTry(vm);
+    const halfAnHourAgo = Date.now() / 1000 - 1_800;
+    for (const { path } of await store.list()) utimesSync(path, halfAnHourAgo, halfAnHourAgo);
+    await store.tidy();
+    expect((await store.list()).map(({ part }) => part).toSorted())
+      .toEqual(['data.raw', 'root.qcow2']);
   });
 
   it('that do not fit the VM as it is now are left out, the others are not', async () => {

@@ -18,6 +18,7 @@ import type { HostName, VmName } from '../../../contracts/identity.ts';
 import type { VmEntry } from '../../../contracts/ownership.ts';
 import { runningLocalDisks } from '../../../contracts/runner.ts';
 import type { RunningVm } from '../../../contracts/runner.ts';
+import { gib } from '../../../contracts/units.ts';
 import type { LocalBaseline } from '../../../client/host-socket.ts';
 import { checkLeftImage } from '../../hypervisor/disk/image.ts';
 import { diskPath } from '../../hypervisor/vm-directory.ts';
@@ -33,8 +34,10 @@ const folders = { left: '.baselines', try: '.tries' } as const;
 /** `left`: it has run here. `try`: it was on its way here. */
 type Kind = keyof typeof folders;
 const kinds = Object.keys(folders) as Kind[];
-/** The rest between two tries of a move is far shorter; nobody comes for what is older, ms. */
+/** The rest between two attempts of a migration is far shorter, ms. */
 const tryAgeMsMax = 600_000;
+/** Disk copies of this size outlive their failed or cancelled migration, as a baseline does. */
+const retainedBytesMin = gib;
 const places = ['memory', 'disk'] as const;
 export type BaselinePlace = (typeof places)[number];
 
@@ -129,17 +132,21 @@ export class BaselineStore {
   }
 
   /**
-   * Keeps the data of a failed incoming migration for its next attempt. The configured limits do
-   * not apply, because it is deleted within minutes. Never fails.
+   * Keeps the data of a failed incoming migration for its next attempt, whatever the configured
+   * limits. Never fails.
    */
   setAside(remains: VmRemains): Promise<void> {
     return this.#takeAll('try', remains);
   }
 
-  /** Deletes the data kept for a next attempt that will not happen. */
+  /** The migration is over: deletes what was kept for it, but for disks that took long to copy. */
   async forgetTry(vm: VmName): Promise<void> {
     const tries = (await this.list()).filter((file) => file.kind === 'try' && file.vm === vm);
-    for (const { path } of tries) await rm(path, { force: true });
+    const { disk: diskBytes } = bytesByPlace(tries);
+    const keepsDisks = diskBytes >= retainedBytesMin && diskBytes <= this.#options.bytesMax.disk;
+    for (const { path, place } of tries) {
+      if (place === 'memory' || !keepsDisks) await rm(path, { force: true });
+    }
   }
 
   async #takeAll(kind: Kind, { vm, memoryPath, disks }: VmRemains): Promise<void> {
@@ -304,8 +311,10 @@ export class BaselineStore {
     const [nowMs, byKind] = [Date.now(), Object.groupBy(others, ({ kind }) => kind)];
     const left = leaving(byKind.left ?? [], { bounds, room, nowMs });
     const freeBytes = left.reduce((sum, { heldBytes }) => sum + heldBytes, room.freeBytes);
-    const tries = leavingTries(
-      byKind.try ?? [], { ageMsMax: tryAgeMsMax, room: { ...room, freeBytes }, nowMs });
+    const tries = leavingTries(byKind.try ?? [], {
+      ageMsMax: place === 'disk' && bytesMax.disk > 0 ? ageMsMax : tryAgeMsMax,
+      room: { ...room, freeBytes }, nowMs,
+    });
     for (const file of [...left, ...tries]) {
       await rm(file.path, { force: true });
       const { vm, part, heldBytes } = file;

@@ -10,7 +10,7 @@ import { identityUri, type HostName, type VmName } from '../../../contracts/iden
 import { timing } from '../../../contracts/limits.ts';
 import type { HostActivities, StepInput } from '../../../contracts/migration.ts';
 import type { VmEntry } from '../../../contracts/ownership.ts';
-import { runningLocalDisks } from '../../../contracts/runner.ts';
+import { neededDiskBytes, runningLocalDisks } from '../../../contracts/runner.ts';
 import { quicFeature, type TargetEndpoint } from '../../../contracts/migration/transport.ts';
 import { bytes, pageSizeBytes } from '../../../contracts/units.ts';
 import { raiseProcess } from '../../cpu-priority.ts';
@@ -171,7 +171,7 @@ export class IncomingMigrations {
       const move = new TargetMigration({
         migration, vm, source, epoch, session, exactness,
         disks: DiskImages.of({ qmp: monitor.qmp, disks, paths, uid: identity.uid }),
-        pageCount: running.memoryBytes / pageSizeBytes,
+        pageCount: Math.ceil((running.memoryBytes + neededDiskBytes(running)) / pageSizeBytes),
         checkAfterMs: timing.exactnessCheckAfterMs
           + await injectedDelayMs(config.holdDirectory, vm),
         ...targetWithFaultPoints(this.#context.points, vm, {

@@ -25,6 +25,8 @@ import type { PeerConversation } from './ports.ts';
 const connectTimeoutMs = 5_000;
 /** A peer that says nothing for this long counts as gone; pings go out three times as often. */
 const silenceMsMax = 1_500;
+/** The same while only a copy waits for the peer. Its lanes give up at about this time too. */
+const harmlessSilenceMsMax = 30_000;
 /** Connections that have not said hello yet; more are dropped at once. */
 const strangersMax = 64;
 /** Connections through lanes: one for each move that comes by QUIC. */
@@ -47,6 +49,7 @@ export class PeerLink implements PeerConversation {
   #agreed: ReadonlySet<string> = new Set();
   #listener: MessageListener | null = null;
   #heardAtMs = performance.now();
+  #isSilenceHarmless = (): boolean => false;
   #closed = false;
 
   constructor(socket: TLSSocket) {
@@ -83,6 +86,10 @@ export class PeerLink implements PeerConversation {
   listen(listener: MessageListener): void {
     this.#listener = listener;
     for (const message of this.#waiting.splice(0)) listener(message);
+  }
+
+  bearSilenceWhile(isHarmless: () => boolean): void {
+    this.#isSilenceHarmless = isHarmless;
   }
 
   /** The next message alone; what follows it is kept for a later listener. */
@@ -130,8 +137,10 @@ export class PeerLink implements PeerConversation {
   }
 
   #beat(): void {
-    if (performance.now() - this.#heardAtMs > silenceMsMax) {
-      this.#end(new Error(`the peer was silent for ${silenceMsMax} ms`));
+    const silentMs = Math.round(performance.now() - this.#heardAtMs);
+    const isOverdue = silentMs > silenceMsMax && !this.#isSilenceHarmless();
+    if (isOverdue || silentMs > harmlessSilenceMsMax) {
+      this.#end(new Error(`the peer was silent for ${silentMs} ms`));
       return;
     }
     this.send({ version: 1, kind: 'ping', sentMs: nowMs() });

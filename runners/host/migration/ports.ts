@@ -67,10 +67,15 @@ export interface SourceDisks {
   synchronised(): Promise<void>;
   /** Changes the migration's limit; 0 = none. */
   setBandwidth(bytesPerSecond: number): Promise<void>;
-  /** Just before STOP: guest writes go to the target at once, so that little is left to drain. */
+  /**
+   * Just before STOP: guest writes go to the target at once and the local images are flushed, so
+   * that little is left to drain.
+   */
   tighten(): Promise<void>;
   /** After STOP: nothing dirty or in flight. The jobs stay, so that an abort loses nothing. */
   drained(): Promise<void>;
+  /** Whether the guest waits for a target that is silent now. Ask at intervals while it is. */
+  holdsGuest(): boolean;
   /** Cuts the connection to an unresponsive target, so that guest writes do not hang on it. */
   cut(): Promise<void>;
   /** Cancels the mirrors; the VM continues on its own disks. Idempotent. */
@@ -158,6 +163,8 @@ export interface PeerConversation {
   send(message: PeerMessage): void;
   /** Delivers the queued messages and all later ones. One listener at a time. */
   listen(listener: (message: PeerMessage) => void): void;
+  /** Lets the peer be silent for much longer, while `isHarmless` says that no guest waits. */
+  bearSilenceWhile(isHarmless: () => boolean): void;
   /** Peer's clock minus ours, ms, with its error. Resolves when it has answered, or is gone. */
   compareClocks(
     sampleCount?: number,

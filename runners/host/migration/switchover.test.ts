@@ -121,6 +121,7 @@ function conversationPair(
         for (const message of kept.splice(0)) next(message);
       },
       knows,
+      bearSilenceWhile: () => undefined,
       compareClocks: () => Promise.resolve({ offsetMs: 0, errorMs: 0 }),
       close: cut,
     };
@@ -364,6 +365,7 @@ function stage(faults: Faults = {}) {
       setBandwidth: () => Promise.resolve(),
       tighten: () => step('tighten'),
       drained: () => step('drain'),
+      holdsGuest: () => false,
       cut: () => step('disks-cut'),
       cancel: () => step('disks-cancel'),
       progress: () => ({

@@ -7,7 +7,7 @@ import { VmMutex } from '../vm/vm-mutex.ts';
 import { GuestProbes } from './guest-probes.ts';
 
 const vm = vmName('web');
-const reading: GuestReading = { dataBytes: 1, written: [], trials: [] };
+const reading: GuestReading = { dataBytes: 1, scanMs: 0, written: [], trials: [] };
 
 function fake(): { gauge: GuestGauge; finish: () => void; said: string[] } {
   const said: string[] = [];

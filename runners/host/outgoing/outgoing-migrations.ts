@@ -16,9 +16,11 @@ import { chosenRdma } from '../../../contracts/migration/rdma.ts';
 import { runningLocalDisks } from '../../../contracts/runner.ts';
 import { bytes, bytesPerSecond, millis } from '../../../contracts/units.ts';
 import type { OperationCall } from '../../../activities/host-operations.ts';
+import { flushImages } from '../../hypervisor/disk/flush.ts';
 import { DiskImages } from '../../hypervisor/disk/image-exports.ts';
 import { OutgoingStream } from '../../hypervisor/outgoing-stream.ts';
 import { releaseVcpus, throttleVcpus } from '../../hypervisor/vcpu-throttle.ts';
+import { diskPath } from '../../hypervisor/vm-directory.ts';
 import { policyAsPrepared } from './engine-choice.ts';
 import { epochBetweenSites } from '../incoming/cross-site-steps.ts';
 import { untilSwitchedOver } from '../finish.ts';
@@ -44,6 +46,8 @@ type CommandInput = Parameters<HostActivities['commandSession']>[0];
 
 /** How often a waiting call marks its session as attended, ms. */
 const attendEveryMs = 1_000;
+/** No copy stays unattended for longer, ms. */
+const outageMsMax = 30 * 60_000;
 
 /** Waits for work that outlives the call. A cancelled call throws; the work continues. */
 function whileCalled<T>(work: Promise<T>, { signal }: OperationCall): Promise<T> {
@@ -71,6 +75,12 @@ export function unattendedStep(
   const isBusy = phase === 'switchover' || (phase === 'post-copy' && !isOwned);
   return entry.owner !== host || isBusy ? 'leave' : 'abort';
 }
+
+/** Whether a copy still waits for an absent Temporal: for as long as it has run. Pure. */
+export const outlastsOutage = (
+  { startedAtMs, attendedAtMs }: Pick<SourceMigration, 'startedAtMs' | 'attendedAtMs'>,
+  nowMs: number,
+): boolean => nowMs - attendedAtMs < Math.min(attendedAtMs - startedAtMs, outageMsMax);
 
 /** Who calls again would only join the same ended try. */
 const asEnded = (error: unknown): never => {
@@ -217,6 +227,8 @@ export class OutgoingMigrations {
       const idleMs = this.#context.world.nowMs() - move.attendedAtMs;
       if (idleMs < timing.sessionUnattendedMsMax) continue;
       const entry = await readEntry(this.#context.world, vm);
+      const isOpen = entry?.phase === 'preparing' && entry.migration === migration;
+      if (isOpen && outlastsOutage(move, this.#context.world.nowMs())) continue;
       const step = unattendedStep(entry, this.#context.host, move.phase);
       if (step === 'release') {
         this.#context.log.warn({ vm, migration }, 'nobody released the source: it is released now');
@@ -361,6 +373,7 @@ export class OutgoingMigrations {
       disks: new MirrorSet({
         qmp: monitor.qmp, disks, session, log: moveLog,
         bytesPerSecond: policy.bandwidthBytesPerSecond,
+        flush: () => flushImages(disks.map(({ name }) => diskPath(hypervisor.paths(vm), name))),
       }),
     };
     const ports = endpoint.streamReason === undefined ? direct : overStream(direct, {

@@ -9,7 +9,7 @@ import type { TransferRecord, VmEntry } from '../../../contracts/ownership.ts';
 import type { FrozenRecord, SourceOptions, TargetOptions } from '../../data-plane/sessions.ts';
 import type { HostContext } from '../host-context.ts';
 import type { MigrationNote } from '../migration/ports.ts';
-import { OutgoingMigrations, unattendedStep } from './outgoing-migrations.ts';
+import { OutgoingMigrations, outlastsOutage, unattendedStep } from './outgoing-migrations.ts';
 import { IncomingMigrations } from '../incoming/incoming-migrations.ts';
 import { VmMutex } from '../vm/vm-mutex.ts';
 import { VmOperations } from '../vm/vm-operations.ts';
@@ -182,6 +182,11 @@ describe('a session that nobody attends', () => {
   ])('%s', (_what, changes, phase, then) => {
     expect(unattendedStep({ ...started, ...changes }, h1, phase)).toBe(then);
   });
+  it.each([[0.2, 0.5, false], [20, 19, true], [20, 21, false], [600, 29, true], [600, 31, false]])(
+    'has copied for %d minutes and waits %d for Temporal: %s', (copied, absent, waits) => {
+      const move = { startedAtMs: 0, attendedAtMs: copied * 60_000 };
+      expect(outlastsOutage(move, (copied + absent) * 60_000)).toBe(waits);
+    });
   it('is of a VM that is gone', () => expect(unattendedStep(null, h1, 'memory')).toBe('release'));
 });
 

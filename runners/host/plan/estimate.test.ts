@@ -7,7 +7,7 @@ import { armingMs, switchoverMs } from '../migration/progress/prediction.ts';
 import { estimateOf, writesOf, type SeenLink } from './estimate.ts';
 
 const reading: GuestReading = {
-  dataBytes: 200e6, trials: [],
+  dataBytes: 200e6, scanMs: 0, trials: [],
   written: [
     { afterMs: 10, bytes: 1e6 }, { afterMs: 1_250, bytes: 25e6 }, { afterMs: 3_000, bytes: 40e6 },
   ],

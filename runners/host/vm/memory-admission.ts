@@ -8,7 +8,7 @@ import { totalmem } from 'node:os';
 import { join } from 'node:path';
 import { CodedError } from '../../../contracts/failures.ts';
 import type { VmName } from '../../../contracts/identity.ts';
-import { limits } from '../../../contracts/limits.ts';
+import { vmmOverheadOf } from '../../../contracts/limits.ts';
 import { formatBytes, pageSizeBytes } from '../../../contracts/units.ts';
 import type { HostConfig } from '../../config.ts';
 import { ownerOfMemory } from '../../hypervisor/vmm-processes.ts';
@@ -76,7 +76,7 @@ export function memoryShortage(memoryBytes: number, room: MemoryRoom, host: stri
     return `${text(memoryBytes, room.tmpfsBytes)} in the tmpfs of "memoryDir"; stop a VM there, `
       + 'or enlarge the tmpfs (mount -o remount,size=...)';
   }
-  const neededBytes = memoryBytes + limits.vmmOverheadBytes;
+  const neededBytes = memoryBytes + vmmOverheadOf(memoryBytes);
   return neededBytes <= room.ramBytes ? null
     : `${text(neededBytes, room.ramBytes)} in RAM; stop a VM there, or set "memoryOvercommit"`;
 }
@@ -133,8 +133,9 @@ export class MemoryAdmission {
       const shortage = memoryShortage(memoryBytes, await this.room(vm), this.#config.name);
       if (shortage !== null) throw new CodedError('preflight/memory', shortage);
       this.#starting.set(vm, memoryBytes);
+      const startingBytes = sum([...this.#starting.values()]);
       await this.#baselines.makeRoom(isArrival ? vm : null, {
-        memoryBytes: sum([...this.#starting.values()]) + limits.vmmOverheadBytes, diskBytes: 0 });
+        memoryBytes: startingBytes + vmmOverheadOf(startingBytes), diskBytes: 0 });
     });
     this.#turn = admitted.catch(() => undefined);
     try {

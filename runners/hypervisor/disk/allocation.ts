@@ -28,3 +28,16 @@ export async function allocatedBytes(
   }
   return sum;
 }
+
+/** Returns the disks whose unallocated clusters read as zeros: qcow2 without a backing image. */
+export async function selfContainedQcow2(
+  qmp: QmpClient, disks: readonly string[],
+): Promise<readonly string[]> {
+  const nodes = await qmp.execute('query-named-block-nodes', {
+    arguments: { flat: true }, reply: blockNodesReply,
+  });
+  return disks.filter((disk) => {
+    const node = formatNodeOf(nodes, disk);
+    return node?.drv === 'qcow2' && node.backing_file_depth === 0;
+  });
+}

@@ -72,16 +72,6 @@ export async function closeExports(qmp: QmpClient): Promise<void> {
   if (otherCount === 0) await ignoreRefusal(qmp.execute('nbd-server-stop'));
 }
 
-/** Target: makes every byte that the exports took durable in the image files. */
-export async function flushDisks(qmp: QmpClient, disks: readonly string[]): Promise<void> {
-  // An NBD flush by the source reached the file; this one covers what came after it.
-  for (const disk of disks) {
-    await qmp.execute('human-monitor-command', {
-      arguments: { 'command-line': `qemu-io -d ${diskNode(disk)} flush` },
-    });
-  }
-}
-
 /** Source: starts copying one disk to the export of that name behind `socketPath`. */
 export async function startMirror(
   qmp: QmpClient,
@@ -93,6 +83,8 @@ export async function startMirror(
     readonly mode: MirrorMode;
     /** Most that is read and not answered yet; QEMU's default without. */
     readonly inFlightBytes?: number;
+    /** Copies only allocated clusters. All others must read as zeros on both sides. */
+    readonly skipsHoles?: boolean;
   },
 ): Promise<void> {
   const { disk } = options;
@@ -110,7 +102,7 @@ export async function startMirror(
         'job-id': mirrorJob(disk),
         device: diskNode(disk),
         target: mirrorNode(disk),
-        sync: 'full',
+        sync: options.skipsHoles === true ? 'top' : 'full',
         'copy-mode': options.mode,
         speed: options.bandwidthBytesPerSecond,
         ...(options.inFlightBytes === undefined ? {} : { 'buf-size': options.inFlightBytes }),

@@ -25,6 +25,7 @@ export const blockNodesReply = z.array(
     'node-name': z.string(),
     drv: z.string(),
     file: z.string(),
+    backing_file_depth: size.optional(),
     ro: z.boolean(),
     cache: z.object({ direct: z.boolean(), writeback: z.boolean(), 'no-flush': z.boolean() }),
     image: z.object({

@@ -74,9 +74,12 @@ let vmm: ScriptedVmm;
 let isFree: boolean | null;
 /** Bytes of disks that left the host. */
 let sent: number;
+/** For each flush of the images, how many mirrors were write-blocking. */
+let flushedWhile: number[];
 const setOf = async (...disks: string[]): Promise<MirrorSet> => {
   const set = new MirrorSet({
     qmp: vmm as unknown as QmpClient, log: pino({ level: 'silent' }), bytesPerSecond: 16e6,
+    flush: () => Promise.resolve(void flushedWhile.push(vmm.changed.length)),
     session: {
       setDisksFree: (free) => { isFree = free; },
       snapshot: () => ({ diskBytes: sent }) as unknown as SourceSnapshot,
@@ -91,6 +94,7 @@ beforeEach(() => {
   vmm = new ScriptedVmm();
   isFree = null;
   sent = 0;
+  flushedWhile = [];
   vi.useFakeTimers({ toFake: ['setTimeout', 'performance'] });
 });
 afterEach(() => { vi.useRealTimers(); });
@@ -180,4 +184,20 @@ test('a target that got full after the copy is named when the mirror is needed a
   const set = await setOf('data');
   vmm.end('data', 'No space left on device');
   await expect(set.tighten()).rejects.toMatchObject({ code: 'disk/full' });
+});
+
+test('the images are flushed before and after the mirrors become write-blocking', async () => {
+  const set = await setOf('root');
+  await set.tighten();
+  expect(flushedWhile).toEqual([0, 1]);
+});
+
+test('a silent target holds the guest only through its writes or a blocked VMM', async () => {
+  const [background, blocked, blocking] = [await setOf('a'), await setOf('b'), await setOf('c')];
+  await blocking.tighten();
+  expect([background.holdsGuest(), blocking.holdsGuest()]).toEqual([false, true]);
+  await vi.advanceTimersByTimeAsync(500);
+  expect(background.holdsGuest()).toBe(false);
+  vmm.execute = () => new Promise(() => undefined);
+  expect([blocked.holdsGuest(), blocked.holdsGuest()]).toEqual([false, true]);
 });

@@ -4,7 +4,7 @@
  */
 import type { Logger } from 'pino';
 import { CodedError } from '../../../../contracts/failures.ts';
-import { allocatedBytes } from '../../../hypervisor/disk/allocation.ts';
+import { allocatedBytes, selfContainedQcow2 } from '../../../hypervisor/disk/allocation.ts';
 import {
   askWriteBlocking, canChangeMirrorMode, mirrorFailure, mirrorProgress,
   setMirrorSpeed, startMirror, switchToWriteBlocking, waitMirrorDrained,
@@ -44,6 +44,7 @@ export class MirrorSet implements SourceDisks {
   readonly #disks: readonly Disk[];
   readonly #log: Logger;
   readonly #session: Pick<SourceSession, 'setDisksFree' | 'snapshot'>;
+  readonly #flush: () => Promise<void>;
   readonly #done = new Map<string, { done: number; total: number; atStart: number | null }>();
   #allocated: number | null = null;
   #mode: MirrorProgress['mode'] = 'none';
@@ -59,10 +60,13 @@ export class MirrorSet implements SourceDisks {
   #sinceEvent = 0;
   #started: Promise<void> | null = null;
   #cancelled = false;
+  #isProbingVmm = false;
 
   constructor(options: {
     readonly qmp: QmpClient; readonly disks: readonly Disk[]; readonly log: Logger;
     readonly session: Pick<SourceSession, 'setDisksFree' | 'snapshot'>;
+    /** Writes the host's cache of the local images to their disk. */
+    readonly flush: () => Promise<void>;
     /** Limit of the move at first; 0 = none. */
     readonly bytesPerSecond: number;
   }) {
@@ -71,6 +75,10 @@ export class MirrorSet implements SourceDisks {
     this.#qmp = options.qmp;
     this.#disks = options.disks;
     this.#log = options.log;
+    // A failure only makes the pause longer, and QEMU's own flush reports it to the guest.
+    this.#flush = () => options.flush().catch((error: unknown) => {
+      this.#log.warn({ error: String(error) }, 'the images were not flushed before the pause');
+    });
     for (const { name, sizeBytes } of options.disks) {
       this.#done.set(name, { done: 0, total: sizeBytes, atStart: null });
     }
@@ -87,6 +95,8 @@ export class MirrorSet implements SourceDisks {
     // For estimates alone: without an answer the jobs' own figures have to do.
     this.#allocated = await allocatedBytes(this.#qmp, this.#disks.map(({ name }) => name))
       .catch(() => null);
+    const { blankDisks = [] } = this.#session.snapshot();
+    const qcow2 = await selfContainedQcow2(this.#qmp, this.#disks.map(({ name }) => name));
     const situation = this.#situation;
     const mode = situation.blocksFromStart ? 'write-blocking' as const : 'background' as const;
     this.#session.setDisksFree(passFreely(situation));
@@ -96,6 +106,7 @@ export class MirrorSet implements SourceDisks {
       await startMirror(this.#qmp, {
         disk: name, socketPath, mode, bandwidthBytesPerSecond: jobCap(situation, false),
         inFlightBytes: inFlightBytes(this.#bytesPerSecond),
+        skipsHoles: blankDisks[index] === true && qcow2.includes(name),
       });
     }
     this.#mode = mode;
@@ -184,6 +195,8 @@ export class MirrorSet implements SourceDisks {
 
   async tighten(): Promise<void> {
     if (this.#disks.length === 0) return;
+    // The long flush comes first, while the guest's writes do not wait for the target yet.
+    await this.#flush();
     this.#isTight = true;
     await this.#whileAlive(async () => {
       await this.#limit();
@@ -192,6 +205,16 @@ export class MirrorSet implements SourceDisks {
       }
     });
     this.#mode = 'write-blocking';
+    await this.#flush();
+  }
+
+  /** A snapshot or a reset drains the disk, and then even a background mirror blocks the VMM. */
+  holdsGuest(): boolean {
+    if (this.#mode === 'none') return false;
+    if (this.#mode === 'write-blocking' || this.#isProbingVmm) return true;
+    this.#isProbingVmm = true;
+    this.#qmp.execute('query-status').then(() => { this.#isProbingVmm = false; }, () => undefined);
+    return false;
   }
 
   async drained(): Promise<void> {

@@ -23,13 +23,11 @@ import {
   isLedgerFull, proposeUntilAnswered, proposeUntilDecided, readEntry, sourceNote,
 } from '../ledger-steps.ts';
 import { openWithRetry } from './retrying-link.ts';
+import { cutIfTargetStalls } from './stalled-stop.ts';
 import type { PeerMessage } from '../peer-messages.ts';
 import type { PeerConversation, SourceDisks, SourceOptions } from '../ports.ts';
 import { predictionAtStart } from '../progress/prediction.ts';
 import { ProgressSampler } from '../progress/progress.ts';
-
-/** A stop takes a few ms; after this long a mirror hangs on its link, ms. */
-const stopTimeoutMs = 500;
 
 type RunningMessage = Extract<PeerMessage, { kind: 'running' }>;
 type Phase = SessionProgress['phase'];
@@ -102,6 +100,8 @@ export class SourceMigration {
   #isQuiesced = false;
   /** The mirrors were cut here, for the target's silence. */
   #isCut = false;
+  /** Neither the switchover nor a rollback has begun, so a silent target delays only the copy. */
+  #isOnlyCopying = true;
   #closed = false;
   #link: PeerConversation | null = null;
   #clock = { offsetMs: 0, errorMs: Infinity };
@@ -129,6 +129,7 @@ export class SourceMigration {
   }
 
   get phase(): Phase { return this.#phase; }
+  get startedAtMs(): number { return this.#startedAtMs; }
   get attendedAtMs(): number { return this.#attendedAtMs; }
   /** The session that serves a started target broke; another one may take over. */
   get needsSuccessor(): boolean {
@@ -194,6 +195,7 @@ export class SourceMigration {
   async #connect(): Promise<void> {
     const link = await openWithRetry(this.#options, () => this.#closed);
     link.listen((message) => this.#receive(message));
+    link.bearSilenceWhile(() => this.#isOnlyCopying && !this.#options.disks.holdsGuest());
     void link.gone.then((reason) => {
       this.#options.log.warn({ reason: reason.message }, 'peer link is gone');
       if (this.#link === link) this.#link = null;
@@ -263,6 +265,7 @@ export class SourceMigration {
       requireConverged(decision);
       const moment = decision.decision === 'switch-over' && this.#options.awaitSwitchover?.();
       if (moment) await this.#interruption.race(moment);
+      this.#isOnlyCopying = false;
       await this.#interruption.race(this.#options.disks.tighten());
       await this.#announceStop();
     } catch (error) {
@@ -318,6 +321,7 @@ export class SourceMigration {
 
   async #undo(): Promise<void> {
     const { session, disks, log, world, vm } = this.#options;
+    this.#isOnlyCopying = false;
     const ends = await Promise.allSettled([session.abort(), disks.cancel(), world.note(vm, null)]);
     const failed = ends.filter((end) => end.status === 'rejected');
     for (const { reason } of failed) log.error({ error: String(reason) }, 'undoing failed');
@@ -327,10 +331,8 @@ export class SourceMigration {
   async #handOver(decision: ConvergenceDecision): Promise<SessionOutcome> {
     const { world, vmm, log, session } = this.#options;
     this.#stopped = true;
-    // STOP waits for the guest's writes, and those for a target that may have gone silent.
-    const timeout = setTimeout(() => this.#cutDisks(), stopTimeoutMs);
-    const stop = await unlessGivenAway(this.#options, vmm.stop())
-      .finally(() => clearTimeout(timeout));
+    const stop = await cutIfTargetStalls(
+      unlessGivenAway(this.#options, vmm.stop()), session, () => this.#cutDisks());
     const stoppedMs = world.nowMs();
     let record: TransferRecord | null = null;
     try {

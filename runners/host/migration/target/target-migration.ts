@@ -37,6 +37,7 @@ export interface TargetOptions {
   /** Null without local disks. */
   readonly disks: ArrivedDisks | null;
   readonly exactness: VerificationMode;
+  /** Memory and disk data to verify, in pages. */
   readonly pageCount: number;
   /** From the start until the memory is compared. */
   readonly checkAfterMs: number;
@@ -88,6 +89,7 @@ export class TargetMigration {
   /** A switchover has begun, but nothing is committed yet. */
   #isBegun = false;
   #isLeft = false;
+  #isSessionClosed = false;
   /** The signature of the site that it comes from, if that is another one. */
   #evidence: string | undefined;
 
@@ -146,6 +148,7 @@ export class TargetMigration {
     this.#options.vmm.copying();
     void link.gone.then(() => { if (this.#link === link) this.#sourceGone.resolve(); });
     link.listen((message) => this.#receive(message));
+    link.bearSilenceWhile(() => this.isWaiting);
     if (this.#gaveUp !== null) link.send(this.#gaveUp);
   }
 
@@ -177,6 +180,7 @@ export class TargetMigration {
   }
 
   async #closeSession(): Promise<void> {
+    this.#isSessionClosed = true;
     await this.#options.session.close();
     this.#pass.leave();
   }
@@ -351,6 +355,7 @@ export class TargetMigration {
         mode: this.#options.exactness, afterMs: this.#options.checkAfterMs,
         epoch, session, vmm, gates, log, disks: this.#disks,
         sourceGone: this.#sourceGone.promise,
+        progress: () => (this.#isSessionClosed ? 0 : session.snapshot().pagesCompared),
         noteDamage: (report) => world.note(vm, report === null
           ? { ...note, stage: 'open' } : { ...note, stage: 'damaged', exactness: report }),
       });

@@ -27,7 +27,7 @@ function scene(facts: {
   return {
     trace,
     run: () => verifyArrival({
-      mode, epoch: 7, msMax: facts.hangs === true ? 30 : 5_000, goneMsMax: 5, sourceGone: facts.sourceGone ?? new Promise(() => undefined), log: pino({ level: 'silent' }),
+      mode, epoch: 7, msMax: facts.hangs === true ? 30 : 5_000, goneMsMax: 5, progress: () => 0, sourceGone: facts.sourceGone ?? new Promise(() => undefined), log: pino({ level: 'silent' }),
       session: {
         beginCheck: () => { trace.push('begin'); },
         waitChecked: () => facts.hangs === true ? new Promise(() => undefined) : Promise.resolve({
@@ -116,7 +116,7 @@ describe('the check of an arrival', () => {
   test('a check that does not end is unverified and says why', async () => {
     const hanging = scene({ hangs: true });
     expect(await hanging.run()).toMatchObject({
-      kind: 'unverified', detail: 'the check did not end in 30 ms' });
+      kind: 'unverified', detail: expect.stringContaining('made no progress') as string });
     expect(hanging.trace).toEqual(['begin', 'end']);
     expect(await scene({ hangs: true, sourceGone: Promise.resolve() }).run()).toMatchObject({
       kind: 'unverified', detail: 'the source went away before it had compared' });
