@@ -4,6 +4,7 @@
  * (`npm run test:cluster`), `long` what takes minutes (`npm run test:long`), `models` TLC over
  * docs/models (`npm run models`). The gate runs `e2e` and `long-isolated` with no route out.
  */
+import { globSync, readFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { defineConfig } from 'vitest/config';
 
@@ -11,6 +12,8 @@ const exclude = ['**/node_modules/**', 'build/**', 'dist/**', 'native/**', '.cac
 /** These start servers, VMs or network namespaces. */
 const heavy = ['test/e2e/**/*.test.ts', 'test/workflows/**/*.test.ts', 'test/cluster/**/*.test.ts',
   'test/long/**/*.test.ts', 'test/models/**/*.test.ts'];
+const withLongCases = globSync('test/{e2e,workflows}/*.test.ts')
+  .filter((file) => readFileSync(file, 'utf8').includes('/it-long.ts'));
 
 // vitest reads its configuration as a default export.
 export default defineConfig({
@@ -59,7 +62,8 @@ export default defineConfig({
       },
       {
         test: {
-          name: 'long-isolated', include: ['test/long/isolated/**/*.test.ts'], exclude,
+          name: 'long-isolated', include: ['test/long/isolated/**/*.test.ts', ...withLongCases],
+          exclude, env: { NOVACRON_LONG_CASES: '1' },
           fileParallelism: false, testTimeout: 500_000, hookTimeout: 300_000,
         },
       },

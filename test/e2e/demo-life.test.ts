@@ -11,6 +11,7 @@ import { Lab, labDirectories } from '../../lab/lab.ts';
 import { processesOfLab } from '../../lab/processes.ts';
 import { listLabs, readLabState } from '../../lab/state.ts';
 import { installationRoot, scriptPath } from '../../lib/installation.ts';
+import { itLong } from '../support/it-long.ts';
 import { describeInLab } from '../support/lab-needs.ts';
 
 /** Not the demo of whoever runs the tests. */
@@ -78,13 +79,7 @@ describeInLab('the demo', () => {
     await down();
   }, testMsMax);
 
-  it.each([
-    ['while it makes the network', /lab nc[0-9a-f]{4}/],
-    ['while it starts the processes', /certificates/],
-    ['while it starts the hosts', /s  Temporal\n/],
-    ['while its VM boots', /booting/],
-    ['while its VM migrates', /migrating demo/],
-  ])('killed %s leaves nothing after --down', async (_when, moment) => {
+  const killAt = (moment: RegExp) => async () => {
     const { child, says, ends } = start(...small);
     await says(moment);
     const [id = ''] = labs();
@@ -93,7 +88,13 @@ describeInLab('the demo', () => {
     await ends;
     expect(await down()).toContain(`removed lab ${id}`);
     expect(remainsOf(id)).toEqual([]);
-  }, testMsMax);
+  };
+  const leavesNothing = 'leaves nothing after --down when it is killed while';
+  it(`${leavesNothing} it starts the hosts`, killAt(/s  Temporal\n/), testMsMax);
+  itLong(`${leavesNothing} it makes the network`, killAt(/lab nc[0-9a-f]{4}/), testMsMax);
+  itLong(`${leavesNothing} it starts the processes`, killAt(/certificates/), testMsMax);
+  itLong(`${leavesNothing} its VM boots`, killAt(/booting/), testMsMax);
+  itLong(`${leavesNothing} its VM migrates`, killAt(/migrating demo/), testMsMax);
 
   it('is one a machine, while it runs and while its lab stays; --down ends it', async () => {
     const first = start(...small);

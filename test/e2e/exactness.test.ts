@@ -12,6 +12,7 @@ import type { GuestLoad } from '../../lab/bench/measure.ts';
 import type { LabHost } from '../../lab/network/plan.ts';
 import { runLifecycle } from '../../client/temporal/lifecycle.ts';
 import { injectedFaultFile } from '../../runners/host/fault-injection/injected-faults.ts';
+import { itLong } from '../support/it-long.ts';
 import { describeInLab } from '../support/lab-needs.ts';
 import { MoveStage, stageMsMax, until } from '../support/move-stage.ts';
 import type { Move, StageGuest } from '../support/move-stage.ts';
@@ -165,7 +166,7 @@ describeInLab('the check of what arrived', () => {
     expect(selfCheckFailures, 'the guest has seen it, as the operator accepted').toBeGreaterThan(0);
   });
 
-  it('boots it cold where the operator wants that', async () => {
+  itLong('boots it cold where the operator wants that', async () => {
     const { target, source } = await moveDamaged();
     const { epoch } = await stage.entry(guest.vm);
     await resolve('cold');

@@ -20,6 +20,7 @@ import { commandIn, labVariable } from '../../lab/processes.ts';
 import { connectTemporal } from '../../client/temporal/connection.ts';
 import { scriptPath } from '../../lib/installation.ts';
 import { diskPath, vmPaths } from '../../runners/hypervisor/vm-directory.ts';
+import { itLong } from '../support/it-long.ts';
 import { describeInLab } from '../support/lab-needs.ts';
 import { MoveStage, StageGuest, stageMsMax, until } from '../support/move-stage.ts';
 
@@ -128,22 +129,6 @@ describeInLab('the command line in the lab', () => {
     const plannedMs = await planned();
     const watched = run(novacron, ['migrate', vm, '--to', 'h2', '--watch', '--json',
       '--bandwidth', '8MB', '--post-copy', 'when-needed', '--request', 'watched']);
-    const migration = 'migrate/spoken/watched' as Parameters<MoveStage['view']>[0];
-    const etas: { atMs: number; etaMs: number; percent: number }[] = [];
-    let ended = false;
-    const ends = watched.then(() => { ended = true; });
-    while (!ended) {
-      const view = await stage.view(migration).catch(() => null);
-      const { status } = view ?? {};
-      if (status !== undefined && status.outcome === null) {
-        const etaMs = status.progress?.etaMs;
-        if (typeof etaMs === 'number' && status.progress?.phase === 'memory') {
-          etas.push({ atMs: Date.now(), etaMs, percent: status.percent });
-        }
-      }
-      await Promise.race([ends, sleep(250)]);
-    }
-    const endedAtMs = Date.now();
     const { code, out, err } = await watched;
     expect(code, err).toBe(0);
     const summary = JSON.parse(out.trim().split('\n').at(-1) ?? '') as Record<string, unknown>;
@@ -156,18 +141,9 @@ describeInLab('the command line in the lab', () => {
     const parts = Object.values(
       summary['downtimePartsMs'] as Record<string, number>).reduce((sum, part) => sum + part, 0);
     expect(parts).toBeCloseTo(summary['downtimeMs'] as number, 1);
-    const first = etas.find(({ percent }) => percent >= 20);
-    if (first === undefined) throw new Error('no estimate after 20 %');
-    const realMs = endedAtMs - first.atMs;
-    console.info(`ETA at ${first.percent.toFixed(0)} %: ${first.etaMs.toFixed(0)} ms, it took `
-      + `${realMs} ms (${((first.etaMs / realMs - 1) * 100).toFixed(0)} %)`);
-    // The workflow's last steps and heartbeats of a loaded machine are in it as well.
-    expect(Math.abs(first.etaMs - realMs)).toBeLessThan(realMs * 0.2 + 2_500);
-    const { totalMs, predicted } = summary as { totalMs: number; predicted: MigrationPrediction };
-    console.info(`planned ${plannedMs.toFixed(0)} ms, foreseen at the start `
-      + `${predicted.totalMs?.toFixed(0)} ms, it took ${totalMs.toFixed(0)} ms`);
-    // What constant loads come to is measured (docs/measurements/components.md); other work runs beside tests.
-    expect(Math.abs(plannedMs / totalMs - 1)).toBeLessThan(0.5);
+    // How good the estimates are is measured by test/long/move-eta.test.ts.
+    expect(plannedMs).toBeGreaterThan(0);
+    expect((summary['predicted'] as MigrationPrediction).totalMs).toBeGreaterThan(0);
     await guest.expectAt(stage.lab.host(2), before, 1);
   });
 
@@ -267,7 +243,7 @@ describeInLab('the command line in the lab', () => {
     expect((await run(novacronHost, ['--socket', `${socket}.not`, 'list'])).code).toBe(6);
   });
 
-  it('migrates with the example, which imports the package and exits by itself', async () => {
+  itLong('migrates with the example, which imports the package and exits by itself', async () => {
     const example = scriptPath('examples/migrate.ts');
     // Users load the client into their own Node, which may be 20 and lack these.
     const asNode20 = '--import=data:text/javascript,delete Promise.withResolvers;'
@@ -330,7 +306,7 @@ describeInLab('the command line in the lab', () => {
     expect(await ask('vm', 'delete', cold, '--yes')).toMatchObject({ exitCode: 0 });
   }, stageMsMax);
 
-  it('lets a machine join with a token, and moves a VM to it', async () => {
+  itLong('lets a machine join with a token, and moves a VM to it', async () => {
     const machine = stage.lab.host(3);
     await stage.process('host-h3').stop();
     const endpoint = `${controlAddress}:7444`;

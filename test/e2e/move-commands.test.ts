@@ -13,6 +13,7 @@ import type { GuestLoad } from '../../lab/bench/measure.ts';
 import { startMigration } from '../../client/temporal/migration.ts';
 import { hostName } from '../../contracts/identity.ts';
 import { defaultPolicy } from '../../contracts/migration.ts';
+import { itLong } from '../support/it-long.ts';
 import { describeInLab } from '../support/lab-needs.ts';
 import { completed, failureCodeOf, MoveStage, stageMsMax, until } from '../support/move-stage.ts';
 import type { StageGuest } from '../support/move-stage.ts';
@@ -80,7 +81,7 @@ describeInLab('commands to a move that runs', () => {
     await guest.expectAt(target, before, 1);
   });
 
-  it('takes 20 commands, and outlives its first deadline in the same session', async () => {
+  itLong('takes 20 commands, and outlives its first deadline in the same session', async () => {
     const before = await guest.begin();
     const target = await guest.otherHost();
     const deadlineMs = 10_000;
@@ -143,7 +144,7 @@ describeInLab('commands to a move that runs', () => {
     expect(await again.handle.result()).toEqual(one);
   });
 
-  it('gives up without consent when the guest is faster than the link', async () => {
+  itLong('gives up without consent when the guest is faster than the link', async () => {
     const before = await guest.begin(heavyLoad);
     const source = await guest.host();
     const target = await guest.otherHost();
@@ -219,14 +220,14 @@ describeInLab('commands to a move that runs', () => {
     await torn.moveAndExpect();
   }
 
-  it('is terminated in the UI, in mid-copy and at the switchover: it ends, the VM runs whole, '
+  itLong('is terminated in the UI, in mid-copy and at the switchover: it ends, the VM runs whole, '
     + 'the next move succeeds', async () => {
     // Both wait for most of their time: side by side, with a guest each.
     const ends = await Promise.allSettled([endInMidCopy(guest), endAtSwitchover(second)]);
     for (const end of ends) if (end.status === 'rejected') throw end.reason;
   });
 
-  it('is reset in the UI in mid-copy: the new run takes the session up', async () => {
+  itLong('is reset in the UI in mid-copy: the new run takes the session up', async () => {
     const before = await guest.begin();
     const target = await guest.otherHost();
     const { migration } = await stage.move({ vm: guest.vm, target: target.name, policy: slow });

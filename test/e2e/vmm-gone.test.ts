@@ -13,6 +13,7 @@ import { mib } from '../../contracts/units.ts';
 import type { VmEntry } from '../../contracts/ownership.ts';
 import { runLifecycle } from '../../client/temporal/lifecycle.ts';
 import { QmpClient } from '../../runners/hypervisor/qmp/client.ts';
+import { itLong } from '../support/it-long.ts';
 import { GuardView } from '../support/guard-view.ts';
 import { describeInLab } from '../support/lab-needs.ts';
 import { MoveStage, stageMsMax, until } from '../support/move-stage.ts';
@@ -94,7 +95,7 @@ describeInLab('a VMM that dies alone', () => {
     await stage.killAndRestart(`host-${before.owner}`);
   });
 
-  it('in mid-move: the move ends by its rules, then it is started again', async () => {
+  itLong('in mid-move: the move ends by its rules, then it is started again', async () => {
     const before = await stage.entry(guest.vm);
     const [source, target] = [await guest.host(), await guest.otherHost()];
     const { migration, outcome } = await stage.move({
@@ -110,7 +111,7 @@ describeInLab('a VMM that dies alone', () => {
     await stage.expectClean(target, guest.vm);
   });
 
-  it('told to end from outside: not its guest\'s will, so it is started again', async () => {
+  itLong('told to end from outside: not its guest\'s will, so it is started again', async () => {
     const before = await stage.entry(guest.vm);
     const { vmmPid } = await (await viewOf()).processes();
     process.kill(vmmPid, 'SIGTERM');
@@ -120,7 +121,7 @@ describeInLab('a VMM that dies alone', () => {
     await expectAnswer();
   });
 
-  it('by its guest\'s will: it stays down, and the ledger knows', async () => {
+  itLong('by its guest\'s will: it stays down, and the ledger knows', async () => {
     const before = await stage.entry(guest.vm);
     const button = await QmpClient.connect({
       socketPath: observerSocketOf(stage.lab, await guest.host(), guest.vm) });

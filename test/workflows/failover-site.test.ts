@@ -10,6 +10,7 @@ import type { VmName } from '../../contracts/identity.ts';
 import { outcomeOfFailover, startFailover } from '../../client/temporal/host-failover.ts';
 import { runReprotection } from '../../client/temporal/reprotection.ts';
 import { runFailback } from '../../client/temporal/site-failback.ts';
+import { itLong } from '../support/it-long.ts';
 import { joinHost } from '../support/ledger-fixtures.ts';
 import { FakeDatacentre } from './support/fake-datacentre.ts';
 import { FakeSites, siteA, siteB, siteC } from './support/fake-sites.ts';
@@ -108,7 +109,7 @@ describe.skipIf(bench.env === null)('failoverSite', () => {
     expect(group.ask(siteA, { kind: 'take', vm: siteVm(siteA, vm), epoch: 4 }).accepted).toBe(false);
   });
 
-  it('gives back what a host of this one had that is gone', async () => {
+  itLong('gives back what a host of this one had that is gone', async () => {
     const vm = await theirs('web');
     const gone = hostName(`w${round}`);
     await centre.ledger.as({ role: 'host', name: gone }).propose([joinHost(gone)]);

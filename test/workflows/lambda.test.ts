@@ -17,6 +17,7 @@ import { workflowBundle } from '../../runners/control/workflow-bundle.ts';
 import { serveLedger } from '../../runners/ledger/server.ts';
 import type { LedgerServer } from '../../runners/ledger/server.ts';
 import { FakeDatacentre } from './support/fake-datacentre.ts';
+import { itLong } from '../support/it-long.ts';
 import { devServerBench, hostWorker, Running } from './support/workbench.ts';
 
 const execute = promisify(execFile);
@@ -80,7 +81,7 @@ describe.skipIf(bench.env === null)('the control worker as a function', () => {
     rmSync(folder, { recursive: true, force: true });
   });
 
-  it('ends inside its deadline, and a move outlives five invocations', async () => {
+  itLong('ends inside its deadline, and a move outlives five invocations', async () => {
     const [source, target] = [hostName('host-a'), hostName('host-b')];
     const vm = await centre.runningVm('db', source);
     const deadlineMs = 7_000;
