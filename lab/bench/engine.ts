@@ -7,7 +7,7 @@ import type { LabHost } from '../network/plan.ts';
  */
 export const engineNames = [
   'direct', 'relay', 'qemu', 'qemu-multifd', 'qemu-multifd-zstd', 'qemu-multifd-zstd3',
-  'qemu-xbzrle', 'qemu-postcopy',
+  'qemu-xbzrle', 'qemu-postcopy', 'qemu-tls', 'qemu-multifd-tls',
 ] as const;
 export type EngineName = (typeof engineNames)[number];
 export const isEngineName = (text: string): text is EngineName =>
@@ -55,6 +55,24 @@ export interface TotalPartsMs {
   readonly closingMs: number;
 }
 
+/** Parts of `wholeMs`, cut at the same events for every engine; they sum to it. */
+export interface WholePartsMs {
+  /** From the request until the transfer starts. */
+  readonly setupMs: number;
+  /** Until the source's STOP event. */
+  readonly copyMs: number;
+  readonly downtimeMs: number;
+  /** From the target's RESUME event until the engine is done. */
+  readonly completionMs: number;
+}
+
+/** One activity of a workflow, in ms since the request. */
+export interface StepTime {
+  readonly name: string;
+  readonly scheduledMs: number;
+  readonly endedMs: number;
+}
+
 /** One move as the engine saw it; stamps of events are on the machine's wall clock. */
 export type MoveReport =
   | {
@@ -93,6 +111,8 @@ export interface BenchEngine {
   plan?(): Promise<Readonly<Record<string, unknown>>>;
   /** Moves the guest to the other host. A guest that did not arrive is of no further use. */
   move(limitMs: number): Promise<MoveReport>;
+  /** When each step of the last migration ran; only the product has steps. */
+  steps?(orderedAtMs: number): Promise<readonly StepTime[]>;
   /** Ends the guest and everything that was started for it. */
   discard(): Promise<void>;
 }

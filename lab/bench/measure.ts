@@ -8,7 +8,9 @@ import type { ClientReport } from '../client/outside-client.ts';
 import type { ReadBack } from '../client/redis-writer.ts';
 import type { WitnessRequest, WitnessStatus } from '../client/witness-line.ts';
 import type { Lab } from '../lab.ts';
-import type { BenchEngine, EngineName, MoveReport, TotalPartsMs } from './engine.ts';
+import type {
+  BenchEngine, EngineName, MoveReport, StepTime, TotalPartsMs, WholePartsMs,
+} from './engine.ts';
 import type { LinkReading, LinkWatch } from './link/watch.ts';
 import { MoveMeter } from './meter.ts';
 import type { MoveCost } from './meter.ts';
@@ -42,6 +44,9 @@ export interface RunRecord {
   /** From the order to move until the engine is done with it: start of the target's VMM, checks
    * before and cleaning up after, which `totalMs` leaves out, included. */
   readonly wholeMs: number | null;
+  readonly wholePartsMs: WholePartsMs | null;
+  /** From the request until the guest answers from the target. */
+  readonly serviceMs: number | null;
   readonly downtimeMs: number | null;
   /** Longest time between two echoes of the guest, around the move. */
   readonly outsideGapMsMax: number | null;
@@ -137,6 +142,9 @@ interface Seen {
   readonly dirtyBytesPerSecond: number;
   readonly diskBytesPerSecond: number | null;
   readonly wholeMs: number;
+  /** The request, ms since 1970. */
+  readonly orderedAtMs: number;
+  readonly steps?: readonly StepTime[] | undefined;
   readonly link: LinkReading | null;
 }
 
@@ -167,12 +175,12 @@ async function watchMigration(order: RunOrder, client: OutsideClient): Promise<S
     hosts: [lab.host(1), lab.host(2)], controlNamespace: lab.plan.controlNamespace,
     mark: engine.mark,
   });
-  const orderedMs = performance.now();
+  const [orderedMs, orderedAtMs] = [performance.now(), Date.now()];
   const move = await engine.move(limitMs);
   const wholeMs = performance.now() - orderedMs;
   const cost = await meter.end();
   const common = {
-    resting, planned, move, cost, wholeMs, link: await order.link?.end() ?? null,
+    resting, planned, move, cost, wholeMs, orderedAtMs, link: await order.link?.end() ?? null,
     dirtyBytesPerSecond: before.dirtyRateAchievedBytesPerSecond, diskBytesPerSecond,
   };
   if (move.outcome !== 'completed') return { ...common, around: null, damage: null, writes: null };
@@ -184,7 +192,8 @@ async function watchMigration(order: RunOrder, client: OutsideClient): Promise<S
     await client.witness({ op: 'set', diskRateBytesPerSecond: 0 });
     const after = await client.witness({ op: 'verify' });
     const writes = await client.readBack();
-    return { ...common, around, writes, damage: guestDamage({ before, after, readBack: writes }) };
+    const damage = guestDamage({ before, after, readBack: writes });
+    return { ...common, around, writes, damage, steps: await engine.steps?.(orderedAtMs) };
   } catch (error) {
     const damage = `the guest is silent after the move: ${(error as Error).message}`;
     return { ...common, around, writes: null, damage };
@@ -221,6 +230,7 @@ export function judgeRun(seen: {
 }
 
 const nothingSeen = {
+  wholePartsMs: null, serviceMs: null,
   totalMs: null, totalPartsMs: null, wholeMs: null, downtimeMs: null, outsideGapMsMax: null,
   outsideGapBeganMs: null, redisGapMsMax: null, restingGapMsP99: null, wireBytes: null,
   cpuSeconds: null, guestCpuSeconds: null, controlCpuSeconds: null, othersCpuSeconds: null,
@@ -233,11 +243,31 @@ export function brokenRun(engine: EngineName, run: number, error: unknown): RunR
   return { engine, run, outcome: 'failed', guestVerified: false, reason, ...nothingSeen };
 }
 
-const roundedAll = (parts: TotalPartsMs): TotalPartsMs => ({
-  connectMs: rounded(parts.connectMs), diskMs: rounded(parts.diskMs),
-  memoryMs: rounded(parts.memoryMs), downtimeMs: rounded(parts.downtimeMs),
-  closingMs: rounded(parts.closingMs),
-});
+const roundedAll = <Parts extends object>(parts: Parts): Parts => Object.fromEntries(
+  Object.entries(parts).map(([name, value]) => [name, rounded(value as number)])) as Parts;
+
+/**
+ * Splits the time from the request to the end. The guest serves once it has resumed and, if the
+ * longest outside gap spans that moment, once this gap has ended. Pure.
+ */
+export function timelineOf(
+  { orderedAtMs, wholeMs }: Pick<Seen, 'orderedAtMs' | 'wholeMs'>,
+  { beganAtMs, downtimeMs, totalPartsMs: parts }:
+  Pick<Extract<MoveReport, { outcome: 'completed' }>, 'beganAtMs' | 'downtimeMs' | 'totalPartsMs'>,
+  gap: Pick<ClientReport['echo'], 'gapMaxBeganMs' | 'gapMsMax'> | undefined,
+): Pick<RunRecord, 'wholePartsMs' | 'serviceMs'> {
+  const stopMs = beganAtMs - orderedAtMs;
+  const resumeMs = stopMs + downtimeMs;
+  const gapBeganMs = (gap?.gapMaxBeganMs ?? Infinity) - orderedAtMs;
+  const gapEndMs = gapBeganMs <= resumeMs ? gapBeganMs + (gap?.gapMsMax ?? 0) : 0;
+  const serviceMs = rounded(Math.max(resumeMs, gapEndMs));
+  if (parts === null) return { serviceMs, wholePartsMs: null };
+  const copyMs = parts.connectMs + parts.diskMs + parts.memoryMs;
+  return {
+    serviceMs, wholePartsMs: roundedAll(
+      { setupMs: stopMs - copyMs, copyMs, downtimeMs, completionMs: wholeMs - resumeMs }),
+  };
+}
 
 function recordOf(order: RunOrder, seen: Seen): RunRecord {
   const { move, cost, around, writes, link } = seen;
@@ -251,6 +281,8 @@ function recordOf(order: RunOrder, seen: Seen): RunRecord {
     totalMs: done === null ? null : rounded(done.totalMs),
     totalPartsMs: totalPartsMs === null ? null : roundedAll(totalPartsMs),
     wholeMs: done === null ? null : rounded(seen.wholeMs),
+    ...(done === null
+      ? { wholePartsMs: null, serviceMs: null } : timelineOf(seen, done, around?.echo)),
     downtimeMs: done === null ? null : rounded(done.downtimeMs),
     outsideGapMsMax: around === null ? null : rounded(around.echo.gapMsMax),
     outsideGapBeganMs: gapBeganAtMs === null || done === null ? null
@@ -268,7 +300,7 @@ function recordOf(order: RunOrder, seen: Seen): RunRecord {
     lostWrites: writes?.lostWrites ?? 0,
     dirtyBytesPerSecond: Math.round(seen.dirtyBytesPerSecond),
     details: {
-      ...done?.details, ...seen.planned,
+      ...done?.details, ...seen.planned, ...(seen.steps && { steps: seen.steps }),
       ...(seen.diskBytesPerSecond === null
         ? {} : { writtenBytesPerSecond: seen.diskBytesPerSecond }),
       ...(cost.runnerRssBytesMax > 0 ? { runnerRssBytesMax: cost.runnerRssBytesMax } : {}),

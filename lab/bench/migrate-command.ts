@@ -24,6 +24,12 @@ import { runHeader, tellRun, tellSummary } from './table.ts';
 
 const figuresExplained = `
 Figures, the same for every engine:
+  wholeMs          from the request until the engine is done: with the start of the target's VMM
+                   and the end of the source's. direct: the whole workflow, verification included;
+                   details.steps has the times of its activities
+  wholePartsMs     its parts, which sum to it: setupMs until the transfer starts, copyMs until the
+                   source's STOP event, downtimeMs, and completionMs from RESUME on
+  serviceMs        from the request until the guest answers from the target
   totalMs          the transfer. QEMU: its MIGRATION setup event, caused by \`migrate\`, until both
                    ends said completed. direct: the session's start in the source's runner until the
                    hand-over is closed there; when pages followed later (post-copy), until the move
@@ -35,9 +41,6 @@ Figures, the same for every engine:
     memoryMs       until the source's STOP event
     downtimeMs     STOP to RESUME
     closingMs      RESUME until completed at both ends, a post-copy's late pages included
-  wholeMs          from the order to move until the engine is done with it: with the start of the
-                   target's VMM and, direct, the whole workflow (preflight, reserve, verify, settle,
-                   release) and its record; QEMU: with the end of the source's VMM
   downtimeMs       from the source's STOP event to the target's RESUME event, by the VMMs' own
                    stamps on one clock, read from a QMP socket of the benchmark's own
   outsideGapMsMax  longest time between two ICMP echoes of the guest (asked every 2 ms from

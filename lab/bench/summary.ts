@@ -1,13 +1,12 @@
 /** Medians, spreads and ratios of a series of runs. Pure. */
 import { quantile } from '../../lib/quantile.ts';
-import type { EngineName, TotalPartsMs } from './engine.ts';
+import type { EngineName, TotalPartsMs, WholePartsMs } from './engine.ts';
 import type { RunRecord } from './measure.ts';
 
 /** Figures that are compared. */
 export const comparedFigures = [
-  'totalMs', 'wholeMs', 'downtimeMs', 'outsideGapMsMax', 'redisGapMsMax', 'restingGapMsP99',
-  'wireBytes',
-  'cpuSeconds', 'rounds',
+  'wholeMs', 'serviceMs', 'totalMs', 'downtimeMs', 'outsideGapMsMax', 'redisGapMsMax',
+  'restingGapMsP99', 'wireBytes', 'cpuSeconds', 'rounds',
 ] as const;
 type Figure = (typeof comparedFigures)[number];
 
@@ -26,8 +25,9 @@ export interface EngineSummary {
   readonly failed: number;
   /** Not counted: the link emulator did not keep up. */
   readonly linkLate: number;
-  /** Medians of the parts of the total. */
-  readonly totalPartsMs: Readonly<Partial<Record<keyof TotalPartsMs, number>>>;
+  /** Medians of the parts. */
+  readonly totalPartsMs: Partial<TotalPartsMs>;
+  readonly wholePartsMs: Partial<WholePartsMs>;
   readonly figures: Readonly<Partial<Record<Figure, FigureSummary>>>;
 }
 
@@ -47,16 +47,16 @@ function summarise(engine: EngineName, runs: readonly RunRecord[]): EngineSummar
   return {
     engine, runs: runs.length, completed: good.length, damaged, linkLate,
     failed: runs.length - good.length - damaged - linkLate,
-    totalPartsMs: partMedians(good), figures,
+    totalPartsMs: partMedians(good.map((run) => run.totalPartsMs)),
+    wholePartsMs: partMedians(good.map((run) => run.wholePartsMs)), figures,
   };
 }
 
-function partMedians(good: readonly RunRecord[]): EngineSummary['totalPartsMs'] {
-  const parts = good.map((run) => run.totalPartsMs).filter((part) => part !== null);
-  if (parts.length === 0) return {};
-  const names = ['connectMs', 'diskMs', 'memoryMs', 'downtimeMs', 'closingMs'] as const;
-  return Object.fromEntries(
-    names.map((name) => [name, quantile(parts.map((part) => part[name]), 0.5)]));
+function partMedians<Parts extends object>(runs: readonly (Parts | null)[]): Partial<Parts> {
+  const parts = runs.filter((part) => part !== null);
+  const names = Object.keys(parts[0] ?? {}) as (keyof Parts)[];
+  return Object.fromEntries(names.map((name) =>
+    [name, quantile(parts.map((part) => Number(part[name])), 0.5)])) as Partial<Parts>;
 }
 
 /** direct's median over the peer's, per figure; below 1 is better. */

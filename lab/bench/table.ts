@@ -7,11 +7,14 @@ import type { BenchSummary } from './summary.ts';
 /** A figure for a table; a dash when it was not measured. */
 export const shown = (value: number | null, digits = 0): string => value?.toFixed(digits) ?? '-';
 
-const runLayout = { widths: [18, 3, 13, 8, 8, 8, 8, 9, 6, 6], right: [1, 3, 4, 5, 6, 7, 8, 9] };
+const runLayout = {
+  widths: [18, 3, 13, 8, 8, 8, 8, 8, 8, 9, 6, 6], right: [1, 3, 4, 5, 6, 7, 8, 9, 10, 11],
+};
 
 /** One run. */
 export const tellRun = (record: RunRecord): string => tableRow([
-  record.engine, record.run, record.outcome, shown(record.totalMs), shown(record.downtimeMs, 1),
+  record.engine, record.run, record.outcome, shown(record.wholeMs), shown(record.serviceMs),
+  shown(record.totalMs), shown(record.downtimeMs, 1),
   shown(record.outsideGapMsMax, 1), shown(record.redisGapMsMax, 1),
   record.wireBytes === null ? '-' : formatBytes(record.wireBytes),
   shown(record.cpuSeconds, 2), shown(record.rounds), record.reason ?? '',
@@ -19,8 +22,8 @@ export const tellRun = (record: RunRecord): string => tableRow([
 
 /** Names of the columns of `tellRun`. */
 export const runHeader = tableRow([
-  'engine', 'run', 'outcome', 'total ms', 'down ms', 'gap ms', 'redis ms', 'wire', 'cpu s',
-  'rounds',
+  'engine', 'run', 'outcome', 'whole ms', 'serve ms', 'total ms', 'down ms', 'gap ms', 'redis ms',
+  'wire', 'cpu s', 'rounds',
 ], runLayout);
 
 /** Medians and spread of a series. */
@@ -33,6 +36,7 @@ export function tellSummary(summary: BenchSummary): string {
     };
     return `${engine.engine.padEnd(18)} ${engine.completed}/${engine.runs} good, `
       + `${engine.damaged} damaged, ${engine.failed} failed, ${engine.linkLate} on a late link; `
+      + `whole ${median('wholeMs')} ms; service ${median('serviceMs')} ms; `
       + `total ${median('totalMs')} ms; downtime ${median('downtimeMs')} ms; `
       + `gap ${median('outsideGapMsMax')} ms`;
   });

@@ -9,7 +9,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Client } from '@temporalio/client';
 import { CodedError } from '../../../contracts/failures.ts';
 import { hostName, requestId, vmName } from '../../../contracts/identity.ts';
-import type { VmName } from '../../../contracts/identity.ts';
+import type { MigrationId, VmName } from '../../../contracts/identity.ts';
 import { defaultPolicy } from '../../../contracts/migration.ts';
 import type {
   MigrationOutcome, MigrationPolicy, TransferStats,
@@ -30,7 +30,7 @@ import type { GuestImage, QemuProgram } from '../../guest-image.ts';
 import type { Lab } from '../../lab.ts';
 import type { LabHost } from '../../network/plan.ts';
 import type {
-  AtStarted, BenchEngine, GuestOrder, MoveReport, TotalPartsMs,
+  AtStarted, BenchEngine, GuestOrder, MoveReport, StepTime, TotalPartsMs,
 } from '../engine.ts';
 import { signalRunners } from '../host-processes.ts';
 import { Observer, blackoutOf } from '../observer.ts';
@@ -38,6 +38,7 @@ import { askPlan } from './ask-plan.ts';
 import { timeDiskPhase } from './disk-phase.ts';
 import type { DiskPhase } from './disk-phase.ts';
 import { benchCpuModel, benchMachineType } from './qemu-process.ts';
+import { readStepTimes } from './step-times.ts';
 
 const observerMsMax = 60_000;
 /** After a rest: runners poll Temporal again, connections that were given up are made anew. */
@@ -135,6 +136,7 @@ class DirectEngine implements BenchEngine {
   #host: LabHost;
   #observer: Observer | null = null;
   #requests = 0;
+  #lastMigration: MigrationId | null = null;
   #isResting = false;
 
   constructor(options: DirectEngineOptions) {
@@ -222,6 +224,7 @@ class DirectEngine implements BenchEngine {
       version: 1, vm, target: hostName(targetHost.name), request: requestId(`m${this.#requests}`),
       policy: { ...defaultPolicy, ...policy, deadlineMs: limitMs },
     });
+    this.#lastMigration = migration;
     const disk = this.#options.guest.diskBytes > 0 ? timeDiskPhase(lab, client, migration) : null;
     const outcome = await this.#outcome(migration, limitMs);
     const diskPhase = disk === null ? null : await disk.end();
@@ -241,6 +244,11 @@ class DirectEngine implements BenchEngine {
       void watching.then((observer) => observer?.close());
     }
     return report;
+  }
+
+  async steps(orderedAtMs: number): Promise<readonly StepTime[]> {
+    return this.#lastMigration === null ? []
+      : await readStepTimes(this.#options.client, this.#lastMigration, orderedAtMs);
   }
 
   async discard(): Promise<void> {

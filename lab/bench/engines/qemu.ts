@@ -1,8 +1,8 @@
 /**
  * QEMU's own migration as an engine, over TCP on the migration network, in settings that are fair
  * to it: bandwidth not capped, downtime limit as shipped (300 ms), multifd channels as ordered,
- * zstd at level 1 or 3, XBZRLE with room for the memory, post-copy begun after the first pass. One
- * of them goes through the relays.
+ * zstd at level 1 or 3, XBZRLE with room for the memory, post-copy begun after the first pass, TLS
+ * with certificates. One of them goes through the relays.
  */
 import { truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -17,6 +17,7 @@ import { blackoutOf, totalPartsOf } from '../observer.ts';
 import type { Observer } from '../observer.ts';
 import { endQemu, startQemu } from './qemu-process.ts';
 import type { RunningQemu } from './qemu-process.ts';
+import { createPeerCertificates, enableTls } from './qemu-tls.ts';
 import { openRelayedWay } from './relay.ts';
 import type { RelayedWay } from './relay.ts';
 
@@ -37,6 +38,7 @@ interface PeerSettings {
   readonly postCopy: boolean;
   /** Uses multifd, whose channel count comes with the order. */
   readonly multifd: boolean;
+  readonly tls?: boolean;
 }
 const base = { 'max-bandwidth': uncappedBytesPerSecond };
 const multifdZstd = (level: number): PeerSettings => ({
@@ -58,6 +60,10 @@ export const peerSettings: Readonly<Record<PeerName, PeerSettings>> = {
   'qemu-xbzrle': { capabilities: ['xbzrle'], parameters: base, postCopy: false, multifd: false },
   'qemu-postcopy': {
     capabilities: ['postcopy-ram'], parameters: base, postCopy: true, multifd: false,
+  },
+  'qemu-tls': { capabilities: [], parameters: base, postCopy: false, multifd: false, tls: true },
+  'qemu-multifd-tls': {
+    capabilities: ['multifd'], parameters: base, postCopy: false, multifd: true, tls: true,
   },
 };
 
@@ -113,6 +119,7 @@ export class QemuEngine implements BenchEngine {
 
   async boot(): Promise<void> {
     await this.discard();
+    if (peerSettings[this.name].tls) await createPeerCertificates(this.#options.lab);
     const disk = this.#diskPath();
     if (disk !== null) {
       writeFileSync(disk, '');
@@ -214,6 +221,7 @@ export class QemuEngine implements BenchEngine {
     const { source, target, way } = move;
     await this.#configure(source.control);
     await this.#configure(target.control);
+    if (peerSettings[this.name].tls) await enableTls(this.#options.lab, source, target);
     const incoming = { arguments: { uri: way.targetUri } };
     await target.control.client.execute('migrate-incoming', incoming);
     const endMs = performance.now() + move.limitMs;

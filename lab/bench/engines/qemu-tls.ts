@@ -1,0 +1,33 @@
+/** QEMU's migration over mutual TLS, set up as libvirt does it. */
+import { copyFile, mkdir } from 'node:fs/promises';
+import { join } from 'node:path';
+import { runCommand } from '../../command.ts';
+import type { Lab } from '../../lab.ts';
+import type { RunningQemu } from './qemu-process.ts';
+
+const hostname = 'peer';
+const directoryOf = (lab: Lab): string => join(lab.directories.data, 'peer-tls');
+
+export async function createPeerCertificates(lab: Lab): Promise<void> {
+  const file = (name: string): string => join(directoryOf(lab), `${name}.pem`);
+  const issue = (name: string, ...more: string[]): Promise<string> => runCommand([
+    'openssl', 'req', '-x509', '-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:P-256', '-nodes',
+    '-subj', `/CN=${name}`, '-keyout', file(`${name}-key`), '-out', file(`${name}-cert`), ...more]);
+  await mkdir(directoryOf(lab), { recursive: true });
+  await issue('ca');
+  await issue('server', '-CA', file('ca-cert'), '-CAkey', file('ca-key'),
+    '-addext', 'basicConstraints=CA:FALSE', '-addext', `subjectAltName=DNS:${hostname}`);
+  for (const part of ['cert', 'key']) await copyFile(file(`server-${part}`), file(`client-${part}`));
+  // Without this file QEMU spends up to seconds on generating the parameters.
+  await runCommand(['openssl', 'genpkey', '-genparam', '-algorithm', 'DH',
+    '-pkeyopt', 'group:ffdhe2048', '-out', file('dh-params')]);
+}
+
+export async function enableTls(lab: Lab, source: RunningQemu, target: RunningQemu): Promise<void> {
+  for (const [{ control }, endpoint] of [[source, 'client'], [target, 'server']] as const) {
+    await control.client.execute('object-add', {
+      arguments: { 'qom-type': 'tls-creds-x509', id: endpoint, endpoint, dir: directoryOf(lab) } });
+    await control.client.execute('migrate-set-parameters', {
+      arguments: { 'tls-creds': endpoint, 'tls-hostname': hostname } });
+  }
+}
