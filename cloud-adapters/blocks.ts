@@ -3,8 +3,13 @@ import type { DiskSource, WriteProgress, WriteRequest } from '../contracts/cloud
 import { CloudError } from '../contracts/cloud/errors.ts';
 import { mib } from '../contracts/units.ts';
 
-/** Bytes in flight. It bounds the worker's buffers and what a resumed upload sends again. */
+/** Bytes being worked on. It bounds the worker's buffers and what a resumed upload sends again. */
 const windowBytes = 16 * mib;
+/**
+ * Uploads at once. More connections overflow a link's queue, and with fewer than the window holds,
+ * a slow one does not hold up the others.
+ */
+const uploadCountMax = 16;
 
 export const roundUp = (value: number, unit: number): number => Math.ceil(value / unit) * unit;
 
@@ -25,6 +30,21 @@ export async function* mapConcurrently<T, R>(
   } finally {
     await Promise.allSettled(running);
   }
+}
+
+/** Runs at most `width` calls at once, and starts the others in order. */
+function limitConcurrency(width: number): <T>(work: () => Promise<T>) => Promise<T> {
+  const waiting: (() => void)[] = [];
+  let freeCount = width;
+  return async (work) => {
+    if (freeCount > 0) freeCount -= 1;
+    else await new Promise<void>((start) => { waiting.push(start); });
+    try {
+      return await work();
+    } finally {
+      (waiting.shift() ?? ((): void => { freeCount += 1; }))();
+    }
+  };
 }
 
 async function* touchedBlocks(
@@ -55,6 +75,7 @@ export async function uploadBlocks(
 ): Promise<WriteProgress> {
   const { blockBytes, fillsToBytes } = target;
   const zeros = Buffer.alloc(blockBytes);
+  const limit = limitConcurrency(uploadCountMax);
   const send = async (index: number): Promise<{ index: number; bytesSent: number | null }> => {
     const length = Math.min(blockBytes, source.sizeBytes - index * blockBytes);
     const read = length > 0 ? await source.read(index * blockBytes, length) : zeros;
@@ -65,7 +86,7 @@ export async function uploadBlocks(
       ? Buffer.from(read.buffer, read.byteOffset, blockBytes) : Buffer.concat([read], blockBytes);
     const isZero = data.equals(zeros);
     const isHole = isZero && parent === undefined && fillsToBytes === undefined;
-    return { index, bytesSent: isHole ? null : await target.put(index, data, isZero) };
+    return { index, bytesSent: isHole ? null : await limit(() => target.put(index, data, isZero)) };
   };
   let progress = resume ?? { offset: 0, blocks: 0, bytesSent: 0 };
   const ranges = fillsToBytes === undefined

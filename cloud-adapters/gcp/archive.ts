@@ -16,8 +16,11 @@ function isCompressible(data: Buffer): boolean {
   return deflateRawSync(samples, { level: 1 }).length < 0.98 * samples.length;
 }
 
-export const deflatePiece = (data: Buffer): Promise<Buffer> => promisify(deflateRaw)(data,
-  { level: isCompressible(data) ? 1 : 0, finishFlush: constants.Z_SYNC_FLUSH, chunkSize: 1 << 20 });
+export const deflatePiece = (data: Buffer): Promise<Buffer> => promisify(deflateRaw)(data, {
+  level: isCompressible(data) ? 1 : 0, finishFlush: constants.Z_SYNC_FLUSH,
+  // One output buffer: large allocations trigger full collections of the SDK's heap.
+  chunkSize: data.length + 4_096,
+});
 
 function tarHeader(sizeBytes: number): Buffer {
   const header = Buffer.alloc(512);

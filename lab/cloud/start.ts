@@ -9,7 +9,6 @@ import type { IncomingMessage, Server } from 'node:http';
 import { createServer as createTlsServer } from 'node:https';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
-import { buffer } from 'node:stream/consumers';
 import { runCommand } from '../command.ts';
 import { awsProtocol } from './aws/protocol.ts';
 import { azureProtocol } from './azure/protocol.ts';
@@ -52,7 +51,8 @@ class Front {
   async answer(incoming: IncomingMessage): Promise<Answer | null> {
     const request: WireRequest = {
       method: incoming.method ?? '', url: new URL(incoming.url ?? '', this.#world.endpoint),
-      headers: incoming.headers as WireRequest['headers'], body: await buffer(incoming),
+      headers: incoming.headers as WireRequest['headers'],
+      body: Buffer.concat(await Array.fromAsync<Buffer>(incoming)),
     };
     const route = this.#protocol.route(request);
     this.requests.push(route.operation);
