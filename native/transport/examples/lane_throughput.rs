@@ -1,4 +1,5 @@
-//! Throughput of one lane on loopback, TLS beside plain TCP, and the time of a handshake.
+//! Throughput of one lane on loopback, beside plain TCP and rustls's own record layer, and the
+//! time of a handshake.
 //!
 //! `cargo run --release --example lane_throughput [-- MIB [PIECE_KIB]]`; prints one JSON object.
 
@@ -7,8 +8,11 @@ mod support;
 
 use novacron_transport::Link;
 use novacron_transport::tls::{AcceptorOptions, SocketOptions};
+use rustls::crypto::{CryptoProvider, aws_lc_rs};
+use rustls::{ClientConfig, ClientConnection, ServerConfig, ServerConnection, StreamOwned};
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
+use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 use support::{TIMEOUT, cpu_seconds, open, tls_pair};
@@ -62,10 +66,45 @@ fn tls(total: usize, piece: usize) -> Figures {
     measure(total, send, || count_until_end(|buffer| reader.read(buffer).expect("read"), piece))
 }
 
-fn plain(total: usize, piece: usize) -> Figures {
+fn tcp_pair() -> (TcpStream, TcpStream) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a listener");
-    let mut near = TcpStream::connect(listener.local_addr().expect("an address")).expect("up");
-    let (mut far, _) = listener.accept().expect("a connection");
+    let near = TcpStream::connect(listener.local_addr().expect("an address")).expect("up");
+    (near, listener.accept().expect("a connection").0)
+}
+
+/// One direction only, so it needs no lock between a reader and a writer, as a lane would.
+fn library(total: usize, piece: usize, provider: CryptoProvider) -> Figures {
+    let provider = Arc::new(provider);
+    let own = rcgen::generate_simple_self_signed(["peer".to_owned()]).expect("a certificate");
+    let mut roots = rustls::RootCertStore::empty();
+    roots.add(own.cert.der().clone()).expect("a root");
+    let client = ClientConfig::builder_with_provider(provider.clone())
+        .with_safe_default_protocol_versions().expect("versions")
+        .with_root_certificates(roots).with_no_client_auth();
+    let key = own.signing_key.serialize_der().try_into().expect("a key");
+    let mut server = ServerConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions().expect("versions").with_no_client_auth()
+        .with_single_cert(vec![own.cert.der().clone()], key).expect("a server");
+    server.send_tls13_tickets = 0;
+    let (near, far) = tcp_pair();
+    let name = "peer".try_into().expect("a name");
+    let mut client = ClientConnection::new(Arc::new(client), name).expect("a client");
+    client.set_buffer_limit(Some(piece));
+    let mut near = StreamOwned::new(client, near);
+    let mut far = StreamOwned::new(ServerConnection::new(Arc::new(server)).expect("a server"), far);
+    let send = move || {
+        let bytes = vec![0x5a; piece];
+        for _ in 0..total / piece {
+            near.write_all(&bytes).expect("written");
+        }
+        near.conn.send_close_notify();
+        near.flush().expect("finished");
+    };
+    measure(total, send, || count_until_end(|buffer| far.read(buffer).expect("read"), piece))
+}
+
+fn plain(total: usize, piece: usize) -> Figures {
+    let (mut near, mut far) = tcp_pair();
     let send = move || {
         let bytes = vec![0x5a; piece];
         for _ in 0..total / piece {
@@ -103,7 +142,11 @@ fn main() {
         median.as_secs_f64() * 1e3,
         cpu * 1e3,
     );
-    for (name, figures) in [("plain", plain(total, piece)), ("tls", tls(total, piece))] {
+    for (name, figures) in [
+        ("plain", plain(total, piece)),
+        ("tls", tls(total, piece)),
+        ("rustls", library(total, piece, aws_lc_rs::default_provider())),
+    ] {
         println!(
             ",\"{name}\":{{\"gigabytesPerSecond\":{:.2},\"cpuSecondsPerGigabyte\":{:.2}}}",
             figures.gigabytes_per_second, figures.cpu_seconds_per_gigabyte,
