@@ -57,6 +57,8 @@ function startServer(config: DevServerConfig): ChildProcess {
     '--ip', loopback, '--ui-ip', loopback,
     '--port', String(config.port), '--ui-port', String(config.uiPort),
     '--db-filename', config.databasePath,
+    // As durable as the default rollback journal, with one sync for each commit instead of three.
+    '--sqlite-pragma', 'journal_mode=WAL', '--sqlite-pragma', 'synchronous=FULL',
     '--namespace', config.namespace,
     '--log-level', 'error', '--log-format', 'json',
     ...(config.codecEndpoint === null ? [] : ['--ui-codec-endpoint', config.codecEndpoint]),

@@ -410,10 +410,11 @@ export class Hypervisor {
   async #afterExit(vm: VmName): Promise<void> {
     this.#connections.forget(vm);
     await endLinks(this.paths(vm));
-    const identity = await readIdentity(this.paths(vm));
-    await removeMemory(identity);
-    const spec = await readSpec(this.paths(vm));
-    for (const nic of spec?.nics ?? []) await removeTap(this.tapName(vm, nic.name));
+    await Promise.all([
+      readIdentity(this.paths(vm)).then(removeMemory),
+      readSpec(this.paths(vm)).then((spec) =>
+        Promise.all((spec?.nics ?? []).map((nic) => removeTap(this.tapName(vm, nic.name))))),
+    ]);
   }
 
   /**

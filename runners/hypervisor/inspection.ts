@@ -66,6 +66,8 @@ export interface MemoryBackend {
 /** File system type of hugetlbfs in statfs(2). */
 const hugetlbfsMagic = 0x958458f6;
 const anyProperty = z.unknown();
+/** A VMM's flags never change, and reading them takes most of an inspection's time. */
+const knownCpuFlags = new WeakMap<QmpClient, Pick<VmmFacts, 'cpuFlags' | 'cpuFlagsOff'>>();
 
 /**
  * Reads the facts; all questions of one step are sent at once. About 40 ms: not for the blackout.
@@ -96,12 +98,15 @@ export async function readFacts(
   const cpuPath = cpus[0]?.['qom-path'] ?? '';
   const offloads = await Promise.all(named.filter(({ type }) => type === 'child<virtio-net-pci>')
     .map(({ name }) => readNicOffloads(qmp, name)));
+  const cpuFlags = knownCpuFlags.get(qmp)
+    ?? await readCpuFlags(qmp, cpuTypes[0] ?? '', cpuPath, addedFlags);
+  knownCpuFlags.set(qmp, cpuFlags);
   return {
     status: status.status,
     machineType: machine.replace(/-machine$/, ''),
     machineBackend: machineBackend.split('/').at(-1) ?? '',
     cpuTypes,
-    ...await readCpuFlags(qmp, cpuTypes[0] ?? '', cpuPath, addedFlags),
+    ...cpuFlags,
     cpuVendor: await get(cpuPath, 'vendor'),
     nicOffloads: [...new Set(offloads.flat())],
     backends: await Promise.all(memory.map((backend) => readBackend(qmp, backend))),

@@ -3,7 +3,7 @@
  * attached to the bridge and VLAN of its segment. The NIC gate decides which frames pass.
  */
 import { createHash, randomBytes } from 'node:crypto';
-import { chmod, stat } from 'node:fs/promises';
+import { chmod, readFile, stat } from 'node:fs/promises';
 import { CodedError } from '../../contracts/failures.ts';
 import type { HostName, VmName } from '../../contracts/identity.ts';
 import { runProgram } from './run-program.ts';
@@ -113,6 +113,8 @@ export async function withInterfaceOn<T>(
 
 /** Removes a tap; nothing happens when there is none. */
 export async function removeTap(name: string): Promise<void> {
+  // Starting `ip` blocks the runner for over 10 ms. Unlike /sys, this file follows the namespace.
+  if (!(await readFile('/proc/net/dev', 'latin1')).includes(`${name}:`)) return;
   try {
     await ip('link', 'del', 'dev', name);
   } catch (error) {
