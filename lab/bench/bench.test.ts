@@ -15,7 +15,8 @@ import { summariseReturn } from './return-command.ts';
 import { summariseRuns } from './summary.ts';
 
 const run = (engine: RunRecord['engine'], fields: Partial<RunRecord>): RunRecord => ({
-  engine, run: 1, outcome: 'completed', totalMs: 100, totalPartsMs: null, wholeMs: 900,
+  engine, run: 1, outcome: 'completed', totalMs: 100, totalPartsMs: null, wholePartsMs: null, serviceMs: null,
+  wholeMs: 900,
   controlCpuSeconds: 0.1, othersCpuSeconds: 0.1, downtimeMs: 10, outsideGapMsMax: 20,
   outsideGapBeganMs: -1, redisGapMsMax: 30, restingGapMsP99: 3, wireBytes: 1000, cpuSeconds: 1,
   guestCpuSeconds: 0.5,

@@ -52,7 +52,7 @@ class Front {
     const request: WireRequest = {
       method: incoming.method ?? '', url: new URL(incoming.url ?? '', this.#world.endpoint),
       headers: incoming.headers as WireRequest['headers'],
-      body: Buffer.concat(await Array.fromAsync<Buffer>(incoming)),
+      body: Buffer.concat(await incoming.toArray() as Buffer[]),
     };
     const route = this.#protocol.route(request);
     this.requests.push(route.operation);

@@ -17,7 +17,8 @@ export async function createPeerCertificates(lab: Lab): Promise<void> {
   await issue('ca');
   await issue('server', '-CA', file('ca-cert'), '-CAkey', file('ca-key'),
     '-addext', 'basicConstraints=CA:FALSE', '-addext', `subjectAltName=DNS:${hostname}`);
-  for (const part of ['cert', 'key']) await copyFile(file(`server-${part}`), file(`client-${part}`));
+  await copyFile(file('server-cert'), file('client-cert'));
+  await copyFile(file('server-key'), file('client-key'));
   // Without this file QEMU spends up to seconds on generating the parameters.
   await runCommand(['openssl', 'genpkey', '-genparam', '-algorithm', 'DH',
     '-pkeyopt', 'group:ffdhe2048', '-out', file('dh-params')]);
