@@ -2,7 +2,9 @@
 import { isEdge } from '../contracts/edge/host.ts';
 import { CodedError } from '../contracts/failures.ts';
 import { editedRequest, type EditControlActivities } from '../contracts/guest/edit.ts';
-import { hardwareFeature, hardwareNeeds, hardwareObstacle } from '../contracts/guest/hardware.ts';
+import {
+  hardwareFeature, hardwareNeeds, hardwareObstacle, macAddressesOf,
+} from '../contracts/guest/hardware.ts';
 import { imageHostsOf } from '../contracts/guest/images.ts';
 import { defaultCpuModel, defaultMachineType } from '../contracts/input/vm-defaults.ts';
 import { limits } from '../contracts/limits.ts';
@@ -15,7 +17,7 @@ export const editSteps = (ledger: Ledger): EditControlActivities => ({
   planEdit: async ({ vm, changes }) => {
     const [entry, hosts, entries] = await Promise.all(
       [new LedgerSteps(ledger).entry(vm), ledger.listHosts(), ledger.listVms()]);
-    const { owner: host, epoch, phase, spec, specVersion = 1, desired, site, protection } = entry;
+    const { owner: host, epoch, phase, spec, specVersion = 1, desired, site } = entry;
     if (phase !== 'owned') throw new CodedError('migration/open', `${vm} is ${phase}`);
     const cluster = hosts.map(({ facts }) => facts);
     const facts = cluster.find(({ name }) => name === host);
@@ -26,13 +28,14 @@ export const editSteps = (ledger: Ledger): EditControlActivities => ({
     const request = editedRequest(spec, changes);
     const lack = hardwareObstacle([hardwareFeature, ...hardwareNeeds(request)], facts);
     if (lack !== null) throw new CodedError('preflight/device', `${host} ${lack}`);
-    const isNew = (nic: { readonly address?: unknown; readonly macAddress?: unknown }): boolean =>
-      !spec.nics.some((one) => one.macAddress === nic.macAddress && one.address === nic.address);
+    const isNew = (nic: NonNullable<typeof request.nics>[number]): boolean => !spec.nics.some(
+      (one) => one.address === nic.address && one.segment === nic.segment
+        && macAddressesOf(one).join() === macAddressesOf(nic).join());
     refuseTakenAddresses({ ...request, nics: request.nics?.filter(isNew) },
       entries.filter((one) => one.vm !== vm && one.phase !== 'absent'), facts.segments);
     return {
       host, epoch, spec, specVersion, request, isRunning: desired === 'running',
-      isProtected: protection !== undefined, imageHosts: imageHostsOf(hosts),
+      imageHosts: imageHostsOf(hosts),
       defaults: {
         host, segments: facts.segments, cpuModel: defaultCpuModel(cluster), cloudInitNetwork: false,
         machineType: defaultMachineType(request.machineType ?? spec.machineType, facts, cluster),
@@ -41,8 +44,8 @@ export const editSteps = (ledger: Ledger): EditControlActivities => ({
     };
   },
 
-  commitEdit: async ({ vm, epoch, spec, specVersion }) => {
-    await new LedgerSteps(ledger).accepted(vm, { kind: 'edit-spec', vm, epoch, spec, specVersion })
+  commitEdit: async ({ version: _version, ...edit }) => {
+    await new LedgerSteps(ledger).accepted(edit.vm, { kind: 'edit-spec', ...edit })
       .catch(rethrowOutdatedLedger('editing a VM'));
   },
 });

@@ -7,7 +7,9 @@ import { isIPv6, SocketAddress } from 'node:net';
 import { isDeepStrictEqual } from 'node:util';
 import { isAbsent, isEdge } from '../contracts/edge/host.ts';
 import { CodedError } from '../contracts/failures.ts';
-import { hardwareFeature, hardwareNeeds, hardwareObstacle } from '../contracts/guest/hardware.ts';
+import {
+  hardwareFeature, hardwareNeeds, hardwareObstacle, macAddressesOf,
+} from '../contracts/guest/hardware.ts';
 import { imageHostsOf } from '../contracts/guest/images.ts';
 import type { HostName } from '../contracts/identity.ts';
 import {
@@ -54,15 +56,20 @@ function plainAddress(cidr: string): string {
   return isIPv6(address) ? new SocketAddress({ address, family: 'ipv6' }).address : address;
 }
 
-/** Stopped VMs count too. An IP address may repeat on another segment. */
+/**
+ * Stopped VMs count too. An IP address may repeat on another segment. VMs of one project may share
+ * a further MAC address, as VRRP does.
+ */
 export function refuseTakenAddresses(
-  { nics = [] }: VmRequest, others: readonly VmEntry[], hostSegments: readonly string[],
+  { nics = [], project }: VmRequest, others: readonly VmEntry[], hostSegments: readonly string[],
 ): void {
-  for (const { macAddress, address, segment } of nics) {
+  for (const { address, segment, ...card } of nics) {
     const segments = segment === undefined ? hostSegments : [segment];
     for (const { vm, spec } of others) {
       const taken = spec.nics.flatMap((used) => [
-        ...(used.macAddress === macAddress ? [`MAC address ${macAddress}`] : []),
+        ...macAddressesOf(card).filter((mac) => macAddressesOf(used).includes(mac)
+          && (spec.project !== project || mac === card.macAddress || mac === used.macAddress))
+          .map((mac) => `MAC address ${mac}`),
         ...(address !== undefined && segments.includes(used.segment)
           && plainAddress(used.address ?? '') === plainAddress(address)
           ? [`address ${plainAddress(address)} on ${used.segment}`] : []),

@@ -57,8 +57,8 @@ async function chooseRestoreHost(
     : 'evacuation/no-target', describeMisses(misses));
 }
 
-const placeOf = ({ segment, address }: NicSpec): string[] =>
-  (address === undefined ? [] : [`${address.split('/')[0]} on ${segment}`]);
+const placeOf = ({ segment, address, furtherMacAddresses = [] }: NicSpec): string[] =>
+  [...address?.split('/', 1) ?? [], ...furtherMacAddresses].map((one) => `${one} on ${segment}`);
 
 export const restoreSteps = (ledger: Ledger): RestoreControlActivities => ({
   chooseRestoreHost: (request) => chooseRestoreHost(ledger, request),
@@ -72,15 +72,16 @@ export const restoreSteps = (ledger: Ledger): RestoreControlActivities => ({
       + 'has its points (--from)');
   },
 
-  planRestoreInPlace: async ({ vm }) => {
+  planRestoreInPlace: async ({ vm, mayRun }) => {
     const steps = new LedgerSteps(ledger);
     const entry = await steps.entry(vm);
     const { host, epoch, desired, inMigration } = steps.location(entry);
     if (inMigration) throw new CodedError('migration/open', vm);
-    if (desired !== 'stopped') throw new CodedError('restore/running', vm);
-    const { protection, spec } = entry;
+    const isRunning = desired !== 'stopped';
+    if (isRunning && !mayRun) throw new CodedError('restore/running', vm);
+    const { protection, spec, specVersion = 1 } = entry;
     if (protection !== undefined && sharedDisks(spec).length === 0) {
-      return { host, epoch, spec, repository: protection.repository };
+      return { host, epoch, spec, specVersion, isRunning, repository: protection.repository };
     }
     throw new CodedError('input/invalid', `${vm} ${protection === undefined
       ? 'is not protected, so its present disks cannot be saved first' : 'has shared volumes'}; `

@@ -32,6 +32,7 @@ import { drillsOf } from './restore/drills.ts';
 import type { Drills } from './restore/drills.ts';
 import { restoresOf } from './restore/restores.ts';
 import type { Restores } from './restore/restores.ts';
+import { snapshotsOf, type Snapshots } from './restore/snapshots.ts';
 import { schedulesOf } from './schedules.ts';
 import type { Schedules } from './schedules.ts';
 import type { EvacuationView } from './temporal/evacuation.ts';
@@ -56,6 +57,7 @@ export interface NovaCron {
   readonly rollouts: Rollouts;
   readonly flags: Flags;
   readonly restores: Restores;
+  readonly snapshots: Snapshots;
   readonly drills: Drills;
   readonly clouds: Clouds;
   readonly schedules: Schedules;
@@ -87,7 +89,7 @@ export function createClient(
     edge: edgeHostsOf(context), functions: functionsOf(context),
     reports: reportsOf(context), models: modelsOf(context),
     rollouts: rolloutsOf(context), flags: flagsOf(context),
-    restores: restoresOf(context), drills: drillsOf(context),
+    restores: restoresOf(context), snapshots: snapshotsOf(context), drills: drillsOf(context),
     clouds: cloudsOf(context), placement: placementsOf(context),
     migrate: async (vm, given) => {
       const { onProgress, signal, ...options } = { ...given };

@@ -1,6 +1,7 @@
 /** VMs: their state in the ledger, and their life cycle. */
 import { CodedError } from '../contracts/failures.ts';
 import { specChanges, type SpecChanges } from '../contracts/guest/edit.ts';
+import type { SpecVersion } from '../contracts/guest/spec-versions.ts';
 import { failoverRequest } from '../contracts/identity.ts';
 import { checkInput } from '../contracts/input/problems.ts';
 import { parseVmRequest } from '../contracts/input/vm-request.ts';
@@ -70,7 +71,7 @@ export interface StopVmOptions extends VmRequestOptions {
   readonly grace?: Duration | undefined;
 }
 export interface EditVmOptions extends StopVmOptions {
-  /** Allows a running VM to be shut down and started again. */
+  /** Allows a running VM to be shut down and started again, if the changes need that. */
   readonly restart?: boolean | undefined;
 }
 export interface DeleteVmOptions extends VmRequestOptions {
@@ -96,6 +97,8 @@ export interface Vms {
   reboot(vm: string, options?: StopVmOptions): Promise<VmResult>;
   /** Changes its spec, e.g. `{ memory: '4G', 'disks.root.size': '40G' }`. Null removes a field. */
   edit(vm: string, changes: SpecChanges, options?: EditVmOptions): Promise<VmResult>;
+  /** The latest versions of its spec after the first, newest first. */
+  history(vm: string): Promise<readonly SpecVersion[]>;
   /** The ends of its serial console and of QEMU's log. */
   logs(vm: string): Promise<VmLogs>;
   /** Deletes a VM and its disks. */
@@ -205,6 +208,7 @@ export const vmsOf = (context: ClientContext): Vms => ({
     ...stopInputOf(context, vm, options, 'restart'), restart: options.restart === true,
     changes: checkInput({ schema: specChanges, value: changes, source: 'the changes' }),
   } }),
+  history: async (vm) => (await readEntry(context, vm)).specVersions?.toReversed() ?? [],
   logs: async (vm) => {
     const result = await run(context, {}, { step: 'logs', input: inputOf(context, vm, {}) });
     return (result as Required<LifecycleCompleted>).logs;

@@ -273,7 +273,7 @@ export const failures = {
   'repository/damaged': row('An object in the repository is missing or corrupt', false, 'operator',
     'Restore the named object from the store\'s own versions, or use an earlier point.'),
   'repository/no-point': row('No such recovery point', false, 'requester',
-    'See `novacron points VM`.'),
+    'See `novacron points VM` or `novacron vm snapshot list VM`.'),
   'repository/spool-full': row('The changed blocks do not fit the spool', true, 'operator',
     'Free space on the host. The changes are kept and sent in a later pass.'),
   'repository/interrupted': row('The repository operation was interrupted', true, 'nobody',

@@ -6,6 +6,8 @@ import type { ProjectEvent } from './api/project.ts';
 import type { CloudEvent, CloudTenure } from './cloud/ownership.ts';
 import type { EdgeEvent, PendingCommand } from './edge/host.ts';
 import type { HostJournal } from './edge/journal.ts';
+import type { EditMode } from './guest/edit.ts';
+import type { SpecVersion } from './guest/spec-versions.ts';
 import type { RemoteTarget } from './migration/remote-target.ts';
 import type {
   HostName, Identity, Incarnation, MigrationId, SiteVm, VmName,
@@ -92,6 +94,8 @@ export interface VmEntry extends CloudTenure {
   readonly spec: VmSpec;
   /** Counts the versions of the spec; absent for the first. */
   readonly specVersion?: number | undefined;
+  /** The latest edits, oldest first. */
+  readonly specVersions?: readonly SpecVersion[] | undefined;
   /** Set while the owner replicates the VM to a repository. */
   readonly protection?: Protection | undefined;
   /** The policy that was ended last, so that a new one can continue its history. */
@@ -158,8 +162,11 @@ export type LedgerEvent =
   | ({
       readonly kind: 'label-vm'; readonly labels?: SettingsPatch; readonly placement?: VmPlacement;
     } & OfVm)
-  /** Replaces the version `specVersion` of a stopped VM's spec. */
-  | ({ readonly kind: 'edit-spec'; readonly spec: VmSpec; readonly specVersion: number } & OfEpoch)
+  /** Replaces the version `specVersion` of a VM's spec. Unless it is live, the VM is stopped. */
+  | ({
+      readonly kind: 'edit-spec'; readonly spec: VmSpec; readonly specVersion: number;
+      readonly mode?: EditMode;
+    } & OfEpoch)
   | ({ readonly kind: 'delete' } & OfEpoch)
   | ({ readonly kind: 'desire'; readonly desired: 'running' | 'stopped' } & OfEpoch)
   | ({

@@ -8,6 +8,8 @@
  */
 import { z } from 'zod';
 import { specChanges, type EditVmInput } from './guest/edit.ts';
+import { parseSnapshotPoint, snapshotName } from './guest/snapshot.ts';
+import type { CloneVmInput, RevertVmInput, SnapshotVmInput } from './guest/snapshot.ts';
 import { cloudMoveOptions } from './cloud/move.ts';
 import { isCloudName } from './cloud/ownership.ts';
 import { defaultEvacuationPolicy } from './evacuation.ts';
@@ -217,9 +219,11 @@ export const parseReadVmLogsInput = parser<VmInput>(
 export const parseResolveVmInput = parser<ResolveVmInput>(
   'resolveVm', ['request'], () => ({ vm, request, choice: z.enum(['accept', 'cold']) }));
 
-const point = z.string('"latest", a point\'s id, or a time with its zone, e.g. "2027-01-05T14:30Z"')
-  .refine((text) => text === 'latest' || parsePointText(text) !== null || z.iso
-    .datetime({ offset: true }).safeParse(text.replace(/(T\d\d:\d\d)(?!:)/, '$1:00')).success);
+const point = z.string('"latest", a point\'s id, "snapshot:NAME", or a time with its zone, '
+  + 'e.g. "2027-01-05T14:30Z"')
+  .refine((text) => text === 'latest' || (parsePointText(text) ?? parseSnapshotPoint(text)) !== null
+    || z.iso.datetime({ offset: true })
+      .safeParse(text.replace(/(T\d\d:\d\d)(?!:)/, '$1:00')).success);
 
 export const parseRestoreVmInput = parser<RestoreVmInput>(
   'restoreVm', ['request', 'wait'], () => ({
@@ -227,6 +231,19 @@ export const parseRestoreVmInput = parser<RestoreVmInput>(
     repository: recoveryPlan.shape.repository.optional(), wait: z.boolean().default(false),
     replace: z.boolean().default(false),
   }));
+
+export const parseSnapshotVmInput = parser<SnapshotVmInput>(
+  'snapshotVm', ['request'], () => ({ vm, request, snapshot: snapshotName }));
+
+export const parseRevertVmInput = parser<RevertVmInput>('revertVm', ['request', 'wait'], () => ({
+  vm, request, snapshot: snapshotName, graceMs: duration.default(minuteMs),
+  wait: z.boolean().default(false),
+}));
+
+export const parseCloneVmInput = parser<CloneVmInput>('cloneVm', ['request', 'wait'], () => ({
+  vm, request, as: vm, snapshot: snapshotName.optional(), host: host.optional(),
+  wait: z.boolean().default(false),
+}));
 
 export const parseConnectVmInput = parser<ConnectVmInput>(
   'connectVm', ['request', 'force'], () => ({ vm, request, force: z.boolean().default(false) }));

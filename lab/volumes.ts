@@ -17,6 +17,8 @@ export interface LabVolume {
   readonly name: string;
   readonly vm: string;
   readonly sizeBytes: number;
+  /** QEMU's `blockdev` options for existing storage. Default: a new file. */
+  readonly source?: object;
 }
 
 /** What a spec says of a volume of the lab. */
@@ -55,8 +57,8 @@ export async function startVolumeServer(lab: Lab, { volumes, tls, revokedPath }:
   }
   await lab.start({
     name: volumeProcesses.daemon, namespace: lab.plan.storageNamespace, ready: 'none',
-    command: storageCommand(socket, volumes.map(({ name }) => (
-      { name, path: volumeImage(lab, name) }))),
+    command: storageCommand(socket, volumes.map((volume) => (
+      { ...volume, path: volumeImage(lab, volume.name) }))),
   });
   const config = join(directory, 'gate.json');
   writeFileSync(config, JSON.stringify({
@@ -72,15 +74,13 @@ export async function startVolumeServer(lab: Lab, { volumes, tls, revokedPath }:
 
 /** QEMU's storage daemon that exports raw images by NBD on a unix socket. Pure. */
 export const storageCommand = (
-  socket: string, images: readonly { readonly name: string; readonly path: string }[],
+  socket: string, images: readonly (Pick<LabVolume, 'name' | 'source'> & { path: string })[],
 ): readonly string[] => [
   'qemu-storage-daemon',
   // Any number of clients: the gate decides which of them may write.
   '--nbd-server', `addr.type=unix,addr.path=${socket},max-connections=0`,
-  ...images.flatMap(({ name, path }) => [
-    '--blockdev', JSON.stringify({
-      driver: 'file', 'node-name': `file-${name}`, filename: path, discard: 'unmap',
-    }),
+  ...images.flatMap(({ name, path, source = { driver: 'file', filename: path } }) => [
+    '--blockdev', JSON.stringify({ ...source, 'node-name': `file-${name}`, discard: 'unmap' }),
     '--export', `type=nbd,id=export-${name},node-name=file-${name},name=${name},writable=on`,
   ]),
 ];

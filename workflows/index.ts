@@ -33,6 +33,7 @@ export { editVm, readVmLogs, rebootVm } from './vm/edit-vm.ts';
 export { resolveVm } from './vm/resolve-vm.ts';
 export { rollOut } from './rollout/roll-out.ts';
 export { connectVm, restoreVm } from './restore/restore-vm.ts';
+export { cloneVm, revertVm, snapshotVm } from './restore/snapshots.ts';
 export { runDrill } from './restore/run-drill.ts';
 export { startVm } from './vm/start-vm.ts';
 export { stopVm } from './vm/stop-vm.ts';

@@ -15,6 +15,7 @@ import { addConsoleCommand } from './guest/console.ts';
 import { addEditCommands } from './guest/edit.ts';
 import { addImportCommands } from './guest/import.ts';
 import { lifecycle } from './guest/lifecycle.ts';
+import { addSnapshotCommands } from './guest/snapshot.ts';
 import { addVmLabelCommand, labelsText, placementLines } from './placement/labels.ts';
 import { addReprotectCommand } from './reprotect.ts';
 import { addConnectCommand } from './restore/restore.ts';
@@ -121,6 +122,7 @@ export function addVmCommands(program: Command, context: Context): void {
     .option(...requestOption),
   (name: string, options: { yes?: boolean; request?: string }) => remove(context, name, options));
   addEditCommands(vm, context);
+  addSnapshotCommands(vm, context);
   addVmLabelCommand(vm, context);
   addConnectCommand(vm, context);
   addReprotectCommand(vm, context);

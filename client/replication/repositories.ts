@@ -110,7 +110,7 @@ export const listRepositories = async ({ backend }: ClientContext): Promise<Repo
   (await (await backend.ledger()).listRepositories()).map(viewOf)
     .sort((a, b) => a.name.localeCompare(b.name));
 
-async function open({ backend, closed }: ClientContext, name: string): Promise<Repository> {
+export async function open({ backend, closed }: ClientContext, name: string): Promise<Repository> {
   const entry = await findRepository(await backend.ledger(), name);
   return repositoryOf(entry, (await backend.config()).payloadKeysPath).withSignal(closed);
 }

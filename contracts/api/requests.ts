@@ -3,6 +3,7 @@
  * client checks the values, so that both give the same errors.
  */
 import { z } from 'zod';
+import { snapshotName } from '../guest/snapshot.ts';
 import { nameField, textField } from '../input/fields.ts';
 import { engines } from '../migration/engine.ts';
 import { pathModes } from '../migration/path-mode.ts';
@@ -36,7 +37,7 @@ const workflowId = textField(/^[A-Za-z0-9][\w.:/=+-]{0,254}$/, 'an id as a list 
 /** Every parameter that a path may contain. */
 export const pathParameters = {
   vm: vmName, host: hostName, site: nameField(30, 'west'), project: nameField(40, 'shop'),
-  name: workflowId,
+  name: workflowId, snapshot: snapshotName,
   migration: workflowId.describe('A percent-encoded migration id, or a VM for its latest one'),
   drill: workflowId.describe('A percent-encoded drill id'),
   cloud: textField(/^(aws|azure|gcp):[a-z0-9-]{1,40}$/, 'a cloud, e.g. aws:eu-west-1'),

@@ -93,6 +93,15 @@ export const point = z.object({
   consistency: text, changedBytes: z.int(), salvage: z.boolean(),
 }).meta({ id: 'Point' });
 
+export const snapshot = z.object({
+  name: text, createdAtMs: ms, repository: text, branch: text, sequence: z.int(),
+}).meta({ id: 'Snapshot' });
+
+export const specVersion = z.object({
+  version: z.int(), atMs: ms,
+  changes: z.array(z.object({ field: text, from: z.unknown(), to: z.unknown() })),
+}).meta({ id: 'SpecVersion' });
+
 export const repository = z.object({
   name: text, url: text, region: textOrNull, endpoint: textOrNull,
 }).meta({ id: 'Repository' });

@@ -5,6 +5,7 @@ import { parseVmRequest, type VmRequest } from '../input/vm-request.ts';
 import { gib } from '../units.ts';
 import { editedRequest, editObstacle, type SpecChanges } from './edit.ts';
 import { hardwareNeeds, hardwareObstacle } from './hardware.ts';
+import { restartReasons, specDifferences, withDisksOf } from './spec-versions.ts';
 
 const complete = (request: VmRequest) => completeSpec(request, {
   host: hostName('h1'), machineType: 'pc-q35-7.2', cpuModel: 'Westmere', segments: ['lab'],
@@ -28,7 +29,7 @@ test.each<[SpecChanges, object]>([
     { nics: [spec.nics[0], { name: 'eth1', model: 'e1000', segment: 'lab', macAddress: '52:54:00:00:00:02' }] }],
 ])('%j changes that and nothing else', (changes, difference) => {
   expect(edited(changes)).toEqual({ ...spec, ...difference });
-  expect(editObstacle(spec, edited(changes), false)).toBeNull();
+  expect(editObstacle(spec, edited(changes))).toBeNull();
 });
 
 test.each<[SpecChanges, RegExp]>([
@@ -39,15 +40,35 @@ test.each<[SpecChanges, RegExp]>([
   expect(() => edited(changes)).toThrow(why);
 });
 
-test.each<[SpecChanges, RegExp, boolean]>([
-  [{ 'disks.root.size': '512M' }, /root would shrink/, false], [{ 'disks.root': null }, /lose its data/, false],
-  [{ 'disks.root.format': 'qcow2' }, /keeps its image, format/, false], [{ tpm: false }, /secrets/, false],
-  [{ 'disks.root.cdrom': true }, /keeps its image/, false], [{ 'disks.root.size': '2G' }, /protected VM/, true],
-])('%j would lose data', (changes, why, isProtected) => {
-  expect(editObstacle(spec, edited(changes), isProtected)).toMatch(why);
+test.each<[SpecChanges, RegExp]>([
+  [{ 'disks.root.size': '512M' }, /root would shrink/], [{ 'disks.root': null }, /lose its data/],
+  [{ 'disks.root.format': 'qcow2' }, /keeps its image, format/], [{ tpm: false }, /secrets/],
+  [{ 'disks.root.cdrom': true }, /keeps its image/],
+])('%j would lose data', (changes, why) => {
+  expect(editObstacle(spec, edited(changes))).toMatch(why);
+});
+
+test.each<[SpecChanges, string, string[]]>([
+  [{ 'disks.root.size': '2G', 'disks.root.limits.iops': 9, 'nics.eth0.limits.send': '1MB/s' }, 'q35', []],
+  [{ 'disks.data': { size: '1G', bus: 'scsi' }, 'nics.eth1': {} }, 'i440fx', []],
+  [{ 'disks.data.size': '1G', 'nics.eth1': {} }, 'q35', ['adding disks.data on q35', 'adding nics.eth1 on q35']],
+  [{ 'disks.data': { size: '1G', bus: 'sata' }, 'disks.cd.size': '2M' }, 'i440fx', ['growing disks.cd on sata', 'adding disks.data on sata']],
+  [{ memory: '2G', 'nics.eth0': null, 'disks.root.bus': 'scsi' }, 'i440fx', ['changing disks.root.bus', 'changing memoryBytes', 'removing nics.eth0']],
+])('%j on %s needs a restart for %j', (changes, family, reasons) => {
+  const machineType = `pc-${family}-7.2`;
+  expect(restartReasons({ ...spec, machineType }, { ...edited(changes), machineType })).toEqual(reasons);
+});
+
+test('a restore brings back the earlier disks, and keeps the other edits', () => {
+  const later = edited({ 'disks.root.size': '2G', 'disks.root.bus': 'scsi', 'disks.cd': null, 'disks.data.size': '1G', rng: true });
+  expect(specDifferences(spec, withDisksOf(later, spec)!)).toEqual(
+    [{ field: 'disks.root.bus', from: null, to: 'scsi' }, { field: 'rng', from: null, to: true }]);
+  expect(withDisksOf(edited({ rng: true }), spec)).toBeNull();
 });
 
 test.each<[object, RegExp]>([
+  [{ nics: [{ furtherMacAddresses: ['01:00:5e:00:00:01'] }] }, /unicast MAC/], [{ nics: [{ limits: { send: 5 } }] }, /at least 16000/],
+  [{ boot: {}, disks: [{ size: '1M', volume: { kind: 'rbd', name: 'pool/a' } }] }, /cannot fence a block device, NFS or Ceph RBD/],
   [{ vcpuCount: 3 }, /is 2, but vcpuCount is 3/], [{ cpuFlags: ['+invtsc'] }, /cannot migrate/],
   [{ failover: 'automatic' }, /TPM's state/], [{ boot: { secureBoot: true } }, /needs firmware: uefi/],
   [{ boot: { order: ['floppy'] } }, /root, cd/], [{ boot: {}, disks: [{ size: '1M', bus: 'ide' }] }, /q35 has none/],

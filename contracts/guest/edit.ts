@@ -9,6 +9,7 @@ import { formatBytes } from '../units.ts';
 import type { LifecycleCompleted, StopVmInput, VmStep } from '../vm-lifecycle.ts';
 import { diskHardware, machineHardware } from './hardware.ts';
 import type { SpecWithImages } from './images.ts';
+import { addressable } from './spec-versions.ts';
 
 export const editVmType = 'editVm';
 export const rebootVmType = 'rebootVm';
@@ -21,7 +22,7 @@ export type SpecChanges = Readonly<Record<string, unknown>>;
 
 export interface EditVmInput extends StopVmInput {
   readonly changes: SpecChanges;
-  /** Allows a running VM to be shut down and started again. */
+  /** Allows a running VM to be shut down and started again, if the changes need that. */
   readonly restart: boolean;
 }
 
@@ -29,7 +30,6 @@ export interface EditPlan {
   readonly host: HostName;
   readonly epoch: number;
   readonly isRunning: boolean;
-  readonly isProtected: boolean;
   /** The spec and its version before the edit. */
   readonly spec: VmSpec;
   readonly specVersion: number;
@@ -39,11 +39,17 @@ export interface EditPlan {
   readonly imageHosts?: readonly HostName[];
 }
 
+/** `live`: the VM keeps running. `restore`: its disks become those of a recovery point. */
+export const editModes = ['live', 'restore'] as const;
+export type EditMode = typeof editModes[number];
+
 export interface EditControlActivities {
   /** Changes nothing. Failures: input/invalid, migration/open, preflight/*. */
   planEdit(input: { readonly vm: VmName; readonly changes: SpecChanges }): Promise<EditPlan>;
   /** Ledger event `edit-spec`. Idempotent. Failures: migration/open, ownership/refused. */
-  commitEdit(input: VmStep & Pick<EditPlan, 'spec' | 'specVersion'>): Promise<void>;
+  commitEdit(
+    input: VmStep & Pick<EditPlan, 'spec' | 'specVersion'> & { readonly mode?: EditMode },
+  ): Promise<void>;
 }
 
 type HostState = Pick<LifecycleCompleted, 'runState' | 'incarnation'>;
@@ -51,7 +57,7 @@ type HostState = Pick<LifecycleCompleted, 'runState' | 'incarnation'>;
 export interface EditHostActivities {
   /** Checks the spec and writes its new disks aside. Failures: preflight/*, vm/image-refused. */
   prepareEdit(input: VmStep & SpecWithImages): Promise<void>;
-  /** Makes the files of a stopped VM match the ledger, and drops what was written aside. */
+  /** Makes the VM's files and VMM match the ledger, and drops what was written aside. */
   applyEdit(input: VmStep): Promise<void>;
   readVmLogs(input: VmStep): Promise<HostState & Required<Pick<LifecycleCompleted, 'logs'>>>;
 }
@@ -78,9 +84,7 @@ function setAt(root: Group, [key = '', ...rest]: readonly string[], value: unkno
 
 /** Applies the changes. Disks and cards are addressed by name; an unknown name adds one. */
 export function editedRequest(spec: VmSpec, changes: SpecChanges): VmRequest {
-  const byName = (list: readonly { readonly name: string }[]): Group =>
-    Object.fromEntries(list.map((one) => [one.name, one]));
-  const draft: Group = { ...spec, disks: byName(spec.disks), nics: byName(spec.nics) };
+  const draft: Group = { ...addressable(spec) };
   const touches = (key: string): boolean => Object.keys(changes).some((one) => one.startsWith(key));
   for (const [given, value] of Object.entries(changes)) {
     const path = given.replace(/^memoryBytes$/, 'memory');
@@ -112,7 +116,7 @@ export function editedRequest(spec: VmSpec, changes: SpecChanges): VmRequest {
 }
 
 /** Returns why the change would lose data, or null. The ledger checks this too. */
-export function editObstacle(before: VmSpec, after: VmSpec, isProtected: boolean): string | null {
+export function editObstacle(before: VmSpec, after: VmSpec): string | null {
   const storage = (disk: object): string => JSON.stringify(Object.entries(disk)
     .filter(([key]) => key !== 'sizeBytes' && !Object.hasOwn(diskHardware, key)).sort(
       ([a], [b]) => a.localeCompare(b)));
@@ -133,12 +137,6 @@ export function editObstacle(before: VmSpec, after: VmSpec, isProtected: boolean
   }
   const added = after.disks.filter(({ name }) => !before.disks.some((one) => one.name === name));
   if (added.some(({ volume }) => volume !== 'local')) return 'only local disks can be added';
-  if (added.length > 0 && before.failover === 'automatic') {
-    return 'a local disk would end its automatic failover';
-  }
-  const layout = ({ disks }: VmSpec): string =>
-    disks.map(({ name, sizeBytes }) => `${name} ${sizeBytes}`).join();
-  return isProtected && layout(before) !== layout(after)
-    ? `the disks of a protected VM cannot change; run \`novacron unprotect ${before.name}\` first, `
-      + 'and protect it again afterwards' : null;
+  return added.length > 0 && before.failover === 'automatic'
+    ? 'a local disk would end its automatic failover' : null;
 }

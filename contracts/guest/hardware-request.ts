@@ -35,20 +35,33 @@ export const machineHardwareRequest = {
   tpm: toggle,
 };
 
+const rate = (min: number) => optional(z.preprocess(fromText(parseRate),
+  z.int(`a rate of at least ${min} B/s, e.g. "100MB/s" or "1Gbit"`).min(min).max(1e15)));
+
+export const macAddressField = z
+  .string('a unicast MAC address (even first byte), e.g. 52:54:00:12:34:56')
+  .overwrite((text) => text.toLowerCase().replaceAll('-', ':'))
+  .regex(/^[0-9a-f][02468ace](:[0-9a-f]{2}){5}$/).refine((text) => /[^0:]/.test(text));
+
 export const diskHardwareRequest = {
   bus: choice('virtio', diskBuses),
   cdrom: toggle,
   serial: optional(textField(serialPattern, "1 to 20 of letters, digits, '_', '.', '+' and '-'")),
   limits: optional(z.strictObject({
     iops: optional(countField(1, 100_000_000, 500)),
-    bytesPerSecond: optional(z.preprocess(fromText(parseRate),
-      z.int('a rate, e.g. "100MB/s"').min(1).max(1e15))),
+    bytesPerSecond: rate(1),
   })),
 };
+
+/** Below this, a full frame would wait for more than a tenth of a second. */
+export const nicRateMin = 16_000;
 
 export const nicHardwareRequest = {
   model: choice('virtio', nicModels),
   mtu: optional(countField(576, 65_520, 9000)),
+  furtherMacAddresses: optional(
+    z.array(macAddressField, 'a list of up to 64 MAC addresses').max(64)),
+  limits: optional(z.strictObject({ send: rate(nicRateMin), receive: rate(nicRateMin) })),
 };
 
 export const bootHardwareRequest = {

@@ -46,6 +46,10 @@ export const nicHardware = {
   /** Absent: virtio-net. */
   model: z.enum(nicModels).optional(),
   mtu: count.optional(),
+  /** Source addresses that the NIC gate admits besides the card's own. */
+  furtherMacAddresses: z.array(z.string().regex(/^([0-9a-f]{2}:){5}[0-9a-f]{2}$/)).optional(),
+  /** Bytes per second, as the guest sees the directions. */
+  limits: z.strictObject({ send: count.optional(), receive: count.optional() }).optional(),
 };
 
 export const bootHardware = {
@@ -56,6 +60,12 @@ export const bootHardware = {
 
 export type MachineHardware = z.infer<z.ZodObject<typeof machineHardware>>;
 export type DiskHardware = z.infer<z.ZodObject<typeof diskHardware>>;
+
+/** Every address that a card may send from. */
+export const macAddressesOf = ({ macAddress, furtherMacAddresses = [] }: {
+  readonly macAddress?: string | undefined;
+  readonly furtherMacAddresses?: readonly string[] | undefined;
+}): string[] => [...macAddress === undefined ? [] : [macAddress], ...furtherMacAddresses];
 
 /** The keys of `shape` that have a value. */
 function pick<Shape extends z.ZodRawShape>(

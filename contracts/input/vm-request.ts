@@ -5,8 +5,8 @@
  */
 import { z } from 'zod';
 import {
-  bootHardwareRequest, diskHardwareRequest, hardwareProblems, machineHardwareRequest,
-  nicHardwareRequest, vcpusOf,
+  bootHardwareRequest, diskHardwareRequest, hardwareProblems, macAddressField,
+  machineHardwareRequest, nicHardwareRequest, vcpusOf,
 } from '../guest/hardware-request.ts';
 import { limits } from '../limits.ts';
 import { labelsField, placementField } from '../placement/rules.ts';
@@ -41,8 +41,11 @@ function refuseBoth(value: Record<string, unknown>, keys: [string, string], cont
   addProblem(context, [keys[0]], `write either ${keys[0]} or ${keys[1]}, not both`);
 }
 
+const unfenced = 'A host cannot fence a block device, NFS or Ceph RBD, so put a volume server in '
+  + 'front of it (docs/operations/storage.md)';
+
 const sharedVolume = z.strictObject({
-  kind: z.literal('shared'),
+  kind: z.literal('shared', `"shared". ${unfenced}`),
   name: nameField(40, 'db-root'),
   server: z.strictObject({
     name: nameField(40, 'store1'), address: ipAddress, port: countField(1, 65_535, 7430),
@@ -58,7 +61,7 @@ const disk = z.strictObject({
   sizeBytes: diskSize.optional(),
   sourceImage: imagePath.nullable().default(null),
   volume: z.union([z.literal('local'), sharedVolume],
-    '"local" or a shared volume (docs/operations/storage.md)').default('local'),
+    `"local" or a shared volume. ${unfenced}`).default('local'),
   ...diskHardwareRequest,
 }).superRefine((value, context) => {
   const { size, sizeBytes, sourceImage, format, volume } = value;
@@ -77,10 +80,6 @@ const disk = z.strictObject({
   ...rest, sizeBytes: sizeBytes ?? size, ...(rest.cdrom && { bus: rest.bus ?? 'sata' }),
 }));
 
-const macAddress = z.string('a unicast MAC address (even first byte), e.g. 52:54:00:12:34:56')
-  .overwrite((text) => text.toLowerCase().replaceAll('-', ':'))
-  .regex(/^[0-9a-f][02468ace](:[0-9a-f]{2}){5}$/).refine((text) => /[^0:]/.test(text));
-
 /** Unspecified, loopback, multicast and reserved addresses. */
 const notOfHosts = /^(0|127|22[4-9]|2[3-5]\d)\.|^(::1?\/|ff[0-9a-f]{2}:)/i;
 const guestAddress = z.string('a host address with its prefix length, '
@@ -92,7 +91,7 @@ const guestAddress = z.string('a host address with its prefix length, '
 const nic = z.strictObject({
   name: optional(textField(/^[a-z][a-z0-9]{0,7}$/,
     '1 to 8 of a-z and 0-9, starting with a letter, e.g. eth0')),
-  macAddress: optional(macAddress),
+  macAddress: optional(macAddressField),
   address: optional(guestAddress),
   segment: optional(segmentField),
   gateway: optional(ipAddress),

@@ -17,7 +17,7 @@ export interface RestoreVmInput extends RunOptions {
   readonly version: 1;
   readonly vm: VmName;
   readonly request: RequestId;
-  /** `latest`, an ISO 8601 time, or a point's id. */
+  /** `latest`, an ISO 8601 time, a point's id, or `snapshot:NAME`. */
   readonly point: string;
   /** Default: the repository that protects the VM. */
   readonly repository?: string;
@@ -92,6 +92,8 @@ export interface RestoreHostActivities {
   pinPoint(input: {
     readonly source: PointSource; readonly holder: string; readonly ttlMs: number;
   }): Promise<void>;
+  /** Keeps a point under a name. Failure: input/invalid, if another point has that name. */
+  keepSnapshot(input: { readonly source: PointSource; readonly name: string }): Promise<void>;
   /**
    * Creates the files of a VM that the ledger gives to this host, with empty disks over the point.
    * `startVm` then boots it at once, and the runner fills the disks while it runs.
@@ -124,10 +126,10 @@ export interface RestoreControlActivities {
   planCopy(input: {
     readonly vm: VmName; readonly as: VmName; readonly repository: string | null;
   }): Promise<{ readonly repository: string }>;
-  /** Checks that the VM is stopped and protected. */
-  planRestoreInPlace(input: { readonly vm: VmName }): Promise<{
+  /** Checks that the VM is protected and, without `mayRun`, stopped. */
+  planRestoreInPlace(input: { readonly vm: VmName; readonly mayRun?: true }): Promise<{
     readonly host: HostName; readonly epoch: number; readonly spec: VmSpec;
-    readonly repository: string;
+    readonly repository: string; readonly specVersion: number; readonly isRunning: boolean;
   }>;
   /** Failure: preflight/address-taken, if another running VM has one of its addresses. */
   requireFreeAddresses(input: { readonly vm: VmName }): Promise<void>;

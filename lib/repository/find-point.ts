@@ -1,25 +1,31 @@
 /** Finds a recovery point from what an operator knows: a VM's name, and a time or a point's id. */
 import { CodedError } from '../../contracts/failures.ts';
+import { parseSnapshotPoint } from '../../contracts/guest/snapshot.ts';
 import type { CaptureDetails } from '../../contracts/replication/protection.ts';
 import { currentBranch } from '../../contracts/replication/repository.ts';
 import type { Point } from '../../contracts/replication/repository.ts';
 import { parsePointText } from '../../contracts/replication/restore.ts';
 import { findGroupPoint } from './group-sets.ts';
 import type { Repository } from './repository.ts';
+import { listSnapshots, noSnapshot } from './snapshots.ts';
 
 const newestOf = (points: readonly (Point | null | undefined)[]): Point | null =>
   points.reduce<Point | null>((best, point) =>
     (point != null && point.capturedAtMs >= (best?.capturedAtMs ?? 0) ? point : best), null);
 
-/** `point` is `latest`, `BRANCH/SEQUENCE`, or a time: the newest point at or before it. */
+/** `point` is `latest`, `BRANCH/SEQUENCE`, `snapshot:NAME`, or a time: the newest up to it. */
 export async function findPoint(
   repository: Repository,
   query: { readonly vm: string; readonly id?: string | undefined; readonly point: string },
 ): Promise<Point> {
   const vm = query.id ?? query.vm;
-  const named = parsePointText(query.point);
+  const snapshot = parseSnapshotPoint(query.point);
+  const named = snapshot === null ? parsePointText(query.point)
+    : (await listSnapshots(repository, vm)).find(({ name }) => name === snapshot);
+  if (named === undefined) throw noSnapshot(query.vm, snapshot ?? '');
   if (named !== null) {
-    const reader = await repository.openPoint({ vm, ...named });
+    const { branch, sequence } = named;
+    const reader = await repository.openPoint({ vm, branch, sequence });
     await reader.close();
     return reader.point;
   }

@@ -113,6 +113,13 @@ export class Repository {
     await this.#call('pin', pin);
   }
 
+  /** The pins on a VM's points, expired ones too. `atMs` is the time of the last renewal. */
+  listPins(vm: string): Promise<readonly (Omit<PointId, 'vm'> & {
+    readonly holder: string; readonly atMs: number;
+  })[]> {
+    return this.#call('pins', { vm });
+  }
+
   /** Removes all pins of that holder on the VM's points. */
   async unpin(pins: { readonly vm: string; readonly holder: string }): Promise<void> {
     await this.#call('unpin', pins);

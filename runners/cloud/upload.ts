@@ -2,7 +2,9 @@
 import type { DiskSource } from '../../contracts/cloud/adapter.ts';
 import type { CloudActivities } from '../../contracts/cloud/move.ts';
 import { cloudTraits } from '../../contracts/cloud/traits.ts';
+import { withDisksOf } from '../../contracts/guest/spec-versions.ts';
 import type { PointId } from '../../contracts/replication/repository.ts';
+import type { VmSpec } from '../../contracts/runner.ts';
 import type { ExtentQuery, PointReader } from '../../lib/repository/point-reader.ts';
 import type { Ends, Transfer } from './transfer.ts';
 
@@ -17,15 +19,26 @@ async function extentBytes(reader: PointReader, query: ExtentQuery): Promise<num
   return bytes;
 }
 
+async function specAt(repository: Ends['repository'], point: PointId): Promise<VmSpec> {
+  const reader = await repository.openPoint(idOf(point));
+  await reader.close();
+  return reader.point.spec;
+}
+
 export async function uploadDisks(
   { adapter, repository }: Ends,
-  { run, round, point, parent }: Parameters<CloudActivities['uploadDisks']>[0], transfer: Transfer,
+  { run, round, point, ...input }: Parameters<CloudActivities['uploadDisks']>[0],
+  transfer: Transfer,
 ): Promise<void> {
   const pin = () => repository.pin({ point: idOf(point), holder: run, ttlMs: pinMs });
   await pin();
   const reader = await repository.openPoint(idOf(point));
   try {
     const { spec, disks: sizes } = reader.point;
+    // A cloud's disk point continues only a parent of its own size.
+    const isChild = input.parent !== null
+      && withDisksOf(spec, await specAt(repository, input.parent.point)) === null;
+    const parent = isChild ? input.parent : null;
     const since = parent && idOf(parent.point);
     const alignBytes = cloudTraits[adapter.provider].blockBytes;
     for (const { name: disk } of spec.disks) {

@@ -8,6 +8,7 @@
  */
 import { z } from 'zod';
 import { CodedError } from '../../contracts/failures.ts';
+import { macAddressesOf } from '../../contracts/guest/hardware.ts';
 import { runProgram } from '../hypervisor/run-program.ts';
 import { NftSession } from './nft-session.ts';
 
@@ -16,6 +17,7 @@ const table = 'bridge novacron';
 /** One network card at the gate. */
 export interface GatedNic {
   readonly macAddress: string;
+  readonly furtherMacAddresses?: readonly string[] | undefined;
   readonly tapName: string;
 }
 /** An admitted card and its remaining time; null means until it is shut. */
@@ -152,12 +154,13 @@ const listShape = z.object({
 });
 
 function elements(nic: GatedNic): readonly { readonly set: string; readonly key: string }[] {
-  const { macAddress, tapName } = nic;
-  if (!macPattern.test(macAddress) || !tapPattern.test(tapName)) {
-    throw new CodedError('internal', `not a card: ${macAddress} ${tapName}`.slice(0, 200));
+  const { tapName } = nic;
+  const addresses = [...new Set(macAddressesOf(nic))];
+  if (!addresses.every((one) => macPattern.test(one)) || !tapPattern.test(tapName)) {
+    throw new CodedError('internal', `not a card: ${addresses.join()} ${tapName}`.slice(0, 200));
   }
   return [
-    { set: 'senders', key: `${macAddress} . "${tapName}"` },
+    ...addresses.map((address) => ({ set: 'senders', key: `${address} . "${tapName}"` })),
     { set: 'taps', key: `"${tapName}"` },
   ];
 }

@@ -211,22 +211,24 @@ const overlay = (paths: VmPaths, disk: string): Readonly<Record<string, unknown>
   },
 });
 
-function disks({ spec, paths, isOverPoint = false }: LaunchPlan): readonly string[] {
+/** The options of a disk's block nodes, bottom up. */
+export const diskNodes = (
+  paths: VmPaths, disk: DiskSpec, isOverPoint = false,
+): readonly Readonly<Record<string, unknown>>[] => [
+  { 'node-name': diskFileNode(disk.name), discard: 'unmap', ...diskFile(paths, disk) },
+  ...(isOverPoint ? [overlay(paths, disk.name)] : []),
+  {
+    driver: isOverPoint ? 'raw' : disk.format,
+    'node-name': imageNode(disk.name),
+    file: (isOverPoint ? fillNode : diskFileNode)(disk.name),
+    discard: 'unmap',
+  },
+  { driver: 'raw', 'node-name': diskNode(disk.name), file: imageNode(disk.name), discard: 'unmap' },
+];
+
+function disks({ spec, paths, isOverPoint }: LaunchPlan): readonly string[] {
   const ofSpec = spec.disks.flatMap((disk, index) => [
-    '-blockdev',
-    json({ 'node-name': diskFileNode(disk.name), discard: 'unmap', ...diskFile(paths, disk) }),
-    ...(isOverPoint ? ['-blockdev', json(overlay(paths, disk.name))] : []),
-    '-blockdev',
-    json({
-      driver: isOverPoint ? 'raw' : disk.format,
-      'node-name': imageNode(disk.name),
-      file: (isOverPoint ? fillNode : diskFileNode)(disk.name),
-      discard: 'unmap',
-    }),
-    '-blockdev',
-    json({
-      driver: 'raw', 'node-name': diskNode(disk.name), file: imageNode(disk.name), discard: 'unmap',
-    }),
+    ...diskNodes(paths, disk, isOverPoint).flatMap((node) => ['-blockdev', json(node)]),
     ...diskDevices(spec, disk, index).flatMap(device),
   ]);
   if (spec.boot.kind !== 'disk' || spec.boot.cloudInitUserData === null) return ofSpec;
@@ -246,16 +248,8 @@ function disks({ spec, paths, isOverPoint = false }: LaunchPlan): readonly strin
   ];
 }
 
-const nics = ({ spec, tapNames }: LaunchPlan): readonly string[] =>
-  nicDevices(spec).flatMap((nic, index) => [
-    '-netdev',
-    json({
-      type: 'tap',
-      id: nic['netdev'],
-      ifname: tapNames[index],
-      script: 'no',
-      downscript: 'no',
-      vhost: false,
-    }),
-    ...device(nic),
-  ]);
+export const tapBackend = (nic: Device, ifname: string | undefined) =>
+  ({ type: 'tap', id: nic['netdev'], ifname, script: 'no', downscript: 'no', vhost: false });
+
+const nics = ({ spec, tapNames }: LaunchPlan): readonly string[] => nicDevices(spec)
+  .flatMap((nic, index) => ['-netdev', json(tapBackend(nic, tapNames[index])), ...device(nic)]);

@@ -31,6 +31,7 @@ import {
   awaitReaped, isVmmAlive, killAndReap, readExit, readGuard, type GuardedVmm, type VmmExit,
 } from './guard-process.ts';
 import { applyDiskLimits } from './hardware/disk-backends.ts';
+import { removeLimiter } from './hardware/nic-limits.ts';
 import { flushTpmState } from './hardware/state-files.ts';
 import type { HypervisorConfig } from './hypervisor-config.ts';
 import { describeRunning, readFacts, specOfRunning } from './inspection.ts';
@@ -412,8 +413,10 @@ export class Hypervisor {
     await endLinks(this.paths(vm));
     await Promise.all([
       readIdentity(this.paths(vm)).then(removeMemory),
-      readSpec(this.paths(vm)).then((spec) =>
-        Promise.all((spec?.nics ?? []).map((nic) => removeTap(this.tapName(vm, nic.name))))),
+      readSpec(this.paths(vm)).then((spec) => Promise.all((spec?.nics ?? []).map(async (nic) => {
+        await removeTap(this.tapName(vm, nic.name));
+        await removeLimiter(this.tapName(vm, nic.name), nic);
+      }))),
     ]);
   }
 

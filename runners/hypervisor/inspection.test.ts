@@ -32,7 +32,7 @@ const facts: VmmFacts = {
   cpuFlagsOff: [], cpuVendor: 'AuthenticAMD', nicOffloads: [],
   backends: [ram], machineBackend: 'ram0',
   nodes: [node('disk-data', 'raw'), node('file-data', 'file')], devices,
-  slots: { 'blk-data': 4, 'nic-eth0': 16 }, macs: {},
+  slots: { 'blk-data': 4, 'nic-eth0': 16 },
 };
 const obstaclesOf = (change: Partial<VmmFacts>): readonly string[] => describeRunning(
   { ...facts, ...change },

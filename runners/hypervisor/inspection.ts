@@ -16,7 +16,7 @@ import {
 import { diskFileNode, diskNode } from './command-line.ts';
 import { formatNodeOf } from './disk/allocation.ts';
 import {
-  agentDevices, devicesOf, diskDevice, firstDiskSlot, nicDevice, seedDevice,
+  agentDevices, devicesOf, diskDevice, firstDiskSlot, seedDevice,
 } from './hardware/devices.ts';
 import { QmpRefusal, type QmpClient } from './qmp/client.ts';
 import {
@@ -26,7 +26,6 @@ import {
   memoryBackendsReply,
   pciReply,
   qomListReply,
-  rxFilterReply,
   statusReply,
   textReply,
   virtioStatusReply,
@@ -50,7 +49,6 @@ export interface VmmFacts {
   /** Ids and QOM types of the devices plugged by us or by anybody else. */
   readonly devices: readonly { readonly id: string; readonly type: string }[];
   readonly slots: Readonly<Record<string, number>>;
-  readonly macs: Readonly<Record<string, string>>;
 }
 /** A memory backend as it was really made. */
 export interface MemoryBackend {
@@ -77,7 +75,7 @@ export async function readFacts(
 ): Promise<VmmFacts> {
   const get = async (path: string, property: string): Promise<string> =>
     await qmp.execute('qom-get', { arguments: { path, property }, reply: textReply });
-  const [status, machine, machineBackend, cpus, memory, nodes, named, anonymous, pci, filters] =
+  const [status, machine, machineBackend, cpus, memory, nodes, named, anonymous, pci] =
     await Promise.all([
       qmp.execute('query-status', { reply: statusReply }),
       get('/machine', 'type'),
@@ -91,7 +89,6 @@ export async function readFacts(
         reply: qomListReply,
       }),
       qmp.execute('query-pci', { reply: pciReply }),
-      qmp.execute('query-rx-filter', { reply: rxFilterReply }).catch(() => []),
     ]);
   const cpuTypes = (await Promise.all(cpus.map((cpu) => get(cpu['qom-path'], 'type'))))
     .map((type) => type.replace(/-x86_64-cpu$/, ''));
@@ -116,7 +113,6 @@ export async function readFacts(
       return child === undefined ? [] : [{ id: name, type: child }];
     }),
     slots: Object.fromEntries(pci.flatMap((bus) => bus.devices).map((d) => [d.qdev_id, d.slot])),
-    macs: Object.fromEntries(filters.map((filter) => [filter.name, filter['main-mac']])),
   };
 }
 
@@ -235,10 +231,8 @@ export function describeRunning(facts: VmmFacts, place: VmmPlace): RunningVm {
     vcpuCount: facts.cpuTypes.length,
     memoryBytes: backend?.sizeBytes ?? 0,
     disks: withVolumes(describeDisks(facts, spec), spec),
-    nics: spec.nics.map((nic) => ({
-      ...nic,
-      macAddress: facts.macs[nicDevice(nic.name)] ?? nic.macAddress,
-    })),
+    // Not the address that the guest has set: the target's NIC gate would admit it.
+    nics: spec.nics,
     boot: spec.boot,
     failover: spec.failover,
     ...(spec.autonomy === undefined ? {} : { autonomy: spec.autonomy }),

@@ -10,6 +10,7 @@ import type { VmSpec } from '../../contracts/runner.ts';
 import { buildArguments, type LaunchPlan } from './command-line.ts';
 import { deviceGroup } from './device-group.ts';
 import { launchGuarded, type GuardedVmm } from './guard-process.ts';
+import { limitTap } from './hardware/nic-limits.ts';
 import { startTpm } from './hardware/tpm.ts';
 import type { HypervisorConfig } from './hypervisor-config.ts';
 import { makeLooseTap, makeTap, tapName } from './tap.ts';
@@ -54,14 +55,17 @@ export async function makeMemoryFile(
 /** Creates the taps of a VM on their bridges; returns their names in the spec's order. */
 export async function makeTaps(
   config: HypervisorConfig,
-  spec: VmSpec,
+  spec: Pick<VmSpec, 'name' | 'nics'>,
   uid: number,
 ): Promise<readonly string[]> {
   const names: string[] = [];
   for (const nic of spec.nics) {
     const name = tapName({ host: config.host, vm: spec.name, nic: nic.name });
-    await (isIsolatedSegment(nic.segment) ? makeLooseTap(name, uid)
-      : makeTap({ name, uid, mtu: nic.mtu, ...bridgeOf(config, nic.segment) }));
+    if (isIsolatedSegment(nic.segment)) await makeLooseTap(name, uid);
+    else {
+      await makeTap({ name, uid, mtu: nic.mtu, ...bridgeOf(config, nic.segment) });
+      await limitTap(name, nic);
+    }
     names.push(name);
   }
   return names;

@@ -3,6 +3,7 @@
  * could change the meaning of an event, so it is refused instead of dropped.
  */
 import { z } from 'zod';
+import { editModes } from '../../contracts/guest/edit.ts';
 import {
   isHostName, isIncarnation, isSiteName, isVmName, parseMigrationId, parseSiteVm,
 } from '../../contracts/identity.ts';
@@ -76,7 +77,10 @@ const ledgerEvent = z.discriminatedUnion('kind', [
     kind: z.literal('label-vm'), vm, placement: placementField.exactOptional(),
     labels: z.record(labelKey, labelValue.nullable()).exactOptional(),
   }),
-  z.strictObject({ kind: z.literal('edit-spec'), ...ofEpoch, spec: vmSpec, specVersion: count }),
+  z.strictObject({
+    kind: z.literal('edit-spec'), ...ofEpoch, spec: vmSpec, specVersion: count,
+    mode: z.enum(editModes).optional(),
+  }),
   z.strictObject({ kind: z.literal('delete'), ...ofEpoch }),
   z.strictObject({
     kind: z.literal('desire'), ...ofEpoch, desired: z.enum(['running', 'stopped']),

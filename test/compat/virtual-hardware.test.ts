@@ -40,7 +40,7 @@ const node = (name: string) => ({ 'node-name': name, drv: 'raw', file: '/d', ro:
   cache: { direct: false, writeback: true, 'no-flush': false }, image: { filename: '/d', 'virtual-size': 1 << 20 } });
 const running = (spec: VmSpec) => describeRunning({
   status: 'running', machineType: spec.machineType, cpuTypes: ['Westmere'], cpuFlags: ['aes'], cpuFlagsOff: [],
-  cpuVendor: 'GenuineIntel', nicOffloads: [], machineBackend: 'ram0', devices: [], slots: {}, macs: {},
+  cpuVendor: 'GenuineIntel', nicOffloads: [], machineBackend: 'ram0', devices: [], slots: {},
   backends: [{ id: 'ram0', type: 'memory-backend-file', sizeBytes: 1 << 30, share: true, path: '/ram', hugePages: false }],
   nodes: [node('disk-disk0'), node('file-disk0')],
 } satisfies VmmFacts, { host: hostName('h1'), incarnation: incarnation('0'.repeat(32)), vmmPid: 4, qemuVersion: '7.2', spec });

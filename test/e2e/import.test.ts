@@ -66,7 +66,7 @@ describeWith('import and export', [...missingForLab(), ...missingPrograms('swtpm
     writeFileSync(join(imageDirectory(lab.stage.lab), 'cd.iso'), 'a CD');
     await vms.start('shop');
     const before = await specOf('shop');
-    for (const [changes, why] of [[{ memory: '256M' }, /memory needs a restart/],
+    for (const [changes, why] of [[{ memory: '256M' }, /memoryBytes needs a restart/],
       [{ 'disks.scsi0.size': '64M' }, /scsi0 would shrink/]] as const) {
       await expect(vms.edit('shop', changes)).rejects.toThrow(why);
     }

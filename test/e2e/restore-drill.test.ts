@@ -41,13 +41,14 @@ vms:
 
   it('is restored in place to an earlier point, and keeps a point of what was replaced', async () => {
     await lab.redis(guest.address, 'SET state good');
-    await lab.ok('backup', 'db');
+    await lab.client.snapshots.create('db', 'good');
     const good = new Date().toISOString();
     await lab.redis(guest.address, 'SET state ruined');
     await expect(lab.client.restores.restore('db', { point: good, replace: true }))
       .rejects.toMatchObject({ code: 'restore/running' });
     await lab.client.vms.stop('db', { grace: 0 });
 
+    expect(await lab.client.snapshots.list('db')).toMatchObject([{ name: 'good', repository: 'offsite' }]);
     const said = await lab.ok('restore', 'db', '--point', good, '--yes', '--wait');
     expect(await lab.untilRedis(guest.address, 'GET state')).toBe('good');
     await lab.ok('backup', 'db');

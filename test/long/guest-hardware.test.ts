@@ -140,10 +140,7 @@ describeWith('guests with every device', [...missingForLab(), ...missingPrograms
 
     // A grown disk continues the history of its points.
     await client.vms.stop('full-copy', { grace: 0 });
-    const growth = { 'disks.disk0.size': '16M' };
-    await expect(client.vms.edit('full', growth)).rejects.toThrow(/protected VM/);
-    await protect.run('unprotect', 'full');
-    await client.vms.edit('full', growth);
+    await client.vms.edit('full', { 'disks.disk0.size': '16M' });
     await client.vms.start('full');
     await backUp('full');
     const [newest] = await protect.points(vmName('full'));

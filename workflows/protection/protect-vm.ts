@@ -32,7 +32,8 @@ function run<Input extends VmRequest>(
   });
 }
 
-async function takePoint(vm: VmName, reached: Reached): Promise<void> {
+/** Takes a point of a protected VM on the host that has it. */
+export async function takePoint(vm: VmName, reached: Partial<Reached> = {}) {
   for (let count = 0; ; count += 1) {
     const [found] = await policySteps.listProtected({ vm });
     if (found === undefined) throw codedFailure('replication/unprotected', vm);
@@ -41,8 +42,8 @@ async function takePoint(vm: VmName, reached: Reached): Promise<void> {
     setCurrentDetails(`\`${host}\` stores a point of \`${vm}\` in \`${protection.repository}\``);
     try {
       const freeze = protection.applicationConsistentEveryMs !== null;
-      reached.point = await pointSteps(host).takePoint({ vm, freeze });
-      return;
+      const point = reached.point = await pointSteps(host).takePoint({ vm, freeze });
+      return { host, point, repository: protection.repository };
     } catch (error) {
       if (failureOf(error).code !== 'ownership/refused' || count >= relocationCountMax) throw error;
       await sleep(1_000);
@@ -82,5 +83,5 @@ setWorkflowOptions({ versioningBehavior: 'AUTO_UPGRADE' }, unprotectVm);
 
 /** Workflow `backupVm`: one point of a protected VM, running or stopped. */
 export const backupVm = (raw: unknown): Promise<ProtectionOutcome> =>
-  run(raw, parseBackupVmInput, ({ vm }, reached) => takePoint(vm, reached));
+  run(raw, parseBackupVmInput, async ({ vm }, reached) => void await takePoint(vm, reached));
 setWorkflowOptions({ versioningBehavior: 'AUTO_UPGRADE' }, backupVm);

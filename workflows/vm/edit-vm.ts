@@ -1,6 +1,7 @@
 /** Day-two operations on a VM: a new spec, a reboot, and its logs. */
 import { setWorkflowOptions } from '@temporalio/workflow';
 import { editObstacle, type EditVmInput } from '../../contracts/guest/edit.ts';
+import { restartReasons } from '../../contracts/guest/spec-versions.ts';
 import type { HostName } from '../../contracts/identity.ts';
 import { completeSpec } from '../../contracts/input/vm-defaults.ts';
 import { lifecycleRunEnd } from '../../contracts/run-end.ts';
@@ -34,7 +35,7 @@ export function readVmLogs(raw: unknown): Promise<LifecycleOutcome> {
 setWorkflowOptions({ versioningBehavior: 'AUTO_UPGRADE' }, readVmLogs);
 
 /** Stops the VM for `work`, and starts it again even if that fails or is cancelled. */
-async function whileStopped(
+export async function whileStopped(
   run: LifecycleRun, { vm, graceMs }: StopVmInput,
   work?: (place: { host: HostName; epoch: number }) => Promise<void>,
 ): Promise<Reached> {
@@ -61,22 +62,25 @@ async function edit(input: EditVmInput): Promise<LifecycleOutcome> {
     const imageSources = await findImages(addedImages(plan.spec, request), host, plan.imageHosts);
     const images = await inspectImages(request, host, false, imageSources);
     const spec = completeSpec(request, plan.defaults, images);
-    const obstacle = editObstacle(plan.spec, spec, plan.isProtected);
+    const obstacle = editObstacle(plan.spec, spec);
     if (obstacle !== null) throw codedFailure('input/invalid', `${vm}: ${obstacle}`);
-    if (plan.isRunning && !input.restart) {
-      throw codedFailure('input/invalid', `changing ${Object.keys(changes).join(', ')} needs a `
-        + `restart of ${vm}: add --restart, or stop it first`);
+    const reasons = plan.isRunning ? restartReasons(plan.spec, spec) : [];
+    if (reasons.length > 0 && !input.restart) {
+      throw codedFailure('input/invalid',
+        `${reasons.join(', ')} needs a restart of ${vm}: add --restart, or stop it first`);
     }
+    const isLive = plan.isRunning && reasons.length === 0;
     const step = { version: 1, vm, epoch } as const;
     run.undo.push('applyEdit', () => creationSteps(host).applyEdit(step));
     await creationSteps(host).prepareEdit({ ...step, spec, imageSources });
     const commit = async (place: { host: HostName; epoch: number }): Promise<void> => {
-      await controlSteps.commitEdit({ ...step, epoch: place.epoch, spec, specVersion });
+      await controlSteps.commitEdit(
+        { ...step, epoch: place.epoch, spec, specVersion, ...(isLive && { mode: 'live' }) });
       await creationSteps(place.host).applyEdit(step);
     };
-    if (plan.isRunning) return whileStopped(run, input, commit);
+    if (reasons.length > 0) return whileStopped(run, input, commit);
     await commit(plan);
-    return { host, epoch, runState: 'stopped', incarnation: null };
+    return { host, epoch, runState: isLive ? 'running' : 'stopped', incarnation: null };
   });
 }
 

@@ -1,12 +1,13 @@
-/** `novacron vm edit`, `resize`, `reboot`, `reset` and `logs`. */
+/** `novacron vm edit`, `resize`, `history`, `reboot`, `reset` and `logs`. */
 import { stripVTControlCharacters } from 'node:util';
 import type { Command } from 'commander';
-import { parse } from 'yaml';
+import { parse, stringify } from 'yaml';
 import { CodedError } from '../../../contracts/failures.ts';
+import { formatBytes } from '../../../contracts/units.ts';
 import type { EditVmOptions, StopVmOptions, VmRequestOptions } from '../../../client/vms.ts';
 import type { Context } from '../../context.ts';
 import { exitCodes } from '../../exit-codes.ts';
-import type { CommandResult } from '../../output.ts';
+import { table, type CommandResult } from '../../output.ts';
 import { lifecycle } from './lifecycle.ts';
 
 /** `FIELD=VALUE`. Lists and groups are YAML; an empty value removes the field. */
@@ -27,6 +28,18 @@ async function logs(context: Context, vm: string, isQemu: boolean): Promise<Comm
     lines: text === '' ? [] : text.replaceAll('\r', '').trimEnd().split('\n') };
 }
 
+async function history(context: Context, vm: string): Promise<CommandResult> {
+  const versions = await context.client.vms.history(vm);
+  const shown = (field: string, value: unknown): string => (value === null ? '-'
+    : typeof value === 'number' && field.endsWith('Bytes') ? formatBytes(value)
+      : stringify(value, { collectionStyle: 'flow', lineWidth: 0 }).trim());
+  return { exitCode: exitCodes.ok, fields: { vm, versions }, lines: versions.length === 0
+    ? [`${vm} has the spec that it was created with`]
+    : table(['VERSION', 'TIME', 'FIELD', 'FROM', 'TO'], versions.flatMap(
+      ({ version, atMs, changes }) => changes.map(({ field, from, to }) => [String(version),
+        new Date(atMs).toISOString(), field, shown(field, from), shown(field, to)]))) };
+}
+
 export function addEditCommands(vm: Command, context: Context): void {
   const { act, client } = context;
   const requested = (command: Command): Command =>
@@ -34,7 +47,7 @@ export function addEditCommands(vm: Command, context: Context): void {
   const graceful = (command: Command): Command =>
     requested(command).option('--grace <time>', 'time for the guest to shut down', '60s');
   const editing = (command: Command): Command =>
-    graceful(command).option('--restart', 'shut a running VM down, and start it again');
+    graceful(command).option('--restart', 'restart a running VM if the change needs it');
   const edit = (name: string, changes: Record<string, unknown>, options: EditVmOptions) =>
     lifecycle(context, (more) => client.vms.edit(name, changes, { ...options, ...more }));
   act(editing(vm.command('edit <vm> <field=value...>'))
@@ -50,6 +63,8 @@ export function addEditCommands(vm: Command, context: Context): void {
       throw new CodedError('input/invalid',
         `${name} has no disk ${disk}, only ${disks.map((one) => one.name).join(', ') || 'none'}`);
     });
+  act(vm.command('history <vm>').description('list the latest versions of its spec'),
+    (name: string) => history(context, name));
   act(graceful(vm.command('reboot <vm>')).description('shut a VM down and boot it again'),
     (name: string, options: StopVmOptions) =>
       lifecycle(context, (more) => client.vms.reboot(name, { ...options, ...more })));

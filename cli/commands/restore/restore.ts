@@ -4,7 +4,7 @@ import { CodedError, failureReport } from '../../../contracts/failures.ts';
 import { pointText } from '../../../contracts/replication/restore.ts';
 import type { RestoreOutcome } from '../../../contracts/replication/restore.ts';
 import { OutcomeError } from '../../../client/outcome-error.ts';
-import type { RestoreOptions } from '../../../client/restore/restores.ts';
+import type { RestoreOptions, RestoreWait } from '../../../client/restore/restores.ts';
 import { readVmName } from '../../context.ts';
 import type { Context } from '../../context.ts';
 import { exitCodeOfFailure, exitCodes } from '../../exit-codes.ts';
@@ -12,7 +12,9 @@ import { failureLines } from '../../output.ts';
 import type { CommandResult } from '../../output.ts';
 import { untilInterrupted } from '../../watch.ts';
 
-function resultOf(outcome: RestoreOutcome, { as, wait }: RestoreOptions): CommandResult {
+function resultOf(
+  outcome: RestoreOutcome, { as, wait }: Pick<RestoreOptions, 'as' | 'wait'>,
+): CommandResult {
   const { vm, host, point, undoPoint } = outcome;
   const undo = undoPoint === null ? [] : ['  its previous disks are kept for 7 days; to go back, '
     + `stop it and run: novacron restore ${vm} --point ${pointText(undoPoint)} --yes`];
@@ -41,15 +43,23 @@ async function restore(
   if (options.as === undefined && options.host !== undefined) {
     throw new CodedError('input/invalid', '--host is for a copy; add --as NAME');
   }
+  return followRestore(context, options, (more) => context.client.restores
+    .restore(vm, { ...options, ...more, replace: options.as === undefined }));
+}
+
+/** Runs a request that boots a VM from a point, and prints its progress and its outcome. */
+export async function followRestore(
+  context: Context, options: Pick<RestoreOptions, 'as' | 'wait'>,
+  start: (more: Pick<RestoreWait, 'onProgress' | 'signal'>) => Promise<RestoreOutcome>,
+): Promise<CommandResult> {
   let shown: number | null = null;
-  const onProgress: RestoreOptions['onProgress'] = ({ filledPercent }) => {
+  const onProgress: RestoreWait['onProgress'] = ({ filledPercent }) => {
     if (filledPercent === null || filledPercent === shown) return;
     context.world.stderr.write(`  running; disks ${filledPercent} % filled\n`);
     shown = filledPercent;
   };
   context.world.stderr.write('restore: waiting for the workers; Ctrl-C leaves it running\n');
-  const outcome = await untilInterrupted(context, (signal) => context.client.restores
-    .restore(vm, { ...options, replace: options.as === undefined, onProgress, signal })
+  const outcome = await untilInterrupted(context, (signal) => start({ onProgress, signal })
     .catch((error: unknown) => {
       if (error instanceof OutcomeError) return error.outcome as RestoreOutcome;
       throw error;
@@ -61,8 +71,8 @@ async function restore(
 export function addRestoreCommand(program: Command, context: Context): void {
   context.act(program.command('restore <vm>')
     .description('boot a VM, or a copy of it, from a recovery point')
-    .requiredOption('--point <point>', 'latest, a point\'s id, or the newest point up to a time: '
-      + '2027-01-05T14:30Z or "10min ago"')
+    .requiredOption('--point <point>', 'latest, a point\'s id, snapshot:NAME, or the newest point '
+      + 'up to a time: 2027-01-05T14:30Z or "10min ago"')
     .option('--as <name>', 'restore a disconnected copy with new MAC addresses')
     .option('--host <host>', 'host of the copy; default: the one with the most free memory')
     .option('--from <repository>', 'default: the repository that protects the VM')

@@ -103,6 +103,12 @@ fn handle(access: &Access, op: &str, input: &Value, data: &mut Vec<u8>) -> Resul
             pins::pin(repository, &point, checked(&text("holder")?)?, ttl_ms as u64)?;
             Value::Null
         }
+        "pins" => pins::list(repository, &text("vm")?)?
+            .into_iter()
+            .map(|(pins::Pin { branch, sequence, holder, .. }, at)| {
+                json!({ "branch": branch, "sequence": sequence, "holder": holder, "atMs": at })
+            })
+            .collect(),
         "unpin" => json!(pins::unpin(repository, &text("vm")?, checked(&text("holder")?)?)?),
         "maintain" => json!(maintenance::maintain(repository, &parse(input)?)?),
         "open-writer" => {

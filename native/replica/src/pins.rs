@@ -84,6 +84,12 @@ pub(crate) fn unpin(repository: &Repository, vm: &str, holder: &str) -> Result<(
     parallel(&objects, REQUESTS, |one| repository.store.delete(&one.path)).map(drop)
 }
 
+/// All pins on the VM's points, expired ones too, each with the time when it was last written.
+pub(crate) fn list(repository: &Repository, vm: &str) -> Result<Vec<(Pin, u64)>> {
+    let objects = repository.store.list(&folder(vm)?, None)?;
+    Ok(objects.iter().filter_map(|one| Some((parse(one)?, one.stored_at_ms))).collect())
+}
+
 /// The branch's pins that have not expired. Removes long-expired pins and announcements.
 pub(crate) fn active(branch: &Branch, now_ms: u64) -> Result<Vec<Pin>> {
     let (store, mut pins) = (&branch.repository.store, Vec::new());

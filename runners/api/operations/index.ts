@@ -14,6 +14,7 @@ import { reportOperations } from './reports.ts';
 import { rolloutOperations } from './rollouts.ts';
 import { runOperations } from './runs.ts';
 import { scheduleOperations } from './schedules.ts';
+import { snapshotOperations } from './snapshots.ts';
 import { vmOperations } from './vms.ts';
 
 export const operations: readonly Operation[] = [
@@ -24,6 +25,7 @@ export const operations: readonly Operation[] = [
   ...placementOperations,
   ...clusterOperations,
   ...protectionOperations,
+  ...snapshotOperations,
   ...rolloutOperations,
   ...scheduleOperations,
   ...cloudOperations,

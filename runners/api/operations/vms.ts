@@ -89,6 +89,12 @@ export const vmOperations: readonly Operation[] = [
     start: ({ client, request }, { vm, changes, ...options }) =>
       client.vms.edit(vm, changes, { ...options, request }),
   }),
+  listOperation({
+    id: 'listSpecVersions', route: 'GET /v1/vms/{vm}/history', access: 'read', inProjects: true,
+    summary: 'List the latest edits of a VM, newest first', cli: ['vm history'], history: true,
+    item: resources.specVersion, list: ({ client }, { vm }) => client.vms.history(vm),
+    key: ({ version }) => String(version),
+  }),
   operation({
     id: 'getVmLogs', route: 'GET /v1/vms/{vm}/logs', access: 'operate', cli: ['vm logs'],
     summary: 'Get the ends of the serial console and of QEMU\'s log',

@@ -107,6 +107,12 @@ export class DiskCapture {
     });
   }
 
+  /** In bytes, by the disks' names. */
+  async sizes(): Promise<ReadonlyMap<string, number>> {
+    const images = await this.#images();
+    return new Map(images.map(({ disk, node }) => [disk, node.image['virtual-size']]));
+  }
+
   /** The bitmaps that every disk has. Failure: replication/unsupported. */
   async bitmaps(): Promise<readonly Bitmap[]> {
     const all = (await this.#images()).flatMap(({ node }) => node['dirty-bitmaps'] ?? []);

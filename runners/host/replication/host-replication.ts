@@ -12,7 +12,7 @@ import type {
   GroupStep, Protection, ReplicationStatus, TakenPoint,
 } from '../../../contracts/replication/protection.ts';
 import type { Point, RepositoryEntry } from '../../../contracts/replication/repository.ts';
-import { sharedDisks } from '../../../contracts/runner.ts';
+import { sharedDisks, type VmSpec } from '../../../contracts/runner.ts';
 import { pollUntil } from '../../../lib/poll.ts';
 import { findRepository, repositoryOf } from '../../../lib/repository/registry.ts';
 import type { Repository } from '../../../lib/repository/repository.ts';
@@ -193,6 +193,20 @@ export class HostReplication implements DiskWatcher {
   /** Runs `work` while replication neither reads the VM's disks nor writes to its branch. */
   suspended<T>(vm: VmName, work: () => Promise<T>): Promise<T> {
     return this.#of(vm).suspended(work);
+  }
+
+  /** Runs `edit`, which gives the VM's VMM that spec, between two points. */
+  aroundLiveEdit(vm: VmName, { disks }: VmSpec, edit: () => Promise<void>): Promise<void> {
+    const replicator = this.#of(vm);
+    return replicator.suspended(async () => {
+      const capture = replicator.isActive ? await replicator.captureOfVmm() : null;
+      await capture?.tidy();
+      // A bitmap grows with its disk, but counts only if every disk has it.
+      if (capture !== null && capture.target.disks.length !== disks.length) {
+        await capture.forget((await capture.bitmaps()).map(({ mark }) => mark));
+      }
+      await edit().finally(() => replicator.forgetDisks());
+    });
   }
 
   /** Declares that the files of a stopped VM equal a point, which saves their comparison. */

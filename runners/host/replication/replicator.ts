@@ -7,13 +7,14 @@ import { createHash } from 'node:crypto';
 import type { Logger } from 'pino';
 import { CodedError, failureReport, type FailureReport } from '../../../contracts/failures.ts';
 import { codedErrorOf } from '../../../contracts/foreign-errors.ts';
+import { specDifferences, withLedgerFields } from '../../../contracts/guest/spec-versions.ts';
 import type { HostName, MigrationId, VmName } from '../../../contracts/identity.ts';
 import type { VmEntry } from '../../../contracts/ownership.ts';
 import type {
   Protection, ReplicationStatus, TakenPoint,
 } from '../../../contracts/replication/protection.ts';
 import type { Point } from '../../../contracts/replication/repository.ts';
-import { sharedDisks, type VmSpec } from '../../../contracts/runner.ts';
+import { sharedDisks } from '../../../contracts/runner.ts';
 import { pollUntil } from '../../../lib/poll.ts';
 import type { Repository } from '../../../lib/repository/repository.ts';
 import type { Hypervisor } from '../../hypervisor/hypervisor.ts';
@@ -80,8 +81,6 @@ export class Replicator {
   readonly freeze: GuestFreeze;
   #entry: VmEntry | null = null;
   #capture: DiskCapture | null = null;
-  /** A recovery needs them, and the host's copy of the spec loses them at a migration. */
-  #ledgerFields: Pick<VmSpec, 'labels' | 'placement' | 'project'> = {};
   #session: { readonly key: string; readonly open: CaptureSession } | null = null;
   #abort = new AbortController();
   /** Reasons for which no attempt may begin. */
@@ -295,7 +294,8 @@ export class Replicator {
       throw interrupted(`the images of ${this.#vm} changed while they were read`);
     }
     const isClosed = isStored && newest.consistency === 'stopped'
-      && newest.branch === entry.protection.branch;
+      && newest.branch === entry.protection.branch
+      && specDifferences(withLedgerFields(newest.spec, spec), spec).length === 0;
     const point = isClosed ? newest
       : await session.commit(isStored ? clean.mark : newMark(), { consistency: 'stopped' });
     await recordCleanStop(paths, spec, point);
@@ -367,14 +367,17 @@ export class Replicator {
       { qmp, uid, disks: disks.map(({ name }) => name), paths: hypervisor.paths(vm) });
   }
 
+  /** Call it, while suspended, when the VMM has got another disk. */
+  forgetDisks(): void {
+    this.#capture = null;
+  }
+
   /** A draft belongs to one VMM, or to the files if `incarnation` is null. */
   async #sessionFor(
     { entry, signal }: Pick<Attempt, 'entry' | 'signal'>,
     epoch: number, incarnation: string | null,
   ): Promise<CaptureSession> {
-    const { protection, spec: { labels, placement, project } } = entry;
-    this.#ledgerFields = {
-      ...(labels && { labels }), ...(placement && { placement }), ...(project && { project }) };
+    const { protection } = entry;
     const key = JSON.stringify([protection, epoch, incarnation]);
     if (this.#session?.key === key) {
       const { open } = this.#session;
@@ -385,13 +388,17 @@ export class Replicator {
     await this.#closeSession();
     const { host, hypervisor, openRepository, log } = this.#parts;
     const [paths, details] = [hypervisor.paths(this.#vm), { host, protection }];
-    const { labels: _labels, placement: _placement, ...spec } = await hypervisor.spec(this.#vm);
+    const stored = await hypervisor.spec(this.#vm);
+    // A runner may have died between growing a disk and storing the spec.
+    const sizes = incarnation === null ? null : await this.#capture?.sizes();
+    const spec = { ...stored, disks: stored.disks.map((disk) =>
+      ({ ...disk, sizeBytes: sizes?.get(disk.name) ?? disk.sizeBytes })) };
     const store = (await openRepository(protection.repository)).withSignal(signal);
     const { writer, newest } = accepted(await store.openWriter({
       vm: protection.id, branch: protection.branch, epoch, details, spoolDirectory: paths.directory,
     }));
     const open = new CaptureSession({
-      writer, newest, spec: () => ({ ...spec, ...this.#ledgerFields }), details,
+      writer, newest, details, spec: () => withLedgerFields(spec, (this.#entry ?? entry).spec),
       files: () => sideFiles(paths),
       onPass: (pass) => log.info({ vm: this.#vm, ...pass }, 'a pass over the disks begins'),
     });

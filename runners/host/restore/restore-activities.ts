@@ -3,6 +3,7 @@ import { codedActivities, withHeartbeat } from '../../../activities/coded-activi
 import type { FunctionActivities } from '../../../contracts/functions/function.ts';
 import type { RestoreHostActivities } from '../../../contracts/replication/restore.ts';
 import { findPoint, recoveryPointOf } from '../../../lib/repository/find-point.ts';
+import { keepSnapshot } from '../../../lib/repository/snapshots.ts';
 import type { HostContext } from '../host-context.ts';
 import { runHealthCheck } from './health-checks.ts';
 import type { Restores } from './restores.ts';
@@ -23,6 +24,8 @@ export const restoreActivities = (
   }),
   pinPoint: ({ source: { repository, ...point }, ...pin }) => withHeartbeat(async (signal) =>
     (await restores.store.open(repository, signal)).pin({ point, ...pin })),
+  keepSnapshot: ({ source: { repository, ...point }, name }) => withHeartbeat(async (signal) =>
+    keepSnapshot(await restores.store.open(repository, signal), point, name)),
   restoreVmFiles: (input) => withHeartbeat((signal) => restores.create(input, signal)),
   awaitFilled: ({ vm }) => withHeartbeat(
     (signal) => restores.awaitFilled(vm, signal), () => ({ percent: restores.percentOf(vm) })),

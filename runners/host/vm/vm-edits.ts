@@ -1,12 +1,14 @@
 /** The host's part of `editVm` and `readVmLogs`. */
 import { isDeepStrictEqual } from 'node:util';
 import { codedActivities, withHeartbeat } from '../../../activities/coded-activity.ts';
+import { isQuarantined } from '../../../contracts/cloud/ownership.ts';
 import { CodedError } from '../../../contracts/failures.ts';
 import type { EditHostActivities } from '../../../contracts/guest/edit.ts';
 import type { VmName } from '../../../contracts/identity.ts';
 import type { VmEntry } from '../../../contracts/ownership.ts';
 import type { VmSpec } from '../../../contracts/runner.ts';
 import { readTail } from '../../hypervisor/durable-file.ts';
+import { applyLiveEdit, withLiveChanges } from '../../hypervisor/hardware/live-edit.ts';
 import {
   applySpecEdit, dropDisksAside, writeDisksAside, type SpecEdit,
 } from '../../hypervisor/hardware/spec-edit.ts';
@@ -24,10 +26,40 @@ async function editOf(hypervisor: Hypervisor, vm: VmName, after: VmSpec): Promis
 }
 
 /** Applies the ledger's edits to a VM that has no VMM. Every cold start does this first. */
-export async function followEdits(hypervisor: Hypervisor, entry: VmEntry): Promise<void> {
+export async function followEdits(
+  { hypervisor, replication }: HostContext, entry: VmEntry,
+): Promise<void> {
   if (entry.specVersion === undefined) return;
   const edit = await editOf(hypervisor, entry.vm, hypervisor.checkedSpec(entry.spec));
-  if (!isDeepStrictEqual(edit.before, edit.after)) await applySpecEdit(edit);
+  if (isDeepStrictEqual(edit.before, edit.after)) return;
+  await replication.suspended(entry.vm, () => applySpecEdit(edit));
+}
+
+const furtherAddresses = ({ nics }: VmSpec): string[] => nics.flatMap(
+  ({ name, furtherMacAddresses = [] }) => furtherMacAddresses.map((one) => `${name} ${one}`));
+
+/** Applies those of the ledger's edits that need no restart to the VM's VMM. */
+async function followLiveEdits(context: HostContext, entry: VmEntry): Promise<void> {
+  const { hypervisor, replication } = context;
+  const { vm, phase, spec } = entry;
+  const whole = await editOf(hypervisor, vm, hypervisor.checkedSpec(spec));
+  const [before, after] = [whole.before, withLiveChanges(whole.before, whole.after)];
+  const isChanged = !isDeepStrictEqual(before, after);
+  const isServing = phase === 'owned' && entry.lastStarted === entry.epoch
+    && (await hypervisor.look(vm)).runState === 'running';
+  if (!isServing) {
+    if (!isChanged) return;
+    throw new CodedError('input/invalid', `the ledger has the edit, but ${vm} is migrating or `
+      + 'paused: repeat the command afterwards, or the next start applies it');
+  }
+  if (!isChanged) return;
+  // Gates keep the cards of the spec that they were made from.
+  const [gates, { qmp }] = await Promise.all([context.gatesOf(vm), hypervisor.monitor(vm)]);
+  await replication.aroundLiveEdit(vm, after, () => applyLiveEdit(qmp, { ...whole, after }));
+  if (isDeepStrictEqual(before.nics, after.nics) || isQuarantined(entry)) return;
+  const kept = furtherAddresses(after);
+  if (furtherAddresses(before).some((one) => !kept.includes(one))) await gates.closeNics();
+  await (await context.gatesOf(vm)).openNics();
 }
 
 /** Refuses a spec with which the VM would not start here. */
@@ -62,8 +94,9 @@ export function editActivities(
     }),
     applyEdit: ({ vm }) => withHeartbeat(() => turns.take(vm, async () => {
       const entry = await ownEntry(vm);
-      const isAtRest = entry.phase === 'owned' && await hypervisor.vmmPid(vm) === null;
-      if (isAtRest) await followEdits(hypervisor, entry);
+      if (await hypervisor.vmmPid(vm) === null) {
+        if (entry.phase === 'owned') await followEdits(context, entry);
+      } else if (entry.desired === 'running') await followLiveEdits(context, entry);
       await dropDisksAside(hypervisor.paths(vm));
     })),
     readVmLogs: ({ vm }) => withHeartbeat(async () => {

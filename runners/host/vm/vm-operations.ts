@@ -183,7 +183,7 @@ export class VmOperations {
     }
     // The VMM opens the disks when it starts: nobody of before may write them any more.
     await (await this.#context.gatesOf(entry.vm)).raise(entry.epoch);
-    await followEdits(hypervisor, entry);
+    await followEdits(this.#context, entry);
     const { memoryBytes } = await hypervisor.spec(entry.vm);
     const fresh = newIncarnation();
     const { vm, epoch } = entry;

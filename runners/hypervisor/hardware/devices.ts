@@ -13,7 +13,7 @@ const slots = { vga: 2, usb: 3, seed: 12, agent: 13, rng: 14, balloon: 15, watch
 export const diskNode = (disk: string): string => `disk-${disk}`;
 /** Id of the device of a disk, of a network card, and of its backend. */
 export const diskDevice = (disk: string): string => `blk-${disk}`;
-export const nicDevice = (nic: string): string => `nic-${nic}`;
+const nicDevice = (nic: string): string => `nic-${nic}`;
 const nicBackend = (nic: string): string => `tap-${nic}`;
 export const agentDevices = { bus: 'agent-bus', port: 'agent-port' } as const;
 

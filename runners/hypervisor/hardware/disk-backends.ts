@@ -13,7 +13,9 @@ export async function diskBackendPath(qmp: QmpClient, disk: string): Promise<str
 }
 
 /** Set on the guest's devices, so migration and replication are not slowed by them. */
-export async function applyDiskLimits(qmp: QmpClient, { disks }: VmSpec): Promise<void> {
+export async function applyDiskLimits(
+  qmp: QmpClient, { disks }: Pick<VmSpec, 'disks'>,
+): Promise<void> {
   for (const disk of disks) {
     if (disk.limits === undefined) continue;
     const { iops = 0, bytesPerSecond = 0 } = disk.limits;

@@ -9,7 +9,7 @@ import { join } from 'node:path';
 import { localDisks, type DiskSpec, type VmSpec } from '../../../contracts/runner.ts';
 import { buildSeed } from '../cloud-init-seed.ts';
 import { growDisk, makeDisk } from '../disk/image.ts';
-import { requireRestoreComplete } from '../disk/restore-record.ts';
+import { requireRestoreComplete, restoreRecordPath } from '../disk/restore-record.ts';
 import { flushDirectory, writeDurably } from '../durable-file.ts';
 import type { HypervisorConfig } from '../hypervisor-config.ts';
 import { diskPath, type VmPaths } from '../vm-directory.ts';
@@ -32,10 +32,10 @@ const asidePath = (paths: VmPaths, { name, format, sizeBytes, sourceImage }: Dis
   return join(paths.disksDirectory, `${name}-${digest.slice(0, 16)}${asideSuffix}`);
 };
 
-const onlyIn = (one: VmSpec, other: VmSpec): readonly DiskSpec[] =>
+export const onlyIn = (one: VmSpec, other: VmSpec): readonly DiskSpec[] =>
   localDisks(one).filter(({ name }) => !other.disks.some((disk) => disk.name === name));
 
-const grown = ({ before, after }: SpecEdit): readonly DiskSpec[] =>
+export const grown = ({ before, after }: SpecEdit): readonly DiskSpec[] =>
   localDisks(before).flatMap((disk) => {
     const { sizeBytes = 0 } = after.disks.find(({ name }) => name === disk.name) ?? {};
     return sizeBytes > disk.sizeBytes ? [{ ...disk, sizeBytes }] : [];
@@ -45,7 +45,8 @@ const grown = ({ before, after }: SpecEdit): readonly DiskSpec[] =>
 export async function writeDisksAside(edit: SpecEdit): Promise<void> {
   const { config, paths, uid, before, after } = edit;
   const added = onlyIn(after, before);
-  if (added.length + grown(edit).length + onlyIn(before, after).length > 0) {
+  const changesDisks = added.length + grown(edit).length + onlyIn(before, after).length > 0;
+  if (changesDisks && existsSync(restoreRecordPath(paths))) {
     requireRestoreComplete(after.name, paths);
   }
   for (const disk of added.filter((one) => !existsSync(asidePath(paths, one)))) {
@@ -61,6 +62,22 @@ export async function dropDisksAside({ disksDirectory }: VmPaths): Promise<void>
   for (const name of names) await rm(join(disksDirectory, name), { force: true });
 }
 
+/** Puts the new disks in their places. */
+export async function placeNewDisks(edit: SpecEdit): Promise<void> {
+  await writeDisksAside(edit);
+  for (const disk of onlyIn(edit.after, edit.before)) {
+    await rename(asidePath(edit.paths, disk), diskPath(edit.paths, disk.name));
+  }
+  await flushDirectory(edit.paths.disksDirectory);
+}
+
+export async function writeSpec({ paths, uid, after }: SpecEdit): Promise<void> {
+  // A migration's target builds the seed from the spec, and the two must be equal.
+  const seed = buildSeed(after);
+  if (seed !== null) await writeDurably(paths.seed, seed, { mode: 0o400, uid });
+  await writeDurably(paths.spec, `${JSON.stringify(after)}\n`);
+}
+
 export async function applySpecEdit(edit: SpecEdit): Promise<void> {
   const { config, paths, uid, before } = edit;
   // The files decide these: QEMU must never open an image in another format than it has.
@@ -69,19 +86,12 @@ export async function applySpecEdit(edit: SpecEdit): Promise<void> {
       before.disks.find(({ name }) => name === disk.name) ?? disk;
     return { ...disk, format, volume, sizeBytes: Math.max(sizeBytes, disk.sizeBytes) };
   }) };
-  await writeDisksAside(edit);
-  for (const disk of onlyIn(after, before)) {
-    await rename(asidePath(paths, disk), diskPath(paths, disk.name));
-  }
+  await placeNewDisks(edit);
   for (const disk of grown(edit)) {
     await growDisk({ disk, path: diskPath(paths, disk.name) }, { ...config, uid, gid: uid });
   }
-  await flushDirectory(paths.disksDirectory);
   if (!existsSync(paths.tpmState)) await createTpmState(after, { paths, uid });
-  // A migration's target builds the seed from the spec, and the two must be equal.
-  const seed = buildSeed(after);
-  if (seed !== null) await writeDurably(paths.seed, seed, { mode: 0o400, uid });
-  await writeDurably(paths.spec, `${JSON.stringify(after)}\n`);
+  await writeSpec({ ...edit, after });
   for (const { name } of onlyIn(before, after).filter(({ cdrom }) => cdrom)) {
     await rm(diskPath(paths, name), { force: true });
   }

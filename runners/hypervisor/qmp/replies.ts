@@ -61,7 +61,6 @@ export const textReply = z.string();
 export const pciReply = z.array(
   z.object({ devices: z.array(z.object({ qdev_id: z.string(), slot: z.number().int() })) }),
 );
-export const rxFilterReply = z.array(z.object({ name: z.string(), 'main-mac': z.string() }));
 export const cpuExpansionReply = z.object({
   model: z.object({ name: z.string(), props: z.record(z.string(), z.unknown()).optional() }),
 });

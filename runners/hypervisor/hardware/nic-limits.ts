@@ -1,0 +1,46 @@
+/**
+ * Rate limits of network cards, as token bucket queues. The kernel queues only what leaves an
+ * interface, so what a guest sends passes through an `ifb` interface first. The NIC gate comes
+ * after that queue, so a fenced VM's waiting frames are dropped.
+ */
+import type { NicSpec } from '../../../contracts/runner.ts';
+import { runProgram } from '../run-program.ts';
+import { removeTap, tapPrefix } from '../tap.ts';
+
+const run = (command: string): Promise<string> =>
+  runProgram(command.split(' '), { failure: 'vm/start-failed', timeoutMs: 10_000 });
+
+const ifbOf = (tap: string): string => tap.replace(tapPrefix, 'nq');
+
+/** A bucket holds 10 ms of traffic, and at least one segment-offloaded packet. */
+const shape = (name: string, bytesPerSecond: number): Promise<string> =>
+  run(`tc qdisc replace dev ${name} root tbf rate ${bytesPerSecond}bps latency 100ms `
+    + `burst ${Math.min(2 ** 30, Math.max(2 ** 17, Math.ceil(bytesPerSecond / 100)))}`);
+
+/** Removes what `limitTap` has added beside a tap that is gone. */
+export async function removeLimiter(tap: string, { limits }: NicSpec): Promise<void> {
+  if (limits?.send !== undefined) await removeTap(ifbOf(tap));
+}
+
+/** Limits a tap that has no limits. */
+export async function limitTap(tap: string, nic: NicSpec): Promise<void> {
+  const { send, receive } = nic.limits ?? {};
+  if (receive !== undefined) await shape(tap, receive);
+  if (send === undefined) return;
+  const ifb = ifbOf(tap);
+  await removeTap(ifb);
+  await run(`ip link add ${ifb} up type ifb`);
+  await shape(ifb, send);
+  await run(`tc qdisc add dev ${tap} ingress`);
+  await run(`tc filter add dev ${tap} ingress u32 match u32 0 0 `
+    + `action mirred egress redirect dev ${ifb}`);
+}
+
+/** Replaces the limits of a tap that is in use. Idempotent. */
+export async function relimitTap(tap: string, nic: NicSpec): Promise<void> {
+  const queues = await run(`tc qdisc show dev ${tap}`);
+  if (queues.includes('qdisc tbf')) await run(`tc qdisc del dev ${tap} root`);
+  if (queues.includes('qdisc ingress')) await run(`tc qdisc del dev ${tap} ingress`);
+  await removeTap(ifbOf(tap));
+  await limitTap(tap, nic);
+}
