@@ -1,5 +1,7 @@
 /** The ledger's checks for projects. */
 import { afterAll, beforeAll, expect, it } from 'vitest';
+import type { World } from '../../cli/context.ts';
+import { runCommandLine } from '../../cli/program.ts';
 import { LedgerState } from '../../runners/ownership/state.ts';
 import { spec } from '../cli/fake-world.ts';
 import { localApi } from './local-api.ts';
@@ -47,4 +49,21 @@ it('takes no path from a member, and no template that is not the project\'s', as
     (await api.admin('POST /v1/projects/shop/vms', { name: 'e', template: 'small', ...more })).body;
   expect(await create({ image: '/images/b.qcow2' })).toMatchObject({ status: 400 });
   expect(await create({})).toMatchObject({ code: 'project/refused' });
+});
+
+it('keeps the settings that `project set` leaves out, and refuses likely mistakes', async () => {
+  Object.assign(await api.backend.config(), { api: { url: api.url } });
+  const sink = { write: () => undefined, columns: null };
+  const run = (line: string) => runCommandLine({ argv: line.split(' '), world: {
+    stdout: sink, stderr: sink, commandName: 'novacron',
+    openBackend: () => ({ ...api.backend, close: async () => undefined }),
+  } as unknown as World });
+  expect(await run('project set lab --vms 1 --vcpus 4 --memory 1G --hosts pool=lab --templates small')).toBe(0);
+  expect(await run('project set lab --vms 2 --vcpus none')).toBe(0);
+  for (const line of ['project set lab --memory 64', 'template delete small', 'token create a --valid 30', 'token create a --valid 0s']) {
+    expect(await run(line), line).toBe(2);
+  }
+  expect(api.ledger.core.state.projects.get('lab')).toEqual({
+    name: 'lab', quota: { vmCount: 2, memoryBytes: 2 ** 30 }, hosts: 'pool=lab', segments: [], templates: ['small'] });
+  expect((await api.admin('GET /v1/events?limit=1')).body.items[0].input).toEqual({ project: 'lab' });
 });

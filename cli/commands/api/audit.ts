@@ -61,8 +61,9 @@ async function list(
     }
     records = await read(context, path, { ...filter, from: String(from) }, Infinity);
   }
-  return { exitCode: exitCodes.ok, fields: { records },
-    lines: table(['TIME', 'VIA', 'ACTOR', 'ACTION', 'OUTCOME', 'DETAIL'], records.map(cellsOf)) };
+  const none = `no record${filter.actor === undefined ? '' : '; write an actor like token:ci'}`;
+  return { exitCode: exitCodes.ok, fields: { records }, lines: records.length === 0 ? [none]
+    : table(['TIME', 'VIA', 'ACTOR', 'ACTION', 'OUTCOME', 'DETAIL'], records.map(cellsOf)) };
 }
 
 async function compliance(context: Context): Promise<CommandResult> {

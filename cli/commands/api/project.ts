@@ -4,7 +4,7 @@ import type { Command } from 'commander';
 import type { Amounts, ProjectEntry } from '../../../contracts/api/project.ts';
 import { countField, sizeField } from '../../../contracts/input/fields.ts';
 import { checkInput } from '../../../contracts/input/problems.ts';
-import { bytes, formatBytes } from '../../../contracts/units.ts';
+import { bytes, formatBytes, mib } from '../../../contracts/units.ts';
 import { readInputFile, withAbsolutePaths } from '../../../lib/input-file.ts';
 import { listOf } from '../../context.ts';
 import type { Context } from '../../context.ts';
@@ -14,7 +14,8 @@ import type { CommandResult } from '../../output.ts';
 import { apiOf } from './caller.ts';
 
 const size = (value: number): string => formatBytes(bytes(value));
-const [countSchema, sizeSchema] = [countField(0, 1e9, 10), sizeField({ example: '64GiB' })];
+const countSchema = countField(0, 1e9, 10);
+const sizeSchema = sizeField({ min: mib, example: '64GiB' });
 /** Each quota's option, schema and format. */
 const quotas = {
   vmCount: ['vms', countSchema, String], vcpuCount: ['vcpus', countSchema, String],
@@ -31,15 +32,27 @@ async function change(
   return { exitCode: exitCodes.ok, fields, lines: [`${name}: ${done}`] };
 }
 
-const settingsOf = (options: Readonly<Record<string, string | undefined>>): object => ({
-  hosts: options['hosts'], segments: listOf(options['segments']),
-  templates: listOf(options['templates']),
-  quota: Object.fromEntries(quotaKeys.map((key) => {
-    const [option, schema] = quotas[key];
-    const source = `--${option}`;
-    return [key, checkInput({ schema: schema.optional(), value: options[option], source })];
-  })),
-});
+/** The API replaces all settings, so a forgotten option must not lift a quota. */
+async function setProject(
+  context: Context, name: string, options: Readonly<Record<string, string | undefined>>,
+): Promise<CommandResult> {
+  const setting = <Value>(option: string, kept: Value, read: (text: string) => Value) => {
+    const text = options[option];
+    return text === undefined ? kept : text === 'none' ? undefined : read(text);
+  };
+  const old = (await (await apiOf(context)).list<ProjectEntry>('/v1/projects'))
+    .find((one) => one.name === name);
+  return change(context, 'PUT /v1/projects', name, {
+    hosts: setting('hosts', old?.hosts, String),
+    segments: setting('segments', old?.segments, listOf),
+    templates: setting('templates', old?.templates, listOf),
+    quota: Object.fromEntries(quotaKeys.map((key) => {
+      const [option, schema] = quotas[key];
+      return [key, setting(option, old?.quota[key],
+        (value) => checkInput({ schema, value, source: `--${option}` }))];
+    })),
+  });
+}
 
 async function listProjects(context: Context): Promise<CommandResult> {
   const projects =
@@ -56,7 +69,8 @@ async function listProjects(context: Context): Promise<CommandResult> {
 export function addProjectCommands(program: Command, context: Context): void {
   const { act, world } = context;
   const project = program.command('project').description('manage projects and their quotas');
-  act(project.command('set <name>').description('create a project, or replace all its settings')
+  act(project.command('set <name>')
+    .description('create or change a project; an option left out stays, and `none` removes one')
     .option('--vms <count>', 'quota; default: none')
     .option('--vcpus <count>', 'quota; default: none')
     .option('--memory <size>', 'quota; default: none')
@@ -64,8 +78,7 @@ export function addProjectCommands(program: Command, context: Context): void {
     .option('--hosts <label>', 'only hosts with this label, e.g. pool=shop; default: any')
     .option('--segments <names>', 'allowed network segments, comma-separated')
     .option('--templates <names>', 'allowed templates, comma-separated'),
-  (name: string, options: Record<string, string>) =>
-    change(context, 'PUT /v1/projects', name, settingsOf(options)));
+  (name: string, options: Record<string, string>) => setProject(context, name, options));
   act(project.command('list').description('list projects with their usage'),
     () => listProjects(context));
   act(project.command('delete <name>').description('delete an empty project and its tokens'),

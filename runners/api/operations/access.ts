@@ -4,10 +4,13 @@ import { readDurationMs } from '../../../client/parse.ts';
 import { apiToken, grant, principal } from '../../../contracts/api/access.ts';
 import { duration } from '../../../contracts/api/requests.ts';
 import { change } from '../../../contracts/api/resources.ts';
+import { CodedError } from '../../../contracts/failures.ts';
 import { nameField } from '../../../contracts/input/fields.ts';
 import { listOperation, operation } from '../operation.ts';
 import type { Operation } from '../operation.ts';
 import { findProject } from './projects.ts';
+
+const validMsMax = 3_650 * 86_400_000;
 
 export const accessOperations: readonly Operation[] = [
   operation({
@@ -68,6 +71,10 @@ export const accessOperations: readonly Operation[] = [
       const { services: { tokens, now }, principal: { name } } = call;
       if (fields.project !== undefined) await findProject(call, fields.project);
       const validMs = Math.ceil(readDurationMs({ text: valid, option: 'valid', bareUnit: 's' }));
+      // A bare 30 may mean days.
+      if (validMs < 1_000 || validMs > validMsMax || !/[a-z]/i.test(valid)) {
+        throw new CodedError('input/invalid', `valid: ${valid}: write 1s to 3650d, with its unit`);
+      }
       const createdAtMs = now();
       const token = { ...fields, createdBy: name, createdAtMs, expiresAtMs: createdAtMs + validMs };
       return { ...token, secret: await tokens.create(token) };

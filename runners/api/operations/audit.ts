@@ -12,6 +12,9 @@ import type { Call, Operation } from '../operation.ts';
 /** Records that one request reads; a page may therefore be short and still have a cursor. */
 const scanCountMax = 10_000;
 
+/** The input fields that viewers see: what an event is about. */
+const subjects = new Set(['vm', 'host', 'project']);
+
 const index = z.int().min(0);
 const limit = z.int().min(1).max(apiLimits.pageSizeMax).default(apiLimits.pageSizeDefault);
 const query = { limit, ...optional({
@@ -47,7 +50,10 @@ export const auditOperations: readonly Operation[] = [
     run: async (call, input) => {
       const { items, nextCursor } =
         await newestFirst(call, input, (one) => isEvent(one) && call.may(one.project));
-      return { items: items.map(({ address: _, input: __, ...event }) => event), nextCursor };
+      return { nextCursor, items: items.map(({ address: _, input: fields = {}, ...event }) => ({
+        ...event,
+        input: Object.fromEntries(Object.entries(fields).filter(([key]) => subjects.has(key))),
+      })) };
     },
   }),
   operation({

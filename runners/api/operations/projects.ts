@@ -141,7 +141,13 @@ export const projectOperations: readonly Operation[] = [
   operation({
     id: 'deleteTemplate', route: 'DELETE /v1/templates/{name}', access: 'administer',
     summary: 'Delete a template; its VMs stay', cli: ['template delete'], output: change,
-    run: ({ services }, { name }) =>
-      services.templates.update((templates) => ({ changed: templates.delete(name) })),
+    run: async (call, { name }) => {
+      const user = (await projectsOf(call)).find(({ templates }) => templates.includes(name));
+      if (user === undefined) {
+        return call.services.templates.update((all) => ({ changed: all.delete(name) }));
+      }
+      throw new CodedError('input/invalid',
+        `the project ${user.name} offers ${name}: first take it from that project's templates`);
+    },
   }),
 ];

@@ -46,7 +46,7 @@ export const vmOperations: readonly Operation[] = [
   }),
   longOperation({
     id: 'createVm', route: 'POST /v1/vms', access: 'operate', cli: ['vm create'],
-    summary: 'Create a VM from a spec, whose images are on the hosts already',
+    summary: 'Create a VM from a spec, whose images are on at least one host',
     input: {
       spec: vmRequest, ...optional({ host: hostName, start: z.boolean(), recovery: names }) },
     workflow: createVmType,
