@@ -142,6 +142,10 @@ const hostFields = z.strictObject({
   volumePath: path.nullable().default(() => nativeProgram('volume')),
   /** `kvm`, or `tcg` (emulation) where KVM does not work. `novacron doctor` shows which. */
   accelerator: z.enum(['tcg', 'kvm']),
+  /** Serves virtio network cards in the kernel, which is faster. Needs KVM and /dev/vhost-net. */
+  vhostNet: z.boolean().default(false),
+  /** Serves each virtio disk in a thread of its own instead of QEMU's main loop. Needs QEMU 10. */
+  ioThreads: z.boolean().default(false),
   /** Memory and disks kept of VMs that left, so that a return sends only what changed. */
   baselines: z.strictObject({
     /** Most memory kept; 0 keeps none. It contains the guests' secrets. */

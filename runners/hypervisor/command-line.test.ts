@@ -60,6 +60,7 @@ describe('the command line', () => {
       'mem-path': '/dev/shm/web.ram',
       size: 1 << 30,
       share: true,
+      align: 2 << 20,
     });
     for (const option of jsonOptions(argv)) {
       if (option['driver'] !== 'file' || option['read-only'] === true) continue;
@@ -183,4 +184,14 @@ describe('a spec from outside', () => {
       }),
     );
   });
+});
+
+test('uses vhost-net under KVM and I/O threads with QEMU 10, if the host asks for them', () => {
+  const uses = (changes: Partial<LaunchPlan>): readonly boolean[] => ['"vhost":true', '"iothread":']
+    .map((text) => buildArguments(plan(changes)).join().includes(text));
+  const able = { accelerator: 'kvm', qemuVersion: '10.0.13' } as const;
+  const asked = { vhostNet: true, ioThreads: true };
+  expect(uses({ ...able, ...asked })).toEqual([true, true]);
+  expect(uses(able)).toEqual([false, false]);
+  expect(uses({ ...asked, accelerator: 'tcg', qemuVersion: '7.2.22' })).toEqual([false, false]);
 });

@@ -33,6 +33,9 @@ export interface LaunchPlan {
   readonly cpuFlagsOff: readonly string[];
   /** The images are overlays on a recovery point. */
   readonly isOverPoint?: boolean;
+  /** Settings of the host; neither changes the guest's hardware. */
+  readonly vhostNet?: boolean;
+  readonly ioThreads?: boolean;
 }
 
 /**
@@ -108,6 +111,8 @@ export function buildArguments(plan: LaunchPlan): readonly string[] {
       'mem-path': plan.memoryPath,
       size: spec.memoryBytes,
       share: true,
+      // KVM can use a tmpfs's huge pages only at an address that is aligned to them.
+      align: 2 << 20,
     }),
     ...machine(plan),
     ...monitor('qmp', paths.qmpSocket),
@@ -226,10 +231,22 @@ export const diskNodes = (
   { driver: 'raw', 'node-name': diskNode(disk.name), file: imageNode(disk.name), discard: 'unmap' },
 ];
 
-function disks({ spec, paths, isOverPoint }: LaunchPlan): readonly string[] {
+/** Migration with I/O threads is tested from this version of QEMU on. */
+const ioThreadsSince = 10;
+
+function diskDevice(plan: LaunchPlan, options: Device): readonly string[] {
+  const hasThread = plan.ioThreads === true && options.driver === 'virtio-blk-pci'
+    && Number.parseInt(plan.qemuVersion, 10) >= ioThreadsSince;
+  if (!hasThread) return device(options);
+  const id = `io-${options.id}`;
+  return ['-object', json({ 'qom-type': 'iothread', id }), ...device({ ...options, iothread: id })];
+}
+
+function disks(plan: LaunchPlan): readonly string[] {
+  const { spec, paths, isOverPoint } = plan;
   const ofSpec = spec.disks.flatMap((disk, index) => [
     ...diskNodes(paths, disk, isOverPoint).flatMap((node) => ['-blockdev', json(node)]),
-    ...diskDevices(spec, disk, index).flatMap(device),
+    ...diskDevices(spec, disk, index).flatMap((options) => diskDevice(plan, options)),
   ]);
   if (spec.boot.kind !== 'disk' || spec.boot.cloudInitUserData === null) return ofSpec;
   return [
@@ -248,8 +265,12 @@ function disks({ spec, paths, isOverPoint }: LaunchPlan): readonly string[] {
   ];
 }
 
-export const tapBackend = (nic: Device, ifname: string | undefined) =>
-  ({ type: 'tap', id: nic['netdev'], ifname, script: 'no', downscript: 'no', vhost: false });
+export const tapBackend = (nic: Device, ifname: string | undefined, vhost = false) =>
+  ({ type: 'tap', id: nic['netdev'], ifname, script: 'no', downscript: 'no', vhost });
 
-const nics = ({ spec, tapNames }: LaunchPlan): readonly string[] => nicDevices(spec)
-  .flatMap((nic, index) => ['-netdev', json(tapBackend(nic, tapNames[index])), ...device(nic)]);
+const nics = ({ spec, tapNames, vhostNet, accelerator }: LaunchPlan): readonly string[] =>
+  nicDevices(spec).flatMap((nic, index) => {
+    // Its kernel thread writes through the VMM's page tables, so dirty tracking sees that.
+    const vhost = vhostNet === true && accelerator === 'kvm' && nic.driver === 'virtio-net-pci';
+    return ['-netdev', json(tapBackend(nic, tapNames[index], vhost)), ...device(nic)];
+  });

@@ -24,6 +24,10 @@ export interface HypervisorConfig {
   /** Links to shared volumes; null on a host without them. */
   readonly volumes: VolumeLinkConfig | null;
   readonly accelerator: 'tcg' | 'kvm';
+  /** Serves virtio network cards in the kernel. */
+  readonly vhostNet?: boolean;
+  /** Serves each virtio disk in a thread of its own. */
+  readonly ioThreads?: boolean;
   /** Each VM gets a user of its own out of this range; ranges of hosts on one machine differ. */
   readonly uids: { readonly first: number; readonly count: number };
   /** Source images and kernels are taken from below these only. */

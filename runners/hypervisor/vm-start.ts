@@ -16,6 +16,7 @@ import type { HypervisorConfig } from './hypervisor-config.ts';
 import { makeLooseTap, makeTap, tapName } from './tap.ts';
 import { bridgeOf } from './vm-creation.ts';
 import { arrivalsPath, type VmIdentity, type VmPaths } from './vm-directory.ts';
+import { moveToOwnScope } from './vm-scope.ts';
 import { startLinks } from './disk/volume-links.ts';
 
 /** The files of a VMM that is about to start; at a migration's target they are all empty. */
@@ -79,18 +80,23 @@ export interface VmmStart extends Omit<LaunchPlan, 'accelerator' | 'qemuVersion'
 
 /** Starts the links to shared volumes, then the VMM below a guard. Failure: vm/start-failed. */
 export async function startVmm(config: HypervisorConfig, start: VmmStart): Promise<GuardedVmm> {
-  const { qemu, guardCommand, accelerator, volumes } = config;
+  const { qemu, guardCommand, accelerator, volumes, vhostNet = false, ioThreads = false } = config;
   const { spec, paths, identity, incarnation } = start;
-  const argv = [
-    ...qemu.command, ...buildArguments({ ...start, accelerator, qemuVersion: qemu.version })];
+  const argv = [...qemu.command,
+    ...buildArguments({ ...start, accelerator, vhostNet, ioThreads, qemuVersion: qemu.version })];
   await startLinks({ config: volumes, vm: identity.vm, spec, paths, uid: identity.uid });
   if (spec.tpm) await startTpm(paths, identity.uid);
-  return launchGuarded({
+  const guard = await launchGuarded({
     guardCommand, paths, identity, incarnation, argv,
     failover: spec.failover,
     deviceGroup: accelerator === 'kvm' ? await deviceGroup('/dev/kvm') : null,
     environment: qemu.environment,
   });
+  await moveToOwnScope(identity.vm, guard).catch((error: unknown) => {
+    const told = { vm: identity.vm, error: String(error) };
+    config.logger.warn(told, "the VM stays in the runner's control group; is D-Bus running?");
+  });
+  return guard;
 }
 
 /** Sockets that a former VMM has left: the new one could not bind to them. */

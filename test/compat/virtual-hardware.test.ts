@@ -16,9 +16,10 @@ const released = JSON.parse(readFileSync(new URL('released-qemu-arguments.json',
 const argumentsOf = (spec: VmSpec, accelerator: 'kvm' | 'tcg' = 'kvm') => buildArguments({
   spec, paths: vmPaths('/vms', spec.name), memoryPath: '/ram', tapNames: ['t0', 't1'], accelerator,
   incoming: false, epoch: 1, qemuVersion: '7.2.22', cpuFlagsOff: [] });
-/** Without the monitors and the block graph, which a guest cannot see. */
+/** Without the monitors, the block graph and the alignment of memory, which a guest cannot see. */
 const visible = (argv: readonly string[]): string[] =>
-  argv.filter((word, at) => ![word, argv[at - 1]].some((one) => /^-(blockdev|mon|qmp)$/.test(one ?? '')));
+  argv.filter((word, at) => ![word, argv[at - 1]].some((one) => /^-(blockdev|mon|qmp)$/.test(one ?? '')))
+    .map((word) => word.replace(/,"align":\d+/, ''));
 const defaults = { host: hostName('h1'), machineType: 'pc-q35-7.2', cpuModel: 'Westmere', segments: ['lab'],
   macAddresses: ['52:54:00:00:00:09'], cloudInitNetwork: false, oneSocket: true };
 const complete = (spec: object): VmSpec => completeSpec(parseVmRequest(spec, 'spec'), defaults, []);

@@ -118,7 +118,7 @@ async function openHypervisor(
     memoryDirectory: config.memoryDir,
     guardCommand: [config.guardPath],
     volumes: volumeLinksOf(config),
-    accelerator: config.accelerator,
+    accelerator: config.accelerator, vhostNet: config.vhostNet, ioThreads: config.ioThreads,
     uids: { first: config.uidBase, count: vmUidCount },
     imageDirectories: config.imageDirectories,
     bridges: segmentPorts(config),

@@ -1,0 +1,31 @@
+/**
+ * Gives each VM a control group of its own: a transient systemd scope in machine.slice. The kernel
+ * then accounts for each VM separately, and an out-of-memory kill of one leaves the runner alone.
+ */
+import { readFile } from 'node:fs/promises';
+import type { VmName } from '../../contracts/identity.ts';
+import type { GuardedVmm } from './guard-process.ts';
+import { runProgram } from './run-program.ts';
+
+/** The scope is outside the runner's unit, so it repeats that unit's device policy. */
+const devices = ['/dev/kvm', '/dev/net/tun', '/dev/vhost-net', '/dev/userfaultfd'];
+
+/** Does nothing unless this process is the installed runner service. Failure: vm/start-failed. */
+export async function moveToOwnScope(vm: VmName, { guardPid, vmmPid }: GuardedVmm): Promise<void> {
+  if (!(await readFile('/proc/self/cgroup', 'utf8')).includes('/novacron-runner.service')) return;
+  const properties = [
+    ['PIDs', 'au', 2, guardPid, vmmPid],
+    ['Description', 's', `NovaCron VM ${vm}`],
+    ['Slice', 's', 'machine.slice'],
+    ['CollectMode', 's', 'inactive-or-failed'],
+    // Units stop in reverse order: at shutdown that service powers the guest down first.
+    ['Before', 'as', 1, 'novacron-guests.service'],
+    ['DevicePolicy', 's', 'closed'],
+    ['DeviceAllow', 'a(ss)', devices.length, ...devices.flatMap((path) => [path, 'rw'])],
+  ];
+  await runProgram([
+    'busctl', 'call', 'org.freedesktop.systemd1', '/org/freedesktop/systemd1',
+    'org.freedesktop.systemd1.Manager', 'StartTransientUnit', 'ssa(sv)a(sa(sv))',
+    `novacron-vm-${vm}-${vmmPid}.scope`, 'fail', properties.length, ...properties.flat(), 0,
+  ].map(String), { failure: 'vm/start-failed', timeoutMs: 5_000 });
+}
