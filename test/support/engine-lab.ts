@@ -240,13 +240,17 @@ export class EngineLab {
   }
 
   sessions(options: {
-    source: Vmm; target: Vmm; memoryBytes: number; postCopy: boolean; bandwidth: number;
-    downtimeBudgetMs: number;
+    source: Pick<Vmm, 'pid' | 'memoryPath'>; target: Pick<Vmm, 'pid' | 'memoryPath'>;
+    memoryBytes: number; postCopy: boolean; bandwidth: number; downtimeBudgetMs: number;
+    /** Of VMMs that run as other users; `uid` is the source's. */
+    sockets?: { incomingSocket: string; deviceSocket: string; uid: number };
   }): { source: SourceSession; target: TargetSession; incomingSocket: string; deviceSocket: string } {
     this.#tries += 1;
     const migration = `migrate/vm/${this.#tries}`;
-    const incomingSocket = join(this.dir, `in${this.#tries}`);
-    const deviceSocket = join(this.dir, `out${this.#tries}`);
+    const {
+      incomingSocket = join(this.dir, `in${this.#tries}`), uid = null,
+      deviceSocket = join(this.dir, `out${this.#tries}`),
+    } = options.sockets ?? {};
     const tls = this.#tls[0];
     if (this.#listener === undefined || tls === undefined) throw new Error('not open');
     const target = this.#listener.expect({
@@ -260,7 +264,7 @@ export class EngineLab {
       migration, epoch: 1,
       target: { address: '127.0.0.1', port: this.#listener.port, identity: 'novacron://host/h2' },
       laneCount: 2, tls, memoryPath: options.source.memoryPath, memoryBytes: options.memoryBytes,
-      vmmPid: options.source.pid, deviceStateSocket: deviceSocket, disks: [], socketUid: null,
+      vmmPid: options.source.pid, deviceStateSocket: deviceSocket, disks: [], socketUid: uid,
       bandwidthBytesPerSecond: options.bandwidth, downtimeBudgetMs: options.downtimeBudgetMs,
       postCopy: options.postCopy, balloon: true, deadlineMs: 120_000, offersPages: false,
       rdma: null, exactness: 'after-resume', pathMode: null, planted: null,
