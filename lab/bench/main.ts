@@ -23,6 +23,7 @@ import { addReturnCommand } from './return-command.ts';
 import { addSitesCommand } from './sites-command.ts';
 import { addUpgradeCommand } from './upgrade-command.ts';
 import { addWaveCommand } from './wave/command.ts';
+import { addEvacuateCommand } from './wave/evacuation-command.ts';
 
 const program = new Command('bench')
   .description('Measures moves in a lab of network namespaces on this machine (needs root).');
@@ -32,6 +33,7 @@ addReturnCommand(program);
 addReplicationCommand(program);
 addCloudCommand(program);
 addWaveCommand(program);
+addEvacuateCommand(program);
 addUpgradeCommand(program);
 addLinkCommand(program);
 addRdmaCommand(program);

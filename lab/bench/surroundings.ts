@@ -1,9 +1,11 @@
 /** The lab of one benchmark, and where its lines go. The lab goes with it, whatever happens. */
-import { appendFileSync } from 'node:fs';
+import { appendFileSync, cpSync } from 'node:fs';
+import { join } from 'node:path';
 import { CodedError } from '../../contracts/failures.ts';
 import { imageDirectory } from '../compose.ts';
 import { placeGuestImage, readQemuProgram, requireReadableForVms } from '../guest-image.ts';
 import type { GuestImage, QemuProgram } from '../guest-image.ts';
+import { resultsFile } from '../installed-files.ts';
 import { Lab } from '../lab.ts';
 import { DirectCluster } from './engines/direct.ts';
 import type { DirectClusterOptions } from './engines/direct.ts';
@@ -20,6 +22,13 @@ export interface Surroundings {
 
 /** A line for people, beside the results. */
 export const tell = (line: string): void => void process.stderr.write(`${line}\n`);
+
+/** Saves the logs after a failed run, because they are removed with the lab. */
+export function keepLogs({ lab }: Pick<Surroundings, 'lab'>): void {
+  const folder = resultsFile('build', `bench-logs-${lab.id}`);
+  cpSync(join(lab.directories.data, 'logs'), folder, { recursive: true });
+  tell(`the lab's logs are in ${folder}`);
+}
 
 /** Where the results go. */
 export interface Output {
