@@ -12,6 +12,10 @@ pub const FLAT_RATIO: f64 = 0.8;
 pub const FLAT_ROUNDS_MIN: u32 = 2;
 /// Flat rounds spent waiting for a moment as quiet as the best one, which may never come again.
 pub const LULL_ROUNDS_MAX: u32 = 8;
+/// A round is slow if it leaves less than the one before, but more than this fraction of it.
+pub const SLOW_RATIO: f64 = 0.75;
+/// After this many slow rounds in a row, post-copy begins if as many again would not suffice.
+pub const SLOW_ROUNDS: u32 = 3;
 /// Flat rounds after which a migration that may not use post-copy fails.
 pub const FLAT_ROUNDS_MAX: u32 = 64;
 /// Minimum time before such a migration fails, because the guest may still become quieter.
@@ -24,20 +28,29 @@ pub struct Trend {
     pub least_bytes: f64,
     /// Rounds since then.
     pub flat_rounds: u32,
+    /// Remainder after the last round.
+    pub last_bytes: f64,
+    /// Slow rounds in a row.
+    pub slow_rounds: u32,
 }
 
 impl Trend {
     /// Before any round.
-    pub const UNKNOWN: Self = Self { least_bytes: f64::INFINITY, flat_rounds: 0 };
+    pub const UNKNOWN: Self = Self {
+        least_bytes: f64::INFINITY, flat_rounds: 0, last_bytes: f64::INFINITY, slow_rounds: 0,
+    };
 
     /// Returns the trend after one more round. The minimum only falls, by a clear fraction each
     /// time, so no guest can reset the count of flat rounds for ever.
     #[must_use]
     pub fn after(self, remaining_bytes: f64) -> Self {
+        let is_slow = (SLOW_RATIO..1.0).contains(&(remaining_bytes / self.last_bytes));
+        let slow_rounds = if is_slow { self.slow_rounds + 1 } else { 0 };
+        let next = Self { last_bytes: remaining_bytes, slow_rounds, ..self };
         if remaining_bytes < self.least_bytes * FLAT_RATIO {
-            Self { least_bytes: remaining_bytes, flat_rounds: 0 }
+            Self { least_bytes: remaining_bytes, flat_rounds: 0, ..next }
         } else {
-            Self { flat_rounds: self.flat_rounds + 1, ..self }
+            Self { flat_rounds: self.flat_rounds + 1, ..next }
         }
     }
 
@@ -86,6 +99,8 @@ pub enum Reason {
     FlatAboveBudget,
     /// Rounds still shrink.
     Shrinking,
+    /// Rounds shrink so slowly that the budget is far away.
+    ShrinkingSlowly,
     /// Rounds no longer shrink, but a quieter moment that fits the budget may come again.
     AwaitingLull,
     /// No rate is known yet.
@@ -106,6 +121,7 @@ impl Reason {
             Self::FlatWithinBudget => "flat-within-budget",
             Self::FlatAboveBudget => "flat-above-budget",
             Self::Shrinking => "shrinking",
+            Self::ShrinkingSlowly => "shrinking-slowly",
             Self::AwaitingLull => "awaiting-lull",
             Self::Measuring => "measuring",
             Self::Requested => "requested",
@@ -177,6 +193,11 @@ pub fn decide(situation: &Situation) -> Decision {
         };
     }
     let trend = situation.trend.after(left);
+    let left_later = left * (left / situation.trend.last_bytes).powi(SLOW_ROUNDS as i32);
+    let gains_little = trend.slow_rounds >= SLOW_ROUNDS && !fits(left_later);
+    if situation.post_copy_allowed && gains_little && !fits(trend.least_bytes) {
+        return Decision::PostCopy { reason: Reason::ShrinkingSlowly };
+    }
     if trend.flat_rounds < FLAT_ROUNDS_MIN {
         return Decision::NextRound { reason: Reason::Shrinking };
     }
@@ -211,7 +232,7 @@ mod tests {
     const CALM: Situation = Situation {
         rounds_sent: 3,
         remaining_bytes: 1e6,
-        trend: Trend { least_bytes: 10e6, flat_rounds: 0 },
+        trend: Trend { least_bytes: 10e6, ..Trend::UNKNOWN },
         send_bytes_per_second: Some(1e9),
         dirty_bytes_per_second: 1e6,
         downtime_budget_ms: 100.0,
@@ -226,7 +247,9 @@ mod tests {
     #[test]
     fn table_of_decisions() {
         let flat_at = |bytes, flat_rounds| Situation {
-            remaining_bytes: bytes, trend: Trend { least_bytes: bytes, flat_rounds }, ..CALM
+            remaining_bytes: bytes,
+            trend: Trend { least_bytes: bytes, flat_rounds, ..Trend::UNKNOWN },
+            ..CALM
         };
         let (flat, above) = (flat_at(50e6, 1), flat_at(500e6, 1));
         let consent = Situation { post_copy_allowed: true, ..above };
@@ -299,6 +322,23 @@ mod tests {
     }
 
     #[test]
+    fn rounds_that_gain_little_end_in_post_copy_only_with_consent_and_far_from_the_budget() {
+        let shrinking = |first: f64, ratio: f64| -> Vec<f64> {
+            (0..60).map(|round| first * ratio.powi(round)).collect()
+        };
+        let consent = Situation { post_copy_allowed: true, ..CALM };
+        let (round, decision, _) = play(&shrinking(1_600.0, 0.85), &consent);
+        assert_eq!((round, decision.reason()), (3, Reason::ShrinkingSlowly));
+        for (series, base) in [
+            (shrinking(1_600.0, 0.85), CALM),
+            (shrinking(1_600.0, 0.7), consent),
+            (shrinking(200.0, 0.85), consent),
+        ] {
+            assert_eq!(play(&series, &base).1.name(), "switch-over");
+        }
+    }
+
+    #[test]
     fn a_quiet_moment_that_does_not_come_again_is_not_waited_for() {
         let mut once = vec![80.0; 100];
         once[0] = 20.0;
@@ -332,7 +372,8 @@ mod tests {
             allowed in any::<bool>(), requested in any::<bool>(), elapsed_ms in 0.0..1e5_f64,
         ) {
             let situation = Situation {
-                rounds_sent, remaining_bytes, trend: Trend { least_bytes, flat_rounds },
+                rounds_sent, remaining_bytes,
+                trend: Trend { least_bytes, flat_rounds, ..Trend::UNKNOWN },
                 send_bytes_per_second: rate, downtime_budget_ms: budget,
                 post_copy_allowed: allowed, post_copy_requested: requested, elapsed_ms, ..CALM
             };

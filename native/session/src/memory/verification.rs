@@ -155,7 +155,9 @@ impl Comparison<'_> {
         };
         let threads_max = if self.pace == Pace::Full { THREADS_MAX } else { THREADS_BESIDE_MAX };
         let threads = thread::available_parallelism().map_or(1, usize::from).min(threads_max);
-        let rest = self.pace.rest(data.count() * PAGE_BYTES as u64 / threads as u64);
+        // Together the threads may always use one core, or half of a machine's only one.
+        let rest = self.pace.rest(data.count() * PAGE_BYTES as u64 / threads as u64)
+            .min(threads.max(2) as f64 - 1.0);
         let work = || {
             be_nice();
             let worked = Worker::new(self, &data).work(&next, rest, &count);
