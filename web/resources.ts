@@ -19,6 +19,7 @@ export type Migration = Of<typeof api.migration, { status: MigrationStatus }>;
 export type Evacuation =
   Of<typeof api.evacuation, { status: EvacuationStatus; progress: EvacuationProgress }>;
 export type Protection = Of<typeof api.protection>;
+export type Snapshot = Of<typeof api.snapshot>;
 export type Drill = Of<typeof api.drill, { steps: DrillStep[]; signed?: SignedDrillReport }>;
 export type RolloutRow = Of<typeof api.rolloutRow>;
 export type Rollout = Of<typeof api.rollout, Pick<RolloutStatus, 'waves' | 'hosts'>>;

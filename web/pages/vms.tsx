@@ -4,11 +4,12 @@ import { useState } from 'preact/hooks';
 import type { Explanation } from '../../client/diagnosis/explain.ts';
 import { complete, post, slowMs, url, useResource, useRights } from '../api.ts';
 import { countText, sizeText } from '../format.ts';
-import { Action, Field, FormAction, goTo } from '../parts/actions.tsx';
+import { Action, Field, FormAction, goTo, GraceField } from '../parts/actions.tsx';
 import { Badge, Card, Facts, Heading, Loaded, Problem, Table, VmLink } from '../parts/layout.tsx';
 import type { Host, Vm } from '../resources.ts';
 import { MigrationProgress, MigrationTable } from './migrations.tsx';
 import { Hardware } from './vm-hardware.tsx';
+import { Snapshots } from './vm-snapshots.tsx';
 
 function HostLink({ host }: { host: string | null }) {
   const { seesCluster } = useRights();
@@ -67,24 +68,22 @@ function TargetField({ source }: { source: string | null }) {
   );
 }
 
-const powerActions = [
-  ['Stop', 'stop', {}, 'Asks the guest to shut down, and powers it off after 60 s.'],
-  ['Reboot', 'reboot', {}, 'Asks the guest to shut down, waits up to 60 s, and boots it again.'],
-  ['Reset', 'reboot', { grace: '0' }, 'Powers it off at once and boots it. Unsaved data is lost.'],
-] as const;
-
 function VmActions({ vm: { vm, state, host, spec } }: { vm: Vm }) {
   const path = url`vms/${vm}`;
   return (
     <>
       {state === 'stopped' ? <Action label="Start" run={() => complete(`${path}/start`)} /> : (
         <>
-          {powerActions.map(([label, verb, body, text]) => (
+          {['Stop', 'Reboot'].map((label) => (
             <FormAction label={label} kind="danger" title={`${label} ${vm}`}
-              run={() => complete(`${path}/${verb}`, body)}>
-              <p>{text}</p>
+              run={(fields) => complete(`${path}/${label.toLowerCase()}`, fields)}>
+              <GraceField />
             </FormAction>
           ))}
+          <FormAction label="Reset" kind="danger" title={`Reset ${vm}`}
+            run={() => complete(`${path}/reboot`, { grace: '0' })}>
+            <p>Powers it off at once and boots it. The guest loses what it has not saved.</p>
+          </FormAction>
           <a class="button" href={url`#/console/${vm}`}>Console</a>
           {spec?.screen && <a class="button" href={url`#/screen/${vm}`}>Screen</a>}
         </>
@@ -136,6 +135,7 @@ export function VmPage({ id }: { id: string }) {
             </Card>
             {!/^(running|stopped|migrating|in-cloud)$/.test(state) && <Why vm={id} />}
             {spec && <Hardware spec={spec} />}
+            {vm.data && <Snapshots vm={vm.data} />}
             <Card title="Migrations">
               <MigrationTable path={url`migrations?vm=${id}&limit=20`} />
             </Card>

@@ -106,6 +106,9 @@ export const Field = (
   </label>
 );
 
+export const GraceField = () =>
+  <Field label="Time to shut down, before it is powered off" name="grace" hint="60s" />;
+
 /** `blank` names the choice that leaves the field out. */
 export const Choice = (
   { label, name, of, blank }: Labelled & { of: readonly string[]; blank?: string },

@@ -54,6 +54,7 @@ describeWith('day two', [...missingForLab(), ...missingPrograms('chromium')], ()
     for (const [name, value] of Object.entries(fields)) {
       await (value === true ? dialog.getByLabel(name).check() : dialog.getByLabel(name).fill(value));
     }
+    await dialog.locator('.loading').waitFor({ state: 'detached' });
     await dialog.getByRole('button', { name: label, exact: true }).click();
     await page.locator('dialog[open]:not(:has([role=alert]))').waitFor({ state: 'detached' });
     return dialog.allTextContents();
@@ -90,15 +91,19 @@ describeWith('day two', [...missingForLab(), ...missingPrograms('chromium')], ()
     expect(await submit('Edit', { Memory: '160M', Screen: true })).toEqual([expect.stringContaining('needs a restart')]);
     await look('edit');
     await click('button', 'Close');
-    expect(await submit('Edit', { 'Memory': '160M', 'Screen': true, 'Allow a restart': true })).toEqual([]);
+    expect(await submit('Stop', { 'Time to shut down': '0' })).toEqual([]);
+    expect(await submit('Edit', { Memory: '160M', Screen: true })).toEqual([]);
     await sees('160 MiB');
+    await click('button', 'Start');
+    await browser.stateIs('Running');
+    await lab.untilRedis('198.18.1.40', 'PING');
     expect(await submit('Resize', { 'New size': '32M' }, 'root')).toEqual([expect.stringContaining('would shrink')]);
     await click('button', 'Close');
-    expect(await submit('Resize', { 'New size': '96M', 'Allow a restart': true }, 'root')).toEqual([]);
+    expect(await submit('Resize', { 'New size': '96M' }, 'root')).toEqual([]);
     expect(await submit('Add disk', { Name: 'root', Size: '1G' })).toEqual([expect.stringContaining('root exists')]);
     await click('button', 'Close');
-    expect(await submit('Add disk', { 'Image': image('more.raw').path, 'Allow a restart': true })).toEqual([]);
-    expect(await submit('Add card', { 'Segment': 'lab', 'Allow a restart': true })).toEqual([]);
+    expect(await submit('Add disk', { Image: image('more.raw').path })).toEqual([]);
+    expect(await submit('Add card', { Segment: 'lab' })).toEqual([]);
     await sees('eth1');
     await look('vm');
     expect((await entry()).spec).toMatchObject({ memoryBytes: 160 * mib, screen: true,
@@ -151,5 +156,24 @@ describeWith('day two', [...missingForLab(), ...missingPrograms('chromium')], ()
     serial.child.stdin.write('\x1d');
     screen.child.kill('SIGINT');
     expect(await Promise.all([serial.exited, screen.exited])).toEqual([[0, null], [0, null]]);
+  });
+
+  it('protects, snapshots, reverts and clones the VM in the page', async () => {
+    const { page, look, sees } = browser;
+    await page.goto(`${api.url}/#/vms/db`);
+    expect(await submit('Protect')).toEqual([]);
+    expect(await submit('Take snapshot', { Name: 'before' })).toEqual([]);
+    await page.getByRole('row', { name: 'before' }).waitFor();
+    await look('snapshots');
+    await page.setViewportSize({ width: 360, height: 700 });
+    await look('narrow-vm');
+    const { startedBy } = await entry();
+    expect(await submit('Revert', { 'Time to shut down': '1s' }, 'before')).toEqual([]);
+    expect((await entry()).startedBy).not.toBe(startedBy);
+    expect(await submit('Delete', {}, 'before')).toEqual([]);
+    await sees('No snapshot yet');
+    expect(await submit('Clone', { 'Name of the copy': 'twin' })).toEqual([]);
+    await page.getByRole('heading', { name: 'twin' }).waitFor();
+    expect((await entry('twin')).spec.disks).toHaveLength(2);
   });
 });
