@@ -27,9 +27,9 @@ describeInLab('the API under schemathesis', () => {
       'not_a_server_error,status_code_conformance,content_type_conformance,response_schema_conformance',
     ];
     const { failed, output } = await new Promise<{ failed: boolean; output: string }>((resolve) =>
-      execFile(join(cacheDirectory, 'schemathesis/bin/schemathesis'), words,
+      execFile(join(cacheDirectory, 'schemathesis/bin/python'), ['-m', 'schemathesis.cli', ...words],
         { cwd: stage.lab.directories.data },
-        (error, stdout, stderr) => resolve({ failed: error !== null, output: stdout + stderr })));
+        (error, stdout, stderr) => resolve({ failed: error !== null, output: stdout + (error?.message ?? stderr) })));
     console.log(output);
     expect(readFileSync(stage.lab.logPath('api'), 'utf8').match(/.*"level":"error".*/g)).toBeNull();
     expect(failed).toBe(false);
