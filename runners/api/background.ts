@@ -1,5 +1,6 @@
 /** The server's recurring work. */
 import { setTimeout as sleep } from 'node:timers/promises';
+import { followRevocations } from '../../client/ledger/revocation-feed.ts';
 import { webhookSenders } from './audit/webhooks.ts';
 import { workflowEndCollector } from './audit/workflow-ends.ts';
 import type { Services } from './services.ts';
@@ -8,7 +9,7 @@ const backoffMsMax = 60_000;
 
 /** Returns a function that stops it. */
 export async function startBackground(services: Services): Promise<() => void> {
-  const { idempotencyKeys, log, now } = services;
+  const { backend, idempotencyKeys, log, now, revoked } = services;
   const stopping = new AbortController();
   const repeat = async (name: string, everyMs: number, round: () => Promise<void>) => {
     for (let waitMs = everyMs; await sleep(waitMs, true, stopping).catch(() => false);) {
@@ -21,5 +22,7 @@ export async function startBackground(services: Services): Promise<() => void> {
   for (const send of await webhookSenders(services)) void repeat('a webhook', 500, send);
   void repeat('recording workflows', 2_000, workflowEndCollector(services));
   void repeat('dropping idempotency keys', 3_600_000, () => idempotencyKeys.dropExpired(now()));
+  stopping.signal.addEventListener('abort', followRevocations({ revoked, log, ledger: {
+    newerRevocations: async (thanMs) => (await backend.keeping()).newerRevocations(thanMs) } }));
   return () => stopping.abort();
 }

@@ -4,6 +4,8 @@ import type { Logger } from 'pino';
 import type { Backend } from '../../client/backend.ts';
 import type { VmRequest } from '../../contracts/input/vm-request.ts';
 import { readInputText } from '../../lib/input-file.ts';
+import { openRevocationList } from '../../lib/pki/revocation.ts';
+import type { RevocationList } from '../../lib/pki/revocation.ts';
 import { AuditLog } from './audit/audit-log.ts';
 import type { Tracing } from '../metrics/otlp-tracing.ts';
 import type { ApiConfig } from './config.ts';
@@ -29,6 +31,7 @@ export interface Services extends ServiceParts {
   readonly tokens: Tokens;
   readonly templates: StateFile<VmRequest>;
   readonly identities: Identities;
+  readonly revoked: RevocationList;
   readonly policy: Policy;
   readonly idempotencyKeys: IdempotencyKeys;
   readonly consoles: Consoles;
@@ -43,11 +46,13 @@ export async function openServices(
   const { config: { stateDir, policyPath }, backend } = parts;
   const audit = await AuditLog.open(join(stateDir, 'audit'), parts.now);
   const tokens = new Tokens(join(stateDir, 'tokens.json'));
+  const { tls: { caPath }, revokedPath } = await backend.config();
+  const revoked = openRevocationList({ path: revokedPath, caPath });
   const shared = sharedReads(parts.now);
   return {
     ...parts, shared, backend: withSharedGossip(backend, shared),
     audit, tokens, templates: new StateFile(join(stateDir, 'templates.json')),
-    identities: new Identities({ ...parts, audit, tokens, operator: await backend.config() }),
+    identities: new Identities({ ...parts, audit, tokens, caPath, revoked }), revoked,
     policy: policyPath === null ? loadPolicy(actions)
       : loadPolicy(actions, readInputText(policyPath), policyPath),
     idempotencyKeys: new IdempotencyKeys(join(stateDir, 'idempotency')),

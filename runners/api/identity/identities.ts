@@ -4,9 +4,9 @@ import type { Context } from 'hono';
 import { deleteCookie, getCookie, setCookie } from 'hono/cookie';
 import { decodeProtectedHeader } from 'jose';
 import { failureOfError } from '../../../client/failure-of-error.ts';
-import type { OperatorConfig } from '../../../client/operator-config.ts';
 import type { Principal } from '../../../contracts/api/access.ts';
 import { CodedError } from '../../../contracts/failures.ts';
+import type { RevocationList } from '../../../lib/pki/revocation.ts';
 import type { AuditLog } from '../audit/audit-log.ts';
 import type { ApiConfig } from '../config.ts';
 import { Oidc } from './oidc.ts';
@@ -22,7 +22,8 @@ const refusal = (why: string): CodedError => new CodedError('api/unauthenticated
 
 interface Parts {
   readonly config: ApiConfig;
-  readonly operator: OperatorConfig;
+  readonly caPath: string;
+  readonly revoked: RevocationList;
   readonly audit: AuditLog;
   readonly tokens: Tokens;
   readonly now: () => number;
@@ -37,7 +38,7 @@ export class Identities {
 
   constructor(parts: Parts) {
     this.#parts = parts;
-    this.#ofCertificate = certificateVerifier(parts.operator);
+    this.#ofCertificate = certificateVerifier(parts.caPath, parts.revoked);
     this.#oidc = parts.config.oidc && new Oidc(parts.config.oidc, parts.config.publicUrl);
   }
 

@@ -5,17 +5,15 @@
 import { X509Certificate } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { jwtVerify } from 'jose';
-import type { OperatorConfig } from '../../../client/operator-config.ts';
 import { certificateAudience } from '../../../contracts/api/access.ts';
 import type { Principal } from '../../../contracts/api/access.ts';
 import { describeCertificate } from '../../../lib/pki/certificates.ts';
-import { openRevocationList } from '../../../lib/pki/revocation.ts';
+import type { RevocationList } from '../../../lib/pki/revocation.ts';
 
 export function certificateVerifier(
-  { tls: { caPath }, revokedPath }: OperatorConfig,
+  caPath: string, revoked: RevocationList,
 ): (jwt: string, der: string, nowMs: number) => Promise<Principal> {
   const authority = new X509Certificate(readFileSync(caPath));
-  const revoked = openRevocationList({ path: revokedPath, caPath });
   return async (jwt, der, nowMs) => {
     const certificate = new X509Certificate(Buffer.from(der, 'base64'));
     if (!certificate.verify(authority.publicKey)) {
