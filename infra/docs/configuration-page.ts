@@ -12,6 +12,7 @@ const files = [
   ['Host runner', 'host.json', 'runners/config.ts', 'hostConfig'],
   ['Control worker', 'control.json', 'runners/config.ts', 'controlConfig'],
   ['API server', 'api.json', 'runners/api/config.ts', 'apiConfig'],
+  ['Kubernetes controller', 'config.json', 'runners/kubernetes/config.ts', 'controllerConfig'],
   ['Ledger', 'ledger.json', 'runners/config.ts', 'ledgerConfig'],
   ['Site replica', 'site.json', 'runners/config.ts', 'siteConfig'],
   ['Volume server', 'volume.json', 'runners/config.ts', 'volumeGateConfig'],

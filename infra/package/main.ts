@@ -1,16 +1,17 @@
-/** `npm run package`: builds dist/, then the npm tarball and the .deb in build/packages. */
+/** `npm run package`: builds dist/, then the tarball, the .deb and the image in build/packages. */
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { Command } from 'commander';
 import { installationRoot, version } from '../../lib/installation.ts';
 import { buildDeb } from './deb.ts';
+import { buildImage } from './image.ts';
 import { buildNative } from './native.ts';
 import { run } from './run.ts';
 import { stageTree } from './tree.ts';
 
 const options = new Command('npm run package --')
-  .description('Builds the npm tarball and the Debian package.')
-  .option('--tree-only', 'build only dist/, the tree that both packages hold')
+  .description('Builds the npm tarball, the Debian package and the container image.')
+  .option('--tree-only', 'build only dist/, the tree that all packages hold')
   .option('--json', 'last line on stdout is one JSON object')
   .parse().opts<{ treeOnly?: true; json?: true }>();
 
@@ -28,6 +29,7 @@ function buildPackages(tree: string): Record<string, string> {
   return {
     tarball: join(output, `novacron-${version}.tgz`),
     deb: step('Debian package', () => buildDeb({ tree, output })),
+    image: step('container image', () => buildImage({ tree, output })),
   };
 }
 

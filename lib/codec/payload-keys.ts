@@ -48,8 +48,10 @@ const newKey = (nowMs: number): KeyFile['keys'][number] => ({
 function parseKeyFile(path: string): KeyFile {
   let text: string;
   try {
-    const { mode } = statSync(path);
-    if ((mode & 0o077) !== 0) {
+    const { mode, uid } = statSync(path);
+    // Kubernetes mounts a Secret as root's file, which the pod's group may read.
+    const isMounted = uid === 0 && process.getuid?.() !== 0;
+    if ((mode & (isMounted ? 0o037 : 0o077)) !== 0) {
       throw new CodedError('input/invalid', `${path} is readable by others: chmod 600 it`);
     }
     text = readFileSync(path, 'utf8');
