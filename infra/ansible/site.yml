@@ -1,0 +1,4 @@
+- name: Set up a NovaCron cluster
+  hosts: novacron
+  become: true
+  roles: [novacron]
