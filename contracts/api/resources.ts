@@ -8,7 +8,7 @@ const ms = z.number();
 
 /** An object that is passed on as the CLI prints it with `--json`. */
 export const details = z.custom<object>((value) => typeof value === 'object' && value !== null)
-  .meta({ type: 'object', additionalProperties: true });
+  .meta({ id: 'Details', type: 'object', additionalProperties: true });
 
 const failureFields = { code: text, message: text, detail: text, remedy: text };
 export const failure = z.object(failureFields).meta({ id: 'Failure' });
