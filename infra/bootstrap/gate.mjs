@@ -9,7 +9,9 @@ import { spawn } from 'node:child_process';
 import { existsSync, mkdirSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { functionArguments, releaseWords } from '../../native/release.mjs';
+import { parts } from './integrations.mjs';
 import { cache, root } from './paths.mjs';
+import { findProgram } from './process.mjs';
 
 const native = join(root, 'native');
 const reports = join(cache, 'reports');
@@ -128,6 +130,26 @@ const generatedFiles = async () => {
   };
 };
 
+/** Generating is part of this stage, so that a generator's failure stops no other test. */
+const integrations = async () => {
+  const all = Object.entries(parts).filter(([, { checks }]) => checks.length > 0);
+  const absent = all.filter(([, { needs }]) => needs && !findProgram(needs));
+  const present = all.filter((part) => !absent.includes(part));
+  const results = [await check('node',
+    ['infra/bootstrap/main.mjs', '--then', 'sdk', ...present.map(([name]) => name)])];
+  await Promise.all(present.map(async ([, { checks }]) => {
+    for (const [folder, command, ...args] of checks) {
+      results.push(await check(command, args, join(root, folder)));
+    }
+  }));
+  const failures = results.flatMap((result) => result.failures);
+  return {
+    passed: results.length - failures.length, failed: failures.length, skipped: absent.length,
+    reasons: absent.map(([name, { needs }]) => `skipped: the ${name} checks need ${needs}`),
+    tests: [], failures,
+  };
+};
+
 const stagesFor = (gate, filters) => {
   if (gate === 'cluster') return [['production profile', () => vitest('cluster', filters)]];
   if (gate === 'long') {
@@ -157,6 +179,7 @@ const stagesFor = (gate, filters) => {
     ['function sandbox lint', () => check('cargo', [
       'clippy', ...functionArguments, '--quiet', '--', '-D', 'warnings',
     ])],
+    ['SDKs and integrations', integrations],
     ['Rust tests', cargoTests],
     ...tests,
   ];

@@ -16,6 +16,8 @@ import { stepsFor } from './steps.mjs';
 const nextPrograms = {
   demo: [isCheckout ? 'lab/demo/main.ts' : 'lab/demo/main.js'],
   package: ['infra/package/main.ts'],
+  // Its steps do all the work.
+  sdk: null,
   bench: ['cli/main.ts', 'bench'],
   faults: ['cli/main.ts', 'faults'],
   soak: ['cli/main.ts', 'soak'],
@@ -152,7 +154,7 @@ const main = async () => {
   const needsNothing = !isCheckout && options.rest.some((arg) => /^(--down|--help|-h)$/.test(arg));
   const result = needsNothing ? null : await setUp(options);
   for (const signal of signals) process.off(signal, interrupted);
-  if (options.then === null) {
+  if (!nextPrograms[options.then]) {
     if (options.json) process.stdout.write(`${JSON.stringify(result)}\n`);
     return 0;
   }

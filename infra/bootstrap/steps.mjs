@@ -8,6 +8,7 @@ import {
   releaseWords,
 } from '../../native/release.mjs';
 import { checkDigest } from './checksum.mjs';
+import { integrationTestSteps, stepsOfParts } from './integrations.mjs';
 import { buildZstd, installNodePackages } from './node-packages.mjs';
 import { cache, isCheckout, root } from './paths.mjs';
 import { SetupError, runProgram } from './process.mjs';
@@ -196,6 +197,7 @@ const stepsOfPart = {
   attack: () => scriptSteps,
   fuzz: () => compilerSteps,
   histories: () => addonSteps,
+  sdk: () => [...scriptSteps, 'zstd binding'],
   package: () => [...compilerSteps, 'zstd binding', 'workflow bundle', 'web page'],
 };
 /** A package comes with everything that is compiled. */
@@ -208,7 +210,9 @@ const installedSteps = ['kernel', 'system packages', 'Temporal', 'guest image'];
  */
 export const stepsFor = ({ purpose, args = [] }) => {
   const names = isCheckout ? stepsOfPart[purpose]?.(args) : installedSteps;
-  return allSteps(purpose).filter(({ name }) => names?.includes(name) ?? true);
+  const steps = allSteps(purpose).filter(({ name }) => names?.includes(name) ?? true);
+  const more = { sdk: stepsOfParts, long: integrationTestSteps }[purpose];
+  return [...steps, ...more?.(args) ?? []];
 };
 
 /** A set-up that runs no VM afterwards accepts a kernel without dirty tracking. */

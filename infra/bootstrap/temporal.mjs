@@ -20,11 +20,14 @@ const goModule = 'github.com/temporalio/cli/cmd/temporal@v1.5.1';
 const serverVersionMin = [1, 28];
 const downloadMsMax = 600_000;
 
+/** Commands with the same flags share Go's compiled packages. */
+export const goFlags = ['-trimpath', '-gcflags=all=-dwarf=false'];
+
 /** Builds a Go program without debug tables and with less garbage collection, to save time. */
 export const goInstall = (module, folder, { env, log, onLine }) => {
   requireTool('go');
   return runProgram('go', [
-    'install', '-v', '-trimpath', '-gcflags=all=-dwarf=false', '-ldflags=-s -w', module,
+    'install', '-v', ...goFlags, '-ldflags=-s -w', module,
   ], { log, onLine, env: { ...env, GOBIN: folder, GOGC: '800', GOMEMLIMIT: '1500MiB' } });
 };
 

@@ -1,0 +1,187 @@
+// The SDKs and integrations: the steps that generate or build each part, and its checks in the
+// gate. Generated code is not committed, so it always matches the API of this checkout.
+import { cpSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { installLocked } from './node-packages.mjs';
+import { cache, root } from './paths.mjs';
+import { SetupError, findProgram, runProgram } from './process.mjs';
+import { requireTool } from './requirements.mjs';
+import { goFlags, goInstall } from './temporal.mjs';
+
+const tools = join(cache, 'sdk');
+const documentPath = 'sdk/openapi.json';
+
+/** A step that installs pinned `packages` into a folder of its own. */
+const toolStep = (program, packages, install) => ({
+  name: program, after: ['system packages'], inputs: { paths: [], words: packages },
+  outputs: [join(tools, program, 'bin', program)],
+  run: async (context) => {
+    rmSync(join(tools, program), { recursive: true, force: true });
+    await install(join(tools, program), packages, context);
+  },
+});
+
+const fromPypi = async (folder, packages, context) => {
+  await runProgram('python3', ['-m', 'venv', folder], context);
+  await runProgram(join(folder, 'bin/pip'), ['install', '--no-compile', ...packages], context);
+};
+
+const fromCondaForge = (folder, packages, context) => {
+  if (!findProgram('micromamba')) {
+    throw new SetupError(`${packages[0]} comes from conda-forge: install micromamba and try again`);
+  }
+  return runProgram('micromamba', [
+    'create', '--yes', '--prefix', folder, '--override-channels', '--channel', 'conda-forge',
+    ...packages,
+  ], context);
+};
+
+const fromGo = (folder, [module], context) => goInstall(module, join(folder, 'bin'), context);
+
+const toolPath = (program, file = program) => join(tools, program, 'bin', file);
+const inFolder = (folder, context) => ({ ...context, cwd: join(root, folder) });
+
+const documentStep = {
+  name: 'OpenAPI document', after: ['zstd binding'],
+  inputs: { paths: ['contracts', 'client', 'runners/api', 'sdk/document.ts', 'package.json'] },
+  outputs: [documentPath, 'sdk/rust/openapi.json'],
+  run: async (context) => void await runProgram('node', ['sdk/document.ts'], inFolder('', context)),
+};
+
+const typeScriptStep = {
+  name: 'TypeScript SDK', after: [documentStep.name],
+  inputs: { paths: [documentPath, 'sdk/typescript/src', 'sdk/typescript/package-lock.json'] },
+  outputs: ['sdk/typescript/dist/index.js', 'sdk/typescript/node_modules'],
+  run: async (context) => {
+    await installLocked({ ...context, root: join(root, 'sdk/typescript') });
+    await runProgram('npm', ['run', 'build'], inFolder('sdk/typescript', context));
+  },
+};
+
+const pythonGenerator = 'openapi-python-client';
+const pythonStep = {
+  name: 'Python SDK', after: [documentStep.name, pythonGenerator],
+  inputs: { paths: [documentPath] }, outputs: ['sdk/python/novacron/client.py'],
+  run: async (context) => {
+    const [output, target] = [mkdtempSync(join(tmpdir(), 'novacron-')), 'sdk/python/novacron'];
+    // The generator formats its output with its own ruff.
+    const env = { ...context.env, PATH: `${toolPath(pythonGenerator, '')}:${context.env.PATH}` };
+    await runProgram(pythonGenerator, ['generate', '--path', join(root, documentPath), '--meta',
+      'none', '--output-path', output, '--overwrite', '--fail-on-warning'], { ...context, env });
+    for (const name of ['api', 'models', 'errors.py', 'types.py', 'client.py']) {
+      rmSync(join(root, target, name), { recursive: true, force: true });
+      cpSync(join(output, name), join(root, target, name), { recursive: true });
+    }
+    rmSync(output, { recursive: true });
+  },
+};
+
+const goStep = {
+  name: 'Go SDK', after: [documentStep.name, 'oapi-codegen'],
+  inputs: { paths: [documentPath, 'sdk/go/oapi-codegen.yaml', 'sdk/go/go.sum'] },
+  outputs: ['sdk/go/generated.go'],
+  run: async (context) => {
+    const options = inFolder('sdk/go', context);
+    await runProgram(toolPath('oapi-codegen'),
+      ['-config', 'oapi-codegen.yaml', join(root, documentPath)], options);
+    await runProgram('go', ['mod', 'download'], options);
+  },
+};
+
+/** Its build script generates the client. */
+const rustStep = {
+  name: 'Rust SDK', after: [documentStep.name],
+  run: async (context) => void await runProgram('cargo',
+    ['fetch', '--locked', '--target', 'host-tuple'], inFolder('sdk/rust', context)),
+};
+
+/** Builds into the folder layout that `tofu init -plugin-dir` reads. */
+const providerStep = {
+  name: 'OpenTofu provider', after: [goStep.name],
+  run: async (context) => {
+    requireTool('go');
+    const { version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
+    const folder = `build/opentofu/novacron.internal/novacron/novacron/${version}/linux_amd64`;
+    await runProgram('go', ['build', ...goFlags, '-o',
+      join(root, folder, 'terraform-provider-novacron')], inFolder('infra/opentofu', context));
+    return 'in build/opentofu';
+  },
+};
+
+const goSteps = [documentStep,
+  toolStep('oapi-codegen', ['github.com/oapi-codegen/oapi-codegen/v2/cmd/oapi-codegen@v2.9.0'],
+    fromGo), goStep];
+
+const goChecks = (folder) => [
+  [folder, 'env', 'GOGC=400', 'go', 'vet', ...goFlags, './...'],
+  [folder, 'sh', '-c', '! gofmt -l . | grep .'],
+];
+
+/** A check is a folder and a command. The gate skips a part if the program it `needs` is absent. */
+export const parts = {
+  typescript: {
+    steps: [documentStep, typeScriptStep], checks: [['sdk/typescript', 'tsc', '-p', 'examples']],
+  },
+  python: {
+    steps: [documentStep, toolStep(pythonGenerator, [`${pythonGenerator}==0.29.1`], fromPypi),
+      pythonStep],
+    checks: [
+      ['sdk/python', join(cache, 'python-lint/bin/ruff'), 'check', 'novacron/__init__.py',
+        'examples'],
+      ['sdk/python', join(cache, 'python-lint/bin/mypy'), '--python-executable',
+        toolPath(pythonGenerator, 'python')],
+    ],
+  },
+  go: {
+    needs: 'go', steps: goSteps, checks: [...goChecks('sdk/go'), ...goChecks('infra/opentofu')],
+  },
+  rust: {
+    steps: [documentStep, rustStep],
+    // TLS only adds a feature of reqwest, and a minute of compiling.
+    checks: [['sdk/rust', 'cargo', 'clippy', '--locked', '--quiet', '--no-default-features',
+      '--all-targets', '--target-dir', join(tools, 'rust'), '--', '-D', 'warnings']],
+  },
+  opentofu: { steps: [...goSteps, providerStep], checks: [] },
+  helm: {
+    needs: 'micromamba', steps: [toolStep('helm', ['kubernetes-helm=4.2.0'], fromCondaForge)],
+    checks: [['infra/helm', toolPath('helm'), 'lint', '--strict', '--quiet', 'novacron',
+      '--values', 'example-values.yaml']],
+  },
+  ansible: {
+    steps: [toolStep('ansible-lint', ['ansible-core==2.19.15', 'ansible-lint==26.11.0'], fromPypi)],
+    checks: [['infra/ansible', 'sh', '-c', 'PATH="$0:$PATH" ansible-lint --offline -q',
+      toolPath('ansible-lint', '')]],
+  },
+};
+
+/** The steps of the named parts; by default, those of the four SDKs. */
+export const stepsOfParts = (names) => {
+  const unknown = names.find((name) => !Object.hasOwn(parts, name));
+  if (unknown) throw new SetupError(`${unknown} is not one of ${Object.keys(parts).join(', ')}`);
+  const wanted = names.length > 0 ? names : ['typescript', 'python', 'go', 'rust'];
+  return [...new Set(wanted.flatMap((name) => parts[name].steps))];
+};
+
+const examplesStep = {
+  name: 'SDK examples', after: [goStep.name, rustStep.name],
+  run: async (context) => {
+    await runProgram('go', ['build', ...goFlags, '-o', join(tools, 'migrate'),
+      './examples/migrate'], inFolder('sdk/go', context));
+    await runProgram('cargo', ['build', '--locked', '--examples', '--target-dir',
+      join(tools, 'rust')], inFolder('sdk/rust', context));
+  },
+};
+
+const testFiles =
+  ['integrations', 'deployment'].map((name) => `test/long/isolated/${name}.test.ts`);
+
+/** All parts and the programs that they are tested against, unless `filters` select other tests. */
+export const integrationTestSteps = (filters) => {
+  const isSelected = (filter) => testFiles.some((file) => file.includes(filter));
+  return filters.length > 0 && !filters.some(isSelected) ? [] : [
+    ...stepsOfParts(Object.keys(parts)), examplesStep,
+    toolStep('tofu', ['opentofu=1.11.5', 'kubernetes-server=1.34.3', 'kubernetes-client=1.34.3',
+      'etcd=3.4.16', 'crane=0.21.6'], fromCondaForge),
+  ];
+};
