@@ -46,6 +46,7 @@ export type { SpecVersion } from '../contracts/guest/spec-versions.ts';
 export type { ScheduledAction, ScheduledOptions } from './scheduled-actions.ts';
 export type { Firing, Schedule, ScheduleOptions, Schedules } from './schedules.ts';
 export type { EvacuationView } from './temporal/evacuation.ts';
+export type { ImportDomainOptions } from './vm-import/takeover.ts';
 export type { ExportedVm, ExportVmOptions } from './vm-import/exports.ts';
 export type { AddImageOptions, Image, Images } from './vm-import/images.ts';
 export type { ImportPlan, ImportVmOptions, PlanImportOptions } from './vm-import/imports.ts';

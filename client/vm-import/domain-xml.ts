@@ -22,6 +22,8 @@ function diskOf(spec: VmSpec, disk: DiskSpec, index: number, files: Files): Node
   return ['disk', { type: 'file', device: cdrom ? 'cdrom' : 'disk' }, [
     ['driver', { name: 'qemu', type: format }], ['source', { file: files.get(`disk-${name}`) }],
     ['target', { dev: prefix + 'abcdefgh'.charAt(place), bus }], ['serial', {}, serial],
+    // By its name alone, the eighth disk would get a second controller.
+    bus === 'scsi' && ['address', { type: 'drive', controller: 0, unit: index }],
     order > 0 && ['boot', { order }],
     limits && ['iotune', {}, [
       ['total_bytes_sec', {}, limits.bytesPerSecond ?? 0], ['total_iops_sec', {}, limits.iops ?? 0],
@@ -29,10 +31,15 @@ function diskOf(spec: VmSpec, disk: DiskSpec, index: number, files: Files): Node
   ]];
 }
 
-const interfaceOf = ({ macAddress, segment, model, mtu }: NicSpec): Node => [
+const rateOf = (direction: string, bytesPerSecond?: number): Node =>
+  bytesPerSecond !== undefined && [direction, { average: Math.round(bytesPerSecond / 1024) }];
+
+const interfaceOf = ({ macAddress, segment, model, mtu, limits }: NicSpec): Node => [
   'interface', { type: 'bridge' }, [
     ['mac', { address: macAddress }], ['source', { bridge: segment }],
     ['model', { type: model ?? 'virtio' }], mtu !== undefined && ['mtu', { size: mtu }],
+    limits && ['bandwidth', {},
+      [rateOf('inbound', limits.receive), rateOf('outbound', limits.send)]],
   ]];
 
 const devicesOf = (spec: VmSpec, files: Files): readonly Node[] => [

@@ -3,7 +3,7 @@
  * does not keep is named in `changed` or `leftOut`. Pure.
  */
 import { CodedError } from '../../contracts/failures.ts';
-import { ideDriveCountMax, vcpusOf } from '../../contracts/guest/hardware-request.ts';
+import { ideDriveCountMax, nicRateMin, vcpusOf } from '../../contracts/guest/hardware-request.ts';
 import {
   cpuFlagPattern, nicModels, serialPattern, uuidPattern,
   type DiskHardware, type MachineHardware,
@@ -11,6 +11,7 @@ import {
 import { proposedName } from '../../contracts/input/fields.ts';
 import { parseVmRequest, type VmSpecInput } from '../../contracts/input/vm-request.ts';
 import { limits } from '../../contracts/limits.ts';
+import type { NicSpec } from '../../contracts/runner.ts';
 import { mib } from '../../contracts/units.ts';
 
 export interface Difference {
@@ -48,6 +49,7 @@ export interface Card {
   readonly macAddress?: string | undefined;
   readonly network: string;
   readonly mtu?: number | undefined;
+  readonly limits?: NicSpec['limits'];
 }
 
 /** The files besides disks, by their names in `--source`. */
@@ -76,7 +78,10 @@ export class ForeignVm {
 
   get isQ35(): boolean { return this.machineType.includes('q35'); }
 
-  change(item: string, reason: string): void { this.changed.push({ item, reason }); }
+  change(item: string, reason: string): void {
+    const isNamed = this.changed.some((one) => one.item === item && one.reason === reason);
+    if (!isNamed) this.changed.push({ item, reason });
+  }
 
   /** For something that a guest can do without. */
   omit(item: string, reason = 'not supported'): void {
@@ -117,7 +122,8 @@ export interface Choices {
 /** Applies `sources`, and drops what exceeds the limits of a spec. */
 function chooseDevices(vm: ForeignVm, { sources = {} }: Choices): void {
   for (const [name, path] of Object.entries(sources)) {
-    const side = sideFileNames.find((one) => one === name && vm.files[one] !== undefined);
+    const side = sideFileNames.find((one) => one === name
+      && (vm.files[one] !== undefined || (one === 'nvram' && vm.firmware === 'uefi')));
     const index = vm.drives.findIndex((drive) => drive.name === name);
     const drive = vm.drives[index];
     if (path === 'none') vm.omit(name, 'as requested');
@@ -125,7 +131,9 @@ function chooseDevices(vm: ForeignVm, { sources = {} }: Choices): void {
       if (path === 'none') delete vm.files[side];
       else vm.files[side] = { ...vm.files[side], path, format: undefined };
     } else if (drive !== undefined) {
-      vm.drives.splice(index, 1, ...path === 'none' ? [] : [{ ...drive, file: { path } }]);
+      // A device is no converted copy, and its guest may have written any header into it.
+      const file = { path, format: path.startsWith('/dev/') ? drive.file?.format : undefined };
+      vm.drives.splice(index, 1, ...path === 'none' ? [] : [{ ...drive, file }]);
     } else {
       throw unreadable(`it has no source named ${name}, only ${
         [...vm.drives.map((one) => one.name), ...Object.keys(vm.files)].join(', ')}`);
@@ -182,7 +190,8 @@ function nicsOf(vm: ForeignVm, { segments = {} }: Choices) {
     throw unreadable(`it has no network ${unknown}, only ${[...networks].join(', ') || 'none'}`);
   }
   const addresses = new Set<string | undefined>();
-  return vm.cards.map(({ model: given, macAddress: address, network, mtu }, index) => {
+  return vm.cards.map((card, index) => {
+    const { model: given, macAddress: address, network, mtu, limits: rates } = card;
     const item = `network card eth${index}`;
     const model = (['virtio', ...nicModels] as const).find((one) => one === given.toLowerCase());
     if (model === undefined) vm.change(item, `the model ${given} becomes e1000`);
@@ -198,8 +207,13 @@ function nicsOf(vm: ForeignVm, { segments = {} }: Choices) {
       ?? (networks.size > 1 ? proposedName(network, 20) ?? `net${index}` : undefined);
     vm.change(item, `goes from the network ${network} to ${
       segment === undefined ? "the host's only segment" : `the segment ${segment}`}`);
+    const kept = Object.values(rates ?? {}).filter((rate) => rate !== undefined);
+    const keepsRates = kept.every((rate) => rate >= nicRateMin);
+    if (!keepsRates) vm.omit(`rate limits of ${item}`, `they are below ${nicRateMin} B/s`);
     return {
-      macAddress: keepsAddress ? macAddress : undefined, model: model ?? 'e1000', segment, mtu };
+      macAddress: keepsAddress ? macAddress : undefined, model: model ?? 'e1000', segment, mtu,
+      limits: keepsRates && kept.length > 0 ? rates : undefined,
+    };
   });
 }
 
@@ -212,6 +226,10 @@ function bootOf(vm: ForeignVm) {
   }
   delete vm.files.initrd;
   if (vm.firmware === 'bios') delete vm.files.nvram;
+  else if (vm.files.nvram === undefined) {
+    vm.change('UEFI variables', 'are new, so the guest must boot by \\EFI\\BOOT\\BOOTX64.EFI; '
+      + '--source nvram=FILE names its old ones');
+  }
   if (vm.secureBoot && !vm.isQ35) vm.lack('Secure Boot', 'it needs the q35 machine type');
   const names = vm.drives.toSorted((a, b) => Number(a.isCdrom) - Number(b.isCdrom))
     .map(({ name }) => name);

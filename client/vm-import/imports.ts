@@ -3,9 +3,10 @@ import { mkdir, mkdtemp, open, rm } from 'node:fs/promises';
 import { basename, dirname, join, resolve } from 'node:path';
 import { isEdge } from '../../contracts/edge/host.ts';
 import { CodedError } from '../../contracts/failures.ts';
-import { hardwareNeeds, hardwareObstacle } from '../../contracts/guest/hardware.ts';
+import { hardwareNeeds, hardwareObstacle, macAddressesOf } from '../../contracts/guest/hardware.ts';
 import { parseVmRequest, type VmSpecInput } from '../../contracts/input/vm-request.ts';
 import type { ClientContext } from '../context.ts';
+import { OutcomeError } from '../outcome-error.ts';
 import { readVmName, refuseUnknownOptions } from '../parse.ts';
 import type { CreateVmOptions, VmResult, Vms } from '../vms.ts';
 import {
@@ -102,7 +103,10 @@ const about = <T>(path: string, work: Promise<T>): Promise<T> => work.catch((err
   throw new CodedError(error.code, `${path}: ${error.detail}`, error);
 });
 
-const translate = (path: string, choices: Choices) => about(path, describe(path).then((found) => {
+/** `origin` names the description in errors, and its relative paths start at `home`. */
+export const translate = (
+  origin: string, home: string, description: Promise<Description>, choices: Choices,
+) => about(origin, description.then((found) => {
   const sources = Object.entries(choices.sources ?? {})
     .map(([name, file]): [string, string] => [name, file === 'none' ? file : resolve(file)]);
   const spec = specOf(found.vm, { ...choices, sources: Object.fromEntries(sources) });
@@ -111,18 +115,22 @@ const translate = (path: string, choices: Choices) => about(path, describe(path)
     ...drives.flatMap(({ name, file }) => (file === null ? [] : [[name, file] as const]))]);
   const shown = withFiles(spec, (name) => {
     const named = files.get(name)?.path ?? '';
-    return named.includes('://') ? named : resolve(dirname(path), found.inner ?? '', named);
+    return named.includes('://') ? named : resolve(home, found.inner ?? '', named);
   });
   const plan: ImportPlan = { format: found.format, spec: shown, changed, leftOut };
-  return { ...found, files, plan };
+  return { ...found, origin, home, files, plan };
 }));
+export type Translation = Awaited<ReturnType<typeof translate>>;
 
-const choiceKeys = ['name', 'cpuModel', 'segments', 'sources'];
+const translateFile = (path: string, choices: Choices): Promise<Translation> =>
+  translate(path, dirname(path), describe(path), choices);
+
+export const choiceKeys = ['name', 'cpuModel', 'segments', 'sources'];
 
 /** Reads only the description: it needs neither a cluster nor the disks. */
 export async function planImport(file: string, options: PlanImportOptions): Promise<ImportPlan> {
   refuseUnknownOptions(options, choiceKeys);
-  return (await translate(resolve(file), options)).plan;
+  return (await translateFile(resolve(file), options)).plan;
 }
 
 /** Finds the host on this machine, and refuses early what `create` would refuse after the copy. */
@@ -142,6 +150,12 @@ async function localHost(context: ClientContext, spec: VmSpecInput, wanted?: str
   const request = parseVmRequest(withFiles(spec, () => '/file'), 'its spec');
   const lack = hardwareObstacle(hardwareNeeds(request), facts);
   if (lack !== null) throw new CodedError('preflight/device', `${host} ${lack}`);
+  const addresses = request.nics?.flatMap(macAddressesOf) ?? [];
+  const user = (await ledger.listVms()).find(({ phase, spec: { nics } }) =>
+    phase !== 'absent' && nics.flatMap(macAddressesOf).some((one) => addresses.includes(one)));
+  if (user !== undefined) {
+    throw new CodedError('preflight/address-taken', `the VM ${user.vm} has its MAC address`);
+  }
   const { segments } = facts;
   if (spec.nics?.some(({ segment }) =>
     (typeof segment === 'string' ? !segments.includes(segment) : segments.length !== 1))) {
@@ -151,44 +165,70 @@ async function localHost(context: ClientContext, spec: VmSpecInput, wanted?: str
   return local;
 }
 
-/** Finds and checks all files before it copies any. Returns the copies by name. */
-async function copyFiles(
-  staging: Staging, home: string, { files, vm, format }: Awaited<ReturnType<typeof translate>>,
-  { sources = {}, onCopy }: ImportVmOptions,
-): Promise<Map<string, string>> {
-  const found: { name: string; real: string; source: SourceFile }[] = [];
-  const driveOf = (name: string) => vm.drives.find((one) => one.name === name);
-  for (const [name, source] of files) {
-    const remedy = `; name it with --source ${name}=FILE, or =none`;
-    const real = Object.hasOwn(sources, name) ? source.path
-      : await staging.find(source.path, home, remedy);
-    const twin = found.find((one) => one.real === real && one.source.path !== source.path);
-    if (twin !== undefined) throw refused(real, `it would also be ${twin.name}${remedy}`);
-    await staging.check(real, source, driveOf(name)?.isCdrom === false || name === 'nvram');
-    found.push({ name, real, source });
+/** The files of a description on their way to the host. */
+export class ImportedFiles {
+  readonly staging: Staging;
+  /** Paths of the copies, by the files' names. */
+  readonly copies = new Map<string, string>();
+  readonly #translation: Translation;
+  readonly #options: ImportVmOptions;
+
+  constructor(staging: Staging, translation: Translation, options: ImportVmOptions) {
+    this.staging = staging;
+    this.#translation = translation;
+    this.#options = options;
   }
-  const copies = new Map<string, string>();
-  for (const { name, real, source } of found) {
-    onCopy?.(format === 'ova' ? source.path : real);
-    if (format.startsWith('ov')) await staging.verify(real, source.path);
-    copies.set(name, await staging[driveOf(name) ? 'disk' : 'sideFile'](name, real, source));
+
+  /** Returns the real paths of the named files. Those in `written` must not be in use. */
+  async find(names: readonly string[], written = names): Promise<Map<string, string>> {
+    const { files, vm, home } = this.#translation;
+    const found = new Map<string, string>();
+    for (const [name, source] of [...files].filter(([one]) => names.includes(one))) {
+      const remedy = `; name it with --source ${name}=FILE, or =none`;
+      const real = Object.hasOwn(this.#options.sources ?? {}, name) ? source.path
+        : await this.staging.find(source.path, home, remedy);
+      const [twin] = [...found].find(([other, path]) =>
+        path === real && files.get(other)?.path !== source.path) ?? [];
+      if (twin !== undefined) throw refused(real, `it would also be ${twin}${remedy}`);
+      const isWritable = name === 'nvram'
+        || vm.drives.some((one) => one.name === name && !one.isCdrom);
+      await this.staging.check(real, source, isWritable && written.includes(name));
+      found.set(name, real);
+    }
+    return found;
   }
-  return copies;
+
+  /** Finds and checks all the named files before it copies any. Default: those not copied yet. */
+  async copy(
+    names = [...this.#translation.files.keys()].filter((name) => !this.copies.has(name)),
+    written = names,
+  ): Promise<void> {
+    const { files, vm, format } = this.#translation;
+    for (const [name, real] of await this.find(names, written)) {
+      const source = files.get(name)!;
+      this.#options.onCopy?.(format === 'ova' ? source.path : real);
+      if (format.startsWith('ov')) await this.staging.verify(real, source.path);
+      const kind = vm.drives.some((one) => one.name === name) ? 'disk' : 'sideFile';
+      this.copies.set(name, await this.staging[kind](name, real, source));
+    }
+  }
 }
 
-/** Copies the VM's files to the host on this machine and creates the VM. */
-export async function importVm(
-  context: ClientContext, vms: Pick<Vms, 'create'>, file: string, options: ImportVmOptions,
+export const importKeys = [
+  ...choiceKeys, 'host', 'start', 'allow', 'leaveOut', 'onCopy', 'signal', 'onWaiting',
+  'onProgress',
+];
+
+/** Lets `copy` bring the VM's files to the host on this machine, and creates the VM. */
+export async function createImported(
+  context: ClientContext, vms: Pick<Vms, 'create'>, translation: Translation,
+  options: ImportVmOptions, copy = (files: ImportedFiles): Promise<void> => files.copy(),
 ): Promise<VmResult & ImportPlan> {
-  refuseUnknownOptions(options, [...choiceKeys, 'host', 'start', 'allow', 'leaveOut', 'onCopy',
-    'signal', 'onWaiting', 'onProgress']);
   const { allow = [], sources = {}, signal = context.closed, onCopy, start } = options;
-  const path = resolve(file);
-  const translated = await translate(path, options);
-  const { format, plan, inner = '' } = translated;
+  const { origin, format, plan, inner = '' } = translation;
   const lacking = plan.leftOut.filter(({ needsConsent }) => needsConsent);
   if (lacking.length > 0 && options.leaveOut !== true) {
-    throw unreadable(`${path}: the VM would lose ${lacking.map(({ item, reason }) =>
+    throw unreadable(`${origin}: the VM would lose ${lacking.map(({ item, reason }) =>
       `${item} (${reason})`).join('; ')}. To import it anyway, add --leave-out`);
   }
   const { host, directory, imageDirectories } = await localHost(context, plan.spec, options.host);
@@ -197,24 +237,33 @@ export async function importVm(
   try {
     const archive = join(folder, 'archive.unpacked');
     if (format === 'ova') {
-      onCopy?.(path);
-      await about(path, unpackOva(path, archive, signal));
+      onCopy?.(origin);
+      await about(origin, unpackOva(origin, archive, signal));
     }
-    const home = format === 'ova' ? join(archive, inner) : dirname(path);
-    const staging = new Staging({ folder, home, signal, allowed: [
+    const home = format === 'ova' ? join(archive, inner) : translation.home;
+    const files = new ImportedFiles(new Staging({ folder, home, signal, allowed: [
       home, ...usualFolders[format], ...format.startsWith('ov') ? [] : imageDirectories,
       ...allow.map((one) => resolve(one)),
       ...Object.values(sources).flatMap((one) => (one === 'none' ? [] : dirname(resolve(one)))),
-    ] });
-    const copies = await copyFiles(staging, home, translated, options);
+    ] }), { ...translation, home }, options);
+    await copy(files);
     await rm(archive, { recursive: true, force: true });
     signal.throwIfAborted();
     const { onWaiting, onProgress } = options;
-    return { ...plan, ...await vms.create(withFiles(plan.spec, (name) => copies.get(name) ?? ''),
-      { host, start, onWaiting, onProgress }) };
+    const spec = withFiles(plan.spec, (name) => files.copies.get(name) ?? '');
+    return { ...plan, ...await vms.create(spec, { host, start, onWaiting, onProgress }) };
   } catch (error) {
-    throw signal.aborted ? new CodedError('migration/cancelled', `the import of ${path}`) : error;
+    throw signal.aborted && !(error instanceof OutcomeError)
+      ? new CodedError('migration/cancelled', `the import of ${origin}`) : error;
   } finally {
     await rm(folder, { recursive: true, force: true });
   }
+}
+
+/** Creates a VM from a description and its files, on the host on this machine. */
+export async function importVm(
+  context: ClientContext, vms: Pick<Vms, 'create'>, file: string, options: ImportVmOptions,
+): Promise<VmResult & ImportPlan> {
+  refuseUnknownOptions(options, importKeys);
+  return createImported(context, vms, await translateFile(resolve(file), options), options);
 }

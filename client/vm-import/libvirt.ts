@@ -1,5 +1,6 @@
 /** Reads a libvirt domain (https://libvirt.org/formatdomain.html). Pure. */
 import { diskBuses } from '../../contracts/guest/hardware.ts';
+import { kib } from '../../contracts/units.ts';
 import { ForeignVm, unreadable, wholeNumber, type Drive } from './foreign-vm.ts';
 import { attribute, child, children, nameOf, textOf, type Element } from './xml.ts';
 
@@ -82,14 +83,15 @@ function busOf(vm: ForeignVm, disk: Element, name: string, devices: Element): Dr
   return diskBuses.find((one) => one === bus) ?? vm.replaceBus(name, bus);
 }
 
+export const diskSource = (disk: Element): string | undefined => ['file', 'dev', 'volume', 'name']
+  .map((key) => attribute(child(disk, 'source'), key)).find((path) => path !== undefined);
+
 function readDisk(vm: ForeignVm, disk: Element, devices: Element): void {
   const dev = attribute(child(disk, 'target'), 'dev') ?? '';
   const isFree = /^[a-z][a-z0-9]{0,15}$/.test(dev) && !vm.drives.some((one) => one.name === dev);
   const name = isFree ? dev : `disk${vm.drives.length}`;
   const kind = attribute(disk, 'device') ?? 'disk';
-  const source = child(disk, 'source');
-  const path = attribute(source, 'file') ?? attribute(source, 'dev') ?? attribute(source, 'volume')
-    ?? attribute(source, 'name');
+  const [source, path] = [child(disk, 'source'), diskSource(disk)];
   if (path === undefined && kind !== 'disk') return vm.omit(`${kind} ${dev}`, 'the drive is empty');
   if (path === undefined || (kind !== 'disk' && kind !== 'cdrom')) {
     return vm.lack(`${label(disk)} ${dev} (${kind})`);
@@ -108,7 +110,9 @@ function readDisk(vm: ForeignVm, disk: Element, devices: Element): void {
     name, isCdrom: kind === 'cdrom', bus, serial: textOf(disk, 'serial'),
     limits: (iops ?? bytesPerSecond) === undefined ? undefined : { iops, bytesPerSecond },
     file: { path: protocol === undefined ? path : `${protocol}://${path}`,
-      format: attribute(child(disk, 'driver'), 'type') },
+      // libvirt never probes a format: without one, a disk is raw or as its pool says.
+      format: attribute(child(disk, 'driver'), 'type')
+        ?? (attribute(source, 'pool') === undefined ? 'raw' : undefined) },
   });
   const order = wholeNumber(attribute(child(disk, 'boot'), 'order'), 'the boot order');
   if (order !== undefined && order < 1000) vm.bootOrder[order] = name;
@@ -126,12 +130,15 @@ function readInterface(vm: ForeignVm, card: Element): void {
   const vlan = attribute(child(card, 'vlan', 'tag'), 'id');
   const network = ['network', 'bridge', 'dev'].map((key) => attribute(source, key))
     .find(Boolean) ?? attribute(card, 'type') ?? 'default';
+  const rate = (direction: string): number | undefined => kib * (wholeNumber(
+    attribute(child(card, 'bandwidth', direction), 'average'), 'the bandwidth') ?? 0) || undefined;
   vm.cards.push({
+    limits: { send: rate('outbound'), receive: rate('inbound') },
     macAddress, network: vlan === undefined ? network : `${network}.${vlan}`,
     model: attribute(child(card, 'model'), 'type')?.replace(/^virtio.*/, 'virtio') ?? 'rtl8139',
     mtu: wholeNumber(attribute(child(card, 'mtu'), 'size'), 'the MTU'),
   });
-  omitOthers(vm, card, item, 'mac source model mtu vlan link address alias target');
+  omitOthers(vm, card, item, 'mac source model mtu vlan link address alias target bandwidth');
 }
 
 function readTpm(vm: ForeignVm, tpm: Element): void {
@@ -157,7 +164,7 @@ function readDevice(vm: ForeignVm, device: Element, devices: Element): void {
     vm.hardware[key] = true;
     if (!same.test(`${item} ${model}`)) vm.change(`${name} ${model ?? item}`, `becomes ${as}`);
   };
-  if (model === 'none' || name === 'emulator') return;
+  if (model === 'none' || item === 'audio none' || name === 'emulator') return;
   if (name === 'disk') return readDisk(vm, device, devices);
   if (name === 'interface') return readInterface(vm, device);
   if (name === 'controller' || name === 'input') return vm.change(item, 'is added as needed');

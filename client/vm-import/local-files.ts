@@ -31,6 +31,16 @@ export async function freeBytes(folder: string): Promise<number> {
 export const full = (folder: string): CodedError =>
   new CodedError('disk/full', `${folder} has no room for the copy`);
 
+/** Runs a copy of unknown size into `folder`, and aborts it with disk/full before that is full. */
+export async function whileRoomLasts<T>(
+  folder: string, signal: AbortSignal, copy: (signal: AbortSignal) => Promise<T>,
+): Promise<T> {
+  const room = new AbortController();
+  const timer = setInterval(() => void freeBytes(folder).then(
+    (bytes) => bytes < 0 && room.abort(full(folder)), () => undefined), 100);
+  return copy(AbortSignal.any([signal, room.signal])).finally(() => clearInterval(timer));
+}
+
 /** Failure: disk/full. */
 export async function writeWithinSpace(
   content: AsyncIterable<Buffer>, path: string, signal: AbortSignal,
@@ -72,8 +82,9 @@ export async function run(
 export async function copyUnchanged(from: string, to: string, signal: AbortSignal): Promise<void> {
   const before = await stat(from);
   if (before.blocks * 512 > await freeBytes(dirname(to))) throw full(dirname(to));
-  await run(['cp', '--sparse=always', '--reflink=auto', '--no-preserve=mode', '--', from, to],
-    {}, signal);
+  // A block device does not tell how much it holds.
+  await whileRoomLasts(dirname(to), signal, (either) => run(
+    ['cp', '--sparse=always', '--reflink=auto', '--no-preserve=mode', '--', from, to], {}, either));
   if ((await stat(from)).mtimeMs === before.mtimeMs) return;
   throw refused(from, 'it changed while it was copied; shut its VM down first');
 }

@@ -149,10 +149,8 @@ function readFirmware(vm: ForeignVm, system: Element, machine: Element | undefin
     .map((one) => [attribute(one, 'key') ?? '', attribute(one, 'value')]));
   const firmware = config.get('firmware') ?? attribute(descendants(machine, 'Firmware')[0], 'type');
   vm.secureBoot = /true/i.test(config.get('bootOptions.efiSecureBootEnabled') ?? '');
-  if (/^efi/i.test(firmware ?? '')) {
-    vm.firmware = 'uefi';
-    vm.change('UEFI variables', 'are new, so the guest must boot by \\EFI\\BOOT\\BOOTX64.EFI');
-  } else vm.secureBoot = false;
+  if (/^efi/i.test(firmware ?? '')) vm.firmware = 'uefi';
+  else vm.secureBoot = false;
   if (vm.secureBoot) vm.machineType = 'q35';
   vm.hardware.uuid = (attribute(machine, 'uuid') ?? config.get('uuid'))
     ?.replace(/[{}]/g, '').toLowerCase();

@@ -60,11 +60,12 @@ function readCard(vm: ForeignVm, name: string, value: string): void {
     [...options].find(([key]) => /^(virtio|e1000.*|rtl8139|vmxnet3|i825.*|ne2k.*|pcnet)$/.test(key))
       ?? [];
   const mtu = wholeNumber(options.get('mtu'), `the MTU of ${name}`);
+  const rate = Math.round(Number(options.get('rate')) * mib) || undefined;
   vm.cards.push({
-    model, macAddress, mtu: mtu === 1 ? undefined : mtu,
+    model, macAddress, mtu: mtu === 1 ? undefined : mtu, limits: { send: rate, receive: rate },
     network: [options.get('bridge') ?? 'user', options.get('tag') ?? []].flat().join('.'),
   });
-  omitOthers(vm, options, name, `${model} model macaddr bridge tag link_down mtu`);
+  omitOthers(vm, options, name, `${model} model macaddr bridge tag link_down mtu rate`);
   if (mtu === 1) vm.omit(`the MTU of ${name}`, "it was the bridge's; set it with `vm edit`");
 }
 

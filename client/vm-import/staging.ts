@@ -6,12 +6,14 @@
 import { createHash } from 'node:crypto';
 import { createReadStream, existsSync } from 'node:fs';
 import {
-  chown, mkdir, open, readdir, readFile, realpath, rename, rm, stat, writeFile, type FileHandle,
+  chmod, chown, mkdir, open, readdir, readFile, realpath, rename, rm, stat, writeFile,
+  type FileHandle,
 } from 'node:fs/promises';
 import { basename, dirname, join, resolve } from 'node:path';
 import { pipeline } from 'node:stream/promises';
 import { createGunzip } from 'node:zlib';
 import { CodedError } from '../../contracts/failures.ts';
+import { stagedImageName } from '../../contracts/input/vm-defaults.ts';
 import { formatBytes } from '../../contracts/units.ts';
 import { readImageHeader, readQcow2Layer, type ImageHeader } from '../../lib/image-format.ts';
 import type { SourceFile } from './foreign-vm.ts';
@@ -30,7 +32,7 @@ async function withFile<T>(path: string, use: (file: FileHandle) => Promise<T>):
 
 /** The permanent state within swtpm's single-file format, which Proxmox uses. */
 function tpmStateOf(content: Buffer): Buffer {
-  if (content.toString('latin1', 0, 8) !== 'nilmptws') return content;
+  if (content.toString('latin1', 0, 8) !== 'nilmptws' || content.length < 20) return content;
   const [offset, length] = [content.readUInt32LE(12), content.readUInt32LE(16)];
   return content.subarray(offset, offset + length);
 }
@@ -97,7 +99,7 @@ export class Staging {
   }
 
   /** Returns the path of a self-contained copy of a disk image. */
-  async disk(name: string, path: string, file: SourceFile): Promise<string> {
+  async #image(name: string, path: string, file: SourceFile): Promise<string> {
     const { folder: root, signal } = this.#options;
     const folder = join(root, name);
     const copy = join(folder, '0');
@@ -116,9 +118,40 @@ export class Staging {
     if (header.format !== (file.format?.replace('vpc', 'vhd') ?? header.format)) {
       throw refused(path, `it is declared as ${file.format} but looks like ${header.format}`);
     }
-    if (layer?.backing) return this.#flatten(folder, path);
+    if (layer?.backing) await this.#flatten(folder, path);
     if (header.extents !== undefined) await this.#copyExtents(folder, path, header);
     return copy;
+  }
+
+  /** Like `#image`, under the name that lets the host take the copy instead of copying it again. */
+  async disk(name: string, path: string, file: SourceFile): Promise<string> {
+    const copy = await this.#image(name, path, file);
+    await rename(copy, join(dirname(copy), stagedImageName));
+    return join(dirname(copy), stagedImageName);
+  }
+
+  /**
+   * Returns the path of an empty image for another QEMU to fill. Lazy reference counts mark it as
+   * dirty until that QEMU has closed it cleanly.
+   */
+  async mirrorTarget(name: string, sizeBytes: number): Promise<string> {
+    const { folder: root, signal } = this.#options;
+    const path = join(root, `${name}.mirror`, stagedImageName);
+    await mkdir(dirname(path));
+    await writeFile(path, '', { mode: 0o600 });
+    await run(['qemu-img', 'create', '-f', 'qcow2', '-o', 'lazy_refcounts=on', path,
+      String(sizeBytes)], {}, signal);
+    for (const folder of [root, dirname(path)]) await chmod(folder, 0o711);
+    return path;
+  }
+
+  /** Makes an ordinary image of a mirror's target. False if its QEMU has not closed it cleanly. */
+  async closeMirror(path: string): Promise<boolean> {
+    await chmod(this.#options.folder, 0o700);
+    if (typeof await withFile(path, readImageHeader) === 'string') return false;
+    await this.#qemuImg(dirname(path),
+      ['amend', '-f', 'qcow2', '-o', 'lazy_refcounts=off', basename(path)]);
+    return true;
   }
 
   /** Returns the path of a plain copy of a kernel, an initrd, UEFI variables or TPM state. */
@@ -127,7 +160,7 @@ export class Staging {
     if (name === 'kernel' || name === 'initrd') {
       return copyUnchanged(path, copy, this.#options.signal).then(() => copy);
     }
-    let image = await this.disk(`${name}.image`, path, file);
+    let image = await this.#image(`${name}.image`, path, file);
     const header = await withFile(image, readImageHeader);
     if (typeof header === 'string' || header.virtualBytes > stateBytesMax) {
       throw refused(path, `it is larger than ${formatBytes(stateBytesMax)}, so it is no ${name}`);

@@ -11,6 +11,9 @@ import type { VmRequest } from './vm-request.ts';
 /** Feature of a host whose cloud-init seed can configure network cards. */
 export const cloudInitNetworkFeature = 'cloud-init-network';
 
+/** A source image of this name was made for one VM, which may take it instead of a copy. */
+export const stagedImageName = '.staged';
+
 export interface ImageFacts {
   /** raw, qcow2, vmdk, vhdx, vhd or vdi. */
   readonly format: string;

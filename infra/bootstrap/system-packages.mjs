@@ -29,8 +29,8 @@ const forModels = ['maven', 'default-jre-headless'];
  */
 const forLong = [
   'libfabric1', 'ibverbs-providers', 'bird2', 'libvirt-daemon', 'libvirt-daemon-driver-qemu',
-  'libvirt-clients', 'ninja-build', 'python3-venv', 'libglib2.0-dev', 'libzstd-dev', 'zlib1g-dev',
-  'curl', 'prometheus', 'prometheus-alertmanager', ...browser,
+  'libvirt-clients', 'swtpm-tools', 'ninja-build', 'python3-venv', 'libglib2.0-dev', 'libzstd-dev',
+  'zlib1g-dev', 'curl', 'prometheus', 'prometheus-alertmanager', ...browser,
 ];
 const forPurpose = {
   test: forTests, ready: forTests, long: forLong, cluster: ['postgresql'], models: forModels,

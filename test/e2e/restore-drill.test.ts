@@ -48,7 +48,6 @@ vms:
       .rejects.toMatchObject({ code: 'restore/running' });
     await lab.client.vms.stop('db', { grace: 0 });
 
-    expect(await lab.client.snapshots.list('db')).toMatchObject([{ name: 'good', repository: 'offsite' }]);
     const said = await lab.ok('restore', 'db', '--point', good, '--yes', '--wait');
     expect(await lab.untilRedis(guest.address, 'GET state')).toBe('good');
     await lab.ok('backup', 'db');
@@ -60,5 +59,10 @@ vms:
     await lab.client.vms.stop('db', { grace: 0 });
     await lab.client.restores.connect('before');
     expect(await lab.untilRedis(guest.address, 'GET state')).toBe('ruined');
+
+    await lab.client.vms.delete('db');
+    expect(await lab.client.snapshots.list('db')).toMatchObject([{ name: 'good', repository: 'offsite' }]);
+    await lab.client.snapshots.delete('db', 'good');
+    expect(await lab.client.snapshots.list('db')).toEqual([]);
   });
 });

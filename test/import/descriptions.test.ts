@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { afterAll, expect, test } from 'vitest';
 import { domainXml } from '../../client/vm-import/domain-xml.ts';
 import { planImport } from '../../client/vm-import/imports.ts';
+import { mirrorsWereComplete } from '../../client/vm-import/takeover.ts';
 import { hostName } from '../../contracts/identity.ts';
 import { completeSpec } from '../../contracts/input/vm-defaults.ts';
 import { parseVmRequest } from '../../contracts/input/vm-request.ts';
@@ -48,6 +49,24 @@ test('an exported domain describes the same VM', async () => {
     ['disk-sdb', '/var/lib/libvirt/images/setup.iso'], ['nvram', '/var/lib/libvirt/qemu/nvram/win_VARS.fd']]);
   const { spec: again } = await planOf(domainXml(spec, files));
   expect(again).toEqual({ ...imported, disks: [imported.disks?.[0], { ...imported.disks?.[1], serial: 'sdb' }] });
+});
+
+test('a domain keeps its rates, and says that its UEFI variables are new', async () => {
+  const domain = `<domain><name>a</name><memory>65536</memory><os firmware='efi'/><devices><disk><source file='/a'/><target dev='vda'/></disk>
+    <interface><bandwidth><inbound average='100'/></bandwidth></interface></devices></domain>`;
+  const { spec, changed } = await planOf(domain);
+  expect(spec.nics?.[0]?.limits).toEqual({ receive: 102_400 });
+  expect(items(changed)).toContain('UEFI variables');
+  expect((await planOf(domain, { sources: { nvram: '/vars' } })).spec.sourceState).toEqual({ variablesPath: '/vars' });
+});
+
+test.each<[string, boolean]>([
+  ['BLOCK_JOB_READY SHUTDOWN BLOCK_JOB_CANCELLED', true], ['BLOCK_JOB_READY BLOCK_JOB_ERROR SHUTDOWN', false],
+  ['BLOCK_JOB_READY BLOCK_JOB_COMPLETED SHUTDOWN', false], ['BLOCK_JOB_READY', false], ['SHUTDOWN', false],
+])('after the events %s, trust in the mirrors is %s', (names, isTrusted) => {
+  const events = names.split(' ').map((name) => `event ${name} at 1.0 for domain 'a': {"guest":true}`);
+  expect(mirrorsWereComplete(events)).toBe(isTrusted);
+  expect(mirrorsWereComplete(events.map((line) => line.replace('true', 'false')))).toBe(false);
 });
 
 test('a Proxmox configuration gives its current state, not a snapshot', async () => {

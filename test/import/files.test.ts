@@ -116,6 +116,8 @@ describeWith('files of foreign VMs', missingPrograms('qemu-img', 'qemu-io'), () 
     await expect(imported(domain('/a/base.raw', 'raw', second))).rejects.toThrow(/would also be vda/);
     qemuImg('create', '-f', 'qcow2', 'disguised', '1M');
     await expect(imported(domain('disguised', 'raw'))).rejects.toThrow(/declared as raw but looks like qcow2/);
+    writeFileSync(at('vm.xml'), readFileSync(at('vm.xml'), 'utf8').replace("<driver type='raw'/>", ''));
+    await expect(imported('vm.xml')).rejects.toThrow(/declared as raw/);
     await expect(imported(domain('base.raw', 'raw', "<hostdev type='pci'/>"))).rejects.toThrow(/hostdev pci.*--leave-out/);
     await expectData('vm.xml', { leaveOut: true });
   });

@@ -110,17 +110,7 @@ describeWith('day two', [...missingForLab(), ...missingPrograms('losetup', 'tc')
     await lab.client.vms.stop('web', { grace: 0 });
     await lab.ok('restore', 'web', '--point', /--point (\S+) --yes/.exec(said)?.[1] ?? '', '--yes', '--wait');
     expect(await run(`sleep 1; ${stamps}`)).toMatch(/^sd. \d+ third sd. \d+ third vda 1024 third vdb 4 third$/);
-  }, stageMsMax);
-
-  it('keeps snapshots beyond the VM, until they are deleted', async () => {
     await lab.client.vms.delete('web');
-    await lab.ok('vm', 'snapshot', 'delete', 'web', 'first');
-    expect(await refusal('vm', 'snapshot', 'delete', 'web', 'first')).toContain('has no snapshot first');
-    expect(await lab.ok('vm', 'snapshot', 'list', 'web')).toMatch(/^SNAPSHOT.*\nfourth .* offsite .*\n$/);
-    await lab.ok('restore', 'web', '--from', 'offsite', '--point', 'snapshot:fourth', '--as', 'old');
-    await lab.client.restores.connect('old');
-    expect(await run(`sleep 1; ${stamps}`)).toBe('sda 8 fourth vda 8 fourth');
-    await lab.client.vms.delete('old');
   }, stageMsMax);
 
   it("keeps a card's limits and further address, and a disk on a block device, in a migration, a failover and a restore", async () => {

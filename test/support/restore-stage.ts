@@ -51,10 +51,16 @@ export class RestoreStage {
 
   /** Runs the real CLI. */
   novacron(...args: string[]): Promise<{ code: number; out: string; err: string }> {
+    return this.novacronUnder([], args);
+  }
+
+  /** Runs it behind other words, such as those of `nsenter`. */
+  novacronUnder(words: readonly string[], args: readonly string[]): ReturnType<RestoreStage['novacron']> {
+    const [program = '', ...rest] = [...words, process.execPath, scriptPath('cli/main.ts'), ...args];
     const env = { ...process.env, NOVACRON_CONFIG: this.stage.services.operatorConfigPath,
       [labVariable]: this.stage.lab.id };
     return new Promise((resolve) => {
-      execFile(process.execPath, [scriptPath('cli/main.ts'), ...args], { env },
+      execFile(program, rest, { env },
         (error, out, err) => resolve({ code: Number(error?.code ?? 0), out, err }));
     });
   }

@@ -10,6 +10,8 @@ import { printable, type CommandResult } from '../../output.ts';
 import { lifecycle, untilInterrupted } from './lifecycle.ts';
 
 interface ImportFlags {
+  readonly fromLibvirt?: string;
+  readonly grace?: string;
   readonly dryRun?: boolean;
   readonly name?: string;
   readonly host?: string;
@@ -36,8 +38,13 @@ const copyControl = ({ world }: Context) => ({
 });
 
 async function importVm(
-  context: Context, file: string, flags: ImportFlags,
+  context: Context, file: string | undefined, flags: ImportFlags,
 ): Promise<CommandResult> {
+  const { fromLibvirt: domain, grace } = flags;
+  if ((file === undefined) === (domain === undefined) || (file !== undefined && grace)) {
+    throw new CodedError('input/invalid', 'name either a file, or a domain with --from-libvirt, '
+      + 'which alone takes --grace');
+  }
   const absolute = (path: string): string => absolutePath(path, context.world.workingDirectory);
   const sources = Object.fromEntries((flags.source ?? []).map((text) => {
     const [, name, path] = /^([^=]+)=(.+)$/.exec(text) ?? [];
@@ -51,19 +58,25 @@ async function importVm(
   const { name, cpuModel, host, start, leaveOut } = flags;
   const choices = { name, cpuModel, sources, segments };
   const { vms } = context.client;
-  const plan = await vms.planImport(absolute(file), choices);
+  const plan = await (domain === undefined ? vms.planImport(absolute(file ?? ''), choices)
+    : vms.planDomainImport(domain, choices));
   if (flags.dryRun === true) {
     return { exitCode: exitCodes.ok, fields: { ...plan },
       lines: [...stringify(plan.spec).trimEnd().split('\n'), ...differenceLines(plan)] };
   }
-  const result = await lifecycle(context, (more) => vms.import(absolute(file), {
-    ...choices, ...more, ...copyControl(context), host, start, leaveOut,
-    allow: flags.allow?.map(absolute),
-    onWaiting: () => context.world.stderr.write('creating the VM from the copies\n'),
-  }));
+  const onStep = (step: string): void => context.world.stderr.write(`${printable(step)}\n`);
+  const result = await lifecycle(context, (more) => {
+    const options = {
+      ...choices, ...more, ...copyControl(context), host, start, leaveOut,
+      allow: flags.allow?.map(absolute), onWaiting: () => onStep('creating the VM from the copies'),
+    };
+    return domain === undefined ? vms.import(absolute(file ?? ''), options)
+      : vms.importDomain(domain, { ...options, grace, onStep });
+  });
   if (result.exitCode !== exitCodes.ok) return result;
   const differences = differenceLines(plan).map((line) => line.slice(2));
-  return { ...result, lines: [...differences, ...result.lines] };
+  return { ...result, lines: [...differences, ...result.lines, ...domain === undefined ? []
+    : [`the domain ${domain} is shut off and without autostart; do not start it again`]] };
 }
 
 async function exportVm(context: Context, vm: string, folder: string): Promise<CommandResult> {
@@ -75,8 +88,10 @@ async function exportVm(context: Context, vm: string, folder: string): Promise<C
 }
 
 export function addImportCommands(vm: Command, context: Context): void {
-  context.act(vm.command('import <file>')
+  context.act(vm.command('import [file]')
     .description('create a VM from a libvirt domain, a Proxmox configuration, an OVF or an OVA')
+    .option('--from-libvirt <domain>', 'copy a local domain while it runs, then reboot it here')
+    .option('--grace <time>', 'time for that domain to shut down; default: 5min')
     .option('--dry-run', 'print the spec and what would change; needs no cluster and no disks')
     .option('--name <name>', "name of the VM; default: the file's")
     .option('--host <host>', 'host on this machine to create it on')
@@ -86,7 +101,7 @@ export function addImportCommands(vm: Command, context: Context): void {
     .option('--cpu-model <model>', "replace the file's CPU model and flags")
     .option('--leave-out', 'import it without the devices that NovaCron lacks')
     .option('--no-start', 'leave it stopped'),
-  (file: string, flags: ImportFlags) => importVm(context, file, flags));
+  (file: string | undefined, flags: ImportFlags) => importVm(context, file, flags));
   context.act(vm.command('export <vm> <folder>')
     .description("write a stopped VM's disks and a libvirt domain into a new folder, on its host"),
   (name: string, folder: string) => exportVm(context, name, folder));

@@ -69,6 +69,16 @@ describe.skipIf(lacking !== null)('disk images', () => {
     expect(() => statSync(path)).toThrow(/ENOENT/);
   };
 
+  test('a staged image becomes the disk of one VM, and any other image is copied', async () => {
+    const isTaken = async (name: string): Promise<boolean> => {
+      const [sourceImage, path] = [join(images, name), target()];
+      await makeDisk({ disk: disk({ sourceImage }), path }, context);
+      return statSync(path).ino === statSync(sourceImage).ino;
+    };
+    for (const name of ['.staged', 'plain']) img('create', '-f', 'qcow2', join(images, name), '8M');
+    expect([await isTaken('.staged'), await isTaken('.staged'), await isTaken('plain')]).toEqual([true, false, false]);
+  });
+
   test('an empty disk has the size, the format and the owner that were asked for', async () => {
     for (const format of ['raw', 'qcow2'] as const) {
       const path = target();

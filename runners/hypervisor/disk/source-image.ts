@@ -4,8 +4,9 @@
  */
 import { constants } from 'node:fs';
 import { chmod, chown, open, readlink, stat, type FileHandle } from 'node:fs/promises';
-import { dirname, resolve } from 'node:path';
+import { basename, dirname, resolve } from 'node:path';
 import { CodedError } from '../../../contracts/failures.ts';
+import { stagedImageName } from '../../../contracts/input/vm-defaults.ts';
 import { runProgram } from '../run-program.ts';
 import { readImageHeader, type ImageHeader, type VmdkExtent } from '../../../lib/image-format.ts';
 
@@ -75,12 +76,17 @@ export async function copyGuarded(
 ): Promise<void> {
   const { imageDirectories, signal, onProgress } = context;
   await withSource(source, imageDirectories, async (file) => {
-    const { size } = await file.stat();
+    const { size, nlink } = await file.stat();
+    const from = `/proc/${process.pid}/fd/${file.fd}`;
+    // A link leaves the source in place for a retry. It fails across file systems.
+    const isLinked = basename(source.sourcePath) === stagedImageName && nlink === 1
+      && await runProgram(['ln', '--logical', '--', from, path], { failure: 'disk/full' })
+        .then(() => true, () => false);
+    if (isLinked) return;
     // cp writes from front to back, so the length of the copy is its position.
     const timer = setInterval(() => {
       stat(path).then((copy) => onProgress?.(Math.min(1, copy.size / size)), () => undefined);
     }, progressEveryMs);
-    const from = `/proc/${process.pid}/fd/${file.fd}`;
     await runProgram(['cp', '--sparse=always', '--reflink=auto', '--', from, path],
       { failure: 'disk/full', timeoutMs: 0, signal }).finally(() => clearInterval(timer));
   });
