@@ -21,6 +21,7 @@ import { addRdmaCommand } from './link/rdma-command.ts';
 import { addReplicationCommand } from './replication/command.ts';
 import { addReturnCommand } from './return-command.ts';
 import { addSitesCommand } from './sites-command.ts';
+import { addSizeCommand } from './size/command.ts';
 import { addUpgradeCommand } from './upgrade-command.ts';
 import { addWaveCommand } from './wave/command.ts';
 import { addEvacuateCommand } from './wave/evacuation-command.ts';
@@ -29,6 +30,7 @@ const program = new Command('bench')
   .description('Measures moves in a lab of network namespaces on this machine (needs root).');
 addMigrateCommand(program);
 addDiskCommand(program);
+addSizeCommand(program);
 addReturnCommand(program);
 addReplicationCommand(program);
 addCloudCommand(program);

@@ -105,6 +105,8 @@ export interface RunOrder {
   readonly link?: LinkWatch | null;
   /** The engine is asked before what the move would be like. */
   readonly asksPlan?: boolean;
+  /** How long the guest is watched after the move. */
+  readonly afterMs?: number;
 }
 
 /** The request that gives the witness its load. Pure. */
@@ -184,7 +186,7 @@ async function watchMigration(order: RunOrder, client: OutsideClient): Promise<S
     dirtyBytesPerSecond: before.dirtyRateAchievedBytesPerSecond, diskBytesPerSecond,
   };
   if (move.outcome !== 'completed') return { ...common, around: null, damage: null, writes: null };
-  await sleep(afterMs);
+  await sleep(order.afterMs ?? afterMs);
   const around = await client.report();
   try {
     await client.stopWriting();

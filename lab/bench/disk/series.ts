@@ -60,7 +60,7 @@ export interface DiskRecord extends RunRecord {
 }
 
 /** Data that does not compress, as a file. */
-async function writeRandomFile(path: string, bytes: number): Promise<void> {
+export async function writeRandomFile(path: string, bytes: number): Promise<void> {
   const file = createWriteStream(path);
   for (let done = 0; done < bytes; done += mebibyte) {
     if (!file.write(randomBytes(Math.min(mebibyte, bytes - done)))) await once(file, 'drain');
