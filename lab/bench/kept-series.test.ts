@@ -28,6 +28,11 @@ describe('kept series', () => {
     expect(page).not.toContain('1.00 s (0.50 s');
   });
 
+  it('lead with the time from the request, if it was recorded', () => {
+    const page = seriesPages(series('migrate', 1000).replace('"rounds"', '"wholeMs"'))['docs/measurements/moves.md'];
+    expect(page).toContain('| engine | good runs | request to end | transfer time |');
+  });
+
   it('are summed up between the marks of a page, beside the best peer of the same move', () => {
     const row = (engine: string, totalMs: number): object =>
       ({ engine, runs: 1, completed: 1, linkLate: 0, figures: { totalMs: figure(totalMs) } });

@@ -25,8 +25,8 @@ const keptSeries = origin.extend({
   engines: z.array(z.object({
     engine: z.string(), runs: z.number(), completed: z.number(), linkLate: z.number(),
     figures: z.object({
-      totalMs: figure, downtimeMs: figure, outsideGapMsMax: figure, wireBytes: figure,
-      cpuSeconds: figure,
+      wholeMs: figure, serviceMs: figure, totalMs: figure, downtimeMs: figure,
+      outsideGapMsMax: figure, wireBytes: figure, cpuSeconds: figure,
     }).partial(),
   })),
 });
@@ -77,22 +77,35 @@ const columns: readonly Column[] = [
   { name: 'cpuSeconds', title: 'CPU', text: (value) => `${value.toFixed(1)} s` },
 ];
 const compared = columns.filter(({ name }) => name !== 'cpuSeconds');
+const fromRequest: readonly Column[] = [
+  { name: 'wholeMs', title: 'request to end', text: seconds },
+  { name: 'serviceMs', title: 'request to service', text: seconds },
+];
+/** Not every series has recorded the times from the request. */
+const leadingColumns = ({ engines }: KeptSeries): Column[] =>
+  fromRequest.filter(({ name }) => engines.some(({ figures }) => name in figures));
 
 const isOwn = ({ engine }: Kept): boolean => engine.startsWith('direct');
 const chartOf = (index: number): string => `moves-${index + 1}.svg`;
 const goodRunsOf = ({ runs, completed, linkLate }: Kept): string =>
   `${completed} of ${runs - linkLate}`;
 
-const rowOf = (kept: Kept): string[] =>
-  [kept.engine, goodRunsOf(kept), ...columns.map(({ name, text }) => {
+const rowOf = (kept: Kept, shownColumns: readonly Column[]): string[] =>
+  [kept.engine, goodRunsOf(kept), ...shownColumns.map(({ name, text }) => {
     const shown = kept.figures[name];
     return shown === undefined ? '-'
       : `${text(shown.median)} (${text(shown.min)} to ${text(shown.max)})`;
   })];
 
-const panelsOf = ({ engines }: KeptSeries): Panel[] =>
-  compared.map(({ name, title, text }) => ({
-    title, text, bars: engines.map((one) =>
+function tableOf(series: KeptSeries): readonly string[] {
+  const shownColumns = [...leadingColumns(series), ...columns];
+  return markdownTable(['engine', 'good runs', ...shownColumns.map(({ title }) => title)],
+    series.engines.map((kept) => rowOf(kept, shownColumns)));
+}
+
+const panelsOf = (series: KeptSeries): Panel[] =>
+  [...leadingColumns(series), ...compared].map(({ name, title, text }) => ({
+    title, text, bars: series.engines.map((one) =>
       ({ name: one.engine, figure: one.figures[name] ?? null, isOwn: isOwn(one) })),
   }));
 
@@ -139,8 +152,7 @@ export function seriesPages(text: string): Record<string, string> {
   const sections = latest.flatMap((one, index) => [
     `## \`npm run bench -- ${one.command}\``, '',
     `${one.date}, commit ${one.commit}, ${one.machine}.`, '',
-    ...markdownTable(
-      ['engine', 'good runs', ...columns.map(({ title }) => title)], one.engines.map(rowOf)), '',
+    ...tableOf(one), '',
     `![Medians of each engine, with their spread](${chartOf(index)})`, '',
   ]);
   return {
