@@ -74,6 +74,8 @@ export async function withLab(
   };
   const signals = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
   for (const signal of signals) process.on(signal, leave);
+  // A reader such as `head` has closed the pipe.
+  process.stdout.on('error', leave);
   lab = await Lab.raise({ hostCount });
   try {
     interrupt.signal.throwIfAborted();
@@ -83,6 +85,7 @@ export async function withLab(
   } finally {
     await lower();
     for (const signal of signals) process.off(signal, leave);
+    process.stdout.off('error', leave);
   }
   if (interrupt.signal.aborted) process.exit(130);
 }
