@@ -135,7 +135,7 @@ describeInLab('the command line in the lab', () => {
     expect(summary).toMatchObject({ outcome: 'completed', exitCode: 0 });
     expect(summary['path'], 'the path was measured').toMatchObject({
       isFixed: false, lostPart: expect.any(Number), roundTripMs: expect.any(Number) });
-    const shown = [...err.matchAll(/(\d+(?:\.\d+)?) ?%/g)].map((match) => Number(match[1]));
+    const shown = [...err.matchAll(/\] +(\d+\.\d) %/g)].map((match) => Number(match[1]));
     expect(shown.length).toBeGreaterThan(2);
     expect(shown).toEqual(shown.toSorted((a, b) => a - b));
     const parts = Object.values(
