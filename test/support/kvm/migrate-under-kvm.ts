@@ -48,7 +48,7 @@ async function countsOn(host: Hypervisor): Promise<number> {
   if (await pollUntil(() => ticks().length >= 10, { timeoutMs: 200_000, intervalMs: 1_000 })) {
     return Number(ticks().at(-1)?.[1]);
   }
-  throw new Error(`the guest stands: ${log().slice(-2_000)}`);
+  throw new Error(`the guest makes no progress: ${log().slice(-2_000)}`);
 }
 
 async function migrate(from: Hypervisor, to: Hypervisor): Promise<object> {
