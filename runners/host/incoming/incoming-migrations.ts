@@ -17,7 +17,7 @@ import { raiseProcess } from '../../cpu-priority.ts';
 import { DiskImages } from '../../hypervisor/disk/image-exports.ts';
 import { openExports } from '../../hypervisor/disk/mirror.ts';
 import type { TargetSession } from '../../data-plane/sessions.ts';
-import { chooseEngine, policyFor } from '../outgoing/engine-choice.ts';
+import { chooseEngine, policyFor, requireVerifiable } from '../outgoing/engine-choice.ts';
 import { untilSwitchedOver } from '../finish.ts';
 import { advertisedPeerAddress } from '../addresses.ts';
 import type { HostContext } from '../host-context.ts';
@@ -83,6 +83,7 @@ export class IncomingMigrations {
     return this.#turns.take(asked.vm, async () => {
       const choice = chooseEngine(asked.running, await kernelObstacle(), asked.policy);
       if (choice.engine === null) throw new CodedError(choice.code, choice.detail);
+      requireVerifiable(asked.running, asked.policy);
       const input = { ...asked, policy: policyFor(choice.engine, asked.policy) };
       const { config, lanes, facts, baseImages } = this.#context;
       const switchedOff = this.#context.switchedOff();

@@ -1,7 +1,10 @@
 import { describe, expect, it } from 'vitest';
 import { defaultPolicy } from '../../../contracts/migration.ts';
 import type { RunningVm } from '../../../contracts/runner.ts';
-import { chooseEngine, policyAsPrepared, withHostObstacles } from './engine-choice.ts';
+import { gib } from '../../../contracts/units.ts';
+import {
+  chooseEngine, policyAsPrepared, requireVerifiable, withHostObstacles,
+} from './engine-choice.ts';
 import type { SourceObservations } from './engine-choice.ts';
 
 const plain = { exactnessObstacles: [], streamObstacles: [] };
@@ -39,4 +42,14 @@ describe('the engine of a move', () => {
   it('is not the direct one in silence where an older target has not heard the wish', () => {
     expect(() => policyAsPrepared({ ...defaultPolicy, engine: 'stream' }, {})).toThrow(/update it/);
   });
+});
+
+it('refuses verification in a pause only for a local disk that cannot be read in time', () => {
+  const check = (disk: object, exactness: 'before-resume' | 'after-resume') => () =>
+    requireVerifiable({ disks: [{ name: 'root', ...disk }] } as unknown as RunningVm, { exactness });
+  const full = { allocatedBytes: 200 * gib };
+  expect(check(full, 'before-resume')).toThrow(/disk root holds 200.*--exactness after-resume/);
+  expect(check(full, 'after-resume')).not.toThrow();
+  expect(check({ ...full, shared: {} }, 'before-resume')).not.toThrow();
+  expect(check({ sizeBytes: 200 * gib, allocatedBytes: gib }, 'before-resume')).not.toThrow();
 });

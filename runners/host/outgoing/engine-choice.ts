@@ -4,10 +4,11 @@
  */
 import type { Engine } from '../../../contracts/migration/engine.ts';
 import { CodedError, type FailureCode } from '../../../contracts/failures.ts';
+import { timing } from '../../../contracts/limits.ts';
 import type { MigrationPolicy } from '../../../contracts/migration.ts';
-import type { HostFacts, RunningVm } from '../../../contracts/runner.ts';
+import { runningLocalDisks, type HostFacts, type RunningVm } from '../../../contracts/runner.ts';
 import type { TargetEndpoint } from '../../../contracts/migration/transport.ts';
-import { formatBytes } from '../../../contracts/units.ts';
+import { formatBytes, gib } from '../../../contracts/units.ts';
 
 /** Older ones lose some of what a guest writes under TCG, and call the migration completed. */
 const soundTcgMajorMin = 9;
@@ -70,6 +71,22 @@ export function chooseEngine(
     : kernelObstacle === null ? 'input/invalid' : 'preflight/kernel';
   const detail = [...reasons, ...further.map((text) => `no stream engine: ${text}`)].join('; ');
   return { engine: null, code, detail };
+}
+
+/** One thread compares a disk, and no core hashes faster than this. */
+const comparedBytesPerSecondMax = 2 * gib;
+
+/** Failure: input/invalid, if verification would pause the VM until its timeout and then fail. */
+export function requireVerifiable(
+  vm: Pick<RunningVm, 'disks'>, { exactness }: Pick<MigrationPolicy, 'exactness'>,
+): void {
+  if (exactness !== 'before-resume') return;
+  const seconds = timing.exactnessCheckMsMax / 1_000;
+  for (const { name, allocatedBytes = 0 } of runningLocalDisks(vm)) {
+    if (allocatedBytes <= comparedBytesPerSecondMax * seconds) continue;
+    throw new CodedError('input/invalid', `disk ${name} holds ${formatBytes(allocatedBytes)}, more `
+      + `than can be verified in a pause of ${seconds} s: use --exactness after-resume`);
+  }
 }
 
 /** Returns the policy without the options that need the direct engine. */
