@@ -24,7 +24,7 @@ export async function flushUntilQuick(
 }
 
 /** Uses its own descriptor, because a flush through the monitor would block QEMU's main loop. */
-async function flushImage(path: string): Promise<void> {
+export async function flushImage(path: string): Promise<void> {
   // The directory belongs to the VM's user, who could have put a link or a pipe there.
   const image = await open(path, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK);
   await image.datasync().finally(() => image.close());

@@ -3,13 +3,12 @@
  * into the slots that a cold start would give them, so a migration's target has the same machine.
  * Every step can be repeated.
  */
-import { constants } from 'node:fs';
-import { open } from 'node:fs/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { hasHotPlug, isVirtio } from '../../../contracts/guest/spec-versions.ts';
 import { vmName } from '../../../contracts/identity.ts';
 import type { VmSpec } from '../../../contracts/runner.ts';
 import { diskNodes, tapBackend } from '../command-line.ts';
+import { flushImage } from '../disk/flush.ts';
 import { ignoreRefusal } from '../disk/mirror-end.ts';
 import type { QmpClient } from '../qmp/client.ts';
 import { blockNodesReply, qomListReply } from '../qmp/replies.ts';
@@ -49,9 +48,7 @@ async function growDisks(qmp: QmpClient, edit: SpecEdit): Promise<void> {
   for (const { name, sizeBytes } of grown(edit)) {
     await run(qmp, 'block_resize', { 'node-name': diskNode(name), size: sizeBytes });
     // The new size must be durable before the spec names it.
-    const flags = constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK;
-    const file = await open(diskPath(edit.paths, name), flags);
-    await file.sync().finally(() => file.close());
+    await flushImage(diskPath(edit.paths, name));
   }
 }
 
