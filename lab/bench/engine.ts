@@ -33,6 +33,9 @@ export interface GuestOrder {
   readonly pageGroup?: string;
 }
 
+/** The guest's IP address, without its prefix length. */
+export const addressOf = ({ address }: GuestOrder): string => address.split('/')[0] ?? '';
+
 /** What a benchmark does while a moved guest is held at Started: what it answers is shown. */
 export type AtStarted = (place: {
   readonly source: LabHost; readonly target: LabHost; readonly vm: string;

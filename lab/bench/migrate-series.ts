@@ -4,6 +4,7 @@ import type { Lab } from '../lab.ts';
 import { labNetworks } from '../network/plan.ts';
 import { bootGuest } from './debian-system.ts';
 import type { DebianKind } from './debian-system.ts';
+import { addressOf } from './engine.ts';
 import type { BenchEngine, EngineName, GuestOrder } from './engine.ts';
 import type { LinkWatch } from './link/watch.ts';
 import { brokenRun, measureRun } from './measure.ts';
@@ -99,7 +100,7 @@ async function makeContenders(
   const contenders: Contender[] = [];
   for (const [index, name] of series.engines.entries()) {
     const guest = guestOrder(series, place.image, index);
-    const address = guest.address.split('/')[0] ?? '';
+    const address = addressOf(guest);
     const engine = await makeEngine(place, name, { ...series, guest, index });
     contenders.push({ engine, address, booted: false, stuck: null });
   }

@@ -10,7 +10,7 @@ import { medianOfKnown } from '../../lib/quantile.ts';
 import { bootGuest, withDebian } from './debian-system.ts';
 import type { DebianKind } from './debian-system.ts';
 import { comparing, makeImages, withComparison } from './disk/series.ts';
-import { engineNames } from './engine.ts';
+import { addressOf, engineNames } from './engine.ts';
 import type { BenchEngine, EngineName, GuestOrder } from './engine.ts';
 import { keepSeries } from './kept-series.ts';
 import { shapeLink, withLink } from './link/shape.ts';
@@ -176,7 +176,7 @@ async function benchReturn(flags: ReturnFlags): Promise<void> {
       };
       if (!flags.json) surroundings.tell(runHeader);
       const guest = await orderOf(flags, surroundings);
-      const address = guest.address.split('/')[0] ?? '';
+      const address = addressOf(guest);
       const moves: TripRecord[] = [];
       const onRecord = (record: TripRecord): void => {
         moves.push(record);

@@ -9,6 +9,7 @@ import { runCommand } from '../command.ts';
 import { imageDirectory } from '../compose.ts';
 import { bootGuest, debianDiskBytes, upgradedDisks } from './debian-system.ts';
 import { comparing, withComparison } from './disk/series.ts';
+import { addressOf } from './engine.ts';
 import type { DirectCluster } from './engines/direct.ts';
 import { shapeLink, withLink } from './link/shape.ts';
 import type { LinkFlags } from './link/shape.ts';
@@ -54,7 +55,7 @@ async function move(place: Surroundings, cluster: DirectCluster, run: number): P
   const sourceImage = join(imageDirectory(lab), 'debian.raw');
   const guest = guestOrder(
     { memoryBytes: 256 * mib, vcpuCount: 1, dataBytes: 0, compressible: false, load }, image, 0);
-  const address = guest.address.split('/')[0] ?? '';
+  const address = addressOf(guest);
   const engine = await cluster.engine(
     { ...guest, diskBytes: debianDiskBytes, disk: { format: 'raw', sourceImage } },
     comparing(place, 'raw'));

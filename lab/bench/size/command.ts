@@ -12,6 +12,7 @@ import { runCommand } from '../../command.ts';
 import { imageDirectory } from '../../compose.ts';
 import type { Lab } from '../../lab.ts';
 import { writeRandomFile } from '../disk/series.ts';
+import { addressOf } from '../engine.ts';
 import type { BenchEngine, GuestOrder } from '../engine.ts';
 import { shapeLink, withLink } from '../link/shape.ts';
 import type { LinkFlags } from '../link/shape.ts';
@@ -108,7 +109,7 @@ async function benchSize(flags: SizeFlags): Promise<void> {
         const memoryBytes = Math.round(bytes / mib) * mib;
         const diskless = guestOrder({
           memoryBytes, vcpuCount: 1, dataBytes: flags.data, compressible: false, load }, image, 0);
-        const order = { lab, link, load, limitMs, address: diskless.address.split('/')[0] ?? '' };
+        const order = { lab, link, load, limitMs, address: addressOf(diskless) };
         for (const diskBytes of flags.disk) {
           const guest = diskBytes === 0 ? diskless : { ...diskless, diskBytes, disk };
           const engine = await cluster.engine(guest);

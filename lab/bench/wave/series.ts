@@ -5,6 +5,7 @@
 import { medianOfKnown } from '../../../lib/quantile.ts';
 import { bootGuest } from '../debian-system.ts';
 import type { DebianKind } from '../debian-system.ts';
+import { addressOf } from '../engine.ts';
 import type { BenchEngine, EngineName } from '../engine.ts';
 import { brokenRun, measureRun } from '../measure.ts';
 import type { GuestLoad, RunRecord } from '../measure.ts';
@@ -128,7 +129,7 @@ async function bootGuests(
       ...(wave.pageGroup === null ? {} : { pageGroup: wave.pageGroup }),
     };
     const engine = await makeEngine(place, name, { guest, index });
-    const address = guest.address.split('/')[0] ?? '';
+    const address = addressOf(guest);
     booted.push({ engine, address });
     await bootGuest(engine, { lab: place.lab, address, debian: wave.debian });
   }
