@@ -8,6 +8,7 @@
 //! started. A preloaded library would need control over each VMM's start, which adopted VMs rule
 //! out. `session` decides what to do with pages and faults. Requires Linux 6.7 on x86-64.
 
+mod chunk_buffer;
 mod error;
 mod file;
 mod inject;
@@ -17,6 +18,7 @@ mod tracking;
 mod userfault;
 mod zero;
 
+pub use chunk_buffer::ChunkBuffer;
 pub use error::MemoryError;
 pub use file::{MemoryFile, discard_range};
 pub use inject::{SyscallCall, run_in_process};

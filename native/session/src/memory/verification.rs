@@ -15,7 +15,7 @@ use novacron_core::digest::{DigestTable, PageHasher};
 use novacron_core::frame::Checked;
 use novacron_core::pages::PageSet;
 use novacron_core::{CHUNK_BYTES, CHUNK_PAGES, PAGE_BYTES};
-use novacron_guest_memory::{MemoryFile, is_zero_page};
+use novacron_guest_memory::{ChunkBuffer, MemoryFile, is_zero_page};
 
 use crate::completion::lock;
 use crate::failure::{Failure, FailureCode};
@@ -193,12 +193,12 @@ impl Comparison<'_> {
 struct Worker<'a> {
     of: &'a Comparison<'a>,
     data: &'a PageBits,
-    buffer: Vec<u8>,
+    buffer: ChunkBuffer,
 }
 
 impl<'a> Worker<'a> {
     fn new(of: &'a Comparison<'a>, data: &'a PageBits) -> Self {
-        Self { of, data, buffer: vec![0; CHUNK_BYTES] }
+        Self { of, data, buffer: ChunkBuffer::default() }
     }
 
     fn work(

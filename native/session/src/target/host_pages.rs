@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use novacron_core::digest::{DigestKey, PageHasher};
 use novacron_core::{CHUNK_BYTES, PAGE_BYTES};
 use novacron_delta::{FILES_MAX, Place, Places};
-use novacron_guest_memory::{MemoryFile, is_zero_page};
+use novacron_guest_memory::{ChunkBuffer, MemoryFile, is_zero_page};
 
 use crate::completion::lock;
 use crate::failure::{Failure, FailureCode};
@@ -137,7 +137,7 @@ impl HostPages {
         let memory = open_memory(path)?;
         let mut extents = Vec::new();
         memory.data_extents(|first, length| extents.push((first, first + length)))?;
-        let mut bytes = vec![0; CHUNK_BYTES];
+        let mut bytes = ChunkBuffer::default();
         for (first, end) in extents {
             offset = offset.max(first);
             while offset < end && !is_over() {

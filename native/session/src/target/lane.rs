@@ -7,6 +7,7 @@ use novacron_core::digest::beginning;
 use novacron_core::frame::{Frame, Refusal};
 use novacron_core::pages::{PageSet, lane_of_chunk};
 use novacron_core::{CHUNK_BYTES, CHUNK_PAGES, PAGE_BYTES};
+use novacron_guest_memory::ChunkBuffer;
 use novacron_transport::{Lane, LaneReader, LaneWriter};
 
 use crate::completion::lock;
@@ -163,7 +164,7 @@ impl Receiver<'_> {
         is_short: bool,
     ) -> Result<(), Failure> {
         let (memory, hasher) = (&self.shared.memory, self.shared.hasher());
-        let (data, mut buffer) = (PageBits::new(memory.length()), vec![0; CHUNK_BYTES]);
+        let (data, mut buffer) = (PageBits::new(memory.length()), ChunkBuffer::default());
         if !state.filled {
             data.insert_data(memory)?;
         }

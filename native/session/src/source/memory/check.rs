@@ -10,7 +10,7 @@ use novacron_core::frame::{Checked, Frame};
 use novacron_core::hello::{Hello, LaneRole};
 use novacron_core::pages::PageSet;
 use novacron_core::{CHUNK_BYTES, CHUNK_PAGES, PAGE_BYTES};
-use novacron_guest_memory::is_zero_page;
+use novacron_guest_memory::{ChunkBuffer, is_zero_page};
 use novacron_transport::{Lane, LaneWriter};
 
 use crate::OPEN_WAIT_MAX;
@@ -113,7 +113,7 @@ fn converse(shared: &Shared, lane: Lane, checked: Checked) -> Result<(), Failure
     let unexpected = || Failure::new(FailureCode::LinkRefused, "an unexpected frame came back");
     let (_, Frame::Resume { key }) = frames.next()? else { return Err(unexpected()) };
     shared.agree_on(key)?;
-    let mut bytes = vec![0; CHUNK_BYTES];
+    let mut bytes = ChunkBuffer::default();
     if shared.wrong.count() <= WRONG_PAGES_MAX {
         for chunk in 0..shared.wrong.chunks() {
             send_pages(shared, &mut writer, chunk, shared.wrong.get(chunk), &mut bytes)?;

@@ -18,6 +18,7 @@ use novacron_core::frame::{Frame, Refusal, WINDOWS_MAX, WINDOW_BYTES};
 use novacron_core::hello::LaneRole;
 use novacron_core::pages::PageSet;
 use novacron_core::{CHUNK_BYTES, CHUNK_PAGES, PAGE_BYTES};
+use novacron_guest_memory::ChunkBuffer;
 use novacron_fabric::{Provider, Window, Writer};
 use novacron_transport::{Lane, LaneWriter};
 
@@ -118,7 +119,7 @@ struct Writes<'a> {
     told: VecDeque<Part>,
     /// Since something arrived.
     failures: u32,
-    buffer: Vec<u8>,
+    buffer: ChunkBuffer,
 }
 
 impl<'a> Writes<'a> {
@@ -130,7 +131,7 @@ impl<'a> Writes<'a> {
             written: VecDeque::new(),
             told: VecDeque::new(),
             failures: 0,
-            buffer: vec![0; CHUNK_BYTES],
+            buffer: ChunkBuffer::default(),
         }
     }
 

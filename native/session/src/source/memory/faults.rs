@@ -12,7 +12,7 @@ use novacron_core::pages::{PageSet, lane_of_chunk};
 use novacron_core::prefetch::Prefetch;
 use novacron_core::{CHUNK_BYTES, CHUNK_PAGES, PAGE_BYTES};
 use novacron_delta::{Codec, Encoder};
-use novacron_guest_memory::is_zero_page;
+use novacron_guest_memory::{ChunkBuffer, is_zero_page};
 use novacron_transport::{Lane, LaneWriter};
 
 use crate::completion::lock;
@@ -121,7 +121,7 @@ fn end_list(shared: &Shared) -> Result<(), Failure> {
 /// Counts the missing pages that an earlier source has sent; the image is frozen.
 fn count_the_rest(shared: &Shared) -> Result<(), Failure> {
     let hasher = shared.hasher();
-    let mut bytes = vec![0; CHUNK_BYTES];
+    let mut bytes = ChunkBuffer::default();
     for chunk in 0..shared.listed.chunks() {
         let uncounted = shared.listed.get(chunk).difference(&shared.counted.get(chunk));
         for (first, count) in uncounted.runs() {

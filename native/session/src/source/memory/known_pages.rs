@@ -16,7 +16,7 @@ use novacron_core::hello::LaneRole;
 use novacron_core::pages::PageSet;
 use novacron_core::{CHUNK_BYTES, CHUNK_PAGES, PAGE_BYTES};
 use novacron_delta::{Codec, Reason};
-use novacron_guest_memory::is_zero_page;
+use novacron_guest_memory::{ChunkBuffer, is_zero_page};
 use novacron_transport::{Lane, LaneWriter};
 
 use crate::completion::lock;
@@ -88,7 +88,7 @@ struct Offers<'a> {
     open: BTreeMap<usize, Offer>,
     awaited: BTreeMap<usize, Offer>,
     news_at: Instant,
-    buffer: Vec<u8>,
+    buffer: ChunkBuffer,
 }
 
 impl<'a> Offers<'a> {
@@ -99,7 +99,7 @@ impl<'a> Offers<'a> {
             open: BTreeMap::new(),
             awaited: BTreeMap::new(),
             news_at: Instant::now(),
-            buffer: vec![0; CHUNK_BYTES],
+            buffer: ChunkBuffer::default(),
         }
     }
 
