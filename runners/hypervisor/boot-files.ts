@@ -6,13 +6,13 @@
 import { createHash, randomUUID } from 'node:crypto';
 import { constants } from 'node:fs';
 import {
-  chmod, chown, open, readFile, rm, stat, writeFile, type FileHandle,
+  chmod, chown, copyFile, open, readFile, rm, stat, writeFile, type FileHandle,
 } from 'node:fs/promises';
 import { join } from 'node:path';
 import { pipeline } from 'node:stream/promises';
 import { CodedError } from '../../contracts/failures.ts';
 import type { BootFile, RunningVm, VmSpec } from '../../contracts/runner.ts';
-import { copyGuarded, withSource } from './disk/source-image.ts';
+import { withSource } from './disk/source-image.ts';
 import { readTailBytes, writeDurably } from './durable-file.ts';
 import type { Firmware, HypervisorConfig } from './hypervisor-config.ts';
 import type { QmpClient } from './qmp/client.ts';
@@ -127,10 +127,17 @@ async function writeVariables(variables: Buffer, { paths, uid }: Home): Promise<
 const specPath = (boot: Boot, name: BootFile['name']): string | null =>
   (boot.kind === 'kernel' && name !== 'firmware' ? boot[name] : null);
 
-const copyKernelFile = (
+/** Unlike a disk it has no holes to keep, so it is not worth starting `cp`. */
+async function copyKernelFile(
   { imageDirectories }: BootConfig, sourcePath: string, path: string, uid: number,
-): Promise<void> => copyGuarded(
-  { sourcePath, path, bytesMax: bootFileBytesMax }, { imageDirectories, uid, gid: uid });
+): Promise<void> {
+  await withSource({ sourcePath, bytesMax: bootFileBytesMax }, imageDirectories, ({ fd }) =>
+    copyFile(`/proc/self/fd/${fd}`, path, constants.COPYFILE_FICLONE).catch((error: Error) => {
+      throw new CodedError('disk/full', `${path}: ${error.message}`, error);
+    }));
+  await chown(path, uid, uid);
+  await chmod(path, 0o600);
+}
 
 /** Gives a new VM its boot files from this host. Failures: vm/image-refused, host/files. */
 export async function installBootFiles(

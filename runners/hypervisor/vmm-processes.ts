@@ -40,14 +40,15 @@ export function vmmOfCommand(
 /** Lists all of this host, guards before their VMMs. */
 export async function findVmms(memoryDirectory: string): Promise<readonly VmmProcess[]> {
   const pids = (await readdir('/proc')).map(Number).filter(Number.isInteger);
-  const found = await Promise.all(pids.map(async (pid): Promise<VmmProcess | null> => {
+  const found: VmmProcess[] = [];
+  // One at a time: all at once would fill the thread pool, and delay a switchover's file writes.
+  for (const pid of pids) {
     const command = await readFile(`/proc/${pid}/cmdline`, 'utf8').catch(() => '');
     const owner = vmmOfCommand(command, memoryDirectory);
     const startTime = owner === null ? null : await processStartTime(pid);
-    return owner === null || startTime === null ? null : { pid, startTime, ...owner };
-  }));
-  return found.filter((one) => one !== null)
-    .toSorted((a, b) => a.startTime - b.startTime || a.pid - b.pid);
+    if (owner !== null && startTime !== null) found.push({ pid, startTime, ...owner });
+  }
+  return found.toSorted((a, b) => a.startTime - b.startTime || a.pid - b.pid);
 }
 
 /** Ends it at once, if it still is that process. */
