@@ -414,7 +414,10 @@ impl Choice {
         let cost = self.costs[self.codec as usize].get_or_insert(Cost { nanos, part });
         let weight = page / (page + SETTLED_BYTES);
         self.harder += (part / cost.part.max(PART_MIN) - self.harder) * weight;
-        self.slower += (nanos / cost.nanos.max(NANOS_MIN) - self.slower) * weight;
+        // The encoder gives up early on pages that do not compress.
+        if part < 1.0 {
+            self.slower += (nanos / cost.nanos.max(NANOS_MIN) - self.slower) * weight;
+        }
     }
 
     /// Nanoseconds for a byte of guest memory.

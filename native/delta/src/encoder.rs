@@ -24,6 +24,8 @@ pub struct Encoder {
     zstd: Option<CCtx<'static>>,
     lz4: CompressTable,
     encoded: Vec<u8>,
+    /// Of the last batch.
+    was_incompressible: bool,
 }
 
 impl Encoder {
@@ -41,6 +43,16 @@ impl Encoder {
         pages: &[u8],
     ) -> Option<(Coding, &[u8])> {
         let coding = codec.coding().filter(|_| (1..=CHUNK_BYTES).contains(&pages.len()))?;
+        // The heaviest codecs are slow on random data too, so a lighter one looks for its end.
+        if self.was_incompressible && codec > Codec::Zstd3Long {
+            self.compress(prefix, Codec::Zstd3Long, pages)?;
+        }
+        let length = self.compress(prefix, codec, pages);
+        self.was_incompressible = length.is_none();
+        Some((coding, &self.encoded[..length?]))
+    }
+
+    fn compress(&mut self, prefix: &Prefix, codec: Codec, pages: &[u8]) -> Option<usize> {
         if codec.takes_prefix() {
             self.encoded.clear();
             prefix.write_list(&mut self.encoded);
@@ -58,7 +70,7 @@ impl Encoder {
             Codec::Brotli => self.brotli_after(prefix, pages)?,
         };
         let length_max = pages.len() - pages.len().div_ceil(SAVED_PART_MIN);
-        (length <= length_max).then(|| (coding, &self.encoded[..length]))
+        (length <= length_max).then_some(length)
     }
 
     fn make_room(&mut self, from: usize, pages: &[u8]) {

@@ -90,6 +90,17 @@ fn what_does_not_get_shorter_is_left_alone() {
 }
 
 #[test]
+fn incompressible_pages_do_not_change_how_the_next_ones_are_encoded() {
+    let batch = |period| (0..64).flat_map(|at| page(at * 7919, period)).collect::<Vec<_>>();
+    for codec in [Codec::Zstd9Long, Codec::Brotli] {
+        let mut encoder = Encoder::default();
+        let expected = encoder.encode(codec, &batch(16)).expect("shorter").to_vec();
+        assert_eq!(encoder.encode(codec, &batch(0)), None);
+        assert_eq!(encoder.encode(codec, &batch(16)), Some(&expected[..]), "{codec:?}");
+    }
+}
+
+#[test]
 fn shifted_bytes_are_found_and_cost_little_after_their_prefix() {
     let old: Vec<u8> = (0..64).flat_map(|number| page(number * 7919, 0)).collect();
     let mut similar = SimilarPages::new(64);
