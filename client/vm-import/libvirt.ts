@@ -8,6 +8,9 @@ import { attribute, child, children, nameOf, textOf, type Element } from './xml.
 const label = (element: Element): string => [element.tagName,
   ...['type', 'model', 'name', 'dev'].flatMap((key) => attribute(element, key) ?? [])].join(' ');
 
+/** libvirt writes these defaults into every domain, and a VM behaves the same. */
+const keptActions = /^(on_poweroff destroy|on_reboot restart|on_crash destroy)$/;
+
 /** Names the children that are not among `known`. */
 function omitOthers(vm: ForeignVm, parent: Element | undefined, of: string, known: string): void {
   for (const element of children(parent)) {
@@ -216,8 +219,10 @@ export function readLibvirt(domain: Element): ForeignVm {
     .filter(({ isCdrom }) => dev === (isCdrom ? 'cdrom' : 'hd')).map(({ name }) => name))];
   const known = /^(name|uuid|memory|currentMemory|vcpu|cpu|os|clock|features|devices)$/;
   for (const element of children(domain).filter((one) => !known.test(nameOf(one)))) {
+    const action = `${nameOf(element)} ${element.textContent?.trim()}`;
     if (/^(commandline|override|launchSecurity)$/.test(nameOf(element))) vm.lack(label(element));
-    else vm.omit(label(element));
+    else if (!nameOf(element).startsWith('on_')) vm.omit(label(element));
+    else if (!keptActions.test(action)) vm.omit(action);
   }
   return vm;
 }

@@ -51,6 +51,13 @@ test('an exported domain describes the same VM', async () => {
   expect(again).toEqual({ ...imported, disks: [imported.disks?.[0], { ...imported.disks?.[1], serial: 'sdb' }] });
 });
 
+test("only those of a domain's lifecycle actions are left out that differ from the defaults", async () => {
+  const { leftOut } = await planOf(`<domain><name>a</name><memory>65536</memory><on_poweroff>destroy</on_poweroff>
+    <on_reboot>restart</on_reboot><on_crash>coredump-restart</on_crash>
+    <devices><disk><source file='/a'/><target dev='vda'/></disk></devices></domain>`);
+  expect(items(leftOut)).toEqual(['on_crash coredump-restart']);
+});
+
 test('a domain keeps its rates, and says that its UEFI variables are new', async () => {
   const domain = `<domain><name>a</name><memory>65536</memory><os firmware='efi'/><devices><disk><source file='/a'/><target dev='vda'/></disk>
     <interface><bandwidth><inbound average='100'/></bandwidth></interface></devices></domain>`;
