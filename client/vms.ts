@@ -30,7 +30,7 @@ export interface Vm {
   readonly state: string;
   /** The owning host; null if another site has the VM. */
   readonly host: string | null;
-  /** Target of the running migration. */
+  /** Target of the running or latest migration. */
   readonly target: string | null;
   readonly epoch: number;
   /** Id of the running or latest migration. */

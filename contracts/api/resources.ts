@@ -36,7 +36,8 @@ export const change = z.object({ changed: z.boolean().describe('False if it was 
   .meta({ id: 'Change' });
 
 export const vm = z.object({
-  vm: text, state: text, host: textOrNull, target: textOrNull, epoch: z.number(),
+  vm: text, state: text, host: textOrNull, epoch: z.number(),
+  target: textOrNull.describe('Of the running or latest migration'),
   migration: textOrNull, vcpuCount: z.int(), memoryBytes: z.int(),
   hostSilentSinceMs: ms.nullable(), project: text.optional(),
   addresses: texts, repository: text.optional().describe('Set if the VM is protected'),
