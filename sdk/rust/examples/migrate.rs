@@ -1,11 +1,17 @@
 //! Migrates a VM: `cargo run --example migrate VM HOST`.
 
-use std::{env, error::Error};
+use std::{env, error::Error, process::ExitCode};
 
 use novacron_sdk::Client;
 
 #[tokio::main(flavor = "current_thread")]
-async fn main() -> Result<(), Box<dyn Error + Send + Sync>> {
+async fn main() -> ExitCode {
+    let Err(error) = migrate().await else { return ExitCode::SUCCESS };
+    eprintln!("{error}");
+    ExitCode::FAILURE
+}
+
+async fn migrate() -> Result<(), Box<dyn Error + Send + Sync>> {
     let [_, name, host] = &env::args().collect::<Vec<_>>()[..] else {
         return Err("usage: migrate VM HOST".into());
     };
