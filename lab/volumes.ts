@@ -19,7 +19,14 @@ export interface LabVolume {
   readonly sizeBytes: number;
   /** QEMU's `blockdev` options for existing storage. Default: a new file. */
   readonly source?: object;
+  /** For storage that needs a server of its own; replaces `source`. */
+  readonly backend?: VolumeBackend;
 }
+
+/** Starts a volume's storage, and returns what QEMU's storage daemon needs to open it. */
+export type VolumeBackend = (lab: Lab, volume: LabVolume) => Promise<{
+  readonly source: object; readonly environment: Readonly<Record<string, string>>;
+}>;
 
 /** What a spec says of a volume of the lab. */
 export const volumeServer: SharedVolume['server'] =
@@ -51,14 +58,19 @@ export async function startVolumeServer(lab: Lab, { volumes, tls, revokedPath }:
   const directory = directoryOf(lab);
   mkdirSync(directory, { recursive: true, mode: 0o700 });
   const socket = join(directory, 'nbd.sock');
-  for (const { name, sizeBytes } of volumes) {
-    writeFileSync(volumeImage(lab, name), '', { mode: 0o600 });
-    truncateSync(volumeImage(lab, name), sizeBytes);
+  const images = [];
+  const environment: Record<string, string> = {};
+  for (const volume of volumes) {
+    const path = volumeImage(lab, volume.name);
+    writeFileSync(path, '', { mode: 0o600 });
+    truncateSync(path, volume.sizeBytes);
+    const backend = await volume.backend?.(lab, volume);
+    Object.assign(environment, backend?.environment);
+    images.push({ ...volume, ...backend, path });
   }
   await lab.start({
     name: volumeProcesses.daemon, namespace: lab.plan.storageNamespace, ready: 'none',
-    command: storageCommand(socket, volumes.map((volume) => (
-      { ...volume, path: volumeImage(lab, volume.name) }))),
+    command: storageCommand(socket, images), environment,
   });
   const config = join(directory, 'gate.json');
   writeFileSync(config, JSON.stringify({

@@ -1,11 +1,28 @@
-// Installs the object stores of lab/stores into the cache. As a program, it takes their names.
-import { existsSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
+// Installs the storage servers of lab/stores into the cache. As a program, it takes their names.
+import { existsSync, mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { cache } from './paths.mjs';
 import { SetupError, findProgram, runProgram } from './process.mjs';
 
+/** Unpacks packages and their missing dependencies. Installing them would start their services. */
+const unpackDebs = (...packages) => async (folder, options) => {
+  const archives = join(folder, 'archives');
+  mkdirSync(join(archives, 'partial'), { recursive: true });
+  await runProgram('apt-get', [
+    'install', '--yes', '--download-only', '--reinstall', '--no-install-recommends',
+    '-o', `Dir::Cache::archives=${archives}`, '-o', 'Debug::NoLocking=1', ...packages,
+  ], options);
+  for (const file of readdirSync(archives).filter((name) => name.endsWith('.deb'))) {
+    await runProgram('dpkg-deb', ['--extract', join(archives, file), folder], options);
+  }
+  rmSync(archives, { recursive: true });
+  // Dependencies such as sudo must not leave set-user-ID programs in the cache.
+  await runProgram('chmod', ['-R', 'ug-s', folder], options);
+};
+
 const installers = {
+  ceph: unpackDebs('ceph-base', 'ceph-common', 'ceph-mon', 'ceph-osd', 'qemu-block-extra'),
   seaweedfs: (folder, options) => {
     if (!findProgram('micromamba')) {
       throw new SetupError('SeaweedFS comes from conda-forge: install micromamba and try again');
@@ -42,7 +59,7 @@ const install = async (name, { env, log, onLine } = {}) => {
 };
 
 export const storeSteps = Object.keys(installers).map((name) => ({
-  name: `object store ${name}`, after: ['system packages'],
+  name: `store ${name}`, after: ['system packages'],
   run: (context) => install(name, context),
 }));
 

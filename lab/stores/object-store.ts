@@ -4,12 +4,12 @@ import { createHmac, randomBytes } from 'node:crypto';
 import { closeSync, mkdirSync, openSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { RepositoryAccess } from '../../contracts/replication/repository.ts';
-import { cacheDirectory, installationRoot } from '../../lib/installation.ts';
 import { retryOnError } from '../../lib/poll.ts';
 import { freePort } from '../../runners/free-port.ts';
 import { killed } from '../child-process.ts';
 import { runCommand } from '../command.ts';
 import { commandIn } from '../processes.ts';
+import { installed } from './installed.ts';
 
 const bucket = 'points';
 const startMsMax = 120_000;
@@ -31,12 +31,6 @@ interface Server {
   readonly access: Omit<ObjectStore['access'], 'key'>;
   /** Throws until the server is ready. */
   readonly createBucket: () => Promise<unknown>;
-}
-
-async function installed(name: string): Promise<string> {
-  await runCommand([process.execPath, join(installationRoot, 'infra/bootstrap/stores.mjs'), name],
-    { timeoutMs: 600_000 });
-  return join(cacheDirectory, 'stores', name);
 }
 
 async function start(server: Server): Promise<ObjectStore> {
