@@ -1,10 +1,11 @@
 /** A VM's hardware, and the edits of its spec. */
 import type { SpecChanges } from '../../contracts/guest/edit.ts';
+import type { SpecVersion } from '../../contracts/guest/spec-versions.ts';
 import type { DiskSpec, VmSpec } from '../../contracts/runner.ts';
-import { complete, url, useRights } from '../api.ts';
-import { sizeText } from '../format.ts';
+import { complete, slowMs, url, useResource, useRights } from '../api.ts';
+import { sizeText, timeText } from '../format.ts';
 import { Check, Choice, Field, FormAction, type Fields } from '../parts/actions.tsx';
-import { Card, Facts, Table, type Parent } from '../parts/layout.tsx';
+import { Card, Facts, Loaded, Table, type Parent } from '../parts/layout.tsx';
 
 interface Props {
   readonly spec: VmSpec;
@@ -116,9 +117,34 @@ const Nics = ({ spec }: Props) => (
   </Card>
 );
 
+function valueText(field: string, value: unknown): string {
+  if (value === null) return 'none';
+  if (typeof value === 'number' && field.endsWith('Bytes')) return sizeText(value);
+  return typeof value === 'string' ? value : JSON.stringify(value, null, 1);
+}
+
+const Edits = ({ spec }: Props) => (
+  <Card title="Edits">
+    <Loaded from={useResource<SpecVersion[]>(url`vms/${spec.name}/history`, slowMs)}>
+      {(versions) => (
+        <Table empty="It has the spec that it was created with."
+          rows={versions.flatMap((one) => one.changes.map((change) => ({ ...one, ...change })))}
+          columns={{
+            Version: ({ version }) => version,
+            Time: ({ atMs }) => timeText(atMs),
+            Field: ({ field }) => <code>{field}</code>,
+            From: ({ field, from }) => valueText(field, from),
+            To: ({ field, to }) => valueText(field, to),
+          }} />
+      )}
+    </Loaded>
+  </Card>
+);
+
 export const Hardware = ({ spec }: Props) => (
   <>
     <Machine spec={spec} />
     <div class="grid wide"><Disks spec={spec} /><Nics spec={spec} /></div>
+    <Edits spec={spec} />
   </>
 );

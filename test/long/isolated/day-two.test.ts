@@ -104,7 +104,8 @@ describeWith('day two', [...missingForLab(), ...missingPrograms('chromium')], ()
     await click('button', 'Close');
     expect(await submit('Add disk', { Image: image('more.raw').path })).toEqual([]);
     expect(await submit('Add card', { Segment: 'lab' })).toEqual([]);
-    await sees('eth1');
+    await sees('nics.eth1');
+    await sees('disks.root.sizeBytes');
     await look('vm');
     expect((await entry()).spec).toMatchObject({ memoryBytes: 160 * mib, screen: true,
       disks: [{ sizeBytes: 96 * mib }, { name: 'disk1', sizeBytes: 8 * mib }], nics: [{}, { name: 'eth1' }] });
