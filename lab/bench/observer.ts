@@ -2,6 +2,7 @@
  * Watches a VMM from a QMP socket of its own and keeps the stamps of its events. Downtime of every
  * engine is taken here, from the VMMs' own stamps, which come from one clock on one machine.
  */
+import { once } from 'node:events';
 import { existsSync } from 'node:fs';
 import { CodedError } from '../../contracts/failures.ts';
 import { pollUntil, retryOnError } from '../../lib/poll.ts';
@@ -82,13 +83,25 @@ export class Observer {
   }
 
   /** Connects as soon as the socket is there, at most after `waitMsMax`. */
-  static async attach(socketPath: string, waitMsMax: number): Promise<Observer> {
+  static async attach(
+    socketPath: string, waitMsMax: number, signal?: AbortSignal,
+  ): Promise<Observer> {
     return await retryOnError(async () => {
       if (!existsSync(socketPath)) {
         throw new CodedError('vmm/timeout', `${socketPath} is not there after ${waitMsMax} ms`);
       }
       return new Observer(await QmpClient.connect({ socketPath, timeoutMs: 2_000 }));
-    }, { timeoutMs: waitMsMax, intervalMs: 5 });
+    }, { timeoutMs: waitMsMax, intervalMs: 5, signal });
+  }
+
+  /** Returns the VMM that listens there when `until` aborts: a retried step replaces the first. */
+  static async follow(socketPath: string, until: AbortSignal): Promise<Observer | null> {
+    const ended = once(until, 'abort').then(() => true);
+    for (;;) {
+      const observer = await Observer.attach(socketPath, Infinity, until).catch(() => null);
+      if (observer === null) return null;
+      if (await Promise.race([ended, observer.client.gone.then(() => false)])) return observer;
+    }
   }
 
   /** Waits for an event of that name (and migration status) that came or comes. */

@@ -33,26 +33,24 @@ export class MonitorConnections {
     if (kept !== undefined && kept.qmp.failure === null) return kept;
     const connect = async (): Promise<VmMonitor> =>
       this.#keep(vm, await QmpClient.connect({ socketPath: await locate() }));
-    const connecting = this.#connecting.get(vm) ?? connect();
+    const connecting = this.#connecting.get(vm)
+      ?? connect().finally(() => this.#connecting.delete(vm));
     this.#connecting.set(vm, connecting);
-    try {
-      return await connecting;
-    } finally {
-      this.#connecting.delete(vm);
-    }
+    return connecting;
   }
 
   /** Connects to a VMM that was started a moment ago. Failure: vm/start-failed with its log. */
   async awaitFresh(vm: VmName, paths: VmPaths, guard: GuardedVmm): Promise<VmMonitor> {
     const isTransient = (error: unknown): boolean =>
-      error instanceof CodedError && error.code === 'vmm/gone';
-    const connect = (): Promise<QmpClient> =>
-      QmpClient.connect({ socketPath: paths.qmpSocket }).catch(async (error: unknown) => {
+      error instanceof CodedError && ['vmm/gone', 'vm/not-running'].includes(error.code);
+    // A status check may connect first, or be under way from before the VMM ran.
+    const connect = (): Promise<VmMonitor> =>
+      this.get(vm, () => Promise.resolve(paths.qmpSocket)).catch(async (error: unknown) => {
         const hasEnded = isTransient(error) && !(await isVmmAlive(guard));
         throw hasEnded ? await startFailure(paths, 'the VMM ended') : error;
       });
-    return this.#keep(vm, await retryOnError(connect,
-      { timeoutMs: launchTimeoutMs, intervalMs: retryEveryMs, isTransient }));
+    return retryOnError(connect,
+      { timeoutMs: launchTimeoutMs, intervalMs: retryEveryMs, isTransient });
   }
 
   #keep(vm: VmName, qmp: QmpClient): VmMonitor {

@@ -96,6 +96,24 @@ describe.skipIf(lacking !== null).each(guards)('with $name', ({ command }) => {
     ).rejects.toMatchObject({ code: 'vm/exists' });
   }, 60_000);
 
+  test('a VM starts while others ask for its state: QEMU serves one QMP client', async () => {
+    const vm = vmName('watched');
+    await host.createVm(bench.spec(vm));
+    const asked: Promise<unknown>[] = [];
+    const asking = setInterval(() => asked.push(host.monitor(vm).catch(() => null)), 1);
+    try {
+      for (let epoch = 1; epoch <= 3; epoch += 1) {
+        const monitor = await host.startCold({ vm, incarnation: freshIncarnation(), epoch });
+        expect(await host.monitor(vm)).toBe(monitor);
+        await host.killVm(vm);
+      }
+    } finally {
+      clearInterval(asking);
+      await Promise.all(asked);
+      await host.deleteVm(vm);
+    }
+  }, 60_000);
+
   test('it reports what it is, and its CPU flags are ones that the host offers', async () => {
     const running = await host.inspect(one);
     expect(running).toMatchObject({

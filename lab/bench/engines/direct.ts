@@ -40,7 +40,6 @@ import type { DiskPhase } from './disk-phase.ts';
 import { benchCpuModel, benchMachineType } from './qemu-process.ts';
 import { readStepTimes } from './step-times.ts';
 
-const observerMsMax = 60_000;
 /** After a rest: runners poll Temporal again, connections that were given up are made anew. */
 const settleMs = 1_500;
 /** How often it is looked whether a held guest stands, ms. */
@@ -217,8 +216,8 @@ class DirectEngine implements BenchEngine {
     source.clear();
     this.#requests += 1;
     const begunMs = performance.now();
-    const watching = Observer.attach(observerSocketOf(lab, targetHost, vm), observerMsMax)
-      .catch(() => null);
+    const ended = new AbortController();
+    const watching = Observer.follow(observerSocketOf(lab, targetHost, vm), ended.signal);
     const held = this.#hold(vm, { source: this.#host, target: targetHost });
     const { migration } = await startMigration(client, {
       version: 1, vm, target: hostName(targetHost.name), request: requestId(`m${this.#requests}`),
@@ -226,7 +225,7 @@ class DirectEngine implements BenchEngine {
     });
     this.#lastMigration = migration;
     const disk = this.#options.guest.diskBytes > 0 ? timeDiskPhase(lab, client, migration) : null;
-    const outcome = await this.#outcome(migration, limitMs);
+    const outcome = await this.#outcome(migration, limitMs).finally(() => ended.abort());
     const diskPhase = disk === null ? null : await disk.end();
     const seenHeld = await held.end();
     const endedAtMs = Date.now();
