@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest';
+import { CodedError } from '../../../contracts/failures.ts';
 import { vmName } from '../../../contracts/identity.ts';
 import { VmReconciler } from './vm-reconciler.ts';
 
@@ -13,6 +14,7 @@ test('a VM that waits holds up no other, and is left alone until it is done', as
     seen.push(vm);
     if (vm === 'a') await lease.promise;
     if (vm === 'b') throw new Error('no monitor');
+    if (vm === 'c') throw new CodedError('vm/unknown', 'it has migrated, which is no error');
   };
   await looks.take(vms, look);
   await looks.take(vms, look);

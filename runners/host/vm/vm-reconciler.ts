@@ -3,6 +3,7 @@
  * one, for example of a site without a lease, continues in the background.
  */
 import type { Logger } from 'pino';
+import { CodedError } from '../../../contracts/failures.ts';
 import type { VmName } from '../../../contracts/identity.ts';
 
 /** Longer than a VMM takes to begin. */
@@ -32,6 +33,8 @@ export class VmReconciler {
       if (this.#open.has(vm)) continue;
       this.#open.add(vm);
       const ended = look(one).catch((error: unknown) => {
+        // It has left this host since it was listed, as after a migration.
+        if (error instanceof CodedError && error.code === 'vm/unknown') return;
         log.error({ vm, error: String(error) }, 'reconciling a VM failed');
       }).finally(() => this.#open.delete(vm));
       const timeout = Promise.withResolvers<void>();

@@ -197,7 +197,7 @@ export class SourceMigration {
     link.listen((message) => this.#receive(message));
     link.bearSilenceWhile(() => this.#isOnlyCopying && !this.#options.disks.holdsGuest());
     void link.gone.then((reason) => {
-      this.#options.log.warn({ reason: reason.message }, 'peer link is gone');
+      if (!this.#closed) this.#options.log.warn({ reason: reason.message }, 'peer link is gone');
       if (this.#link === link) this.#link = null;
       this.#cutDisks();
       this.#interruption.lose(`the link to the target: ${reason.message}`);
