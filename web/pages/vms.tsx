@@ -69,25 +69,22 @@ function TargetField({ source }: { source: string | null }) {
 }
 
 function VmActions({ vm: { vm, state, host, spec } }: { vm: Vm }) {
-  const path = url`vms/${vm}`;
+  const [path, isOn] = [url`vms/${vm}`, state !== 'stopped'];
   return (
     <>
-      {state === 'stopped' ? <Action label="Start" run={() => complete(`${path}/start`)} /> : (
-        <>
-          {['Stop', 'Reboot'].map((label) => (
-            <FormAction label={label} kind="danger" title={`${label} ${vm}`}
-              run={(fields) => complete(`${path}/${label.toLowerCase()}`, fields)}>
-              <GraceField />
-            </FormAction>
-          ))}
-          <FormAction label="Reset" kind="danger" title={`Reset ${vm}`}
-            run={() => complete(`${path}/reboot`, { grace: '0' })}>
-            <p>Powers it off at once and boots it. The guest loses what it has not saved.</p>
-          </FormAction>
-          <a class="button" href={url`#/console/${vm}`}>Console</a>
-          {spec?.screen && <a class="button" href={url`#/screen/${vm}`}>Screen</a>}
-        </>
-      )}
+      <Action label="Start" isOffered={!isOn} run={() => complete(`${path}/start`)} />
+      {['Stop', 'Reboot'].map((label) => (
+        <FormAction label={label} kind="danger" title={`${label} ${vm}`} isOffered={isOn}
+          run={(fields) => complete(`${path}/${label.toLowerCase()}`, fields)}>
+          <GraceField />
+        </FormAction>
+      ))}
+      <FormAction label="Reset" kind="danger" title={`Reset ${vm}`} isOffered={isOn}
+        run={() => complete(`${path}/reboot`, { grace: '0' })}>
+        <p>Powers it off at once and boots it. The guest loses what it has not saved.</p>
+      </FormAction>
+      {isOn && <a class="button" href={url`#/console/${vm}`}>Console</a>}
+      {isOn && spec?.screen && <a class="button" href={url`#/screen/${vm}`}>Screen</a>}
       {useRights().operates && <a class="button" href={url`#/logs/${vm}`}>Logs</a>}
       <FormAction label="Migrate" kind="primary" title={`Migrate ${vm}`}
         run={async (fields) =>

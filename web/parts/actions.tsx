@@ -43,15 +43,18 @@ const Close = ({ children }: Parent) => (
 interface ActionProps extends Parent {
   readonly label: string;
   readonly kind?: 'primary' | 'danger';
+  /** Hides only the button: an action may change what is offered, and must still show its end. */
+  readonly isOffered?: boolean;
   readonly run: (fields: Fields) => Promise<unknown>;
 }
 
 /** Acts at once. */
-export function Action({ label, kind, run }: ActionProps) {
+export function Action({ label, kind, run, isOffered = true }: ActionProps) {
   const { isBusy, failure, submit, dismiss } = useSubmit(run);
   return (
     <>
-      <button class={kind} aria-busy={isBusy} onClick={() => submit()}>{label}</button>
+      {isOffered
+        && <button class={kind} aria-busy={isBusy} onClick={() => submit()}>{label}</button>}
       {failure && (
         <Dialog title={`${label} failed`} onClose={dismiss}>
           <Problem failure={failure} />
@@ -63,7 +66,9 @@ export function Action({ label, kind, run }: ActionProps) {
 }
 
 /** Asks first, in a dialog whose form holds the children. A refusal keeps what was entered. */
-export function FormAction({ label, kind, title, run, children }: ActionProps & { title: string }) {
+export function FormAction(
+  { label, kind, title, run, children, isOffered = true }: ActionProps & { title: string },
+) {
   const [isOpen, setOpen] = useState(false);
   const form = useRef<HTMLFormElement>(null);
   const { isBusy, failure, onSubmit, dismiss } =
@@ -74,7 +79,9 @@ export function FormAction({ label, kind, title, run, children }: ActionProps & 
   };
   return (
     <>
-      <button class={kind} aria-haspopup="dialog" onClick={() => setOpen(true)}>{label}…</button>
+      {isOffered && (
+        <button class={kind} aria-haspopup="dialog" onClick={() => setOpen(true)}>{label}…</button>
+      )}
       {(isOpen || failure) && (
         <Dialog title={title} onClose={onClose}>
           <form ref={form} onSubmit={onSubmit}>
