@@ -70,7 +70,7 @@ const pythonStep = (name, environment, program, packages) => ({
   inputs: { paths: [], words: packages }, outputs: [join(cache, environment, 'bin', program)],
   run: async ({ env, log, onLine }) => {
     const [folder, options] = [join(cache, environment), { env, log, onLine }];
-    // A moved environment still names its old path, so it is made anew.
+    // A moved environment still names its old path, so it is recreated.
     await runProgram('python3', ['-m', 'venv', '--clear', folder], options);
     await runProgram(join(folder, 'bin/pip'), ['install', ...packages], options);
     return 'done';
