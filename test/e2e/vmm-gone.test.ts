@@ -75,6 +75,8 @@ describeInLab('a VMM that dies alone', () => {
     const [why, shown, hosts] = await Promise.all([
       askOperator(stage, 'why', guest.vm), askOperator(stage, 'vm', 'show', guest.vm),
       askOperator(stage, 'host', 'list')]);
+    // On a slow machine, the failed starts have used up the five that a runner tries in ten minutes.
+    await stage.killAndRestart(`host-${before.owner}`);
     await rename(`${disksDirectory}.away`, disksDirectory);
     expect(why).toMatch(/waits for its start from the runner of h1/);
     for (const text of [why, shown]) expect(text).toMatch(/its VMM was ended by signal 9/);
@@ -91,8 +93,6 @@ describeInLab('a VMM that dies alone', () => {
     expect([leasePaused, leaseEndsAtBoottimeMs !== null]).toEqual([false, true]);
     expect(await askOperator(stage, 'why', guest.vm))
       .toMatch(/waits for nothing[^]*cold, after restart .* its VMM was ended by signal 9/);
-    // The starts that failed have used up a part of those that one runner tries in ten minutes.
-    await stage.killAndRestart(`host-${before.owner}`);
   });
 
   itLong('in mid-move: the move ends by its rules, then it is started again', async () => {
