@@ -1,8 +1,9 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { accessSync, constants, readFileSync } from 'node:fs';
-import { describe, expect, it } from 'vitest';
-import { memoryGroupOf, starve } from './starve.ts';
+import { accessSync, constants, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { describe, expect, it, onTestFinished } from 'vitest';
+import { emptyGroup, memoryGroupOf, starve } from './starve.ts';
 
 describe('memoryGroupOf', () => {
   it.each([
@@ -17,16 +18,16 @@ describe('memoryGroupOf', () => {
 const eater = 'process.stdin.once("data", () => { const all = []; '
   + 'for (;;) all.push(Buffer.alloc(1 << 20, 1)); })';
 
-const mayMakeGroups = ['/sys/fs/cgroup/memory', '/sys/fs/cgroup'].some((root) => {
+const root = ['/sys/fs/cgroup/memory', '/sys/fs/cgroup'].find((folder) => {
   try {
-    accessSync(root, constants.W_OK);
+    accessSync(folder, constants.W_OK);
     return true;
   } catch {
     return false;
   }
-});
+}) ?? '';
 const missing = process.getuid?.() !== 0 ? 'needs root'
-  : mayMakeGroups ? null : 'needs a cgroup file system that can be written to';
+  : root !== '' ? null : 'needs a cgroup file system that can be written to';
 describe.skipIf(missing !== null)(`starving a process${missing === null ? '' : ` (${missing})`}`, () => {
   it('has the kernel kill it, and nobody else, when it needs more', async () => {
     const child = spawn(process.execPath, ['-e', eater], { stdio: ['pipe', 'ignore', 'ignore'] });
@@ -45,6 +46,11 @@ describe.skipIf(missing !== null)(`starving a process${missing === null ? '' : `
   it('gives it back: who did not need any more goes on where it was', async () => {
     const child = spawn('sleep', ['60'], { stdio: 'ignore' });
     await once(child, 'spawn');
+    // The cgroup that it inherits belongs to whatever runs the tests, which may empty it.
+    const home = join(root, `novacron-test-${process.pid}`);
+    mkdirSync(home);
+    onTestFinished(() => emptyGroup(home, root));
+    writeFileSync(join(home, 'cgroup.procs'), String(child.pid));
     const group = (): string => readFileSync(`/proc/${child.pid}/cgroup`, 'utf8');
     const before = group();
     const starving = starve([child.pid ?? 0], `test-${process.pid}`);
