@@ -65,7 +65,7 @@ describe.each([
     spoilt.submit(1, 1);
     spoilt.settle(({ from, to, message }) => {
       if (from < 2 || !('signature' in message)) return false;
-      spoilt.give(to, { ...message, signature: `A${message.signature.slice(1)}` });
+      spoilt.give(to, { ...message, signature: signaturesOf(from).sign('another text') });
       return true;
     });
     expect(spoilt.executedBy(0)).toEqual([]);
