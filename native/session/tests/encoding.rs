@@ -98,8 +98,10 @@ fn a_slow_link_is_spared() {
     assert!(look.wire_bytes < PAGES * support::PAGE / 2, "{look:?}");
 }
 
-/// Both ends wait for the cores here, which looks like a slow link if only waits are counted.
+/// Both ends wait for the cores here, which looks like a slow link if only waits are counted. The
+/// result depends on the scheduler; the tests of `LinkEncoder` check the rule itself.
 #[test]
+#[ignore = "a measurement"]
 fn a_link_that_would_carry_more_is_left_alone() {
     let lab = Lab::new(4 * BYTES);
     lab.guest.write_pages(0, 4 * PAGES, REPETITIVE | 5);

@@ -263,3 +263,41 @@ impl LinkEncoder {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Longer than any test, so that no result depends on how long a batch really took.
+    const DAY: Duration = Duration::from_secs(86_400);
+    const BATCH: [u8; 64 * PAGE_BYTES] = [7; 64 * PAGE_BYTES];
+
+    /// Sends batches that all wait for room, while the link is busy for `busy` of each.
+    fn after_waits(busy: Duration) -> ((Codec, Reason), Option<f64>) {
+        let choice = Arc::new(Mutex::new(Choice::new(1)));
+        let mut lane = LinkEncoder::new(choice.clone());
+        let mut link = LinkCounters { link_was_busy: Some(Duration::ZERO), ..Default::default() };
+        lane.begin(link);
+        for _ in 0..8 {
+            lane.choose(Encoding::Auto, (Codec::None, Codec::Brotli), &BATCH, false);
+            lane.encoded(Duration::ZERO, BATCH.len(), BATCH.len());
+            std::thread::sleep(LINK_SAMPLE_MIN);
+            link.waited += DAY;
+            link.carried += BATCH.len() as u64;
+            link.link_was_busy = link.link_was_busy.map(|before| before + busy);
+            lane.written(link);
+        }
+        let choice = lock(&choice);
+        ((choice.codec(), choice.reason()), choice.link_bytes_per_second())
+    }
+
+    #[test]
+    fn waits_beside_an_idle_link_do_not_start_compression() {
+        assert_eq!(after_waits(Duration::ZERO), ((Codec::None, Reason::FastLink), None));
+    }
+
+    #[test]
+    fn waits_for_a_busy_link_show_its_rate() {
+        assert!(after_waits(DAY).1.is_some());
+    }
+}
