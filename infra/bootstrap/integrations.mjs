@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { installLocked } from './node-packages.mjs';
 import { cache, root } from './paths.mjs';
 import { SetupError, findProgram, runProgram } from './process.mjs';
+import { fromPypi } from './python.mjs';
 import { requireTool } from './requirements.mjs';
 import { goFlags, goInstall } from './temporal.mjs';
 
@@ -21,11 +22,6 @@ const toolStep = (program, packages, install) => ({
     await install(join(tools, program), packages, context);
   },
 });
-
-const fromPypi = async (folder, packages, context) => {
-  await runProgram('python3', ['-m', 'venv', folder], context);
-  await runProgram(join(folder, 'bin/pip'), ['install', '--no-compile', ...packages], context);
-};
 
 const fromCondaForge = (folder, packages, context) => {
   if (!findProgram('micromamba')) {

@@ -12,6 +12,7 @@ import { integrationTestSteps, stepsOfParts } from './integrations.mjs';
 import { buildZstd, installNodePackages } from './node-packages.mjs';
 import { cache, isCheckout, root } from './paths.mjs';
 import { SetupError, runProgram } from './process.mjs';
+import { fromPypi } from './python.mjs';
 import { checkKernel, checkTools, parseVersion } from './requirements.mjs';
 import { storeSteps } from './stores.mjs';
 import { installSystemPackages } from './system-packages.mjs';
@@ -69,10 +70,7 @@ const pythonStep = (name, environment, program, packages) => ({
   name, after: ['system packages'],
   inputs: { paths: [], words: packages }, outputs: [join(cache, environment, 'bin', program)],
   run: async ({ env, log, onLine }) => {
-    const [folder, options] = [join(cache, environment), { env, log, onLine }];
-    // A moved environment still names its old path, so it is recreated.
-    await runProgram('python3', ['-m', 'venv', '--clear', folder], options);
-    await runProgram(join(folder, 'bin/pip'), ['install', ...packages], options);
+    await fromPypi(join(cache, environment), packages, { env, log, onLine });
     return 'done';
   },
 });

@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { cache } from './paths.mjs';
 import { SetupError, findProgram, runProgram } from './process.mjs';
+import { fromPypi, pipInstall } from './python.mjs';
 
 /** Unpacks packages and their missing dependencies. Installing them would start their services. */
 const unpackDebs = (...packages) => async (folder, options) => {
@@ -42,10 +43,8 @@ const installers = {
   },
   // With AWS's and Google's API models, against which tests check the cloud adapters' requests.
   moto: async (folder, options) => {
-    await runProgram('python3', ['-m', 'venv', folder], options);
-    const pip = (...words) => runProgram(join(folder, 'bin/pip'), ['install', ...words], options);
-    await pip('moto[ec2]==5.2.7', 'flask', 'flask-cors');
-    await pip('--no-deps', 'google-api-python-client==2.204.1');
+    await fromPypi(folder, ['moto[ec2]==5.2.7', 'flask', 'flask-cors'], options);
+    await pipInstall(folder, ['--no-deps', 'google-api-python-client==2.204.1'], options);
   },
 };
 
