@@ -17,15 +17,15 @@ export interface LabVolume {
   readonly name: string;
   readonly vm: string;
   readonly sizeBytes: number;
-  /** QEMU's `blockdev` options for existing storage. Default: a new file. */
-  readonly source?: object;
-  /** For storage that needs a server of its own; replaces `source`. */
+  /** Default: a new file. */
   readonly backend?: VolumeBackend;
 }
 
 /** Starts a volume's storage, and returns what QEMU's storage daemon needs to open it. */
 export type VolumeBackend = (lab: Lab, volume: LabVolume) => Promise<{
-  readonly source: object; readonly environment: Readonly<Record<string, string>>;
+  /** QEMU's `blockdev` options. */
+  readonly source: object;
+  readonly environment?: Readonly<Record<string, string>>;
 }>;
 
 /** What a spec says of a volume of the lab. */
@@ -66,7 +66,7 @@ export async function startVolumeServer(lab: Lab, { volumes, tls, revokedPath }:
     truncateSync(path, volume.sizeBytes);
     const backend = await volume.backend?.(lab, volume);
     Object.assign(environment, backend?.environment);
-    images.push({ ...volume, ...backend, path });
+    images.push({ name: volume.name, path, ...backend });
   }
   await lab.start({
     name: volumeProcesses.daemon, namespace: lab.plan.storageNamespace, ready: 'none',
@@ -86,7 +86,7 @@ export async function startVolumeServer(lab: Lab, { volumes, tls, revokedPath }:
 
 /** QEMU's storage daemon that exports raw images by NBD on a unix socket. Pure. */
 export const storageCommand = (
-  socket: string, images: readonly (Pick<LabVolume, 'name' | 'source'> & { path: string })[],
+  socket: string, images: readonly { name: string; path: string; source?: object }[],
 ): readonly string[] => [
   'qemu-storage-daemon',
   // Any number of clients: the gate decides which of them may write.

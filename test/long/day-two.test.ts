@@ -43,7 +43,8 @@ describeWith('day two', [...missingForLab(), ...missingPrograms('losetup', 'tc')
     truncateSync(join(folder, 'blocks'), 8 * mib);
     device = execFileSync('losetup', ['--find', '--show', join(folder, 'blocks')], { encoding: 'utf8' }).trim();
     lab = await RestoreStage.raise(2, { volumes: [
-      { name: 'lun', vm: 'router', sizeBytes: 8 * mib, source: { driver: 'host_device', filename: device } }] });
+      { name: 'lun', vm: 'router', sizeBytes: 8 * mib,
+        backend: async () => ({ source: { driver: 'host_device', filename: device } }) }] });
     boot = await buildDeviceGuest(imageDirectory(lab.stage.lab));
   }, 4 * stageMsMax);
   afterAll(async () => {

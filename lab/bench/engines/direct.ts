@@ -222,6 +222,9 @@ class DirectEngine implements BenchEngine {
     const { migration } = await startMigration(client, {
       version: 1, vm, target: hostName(targetHost.name), request: requestId(`m${this.#requests}`),
       policy: { ...defaultPolicy, ...policy, deadlineMs: limitMs },
+    }).catch((error: unknown) => {
+      ended.abort();
+      throw error;
     });
     this.#lastMigration = migration;
     const disk = this.#options.guest.diskBytes > 0 ? timeDiskPhase(lab, client, migration) : null;

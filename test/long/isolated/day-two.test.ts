@@ -104,6 +104,7 @@ describeWith('day two', [...missingForLab(), ...missingPrograms('chromium')], ()
     await click('button', 'Close');
     expect(await submit('Add disk', { Image: image('more.raw').path })).toEqual([]);
     expect(await submit('Add card', { Segment: 'lab' })).toEqual([]);
+    await sees(/^eth1$/);
     await sees('nics.eth1');
     await sees('disks.root.sizeBytes');
     await look('vm');
