@@ -9,7 +9,7 @@ import type { LedgerEvent, VmEntry } from '../../contracts/ownership.ts';
 import { isAutonomous } from '../../contracts/runner.ts';
 import type { HostContext } from '../host/host-context.ts';
 import type { HostShutdown } from '../host/vm/host-shutdown.ts';
-import { exitText, isGuestPowerOff, type RestartBudget } from '../host/vm/lost-vms.ts';
+import { exitText, isGuestPowerOff, type RestartBackoff } from '../host/vm/lost-vms.ts';
 import type { VmMutex } from '../host/vm/vm-mutex.ts';
 import { newIncarnation } from '../host/vm/vm-operations.ts';
 import { rotateLogs } from '../hypervisor/log-rotation.ts';
@@ -23,7 +23,7 @@ export interface AutonomyParts {
   readonly context: HostContext;
   readonly mutex: VmMutex;
   readonly shutdown: HostShutdown;
-  readonly restarts: RestartBudget;
+  readonly restarts: RestartBackoff;
   readonly isMoving: (vm: VmName) => boolean;
   readonly onRunning: (vm: VmName) => void;
 }

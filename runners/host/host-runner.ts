@@ -22,7 +22,7 @@ import type { HostContext } from './host-context.ts';
 import { clearLeftCheck } from './incoming/leftover-check.ts';
 import type { LocalHostOperations } from './local-api.ts';
 import { HostShutdown } from './vm/host-shutdown.ts';
-import { RestartBudget, stoppedStep } from './vm/lost-vms.ts';
+import { RestartBackoff, stoppedStep } from './vm/lost-vms.ts';
 import { declineStart, proposeUntilAnswered, readEntry } from './migration/ledger-steps.ts';
 import type { PeerGreeter } from './migration/peer-link.ts';
 import { halfOfPostCopy } from './migration/post-copy.ts';
@@ -64,7 +64,7 @@ export class HostRunner {
   readonly #orphans: OrphanSweep;
   readonly #reconciler: VmReconciler;
   readonly #shutdown: HostShutdown;
-  readonly #restarts = new RestartBudget();
+  readonly #restarts = new RestartBackoff();
   /** VMs that were seen running, and were not asked to stop since. */
   readonly #ran = new Set<VmName>();
   readonly #startedAtMs = Date.now();

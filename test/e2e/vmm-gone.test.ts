@@ -75,8 +75,6 @@ describeInLab('a VMM that dies alone', () => {
     const [why, shown, hosts] = await Promise.all([
       askOperator(stage, 'why', guest.vm), askOperator(stage, 'vm', 'show', guest.vm),
       askOperator(stage, 'host', 'list')]);
-    // On a slow machine, the failed starts have used up the five that a runner tries in ten minutes.
-    await stage.killAndRestart(`host-${before.owner}`);
     await rename(`${disksDirectory}.away`, disksDirectory);
     expect(why).toMatch(/waits for its start from the runner of h1/);
     for (const text of [why, shown]) expect(text).toMatch(/its VMM was ended by signal 9/);
@@ -97,6 +95,8 @@ describeInLab('a VMM that dies alone', () => {
 
   itLong('in mid-move: the move ends by its rules, then it is started again', async () => {
     const before = await stage.entry(guest.vm);
+    // Resets the backoff, which the failed starts above have raised.
+    await stage.killAndRestart(`host-${before.owner}`);
     const [source, target] = [await guest.host(), await guest.otherHost()];
     const { migration, outcome } = await stage.move({
       vm: guest.vm, target: target.name, policy: { bandwidthBytesPerSecond: 4_000_000 } });

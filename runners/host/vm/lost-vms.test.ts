@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { hostName, vmName } from '../../../contracts/identity.ts';
 import type { VmEntry } from '../../../contracts/ownership.ts';
-import { exitText, RestartBudget, stoppedStep } from './lost-vms.ts';
+import { exitText, RestartBackoff, stoppedStep } from './lost-vms.ts';
 
 const host = hostName('h1');
 const entry = {
@@ -37,16 +37,17 @@ test.each([
   expect(stoppedStep({ ...stopped, ...change })).toBe(step);
 });
 
-test('a VM that ends again and again is started five times in ten minutes', () => {
-  const budget = new RestartBudget();
+test('a VM that keeps crashing is started five times at once, then with growing delays', () => {
+  const backoff = new RestartBackoff();
   const vm = vmName('web');
-  const takes = (atMs: number[]): boolean[] => atMs.map((ms) => budget.take(vm, ms));
-  expect(takes([0, 1, 2, 3, 4, 5, 599_999])).toEqual([true, true, true, true, true, false, false]);
-  // Those that were refused do not count.
-  expect(takes([600_000, 600_000])).toEqual([true, false]);
-  expect(budget.take(vmName('db'), 5)).toBe(true);
-  budget.forget(vm);
-  expect(budget.take(vm, 600_000)).toBe(true);
+  const startsAt = (from: number, to: number): number[] => Array.from(
+    { length: to - from }, (_, index) => from + index).filter((s) => backoff.take(vm, s * 1000));
+  expect(startsAt(0, 1_000)).toEqual([0, 1, 2, 3, 4, 14, 34, 74, 154, 314, 614, 914]);
+  expect(backoff.take(vmName('db'), 1_000_000)).toBe(true);
+  // Ten minutes without a start reset the count, and so does an explicit start.
+  expect(startsAt(1_514, 1_520)).toEqual([1_514, 1_515, 1_516, 1_517, 1_518]);
+  backoff.forget(vm);
+  expect(startsAt(1_520, 1_522)).toEqual([1_520, 1_521]);
 });
 
 test('the record says how it ended', () => {

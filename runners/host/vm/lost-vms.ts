@@ -54,24 +54,30 @@ export function exitText(exit: VmmExit | null): string {
     ? `its VMM ended with code ${exit.code}` : `its VMM was ended by signal ${exit.signal}`;
 }
 
-/** More starts than this in the window, and the VM waits: it would only fail again. */
-const startCountMax = 5;
-const windowMs = 600_000;
+/** After this many starts in a row, each further one waits twice as long as the one before. */
+const immediateStartCount = 5;
+const firstDelayMs = 10_000;
+const delayMsMax = 300_000;
+/** A VM that needed no start for this long counts as healthy again. */
+const resetMs = 600_000;
 
-/** Limits the restarts of lost VMs during one runner's lifetime. */
-export class RestartBudget {
-  readonly #startedAtMs = new Map<VmName, readonly number[]>();
+/** Backoff for the restarts of lost VMs, during one runner's lifetime. */
+export class RestartBackoff {
+  readonly #starts = new Map<VmName, { readonly count: number; readonly lastAtMs: number }>();
 
-  /** Counts a start; false when there were too many of late, and this one is not to be made. */
+  /** Counts a start; false if it is too early for one. */
   take(vm: VmName, nowMs: number): boolean {
-    const recent = (this.#startedAtMs.get(vm) ?? []).filter((atMs) => nowMs - atMs < windowMs);
-    const isAllowed = recent.length < startCountMax;
-    this.#startedAtMs.set(vm, isAllowed ? [...recent, nowMs] : recent);
-    return isAllowed;
+    const starts = this.#starts.get(vm) ?? { count: 0, lastAtMs: nowMs };
+    const sinceMs = nowMs - starts.lastAtMs;
+    const count = sinceMs < resetMs ? starts.count : 0;
+    const delayMs = Math.min(delayMsMax, firstDelayMs * 2 ** (count - immediateStartCount));
+    if (count >= immediateStartCount && sinceMs < delayMs) return false;
+    this.#starts.set(vm, { count: count + 1, lastAtMs: nowMs });
+    return true;
   }
 
   /** Resets the count when the VM leaves this host or is started explicitly. */
   forget(vm: VmName): void {
-    this.#startedAtMs.delete(vm);
+    this.#starts.delete(vm);
   }
 }
