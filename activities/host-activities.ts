@@ -5,9 +5,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { activityInfo } from '@temporalio/activity';
 import type { GossipViewActivities } from '../contracts/gossip-view.ts';
-import type {
-  HostActivities, SessionOutcome, SessionProgress, StepInput,
-} from '../contracts/migration.ts';
+import type { HostActivities, SessionProgress, StepInput } from '../contracts/migration.ts';
 import type { OfflineHostActivities } from '../contracts/migration/offline.ts';
 import type { PlanHostActivities } from '../contracts/migration/plan.ts';
 import type { LifecycleHostActivities } from '../contracts/vm-lifecycle.ts';
@@ -57,8 +55,8 @@ export function createHostActivities(operations: HostOperations): AllHostActivit
     checkTarget: step((input, call) => operations.checkTarget(input, call)),
     prepareTarget: step((input, call) => operations.prepareTarget(input, call)),
     copyDisk: session((input, call) => operations.copyDisk(input, call)),
-    copyMemoryAndSwitchOver: session<Parameters<HostActivities['copyMemoryAndSwitchOver']>[0],
-      SessionOutcome>((input, call) => operations.copyMemoryAndSwitchOver(input, call)),
+    copyMemoryAndSwitchOver: session((input, call) =>
+      operations.copyMemoryAndSwitchOver(input, call)),
     commandSession: step((input, call) =>
       operations.commandSession(input, call).then(() => input.command.kind)),
     peekSession: async (input) => operations.peekSession(input),

@@ -22,10 +22,8 @@
 import type { CheckProgress } from '../contracts/migration/verification.ts';
 import type { GossipedHost } from '../contracts/host-capacity.ts';
 import type {
-  HostActivities, SessionCommand, SessionOutcome, SessionProgress, StepInput,
-  MigrationPolicy,
+  HostActivities, LiveCopyInput, SessionCommand, SessionOutcome, SessionProgress, StepInput,
 } from '../contracts/migration.ts';
-import type { TargetEndpoint } from '../contracts/migration/transport.ts';
 import type { OfflineHostActivities } from '../contracts/migration/offline.ts';
 import type { PlanHostActivities } from '../contracts/migration/plan.ts';
 import type { CreateProgress, LifecycleHostActivities, VmStep } from '../contracts/vm-lifecycle.ts';
@@ -55,18 +53,12 @@ export interface HostOperations {
    * Resolves when the disks are in sync; the mirror stays on. A VM without disks resolves at once.
    * Failures: migration/cancelled after a cancel command, migration/deadline, disk/*, link/*.
    */
-  copyDisk(
-    input: StepInput & { readonly endpoint: TargetEndpoint; readonly policy: MigrationPolicy },
-    call: OperationCall,
-  ): Promise<void>;
+  copyDisk(input: LiveCopyInput, call: OperationCall): Promise<void>;
   /**
    * Resolves with the session's outcome, which is kept until `releaseSource` or `abortSource`.
    * `policy.deadlineMs` is the time left until the deadline.
    */
-  copyMemoryAndSwitchOver(
-    input: StepInput & { readonly endpoint: TargetEndpoint; readonly policy: MigrationPolicy },
-    call: OperationCall,
-  ): Promise<SessionOutcome>;
+  copyMemoryAndSwitchOver(input: LiveCopyInput, call: OperationCall): Promise<SessionOutcome>;
   /**
    * Takes effect before it resolves (cancel: the switchover can no longer begin).
    * Failures: migration/past-return, migration/not-here (retryable: session not there yet).

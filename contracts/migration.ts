@@ -311,6 +311,15 @@ export interface StepInput {
   /** Set for a remote target, whose steps run on the source's queue. */
   readonly far?: RemoteTarget;
 }
+/** Input of the steps that start or join a session. */
+export interface CopyInput extends StepInput {
+  readonly policy: MigrationPolicy;
+  /** A new session starts paused: a short copy could end before a `pause` command arrives. */
+  readonly isPaused?: true;
+}
+export interface LiveCopyInput extends CopyInput {
+  readonly endpoint: TargetEndpoint;
+}
 /** How the session ended. `handed-over`: Started is in the ledger and the target runs. */
 export type SessionOutcome =
   | {
@@ -393,18 +402,12 @@ export interface HostActivities {
   /**
    * Source: disks in sync, the mirror stays on. Heartbeats SessionProgress. Joins a running one.
    */
-  copyDisk(input: StepInput & {
-    readonly endpoint: TargetEndpoint;
-    readonly policy: MigrationPolicy;
-  }): Promise<void>;
+  copyDisk(input: LiveCopyInput): Promise<void>;
   /**
    * Source: memory and switchover in one; a new attempt joins the running session. Heartbeats
    * SessionProgress. Ends with the session's outcome; never throws for a decided one.
    */
-  copyMemoryAndSwitchOver(input: StepInput & {
-    readonly endpoint: TargetEndpoint;
-    readonly policy: MigrationPolicy;
-  }): Promise<SessionOutcome>;
+  copyMemoryAndSwitchOver(input: LiveCopyInput): Promise<SessionOutcome>;
   /**
    * Source: applies a command to the session and returns its kind; older runners return nothing.
    * Failures: migration/past-return, migration/not-here.

@@ -49,4 +49,6 @@ export const patches = {
   checksHostBeforeWindow: 'checks-host-before-window',
   /** An evacuation defers a migration that is forecast to outlast the window. */
   forecastsWindow: 'forecasts-window',
+  /** A restored pause never reaches the session after a `resume`. */
+  keepsResume: 'keeps-resume',
 } as const;

@@ -3,7 +3,7 @@
  * ownership. No VMM is started.
  */
 import type { FailureReport } from '../failures.ts';
-import type { MigrationPolicy, StepInput, TransferStats } from '../migration.ts';
+import type { CopyInput, StepInput, TransferStats } from '../migration.ts';
 import type { VmSpec } from '../runner.ts';
 
 /** In the facts of a host whose runner has these activities. */
@@ -31,7 +31,5 @@ export interface OfflineHostActivities {
    * call. A retry joins the running copy, or fails with runner/session-lost. Heartbeats
    * SessionProgress.
    */
-  copyStoppedVm(
-    input: StepInput & { readonly policy: MigrationPolicy },
-  ): Promise<OfflineStats | null>;
+  copyStoppedVm(input: CopyInput): Promise<OfflineStats | null>;
 }

@@ -81,6 +81,23 @@ describeInLab('commands to a move that runs', () => {
     await guest.expectAt(target, before, 1);
   });
 
+  it('sends no memory while a pause from before the copy lasts', async () => {
+    const before = await guest.begin();
+    const target = await guest.otherHost();
+    const { migration, outcome } = await stage.move({ vm: guest.vm, target: target.name, policy: {} });
+    await stage.command(migration, { kind: 'pause' });
+    await until('the session is paused', async () =>
+      (await stage.view(migration)).status.progress?.paused === true ? true : null, 60_000);
+    await sleep(2_000);
+    const { status } = await stage.view(migration);
+    expect(status.outcome).toBeNull();
+    // Only the lanes' handshakes have been sent.
+    expect(status.progress?.bytesOnWire).toBeLessThan(mib);
+    await stage.command(migration, { kind: 'resume' });
+    await completed(outcome);
+    await guest.expectAt(target, before, 1);
+  });
+
   itLong('takes 20 commands, and outlives its first deadline in the same session', async () => {
     const before = await guest.begin();
     const target = await guest.otherHost();

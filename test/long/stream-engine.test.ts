@@ -3,6 +3,7 @@
  * to, when it has to, and when it is hurt.
  */
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, afterEach, beforeAll, expect, it } from 'vitest';
 import type { FaultPoint } from '../../contracts/fault-points.ts';
 import type { MigrationPolicy } from '../../contracts/migration.ts';
@@ -98,6 +99,18 @@ function choices(): void {
       expect(figures.stream?.reason).toMatch(new RegExp(`^on the ${side}: .* no PAGEMAP_SCAN`));
     }
     await stage.killAndRestart(name);
+  });
+
+  it('waits out a pause from before the copy', async () => {
+    const { start, expectMoved } = await nextMove();
+    const { migration, outcome } = await start();
+    await stage.command(migration, { kind: 'pause' });
+    await until('the session is paused', async () =>
+      (await stage.view(migration)).status.progress?.paused === true || null, 60_000);
+    expect(await Promise.race([outcome, sleep(8_000, 'waiting')])).toBe('waiting');
+    await stage.command(migration, { kind: 'resume' });
+    expect(await outcome).toMatchObject({ kind: 'completed' });
+    await expectMoved();
   });
 
   it('can be cancelled, and the direct engine moves the same VMM afterwards', async () => {

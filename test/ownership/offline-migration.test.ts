@@ -99,11 +99,11 @@ describe.skipIf(!isRoot)('offline migration', () => {
 
   const propose = (event: LedgerEvent) => must(served.as(control).propose([event]));
   const entry = () => served.as(control).readVm(vm);
-  const copy = async (bandwidthBytesPerSecond = 0) => {
+  const copy = async (bandwidthBytesPerSecond = 0, more: { isPaused?: true } = {}) => {
     await propose({
       kind: 'prepare', vm, migration: step.migration, epoch: 1, target: hostB, offline: true,
       postCopyAllowed: false, commitDelegated: true });
-    return source.offline.copy({ ...step, policy: { ...defaultPolicy, bandwidthBytesPerSecond } });
+    return source.offline.copy({ ...step, ...more, policy: { ...defaultPolicy, bandwidthBytesPerSecond } });
   };
   const untilSending = () => expect.poll(
     () => source.offline.session(step)?.progress().bytesOnWire ?? 0, { timeout: 20_000 }).toBeGreaterThan(0);
@@ -173,6 +173,14 @@ describe.skipIf(!isRoot)('offline migration', () => {
     session.command({ kind: 'resume' });
     const stats = await copied;
     expect(stats!.bytesOnWire).toBeGreaterThan(stats!.diskBytesSent + 100_000);
+    await expectArrived();
+  });
+
+  it('starts paused if the migration is', async () => {
+    const copied = copy(0, { isPaused: true });
+    await expect.poll(() => source.offline.session(step)?.progress().paused, { timeout: 20_000 }).toBe(true);
+    source.offline.session(step)!.command({ kind: 'resume' });
+    await copied;
     await expectArrived();
   });
 

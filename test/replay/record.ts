@@ -27,6 +27,7 @@ import { runFailback } from '../../client/temporal/site-failback.ts';
 import { createSchedules, sweepScheduleId } from '../../infra/temporal/namespace.ts';
 import { FakeDatacentre } from '../workflows/support/fake-datacentre.ts';
 import { FakeSites, siteA, siteC } from '../workflows/support/fake-sites.ts';
+import { resumeAcrossLostSession } from '../workflows/support/resume-race.ts';
 import { allWorkers, devServerBench } from '../workflows/support/workbench.ts';
 import { isToRecord, saveHistory } from './history-file.ts';
 
@@ -145,6 +146,14 @@ const scenes: Readonly<Record<string, Scene>> = {
         env.client, id, { kind: 'set-bandwidth', bandwidthBytesPerSecond: 1_000_000 },
       );
       await commandMigration(env.client, id, { kind: 'set-downtime-budget', downtimeBudgetMs: 50 });
+      await commandMigration(env.client, id, { kind: 'resume' });
+    });
+  },
+  'migration-resumed-as-session-starts': async (centre) => {
+    centre.copyMs = 60_000;
+    return move(centre, async (id) => {
+      await resumeAcrossLostSession(env.client, centre, id);
+      // Before the patch `keepsResume`, the session was paused again.
       await commandMigration(env.client, id, { kind: 'resume' });
     });
   },

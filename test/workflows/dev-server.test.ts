@@ -16,6 +16,7 @@ import {
 import { createPayloadKeys } from '../../lib/codec/payload-keys.ts';
 import { makeCurrent } from '../../runners/control/deployment.ts';
 import { FakeDatacentre } from './support/fake-datacentre.ts';
+import { resumeAcrossLostSession } from './support/resume-race.ts';
 import {
   allWorkers, controlWorker, devServerBench, hostWorker, Running,
 } from './support/workbench.ts';
@@ -105,6 +106,11 @@ describe.skipIf(bench.env === null)('on a development server', () => {
     centre.copyMs = 60_000;
     const checked = Promise.withResolvers<void>();
     centre.faults.set('checkTarget', () => checked.promise);
+    // The first pause is retried, and must not arrive after the resume.
+    centre.faults.set('commandSession', () => {
+      centre.faults.delete('commandSession');
+      throw new CodedError('migration/not-here', 'the session is starting');
+    });
     const { handle, migration } = await startMigration(env.client, input('r1'));
     await commandMigration(env.client, migration, { kind: 'pause' });
     checked.resolve();
@@ -118,6 +124,31 @@ describe.skipIf(bench.env === null)('on a development server', () => {
     await expect.poll(paused, { timeout: takenMsMax }).toEqual([true]);
     await commandMigration(env.client, migration, { kind: 'resume' });
     expect(await handle.result()).toMatchObject({ kind: 'completed' });
+  });
+
+  it('starts the session paused, so that a short copy cannot outrun the pause', async () => {
+    centre.copyMs = 10;
+    const checked = Promise.withResolvers<void>();
+    const delivered = Promise.withResolvers<void>();
+    centre.faults.set('checkTarget', () => checked.promise);
+    centre.faults.set('commandSession', () => delivered.promise);
+    const { handle, migration } = await startMigration(env.client, input('r1'));
+    await commandMigration(env.client, migration, { kind: 'pause' });
+    checked.resolve();
+    await expect.poll(() => centre.sessions.size, { timeout: takenMsMax }).toBe(1);
+    const [session] = centre.sessions.values();
+    expect([session?.paused, centre.switched]).toEqual([true, []]);
+    delivered.resolve();
+    await commandMigration(env.client, migration, { kind: 'resume' });
+    expect(await handle.result()).toMatchObject({ kind: 'completed' });
+  });
+
+  it('does not pause again when a session starts during a resume', async () => {
+    centre.copyMs = 60_000;
+    const { handle, migration } = await startMigration(env.client, input('r1'));
+    await resumeAcrossLostSession(env.client, centre, migration);
+    expect(await handle.result()).toMatchObject({ kind: 'completed' });
+    expect(centre.calls.filter((call) => call.endsWith('commandSession'))).toHaveLength(2);
   });
 
   it('has one query open at a time while no control worker answers', async () => {

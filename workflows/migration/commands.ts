@@ -1,10 +1,11 @@
 /** The status query and the commands of a migration, and their delivery to the session. */
 import {
-  CancellationScope, defineQuery, defineUpdate, setHandler, sleep,
+  CancellationScope, defineQuery, defineUpdate, patched, setHandler, sleep,
 } from '@temporalio/workflow';
 import { migrationMessages, sessionCommandKinds } from '../../contracts/migration.ts';
 import type { MigrationStatus, SessionCommand } from '../../contracts/migration.ts';
 import { codedFailure, failureOf, rethrowCoded } from '../failure-of.ts';
+import { patches } from '../patches.ts';
 import { isCopying, policyAfter, refusalOf } from '../policy/accept-command.ts';
 import { commandSteps } from '../step-options.ts';
 import type { MigrationRun } from './migration-run.ts';
@@ -30,10 +31,20 @@ export function listenForCommands(run: MigrationRun): void {
   }));
 }
 
-/** Pauses a new session of a migration that was paused before it, or whose session was lost. */
+/**
+ * Pauses a new session of a migration that was paused before it, or whose session was lost. The
+ * copy's input says so too, but older runners and retried activities ignore that.
+ */
 export function restorePause(run: MigrationRun): void {
   if (!run.isPaused || run.hasEventLimit) return;
-  run.background.pause = inBackground(run, () => sendToSession(run, { kind: 'pause' }));
+  const pause = (): Promise<void> => sendToSession(run, { kind: 'pause' });
+  const earlier = run.background.pause;
+  // One at a time, so that a `resume` that waits for the last has waited for all.
+  const pauseInOrder = async (): Promise<void> => {
+    await earlier;
+    if (run.staysPaused) await pause();
+  };
+  run.background.pause = inBackground(run, patched(patches.keepsResume) ? pauseInOrder : pause);
 }
 
 const inBackground = (run: MigrationRun, command: () => Promise<void>): Promise<void> =>
@@ -48,10 +59,16 @@ function validate({ status, cancelledBy }: MigrationRun, command: SessionCommand
 }
 
 async function apply(run: MigrationRun, command: SessionCommand): Promise<MigrationStatus> {
-  // A `resume` must not overtake the pause that is being restored.
-  if (command.kind === 'resume' && run.background.pause !== undefined) await run.background.pause;
-  if (command.kind === 'cancel') await cancel(run, command);
-  else if (isCopying(run.status.phase) && run.hasSession) await sendToSession(run, command);
+  const isResume = command.kind === 'resume';
+  if (isResume) run.pendingResumeCount += 1;
+  try {
+    // A `resume` must not overtake the pause that is being restored.
+    if (isResume && run.background.pause !== undefined) await run.background.pause;
+    if (command.kind === 'cancel') await cancel(run, command);
+    else if (isCopying(run.status.phase) && run.hasSession) await sendToSession(run, command);
+  } finally {
+    if (isResume) run.pendingResumeCount -= 1;
+  }
   if (command.kind === 'pause' || command.kind === 'resume') {
     run.isPaused = command.kind === 'pause';
   }

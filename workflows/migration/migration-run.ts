@@ -8,7 +8,7 @@ import {
 import { migrationId } from '../../contracts/identity.ts';
 import type { Incarnation, MigrationId } from '../../contracts/identity.ts';
 import type {
-  MigrateVmInput, MigrationNames, MigrationOutcome, MigrationPhase, MigrationPolicy,
+  CopyInput, MigrateVmInput, MigrationNames, MigrationOutcome, MigrationPhase, MigrationPolicy,
   MigrationStatus, SessionProgress, StepInput, TransferStats,
 } from '../../contracts/migration.ts';
 import type { CarriedMigration, RunningCopy } from '../../contracts/migration/carried.ts';
@@ -53,6 +53,8 @@ export class MigrationRun {
   /** False for a cloud move, whose steps are interrupted by commands and then repeated. */
   hasSession = true;
   isPaused: boolean;
+  /** `resume` commands that the session has not yet confirmed. */
+  pendingResumeCount = 0;
   cancelledBy: string | null = null;
   /** Scope of the current step, which a cancel can interrupt. */
   stepScope: CancellationScope | null = null;
@@ -131,6 +133,13 @@ export class MigrationRun {
       ...this.status.policy, deadlineMs: this.remainingMs,
       ...(this.input.far === undefined ? {} : { postCopy: 'never' }),
     };
+  }
+  get staysPaused(): boolean {
+    return this.isPaused && this.pendingResumeCount === 0;
+  }
+  /** The input of a copy that starts now. */
+  get copyInput(): CopyInput {
+    return { ...this.step, policy: this.stepPolicy, ...(this.staysPaused && { isPaused: true }) };
   }
   /** A new deadline needs a new run too, because a running activity's timeout cannot change. */
   get needsNewRun(): boolean {

@@ -30,7 +30,7 @@ export async function transferOffline(run: MigrationRun): Promise<void> {
     run.copyCount += 1;
     run.enter('copy-disk', `the disks of ${step.vm}`);
     const stats = await attendCopy(run, () => copySteps(step.source, run.remainingMs)
-      .copyStoppedVm({ ...step, policy: run.stepPolicy }));
+      .copyStoppedVm(run.copyInput));
     if (stats !== null) run.stats = { ...unknownStats, ...stats, convergence: 'the VM is stopped' };
   });
 }

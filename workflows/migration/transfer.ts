@@ -87,7 +87,7 @@ export async function copyDisks(run: MigrationRun): Promise<void> {
   if (hasSyncedDisks || run.running.disks.every(({ shared }) => shared !== undefined)) return;
   run.enter('copy-disk', `the disks of ${step.vm}`);
   await attendCopy(run, () => copySteps(step.source, run.remainingMs)
-    .copyDisk({ ...step, endpoint, policy: run.stepPolicy }));
+    .copyDisk({ ...run.copyInput, endpoint }));
 }
 
 /**
@@ -99,7 +99,7 @@ export async function switchOver(run: MigrationRun): Promise<void> {
   copy.hasSyncedDisks = true;
   run.enter('copy-memory', `the memory of ${step.vm}`);
   const session = await attendCopy(run, () => copySteps(step.source, run.remainingMs)
-    .copyMemoryAndSwitchOver({ ...step, endpoint: copy.endpoint, policy: run.stepPolicy }));
+    .copyMemoryAndSwitchOver({ ...run.copyInput, endpoint: copy.endpoint }));
   if (session.kind === 'cancelled') throw codedFailure('migration/cancelled', session.by);
   if (session.kind === 'failed') throw new ReportedFailure(session.failure);
   run.stats = session.figures;

@@ -7,7 +7,7 @@ import { CodedError, failures, FinalError } from '../../../contracts/failures.ts
 import { codedErrorOf } from '../../../contracts/foreign-errors.ts';
 import { timing } from '../../../contracts/limits.ts';
 import type {
-  MigrationPolicy, SessionCommand, SessionProgress, StepInput,
+  CopyInput, SessionCommand, SessionProgress, StepInput,
 } from '../../../contracts/migration.ts';
 import type { OfflineStats } from '../../../contracts/migration/offline.ts';
 import type { VmEntry } from '../../../contracts/ownership.ts';
@@ -37,17 +37,18 @@ export class OfflineCopy {
   #deadlineAtMs: number;
   #bytesPerSecondMax: number;
   #nextSendAtMs = 0;
-  #isPaused = false;
+  #isPaused: boolean;
   #bytesOnWire = 0;
   /** The current attempt; after a lost connection the copy starts over. */
   #attempt = { startedAtMs: performance.now(), totalBytes: 0, readBytes: 0, sentBytes: 0 };
 
   constructor(
-    context: HostContext, { policy, ...step }: StepInput & { readonly policy: MigrationPolicy },
+    context: HostContext, { policy, isPaused, ...step }: CopyInput,
     inspect: () => Promise<StoppedFiles>,
   ) {
     this.#context = context;
     this.step = step;
+    this.#isPaused = isPaused === true;
     this.#deadlineAtMs = this.#startedAtMs + policy.deadlineMs;
     this.#bytesPerSecondMax = policy.bandwidthBytesPerSecond;
     this.result = this.#run(inspect).finally(() => this.#ended.abort());

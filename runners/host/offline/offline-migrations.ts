@@ -7,7 +7,7 @@ import { codedErrorOf } from '../../../contracts/foreign-errors.ts';
 import type { HostName, VmName } from '../../../contracts/identity.ts';
 import { hardwareNeeds, hardwareObstacle } from '../../../contracts/guest/hardware.ts';
 import { limits } from '../../../contracts/limits.ts';
-import type { MigrationPolicy, StepInput } from '../../../contracts/migration.ts';
+import type { CopyInput, StepInput } from '../../../contracts/migration.ts';
 import type { OfflineStats, StoppedVm } from '../../../contracts/migration/offline.ts';
 import { sharedDisks } from '../../../contracts/runner.ts';
 import { formatBytes } from '../../../contracts/units.ts';
@@ -114,9 +114,7 @@ export class OfflineMigrations {
    * Starts the copy, or joins the one that runs. A retry starts none: only the workflow knows the
    * pause and the limits that were set since the first attempt.
    */
-  async copy(
-    input: StepInput & { readonly policy: MigrationPolicy }, isRetry = false,
-  ): Promise<OfflineStats | null> {
+  async copy(input: CopyInput, isRetry = false): Promise<OfflineStats | null> {
     const { vm } = input;
     const running = this.session(input);
     if (running !== undefined) return running.result;

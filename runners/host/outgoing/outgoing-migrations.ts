@@ -9,7 +9,7 @@ import { CodedError, FinalError } from '../../../contracts/failures.ts';
 import type { HostName, VmName } from '../../../contracts/identity.ts';
 import { timing } from '../../../contracts/limits.ts';
 import type {
-  HostActivities, LateStats, SessionOutcome, SessionProgress, StepInput,
+  HostActivities, LateStats, LiveCopyInput, SessionOutcome, SessionProgress, StepInput,
 } from '../../../contracts/migration.ts';
 import type { VmEntry } from '../../../contracts/ownership.ts';
 import { chosenRdma } from '../../../contracts/migration/rdma.ts';
@@ -41,7 +41,6 @@ import type { VmMutex } from '../vm/vm-mutex.ts';
 import { sourceVmm } from '../vm/vm-ports.ts';
 import type { VmOperations } from '../vm/vm-operations.ts';
 
-type CopyInput = Parameters<HostActivities['copyMemoryAndSwitchOver']>[0];
 type CommandInput = Parameters<HostActivities['commandSession']>[0];
 
 /** How often a waiting call marks its session as attended, ms. */
@@ -119,13 +118,15 @@ export class OutgoingMigrations {
     return this.#moves.size + this.#frozen.count;
   }
 
-  async copyDisk(input: CopyInput, call: OperationCall): Promise<void> {
-    const move = await this.#open(input);
+  async copyDisk(input: LiveCopyInput, call: OperationCall): Promise<void> {
+    const move = await this.#open(input, call);
     await this.#attended(move, whileCalled(move.syncDisks().catch(asEnded), call));
   }
 
-  async copyMemoryAndSwitchOver(input: CopyInput, call: OperationCall): Promise<SessionOutcome> {
-    const move = await this.#open(input);
+  async copyMemoryAndSwitchOver(
+    input: LiveCopyInput, call: OperationCall,
+  ): Promise<SessionOutcome> {
+    const move = await this.#open(input, call);
     const ended = await this.#attended(move, whileCalled(move.run().catch(asEnded), call));
     const outcome = this.#forecasts.get(move)?.ended(ended) ?? ended;
     return outcome.kind === 'handed-over' ? sleep(firstOfGuestMs, outcome) : outcome;
@@ -291,7 +292,7 @@ export class OutgoingMigrations {
     throw new CodedError('migration/not-here', `${input.migration} on ${this.#context.host}`);
   }
 
-  async #open(input: CopyInput): Promise<SourceMigration> {
+  async #open(input: LiveCopyInput, { isRetry }: OperationCall): Promise<SourceMigration> {
     return this.#turns.take(input.vm, async () => {
       const known = this.#moves.get(input.vm);
       const attempt = input.endpoint.session;
@@ -314,11 +315,13 @@ export class OutgoingMigrations {
       await this.gauges.end(input.vm);
       const move = await this.#make(input, entry, known?.migration === input.migration);
       this.#moves.set(input.vm, { migration: input.migration, move, attempt });
+      // The input of a retry may be older than a `resume`.
+      if (input.isPaused && !isRetry) await move.command({ kind: 'pause' });
       return move;
     });
   }
 
-  async #make(input: CopyInput, entry: VmEntry, hasBegun: boolean): Promise<SourceMigration> {
+  async #make(input: LiveCopyInput, entry: VmEntry, hasBegun: boolean): Promise<SourceMigration> {
     const { hypervisor, engine, config, host, world, log, baseImages } = this.#context;
     const { vm, migration, epoch } = input;
     const endpoint = await resolveEndpoint(input.endpoint);

@@ -15,7 +15,7 @@ import type { GossipedHost } from '../../../contracts/host-capacity.ts';
 import { hostName, incarnation, vmName } from '../../../contracts/identity.ts';
 import type { HostName, Incarnation, MigrationId, VmName } from '../../../contracts/identity.ts';
 import type {
-  LateStats, MigrationPolicy, SessionOutcome, SessionProgress, StepInput,
+  CopyInput, LateStats, SessionOutcome, SessionProgress, StepInput,
 } from '../../../contracts/migration.ts';
 import type { SourceProbe } from '../../../contracts/migration/plan.ts';
 import type {
@@ -292,12 +292,12 @@ export class FakeDatacentre {
     };
   }
 
-  #session(step: StepInput & { readonly policy: MigrationPolicy }): Session {
+  #session(step: CopyInput): Session {
     const known = this.sessions.get(step.migration);
     if (known !== undefined) return known;
     const ended = Promise.withResolvers<SessionOutcome>();
     const session: Session = {
-      step, progress: this.#progress(0, 'memory'), paused: false, cancelledBy: null,
+      step, progress: this.#progress(0, 'memory'), paused: step.isPaused === true, cancelledBy: null,
       bandwidth: step.policy.bandwidthBytesPerSecond, deadlineMs: step.policy.deadlineMs,
       done: ended.promise,
       fail: ended.reject, attempts: 0, copyMs: this.copyMs,
