@@ -269,8 +269,8 @@ mod tests {
     use super::*;
 
     /// Longer than any test, so that no result depends on how long a batch really took.
-    const DAY: Duration = Duration::from_secs(86_400);
-    const BATCH: [u8; 64 * PAGE_BYTES] = [7; 64 * PAGE_BYTES];
+    const DAY: Duration = Duration::from_hours(24);
+    static BATCH: [u8; 64 * PAGE_BYTES] = [7; 64 * PAGE_BYTES];
 
     /// Sends batches that all wait for room, while the link is busy for `busy` of each.
     fn after_waits(busy: Duration) -> ((Codec, Reason), Option<f64>) {
