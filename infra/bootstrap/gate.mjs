@@ -73,15 +73,18 @@ const reasonsIn = (text) =>
   text.split('\n').filter((line) => skipPattern.test(line)).map((line) => line.trim());
 
 const cargoTests = async () => {
-  const args = ['test', ...releaseWords, '--workspace', '--quiet', '--no-fail-fast'];
+  const args = ['test', ...releaseWords, '--workspace', '--no-fail-fast'];
   const { code, text } = await run('cargo', args, native);
   const sum = (pattern) =>
     [...text.matchAll(pattern)].reduce((total, [, count]) => total + Number(count), 0);
   const failed = sum(/(\d+) failed;/g);
+  const ignored = [...text.matchAll(/^test (\S+) \.\.\. ignored, (.*)$/gm)]
+    .map(([, name, reason]) => `skipped: ${name}: ${reason}`);
   return {
     passed: sum(/test result: .* (\d+) passed;/g), skipped: sum(/(\d+) ignored;/g),
     // A crate that does not compile reports no failed test.
-    failed: code !== 0 && failed === 0 ? 1 : failed, tests: [], reasons: reasonsIn(text),
+    failed: code !== 0 && failed === 0 ? 1 : failed, tests: [],
+    reasons: [...reasonsIn(text), ...ignored],
     failures: [...text.matchAll(/^---- (\S+) stdout ----$/gm)].map(([, name]) => name),
   };
 };

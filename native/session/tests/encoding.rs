@@ -99,9 +99,9 @@ fn a_slow_link_is_spared() {
 }
 
 /// Both ends wait for the cores here, which looks like a slow link if only waits are counted. The
-/// result depends on the scheduler; the tests of `LinkEncoder` check the rule itself.
+/// tests of `LinkEncoder` check the rule itself.
 #[test]
-#[ignore = "a measurement"]
+#[ignore = "its result depends on CPU scheduling: run with --ignored"]
 fn a_link_that_would_carry_more_is_left_alone() {
     let lab = Lab::new(4 * BYTES);
     lab.guest.write_pages(0, 4 * PAGES, REPETITIVE | 5);
