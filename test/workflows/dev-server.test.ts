@@ -116,11 +116,8 @@ describe.skipIf(bench.env === null)('on a development server', () => {
     checked.resolve();
     const paused = () => [...centre.sessions.values()].map((session) => session.paused);
     await expect.poll(paused, { timeout: takenMsMax }).toEqual([true]);
-    const [lost] = centre.sessions.values();
-    centre.sessions.clear();
     centre.copyMs = 1_000;
-    lost!.fail(new CodedError('runner/session-lost', 'killed'));
-    lost!.cancelledBy = 'the test';
+    centre.loseSessions();
     await expect.poll(paused, { timeout: takenMsMax }).toEqual([true]);
     await commandMigration(env.client, migration, { kind: 'resume' });
     expect(await handle.result()).toMatchObject({ kind: 'completed' });

@@ -270,6 +270,15 @@ export class FakeDatacentre {
     return id;
   }
 
+  /** Ends every session as if its runner had died. */
+  loseSessions(): void {
+    for (const session of this.sessions.values()) {
+      session.fail(new CodedError('runner/session-lost', 'killed'));
+      session.cancelledBy = 'the test';
+    }
+    this.sessions.clear();
+  }
+
   #setRunning(vm: VmName, host: HostName, id: Incarnation): void {
     const at = this.running.get(vm) ?? new Map<HostName, Incarnation>();
     this.running.set(vm, at);

@@ -1,7 +1,6 @@
 /** A race that both a test and a recorded history need. */
 import type { Client } from '@temporalio/client';
 import { commandMigration } from '../../../client/temporal/migration.ts';
-import { CodedError } from '../../../contracts/failures.ts';
 import type { MigrationId } from '../../../contracts/identity.ts';
 import { pollUntil } from '../../../lib/poll.ts';
 import type { FakeDatacentre } from './fake-datacentre.ts';
@@ -13,13 +12,10 @@ export async function resumeAcrossLostSession(
   const copying = () => pollUntil(() => centre.sessions.size === 1, { timeoutMs: 60_000, intervalMs: 10 });
   await copying();
   await commandMigration(client, migration, { kind: 'pause' });
-  const [lost] = centre.sessions.values();
   centre.faults.set('commandSession', async () => {
     centre.faults.delete('commandSession');
-    centre.sessions.clear();
     centre.copyMs = 1_000;
-    lost!.fail(new CodedError('runner/session-lost', 'killed'));
-    lost!.cancelledBy = 'the test';
+    centre.loseSessions();
     await copying();
   });
   await commandMigration(client, migration, { kind: 'resume' });
