@@ -4,7 +4,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { applyEdits, modify } from 'jsonc-parser';
 import { parseDocument } from 'yaml';
 import { writeFileAtomically } from '../../lib/atomic-file.ts';
-import { looksLikeJson, readInputText } from '../../lib/input-file.ts';
+import { looksLikeJson, readInputFile, readInputText } from '../../lib/input-file.ts';
 
 /** A value of `undefined` removes the key. */
 export interface KeyEdit {
@@ -37,7 +37,9 @@ function editYaml(text: string, { key, value }: KeyEdit): string {
 
 /** Keeps the file's format, comments, mode and owner. */
 export async function editConfig(path: string, edits: readonly KeyEdit[]): Promise<void> {
-  const text = readInputText(path);
+  // The editors name no line for a syntax error, and that of JSON would write on regardless.
+  readInputFile(path);
+  const text = readInputText(path).replace(/\r(?!\n)/g, '\n');
   const data = edits.reduce(looksLikeJson(text) ? editJson : editYaml, text);
   const { mode, uid, gid } = statSync(path);
   await writeFileAtomically({ path, data, mode: mode & 0o777, owner: { uid, gid } });

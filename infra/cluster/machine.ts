@@ -1,9 +1,10 @@
 /** A machine set up by `novacron init` or `join`: its directories, ports and recorded choices. */
 import { createHash } from 'node:crypto';
-import { existsSync, readFileSync } from 'node:fs';
+import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { z } from 'zod';
 import { CodedError } from '../../contracts/failures.ts';
+import { readConfigFile } from '../../lib/input-file.ts';
 import { clusterSettings, endpointAddress } from '../../lib/rpc/authority-wire.ts';
 
 export const ports = {
@@ -94,10 +95,5 @@ export function readMachine(layout: Layout): Machine | null {
     throw new CodedError('input/invalid', `${manual} exists, so this machine was set up by hand; `
       + 'keep managing it that way, or use --dir for a separate set-up');
   }
-  try {
-    return { ...machineRecord.parse(JSON.parse(readFileSync(path, 'utf8'))), layout };
-  } catch (error) {
-    const why = error instanceof z.ZodError ? z.prettifyError(error) : (error as Error).message;
-    throw new CodedError('input/invalid', `${path}: ${why}`, error);
-  }
+  return { ...readConfigFile({ path, schema: machineRecord }), layout };
 }

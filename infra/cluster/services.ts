@@ -9,10 +9,12 @@ import {
   statSync,
 } from 'node:fs';
 import { basename, join } from 'node:path';
+import { z } from 'zod';
 import { askHost, shutdownFlagName } from '../../client/host-socket.ts';
 import type { GuestShutdown } from '../../client/host-socket.ts';
 import { CodedError } from '../../contracts/failures.ts';
 import { publicFileMode, secretFileMode } from '../../lib/atomic-file.ts';
+import { readConfigFile } from '../../lib/input-file.ts';
 import { installationRoot, scriptPath } from '../../lib/installation.ts';
 import { pollUntil } from '../../lib/poll.ts';
 import { credentialsDir, writeIfMissing } from './config-files.ts';
@@ -86,11 +88,17 @@ export interface Supervisor {
   readonly logs: string;
 }
 
+/** Temporal's development server, if the configuration names one. */
+function temporalPrograms({ layout }: Machine): string[] {
+  const path = configPath(layout, 'temporal');
+  const schema = z.looseObject({ temporalPath: z.string().optional() });
+  const { temporalPath } = readConfigFile({ path, schema });
+  return temporalPath === undefined ? [] : [temporalPath];
+}
+
 async function installUnits(machine: Machine, units: readonly string[]): Promise<void> {
   const { layout, founder } = machine;
-  const { temporalPath } = (units.includes('temporal') ? JSON.parse(readFileSync(
-    configPath(layout, 'temporal'), 'utf8')) : {}) as { temporalPath?: string };
-  const programs = temporalPath === undefined ? [] : [temporalPath];
+  const programs = units.includes('temporal') ? temporalPrograms(machine) : [];
   for (const path of founder === null ? [] : [installationRoot, localPath(unitNode), ...programs]) {
     requireReachable(path, `the services run as system users, who can't reach ${path}`);
   }

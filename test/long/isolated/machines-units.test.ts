@@ -91,6 +91,11 @@ describeWith('the units', missingForLab(), () => {
     expect(await printed(h1, 'novacron repository check backups')).toMatch(/usable by h1, h2, the control worker.*exit 0/s);
   });
 
+  it('start with a comment in every configuration file', async () => {
+    await h1.run("sed -i '1i // Ask before changing this.' /etc/novacron/*.json");
+    expect(await printed(h1, 'novacron services start')).toMatch(/exit 0$/);
+  });
+
   it('follow an edit of host.json, which a repeated init keeps', async () => {
     expect(await printed(h1, 'novacron init --memory-dir /mnt/guest-ram/a/b')).toMatch(/stays \/mnt\/guest-ram\/c.*exit 0/s);
     await h1.run('novacron vm create plain --image /home/images/small.qcow2 --memory 192M --host h1');
