@@ -6,6 +6,7 @@ import { checkDigest } from './checksum.mjs';
 import { runProgram } from './process.mjs';
 import { checkKernel, isAtLeast, parseVersion } from './requirements.mjs';
 import { Stamps, digestOf, takeLock } from './stamps.mjs';
+import { stepsFor } from './steps.mjs';
 import { systemPackages } from './system-packages.mjs';
 
 let folder = '';
@@ -102,4 +103,14 @@ describe('programs', () => {
       .rejects.toThrow(/not reached: check the network/);
     await expect(runProgram('no-such-program', [])).rejects.toThrow(/could not be started/);
   });
+});
+
+it.each([
+  [[], ['Debian 13 kernel', 'Debian guest']],
+  [['machines-'], ['Debian 13 kernel']],
+  [['web', 'libvirt-debian'], ['Debian guest']],
+  [['web'], []],
+])('fetches for the long tests %j what they cannot fetch without a route', (args, expected) => {
+  const names = stepsFor({ purpose: 'long', args }).map(({ name }) => name);
+  expect(names.filter((name) => /^Debian (13 kernel|guest)$/.test(name))).toEqual(expected);
 });

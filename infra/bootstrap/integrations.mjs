@@ -9,6 +9,7 @@ import { SetupError, findProgram, runProgram } from './process.mjs';
 import { fromPypi } from './python.mjs';
 import { requireTool } from './requirements.mjs';
 import { goFlags, goInstall } from './temporal.mjs';
+import { selectsIsolatedTest } from './test-filters.mjs';
 
 const tools = join(cache, 'sdk');
 const documentPath = 'sdk/openapi.json';
@@ -169,13 +170,10 @@ const examplesStep = {
   },
 };
 
-const testFiles =
-  ['integrations', 'deployment'].map((name) => `test/long/isolated/${name}.test.ts`);
-
 /** All parts and the programs that they are tested against, unless `filters` select other tests. */
 export const integrationTestSteps = (filters) => {
-  const isSelected = (filter) => testFiles.some((file) => file.includes(filter));
-  return filters.length > 0 && !filters.some(isSelected) ? [] : [
+  if (!selectsIsolatedTest(filters, ['integrations', 'deployment'])) return [];
+  return [
     ...stepsOfParts(Object.keys(parts)), examplesStep,
     toolStep('tofu', ['opentofu=1.11.5', 'kubernetes-server=1.34.3', 'kubernetes-client=1.34.3',
       'etcd=3.4.16', 'crane=0.21.6'], fromCondaForge),

@@ -18,6 +18,7 @@ import { storeSteps } from './stores.mjs';
 import { installSystemPackages } from './system-packages.mjs';
 import { temporalServerStep } from './temporal-server.mjs';
 import { ensureTemporal } from './temporal.mjs';
+import { selectsIsolatedTest } from './test-filters.mjs';
 
 /** TLC, the checker of the models in docs/models, as Maven Central has it. */
 const tlc = {
@@ -184,6 +185,23 @@ const machineSteps = (purpose) => (['test', 'ready', 'long', 'machines'].include
   run: runScript('lab/machines/root-tree.ts'),
 }] : []);
 
+/** What isolated long tests would otherwise fetch from a Debian mirror on first use. */
+const mirrorSteps = [
+  {
+    name: 'Debian 13 kernel', after: ['system packages', 'npm packages'],
+    tests: ['machines-kvm'], run: runScript('lab/machines/emulated/kernel.ts'),
+  },
+  {
+    name: 'Debian guest', after: ['guest image'],
+    tests: ['cloud-debian', 'libvirt-debian'], run: runScript('lab/debian-guest/image.ts'),
+  },
+];
+
+const longTestSteps = (filters) => [
+  ...mirrorSteps.filter(({ tests }) => selectsIsolatedTest(filters, tests)),
+  ...integrationTestSteps(filters),
+];
+
 /** The simulators need no VM and no system package, except for their native engines. */
 const scriptSteps = ['npm packages'];
 const compilerSteps = [...scriptSteps, 'kernel', 'tools', 'system packages'];
@@ -214,7 +232,7 @@ export const stepsFor = ({ purpose, args = [] }) => {
     && args.some((arg) => /^(--scenario=)?machines$/.test(arg));
   const steps = allSteps(isMachinesDemo ? 'machines' : purpose)
     .filter(({ name }) => names?.includes(name) ?? true);
-  const more = { sdk: stepsOfParts, long: integrationTestSteps }[purpose];
+  const more = { sdk: stepsOfParts, long: longTestSteps }[purpose];
   return [...steps, ...more?.(args) ?? []];
 };
 

@@ -8,7 +8,7 @@ import { createHash, randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { existsSync, mkdirSync, readFileSync } from 'node:fs';
 import { chmod, copyFile, rename } from 'node:fs/promises';
-import { join } from 'node:path';
+import { basename, join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { CodedError } from '../../contracts/failures.ts';
 import { cacheDirectory, installationRoot, nativeProgram } from '../../lib/installation.ts';
@@ -49,6 +49,17 @@ async function build(witness: string, output: string, onProgress: OnProgress): P
     + `space in ${folder}. The end of ${log}:`, ...tail].join('\n'));
 }
 
+async function cachedImage(onProgress: OnProgress): Promise<string> {
+  const witness = requireBuilt(nativeProgram('witness'));
+  const digest = createHash('sha256');
+  for (const input of [script('build.sh'), script('configure.sh'), witness]) {
+    digest.update(readFileSync(input));
+  }
+  const cached = join(folder, `debian-${digest.digest('hex').slice(0, 16)}.qcow2`);
+  if (!existsSync(cached)) await build(witness, cached, onProgress);
+  return cached;
+}
+
 /**
  * Builds the image unless it is cached, copies it into `directory` (a lab's `imageDirectory`) and
  * returns its path there. Needs root. A build that was interrupted starts again.
@@ -56,15 +67,9 @@ async function build(witness: string, output: string, onProgress: OnProgress): P
 export async function placeDebianImage(
   directory: string, onProgress: OnProgress = () => undefined,
 ): Promise<string> {
-  const witness = requireBuilt(nativeProgram('witness'));
-  const digest = createHash('sha256');
-  for (const input of [script('build.sh'), script('configure.sh'), witness]) {
-    digest.update(readFileSync(input));
-  }
-  const name = `debian-${digest.digest('hex').slice(0, 16)}.qcow2`;
-  const [cached, placed] = [join(folder, name), join(directory, name)];
+  const cached = await cachedImage(onProgress);
+  const placed = join(directory, basename(cached));
   if (existsSync(placed)) return placed;
-  if (!existsSync(cached)) await build(witness, cached, onProgress);
   mkdirSync(directory, { recursive: true, mode: 0o755 });
   const partial = `${placed}.${randomUUID()}`;
   await copyFile(cached, partial);
@@ -73,3 +78,5 @@ export async function placeDebianImage(
   await rename(partial, placed);
   return placed;
 }
+
+if (import.meta.main) await cachedImage((text) => process.stdout.write(`${text}\n`));

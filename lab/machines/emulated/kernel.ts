@@ -61,3 +61,5 @@ export async function machineKernel(): Promise<Kernel> {
     layer: join(unpacked, 'layer'),
   };
 }
+
+if (import.meta.main) await machineKernel();
