@@ -42,6 +42,9 @@ export async function buildDeviceGuest(directory: string) {
   return boot;
 }
 
+/** A boot takes about 20 s of a core, of which a busy machine gives the guest a fifth or less. */
+const bootMsMax = 180_000;
+
 /** Runs a script in the guest as soon as it answers, and returns what it prints. */
 export const inGuest = (lab: Lab, octet: number, script: string): Promise<string> =>
   retryOnError(async () => {
@@ -52,7 +55,7 @@ export const inGuest = (lab: Lab, octet: number, script: string): Promise<string
       { input: `exec 2>&1\n${script}\necho; echo done; exit\n`, timeoutMs: 30_000 });
     if (!said.endsWith('done\n')) throw new Error(`the guest broke off: ${said}`);
     return said.slice(0, -5).trim();
-  }, { timeoutMs: 70_000, intervalMs: 500 });
+  }, { timeoutMs: bootMsMax, intervalMs: 500 });
 
 /** A script that sends one TPM 2.0 command under the empty owner password, and prints the reply. */
 function tpmCommand(code: string, handles: string, parameters: string): string {

@@ -7,6 +7,8 @@ import { basename, join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { parseAllDocuments } from 'yaml';
 import { certificateToken } from '../../../client/api/api-caller.ts';
+import { materialOf } from '../../../infra/cluster/config-files.ts';
+import { layoutOf } from '../../../infra/cluster/machine.ts';
 import { buildImage } from '../../../infra/package/image.ts';
 import { stageTree } from '../../../infra/package/tree.ts';
 import { imageDirectory } from '../../../lab/compose.ts';
@@ -69,14 +71,15 @@ describeInLab('deployment', () => {
   });
 
   /** Does a kubelet's work on the second host, except that the network is the host's. */
-  async function startPod(manifests: any[], component: string, config: any): Promise<void> {
+  async function startPod(manifests: any[], component: 'control' | 'api', config: any): Promise<void> {
     const find = (kind: string) => manifests.find((one) => one.kind === kind && one.metadata.name.startsWith(`nc-${component}`));
     const { containers: [{ args, volumeMounts }], securityContext: { fsGroup }, volumes } = find('Deployment').spec.template.spec;
     const root = path(`pod-${component}`);
     await succeed(['cp', '-al', path('root'), root]);
-    const credential = (pattern: string) => readFileSync(globSync(join(cluster.dir(1), pattern))[0]!);
+    const credential = (file: string) => readFileSync(join(cluster.dir(1), file));
+    const { certPath, keyPath } = materialOf(layoutOf(cluster.dir(1)), { role: component, name: 'h1' });
     const secret = {
-      'cert.pem': credential(`etc/${component}/*-{h1,api}.pem`), 'key.pem': credential(`etc/${component}/*-key.pem`),
+      'cert.pem': readFileSync(certPath), 'key.pem': readFileSync(keyPath),
       'ca.pem': credential('authority/ca.pem'), 'revoked.json': credential('authority/revoked.json'),
       'payload-keys.json': credential('authority/payload-keys.json'),
     };
@@ -111,7 +114,7 @@ describeInLab('deployment', () => {
       'infra/helm/example-values.yaml', '--set', `temporal.address=${address}:7430,ledger.address=${address},controller.enabled=false`]))
       .map((document) => document.toJS());
     const { config } = JSON.parse(await member(Config));
-    await Promise.all(['control', 'api'].map((component) => startPod(manifests, component, config)));
+    await Promise.all([startPod(manifests, 'control', config), startPod(manifests, 'api', config)]);
 
     // From here on, only the pod runs workflows.
     const others = processesNaming(join(cluster.dir(1), 'etc'))
@@ -122,7 +125,8 @@ describeInLab('deployment', () => {
     const call = async (route: string, body?: object) => JSON.parse(await curl(2, route,
       '-H', `Authorization: Bearer ${secret}`, ...body ? ['-d', JSON.stringify(body)] : []));
     const perform = async (route: string, body: object): Promise<void> => {
-      const { id } = await call(route, body);
+      const { id, detail } = await call(route, body);
+      expect(id, detail).toBeDefined();
       await curl(2, `/v1/operations/${id}/events`, '-H', `Authorization: Bearer ${secret}`);
       expect(await call(`/v1/operations/${id}`)).toMatchObject({ state: 'succeeded' });
     };

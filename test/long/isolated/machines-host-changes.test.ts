@@ -211,7 +211,7 @@ describeWith('a host that changes under its runner', missingForLab(), () => {
 
   it('keeps guest memory off the root disk when its tmpfs is unmounted', async () => {
     await h2.run('umount --lazy /mnt/guests');
-    const refused = await h1.novacron(`vm create late --image ${image} --memory 192M --host h2`);
+    const refused = await h1.novacron(`vm create late --image ${image} --memory 192M --host h2 --segment default`);
     expect(refused['failure']).toMatchObject({ detail: expect.stringContaining('/mnt/guests/novacron') });
     await reported('h2', 'files', 'not on the file system');
     expect(await h2.run('ls -A /mnt/guests')).toBe('');

@@ -83,8 +83,9 @@ describeWith('the units', missingForLab(), () => {
 
   it('use a repository that is mounted after their start', async () => {
     await h1.run('novacron vm stop web --grace 0');
+    // Lazily, because a service may be reading or writing the repository at this moment.
     await Promise.all([h1, h2].map((machine) => machine.run(`mkdir /mnt/away
-      mount --bind /mnt/backups /mnt/away; mount --make-private /mnt/away; umount /mnt/backups
+      mount --bind /mnt/backups /mnt/away; mount --make-private /mnt/away; umount --lazy /mnt/backups
       ${machine === h1 ? 'sed -i s,/mnt/guest-ram/a/b,/mnt/guest-ram/c, /etc/novacron/host.json' : ''}
       novacron services restart
       test -z "$(ls -A /mnt/backups)"; mount --bind /mnt/away /mnt/backups`)));
