@@ -6,8 +6,8 @@ import { connect } from 'node:tls';
 import type { TLSSocket } from 'node:tls';
 import { CodedError } from '../contracts/failures.ts';
 import { faultNotice } from '../contracts/fault-points.ts';
-import type { FaultNotice, FaultPoint, FaultRequest } from '../contracts/fault-points.ts';
-import { encodeFrame, FrameDecoder } from '../lib/rpc/frames.ts';
+import type { FaultPoint, FaultRequest } from '../contracts/fault-points.ts';
+import { encodeFrame, onMessages } from '../lib/rpc/frames.ts';
 import type { RevocationList } from '../lib/pki/revocation.ts';
 import { clientTlsOptions, handshakeTimeoutMs, linkFailure } from '../lib/pki/tls.ts';
 import type { TlsMaterial } from '../lib/pki/tls.ts';
@@ -45,13 +45,10 @@ export async function armFaultPoint(place: FaultPlace): Promise<ArmedPoint> {
     const message: FaultRequest = { version: 1, op, point, vm };
     if (!socket.destroyed) socket.write(encodeFrame(message));
   };
-  const decoder = new FrameDecoder();
-  const onNotice = ({ kind }: FaultNotice): void => {
+  onMessages(socket, (message) => {
+    const { kind } = faultNotice.parse(message);
     if (kind === 'armed') seen.armed.resolve(true);
     if (kind === 'reached') seen.reached.resolve(true);
-  };
-  socket.on('data', (chunk: Buffer) => {
-    for (const frame of decoder.push(chunk)) onNotice(faultNotice.parse(frame));
   });
   socket.once('secureConnect', () => request('arm'));
   socket.on('error', (error) => seen.armed.reject(linkFailure(error, socketPath)));

@@ -16,6 +16,8 @@ import {
 import { isVmName } from '../contracts/identity.ts';
 import type { VmName } from '../contracts/identity.ts';
 import { vmSpec } from '../contracts/runner.ts';
+import { encodeLine, readMessage } from '../lib/rpc/exchange.ts';
+import { FrameError } from '../lib/rpc/frames.ts';
 
 /** The longest line is a function's output with every character escaped. */
 export const localLineBytesMax = 512 * 1024;
@@ -140,57 +142,27 @@ const answerOf = {
 export type LocalAnswer<Op extends LocalRequest['op']> = z.infer<(typeof answerOf)[Op]>;
 
 function refusalOfSocket(error: NodeJS.ErrnoException, socketPath: string): CodedError {
+  if (error instanceof FrameError || error instanceof SyntaxError) {
+    return new CodedError('internal', `${socketPath}: invalid answer: ${error.message}`, error);
+  }
   const why = error.code === 'ENOENT' ? 'no such socket: is the runner running on this machine?'
     : error.code === 'ECONNREFUSED' ? 'the runner has stopped'
       : error.code === 'EACCES' ? 'only the user of the runner and root may use it'
-        : error.message;
+        : error instanceof CodedError ? error.detail : error.message;
   return new CodedError('host/unreachable', `${socketPath}: ${why}`, error);
 }
 
-/**
- * Connects, sends the request, resolves with the socket and the first line and what followed it.
- */
-async function firstLine(
-  { socketPath, request, timeoutMs, socket = connect(socketPath) }:
-    { socketPath: string; request: LocalRequest; timeoutMs: number; socket?: Socket },
-): Promise<{ socket: Socket; line: string; rest: Buffer }> {
-  const { promise, resolve, reject } = Promise.withResolvers<{ line: string; rest: Buffer }>();
-  let received = Buffer.alloc(0);
-  const onData = (chunk: Buffer): void => {
-    received = Buffer.concat([received, chunk]);
-    const end = received.indexOf(0x0a);
-    if (end >= 0) {
-      socket.off('data', onData);
-      socket.pause();
-      resolve({ line: received.toString('utf8', 0, end), rest: received.subarray(end + 1) });
-    } else if (received.length > localLineBytesMax) {
-      reject(new CodedError('internal', `${socketPath}: answer longer than ${localLineBytesMax}`));
-    }
-  };
-  const timer = setTimeout(() => reject(new CodedError('host/unreachable',
-    `${socketPath}: no answer in ${timeoutMs} ms`)), timeoutMs);
-  socket.on('error', (error) => reject(refusalOfSocket(error, socketPath)));
-  socket.once('close', () => reject(new CodedError('host/unreachable',
-    `${socketPath}: closed without an answer`)));
-  socket.on('data', onData);
-  socket.write(`${JSON.stringify(request)}\n`);
-  try {
-    return { socket, ...await promise };
-  } catch (error) {
-    socket.destroy();
-    throw error;
-  } finally {
-    clearTimeout(timer);
-  }
-}
-
-function readAnswer<Op extends LocalRequest['op']>(op: Op, line: string): LocalAnswer<Op> {
-  const value: unknown = JSON.parse(line);
+async function exchange<Op extends LocalRequest['op']>(
+  socket: Socket, socketPath: string, request: LocalRequest & { op: Op }, timeoutMs: number,
+): Promise<LocalAnswer<Op>> {
+  socket.write(encodeLine(request));
+  const value = await readMessage(socket, { timeoutMs, lineBytesMax: localLineBytesMax })
+    .catch((error: Error) => { throw refusalOfSocket(error, socketPath); });
   const refused = failureAnswer.safeParse(value);
   if (refused.success) {
     throw new CodedError(refused.data.failure.code, refused.data.failure.detail);
   }
-  return answerOf[op].parse(value) as LocalAnswer<Op>;
+  return answerOf[request.op].parse(value) as LocalAnswer<Op>;
 }
 
 /** Sends a request to this host's runner. Throws `host/unreachable` or the operation's failure. */
@@ -202,27 +174,25 @@ export async function askHost<Op extends Exclude<LocalRequest['op'], 'console'>>
   const timeoutMs = request.op === 'stop' ? stopTimeoutMs
     : request.op === 'shutdown' ? 3 * stopTimeoutMs
       : request.op === 'invoke' ? 2 * functionLimits.timeoutMsMax : answerTimeoutMs;
-  const { socket, line } = await firstLine({ socketPath, request, timeoutMs });
-  socket.destroy();
-  return readAnswer(request.op as Op, line);
+  const socket = connect(socketPath);
+  return exchange<Op>(socket, socketPath, request, timeoutMs).finally(() => socket.destroy());
 }
 
 export type ConsoleOptions = Pick<LocalRequest & { op: 'console' }, 'history' | 'screen'>;
 
 /** Returns a paused stream. With a `socket`, `socketPath` only names it in errors. */
 export async function openConsoleStream(
-  { vm: name, ...place }: { socketPath: string; socket?: Socket; vm: VmName },
+  { vm: name, socketPath, socket = connect(socketPath) }:
+    { socketPath: string; socket?: Socket; vm: VmName },
   options: ConsoleOptions = {},
 ): Promise<Socket> {
-  const { socket, line, rest } = await firstLine({ ...place, timeoutMs: answerTimeoutMs,
-    request: { version: 1, op: 'console', vm: name, ...options } });
+  const request = { version: 1, op: 'console', vm: name, ...options } as const;
   try {
-    readAnswer('console', line);
+    await exchange(socket, socketPath, request, answerTimeoutMs);
   } catch (error) {
     socket.destroy();
     throw error;
   }
-  socket.unshift(rest);
   return socket;
 }
 

@@ -9,8 +9,10 @@ import type { SiteGroupView } from '../contracts/sites/group.ts';
 import type {
   SiteEvent, SiteSwitchover, SiteLapse, SiteOutcome, SiteVerdict,
 } from '../contracts/sites/ownership.ts';
-import { FrameDecoder, encodeFrame } from '../lib/rpc/frames.ts';
-import { errorOf } from '../lib/rpc/ledger-wire.ts';
+import { encodeFrame, onMessages } from '../lib/rpc/frames.ts';
+import type { WithoutEnvelope } from '../lib/rpc/ledger-wire.ts';
+import { PendingCalls } from '../lib/rpc/pending-calls.ts';
+import { errorOf } from '../lib/rpc/wire-failure.ts';
 import type { RevocationList } from '../lib/pki/revocation.ts';
 import type { SiteClientMessage } from '../lib/rpc/site-wire.ts';
 import { siteServerMessage, siteWireVersion } from '../lib/rpc/site-wire.ts';
@@ -21,7 +23,7 @@ const connectTimeoutMs = 3_000;
 /** The replica times out after ten seconds, so a longer silence means that it is gone. */
 const requestTimeoutMsDefault = 11_000;
 /** The group's limit of open requests per site; more would queue there and time out. */
-const inFlightMax = 8;
+const openCountMax = 8;
 
 export interface SiteConnection {
   /** The site's machines. Only the active replica listens. */
@@ -46,8 +48,7 @@ export interface SiteClient {
   close(): void;
 }
 
-type Request = SiteClientMessage extends infer M
-  ? M extends unknown ? Omit<M, 'version' | 'id'> : never : never;
+type Request = WithoutEnvelope<SiteClientMessage>;
 
 /** Connects to the site's active replica. Throws `ownership/unreachable` if there is none. */
 export async function openSite(
@@ -103,50 +104,21 @@ export function connectSite(connection: SiteConnection): SiteClient {
 }
 
 function clientOn(socket: TLSSocket, requestTimeoutMs: number): SiteClient {
-  const pending = new Map<number, PromiseWithResolvers<unknown>>();
-  const decoder = new FrameDecoder();
-  let nextId = 0;
-  socket.setNoDelay(true);
-  socket.on('data', (chunk: Buffer) => {
-    try {
-      for (const value of decoder.push(chunk)) {
-        const message = siteServerMessage.parse(value);
-        const one = pending.get(message.id);
-        pending.delete(message.id);
-        if ('error' in message) one?.reject(errorOf(message.error));
-        else one?.resolve(message.answer);
-      }
-    } catch (error) {
-      socket.destroy(error as Error);
-    }
-  });
-  socket.once('close', () => {
-    for (const { reject } of pending.values()) reject(lost());
-    pending.clear();
-  });
-  const send = (request: Request): Promise<unknown> => {
-    if (socket.destroyed) return Promise.reject(lost());
-    const answered = Promise.withResolvers<unknown>();
-    pending.set(nextId, answered);
-    socket.write(encodeFrame({ version: siteWireVersion, id: nextId, ...request }));
-    nextId += 1;
-    const timer = setTimeout(() => socket.destroy(), requestTimeoutMs);
-    return answered.promise.finally(() => clearTimeout(timer));
+  const expire = (): CodedError => {
+    socket.destroy();
+    return lost();
   };
-  let inFlight = 0;
-  const waiting: (() => void)[] = [];
-  const ask = async (request: Request): Promise<unknown> => {
-    if (inFlight >= inFlightMax) await new Promise<void>((resolve) => void waiting.push(resolve));
-    else inFlight += 1;
-    try {
-      return await send(request);
-    } finally {
-      // Its place goes to the next one.
-      const next = waiting.shift();
-      if (next === undefined) inFlight -= 1;
-      else next();
-    }
-  };
+  const calls = new PendingCalls<Request>(
+    { openCountMax, timeout: { afterMs: requestTimeoutMs, expire } });
+  calls.attach((id, request) =>
+    socket.write(encodeFrame({ version: siteWireVersion, id, ...request })));
+  socket.setNoDelay(true).once('close', () => calls.end(lost()));
+  onMessages(socket, (value) => {
+    const message = siteServerMessage.parse(value);
+    if ('error' in message) calls.fail(message.id, errorOf(message.error));
+    else calls.receive(message.id, [message.answer]);
+  });
+  const ask = async (request: Request): Promise<unknown> => (await calls.call(request))[0];
   return {
     ask: async (event) => {
       const outcome = await ask({ op: 'ask', event }) as SiteOutcome;

@@ -14,10 +14,12 @@ import type {
 import type { ProjectEntry } from '../../contracts/api/project.ts';
 import type { RepositoryEntry } from '../../contracts/replication/repository.ts';
 import { EntryQueue } from './entry-queue.ts';
-import { FrameDecoder, encodeFrame } from '../../lib/rpc/frames.ts';
+import { encodeFrame, onMessages } from '../../lib/rpc/frames.ts';
 import { backupOfParts } from './backup.ts';
-import { errorOf, parseServerMessage, wireVersion } from '../../lib/rpc/ledger-wire.ts';
+import { parseServerMessage, wireVersion } from '../../lib/rpc/ledger-wire.ts';
 import type { ClientRequest, ServerMessage } from '../../lib/rpc/ledger-wire.ts';
+import { PendingCalls } from '../../lib/rpc/pending-calls.ts';
+import { errorOf } from '../../lib/rpc/wire-failure.ts';
 import type { RevocationList } from '../../lib/pki/revocation.ts';
 import { connectTls, endWhenRevoked } from '../../lib/pki/tls.ts';
 import type { TlsMaterial } from '../../lib/pki/tls.ts';
@@ -54,15 +56,6 @@ export interface LedgerConnection extends Place {
   readonly backoffMsMax?: number;
 }
 
-interface Pending {
-  readonly request: ClientRequest;
-  readonly items: unknown[];
-  readonly resolve: (items: unknown[]) => void;
-  readonly reject: (error: Error) => void;
-  readonly timer: NodeJS.Timeout;
-  /** A proposal that was written may have happened; a read may be asked again. */
-  sent: boolean;
-}
 interface Watch {
   readonly vm: string;
   readonly queue: EntryQueue;
@@ -136,16 +129,13 @@ export async function openLedger(
 
 class LedgerClient {
   private readonly connection: LedgerConnection;
-  private readonly pending = new Map<number, Pending>();
+  private readonly calls: PendingCalls<ClientRequest>;
   private readonly watches = new Map<number, Watch>();
   private readonly places: readonly Place[];
   /** The current or most recent address. */
   private place: Place;
   private socket: TLSSocket | null = null;
   private heardAtMs = 0;
-  private nextId = 1;
-  /** Why the client has ended; null while it is usable. */
-  private ended: CodedError | null = null;
   private lastProblem: Error | null = null;
   private wakeFromBackoff: () => void = () => {};
 
@@ -154,6 +144,8 @@ class LedgerClient {
     const { address, port, others = [] } = connection;
     this.place = { address, port };
     this.places = [this.place, ...others];
+    const afterMs = connection.requestTimeoutMs ?? requestTimeoutMsDefault;
+    this.calls = new PendingCalls({ timeout: { afterMs, expire: () => this.expire(afterMs) } });
   }
 
   private get where(): string {
@@ -166,34 +158,18 @@ class LedgerClient {
 
   /** Sends a request as soon as there is a connection, and returns the reply's items. */
   ask(request: ClientRequest): Promise<unknown[]> {
-    if (this.ended !== null) return Promise.reject(this.ended);
-    const id = this.nextId;
-    this.nextId += 1;
-    const { promise, resolve, reject } = Promise.withResolvers<unknown[]>();
-    const afterMs = this.connection.requestTimeoutMs ?? requestTimeoutMsDefault;
-    const timer = setTimeout(() => {
-      this.pending.delete(id);
-      reject(this.unreachable(this.socket === null
-        ? this.lastProblem?.message ?? 'not connected yet' : `no answer in ${afterMs} ms`));
-      this.dropSilent(afterMs);
-    }, afterMs);
-    const one: Pending = { request, items: [], resolve, reject, timer, sent: false };
-    this.pending.set(id, one);
-    if (this.socket !== null) this.sendPending(this.socket, id, one);
-    return promise;
+    return this.calls.call(request);
   }
 
   watch(vm: string, makeQueue: (onEnd: () => void) => EntryQueue): EntryQueue {
-    const id = this.nextId;
-    this.nextId += 1;
+    const id = this.calls.newId();
     const queue = makeQueue(() => {
-      const wasThere = this.watches.delete(id);
-      if (wasThere && this.socket !== null) this.send(this.socket, id, { op: 'stop' });
+      if (this.watches.delete(id)) this.send(id, { op: 'stop' });
     });
-    if (this.ended !== null) queue.end();
+    if (this.calls.isEnded()) queue.end();
     if (queue.isEnded) return queue;
     this.watches.set(id, { vm, queue, lastText: null });
-    if (this.socket !== null) this.send(this.socket, id, { op: 'watch-vm', vm });
+    this.send(id, { op: 'watch-vm', vm });
     return queue;
   }
 
@@ -201,27 +177,14 @@ class LedgerClient {
    * Drops a connection that has been silent for a whole timeout. After a network outage TCP's
    * retransmission backoff would take as long again, whereas a new connection works at once.
    */
-  private dropSilent(afterMs: number): void {
+  private expire(afterMs: number): CodedError {
     if (performance.now() - this.heardAtMs >= afterMs) this.socket?.destroy();
+    return this.unreachable(this.socket === null
+      ? this.lastProblem?.message ?? 'not connected yet' : `no answer in ${afterMs} ms`);
   }
 
-  private sendPending(socket: TLSSocket, id: number, one: Pending): void {
-    try {
-      this.send(socket, id, one.request);
-      one.sent = true;
-    } catch (error) {
-      const { message } = error as Error;
-      this.finish(id, one)?.reject(new CodedError('input/invalid', message, error));
-    }
-  }
-
-  private send(socket: TLSSocket, id: number, request: ClientRequest): void {
-    socket.write(encodeFrame({ version: wireVersion, id, ...request }));
-  }
-
-  private finish(id: number, one: Pending): Pending | null {
-    clearTimeout(one.timer);
-    return this.pending.delete(id) ? one : null;
+  private send(id: number, request: ClientRequest): void {
+    this.socket?.write(encodeFrame({ version: wireVersion, id, ...request }));
   }
 
   /** One connection, whose end is the end of this client; throws when there is none to be had. */
@@ -243,11 +206,11 @@ class LedgerClient {
   /** Connects again and again until it is closed. */
   async stayConnected(): Promise<void> {
     let backoffMs = backoffFirstMs;
-    while (this.ended === null) {
+    while (!this.calls.isEnded()) {
       try {
         const { promise, resolve } = Promise.withResolvers<void>();
         const socket = await this.connect();
-        if (this.isEnded) return void socket.destroy();
+        if (this.calls.isEnded()) return void socket.destroy();
         this.serve(socket, resolve);
         backoffMs = backoffFirstMs;
         await promise;
@@ -255,7 +218,7 @@ class LedgerClient {
         this.lastProblem = error as Error;
         this.connection.logger?.warn({ err: error, ledger: this.where }, 'cannot reach the ledger');
       }
-      if (this.isEnded) return;
+      if (this.calls.isEnded()) return;
       // Spread, so that the clients of a restarted ledger do not come all at once.
       await this.pause(backoffMs * (0.5 + Math.random() / 2));
       backoffMs = Math.min(backoffMs * 2, this.connection.backoffMsMax ?? backoffMsMaxDefault);
@@ -302,7 +265,6 @@ class LedgerClient {
 
   private serve(socket: TLSSocket, onClosed: () => void): void {
     const { revoked, logger } = this.connection;
-    const decoder = new FrameDecoder();
     socket.setNoDelay(true);
     socket.setKeepAlive(true, keepAliveAfterMs);
     endWhenRevoked({ socket, revoked });
@@ -310,68 +272,38 @@ class LedgerClient {
       this.lastProblem = error;
     });
     this.heardAtMs = performance.now();
-    socket.on('data', (chunk) => {
-      this.heardAtMs = performance.now();
-      try {
-        for (const value of decoder.push(chunk)) this.take(parseServerMessage(value));
-      } catch (error) {
-        socket.destroy(error as Error);
-      }
-    });
+    socket.on('data', () => { this.heardAtMs = performance.now(); });
+    onMessages(socket, (message) => this.take(parseServerMessage(message)));
     socket.once('close', () => {
       if (this.socket === socket) this.lose();
       onClosed();
     });
     this.socket = socket;
     logger?.info({ ledger: this.where }, 'connected to the ledger');
-    for (const [id, { vm }] of this.watches) this.send(socket, id, { op: 'watch-vm', vm });
-    for (const [id, one] of this.pending) this.sendPending(socket, id, one);
+    for (const [id, { vm }] of this.watches) this.send(id, { op: 'watch-vm', vm });
+    this.calls.attach((id, request) => this.send(id, request));
   }
 
   private take(message: ServerMessage): void {
     const watch = this.watches.get(message.id);
-    if (watch !== undefined) {
-      if ('items' in message) for (const item of message.items) pushNew(watch, item);
-      return;
-    }
-    const one = this.pending.get(message.id);
-    if (one === undefined) return;
-    if ('error' in message) {
-      this.finish(message.id, one)?.reject(errorOf(message.error));
-      return;
-    }
-    one.items.push(...message.items);
-    // Each part of a long answer has the time of a short one.
-    one.timer.refresh();
-    if (!message.more) this.finish(message.id, one)?.resolve(one.items);
+    if ('error' in message) this.calls.fail(message.id, errorOf(message.error));
+    else if (watch === undefined) this.calls.receive(message.id, message.items, message);
+    else for (const item of message.items) pushNew(watch, item);
   }
 
   /** The connection is gone: proposals on their way are unknown, reads will be asked again. */
   private lose(): void {
     this.socket = null;
-    for (const [id, one] of this.pending) {
-      if (one.sent && one.request.op === 'propose') {
-        this.finish(id, one)?.reject(
-          this.unreachable('the connection broke; the events may have happened'));
-      } else {
-        one.items.length = 0;
-        one.sent = false;
-      }
-    }
+    this.calls.detach(({ op }) => (op === 'propose'
+      ? this.unreachable('the connection broke; the events may have happened') : null));
   }
 
   close(): void {
     this.end(this.unreachable('this client is closed'));
   }
 
-  private get isEnded(): boolean {
-    return this.ended !== null;
-  }
-
   private end(reason: CodedError): void {
-    if (this.ended !== null) return;
-    this.ended = reason;
-    for (const [id, one] of this.pending) this.finish(id, one)?.reject(reason);
+    this.calls.end(reason);
     for (const { queue } of this.watches.values()) queue.end();
     this.socket?.end();
     this.socket?.destroySoon();

@@ -22,7 +22,7 @@ import {
 import type {
   AuthorityRequest, ClusterSettings, EndpointAddress, SharedFiles,
 } from '../rpc/authority-wire.ts';
-import { encodeFrame, FrameDecoder } from '../rpc/frames.ts';
+import { askOnce } from '../rpc/exchange.ts';
 import {
   describeCertificate, pemBody, readCertificate, subjectAlternativeNames,
 } from './certificates.ts';
@@ -89,20 +89,14 @@ const exchange = <Response extends { readonly version: 1; readonly certPem?: str
   endpoint: EndpointAddress, tls: ConnectionOptions, request: AuthorityRequest,
   schema: z.ZodType<Response>,
 ): Promise<Response> => withEndpoint(endpoint, { ...tls, checkServerIdentity }, async (socket) => {
-  const decoder = new FrameDecoder();
-  socket.write(encodeFrame(request));
-  for await (const chunk of socket.iterator({ destroyOnReturn: false })) {
-    const [message] = decoder.push(chunk as Buffer);
-    if (message === undefined) continue;
-    const failure = failureResponse.safeParse(message).data?.failure;
-    if (failure !== undefined) throw new CodedError(failure.code, failure.detail);
-    const response = schema.parse(message);
-    if (response.certPem === undefined) return response;
-    const { publicKey } = new X509Certificate(String(tls.ca));
-    if (new X509Certificate(response.certPem).verify(publicKey)) return response;
-    throw new CodedError('link/refused', 'the certificate is not signed by the pinned authority');
-  }
-  throw new Error('no response');
+  const message = await askOnce(socket, request);
+  const failure = failureResponse.safeParse(message).data?.failure;
+  if (failure !== undefined) throw new CodedError(failure.code, failure.detail);
+  const response = schema.parse(message);
+  if (response.certPem === undefined) return response;
+  const { publicKey } = new X509Certificate(String(tls.ca));
+  if (new X509Certificate(response.certPem).verify(publicKey)) return response;
+  throw new CodedError('link/refused', 'the certificate is not signed by the pinned authority');
 });
 
 const newHostKey = (): string => generateKeyPairSync('ed25519').privateKey

@@ -17,7 +17,7 @@ import { identityUri } from '../../contracts/identity.ts';
 import type { Identity } from '../../contracts/identity.ts';
 import { authorityRequest, sharedFileNames } from '../rpc/authority-wire.ts';
 import type { AuthorityRequest, ClusterSettings, SharedFiles } from '../rpc/authority-wire.ts';
-import { encodeFrame, FrameDecoder } from '../rpc/frames.ts';
+import { answerOnce } from '../rpc/exchange.ts';
 import {
   describeCertificate, identityFileStem, issueCertificate, issuedPath, keyIdOf, lifeMsOf,
   listCertificates, openAuthority, readCertificate, signCertificate,
@@ -239,24 +239,6 @@ async function respond(
   }
 }
 
-/** Reads one frame, writes one, and closes. */
-function serveOne(socket: TLSSocket, handle: (message: unknown) => Promise<object>): void {
-  const decoder = new FrameDecoder();
-  const onData = (chunk: Buffer): void => {
-    try {
-      const [message] = decoder.push(chunk);
-      if (message === undefined) return;
-      socket.off('data', onData);
-      handle(message).then((response) => socket.end(encodeFrame({ version: 1, ...response })))
-        .catch(() => socket.destroy());
-    } catch {
-      socket.destroy();
-    }
-  };
-  socket.setTimeout(exchangeTimeoutMs, () => socket.destroy());
-  socket.on('error', () => socket.destroy()).on('data', onData);
-}
-
 async function ownMaterial(
   { dir, now }: EndpointOptions, revoked: RevocationList,
 ): Promise<TlsMaterial> {
@@ -285,7 +267,11 @@ export async function serveAuthority(
     // A joining host has no certificate yet; `renew` checks the client's.
     ...await context(), requestCert: true, rejectUnauthorized: false,
     handshakeTimeout: handshakeTimeoutMs,
-  }, (socket) => serveOne(socket, (message) => respond(options, revoked, socket, message)));
+  }, (socket) => {
+    socket.setTimeout(exchangeTimeoutMs, () => socket.destroy());
+    answerOnce(socket, exchangeTimeoutMs, async (message) =>
+      ({ version: 1, ...await respond(options, revoked, socket, message) }));
+  });
   server.maxConnections = connectionCountMax;
   server.on('tlsClientError', (_error, socket) => socket.destroy());
   await once(server.listen(port, address), 'listening');

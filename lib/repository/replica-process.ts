@@ -4,10 +4,12 @@
  */
 import { spawn } from 'node:child_process';
 import type { ChildProcessWithoutNullStreams } from 'node:child_process';
-import { CodedError, isFailureCode } from '../../contracts/failures.ts';
+import { CodedError } from '../../contracts/failures.ts';
 import type { RepositoryAccess } from '../../contracts/replication/repository.ts';
 import { nativeProgram } from '../installation.ts';
-import { FrameCutter, frameHeadBytes } from '../rpc/frames.ts';
+import { FrameCutter, frameHead } from '../rpc/frames.ts';
+import { PendingCalls } from '../rpc/pending-calls.ts';
+import { errorOf, type WireFailure } from '../rpc/wire-failure.ts';
 import { withSharingUmask } from './shared-directory.ts';
 
 /** The same limit as in native/replica/src/main.rs. */
@@ -16,19 +18,13 @@ const frameBytesMax = 64 << 20;
 interface Reply {
   readonly id: number;
   readonly result?: unknown;
-  readonly error?: { readonly code: string; readonly detail: string };
-}
-interface Waiter {
-  readonly resolve: (reply: { result: unknown; data: Buffer }) => void;
-  readonly reject: (error: Error) => void;
+  readonly error?: WireFailure;
 }
 
 export class ReplicaProcess {
   readonly #child: ChildProcessWithoutNullStreams;
-  readonly #waiters = new Map<number, Waiter>();
+  readonly #calls = new PendingCalls<{ op: string; input: object; data: Uint8Array }>();
   readonly #ended: Promise<void>;
-  #failure: CodedError | null = null;
-  #nextId = 0;
 
   constructor(access: RepositoryAccess, { detached = false } = {}) {
     const program = nativeProgram('replica');
@@ -45,9 +41,8 @@ export class ReplicaProcess {
     this.#child.stdin.on('error', () => undefined);
     this.#ended = new Promise((resolve) => {
       const end = (failure: CodedError): void => {
-        this.#failure ??= failure;
-        for (const { reject } of this.#waiters.values()) reject(this.#failure);
-        this.#waiters.clear();
+        this.#calls.end(this.#child.killed
+          ? new CodedError('repository/interrupted', 'the operation was cancelled') : failure);
         resolve();
       };
       this.#child.on('error', (error) =>
@@ -56,6 +51,7 @@ export class ReplicaProcess {
         `novacron-replica ended with ${signal ?? `exit code ${code}`} ${said}`.trim())));
     });
     this.#send(access, Buffer.alloc(0));
+    this.#calls.attach((id, { op, input, data }) => this.#send({ id, op, input }, data));
   }
 
   get pid(): number | undefined {
@@ -64,31 +60,22 @@ export class ReplicaProcess {
 
   #send(message: object, data: Uint8Array): void {
     for (const body of [Buffer.from(JSON.stringify(message)), data]) {
-      const head = Buffer.alloc(frameHeadBytes);
-      head.writeUInt32BE(body.length);
-      this.#child.stdin.write(head);
+      this.#child.stdin.write(frameHead(body.length));
       if (body.length > 0) this.#child.stdin.write(body);
     }
   }
 
   #settle(message: Buffer, data: Buffer): void {
     const { id, result, error } = JSON.parse(message.toString()) as Reply;
-    const waiter = this.#waiters.get(id);
-    this.#waiters.delete(id);
-    if (error === undefined) return waiter?.resolve({ result, data });
-    const { code, detail } = error;
-    waiter?.reject(new CodedError(isFailureCode(code) ? code : 'internal', detail));
+    if (error === undefined) this.#calls.receive(id, [result, data]);
+    else this.#calls.fail(id, errorOf(error));
   }
 
-  exchange(
+  async exchange(
     op: string, input: object, data: Uint8Array = Buffer.alloc(0),
   ): Promise<{ result: unknown; data: Buffer }> {
-    if (this.#failure !== null) return Promise.reject(this.#failure);
-    return new Promise((resolve, reject) => {
-      const id = this.#nextId++;
-      this.#waiters.set(id, { resolve, reject });
-      this.#send({ id, op, input }, data);
-    });
+    const [result, bytes] = await this.#calls.call({ op, input, data });
+    return { result, data: bytes as Buffer };
   }
 
   async call<Result>(op: string, input: object = {}): Promise<Result> {
@@ -112,7 +99,6 @@ export class ReplicaProcess {
 
   /** Ends the process at once, which no operation on a repository needs protection from. */
   close(): Promise<void> {
-    this.#failure ??= new CodedError('repository/interrupted', 'the operation was cancelled');
     this.#child.kill('SIGKILL');
     return this.#ended;
   }

@@ -1,4 +1,5 @@
 /** Length-prefixed frames (4 bytes, big-endian) on a byte stream, with raw or JSON bodies. */
+import type { Readable } from 'node:stream';
 import { limits } from '../../contracts/limits.ts';
 
 export const frameHeadBytes = 4;
@@ -53,16 +54,19 @@ export class FrameCutter {
   }
 }
 
+export function frameHead(bodyBytes: number): Buffer {
+  const head = Buffer.allocUnsafe(frameHeadBytes);
+  head.writeUInt32BE(bodyBytes);
+  return head;
+}
+
 /** One message as a frame. Throws FrameError above limits.controlFrameBytesMax. */
 export function encodeFrame(message: unknown): Buffer {
   const body = Buffer.from(JSON.stringify(message), 'utf8');
   if (body.length > limits.controlFrameBytesMax) {
     throw new FrameError(`frame of ${body.length} bytes, limit ${limits.controlFrameBytesMax}`);
   }
-  const frame = Buffer.allocUnsafe(frameHeadBytes + body.length);
-  frame.writeUInt32BE(body.length, 0);
-  body.copy(frame, frameHeadBytes);
-  return frame;
+  return Buffer.concat([frameHead(body.length), body]);
 }
 
 /** Splits a byte stream into JSON messages. */
@@ -73,6 +77,21 @@ export class FrameDecoder {
   push(chunk: Buffer): unknown[] {
     return this.#cutter.push(chunk).map(parse);
   }
+}
+
+/** Passes each message to `take`. If that or the framing fails, `refuse` ends the stream. */
+export function onMessages(
+  stream: Readable, take: (message: unknown) => void,
+  refuse = (error: Error): void => void stream.destroy(error),
+): void {
+  const decoder = new FrameDecoder();
+  stream.on('data', (chunk: Buffer) => {
+    try {
+      for (const message of decoder.push(chunk)) take(message);
+    } catch (error) {
+      refuse(error as Error);
+    }
+  });
 }
 
 function parse(body: Buffer): unknown {

@@ -10,8 +10,9 @@
  * client rejects unknown requests with `ownership/outdated`.
  */
 import { z } from 'zod';
-import { CodedError, isFailureCode } from '../../contracts/failures.ts';
+import { CodedError } from '../../contracts/failures.ts';
 import { hostProblems } from '../../contracts/host-health.ts';
+import { wireFailure } from './wire-failure.ts';
 
 export const wireVersion = 1;
 /** Items are packed into frames up to this size; the rest of the limit is for one large item. */
@@ -50,7 +51,7 @@ export const clientMessage = z.discriminatedUnion('op', [
   z.strictObject({ ...base, op: z.literal('stop') }),
 ]);
 export type ClientMessage = z.infer<typeof clientMessage>;
-type WithoutEnvelope<T> = T extends unknown ? Omit<T, 'version' | 'id'> : never;
+export type WithoutEnvelope<T> = T extends unknown ? Omit<T, 'version' | 'id'> : never;
 /** A request before it gets its version and id. */
 export type ClientRequest = WithoutEnvelope<ClientMessage>;
 
@@ -66,7 +67,7 @@ export function unknownQuestion(value: unknown): Question | null {
 
 const serverMessage = z.union([
   z.strictObject({ ...base, items: z.array(z.unknown()), more: z.boolean() }),
-  z.strictObject({ ...base, error: z.strictObject({ code: z.string(), detail: z.string() }) }),
+  z.strictObject({ ...base, error: wireFailure }),
 ]);
 export type ServerMessage = z.infer<typeof serverMessage>;
 
@@ -76,9 +77,3 @@ export function parseServerMessage(value: unknown): ServerMessage {
   if (parsed.success) return parsed.data;
   throw new CodedError('link/refused', 'the ledger speaks another version of the protocol');
 }
-
-/** Converts an error response to a CodedError. */
-export const errorOf = (
-  { code, detail }: { readonly code: string; readonly detail: string },
-): CodedError =>
-  new CodedError(isFailureCode(code) ? code : 'internal', detail);

@@ -6,6 +6,7 @@
  *     server  {version, id, answer}       or  {version, id, error: {code, detail}}
  */
 import { z } from 'zod';
+import { wireFailure } from './wire-failure.ts';
 
 export const siteWireVersion = 1;
 
@@ -25,5 +26,5 @@ export type SiteClientMessage = z.infer<typeof siteClientMessage>;
 
 export const siteServerMessage = z.union([
   z.strictObject({ ...base, answer: z.unknown() }),
-  z.strictObject({ ...base, error: z.strictObject({ code: z.string(), detail: z.string() }) }),
+  z.strictObject({ ...base, error: wireFailure }),
 ]);

@@ -8,10 +8,11 @@ import type { TLSSocket } from 'node:tls';
 import type { Logger } from 'pino';
 import { CodedError } from '../../contracts/failures.ts';
 import { faultRequest } from '../../contracts/fault-points.ts';
-import type { FaultNotice, FaultPoint } from '../../contracts/fault-points.ts';
-import { encodeFrame, FrameDecoder } from '../../lib/rpc/frames.ts';
+import type { FaultNotice } from '../../contracts/fault-points.ts';
+import { Responder } from '../../lib/rpc/responder.ts';
+import { admit } from '../../lib/rpc/tls-server.ts';
 import type { RevocationList } from '../../lib/pki/revocation.ts';
-import { authorizePeer, serverTlsOptions } from '../../lib/pki/tls.ts';
+import { serverTlsOptions } from '../../lib/pki/tls.ts';
 import type { TlsMaterial } from '../../lib/pki/tls.ts';
 import type { FaultPoints } from './fault-points.ts';
 import { listenPrivately } from '../private-socket.ts';
@@ -29,33 +30,23 @@ export interface FaultServerOptions {
 
 /** Arms and releases what one connection asks for. */
 function serve(socket: TLSSocket, { points, log }: FaultServerOptions): void {
-  const decoder = new FrameDecoder();
+  const responder = new Responder(socket, log);
   const mine = new Map<string, () => void>();
-  const say = (kind: FaultNotice['kind'], point: FaultPoint): void => {
-    const notice: FaultNotice = { version: 1, kind, point };
-    if (!socket.destroyed) socket.write(encodeFrame(notice));
-  };
-  socket.on('data', (chunk: Buffer) => {
-    try {
-      for (const frame of decoder.push(chunk)) {
-        const { op, point, vm } = faultRequest.parse(frame);
-        const release = (): void => points.release(point, vm);
-        if (op === 'arm') {
-          mine.set(`${point} ${vm}`, release);
-          points.arm(point, vm, () => {
-            log.warn({ point, vm }, 'held at a fault point');
-            say('reached', point);
-          });
-        } else {
-          mine.delete(`${point} ${vm}`);
-          release();
-        }
-        say(op === 'arm' ? 'armed' : 'released', point);
-      }
-    } catch (error) {
-      log.warn({ error: String(error) }, 'a request about fault points is refused');
-      socket.destroy();
+  responder.serve((request) => {
+    const { op, point, vm } = faultRequest.parse(request);
+    const notify = (kind: FaultNotice['kind']): void => responder.send({ version: 1, kind, point });
+    const release = (): void => points.release(point, vm);
+    if (op === 'arm') {
+      mine.set(`${point} ${vm}`, release);
+      points.arm(point, vm, () => {
+        log.warn({ point, vm }, 'held at a fault point');
+        notify('reached');
+      });
+    } else {
+      mine.delete(`${point} ${vm}`);
+      release();
     }
+    notify(op === 'arm' ? 'armed' : 'released');
   });
   socket.once('close', () => {
     for (const release of mine.values()) release();
@@ -81,16 +72,9 @@ export async function serveFaultPoints(
   if (profile !== 'lab') {
     throw new CodedError('input/invalid', 'fault points are for the lab; remove faultSocket');
   }
-  const server = createServer(serverTlsOptions(tls.material), (socket) => {
-    socket.on('error', () => socket.destroy());
-    try {
-      authorizePeer({ socket, expected: [{ role: 'lab' }], revoked: tls.revoked });
-    } catch (error) {
-      log.warn({ error: String(error) }, 'fault points are armed with a lab certificate only');
-      socket.destroy();
-      return;
-    }
-    serve(socket, options);
-  });
+  const server = createServer(serverTlsOptions(tls.material), (socket) => admit(socket, {
+    expected: [{ role: 'lab' }], revoked: tls.revoked, logger: log,
+    serve: () => serve(socket, options),
+  }));
   return await listenPrivately(server, { socketPath, connectionCountMax });
 }

@@ -14,8 +14,8 @@ import { FrameCutter, frameHeadBytes } from '../../lib/rpc/frames.ts';
 import type { RevocationList } from '../../lib/pki/revocation.ts';
 import { connectTls, endWhenRevoked } from '../../lib/pki/tls.ts';
 import type { TlsMaterial } from '../../lib/pki/tls.ts';
-import type { TlsServer } from '../tls-server.ts';
-import { serveTls } from '../tls-server.ts';
+import type { TlsServer } from '../../lib/rpc/tls-server.ts';
+import { serveTls } from '../../lib/rpc/tls-server.ts';
 import { kernelRoundTripMs } from './kernel-round-trip.ts';
 import { revocationReader, announceRevocations } from './revocation-links.ts';
 

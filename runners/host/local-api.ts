@@ -20,6 +20,7 @@ import { consoleProtocol, localLineBytesMax, localRequest } from '../../client/h
 import type {
   GuestShutdown, LocalBaseline, LocalRequest, LocalStatus, LocalVm, LocalVmFiles,
 } from '../../client/host-socket.ts';
+import { encodeLine, readMessage } from '../../lib/rpc/exchange.ts';
 import { listenPrivately } from '../private-socket.ts';
 import type { SidePeers } from './migration/peer-link.ts';
 
@@ -72,7 +73,7 @@ async function isAlive(socketPath: string): Promise<boolean> {
 }
 
 const send = (socket: Socket, answer: object): void => {
-  socket.end(`${JSON.stringify({ version: 1, ...answer })}\n`);
+  socket.end(encodeLine({ version: 1, ...answer }));
 };
 
 /** A query to a terminal. Replaying it would make the terminal type an answer into the guest. */
@@ -88,7 +89,7 @@ async function attach(
   console.once('error', () => socket.destroy());
   // The VMM serves one client at a time, so none may be left behind.
   if (socket.destroyed) return void console.destroy();
-  socket.write(`${JSON.stringify({ version: 1, ok: true })}\n`);
+  socket.write(encodeLine({ version: 1, ok: true }));
   socket.write(history.replace(terminalQuery, ''));
   console.once('close', () => socket.end());
   socket.once('close', () => console.destroy());
@@ -143,45 +144,27 @@ function refuse(socket: Socket, error: unknown, logger: Logger): void {
 function serve(
   socket: Socket, logger: Logger, answer: (request: LocalRequest) => Promise<void>,
 ): void {
-  let received = Buffer.alloc(0);
-  socket.setTimeout(requestTimeoutMs, () => socket.destroy());
-  socket.on('error', () => socket.destroy());
-  const onData = (chunk: Buffer): void => {
-    received = Buffer.concat([received, chunk]);
-    const end = received.indexOf(0x0a);
-    if (end < 0) {
-      if (received.length > localLineBytesMax) socket.destroy();
-      return;
-    }
-    socket.off('data', onData);
-    socket.pause();
-    socket.setTimeout(0);
-    // What a client typed ahead of the answer belongs to the console.
-    if (received.length > end + 1) socket.unshift(received.subarray(end + 1));
-    try {
-      const parsed = localRequest.safeParse(JSON.parse(received.toString('utf8', 0, end)));
-      if (!parsed.success) throw new CodedError('input/invalid', z.prettifyError(parsed.error));
-      logger.info({ op: parsed.data.op, vm: 'vm' in parsed.data ? parsed.data.vm : null },
-        'local request');
-      answer(parsed.data).catch((error: unknown) => refuse(socket, error, logger));
-    } catch (error) {
-      refuse(socket, error instanceof SyntaxError
-        ? new CodedError('input/invalid', 'the request is not a line of JSON') : error, logger);
-    }
-  };
-  socket.on('data', onData);
+  readMessage(socket, { timeoutMs: requestTimeoutMs, lineBytesMax: localLineBytesMax })
+    .then((message) => {
+      const { data: request, error } = localRequest.safeParse(message);
+      if (error) throw new CodedError('input/invalid', z.prettifyError(error));
+      logger.info({ op: request.op, vm: 'vm' in request ? request.vm : null }, 'local request');
+      return answer(request);
+    }, (error: unknown) => {
+      if (!(error instanceof SyntaxError)) return void socket.destroy();
+      throw new CodedError('input/invalid', 'the request is not a line of JSON');
+    })
+    .catch((error: unknown) => refuse(socket, error, logger));
 }
 
 /** Serves consoles to operators on the peer port. `operations` is null while the runner starts. */
 export function consoleServer(operations: () => ConsoleOperations | null, log: Logger): SidePeers {
-  let count = 0;
   return {
-    protocol: consoleProtocol, role: 'operator',
+    protocol: consoleProtocol, role: 'operator', connectionCountMax,
     take(socket, operator) {
       const ready = operations();
-      if (ready === null || count >= connectionCountMax) return void socket.destroy();
-      count += 1;
-      socket.setNoDelay().setKeepAlive(true, keepAliveMs).once('close', () => { count -= 1; });
+      if (ready === null) return void socket.destroy();
+      socket.setKeepAlive(true, keepAliveMs);
       serve(socket, log.child({ operator }), (request) => attach(socket, request, ready));
     },
   };

@@ -7,11 +7,11 @@ import type { TLSSocket } from 'node:tls';
 import type { Logger } from 'pino';
 import { z } from 'zod';
 import { CodedError } from '../../contracts/failures.ts';
-import type { FailureCode } from '../../contracts/failures.ts';
 import type { HostName, Identity, MigrationId, Role, VmName } from '../../contracts/identity.ts';
 import type { OwnerProof } from '../../contracts/ledger-group.ts';
 import type { VmEntry } from '../../contracts/ownership.ts';
-import { FrameDecoder, encodeFrame } from '../../lib/rpc/frames.ts';
+import { Responder } from '../../lib/rpc/responder.ts';
+import { wireFailureOf } from '../../lib/rpc/wire-failure.ts';
 import { partsOfBackup } from '../../client/ledger/backup.ts';
 import { backupOf } from '../group/ledger-log/backup.ts';
 import { parseEvents } from '../ownership/event-schema.ts';
@@ -29,8 +29,6 @@ import type { SiteMigrations } from './site-migrations.ts';
 const inWorkMax = 256;
 /** Watches of one connection: one a VM on the largest host, with room. */
 const watchCountMax = 1_024;
-/** Unsent answer bytes at which nothing more is read, and watches begin to skip. */
-const unsentBytesMax = 1024 * 1024;
 
 /** All that these roles may ask; the others' proposals are judged by the ledger's rules. */
 const questionsOf: Partial<Record<Role, readonly ClientMessage['op'][]>> = {
@@ -62,12 +60,9 @@ export class LedgerPeer {
   private readonly identity: Identity;
   private readonly logger: Logger;
   private readonly revoked: RevocationList;
-  private readonly decoder = new FrameDecoder();
+  private readonly responder: Responder;
   private readonly watches = new Map<number, Watch>();
-  private inWork = 0;
   private isTakingBackup = false;
-  /** Long answers that wait until the peer has read what was sent. */
-  private waiting: (() => void)[] = [];
 
   constructor({ socket, core, site, identity, logger, revoked }: LedgerPeerOptions) {
     this.site = site ?? null;
@@ -76,46 +71,29 @@ export class LedgerPeer {
     this.identity = identity;
     this.revoked = revoked;
     this.logger = logger.child({ peer: `${identity.role}/${identity.name}` });
+    this.responder = new Responder(socket, this.logger);
   }
 
   serve(): void {
-    this.socket.on('data', (chunk) => this.read(chunk));
+    this.responder.serve((request) => this.read(request), inWorkMax);
     this.socket.on('drain', () => this.catchUp());
     this.socket.once('close', () => {
-      this.sendOn();
       for (const { stop } of this.watches.values()) stop();
       this.watches.clear();
     });
   }
 
-  private read(chunk: Buffer): void {
-    try {
-      for (const value of this.decoder.push(chunk)) {
-        const parsed = clientMessage.safeParse(value);
-        const unknown = parsed.success ? null : unknownQuestion(value);
-        if (unknown !== null) {
-          this.fail(unknown.id, new CodedError('ownership/outdated', unknown.op));
-          continue;
-        }
-        if (!parsed.success) {
-          throw new CodedError('input/invalid', z.prettifyError(parsed.error).slice(0, 300));
-        }
-        this.handle(parsed.data);
-      }
-    } catch (error) {
-      this.logger.warn({ reason: (error as Error).message }, 'connection ended: not our protocol');
-      this.socket.destroy();
+  private read(request: unknown): Promise<void> | void {
+    const parsed = clientMessage.safeParse(request);
+    if (parsed.success) return this.handle(parsed.data);
+    const unknown = unknownQuestion(request);
+    if (unknown === null) {
+      throw new CodedError('input/invalid', z.prettifyError(parsed.error).slice(0, 300));
     }
-    this.regulate();
+    return this.fail(unknown.id, new CodedError('ownership/outdated', unknown.op));
   }
 
-  private regulate(): void {
-    const busy = this.inWork >= inWorkMax || this.socket.writableLength > unsentBytesMax;
-    if (busy) this.socket.pause();
-    else if (this.socket.isPaused()) this.socket.resume();
-  }
-
-  private handle(message: ClientMessage): void {
+  private async handle(message: ClientMessage): Promise<void> {
     const { role } = this.identity;
     if (questionsOf[role]?.includes(message.op) === false) {
       const why = `${message.op} is not for ${role}`;
@@ -130,14 +108,9 @@ export class LedgerPeer {
       this.watch(message.id, message.vm as VmName);
       return;
     }
-    this.inWork += 1;
-    this.work(message)
+    await this.work(message)
       .then((items) => this.answer(message.id, items))
-      .catch((error: unknown) => this.fail(message.id, error))
-      .finally(() => {
-        this.inWork -= 1;
-        this.regulate();
-      });
+      .catch((error: unknown) => this.fail(message.id, error));
   }
 
   private async work(
@@ -254,7 +227,7 @@ export class LedgerPeer {
       if (this.watches.get(id) !== watch) return;
       this.push(id, this.core.readVm(vm));
       watch.stop = this.core.onVmChange(vm, (entry) => {
-        if (this.socket.writableLength > unsentBytesMax) watch.due = true;
+        if (this.responder.isCongested) watch.due = true;
         else this.push(id, entry);
       });
     }).catch((error: unknown) => {
@@ -263,12 +236,7 @@ export class LedgerPeer {
     });
   }
 
-  private sendOn(): void {
-    for (const goOn of this.waiting.splice(0)) goOn();
-  }
-
   private catchUp(): void {
-    this.sendOn();
     for (const [id, watch] of this.watches) {
       if (!watch.due) continue;
       watch.due = false;
@@ -278,11 +246,10 @@ export class LedgerPeer {
         this.fail(id, error);
       }
     }
-    this.regulate();
   }
 
   private push(id: number, entry: VmEntry | null): void {
-    this.send({ version: wireVersion, id, items: [this.shown(entry)], more: true });
+    this.send(id, { items: [this.shown(entry)], more: true });
   }
 
   /** Packs items into as many frames as they need; the last one says that it is. */
@@ -293,10 +260,8 @@ export class LedgerPeer {
     for (const item of items) {
       const itemBytes = isOne ? 0 : JSON.stringify(item).length;
       if (packed.length > 0 && packedBytes + itemBytes > packedBytesMax) {
-        this.send({ version: wireVersion, id, items: packed, more: true });
-        while (this.socket.writableLength > unsentBytesMax && !this.socket.destroyed) {
-          await new Promise<void>((goOn) => { this.waiting.push(goOn); });
-        }
+        this.send(id, { items: packed, more: true });
+        while (this.responder.isCongested) await this.responder.drained();
         if (this.socket.destroyed) return;
         packed = [];
         packedBytes = 0;
@@ -304,23 +269,16 @@ export class LedgerPeer {
       packed.push(item);
       packedBytes += itemBytes;
     }
-    this.send({ version: wireVersion, id, items: packed, more: false });
+    this.send(id, { items: packed, more: false });
   }
 
   private fail(id: number, error: unknown): void {
-    const coded = error instanceof CodedError ? error : new CodedError('internal', String(error));
-    const code: FailureCode = coded.code;
+    const { code, detail } = wireFailureOf(error);
     if (code === 'internal') this.logger.error({ err: error }, 'request failed');
-    this.send({ version: wireVersion, id, error: { code, detail: coded.detail.slice(0, 1_000) } });
+    this.send(id, { error: { code, detail: detail.slice(0, 1_000) } });
   }
 
-  private send(message: unknown): void {
-    if (this.socket.destroyed) return;
-    try {
-      this.socket.write(encodeFrame(message));
-    } catch (error) {
-      this.logger.error({ err: error }, 'an answer does not fit a frame');
-      this.socket.destroy();
-    }
+  private send(id: number, reply: object): void {
+    this.responder.send({ version: wireVersion, id, ...reply });
   }
 }

@@ -1,6 +1,6 @@
 /** The ledger's network server: framed JSON, pipelined. core.ts produces the replies. */
-import type { TlsServer, TlsServerOptions } from '../tls-server.ts';
-import { serveTls } from '../tls-server.ts';
+import type { TlsServer, TlsServerOptions } from '../../lib/rpc/tls-server.ts';
+import { serveTls } from '../../lib/rpc/tls-server.ts';
 import { LedgerPeer } from './peer.ts';
 import type { LedgerPeerOptions } from './peer.ts';
 import type { LedgerCore } from './core.ts';

@@ -5,13 +5,14 @@
 import type { TLSSocket } from 'node:tls';
 import { CodedError } from '../../contracts/failures.ts';
 import type { Identity, SiteName } from '../../contracts/identity.ts';
-import { FrameDecoder, encodeFrame } from '../../lib/rpc/frames.ts';
+import { Responder } from '../../lib/rpc/responder.ts';
+import { wireFailureOf } from '../../lib/rpc/wire-failure.ts';
 import { siteClientMessage, siteWireVersion } from '../../lib/rpc/site-wire.ts';
 import type { SiteClientMessage } from '../../lib/rpc/site-wire.ts';
 import type { Signatures } from '../group/pbft/messages.ts';
 import { parseSwitchover, parseSiteEvent, quiescedText } from '../group/sites/site-ownership.ts';
-import type { TlsServer, TlsServerOptions } from '../tls-server.ts';
-import { serveTls } from '../tls-server.ts';
+import type { TlsServer, TlsServerOptions } from '../../lib/rpc/tls-server.ts';
+import { serveTls } from '../../lib/rpc/tls-server.ts';
 import { assertMayPropose, assertPaused, clientRoles } from './permits.ts';
 import type { AskedSite } from './permits.ts';
 import type { SiteReplica } from './replica.ts';
@@ -29,7 +30,7 @@ type Speaker = Pick<SiteServerOptions, 'replica' | 'signatures' | 'site'>;
 
 export const serveSite = (options: SiteServerOptions): Promise<TlsServer> => serveTls({
   ...options, expected: clientRoles.map((role) => ({ role })),
-  serve: (socket, identity) => serve(socket, (message) => answerTo(message, identity, options)),
+  serve: (socket, identity) => serve(socket, identity, options),
 });
 
 async function answerTo(
@@ -53,29 +54,12 @@ async function answerTo(
   return signatures.sign(quiescedText(switchover));
 }
 
-function serve(socket: TLSSocket, answer: (message: SiteClientMessage) => Promise<unknown>): void {
-  const decoder = new FrameDecoder();
-  let inWork = 0;
-  const say = (id: number, what: object): void => {
-    inWork -= 1;
-    if (socket.destroyed) return;
-    socket.write(encodeFrame({ version: siteWireVersion, id, ...what }));
-    if (inWork < inWorkMax && socket.isPaused()) socket.resume();
-  };
-  socket.on('data', (chunk: Buffer) => {
-    try {
-      for (const value of decoder.push(chunk)) {
-        const message = siteClientMessage.parse(value);
-        inWork += 1;
-        answer(message).then((it) => say(message.id, { answer: it }), (error: unknown) => {
-          const { code, detail } = error instanceof CodedError
-            ? error : new CodedError('internal', String(error));
-          say(message.id, { error: { code, detail } });
-        });
-      }
-    } catch (error) {
-      socket.destroy(error as Error);
-    }
-    if (inWork >= inWorkMax) socket.pause();
-  });
+function serve(socket: TLSSocket, identity: Identity, options: SiteServerOptions): void {
+  const responder = new Responder(socket, options.logger);
+  responder.serve((request) => {
+    const message = siteClientMessage.parse(request);
+    return answerTo(message, identity, options)
+      .then((answer) => ({ answer }), (error: unknown) => ({ error: wireFailureOf(error) }))
+      .then((reply) => responder.send({ version: siteWireVersion, id: message.id, ...reply }));
+  }, inWorkMax);
 }

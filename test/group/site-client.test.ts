@@ -15,7 +15,7 @@ import { pbftLimits } from '../../runners/group/pbft/limits.ts';
 import type { SiteReplica } from '../../runners/site/replica.ts';
 import { serveSite } from '../../runners/site/server.ts';
 import type { SiteServerOptions } from '../../runners/site/server.ts';
-import { serveTls } from '../../runners/tls-server.ts';
+import { serveTls } from '../../lib/rpc/tls-server.ts';
 import { silent } from '../support/ledger-fixtures.ts';
 
 const ends: (() => Promise<unknown> | void)[] = [];

@@ -21,7 +21,7 @@ import { openLocalLedger } from '../../runners/testing/local-ledger.ts';
 import type { LocalLedger } from '../../runners/testing/local-ledger.ts';
 import { SiteMigrations } from '../../runners/ledger/site-migrations.ts';
 import { serveSite } from '../../runners/site/server.ts';
-import type { TlsServer } from '../../runners/tls-server.ts';
+import type { TlsServer } from '../../lib/rpc/tls-server.ts';
 import { asHost, control, hostA, hostKey, joinHost, must, record, silent, vmm } from '../support/ledger-fixtures.ts';
 import { sharedSpec } from '../support/site-ledger.ts';
 

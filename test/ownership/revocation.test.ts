@@ -14,7 +14,7 @@ import { openLedger } from '../../client/ledger/client.ts';
 import { followRevocations } from '../../client/ledger/revocation-feed.ts';
 import { openRevocationList, packRevocations } from '../../lib/pki/revocation.ts';
 import { connectTls } from '../../lib/pki/tls.ts';
-import { serveTls } from '../../runners/tls-server.ts';
+import { serveTls } from '../../lib/rpc/tls-server.ts';
 import { asHost, control, hostA, hostB, silent } from '../support/ledger-fixtures.ts';
 
 const run = promisify(execFile);

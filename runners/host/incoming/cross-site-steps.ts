@@ -3,7 +3,6 @@
  * the source's runner forwards these steps to the target's runner. That runner authorizes the
  * caller and translates each step into an event for its own ledger.
  */
-import { once } from 'node:events';
 import type { TLSSocket } from 'node:tls';
 import { z } from 'zod';
 import type { HostOperations, OperationCall } from '../../../activities/host-operations.ts';
@@ -16,8 +15,8 @@ import type { HostName } from '../../../contracts/identity.ts';
 import type { HostActivities, StepInput } from '../../../contracts/migration.ts';
 import type { LedgerEvent, VmEntry } from '../../../contracts/ownership.ts';
 import type { RunningVm, VmSpec } from '../../../contracts/runner.ts';
-import { encodeFrame, FrameDecoder } from '../../../lib/rpc/frames.ts';
-import { errorOf } from '../../../lib/rpc/ledger-wire.ts';
+import { answerOnce, askOnce } from '../../../lib/rpc/exchange.ts';
+import { errorOf, wireFailure, wireFailureOf } from '../../../lib/rpc/wire-failure.ts';
 import { connectTls } from '../../../lib/pki/tls.ts';
 import { canonicalJson } from '../../ownership/signing.ts';
 import { specOfRunning } from '../../hypervisor/inspection.ts';
@@ -27,8 +26,6 @@ import type { SidePeers } from '../migration/peer-link.ts';
 
 const protocol = 'novacron-steps';
 const connectTimeoutMs = 5_000;
-/** Moves from other sites at a time, each with a step or two. */
-const openCountMax = 64;
 const stepNames = ['checkTarget', 'prepareTarget', 'verifyTarget', 'discardTarget'] as const;
 type CrossSiteStep = (typeof stepNames)[number];
 
@@ -46,7 +43,7 @@ const request = z.strictObject({
 });
 const answer = z.union([
   z.strictObject({ answer: z.unknown().optional() }),
-  z.strictObject({ error: z.strictObject({ code: z.string(), detail: z.string() }) }),
+  z.strictObject({ error: wireFailure }),
 ]);
 
 /**
@@ -83,38 +80,22 @@ async function askRemoteSite(
     host: far.address, port: far.port, protocol, material: config.tls, revoked,
     expected: [{ role: 'host', name: input.target }], timeoutMs: connectTimeoutMs,
   });
-  const stop = (): void => void socket.destroy();
-  signal.addEventListener('abort', stop);
   try {
     socket.setKeepAlive(true, connectTimeoutMs);
     const told = { ...plain, epoch: epochAmongSites(entry) };
-    socket.write(encodeFrame({ version: 1, of, step, input: told }));
-    const said = answer.parse(await nextFrame(socket));
+    const said = answer.parse(await askOnce(socket, { version: 1, of, step, input: told }, signal));
     if ('error' in said) throw errorOf(said.error);
     return said.answer;
   } finally {
-    signal.removeEventListener('abort', stop);
     socket.destroy();
-  }
-}
-
-/** Failure: link/lost when the connection ends first. */
-async function nextFrame(socket: TLSSocket): Promise<unknown> {
-  const decoder = new FrameDecoder();
-  const ended = once(socket, 'close').then((): never => {
-    throw new CodedError('link/lost', 'the host of the other site ended the connection');
-  });
-  for (;;) {
-    const [chunk] = await Promise.race([once(socket, 'data') as Promise<[Buffer]>, ended]);
-    const [frame] = decoder.push(chunk);
-    if (frame !== undefined) return frame;
   }
 }
 
 /** Runs steps for hosts of other sites, as far as this site's ledger allows. */
 export class CrossSiteSteps implements SidePeers {
   readonly protocol = protocol;
-  #openCount = 0;
+  /** Each migration from another site has a step or two open. */
+  readonly connectionCountMax = 64;
   #parts: { readonly own: HostOperations; readonly context: HostContext } | null = null;
 
   /**
@@ -127,26 +108,13 @@ export class CrossSiteSteps implements SidePeers {
   }
 
   take(socket: TLSSocket, from: HostName): void {
-    if (this.#openCount >= openCountMax) return void socket.destroy();
-    this.#openCount += 1;
-    const gone = new AbortController();
-    socket.once('close', () => {
-      this.#openCount -= 1;
-      gone.abort();
-    });
-    this.#answer(socket, from, gone.signal).then(
+    answerOnce(socket, connectTimeoutMs, (message, gone) => this.#answer(message, from, gone).then(
       (said) => ({ answer: said }),
-      (error: unknown) => {
-        const { code, detail } = codedErrorOf(error);
-        return { error: { code, detail } };
-      },
-    ).then((said) => socket.end(encodeFrame(said))).catch(() => socket.destroy());
+      (error: unknown) => ({ error: wireFailureOf(codedErrorOf(error)) })));
   }
 
-  async #answer(socket: TLSSocket, from: HostName, signal: AbortSignal): Promise<unknown> {
-    const timer = setTimeout(() => socket.destroy(), connectTimeoutMs);
-    const { step, of, input: said } = request.parse(
-      await nextFrame(socket).finally(() => clearTimeout(timer)));
+  async #answer(message: unknown, from: HostName, signal: AbortSignal): Promise<unknown> {
+    const { step, of, input: said } = request.parse(message);
     if (this.#parts === null) throw new CodedError('host/unreachable', 'the runner is starting');
     const { own, context } = this.#parts;
     const { world, host, log } = context;

@@ -3,17 +3,15 @@
  * frames, and pings in both directions to detect a stalled peer. It carries messages and reports
  * its own loss; the two sides of the migration interpret them.
  */
-import { once } from 'node:events';
-import { createServer as createPlainServer, type Socket } from 'node:net';
-import { createServer, type Server, type TLSSocket } from 'node:tls';
+import { createServer, type Socket } from 'node:net';
+import type { TLSSocket } from 'node:tls';
 import type { Logger } from 'pino';
 import { CodedError, type FailureCode } from '../../../contracts/failures.ts';
-import type { HostName, Identity } from '../../../contracts/identity.ts';
-import { encodeFrame, FrameDecoder } from '../../../lib/rpc/frames.ts';
+import type { HostName } from '../../../contracts/identity.ts';
+import { encodeFrame, onMessages } from '../../../lib/rpc/frames.ts';
+import { serveTls } from '../../../lib/rpc/tls-server.ts';
 import type { RevocationList } from '../../../lib/pki/revocation.ts';
-import {
-  authorizePeer, connectTls, endWhenRevoked, followMaterial, serverTlsOptions, type TlsMaterial,
-} from '../../../lib/pki/tls.ts';
+import { connectTls, type TlsMaterial } from '../../../lib/pki/tls.ts';
 import { listenPrivately } from '../../private-socket.ts';
 import { clockOffset, type ClockSample } from './downtime.ts';
 import {
@@ -41,7 +39,6 @@ type MessageListener = (message: PeerMessage) => void;
 /** One open connection to a peer's runner. Messages that nobody listens for yet are kept. */
 export class PeerLink implements PeerConversation {
   readonly #socket: TLSSocket;
-  readonly #decoder = new FrameDecoder();
   readonly #waiting: PeerMessage[] = [];
   readonly #gone = Promise.withResolvers<Error>();
   readonly #pongs: ((sample: ClockSample) => void)[] = [];
@@ -55,7 +52,8 @@ export class PeerLink implements PeerConversation {
   constructor(socket: TLSSocket) {
     this.#socket = socket;
     socket.setNoDelay(true);
-    socket.on('data', (chunk: Buffer) => this.#receive(chunk));
+    socket.on('data', () => { this.#heardAtMs = performance.now(); });
+    onMessages(socket, (message) => this.#dispatch(peerMessage.parse(message)));
     socket.on('error', (error) => this.#end(error));
     socket.on('close', () => this.#end(new Error('the peer closed the connection')));
     this.#timer = setInterval(() => this.#beat(), silenceMsMax / 3);
@@ -144,15 +142,6 @@ export class PeerLink implements PeerConversation {
       return;
     }
     this.send({ version: 1, kind: 'ping', sentMs: nowMs() });
-  }
-
-  #receive(chunk: Buffer): void {
-    this.#heardAtMs = performance.now();
-    try {
-      for (const frame of this.#decoder.push(chunk)) this.#dispatch(peerMessage.parse(frame));
-    } catch (error) {
-      this.#end(error instanceof Error ? error : new Error(String(error)));
-    }
   }
 
   #dispatch(message: PeerMessage): void {
@@ -246,14 +235,14 @@ export type PeerGreeter = (
   hello: Hello, from: HostName,
 ) => GreetingRefusal | ((link: PeerLink) => void);
 
-/**
- * A handler for other host-to-host protocols on the same port; it must limit and close its links.
- */
+/** A handler for another protocol on the same port; it must close its links. */
 export interface SidePeers {
   /** Name in the handshake (ALPN) of such a link. */
   readonly protocol: string;
   /** Who may connect. Default: hosts. */
   readonly role?: 'operator';
+  /** Further connections are closed at once. */
+  readonly connectionCountMax?: number;
   take(socket: TLSSocket, from: HostName): void;
 }
 
@@ -273,78 +262,52 @@ interface PeerLinksOptions {
 export async function servePeerLinks(
   options: PeerLinksOptions,
 ): Promise<{ readonly port: number; readonly close: () => Promise<void> }> {
+  const { address, port, tls, sides, log, tunnelSocket: socketPath = null } = options;
   const strangers = new Set<TLSSocket>();
   const open = new Set<TLSSocket>();
-  const protocols = options.sides.length === 0 ? {}
-    : { ALPNProtocols: options.sides.map(({ protocol }) => protocol) };
-  const server: Server = createServer(
-    { ...serverTlsOptions(options.tls.material), ...protocols },
-    (socket) => {
-      if (strangers.size >= strangersMax) {
-        socket.destroy();
-        return;
-      }
-      open.add(socket);
-      strangers.add(socket);
-      socket.on('close', () => {
-        open.delete(socket);
-        strangers.delete(socket);
-      });
-      socket.on('error', () => socket.destroy());
-      acceptPeer(socket, options, () => strangers.delete(socket));
-    },
-  );
-  const unfollow = followMaterial({ server, material: options.tls.material });
-  server.on('tlsClientError', (error) => {
-    options.log.warn({ reason: error.message }, 'peer connection refused');
+  const serve = (socket: TLSSocket, from: HostName): void => {
+    const side = sides.find(({ protocol }) => protocol === socket.alpnProtocol);
+    const alike = [...open].filter(({ alpnProtocol }) => alpnProtocol === socket.alpnProtocol);
+    const isFull = alike.length >= (side?.connectionCountMax ?? Infinity);
+    if (isFull || strangers.size >= strangersMax) return void socket.destroy();
+    open.add(socket);
+    socket.on('close', () => {
+      open.delete(socket);
+      strangers.delete(socket);
+    });
+    if (side !== undefined) return side.take(socket, from);
+    strangers.add(socket);
+    greetPeer(socket, from, options, () => strangers.delete(socket));
+  };
+  const server = await serveTls({
+    address, port, tls: tls.material, revoked: tls.revoked, logger: log,
+    expected: [{ role: 'host' }], serve: (socket, { name }) => serve(socket, name as HostName),
+    protocols: new Map(sides.map(({ protocol, role }) => [protocol, [{ role: role ?? 'host' }]])),
   });
-  server.listen(options.port, options.address);
-  await once(server, 'listening');
-  const { tunnelSocket: socketPath = null } = options;
   const tunnels = socketPath === null ? null : await listenPrivately(
-    createPlainServer((socket) => server.emit('connection', socket)),
+    createServer((socket) => server.adopt(socket)),
     { socketPath, connectionCountMax: tunnelCountMax });
-  const bound = server.address();
   return {
-    port: typeof bound === 'object' && bound !== null ? bound.port : options.port,
+    port: server.port,
     close: async () => {
-      unfollow();
       for (const socket of open) socket.destroy();
-      await tunnels?.close();
-      server.close();
-      await once(server, 'close');
+      await Promise.all([tunnels?.close(), server.close()]);
     },
   };
 }
 
-function acceptPeer(
-  socket: TLSSocket, options: PeerLinksOptions, known: () => void,
+function greetPeer(
+  socket: TLSSocket, from: HostName, options: PeerLinksOptions, known: () => void,
 ): void {
-  const side = options.sides.find(({ protocol }) => protocol === socket.alpnProtocol);
-  let identity: Identity;
-  try {
-    const { revoked } = options.tls;
-    identity = authorizePeer({ socket, expected: [{ role: side?.role ?? 'host' }], revoked });
-  } catch (error) {
-    options.log.warn({ peer: socket.remoteAddress, reason: String(error) }, 'peer is refused');
-    socket.destroy();
-    return;
-  }
-  endWhenRevoked({ socket, revoked: options.tls.revoked });
-  if (side !== undefined) {
-    known();
-    side.take(socket, identity.name as HostName);
-    return;
-  }
   const link = new PeerLink(socket);
   const timer = setTimeout(() => link.close(), connectTimeoutMs);
   void link.next().then((message) => {
     clearTimeout(timer);
     const taker = message.kind === 'hello'
-      ? options.greet(message, identity.name as HostName)
+      ? options.greet(message, from)
       : { code: 'link/refused' as const, detail: 'the first message must be hello' };
     if (typeof taker === 'object') {
-      options.log.warn({ peer: identity.name, ...taker }, 'peer link refused');
+      options.log.warn({ peer: from, ...taker }, 'peer link refused');
       link.refuse(taker.code, taker.detail);
       return;
     }

@@ -14,7 +14,7 @@ import type { VmEntry, TransferRecord } from '../../../contracts/ownership.ts';
 import { limits, timing } from '../../../contracts/limits.ts';
 import { localDisks, vmSpec } from '../../../contracts/runner.ts';
 import { encodeFrame, FrameCutter, frameHeadBytes } from '../../../lib/rpc/frames.ts';
-import { errorOf } from '../../../lib/rpc/ledger-wire.ts';
+import { errorOf } from '../../../lib/rpc/wire-failure.ts';
 import type { MigrationId } from '../../../contracts/identity.ts';
 import type { MigrationWorld } from '../migration/ports.ts';
 import { blockBytes } from './vm-files.ts';

@@ -2,16 +2,15 @@
  * A mutual TLS 1.3 server: admits the expected peers, follows certificate rotation and revocation,
  * and ends all connections when it closes. `serve` implements the protocol.
  */
-import type { AddressInfo } from 'node:net';
+import { once } from 'node:events';
+import type { AddressInfo, Socket } from 'node:net';
 import { createServer } from 'node:tls';
 import type { TLSSocket } from 'node:tls';
 import type { Logger } from 'pino';
-import type { Identity } from '../contracts/identity.ts';
-import type { RevocationList } from '../lib/pki/revocation.ts';
-import {
-  authorizePeer, endWhenRevoked, followMaterial, serverTlsOptions,
-} from '../lib/pki/tls.ts';
-import type { ExpectedPeer, TlsMaterial } from '../lib/pki/tls.ts';
+import type { Identity } from '../../contracts/identity.ts';
+import type { RevocationList } from '../pki/revocation.ts';
+import { authorizePeer, endWhenRevoked, followMaterial, serverTlsOptions } from '../pki/tls.ts';
+import type { ExpectedPeer, TlsMaterial } from '../pki/tls.ts';
 
 /** Hosts and workers keep one connection each; the rest is for tools and reconnects. */
 const connectionCountMax = 16_384;
@@ -21,6 +20,8 @@ export interface TlsServer {
   readonly address: string;
   readonly port: number;
   connectionCount(): number;
+  /** Treats a connection that arrived another way like one to the port. */
+  adopt(socket: Socket): void;
   close(): Promise<void>;
 }
 
@@ -32,20 +33,23 @@ export interface TlsServerOptions {
   readonly logger: Logger;
   /** The identities that may connect. */
   readonly expected: readonly ExpectedPeer[];
+  /** Further protocols by their ALPN name, each with the identities that may use it. */
+  readonly protocols?: ReadonlyMap<string, readonly ExpectedPeer[]>;
   readonly serve: (socket: TLSSocket, identity: Identity) => void;
 }
 
 /** Listens and serves until closed. Throws what `listen` throws; `input/invalid` for TLS files. */
 export async function serveTls(options: TlsServerOptions): Promise<TlsServer> {
-  const { tls, logger } = options;
+  const { tls, logger, protocols } = options;
+  const alpn = protocols?.size ? { ALPNProtocols: [...protocols.keys()] } : {};
   const sockets = new Set<TLSSocket>();
   let isClosing = false;
-  const server = createServer(serverTlsOptions(tls), (socket) => {
+  const server = createServer({ ...serverTlsOptions(tls), ...alpn }, (socket) => {
     // It was in the middle of its handshake when the others were ended.
     if (isClosing) return void socket.destroy();
     sockets.add(socket);
     socket.once('close', () => sockets.delete(socket));
-    accept(socket, options);
+    admit(socket, options);
   });
   server.maxConnections = connectionCountMax;
   server.on('tlsClientError', (error: NodeJS.ErrnoException, socket) => {
@@ -58,14 +62,13 @@ export async function serveTls(options: TlsServerOptions): Promise<TlsServer> {
     server, material: tls,
     onRotated: (serial) => logger.info({ serial }, 'certificate rotated'),
   });
-  const { promise, resolve, reject } = Promise.withResolvers<void>();
-  server.once('error', reject);
-  server.listen(options.port, options.address, resolve);
-  await promise;
+  await once(server.listen(options.port, options.address), 'listening');
+  server.on('error', (error) => logger.error({ err: error }, 'cannot accept a connection'));
   const { address, port } = server.address() as AddressInfo;
   return {
     address, port,
     connectionCount: () => sockets.size,
+    adopt: (socket) => void server.emit('connection', socket),
     close: async () => {
       isClosing = true;
       stopFollowing();
@@ -76,9 +79,12 @@ export async function serveTls(options: TlsServerOptions): Promise<TlsServer> {
   };
 }
 
-function accept(
-  socket: TLSSocket, { expected, revoked, logger, serve }: TlsServerOptions,
+/** Passes a connection to `serve` if its peer is expected, and otherwise closes it. */
+export function admit(
+  socket: TLSSocket, options: Omit<TlsServerOptions, 'address' | 'port' | 'tls'>,
 ): void {
+  const { revoked, logger, serve } = options;
+  const expected = options.protocols?.get(socket.alpnProtocol || '') ?? options.expected;
   socket.on('error', (error) => logger.debug({ reason: error.message }, 'connection broke'));
   try {
     const identity = authorizePeer({ socket, expected, revoked });
