@@ -3,77 +3,45 @@
  * source's peer port by HTTP over mutual TLS. The source serves only the target that the ledger
  * names for the VM's open migration.
  */
-import { createReadStream, createWriteStream } from 'node:fs';
-import { createServer, get, type IncomingMessage, type ServerResponse } from 'node:http';
-import { pipeline } from 'node:stream/promises';
-import type { TLSSocket } from 'node:tls';
+import { open } from 'node:fs/promises';
 import { CodedError } from '../../../contracts/failures.ts';
 import { codedErrorOf } from '../../../contracts/foreign-errors.ts';
-import { isVmName, type HostName } from '../../../contracts/identity.ts';
+import { isVmName } from '../../../contracts/identity.ts';
 import type { RunningVm } from '../../../contracts/runner.ts';
-import { connectTls } from '../../../lib/pki/tls.ts';
 import { bootFileNames, type FetchBootFile } from '../../hypervisor/boot-files.ts';
+import { connectToHost, fileServer, receiveFile, requestFile } from '../file-transfer.ts';
 import type { HostContext } from '../host-context.ts';
 import type { SidePeers } from '../migration/peer-link.ts';
 
-const protocol = 'novacron-boot-files';
-const connectTimeoutMs = 5_000;
-const idleTimeoutMs = 30_000;
+const bootFiles = { protocol: 'novacron-boot-files', isCompressed: false, timeoutMs: 5_000 };
 
 type Source = Pick<HostContext, 'hypervisor' | 'ledger'>;
 type Target = Pick<HostContext, 'hypervisor' | 'ledger' | 'config' | 'revoked'>;
 
-async function serve(
-  { hypervisor, ledger }: Source, from: HostName, url: string, response: ServerResponse,
-): Promise<void> {
-  const [, vm = '', wanted] = url.split('/');
-  const entry = isVmName(vm) ? await ledger.readVm(vm) : null;
-  const name = entry?.phase === 'preparing' && entry.target === from
-    ? bootFileNames(entry.spec.boot).find((one) => one === wanted) : undefined;
-  if (entry === null || name === undefined) return void response.writeHead(403).end();
-  await pipeline(createReadStream(hypervisor.paths(entry.vm)[name]), response);
-}
-
-/** The source's handler on the peer port. */
-export const bootFileServer = (source: Source): SidePeers => ({
-  protocol,
-  take(socket, from) {
-    const server = createServer((request, response) => {
-      serve(source, from, request.url ?? '', response).catch(() => socket.destroy());
-    });
-    server.setTimeout(idleTimeoutMs).emit('connection', socket);
-  },
-});
-
-async function connectToSource(
-  { ledger, config, revoked }: Target, { host }: RunningVm,
-): Promise<TLSSocket> {
-  const facts = (await ledger.listHosts()).find((one) => one.facts.name === host)?.facts;
-  if (facts === undefined) throw new CodedError('host/unknown', host);
-  return connectTls({
-    host: facts.migrationAddress, port: facts.peerPort, protocol, material: config.tls, revoked,
-    expected: [{ role: 'host', name: host }], timeoutMs: connectTimeoutMs,
+/** The source's handler on the peer port: `GET /VM/NAME`. */
+export const bootFileServer = ({ hypervisor, ledger }: Source): SidePeers =>
+  fileServer(bootFiles, async (from, url, send) => {
+    const [, vm = '', wanted] = url.split('/');
+    const entry = isVmName(vm) ? await ledger.readVm(vm) : null;
+    const name = entry?.phase === 'preparing' && entry.target === from
+      ? bootFileNames(entry.spec.boot).find((one) => one === wanted) : undefined;
+    if (entry === null || name === undefined) {
+      throw new CodedError('vm/image-refused', `no open migration to ${from} needs that file`);
+    }
+    const file = await open(hypervisor.paths(entry.vm)[name]);
+    await send(file, 0).finally(() => file.close());
   });
-}
 
 /** Returns the target's way to download the boot files of a VM from its source. */
 export const bootFileFetcher = (target: Target, running: RunningVm): FetchBootFile =>
   async ({ name }, path) => {
-    let socket: TLSSocket | undefined;
     try {
-      socket = await connectToSource(target, running);
-      socket.setTimeout(idleTimeoutMs, () => socket?.destroy());
-      const response = await new Promise<IncomingMessage>((resolve, reject) => {
-        get({ createConnection: () => socket, path: `/${running.name}/${name}` }, resolve)
-          .on('error', reject);
-      });
-      if (response.statusCode !== 200) throw new Error(`HTTP status ${response.statusCode}`);
-      await pipeline(response, createWriteStream(path, { flags: 'wx', mode: 0o600, flush: true }));
+      const file = await open(path, 'wx', 0o600);
+      await requestFile(target, bootFiles, { from: running.host, url: `/${running.name}/${name}` })
+        .then((response) => receiveFile(response, bootFiles, file)).finally(() => file.close());
     } catch (error) {
       throw new CodedError('preflight/boot-file',
         `fetching the ${name} from ${running.host}: ${codedErrorOf(error).detail}`, error);
-    } finally {
-      socket?.destroy();
     }
   };
 
@@ -82,7 +50,7 @@ export async function bootFileObstacle(target: Target, running: RunningVm): Prom
   let missing: readonly string[] = [];
   try {
     missing = await target.hypervisor.missingBootFiles(running);
-    if (missing.length > 0) (await connectToSource(target, running)).destroy();
+    if (missing.length > 0) (await connectToHost(target, running.host, bootFiles)).destroy();
     return null;
   } catch (error) {
     const { detail } = codedErrorOf(error);

@@ -10,6 +10,7 @@ import { rethrowOutdatedLedger } from '../../../contracts/outdated-ledger.ts';
 import type { VmEntry } from '../../../contracts/ownership.ts';
 import { flushDirectory } from '../../hypervisor/durable-file.ts';
 import type { VmPaths } from '../../hypervisor/vm-directory.ts';
+import { writeSparse } from '../file-transfer.ts';
 import type { HostContext } from '../host-context.ts';
 import { proposeUntilAnswered, readEntry } from '../migration/ledger-steps.ts';
 import type { VmOperations } from '../vm/vm-operations.ts';
@@ -84,8 +85,7 @@ async function writeFiles(
       if (file === undefined || offset + data.length > (fileSizes[fileIndex] ?? 0)) {
         throw new CodedError('link/refused', 'a block lies outside the offered files');
       }
-      const { bytesWritten } = await file.write(data, 0, data.length, offset);
-      if (bytesWritten < data.length) throw new CodedError('disk/full', paths.directory);
+      await writeSparse(file, data, offset);
     }
     for (const file of files) await file.sync();
   } finally {

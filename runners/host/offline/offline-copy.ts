@@ -12,7 +12,7 @@ import type {
 import type { OfflineStats } from '../../../contracts/migration/offline.ts';
 import type { VmEntry } from '../../../contracts/ownership.ts';
 import type { VmSpec } from '../../../contracts/runner.ts';
-import { connectTls } from '../../../lib/pki/tls.ts';
+import { connectToHost } from '../file-transfer.ts';
 import type { HostContext } from '../host-context.ts';
 import { proposeUntilAnswered, readEntry } from '../migration/ledger-steps.ts';
 import { FileLink, isOpenOffline, offlineProtocol, offlineRecord } from './file-link.ts';
@@ -133,19 +133,9 @@ export class OfflineCopy {
     }
   }
 
-  async #connect(): Promise<FileLink> {
-    const { ledger, config, revoked } = this.#context;
-    const { target } = this.step;
-    const facts = (await ledger.listHosts()).find((host) => host.facts.name === target)?.facts;
-    if (facts === undefined) throw new CodedError('host/unknown', target);
-    return new FileLink(await connectTls({
-      host: facts.migrationAddress, port: facts.peerPort, protocol: offlineProtocol, revoked,
-      material: config.tls, expected: [{ role: 'host', name: target }],
-    }));
-  }
-
   async #copy(entry: VmEntry, { spec, files }: StoppedFiles): Promise<void> {
-    const link = await this.#connect();
+    const link = new FileLink(
+      await connectToHost(this.#context, this.step.target, { protocol: offlineProtocol }));
     const failed = new AbortController();
     const signal = AbortSignal.any([this.#ended.signal, failed.signal]);
     signal.addEventListener('abort', () => link.close());
