@@ -21,20 +21,31 @@ export interface ImageFile {
 export type DiskSource = NbdExport | ImageFile;
 
 const listenMsMax = 30_000;
+/** The data plane lists a disk's blocks and writes them over separate connections. */
+const clientCountMax = 4;
+const notFoundExitCode = 127;
 
 /** Runs `use` with the disk as an NBD export. */
 export async function withExport<Result>(
   disk: DiskSource, access: 'read' | 'write', use: (nbd: NbdExport) => Promise<Result>,
 ): Promise<Result> {
   if ('socketPath' in disk) return use(disk);
+  const { close, ...nbd } = await openExport(disk, access);
+  return use(nbd).finally(close);
+}
+
+/** Serves an image until `close` has resolved, or this process has died. */
+export async function openExport(
+  disk: ImageFile, access: 'read' | 'write',
+): Promise<NbdExport & { readonly close: () => Promise<void> }> {
   // The runner's systemd unit makes /tmp read-only.
   const parent = process.env['RUNTIME_DIRECTORY']?.split(':')[0] ?? tmpdir();
   const directory = await mkdtemp(join(parent, 'novacron-nbd-'));
   const [socketPath, pidPath] = [join(directory, 'socket'), join(directory, 'pid')];
   const { uid } = disk;
   if (uid !== undefined) await chown(directory, uid, uid);
-  // The server exits when its one client disconnects, so it also ends if this process is killed.
-  const server = spawn('qemu-nbd', [
+  const server = spawn('setpriv', [
+    '--pdeathsig=KILL', 'qemu-nbd', '--persistent', `--shared=${clientCountMax}`,
     '--socket', socketPath, '--pid-file', pidPath, '--format', disk.format,
     access === 'read' ? '--read-only' : '--discard=unmap', resolve(disk.path),
   ], { stdio: ['ignore', 'ignore', 'pipe'], uid, gid: uid });
@@ -42,21 +53,26 @@ export async function withExport<Result>(
   let failure: CodedError | null = null;
   server.stderr.on('data', (chunk: Buffer) => { said = `${said}${chunk}`.slice(-500); });
   server.on('error', (error) => {
-    failure = new CodedError('host/program-missing', 'qemu-nbd', error);
+    failure = new CodedError('host/program-missing', 'setpriv', error);
   });
-  const ended = new Promise<void>((done) => server.on('close', () => {
+  const ended = new Promise<void>((done) => server.on('close', (code) => {
+    if (code === notFoundExitCode) failure ??= new CodedError('host/program-missing', 'qemu-nbd');
     failure ??= new CodedError('host/files', `${disk.path}: ${said.trim()}`);
     done();
   }));
+  const close = async (): Promise<void> => {
+    server.kill();
+    await ended;
+    await rm(directory, { recursive: true, force: true });
+  };
   try {
     await pollUntil(async () => {
       if (failure !== null) throw failure;
       return existsSync(pidPath) ? true : null;
     }, { timeoutMs: listenMsMax, intervalMs: 10 });
-    return await use({ socketPath, exportName: '' });
-  } finally {
-    server.kill();
-    await ended;
-    await rm(directory, { recursive: true, force: true });
+    return { socketPath, exportName: '', close };
+  } catch (error) {
+    await close();
+    throw error;
   }
 }

@@ -1,7 +1,7 @@
 /**
  * Creates the files of a VM before its first start: directory, user, disks, kernel, firmware
  * variables and seed. The identity file comes last and makes the VM exist; a failed attempt leaves
- * nothing.
+ * nothing, unless the caller means to resume it.
  */
 import { chown, stat, writeFile } from 'node:fs/promises';
 import { CodedError } from '../../contracts/failures.ts';
@@ -20,6 +20,7 @@ import {
   isHalfMade,
   listVmDirectories,
   makeVmDirectory,
+  readSpec,
   removeVmDirectory,
   vmPaths,
   writeIdentity,
@@ -33,6 +34,10 @@ export interface CreationOptions {
   readonly onProgress?: (progress: CreateProgress) => void;
   /** Writes all of the VM's files in place of their creation from the spec. */
   readonly fill?: (home: { paths: VmPaths; uid: number }) => Promise<void>;
+  /** `fill` continues in the directory of an earlier attempt, if that is left. */
+  readonly resumes?: boolean;
+  /** Whether this failure leaves the directory for another attempt. */
+  readonly mayResume?: (error: unknown) => Promise<boolean>;
   /** Provides the boot files; by default they come from this host. */
   readonly placeBootFiles?: (home: { paths: VmPaths; uid: number }) => Promise<void>;
 }
@@ -67,18 +72,26 @@ export class VmCreation {
     await this.#makeAs(spec, options).finally(() => this.#creating.delete(spec.name));
   }
 
-  async #makeAs(spec: VmSpec, options: CreationOptions): Promise<void> {
-    const { vmsDirectory } = this.#config;
-    const paths = vmPaths(vmsDirectory, spec.name);
-    // No other creation of this VM is running, so a partly created one is left from a crash.
-    if (await isHalfMade(paths)) await removeVmDirectory(vmsDirectory, paths);
+  /** Returns the VM's user. */
+  async #makeDirectory(spec: VmSpec, paths: VmPaths, resumes = false): Promise<number> {
+    // No other creation of this VM is running, so a partly created one is of an earlier attempt.
+    if (await isHalfMade(paths)) {
+      if (resumes && await readSpec(paths) !== null) return (await stat(paths.directory)).gid;
+      await removeVmDirectory(this.#config.vmsDirectory, paths);
+    }
     const assigned = this.#turn.then(async () => {
       const free = await this.#freeUid();
       await makeVmDirectory(paths, spec, { uid: free, gid: free });
       return free;
     });
     this.#turn = assigned.catch(() => undefined);
-    const uid = await assigned;
+    return assigned;
+  }
+
+  async #makeAs(spec: VmSpec, options: CreationOptions): Promise<void> {
+    const { vmsDirectory } = this.#config;
+    const paths = vmPaths(vmsDirectory, spec.name);
+    const uid = await this.#makeDirectory(spec, paths, options.resumes);
     try {
       await (options.fill?.({ paths, uid }) ?? this.#fill(spec, paths, uid, options));
       // After a migration these are the only copies, and a power cut would leave them empty.
@@ -95,7 +108,7 @@ export class VmCreation {
         role: null,
       });
     } catch (error) {
-      await removeVmDirectory(vmsDirectory, paths);
+      if (!await options.mayResume?.(error)) await removeVmDirectory(vmsDirectory, paths);
       throw error;
     }
   }

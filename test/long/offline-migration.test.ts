@@ -1,6 +1,6 @@
 /** Stopped VMs migrate through runner crashes, and a removed host that returns runs no stale VM. */
 import { hash, randomBytes } from 'node:crypto';
-import { existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { runLifecycle } from '../../client/temporal/lifecycle.ts';
@@ -11,6 +11,7 @@ import { mib } from '../../contracts/units.ts';
 import { runCommand } from '../../lab/command.ts';
 import { hostStateDirectory } from '../../lab/compose.ts';
 import { diskPath, vmPaths } from '../../runners/hypervisor/vm-directory.ts';
+import { commandOf, installRelease } from '../support/earlier-build.ts';
 import { describeInLab } from '../support/lab-needs.ts';
 import { completed, MoveStage, stageMsMax } from '../support/move-stage.ts';
 
@@ -34,6 +35,15 @@ describeInLab('stopped VMs and removed hosts', () => {
   const create = (spec: VmSpec, host: string) =>
     lifecycle({ step: 'create', input: { ...request(), spec, host: hostName(host), start: true } });
   const stop = (vm: VmName) => lifecycle({ step: 'stop', input: { ...request(), vm, graceMs: 0 } });
+  const fillDisk = async (host: number, data: Buffer): Promise<void> => {
+    const raw = join(stage.lab.directories.data, 'cold.raw');
+    writeFileSync(raw, data);
+    await runCommand(['qemu-img', 'convert', '-n', '-f', 'raw', '-O', 'qcow2', raw, diskPath(pathsOn(host), 'data')]);
+  };
+  const storedOn = (host: number): number =>
+    (statSync(diskPath(pathsOn(host), 'data'), { throwIfNoEntry: false })?.blocks ?? 0) * 512;
+  const untilStored = (host: number, bytes: number) =>
+    expect.poll(() => storedOn(host), { timeout: 60_000 }).toBeGreaterThan(bytes);
 
   beforeAll(async () => {
     stage = await MoveStage.raise({ hostCount: 2, volumes: [{ ...volume, vm: 'stale' }] });
@@ -43,10 +53,8 @@ describeInLab('stopped VMs and removed hosts', () => {
   it('migrates a UEFI VM that has run, though both runners are killed, and starts it there', async () => {
     await create(coldSpec, 'h1');
     await stop(cold);
-    const [raw, disk] = [join(stage.lab.directories.data, 'cold.raw'), diskPath(pathsOn(1), 'data')];
-    writeFileSync(raw, randomBytes(16 * mib));
-    await runCommand(['qemu-img', 'convert', '-n', '-f', 'raw', '-O', 'qcow2', raw, disk]);
-    await runCommand(['qemu-img', 'snapshot', '-c', 'before', disk]);
+    await fillDisk(1, randomBytes(16 * mib));
+    await runCommand(['qemu-img', 'snapshot', '-c', 'before', diskPath(pathsOn(1), 'data')]);
     const content = contentOn(1);
     const { migration, outcome } = await stage.move({
       vm: cold, target: 'h2', policy: { bandwidthBytesPerSecond: 50_000, deadlineMs: 400_000 } });
@@ -62,6 +70,50 @@ describeInLab('stopped VMs and removed hosts', () => {
     await stop(cold);
     await completed((await stage.move({ vm: cold, target: 'h1' })).outcome);
     expect(await stage.entry(cold)).toMatchObject({ owner: 'h1', desired: 'stopped', epoch: 3, lastStarted: 2 });
+  }, 2 * stageMsMax);
+
+  it.each([['target', 1, 2], ['source', 2, 1]])('resumes after the runner of the %s is killed', async (_, from, to) => {
+    const content = contentOn(from);
+    const dataBytes = storedOn(from) + statSync(pathsOn(from).firmware).size + statSync(pathsOn(from).firmwareVars).size;
+    const { outcome } = await stage.move({ vm: cold, target: `h${to}`, policy: { bandwidthBytesPerSecond: 2_000_000 } });
+    await untilStored(to, 10 * mib);
+    await stage.killAndRestart('host-h2');
+    const { figures } = await completed(outcome);
+    expect(figures.diskBytesSent).toBeGreaterThan(0);
+    expect(figures.diskBytesSent).toBeLessThan(dataBytes - 9 * mib);
+    expect(contentOn(to)).toEqual(content);
+    await stage.expectClean(stage.lab.host(from), cold);
+  }, stageMsMax);
+
+  it('removes the partial copy of a cancelled migration', async () => {
+    const { migration, outcome } = await stage.move({ vm: cold, target: 'h2', policy: { bandwidthBytesPerSecond: 500_000 } });
+    await untilStored(2, mib);
+    await stage.command(migration, { kind: 'cancel', by: 'the test' });
+    await outcome;
+    expect(await stage.entry(cold)).toMatchObject({ owner: 'h1', phase: 'owned' });
+    await stage.expectClean(stage.lab.host(2), cold);
+  }, stageMsMax);
+
+  it('compresses the disks, and sends plain frames from and to a runner of 0.2.0', async () => {
+    await fillDisk(1, Buffer.alloc(48 * mib, 'a line of a log\n'));
+    const content = contentOn(1);
+    const wireBytesTo = async (host: number, bandwidthBytesPerSecond = 0): Promise<number> => {
+      const { outcome } = await stage.move({ vm: cold, target: `h${host}`, policy: { bandwidthBytesPerSecond } });
+      const { figures } = await completed(outcome);
+      expect(contentOn(host)).toEqual(content);
+      return figures.bytesOnWire;
+    };
+    // The snapshot still has 16 MiB of random data.
+    expect(await wireBytesTo(2, 5_000_000)).toBeLessThan(40 * mib);
+    const release = await installRelease(join(stage.lab.directories.data, 'release'));
+    const runner = stage.process('host-h2');
+    await runner.kill();
+    const released = await stage.lab.start({ ...runner.spec, command: commandOf(runner.spec.command, release) });
+    expect(await wireBytesTo(1)).toBeGreaterThan(64 * mib);
+    expect(await wireBytesTo(2)).toBeGreaterThan(64 * mib);
+    await released.kill();
+    await stage.restart(runner);
+    await wireBytesTo(1);
   }, 2 * stageMsMax);
 
   it('moves a stopped VM on a shared volume; a removed host that returns ends its stale copy', async () => {

@@ -1,8 +1,8 @@
-/** Offline migration between two hosts in this process: real files, TLS and ledger, and no VMM. */
+/** Offline migration between two hosts in this process: real files, TLS, lanes and ledger, and no VMM. */
 import { execFileSync } from 'node:child_process';
 import { createHash, randomBytes } from 'node:crypto';
 import {
-  closeSync, existsSync, mkdirSync, openSync, readFileSync, readSync, rmSync, statSync, symlinkSync,
+  chmodSync, closeSync, existsSync, mkdirSync, openSync, readFileSync, readSync, rmSync, statSync, symlinkSync,
   writeFileSync, writeSync,
 } from 'node:fs';
 import { join } from 'node:path';
@@ -13,6 +13,7 @@ import { defaultPolicy } from '../../contracts/migration.ts';
 import type { LedgerEvent } from '../../contracts/ownership.ts';
 import type { VmSpec } from '../../contracts/runner.ts';
 import { gib, mib } from '../../contracts/units.ts';
+import { openMemoryEngine } from '../../runners/data-plane/memory-engine.ts';
 import type { HostContext } from '../../runners/host/host-context.ts';
 import { servePeerLinks } from '../../runners/host/migration/peer-link.ts';
 import type { MigrationNote } from '../../runners/host/migration/ports.ts';
@@ -42,6 +43,7 @@ const farOffset = 700 * gib + 12_345;
 async function openHost(served: ServedLedger, host: HostName, firstUid: number) {
   const dir = join(served.dir, host);
   mkdirSync(dir);
+  for (const path of [served.dir, dir]) chmodSync(path, 0o711);
   const firmware = { uefiCode: join(dir, 'code.fd'), uefiVars: join(dir, 'vars.fd') };
   for (const path of Object.values(firmware)) writeFileSync(path, randomBytes(70_001));
   const hypervisor = new Hypervisor({
@@ -59,8 +61,12 @@ async function openHost(served: ServedLedger, host: HostName, firstUid: number) 
   const { revoked } = served;
   const tls = served.files(asHost(host));
   const nothing = async (): Promise<void> => {};
+  const engine = openMemoryEngine();
+  const lanes = engine.openListener({ address: '127.0.0.1', port: 0, tls: { ...tls, revokedSerials: [] } });
+  const switchedOff: string[] = [];
   const context = {
-    host, hypervisor, ledger, revoked, log: silent, facts: facts(host), offer: { cpu: { models: ['qemu64'] } },
+    engine, lanes, switchedOff: () => switchedOff, facts: { ...facts(host), lanePort: lanes.port },
+    host, hypervisor, ledger, revoked, log: silent, offer: { cpu: { models: ['qemu64'] } },
     config: { tls, firmware, stateDir: dir, qemu: { environment: {} }, qemuImg: ['qemu-img'] },
     baselines: { makeRoom: nothing, setAside: nothing, heldBytes: async () => ({ disk: 0 }) },
     world: {
@@ -82,7 +88,7 @@ async function openHost(served: ServedLedger, host: HostName, firstUid: number) 
     facts: { ...facts(host), migrationAddress: '127.0.0.1', peerPort: server.port },
   }]));
   const paths = hypervisor.paths(vm);
-  return { hypervisor, vms, offline, server, hooks, paths, disk: diskPath(paths, 'root') };
+  return { hypervisor, vms, offline, server, lanes, switchedOff, hooks, paths, disk: diskPath(paths, 'root') };
 }
 
 function writeAt(path: string, offset: number, data: Buffer): void {
@@ -105,8 +111,8 @@ describe.skipIf(!isRoot)('offline migration', () => {
       postCopyAllowed: false, commitDelegated: true });
     return source.offline.copy({ ...step, ...more, policy: { ...defaultPolicy, bandwidthBytesPerSecond } });
   };
-  const untilSending = () => expect.poll(
-    () => source.offline.session(step)?.progress().bytesOnWire ?? 0, { timeout: 20_000 }).toBeGreaterThan(0);
+  const untilSending = (bytes = 100_000) => expect.poll(
+    () => source.offline.session(step)?.progress().bytesOnWire ?? 0, { timeout: 20_000 }).toBeGreaterThan(bytes);
   const expectArrived = async (): Promise<void> => {
     expect(await entry()).toMatchObject({
       phase: 'owned', owner: hostB, diskHolder: hostB, desired: 'stopped', lastStarted: 0 });
@@ -126,9 +132,10 @@ describe.skipIf(!isRoot)('offline migration', () => {
     writeAt(source.disk, 0, Buffer.alloc(2 * mib));
   });
   afterEach(async () => {
-    for (const { offline, server } of [source, target]) {
+    for (const { offline, server, lanes } of [source, target]) {
       offline.close();
       await server.close();
+      await lanes.close();
     }
     await served.close();
   });
@@ -162,18 +169,58 @@ describe.skipIf(!isRoot)('offline migration', () => {
     expect(await entry()).toMatchObject({ owner: hostA, diskHolder: hostA, ready: null });
   });
 
-  it('starts over after a lost connection, and obeys pause and a new bandwidth', async () => {
-    const copied = copy(200_000);
-    await untilSending();
+  it('resumes after a lost connection, repairs what it kept, and obeys pause and a new bandwidth', async () => {
+    writeAt(source.disk, 800 * gib, randomBytes(16 * mib));
+    const copied = copy(2_000_000);
+    await expect.poll(() => (statSync(target.disk, { throwIfNoEntry: false })?.blocks ?? 0) * 512,
+      { timeout: 20_000 }).toBeGreaterThan(2 * mib);
     const session = source.offline.session(step)!;
     session.command({ kind: 'pause' });
     expect(session.progress()).toMatchObject({ paused: true, etaMs: null });
     target.offline.close();
+    writeAt(target.disk, farOffset, Buffer.from('torn by a power cut'));
     session.command({ kind: 'set-bandwidth', bandwidthBytesPerSecond: 0 });
     session.command({ kind: 'resume' });
     const stats = await copied;
-    expect(stats!.bytesOnWire).toBeGreaterThan(stats!.diskBytesSent + 100_000);
+    expect(stats!.diskBytesSent, 'the second attempt').toBeLessThan(18 * mib);
+    expect(stats!.bytesOnWire, 'both attempts').toBeGreaterThan(19 * mib);
     await expectArrived();
+  });
+
+  it.each([
+    ['on a slow link', [], true], ['unless a flag forbids it', ['packed-disks'], false],
+  ])('compresses %s', async (_, switchedOff, isCompressed) => {
+    source.switchedOff.push(...switchedOff);
+    writeAt(source.disk, gib, Buffer.alloc(8 * mib, 'a line of a log\n'));
+    const stats = await copy(5_000_000);
+    expect(stats!.bytesOnWire < 8 * mib, `${stats!.bytesOnWire} bytes`).toBe(isCompressed);
+    await expectArrived();
+  });
+
+  it('keeps the length of a disk that ends within a sector', async () => {
+    writeAt(source.disk, 1024 * gib, Buffer.from('end'));
+    await copy();
+    expect(statSync(target.disk).size).toBe(1024 * gib + 3);
+  });
+
+  it.each([
+    ['the target cannot open lanes', () => target.lanes.close()],
+    ['the source cannot open lanes', async () => mkdirSync(join(source.paths.directory, '0.sock'))],
+  ])('uses the peer port alone if %s', async (_, obstruct) => {
+    await obstruct();
+    await copy();
+    await expectArrived();
+  });
+
+  it('ends at its deadline while a lane waits for the bandwidth limit', async () => {
+    const copied = copy(200_000);
+    await untilSending();
+    source.offline.session(step)!.command({ kind: 'set-deadline', deadlineMs: 1 });
+    await expect(copied).rejects.toMatchObject({ code: 'migration/deadline' });
+    await expect.poll(() => target.offline.count, { timeout: 20_000 }).toBe(0);
+    await propose({ kind: 'abort', vm, migration: step.migration, epoch: 1, reason: 'test' });
+    await target.vms.retire(vm);
+    expect(existsSync(target.paths.directory)).toBe(false);
   });
 
   it('starts paused if the migration is', async () => {

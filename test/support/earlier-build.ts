@@ -4,6 +4,7 @@
  */
 import { cp, mkdir, readFile, symlink, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import { runCommand } from '../../lab/command.ts';
 import { installationRoot } from '../../lib/installation.ts';
 
 const copied = ['contracts', 'placement', 'lib', 'client', 'activities', 'runners', 'workflows',
@@ -44,6 +45,15 @@ export async function installEarlierBuild(folder: string): Promise<string> {
     if (parts.length !== 2) throw new Error(`${file} has ${parts.length - 1} times: ${now}`);
     await writeFile(join(folder, file), parts.join(then));
   }
+  return folder;
+}
+
+/** Installs the TypeScript of release 0.2.0 from git, with this build's native programs. */
+export async function installRelease(folder: string): Promise<string> {
+  await mkdir(join(folder, 'build'), { recursive: true });
+  await runCommand(['sh', '-c', 'git -C "$0" archive deeae5f1 -- . ":!native" | tar -x -C "$1"',
+    installationRoot, folder]);
+  for (const name of shared) await symlink(join(installationRoot, name), join(folder, name));
   return folder;
 }
 

@@ -4,6 +4,9 @@
  *     source: offer                    target: send, or held if it has a complete copy
  *     source: block*, end              target: committed
  *
+ * If the offer has `lanes` and the reply a `lanePort`, the disks may go by disk-lanes.ts instead.
+ * Release 0.2.0 sends neither and ignores both.
+ *
  * The target may reply `failed` at any time. Messages are JSON frames; a block's frame is a zero
  * byte, the file's index (u8), the offset (u48) and the data.
  */
@@ -27,9 +30,10 @@ const keepAliveMs = 5_000;
 const message = z.discriminatedUnion('kind', [
   z.object({
     kind: z.literal('offer'), migration: z.string(), spec: vmSpec,
-    fileSizes: z.array(z.int().min(0)), dataBytes: z.int().min(0),
+    fileSizes: z.array(z.int().min(0)), dataBytes: z.int().min(0), lanes: z.boolean().optional(),
   }),
-  z.object({ kind: z.enum(['send', 'held', 'end', 'committed']) }),
+  z.object({ kind: z.literal('send'), lanePort: z.int().min(1).max(65_535).optional() }),
+  z.object({ kind: z.enum(['held', 'end', 'committed']) }),
   z.object({ kind: z.literal('failed'), code: z.string(), detail: z.string() }),
 ]);
 type Message = z.infer<typeof message>;
@@ -65,10 +69,12 @@ const lost = (why: unknown): CodedError =>
 
 /** Failure of every method: link/lost. */
 export class FileLink {
+  readonly peerAddress: string;
   readonly #socket: TLSSocket;
   readonly #frames: AsyncGenerator<Buffer, undefined>;
 
   constructor(socket: TLSSocket) {
+    this.peerAddress = socket.remoteAddress ?? '';
     this.#socket = socket;
     this.#frames = framesOf(socket);
     socket.setKeepAlive(true, keepAliveMs);

@@ -1,21 +1,24 @@
 /**
  * The target's side of an offline migration: writes the VM's files, reads them back, and proposes
  * Ready and Commit. The ledger compares the digest with the source's.
+ *
+ * An interrupted copy stays for the next attempt of the same migration, during which the source's
+ * files cannot change. It has no identity file, so the orphan sweep removes it after an abort.
  */
-import { open, type FileHandle } from 'node:fs/promises';
-import { dirname } from 'node:path';
+import { constants } from 'node:fs';
+import type { FileHandle } from 'node:fs/promises';
 import { CodedError } from '../../../contracts/failures.ts';
 import type { HostName, MigrationId, VmName } from '../../../contracts/identity.ts';
 import { rethrowOutdatedLedger } from '../../../contracts/outdated-ledger.ts';
 import type { VmEntry } from '../../../contracts/ownership.ts';
-import { flushDirectory } from '../../hypervisor/durable-file.ts';
 import type { VmPaths } from '../../hypervisor/vm-directory.ts';
 import { writeSparse } from '../file-transfer.ts';
 import type { HostContext } from '../host-context.ts';
 import { proposeUntilAnswered, readEntry } from '../migration/ledger-steps.ts';
 import type { VmOperations } from '../vm/vm-operations.ts';
+import { expectDiskLanes } from './disk-lanes.ts';
 import { isOpenOffline, offlineRecord, type FileLink, type Offer } from './file-link.ts';
-import { FilesDigest, filesOf, mapFiles, readBlocks } from './vm-files.ts';
+import { FilesDigest, filesOf, mapFiles, openRegular, readBlocks } from './vm-files.ts';
 
 /** Returns the entry if the ledger sends this VM from `source` to this host, else throws. */
 export async function expectedEntry(
@@ -40,15 +43,21 @@ export async function receiveVm(
   const wasBegun = (await context.readNote(vm))?.migration === migration;
   // A complete copy is never rewritten: an earlier runner's Commit for it may be in flight.
   const isHeld = wasBegun && (await hypervisor.look(vm)).runState === 'stopped';
-  if (!isHeld) {
-    await (wasBegun ? vms.remove(vm) : vms.retire(vm));
+  if (!wasBegun) {
+    await vms.retire(vm);
     await baselines.makeRoom(vm, { memoryBytes: 0, diskBytes: offer.dataBytes });
     await world.note(
       vm, { version: 1, migration, side: 'target', epoch, peer: source, stage: 'open' });
   }
-  await link.send({ kind: isHeld ? 'held' : 'send' });
-  if (!isHeld) {
-    await hypervisor.createVm(offer.spec, { fill: (home) => writeFiles(link, offer, home) });
+  if (isHeld) {
+    await link.send({ kind: 'held' });
+  } else {
+    await hypervisor.createVm(offer.spec, {
+      resumes: wasBegun,
+      fill: (home) => writeFiles(context, { link, offer, source, entry, wasBegun }, home),
+      mayResume: async (error) => error instanceof CodedError && error.code === 'link/lost'
+        && isOpenOffline(await readEntry(world, vm), migration),
+    });
   }
   const record = offlineRecord(world, entry, await readBack(context, offer, link));
   if (record.digest !== (await expectedEntry(context, offer, source)).quiesced?.digest) {
@@ -62,23 +71,41 @@ export async function receiveVm(
   await world.note(vm, null);
 }
 
-/** Writes the blocks until the source's `end`, and makes the files durable. */
+interface Arrival {
+  readonly link: FileLink;
+  readonly offer: Offer;
+  readonly source: HostName;
+  readonly entry: VmEntry;
+  readonly wasBegun: boolean;
+}
+
+/** Takes blocks until the source's `end`. Then the files are durable and have no other writer. */
 async function writeFiles(
-  link: FileLink, { spec, fileSizes }: Offer, { paths, uid }: { paths: VmPaths; uid: number },
+  context: HostContext, { link, offer, source, entry, wasBegun }: Arrival,
+  { paths, uid }: { paths: VmPaths; uid: number },
 ): Promise<void> {
+  const { spec, fileSizes } = offer;
   const wanted = filesOf(paths, spec);
   if (wanted.length !== fileSizes.length) {
     throw new CodedError('link/refused', `${fileSizes.length} files offered, not ${wanted.length}`);
   }
   const files: FileHandle[] = [];
+  const cleanUp = new AsyncDisposableStack();
   try {
     for (const [index, { path, isWritable }] of wanted.entries()) {
-      const file = await open(path, 'wx', 0o600);
+      const file = await openRegular(path, constants.O_WRONLY | constants.O_CREAT);
       files.push(file);
       await file.chown(isWritable ? uid : 0, uid);
       await file.chmod(isWritable ? 0o600 : 0o640);
       await file.truncate(fileSizes[index]);
     }
+    const hasLanes = offer.lanes === true && await expectDiskLanes(
+      context, { entry, spec, cleanUp }, { source, uid, adopted: wasBegun },
+    ).then(() => true, (error: unknown) => {
+      context.log.warn({ vm: entry.vm, error: String(error) }, 'the disks come without lanes');
+      return false;
+    });
+    await link.send({ kind: 'send', lanePort: hasLanes ? context.facts.lanePort : undefined });
     for (let block = await link.next(); block.kind === 'block'; block = await link.next()) {
       const { fileIndex, offset, data } = block;
       const file = files[fileIndex];
@@ -87,12 +114,12 @@ async function writeFiles(
       }
       await writeSparse(file, data, offset);
     }
+    await cleanUp.disposeAsync();
     for (const file of files) await file.sync();
   } finally {
+    await cleanUp.disposeAsync();
     await Promise.all(files.map((file) => file.close()));
   }
-  await flushDirectory(paths.disksDirectory);
-  await flushDirectory(dirname(paths.directory));
 }
 
 /** Returns the digest of the written files. Stops if the source closes the link, as on a cancel. */

@@ -11,12 +11,13 @@ import type {
 } from '../../../contracts/migration.ts';
 import type { OfflineStats } from '../../../contracts/migration/offline.ts';
 import type { VmEntry } from '../../../contracts/ownership.ts';
-import type { VmSpec } from '../../../contracts/runner.ts';
+import { localDisks, type VmSpec } from '../../../contracts/runner.ts';
 import { connectToHost } from '../file-transfer.ts';
 import type { HostContext } from '../host-context.ts';
 import { proposeUntilAnswered, readEntry } from '../migration/ledger-steps.ts';
+import { openDiskLanes, type Copy, type DiskLanes } from './disk-lanes.ts';
 import { FileLink, isOpenOffline, offlineProtocol, offlineRecord } from './file-link.ts';
-import { dataBytesOf, FilesDigest, readBlocks, type MappedFile } from './vm-files.ts';
+import { blockBytes, dataBytesOf, FilesDigest, readBlocks, type MappedFile } from './vm-files.ts';
 
 const pollEveryMs = 50;
 const retryEveryMs = 1_000;
@@ -38,8 +39,10 @@ export class OfflineCopy {
   #bytesPerSecondMax: number;
   #nextSendAtMs = 0;
   #isPaused: boolean;
+  /** Without the open lanes, which count their own. */
   #bytesOnWire = 0;
-  /** The current attempt; after a lost connection the copy starts over. */
+  #lanes: DiskLanes | null = null;
+  /** The current attempt. Each reads all files, but lanes skip what the target holds. */
   #attempt = { startedAtMs: performance.now(), totalBytes: 0, readBytes: 0, sentBytes: 0 };
 
   constructor(
@@ -60,6 +63,7 @@ export class OfflineCopy {
     } else if (command.kind === 'set-bandwidth') {
       this.#bytesPerSecondMax = command.bandwidthBytesPerSecond;
       this.#nextSendAtMs = 0;
+      this.#lanes?.session.setBandwidth(this.#bytesPerSecondMax);
     } else if (command.kind === 'set-deadline') {
       this.#deadlineAtMs = performance.now() + command.deadlineMs;
     } else if (command.kind === 'cancel') {
@@ -73,14 +77,17 @@ export class OfflineCopy {
   }
 
   progress(): SessionProgress {
-    const { startedAtMs, totalBytes, readBytes, sentBytes } = this.#attempt;
+    const { startedAtMs, totalBytes, readBytes } = this.#attempt;
+    const { bytesOnWire = 0, bytesHeld = 0 } = this.#lanes?.session.snapshot() ?? {};
+    const sentBytes = Math.max(0, this.#attempt.sentBytes - bytesHeld);
     const elapsedMs = Math.max(1, performance.now() - startedAtMs);
-    const isSending = readBytes > 0 && readBytes < totalBytes && !this.#isPaused;
+    const isSending = readBytes > bytesHeld && readBytes < totalBytes && !this.#isPaused;
     return {
       version: 1, phase: 'disk', paused: this.#isPaused, round: 0, bytesPlanned: 0, bytesDone: 0,
-      bytesOnWire: this.#bytesOnWire, diskBytesTotal: totalBytes, diskBytesDone: readBytes,
+      bytesOnWire: this.#bytesOnWire + bytesOnWire,
+      diskBytesTotal: totalBytes, diskBytesDone: readBytes,
       dirtyBytesPerSecond: 0, sendBytesPerSecond: isSending ? sentBytes * 1000 / elapsedMs : 0,
-      etaMs: isSending ? (totalBytes - readBytes) * elapsedMs / readBytes : null,
+      etaMs: isSending ? (totalBytes - readBytes) * elapsedMs / (readBytes - bytesHeld) : null,
       estimatedDowntimeMs: null, convergence: 'the VM is stopped', mirrorMode: 'none',
     };
   }
@@ -139,26 +146,63 @@ export class OfflineCopy {
     const failed = new AbortController();
     const signal = AbortSignal.any([this.#ended.signal, failed.signal]);
     signal.addEventListener('abort', () => link.close());
+    const cleanUp = new AsyncDisposableStack();
     try {
       signal.throwIfAborted();
       await link.send({
         kind: 'offer', migration: this.step.migration, spec, dataBytes: dataBytesOf(files),
-        fileSizes: files.map(({ sizeBytes }) => sizeBytes),
+        fileSizes: files.map(({ sizeBytes }) => sizeBytes), lanes: localDisks(spec).length > 0,
       });
-      const { kind } = await link.next();
+      const reply = await link.next();
       const committed = link.next();
       committed.catch((error: unknown) => failed.abort(error));
-      if (kind === 'send') {
-        await this.#attest(entry, await this.#sendFiles(link, files, signal));
+      if (reply.kind === 'send') {
+        cleanUp.adopt(setInterval(() => this.#checkDeadline(failed), pollEveryMs), clearInterval);
+        await this.#openLanes({ entry, spec, cleanUp }, link, reply.lanePort, signal);
+        const digest = await this.#sendFiles(link, files, signal);
+        await cleanUp.disposeAsync();
+        await this.#attest(entry, digest);
         await link.send({ kind: 'end' });
       }
       await committed;
     } catch (error) {
+      // A target that gives up ends its lanes before it sends the reason.
+      if (this.#lanes !== null) await sleep(retryEveryMs, null, { signal }).catch(() => null);
       signal.throwIfAborted();
       throw error;
     } finally {
       link.close();
+      await cleanUp.disposeAsync();
     }
+  }
+
+  #checkDeadline(attempt: AbortController): void {
+    if (performance.now() <= this.#deadlineAtMs) return;
+    attempt.abort(
+      new CodedError('migration/deadline', `the disks of ${this.step.vm} are not copied`));
+  }
+
+  /** Without lanes, as behind a firewall that passes only the peer port, all goes over `link`. */
+  async #openLanes(
+    copy: Copy, link: FileLink, lanePort: number | undefined, signal: AbortSignal,
+  ): Promise<void> {
+    if (lanePort === undefined) return;
+    const { vm, target } = this.step;
+    try {
+      this.#lanes = await openDiskLanes(
+        this.#context, copy, signal, { target, laneAddress: link.peerAddress, lanePort });
+    } catch (error) {
+      signal.throwIfAborted();
+      return this.#context.log.warn({ vm, error: String(error) }, 'the disks go without lanes');
+    }
+    const { session } = this.#lanes;
+    copy.cleanUp.defer(() => {
+      this.#lanes = null;
+      const { bytesOnWire, bytesHeld } = session.snapshot();
+      this.#bytesOnWire += bytesOnWire;
+      this.#attempt.sentBytes -= bytesHeld;
+    });
+    session.setBandwidth(this.#bytesPerSecondMax);
   }
 
   /** Returns the digest of what was read. */
@@ -168,26 +212,29 @@ export class OfflineCopy {
     const attempt = {
       startedAtMs: performance.now(), totalBytes: dataBytesOf(files), readBytes: 0, sentBytes: 0 };
     this.#attempt = attempt;
+    const writers = this.#lanes?.writers ?? [];
     const digest = new FilesDigest(files);
     for await (const block of readBlocks(files)) {
-      const { data } = block;
-      await this.#pace(data?.length ?? 0, signal);
+      const { data, fileIndex, offset, sizeBytes } = block;
+      // qemu-nbd would pad a file's short last block to a whole sector.
+      const writer = sizeBytes === blockBytes ? writers[fileIndex] : undefined;
+      // Lanes apply the limit themselves, to the compressed bytes.
+      await this.#pace(writer || !data ? 0 : sizeBytes, signal);
       digest.add(block);
-      if (data !== null) this.#bytesOnWire += await link.sendBlock({ ...block, data });
-      attempt.readBytes += block.sizeBytes;
+      if (data && writer) await writer.write(offset, data);
+      else if (data) this.#bytesOnWire += await link.sendBlock({ ...block, data });
+      attempt.readBytes += sizeBytes;
       attempt.sentBytes += data?.length ?? 0;
     }
+    for (const writer of writers) await writer.drain();
     return digest.hex();
   }
 
-  /** Waits out a pause and the bandwidth limit. Failure: migration/deadline. */
+  /** Waits out a pause and the bandwidth limit. */
   async #pace(bytes: number, signal: AbortSignal): Promise<void> {
     for (;;) {
       signal.throwIfAborted();
       const nowMs = performance.now();
-      if (nowMs > this.#deadlineAtMs) {
-        throw new CodedError('migration/deadline', `the disks of ${this.step.vm} are not copied`);
-      }
       if (!this.#isPaused && nowMs >= this.#nextSendAtMs) break;
       await sleep(this.#isPaused ? pollEveryMs : Math.min(pollEveryMs, this.#nextSendAtMs - nowMs));
     }

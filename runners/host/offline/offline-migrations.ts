@@ -155,7 +155,7 @@ export class OfflineMigrations {
     }
   }
 
-  /** At runner exit. The next runner copies again. */
+  /** At runner exit. The next runner resumes the copy. */
   close(): void {
     const reason = new CodedError('link/lost', 'the runner is stopping');
     for (const copy of this.#copies.values()) copy.stop(reason);

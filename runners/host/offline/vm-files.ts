@@ -9,6 +9,7 @@ import { constants } from 'node:fs';
 import { open, type FileHandle } from 'node:fs/promises';
 import { createInterface } from 'node:readline';
 import { CodedError } from '../../../contracts/failures.ts';
+import { codedErrorOf } from '../../../contracts/foreign-errors.ts';
 import { localDisks, type VmSpec } from '../../../contracts/runner.ts';
 import type { HostConfig } from '../../config.ts';
 import { bootFileNames, usesUefi } from '../../hypervisor/boot-files.ts';
@@ -52,9 +53,12 @@ export interface MappedFile {
 }
 
 /** The VMM owns the disks' directory, so a link or a FIFO in a file's place must be refused. */
-async function openRegular(path: string): Promise<FileHandle> {
-  const file = await open(path, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK)
-    .catch((error: unknown) => { throw new CodedError('host/files', String(error), error); });
+export async function openRegular(path: string, flags = constants.O_RDONLY): Promise<FileHandle> {
+  const file = await open(path, flags | constants.O_NOFOLLOW | constants.O_NONBLOCK, 0o600)
+    .catch((error: unknown) => {
+      const isFull = codedErrorOf(error).code === 'disk/full';
+      throw new CodedError(isFull ? 'disk/full' : 'host/files', String(error), error);
+    });
   if ((await file.stat()).isFile()) return file;
   await file.close();
   throw new CodedError('host/files', `${path} is not a regular file`);
