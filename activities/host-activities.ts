@@ -1,85 +1,84 @@
 /**
- * Activities of a host's task queue: HostOperations wrapped with heartbeats, cancellation and coded
- * failures.
+ * Turns a host's steps into the activities of its task queue. A step knows nothing of Temporal, so
+ * that another site and an edge host's pending commands can call it too.
+ *
+ * Rules for a step:
+ * 1. Steps are idempotent by `migration`, or by (VM, epoch) in the lifecycle. A repeated step
+ *    returns the first one's result. It may arrive while the first still runs, because a timeout
+ *    does not stop an attempt, so the runner serializes the steps of each VM.
+ * 2. Before creating anything, a step reads the ledger and throws `ownership/refused` or
+ *    `migration/cancelled` if the migration is no longer open: a late `prepareTarget` after
+ *    `discardTarget` must leave nothing behind.
+ * 3. Sessions (`copyDisk`, `copyMemoryAndSwitchOver`) belong to the runner, not to the call. A
+ *    second call joins the running session. An aborted `signal` rejects that call at once; the
+ *    session continues.
+ * 4. A session is attended while such a call waits for it. After `timing.sessionUnattendedMsMax`
+ *    without one (longer for a long copy) it ends itself: before Quiesced it proposes Abort and the
+ *    VM keeps running; after Quiesced the ledger decides. A terminated workflow therefore leaves no
+ *    session behind.
+ * 5. Failures are CodedErrors; `retryable` in the failure table decides whether the step is
+ *    retried.
  */
-import { setTimeout as sleep } from 'node:timers/promises';
-import { activityInfo } from '@temporalio/activity';
+import { Context } from '@temporalio/activity';
 import type { GossipViewActivities } from '../contracts/gossip-view.ts';
-import type { HostActivities, SessionProgress, StepInput } from '../contracts/migration.ts';
+import { timing } from '../contracts/limits.ts';
+import type { HostActivities } from '../contracts/migration.ts';
 import type { OfflineHostActivities } from '../contracts/migration/offline.ts';
 import type { PlanHostActivities } from '../contracts/migration/plan.ts';
 import type { LifecycleHostActivities } from '../contracts/vm-lifecycle.ts';
-import { codedActivities, withHeartbeat } from './coded-activity.ts';
-import type { HostOperations, OperationCall } from './host-operations.ts';
+import { codedActivities } from './coded-activity.ts';
 
-const pollEveryMs = 250;
-type AllHostActivities =
-  HostActivities & PlanHostActivities & LifecycleHostActivities & GossipViewActivities
-  & OfflineHostActivities;
-
-/** Time allowed for a starting session to appear. */
-const absentMsMax = 2_000;
-
-/** Polls a session until at most `leftMs` remain; returns false if the session ends first. */
-async function untilNear(
-  poll: () => SessionProgress | null, leftMs: number, signal: AbortSignal,
-): Promise<boolean> {
-  let wasThere = false;
-  for (let absentMs = 0; absentMs < absentMsMax; await sleep(pollEveryMs, null, { signal })) {
-    const progress = poll();
-    if (progress?.phase === 'ended' || (progress === null && wasThere)) return false;
-    if ((progress?.etaMs ?? Infinity) <= leftMs) return true;
-    wasThere = progress !== null;
-    absentMs += wasThere ? 0 : pollEveryMs;
-  }
-  return false;
+export interface StepCall {
+  /** Aborted when the call is cancelled or times out, or the runner stops. */
+  readonly signal: AbortSignal;
+  /** True if Temporal repeats the activity with its original input. */
+  readonly isRetry?: boolean;
+  /** Sends what `read` returns as the heartbeat's detail, at once and with every later one. */
+  readonly reportProgress?: (read: () => unknown) => void;
 }
 
-/**
- * All activities of a host's worker. Each heartbeats (timeout 3 s). The two copies and the
- * verification send their progress as heartbeat detail, which clients read from the pending
- * activity.
- */
-export function createHostActivities(operations: HostOperations): AllHostActivities {
-  const step = <Input, Answer>(
-    run: (input: Input, call: OperationCall) => Promise<Answer>,
-  ) => (input: Input): Promise<Answer> => withHeartbeat((signal) => run(input, { signal }));
-  const session = <Input extends StepInput, Answer>(
-    run: (input: Input, call: OperationCall) => Promise<Answer>,
-  ) => (input: Input): Promise<Answer> =>
-    withHeartbeat((signal) => run(input, { signal, isRetry: activityInfo().attempt > 1 }),
-      () => operations.peekSession(input));
+/** The steps that implement a contract's activities. */
+export type Steps<Activities> = {
+  readonly [Name in keyof Activities]:
+    Activities[Name] extends (input: infer Input) => infer Result
+      ? (input: Input, call: StepCall) => Result : never;
+};
 
-  return codedActivities<AllHostActivities>({
-    inspectVm: step((input, call) => operations.inspectVm(input, call)),
-    checkTarget: step((input, call) => operations.checkTarget(input, call)),
-    prepareTarget: step((input, call) => operations.prepareTarget(input, call)),
-    copyDisk: session((input, call) => operations.copyDisk(input, call)),
-    copyMemoryAndSwitchOver: session((input, call) =>
-      operations.copyMemoryAndSwitchOver(input, call)),
-    commandSession: step((input, call) =>
-      operations.commandSession(input, call).then(() => input.command.kind)),
-    peekSession: async (input) => operations.peekSession(input),
-    awaitEnding: ({ leftMs, ...input }) => withHeartbeat(
-      (signal) => untilNear(() => operations.peekSession(input), leftMs, signal)),
-    verifyTarget: (input) => withHeartbeat(
-      (signal) => operations.verifyTarget(input, { signal }), () => operations.peekCheck(input)),
-    resolveDamage: step((input, call) => operations.resolveDamage(input, call)),
-    releaseSource: step((input, call) => operations.releaseSource(input, call)),
-    abortSource: step((input, call) => operations.abortSource(input, call)),
-    discardTarget: step((input, call) => operations.discardTarget(input, call)),
-    inspectStoppedVm: step((input, call) => operations.inspectStoppedVm(input, call)),
-    checkStoppedVm: step((input, call) => operations.checkStoppedVm(input, call)),
-    copyStoppedVm: session((input, call) => operations.copyStoppedVm(input, call)),
-    surveyMove: step((input, call) => operations.surveyMove(input, call)),
-    surveyTarget: step((input, call) => operations.surveyTarget(input, call)),
-    tellHeardHosts: async () => operations.heardHosts(),
-    inspectImage: step((input, call) => operations.inspectImage(input, call)),
-    createVmFiles: (input) => withHeartbeat(
-      (signal) => operations.createVmFiles(input, { signal }),
-      () => operations.peekCreation(input)),
-    startVm: step((input, call) => operations.startVm(input, call)),
-    stopVm: step((input, call) => operations.stopVm(input, call)),
-    destroyVmFiles: step((input, call) => operations.destroyVmFiles(input, call)),
-  });
+/** The steps of migrations and of the life cycle. */
+export type VmSteps = Steps<HostActivities & OfflineHostActivities & PlanHostActivities
+  & LifecycleHostActivities & GossipViewActivities>;
+
+type Step = (input: never, call: StepCall) => Promise<unknown>;
+type Activity = (input: never) => Promise<unknown>;
+
+/** A step that ignores its signal still ends for Temporal when its attempt is cancelled. */
+async function attend(run: (call: StepCall) => Promise<unknown>): Promise<unknown> {
+  const context = Context.current();
+  let readProgress = (): unknown => null;
+  const beat = (): void => context.heartbeat(readProgress());
+  const call: StepCall = {
+    signal: context.cancellationSignal,
+    isRetry: context.info.attempt > 1,
+    reportProgress: (read) => {
+      readProgress = read;
+      beat();
+    },
+  };
+  const timer = setInterval(beat, timing.heartbeatEveryMs);
+  try {
+    return await Promise.race([run(call), context.cancelled]);
+  } finally {
+    clearInterval(timer);
+  }
+}
+
+/** Gives each step heartbeats, cancellation and coded failures. */
+export function createHostActivities(
+  steps: Readonly<Record<string, Step>>,
+): Record<string, Activity> {
+  const activities: Record<string, Activity> = {};
+  for (const [name, step] of Object.entries(steps)) {
+    activities[name] = (input) => attend((call) => step(input, call));
+  }
+  return codedActivities(activities);
 }

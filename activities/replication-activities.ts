@@ -11,7 +11,7 @@ import type {
   ReplicationHostActivities, ReplicationStatus, TakenPoint,
 } from '../contracts/replication/protection.ts';
 import { branchName } from '../contracts/replication/repository.ts';
-import { codedActivities, withHeartbeat } from './coded-activity.ts';
+import type { Steps } from './host-activities.ts';
 import { LedgerSteps } from './ledger-steps.ts';
 
 /** The policy after a change of settings. The same repository continues the VM's history. Pure. */
@@ -89,20 +89,20 @@ export interface ReplicationOperations {
   status(): Promise<readonly ReplicationStatus[]>;
 }
 
-export const createReplicationActivities = (
+export const replicationSteps = (
   operations: ReplicationOperations,
-): ReplicationHostActivities => codedActivities<ReplicationHostActivities>({
-  checkProtection: ({ vm, protection }) =>
-    withHeartbeat((signal) => operations.check(vm, protection, signal)),
-  takePoint: ({ vm, freeze }) => {
+): Steps<ReplicationHostActivities> => ({
+  checkProtection: ({ vm, protection }, { signal }) => operations.check(vm, protection, signal),
+  takePoint: ({ vm, freeze }, call) => {
     let status: ReplicationStatus | null = null;
-    return withHeartbeat(() => operations.takePoint(vm, { freeze }), () => {
+    call.reportProgress?.(() => {
       void operations.status().then((all) => {
         status = all.find((one) => one.vm === vm) ?? null;
       });
       return status;
     });
+    return operations.takePoint(vm, { freeze });
   },
-  stepGroupPoint: (step) => withHeartbeat(() => operations.stepGroupPoint(step)),
+  stepGroupPoint: (step) => operations.stepGroupPoint(step),
   replicationStatus: () => operations.status(),
 });

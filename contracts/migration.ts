@@ -399,7 +399,10 @@ export interface RunningAgain {
 export interface HostActivities {
   /** Source: the running VM, and any obstacles to an exact migration. */
   inspectVm(input: StepInput): Promise<RunningVm>;
-  /** Target: refuses with a preflight/* failure before anything moves. */
+  /**
+   * Target: refuses with preflight/* or host/cordoned before anything moves. What this migration
+   * has already prepared is no reason to refuse, because a workflow that was reset asks again.
+   */
   checkTarget(
     input: StepInput & LossConsent & { readonly running: RunningVm },
   ): Promise<{ readonly warnings: readonly FailureReport[] } | void>;
@@ -414,7 +417,8 @@ export interface HostActivities {
   copyDisk(input: LiveCopyInput): Promise<void>;
   /**
    * Source: memory and switchover in one; a new attempt joins the running session. Heartbeats
-   * SessionProgress. Ends with the session's outcome; never throws for a decided one.
+   * SessionProgress. Ends with the session's outcome; never throws for a decided one. The outcome
+   * is kept until `releaseSource` or `abortSource`. `policy.deadlineMs` is the time left.
    */
   copyMemoryAndSwitchOver(input: LiveCopyInput): Promise<SessionOutcome>;
   /**

@@ -7,6 +7,7 @@ import type { Ledger, VmEntry } from '../../contracts/ownership.ts';
 import { formatMillis } from '../../contracts/units.ts';
 import type { HostContext } from '../host/host-context.ts';
 import type { HostRunner } from '../host/host-runner.ts';
+import { lifecycleSteps } from '../host/vm-steps.ts';
 import { LedgerLink } from './ledger-link.ts';
 import { PendingCommands } from './pending-commands.ts';
 import { Spool } from './spool.ts';
@@ -36,7 +37,7 @@ export class EdgeProfile {
     this.#context = context;
     this.#spool = spool;
     this.#pending = new PendingCommands(
-      context, { ...runner.operations(), removeVm: (vm) => runner.removeVm(vm) });
+      context, { ...lifecycleSteps(context, runner), removeVm: (vm) => runner.removeVm(vm) });
     this.#link = new LedgerLink({
       ledger, spool, log: context.log,
       onEntries: (entries) => {

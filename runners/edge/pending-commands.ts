@@ -1,6 +1,6 @@
 /** Applies the commands that the ledger holds for this host's VMs, and confirms each. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { HostOperations } from '../../activities/host-operations.ts';
+import type { VmSteps } from '../../activities/host-activities.ts';
 import type { PendingCommand } from '../../contracts/edge/host.ts';
 import type { FailureCode } from '../../contracts/failures.ts';
 import { codedErrorOf } from '../../contracts/foreign-errors.ts';
@@ -17,7 +17,7 @@ const retryMs = 5_000;
 const transientCodes: readonly FailureCode[] =
   ['ownership/unreachable', 'host/unreachable', 'link/lost', 'runner/finishing'];
 
-export type VmCommands = Pick<HostOperations, 'createVmFiles' | 'startVm' | 'stopVm'>
+export type VmCommands = Pick<VmSteps, 'createVmFiles' | 'startVm' | 'stopVm'>
   & { removeVm(vm: VmName): Promise<void> };
 
 export class PendingCommands {

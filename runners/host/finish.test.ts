@@ -1,17 +1,17 @@
 /** A runner that ends for another version. */
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import type { HostOperations, OperationCall } from '../../activities/host-operations.ts';
+import type { StepCall, VmSteps } from '../../activities/host-activities.ts';
 import { vmName } from '../../contracts/identity.ts';
 import type { VmName } from '../../contracts/identity.ts';
 import { Finish, untilSwitchedOver } from './finish.ts';
 
 const [known, other] = [vmName('known'), vmName('other')];
-const call: OperationCall = { signal: new AbortController().signal };
+const call: StepCall = { signal: new AbortController().signal };
 const moving = new Set<VmName>();
 let finish: Finish;
 const asked: VmName[] = [];
 const note = async ({ vm }: { readonly vm: VmName }): Promise<void> => { asked.push(vm); };
-const bare = { inspectVm: note, checkTarget: note, prepareTarget: note } as unknown as HostOperations;
+const bare = { inspectVm: note, checkTarget: note, prepareTarget: note } as unknown as VmSteps;
 const begin = (step: 'inspectVm' | 'checkTarget' | 'prepareTarget', vm: VmName): Promise<unknown> =>
   finish.guard(bare)[step]({ vm } as never, call);
 

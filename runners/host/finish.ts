@@ -3,7 +3,7 @@
  * open ones have ended. Migrations started meanwhile wait for the next runner.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { HostOperations } from '../../activities/host-operations.ts';
+import type { VmSteps } from '../../activities/host-activities.ts';
 import { CodedError } from '../../contracts/failures.ts';
 import type { VmName } from '../../contracts/identity.ts';
 
@@ -51,7 +51,7 @@ export class Finish {
   }
 
   /** Makes the first step of a new migration fail with runner/finishing, so Temporal retries it. */
-  guard(operations: HostOperations): HostOperations {
+  guard(operations: VmSteps): VmSteps {
     const unlessFinishing = <Input extends { readonly vm: VmName }, Rest extends unknown[], Answer>(
       step: (input: Input, ...rest: Rest) => Promise<Answer>,
     ) => async (input: Input, ...rest: Rest): Promise<Answer> => {

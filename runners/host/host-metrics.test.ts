@@ -1,7 +1,7 @@
 /** Figures of a host: what is here now, and each move once. */
 import { Registry } from 'prom-client';
 import { expect, it, vi } from 'vitest';
-import type { HostOperations } from '../../activities/host-operations.ts';
+import type { VmSteps } from '../../activities/host-activities.ts';
 import { failureReport } from '../../contracts/failures.ts';
 import type { SessionOutcome, TransferStats } from '../../contracts/migration.ts';
 import { countedMigrations, registerHostMetrics } from './host-metrics.ts';
@@ -62,10 +62,10 @@ it('count a move once, whoever asks again, and its next attempt', async () => {
   const operations = countedMigrations({
     copyMemoryAndSwitchOver: () => Promise.resolve(outcomes.shift()),
     releaseSource: () => Promise.resolve(null),
-  } as unknown as HostOperations, note);
+  } as unknown as VmSteps, note);
   const copy = (session: string) => operations.copyMemoryAndSwitchOver({
     migration: 'migrate/db/r1', vm: 'db', endpoint: { session },
-  } as Parameters<HostOperations['copyMemoryAndSwitchOver']>[0], {} as never);
+  } as Parameters<VmSteps['copyMemoryAndSwitchOver']>[0], {} as never);
   for (const session of ['a', 'a', 'b', 'b']) await copy(session);
   expect(note.mock.calls.map(([outcome]) => (outcome as SessionOutcome).kind))
     .toEqual(['failed', 'handed-over']);

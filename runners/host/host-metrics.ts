@@ -4,7 +4,7 @@
  */
 import { Counter, Gauge, Histogram } from 'prom-client';
 import type { Registry } from 'prom-client';
-import type { HostOperations } from '../../activities/host-operations.ts';
+import type { VmSteps } from '../../activities/host-activities.ts';
 import type { SessionOutcome, TransferStats } from '../../contracts/migration.ts';
 import type { BaselineStore } from './baselines/baseline-store.ts';
 import type { RegionalCache } from './baselines/regional-cache.ts';
@@ -133,7 +133,7 @@ export function registerHostMetrics(registry: Registry, figures: HostStats): Not
 }
 
 /** Wraps the operations so that each migration attempt is counted once, despite retries. */
-export function countedMigrations(operations: HostOperations, note: NoteMigration): HostOperations {
+export function countedMigrations(operations: VmSteps, note: NoteMigration): VmSteps {
   /** The attempt already counted for each VM, until its source is released or aborted. */
   const noted = new Map<string, string>();
   return {

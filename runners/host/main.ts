@@ -83,7 +83,7 @@ async function run(config: HostConfig, log: Logger): Promise<void> {
     }, timing.leaseRenewEveryMs);
     // First what a lease has stopped goes on: adoption asks the VMMs.
     await leases.renewAll();
-    await runner.adopt();
+    await runner.ownership.adopt();
     runner.watch(edge?.isAtRest);
     edge?.connect();
     return openWorker(

@@ -20,6 +20,7 @@ const source = inFile('runners/host/migration/source/source-migration.ts', handO
 const epochGate = inFile('runners/gates/epoch-gate.ts', 'runners/gates/epoch-gate.test.ts');
 const keeper = inFile('runners/host/fencing/lease-keeper.ts', 'runners/host/fencing/lease-keeper.test.ts');
 const sweep = inFile('runners/host/vm/orphan-sweep.ts', 'runners/host/vm/orphan-sweep.test.ts');
+const reconciler = inFile('runners/host/vm/ownership-steps.ts', 'runners/host/vm/ownership-steps.test.ts');
 const siteMoves = inFile('runners/ledger/site-migrations.ts', 'test/group/site-moves.test.ts');
 const permits = inFile('runners/site/permits.ts', 'test/group/site-permits.test.ts');
 const payloads = inFile('lib/codec/payload-codec.ts', 'lib/codec/payload-codec.test.ts');
@@ -34,6 +35,8 @@ const waves = inFile('workflows/policy/evacuation-plan.ts', 'workflows/policy/ev
 const guard = inFile('native/guard/src/lease.rs', '-p novacron-guard --test lease');
 
 export const codeMutants: readonly TestedMutant[] = [
+  reconciler('an abandoned source resumes after Quiesced', 'entry.quiesced === null ?', 'isPaused ?'),
+  reconciler('a restarted source drops its image', "return 'keep-source-image'", "return 'retire'"),
   target('the image is not stamped before it runs',
     '[started, raised, vmm.stamp(epoch + 1)]', '[started, raised]'),
   target('the gate is not waited for', '[started, raised, vmm.stamp', '[started, vmm.stamp'),

@@ -1,7 +1,7 @@
 /** Inspects and prepares a guest for a cloud, by running guest.sh through its guest agent. */
 import { readFile } from 'node:fs/promises';
 import { z } from 'zod';
-import { codedActivities, withHeartbeat } from '../../../activities/coded-activity.ts';
+import type { Steps } from '../../../activities/host-activities.ts';
 import { guestFacts } from '../../../contracts/cloud/guest.ts';
 import type { GuestFacts } from '../../../contracts/cloud/guest.ts';
 import type { GuestActivities } from '../../../contracts/cloud/move.ts';
@@ -61,10 +61,8 @@ export function parseGuestFacts(output: string): GuestFacts {
   });
 }
 
-export const createGuestActivities = (agent: Agent): GuestActivities =>
-  codedActivities<GuestActivities>({
-    inspectGuest: ({ vm }) => withHeartbeat(
-      async (signal) => parseGuestFacts(await runScript(agent, vm, 'inspect', signal))),
-    prepareGuest: ({ vm }) => withHeartbeat(
-      async (signal) => void await runScript(agent, vm, 'prepare', signal)),
-  });
+export const guestSteps = (agent: Agent): Steps<GuestActivities> => ({
+  inspectGuest: async ({ vm }, { signal }) =>
+    parseGuestFacts(await runScript(agent, vm, 'inspect', signal)),
+  prepareGuest: async ({ vm }, { signal }) => void await runScript(agent, vm, 'prepare', signal),
+});

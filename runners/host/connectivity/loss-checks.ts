@@ -2,7 +2,7 @@
  * Adds the loss of a VM's network or protection to a host's operations: the source reports what the
  * VM has, the target compares, and a start, which is never refused, warns.
  */
-import type { HostOperations } from '../../../activities/host-operations.ts';
+import type { VmSteps } from '../../../activities/host-activities.ts';
 import { reportedConnectivity } from '../../../contracts/placement/connectivity.ts';
 import type { SegmentLink, SourceConnections } from '../../../contracts/placement/connectivity.ts';
 import { CodedError, failureReport, type FailureReport } from '../../../contracts/failures.ts';
@@ -123,8 +123,8 @@ async function startWarnings(parts: LossCheckParts, vm: VmName): Promise<Failure
   ];
 }
 
-export function withLossChecks(own: HostOperations, parts: LossCheckParts): HostOperations {
-  const weighRunning = async (input: Parameters<HostOperations['checkTarget']>[0]) => {
+export function withLossChecks(own: VmSteps, parts: LossCheckParts): VmSteps {
+  const weighRunning = async (input: Parameters<VmSteps['checkTarget']>[0]) => {
     const { obstacles, warnings } = weighLosses(await lossesOf(parts, input, input.running), input);
     return { obstacles: [...missingBridges(parts, input.running), ...obstacles], warnings };
   };

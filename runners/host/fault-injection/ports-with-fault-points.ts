@@ -4,7 +4,7 @@
  */
 import type { Ledger, LedgerEventKind } from '../../../contracts/ownership.ts';
 import type { FaultStep } from '../../../contracts/fault-points.ts';
-import type { HostOperations } from '../../../activities/host-operations.ts';
+import type { VmSteps } from '../../../activities/host-activities.ts';
 import { ledgerWithFaultPoints } from '../../fault-injection/ledger-with-fault-points.ts';
 import type { Barrier, FaultPoints } from '../../fault-injection/fault-points.ts';
 import type {
@@ -93,8 +93,8 @@ export function targetWithFaultPoints(
 
 /** The steps of a host that Temporal calls. */
 export function operationsWithFaultPoints(
-  operations: HostOperations, points: FaultPoints,
-): HostOperations {
+  operations: VmSteps, points: FaultPoints,
+): VmSteps {
   return {
     ...operations,
     checkTarget: (input, call) =>

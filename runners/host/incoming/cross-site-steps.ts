@@ -5,7 +5,7 @@
  */
 import type { TLSSocket } from 'node:tls';
 import { z } from 'zod';
-import type { HostOperations, OperationCall } from '../../../activities/host-operations.ts';
+import type { StepCall, VmSteps } from '../../../activities/host-activities.ts';
 import { epochAmongSites, firstEpochOf, siteEpochOf } from '../../../contracts/epoch.ts';
 import { hardwareOf } from '../../../contracts/guest/hardware.ts';
 import { CodedError } from '../../../contracts/failures.ts';
@@ -54,11 +54,11 @@ export const epochBetweenSites = (entry: Pick<VmEntry, 'epoch' | 'site'>): numbe
   firstEpochOf(siteEpochOf(epochAmongSites(entry)) + 1) - 1;
 
 /** Wraps a host's operations so that steps for a remote target are forwarded to it. */
-function withRemoteTargets(own: HostOperations, context: HostContext): HostOperations {
-  const step = <Name extends CrossSiteStep>(name: Name): HostOperations[Name] =>
-    ((input: StepInput, call: OperationCall): Promise<unknown> => (input.far === undefined
-      ? (own[name] as (input: StepInput, call: OperationCall) => Promise<unknown>)(input, call)
-      : askRemoteSite(context, { step: name, input }, call))) as HostOperations[Name];
+function withRemoteTargets(own: VmSteps, context: HostContext): VmSteps {
+  const step = <Name extends CrossSiteStep>(name: Name): VmSteps[Name] =>
+    ((input: StepInput, call: StepCall): Promise<unknown> => (input.far === undefined
+      ? (own[name] as (input: StepInput, call: StepCall) => Promise<unknown>)(input, call)
+      : askRemoteSite(context, { step: name, input }, call))) as VmSteps[Name];
   return {
     ...own, checkTarget: step('checkTarget'), prepareTarget: step('prepareTarget'),
     verifyTarget: step('verifyTarget'), discardTarget: step('discardTarget'),
@@ -68,7 +68,7 @@ function withRemoteTargets(own: HostOperations, context: HostContext): HostOpera
 async function askRemoteSite(
   { world, config, revoked }: HostContext,
   { step, input }: { readonly step: CrossSiteStep; readonly input: StepInput },
-    { signal }: OperationCall,
+    { signal }: StepCall,
 ): Promise<unknown> {
   const { far, ...plain } = input;
   const entry = await readEntry(world, input.vm);
@@ -96,13 +96,13 @@ export class CrossSiteSteps implements SidePeers {
   readonly protocol = protocol;
   /** Each migration from another site has a step or two open. */
   readonly connectionCountMax = 64;
-  #parts: { readonly own: HostOperations; readonly context: HostContext } | null = null;
+  #parts: { readonly own: VmSteps; readonly context: HostContext } | null = null;
 
   /**
    * Serves requests with `own` from now on; earlier callers must retry. Returns the operations for
    * this site's workflows, whose targets may be remote.
    */
-  join(own: HostOperations, context: HostContext): HostOperations {
+  join(own: VmSteps, context: HostContext): VmSteps {
     this.#parts = { own, context };
     return withRemoteTargets(own, context);
   }

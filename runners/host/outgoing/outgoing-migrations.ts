@@ -15,7 +15,7 @@ import type { VmEntry } from '../../../contracts/ownership.ts';
 import { chosenRdma } from '../../../contracts/migration/rdma.ts';
 import { runningLocalDisks } from '../../../contracts/runner.ts';
 import { bytes, bytesPerSecond, millis } from '../../../contracts/units.ts';
-import type { OperationCall } from '../../../activities/host-operations.ts';
+import type { StepCall } from '../../../activities/host-activities.ts';
 import { flushImages } from '../../hypervisor/disk/flush.ts';
 import { DiskImages } from '../../hypervisor/disk/image-exports.ts';
 import { OutgoingStream } from '../../hypervisor/outgoing-stream.ts';
@@ -49,7 +49,7 @@ const attendEveryMs = 1_000;
 const outageMsMax = 30 * 60_000;
 
 /** Waits for work that outlives the call. A cancelled call throws; the work continues. */
-function whileCalled<T>(work: Promise<T>, { signal }: OperationCall): Promise<T> {
+function whileCalled<T>(work: Promise<T>, { signal }: StepCall): Promise<T> {
   const left = Promise.withResolvers<never>();
   const leave = (): void => left.reject(new CodedError('migration/cancelled', 'nobody waits'));
   if (signal.aborted) leave();
@@ -118,13 +118,13 @@ export class OutgoingMigrations {
     return this.#moves.size + this.#frozen.count;
   }
 
-  async copyDisk(input: LiveCopyInput, call: OperationCall): Promise<void> {
+  async copyDisk(input: LiveCopyInput, call: StepCall): Promise<void> {
     const move = await this.#open(input, call);
     await this.#attended(move, whileCalled(move.syncDisks().catch(asEnded), call));
   }
 
   async copyMemoryAndSwitchOver(
-    input: LiveCopyInput, call: OperationCall,
+    input: LiveCopyInput, call: StepCall,
   ): Promise<SessionOutcome> {
     const move = await this.#open(input, call);
     const ended = await this.#attended(move, whileCalled(move.run().catch(asEnded), call));
@@ -292,7 +292,7 @@ export class OutgoingMigrations {
     throw new CodedError('migration/not-here', `${input.migration} on ${this.#context.host}`);
   }
 
-  async #open(input: LiveCopyInput, { isRetry }: OperationCall): Promise<SourceMigration> {
+  async #open(input: LiveCopyInput, { isRetry }: StepCall): Promise<SourceMigration> {
     return this.#turns.take(input.vm, async () => {
       const known = this.#moves.get(input.vm);
       const attempt = input.endpoint.session;

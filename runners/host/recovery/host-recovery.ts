@@ -1,6 +1,6 @@
 /** A host's part of failovers by a repository: it releases, salvages and reuses a VM's disks. */
 import { rm, stat } from 'node:fs/promises';
-import { codedActivities, withHeartbeat } from '../../../activities/coded-activity.ts';
+import type { Steps } from '../../../activities/host-activities.ts';
 import { CodedError } from '../../../contracts/failures.ts';
 import { codedErrorOf } from '../../../contracts/foreign-errors.ts';
 import type { VmName } from '../../../contracts/identity.ts';
@@ -48,14 +48,14 @@ export class HostRecovery {
     this.guard = new CopyGuard(parts.context, parts.turns, (vm, copy) => this.#salvage(vm, copy));
   }
 
-  activities(): RecoveryHostActivities {
+  steps(): Steps<RecoveryHostActivities> {
     const { turns } = this.#parts;
-    return codedActivities<RecoveryHostActivities>({
-      reuseDisks: ({ vm, source }) =>
-        withHeartbeat((signal) => turns.take(vm, () => this.#reuse(vm, source, signal))),
-      releaseVm: ({ vm }) => withHeartbeat(() => turns.take(vm, () => this.#release(vm))),
-      confirmWitnessEnding: ({ vm }) => withHeartbeat((signal) => this.#confirmEnding(vm, signal)),
-    });
+    return {
+      reuseDisks: ({ vm, source }, { signal }) =>
+        turns.take(vm, () => this.#reuse(vm, source, signal)),
+      releaseVm: ({ vm }) => turns.take(vm, () => this.#release(vm)),
+      confirmWitnessEnding: ({ vm }, { signal }) => this.#confirmEnding(vm, signal),
+    };
   }
 
   async #confirmEnding(vm: VmName, signal: AbortSignal): Promise<void> {

@@ -1,7 +1,6 @@
 /** A host's rollout activities, and the runner's reaction to its version setting. */
 import { lookup } from 'node:dns/promises';
 import { networkInterfaces } from 'node:os';
-import { codedActivities, heartbeating } from '../../../activities/coded-activity.ts';
 import { CodedError } from '../../../contracts/failures.ts';
 import { runnerVersionKey } from '../../../contracts/rollout/rollout.ts';
 import type { RolloutHostActivities } from '../../../contracts/rollout/rollout.ts';
@@ -40,7 +39,7 @@ export function startRolloutActivities(
   });
   settings.onChange(follow);
   follow();
-  return codedActivities(heartbeating<RolloutHostActivities>({
+  return {
     awaitSettings: async ({ settings: wanted }) => {
       const isApplied = await pollUntil(() => hasSettings(settings.current, wanted), settingsWait)
         && (!(runnerVersionKey in wanted) || await followVersion());
@@ -50,5 +49,5 @@ export function startRolloutActivities(
     checkHook: async ({ hook, addresses }) =>
       (hooks.find(hook).reboots ? ownAddresses(addresses ?? [config.ledger.address]) : []),
     runHook: ({ hook, request, timeoutMs }) => hooks.poll(hook, request, timeoutMs),
-  }));
+  };
 }

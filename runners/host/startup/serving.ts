@@ -2,10 +2,9 @@
 import { join } from 'node:path';
 import { Worker } from '@temporalio/worker';
 import type { Registry } from 'prom-client';
-import { codedActivities, heartbeating } from '../../../activities/coded-activity.ts';
 import { createHostActivities } from '../../../activities/host-activities.ts';
-import type { HostOperations } from '../../../activities/host-operations.ts';
-import { createReplicationActivities } from '../../../activities/replication-activities.ts';
+import type { VmSteps } from '../../../activities/host-activities.ts';
+import { replicationSteps } from '../../../activities/replication-activities.ts';
 import { repositoryCheckActivities } from '../../../activities/repository-check.ts';
 import { hostTaskQueue, vmName } from '../../../contracts/identity.ts';
 import { timing } from '../../../contracts/limits.ts';
@@ -26,10 +25,12 @@ import { HostRunner } from '../host-runner.ts';
 import { countedMigrations, registerHostMetrics } from '../host-metrics.ts';
 import { serveLocalApi } from '../local-api.ts';
 import { operationsWithFaultPoints } from '../fault-injection/ports-with-fault-points.ts';
-import { createGuestActivities } from '../cloud/guest-steps.ts';
+import { guestSteps } from '../cloud/guest-steps.ts';
 import { registerReplicationMetrics } from '../replication/replication-metrics.ts';
 import { startRolloutActivities } from '../rollout/activities.ts';
-import { restoreActivities } from '../restore/restore-activities.ts';
+import { restoreSteps } from '../restore/restore-activities.ts';
+import { vmSteps } from '../vm-steps.ts';
+import { editSteps } from '../vm/vm-edits.ts';
 
 /** Activities that are asked to end get this long; sessions do not need it, they are re-joined. */
 export const drainMs = 2_000;
@@ -40,7 +41,7 @@ export function operationsOf(
     readonly runner: HostRunner; readonly context: HostContext; readonly registry: Registry;
     readonly crossSite: CrossSiteSteps;
   },
-): HostOperations {
+): VmSteps {
   const noteMove = registerHostMetrics(registry, {
     livingVmCount: async () => (await context.hypervisor.living()).length,
     openMoveCount: () => runner.openMoveCount,
@@ -50,8 +51,8 @@ export function operationsOf(
   registerGuestMetrics(
     registry, { hypervisor: context.hypervisor, isMoving: (vm) => runner.isMoving(vm) });
   registerForecastMetrics(registry, context.forecasts);
-  const checked =
-    withLossChecks(runner.operations(), { ...context, connectivity: runner.connectivity });
+  const steps = runner.finish.guard(vmSteps(context, runner));
+  const checked = withLossChecks(steps, { ...context, connectivity: runner.connectivity });
   const own = operationsWithFaultPoints(countedMigrations(checked, noteMove), context.points);
   return crossSite.join(own, context);
 }
@@ -63,23 +64,28 @@ export interface Polling {
 }
 
 export async function openWorker(
-  context: HostContext, { finish, restores, recovery, edits, connectivity }: HostRunner,
-  operations: HostOperations,
-  functions: HostFunctions,
+  context: HostContext, { finish, restores, recovery, turns, vms, connectivity }: HostRunner,
+  operations: VmSteps, functions: HostFunctions,
 ): Promise<Polling> {
   const { config, host, log } = context;
   const connection = await WorkerConnection.open(config.temporal, log);
+  const steps = {
+    ...operations,
+    ...functions.operations,
+    ...context.forecasts.activities(),
+    ...context.imageOffers.activities(),
+    ...replicationSteps(context.replication),
+    ...startRolloutActivities(context, finish),
+    ...restoreSteps(context, restores, functions.operations),
+    ...recovery.steps(),
+    ...editSteps(context, turns, (vm) => vms.ownEntry(vm)),
+    ...guestSteps(context.hypervisor),
+  };
   const worker = await Worker.create({
     connection: connection.current, namespace: config.temporal.namespace,
     taskQueue: hostTaskQueue(host),
     activities: {
-      ...codedActivities(heartbeating(functions.operations)),
-      ...codedActivities(heartbeating(context.forecasts.activities())),
-      ...createHostActivities(operations), ...createReplicationActivities(context.replication),
-      ...startRolloutActivities(context, finish),
-      ...restoreActivities(context, restores, functions.operations), ...recovery.activities(),
-      ...edits, ...codedActivities(heartbeating(context.imageOffers.activities())),
-      ...createGuestActivities(context.hypervisor),
+      ...createHostActivities(steps),
       ...repositoryCheckActivities(context.ledger, (...args) => connectivity.check(...args)),
     },
     dataConverter: workerDataConverter(config.payloadKeysPath),

@@ -1,7 +1,7 @@
 /**
  * Removes crash leftovers that belong to no VM: directories without an identity file, and
  * unreferenced memory files and VMMs. The ledger determines their owner. VMs with an identity file
- * are reconciled in host-runner.ts.
+ * are reconciled in ownership-reconciler.ts.
  */
 import type { HostName } from '../../../contracts/identity.ts';
 import type { VmEntry } from '../../../contracts/ownership.ts';

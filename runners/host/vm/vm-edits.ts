@@ -1,6 +1,6 @@
 /** The host's part of `editVm` and `readVmLogs`. */
 import { isDeepStrictEqual } from 'node:util';
-import { codedActivities, withHeartbeat } from '../../../activities/coded-activity.ts';
+import type { Steps } from '../../../activities/host-activities.ts';
 import { isQuarantined } from '../../../contracts/cloud/ownership.ts';
 import { CodedError } from '../../../contracts/failures.ts';
 import type { EditHostActivities } from '../../../contracts/guest/edit.ts';
@@ -79,32 +79,32 @@ function requireFit({ facts, offer, host }: HostContext, spec: VmSpec): void {
   }
 }
 
-export function editActivities(
+export function editSteps(
   context: HostContext, turns: VmMutex, ownEntry: (vm: VmName) => Promise<VmEntry>,
-): EditHostActivities {
+): Steps<EditHostActivities> {
   const { hypervisor } = context;
-  return codedActivities<EditHostActivities>({
-    prepareEdit: ({ vm, spec, imageSources }) => withHeartbeat(async (signal) => {
+  return {
+    prepareEdit: async ({ vm, spec, imageSources }, { signal }) => {
       requireFit(context, spec);
       await fetchImages(context, { vm, imageSources, signal });
       await turns.take(vm, async () => {
         await ownEntry(vm);
         await writeDisksAside(await editOf(hypervisor, vm, hypervisor.checkedSpec(spec)));
       });
-    }),
-    applyEdit: ({ vm }) => withHeartbeat(() => turns.take(vm, async () => {
+    },
+    applyEdit: ({ vm }) => turns.take(vm, async () => {
       const entry = await ownEntry(vm);
       if (await hypervisor.vmmPid(vm) === null) {
         if (entry.phase === 'owned') await followEdits(context, entry);
       } else if (entry.desired === 'running') await followLiveEdits(context, entry);
       await dropDisksAside(hypervisor.paths(vm));
-    })),
-    readVmLogs: ({ vm }) => withHeartbeat(async () => {
+    }),
+    readVmLogs: async ({ vm }) => {
       const { runState, incarnation } = await hypervisor.look(vm);
       return { runState, incarnation, logs: {
         console: await hypervisor.consoleTail({ vm, bytesMax: consoleBytesMax }),
         qemu: await readTail(hypervisor.paths(vm).vmmLog, qemuLogBytesMax),
       } };
-    }),
-  });
+    },
+  };
 }

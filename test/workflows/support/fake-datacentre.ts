@@ -7,7 +7,7 @@ import type { WindowQuestion } from '../../../contracts/forecast/history.ts';
 import { generateKeyPairSync, randomBytes } from 'node:crypto';
 import type { KeyObject } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { HostOperations } from '../../../activities/host-operations.ts';
+import type { VmSteps } from '../../../activities/host-activities.ts';
 import type { CheckProgress, VerificationReport } from '../../../contracts/migration/verification.ts';
 import { CodedError, failureReport } from '../../../contracts/failures.ts';
 import type { FailureCode } from '../../../contracts/failures.ts';
@@ -23,6 +23,7 @@ import type {
 } from '../../../contracts/ownership.ts';
 import type { OwnSite } from '../../../contracts/sites/ownership.ts';
 import type { RunningVm, VmSpec } from '../../../contracts/runner.ts';
+import { untilNear } from '../../../runners/host/migration/progress/until-near.ts';
 import { signDeclined, signTransferRecord } from '../../../runners/ownership/signing.ts';
 import { systemMoment } from '../../../runners/ledger/core.ts';
 import { openLocalLedger } from '../../../runners/testing/local-ledger.ts';
@@ -415,7 +416,8 @@ export class FakeDatacentre {
   }
 
   /** What the runner of one host does. */
-  operations(host: HostName): HostOperations {
+  operations(host: HostName): VmSteps {
+    const progressOf = ({ migration }: StepInput) => this.sessions.get(migration)?.progress ?? null;
     return {
       inspectVm: async (step) => {
         await this.#fault('inspectVm', step, host);
@@ -448,10 +450,12 @@ export class FakeDatacentre {
         if (this.aside.delete(`${host}/${step.vm}`)) this.calls.push(`${host} finds what was set aside`);
         return { peerAddress: gate.address, peerPort: 1, laneAddress: gate.address, lanePort: 2 };
       },
-      copyDisk: async (step, { signal }) => {
+      copyDisk: async (step, { signal, reportProgress }) => {
+        reportProgress?.(() => progressOf(step));
         await this.#attend(Promise.resolve(this.#fault('copyDisk', step, host)), signal);
       },
-      copyMemoryAndSwitchOver: async (step, { signal }) => {
+      copyMemoryAndSwitchOver: async (step, { signal, reportProgress }) => {
+        reportProgress?.(() => progressOf(step));
         await this.#attend(
           Promise.resolve(this.#fault('copyMemoryAndSwitchOver', step, host)), signal,
         );
@@ -471,10 +475,12 @@ export class FakeDatacentre {
         if (command.kind === 'resume') session.paused = false;
         if (command.kind === 'set-deadline') session.deadlineMs = command.deadlineMs;
         if (command.kind === 'set-bandwidth') session.bandwidth = command.bandwidthBytesPerSecond;
+        return command.kind;
       },
-      peekSession: ({ migration }) => this.sessions.get(migration)?.progress ?? null,
-      peekCheck: () => this.check,
-      verifyTarget: async (step) => {
+      peekSession: async (step) => progressOf(step),
+      awaitEnding: (step, { signal }) => untilNear(() => progressOf(step), step.leftMs, signal),
+      verifyTarget: async (step, { reportProgress }) => {
+        reportProgress?.(() => this.check);
         await this.#fault('verifyTarget', step, host);
         const entry = await this.entry(step.vm);
         const digest = (entry?.ready ?? entry?.quiesced)?.digest ?? '';
@@ -527,8 +533,7 @@ export class FakeDatacentre {
         await this.#fault('surveyTarget', step, host);
         return { obstacles: this.obstacles.map((code) => failureReport(code, host)), keptBytes: 0 };
       },
-      heardHosts: () => this.heard.get(host) ?? [],
-      peekCreation: () => null,
+      tellHeardHosts: async () => this.heard.get(host) ?? [],
       inspectImage: async ({ path }) => {
         const image = this.images.get(`${host}:${path}`);
         if (image === undefined) throw new CodedError('vm/image-refused', `${path}: no such file`);

@@ -156,7 +156,7 @@ export class SourceMigration {
     });
   }
 
-  /** Everything from round 0 on; see HostOperations.copyMemoryAndSwitchOver. */
+  /** Everything from round 0 on; see HostActivities.copyMemoryAndSwitchOver. */
   run(): Promise<SessionOutcome> {
     this.#running ??= this.#run();
     return this.#running;

@@ -1,0 +1,79 @@
+/** What a host does with its copy of a VM, given the ledger's entry and the run state. Pure. */
+import { isQuarantined } from '../../../contracts/cloud/ownership.ts';
+import type { HostName } from '../../../contracts/identity.ts';
+import { timing } from '../../../contracts/limits.ts';
+import type { VmEntry } from '../../../contracts/ownership.ts';
+import type { VmRunState } from '../../../contracts/runner.ts';
+import type { MigrationNote } from '../migration/ports.ts';
+import { halfOfPostCopy } from '../migration/post-copy.ts';
+
+export interface LocalCopy {
+  readonly entry: VmEntry;
+  readonly host: HostName;
+  readonly runState: VmRunState;
+  /** This host's record of the migration. It counts only while the VM `isArriving`. */
+  readonly note: MigrationNote | null;
+}
+
+export type AdoptionStep =
+  | 'leave' | 'retire' | 'keep-source-image' | 'start-arrival' | 'resume-arrival'
+  | 'report-damage' | 'open-nics' | 'close-nics';
+
+export type IdleStep =
+  | 'leave' | 'retire' | 'start' | 'resume-arrival' | 'serve-pages' | 'resume-source'
+  | 'abort' | 'revert';
+
+/** The VM is committed to this host, and its migration has not settled. */
+export const isArriving = (entry: VmEntry, host: HostName): boolean =>
+  entry.phase === 'unsettled' && entry.owner === host;
+
+const isDamaged = (note: MigrationNote | null): boolean =>
+  note?.stage === 'damaged' && note.exactness != null;
+
+/** The step for a copy that a runner finds when it starts. */
+export function adoptionStep({ entry, host, runState, note }: LocalCopy): AdoptionStep {
+  if (entry.owner !== host) {
+    // The source's image may be the only one.
+    if (entry.phase === 'unsettled' && entry.previous === host) return 'keep-source-image';
+    // The migration's next attempt continues with what was received.
+    const isPrepared = entry.phase === 'preparing' && entry.target === host
+      && (runState === 'incoming' || entry.arrival !== undefined);
+    return isPrepared ? 'leave' : 'retire';
+  }
+  if (entry.phase === 'unsettled') {
+    if (entry.lastStarted < entry.epoch) {
+      // Only the image for which this host signed Ready has all memory and the device state.
+      const isReady = note?.side === 'target'
+        && note.migration === entry.migration && note.epoch + 1 === entry.epoch;
+      return isReady ? 'start-arrival' : 'leave';
+    }
+    if (isDamaged(note)) return 'report-damage';
+    if (runState === 'paused') return 'resume-arrival';
+  }
+  if (runState !== 'running') return 'leave';
+  return isQuarantined(entry) ? 'close-nics' : 'open-nics';
+}
+
+/** The step for a copy that no session attends. For one without a VMM see also `stoppedStep`. */
+export function idleStep({ entry, host, runState, note }: LocalCopy, wallMs: number): IdleStep {
+  const isPaused = runState === 'paused';
+  const isUnstarted = entry.lastStarted < entry.epoch;
+  if (entry.phase === 'owned') {
+    if (entry.owner !== host) return 'retire';
+    // A VMM that its lease stopped does not respond, and the ledger has raised the epoch since.
+    const isFenced = runState === 'failed' && isUnstarted;
+    return entry.desired === 'running' && (isPaused || isFenced) ? 'start' : 'leave';
+  }
+  if (halfOfPostCopy(entry, host) === 'source') return 'serve-pages';
+  if (!isPaused) return 'leave';
+  // No workflow of this site resumes a VM that came from another one.
+  const isFromOtherSite = isArriving(entry, host) && entry.previous === null;
+  if (isFromOtherSite && !isDamaged(note)) return 'resume-arrival';
+  const hasTimedOut = wallMs - entry.changedAtMs > timing.blackoutSelfDecisionMs;
+  if (entry.migration === null || !hasTimedOut) return 'leave';
+  if (entry.phase === 'preparing' && entry.owner === host) {
+    // Without Quiesced no Commit is possible, so the source need not ask.
+    return entry.quiesced === null ? 'resume-source' : 'abort';
+  }
+  return entry.phase === 'unsettled' && entry.previous === host && isUnstarted ? 'revert' : 'leave';
+}
