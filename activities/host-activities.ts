@@ -21,12 +21,15 @@
  */
 import { Context } from '@temporalio/activity';
 import type { GossipViewActivities } from '../contracts/gossip-view.ts';
+import type { VmName } from '../contracts/identity.ts';
 import { timing } from '../contracts/limits.ts';
 import type { HostActivities } from '../contracts/migration.ts';
 import type { OfflineHostActivities } from '../contracts/migration/offline.ts';
 import type { PlanHostActivities } from '../contracts/migration/plan.ts';
+import type { VmEntry } from '../contracts/ownership.ts';
 import type { LifecycleHostActivities } from '../contracts/vm-lifecycle.ts';
-import { codedActivities } from './coded-activity.ts';
+import { codedActivities, expectedVmOfStep } from './coded-activity.ts';
+import { requireExpectedVm, whileExpecting } from './host-vm-check.ts';
 
 export interface StepCall {
   /** Aborted when the call is cancelled or times out, or the runner stops. */
@@ -50,6 +53,25 @@ export type VmSteps = Steps<HostActivities & OfflineHostActivities & PlanHostAct
 
 type Step = (input: never, call: StepCall) => Promise<unknown>;
 type Activity = (input: never) => Promise<unknown>;
+type ReadVm = (vm: VmName) => Promise<VmEntry | null>;
+
+/** These find their session by its migration id, and must reach it while the ledger is down. */
+const sessionSteps: ReadonlySet<string> = new Set<keyof VmSteps>([
+  'copyDisk', 'copyMemoryAndSwitchOver', 'copyStoppedVm', 'commandSession', 'peekSession',
+  'awaitEnding',
+]);
+
+function onExpectedVm(step: Step, readVm: ReadVm): Step {
+  return (input, call) => {
+    const expected = expectedVmOfStep();
+    if (expected === undefined) return step(input, call);
+    return whileExpecting(expected, async () => {
+      requireExpectedVm(await readVm(expected.vm as VmName));
+      call.signal.throwIfAborted();
+      return step(input, call);
+    });
+  };
+}
 
 /** A step that ignores its signal still ends for Temporal when its attempt is cancelled. */
 async function attend(run: (call: StepCall) => Promise<unknown>): Promise<unknown> {
@@ -72,13 +94,14 @@ async function attend(run: (call: StepCall) => Promise<unknown>): Promise<unknow
   }
 }
 
-/** Gives each step heartbeats, cancellation and coded failures. */
+/** Gives each step heartbeats, cancellation, coded failures and the check of its VM's identity. */
 export function createHostActivities(
-  steps: Readonly<Record<string, Step>>,
+  steps: Readonly<Record<string, Step>>, readVm: ReadVm,
 ): Record<string, Activity> {
   const activities: Record<string, Activity> = {};
   for (const [name, step] of Object.entries(steps)) {
-    activities[name] = (input) => attend((call) => step(input, call));
+    const checked = sessionSteps.has(name) ? step : onExpectedVm(step, readVm);
+    activities[name] = (input) => attend((call) => checked(input, call));
   }
   return codedActivities(activities);
 }

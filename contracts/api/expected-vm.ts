@@ -23,7 +23,7 @@ export const withExpectedVm = (
 export const expectedVmIn = (options: unknown): ExpectedVm | undefined =>
   (options as { readonly expectedVm?: ExpectedVm } | null | undefined)?.expectedVm;
 
-const isAnother = (entry: VmEntry, { vm, project, createdAtMs }: ExpectedVm): boolean =>
+export const isAnother = (entry: VmEntry, { vm, project, createdAtMs }: ExpectedVm): boolean =>
   entry.vm === vm && ((entry.spec.project ?? null) !== project
     || (createdAtMs !== undefined && (entry.createdAtMs ?? 0) !== createdAtMs));
 

@@ -182,7 +182,7 @@ describe('stand-ins for hosts', () => {
     connections.push(connection);
     workers.add(await Worker.create({
       connection, namespace: rehearsal, taskQueue: hostTaskQueue(host),
-      activities: createHostActivities(centre.operations(host)),
+      activities: createHostActivities(centre.operations(host), (vm) => centre.entry(vm)),
       dataConverter: workerDataConverter(payloadKeysPath), shutdownGraceTime: 500,
     }));
   }

@@ -10,6 +10,7 @@ import { connectedBackend } from '../../client/connected-backend.ts';
 import { runWorkflow } from '../../client/temporal/runs.ts';
 import { hardwareFeature } from '../../contracts/guest/hardware.ts';
 import { hostName, hostTaskQueue, vmName } from '../../contracts/identity.ts';
+import type { HostName } from '../../contracts/identity.ts';
 import type { HostView } from '../../contracts/ownership.ts';
 import type { VmSpec } from '../../contracts/runner.ts';
 import { apiConfig } from '../../runners/api/config.ts';
@@ -21,7 +22,7 @@ import type { Answer, Send } from '../api/requests.ts';
 import { FakeDatacentre } from './support/fake-datacentre.ts';
 import { servedCluster } from './support/served-cluster.ts';
 import type { ServedCluster } from './support/served-cluster.ts';
-import { allWorkers, controlWorker, devServerBench } from './support/workbench.ts';
+import { allWorkers, controlWorker, devServerBench, hostWorker } from './support/workbench.ts';
 import type { Running } from './support/workbench.ts';
 
 const bench = await devServerBench();
@@ -53,10 +54,10 @@ describe.skipIf(bench.env === null)('two projects', () => {
     expect(await done(admin, `POST /v1/vms/${name}/start`)).toMatchObject({ state: 'succeeded' });
   }
   /** Gives a stopped VM's name to a new VM. */
-  async function replace(name: string, project: string) {
+  async function replace(name: string, project: string, host?: HostName) {
     const { vm, epoch } = (await centre.entry(vmName(name)))!;
     expect(await centre.control.propose([{ kind: 'delete', vm, epoch }])).toMatchObject([{ accepted: true }]);
-    await addVm(name, project);
+    await addVm(name, project, {}, host);
   }
   const copying = (vm: string) => expect.poll(
     () => [...centre.sessions.keys()].some((id) => id.startsWith(`migrate/${vm}/`)), patiently).toBe(true);
@@ -116,6 +117,24 @@ describe.skipIf(bench.env === null)('two projects', () => {
     await replace('reused', 'shop');
     expect((await shop('GET /v1/migrations?vm=reused')).body.items).toEqual([]);
     expect((await shop('GET /v1/migrations/migrate%2Freused%2Fone')).status).toBe(403);
+  });
+
+  it('keeps a step that waited for its host from a later VM of the name', async () => {
+    const [{ facts, publicKeyPem }] = await centre.control.listHosts() as [HostView];
+    const host = hostName('host-late');
+    await centre.control.propose([{ kind: 'join-host', publicKeyPem, facts: { ...facts, name: host } }]);
+    await addVm('queued', 'shop', {}, host);
+    const accepted = await shop('POST /v1/vms/queued/stop', {}, { 'idempotency-key': 'late' });
+    const run = env.client.workflow.getHandle('stop/queued/late');
+    await expect.poll(async () => (await run.describe()).raw.pendingActivities?.[0]?.activityType?.name, patiently)
+      .toBe('stopVm');
+    await replace('queued', 'bank', host);
+    const stops = () => centre.calls.filter((call) => call.includes('stopVm') && call.includes(host));
+    workers.add(await hostWorker({ env, centre }, host));
+    expect(await ended(shop, accepted)).toMatchObject({ state: 'failed', failure: { code: 'vm/unknown' } });
+    expect(stops()).toEqual([]);
+    expect(await done(bank, 'POST /v1/vms/queued/stop')).toMatchObject({ state: 'succeeded' });
+    expect(stops()).toHaveLength(1);
   });
 
   it('lets members steer the migrations of their project, but not an admin\'s', async () => {

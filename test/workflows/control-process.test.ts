@@ -151,7 +151,7 @@ describe.skipIf(temporalPath === null)('processes', () => {
       );
       workers.add(await Worker.create({
         connection, namespace: 'novacron', taskQueue: hostTaskQueue(host),
-        activities: createHostActivities(centre.operations(host)),
+        activities: createHostActivities(centre.operations(host), (vm) => centre.entry(vm)),
         dataConverter: workerDataConverter(payloadKeysPath), shutdownGraceTime: 500,
       }));
     }

@@ -57,7 +57,7 @@ describe.skipIf(bench.env === null)('the timeline of a run', () => {
     }));
     await makeCurrent(env.client, version, 'always');
     for (const host of centre.hosts) {
-      const steps = { ...createHostActivities(centre.operations(host)), ...drillSteps() };
+      const steps = { ...createHostActivities(centre.operations(host), (vm) => centre.entry(vm)), ...drillSteps() };
       // A released runner reads only the first argument.
       const older = Object.fromEntries(Object.entries(steps).map(
         ([name, step]) => [name, (input: never) => step(input)]));

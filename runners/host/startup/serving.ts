@@ -24,6 +24,7 @@ import type { HostHealth } from '../health/host-health.ts';
 import { HostRunner } from '../host-runner.ts';
 import { countedMigrations, registerHostMetrics } from '../host-metrics.ts';
 import { serveLocalApi } from '../local-api.ts';
+import { readEntry } from '../migration/ledger-steps.ts';
 import { operationsWithFaultPoints } from '../fault-injection/ports-with-fault-points.ts';
 import { guestSteps } from '../cloud/guest-steps.ts';
 import { registerReplicationMetrics } from '../replication/replication-metrics.ts';
@@ -85,7 +86,7 @@ export async function openWorker(
     connection: connection.current, namespace: config.temporal.namespace,
     taskQueue: hostTaskQueue(host),
     activities: {
-      ...createHostActivities(steps),
+      ...createHostActivities(steps, (vm) => readEntry(context.world, vm)),
       ...repositoryCheckActivities(context.ledger, (...args) => connectivity.check(...args)),
     },
     dataConverter: workerDataConverter(config.payloadKeysPath),

@@ -4,6 +4,7 @@
  */
 import { randomBytes } from 'node:crypto';
 import { existsSync } from 'node:fs';
+import { requireExpectedVm } from '../../../activities/host-vm-check.ts';
 import { isQuarantined } from '../../../contracts/cloud/ownership.ts';
 import { CodedError } from '../../../contracts/failures.ts';
 import {
@@ -68,6 +69,8 @@ export class VmOperations {
   async ownEntry(vm: VmName): Promise<VmEntry> {
     const entry = await readEntry(this.#context.world, vm);
     if (entry === null) throw new CodedError('vm/unknown', `${vm} is not in the ledger`);
+    // The step may have waited for images or for the VM's mutex since its first check.
+    requireExpectedVm(entry);
     if (entry.owner !== this.#context.host) {
       throw new CodedError('ownership/refused', `${vm} belongs to ${entry.owner ?? 'nobody'}`);
     }

@@ -169,7 +169,7 @@ export function hostWorker(
     ...common(env),
     taskQueue: hostTaskQueue(host),
     activities: {
-      ...createHostActivities(centre.operations(host)),
+      ...createHostActivities(centre.operations(host), (vm) => centre.entry(vm)),
       forecastWindow: async (question: WindowQuestion) => centre.forecastWindow(question),
     },
     dataConverter: workerDataConverter(payloadKeysPath),
