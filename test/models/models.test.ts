@@ -28,6 +28,7 @@ const sound = [
   { module: 'VmRecovery', config: 'recovery_witness', statesMin: 130_000 },
   { module: 'VmAutonomy', config: 'autonomy', statesMin: 10_000 },
   { module: 'VmShared', config: 'shared', statesMin: 200_000 },
+  { module: 'VmVolume', config: 'volume', statesMin: 10_000 },
 ] as const;
 
 /** Configurations with a mistake, and what finds it. */
@@ -94,6 +95,12 @@ const mistaken = [
   { module: 'VmShared', config: 'shared_m_since', finds: 'OneRunning' },
   { module: 'VmShared', config: 'shared_m_late', finds: 'OneRunning' },
   { module: 'VmShared', config: 'shared_m_again', finds: 'OneRunning' },
+  { module: 'VmVolume', config: 'volume_m_open', finds: 'OnlyPermitted' },
+  { module: 'VmVolume', config: 'volume_m_view', finds: 'OnlyPermitted' },
+  { module: 'VmVolume', config: 'volume_m_turn', finds: 'OnlyPermitted' },
+  { module: 'VmVolume', config: 'volume_m_cut', finds: 'OnlyPermitted' },
+  { module: 'VmVolume', config: 'volume_m_forget', finds: 'OnlyPermitted' },
+  { module: 'VmVolume', config: 'volume_m_raise', finds: 'NoLockOut' },
 ] as const;
 
 describe('models', () => {
