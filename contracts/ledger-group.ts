@@ -6,6 +6,7 @@ import type { HostName, VmName } from './identity.ts';
 import type { LedgerBackup } from './ledger-backup.ts';
 import type { HostHeartbeat, HostPoll, VmEntry } from './ownership.ts';
 import type { SiteOutcome } from './sites/ownership.ts';
+import type { PermitQuery, VolumePermit } from './guest/volume-permit.ts';
 
 export interface LedgerMemberView {
   /** Never reused, not even for the same machine after it has lost its stateDir. */
@@ -87,6 +88,8 @@ export interface LedgerKeeping {
    * input/invalid (another authority's, or too large), host/files (it cannot be stored).
    */
   publishRevocations(packed: string): Promise<boolean>;
+  /** For each query, the VM's permit unless it is known or absent. Failure: ownership/outdated. */
+  volumePermits(queries: readonly PermitQuery[]): Promise<readonly (VolumePermit | null)[]>;
   /** Returns the revocation list if it is newer than `thanMs`. Any role may call it. */
   newerRevocations(thanMs: number): Promise<string | null>;
   /**

@@ -105,6 +105,8 @@ export interface VmEntry extends CloudTenure {
   readonly recovery?: RecoveryRecord | undefined;
   /** Why the owner gave up this protected VM, such as "handed over". It only keeps the disks. */
   readonly ceded?: string | undefined;
+  /** Never stored: the ledger adds it for the owner and target of a VM with shared volumes. */
+  readonly volumePermit?: string | undefined;
   /** The event that last changed the entry, and its proposer. */
   readonly cause: string;
   /** Tells this VM from earlier ones of its name. Absent if a ledger before 0.3.0 created it. */

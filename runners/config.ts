@@ -312,11 +312,6 @@ export const sitesKnownConfig = z.looseObject({ sites: z.looseObject({
   members: z.array(z.looseObject({ name: siteName, publicKeyPath: path })).min(1),
 }) });
 
-/** Volume server: the keys that its revocation updater needs. */
-export const volumeConfig = z.looseObject({
-  ledger: ledgerField, tls: tlsField.extend({ revokedPath: path }),
-});
-
 /** Volume server: the keys of its gate (native/volume). */
 export const volumeGateConfig = z.strictObject({
   version: processFields.version,
@@ -327,10 +322,12 @@ export const volumeGateConfig = z.strictObject({
     /** The list of revoked certificates. */
     revokedPath: path.nullish(),
   }),
-  /** Address of the ownership ledger, from which revocation lists are fetched. */
+  /** Address of the ownership ledger, from which revocation lists and permits are fetched. */
   ledger: ledgerField.nullish(),
-  /** Folder for the volumes' epochs. It must be on the same disk as the volumes. */
+  /** Folder for the volumes' epochs and permits. It must be on the same disk as the volumes. */
   stateDir: path,
+  /** If true, a volume admits no host before its first permit; otherwise it admits any. */
+  requirePermits: z.boolean().optional(),
   /** The volumes behind the gate. */
   volumes: z.array(z.strictObject({
     /** Name under which the NBD server exports the volume. */
@@ -340,6 +337,12 @@ export const volumeGateConfig = z.strictObject({
     /** Unix socket of the NBD server. */
     socket: path,
   })),
+});
+
+/** Volume server: the keys that its updater needs. */
+export const volumeConfig = z.looseObject({
+  ledger: ledgerField, tls: tlsField.extend({ revokedPath: path }),
+  listen: listener.optional(), volumes: volumeGateConfig.shape.volumes.default([]),
 });
 
 /** Control worker. */

@@ -13,6 +13,7 @@ import type {
 } from '../../contracts/ownership.ts';
 import type { ProjectEntry } from '../../contracts/api/project.ts';
 import type { RepositoryEntry } from '../../contracts/replication/repository.ts';
+import type { VolumePermit } from '../../contracts/guest/volume-permit.ts';
 import { EntryQueue } from './entry-queue.ts';
 import { encodeFrame, onMessages } from '../../lib/rpc/frames.ts';
 import { backupOfParts } from './backup.ts';
@@ -84,6 +85,8 @@ const ledgerOf = (client: LedgerClient): Ledger & LedgerKeeping => ({
   takeBackup: async () => backupOfParts(await client.ask({ op: 'take-backup' })),
   proveOwner: async (vm) =>
     (await client.ask({ op: 'prove-owner', vm }))[0] as OwnerProof | null,
+  volumePermits: async (queries) =>
+    await client.ask({ op: 'volume-permits', queries: [...queries] }) as (VolumePermit | null)[],
   publishRevocations: async (list) =>
     (await client.ask({ op: 'publish-revocations', list }))[0] === true,
   newerRevocations: async (thanMs) =>

@@ -15,6 +15,7 @@ const sources: readonly (readonly [title: string, source: string, name: string])
   ['Every process', 'runners/certificate-metrics.ts', 'registerCertificateMetrics'],
   ['Host runner', 'runners/host/host-metrics.ts', 'registerHostMetrics'],
   ['Host runner: repairs', 'runners/host/health/host-health.ts', 'registerRepairMetrics'],
+  ['Host runner: volumes', 'runners/host/fencing/volume-access.ts', 'registerVolumeMetrics'],
   ['Host runner: VMs', 'runners/metrics/guest-metrics.ts', 'registerGuestMetrics'],
   ['Host runner with gossip', 'runners/host/gossip/gossip-metrics.ts', 'registerGossipMetrics'],
   ['Host runner: replication', 'runners/host/replication/replication-metrics.ts',

@@ -12,6 +12,7 @@
 import { z } from 'zod';
 import { CodedError } from '../../contracts/failures.ts';
 import { hostProblems } from '../../contracts/host-health.ts';
+import { permitQueryCountMax } from '../../contracts/guest/volume-permit.ts';
 import { wireFailure } from './wire-failure.ts';
 
 export const wireVersion = 1;
@@ -37,6 +38,10 @@ export const clientMessage = z.discriminatedUnion('op', [
   z.strictObject({ ...base, op: z.literal('prove-owner'), vm: name }),
   z.strictObject({
     ...base, op: z.literal('change-members'), voters: z.array(z.int().min(1)).min(1).max(7),
+  }),
+  z.strictObject({
+    ...base, op: z.literal('volume-permits'),
+    queries: z.array(z.strictObject({ vm: name, known: name.nullable() })).max(permitQueryCountMax),
   }),
   /** Lists of revoked certificates, packed as revocation.ts does. */
   z.strictObject({ ...base, op: z.literal('publish-revocations'), list: z.string() }),

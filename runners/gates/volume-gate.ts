@@ -22,6 +22,8 @@ export interface VolumeQuestion {
   readonly volume: SharedVolume;
   /** 0 when only reading. */
   readonly epoch: number;
+  /** The gate takes it before it judges the request. */
+  readonly permit?: string;
 }
 
 export interface VolumeCredentials {
@@ -31,16 +33,17 @@ export interface VolumeCredentials {
 
 /**
  * Sends one request and returns the gate's epoch. After a raise no write of a lower epoch reaches
- * the volume. Failures: ownership/refused (the gate is higher, or does not serve this VM),
+ * the volume. Failures: ownership/refused (the gate is higher, or not for this VM or host),
  * preflight/volume (no reply, or temporarily unavailable).
  */
 export async function askVolumeGate(
-  { wish, vm, volume, epoch }: VolumeQuestion, { material, revoked }: VolumeCredentials,
+  { wish, vm, volume, epoch, permit }: VolumeQuestion, { material, revoked }: VolumeCredentials,
 ): Promise<number> {
   const { server } = volume;
   const where = `${volume.name} at ${server.name}`;
+  const request = `novacron-volume/1 ${wish} ${vm} ${volume.name} ${epoch}`;
   const line = await exchange(
-    `novacron-volume/1 ${wish} ${vm} ${volume.name} ${epoch}`,
+    permit === undefined ? request : `${request}\n${permit}`,
     () => connectTls({
       host: server.address, port: server.port, material, revoked, protocol: laneProtocol,
       expected: [{ role: 'volume', name: server.name }], timeoutMs: connectMsMax,
@@ -55,10 +58,11 @@ export async function askVolumeGate(
   throw new CodedError(kind === 'refused' ? 'ownership/refused' : 'preflight/volume', detail);
 }
 
-/** Returns a function that raises a volume's gate as this host. Failures: see `askVolumeGate`. */
-export const volumeRaiser = (credentials: VolumeCredentials) =>
-  (vm: VmName, volume: SharedVolume, epoch: number): Promise<number> =>
-    askVolumeGate({ wish: 'raise', vm, volume, epoch }, credentials);
+class Unanswered extends Error {}
+
+/** Whether the gate hung up without an answer, as one before 0.3.0 does on a permit. */
+export const isUnanswered = (error: unknown): boolean =>
+  error instanceof CodedError && error.cause instanceof Unanswered;
 
 async function exchange(
   text: string, connect: () => ReturnType<typeof connectTls>,
@@ -77,7 +81,7 @@ async function exchange(
       if (end > 0 && heard[0] === helloTaken) return heard.toString('utf8', 1, end);
       if (heard.length > answerBytesMax) break;
     }
-    throw new Error('it ended without an answer');
+    throw new Unanswered('it ended without an answer');
   } finally {
     clearTimeout(timer);
     socket.destroy();

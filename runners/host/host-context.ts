@@ -21,6 +21,7 @@ import type { MigrationNote, MigrationWorld, VmGates } from './migration/ports.t
 import type { HostReplication } from './replication/host-replication.ts';
 import type { SettingsStore } from './rollout/settings-store.ts';
 import type { MemoryAdmission } from './vm/memory-admission.ts';
+import type { VolumeAccess } from './fencing/volume-access.ts';
 
 /** Something that happened on this host. An edge host reports it to the ledger. */
 export interface HostEvent {
@@ -58,6 +59,7 @@ export interface HostContext {
   readonly points: FaultPoints;
   /** The gossip view of the other hosts; empty when gossip is off. */
   readonly heardHosts: () => readonly GossipedHost[];
+  readonly volumes: VolumeAccess;
   gatesOf(vm: VmName): Promise<VmGates>;
   /** Closes and forgets the NIC gate of a VM that left; its epoch gate stays. */
   forgetGates(vm: VmName): Promise<void>;

@@ -24,6 +24,7 @@ import type { LedgerCore } from './core.ts';
 import type { LogKeepers } from './decision-log.ts';
 import { entryFor, repositoriesFor } from './host-sight.ts';
 import type { SiteMigrations } from './site-migrations.ts';
+import type { PermitSigner } from './volume-permits.ts';
 
 /** Requests of one connection in work; a move has two or three. */
 const inWorkMax = 256;
@@ -32,7 +33,7 @@ const watchCountMax = 1_024;
 
 /** All that these roles may ask; the others' proposals are judged by the ledger's rules. */
 const questionsOf: Partial<Record<Role, readonly ClientMessage['op'][]>> = {
-  site: ['read-vm', 'newer-revocations'], volume: ['newer-revocations'],
+  site: ['read-vm', 'newer-revocations'], volume: ['newer-revocations', 'volume-permits'],
   temporal: ['newer-revocations'],
 };
 
@@ -48,6 +49,7 @@ export interface LedgerPeerOptions {
   readonly core: LedgerCore;
   /** Adds what only sites can sign; null where this one is in no group of them. */
   readonly site?: Pick<SiteMigrations, 'attested' | 'outcomeOf'> | null;
+  readonly permits: Pick<PermitSigner, 'permitOf'>;
   readonly identity: Identity;
   readonly logger: Logger;
   readonly revoked: RevocationList;
@@ -57,6 +59,7 @@ export class LedgerPeer {
   private readonly site: NonNullable<LedgerPeerOptions['site']> | null;
   private readonly socket: TLSSocket;
   private readonly core: LedgerCore;
+  private readonly permits: LedgerPeerOptions['permits'];
   private readonly identity: Identity;
   private readonly logger: Logger;
   private readonly revoked: RevocationList;
@@ -64,10 +67,11 @@ export class LedgerPeer {
   private readonly watches = new Map<number, Watch>();
   private isTakingBackup = false;
 
-  constructor({ socket, core, site, identity, logger, revoked }: LedgerPeerOptions) {
+  constructor({ socket, core, site, permits, identity, logger, revoked }: LedgerPeerOptions) {
     this.site = site ?? null;
     this.socket = socket;
     this.core = core;
+    this.permits = permits;
     this.identity = identity;
     this.revoked = revoked;
     this.logger = logger.child({ peer: `${identity.role}/${identity.name}` });
@@ -119,8 +123,11 @@ export class LedgerPeer {
     if (message.op === 'propose') {
       const events = parseEvents(message.events);
       if ('problem' in events) throw new CodedError('input/invalid', events.problem);
-      const verdicts = (await this.core.propose(events, this.identity))
-        .map((verdict) => ({ ...verdict, entry: this.shown(verdict.entry) }));
+      const verdicts = (await this.core.propose(events, this.identity)).map((verdict, index) => {
+        const isCommit = events[index]?.kind === 'commit';
+        const entry = isCommit ? this.shownWithPermit(verdict.entry) : this.shown(verdict.entry);
+        return { ...verdict, entry };
+      });
       const isQuiesced = events.some(({ kind }) => kind === 'quiesced');
       return isQuiesced && this.site !== null ? this.site.attested(verdicts) : verdicts;
     }
@@ -137,7 +144,9 @@ export class LedgerPeer {
     }
     await this.core.confirm();
     switch (message.op) {
-      case 'read-vm': return [this.shown(this.core.readVm(message.vm as VmName))];
+      case 'read-vm': return [this.shownWithPermit(this.core.readVm(message.vm as VmName))];
+      case 'volume-permits': return message.queries.map(({ vm, known }) =>
+        this.permits.permitOf(this.core.state.vm(vm as VmName), known));
       case 'list-vms': return this.core.listVms().map((entry) => this.shown(entry));
       case 'list-hosts': return this.core.listHosts();
       case 'list-repositories': return this.identity.role === 'host'
@@ -170,6 +179,16 @@ export class LedgerPeer {
 
   private shown(entry: VmEntry | null): VmEntry | null {
     return this.identity.role === 'host' ? entryFor(this.identity.name, entry) : entry;
+  }
+
+  /** The permit travels with the decision, so that a switchover need not ask for it. */
+  private shownWithPermit(stored: VmEntry | null): VmEntry | null {
+    const entry = this.shown(stored);
+    const { role, name } = this.identity;
+    if (role !== 'host' || entry === null || entry.owner === null) return entry;
+    if (entry.owner !== name && entry.target !== name) return entry;
+    const permit = this.permits.permitOf(this.core.state.vm(entry.vm));
+    return permit === null ? entry : { ...entry, volumePermit: permit.text };
   }
 
   private hostName(what: string): string {
@@ -249,7 +268,7 @@ export class LedgerPeer {
   }
 
   private push(id: number, entry: VmEntry | null): void {
-    this.send(id, { items: [this.shown(entry)], more: true });
+    this.send(id, { items: [this.shownWithPermit(entry)], more: true });
   }
 
   /** Packs items into as many frames as they need; the last one says that it is. */

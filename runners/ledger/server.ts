@@ -4,6 +4,7 @@ import { serveTls } from '../../lib/rpc/tls-server.ts';
 import { LedgerPeer } from './peer.ts';
 import type { LedgerPeerOptions } from './peer.ts';
 import type { LedgerCore } from './core.ts';
+import { PermitSigner } from './volume-permits.ts';
 
 export type LedgerServer = TlsServer;
 
@@ -13,10 +14,11 @@ export interface LedgerServerOptions extends Omit<TlsServerOptions, 'expected' |
 }
 
 /** Listens and serves until closed. Throws what `listen` throws; `input/invalid` for TLS files. */
-export const serveLedger = (
+export async function serveLedger(
   { core, site = null, ...options }: LedgerServerOptions,
-): Promise<LedgerServer> =>
-  serveTls({
+): Promise<LedgerServer> {
+  const permits = new PermitSigner(options.tls, options.logger);
+  return serveTls({
     ...options,
     // What each may propose is in the table of group/ownership; what is for the ledger itself there
     // comes over no connection. What sites, volume servers and Temporal may ask is in peer.ts.
@@ -26,6 +28,7 @@ export const serveLedger = (
     ],
     serve: (socket, identity) =>
       new LedgerPeer({
-        socket, core, site, identity, logger: options.logger, revoked: options.revoked,
+        socket, core, site, permits, identity, logger: options.logger, revoked: options.revoked,
       }).serve(),
   });
+}

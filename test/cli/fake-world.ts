@@ -337,6 +337,7 @@ function backendOf(on: Scene): Backend {
       pollHost: async () => null,
       listProjects: async () => [],
       readJournal: async () => null,
+      volumePermits: async (queries) => queries.map(() => null),
       reportHealth: async () => null,
       transferLead: async (to) => {
         on.leadsWanted.push(to);

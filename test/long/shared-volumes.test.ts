@@ -10,6 +10,7 @@ import { mib } from '../../contracts/units.ts';
 import { hostStateDirectory } from '../../lab/compose.ts';
 import { volumeProcesses } from '../../lab/volumes.ts';
 import { diskPath, vmPaths, type VmPaths } from '../../runners/hypervisor/vm-directory.ts';
+import { commandOf, installRelease } from '../support/earlier-build.ts';
 import { describeInLab } from '../support/lab-needs.ts';
 import { lightLoad, MoveStage, stageMsMax, until } from '../support/move-stage.ts';
 import type { StageGuest } from '../support/move-stage.ts';
@@ -38,6 +39,8 @@ describeInLab('a shared volume', () => {
       const { figures } = await guest.moveAndExpect({ load });
       expect(figures.diskBytesSent).toBe(0);
       expect(gateLog()).toContain(`Raise sharer shared-data epoch ${epoch}: Ok`);
+      expect(gateLog()).toContain(`permit/1 sharer ${epoch} 0 ${(await guest.host()).name} - `);
+      expect(gateLog(), 'no request waited for its permit').not.toContain('no permit');
       expect(existsSync(diskPath(await pathsOn(), 'data'))).toBe(false);
       const { diskBytesChecked } = await guest.outside.witness({ op: 'status' });
       expect(diskBytesChecked, 'the guest read its disk back').toBeGreaterThan(0);
@@ -81,5 +84,31 @@ describeInLab('a shared volume', () => {
       + `${(performance.now() - restartedAtMs).toFixed(0)} ms after it was back`);
     await guest.expectWhole(before);
     expect((await stage.entry(guest.vm)).epoch).toBe(before.entry.epoch);
+  });
+
+  it('is reconnected to a restarted gate while ledger and runner are down', async () => {
+    const before = await guest.begin(load);
+    const down = [stage.process('ledger'), stage.process(`host-${(await guest.host()).name}`)];
+    for (const one of down) await one.kill();
+    const gate = stage.lab.started(volumeProcesses.gate);
+    await gate.kill();
+    await stage.lab.start(gate.spec);
+    const written = async (): Promise<number> => (await guest.outside.report()).ackedWrites;
+    const stood = await written();
+    await expect.poll(written, { timeout: 30_000 }).toBeGreaterThan(stood + 5);
+    for (const one of down) await stage.restart(one);
+    await guest.expectWhole(before);
+  });
+
+  it('goes to a runner of release 0.2.0 and back', async () => {
+    const release = await installRelease(join(stage.lab.directories.data, 'release'));
+    const runner = stage.process(`host-${(await guest.otherHost()).name}`);
+    await runner.kill();
+    await stage.lab.start({ ...runner.spec, command: commandOf(runner.spec.command, release) });
+    for (const epoch of [4, 5]) {
+      const { figures } = await guest.moveAndExpect({ load });
+      expect(gateLog()).toContain(`permit/1 sharer ${epoch} 0 ${(await guest.host()).name} - `);
+      console.info(`downtime with 0.2.0 at one end: ${figures.downtimeMs.toFixed(1)} ms`);
+    }
   });
 });

@@ -28,7 +28,7 @@ const sound = [
   { module: 'VmRecovery', config: 'recovery_witness', statesMin: 130_000 },
   { module: 'VmAutonomy', config: 'autonomy', statesMin: 10_000 },
   { module: 'VmShared', config: 'shared', statesMin: 200_000 },
-  { module: 'VmVolume', config: 'volume', statesMin: 10_000 },
+  { module: 'VmVolume', config: 'volume', statesMin: 140_000 },
 ] as const;
 
 /** Configurations with a mistake, and what finds it. */

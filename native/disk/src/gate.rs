@@ -51,6 +51,13 @@ impl NbdGate {
         Self(Arc::new(Shared::new(epoch, options)))
     }
 
+    /// Like `new`, in front of a server that has other exports, which clients must not reach.
+    pub fn for_export(export: &str, epoch: u64, options: GateOptions) -> Self {
+        let mut shared = Shared::new(epoch, options);
+        shared.export = Some(export.to_owned());
+        Self(Arc::new(shared))
+    }
+
     /// Serves one client, on this thread and one more, until it leaves or either side fails.
     /// `epoch` is the one that the client authenticated with; if it is below the gate's, the call
     /// fails with `Fenced` before any byte passes.

@@ -3,9 +3,9 @@
 use crate::GateError;
 use crate::protocol::{
     CLIENT_FLAGS_KNOWN, GREETING_BYTES, GREETING_FIXED_NEWSTYLE, GREETING_MAGIC, OPTION_BYTES,
-    OPTION_DATA_BYTES_MAX, OPTION_EXPORT_NAME, OPTION_GO, OPTION_HIDDEN, OPTION_MAGIC,
+    OPTION_DATA_BYTES_MAX, OPTION_EXPORT_NAME, OPTION_GO, OPTION_HIDDEN, OPTION_LIST, OPTION_MAGIC,
     OPTION_NUMBER_MAX, OPTION_REPLY_BYTES, OPTION_REPLY_MAGIC, OPTION_STRUCTURED_REPLY,
-    OPTIONS_FOLLOWED, REPLY_ACK, REPLY_ERROR_BIT, be16, be32, be64,
+    OPTIONS_FOLLOWED, OPTIONS_WITH_EXPORT, REPLY_ACK, REPLY_ERROR_BIT, be16, be32, be64,
 };
 
 /// Checks the server's first bytes.
@@ -46,6 +46,16 @@ pub(crate) fn follow_option(header: &mut [u8; OPTION_BYTES]) -> Result<u32, Gate
         header[8..12].copy_from_slice(&(OPTION_HIDDEN | option).to_be_bytes());
     }
     Ok(data_bytes)
+}
+
+/// Refuses an option that would reach or reveal any export but this one.
+pub(crate) fn check_export(option: u32, data: &[u8], export: &str) -> Result<(), GateError> {
+    let length = (export.len() as u32).to_be_bytes();
+    let is_own = data.strip_prefix(&length).is_some_and(|name| name.starts_with(export.as_bytes()));
+    if option == OPTION_LIST || (OPTIONS_WITH_EXPORT.contains(&option) && !is_own) {
+        return Err(GateError::Protocol("the client asked for another export"));
+    }
+    Ok(())
 }
 
 /// Effect of an option reply on the connection.

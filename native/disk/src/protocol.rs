@@ -17,8 +17,11 @@ pub const OPTION_SET_META_CONTEXT: u32 = 10;
 /// Abort, list, info, go, structured replies, list and set meta context. The export name (1) is
 /// missing because its answer has no frame, TLS (5) and extended headers (11) as they change one.
 pub(crate) const OPTIONS_FOLLOWED: [u32; 7] = [
-    2, 3, 6, OPTION_GO, OPTION_STRUCTURED_REPLY, 9, OPTION_SET_META_CONTEXT,
+    2, OPTION_LIST, 6, OPTION_GO, OPTION_STRUCTURED_REPLY, 9, OPTION_SET_META_CONTEXT,
 ];
+pub(crate) const OPTION_LIST: u32 = 3;
+/// Options whose data starts with an export's name: info, go, list and set meta context.
+pub(crate) const OPTIONS_WITH_EXPORT: [u32; 4] = [6, OPTION_GO, 9, OPTION_SET_META_CONTEXT];
 pub(crate) const OPTION_EXPORT_NAME: u32 = 1;
 /// Unsupported options reach the server under an unassigned number, so that it refuses them itself;
 /// the gate restores the number in the reply.

@@ -2,7 +2,7 @@
 
 use crate::GateError;
 use crate::held::HeldBlocks;
-use crate::negotiation::{check_client_flags, follow_option};
+use crate::negotiation::{check_client_flags, check_export, follow_option};
 use crate::protocol::{
     COMMAND_BLOCK_STATUS, COMMAND_CACHE, COMMAND_DISCONNECT, COMMAND_FLAG_NO_HOLE, COMMAND_FLUSH,
     COMMAND_READ, COMMAND_TRIM, COMMAND_WRITE, COMMAND_WRITE_ZEROES, OPTION_BYTES, OWN_COOKIE,
@@ -75,6 +75,9 @@ fn pass_option(
     let whole = &mut piece[..OPTION_BYTES + data_bytes];
     whole[..OPTION_BYTES].copy_from_slice(&header);
     client.read_exact(&mut whole[OPTION_BYTES..])?;
+    if let Some(export) = &shared.export {
+        check_export(be32(&header, 8), &whole[OPTION_BYTES..], export)?;
+    }
     shared.forward(id, whole, None)?;
     Ok(true)
 }

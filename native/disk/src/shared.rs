@@ -19,6 +19,8 @@ pub(crate) struct Shared {
     state: Mutex<GateState>,
     changed: Condvar,
     pub(crate) options: GateOptions,
+    /// The only export that clients may name; `None` allows all.
+    pub(crate) export: Option<String>,
     /// What the image behind the server holds, as far as it is known to be so still.
     held: Mutex<HeldBlocks>,
 }
@@ -27,7 +29,8 @@ impl Shared {
     pub(crate) fn new(epoch: u64, options: GateOptions) -> Self {
         let mut state = GateState::default();
         state.counts.epoch = epoch;
-        Self { state: Mutex::new(state), changed: Condvar::new(), options, held: Mutex::default() }
+        let state = Mutex::new(state);
+        Self { state, changed: Condvar::new(), options, export: None, held: Mutex::default() }
     }
 
     pub(crate) fn close(&self) {

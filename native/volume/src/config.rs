@@ -51,10 +51,13 @@ pub struct GateConfig {
     pub version: u8,
     pub listen: Endpoint,
     pub tls: Tls,
-    /// For the program beside the gate that gets new revocation lists (runners/volume).
+    /// For the program beside the gate that gets revocation lists and permits (runners/volume).
     pub ledger: Option<IgnoredAny>,
-    /// Directory of the epoch files, on the same disk as the volumes.
+    /// Directory of the epoch and permit files, on the same disk as the volumes.
     pub state_dir: PathBuf,
+    /// Admits no host to a volume that has had no permit yet.
+    #[serde(default)]
+    pub require_permits: bool,
     pub volumes: Vec<VolumeConfig>,
 }
 

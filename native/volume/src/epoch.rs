@@ -55,8 +55,8 @@ impl EpochFile {
     }
 }
 
-fn write_durably(path: &Path, text: &str) -> io::Result<()> {
-    let fresh = path.with_extension("fresh");
+pub(crate) fn write_durably(path: &Path, text: &str) -> io::Result<()> {
+    let fresh = path.with_added_extension("fresh");
     let mut file =
         OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&fresh)?;
     file.write_all(text.as_bytes())?;

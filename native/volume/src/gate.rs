@@ -3,8 +3,10 @@
 //! A raise is first made durable, then enforced. It is acknowledged once the server has answered
 //! every write of a lower epoch, or the server that received it has died.
 
+use crate::access::{Access, Admitted, Rule};
 use crate::config::{GateConfig, Revoked, VolumeConfig, credentials};
 use crate::epoch::{EpochFile, NotKept};
+use crate::permit::Permit;
 use crate::protocol::{Answer, Operation, Request, send_answer};
 use novacron_disk::{GateError, GateOptions, NbdGate, Stream};
 use novacron_transport::tls::{Acceptor, AcceptorOptions, Credentials};
@@ -26,6 +28,8 @@ const POLL_EVERY: Duration = Duration::from_secs(1);
 struct Volume {
     config: VolumeConfig,
     epochs: EpochFile,
+    /// Locked while the epoch is stored, so that no raise overtakes a permit that forbids it.
+    access: Mutex<Access>,
     gate: NbdGate,
     /// NBD servers that were given writes: while one lives, it may still apply what it has.
     servers: Mutex<BTreeSet<i32>>,
@@ -39,10 +43,13 @@ pub fn run(config: &GateConfig) -> Result<(), String> {
     let volumes = Arc::new(open_volumes(config)?);
     let lanes = Arc::new(OpenLanes::default());
     let credentials = credentials(&config.tls).map_err(|error| error.to_string())?;
-    let acceptor = Acceptor::bind(config.listen.socket(), &credentials, AcceptorOptions::default())
+    // The program beside the gate delivers permits with the volume server's certificate.
+    let roles = vec!["host".to_owned(), "volume".to_owned()];
+    let options = AcceptorOptions { roles, ..AcceptorOptions::default() };
+    let acceptor = Acceptor::bind(config.listen.socket(), &credentials, options)
         .map_err(|error| error.to_string())?;
     println!("{{\"level\":\"info\",\"msg\":\"ready\",\"port\":{}}}", acceptor.address().port());
-    let mut watcher = RevocationWatcher::new(config, credentials);
+    let mut watcher = RevocationWatcher::new(config, credentials.clone());
     for number in 0.. {
         // However many come: whose certificate is stolen may be the one that comes so often.
         watcher.poll(&lanes);
@@ -51,11 +58,12 @@ pub fn run(config: &GateConfig) -> Result<(), String> {
             Ok(incoming) if watcher.just_revoked.contains(&incoming.identity) => {}
             Ok(incoming) => {
                 let volumes = Arc::clone(&volumes);
+                let credentials = credentials.clone();
                 let entry = (incoming.identity.clone(), incoming.lane.control.clone());
                 locked(&lanes).insert(number, entry);
                 let all = Arc::clone(&lanes);
                 let begun = thread::Builder::new().name("volume-lane".to_owned()).spawn(move || {
-                    serve_lane(&volumes, incoming);
+                    serve_lane(&volumes, &credentials, number, incoming);
                     locked(&all).remove(&number);
                 });
                 // A lane that finds no thread is dropped; its host opens it again.
@@ -127,9 +135,15 @@ fn open_volumes(config: &GateConfig) -> Result<HashMap<String, Volume>, String> 
         }
         let path = config.state_dir.join(format!("{}.epoch", one.name));
         let epochs = EpochFile::open(&path).map_err(|error| error.to_string())?;
-        let gate = NbdGate::new(epochs.epoch(), GateOptions::VOLUME);
+        let initial = if config.require_permits { Rule::NoHost } else { Rule::AnyHost };
+        let access = Access::open(path.with_extension("permit"), &one.vm, epochs.epoch(), initial)?;
+        if access.admits_any_host() {
+            log(&format!("{} admits any host until its first permit arrives", one.name));
+        }
+        let access = Mutex::new(access);
+        let gate = NbdGate::for_export(&one.name, epochs.epoch(), GateOptions::VOLUME);
         let servers = Mutex::default();
-        let volume = Volume { config: one.clone(), epochs, gate, servers };
+        let volume = Volume { config: one.clone(), epochs, access, gate, servers };
         if volumes.insert(one.name.clone(), volume).is_some() {
             return Err(format!("two volumes are called {}", one.name));
         }
@@ -137,26 +151,47 @@ fn open_volumes(config: &GateConfig) -> Result<HashMap<String, Volume>, String> 
     Ok(volumes)
 }
 
-fn serve_lane(volumes: &HashMap<String, Volume>, incoming: Incoming) {
+fn serve_lane(
+    volumes: &HashMap<String, Volume>,
+    credentials: &Credentials,
+    number: u64,
+    incoming: Incoming,
+) {
     let Incoming { mut lane, identity, hello } = incoming;
-    let Some(request) = Request::decode(&hello) else {
+    let Some((request, permit)) = Request::decode_with_permit(&hello) else {
         log(&format!("{identity} sent an invalid request"));
         return lane.control.shutdown();
     };
     let volume = volumes.get(&request.volume).filter(|one| one.config.vm == request.vm);
+    let taken = match (volume, permit) {
+        (Some(volume), Some(permit)) => volume.take_permit(permit, &identity, credentials),
+        _ => Ok(()),
+    };
     let answer = match (volume, request.operation) {
         (None, _) => refused(0, format!("{} of {} is not served here", request.volume, request.vm)),
-        (Some(volume), Operation::Look) => Answer::Ok { epoch: volume.epochs.epoch() },
-        (Some(volume), Operation::Raise) => volume.raise(request.epoch),
-        (Some(volume), Operation::Open | Operation::View) => match volume.connect(&request) {
-            Ok(server) => {
-                log_request(&identity, &request, "connected");
-                let ended = volume.serve(&request, lane, server);
-                let how = ended.map_or_else(|error| error.to_string(), |()| "left".to_owned());
-                return log_request(&identity, &request, &how);
-            }
-            Err(answer) => answer,
+        (Some(volume), Operation::Look) => match taken {
+            Ok(()) => Answer::Ok { epoch: volume.epochs.epoch() },
+            Err(why) => Answer::Failed { epoch: volume.epochs.epoch(), why },
         },
+        // The stored permit may admit the raise. If not, the new one's fault is the better reason.
+        (Some(volume), Operation::Raise) => match (volume.raise(&identity, &request), taken) {
+            (Answer::Failed { epoch, .. }, Err(why)) => Answer::Failed { epoch, why },
+            (answer, _) => answer,
+        },
+        (Some(volume), Operation::Open | Operation::View) => {
+            let control = lane.control.clone();
+            let admitted = Admitted { host: identity.clone(), request: request.clone(), control };
+            match volume.connect(number, admitted) {
+                Ok(server) => {
+                    log_request(&identity, &request, "connected");
+                    let ended = volume.serve(&request, lane, server);
+                    locked(&volume.access).leave(number);
+                    let how = ended.map_or_else(|error| error.to_string(), |()| "left".to_owned());
+                    return log_request(&identity, &request, &how);
+                }
+                Err(answer) => answer,
+            }
+        }
     };
     if request.operation != Operation::Look || !matches!(answer, Answer::Ok { .. }) {
         log_request(&identity, &request, &format!("{answer:?}"));
@@ -170,7 +205,27 @@ fn refused(epoch: u64, why: String) -> Answer {
 }
 
 impl Volume {
-    fn raise(&self, epoch: u64) -> Answer {
+    fn take_permit(
+        &self,
+        text: &str,
+        from: &PeerIdentity,
+        credentials: &Credentials,
+    ) -> Result<(), String> {
+        let permit = Permit::verify(text, &self.config.vm, &self.config.name, credentials)?;
+        let news = format!("{} is under {}", self.config.name, permit.statement);
+        let mut access = locked(&self.access);
+        if access.take(permit, from, self.epochs.epoch())? {
+            log(&news);
+        }
+        Ok(())
+    }
+
+    fn raise(&self, host: &PeerIdentity, request: &Request) -> Answer {
+        let epoch = request.epoch;
+        let access = locked(&self.access);
+        if let Err(answer) = access.check(host, request, self.epochs.epoch()) {
+            return answer;
+        }
         match self.epochs.raise(epoch) {
             Ok(()) => {}
             Err(NotKept::Lower(kept)) => {
@@ -181,6 +236,7 @@ impl Volume {
                 return Answer::Failed { epoch: self.epochs.epoch(), why };
             }
         }
+        drop(access);
         match self.gate.raise(epoch, DRAIN_MAX) {
             Ok(()) => Answer::Ok { epoch },
             Err(GateError::NotConnected) if self.servers_are_gone() => {
@@ -204,7 +260,8 @@ impl Volume {
         servers.is_empty()
     }
 
-    fn connect(&self, request: &Request) -> Result<UnixStream, Answer> {
+    fn connect(&self, number: u64, lane: Admitted) -> Result<UnixStream, Answer> {
+        let request = &lane.request;
         let (kept, epoch) = (self.epochs.epoch(), request.epoch);
         if request.operation == Operation::Open && epoch != kept {
             let why = format!("epoch {epoch} at a gate of {kept}");
@@ -213,9 +270,11 @@ impl Volume {
             let early = Answer::Failed { epoch: kept, why: why.clone() };
             return Err(if is_early { early } else { refused(kept, why) });
         }
+        locked(&self.access).enter(number, lane, kept)?;
         let connected = UnixStream::connect(&self.config.socket)
             .and_then(|server| Ok((peer_pid(&server)?, server)));
         let (pid, server) = connected.map_err(|error| {
+            locked(&self.access).leave(number);
             let why = format!("the NBD server of {}: {error}", self.config.name);
             Answer::Failed { epoch: kept, why }
         })?;

@@ -7,10 +7,12 @@
 //!
 //! The gate admits only writes of connections with its current epoch. The ledger decides the epoch,
 //! and a host raises the gate before its VM's next instruction. `novacron-disk` handles NBD and the
-//! requests in flight.
+//! requests in flight. Permits from the ledger say which hosts may connect and raise (`access`).
 
+pub mod access;
 pub mod config;
 pub mod epoch;
 pub mod gate;
 pub mod link;
+pub mod permit;
 pub mod protocol;

@@ -1,7 +1,7 @@
 //! Protocol between a host and a volume gate: the request is a lane's hello, the reply one line.
 //!
 //! ```text
-//!   hello   novacron-volume/1 open|view|raise|look VM VOLUME EPOCH
+//!   hello   novacron-volume/1 open|view|raise|look VM VOLUME EPOCH [\n PERMIT]
 //!   answer  ok EPOCH \n  |  refused EPOCH why \n  |  failed EPOCH why \n      EPOCH: the gate's
 //! ```
 //! After `ok` to an `open` or a `view` the lane carries NBD; every other lane ends with the reply.
@@ -21,7 +21,7 @@ pub enum Operation {
     View,
     /// Raises the gate to the epoch; acknowledged when no lower write is in flight or queued.
     Raise,
-    /// Queries the gate's epoch; changes nothing.
+    /// Queries the gate's epoch, which any host may do. It also serves to deliver a permit.
     Look,
 }
 
@@ -42,6 +42,13 @@ impl Request {
             Operation::Look => "look",
         };
         format!("{PROTOCOL} {operation} {} {} {}", self.vm, self.volume, self.epoch).into_bytes()
+    }
+
+    /// Decodes a hello, and returns the permit that follows the request, if any.
+    pub fn decode_with_permit(hello: &[u8]) -> Option<(Self, Option<&str>)> {
+        let mut lines = std::str::from_utf8(hello).ok()?.splitn(2, '\n');
+        let request = Self::decode(lines.next()?.as_bytes())?;
+        Some((request, lines.next()))
     }
 
     /// `None` for anything else than `encode` gives.

@@ -57,7 +57,7 @@ export function sourceWithFaultPoints(
     },
     gates: {
       ...gates,
-      raise: (epoch) => at('source/gate', () => gates.raise(epoch)),
+      raise: (epoch, permit) => at('source/gate', () => gates.raise(epoch, permit)),
       closeNics: () => at('source/close-nics', () => gates.closeNics()),
     },
   };
@@ -84,7 +84,7 @@ export function targetWithFaultPoints(
     },
     gates: {
       ...gates,
-      raise: (epoch) => at('target/gate', () => gates.raise(epoch)),
+      raise: (epoch, permit) => at('target/gate', () => gates.raise(epoch, permit)),
       bindLease: (epoch) => at('target/lease', () => gates.bindLease(epoch)),
       openNics: () => at('target/open-nics', () => gates.openNics()),
     },

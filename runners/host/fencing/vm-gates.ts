@@ -14,6 +14,7 @@ import { EpochGate } from '../../gates/epoch-gate.ts';
 import type { UnpluggedTaps } from '../../gates/links.ts';
 import type { NicGate } from '../../gates/nic-gate.ts';
 import type { GatedNic } from '../../gates/nic-table.ts';
+import type { VolumeGates } from '../../gates/volume-gates.ts';
 import type { Hypervisor } from '../../hypervisor/hypervisor.ts';
 import { disconnectedPath } from '../../hypervisor/disk/restore-record.ts';
 import { keepVolumeEpoch } from '../../hypervisor/disk/volume-links.ts';
@@ -28,8 +29,7 @@ export interface HostGatesOptions {
   readonly hypervisor: Pick<Hypervisor, 'spec' | 'tapName' | 'paths'>;
   readonly leases: Pick<LeaseKeeper, 'bind' | 'leftMs'>;
   readonly epochPath: (vm: VmName) => string;
-  /** Raises the gate in front of a shared volume, see gates/volume-gate.ts. */
-  readonly raiseVolume: (vm: VmName, volume: SharedVolume, epoch: number) => Promise<unknown>;
+  readonly raiseVolume: VolumeGates['raise'];
   readonly log: Logger;
 }
 
@@ -64,8 +64,8 @@ export class HostGates {
     };
     return {
       enter: (epoch, disks) => this.#enter({ vm, gate, epoch, disks }),
-      raise: async (epoch) => {
-        await Promise.all([gate.raise(epoch), this.#raiseVolumes(vm, volumes, epoch)]);
+      raise: async (epoch, permit) => {
+        await Promise.all([gate.raise(epoch), this.#raiseVolumes(vm, volumes, epoch, permit)]);
       },
       bindLease: async (epoch) => {
         if (isLeased) await leases.bind(vm, epoch);
@@ -167,7 +167,7 @@ export class HostGates {
    * gate that does not answer is asked again: the VM must not run before.
    */
   async #raiseVolumes(
-    vm: VmName, volumes: readonly SharedVolume[], epoch: number,
+    vm: VmName, volumes: readonly SharedVolume[], epoch: number, permit: string | undefined,
   ): Promise<void> {
     const { hypervisor, raiseVolume, log } = this.#options;
     if (volumes.length === 0) return;
@@ -175,7 +175,7 @@ export class HostGates {
     await Promise.all(volumes.map(async (volume) => {
       for (let attempt = 1; ; attempt += 1) {
         try {
-          await raiseVolume(vm, volume, epoch);
+          await raiseVolume(vm, volume, epoch, permit);
           return;
         } catch (error) {
           const isPassing = error instanceof CodedError && error.code === 'preflight/volume';

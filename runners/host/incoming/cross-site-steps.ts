@@ -66,7 +66,7 @@ function withRemoteTargets(own: VmSteps, context: HostContext): VmSteps {
 }
 
 async function askRemoteSite(
-  { world, config, revoked }: HostContext,
+  { world, config, revoked, volumes }: HostContext,
   { step, input }: { readonly step: CrossSiteStep; readonly input: StepInput },
     { signal }: StepCall,
 ): Promise<unknown> {
@@ -75,6 +75,10 @@ async function askRemoteSite(
   const of = entry?.site?.vm;
   if (far === undefined || entry === null || of === undefined) {
     throw new CodedError('ownership/refused', `no other site knows ${input.vm}`);
+  }
+  // Only this site's ledger can permit the target, which cannot reach it.
+  if (step === 'prepareTarget' && entry.volumePermit !== undefined) {
+    await volumes.gates.admitTarget(entry, entry.volumePermit);
   }
   const socket = await connectTls({
     host: far.address, port: far.port, protocol, material: config.tls, revoked,

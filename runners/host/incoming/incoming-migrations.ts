@@ -107,6 +107,9 @@ export class IncomingMigrations {
         throw new CodedError('migration/cancelled', `${input.migration} is not open in the ledger`);
       }
       await this.#forget(input.vm);
+      if (entry.volumePermit !== undefined) {
+        await this.#context.volumes.gates.admitTarget(entry, entry.volumePermit);
+      }
       const disks = runningLocalDisks(input.running);
       const images = switchedOff.includes('state-sync')
         ? disks.map(() => null) : await baseImages.find(entry.spec, disks);

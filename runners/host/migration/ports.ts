@@ -143,7 +143,7 @@ export interface VmGates {
    */
   enter(epoch: number, disks: FencedDisks): { leave(): void };
   /** Durable, then in force; resolves when no write of a lower epoch is in flight any more. */
-  raise(epoch: number): Promise<void>;
+  raise(epoch: number, volumePermit?: string): Promise<void>;
   /**
    * A VM with `failover: automatic` is bound to a lease of this epoch, counted from now; others are
    * left alone. Has to resolve before the first instruction. Waits out a silent ledger. Failures:

@@ -20,7 +20,6 @@ import { FaultPoints } from '../../fault-injection/fault-points.ts';
 import { AddressRoutes } from '../../gates/address-routes.ts';
 import { UnpluggedTaps } from '../../gates/links.ts';
 import { NicGate } from '../../gates/nic-gate.ts';
-import { volumeRaiser } from '../../gates/volume-gate.ts';
 import { signDeclined, signTransferRecord } from '../../ownership/signing.ts';
 import { Hypervisor } from '../../hypervisor/hypervisor.ts';
 import { probeQemu, type QemuBinary } from '../../hypervisor/qemu-binary.ts';
@@ -48,6 +47,7 @@ import { imageServer } from '../images/image-transfer.ts';
 import { nowMs, servePeerLinks, type PeerGreeter, type SidePeers } from '../migration/peer-link.ts';
 import { offlineProtocol } from '../offline/file-link.ts';
 import { HostGates, type HostGatesOptions } from '../fencing/vm-gates.ts';
+import { openVolumeAccess } from '../fencing/volume-access.ts';
 import { HostForecasts } from '../forecast/host-forecasts.ts';
 import { HostReplication } from '../replication/host-replication.ts';
 import { SettingsStore } from '../rollout/settings-store.ts';
@@ -58,9 +58,11 @@ type Witness = Pick<LeaseKeeperOptions, 'witnessEndsAtMs'>;
 
 /** Opens leases and gates together, because a renewed lease keeps the NIC gates open. */
 async function openGates(
-  parts: Pick<HostGatesOptions, 'epochPath' | 'log' | 'raiseVolume'>
-    & Pick<HostContext, 'config' | 'ledger' | 'hypervisor'> & Witness,
-): Promise<Pick<OpenContext, 'leases' | 'network'> & { readonly gates: HostGates }> {
+  parts: Pick<HostGatesOptions, 'epochPath' | 'log'>
+    & Pick<HostContext, 'config' | 'revoked' | 'hypervisor'> & Pick<OpenContext, 'ledger'>
+    & Witness,
+): Promise<Pick<OpenContext, 'leases' | 'network'> & Pick<HostContext, 'volumes'>
+  & { readonly gates: HostGates }> {
   const { config: { runtimeDir, routed }, log } = parts;
   const network = {
     nicGate: await NicGate.open({ tapPrefix, log, recordPath: join(runtimeDir, 'nic-gate.json') }),
@@ -72,8 +74,10 @@ async function openGates(
     sleep: async (ms) => { await sleep(ms); },
     admitNics: (vm, leaseMs) => gates.admit(vm, leaseMs),
   });
-  const gates = new HostGates({ ...parts, ...network, leases });
-  return { leases, gates, network };
+  const volumes = openVolumeAccess(
+    { ...parts, material: parts.config.tls, vmsDirectory: vmsDirectoryOf(parts.config) });
+  const gates = new HostGates({ ...parts, ...network, leases, raiseVolume: volumes.gates.raise });
+  return { leases, gates, network, volumes };
 }
 
 /** Configuration of the links to shared volumes; null on a host without them. */
@@ -204,9 +208,8 @@ export async function openContext(
   const hypervisor = await openHypervisor(config, qemu, log);
   const stores = await openStores(config);
   const ledger = joinedLedger(config, revoked, log);
-  const { leases, gates, network } = await openGates({
-    config, ledger, hypervisor, log, epochPath: stores.gatePath, witnessEndsAtMs,
-    raiseVolume: volumeRaiser({ material: config.tls, revoked }),
+  const { leases, gates, network, volumes } = await openGates({
+    config, ledger, hypervisor, log, epochPath: stores.gatePath, witnessEndsAtMs, revoked,
   });
   const engine = openMemoryEngine();
   const tunnelSocket = config.switchedOff.includes('quic')
@@ -231,7 +234,7 @@ export async function openContext(
   const context: HostContext = {
     config, host, facts, hypervisor, ledger, engine, lanes, revoked, signingKey, log,
     ...resources, points: new FaultPoints(), events: new EventEmitter(), settings,
-    switchedOff, forecasts, imageOffers,
+    switchedOff, forecasts, imageOffers, volumes,
     world: {
       host, ledger, nowMs,
       sign: (record) => signTransferRecord(record, signingKey),
@@ -251,6 +254,7 @@ export async function openContext(
   const close = async (): Promise<void> => {
     await Promise.all([peers.close(), context.replication.close(), forecasts.close()]);
     await lanes.close();
+    volumes.courier.stop();
     hypervisor.close();
     await ledger.close();
   };

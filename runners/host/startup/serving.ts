@@ -32,6 +32,7 @@ import { startRolloutActivities } from '../rollout/activities.ts';
 import { restoreSteps } from '../restore/restore-activities.ts';
 import { vmSteps } from '../vm-steps.ts';
 import { editSteps } from '../vm/vm-edits.ts';
+import { registerVolumeMetrics } from '../fencing/volume-access.ts';
 
 /** Activities that are asked to end get this long; sessions do not need it, they are re-joined. */
 export const drainMs = 2_000;
@@ -48,6 +49,7 @@ export function operationsOf(
     openMoveCount: () => runner.openMoveCount,
     baselines: context.baselines, regionalCache: context.baseImages.cache,
   });
+  registerVolumeMetrics(registry, context.volumes);
   registerReplicationMetrics(registry, context.replication);
   registerGuestMetrics(
     registry, { hypervisor: context.hypervisor, isMoving: (vm) => runner.isMoving(vm) });

@@ -187,7 +187,7 @@ export class VmOperations {
       entry = await this.ownEntry(entry.vm);
     }
     // The VMM opens the disks when it starts: nobody of before may write them any more.
-    await (await this.#context.gatesOf(entry.vm)).raise(entry.epoch);
+    await (await this.#context.gatesOf(entry.vm)).raise(entry.epoch, entry.volumePermit);
     await followEdits(this.#context, entry);
     const { memoryBytes } = await hypervisor.spec(entry.vm);
     const fresh = newIncarnation();
@@ -211,7 +211,7 @@ export class VmOperations {
     const { world, hypervisor } = this.#context;
     const { vm, epoch } = entry;
     const gates = await this.#context.gatesOf(vm);
-    await gates.raise(epoch);
+    await gates.raise(epoch, entry.volumePermit);
     if (isQuarantined(entry) || existsSync(disconnectedPath(hypervisor.paths(vm)))) {
       await gates.closeNics({ keepsRunning: true });
     }

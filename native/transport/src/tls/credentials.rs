@@ -122,6 +122,20 @@ impl Credentials {
         &self.revoked
     }
 
+    /// Checks an Ed25519 signature by the holder of a certificate (DER) that a handshake would
+    /// accept for `role`.
+    pub fn verify_signed_by(
+        &self,
+        role: &str,
+        certificate: &[u8],
+        message: &[u8],
+        signature: &[u8],
+    ) -> Result<(), LinkError> {
+        self.verifier(Expected::Roles(vec![role.to_owned()]))?
+            .check_signed(&certificate.into(), message, signature)
+            .map_err(|e| unusable(&e))
+    }
+
     /// The same, for handshakes that fail rather than do without the post-quantum key agreement.
     pub(crate) fn hybrid_only(&self) -> Self {
         let kx_groups = vec![aws_lc_rs::kx_group::X25519MLKEM768];

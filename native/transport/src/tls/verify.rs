@@ -5,6 +5,7 @@
 
 use super::credentials::RevokedSerials;
 use crate::PeerIdentity;
+use ring::signature::{ED25519, UnparsedPublicKey};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::verify_server_cert_signed_by_trust_anchor;
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature};
@@ -88,6 +89,21 @@ pub(super) struct PeerVerifier {
 }
 
 impl PeerVerifier {
+    /// Checks a certificate, and its Ed25519 signature on a message outside a handshake.
+    pub(super) fn check_signed(
+        &self,
+        certificate: &CertificateDer<'_>,
+        message: &[u8],
+        signature: &[u8],
+    ) -> Result<(), Error> {
+        self.verify_client_cert(certificate, &[], UnixTime::now())?;
+        let (_, parsed) = X509Certificate::from_der(certificate)
+            .map_err(|_| Error::from(CertificateError::BadEncoding))?;
+        UnparsedPublicKey::new(&ED25519, &parsed.public_key().subject_public_key.data)
+            .verify(message, signature)
+            .map_err(|_| CertificateError::BadSignature.into())
+    }
+
     fn check_holder(
         &self,
         end_entity: &CertificateDer<'_>,

@@ -33,10 +33,15 @@ export interface Heard {
 type MigrationOptions = Pick<
   SourceOptions, 'world' | 'vm' | 'migration' | 'epoch' | 'policy' | 'session' | 'log'>;
 
+export interface GivenBack {
+  readonly epoch: number;
+  readonly volumePermit: string | undefined;
+}
+
 /** Waits for the decision; returns the epoch to resume under if the ledger gives the VM back. */
 export async function awaitDecision(
   options: MigrationOptions, hear: () => Heard,
-): Promise<'handed-over' | { readonly epoch: number } | { readonly lost: string }> {
+): Promise<'handed-over' | GivenBack | { readonly lost: string }> {
   const { world, vm, migration, epoch, session } = options;
   const answerMs = ledgerAnswerMs(session.snapshot());
   const timeout = new DecisionTimeout(world.nowMs(), answerMs);
@@ -55,7 +60,7 @@ export async function awaitDecision(
       case 'handed-over':
         return step.kind;
       case 'resume':
-        return { epoch: step.epoch };
+        return { epoch: step.epoch, volumePermit: entry?.volumePermit };
       case 'lost':
         return { lost: step.reason };
       case 'propose-abort':

@@ -11,7 +11,7 @@ import type { TransferRecord } from '../../../../contracts/ownership.ts';
 import type { MigrationPrediction } from '../../../../contracts/migration/prediction.ts';
 import { bytesPerSecond, millis } from '../../../../contracts/units.ts';
 import type { ConvergenceDecision, SourceSession } from '../../../data-plane/sessions.ts';
-import { awaitDecision, pollEveryMs, unlessGivenAway } from './await-decision.ts';
+import { awaitDecision, pollEveryMs, unlessGivenAway, type GivenBack } from './await-decision.ts';
 import { transferStats } from '../progress/stats.ts';
 import { tendFrozenImage } from './frozen-image.ts';
 import {
@@ -384,7 +384,7 @@ export class SourceMigration {
   }
 
   async #takenBack(
-    end: { readonly epoch: number } | { readonly lost: string } | string,
+    end: GivenBack | { readonly lost: string } | string,
   ): Promise<SessionOutcome> {
     const { world, vm, vmm, gates, disks, policy, log } = this.#options;
     const told = this.#targetFailure;
@@ -394,7 +394,7 @@ export class SourceMigration {
       await this.close();
       return { kind: 'failed', failure: failureReport('ownership/refused', why), resumed: false };
     }
-    await gates.raise(end.epoch);
+    await gates.raise(end.epoch, end.volumePermit);
     const verdict = await proposeUntilDecided(world, [{
       kind: 'started', vm, epoch: end.epoch, incarnation: vmm.incarnation,
       imageStamp: this.#options.epoch,

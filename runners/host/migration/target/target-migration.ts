@@ -200,8 +200,8 @@ export class TargetMigration {
     try {
       const { memory, quiesced } = await Promise.race([this.#allIn(), this.#givenUp.promise]);
       this.#requireEqual(memory, quiesced);
-      await this.#commit(quiesced);
-      await this.#start(memory);
+      const committed = await this.#commit(quiesced);
+      await this.#start(memory, committed);
     } catch (error) {
       await this.#giveUp(error);
       return;
@@ -268,7 +268,7 @@ export class TargetMigration {
   }
 
   /** Ready and Commit in one request; resolves only when the ledger says that this host owns. */
-  async #commit(quiesced: TransferRecord): Promise<void> {
+  async #commit(quiesced: TransferRecord): Promise<VmEntry> {
     const { world, vm, migration, epoch } = this.#options;
     this.#stage = 'ready';
     const { signature: _theirs, ...fields } = quiesced;
@@ -288,6 +288,7 @@ export class TargetMigration {
     }
     this.#stage = 'committed';
     this.#marks.committedMs = world.nowMs();
+    return entry;
   }
 
   async #readAfter(reason: string): Promise<VmEntry | null> {
@@ -306,9 +307,9 @@ export class TargetMigration {
    * beside Started (docs/design/data-plane.md): all three are durable before the
    * first instruction, and a start that was recorded and can't happen is declined.
    */
-  async #start(memory: MemoryRecord): Promise<void> {
+  async #start(memory: MemoryRecord, { volumePermit }: VmEntry): Promise<void> {
     const { world, vm, epoch, vmm, gates } = this.#options;
-    const raised = gates.raise(epoch + 1).then(() => {
+    const raised = gates.raise(epoch + 1, volumePermit).then(() => {
       this.#marks.gateRaisedMs = world.nowMs();
     });
     const started = proposeUntilDecided(world, [{
