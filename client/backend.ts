@@ -6,7 +6,6 @@ import type { Client } from '@temporalio/client';
 import type { EvacuateHostInput, EvacuationCommand, EvacuationOutcome, EvacuationStatus,
 } from '../contracts/evacuation.ts';
 import type { CheckProgress } from '../contracts/migration/verification.ts';
-import type { GossipViewInput, GossipView } from '../contracts/gossip-view.ts';
 import type {
   FailoverHostInput, FailoverOutcome, FailoverSiteInput, FailoverStatus, OfHost, OfSite,
 } from '../contracts/host-failover.ts';
@@ -57,8 +56,6 @@ export interface Workflows {
   }>;
   /** Estimates a migration; takes a few seconds. */
   planMove(input: PlanMigrationInput): Promise<MigrationPlan>;
-  /** Gossip views of the hosts that respond within two seconds. */
-  hearHosts(input: GossipViewInput): Promise<readonly GossipView[]>;
   /** The id under which a `migrateVm` workflow runs its migration; null for an unknown id. */
   canonicalMigrationId(workflowId: string): Promise<string | null>;
   viewMigration(migration: MigrationId): Promise<MigrationView>;
@@ -101,7 +98,8 @@ export interface Workflows {
 
 /** The ledger operations that clients use. */
 export type LedgerView = Pick<Ledger,
-  'propose' | 'readVm' | 'listVms' | 'listHosts' | 'listRepositories' | 'migrationEnd' | 'close'>
+  'propose' | 'readVm' | 'listVms' | 'listHosts' | 'listRepositories' | 'migrationEnd' | 'close'
+  | 'readReports'>
   & Pick<LedgerKeeping, 'proveOwner' | 'takeBackup' | 'publishRevocations'>;
 
 /** All services that a client uses. Each connects on first use. */

@@ -6,7 +6,6 @@ import { evacuationId } from '../contracts/identity.ts';
 import { throughColdStart } from './serverless/cold-start.ts';
 import { commandEvacuation, startEvacuation, viewEvacuation,
 } from './temporal/evacuation.ts';
-import { hearHosts } from './temporal/gossip-view.ts';
 import {
   failoverStatus, outcomeOfFailover, startFailover,
 } from './temporal/host-failover.ts';
@@ -98,7 +97,6 @@ function workflowsOf(client: Client, config: OperatorConfig): Workflows {
       return { migration, runId, target: target === '' ? null : target };
     },
     planMove: (input) => planMigration(client, input),
-    hearHosts: (input) => hearHosts(client, input),
     canonicalMigrationId: (workflowId) =>
       canonicalIdOf(client, { type: migrateVmType, workflowId }),
     viewMigration: (migration) => ofWorker({ client, migration,

@@ -8,7 +8,7 @@ import { rethrowOutdatedLedger } from '../contracts/outdated-ledger.ts';
 import type { HostView } from '../contracts/ownership.ts';
 import { hostLabels, type Labels } from '../contracts/placement/rules.ts';
 import type { ClientContext } from './context.ts';
-import { hearHosts } from './gossip-view.ts';
+import { hearHosts } from './host-status/gossip.ts';
 import { readHostName } from './parse.ts';
 import { proposeOne } from './ledger/propose-one.ts';
 import { waitingVms } from './diagnosis/vm-state.ts';

@@ -23,12 +23,12 @@ export interface GossipView {
 }
 
 /** With three, a partition between two hosts still leaves one that reaches both. */
-const askedMax = 3;
+export const viewCountMax = 3;
 
 /** Chooses the hosts to query; none if no host has gossip on. */
 export const whomToAsk = (hosts: readonly HostView[]): readonly HostName[] => hosts
   .filter((host) => host.facts.features.includes(gossipFeature) && !isSilent(host))
-  .slice(0, askedMax).map(({ facts }) => facts.name as HostName);
+  .slice(0, viewCountMax).map(({ facts }) => facts.name as HostName);
 
 export interface HostStatus {
   /** None of the queried hosts sees it as up. */

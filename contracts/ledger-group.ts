@@ -7,6 +7,7 @@ import type { LedgerBackup } from './ledger-backup.ts';
 import type { HostHeartbeat, HostPoll, VmEntry } from './ownership.ts';
 import type { SiteOutcome } from './sites/ownership.ts';
 import type { PermitQuery, VolumePermit } from './guest/volume-permit.ts';
+import type { ReportReply, StatusReport } from './status/reports.ts';
 
 export interface LedgerMemberView {
   /** Never reused, not even for the same machine after it has lost its stateDir. */
@@ -102,6 +103,8 @@ export interface LedgerKeeping {
    * from a ledger that is too old to keep them.
    */
   reportHealth(problems: readonly HostProblem[]): Promise<number | null>;
+  /** For a host or a control worker. Failures: input/invalid, ownership/role, host/unknown. */
+  reportStatus(report: StatusReport): Promise<ReportReply>;
   /** Like `listHosts`, at a fiftieth of its size. */
   listHeartbeats(): Promise<readonly HostHeartbeat[]>;
   /** Null for a host that has not reported. Failures: ownership/role, ownership/outdated. */

@@ -19,6 +19,7 @@ import type { RecoveryRecord } from './replication/recovery.ts';
 import type { RepositoryEntry } from './replication/repository.ts';
 import type { HostProblem } from './host-health.ts';
 import type { HostFacts, VmSpec } from './runner.ts';
+import type { Reports } from './status/reports.ts';
 
 /** The record that source (Quiesced) and target (Ready) sign. Commit requires equal records. */
 export interface TransferRecord {
@@ -319,6 +320,10 @@ export interface Ledger {
   listHosts(): Promise<readonly HostView[]>;
   listRepositories(): Promise<readonly RepositoryEntry[]>;
   migrationEnd(migration: MigrationId): Promise<MigrationEnd | null>;
+  /** The latest status reports; null from a ledger that is too old. Not for hosts. */
+  readReports<Kind extends keyof Reports>(
+    kind: Kind, vms?: readonly string[],
+  ): Promise<readonly Reports[Kind][] | null>;
   /** Follows the entry of a VM: first the present one, then each change, until aborted. */
   watchVm(vm: VmName, signal: StopSignal): AsyncIterable<VmEntry | null>;
   close(): Promise<void>;

@@ -4,6 +4,7 @@ import { useContext, useEffect, useState } from 'preact/hooks';
 import type { Principal } from '../contracts/api/access.ts';
 import type { Problem } from '../contracts/api/resources.ts';
 import type { Failure, Operation } from './resources.ts';
+import { inSlot } from './read-slots.ts';
 
 export class ApiError extends Error {
   readonly failure: Failure;
@@ -90,7 +91,7 @@ export function useResource<T>(
       clearTimeout(timer);
       if (document.hidden) return;
       const [ownTurn, startedAtMs] = [turn += 1, Date.now()];
-      const result = await read(path)
+      const result = await inSlot(path, async () => (ownTurn === turn ? read(path) : undefined))
         .then((data) => ({ data }), (error: unknown) => ({ failure: failureOf(error) }));
       if (ownTurn !== turn) return;
       if ('data' in result) latest.set(path, result.data);
@@ -117,7 +118,7 @@ export function useResource<T>(
   };
 }
 
-/** Intervals for resources whose reading runs a workflow, and for those that have ended. */
+/** Intervals for resources that are costly to read, and for those that have ended. */
 export const [slowMs, endedMs] = [10_000, 60_000];
 
 export const Session = createContext<Principal>({ name: '', grants: [] });

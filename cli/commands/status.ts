@@ -2,7 +2,9 @@
 import type { Command } from 'commander';
 import type { ClusterStatus } from '../../client/diagnosis/cluster-status.ts';
 import { silenceOf } from '../../client/diagnosis/explain.ts';
-import { ageText, rpoText, stateText } from '../../client/diagnosis/replication-text.ts';
+import {
+  ageText, reportAgeText, rpoText, stateText,
+} from '../../client/diagnosis/replication-text.ts';
 import { vmState } from '../../client/diagnosis/vm-state.ts';
 import { isAbsent } from '../../contracts/edge/host.ts';
 import { isSilent } from '../../contracts/limits.ts';
@@ -83,7 +85,8 @@ export function statusResult(status: ClusterStatus, nowMs: number): CommandResul
       one.percent === null ? '-' : `${Math.floor(one.percent)} %`]), 'migration list'),
     ...section(['PROTECTED', 'REPOSITORY', 'RPO', 'NEWEST POINT', 'STATE'], replication.map(
       (one) => [one.vm, one.repository, rpoText(one.rpoMs), ageText(one),
-        one.missed === null ? stateText(one) : `RPO MISSED: ${one.missed.reason}`]),
+        (one.missed === null ? stateText(one) : `RPO MISSED: ${one.missed.reason}`)
+          + reportAgeText(one)]),
     'status --json'),
     ...missed[0] === undefined ? [] : [`${missed.length === 1 ? `${missed[0].vm} misses its`
       : `${missed.length} VMs miss their`} RPO: see \`novacron why ${missed[0].vm}\``],

@@ -6,9 +6,9 @@ import { connect } from 'node:net';
 import { join } from 'node:path';
 import type { Client } from '@temporalio/client';
 import { hearHostsType } from '../../contracts/gossip-view.ts';
-import { hearHostsId, requestId } from '../../contracts/identity.ts';
+import { controlDeployment, hearHostsId, requestId } from '../../contracts/identity.ts';
 import type { MigrationId } from '../../contracts/identity.ts';
-import type { HostView, VmEntry } from '../../contracts/ownership.ts';
+import type { HostView, Ledger, VmEntry } from '../../contracts/ownership.ts';
 import type { ReplicationStatus } from '../../contracts/replication/protection.ts';
 import { endpointIdentity } from '../../lib/pki/authority-endpoint.ts';
 import { listCertificates, readCertificate } from '../../lib/pki/certificates.ts';
@@ -18,9 +18,10 @@ import { openRevocationList } from '../../lib/pki/revocation.ts';
 import { failureOfError } from '../failure-of-error.ts';
 import { openLedger } from '../ledger/client.ts';
 import type { OperatorConfig } from '../operator-config.ts';
-import { readReplication } from '../replication/protection.ts';
+import { readReplication } from '../host-status/replication.ts';
 import { throughColdStart } from '../serverless/cold-start.ts';
-import { checkTemporal, connectTemporal } from '../temporal/connection.ts';
+import { connectTemporal, pingTemporal } from '../temporal/connection.ts';
+import { describeDeployment } from '../temporal/deployment.ts';
 import { viewMigration } from '../temporal/migration.ts';
 import { runProbe } from '../temporal/runs.ts';
 
@@ -70,31 +71,58 @@ async function probePort(host: string, port: number): Promise<void> {
 }
 
 async function openTemporal({ temporal, payloadKeysPath }: OperatorConfig): Promise<Client> {
-  // gRPC would retry a closed port for ten seconds.
+  // This names a closed port more plainly than gRPC does.
   const { hostname, port } = new URL(`tcp://${temporal.address}`);
   await probePort(hostname.replace(/^\[|\]$/g, ''), Number(port));
+  // Connecting would wait ten seconds for a frozen server.
+  await pingTemporal(temporal, connectMsMax);
   return connectTemporal(temporal, payloadKeysPath);
 }
 
-/** Runs an empty workflow, because Temporal lists a worker for minutes after it has died. */
-const checkControl = (client: Client): Promise<unknown> => {
+/** Whether a worker of the build that gets new workflows reports to the ledger. */
+async function hasCurrentWorker(client: Client, ledger: Promise<Ledger>): Promise<boolean> {
+  const builds = await (await ledger).readReports('worker') ?? [];
+  if (builds.length === 0) return false;
+  const { current } = await client.withDeadline(Date.now() + connectMsMax,
+    () => describeDeployment(client, controlDeployment));
+  return builds.some((build) => build === current);
+}
+
+/**
+ * Serverless and older workers do not report, and Temporal lists a worker for minutes after it has
+ * died. So without a report, this runs an empty workflow.
+ */
+async function checkControl(client: Client, ledger: Promise<Ledger>): Promise<void> {
+  if (await hasCurrentWorker(client, ledger).catch(() => false)) return;
   const request = requestId(randomUUID());
-  return throughColdStart(client, () => runProbe(client, {
-    type: hearHostsType, input: { version: 1, request, hosts: [] },
-    workflowId: hearHostsId(request), workflowExecutionTimeout: workerMsMax,
-    staticSummary: 'status check',
-  }), () => true).catch((cause: unknown) => {
+  const probe = (): Promise<unknown> =>
+    client.withAbortSignal(AbortSignal.timeout(workerMsMax + connectMsMax), () => runProbe(client, {
+      type: hearHostsType, input: { version: 1, request, hosts: [] },
+      workflowId: hearHostsId(request), workflowExecutionTimeout: workerMsMax,
+      staticSummary: 'status check',
+    }));
+  await throughColdStart(client, probe, () => true).catch((cause: unknown) => {
     throw new Error(`no control worker ran a workflow within ${workerMsMax / 1_000} s`, { cause });
   });
-};
+}
 
-async function readLedger(config: OperatorConfig) {
-  const { tls, revokedPath: path } = config;
-  const ledger = await openLedger({
-    ...config.ledger, tls, revoked: openRevocationList({ path, caPath: tls.caPath }) });
-  const [hosts, vms] = await Promise.all([ledger.listHosts(), ledger.listVms()])
-    .finally(() => ledger.close());
-  return { hosts, vms: vms.filter(({ phase }) => phase !== 'absent') };
+async function connectToLedger({ ledger, tls, revokedPath }: OperatorConfig): Promise<Ledger> {
+  const revoked = openRevocationList({ path: revokedPath, caPath: tls.caPath });
+  return openLedger({ ...ledger, tls, revoked });
+}
+
+type Inventory = Pick<ClusterStatus, 'hosts' | 'vms' | 'migrations' | 'replication'>;
+const unknownInventory: Inventory = { hosts: null, vms: null, migrations: null, replication: [] };
+
+/** `working` gives Temporal's client if workflows can run. */
+async function readInventory(ledger: Ledger, working: Promise<Client | null>): Promise<Inventory> {
+  const [hosts, entries] = await Promise.all([ledger.listHosts(), ledger.listVms()]);
+  const vms = entries.filter(({ phase }) => phase !== 'absent');
+  const client = await working;
+  const migrations = await runningMigrations(vms, client);
+  // Last, so that the reports do not age during the waits for Temporal.
+  const sources = { ledger: async () => ledger, temporal: async () => client };
+  return { hosts, vms, migrations, replication: await readReplication(sources, vms) };
 }
 
 /**
@@ -134,20 +162,18 @@ const runningMigrations = (
 export async function readClusterStatus(config: OperatorConfig): Promise<ClusterStatus> {
   const certificates = await readCertificates(config);
   const { authority } = config;
-  const [opening, reading] = [openTemporal(config), readLedger(config)];
-  const [temporal, ledger, endpoint] = await Promise.all([
-    problemOf(opening.then(({ connection }) =>
-      checkTemporal(connection, config.temporal.namespace))),
-    problemOf(reading),
+  const toTemporal = openTemporal(config);
+  const toLedger = connectToLedger(config);
+  const controlProblem = toTemporal.then(
+    (client) => problemOf(checkControl(client, toLedger)), () => 'unknown while Temporal is down');
+  const working = controlProblem.then((problem) => (problem === null ? toTemporal : null));
+  const inventory = toLedger.then((opened) => readInventory(opened, working));
+  const [temporal, ledger, control, endpoint] = await Promise.all([
+    problemOf(toTemporal), problemOf(inventory), controlProblem,
     authority === undefined ? null : problemOf(probePort(authority.address, authority.port)),
   ]);
-  const client = await opening.catch(() => null);
-  const control = client === null || temporal !== null ? 'unknown while Temporal is down'
-    : await problemOf(checkControl(client));
-  const { hosts = null, vms = null } = await reading.catch(() => null) ?? {};
-  const migrations = vms && await runningMigrations(vms, control === null ? client : null);
-  const replication = await readReplication(control === null ? client : null, vms ?? []);
-  await client?.connection.close();
+  await Promise.allSettled([
+    toTemporal.then(({ connection }) => connection.close()), toLedger.then((one) => one.close())]);
   const at = ({ address, port }: { address: string; port: number }): string => `${address}:${port}`;
   const parts: PartStatus[] = [
     { name: 'temporal', address: config.temporal.address, problem: temporal },
@@ -155,5 +181,5 @@ export async function readClusterStatus(config: OperatorConfig): Promise<Cluster
     { name: 'control', address: null, problem: control },
   ];
   if (authority) parts.push({ name: 'authority', address: at(authority), problem: endpoint });
-  return { parts, hosts, vms, migrations, certificates, replication };
+  return { parts, certificates, ...await inventory.catch(() => unknownInventory) };
 }

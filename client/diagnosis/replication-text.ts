@@ -2,6 +2,7 @@
 import { formatRange } from '../../contracts/forecast/forecast.ts';
 import type { ReplicationStatus } from '../../contracts/replication/protection.ts';
 import { formatBytes, formatMillis } from '../../contracts/units.ts';
+import { reportTiming } from '../../contracts/status/reports.ts';
 import type { Explanation } from './explain.ts';
 
 export const rpoText = (rpoMs: number | null): string =>
@@ -10,6 +11,12 @@ export const rpoText = (rpoMs: number | null): string =>
 export const ageText = ({ pointAgeMs, state }: ReplicationStatus): string =>
   (pointAgeMs !== null ? `${formatMillis(pointAgeMs)} old`
     : state === 'copying' ? 'none yet' : 'unknown');
+
+/** Names the age of a report that is older than the usual interval allows. */
+export function reportAgeText({ reportAgeMs = 0 }: ReplicationStatus): string {
+  const isRecent = reportAgeMs <= 1.5 * reportTiming.everyMs;
+  return isRecent ? '' : ` (last report ${formatMillis(reportAgeMs)} ago)`;
+}
 
 export function stateText(status: ReplicationStatus): string {
   const { state, progress, failure, host, lagMs, atRisk } = status;
@@ -28,7 +35,7 @@ export function withReplication(explanation: Explanation, status: ReplicationSta
   const because = [
     ...explanation.because,
     `protected in ${repository}, RPO ${rpoText(rpoMs)}: ${stateText(status)}; `
-      + `newest point ${ageText(status)}`,
+      + `newest point ${ageText(status)}${reportAgeText(status)}`,
     ...missed === null ? []
       : [`RPO missed since ${new Date(missed.sinceMs).toISOString()}: ${missed.reason}`],
     ...failure === null ? [] : [failure.remedy],

@@ -7,7 +7,7 @@ import type { MigrationView } from '../backend.ts';
 import type { ClientContext } from '../context.ts';
 import { codedOf } from '../failure-of-error.ts';
 import { readVmName } from '../parse.ts';
-import { readReplication } from '../replication/protection.ts';
+import { readReplication } from '../host-status/replication.ts';
 import { explainEntry, explainMigrationState, explainSiteLease, silenceOf } from './explain.ts';
 import type { Explanation, Silence } from './explain.ts';
 import { withReplication } from './replication-text.ts';
@@ -107,7 +107,7 @@ async function explainMigration(
 async function replicationOf({ backend }: ClientContext, vm: VmName) {
   const entry = await (await backend.ledger()).readVm(vm);
   if (entry?.protection === undefined) return undefined;
-  return (await readReplication(await backend.temporal().catch(() => null), [entry]))[0];
+  return (await readReplication(backend, [entry]))[0];
 }
 
 /** `isComplete` is false if a service did not respond; the explanation then says which. */

@@ -14,6 +14,7 @@ import type {
 import type { ProjectEntry } from '../../contracts/api/project.ts';
 import type { RepositoryEntry } from '../../contracts/replication/repository.ts';
 import type { VolumePermit } from '../../contracts/guest/volume-permit.ts';
+import type { ReportReply, Reports } from '../../contracts/status/reports.ts';
 import { EntryQueue } from './entry-queue.ts';
 import { encodeFrame, onMessages } from '../../lib/rpc/frames.ts';
 import { backupOfParts } from './backup.ts';
@@ -66,6 +67,12 @@ interface Watch {
 const isOutdated = (error: unknown): boolean =>
   error instanceof CodedError && error.code === 'ownership/outdated';
 
+/** A `catch` handler that stands in for the answer of a ledger that does not know the request. */
+const ifOutdated = <const Value>(value: Value) => (error: unknown): Value => {
+  if (isOutdated(error)) return value;
+  throw error;
+};
+
 const ledgerOf = (client: LedgerClient): Ledger & LedgerKeeping => ({
   propose: async (events) =>
     await client.ask({ op: 'propose', events }) as readonly Verdict[],
@@ -99,8 +106,11 @@ const ledgerOf = (client: LedgerClient): Ledger & LedgerKeeping => ({
     return index === undefined ? null : { index: index as number, entries: entries as VmEntry[] };
   },
   reportHealth: (problems) => client.ask({ op: 'report-health', problems: [...problems] }).then(
-    ([nowMs]) => nowMs as number,
-    (error: unknown) => (isOutdated(error) ? null : Promise.reject(error as Error))),
+    ([nowMs]) => nowMs as number, ifOutdated(null)),
+  reportStatus: (report) => client.ask({ op: 'report-status', report })
+    .then(([reply]) => reply as ReportReply, ifOutdated('outdated')),
+  readReports: (kind, vms) => client.ask({ op: 'read-reports', kind, vms })
+    .then((items) => items as Reports[typeof kind][], ifOutdated(null)),
   readJournal: async (host) =>
     (await client.ask({ op: 'read-journal', host }))[0] as HostJournal | null,
   watchVm: (vm, signal) => client.watch(vm, (onEnd) => new EntryQueue(signal, onEnd)),

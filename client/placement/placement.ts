@@ -21,7 +21,7 @@ import { numberLabel, numericLabels, placementHosts, placementVm } from '../../p
 import type { ClientContext, OptionName } from '../context.ts';
 import { abortably, pollProgress } from '../follow.ts';
 import type { WaitOptions } from '../follow.ts';
-import { hearHosts } from '../gossip-view.ts';
+import { hearHosts } from '../host-status/gossip.ts';
 import { findHost } from '../hosts.ts';
 import { proposeOne } from '../ledger/propose-one.ts';
 import { policyOf, policyOptionNames } from '../migration-options.ts';

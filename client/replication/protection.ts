@@ -1,12 +1,9 @@
 /** Protecting VMs, points on demand, and the state of replication. */
-import { randomUUID } from 'node:crypto';
-import type { Client } from '@temporalio/client';
 import { z } from 'zod';
 import { checkInput } from '../../contracts/input/problems.ts';
-import type { VmEntry } from '../../contracts/ownership.ts';
 import { protectionFields } from '../../contracts/replication/protection-input.ts';
 import {
-  backupVmType, protectedVms, protectVmType, replicationStatusType, unprotectVmType,
+  backupVmType, protectVmType, unprotectVmType,
 } from '../../contracts/replication/protection.ts';
 import type {
   ProtectionOutcome, ReplicationStatus,
@@ -16,9 +13,7 @@ import { abortably, throughOutage } from '../follow.ts';
 import type { WaitOptions } from '../follow.ts';
 import { readRequestId, readVmName } from '../parse.ts';
 import type { Duration } from '../parse.ts';
-
-/** Hosts get four seconds; the timeout also covers a missing control worker. */
-const statusMsMax = 6_000;
+import { readReplication } from '../host-status/replication.ts';
 
 /** An option that is left out keeps its value. Times and the group may be 'none'. */
 export interface ProtectOptions extends WaitOptions<ReplicationStatus> {
@@ -40,25 +35,6 @@ export interface Protections {
   backup(vm: string, options?: WaitOptions<ReplicationStatus>): Promise<ProtectionOutcome>;
   /** Every protected VM of the site. */
   status(): Promise<readonly ReplicationStatus[]>;
-}
-
-/** One row for each protected VM among the entries; `unknown` if its host does not answer. */
-export async function readReplication(
-  client: Client | null, entries: readonly VmEntry[],
-): Promise<readonly ReplicationStatus[]> {
-  const wanted = protectedVms(entries);
-  if (wanted.length === 0) return [];
-  const heard = client === null ? [] : await import('../temporal/runs.ts').then(({ runProbe }) =>
-    runProbe<readonly ReplicationStatus[]>(client, {
-      type: replicationStatusType, input: { hosts: [...new Set(wanted.map(({ host }) => host))] },
-      workflowId: `replication-status/${randomUUID()}`, workflowExecutionTimeout: statusMsMax,
-      staticSummary: 'state of replication',
-    })).catch(() => []);
-  return wanted.map(({ vm, host, protection: { repository, rpoMs } }) =>
-    heard.find((one) => one.vm === vm && one.host === host) ?? {
-      vm, host, repository, rpoMs, state: 'unknown', newestPoint: null, pointAgeMs: null,
-      lagMs: null, missed: null, failure: null, progress: null, freezeProblem: null,
-    });
 }
 
 async function run(
@@ -103,5 +79,5 @@ export const protectionsOf = (context: ClientContext): Protections => ({
   backup: async (vm, options) =>
     run(context, { type: backupVmType, verb: 'backup' }, { vm: readVmName(vm) }, options),
   status: async () => readReplication(
-    await context.backend.temporal(), await (await context.backend.ledger()).listVms()),
+    context.backend, await (await context.backend.ledger()).listVms()),
 });

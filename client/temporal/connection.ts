@@ -3,7 +3,7 @@
  * worker, the host runners and the client.
  */
 import { readFile } from 'node:fs/promises';
-import { Client, Connection } from '@temporalio/client';
+import { Client, Connection, isGrpcDeadlineError } from '@temporalio/client';
 import type {
   ClientInterceptors, ConnectionLike, ConnectionOptions, TLSConfig,
 } from '@temporalio/client';
@@ -134,6 +134,23 @@ async function failedCall(options: ConnectionOptions): Promise<ReturnType<typeof
   return connection
     .withDeadline(Date.now() + healthTimeoutMs, () => connection.workflowService.getSystemInfo({}))
     .then(() => null, grpcErrorOf).finally(() => connection.close());
+}
+
+/** One call on a connection of its own, without retries. Throws temporal/unreachable. */
+export async function pingTemporal(target: TemporalTarget, timeoutMs: number): Promise<void> {
+  const { address, namespace } = target;
+  const options = await temporalConnectionOptions(target);
+  const connection = Connection.lazy({ ...options, interceptors: [] });
+  try {
+    await connection.withDeadline(Date.now() + timeoutMs,
+      () => connection.workflowService.describeNamespace({ namespace }));
+  } catch (cause) {
+    const reason = isGrpcDeadlineError(cause)
+      ? `no answer in ${timeoutMs} ms` : String(grpcErrorOf(cause)?.details ?? cause);
+    throw new CodedError('temporal/unreachable', `${address}: ${reason}`, cause);
+  } finally {
+    await connection.close();
+  }
 }
 
 /** Returns a connected client; close its connection when done. Throws temporal/unreachable. */

@@ -67,7 +67,7 @@ export interface ReplicationStatus {
   /**
    * `copying`: the first copy. `comparing`: the disks with the newest point, after a crash.
    * `catching-up`: more changes than one snapshot takes. `stopped`: the newest point equals the
-   * disks of the stopped VM. `unknown`: the host did not answer.
+   * disks of the stopped VM. `unknown`: the host has no current report.
    */
   readonly state: 'starting' | 'copying' | 'comparing' | 'catching-up' | 'replicating' | 'stopped'
     | 'failing' | 'sealed' | 'unknown';
@@ -85,6 +85,8 @@ export interface ReplicationStatus {
   readonly progress: { readonly bytesDone: number; readonly bytesTotal: number } | null;
   /** Why the last application-consistent point is only crash-consistent. */
   readonly freezeProblem: string | null;
+  /** How long ago the host reported these values. With `unknown`: the age of its last report. */
+  readonly reportAgeMs?: number;
 }
 
 export const protectVmType = 'protectVm';

@@ -13,6 +13,7 @@ import { z } from 'zod';
 import { CodedError } from '../../contracts/failures.ts';
 import { hostProblems } from '../../contracts/host-health.ts';
 import { permitQueryCountMax } from '../../contracts/guest/volume-permit.ts';
+import { namedVmCountMax } from '../../contracts/status/reports.ts';
 import { wireFailure } from './wire-failure.ts';
 
 export const wireVersion = 1;
@@ -50,6 +51,12 @@ export const clientMessage = z.discriminatedUnion('op', [
   z.strictObject({ ...base, op: z.literal('poll-host'), after: z.int().nullable() }),
   /** The response is the ledger's time of day. */
   z.strictObject({ ...base, op: z.literal('report-health'), problems: hostProblems }),
+  /** Parsed later, so that a bad report does not end the connection that renews leases. */
+  z.strictObject({ ...base, op: z.literal('report-status'), report: z.unknown() }),
+  z.strictObject({
+    ...base, op: z.literal('read-reports'), kind: z.enum(['replication', 'gossip', 'worker']),
+    vms: z.array(name).max(namedVmCountMax).readonly().optional(),
+  }),
   z.strictObject({ ...base, op: z.literal('read-journal'), host: name }),
   z.strictObject({ ...base, op: z.literal('watch-vm'), vm: name }),
   /** Ends the watch with this id; has no response. */

@@ -17,7 +17,6 @@ import { loadPolicy } from './identity/policy.ts';
 import type { Policy } from './identity/policy.ts';
 import { Tokens } from './identity/tokens.ts';
 import { CallerLimits } from './limits/caller-limits.ts';
-import { sharedReads, withSharedGossip, type SharedRead } from './shared-reads.ts';
 import { StateFile } from './state-file.ts';
 
 export interface ServiceParts {
@@ -38,7 +37,6 @@ export interface Services extends ServiceParts {
   readonly policy: Policy;
   readonly idempotencyKeys: IdempotencyKeys;
   readonly consoles: Consoles;
-  readonly shared: SharedRead;
   readonly limits: CallerLimits;
   /** When each alert was acted on, by request id. */
   readonly handledAlerts: StateFile<number>;
@@ -53,9 +51,8 @@ export async function openServices(
   const { tls: { caPath }, revokedPath } = await backend.config();
   const revoked = openRevocationList({ path: revokedPath, caPath });
   const logins = new Logins({ ...parts, stateDir, tokens });
-  const shared = sharedReads(parts.now);
   return {
-    ...parts, shared, backend: withSharedGossip(backend, shared),
+    ...parts,
     limits: new CallerLimits(parts.config, parts.now),
     audit, tokens, logins, templates: new StateFile(join(stateDir, 'templates.json')),
     identities: new Identities({ ...parts, audit, tokens, logins, caPath, revoked }), revoked,

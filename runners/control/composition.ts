@@ -2,21 +2,18 @@
  * The parts of the control worker, shared by the long-lived process (main.ts) and the serverless
  * function (lambda.ts). Nothing here touches a host.
  */
-import { randomUUID } from 'node:crypto';
 import { WorkflowNotFoundError } from '@temporalio/client';
 import type { Client } from '@temporalio/client';
 import type { InjectedSinks, WorkerOptions } from '@temporalio/worker';
 import { createControlActivities } from '../../activities/control-activities.ts';
 import { repositoryCheckActivities } from '../../activities/repository-check.ts';
-import { whomToAsk } from '../../contracts/gossip-view.ts';
-import type { GossipView } from '../../contracts/gossip-view.ts';
-import { controlTaskQueue, requestId } from '../../contracts/identity.ts';
+import { controlTaskQueue } from '../../contracts/identity.ts';
 import type { SiteName } from '../../contracts/identity.ts';
 import { timing } from '../../contracts/limits.ts';
-import type { HostView, Ledger } from '../../contracts/ownership.ts';
+import type { Ledger } from '../../contracts/ownership.ts';
 import type { RunSinks } from '../../contracts/run-end.ts';
 import type { OwnSite } from '../../contracts/sites/ownership.ts';
-import { hearHosts } from '../../client/temporal/gossip-view.ts';
+import { hearHosts } from '../../client/host-status/gossip.ts';
 import { commandMigration } from '../../client/temporal/migration.ts';
 import { runActivities } from '../../client/temporal/runs.ts';
 import type { RevocationList } from '../../lib/pki/revocation.ts';
@@ -44,11 +41,6 @@ const workflowRuns = (client: Client) => async (workflowId: string): Promise<boo
     throw error;
   }
 };
-
-/** Gossip views as a hint for placement, which also works without them. */
-const gossipViewOf = (client: Client, hosts: readonly HostView[]): Promise<readonly GossipView[]> =>
-  hearHosts(client, { version: 1, request: requestId(randomUUID()), hosts: whomToAsk(hosts) })
-    .catch(() => []);
 
 export interface ControlParts {
   readonly ledger: Ledger;
@@ -81,6 +73,7 @@ export async function controlWorkerOptions(
   const sinks: InjectedSinks<RunSinks> = {
     runs: { ended: { fn: ({ workflowType }, result) => metrics?.noteRun(workflowType, result) } },
   };
+  const backend = { ledger: async () => ledger, temporal: async () => client };
   return {
     taskQueue: controlTaskQueue, sinks,
     workflowBundle: await workflowBundle(),
@@ -94,7 +87,7 @@ export async function controlWorkerOptions(
         commandMigration: async (migration, command) => {
           await commandMigration(client, migration, command);
         },
-        hearHosts: (hosts) => gossipViewOf(client, hosts), placement: placementTools(),
+        hearHosts: (hosts) => hearHosts({ backend }, hosts), placement: placementTools(),
       }),
       ...(rollouts && rolloutActivities(rollouts, client, workflowRuns(client))),
       ...(reports && drillReportActivities(reports, metrics?.noteDrill)),

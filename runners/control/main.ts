@@ -28,6 +28,7 @@ import { makeCurrent } from '../../client/temporal/deployment.ts';
 import { failoverBy, watchForFailover } from './failover-watch.ts';
 import { untilUnused } from './finish.ts';
 import { checkSearchAttributes } from './search-attribute-check.ts';
+import { reportWorker } from './worker-reports.ts';
 
 /** A workflow task takes milliseconds, a ledger step at most its ten seconds. */
 const drainMs = 12_000;
@@ -73,9 +74,8 @@ async function run(config: ControlConfig, logger: Logger): Promise<void> {
       },
     },
   });
-  const codec = config.codec === null ? null
-    : await serveCodec({ ...config.codec, tls: config.tls, revoked, logger,
-      payloadKeysPath: config.payloadKeysPath });
+  const codec = config.codec && await serveCodec(
+    { ...config.codec, tls: config.tls, revoked, logger, payloadKeysPath: config.payloadKeysPath });
   const watch = watchForFailover({ ledger, failover: failoverBy(client), log: logger });
   const faults = await openFaultPoints(config, { points, revoked, log: logger });
   const stop = (): void => {
@@ -86,6 +86,7 @@ async function run(config: ControlConfig, logger: Logger): Promise<void> {
   process.once('SIGINT', stop);
   process.once('SIGUSR2', () => void untilUnused({ client, version, log: logger }).then(stop));
   const polling = worker.run();
+  void reportWorker({ ledger, worker, connection, config, log: logger });
   try {
     const takeOver = config.profile === 'lab' ? 'always' : 'first';
     const isCurrent = await Promise.race([

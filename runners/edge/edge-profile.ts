@@ -8,6 +8,7 @@ import { formatMillis } from '../../contracts/units.ts';
 import type { HostContext } from '../host/host-context.ts';
 import type { HostRunner } from '../host/host-runner.ts';
 import { lifecycleSteps } from '../host/vm-steps.ts';
+import type { StatusReporter } from '../host/health/status-reporter.ts';
 import { LedgerLink } from './ledger-link.ts';
 import { PendingCommands } from './pending-commands.ts';
 import { Spool } from './spool.ts';
@@ -22,6 +23,7 @@ export interface EdgeParts {
   readonly runner: HostRunner;
   /** Repeats the host's join, whose verdict brings its settings or its removal. */
   readonly rejoin: () => void;
+  readonly status: StatusReporter;
 }
 
 export class EdgeProfile {
@@ -33,7 +35,7 @@ export class EdgeProfile {
   #entries: readonly VmEntry[] = [];
   #countedAtMs = performance.now();
 
-  private constructor({ context, ledger, runner, rejoin }: EdgeParts, spool: Spool) {
+  private constructor({ context, ledger, runner, rejoin, status }: EdgeParts, spool: Spool) {
     this.#context = context;
     this.#spool = spool;
     this.#pending = new PendingCommands(
@@ -45,6 +47,8 @@ export class EdgeProfile {
         this.#pending.take(entries);
         runner.autonomy.recheck();
         rejoin();
+        // The ledger drops its reports when a VM or its own leader changes.
+        void status.refresh();
       },
     });
     context.events.on('event', (event) => {

@@ -16,6 +16,7 @@ export const ledgerWithFaultPoints = (
   },
   readVm: (vm) => ledger.readVm(vm),
   listVms: () => ledger.listVms(),
+  readReports: (kind, vms) => ledger.readReports(kind, vms),
   listHosts: () => ledger.listHosts(),
   listRepositories: () => ledger.listRepositories(),
   migrationEnd: (migration) => ledger.migrationEnd(migration),

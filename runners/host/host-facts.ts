@@ -13,6 +13,7 @@ import { repositoryCheckFeature } from '../../contracts/replication/repository-c
 import { restoreFeature } from '../../contracts/replication/restore.ts';
 import { settingsFeature } from '../../contracts/rollout/settings.ts';
 import { replicationFeature } from '../../contracts/replication/protection.ts';
+import { statusReportFeature } from '../../contracts/status/reports.ts';
 import type { HostConfig } from '../config.ts';
 import { hasSwtpm } from '../hypervisor/hardware/tpm.ts';
 import { listMachineTypes, type QemuBinary } from '../hypervisor/qemu-binary.ts';
@@ -55,6 +56,7 @@ export async function gatherFacts(options: {
       ...(config.edge ? [edgeFeature] : []),
       hardwareFeature, ...(await hasSwtpm() ? [tpmFeature] : []),
       offlineFeature, replicationFeature, restoreFeature, settingsFeature, imageFetchFeature,
+      statusReportFeature,
       repositoryCheckFeature, ...cpuModelFeatures(options.offer.cpu.runnable),
     ],
   };

@@ -20,6 +20,7 @@ import { sharedNetworks } from '../segments.ts';
 import { HostFunctions } from './functions/host-functions.ts';
 import { HostGossip } from './gossip/host-gossip.ts';
 import { HostHealth } from './health/host-health.ts';
+import { StatusReporter } from './health/status-reporter.ts';
 import { HostRunner } from './host-runner.ts';
 import { launchChosenBuild } from './rollout/runner-builds.ts';
 import { joinEvent, joinOrLeave, sendHeartbeat } from './startup/membership.ts';
@@ -61,7 +62,10 @@ async function run(config: HostConfig, log: Logger): Promise<void> {
   let isConnected = false;
   const rejoin = (): void =>
     void sendHeartbeat(context, heartbeat(), runner).then((responded) => (isConnected = responded));
-  const edge = config.edge ? await EdgeProfile.open({ context, ledger, runner, rejoin }) : null;
+  const status = new StatusReporter({ ...context, ledger });
+  context.replication.events.on('requestedPoint', () => void status.refresh());
+  const edge = config.edge
+    ? await EdgeProfile.open({ context, ledger, runner, rejoin, status }) : null;
   const registry = createMetrics({ process: 'host', name: config.name });
   registerCertificateMetrics(registry, config.tls);
   const functions = new HostFunctions(config, log, async () => ({
@@ -80,6 +84,7 @@ async function run(config: HostConfig, log: Logger): Promise<void> {
     renewing = setInterval(() => {
       leases.renewAll().catch((error: unknown) => log.error({ err: error }, 'renewing failed'));
       if (edge === null) rejoin();
+      void status.report();
     }, timing.leaseRenewEveryMs);
     // First what a lease has stopped goes on: adoption asks the VMMs.
     await leases.renewAll();

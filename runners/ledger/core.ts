@@ -24,6 +24,7 @@ import { PendingState, isDurable } from '../ownership/state.ts';
 import type { DecisionLog, LogKeepers } from './decision-log.ts';
 import { HostPolls } from './host-polls.ts';
 import { ownerProof } from './owner-proof.ts';
+import { StatusBoard } from './status-board.ts';
 
 /** Proposals that share one sync; more than any real burst, and a bound on one record. */
 const batchProposalsMax = 256;
@@ -72,6 +73,7 @@ export class LedgerCore {
   readonly figures: CoreStats = {
     proposals: 0, refusals: 0, syncs: 0, diskFull: 0, decideMs: 0, syncMs: 0,
   };
+  readonly reports: StatusBoard;
   private readonly log: DecisionLog;
   private readonly options: DeciderOptions;
   private readonly now: () => Moment;
@@ -93,6 +95,7 @@ export class LedgerCore {
     this.now = options.now ?? systemMoment;
     this.openedAtMs = this.now().steadyMs;
     this.polls = new HostPolls(log.state);
+    this.reports = new StatusBoard(this, this.now);
   }
 
   /** Loads the log; every lease counts as renewed now. Throws `internal` on a damaged log. */
@@ -168,6 +171,7 @@ export class LedgerCore {
     for (const line of lines) this.polls.note(line);
     for (const { change } of lines) {
       if (change.vm === null) continue;
+      this.reports.note(change.vm.entry);
       this.tell(change.vm.entry.vm, visibleEntry(change.vm));
       this.options.onEntry?.(change.vm.entry);
     }

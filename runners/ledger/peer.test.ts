@@ -43,7 +43,13 @@ it('makes a backup as fast as it is read, and one at a time', async () => {
   const ask = (id: number): boolean =>
     socket.emit('data', encodeFrame({ version: 1, id, op: 'take-backup' }));
   ask(1);
-  await expect.poll(() => socket.messages.length).toBeGreaterThan(10);
+  await new Promise(setImmediate);
+  expect(socket.messages, 'other requests get a turn after each frame').toHaveLength(1);
+  const untilIdle = async (): Promise<void> => {
+    for (let round = 0; round < 200; round += 1) await new Promise(setImmediate);
+  };
+  await untilIdle();
+  expect(socket.messages.length).toBeGreaterThan(10);
   expect(socket.writableLength).toBeLessThan(2 * mib);
   ask(2);
   await expect.poll(() => socket.messages.at(-1)).toMatchObject({ id: 2, error: {
@@ -51,7 +57,7 @@ it('makes a backup as fast as it is read, and one at a time', async () => {
   const isWhole = (): boolean => socket.messages.some(({ more }) => more === false);
   for (let reads = 0; reads < 20 && !isWhole(); reads += 1) {
     socket.readAll();
-    await new Promise(setImmediate);
+    await untilIdle();
     expect(socket.writableLength).toBeLessThan(2 * mib);
   }
   expect(isWhole()).toBe(true);

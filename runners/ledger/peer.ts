@@ -3,6 +3,7 @@
  * that sends invalid data loses only its connection. A slow reader gets backpressure: its long
  * replies wait, and its watches skip to the newest entry.
  */
+import { setImmediate as nextRound } from 'node:timers/promises';
 import type { TLSSocket } from 'node:tls';
 import type { Logger } from 'pino';
 import { z } from 'zod';
@@ -84,6 +85,7 @@ export class LedgerPeer {
     this.socket.once('close', () => {
       for (const { stop } of this.watches.values()) stop();
       this.watches.clear();
+      this.core.reports.forget(this);
     });
   }
 
@@ -142,6 +144,9 @@ export class LedgerPeer {
     if (message.op === 'report-health') {
       return [this.core.reportHealth(this.hostName(message.op), message.problems)];
     }
+    if (message.op === 'report-status') {
+      return [this.core.reports.take(message.report, this.identity, this)];
+    }
     await this.core.confirm();
     switch (message.op) {
       case 'read-vm': return [this.shownWithPermit(this.core.readVm(message.vm as VmName))];
@@ -156,6 +161,9 @@ export class LedgerPeer {
         return [...this.core.state.projects.values()];
       case 'list-heartbeats': return this.core.listHosts()
         .map(({ facts: { name }, silentForMs }) => ({ facts: { name }, silentForMs }));
+      case 'read-reports':
+        if (this.identity.role !== 'control') this.assertOperator(message.op);
+        return this.core.reports.read(message.kind, message.vms);
       case 'poll-host': return this.pollHost(message.after);
       case 'read-journal':
         this.assertOperator(message.op);
@@ -280,6 +288,8 @@ export class LedgerPeer {
       const itemBytes = isOne ? 0 : JSON.stringify(item).length;
       if (packed.length > 0 && packedBytes + itemBytes > packedBytesMax) {
         this.send(id, { items: packed, more: true });
+        // Lease renewals are served between the frames of a long answer.
+        await nextRound();
         while (this.responder.isCongested) await this.responder.drained();
         if (this.socket.destroyed) return;
         packed = [];

@@ -62,6 +62,7 @@ function ledgerAs(core: LedgerCore, identity: Identity): Ledger {
     listVms: async () => core.listVms(),
     listHosts: async () => core.listHosts(),
     listRepositories: async () => core.listRepositories(),
+    readReports: async (kind, vms) => core.reports.read(kind, vms),
     migrationEnd: async (migration) => core.migrationEnd(migration),
     watchVm: (vm, signal) => {
       let stop = (): void => {};

@@ -269,7 +269,6 @@ describe('host', () => {
       { by: 'h5' as HostName, heard: [heard('h4', true, 700)] },
     ] });
     const { last } = await novacron(on, 'host', 'list', '--json');
-    expect(on.asked).toEqual(['h3', 'h4', 'h5']);
     expect((last['hosts'] as Record<string, unknown>[]).map(({ suspected, newsAgeMs, memoryFreeBytes }) =>
       [suspected, newsAgeMs, memoryFreeBytes])).toEqual([[true, 70_000, 3 * 2 ** 30], [null, null, null],
       [false, 800, 3 * 2 ** 30], [false, 700, 3 * 2 ** 30], [null, null, null], [false, null, null]]);
@@ -283,7 +282,7 @@ describe('host', () => {
     const withGossip = hostOf('h1', { facts: { ...hostOf('h1').facts, features: ['gossip'] } });
     for (const on of [scene(), scene({ hosts: [withGossip], temporalFails: new CodedError('temporal/unreachable', 'x') })]) {
       const { code, last } = await novacron(on, 'host', 'list', '--json');
-      expect([code, on.asked]).toEqual([0, []]);
+      expect(code).toBe(0);
       expect(last['hosts']).toMatchObject([{ host: 'h1', suspected: null, newsAgeMs: null }, ...on.hosts.slice(1).map(() => ({}))]);
     }
   });

@@ -147,8 +147,6 @@ export interface Scene {
   started: MigrateVmInput[];
   plan: MigrationPlan | null;
   planned: PlanMigrationInput[];
-  /** Hosts that were asked what they have heard, and what they answer. */
-  asked: HostName[];
   gossip: readonly GossipView[];
   commands: SessionCommand[];
   proposals: LedgerEvent[];
@@ -185,7 +183,7 @@ export const scene = (more: Partial<Scene> = {}): Scene => ({
   statuses: [statusOf()], outcome: null, rows: [], lifecycle: null, temporalFails: null,
   ledgerFails: null, revocationLists: [], files: {}, localHosts: {}, columns: null, commandName: 'novacron',
   startedTarget: null, started: [],
-  plan: null, planned: [], asked: [], gossip: [], commands: [],
+  plan: null, planned: [], gossip: [], commands: [],
     proposals: [], group: null, votersWanted: [], leadsWanted: [], leadFails: null, proof: null,
     backup: new Error('no backup in this scene'),
   lifecycleRequests: [], evacuation: null, evacuations: [], evacuationCommands: [], refused: [],
@@ -217,10 +215,6 @@ function workflowsOf(on: Scene): Workflows {
       on.planned.push(input);
       if (on.plan === null) throw new Error('no plan in this scene');
       return on.plan;
-    },
-    hearHosts: async ({ hosts }) => {
-      on.asked.push(...hosts);
-      return on.gossip;
     },
     canonicalMigrationId: async (workflowId) => (workflowId === 'nightly:1' ? migration : null),
     viewMigration: async () => ({ status: view(), check: null, attempt: 1, lastFailure: null }),
@@ -311,6 +305,7 @@ function backendOf(on: Scene): Backend {
         readVm: async (vm) => on.entries.find((entry) => entry.vm === vm) ?? null,
         listVms: async () => on.entries,
         listHosts: async () => on.hosts,
+        readReports: async (kind) => (kind === 'gossip' ? on.gossip : []) as never,
         listRepositories: async () => [],
         propose: async (events) => {
           on.proposals.push(...events);
@@ -332,6 +327,7 @@ function backendOf(on: Scene): Backend {
       proveOwner: async () => proofOf(on),
       takeBackup: async () => backupIn(on),
       publishRevocations: async () => false,
+      reportStatus: async () => 'wanted',
       newerRevocations: async () => null,
       listHeartbeats: async () => [],
       pollHost: async () => null,

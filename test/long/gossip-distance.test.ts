@@ -4,7 +4,7 @@ import { afterAll, beforeAll, expect, it } from 'vitest';
 import type { GossipView } from '../../contracts/gossip-view.ts';
 import { hostName } from '../../contracts/identity.ts';
 import { startWan } from '../../lab/network/wan.ts';
-import { hearHosts } from '../../client/temporal/gossip-view.ts';
+import { runProbe } from '../../client/temporal/runs.ts';
 import { quantile } from '../../lib/quantile.ts';
 import { describeInLab } from '../support/lab-needs.ts';
 import { MoveStage, stageMsMax, until } from '../support/move-stage.ts';
@@ -22,8 +22,9 @@ describeInLab('two hosts with a long way between them', () => {
   afterAll(() => stage.lower(), stageMsMax);
 
   it('know of each other what was true less than 5 s ago (P99)', async () => {
-    const ask = (): Promise<readonly GossipView[]> => hearHosts(stage.client, {
-      version: 1, request: stage.freshRequest(), hosts: stage.lab.plan.hosts.map(({ name }) => hostName(name)) });
+    const ask = (): Promise<readonly GossipView[]> => runProbe(stage.client, {
+      type: 'hearHosts', workflowId: stage.freshRequest(),
+      input: { version: 1, request: 'r1', hosts: stage.lab.plan.hosts.map(({ name }) => hostName(name)) } });
     const agesNow = async (): Promise<readonly number[]> => (await ask())
       .flatMap(({ heard }) => heard.flatMap(({ room }) => (room === null ? [] : [room.ageMs])));
     await until('both hear each other', async () => ((await agesNow()).length === 2 ? true : null), patienceMs);

@@ -3,7 +3,7 @@ import { randomBytes } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'vitest';
-import { readReplication } from '../../client/replication/protection.ts';
+import { readReplication } from '../../client/host-status/replication.ts';
 import type { VmName } from '../../contracts/identity.ts';
 import type { ReplicationStatus } from '../../contracts/replication/protection.ts';
 import { defaultRetention, type Point, type PointId } from '../../contracts/replication/repository.ts';
@@ -73,9 +73,10 @@ export class ProtectStage {
   async untilStatus(
     vm: VmName, isWanted: (status: ReplicationStatus) => boolean, timeoutMs = 90_000,
   ): Promise<ReplicationStatus> {
+    const sources = { ledger: async () => this.stage.ledger, temporal: async () => this.stage.client };
     let last: ReplicationStatus | undefined;
     return until('a status', async () => {
-      [last] = await readReplication(this.stage.client, [await this.stage.entry(vm)]);
+      [last] = await readReplication(sources, [await this.stage.entry(vm)]);
       if (last !== undefined && isWanted(last)) return last;
       return new Promise<null>((resolve) => { setTimeout(resolve, 400, null); });
     }, timeoutMs).catch(() => { throw new Error(`${vm} stays at ${JSON.stringify(last)}`); });

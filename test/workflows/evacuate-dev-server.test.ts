@@ -9,7 +9,7 @@ import { migrationSearchAttributes } from '../../contracts/migration.ts';
 import {
   commandEvacuation, evacuationStatus, startEvacuation, viewEvacuation,
 } from '../../client/temporal/evacuation.ts';
-import { hearHosts } from '../../client/temporal/gossip-view.ts';
+import { runProbe } from '../../client/temporal/runs.ts';
 import { FakeDatacentre } from './support/fake-datacentre.ts';
 import { allWorkers, devServerBench } from './support/workbench.ts';
 import type { Bench, Running } from './support/workbench.ts';
@@ -128,7 +128,9 @@ describe.skipIf(bench.env === null)('evacuateHost on a development server', () =
 
   it('leaves none of its gossip reads in the list of workflows', async () => {
     const request = requestId(`gossip-${round}`);
-    expect(await hearHosts(env.client, { version: 1, request, hosts: [hostA] })).toHaveLength(1);
+    expect(await runProbe(env.client, {
+      type: 'hearHosts', workflowId: hearHostsId(request), input: { version: 1, request, hosts: [hostA] },
+    })).toHaveLength(1);
     const run = env.client.workflow.getHandle(hearHostsId(request));
     await expect.poll(() => run.describe().then(() => 'listed', (error: Error) => error.name),
       { timeout: 60_000 }).toBe('WorkflowNotFoundError');

@@ -1,14 +1,15 @@
-/** `hearHosts` against a time-skipping server: those answer who can. */
+/** `hearHosts` for runners that do not report. The client's limit is in real time. */
 import { afterAll, describe, expect, it } from 'vitest';
 import type { GossipedHost } from '../../contracts/host-capacity.ts';
-import { hostName, requestId } from '../../contracts/identity.ts';
-import { hearHosts } from '../../client/temporal/gossip-view.ts';
+import { hostName } from '../../contracts/identity.ts';
+import { hearHosts } from '../../client/host-status/gossip.ts';
+import type { HostView } from '../../contracts/ownership.ts';
 import { FakeDatacentre } from './support/fake-datacentre.ts';
-import { allWorkers, timeSkippingBench } from './support/workbench.ts';
+import { allWorkers, devServerBench } from './support/workbench.ts';
 import type { Bench } from './support/workbench.ts';
 
-const bench: Bench = await timeSkippingBench();
-if (bench.env === null) console.warn(`skipped: time-skipped workflow tests need ${bench.missing}`);
+const bench: Bench = await devServerBench();
+if (bench.env === null) console.warn(`skipped: this test needs ${bench.missing}`);
 const [hostA, hostB, gone] = [hostName('host-a'), hostName('host-b'), hostName('host-gone')];
 
 describe.skipIf(bench.env === null)('hearHosts', () => {
@@ -21,10 +22,13 @@ describe.skipIf(bench.env === null)('hearHosts', () => {
     const room = { memoryFreeBytes: 2 ** 33, coreCount: 8, load: 0.25, ageMs: 700 };
     const heard: GossipedHost[] = [{ host: hostB, isUp: true, room }, { host: gone, isUp: false, room: null }];
     centre.heard.set(hostA, heard);
-    const ask = (request: string, ...hosts: (typeof hostA)[]) =>
-      hearHosts(env.client, { version: 1, request: requestId(request), hosts });
-    expect(await ask('r1', hostA, gone, hostB)).toEqual([{ by: hostA, heard }, { by: hostB, heard: [] }]);
-    expect(await ask('r2', gone)).toEqual([]);
+    const backend = { ledger: async () => centre.control, temporal: async () => env.client };
+    const ask = (...hosts: string[]) => hearHosts({ backend },
+      hosts.map((name) => ({ facts: { name, features: ['gossip'] }, silentForMs: 0 }) as HostView));
+    // A worker that is still starting misses that limit.
+    await expect.poll(() => ask(hostA, gone, hostB), { timeout: 50_000 })
+      .toEqual([{ by: hostA, heard }, { by: hostB, heard: [] }]);
+    expect(await ask(gone)).toEqual([]);
     await workers.stop();
     await centre.close();
   });

@@ -34,6 +34,8 @@ export const ProtectionPage = () => (
                     max={rpoMs} tone={missed ? 'bad' : 'good'} />}
                 </>
               ),
+              'Reported': ({ reportAgeMs }) =>
+                (reportAgeMs === undefined ? '–' : `${spanText(reportAgeMs)} ago`),
               'Repository': ({ repository }) => repository,
               'Note': noteOf,
             }} />

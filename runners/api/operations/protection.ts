@@ -2,7 +2,7 @@
 import { z } from 'zod';
 import { readCloudName } from '../../../client/cloud/clouds.ts';
 import { readDurationMs, readRequestId } from '../../../client/parse.ts';
-import { readReplication } from '../../../client/replication/protection.ts';
+import { readReplication } from '../../../client/host-status/replication.ts';
 import {
   checkRepository, deleteBranch, listPoints, listRepositories,
 } from '../../../client/replication/repositories.ts';
@@ -15,7 +15,7 @@ import {
 import * as resources from '../../../contracts/api/resources.ts';
 import { recoveryPlan as plan } from '../../../contracts/replication/plan.ts';
 import {
-  backupVmType, fencingModes, protectedVms, protectVmType, unprotectVmType,
+  backupVmType, fencingModes, protectVmType, unprotectVmType,
 } from '../../../contracts/replication/protection.ts';
 import { handOverVmsType, recoverVmsType } from '../../../contracts/replication/recovery.ts';
 import { restoreVmType } from '../../../contracts/replication/restore.ts';
@@ -34,13 +34,9 @@ export const protectionOperations: readonly Operation[] = [
     id: 'listProtections', route: 'GET /v1/protections', access: 'read', inProjects: true,
     resource: 'projects',
     summary: 'List protected VMs with the age of their newest point', item: resources.protection,
-    list: async ({ backend, services, may }) => {
+    list: async ({ backend, may }) => {
       const entries = await (await backend.ledger()).listVms();
-      // A VM that was just protected or migrated shows at once.
-      const rows = await services.shared(`replication ${JSON.stringify(protectedVms(entries))}`,
-        async () => readReplication(await backend.temporal(), entries));
-      const visible = new Set(entries.flatMap(({ vm, spec }) => (may(spec.project) ? vm : [])));
-      return rows.filter(({ vm }) => visible.has(vm));
+      return readReplication(backend, entries.filter(({ spec }) => may(spec.project)));
     },
     key: ({ vm }) => vm,
   }),

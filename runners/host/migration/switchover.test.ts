@@ -83,7 +83,7 @@ class MemoryLedger {
       propose: (events) => (hasRoom(events) ? answer(() => this.proposeAs(proposer, events))
         : Promise.reject(new CodedError('disk/full', 'by the test'))),
       readVm: () => answer(() => this.entry()),
-      listVms: nothing, listHosts: nothing, listRepositories: nothing, migrationEnd: nothing, watchVm: nothing,
+      readReports: nothing, listVms: nothing, listHosts: nothing, listRepositories: nothing, migrationEnd: nothing, watchVm: nothing,
       close: () => Promise.resolve(),
     };
   }

@@ -46,6 +46,8 @@ interface ReplicationEvents {
   /** The ledger entry of a VM that has files here, and each change of it. */
   entry: [vm: VmName, entry: VmEntry | null];
   point: [point: TakenPoint];
+  /** A caller has got its point, and may ask for the status next. */
+  requestedPoint: [];
   failure: [code: FailureCode, vm: VmName];
 }
 
@@ -153,6 +155,7 @@ export class HostReplication implements DiskWatcher {
     const point = await (await this.#current(vm)).attempt({ ...request, isExplicit: true })
       .catch((error: unknown) => { throw onMachine(this.#options.host, error); });
     if (point === null) throw new CodedError('internal', `${vm} got no point`);
+    this.events.emit('requestedPoint');
     return takenPoint(point);
   }
 
