@@ -97,7 +97,6 @@ export const hardwareOf = (spec: HardwareSpec): RunningHardware => ({
 export const hardwareFeature = 'guest-hardware';
 /** Feature of a host that has swtpm. */
 export const tpmFeature = 'swtpm';
-export const hardwareFeatures: readonly string[] = [hardwareFeature, tpmFeature];
 
 export const addedCpuFlags = ({ cpuFlags = [] }: MachineHardware): string[] =>
   cpuFlags.filter((flag) => flag.startsWith('+')).map((flag) => flag.slice(1));

@@ -19,8 +19,6 @@ import {
 
 /** Where the systemd unit puts the runtime directory. */
 const defaultSocket = '/run/novacron/host.sock';
-/** Name of the socket inside a runner's runtimeDir. */
-export const localSocketName = 'host.sock';
 
 interface Options {
   readonly socket: string;

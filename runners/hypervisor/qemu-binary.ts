@@ -33,10 +33,6 @@ export async function probeQemu(binary: Omit<QemuBinary, 'version'>): Promise<Qe
   return { ...binary, version };
 }
 
-/** The distribution's QEMU from PATH. */
-export const probeSystemQemu = (): Promise<QemuBinary> =>
-  probeQemu({ command: ['qemu-system-x86_64'], imgCommand: ['qemu-img'], environment: {} });
-
 /** Versioned machine types that this QEMU offers (pc-i440fx-*, pc-q35-*). */
 export async function listMachineTypes(binary: QemuBinary): Promise<readonly string[]> {
   const text = await runProgram([...binary.command, '-machine', 'help'], {

@@ -9,21 +9,16 @@ import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { z } from 'zod';
 import { DiskImages } from '../../runners/hypervisor/disk/image-exports.ts';
 import {
-  closeExports,
-  mirrorProgress,
-  openExports,
-  setMirrorSpeed,
-  startMirror,
-  switchToWriteBlocking,
+  closeExports, mirrorProgress, openExports, setMirrorSpeed, startMirror, switchToWriteBlocking,
   waitMirrorDrained,
-  waitMirrorReady,
 } from '../../runners/hypervisor/disk/mirror.ts';
-import { cancelMirror, finishMirror } from '../../runners/hypervisor/disk/mirror-end.ts';
+import { cancelMirror } from '../../runners/hypervisor/disk/mirror-end.ts';
 import type { QemuBinary } from '../../runners/hypervisor/qemu-binary.ts';
 import { QmpClient } from '../../runners/hypervisor/qmp/client.ts';
 import { FakeVmm } from '../../runners/testing/fake-vmm.ts';
 import { VmMonitor } from '../../runners/hypervisor/vm-monitor.ts';
 import { probeQemu10, qemu7 } from '../support/hypervisor-bench.ts';
+import { finishMirror, waitMirrorReady } from '../support/mirror-jobs.ts';
 
 const diskBytes = 1 << 20;
 

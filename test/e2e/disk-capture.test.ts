@@ -17,10 +17,11 @@ import { Repository } from '../../lib/repository/repository.ts';
 import { accepted, CaptureSession } from '../../runners/host/replication/capture-session.ts';
 import { DiskCapture } from '../../runners/host/replication/disk-capture.ts';
 import { diskNode, imageNode } from '../../runners/hypervisor/command-line.ts';
-import { startMirror, waitMirrorReady } from '../../runners/hypervisor/disk/mirror.ts';
+import { startMirror } from '../../runners/hypervisor/disk/mirror.ts';
 import { busyMirrors } from '../../runners/hypervisor/disk/graph-lock.ts';
 import { QmpClient } from '../../runners/hypervisor/qmp/client.ts';
 import { describeWith, missingPrograms, missingRoot } from '../support/lab-needs.ts';
+import { waitMirrorReady } from '../support/mirror-jobs.ts';
 import { missingQemuTen } from '../support/qemu-ten.ts';
 
 const sizeBytes = 4 * mib;

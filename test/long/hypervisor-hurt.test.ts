@@ -3,12 +3,7 @@ import { chmodSync, readFileSync } from 'node:fs';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { vmName } from '../../contracts/identity.ts';
 import { pollUntil } from '../../lib/poll.ts';
-import {
-  mirrorProgress,
-  openExports,
-  startMirror,
-  waitMirrorReady,
-} from '../../runners/hypervisor/disk/mirror.ts';
+import { mirrorProgress, openExports, startMirror } from '../../runners/hypervisor/disk/mirror.ts';
 import { cancelMirror, cutMirror } from '../../runners/hypervisor/disk/mirror-end.ts';
 import { readExit, readGuard } from '../../runners/hypervisor/guard-process.ts';
 import type { Hypervisor } from '../../runners/hypervisor/hypervisor.ts';
@@ -27,6 +22,7 @@ import {
   startGuest,
   ticks,
 } from '../support/hypervisor-bench.ts';
+import { waitMirrorReady } from '../support/mirror-jobs.ts';
 
 const lacking = missingParts();
 if (lacking !== null) console.warn(`hypervisor faults are skipped: ${lacking} missing`);

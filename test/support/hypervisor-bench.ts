@@ -23,19 +23,15 @@ import type { VmSpec } from '../../contracts/runner.ts';
 import { mib } from '../../contracts/units.ts';
 import { pollUntil } from '../../lib/poll.ts';
 import {
-  closeExports,
-  openExports,
-  startMirror,
-  waitMirrorDrained,
-  waitMirrorReady,
+  closeExports, openExports, startMirror, waitMirrorDrained,
 } from '../../runners/hypervisor/disk/mirror.ts';
-import { cancelMirror, finishMirror } from '../../runners/hypervisor/disk/mirror-end.ts';
+import { cancelMirror } from '../../runners/hypervisor/disk/mirror-end.ts';
 import { Hypervisor } from '../../runners/hypervisor/hypervisor.ts';
 import {
   probeQemu,
-  probeSystemQemu,
   type QemuBinary,
 } from '../../runners/hypervisor/qemu-binary.ts';
+import { finishMirror, waitMirrorReady } from './mirror-jobs.ts';
 
 const root = fileURLToPath(new URL('../..', import.meta.url));
 const guardStandIn = fileURLToPath(new URL('./hypervisor-guard-stand-in.mjs', import.meta.url));
@@ -68,7 +64,8 @@ export async function probeQemu10(): Promise<QemuBinary | null> {
     environment: described.environment ?? {},
   });
 }
-export const qemu7 = (): Promise<QemuBinary> => probeSystemQemu();
+export const qemu7 = (): Promise<QemuBinary> =>
+  probeQemu({ command: ['qemu-system-x86_64'], imgCommand: ['qemu-img'], environment: {} });
 
 /** Guards to test with: the stand-in always, then the real one where it has been built. */
 export const guards: readonly { readonly name: string; readonly command: readonly string[] }[] = [

@@ -164,10 +164,6 @@ export class DurableLog {
     return log;
   }
 
-  get segmentSizeBytes(): number {
-    return this.sizeBytes;
-  }
-
   /**
    * Makes the lines durable atomically, with one sync; `apply` adds them to `state`. Throws
    * `disk/full` when out of space, and then none is ever read back. Any other failure breaks the

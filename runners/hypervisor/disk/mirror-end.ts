@@ -1,4 +1,4 @@
-/** Ends a mirror job at the source, by completion or cancellation, without residue. */
+/** Ends a mirror job at the source without residue. */
 import { CodedError } from '../../../contracts/failures.ts';
 import type { QmpClient } from '../qmp/client.ts';
 import { QmpRefusal } from '../qmp/client.ts';
@@ -12,31 +12,6 @@ const pauseMsMax = 500;
 
 export const mirrorJob = (disk: string): string => `mirror-${disk}`;
 export const mirrorNode = (disk: string): string => `remote-${disk}`;
-
-/**
- * Source: ends a mirror that is in sync with all writes at the target, and cuts the connection.
- * QEMU itself waits for the last block. Failure: disk/mirror, the copy is then worthless.
- */
-export async function finishMirror(qmp: QmpClient, disk: string): Promise<void> {
-  const done = expectJobEnd(qmp, disk);
-  try {
-    await qmp.execute('block-job-cancel', { arguments: { device: mirrorJob(disk), force: false } });
-    const { name, data } = await done.arrived;
-    if (
-      name !== 'BLOCK_JOB_COMPLETED' ||
-      data['error'] !== undefined ||
-      data['len'] !== data['offset']
-    ) {
-      throw new CodedError('disk/mirror', `${disk}: ${String(data['error'] ?? 'ended too early')}`);
-    }
-  } catch (error) {
-    if (!(error instanceof QmpRefusal)) throw error;
-    throw new CodedError('disk/mirror', error.detail, error);
-  } finally {
-    done.cancel();
-  }
-  await removeMirrorNode(qmp, disk);
-}
 
 /**
  * Source: cuts a mirror's connection at once, even while the VMM hangs on a silent peer (a guest
@@ -90,7 +65,7 @@ async function endJob(qmp: QmpClient, disk: string, timeoutMs: number): Promise<
   }
 }
 
-function expectJobEnd(
+export function expectJobEnd(
   qmp: QmpClient,
   disk: string,
   timeoutMs = endTimeoutMs,

@@ -11,9 +11,7 @@ import { withGraphLock } from './graph-lock.ts';
 import { ignoreRefusal, mirrorJob, mirrorNode, removeMirrorNode } from './mirror-end.ts';
 import { removeExports, startNbdServer } from './nbd-server.ts';
 
-/** How often a job is asked while it is waited for outside the blackout, ms. */
-const pollEveryMs = 100;
-/** Inside the blackout, ms: one question takes 0.3. */
+/** Poll interval inside the blackout, ms: one question takes 0.3. */
 const pollEveryMsStopped = 1;
 
 const exportPrefix = 'export-';
@@ -164,23 +162,6 @@ export function mirrorFailure(
     : new CodedError('disk/mirror', `${disk}: ${why}`);
 }
 
-/**
- * Source: waits until the disk is in sync for the first time. Failures: disk/mirror, vmm/timeout.
- */
-export async function waitMirrorReady(
-  qmp: QmpClient,
-  options: {
-    readonly disk: string;
-    readonly timeoutMs: number;
-    readonly onProgress?: (progress: MirrorProgress) => void;
-  },
-): Promise<void> {
-  await pollMirror(qmp, { ...options, everyMs: pollEveryMs }, async (progress) => {
-    options.onProgress?.(progress);
-    return progress.ready;
-  });
-}
-
 /** Whether the mode of a running mirror can change (block-job-change, QEMU 8.2). */
 export function canChangeMirrorMode(qmp: QmpClient): boolean {
   const { major, minor } = qmp.greeting;
@@ -248,7 +229,7 @@ async function dirtyBytes(qmp: QmpClient, disk: string): Promise<number> {
     .reduce((sum, bitmap) => sum + bitmap.count, 0);
 }
 
-async function pollMirror(
+export async function pollMirror(
   qmp: QmpClient,
   options: { readonly disk: string; readonly timeoutMs: number; readonly everyMs: number },
   done: (progress: MirrorProgress) => Promise<boolean>,
