@@ -1,6 +1,7 @@
 /**
  * Patch names for Temporal's `patched`, one for each change that a running history would notice. A
- * patch can be removed once no run that started before it can still be open.
+ * patch loses its old branch, by `deprecatePatch`, once no supported release and no recorded
+ * history takes it. That call stays for as long as a supported release writes the marker.
  */
 export const patches = {
   /** A copy restarts in the same run only while the history is short. */

@@ -2,7 +2,7 @@
  * The steps after the ledger's Commit: verify, settle, release. They are idempotent and cannot be
  * cancelled. The VM already runs on the target, and only the target can delay them.
  */
-import { patched } from '@temporalio/workflow';
+import { deprecatePatch, patched } from '@temporalio/workflow';
 import { failureReport } from '../../contracts/failures.ts';
 import type { FailureReport } from '../../contracts/failures.ts';
 import type { HostName } from '../../contracts/identity.ts';
@@ -152,8 +152,10 @@ async function pollAfterSettle(step: StepInput): Promise<FinalPoll> {
   };
   try {
     const { since } = await hostSteps(targetQueueHost(step)).verifyTarget(step);
-    const isGivenAway = since?.code === 'migration/taken-back' && patched(patches.asksBehindSettle);
-    if (isGivenAway) return await askLedger([]);
+    if (since?.code === 'migration/taken-back') {
+      deprecatePatch(patches.asksBehindSettle);
+      return await askLedger([]);
+    }
     return since?.code === 'vm/memory-lost' ? { since, warnings: [] } : { warnings: [] };
   } catch (error) {
     const failure = failureOf(error);

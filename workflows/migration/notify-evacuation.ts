@@ -3,7 +3,7 @@
  * the link is never idle. They are hints: a failed signal only delays the next migration.
  */
 import {
-  CancellationScope, getExternalWorkflowHandle, patched, workflowInfo,
+  CancellationScope, deprecatePatch, getExternalWorkflowHandle, workflowInfo,
 } from '@temporalio/workflow';
 import { evacuationMessages } from '../../contracts/evacuation.ts';
 import { patches } from '../patches.ts';
@@ -16,8 +16,10 @@ const slowdownFactor = 1.5;
 
 function evacuationOf(run: MigrationRun, patch: string): string | null {
   const { parent } = workflowInfo();
-  return parent !== undefined && run.input.isRelayed !== true
-    && (!run.hasEventLimit || mayNotifyWithinLimit()) && patched(patch) ? parent.workflowId : null;
+  if (parent === undefined || run.input.isRelayed === true) return null;
+  if (run.hasEventLimit && !mayNotifyWithinLimit()) return null;
+  deprecatePatch(patch);
+  return parent.workflowId;
 }
 
 const signal = (evacuation: string, name: string, { input }: MigrationRun): void =>

@@ -2,7 +2,7 @@
  * Resuming a migration: after a lost session, after continue-as-new, and when a terminated or reset
  * request runs again. A repeated copy sends only what the target does not hold.
  */
-import { condition, continueAsNew, patched, sleep } from '@temporalio/workflow';
+import { condition, continueAsNew, deprecatePatch, patched, sleep } from '@temporalio/workflow';
 import type { FailureReport } from '../../contracts/failures.ts';
 import { limits } from '../../contracts/limits.ts';
 import type { MigrateVmInput } from '../../contracts/migration.ts';
@@ -25,10 +25,11 @@ export async function resumeEarlierRun(run: MigrationRun): Promise<void> {
   // `abortInLedger` finds out whether the target has started.
   if (state === 'unsettled') throw codedFailure('migration/not-here', 'restarted midway');
   const hasEnded = state === 'aborted' || state === 'reverted';
-  if (hasEnded && (carried === undefined || !patched(patches.handsOverAgain))) {
+  if (hasEnded && carried === undefined) {
     throw codedFailure('ownership/refused', `this request has ended before: ${state}`);
   }
   if (carried === undefined) return;
+  if (hasEnded) deprecatePatch(patches.handsOverAgain);
   run.mayBeReserved = true;
   run.isReserved = state === 'preparing';
   undoPrepareOnFailure(run);

@@ -1,5 +1,5 @@
 /** The end of a migration that the ledger has not committed. Every step is idempotent. */
-import { patched } from '@temporalio/workflow';
+import { deprecatePatch, patched } from '@temporalio/workflow';
 import { failureReport } from '../../contracts/failures.ts';
 import type { FailureReport } from '../../contracts/failures.ts';
 import type { HostName } from '../../contracts/identity.ts';
@@ -76,8 +76,11 @@ async function undoOrRetry(run: MigrationRun, failure: FailureReport): Promise<F
   const { copyCount, remainingMs, cancelledBy, status } = run;
   const torn = withInterruption(failure, {
     torn: status.torn, copyCount, remainingMs, isCancelled: cancelledBy !== null });
-  run.willRetry = status.source !== null && torn !== null && patched(patches.handsOverAgain)
-    && (failure.code === 'migration/torn' || patched(patches.replacesTarget));
+  run.willRetry = status.source !== null && torn !== null;
+  if (run.willRetry) {
+    deprecatePatch(patches.handsOverAgain);
+    if (failure.code !== 'migration/torn') deprecatePatch(patches.replacesTarget);
+  }
   if (run.mayBeReserved) {
     run.waitFor(`the hosts${run.willRetry ? `, to retry the switchover: ${failure.detail}` : ''}`);
   }

@@ -2,7 +2,7 @@
  * The steps of a migration up to its switchover. All can be rolled back. Each stores its result in
  * the run, and skips the work that an earlier run of the same request has done.
  */
-import { patched } from '@temporalio/workflow';
+import { deprecatePatch } from '@temporalio/workflow';
 import type { HostName } from '../../contracts/identity.ts';
 import type { VmLocation } from '../../contracts/migration/vm-location.ts';
 import { codedFailure, ReportedFailure } from '../failure-of.ts';
@@ -40,7 +40,10 @@ export async function locate(run: MigrationRun): Promise<void> {
     if (other !== null) throw codedFailure('migration/open', other.migration);
     if (own === 'none' && source === target) throw codedFailure('migration/same-host', target);
     // Only an attempt to abort it shows whether the target has started.
-    if (own === 'unsettled' && patched(patches.asksUnsettled)) run.mayBeReserved = true;
+    if (own === 'unsettled') {
+      deprecatePatch(patches.asksUnsettled);
+      run.mayBeReserved = true;
+    }
   };
   // A continued run needs the result even after a cancel, to undo what earlier runs have left.
   await (run.input.carried !== undefined && !run.hasEventLimit ? step() : run.interruptible(step));
