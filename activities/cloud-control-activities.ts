@@ -1,6 +1,6 @@
 /** The control worker's part of cloud moves and cloud commands: only the ledger. */
-import { captureRunOf, cloudRunWorkflowId } from '../contracts/cloud/move.ts';
-import type { CloudControlActivities } from '../contracts/cloud/move.ts';
+import { captureRunOf, cloudRunWorkflowId } from '../contracts/cloud/activities.ts';
+import type { CloudControlActivities } from '../contracts/cloud/activities.ts';
 import { CodedError } from '../contracts/failures.ts';
 import type { HostName } from '../contracts/identity.ts';
 import {

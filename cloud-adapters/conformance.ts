@@ -4,11 +4,11 @@
  */
 import { deepStrictEqual, ok, rejects } from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
+import type { Conformance } from '../contracts/cloud/activities.ts';
 import type {
   CloudAdapter, CloudKey, DiskPoint, DiskSource,
 } from '../contracts/cloud/adapter.ts';
 import { CloudError } from '../contracts/cloud/errors.ts';
-import type { Conformance } from '../contracts/cloud/move.ts';
 import { gib, mib } from '../contracts/units.ts';
 import { pollUntil } from '../lib/poll.ts';
 import { sweep } from './index.ts';

@@ -1,11 +1,11 @@
 /** Contract of the `evacuateHost` workflow. */
 import type { FailureReport } from './failures.ts';
 import type { HostName, MigrationId, RequestId, VmName } from './identity.ts';
+import type { RunOptions } from './input/run-options.ts';
 import { limits } from './limits.ts';
 import { defaultPolicy } from './migration.ts';
 import type { MigrationPolicy, MigrationSize, SessionCommand } from './migration.ts';
 import type { PlacementHost, PlacementRefusal, PlacementVm } from './placement.ts';
-import type { RunOptions } from './run-end.ts';
 
 // ---- 1. names -------------------------------------------------------------------------------
 // Workflow id: identity.evacuationId(host); its migrations: identity.evacuationMoveRequest.

@@ -3,7 +3,7 @@
  * the rest of the result. Temporal would show them as successful. So the caller may ask them to
  * fail instead, with the whole result in the failure's details, and takes it out again.
  */
-import type { CloudActivities } from './cloud/move.ts';
+import type { CloudActivities } from './cloud/activities.ts';
 import { isLossWarning } from './placement/connectivity.ts';
 import type { EvacuationActivities } from './evacuation.ts';
 import { failureReport } from './failures.ts';

@@ -2,9 +2,9 @@
 import type { FailureReport } from './failures.ts';
 import { hostFailoverId, siteFailoverId } from './identity.ts';
 import type { HostName, SiteName, VmName } from './identity.ts';
+import type { RunOptions } from './input/run-options.ts';
 import type { PlacementHost, PlacementVm } from './placement.ts';
 import type { FailoverParts, VmLocation } from './vm-lifecycle.ts';
-import type { RunOptions } from './run-end.ts';
 
 // ---- 1. names -------------------------------------------------------------------------------
 // Each of the VMs has a `failoverVm` of its own.

@@ -1,5 +1,6 @@
 /** Contract of the `migrateVm` workflow: names, input and outcome, status, messages, activities. */
 import type { CloudMoveOptions, CloudMoveReport } from './cloud/move.ts';
+import type { RunOptions } from './input/run-options.ts';
 import type { LossConsent } from './placement/connectivity.ts';
 import type { TransferReport } from './migration/transfer-report.ts';
 import type { Engine } from './migration/engine.ts';
@@ -16,11 +17,9 @@ import type { PathPolicy } from './migration/path-mode.ts';
 import type { PostCopyStats, PostCopyStalls } from './migration/post-copy.ts';
 import type { MigrationForecast, MigrationPrediction } from './migration/prediction.ts';
 import type { RunningVm, VmRunState } from './runner.ts';
-import type { CarriedMigration } from './migration/carried.ts';
 import type { InterruptedSwitchovers } from './migration/interrupted-switchover.ts';
 import type { TargetEndpoint, Transport } from './migration/transport.ts';
 import type { OpenMigration, VmLocation } from './migration/vm-location.ts';
-import type { RunOptions } from './run-end.ts';
 
 // ---- 1. names -------------------------------------------------------------------------------
 // Workflow id: identity.migrationId(vm, request); inverse: identity.parseMigrationId.
@@ -456,4 +455,28 @@ export interface HostActivities {
    * With `isForNext`, received data is kept for the next switchover attempt.
    */
   discardTarget(input: StepInput & { readonly isForNext?: boolean }): Promise<void>;
+}
+
+/** State that a migration carries across continue-as-new. */
+export interface CarriedMigration {
+  /** Copies so far, over all switchover attempts. */
+  readonly attempts: number;
+  readonly percent: number;
+  readonly torn?: InterruptedSwitchovers | undefined;
+  /** The VMM whose memory is being migrated. */
+  readonly incarnation?: Incarnation | null;
+  readonly isPaused?: boolean;
+  /** As in the status. */
+  readonly warnings?: readonly FailureReport[];
+  /** Set if a session is running, which the next run joins. */
+  readonly copy?: RunningCopy;
+  readonly progress?: SessionProgress | null;
+}
+
+/** The results of the steps before the copy. */
+export interface RunningCopy {
+  readonly step: StepInput;
+  readonly running: RunningVm;
+  readonly endpoint: TargetEndpoint;
+  readonly hasSyncedDisks: boolean;
 }

@@ -10,15 +10,6 @@ import type { FailoverOutcome } from './host-failover.ts';
 import type { MigrationOutcome } from './migration.ts';
 import type { LifecycleOutcome } from './vm-lifecycle.ts';
 
-/** Input fields of every public workflow. */
-export interface RunOptions {
-  /**
-   * If true, an unsuccessful run is Failed or Canceled in Temporal. If false, every run is
-   * Completed and returns its outcome. Default: false for a complete input, true for a short one.
-   */
-  readonly throwOnFailure?: boolean;
-}
-
 /** The outcome in a Failed run's ApplicationFailure; null if it has none. */
 export const outcomeInFailure = (failure: unknown): unknown =>
   (failure as { readonly details?: readonly unknown[] | null } | undefined)?.details?.[1] ?? null;

@@ -2,6 +2,7 @@
  * Contract of the lifecycle workflows: `createVm`, `deleteVm`, `startVm`, `stopVm`, `resolveVm` and
  * `failoverVm`.
  */
+import type { RunOptions } from './input/run-options.ts';
 import type { DamageChoice } from './migration/verification.ts';
 import type { FailureReport } from './failures.ts';
 import type { SpecWithImages } from './guest/images.ts';
@@ -10,7 +11,6 @@ import type { HostName, Incarnation, RequestId, SiteName, VmName } from './ident
 import type { HostDefaults, ImageFacts } from './input/vm-defaults.ts';
 import type { VmRequest, VmSpecInput } from './input/vm-request.ts';
 import type { VmRunState, VmSpec } from './runner.ts';
-import type { RunOptions } from './run-end.ts';
 
 // ---- 1. names -------------------------------------------------------------------------------
 // Workflow id: identity.lifecycleWorkflowId(step, vm, request).

@@ -7,11 +7,11 @@
  * callers that know neither `throwOnFailure` nor `sameHost`.
  */
 import { z } from 'zod';
+import { isCloudName } from './cloud/places.ts';
 import { specChanges, type EditVmInput } from './guest/edit.ts';
 import { snapshotName } from './guest/snapshot.ts';
 import type { CloneVmInput, RevertVmInput, SnapshotVmInput } from './guest/snapshot.ts';
 import { cloudMoveOptions } from './cloud/move.ts';
-import { isCloudName } from './cloud/ownership.ts';
 import { defaultEvacuationPolicy } from './evacuation.ts';
 import type { EvacuateHostInput } from './evacuation.ts';
 import { defaultHostFailoverPolicy } from './host-failover.ts';
@@ -20,7 +20,7 @@ import {
   evacuationRequestLengthMax, isHostName, isRequestId, isSiteName, isVmName,
 } from './identity.ts';
 import type { RequestId } from './identity.ts';
-import { countField, fromText } from './input/fields.ts';
+import { countField, fromText, repositoryName } from './input/fields.ts';
 import { checkInput } from './input/problems.ts';
 import { limits } from './limits.ts';
 import { defaultPolicy } from './migration.ts';
@@ -36,7 +36,6 @@ import { rebalanceDefaults, rebalanceLimitMax } from './placement/rebalance.ts';
 import type { RebalanceInput } from './placement/rebalance.ts';
 import { placementPolicies } from './placement/rules.ts';
 import type { MaintainRepositoryInput } from './replication/maintenance.ts';
-import { repositoryName } from './replication/repository.ts';
 import type { RunDrillInput } from './replication/drill.ts';
 import { recoveryPlan } from './replication/plan.ts';
 import { pointOfVm } from './replication/point-choice.ts';

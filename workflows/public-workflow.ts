@@ -8,8 +8,9 @@ import {
 } from '@temporalio/workflow';
 import { failureFields } from '../contracts/failures.ts';
 import { requestId } from '../contracts/identity.ts';
+import type { RunOptions } from '../contracts/input/run-options.ts';
 import { runResultOf } from '../contracts/run-end.ts';
-import type { RunEnd, RunOptions, RunSinks } from '../contracts/run-end.ts';
+import type { RunEnd, RunSinks } from '../contracts/run-end.ts';
 import type { RunContext } from '../contracts/workflow-input.ts';
 import { rethrowCoded } from './failure-of.ts';
 import { patches } from './patches.ts';

@@ -9,8 +9,8 @@ import { cloudOperation, manageCloudType } from '../../contracts/cloud/operation
 import type {
   CloudOperationInput, CloudOutcome, CloudResults,
 } from '../../contracts/cloud/operations.ts';
-import { isCloudName, providerOf, regionOf } from '../../contracts/cloud/ownership.ts';
-import type { CloudName } from '../../contracts/cloud/ownership.ts';
+import { isCloudName, providerOf, regionOf } from '../../contracts/cloud/places.ts';
+import type { CloudName } from '../../contracts/cloud/places.ts';
 import { CodedError } from '../../contracts/failures.ts';
 import { checkInput } from '../../contracts/input/problems.ts';
 import { publicFileMode, writeFileAtomically } from '../../lib/atomic-file.ts';

@@ -1,7 +1,7 @@
 /** Standby disks: a recovery plan's VMs, kept current in each of its clouds. */
 import type { Client } from '@temporalio/client';
-import { providerOf } from '../../contracts/cloud/ownership.ts';
-import type { CloudName } from '../../contracts/cloud/ownership.ts';
+import { providerOf } from '../../contracts/cloud/places.ts';
+import type { CloudName } from '../../contracts/cloud/places.ts';
 import {
   keepStandbyType, standbyMessages, standbyWorkflowId,
 } from '../../contracts/cloud/standby.ts';

@@ -1,7 +1,6 @@
 /** Projects: groups of VMs with their own members and limits. The ledger stores them. */
 import { z } from 'zod';
 import { nameField, segmentField, textField } from '../input/fields.ts';
-import type { VmEntry } from '../ownership.ts';
 import type { VmSpec } from '../runner.ts';
 import { projectName } from './access.ts';
 
@@ -34,7 +33,9 @@ export const mayName = (project: string | undefined, ofOther: string | undefined
   project === undefined || project === ofOther;
 export const unnamedVm = 'a VM outside the project';
 
-export const specsOf = (project: string, entries: readonly VmEntry[]): VmSpec[] => entries
+export const specsOf = (
+  project: string, entries: readonly { readonly phase: string; readonly spec: VmSpec }[],
+): VmSpec[] => entries
   .flatMap(({ phase, spec }) => (phase !== 'absent' && spec.project === project ? spec : []));
 
 const sum = (values: readonly number[]): number => values.reduce((a, b) => a + b, 0);

@@ -2,11 +2,10 @@
 import { z } from 'zod';
 import { failureReport } from '../failures.ts';
 import type { FailureReport } from '../failures.ts';
+import { usdField } from '../input/fields.ts';
 import { gib } from '../units.ts';
 import type { Firmware, InstanceType } from './adapter.ts';
-import { isCloudName } from './ownership.ts';
-
-export const usdField = z.number('an amount in US dollars, e.g. 0.08').min(0).max(1e9);
+import { isCloudName } from './places.ts';
 
 const cloudPrices = z.strictObject({
   date: z.iso.date('the day of the prices, e.g. 2026-06-18'),

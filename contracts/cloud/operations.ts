@@ -2,13 +2,14 @@
 import { z } from 'zod';
 import type { FailureReport } from '../failures.ts';
 import type { VmName } from '../identity.ts';
-import { nameField, segmentField } from '../input/fields.ts';
+import { nameField, segmentField, usdField } from '../input/fields.ts';
+import type { Conformance } from './activities.ts';
 import type { CloudFinding, CloudResource, CloudVm } from './adapter.ts';
-import { usdField } from './cost.ts';
 import type { CostEstimate } from './cost.ts';
 import { cloudMoveOptions } from './move.ts';
-import type { CloudMovePlan, Conformance } from './move.ts';
-import { cloudNameField as cloud, cloudRunField, placeField } from './ownership.ts';
+import type { CloudMovePlan } from './move.ts';
+import { cloudRunField } from './ownership.ts';
+import { cloudNameField as cloud, placeField } from './places.ts';
 
 export const manageCloudType = 'manageCloud';
 

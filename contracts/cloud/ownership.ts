@@ -1,32 +1,16 @@
 /** VMs in clouds, as the ledger records them. The rules are modelled in docs/models/VmCloud.tla. */
 import { z } from 'zod';
-import { isHostName, parseMigrationId } from '../identity.ts';
-import type { HostName, MigrationId, VmName } from '../identity.ts';
+import { parseMigrationId } from '../identity.ts';
+import type { MigrationId, VmName } from '../identity.ts';
+import { repositoryName } from '../input/fields.ts';
 import type { Claim } from '../replication/recovery.ts';
-import { repositoryName } from '../replication/repository.ts';
 import type { BranchId } from '../replication/repository.ts';
 import type { VmSpec } from '../runner.ts';
 import { cloudRunPattern } from './adapter.ts';
-import { cloudProviders } from './config.ts';
-import type { CloudProvider } from './config.ts';
 import { guestFacts } from './guest.ts';
+import type { Place } from './places.ts';
+import { cloudNameField, matching, placeField } from './places.ts';
 
-/** A configured cloud, such as `aws:eu-west-1`. */
-export type CloudName = `${CloudProvider}:${string}`;
-/** Where a VM can run. */
-export type Place = HostName | CloudName;
-
-const cloudNamePattern = new RegExp(`^(${cloudProviders.join('|')}):[a-z][a-z0-9-]{1,39}$`);
-export const isCloudName = (text: string): text is CloudName => cloudNamePattern.test(text);
-export const providerOf = (cloud: CloudName): CloudProvider => cloud.split(':')[0] as CloudProvider;
-export const regionOf = (cloud: CloudName): string => cloud.slice(cloud.indexOf(':') + 1);
-
-const matching = <T extends string>(is: (text: string) => boolean, expected: string) =>
-  z.custom<T>((value) => typeof value === 'string' && is(value), expected);
-export const cloudNameField = matching<CloudName>(
-  isCloudName, 'a cloud such as aws:eu-west-1, azure:westeurope or gcp:us-east1');
-export const placeField =
-  matching<Place>((text) => isHostName(text) || isCloudName(text), 'a host or a cloud');
 export const cloudRunField = z.string().regex(cloudRunPattern);
 export const launchField = z.string().max(32_768);
 

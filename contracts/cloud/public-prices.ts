@@ -9,7 +9,7 @@
  * None of them records the disk prices of AWS or Azure.
  */
 import type { CloudPrices } from './cost.ts';
-import type { CloudName } from './ownership.ts';
+import type { CloudName } from './places.ts';
 
 type Table = Readonly<Partial<Record<CloudName, CloudPrices>>>;
 type Instances = CloudPrices['instances'];

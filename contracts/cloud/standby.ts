@@ -3,9 +3,9 @@ import type { FailureReport } from '../failures.ts';
 import type { VmName } from '../identity.ts';
 import { nameHash } from '../replication/drill.ts';
 import type { FoundPoint, PointSource } from '../replication/restore.ts';
+import { cloudRunWorkflowId } from './activities.ts';
 import type { DiskPoint } from './adapter.ts';
-import { cloudRunWorkflowId } from './move.ts';
-import type { CloudName } from './ownership.ts';
+import type { CloudName } from './places.ts';
 
 export const keepStandbyType = 'keepStandby';
 export const standbyRun = (plan: string, cloud: CloudName): string =>

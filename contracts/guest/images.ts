@@ -2,8 +2,7 @@
 import { isEdge } from '../edge/host.ts';
 import type { HostName } from '../identity.ts';
 import { isSilent } from '../limits.ts';
-import type { HostView } from '../ownership.ts';
-import type { VmSpec } from '../runner.ts';
+import type { HostFacts, VmSpec } from '../runner.ts';
 
 /** Feature of a host that has `ImageActivities`. */
 export const imageFetchFeature = 'image-fetch';
@@ -25,7 +24,9 @@ export interface ImageActivities {
   }): Promise<string[]>;
 }
 
-export const imageHostsOf = (hosts: readonly HostView[]): HostName[] => hosts
+export const imageHostsOf = (
+  hosts: readonly { readonly facts: HostFacts; readonly silentForMs: number }[],
+): HostName[] => hosts
   .filter((host) => host.facts.features.includes(imageFetchFeature)
     && !isEdge(host.facts) && !isSilent(host))
   .map(({ facts }) => facts.name as HostName);

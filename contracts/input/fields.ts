@@ -121,3 +121,8 @@ export const tlsField = z.strictObject({
   /** Certificate of the authority (PEM). */
   caPath: pathField,
 });
+
+export const usdField = z.number('an amount in US dollars, e.g. 0.08').min(0).max(1e9);
+
+export const repositoryName = z.string()
+  .regex(/^[a-z][a-z0-9-]{0,29}$/, "1 to 30 of a-z, 0-9 and '-', starting with a letter");

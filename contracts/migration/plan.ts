@@ -1,11 +1,11 @@
 /** Contract of the `planMove` workflow: the dry run of a migration. */
+import type { RunOptions } from '../input/run-options.ts';
 import type { LossConsent } from '../placement/connectivity.ts';
 import type { FailureReport } from '../failures.ts';
 import type { HostName, MigrationId, RequestId, VmName } from '../identity.ts';
 import type { MigrationPolicy, SessionProgress, StepInput } from '../migration.ts';
 import type { MigrationPrediction } from './prediction.ts';
 import type { RunningVm } from '../runner.ts';
-import type { RunOptions } from '../run-end.ts';
 
 // ---- 1. names -------------------------------------------------------------------------------
 // Workflow id: identity.planWorkflowId(vm, request).

@@ -1,9 +1,9 @@
 /** Contract of the workflow `placeVm`, which says where a VM would go and changes nothing. */
-import type { CloudName, Place } from '../cloud/ownership.ts';
+import type { CloudName, Place } from '../cloud/places.ts';
 import type { FailureReport } from '../failures.ts';
 import type { HostName, MigrationId, VmName } from '../identity.ts';
+import type { RunOptions } from '../input/run-options.ts';
 import type { PlacementRefusal } from '../placement.ts';
-import type { RunOptions } from '../run-end.ts';
 import type { PlacementPolicy, VmPlacement } from './rules.ts';
 
 export const placeVmType = 'placeVm';

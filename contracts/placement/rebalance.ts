@@ -1,10 +1,10 @@
 /** Contract of the workflow `rebalanceVms`, and the plan that it carries out. */
-import type { CloudName } from '../cloud/ownership.ts';
+import type { CloudName } from '../cloud/places.ts';
 import type { FailureReport } from '../failures.ts';
 import type { HostName, RequestId, VmName } from '../identity.ts';
+import type { RunOptions } from '../input/run-options.ts';
 import type { MigrationPolicy } from '../migration.ts';
 import type { PlannedMigration } from '../placement.ts';
-import type { RunOptions } from '../run-end.ts';
 import type { PlacementPolicy } from './rules.ts';
 
 export const rebalanceVmsType = 'rebalanceVms';

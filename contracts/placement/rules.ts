@@ -1,9 +1,8 @@
 /** Labels and placement rules as operators write them (docs/guides/placement.md). */
 import { z } from 'zod';
-import { usdField } from '../cloud/cost.ts';
-import { cloudNameField } from '../cloud/ownership.ts';
+import { cloudNameField } from '../cloud/places.ts';
+import { repositoryName, usdField } from '../input/fields.ts';
 import { addProblem } from '../input/problems.ts';
-import { repositoryName } from '../replication/repository.ts';
 import type { HostSettings } from '../rollout/settings.ts';
 
 export const placementPolicies =

@@ -1,6 +1,6 @@
 /** The workflow `maintainRepository`, which applies a repository's retention. */
 import type { FailureReport } from '../failures.ts';
-import type { RunOptions } from '../run-end.ts';
+import type { RunOptions } from '../input/run-options.ts';
 
 export const maintainRepositoryType = 'maintainRepository';
 

@@ -3,7 +3,7 @@
  * plan is a valid plan again, so workflows check their input with the same schema.
  */
 import { z } from 'zod';
-import { cloudNameField } from '../cloud/ownership.ts';
+import { cloudNameField } from '../cloud/places.ts';
 import type { HostName, VmName } from '../identity.ts';
 import {
   countField, durationField, isIpAddress, nameField, segmentField, textField,

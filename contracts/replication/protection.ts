@@ -6,7 +6,7 @@ import { z } from 'zod';
 import type { FailureReport } from '../failures.ts';
 import type { TimeRange } from '../forecast/forecast.ts';
 import type { HostName, VmName } from '../identity.ts';
-import type { RunOptions } from '../run-end.ts';
+import type { RunOptions } from '../input/run-options.ts';
 
 /** In the facts of a host whose runner replicates and offers the guest agent's channel. */
 export const replicationFeature = 'replication';

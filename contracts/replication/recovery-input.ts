@@ -1,6 +1,6 @@
 /** Parsers for the input of `recoverVms` and `handOverVms`. */
 import { z } from 'zod';
-import { cloudNameField } from '../cloud/ownership.ts';
+import { cloudNameField } from '../cloud/places.ts';
 import { isRequestId } from '../identity.ts';
 import { durationField } from '../input/fields.ts';
 import { parser } from '../workflow-input.ts';

@@ -3,11 +3,11 @@
  * repository. The protocol is in docs/design/replication.md.
  */
 import { z } from 'zod';
-import type { CloudName } from '../cloud/ownership.ts';
+import type { CloudName } from '../cloud/places.ts';
 import type { FailureReport } from '../failures.ts';
 import type { HostName, RequestId, VmName } from '../identity.ts';
+import type { RunOptions } from '../input/run-options.ts';
 import { timing } from '../limits.ts';
-import type { RunOptions } from '../run-end.ts';
 import type { VmSpec } from '../runner.ts';
 import type { RecoveryPlan } from './plan.ts';
 import type { Protection } from './protection.ts';

@@ -3,13 +3,11 @@
  * lib/repository is the client, and native/replica has the stored format.
  */
 import { z } from 'zod';
+import { repositoryName } from '../input/fields.ts';
 import type { VmSpec } from '../runner.ts';
 
 /** Repositories track changes in blocks of this size. */
 export const blockBytes = 4096;
-
-export const repositoryName = z.string()
-  .regex(/^[a-z][a-z0-9-]{0,29}$/, "1 to 30 of a-z, 0-9 and '-', starting with a letter");
 
 /** Keeps the last point of each `everyMs` for `keepMs`. `everyMs` 0 keeps every point. */
 const retentionTier = z.strictObject({ everyMs: z.int().min(0), keepMs: z.int().min(0) });

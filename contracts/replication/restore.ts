@@ -1,8 +1,8 @@
 /** Contract of the workflows `restoreVm` and `connectVm`, and of the steps that boot a point. */
 import type { FailureReport } from '../failures.ts';
 import type { HostName, RequestId, VmName } from '../identity.ts';
+import type { RunOptions } from '../input/run-options.ts';
 import type { PlacementVm, Resident } from '../placement.ts';
-import type { RunOptions } from '../run-end.ts';
 import type { NicSpec, VmSpec } from '../runner.ts';
 import type { LifecycleOutcome, VmInput, VmStep } from '../vm-lifecycle.ts';
 import type { HealthCheck } from './plan.ts';

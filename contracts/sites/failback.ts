@@ -1,7 +1,7 @@
 /** Contract of the `failbackSite` workflow. */
 import type { FailureReport } from '../failures.ts';
 import type { HostName, SiteName, VmName } from '../identity.ts';
-import type { RunOptions } from '../run-end.ts';
+import type { RunOptions } from '../input/run-options.ts';
 
 // ---- 1. names -------------------------------------------------------------------------------
 // Workflow id: identity.siteFailbackId(site).

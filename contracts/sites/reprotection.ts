@@ -1,8 +1,8 @@
 /** Contract of the `reprotectVm` workflow. */
 import type { FailureReport } from '../failures.ts';
 import type { SiteName, VmName } from '../identity.ts';
+import type { RunOptions } from '../input/run-options.ts';
 import type { Standby } from './ownership.ts';
-import type { RunOptions } from '../run-end.ts';
 
 // ---- 1. names -------------------------------------------------------------------------------
 // Workflow id: identity.reprotectionId(vm): the newest request for a VM replaces the one before.

@@ -4,7 +4,6 @@
  * `npm run sim`.
  */
 import { PbftMember } from '../../runners/group/pbft/engine.ts';
-import type { DurableEntry } from '../../runners/group/pbft/durable-entries.ts';
 import type { PbftSettings } from '../../runners/group/pbft/limits.ts';
 import { defaultPbftSettings } from '../../runners/group/pbft/limits.ts';
 import type { Finding, Offence } from '../../runners/group/defence/offences.ts';
@@ -12,6 +11,7 @@ import type { WatchedMessage, WatchReport } from '../../runners/group/defence/wa
 import { WatchedMember } from '../../runners/group/defence/watched-member.ts';
 import type { MemberId } from '../../runners/group/engine-driver.ts';
 import { EngineDriver } from '../../runners/group/engine-driver.ts';
+import type { DurableEntry } from '../../runners/group/pbft/state.ts';
 import { cheapSignatures } from '../sim/cheap-signatures.ts';
 import { Clients } from '../sim/clients.ts';
 import { Liar, Plot } from '../sim/liars/liar.ts';

@@ -8,7 +8,7 @@ import { debianImageBytes, placeDebianImage } from '../debian-guest/image.ts';
 import { debianBootMsMax, debianSpec, labSshKey, sshCommand } from '../debian-guest/spec.ts';
 import { placeGuestImage } from '../guest-image.ts';
 import type { Lab } from '../lab.ts';
-import type { DemoOptions } from './options.ts';
+import type { DemoOptions } from '../scenarios/scenario.ts';
 
 export const demoVm = vmName('demo');
 export const demoAddress = '198.18.1.10';

@@ -7,26 +7,7 @@ import { mib } from '../../contracts/units.ts';
 import { finiteOrNull, milliseconds, rate, size } from '../bench/options.ts';
 import { debianSystemBytes } from '../debian-guest/spec.ts';
 import { scenarios } from '../scenarios/index.ts';
-
-/** What the demo is asked to show. */
-export interface DemoOptions {
-  readonly scenario: string;
-  readonly guest: 'small' | 'debian';
-  readonly memory: number;
-  readonly vcpus: number;
-  /** Null: as fast as the guest can. */
-  readonly dirtyRate: number | null;
-  readonly workingSet: number;
-  /** The small guest's data disk (0: data stays in memory), or space added to Debian's disk. */
-  readonly disk: number;
-  /** The link between the sites of a scenario, in bytes a second. Null: unlimited. */
-  readonly rate: number | null;
-  readonly rttMs: number;
-  /** The test clouds of the cloud scenarios, in order. */
-  readonly route: readonly CloudProvider[];
-  readonly down: boolean;
-  readonly json: boolean;
-}
+import type { DemoOptions } from '../scenarios/scenario.ts';
 
 const wholeMebibytes = (least: number) => (text: string): number => {
   const bytes = size(text);

@@ -1,7 +1,7 @@
 /** Has the honest voters of a simulated group agree, now and then, on who votes next. */
 import { faultyMax } from '../../runners/group/pbft/certificates.ts';
-import type { Era } from '../../runners/group/pbft/eras.ts';
 import { pbftLimits } from '../../runners/group/pbft/limits.ts';
+import type { Era } from '../../runners/group/pbft/messages.ts';
 import type { Exchange } from '../../runners/group/pbft/voter-changes.ts';
 import { agreementText, operationOf } from '../../runners/group/pbft/voter-changes.ts';
 import type { MemberId } from '../../runners/group/engine-driver.ts';

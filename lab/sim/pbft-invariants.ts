@@ -4,12 +4,11 @@
  * does.
  */
 import type { MemberId } from '../../runners/group/engine-driver.ts';
-import type { Group } from '../../runners/group/pbft/certificates.ts';
 import { memberOfClient, proves, provesCheckpoint } from '../../runners/group/pbft/certificates.ts';
-import type { Era } from '../../runners/group/pbft/eras.ts';
 import { firstEra } from '../../runners/group/pbft/eras.ts';
+import type { Group } from '../../runners/group/pbft/eras.ts';
 import { pbftLimits } from '../../runners/group/pbft/limits.ts';
-import type { Request, Vote } from '../../runners/group/pbft/messages.ts';
+import type { Era, Request, Vote } from '../../runners/group/pbft/messages.ts';
 import { ballotText } from '../../runners/group/pbft/messages.ts';
 import type { Exchange } from '../../runners/group/pbft/voter-changes.ts';
 import type { PbftReport } from '../../runners/group/pbft/state.ts';

@@ -4,7 +4,7 @@ import { openCloud } from '../../cloud-adapters/index.ts';
 import type { CloudAdapter } from '../../contracts/cloud/adapter.ts';
 import type { CloudConfig } from '../../contracts/cloud/config.ts';
 import type { CloudPrices } from '../../contracts/cloud/cost.ts';
-import type { CloudName } from '../../contracts/cloud/ownership.ts';
+import type { CloudName } from '../../contracts/cloud/places.ts';
 
 export class Accounts {
   readonly #directory: string;

@@ -2,11 +2,11 @@
 import { codedActivities, withHeartbeat } from '../../activities/coded-activity.ts';
 import { runConformance } from '../../cloud-adapters/conformance.ts';
 import { minimalPolicy, sweep } from '../../cloud-adapters/index.ts';
+import type { CloudActivities, InCloud } from '../../contracts/cloud/activities.ts';
 import type { CloudAdapter, CloudFinding } from '../../contracts/cloud/adapter.ts';
 import { cheapestType, fits, hourlyPrice } from '../../contracts/cloud/cost.ts';
 import type { CloudPrices } from '../../contracts/cloud/cost.ts';
 import { CloudError, isCloudError } from '../../contracts/cloud/errors.ts';
-import type { CloudActivities, InCloud } from '../../contracts/cloud/move.ts';
 import { stagingBranch } from '../../contracts/cloud/ownership.ts';
 import { formatBytes } from '../../contracts/units.ts';
 import { pollUntil } from '../../lib/poll.ts';

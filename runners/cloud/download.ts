@@ -4,8 +4,8 @@
  */
 import { tmpdir } from 'node:os';
 import { Readable } from 'node:stream';
+import type { CloudActivities } from '../../contracts/cloud/activities.ts';
 import type { ByteRange, DiskSource } from '../../contracts/cloud/adapter.ts';
-import type { CloudActivities } from '../../contracts/cloud/move.ts';
 import { stagingBranch } from '../../contracts/cloud/ownership.ts';
 import { CodedError } from '../../contracts/failures.ts';
 import { blockBytes } from '../../contracts/replication/repository.ts';

@@ -1,8 +1,8 @@
 /** The state of one upload or download: its cursor, its progress and its bandwidth limit. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Context } from '@temporalio/activity';
+import type { CopyCursor, CopyResult, CopyStep } from '../../contracts/cloud/activities.ts';
 import type { CloudAdapter } from '../../contracts/cloud/adapter.ts';
-import type { CopyCursor, CopyResult, CopyStep } from '../../contracts/cloud/move.ts';
 import { timing } from '../../contracts/limits.ts';
 import type { SessionProgress } from '../../contracts/migration.ts';
 import type { Repository } from '../../lib/repository/repository.ts';

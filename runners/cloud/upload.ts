@@ -1,6 +1,6 @@
 /** Writes a point of a repository to a cloud, whole or as the changes since an earlier point. */
+import type { CloudActivities } from '../../contracts/cloud/activities.ts';
 import type { DiskSource } from '../../contracts/cloud/adapter.ts';
-import type { CloudActivities } from '../../contracts/cloud/move.ts';
 import { cloudTraits } from '../../contracts/cloud/traits.ts';
 import { withDisksOf } from '../../contracts/guest/spec-versions.ts';
 import type { PointId } from '../../contracts/replication/repository.ts';

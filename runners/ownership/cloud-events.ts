@@ -3,8 +3,9 @@
  * stays the owner until the move is settled, so that it keeps the disks; the stage decides who may
  * run.
  */
-import { isCloudName, stagingBranch } from '../../contracts/cloud/ownership.ts';
+import { stagingBranch } from '../../contracts/cloud/ownership.ts';
 import type { CloudEvent, CloudMove } from '../../contracts/cloud/ownership.ts';
+import { isCloudName } from '../../contracts/cloud/places.ts';
 import type { LedgerEvent, VmEntry } from '../../contracts/ownership.ts';
 import type { Circumstances, Decision, VmCase } from './decision.ts';
 import {

@@ -2,7 +2,7 @@
  * Labels and placement rules in the ledger. Requests choose their hosts independently, so only the
  * ledger's order can keep a hard rule. The check only adds refusals, so the model is unchanged.
  */
-import { isCloudName } from '../../contracts/cloud/ownership.ts';
+import { isCloudName } from '../../contracts/cloud/places.ts';
 import type { LedgerEvent } from '../../contracts/ownership.ts';
 import { labelCountMax } from '../../contracts/placement/rules.ts';
 import { patchedSettings } from '../../contracts/rollout/settings.ts';

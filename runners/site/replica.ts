@@ -22,7 +22,7 @@ import type { Request, Signatures } from '../group/pbft/messages.ts';
 import { requestDigest, requestText } from '../group/pbft/messages.ts';
 import type { OutcomeVote } from '../group/pbft/outcomes.ts';
 import { OutcomeCount, outcomeText } from '../group/pbft/outcomes.ts';
-import type { DurableEntry } from '../group/pbft/durable-entries.ts';
+import type { DurableEntry } from '../group/pbft/state.ts';
 import { SiteTable } from '../group/sites/site-ownership.ts';
 import type { MemberId } from '../group/engine-driver.ts';
 import { EngineDriver } from '../group/engine-driver.ts';

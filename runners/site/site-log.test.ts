@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import type { DurableEntry } from '../group/pbft/durable-entries.ts';
+import type { DurableEntry } from '../group/pbft/state.ts';
 import type { RunningMember, RunningMemberOptions } from '../group/raft/loop.ts';
 import type { RaftMember, RaftReport } from '../group/raft/member.ts';
 import { SiteLog } from './site-log.ts';

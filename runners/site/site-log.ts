@@ -3,7 +3,7 @@
  * before it is sent, so a new leader honours its predecessor's votes and a leader change never
  * looks like equivocation.
  */
-import type { DurableEntry } from '../group/pbft/durable-entries.ts';
+import type { DurableEntry } from '../group/pbft/state.ts';
 import type { MemberPlace, RaftLoop, RunningMember } from '../group/raft/loop.ts';
 import type { RaftReport } from '../group/raft/member.ts';
 import { TermAppends } from '../group/raft/term-appends.ts';

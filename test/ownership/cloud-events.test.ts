@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import type { CloudEvent, Place } from '../../contracts/cloud/ownership.ts';
+import type { CloudEvent } from '../../contracts/cloud/ownership.ts';
+import type { Place } from '../../contracts/cloud/places.ts';
 import type { Identity } from '../../contracts/identity.ts';
 import { vmName } from '../../contracts/identity.ts';
 import type { LedgerEvent } from '../../contracts/ownership.ts';

@@ -1,12 +1,11 @@
 /** A PBFT group in one process on a network that does what the test says. */
 import { cheapSignatures } from '../../lab/sim/cheap-signatures.ts';
 import { Tally } from '../../lab/sim/tally.ts';
-import type { DurableEntry } from '../../runners/group/pbft/durable-entries.ts';
 import { PbftMember } from '../../runners/group/pbft/engine.ts';
 import type { PbftSettings } from '../../runners/group/pbft/limits.ts';
 import { defaultPbftSettings } from '../../runners/group/pbft/limits.ts';
 import type { PbftMessage, Signatures } from '../../runners/group/pbft/messages.ts';
-import type { PbftCommand, PbftReport } from '../../runners/group/pbft/state.ts';
+import type { DurableEntry, PbftCommand, PbftReport } from '../../runners/group/pbft/state.ts';
 import type { Exchange } from '../../runners/group/pbft/voter-changes.ts';
 import { agreementText, operationOf } from '../../runners/group/pbft/voter-changes.ts';
 

@@ -1,10 +1,12 @@
 /** The disk rounds of a cloud move: source to repository, and repository to a target cloud. */
 import { CancellationScope, condition, isCancellation } from '@temporalio/workflow';
+import { captureRunOf } from '../../contracts/cloud/activities.ts';
+import type { CopyCursor, CopyResult, CopyStep } from '../../contracts/cloud/activities.ts';
 import type { DiskPoint } from '../../contracts/cloud/adapter.ts';
-import { captureRunOf } from '../../contracts/cloud/move.ts';
-import type { CopyCursor, CopyResult, CopyStep } from '../../contracts/cloud/move.ts';
-import { isCloudName, providerOf, stagingBranch } from '../../contracts/cloud/ownership.ts';
-import type { CloudMove, CloudName, CloudResidence } from '../../contracts/cloud/ownership.ts';
+import { stagingBranch } from '../../contracts/cloud/ownership.ts';
+import type { CloudMove, CloudResidence } from '../../contracts/cloud/ownership.ts';
+import { isCloudName, providerOf } from '../../contracts/cloud/places.ts';
+import type { CloudName } from '../../contracts/cloud/places.ts';
 import { cloudTraits } from '../../contracts/cloud/traits.ts';
 import type { HostName } from '../../contracts/identity.ts';
 import type { VmEntry } from '../../contracts/ownership.ts';

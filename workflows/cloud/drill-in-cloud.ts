@@ -5,7 +5,7 @@
 import { CancellationScope } from '@temporalio/workflow';
 import type { IsolatedNetwork } from '../../contracts/cloud/adapter.ts';
 import { estimateCost, formatCost } from '../../contracts/cloud/cost.ts';
-import type { CloudName } from '../../contracts/cloud/ownership.ts';
+import type { CloudName } from '../../contracts/cloud/places.ts';
 import { failureReport } from '../../contracts/failures.ts';
 import type { FailureReport } from '../../contracts/failures.ts';
 import type { VmName } from '../../contracts/identity.ts';

@@ -2,10 +2,11 @@
  * The two ends of a cloud move. Both work from its ledger entry alone, so another workflow can end
  * a move whose own was terminated.
  */
+import { captureRunOf } from '../../contracts/cloud/activities.ts';
 import type { PreparedVm } from '../../contracts/cloud/adapter.ts';
-import { captureRunOf } from '../../contracts/cloud/move.ts';
-import { isCloudName, stagingBranch } from '../../contracts/cloud/ownership.ts';
+import { stagingBranch } from '../../contracts/cloud/ownership.ts';
 import type { CloudMove } from '../../contracts/cloud/ownership.ts';
+import { isCloudName } from '../../contracts/cloud/places.ts';
 import type { FailureReport } from '../../contracts/failures.ts';
 import type { VmEntry } from '../../contracts/ownership.ts';
 import { Compensations } from '../compensation.ts';

@@ -2,11 +2,11 @@
 import {
   CancellationScope, executeChild, setWorkflowOptions, workflowInfo,
 } from '@temporalio/workflow';
+import { cloudRunWorkflowId } from '../../contracts/cloud/activities.ts';
+import type { CloudActivities, Conformance } from '../../contracts/cloud/activities.ts';
 import { cloudProviders } from '../../contracts/cloud/config.ts';
 import { costRefusal, estimateCost } from '../../contracts/cloud/cost.ts';
 import { guestProblems } from '../../contracts/cloud/guest.ts';
-import { cloudRunWorkflowId } from '../../contracts/cloud/move.ts';
-import type { CloudActivities, Conformance } from '../../contracts/cloud/move.ts';
 import { cloudOperation } from '../../contracts/cloud/operations.ts';
 import type {
   CloudOperation, CloudOutcome, CloudResults, SweptRun,

@@ -4,8 +4,8 @@ import { costRefusal, estimateCost, hoursPerMonth } from '../../contracts/cloud/
 import type { Needs } from '../../contracts/cloud/cost.ts';
 import { guestProblems } from '../../contracts/cloud/guest.ts';
 import type { CloudMoveOptions, CloudMovePlan } from '../../contracts/cloud/move.ts';
-import { isCloudName, providerOf } from '../../contracts/cloud/ownership.ts';
-import type { CloudName, Place } from '../../contracts/cloud/ownership.ts';
+import { isCloudName, providerOf } from '../../contracts/cloud/places.ts';
+import type { CloudName, Place } from '../../contracts/cloud/places.ts';
 import { cloudTraits } from '../../contracts/cloud/traits.ts';
 import { failureReport } from '../../contracts/failures.ts';
 import type { FailureReport } from '../../contracts/failures.ts';

@@ -5,7 +5,7 @@
  */
 import { CancellationScope } from '@temporalio/workflow';
 import type { PreparedVm } from '../../contracts/cloud/adapter.ts';
-import type { CloudName } from '../../contracts/cloud/ownership.ts';
+import type { CloudName } from '../../contracts/cloud/places.ts';
 import { failureReport } from '../../contracts/failures.ts';
 import type { FailureReport } from '../../contracts/failures.ts';
 import type { VmName } from '../../contracts/identity.ts';

@@ -1,7 +1,7 @@
 /** The steps that drills and recoveries in a cloud share. */
 import type { VmShape } from '../../contracts/cloud/adapter.ts';
 import type { PriceList } from '../../contracts/cloud/cost.ts';
-import type { CloudName } from '../../contracts/cloud/ownership.ts';
+import type { CloudName } from '../../contracts/cloud/places.ts';
 import { failureReport } from '../../contracts/failures.ts';
 import { describeCheck } from '../../contracts/replication/plan.ts';
 import type { PlanVm } from '../../contracts/replication/plan.ts';

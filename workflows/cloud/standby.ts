@@ -6,9 +6,9 @@ import {
   CancellationScope, condition, continueAsNew, defineQuery, defineSignal, getExternalWorkflowHandle,
   isCancellation, setCurrentDetails, setHandler, workflowInfo,
 } from '@temporalio/workflow';
+import type { CopyCursor } from '../../contracts/cloud/activities.ts';
 import type { DiskPoint } from '../../contracts/cloud/adapter.ts';
-import type { CopyCursor } from '../../contracts/cloud/move.ts';
-import type { CloudName } from '../../contracts/cloud/ownership.ts';
+import type { CloudName } from '../../contracts/cloud/places.ts';
 import {
   standbyMessages, standbyRun, standbyWorkflowId,
 } from '../../contracts/cloud/standby.ts';

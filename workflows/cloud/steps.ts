@@ -3,11 +3,11 @@ import {
   ActivityCancellationType, ActivityFailure, proxyActivities, sleep, TimeoutFailure, uuid4,
 } from '@temporalio/workflow';
 import type { ActivityOptions } from '@temporalio/workflow';
-import { cloudTaskQueue } from '../../contracts/cloud/move.ts';
 import type {
   CloudActivities, CloudControlActivities, GuestActivities,
-} from '../../contracts/cloud/move.ts';
-import type { Place } from '../../contracts/cloud/ownership.ts';
+} from '../../contracts/cloud/activities.ts';
+import { cloudTaskQueue } from '../../contracts/cloud/move.ts';
+import type { Place } from '../../contracts/cloud/places.ts';
 import { nonRetryableCodes } from '../../contracts/failures.ts';
 import type { FailureReport } from '../../contracts/failures.ts';
 import { controlTaskQueue, hostTaskQueue } from '../../contracts/identity.ts';

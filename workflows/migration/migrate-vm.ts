@@ -7,7 +7,7 @@
  * first and the migration completes.
  */
 import { CancellationScope, patched, setWorkflowOptions } from '@temporalio/workflow';
-import { isCloudName } from '../../contracts/cloud/ownership.ts';
+import { isCloudName } from '../../contracts/cloud/places.ts';
 import type { MigrateVmInput, MigrationOutcome } from '../../contracts/migration.ts';
 import { anyHost } from '../../contracts/placement/advice.ts';
 import { migrationRunEnd } from '../../contracts/run-end.ts';

@@ -10,10 +10,9 @@ import type { FailureReport } from '../../contracts/failures.ts';
 import { migrationId } from '../../contracts/identity.ts';
 import type { Incarnation, MigrationId } from '../../contracts/identity.ts';
 import type {
-  CopyInput, MigrateVmInput, MigrationNames, MigrationOutcome, MigrationPhase, MigrationPolicy,
-  MigrationStatus, SessionProgress, StepInput, TransferStats,
+  CarriedMigration, CopyInput, MigrateVmInput, MigrationNames, MigrationOutcome, MigrationPhase,
+  MigrationPolicy, MigrationStatus, RunningCopy, SessionProgress, StepInput, TransferStats,
 } from '../../contracts/migration.ts';
-import type { CarriedMigration, RunningCopy } from '../../contracts/migration/carried.ts';
 import { neverFalling, percentOf, refinedPhase } from '../../contracts/migration/percent.ts';
 import type { TargetEndpoint } from '../../contracts/migration/transport.ts';
 import type { VmLocation } from '../../contracts/migration/vm-location.ts';

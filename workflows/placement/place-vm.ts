@@ -3,7 +3,7 @@ import { isCancellation, proxyActivities, setWorkflowOptions } from '@temporalio
 import { formatUsd } from '../../contracts/cloud/cost.ts';
 import { cloudMoveOptions } from '../../contracts/cloud/move.ts';
 import type { CloudMoveOptions } from '../../contracts/cloud/move.ts';
-import { isCloudName } from '../../contracts/cloud/ownership.ts';
+import { isCloudName } from '../../contracts/cloud/places.ts';
 import { failureReport, nonRetryableCodes } from '../../contracts/failures.ts';
 import type { VmName } from '../../contracts/identity.ts';
 import type {

@@ -1,5 +1,5 @@
 /** Decides what proves that a VM's old copy has stopped. Pure. */
-import { isCloudName } from '../../contracts/cloud/ownership.ts';
+import { isCloudName } from '../../contracts/cloud/places.ts';
 import { failureReport } from '../../contracts/failures.ts';
 import type { FailureReport } from '../../contracts/failures.ts';
 import { recoveryTiming } from '../../contracts/replication/recovery.ts';

@@ -1,6 +1,6 @@
 /** Workflow `runDrill`: drills each site of a plan in a child workflow, and signs the report. */
 import { CancellationScope, setCurrentDetails, uuid4, workflowInfo } from '@temporalio/workflow';
-import { cloudRunWorkflowId } from '../../contracts/cloud/move.ts';
+import { cloudRunWorkflowId } from '../../contracts/cloud/activities.ts';
 import { failureReport } from '../../contracts/failures.ts';
 import {
   drillRunEnd, failedSiteDrill, nameHash, siteDrillSummary,

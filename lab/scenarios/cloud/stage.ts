@@ -8,7 +8,7 @@ import { connect } from '../../../client/index.ts';
 import type { NovaCron } from '../../../client/index.ts';
 import type { CloudProvider } from '../../../contracts/cloud/config.ts';
 import { healthLine } from '../../../contracts/cloud/guest.ts';
-import type { CloudName } from '../../../contracts/cloud/ownership.ts';
+import type { CloudName } from '../../../contracts/cloud/places.ts';
 import type { FailureReport } from '../../../contracts/failures.ts';
 import { vmName } from '../../../contracts/identity.ts';
 import type { VmSpec } from '../../../contracts/runner.ts';

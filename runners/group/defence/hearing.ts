@@ -4,11 +4,11 @@
  * everything on it.
  */
 import type { MemberId } from '../engine-driver.ts';
-import type { Group } from '../pbft/certificates.ts';
 import {
   isMember, isRequest, isViewChange, proves, provesCheckpoint,
 } from '../pbft/certificates.ts';
 import { eraNumber, votersAt } from '../pbft/eras.ts';
+import type { Group } from '../pbft/eras.ts';
 import type { SignedStatement } from '../pbft/evidence.ts';
 import type { PbftMessage } from '../pbft/messages.ts';
 import { isNewView } from '../pbft/new-view.ts';

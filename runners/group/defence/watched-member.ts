@@ -5,13 +5,12 @@
  */
 import type { Command, MemberId } from '../engine-driver.ts';
 import { memberOfClient } from '../pbft/certificates.ts';
-import type { DurableEntry } from '../pbft/durable-entries.ts';
 import type { PbftOptions } from '../pbft/engine.ts';
 import { PbftMember } from '../pbft/engine.ts';
 import { pbftLimits } from '../pbft/limits.ts';
 import type { PbftMessage, Request } from '../pbft/messages.ts';
 import { ballotText, checkpointText } from '../pbft/messages.ts';
-import type { PbftCommand, PbftReport } from '../pbft/state.ts';
+import type { DurableEntry, PbftCommand, PbftReport } from '../pbft/state.ts';
 import { falselyAccused, operationOf } from '../pbft/voter-changes.ts';
 import type { Heard, RelayedStatement } from './detector.ts';
 import { Detector } from './detector.ts';

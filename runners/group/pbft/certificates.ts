@@ -3,12 +3,10 @@
  * repeat them offline.
  */
 import type { MemberId } from '../engine-driver.ts';
-import type { Era, Succession } from './eras.ts';
+import type { Group, Succession } from './eras.ts';
 import { eraAt, eraNumber, succeededBy, votersAt } from './eras.ts';
 import { pbftLimits } from './limits.ts';
-import type {
-  CheckpointCertificate, Proof, Request, SignatureChecks, SignedBy, ViewChange,
-} from './messages.ts';
+import type { CheckpointCertificate, Proof, Request, SignedBy, ViewChange } from './messages.ts';
 import {
   ballotText, checkpointText, requestDigest, requestText, viewChangeText,
 } from './messages.ts';
@@ -38,14 +36,6 @@ export const quorum = (voterCount: number): number =>
 
 export const memberOfClient = (client: number, memberCount: number): MemberId =>
   client % memberCount;
-
-/** The facts about a group that the checks need. */
-export interface Group {
-  readonly memberCount: number;
-  readonly signatures: SignatureChecks;
-  /** Voter sets in order, oldest first; absent: all members always vote. */
-  readonly eras?: readonly Era[];
-}
 
 /** True for valid signatures of a quorum of different voters under the text. */
 export function signedByQuorum(

@@ -5,28 +5,12 @@
  */
 import { eraAt, primaryOf, succeededBy } from './eras.ts';
 import type {
-  Ballot, CheckpointCertificate, NewView, PrePrepare, Proof, ProvenState, Request, ViewChange,
-  Vote,
+  Ballot, CheckpointCertificate, NewView, Proof, ProvenState, Request, Vote,
 } from './messages.ts';
 import { ballotText, requestDigest } from './messages.ts';
 import { planNewView } from './new-view.ts';
-import type { Member } from './state.ts';
+import type { DurableEntry, Member } from './state.ts';
 import { restoreSnapshot, slotOf } from './state.ts';
-
-export type DurableEntry =
-  /** A proven state; all before it is forgotten. */
-  | ({ readonly kind: 'base' } & ProvenState)
-  /**
-   * The member knows a stable checkpoint beyond its own state and may have dropped its votes up to
-   * it. It must not vote there again, nor claim to have prepared nothing.
-   */
-  | { readonly kind: 'stable'; readonly certificate: CheckpointCertificate }
-  /** This member votes for a proposal; it never votes for another one of that view and sequence. */
-  | ({ readonly kind: 'accepted' } & Omit<PrePrepare, 'kind'>)
-  | ({ readonly kind: 'prepared' } & Proof)
-  | ({ readonly kind: 'decided' } & Proof)
-  | { readonly kind: 'left'; readonly viewChange: ViewChange }
-  | { readonly kind: 'entered'; readonly newView: NewView };
 
 /** Writes and applies an entry. Messages that depend on it may be sent in the same turn. */
 export function record(member: Member, entry: DurableEntry): void {

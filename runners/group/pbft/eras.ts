@@ -4,18 +4,7 @@
  * to know of it: checkpoint certificates name the next voters.
  */
 import type { MemberId } from '../engine-driver.ts';
-import type { Group } from './certificates.ts';
-import type { CheckpointCertificate } from './messages.ts';
-
-/** The span between two changes of the voters. */
-export interface Era {
-  /** It has the sequences after this one, until the next era begins. */
-  readonly after: number;
-  /** Its first view. Views of different eras never meet, so that their votes don't either. */
-  readonly view: number;
-  /** Ascending. */
-  readonly voters: readonly MemberId[];
-}
+import type { CheckpointCertificate, Era, SignatureChecks } from './messages.ts';
 
 /** More than a year of nothing but view changes. */
 export const viewsPerEra = 1_000_000;
@@ -52,4 +41,12 @@ export function succeededBy(known: Succession, certificate: CheckpointCertificat
   const news = certificate.eras?.filter(({ after }) => after > lastAfter) ?? [];
   return news.length === 0 ? known : {
     eras: [...known.eras, ...news], certificates: [...known.certificates, certificate] };
+}
+
+/** The facts about a group that the checks need. */
+export interface Group {
+  readonly memberCount: number;
+  readonly signatures: SignatureChecks;
+  /** Voter sets in order, oldest first; absent: all members always vote. */
+  readonly eras?: readonly Era[];
 }

@@ -4,9 +4,9 @@
  * before sending it, so even a crash cannot make it equivocate.
  */
 import type { MemberId } from '../engine-driver.ts';
-import type { Group } from './certificates.ts';
 import { isMember, memberOfClient, signedByQuorum } from './certificates.ts';
 import { primaryOf, votersAt } from './eras.ts';
+import type { Group } from './eras.ts';
 import type { PbftMessage, SignedBy, ViewChange } from './messages.ts';
 import {
   ballotText, checkpointText, newViewText, requestDigest, requestText, statusText, viewChangeText,

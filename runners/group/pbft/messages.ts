@@ -4,7 +4,6 @@
  * precedes every text (ed25519-signatures.ts).
  */
 import type { MemberId } from '../engine-driver.ts';
-import type { Era } from './eras.ts';
 
 /** Checks that need only the members' public keys. */
 export interface SignatureChecks {
@@ -178,3 +177,13 @@ export const requestDigest = (
   request: Omit<Request, 'signature'> | null, signatures: SignatureChecks,
 ): string =>
   signatures.digest(request === null ? 'null request' : requestText(request));
+
+/** The span between two changes of the voters. */
+export interface Era {
+  /** It has the sequences after this one, until the next era begins. */
+  readonly after: number;
+  /** Its first view. Views of different eras never meet, so that their votes don't either. */
+  readonly view: number;
+  /** Ascending. */
+  readonly voters: readonly MemberId[];
+}

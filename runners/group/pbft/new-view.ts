@@ -2,9 +2,9 @@
  * Computes the start of a new view from its VIEW-CHANGEs. Pure, so every member gets the same
  * result and the primary cannot choose it.
  */
-import type { Group } from './certificates.ts';
 import { isViewChange, quorum } from './certificates.ts';
 import { eraOfView, primaryOf } from './eras.ts';
+import type { Group } from './eras.ts';
 import type { CheckpointCertificate, NewView, Request, ViewChange } from './messages.ts';
 import { ballotText, newViewText, nullRequest, requestDigest } from './messages.ts';
 

@@ -4,8 +4,8 @@
  * submitted the request.
  */
 import type { SiteOutcome } from '../../../contracts/sites/ownership.ts';
-import type { Group } from './certificates.ts';
 import { isMember, liarCountMax } from './certificates.ts';
+import type { Group } from './eras.ts';
 import type { SignedBy } from './messages.ts';
 import { requestDigest } from './messages.ts';
 import type { MemberId } from '../engine-driver.ts';

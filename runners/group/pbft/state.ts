@@ -4,14 +4,12 @@
  * that must survive a crash.
  */
 import type { Command, MemberId } from '../engine-driver.ts';
-import type { Group } from './certificates.ts';
-import type { DurableEntry } from './durable-entries.ts';
-import type { Era, Succession } from './eras.ts';
+import type { Group, Succession } from './eras.ts';
 import { eraAt } from './eras.ts';
 import type { PbftSettings } from './limits.ts';
 import type {
-  Checkpoint, CheckpointCertificate, CheckpointVote, NewView, PbftMessage, Proof, ProvenState,
-  Request, Signatures, Vote, ViewChange,
+  Checkpoint, CheckpointCertificate, CheckpointVote, Era, NewView, PbftMessage, PrePrepare, Proof,
+  ProvenState, Request, Signatures, ViewChange, Vote,
 } from './messages.ts';
 
 /** An operation's position in the group's order, and its submitter. */
@@ -189,3 +187,18 @@ export function restoreSnapshot({ state, replicated }: Member, snapshot: string)
   state.electorate = stored.electorate;
   replicated.restore(stored.state);
 }
+
+export type DurableEntry =
+  /** A proven state; all before it is forgotten. */
+  | ({ readonly kind: 'base' } & ProvenState)
+  /**
+   * The member knows a stable checkpoint beyond its own state and may have dropped its votes up to
+   * it. It must not vote there again, nor claim to have prepared nothing.
+   */
+  | { readonly kind: 'stable'; readonly certificate: CheckpointCertificate }
+  /** This member votes for a proposal; it never votes for another one of that view and sequence. */
+  | ({ readonly kind: 'accepted' } & Omit<PrePrepare, 'kind'>)
+  | ({ readonly kind: 'prepared' } & Proof)
+  | ({ readonly kind: 'decided' } & Proof)
+  | { readonly kind: 'left'; readonly viewChange: ViewChange }
+  | { readonly kind: 'entered'; readonly newView: NewView };

@@ -7,11 +7,10 @@ import { z } from 'zod';
 import type { MemberId } from '../engine-driver.ts';
 import { signedByQuorum } from './certificates.ts';
 import { eraNumber, viewsPerEra } from './eras.ts';
-import type { Era } from './eras.ts';
 import type { Evidence } from './evidence.ts';
 import { convictedBy } from './evidence.ts';
 import { pbftLimits } from './limits.ts';
-import type { SignedBy } from './messages.ts';
+import type { Era, SignedBy } from './messages.ts';
 import type { Member } from './state.ts';
 import { report } from './state.ts';
 

@@ -2,9 +2,9 @@
 import { readFile } from 'node:fs/promises';
 import { z } from 'zod';
 import type { Steps } from '../../../activities/host-activities.ts';
+import type { GuestActivities } from '../../../contracts/cloud/activities.ts';
 import { guestFacts } from '../../../contracts/cloud/guest.ts';
 import type { GuestFacts } from '../../../contracts/cloud/guest.ts';
-import type { GuestActivities } from '../../../contracts/cloud/move.ts';
 import { cloudTraits } from '../../../contracts/cloud/traits.ts';
 import { CodedError } from '../../../contracts/failures.ts';
 import type { VmName } from '../../../contracts/identity.ts';

@@ -1,9 +1,10 @@
 /** What a host does with its copy of a VM, given the ledger's entry and the run state. Pure. */
 import { isQuarantined } from '../../../contracts/cloud/ownership.ts';
-import type { HostName } from '../../../contracts/identity.ts';
+import type { HostName, Incarnation } from '../../../contracts/identity.ts';
 import { timing } from '../../../contracts/limits.ts';
 import type { VmEntry } from '../../../contracts/ownership.ts';
 import type { VmRunState } from '../../../contracts/runner.ts';
+import type { VmIdentity } from '../../hypervisor/vm-directory.ts';
 import type { MigrationNote } from '../migration/ports.ts';
 import { halfOfPostCopy } from '../migration/post-copy.ts';
 
@@ -77,3 +78,14 @@ export function idleStep({ entry, host, runState, note }: LocalCopy, wallMs: num
   }
   return entry.phase === 'unsettled' && entry.previous === host && isUnstarted ? 'revert' : 'leave';
 }
+
+/**
+ * Whether the local memory image is the one that ran last. The incarnation in the ledger decides,
+ * stamped or not, because the stamp is written after the start. After a declined start the ledger
+ * names none, and the stamp decides. Pure.
+ */
+export const isLastStarted = <Image extends Pick<VmIdentity, 'incarnation' | 'imageStamp'>>(
+  image: Image, { startedBy, lastStarted }: Pick<VmEntry, 'startedBy' | 'lastStarted'>,
+): image is Image & { readonly incarnation: Incarnation } =>
+  image.incarnation !== null
+    && (startedBy === null ? image.imageStamp === lastStarted : startedBy === image.incarnation);

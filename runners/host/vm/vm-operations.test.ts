@@ -3,8 +3,9 @@ import { expect, test } from 'vitest';
 import { hostName, incarnation, vmName } from '../../../contracts/identity.ts';
 import type { VmEntry } from '../../../contracts/ownership.ts';
 import type { HostContext } from '../host-context.ts';
+import { isLastStarted } from './ownership-steps.ts';
 import { VmMutex } from './vm-mutex.ts';
-import { isLastStarted, VmOperations } from './vm-operations.ts';
+import { VmOperations } from './vm-operations.ts';
 
 const [ours, other] = [incarnation('1'.repeat(32)), incarnation('2'.repeat(32))];
 

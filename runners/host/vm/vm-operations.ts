@@ -16,11 +16,11 @@ import type { CreatedFiles, LifecycleHostActivities } from '../../../contracts/v
 import { withdrawPermit } from '../../edge/boot-permit.ts';
 import { disconnectedPath } from '../../hypervisor/disk/restore-record.ts';
 import type { Heir } from '../../hypervisor/hypervisor.ts';
-import type { VmIdentity } from '../../hypervisor/vm-directory.ts';
 import type { VmMonitor } from '../../hypervisor/vm-monitor.ts';
 import type { HostContext } from '../host-context.ts';
 import { exitText } from './lost-vms.ts';
 import { proposeUntilAnswered, readEntry } from '../migration/ledger-steps.ts';
+import { isLastStarted } from './ownership-steps.ts';
 import { VmCreations } from './vm-creations.ts';
 import { followEdits } from './vm-edits.ts';
 import type { VmMutex } from './vm-mutex.ts';
@@ -31,17 +31,6 @@ type Step<Name extends keyof LifecycleHostActivities> = Parameters<
 
 /** A new VMM's identity: 128 random bits. */
 export const newIncarnation = (): Incarnation => incarnation(randomBytes(16).toString('hex'));
-
-/**
- * Whether the local memory image is the one that ran last. The incarnation in the ledger decides,
- * stamped or not, because the stamp is written after the start. After a declined start the ledger
- * names none, and the stamp decides. Pure.
- */
-export const isLastStarted = <Image extends Pick<VmIdentity, 'incarnation' | 'imageStamp'>>(
-  image: Image, { startedBy, lastStarted }: Pick<VmEntry, 'startedBy' | 'lastStarted'>,
-): image is Image & { readonly incarnation: Incarnation } =>
-  image.incarnation !== null
-    && (startedBy === null ? image.imageStamp === lastStarted : startedBy === image.incarnation);
 
 /** Vetoes starts and removals of a protected VM; see ../recovery/copy-guard.ts. */
 export interface VmGuard {

@@ -6,7 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Client } from '@temporalio/client';
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
 import type { Migration } from '../../../client/index.ts';
-import type { CloudName } from '../../../contracts/cloud/ownership.ts';
+import type { CloudName } from '../../../contracts/cloud/places.ts';
 import type { MigrationStatus } from '../../../contracts/migration.ts';
 import { mib } from '../../../contracts/units.ts';
 import type { TestCloud } from '../../../lab/cloud/test-cloud.ts';

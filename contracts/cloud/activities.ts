@@ -1,0 +1,137 @@
+/** The steps of migrations to, from and between clouds. */
+import type { VmName } from '../identity.ts';
+import type { SessionProgress } from '../migration.ts';
+import type { VmEntry } from '../ownership.ts';
+import type { FoundPoint, PointSource } from '../replication/restore.ts';
+import type { VmSpec } from '../runner.ts';
+import type {
+  CloudFinding, CloudKey, CloudResource, CloudVm, DiskPoint, IsolatedNetwork, PreparedVm,
+  PrepareRequest, WriteProgress,
+} from './adapter.ts';
+import type { Needs, PriceList } from './cost.ts';
+import type { GuestFacts } from './guest.ts';
+import type { CloudEvent } from './ownership.ts';
+import type { CloudName } from './places.ts';
+
+/** Where a copy stands. It survives a pause in the workflow, and a crash in the heartbeat. */
+export interface CopyCursor {
+  readonly diskIndex: number;
+  readonly write: WriteProgress | null;
+  /** Of the finished disks. */
+  readonly bytesSent: number;
+  readonly changedBytes: number;
+  /** An upload's results so far. */
+  readonly disks: readonly DiskPoint[];
+  /** A download's newest point. */
+  readonly sequence: number;
+}
+
+export interface CopyStep {
+  readonly cloud: CloudName;
+  readonly run: string;
+  readonly round: number;
+  readonly cursor: CopyCursor | null;
+  readonly bandwidthBytesPerSecond: number;
+  /** Sent in earlier rounds, for the progress display. */
+  readonly bytesBefore: number;
+}
+
+/** A cancelled copy returns too, with `isDone` false. */
+export interface CopyResult {
+  readonly isDone: boolean;
+  readonly cursor: CopyCursor;
+  readonly progress: SessionProgress;
+}
+
+export interface InCloud {
+  readonly cloud: CloudName;
+}
+type OfInstance = InCloud & { readonly instance: string };
+type OfLaunch = InCloud & { readonly prepared: PreparedVm };
+
+/** Steps on the cloud worker's queue. All are idempotent and send heartbeats. */
+export interface CloudActivities {
+  /** Chooses the instance type and checks the account for it. Creates nothing. */
+  surveyCloud(input: InCloud & {
+    readonly vm: (Needs & { readonly diskBytes: readonly number[] }) | null;
+    readonly instanceType?: string | undefined;
+  }): Promise<{
+    readonly instanceType: string | null; readonly findings: readonly CloudFinding[];
+    readonly prices: PriceList | null; readonly hourlyUsd: number | null;
+  }>;
+  findNewest(input: { readonly repository: string; readonly vm: VmName }): Promise<FoundPoint>;
+  /** Writes a point's disks, or their changes since `parent`, to the cloud. */
+  uploadDisks(input: CopyStep & {
+    readonly point: PointSource;
+    readonly parent: { readonly point: PointSource; readonly disks: readonly DiskPoint[] } | null;
+  }): Promise<CopyResult>;
+  captureDisks(input: OfInstance & { readonly key: CloudKey }): Promise<DiskPoint[]>;
+  /** Adds captured disks, or their changes, to the run's staging branch. */
+  downloadDisks(input: CopyStep & {
+    readonly repository: string; readonly spec: VmSpec; readonly disks: readonly DiskPoint[];
+    readonly since: readonly DiskPoint[] | null;
+  }): Promise<CopyResult>;
+  /** Removes the run's pins on `vm`, and its staging branch. */
+  releasePoints(input: {
+    readonly repository: string; readonly run: string; readonly vm: string;
+  }): Promise<void>;
+  isolateNetwork(input: InCloud & { readonly key: CloudKey }): Promise<IsolatedNetwork>;
+  prepareInstance(input: InCloud & PrepareRequest): Promise<PreparedVm>;
+  launchInstance(input: OfLaunch): Promise<CloudVm>;
+  revokeInstance(input: OfLaunch): Promise<void>;
+  connectInstance(input: OfLaunch): Promise<void>;
+  /** Waits for the text. `seen` is the end of the console if it did not come. */
+  awaitConsole(input: OfInstance & { readonly text: string; readonly timeoutMs: number }):
+    Promise<{ readonly passed: boolean; readonly seen: string }>;
+  /** Failure: cloud/not-found. */
+  describeInstance(input: OfInstance): Promise<CloudVm & { readonly needs: Needs }>;
+  stopInstance(input: OfInstance): Promise<void>;
+  startInstance(input: OfInstance): Promise<void>;
+  listResources(input: InCloud): Promise<CloudResource[]>;
+  removeResources(input: InCloud & { readonly resources: readonly CloudResource[] }): Promise<void>;
+  /** Removes what a run created; with `keepVms`, only what its VMs do not need. */
+  sweepRun(input: InCloud & { readonly run: string; readonly keepVms?: boolean }): Promise<void>;
+  describePolicy(input: InCloud): Promise<object>;
+  verifyAdapter(input: InCloud & { readonly run: string; readonly instanceType: string }):
+    Promise<Conformance>;
+}
+
+export interface Conformance {
+  readonly passed: boolean;
+  readonly steps: readonly {
+    readonly name: string; readonly passed: boolean; readonly durationMs: number;
+    /** Why it failed; empty if it passed. */
+    readonly detail: string;
+  }[];
+}
+
+/** Steps on the control worker's queue. */
+export interface CloudControlActivities {
+  /** `isAbandoned`: a move is open, and its workflow has ended. Failure: vm/unknown. */
+  readCloudVm(input: { readonly vm: VmName }): Promise<{
+    readonly entry: VmEntry; readonly isAbandoned: boolean;
+    readonly repositories: readonly string[];
+  }>;
+  /** Returns the entry afterwards; null after a release. */
+  recordCloudEvent(event: CloudEvent): Promise<VmEntry | null>;
+  /** The spec under which an adopted VM would run on this cluster's hosts. */
+  specifyAdoptedVm(input: {
+    readonly vm: VmName; readonly needs: Needs; readonly diskBytes: readonly number[];
+    readonly segment?: string | undefined;
+  }): Promise<VmSpec>;
+  /** For each of these runs, who uses it; also the VMs whose open move has no workflow. */
+  findRunUsers(input: { readonly runs: readonly string[] }): Promise<{
+    readonly users: Readonly<Record<string, string>>; readonly abandoned: readonly VmName[];
+  }>;
+}
+
+/** Steps on a host's queue, through the guest agent. Failures: vm/agent, cloud/guest. */
+export interface GuestActivities {
+  inspectGuest(input: { readonly vm: VmName }): Promise<GuestFacts>;
+  prepareGuest(input: { readonly vm: VmName }): Promise<void>;
+}
+
+/** A move's captures have a run of their own, which is swept without touching its target. */
+export const captureRunOf = (run: string): string => `${run}-source`;
+/** A drill, a standby or a verification runs under this workflow id, and so keeps its run. */
+export const cloudRunWorkflowId = (run: string): string => `cloud-run/${run}`;
