@@ -3,7 +3,7 @@ import { gossipFeature } from './host-capacity.ts';
 import type { GossipedHost, GossipedCapacity } from './host-capacity.ts';
 import type { HostName, RequestId } from './identity.ts';
 import { isSilent } from './limits.ts';
-import type { HostView } from './ownership.ts';
+import type { HostFacts } from './runner.ts';
 
 // ---- 1. names -------------------------------------------------------------------------------
 // Workflow id: identity.hearHostsId(request).
@@ -26,7 +26,9 @@ export interface GossipView {
 export const viewCountMax = 3;
 
 /** Chooses the hosts to query; none if no host has gossip on. */
-export const whomToAsk = (hosts: readonly HostView[]): readonly HostName[] => hosts
+export const whomToAsk = (
+  hosts: readonly { readonly facts: HostFacts; readonly silentForMs: number }[],
+): readonly HostName[] => hosts
   .filter((host) => host.facts.features.includes(gossipFeature) && !isSilent(host))
   .slice(0, viewCountMax).map(({ facts }) => facts.name as HostName);
 
