@@ -136,10 +136,19 @@ export type Role =
   | 'control' | 'host' | 'ledger' | 'site' | 'operator' | 'codec' | 'temporal' | 'volume' | 'lab'
   /** Proves the web page's address to browsers. No process accepts it as a client. */
   | 'web';
+/**
+ * A mark on a host's certificate. With `edge` the host can only be an edge host, and `core` is an
+ * admin's consent that an edge host becomes a core host. An unmarked host joins as either, and
+ * cannot leave the edge later.
+ */
+export const hostClasses = ['edge', 'core'] as const;
+export type HostClass = (typeof hostClasses)[number];
 /** A certificate's holder, encoded as the URI `novacron://<role>/<name>` in its SAN. */
 export interface Identity {
   readonly role: Role;
   readonly name: string;
+  /** Encoded as the subject's OU, because earlier releases refuse any other URI. */
+  readonly hostClass?: HostClass | undefined;
 }
 const roles: readonly Role[] = [
   'control', 'host', 'ledger', 'site', 'operator', 'codec', 'temporal', 'volume', 'lab', 'web',

@@ -1,9 +1,11 @@
 /** `novacron cert …`: manages the certificate authority, on the machine that holds it. */
 import { readFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
+import { Option } from 'commander';
 import type { Command } from 'commander';
 import { CodedError } from '../../contracts/failures.ts';
 import { identityUri } from '../../contracts/identity.ts';
+import type { HostClass } from '../../contracts/identity.ts';
 import { createAuthority, defaultValidDays, issueCertificate, listCertificates, parseIdentityText,
   rotateCertificate } from '../../lib/pki/certificates.ts';
 import type { IssuedFiles } from '../../lib/pki/certificates.ts';
@@ -22,6 +24,16 @@ import type { CommandResult } from '../output.ts';
 
 interface Place {
   readonly dir?: string;
+}
+
+interface ClassFlags {
+  readonly edge?: boolean;
+  readonly core?: boolean;
+}
+
+function classOf({ edge, core }: ClassFlags): HostClass | undefined {
+  if (edge === true) return 'edge';
+  return core === true ? 'core' : undefined;
 }
 
 /** Folder of the authority: --dir, else the configuration's. */
@@ -55,13 +67,17 @@ async function init(context: Context, options: Place): Promise<CommandResult> {
     [`authority in ${dir}`, `  fingerprint ${fingerprint}`]);
 }
 
-async function issue(context: Context, text: string, options: Place & {
+async function issue(context: Context, text: string, options: Place & ClassFlags & {
   readonly address: readonly string[]; readonly days: string; readonly out?: string;
 }): Promise<CommandResult> {
   const validDays = readCount({ text: options.days, option: '--days', min: 1, max: 825 });
+  const identity = { ...parseIdentityText(text), hostClass: classOf(options) };
+  if (identity.hostClass !== undefined && identity.role !== 'host') {
+    throw new CodedError('input/invalid', `--${identity.hostClass} is for host/NAME, not ${text}`);
+  }
   const dir = await authorityDir(context, options);
   const files = await issueCertificate({
-    dir, identity: parseIdentityText(text), addresses: options.address, validDays,
+    dir, identity, addresses: options.address, validDays,
     nowMs: context.world.now(),
     ...(options.out === undefined ? {}
       : { outDir: resolve(context.world.workingDirectory, options.out) }),
@@ -128,20 +144,20 @@ async function list(context: Context, options: Place): Promise<CommandResult> {
   const certificates = (await listCertificates(dir)).map((one) => ({
     serial: one.serial, identity: identityUri(one.identity).replace('novacron://', ''),
     state: stateOf(one.serial, one.notAfterMs), notAfterMs: one.notAfterMs,
-    addresses: one.addresses }));
+    addresses: one.addresses, hostClass: one.identity.hostClass ?? null }));
   return done({ certificates }, table(['IDENTITY', 'STATE', 'UNTIL', 'SERIAL', 'ADDRESSES'],
     certificates.map((one) => [one.identity, one.state, day(one.notAfterMs), one.serial,
       one.addresses.join(' ')])));
 }
 
-async function joinToken(context: Context, hostText: string, options: Place & {
+async function joinToken(context: Context, hostText: string, options: Place & ClassFlags & {
   readonly endpoint: string; readonly address: readonly string[]; readonly valid: string;
 }): Promise<CommandResult> {
   const host = readHostName(hostText);
   const { token, expiresAtMs } = await createJoinToken({
     dir: await authorityDir(context, options), host, addresses: options.address,
     endpoint: readEndpoint({ text: options.endpoint, option: '--endpoint' }),
-    nowMs: context.world.now(),
+    nowMs: context.world.now(), hostClass: classOf(options),
     validMs: readDurationMs({ text: options.valid, option: '--valid', bareUnit: 's' }),
   });
   return done({ host, token, expiresAtMs }, [token]);
@@ -195,10 +211,12 @@ export function addCertCommands(program: Command, context: Context): void {
   const dir = ['--dir <dir>', 'directory of the authority'] as const;
   const address = ['--address <address>', 'IP address or DNS name to include; repeatable', collect,
     [] as readonly string[]] as const;
+  const edge = ['--edge', 'the host can only be an edge host'] as const;
   act(cert.command('init').description('create the authority unless it exists').option(...dir),
     (options: Place) => init(context, options));
   act(cert.command('issue <identity>').description('issue a key and certificate for ROLE/NAME')
-    .option(...dir).option(...address)
+    .option(...dir).option(...address).option(...edge)
+    .addOption(new Option('--core', 'an edge host may become a core host').conflicts('edge'))
     .option('--days <count>', 'validity in days', String(defaultValidDays))
     .option('--out <dir>', 'output directory; default: that of the authority'),
   (text: string, options: Place & { address: string[]; days: string; out?: string }) =>
@@ -224,7 +242,8 @@ export function addCertCommands(program: Command, context: Context): void {
   (file: string, options: { rotate: boolean }) => payloadKeys(context, file, options));
   act(cert.command('join-token <host>').description('create a single-use token for `host join`')
     .requiredOption('--endpoint <address:port>', 'address at which the host reaches `cert serve`')
-    .option(...dir).option(...address).option('--valid <time>', 'at most 24h', '1h'),
+    .option(...dir).option(...address).option(...edge)
+    .option('--valid <time>', 'at most 24h', '1h'),
   (name: string, options: Place & { endpoint: string; address: string[]; valid: string }) =>
     joinToken(context, name, options));
   act(cert.command('serve').description('serve enrolment and renewal until Ctrl-C')

@@ -3,6 +3,7 @@ import { resolve } from 'node:path';
 import { Option } from 'commander';
 import type { Command } from 'commander';
 import { CodedError } from '../../contracts/failures.ts';
+import type { HostClass, HostName } from '../../contracts/identity.ts';
 import { bridgeWarning } from '../../infra/cluster/bridge-choice.ts';
 import { configPath, defaultBridge, layoutOf, readMachine } from '../../infra/cluster/machine.ts';
 import type { Machine } from '../../infra/cluster/machine.ts';
@@ -48,15 +49,38 @@ const reporter = ({ world }: Context) => (line: string): void =>
 const shellWord = (text: string): string =>
   (/^[\w./-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`);
 
+interface TokenOptions {
+  readonly valid: string;
+  readonly edge?: boolean;
+  readonly core?: string;
+}
+
+/** Whom a join token is for. */
+interface Invitee {
+  readonly host: HostName | null;
+  readonly hostClass?: HostClass;
+  readonly purpose: string;
+}
+
+const anyHost: Invitee = { host: null, purpose: 'add one host' };
+
+function inviteeOf({ edge, core }: TokenOptions): Invitee {
+  if (core !== undefined) {
+    return { host: readHostName(core), hostClass: 'core', purpose: `make ${core} a core host` };
+  }
+  return edge === true ? { host: null, hostClass: 'edge', purpose: 'add one edge host' } : anyHost;
+}
+
 async function invitation(
-  { world }: Context, dir: string, endpoint: EndpointAddress, validMs = 3_600_000,
+  { world }: Context, dir: string, endpoint: EndpointAddress,
+  { host, hostClass, purpose }: Invitee = anyHost, validMs = 3_600_000,
 ): Promise<Pick<CommandResult, 'fields' | 'lines'>> {
   const { token, expiresAtMs } = await createJoinToken(
-    { dir, host: null, addresses: [], endpoint, nowMs: world.now(), validMs });
+    { dir, host, hostClass, addresses: [], endpoint, nowMs: world.now(), validMs });
   const until = new Date(expiresAtMs).toISOString().replace(/\.\d+/, '');
   return {
     fields: { token, expiresAtMs },
-    lines: [`To add one host, run this on it as root before ${until}:`, '',
+    lines: [`To ${purpose}, run this on it as root before ${until}:`, '',
       `  novacron join ${token}`],
   };
 }
@@ -131,15 +155,15 @@ async function join(context: Context, text: string, options: Options): Promise<C
       'To use `novacron` on this host, run `novacron login` with the token of an admin.']] };
 }
 
-async function joinToken(context: Context, { valid }: { valid: string }): Promise<CommandResult> {
-  const validMs = readDurationMs({ text: valid, option: '--valid', bareUnit: 's' });
+async function joinToken(context: Context, options: TokenOptions): Promise<CommandResult> {
+  const validMs = readDurationMs({ text: options.valid, option: '--valid', bareUnit: 's' });
   const { certificatesDir, authority } = await context.backend.config();
   if (certificatesDir === undefined || authority === undefined) {
     throw new CodedError('input/invalid', 'the configuration lacks certificatesDir or authority; '
       + 'run this on the machine where `novacron init` ran');
   }
-  return {
-    exitCode: exitCodes.ok, ...await invitation(context, certificatesDir, authority, validMs) };
+  const invite = await invitation(context, certificatesDir, authority, inviteeOf(options), validMs);
+  return { exitCode: exitCodes.ok, ...invite };
 }
 
 async function openMachine(context: Context, options: Options): Promise<Machine> {
@@ -216,8 +240,11 @@ export function addClusterCommands(program: Command, context: Context): void {
     .option('--edge', 'an edge host: only outbound connections, and may be offline for days'),
   (token: string, options: Options) => join(context, token, options));
   act(program.command('join-token').description('print a join command for one more host')
-    .option('--valid <time>', 'at most 24h', '1h'),
-  (options: { valid: string }) => joinToken(context, options));
+    .option('--valid <time>', 'at most 24h', '1h')
+    .option('--edge', 'the host can only be an edge host')
+    .addOption(new Option('--core <host>', 'promote this edge host to a core host')
+      .conflicts('edge')),
+  (options: TokenOptions) => joinToken(context, options));
   const services = program.command('services')
     .description('start, stop or restart the services that `init` or `join` set up here');
   act(services.command('start').description('start them and wait until they work')

@@ -82,6 +82,14 @@ export async function requireFreePorts(address: string, wanted: readonly number[
   }
 }
 
+/** Throws unless a runner can listen at this address. */
+export async function requireHostAddress(address: string): Promise<void> {
+  if (isIP(address) === 0 || /^[0.:]+$/.test(address)) {
+    throw invalid(`--address ${address}: write the IP address at which other hosts reach this one`);
+  }
+  await requireFreePorts(address, [ports.peer, ports.lanes]);
+}
+
 const ip = async <Row>(...args: readonly string[]): Promise<readonly Row[]> =>
   JSON.parse(await run('ip', '-json', ...args) || '[]') as Row[];
 
@@ -136,10 +144,7 @@ export async function chooseHost(
   const { name = detectName(), edge = false } = flags;
   // An edge host accepts no connections, unless it is given an address, such as that of a VPN.
   const { address = edge ? '127.0.0.1' : detectedAddress } = flags;
-  if (isIP(address) === 0 || /^[0.:]+$/.test(address)) {
-    throw invalid(`--address ${address}: write the IP address at which other hosts reach this one`);
-  }
-  await requireFreePorts(address, [ports.peer, ports.lanes]);
+  await requireHostAddress(address);
   await requireFreePorts('127.0.0.1', [ports.hostMetrics]);
   const bridges = await readBridges();
   const { bridge = chooseBridge(bridges) } = flags;

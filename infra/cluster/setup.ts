@@ -17,6 +17,7 @@ import {
   signCertificate,
 } from '../../lib/pki/certificates.ts';
 import { parseJoinToken } from '../../lib/pki/join-token.ts';
+import type { JoinToken } from '../../lib/pki/join-token.ts';
 import { createRevocationList, openRevocationList } from '../../lib/pki/revocation.ts';
 import { isLoopbackHost } from '../temporal/front-config.ts';
 import { serverPorts } from '../temporal/server-config.ts';
@@ -33,6 +34,7 @@ import type { HostFlags } from './detect.ts';
 import { changeableChoices, changeHost } from './host-changes.ts';
 import { layoutOf, ports, readMachine } from './machine.ts';
 import type { FounderChoices, Layout, Machine } from './machine.ts';
+import { promoteHost } from './promotion.ts';
 import { awaitServices } from './readiness.ts';
 import { startServices } from './services.ts';
 import {
@@ -192,22 +194,26 @@ export async function initCluster(flags: InitFlags, report: Report): Promise<Mac
   return finish(machine, report);
 }
 
-/** Whether the machine has a valid certificate. Throws if the token is for another cluster. */
-async function isEnrolled({ layout, host: { name } }: Machine, fingerprint: string) {
+/**
+ * Whether the machine has a valid certificate of the token's class. Throws if the token is for
+ * another cluster.
+ */
+async function isEnrolled(
+  { layout, host: { name } }: Machine, { fingerprint, hostClass }: JoinToken,
+): Promise<boolean> {
   const { certPath, caPath } = materialOf(layout, { role: 'host', name });
   if (existsSync(caPath) && (await openAuthority(dirname(caPath))).fingerprint !== fingerprint) {
     throw invalid(`this machine belongs to another cluster as ${name}; see ${layout.etc}`);
   }
-  return existsSync(certPath) && (await readCertificate(certPath)).notAfterMs > Date.now();
+  if (!existsSync(certPath)) return false;
+  const { notAfterMs, identity } = await readCertificate(certPath);
+  return notAfterMs > Date.now() && (hostClass === undefined || hostClass === identity.hostClass);
 }
 
-/** Adds this machine to a cluster as a host, and returns when the ledger lists it. */
-export async function joinHost(text: string, flags: JoinFlags, report: Report): Promise<Machine> {
-  const token = parseJoinToken(text);
-  const { layout, known } = begin(flags);
-  if (known !== null && await isEnrolled(known, token.fingerprint)) {
-    return finish(await changeHost(known, flags, report), report);
-  }
+/** Redeems the token, and returns the machine's record: `known`, or else a new one. */
+async function enrol(
+  token: JoinToken, { layout, known }: ReturnType<typeof begin>, flags: JoinFlags, report: Report,
+): Promise<Machine> {
   const { name = token.host ?? undefined } = flags;
   if (token.host !== null && (known?.host.name ?? name) !== token.host) {
     throw invalid(`the token is for the host ${token.host}`);
@@ -215,13 +221,32 @@ export async function joinHost(text: string, flags: JoinFlags, report: Report): 
   const { caPem, localAddress } = await fetchAuthority(token);
   const host = known?.host ?? await chooseHost(layout, { ...flags, name }, localAddress, report);
   const outDir = credentialsDir(layout, 'host');
-  const { cluster, files } = await joinCluster({ token, caPem, host: hostName(host.name), outDir });
+  const hostClass = token.hostClass ?? (host.edge ? 'edge' : undefined);
+  const { cluster, files } =
+    await joinCluster({ token, caPem, host: hostName(host.name), outDir, hostClass });
   await writeSharedFiles(outDir, files);
+  if (known !== null) return known;
   const authority = { address: token.address, port: token.port };
   const { bridge = chooseBridge(await readBridges(), cluster.vmBridge) } = flags;
-  const machine: Machine = known === null
-    ? { version: 1, layout, host: { ...host, bridge }, founder: null, cluster, authority }
-    : await changeHost(known, flags, report);
+  const machine: Machine =
+    { version: 1, layout, host: { ...host, bridge }, founder: null, cluster, authority };
   await record(machine);
-  return finish(machine, report);
+  return machine;
+}
+
+/** Adds this machine to a cluster as a host, and returns when the ledger lists it. */
+export async function joinHost(text: string, given: JoinFlags, report: Report): Promise<Machine> {
+  const token = parseJoinToken(text);
+  const isPromotion = token.hostClass === 'core';
+  if (isPromotion && given.edge === true) {
+    throw invalid(`the token makes ${token.host} a core host; repeat the command without --edge`);
+  }
+  const flags = token.hostClass === 'edge' ? { ...given, edge: true } : given;
+  // Only a promotion may change the address.
+  const found = begin(isPromotion ? { ...flags, address: undefined } : flags);
+  const { known } = found;
+  if (known === null) return finish(await enrol(token, found, flags, report), report);
+  if (!await isEnrolled(known, token)) await enrol(token, found, flags, report);
+  const machine = isPromotion ? await promoteHost(known, token, flags) : known;
+  return finish(await changeHost(machine, flags, report), report);
 }

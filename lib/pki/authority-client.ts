@@ -14,7 +14,7 @@ import * as x509 from '@peculiar/x509';
 import type { z } from 'zod';
 import { CodedError } from '../../contracts/failures.ts';
 import { hostName } from '../../contracts/identity.ts';
-import type { HostName } from '../../contracts/identity.ts';
+import type { HostClass, HostName } from '../../contracts/identity.ts';
 import { publicFileMode, secretFileMode, writeFileAtomically } from '../atomic-file.ts';
 import {
   enrolResponse, failureResponse, joinResponse, logoutResponse, renewResponse,
@@ -24,7 +24,7 @@ import type {
 } from '../rpc/authority-wire.ts';
 import { askOnce } from '../rpc/exchange.ts';
 import {
-  describeCertificate, pemBody, readCertificate, subjectAlternativeNames,
+  describeCertificate, pemBody, readCertificate, subjectAlternativeNames, subjectOf,
 } from './certificates.ts';
 import type { IssuedCertificate, IssuedFiles, TlsMaterial } from './certificates.ts';
 import { expiryText, renewAtMs } from './expiry.ts';
@@ -102,7 +102,9 @@ const exchange = <Response extends { readonly version: 1; readonly certPem?: str
 const newHostKey = (): string => generateKeyPairSync('ed25519').privateKey
   .export({ type: 'pkcs8', format: 'pem' }).toString();
 
-async function certificateRequest(keyPem: string, host: string): Promise<string> {
+async function certificateRequest(
+  keyPem: string, name: string, hostClass?: HostClass,
+): Promise<string> {
   const algorithm = { name: 'Ed25519' };
   const spki = createPublicKey(keyPem).export({ type: 'spki', format: 'der' });
   const keys = {
@@ -111,7 +113,7 @@ async function certificateRequest(keyPem: string, host: string): Promise<string>
     publicKey: await webcrypto.subtle.importKey('spki', spki, algorithm, true, ['verify']),
   };
   const request = await x509.Pkcs10CertificateRequestGenerator.create({
-    name: `CN=host-${host}`, keys, signingAlgorithm: algorithm });
+    name: subjectOf({ role: 'host', name, hostClass }), keys, signingAlgorithm: algorithm });
   return request.toString('pem');
 }
 
@@ -161,9 +163,11 @@ export async function enrolHost(
  * Like `enrolHost`, and also returns the cluster's settings and shared files. The key is stored
  * first and reused, which lets an interrupted join use its token again.
  */
-export async function joinCluster({ token, caPem, host, outDir }: {
+export async function joinCluster({ token, caPem, host, outDir, hostClass }: {
   readonly token: JoinToken; readonly caPem: string; readonly host: HostName;
   readonly outDir: string;
+  /** The class that the machine asks for. */
+  readonly hostClass?: HostClass | undefined;
 }): Promise<HostFiles & { readonly cluster: ClusterSettings; readonly files: SharedFiles }> {
   const path = hostKeyPath(outDir, host);
   const keyPem = await readFile(path, 'utf8').catch(async (error: NodeJS.ErrnoException) => {
@@ -174,7 +178,7 @@ export async function joinCluster({ token, caPem, host, outDir }: {
   });
   const { cluster, files, ...response } = await exchange(token, { ca: caPem }, {
     version: 1, kind: 'join', id: token.id, secret: token.secret, host,
-    requestPem: await certificateRequest(keyPem, host),
+    requestPem: await certificateRequest(keyPem, host, hostClass),
   }, joinResponse);
   return { ...await writeHostFiles(outDir, response), cluster, files };
 }
@@ -197,9 +201,11 @@ export async function renewCertificate({ endpoint, material, nowMs }: {
   const { certPem } = await exchange(
     endpoint, secureContextOptions(material), { version: 1, kind: 'renew' }, renewResponse);
   const next = describeCertificate(certPem);
-  // A rotation may have replaced the key meanwhile.
+  // A rotation may have replaced the key meanwhile, or a promotion the class.
   const current = await readCertificate(certPath);
-  if (next.keyId !== current.keyId || next.notAfterMs <= current.notAfterMs) {
+  const isReplaced = next.keyId !== current.keyId
+    || old.identity.hostClass !== current.identity.hostClass;
+  if (isReplaced || next.notAfterMs <= current.notAfterMs) {
     return { ...current, isRenewed: false };
   }
   await writeFileAtomically({ path: certPath, data: certPem, mode: publicFileMode });

@@ -20,7 +20,7 @@ import type { AuthorityRequest, ClusterSettings, SharedFiles } from '../rpc/auth
 import { answerOnce } from '../rpc/exchange.ts';
 import {
   describeCertificate, identityFileStem, issueCertificate, issuedPath, keyIdOf, lifeMsOf,
-  listCertificates, openAuthority, readCertificate, signCertificate,
+  listCertificates, openAuthority, readCertificate, signCertificate, subjectOf,
 } from './certificates.ts';
 import type { CertificateRequest, IssuedCertificate, TlsMaterial } from './certificates.ts';
 import { renewAtMs } from './expiry.ts';
@@ -89,9 +89,10 @@ async function currentCertificate(
   { dir, issued, now, onIssued }: Records, kind: AuthorityRequest['kind'], key: Uint8Array,
   request: Pick<CertificateRequest, 'identity' | 'addresses' | 'validMs'>,
 ): Promise<string> {
-  const [keyId, stem] = [keyIdOf(key), identityFileStem(request.identity)];
+  const keyId = keyIdOf(key);
+  const subject = subjectOf(request.identity);
   const newest = issued.findLast(
-    (one) => one.keyId === keyId && identityFileStem(one.identity) === stem);
+    (one) => one.keyId === keyId && subjectOf(one.identity) === subject);
   if (newest !== undefined && now() < renewAtMs(newest)) {
     return readFile(issuedPath(dir, newest), 'utf8');
   }
@@ -157,9 +158,11 @@ async function enrol(
   }
   const key = new Uint8Array(signing.publicKey.rawData);
   const keyId = keyIdOf(key);
-  const { host, addresses } = await redeemJoinToken({ ...request, dir, keyId, nowMs: now() },
-    (named) => {
+  const grant = await redeemJoinToken({ ...request, dir, keyId, nowMs: now() },
+    ({ host: named, hostClass }) => {
       refuseRevokedKey(records, keyId);
+      // A promotion is for the machine that has the name.
+      if (named !== null && hostClass === 'core') refuseTakenName(records, named, keyId);
       if (named !== null) return named;
       if (request.kind === 'enrol') {
         throw new CodedError('input/invalid', 'this token is for `novacron join TOKEN`');
@@ -167,9 +170,13 @@ async function enrol(
       refuseTakenName(records, request.host, keyId);
       return request.host;
     });
+  // A machine may ask for less than its token grants, never for more.
+  const asksForEdge = signing.subjectName.getField('OU').includes('edge');
+  const identity: Identity = {
+    role: 'host', name: grant.host, hostClass: asksForEdge ? 'edge' : grant.hostClass };
   return {
     certPem: await currentCertificate(records, request.kind, key,
-      { identity: { role: 'host', name: host }, addresses, validMs }),
+      { identity, addresses: grant.addresses, validMs }),
     ...await trustFiles(dir),
     ...(request.kind === 'join' ? { cluster, files: await readSharedFiles(dir) } : {}),
   };

@@ -16,7 +16,7 @@ import { isIP } from 'node:net';
 import { join } from 'node:path';
 import * as x509 from '@peculiar/x509';
 import { CodedError } from '../../contracts/failures.ts';
-import { identityUri, parseIdentityUri } from '../../contracts/identity.ts';
+import { hostClasses, identityUri, parseIdentityUri } from '../../contracts/identity.ts';
 import type { Identity, Role } from '../../contracts/identity.ts';
 import { publicFileMode, secretFileMode, writeFileAtomically } from '../atomic-file.ts';
 
@@ -111,6 +111,22 @@ function newSerial(): string {
 
 /** File stem of an identity's certificate inside the authority's folder: `host-h1`. */
 export const identityFileStem = ({ role, name }: Identity): string => `${role}-${name}`;
+
+/** The subject of an identity's certificate or certificate request. */
+export function subjectOf(identity: Identity): string {
+  const commonName = `CN=${identityFileStem(identity)}`;
+  return identity.hostClass === undefined ? commonName : `OU=${identity.hostClass}, ${commonName}`;
+}
+
+/** The identity in a certificate's SAN, with the class in its subject; null if it has none. */
+export function holderOf(certificate: X509Certificate): Identity | null {
+  const { identity } = subjectAlternativeNames(certificate.subjectAltName ?? '');
+  if (identity?.role !== 'host') return identity;
+  // Node gives no text for an empty subject.
+  const fields = (certificate.subject ?? '').split('\n');
+  const hostClass = hostClasses.find((one) => fields.includes(`OU=${one}`));
+  return hostClass === undefined ? identity : { ...identity, hostClass };
+}
 
 async function readOr(path: string, what: string): Promise<string> {
   try {
@@ -222,7 +238,7 @@ export async function signCertificate(
   const serial = newSerial();
   const certificate = await x509.X509CertificateGenerator.create({
     serialNumber: serial,
-    subject: `CN=${identityFileStem(identity)}`,
+    subject: subjectOf(identity),
     issuer: ca.subject,
     notBefore: new Date(nowMs - clockSkewMs),
     notAfter: new Date(Math.min(nowMs + validMs, ca.notAfter.getTime())),
@@ -266,7 +282,7 @@ export async function issueCertificate(
 }
 
 /**
- * Issues a new key and certificate with the addresses of the identity's newest one. Running
+ * Issues a new key and certificate with the addresses and class of the newest one. Running
  * processes load it within seconds (`followMaterial` in tls.ts); the old one stays valid.
  */
 export async function rotateCertificate(
@@ -283,7 +299,7 @@ export async function rotateCertificate(
       `${identity.role}/${identity.name}: no certificate to rotate; use \`novacron cert issue\``);
   }
   return issueCertificate({
-    dir, identity, nowMs, addresses: current.addresses,
+    dir, identity: current.identity, nowMs, addresses: current.addresses,
     ...(outDir === undefined ? {} : { outDir }),
     ...(validDays === undefined ? {} : { validDays }),
   });
@@ -292,14 +308,14 @@ export async function rotateCertificate(
 /** Reads serial, identity, addresses and validity of a PEM; `input/invalid` without an identity. */
 export function describeCertificate(certPem: string): IssuedCertificate {
   const certificate = new X509Certificate(certPem);
-  const names = subjectAlternativeNames(certificate.subjectAltName ?? '');
-  if (names.identity === null) {
+  const identity = holderOf(certificate);
+  if (identity === null) {
     throw new CodedError('input/invalid', 'the certificate carries no novacron identity');
   }
   return {
     serial: certificate.serialNumber.toLowerCase(),
-    identity: names.identity,
-    addresses: names.addresses,
+    identity,
+    addresses: subjectAlternativeNames(certificate.subjectAltName ?? '').addresses,
     notBeforeMs: Date.parse(certificate.validFrom),
     notAfterMs: Date.parse(certificate.validTo),
     keyId: keyIdOf(certificate.publicKey.export({ type: 'spki', format: 'der' })),

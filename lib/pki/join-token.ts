@@ -8,7 +8,8 @@ import { readFile, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { z } from 'zod';
 import { CodedError } from '../../contracts/failures.ts';
-import type { HostName } from '../../contracts/identity.ts';
+import { hostClasses } from '../../contracts/identity.ts';
+import type { HostClass, HostName } from '../../contracts/identity.ts';
 import { secretFileMode, writeFileAtomically } from '../atomic-file.ts';
 import { endpointAddress, hostNameField, tokenFields } from '../rpc/authority-wire.ts';
 import type { EndpointAddress } from '../rpc/authority-wire.ts';
@@ -21,16 +22,20 @@ export const joinTokenPrefix = 'novacron-join-v1.';
 
 const tokenBody = endpointAddress.extend({
   fingerprint: z.string().regex(/^[0-9a-f]{64}$/), host: hostNameField.nullable(), ...tokenFields,
+  /** Tells the machine how to set itself up. The authority goes by its own record. */
+  hostClass: z.enum(hostClasses).optional(),
 });
 export type JoinToken = z.infer<typeof tokenBody>;
 
 const storedToken = z.strictObject({
   version: z.literal(1), host: hostNameField.nullable(), addresses: z.array(z.string()),
   secretHash: z.string(), expiresAtMs: z.number(),
+  hostClass: z.enum(hostClasses).optional(),
   /** Id of the key that redeemed it. */
   usedBy: z.string().optional(),
 });
 type StoredToken = z.infer<typeof storedToken>;
+type TokenGrant = Pick<StoredToken, 'host' | 'addresses' | 'hostClass'>;
 
 const hashOf = (secret: string): Buffer => createHash('sha256').update(secret).digest();
 const tokenPath = (dir: string, id: string): string => join(dir, 'tokens', `${id}.json`);
@@ -40,10 +45,11 @@ const tokenPath = (dir: string, id: string): string => join(dir, 'tokens', `${id
  * any name that is not in use. `addresses` go into the certificate; the machine can't choose them,
  * because Temporal's clients trust a server by its address.
  */
-export async function createJoinToken({ dir, host, addresses, endpoint, nowMs,
+export async function createJoinToken({ dir, host, addresses, endpoint, nowMs, hostClass,
   validMs = validMsDefault }: {
   readonly dir: string; readonly host: HostName | null; readonly addresses: readonly string[];
   readonly endpoint: EndpointAddress; readonly nowMs: number; readonly validMs?: number;
+  readonly hostClass?: HostClass | undefined;
 }): Promise<{ readonly token: string; readonly expiresAtMs: number }> {
   if (!(validMs >= 1_000 && validMs <= validMsMax)) {
     throw new CodedError('input/invalid', `validity ${validMs} ms: write 1 s to 24 h`);
@@ -56,11 +62,11 @@ export async function createJoinToken({ dir, host, addresses, endpoint, nowMs,
     // Root creates tokens, and the endpoint's unprivileged user reads them.
     path: tokenPath(dir, id), mode: secretFileMode, owner: await stat(dir),
     data: JSON.stringify({
-      version: 1, host, addresses: [...addresses], expiresAtMs,
+      version: 1, host, addresses: [...addresses], expiresAtMs, hostClass,
       secretHash: hashOf(secret).toString('hex'),
     } satisfies StoredToken),
   });
-  const body = tokenBody.parse({ ...endpoint, fingerprint, host, id, secret });
+  const body = tokenBody.parse({ ...endpoint, fingerprint, host, id, secret, hostClass });
   const text = Buffer.from(JSON.stringify(body)).toString('base64url');
   return { token: `${joinTokenPrefix}${text}`, expiresAtMs };
 }
@@ -86,8 +92,8 @@ export async function redeemJoinToken(
     readonly dir: string; readonly id: string; readonly secret: string; readonly keyId: string;
     readonly nowMs: number;
   },
-  chooseHost: (named: string | null) => string,
-): Promise<{ readonly host: string; readonly addresses: readonly string[] }> {
+  chooseHost: (grant: TokenGrant) => string,
+): Promise<Omit<TokenGrant, 'host'> & { readonly host: string }> {
   const refuse = (why: string): CodedError => new CodedError('link/refused',
     `join token ${why}; create another with \`novacron join-token\``);
   const path = tokenPath(dir, id);
@@ -99,11 +105,11 @@ export async function redeemJoinToken(
     throw refuse('unknown or used');
   }
   if (token.expiresAtMs < nowMs) throw refuse('expired');
-  const host = chooseHost(token.host);
+  const host = chooseHost(token);
   await writeFileAtomically({
     path: `${path}.used`, mode: secretFileMode,
     data: JSON.stringify({ ...token, host, usedBy: keyId }),
   });
   await rm(path, { force: true });
-  return { host, addresses: token.addresses };
+  return { host, addresses: token.addresses, hostClass: token.hostClass };
 }

@@ -14,7 +14,7 @@ import type { ConnectionOptions, SecureContextOptions, Server, TLSSocket,
 import { CodedError } from '../../contracts/failures.ts';
 import { identityUri } from '../../contracts/identity.ts';
 import type { Identity, Role } from '../../contracts/identity.ts';
-import { subjectAlternativeNames } from './certificates.ts';
+import { holderOf, subjectAlternativeNames } from './certificates.ts';
 import type { TlsMaterial } from './certificates.ts';
 import type { RevocationList } from './revocation.ts';
 
@@ -117,8 +117,8 @@ export function clientTlsOptions({ material, expected, revoked }: {
 /** Identity in the peer's certificate; null without one, before or after a failed handshake. */
 export function peerIdentity(socket: TLSSocket): Identity | null {
   if (!socket.authorized) return null;
-  const certificate = socket.getPeerCertificate();
-  return subjectAlternativeNames(certificate.subjectaltname ?? '').identity;
+  const { raw } = socket.getPeerCertificate();
+  return raw === undefined ? null : holderOf(new X509Certificate(raw));
 }
 
 function authorize({ identity, serial, expected, revoked }: {

@@ -205,8 +205,8 @@ export class LedgerCore {
       if (!isDurable(change)) continue;
       const { lease: _, ...durable } = change;
       lines.push({
-        version: 1, index: pending.index, atMs: now.wallMs, proposer, event,
-        change: durable,
+        version: 1, index: pending.index, atMs: now.wallMs,
+        proposer: { role: proposer.role, name: proposer.name }, event, change: durable,
       });
     }
     return verdicts;

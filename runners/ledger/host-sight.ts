@@ -1,6 +1,6 @@
 /** What the ledger keeps from a host, so that a stolen one reveals little about the others. */
 import { isEdge } from '../../contracts/edge/host.ts';
-import type { HostName } from '../../contracts/identity.ts';
+import type { HostName, Identity } from '../../contracts/identity.ts';
 import type { VmEntry } from '../../contracts/ownership.ts';
 import type { RepositoryEntry } from '../../contracts/replication/repository.ts';
 import type { LedgerState } from '../ownership/state.ts';
@@ -14,10 +14,13 @@ export function entryFor(host: string, entry: VmEntry | null): VmEntry | null {
 }
 
 /** An edge host gets the keys of only those repositories that protect its own VMs. */
-export function repositoriesFor(host: string, state: LedgerState): readonly RepositoryEntry[] {
+export function repositoriesFor(
+  { name: host, hostClass }: Identity, state: LedgerState,
+): readonly RepositoryEntry[] {
   const facts = state.host(host as HostName)?.facts;
   if (facts === undefined) return [];
-  if (!isEdge(facts)) return state.allRepositories();
+  // The facts may be those of a core host that had this name before.
+  if (hostClass !== 'edge' && !isEdge(facts)) return state.allRepositories();
   const used = new Set(state.allVms().map(({ entry }) =>
     entry.owner === host && entry.protection?.repository));
   return state.allRepositories().filter(({ name }) => used.has(name));

@@ -155,7 +155,7 @@ export class LedgerPeer {
       case 'list-vms': return this.core.listVms().map((entry) => this.shown(entry));
       case 'list-hosts': return this.core.listHosts();
       case 'list-repositories': return this.identity.role === 'host'
-        ? repositoriesFor(this.identity.name, this.core.state) : this.core.listRepositories();
+        ? repositoriesFor(this.identity, this.core.state) : this.core.listRepositories();
       case 'list-projects':
         this.assertOperator(message.op);
         return [...this.core.state.projects.values()];

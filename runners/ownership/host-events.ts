@@ -1,6 +1,6 @@
 /** Rules of the ledger's list of hosts: join, cordon, configure, remove and readmit. */
 import { isEdge } from '../../contracts/edge/host.ts';
-import type { HostName } from '../../contracts/identity.ts';
+import type { HostName, Identity } from '../../contracts/identity.ts';
 import { isHostName } from '../../contracts/identity.ts';
 import type { HostEntry, LedgerEvent, VmEntry } from '../../contracts/ownership.ts';
 import { commonFlags } from '../../contracts/rollout/flags.ts';
@@ -25,6 +25,12 @@ const settingsOfNewHost = (view: LedgerView): HostSettings | undefined =>
 const withSettings = ({ verdict, change }: Decision, { settings }: HostEntry): Decision =>
   ({ verdict: verdict.accepted && settings ? { ...verdict, settings } : verdict, change });
 
+/** An edge host is trusted with less, so only the authority's signature ends that status. */
+function mayJoinAsCore({ hostClass }: Identity, old: HostEntry | undefined): boolean {
+  if (hostClass !== undefined) return hostClass === 'core';
+  return old === undefined || !isEdge(old.facts);
+}
+
 /**
  * Registers a host, proposed by itself or an operator. A repeated join updates its facts and its
  * certificate's key. The verdict carries the host's settings.
@@ -47,14 +53,13 @@ export function decideJoinHost(
       + `\`novacron host readmit ${facts.name}\` lets it join again`);
   }
   const old = view.host(facts.name);
+  if (!isEdge(facts) && !mayJoinAsCore(proposer, old)) {
+    return refused(undefined, 'ownership/refused', `${facts.name} is an edge host; set "edge" in `
+      + `its host.json, or promote it with \`novacron join-token --core ${facts.name}\``);
+  }
   const same = old !== undefined && old.publicKeyPem === publicKeyPem
     && canonicalJson(old.facts) === canonicalJson(facts);
   if (same) return withSettings(repeated(view, undefined), old);
-  // An edge host is trusted with less, so it cannot shed that status by itself.
-  if (old?.cordoned === false && isEdge(old.facts) && !isEdge(facts)) {
-    return refused(undefined, 'ownership/refused', `${facts.name} is an edge host; to make it a `
-      + `core host, run \`novacron host cordon ${facts.name}\` first`);
-  }
   if (old === undefined && view.hostCount >= ledgerBounds.hostCountMax) {
     const { hostCountMax } = ledgerBounds;
     return refused(undefined, 'ownership/refused', `${hostCountMax} hosts have joined`);

@@ -143,6 +143,14 @@ describe('as a process', () => {
     expect(keys.map(({ id }) => id)).toEqual([keyId, rotated.last['keyId']]);
     expect((await stat(path)).mode & 0o777).toBe(0o600);
   }, testMsMax);
+  it('marks the class of a host, and of no other role', async () => {
+    const at = join(dir, 'classes');
+    await run('cert', 'init', '--dir', at);
+    await run('cert', 'issue', 'host/shop', '--edge', '--dir', at);
+    expect((await run('cert', 'issue', 'control/one', '--core', '--dir', at)).code).toBe(2);
+    expect((await run('cert', 'list', '--dir', at, '--json')).last)
+      .toMatchObject({ certificates: [{ identity: 'host/shop', hostClass: 'edge' }] });
+  }, testMsMax);
   it('works with certificates from nothing', async () => {
     const at = join(dir, 'fresh');
     expect(await run('cert', 'init', '--dir', at, '--json')).toMatchObject(

@@ -12,7 +12,7 @@ import { Spool } from '../../runners/edge/spool.ts';
 import { directoryStorage } from '../../runners/group/ledger-log/log-storage.ts';
 import { verifyLedger } from '../../runners/group/ledger-log/verify.ts';
 import {
-  asHost, control, facts, hostA, hostB, hostKey, joinHost, moveId, must, runningVm, servedLedger,
+  asHost, control, facts, hostA, hostB, hostKey, moveId, must, runningVm, servedLedger,
   silent, vm, vmm, type ServedLedger,
 } from '../support/ledger-fixtures.ts';
 
@@ -166,11 +166,5 @@ describe('a host', () => {
     expect(JSON.stringify(seen).match(/"cloudInitUserData":null/g)).toHaveLength(4);
     expect(JSON.stringify(await edge().readVm(vm))).toContain('hunter2');
     await expect(other.readJournal(hostA)).rejects.toMatchObject({ code: 'ownership/role' });
-  });
-
-  it('stays an edge host until an operator cordons it', async () => {
-    expect(await propose(edge(), joinHost(hostA))).toMatchObject({ accepted: false });
-    await must(as(operator).propose([{ kind: 'cordon-host', host: hostA, cordoned: true }]));
-    expect(await propose(edge(), joinHost(hostA))).toMatchObject({ accepted: true });
   });
 });
