@@ -44,7 +44,31 @@ function missingPaths(page: string, text: string): string[] {
     .map((path) => `${page}: ${path}`);
 }
 
+/** Whether a test file has a case whose title begins with this text. */
+function hasTest(path: string, title: string): boolean {
+  if (!path.endsWith('.test.ts') || !known.has(path)) return false;
+  const cases = read(path).matchAll(/^ *(?:it|itLong|test)(?:\.\w+\(.*\))?\(['"`](.*)/gm);
+  return [...cases].some(([, rest = '']) => rest.startsWith(title));
+}
+
+/** The cells of all table rows, without the headers. */
+const rowsOf = (text: string): string[][] => text.replaceAll(/^\|.*\n\|[-| :]+$/gm, '').split('\n')
+  .filter((line) => line.startsWith('|'))
+  .map((line) => line.split('|').slice(1, -1).map((cell) => cell.trim()));
+
+/** A row's last cell must consist of links such as `[label](file "start of a test's title")`. */
+const untestedRows = (text: string): string[] => rowsOf(text).flatMap((cells) =>
+  (cells.at(-1) ?? '').split(/(?<=\)), /).flatMap((link) => {
+    const [, path = '', title = ''] = /^\[[^\]]+\]\((\S+) "([^"]+)"\)$/.exec(link) ?? [];
+    return hasTest(path, title) ? [] : [`${cells[0]}: ${link}`];
+  }));
+
 describe('the manual', () => {
+  it('names an existing test in each row of the trust model', () => {
+    expect(rowsOf(read('SECURITY.md'))).not.toEqual([]);
+    expect(untestedRows(read('SECURITY.md'))).toEqual([]);
+  });
+
   it('has no broken link or anchor', () => {
     expect(pages.flatMap((page) => brokenLinks(page, read(page)))).toEqual([]);
   });
@@ -74,6 +98,13 @@ describe('the manual', () => {
 });
 
 describe('these checks', () => {
+  it('find a row without a test, and a test that is gone', () => {
+    const good = '[t](test/docs.test.ts "find a row")';
+    const text = ['| Role | Tests |', '|---|---|', `| a | ${good} |`, '| b | |',
+      '| c | [t](test/gone.test.ts "find a row") |', `| d | ${good}, [t](test/docs.test.ts "gone") |`].join('\n');
+    expect(untestedRows(text).map((row) => row[0])).toEqual(['b', 'c', 'd']);
+  });
+
   it('find a missing page, heading and path', () => {
     const text = '[a](gone.md) [b](README.md#gone) [c](README.md#novacron) `cli/gone.ts` `cli/main.ts`';
     expect(brokenLinks('a.md', text)).toEqual(['a.md: ](gone.md)', 'a.md: ](README.md#gone)']);

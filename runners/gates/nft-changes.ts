@@ -5,9 +5,11 @@
  * pid that we know. So a gate marks its repairs, and one transaction of its long-lived nft, with a
  * chain that it adds and deletes.
  */
+import { uidTable } from './uid-table.ts';
+
 export const gateTable = 'bridge novacron';
 
-const ofTable = new RegExp(`^\\w+ (\\w+) ${gateTable}(?: (.*))?$`);
+const ofTable = new RegExp(`^\\w+ (\\w+) (?:${gateTable}|${uidTable})(?: (.*))?$`);
 const transactionEnd = /^# new generation \d+ by process (\d+)/;
 
 const marks = ['repair', 'session'] as const;
@@ -48,7 +50,7 @@ export class NftChanges {
     const [, pid] = transactionEnd.exec(line) ?? [];
     if (pid !== undefined) return this.#end(pid);
     if (line.startsWith('# ERROR')) return this.#listener.onOverflow();
-    if (line.startsWith(`delete table ${gateTable}`) && ofTable.test(line)) {
+    if (line.startsWith('delete table ') && ofTable.test(line)) {
       // The rest of a reload takes the monitor seconds if the ruleset has a large set.
       this.#touched.add('table');
       return this.#listener.onForeignChange();

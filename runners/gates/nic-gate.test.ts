@@ -1,5 +1,5 @@
 /** Real nftables, bridge and frames in namespaces of our own; needs root. */
-import { execFileSync } from 'node:child_process';
+import { execFileSync, spawnSync } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -184,6 +184,17 @@ describe.skipIf(lacking !== null)('NIC gate', () => {
     const before = table();
     await repaired(gate, () => nft(command));
     expect(table()).toEqual(before);
+  }, 30_000);
+
+  test.each([
+    'flush ruleset', 'delete table inet novacron', 'insert rule inet novacron uids_70000 accept',
+  ])("the VMs' users cannot send to the host after `%s`", async (command) => {
+    ip('-n', host, 'link', 'set', 'lo', 'up');
+    const gate = await watchingGate({ vmUids: { uidBase: 70_000, inUse: [70_001, 200_000] } });
+    await repaired(gate, () => nft(command));
+    const sends = (uid: number): boolean => spawnSync('ip', [...enter.slice(1),
+      'setpriv', `--reuid=${uid}`, 'bash', '-c', 'echo > /dev/udp/127.0.0.1/7233']).status === 0;
+    expect([69_999, 70_000, 70_999, 71_000, 200_000].filter(sends)).toEqual([69_999, 71_000]);
   }, 30_000);
 
   test('a thousand cards are restored', async () => {

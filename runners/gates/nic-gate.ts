@@ -26,6 +26,7 @@ import {
   admission, applyInBulk, elementShape, elementsOf, elementText, listElements, removal, rules,
   tableRemoval, tapPattern, type GatedNic, type GateElement, type TimedElement,
 } from './nic-table.ts';
+import { uidRules, type VmUids } from './uid-table.ts';
 
 /** An admitted card and its remaining time; null means until it is shut. */
 export interface OpenNic extends GatedNic {
@@ -39,6 +40,8 @@ export interface NicGateOptions {
   readonly enter?: readonly string[];
   /** A file from which the next runner restores the cards that have no lease. */
   readonly recordPath?: string;
+  /** The users to keep off the host's own network. */
+  readonly vmUids?: VmUids;
   readonly log?: Pick<Logger, 'warn' | 'error'>;
 }
 
@@ -254,9 +257,11 @@ export class NicGate {
 
   /** Writes rules and admitted cards in one transaction, so that no admitted frame is dropped. */
   async #restore(): Promise<void> {
+    const { tapPrefix, vmUids } = this.#options;
+    const allRules = [...rules(tapPrefix), ...vmUids === undefined ? [] : uidRules(vmUids)];
     for (let marginMs = repairMsExpected; ;) {
       const [beganAtMs, admitted] = [performance.now(), [...this.#admitted.values()]];
-      const all = [...rules(this.#options.tapPrefix), ...this.#changes.mark('repair'),
+      const all = [...allRules, ...this.#changes.mark('repair'),
         ...admission(admitted, beganAtMs + marginMs)];
       // A table of the same name may have sets or chains that cannot be corrected.
       await applyInBulk(this.#enter, all)

@@ -4,6 +4,7 @@ import { CodedError } from '../../contracts/failures.ts';
 import { macAddressesOf } from '../../contracts/guest/hardware.ts';
 import { runProgram } from '../hypervisor/run-program.ts';
 import { gateTable as table } from './nft-changes.ts';
+import { uidTable } from './uid-table.ts';
 
 /** One network card at the gate. */
 export interface GatedNic {
@@ -59,7 +60,8 @@ export const applyInBulk = (enter: readonly string[], all: readonly string[]): P
   runProgram([...enter, 'nft', ...all.map((statement) => `${statement};`)],
     { failure: 'host/network', timeoutMs: 60_000, isUrgent: true });
 
-export const tableRemoval = [`add table ${table}`, `delete table ${table}`];
+export const tableRemoval =
+  [table, uidTable].flatMap((name) => [`add table ${name}`, `delete table ${name}`]);
 
 /** Creates or corrects everything but the elements. */
 export const rules = (tapPrefix: string): readonly string[] => [

@@ -1,6 +1,7 @@
 /**
  * Gives each VM a control group of its own: a transient systemd scope in machine.slice. The kernel
  * then accounts for each VM separately, and an out-of-memory kill of one leaves the runner alone.
+ * The scope also has no IP traffic, which unlike an nftables rule outlasts a firewall reload.
  */
 import { readFile } from 'node:fs/promises';
 import type { VmName } from '../../contracts/identity.ts';
@@ -10,13 +11,32 @@ import { runProgram } from './run-program.ts';
 /** The scope is outside the runner's unit, so it repeats that unit's device policy. */
 const devices = ['/dev/kvm', '/dev/net/tun', '/dev/vhost-net', '/dev/userfaultfd'];
 
+/** 0.0.0.0/0 and ::/0 for D-Bus: address family, byte count, bytes and prefix length. */
+const everyAddress = [
+  [2, 4, ...new Uint8Array(4), 0],
+  [10, 16, ...new Uint8Array(16), 0],
+];
+
+const scopeName = (vm: VmName, vmmPid: number): string => `novacron-vm-${vm}-${vmmPid}.scope`;
+
+const isInUnit = (pid: number | 'self', unit: string): Promise<boolean> =>
+  readFile(`/proc/${pid}/cgroup`, 'utf8')
+    .then((groups) => groups.includes(`/${unit}`), () => false);
+
 /** Calls under way, by the VMM's pid: a second one would fail because the scope exists. */
 const moving = new Map<number, Promise<void>>();
 
 /** False also for a process that has ended. */
 export const isInRunnerService = (pid: number | 'self'): Promise<boolean> =>
-  readFile(`/proc/${pid}/cgroup`, 'utf8')
-    .then((groups) => groups.includes('/novacron-runner.service'), () => false);
+  isInUnit(pid, 'novacron-runner.service');
+
+/** For a scope that release 0.2.0 has made. It may be repeated. Failure: host/network. */
+export async function denyIpTraffic(vm: VmName, { vmmPid }: GuardedVmm): Promise<void> {
+  const scope = scopeName(vm, vmmPid);
+  if (!await isInUnit(vmmPid, scope)) return;
+  await runProgram(['systemctl', 'set-property', '--runtime', scope, 'IPAddressDeny=any'],
+    { failure: 'host/network' });
+}
 
 /**
  * Does nothing unless the VMM is in the installed runner's control group, so it may be repeated.
@@ -40,10 +60,11 @@ async function startScope(vm: VmName, { guardPid, vmmPid }: GuardedVmm): Promise
     ['Before', 'as', 1, 'novacron-guests.service'],
     ['DevicePolicy', 's', 'closed'],
     ['DeviceAllow', 'a(ss)', devices.length, ...devices.flatMap((path) => [path, 'rw'])],
+    ['IPAddressDeny', 'a(iayu)', everyAddress.length, ...everyAddress.flat()],
   ];
   await runProgram([
     'busctl', 'call', 'org.freedesktop.systemd1', '/org/freedesktop/systemd1',
     'org.freedesktop.systemd1.Manager', 'StartTransientUnit', 'ssa(sv)a(sa(sv))',
-    `novacron-vm-${vm}-${vmmPid}.scope`, 'fail', properties.length, ...properties.flat(), 0,
+    scopeName(vm, vmmPid), 'fail', properties.length, ...properties.flat(), 0,
   ].map(String), { failure: 'vm/start-failed', timeoutMs: 5_000 });
 }

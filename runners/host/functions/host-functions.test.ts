@@ -1,4 +1,5 @@
 /** Functions in the real sandbox: limits, grants, triggers, and what survives a restart. */
+import { execFileSync } from 'node:child_process';
 import { hash } from 'node:crypto';
 import {
   chmodSync, existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync,
@@ -8,7 +9,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { gzipSync } from 'node:zlib';
 import { pino } from 'pino';
-import { afterEach, beforeEach, expect, it } from 'vitest';
+import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { functionDefinition } from '../../../contracts/functions/function.ts';
 import { installationRoot } from '../../../lib/installation.ts';
 import { HostFunctions } from './host-functions.ts';
@@ -54,6 +55,17 @@ async function deploy(module: string, settings: object = {}) {
 }
 const invoke = (input = '') => functions.operations.invokeFunction({ name: 'f', input });
 const lastRun = async () => (await functions.operations.listFunctions())[0]?.lastRun;
+
+// Only root, which a runner is, can create a network namespace.
+it.skipIf(process.getuid?.() !== 0)('runs a module as nobody, in an empty network', async () => {
+  await deploy(command('(loop (br 0))'), { fuel: 1e13, timeoutMs: 30_000 });
+  const running = invoke();
+  const pid = await vi.waitFor(() => Number(execFileSync('pgrep', ['-P', String(process.pid), '-u', '65534'])), soon);
+  const network = statSync(`/proc/${pid}/ns/net`).ino;
+  process.kill(pid, 'SIGKILL');
+  await running;
+  expect(network).not.toBe(statSync('/proc/self/ns/net').ino);
+});
 
 it.each([
   ['loops', command('(loop (br 0))'), { fuel: 1000 }, /fuel of 1000/],

@@ -13,7 +13,7 @@ import { CodedError } from '../../../contracts/failures.ts';
 import type { VmName } from '../../../contracts/identity.ts';
 import type { LedgerKeeping } from '../../../contracts/ledger-group.ts';
 import { readGuard } from '../../hypervisor/guard-process.ts';
-import { isInRunnerService, moveToOwnScope } from '../../hypervisor/vm-scope.ts';
+import { denyIpTraffic, isInRunnerService, moveToOwnScope } from '../../hypervisor/vm-scope.ts';
 import { segmentPorts } from '../../segments.ts';
 import type { HealthCheck } from '../../telemetry.ts';
 import type { HostContext } from '../host-context.ts';
@@ -138,6 +138,7 @@ export class HostHealth {
   async #followSystemd(): Promise<void> {
     if (!await isInRunnerService('self')) return;
     const [failed, { signal }] = [new FailedUnits(), this.#closed];
+    const inherited = new Set(await this.#context.hypervisor.living().catch(() => []));
     while (!signal.aborted) {
       const units = await showUnits().then((shown) => failed.judge(shown, performance.now()),
         (error: unknown) => [`systemd does not answer: ${textOf(error)}`]);
@@ -145,8 +146,23 @@ export class HostHealth {
       for (const vm of await this.#context.hypervisor.living().catch(() => [])) {
         scopes.push(...await this.#moveToScope(vm));
       }
+      for (const vm of inherited) {
+        const problems = await this.#denyIpTraffic(vm);
+        if (problems.length === 0) inherited.delete(vm);
+        scopes.push(...problems);
+      }
       this.#ofSystemd = { units, scopes };
       await sleep(systemdEveryMs, undefined, { signal }).catch(() => undefined);
+    }
+  }
+
+  async #denyIpTraffic(vm: VmName): Promise<Problems> {
+    try {
+      const guard = await readGuard(this.#context.hypervisor.paths(vm));
+      if (guard !== null) await denyIpTraffic(vm, guard);
+      return [];
+    } catch (error) {
+      return [`the scope of ${vm} may allow IP traffic; migrate the VM (${textOf(error)})`];
     }
   }
 

@@ -56,6 +56,16 @@ import { openStores } from './stores.ts';
 
 type Witness = Pick<LeaseKeeperOptions, 'witnessEndsAtMs'>;
 
+async function uidsInUse(hypervisor: Hypervisor): Promise<number[]> {
+  const uids: number[] = [];
+  for (const vm of await hypervisor.names()) {
+    // A VM without a readable identity cannot start.
+    const identity = await hypervisor.identity(vm).catch(() => null);
+    if (identity !== null) uids.push(identity.uid);
+  }
+  return uids;
+}
+
 /** Opens leases and gates together, because a renewed lease keeps the NIC gates open. */
 async function openGates(
   parts: Pick<HostGatesOptions, 'epochPath' | 'log'>
@@ -63,9 +73,11 @@ async function openGates(
     & Witness,
 ): Promise<Pick<OpenContext, 'leases' | 'network'> & Pick<HostContext, 'volumes'>
   & { readonly gates: HostGates }> {
-  const { config: { runtimeDir, routed }, log } = parts;
+  const { config: { runtimeDir, routed, uidBase }, log } = parts;
+  const vmUids = { uidBase, inUse: await uidsInUse(parts.hypervisor) };
   const network = {
-    nicGate: await NicGate.open({ tapPrefix, log, recordPath: join(runtimeDir, 'nic-gate.json') }),
+    nicGate: await NicGate.open(
+      { tapPrefix, log, vmUids, recordPath: join(runtimeDir, 'nic-gate.json') }),
     taps: await UnpluggedTaps.open(tapPrefix),
     routes: routed === null ? null : new AddressRoutes({ ...routed, log }),
   };

@@ -25,11 +25,13 @@ export async function startTpm(paths: VmPaths, uid: number): Promise<void> {
   if ((await lstat(paths.tpmState).catch(() => null))?.size === 0) await rm(paths.tpmState);
   const logPath = join(paths.directory, 'swtpm.log');
   const log = await open(logPath, 'w', 0o600);
-  const child = spawn('swtpm', [
+  // It parses the guest's commands and is outside the VM's scope, so it gets an empty network.
+  const child = spawn('unshare', [
+    '--net', `--setuid=${uid}`, `--setgid=${uid}`, '--', 'swtpm',
     'socket', '--tpm2', '--terminate', '--tpmstate', `dir=${paths.disksDirectory},mode=0600`,
     '--ctrl', `type=unixio,path=${paths.tpmSocket},mode=0600`,
   ], {
-    stdio: ['ignore', log.fd, log.fd], detached: true, cwd: '/', uid, gid: uid,
+    stdio: ['ignore', log.fd, log.fd], detached: true, cwd: '/',
     env: { PATH: process.env['PATH'] ?? '/usr/bin:/bin' },
   });
   let ended: string | null = null;
