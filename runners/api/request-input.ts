@@ -10,7 +10,7 @@ const bytesPerValue = 256;
 const [quote, backslash, comma, openList, closeList, openGroup, closeGroup] =
   Buffer.from('"\\,[]{}');
 
-async function readBytes(request: Request, bytesMax: number): Promise<Buffer> {
+export async function readBytes(request: Request, bytesMax: number): Promise<Buffer> {
   const tooLarge = new CodedError('api/too-large', `the body may have ${bytesMax} bytes`);
   if (Number(request.headers.get('content-length')) > bytesMax) throw tooLarge;
   const chunks: Uint8Array[] = [];

@@ -21,7 +21,7 @@ import type { Trail } from './audit/request-trail.ts';
 import { refuseCrossSite } from './browser-origin.ts';
 import type { ApiConfig } from './config.ts';
 import { statusOf } from './problem.ts';
-import { readBody } from './request-input.ts';
+import { readBody, readBytes } from './request-input.ts';
 import type { Services } from './services.ts';
 
 /** Payloads include every project's cloud-init data, which a viewer may not read. */
@@ -38,6 +38,8 @@ const codecRoute = /^\/codec\/(encode|decode)$/;
 const queryRoute = /^\/api\/v1\/namespaces\/[\w.-]+\/workflows\/[^/]+\/query\/\w[\w.-]*$/;
 /** The session's cookie and the token stay here. */
 const forwardedHeaders = ['accept', 'content-type', 'x-csrf-token', 'caller-type'];
+/** Temporal takes 4 MiB in a request, which JSON makes a third longer. */
+const forwardedBytesMax = 6 * 1024 * 1024;
 
 interface Gateway extends NonNullable<ApiConfig['temporalUi']> {
   readonly services: Services;
@@ -63,7 +65,21 @@ function signInUrl({ services: { config }, pagePort, publicUrl }: Gateway, url: 
   return Object.assign(page, { hash: new URLSearchParams({ next }).toString() }).href;
 }
 
-async function forward({ upstream }: Gateway, { req }: Context, url: URL, csrf?: string) {
+/** A body can take a minute to arrive, and the caller's session may end meanwhile. */
+async function whileSignedIn<Body>(
+  { identities }: Services, http: Context, arriving: Promise<Body>,
+): Promise<Body> {
+  const body = await arriving;
+  await identities.ofRequest(http);
+  return body;
+}
+
+async function forward({ upstream, services }: Gateway, http: Context, url: URL) {
+  const { req } = http;
+  const { method, signal } = req.raw;
+  const body = method === 'GET' || method === 'HEAD' ? null
+    : await whileSignedIn(services, http, readBytes(req.raw, forwardedBytesMax));
+  const csrf = getCookie(http, '_csrf');
   const headers = new Headers(csrf === undefined ? {}
     : { cookie: `_csrf=${encodeURIComponent(csrf)}` });
   for (const name of forwardedHeaders) {
@@ -72,7 +88,7 @@ async function forward({ upstream }: Gateway, { req }: Context, url: URL, csrf?:
   }
   // Joined as text, because a path such as //host would replace the upstream's host.
   return proxy(`${new URL(upstream).origin}${url.pathname}${url.search}`,
-    { raw: req.raw, headers, redirect: 'manual' }).catch((error: unknown) => {
+    { method, body, signal, headers, redirect: 'manual' }).catch((error: unknown) => {
     throw new CodedError('temporal/unreachable', `its UI at ${upstream} does not respond`, error);
   });
 }
@@ -83,13 +99,13 @@ async function respond(
   const { services, codec } = gateway;
   const direction = codecRoute.exec(url.pathname)?.[1] as 'encode' | 'decode' | undefined;
   if (direction !== undefined) {
-    const body = checkInput({
-      schema: codecBody, value: await readBody(http, codecBodyBytesMax), source: 'the body' });
+    const value = await whileSignedIn(services, http, readBody(http, codecBodyBytesMax));
+    const body = checkInput({ schema: codecBody, value, source: 'the body' });
     services.log.debug(
       { reader: principal.name, direction, payloadCount: body.payloads.length }, 'payloads read');
     return http.json(await applyCodec(codec, direction, body));
   }
-  const response = await forward(gateway, http, url, getCookie(http, '_csrf'));
+  const response = await forward(gateway, http, url);
   if (url.pathname !== '/api/v1/settings' || http.req.method !== 'GET' || !response.ok) {
     return response;
   }

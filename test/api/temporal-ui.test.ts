@@ -12,7 +12,7 @@ import { operations } from '../../runners/api/operations/index.ts';
 import { temporalUiActions } from '../../runners/api/temporal-ui.ts';
 import { localApi } from './local-api.ts';
 import type { LocalApi } from './local-api.ts';
-import { sender } from './requests.ts';
+import { sender, withheld } from './requests.ts';
 
 const seen: { route: string; headers: IncomingHttpHeaders }[] = [];
 const upstream = createServer(({ method, url, headers }, response) => {
@@ -79,12 +79,21 @@ it('audits the changes of an admin, and takes them only from the UI itself', asy
   const cancel = async (origin: string) => (await sender(url, null)(
     `POST ${workflow}/cancel`, {}, { cookie: `${session}; _csrf=abc`, 'x-csrf-token': 'abc', origin })).status;
   expect([await cancel('http://other.example'), await cancel(api.url), await cancel(url)]).toEqual([403, 403, 200]);
-  expect(seen).toMatchObject([{ headers: { cookie: '_csrf=abc', 'x-csrf-token': 'abc' } }]);
+  expect(seen).toMatchObject([{ headers: { cookie: '_csrf=abc', 'x-csrf-token': 'abc', 'content-length': '2' } }]);
   expect((await api.admin('GET /v1/audit?actor=token:boss&action=changeInTemporalUi')).body.items)
     .toMatchObject(['succeeded', 'requested'].map((outcome) => ({ outcome, input: { path: `${workflow}/cancel` } })));
   expect((await api.anonymous('POST /v1/hosts/h1/cordon', {}, { cookie: session, origin: url })).status).toBe(403);
   await api.admin('DELETE /v1/tokens/boss');
   expect(await cancel(url)).toBe(401);
+});
+
+it('passes nothing on for a token that is revoked while the body arrives', async () => {
+  const token = await api.token({ name: 'late', role: 'admin' });
+  const open = await Promise.all([`POST ${workflow}/terminate`, `POST ${workflow}/query/status`, 'POST /codec/decode']
+    .map((route) => withheld(url, token, route, { payloads: [] })));
+  await api.admin('DELETE /v1/tokens/late');
+  expect(await Promise.all(open.map((finish) => finish()))).toEqual([401, 401, 401]);
+  expect(seen).toEqual([]);
 });
 
 it('needs an explicit permit for what would bypass a policy that forbids something', () => {
