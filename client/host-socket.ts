@@ -16,6 +16,7 @@ import {
 import { isVmName } from '../contracts/identity.ts';
 import type { VmName } from '../contracts/identity.ts';
 import { vmSpec } from '../contracts/runner.ts';
+import { hostRead, readAnswerBytesMax, type HostRead } from '../contracts/status/host-reads.ts';
 import { encodeLine, readMessage } from '../lib/rpc/exchange.ts';
 import { FrameError } from '../lib/rpc/frames.ts';
 
@@ -25,7 +26,7 @@ export const localLineBytesMax = 512 * 1024;
 const answerTimeoutMs = 5_000;
 const stopTimeoutMs = 10 * 60_000;
 
-/** ALPN name on the peer port, where an operator may send the request `console` and no other. */
+/** ALPN name on the peer port, where an operator may send only `console` and `read`. */
 export const consoleProtocol = 'novacron-console';
 
 /** File in a runner's runtimeDir that keeps guests off after `shutdown`. */
@@ -46,6 +47,7 @@ export const localRequest = z.discriminatedUnion('op', [
     /** The screen, by VNC, in place of the serial console. */
     screen: z.literal(true).optional(),
   }),
+  z.strictObject({ version: z.literal(1), op: z.literal('read'), query: hostRead }),
   z.strictObject({ version: z.literal(1), op: z.literal('files'), vm }),
   z.strictObject({ version: z.literal(1), op: z.literal('baselines') }),
   z.strictObject({
@@ -132,6 +134,7 @@ const answerOf = {
   shutdown: z.strictObject({ version: z.literal(1), ok: z.literal(true),
     vms: z.array(guestShutdown) }),
   console: z.strictObject({ version: z.literal(1), ok: z.literal(true) }),
+  read: z.strictObject({ version: z.literal(1), ok: z.literal(true), answer: z.unknown() }),
   files: localVmFiles.extend({ version: z.literal(1), ok: z.literal(true) }),
   baselines: z.strictObject({ version: z.literal(1), ok: z.literal(true),
     baselines: z.array(localBaseline) }),
@@ -156,7 +159,8 @@ async function exchange<Op extends LocalRequest['op']>(
   socket: Socket, socketPath: string, request: LocalRequest & { op: Op }, timeoutMs: number,
 ): Promise<LocalAnswer<Op>> {
   socket.write(encodeLine(request));
-  const value = await readMessage(socket, { timeoutMs, lineBytesMax: localLineBytesMax })
+  const lineBytesMax = request.op === 'read' ? readAnswerBytesMax : localLineBytesMax;
+  const value = await readMessage(socket, { timeoutMs, lineBytesMax })
     .catch((error: Error) => { throw refusalOfSocket(error, socketPath); });
   const refused = failureAnswer.safeParse(value);
   if (refused.success) {
@@ -176,6 +180,14 @@ export async function askHost<Op extends Exclude<LocalRequest['op'], 'console'>>
       : request.op === 'invoke' ? 2 * functionLimits.timeoutMsMax : answerTimeoutMs;
   const socket = connect(socketPath);
   return exchange<Op>(socket, socketPath, request, timeoutMs).finally(() => socket.destroy());
+}
+
+/** Sends a read on a connection to `host`. Throws `host/unreachable` or the read's failure. */
+export async function readFromHost(
+  socket: Socket, host: string, query: HostRead,
+): Promise<unknown> {
+  const request = { version: 1, op: 'read', query } as const;
+  return (await exchange<'read'>(socket, host, request, answerTimeoutMs)).answer;
 }
 
 export type ConsoleOptions = Pick<LocalRequest & { op: 'console' }, 'history' | 'screen'>;

@@ -22,6 +22,7 @@ import {
 import type { Duration } from './parse.ts';
 import type { LifecycleRequest } from './temporal/lifecycle.ts';
 import { vmState } from './diagnosis/vm-state.ts';
+import { readLogsDirectly } from './host-status/direct-reads.ts';
 
 export interface Vm {
   /** The VM's name. */
@@ -210,6 +211,8 @@ export const vmsOf = (context: ClientContext): Vms => ({
   } }),
   history: async (vm) => (await readEntry(context, vm)).specVersions?.toReversed() ?? [],
   logs: async (vm) => {
+    const logs = await readLogsDirectly(context.backend, await readEntry(context, vm));
+    if (logs !== null) return logs;
     const result = await run(context, {}, { step: 'logs', input: inputOf(context, vm, {}) });
     return (result as Required<LifecycleCompleted>).logs;
   },

@@ -155,6 +155,11 @@ export class LabProcess {
     return sendSignal(this.#mark, signal);
   }
 
+  /** Also signals its children, such as the server behind Temporal's front. */
+  signalGroup(signal: NodeJS.Signals): void {
+    if (this.#mark.pid > 1 && isAlive(this.#mark)) process.kill(-this.#mark.pid, signal);
+  }
+
   /** SIGSTOP: the process stands still until `resume`, as on a stalled machine. */
   pause(): boolean {
     return this.signal('SIGSTOP');

@@ -16,6 +16,7 @@ import { bytes, formatBytes } from '../../contracts/units.ts';
 import type { ClientContext } from '../context.ts';
 import { failureOfError } from '../failure-of-error.ts';
 import { findHost } from '../hosts.ts';
+import { readFunctions } from '../host-status/direct-reads.ts';
 import { readRequestId, refuseUnknownOptions } from '../parse.ts';
 import type { Duration } from '../parse.ts';
 import type { OutcomeHandle, WorkflowRun } from '../temporal/runs.ts';
@@ -136,10 +137,7 @@ export function functionsOf(context: ClientContext): Functions {
     deploy: (name, module, options) => deploy(context, name, module, options),
     list: async (names = ['all']) => {
       const hosts = (await targetsOf(context, names)).map(({ host }) => host);
-      const { runProbe } = await import('../temporal/runs.ts');
-      const lists = await runProbe<(DeployedFunction[] | null)[]>(
-        await context.backend.temporal(),
-        { type: 'listFunctions', workflowId: `list-functions/${request()}`, input: { hosts } });
+      const lists = await readFunctions(context.backend, hosts);
       return hosts.map((host, index) => ({ host, functions: lists[index] ?? null }));
     },
     invoke: async (name, { host, input }) => {

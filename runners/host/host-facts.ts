@@ -14,6 +14,7 @@ import { restoreFeature } from '../../contracts/replication/restore.ts';
 import { settingsFeature } from '../../contracts/rollout/settings.ts';
 import { replicationFeature } from '../../contracts/replication/protection.ts';
 import { statusReportFeature } from '../../contracts/status/reports.ts';
+import { directReadFeature } from '../../contracts/status/host-reads.ts';
 import type { HostConfig } from '../config.ts';
 import { hasSwtpm } from '../hypervisor/hardware/tpm.ts';
 import { listMachineTypes, type QemuBinary } from '../hypervisor/qemu-binary.ts';
@@ -56,7 +57,7 @@ export async function gatherFacts(options: {
       ...(config.edge ? [edgeFeature] : []),
       hardwareFeature, ...(await hasSwtpm() ? [tpmFeature] : []),
       offlineFeature, replicationFeature, restoreFeature, settingsFeature, imageFetchFeature,
-      statusReportFeature,
+      statusReportFeature, directReadFeature,
       repositoryCheckFeature, ...cpuModelFeatures(options.offer.cpu.runnable),
     ],
   };

@@ -108,7 +108,7 @@ export class HostRunner {
   /** The operations of the local socket, which work without Temporal. */
   localOperations(
     checks: () => Promise<Readonly<Record<string, string>>>,
-  ): Omit<LocalHostOperations, 'invokeFunction'> {
+  ): Omit<LocalHostOperations, 'invokeFunction' | 'read'> {
     return {
       listVms: () => this.#listVms(),
       status: async (): Promise<LocalStatus> => ({

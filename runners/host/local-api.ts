@@ -16,6 +16,7 @@ import type { FunctionActivities } from '../../contracts/functions/function.ts';
 import { vmName } from '../../contracts/identity.ts';
 import type { VmName } from '../../contracts/identity.ts';
 import type { VmRunState } from '../../contracts/runner.ts';
+import type { HostRead } from '../../contracts/status/host-reads.ts';
 import { consoleProtocol, localLineBytesMax, localRequest } from '../../client/host-socket.ts';
 import type {
   GuestShutdown, LocalBaseline, LocalRequest, LocalStatus, LocalVm, LocalVmFiles,
@@ -53,8 +54,9 @@ export interface LocalHostOperations extends Pick<FunctionActivities, 'invokeFun
   openConsole(input: { readonly vm: VmName; readonly screen: boolean }): Promise<Duplex>;
   /** The end of what the VM has printed on this host. */
   consoleHistory(input: { readonly vm: VmName }): Promise<string>;
+  readonly read: (query: HostRead) => Promise<unknown>;
 }
-type ConsoleOperations = Pick<LocalHostOperations, 'openConsole' | 'consoleHistory'>;
+type ConsoleOperations = Pick<LocalHostOperations, 'openConsole' | 'consoleHistory' | 'read'>;
 
 export interface LocalApi {
   readonly socketPath: string;
@@ -80,9 +82,8 @@ const send = (socket: Socket, answer: object): void => {
 const terminalQuery = /\x1b\[[?>]?[\d;]*[cn]/g;
 
 async function attach(
-  socket: Socket, request: LocalRequest, operations: ConsoleOperations,
+  socket: Socket, request: LocalRequest & { op: 'console' }, operations: ConsoleOperations,
 ): Promise<void> {
-  if (request.op !== 'console') throw new CodedError('input/invalid', 'this port serves consoles');
   const vm = vmName(request.vm);
   const history = request.history ? await operations.consoleHistory({ vm }) : '';
   const console = await operations.openConsole({ vm, screen: request.screen === true });
@@ -96,6 +97,17 @@ async function attach(
   socket.pipe(console);
   console.pipe(socket);
   socket.resume();
+}
+
+/** The requests that the peer port serves too. */
+async function performForOperator(
+  socket: Socket, request: LocalRequest, operations: ConsoleOperations,
+): Promise<void> {
+  if (request.op === 'console') return attach(socket, request, operations);
+  if (request.op !== 'read') {
+    throw new CodedError('input/invalid', 'this port serves consoles and reads');
+  }
+  send(socket, { ok: true, answer: await operations.read(request.query) });
 }
 
 async function perform(
@@ -130,7 +142,8 @@ async function perform(
     case 'invoke': {
       return send(socket, { ok: true, result: await operations.invokeFunction(request) });
     }
-    case 'console': return attach(socket, request, operations);
+    case 'read':
+    case 'console': return performForOperator(socket, request, operations);
   }
 }
 
@@ -157,7 +170,7 @@ function serve(
     .catch((error: unknown) => refuse(socket, error, logger));
 }
 
-/** Serves consoles to operators on the peer port. `operations` is null while the runner starts. */
+/** Serves consoles and reads on the peer port. `operations` is null while the runner starts. */
 export function consoleServer(operations: () => ConsoleOperations | null, log: Logger): SidePeers {
   return {
     protocol: consoleProtocol, role: 'operator', connectionCountMax,
@@ -165,7 +178,8 @@ export function consoleServer(operations: () => ConsoleOperations | null, log: L
       const ready = operations();
       if (ready === null) return void socket.destroy();
       socket.setKeepAlive(true, keepAliveMs);
-      serve(socket, log.child({ operator }), (request) => attach(socket, request, ready));
+      serve(socket, log.child({ operator }),
+        (request) => performForOperator(socket, request, ready));
     },
   };
 }

@@ -22,6 +22,7 @@ import { HostGossip } from './gossip/host-gossip.ts';
 import { HostHealth } from './health/host-health.ts';
 import { StatusReporter } from './health/status-reporter.ts';
 import { HostRunner } from './host-runner.ts';
+import { answerRead } from './host-reads.ts';
 import { launchChosenBuild } from './rollout/runner-builds.ts';
 import { joinEvent, joinOrLeave, sendHeartbeat } from './startup/membership.ts';
 import { openContext } from './startup/open-context.ts';
@@ -55,6 +56,7 @@ async function run(config: HostConfig, log: Logger): Promise<void> {
   const gossip = config.gossip ? new HostGossip() : null;
   const { context, ledger, leases, network, crossSite, close } = await openContext(config, log, {
     runner: () => (hasJoined ? runner : null), gossip,
+    read: (query): Promise<unknown> => answerRead(context, functions, query),
     witnessEndsAtMs: (entry) => runner.recovery.guard.witness.endsAtMs(entry),
   });
   const runner: HostRunner = new HostRunner(context);
@@ -107,9 +109,8 @@ async function run(config: HostConfig, log: Logger): Promise<void> {
   } finally {
     clearInterval(renewing);
     functions.close();
-    await Promise.all([
-      closeLocal(), faults?.close(), gossip?.close(), edge?.close(), runner.close(),
-    ]);
+    await Promise.all(
+      [closeLocal(), faults?.close(), gossip?.close(), edge?.close(), runner.close()]);
     await close();
     await polling?.connection.close();
   }

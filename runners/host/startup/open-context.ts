@@ -35,7 +35,7 @@ import { bootFileServer } from '../incoming/boot-file-transfer.ts';
 import { CrossSiteSteps } from '../incoming/cross-site-steps.ts';
 import type { HostContext } from '../host-context.ts';
 import { gatherFacts } from '../host-facts.ts';
-import { consoleServer } from '../local-api.ts';
+import { consoleServer, type LocalHostOperations } from '../local-api.ts';
 import { HostGossip } from '../gossip/host-gossip.ts';
 import type { VmNetwork } from '../health/network-keeper.ts';
 import { HostRunner } from '../host-runner.ts';
@@ -195,6 +195,18 @@ const peerHandlers = (
   }],
 });
 
+/** Parts of the runner that are built on the context. */
+interface LaterParts extends Witness, Pick<LocalHostOperations, 'read'> {
+  readonly gossip: HostGossip | null;
+  readonly runner: () => HostRunner | null;
+}
+
+const operatorSide = ({ runner, read }: Pick<LaterParts, 'runner' | 'read'>, log: Logger) =>
+  consoleServer(() => {
+    const operations = runner()?.localOperations(async () => ({}));
+    return operations === undefined ? null : { ...operations, read };
+  }, log);
+
 interface OpenContext {
   readonly context: HostContext;
   readonly ledger: Ledger & LedgerKeeping;
@@ -205,9 +217,7 @@ interface OpenContext {
 }
 
 export async function openContext(
-  config: HostConfig, log: Logger,
-  { gossip, runner, witnessEndsAtMs }:
-    { gossip: HostGossip | null; runner: () => HostRunner | null } & Witness,
+  config: HostConfig, log: Logger, { gossip, runner, read, witnessEndsAtMs }: LaterParts,
 ): Promise<OpenContext> {
   for (const directory of [config.stateDir, config.runtimeDir, config.memoryDir]) {
     await makeEnterable(directory);
@@ -237,7 +247,7 @@ export async function openContext(
     ...peerHandlers(runner, [
       crossSite, bootFileServer({ hypervisor, ledger }), gossip,
       imageServer({ config, ledger, imageOffers }),
-      consoleServer(() => runner()?.localOperations(async () => ({})) ?? null, log)]),
+      operatorSide({ runner, read }, log)]),
   });
   const { facts, ...resources } = await openResources(
     { config, qemu, log, peerPort: peers.port, lanePort: lanes.port });

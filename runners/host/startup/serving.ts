@@ -22,6 +22,7 @@ import { registerForecastMetrics } from '../forecast/forecast-metrics.ts';
 import { HostFunctions } from '../functions/host-functions.ts';
 import type { HostHealth } from '../health/host-health.ts';
 import { HostRunner } from '../host-runner.ts';
+import { answerRead } from '../host-reads.ts';
 import { countedMigrations, registerHostMetrics } from '../host-metrics.ts';
 import { serveLocalApi } from '../local-api.ts';
 import { readEntry } from '../migration/ledger-steps.ts';
@@ -136,6 +137,7 @@ export async function serveLocally({ context, runner, edge, functions, registry,
     operations: {
       ...runner.localOperations(async () => (await checkHealth(checks)).checks),
       invokeFunction: functions.operations.invokeFunction,
+      read: (query) => answerRead(context, functions, query),
     },
     logger: log,
   });

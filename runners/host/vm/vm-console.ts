@@ -1,12 +1,16 @@
-/** Connects to the serial console or the screen of a VM on this host. */
+/** The serial console, the screen and the logs of a VM on this host. */
 import { once } from 'node:events';
 import { constants } from 'node:fs';
 import { open } from 'node:fs/promises';
 import { connect, type Socket } from 'node:net';
 import { CodedError } from '../../../contracts/failures.ts';
 import type { VmName } from '../../../contracts/identity.ts';
+import type { VmLogs } from '../../../contracts/vm-lifecycle.ts';
 import type { Hypervisor } from '../../hypervisor/hypervisor.ts';
+import { readTail } from '../../hypervisor/durable-file.ts';
 
+const consoleBytesMax = 64 * 1024;
+const qemuLogBytesMax = 16 * 1024;
 /** Linux's O_PATH, which Node does not name. */
 const pathOnly = 0o10_000_000;
 
@@ -38,4 +42,11 @@ export async function connectConsole(
   return connectWithoutLink(screen ? vncSocket : consoleSocket).catch((error: Error) => {
     throw new CodedError('vm/not-running', `${vm} accepts no console: ${error.message}`);
   });
+}
+
+export async function readLogs(hypervisor: Hypervisor, vm: VmName): Promise<VmLogs> {
+  return {
+    console: await hypervisor.consoleTail({ vm, bytesMax: consoleBytesMax }),
+    qemu: await readTail(hypervisor.paths(vm).vmmLog, qemuLogBytesMax),
+  };
 }

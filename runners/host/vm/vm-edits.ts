@@ -7,7 +7,6 @@ import type { EditHostActivities } from '../../../contracts/guest/edit.ts';
 import type { VmName } from '../../../contracts/identity.ts';
 import type { VmEntry } from '../../../contracts/ownership.ts';
 import type { VmSpec } from '../../../contracts/runner.ts';
-import { readTail } from '../../hypervisor/durable-file.ts';
 import { applyLiveEdit, withLiveChanges } from '../../hypervisor/hardware/live-edit.ts';
 import {
   applySpecEdit, dropDisksAside, writeDisksAside, type SpecEdit,
@@ -16,9 +15,7 @@ import type { Hypervisor } from '../../hypervisor/hypervisor.ts';
 import type { HostContext } from '../host-context.ts';
 import { fetchImages } from '../images/image-transfer.ts';
 import type { VmMutex } from './vm-mutex.ts';
-
-const consoleBytesMax = 64 * 1024;
-const qemuLogBytesMax = 16 * 1024;
+import { readLogs } from './vm-console.ts';
 
 async function editOf(hypervisor: Hypervisor, vm: VmName, after: VmSpec): Promise<SpecEdit> {
   const [before, { uid }] = await Promise.all([hypervisor.spec(vm), hypervisor.identity(vm)]);
@@ -101,10 +98,7 @@ export function editSteps(
     }),
     readVmLogs: async ({ vm }) => {
       const { runState, incarnation } = await hypervisor.look(vm);
-      return { runState, incarnation, logs: {
-        console: await hypervisor.consoleTail({ vm, bytesMax: consoleBytesMax }),
-        qemu: await readTail(hypervisor.paths(vm).vmmLog, qemuLogBytesMax),
-      } };
+      return { runState, incarnation, logs: await readLogs(hypervisor, vm) };
     },
   };
 }

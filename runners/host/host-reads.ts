@@ -1,0 +1,13 @@
+/** Answers an operator's direct reads, with the same data as the reading activities. */
+import type { HostRead, HostReadAnswers } from '../../contracts/status/host-reads.ts';
+import type { HostFunctions } from './functions/host-functions.ts';
+import type { HostContext } from './host-context.ts';
+import { readLogs } from './vm/vm-console.ts';
+
+export function answerRead(
+  { hypervisor, forecasts }: HostContext, functions: HostFunctions, query: HostRead,
+): Promise<HostReadAnswers[HostRead['kind']]> {
+  if (query.kind === 'logs') return readLogs(hypervisor, query.vm);
+  if (query.kind === 'functions') return functions.operations.listFunctions();
+  return forecasts.activities().readHistory(query);
+}
