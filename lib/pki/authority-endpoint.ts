@@ -17,10 +17,10 @@ import { identityUri } from '../../contracts/identity.ts';
 import type { Identity } from '../../contracts/identity.ts';
 import { authorityRequest, sharedFileNames } from '../rpc/authority-wire.ts';
 import type { AuthorityRequest, ClusterSettings, SharedFiles } from '../rpc/authority-wire.ts';
-import { encodeFrame, FrameDecoder } from '../rpc/frames.ts';
+import { answerOnce } from '../rpc/exchange.ts';
 import {
   describeCertificate, identityFileStem, issueCertificate, issuedPath, keyIdOf, lifeMsOf,
-  listCertificates, openAuthority, readCertificate, signCertificate,
+  listCertificates, openAuthority, readCertificate, signCertificate, subjectOf,
 } from './certificates.ts';
 import type { CertificateRequest, IssuedCertificate, TlsMaterial } from './certificates.ts';
 import { renewAtMs } from './expiry.ts';
@@ -89,9 +89,10 @@ async function currentCertificate(
   { dir, issued, now, onIssued }: Records, kind: AuthorityRequest['kind'], key: Uint8Array,
   request: Pick<CertificateRequest, 'identity' | 'addresses' | 'validMs'>,
 ): Promise<string> {
-  const [keyId, stem] = [keyIdOf(key), identityFileStem(request.identity)];
+  const keyId = keyIdOf(key);
+  const subject = subjectOf(request.identity);
   const newest = issued.findLast(
-    (one) => one.keyId === keyId && identityFileStem(one.identity) === stem);
+    (one) => one.keyId === keyId && subjectOf(one.identity) === subject);
   if (newest !== undefined && now() < renewAtMs(newest)) {
     return readFile(issuedPath(dir, newest), 'utf8');
   }
@@ -157,9 +158,11 @@ async function enrol(
   }
   const key = new Uint8Array(signing.publicKey.rawData);
   const keyId = keyIdOf(key);
-  const { host, addresses } = await redeemJoinToken({ ...request, dir, keyId, nowMs: now() },
-    (named) => {
+  const grant = await redeemJoinToken({ ...request, dir, keyId, nowMs: now() },
+    ({ host: named, hostClass }) => {
       refuseRevokedKey(records, keyId);
+      // A promotion is for the machine that has the name.
+      if (named !== null && hostClass === 'core') refuseTakenName(records, named, keyId);
       if (named !== null) return named;
       if (request.kind === 'enrol') {
         throw new CodedError('input/invalid', 'this token is for `novacron join TOKEN`');
@@ -167,9 +170,13 @@ async function enrol(
       refuseTakenName(records, request.host, keyId);
       return request.host;
     });
+  // A machine may ask for less than its token grants, never for more.
+  const asksForEdge = signing.subjectName.getField('OU').includes('edge');
+  const identity: Identity = {
+    role: 'host', name: grant.host, hostClass: asksForEdge ? 'edge' : grant.hostClass };
   return {
     certPem: await currentCertificate(records, request.kind, key,
-      { identity: { role: 'host', name: host }, addresses, validMs }),
+      { identity, addresses: grant.addresses, validMs }),
     ...await trustFiles(dir),
     ...(request.kind === 'join' ? { cluster, files: await readSharedFiles(dir) } : {}),
   };
@@ -239,24 +246,6 @@ async function respond(
   }
 }
 
-/** Reads one frame, writes one, and closes. */
-function serveOne(socket: TLSSocket, handle: (message: unknown) => Promise<object>): void {
-  const decoder = new FrameDecoder();
-  const onData = (chunk: Buffer): void => {
-    try {
-      const [message] = decoder.push(chunk);
-      if (message === undefined) return;
-      socket.off('data', onData);
-      handle(message).then((response) => socket.end(encodeFrame({ version: 1, ...response })))
-        .catch(() => socket.destroy());
-    } catch {
-      socket.destroy();
-    }
-  };
-  socket.setTimeout(exchangeTimeoutMs, () => socket.destroy());
-  socket.on('error', () => socket.destroy()).on('data', onData);
-}
-
 async function ownMaterial(
   { dir, now }: EndpointOptions, revoked: RevocationList,
 ): Promise<TlsMaterial> {
@@ -285,7 +274,11 @@ export async function serveAuthority(
     // A joining host has no certificate yet; `renew` checks the client's.
     ...await context(), requestCert: true, rejectUnauthorized: false,
     handshakeTimeout: handshakeTimeoutMs,
-  }, (socket) => serveOne(socket, (message) => respond(options, revoked, socket, message)));
+  }, (socket) => {
+    socket.setTimeout(exchangeTimeoutMs, () => socket.destroy());
+    answerOnce(socket, exchangeTimeoutMs, async (message) =>
+      ({ version: 1, ...await respond(options, revoked, socket, message) }));
+  });
   server.maxConnections = connectionCountMax;
   server.on('tlsClientError', (_error, socket) => socket.destroy());
   await once(server.listen(port, address), 'listening');

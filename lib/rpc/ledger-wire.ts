@@ -10,8 +10,11 @@
  * client rejects unknown requests with `ownership/outdated`.
  */
 import { z } from 'zod';
-import { CodedError, isFailureCode } from '../../contracts/failures.ts';
+import { CodedError } from '../../contracts/failures.ts';
 import { hostProblems } from '../../contracts/host-health.ts';
+import { permitQueryCountMax } from '../../contracts/guest/volume-permit.ts';
+import { namedVmCountMax } from '../../contracts/status/reports.ts';
+import { wireFailure } from './wire-failure.ts';
 
 export const wireVersion = 1;
 /** Items are packed into frames up to this size; the rest of the limit is for one large item. */
@@ -37,6 +40,10 @@ export const clientMessage = z.discriminatedUnion('op', [
   z.strictObject({
     ...base, op: z.literal('change-members'), voters: z.array(z.int().min(1)).min(1).max(7),
   }),
+  z.strictObject({
+    ...base, op: z.literal('volume-permits'),
+    queries: z.array(z.strictObject({ vm: name, known: name.nullable() })).max(permitQueryCountMax),
+  }),
   /** Lists of revoked certificates, packed as revocation.ts does. */
   z.strictObject({ ...base, op: z.literal('publish-revocations'), list: z.string() }),
   z.strictObject({ ...base, op: z.literal('newer-revocations'), thanMs: z.number() }),
@@ -44,13 +51,19 @@ export const clientMessage = z.discriminatedUnion('op', [
   z.strictObject({ ...base, op: z.literal('poll-host'), after: z.int().nullable() }),
   /** The response is the ledger's time of day. */
   z.strictObject({ ...base, op: z.literal('report-health'), problems: hostProblems }),
+  /** Parsed later, so that a bad report does not end the connection that renews leases. */
+  z.strictObject({ ...base, op: z.literal('report-status'), report: z.unknown() }),
+  z.strictObject({
+    ...base, op: z.literal('read-reports'), kind: z.enum(['replication', 'gossip', 'worker']),
+    vms: z.array(name).max(namedVmCountMax).readonly().optional(),
+  }),
   z.strictObject({ ...base, op: z.literal('read-journal'), host: name }),
   z.strictObject({ ...base, op: z.literal('watch-vm'), vm: name }),
   /** Ends the watch with this id; has no response. */
   z.strictObject({ ...base, op: z.literal('stop') }),
 ]);
 export type ClientMessage = z.infer<typeof clientMessage>;
-type WithoutEnvelope<T> = T extends unknown ? Omit<T, 'version' | 'id'> : never;
+export type WithoutEnvelope<T> = T extends unknown ? Omit<T, 'version' | 'id'> : never;
 /** A request before it gets its version and id. */
 export type ClientRequest = WithoutEnvelope<ClientMessage>;
 
@@ -66,7 +79,7 @@ export function unknownQuestion(value: unknown): Question | null {
 
 const serverMessage = z.union([
   z.strictObject({ ...base, items: z.array(z.unknown()), more: z.boolean() }),
-  z.strictObject({ ...base, error: z.strictObject({ code: z.string(), detail: z.string() }) }),
+  z.strictObject({ ...base, error: wireFailure }),
 ]);
 export type ServerMessage = z.infer<typeof serverMessage>;
 
@@ -76,9 +89,3 @@ export function parseServerMessage(value: unknown): ServerMessage {
   if (parsed.success) return parsed.data;
   throw new CodedError('link/refused', 'the ledger speaks another version of the protocol');
 }
-
-/** Converts an error response to a CodedError. */
-export const errorOf = (
-  { code, detail }: { readonly code: string; readonly detail: string },
-): CodedError =>
-  new CodedError(isFailureCode(code) ? code : 'internal', detail);

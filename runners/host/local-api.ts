@@ -16,10 +16,12 @@ import type { FunctionActivities } from '../../contracts/functions/function.ts';
 import { vmName } from '../../contracts/identity.ts';
 import type { VmName } from '../../contracts/identity.ts';
 import type { VmRunState } from '../../contracts/runner.ts';
+import type { HostRead } from '../../contracts/status/host-reads.ts';
 import { consoleProtocol, localLineBytesMax, localRequest } from '../../client/host-socket.ts';
 import type {
   GuestShutdown, LocalBaseline, LocalRequest, LocalStatus, LocalVm, LocalVmFiles,
 } from '../../client/host-socket.ts';
+import { encodeLine, readMessage } from '../../lib/rpc/exchange.ts';
 import { listenPrivately } from '../private-socket.ts';
 import type { SidePeers } from './migration/peer-link.ts';
 
@@ -52,8 +54,9 @@ export interface LocalHostOperations extends Pick<FunctionActivities, 'invokeFun
   openConsole(input: { readonly vm: VmName; readonly screen: boolean }): Promise<Duplex>;
   /** The end of what the VM has printed on this host. */
   consoleHistory(input: { readonly vm: VmName }): Promise<string>;
+  readonly read: (query: HostRead) => Promise<unknown>;
 }
-type ConsoleOperations = Pick<LocalHostOperations, 'openConsole' | 'consoleHistory'>;
+type ConsoleOperations = Pick<LocalHostOperations, 'openConsole' | 'consoleHistory' | 'read'>;
 
 export interface LocalApi {
   readonly socketPath: string;
@@ -72,29 +75,39 @@ async function isAlive(socketPath: string): Promise<boolean> {
 }
 
 const send = (socket: Socket, answer: object): void => {
-  socket.end(`${JSON.stringify({ version: 1, ...answer })}\n`);
+  socket.end(encodeLine({ version: 1, ...answer }));
 };
 
 /** A query to a terminal. Replaying it would make the terminal type an answer into the guest. */
 const terminalQuery = /\x1b\[[?>]?[\d;]*[cn]/g;
 
 async function attach(
-  socket: Socket, request: LocalRequest, operations: ConsoleOperations,
+  socket: Socket, request: LocalRequest & { op: 'console' }, operations: ConsoleOperations,
 ): Promise<void> {
-  if (request.op !== 'console') throw new CodedError('input/invalid', 'this port serves consoles');
   const vm = vmName(request.vm);
   const history = request.history ? await operations.consoleHistory({ vm }) : '';
   const console = await operations.openConsole({ vm, screen: request.screen === true });
   console.once('error', () => socket.destroy());
   // The VMM serves one client at a time, so none may be left behind.
   if (socket.destroyed) return void console.destroy();
-  socket.write(`${JSON.stringify({ version: 1, ok: true })}\n`);
+  socket.write(encodeLine({ version: 1, ok: true }));
   socket.write(history.replace(terminalQuery, ''));
   console.once('close', () => socket.end());
   socket.once('close', () => console.destroy());
   socket.pipe(console);
   console.pipe(socket);
   socket.resume();
+}
+
+/** The requests that the peer port serves too. */
+async function performForOperator(
+  socket: Socket, request: LocalRequest, operations: ConsoleOperations,
+): Promise<void> {
+  if (request.op === 'console') return attach(socket, request, operations);
+  if (request.op !== 'read') {
+    throw new CodedError('input/invalid', 'this port serves consoles and reads');
+  }
+  send(socket, { ok: true, answer: await operations.read(request.query) });
 }
 
 async function perform(
@@ -129,7 +142,8 @@ async function perform(
     case 'invoke': {
       return send(socket, { ok: true, result: await operations.invokeFunction(request) });
     }
-    case 'console': return attach(socket, request, operations);
+    case 'read':
+    case 'console': return performForOperator(socket, request, operations);
   }
 }
 
@@ -143,46 +157,29 @@ function refuse(socket: Socket, error: unknown, logger: Logger): void {
 function serve(
   socket: Socket, logger: Logger, answer: (request: LocalRequest) => Promise<void>,
 ): void {
-  let received = Buffer.alloc(0);
-  socket.setTimeout(requestTimeoutMs, () => socket.destroy());
-  socket.on('error', () => socket.destroy());
-  const onData = (chunk: Buffer): void => {
-    received = Buffer.concat([received, chunk]);
-    const end = received.indexOf(0x0a);
-    if (end < 0) {
-      if (received.length > localLineBytesMax) socket.destroy();
-      return;
-    }
-    socket.off('data', onData);
-    socket.pause();
-    socket.setTimeout(0);
-    // What a client typed ahead of the answer belongs to the console.
-    if (received.length > end + 1) socket.unshift(received.subarray(end + 1));
-    try {
-      const parsed = localRequest.safeParse(JSON.parse(received.toString('utf8', 0, end)));
-      if (!parsed.success) throw new CodedError('input/invalid', z.prettifyError(parsed.error));
-      logger.info({ op: parsed.data.op, vm: 'vm' in parsed.data ? parsed.data.vm : null },
-        'local request');
-      answer(parsed.data).catch((error: unknown) => refuse(socket, error, logger));
-    } catch (error) {
-      refuse(socket, error instanceof SyntaxError
-        ? new CodedError('input/invalid', 'the request is not a line of JSON') : error, logger);
-    }
-  };
-  socket.on('data', onData);
+  readMessage(socket, { timeoutMs: requestTimeoutMs, lineBytesMax: localLineBytesMax })
+    .then((message) => {
+      const { data: request, error } = localRequest.safeParse(message);
+      if (error) throw new CodedError('input/invalid', z.prettifyError(error));
+      logger.info({ op: request.op, vm: 'vm' in request ? request.vm : null }, 'local request');
+      return answer(request);
+    }, (error: unknown) => {
+      if (!(error instanceof SyntaxError)) return void socket.destroy();
+      throw new CodedError('input/invalid', 'the request is not a line of JSON');
+    })
+    .catch((error: unknown) => refuse(socket, error, logger));
 }
 
-/** Serves consoles to operators on the peer port. `operations` is null while the runner starts. */
+/** Serves consoles and reads on the peer port. `operations` is null while the runner starts. */
 export function consoleServer(operations: () => ConsoleOperations | null, log: Logger): SidePeers {
-  let count = 0;
   return {
-    protocol: consoleProtocol, role: 'operator',
+    protocol: consoleProtocol, role: 'operator', connectionCountMax,
     take(socket, operator) {
       const ready = operations();
-      if (ready === null || count >= connectionCountMax) return void socket.destroy();
-      count += 1;
-      socket.setNoDelay().setKeepAlive(true, keepAliveMs).once('close', () => { count -= 1; });
-      serve(socket, log.child({ operator }), (request) => attach(socket, request, ready));
+      if (ready === null) return void socket.destroy();
+      socket.setKeepAlive(true, keepAliveMs);
+      serve(socket, log.child({ operator }),
+        (request) => performForOperator(socket, request, ready));
     },
   };
 }

@@ -20,7 +20,9 @@ import { sharedNetworks } from '../segments.ts';
 import { HostFunctions } from './functions/host-functions.ts';
 import { HostGossip } from './gossip/host-gossip.ts';
 import { HostHealth } from './health/host-health.ts';
+import { StatusReporter } from './health/status-reporter.ts';
 import { HostRunner } from './host-runner.ts';
+import { answerRead } from './host-reads.ts';
 import { launchChosenBuild } from './rollout/runner-builds.ts';
 import { joinEvent, joinOrLeave, sendHeartbeat } from './startup/membership.ts';
 import { openContext } from './startup/open-context.ts';
@@ -54,6 +56,7 @@ async function run(config: HostConfig, log: Logger): Promise<void> {
   const gossip = config.gossip ? new HostGossip() : null;
   const { context, ledger, leases, network, crossSite, close } = await openContext(config, log, {
     runner: () => (hasJoined ? runner : null), gossip,
+    read: (query): Promise<unknown> => answerRead(context, functions, query),
     witnessEndsAtMs: (entry) => runner.recovery.guard.witness.endsAtMs(entry),
   });
   const runner: HostRunner = new HostRunner(context);
@@ -61,7 +64,10 @@ async function run(config: HostConfig, log: Logger): Promise<void> {
   let isConnected = false;
   const rejoin = (): void =>
     void sendHeartbeat(context, heartbeat(), runner).then((responded) => (isConnected = responded));
-  const edge = config.edge ? await EdgeProfile.open({ context, ledger, runner, rejoin }) : null;
+  const status = new StatusReporter({ ...context, ledger });
+  context.replication.events.on('requestedPoint', () => void status.refresh());
+  const edge = config.edge
+    ? await EdgeProfile.open({ context, ledger, runner, rejoin, status }) : null;
   const registry = createMetrics({ process: 'host', name: config.name });
   registerCertificateMetrics(registry, config.tls);
   const functions = new HostFunctions(config, log, async () => ({
@@ -80,10 +86,11 @@ async function run(config: HostConfig, log: Logger): Promise<void> {
     renewing = setInterval(() => {
       leases.renewAll().catch((error: unknown) => log.error({ err: error }, 'renewing failed'));
       if (edge === null) rejoin();
+      void status.report();
     }, timing.leaseRenewEveryMs);
     // First what a lease has stopped goes on: adoption asks the VMMs.
     await leases.renewAll();
-    await runner.adopt();
+    await runner.ownership.adopt();
     runner.watch(edge?.isAtRest);
     edge?.connect();
     return openWorker(
@@ -102,9 +109,8 @@ async function run(config: HostConfig, log: Logger): Promise<void> {
   } finally {
     clearInterval(renewing);
     functions.close();
-    await Promise.all([
-      closeLocal(), faults?.close(), gossip?.close(), edge?.close(), runner.close(),
-    ]);
+    await Promise.all(
+      [closeLocal(), faults?.close(), gossip?.close(), edge?.close(), runner.close()]);
     await close();
     await polling?.connection.close();
   }

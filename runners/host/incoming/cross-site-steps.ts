@@ -3,10 +3,9 @@
  * the source's runner forwards these steps to the target's runner. That runner authorizes the
  * caller and translates each step into an event for its own ledger.
  */
-import { once } from 'node:events';
 import type { TLSSocket } from 'node:tls';
 import { z } from 'zod';
-import type { HostOperations, OperationCall } from '../../../activities/host-operations.ts';
+import type { StepCall, VmSteps } from '../../../activities/host-activities.ts';
 import { epochAmongSites, firstEpochOf, siteEpochOf } from '../../../contracts/epoch.ts';
 import { hardwareOf } from '../../../contracts/guest/hardware.ts';
 import { CodedError } from '../../../contracts/failures.ts';
@@ -16,8 +15,8 @@ import type { HostName } from '../../../contracts/identity.ts';
 import type { HostActivities, StepInput } from '../../../contracts/migration.ts';
 import type { LedgerEvent, VmEntry } from '../../../contracts/ownership.ts';
 import type { RunningVm, VmSpec } from '../../../contracts/runner.ts';
-import { encodeFrame, FrameDecoder } from '../../../lib/rpc/frames.ts';
-import { errorOf } from '../../../lib/rpc/ledger-wire.ts';
+import { answerOnce, askOnce } from '../../../lib/rpc/exchange.ts';
+import { errorOf, wireFailure, wireFailureOf } from '../../../lib/rpc/wire-failure.ts';
 import { connectTls } from '../../../lib/pki/tls.ts';
 import { canonicalJson } from '../../ownership/signing.ts';
 import { specOfRunning } from '../../hypervisor/inspection.ts';
@@ -27,8 +26,6 @@ import type { SidePeers } from '../migration/peer-link.ts';
 
 const protocol = 'novacron-steps';
 const connectTimeoutMs = 5_000;
-/** Moves from other sites at a time, each with a step or two. */
-const openCountMax = 64;
 const stepNames = ['checkTarget', 'prepareTarget', 'verifyTarget', 'discardTarget'] as const;
 type CrossSiteStep = (typeof stepNames)[number];
 
@@ -46,7 +43,7 @@ const request = z.strictObject({
 });
 const answer = z.union([
   z.strictObject({ answer: z.unknown().optional() }),
-  z.strictObject({ error: z.strictObject({ code: z.string(), detail: z.string() }) }),
+  z.strictObject({ error: wireFailure }),
 ]);
 
 /**
@@ -57,11 +54,11 @@ export const epochBetweenSites = (entry: Pick<VmEntry, 'epoch' | 'site'>): numbe
   firstEpochOf(siteEpochOf(epochAmongSites(entry)) + 1) - 1;
 
 /** Wraps a host's operations so that steps for a remote target are forwarded to it. */
-function withRemoteTargets(own: HostOperations, context: HostContext): HostOperations {
-  const step = <Name extends CrossSiteStep>(name: Name): HostOperations[Name] =>
-    ((input: StepInput, call: OperationCall): Promise<unknown> => (input.far === undefined
-      ? (own[name] as (input: StepInput, call: OperationCall) => Promise<unknown>)(input, call)
-      : askRemoteSite(context, { step: name, input }, call))) as HostOperations[Name];
+function withRemoteTargets(own: VmSteps, context: HostContext): VmSteps {
+  const step = <Name extends CrossSiteStep>(name: Name): VmSteps[Name] =>
+    ((input: StepInput, call: StepCall): Promise<unknown> => (input.far === undefined
+      ? (own[name] as (input: StepInput, call: StepCall) => Promise<unknown>)(input, call)
+      : askRemoteSite(context, { step: name, input }, call))) as VmSteps[Name];
   return {
     ...own, checkTarget: step('checkTarget'), prepareTarget: step('prepareTarget'),
     verifyTarget: step('verifyTarget'), discardTarget: step('discardTarget'),
@@ -69,9 +66,9 @@ function withRemoteTargets(own: HostOperations, context: HostContext): HostOpera
 }
 
 async function askRemoteSite(
-  { world, config, revoked }: HostContext,
+  { world, config, revoked, volumes }: HostContext,
   { step, input }: { readonly step: CrossSiteStep; readonly input: StepInput },
-    { signal }: OperationCall,
+    { signal }: StepCall,
 ): Promise<unknown> {
   const { far, ...plain } = input;
   const entry = await readEntry(world, input.vm);
@@ -79,74 +76,49 @@ async function askRemoteSite(
   if (far === undefined || entry === null || of === undefined) {
     throw new CodedError('ownership/refused', `no other site knows ${input.vm}`);
   }
+  // Only this site's ledger can permit the target, which cannot reach it.
+  if (step === 'prepareTarget' && entry.volumePermit !== undefined) {
+    await volumes.gates.admitTarget(entry, entry.volumePermit);
+  }
   const socket = await connectTls({
     host: far.address, port: far.port, protocol, material: config.tls, revoked,
     expected: [{ role: 'host', name: input.target }], timeoutMs: connectTimeoutMs,
   });
-  const stop = (): void => void socket.destroy();
-  signal.addEventListener('abort', stop);
   try {
     socket.setKeepAlive(true, connectTimeoutMs);
     const told = { ...plain, epoch: epochAmongSites(entry) };
-    socket.write(encodeFrame({ version: 1, of, step, input: told }));
-    const said = answer.parse(await nextFrame(socket));
+    const said = answer.parse(await askOnce(socket, { version: 1, of, step, input: told }, signal));
     if ('error' in said) throw errorOf(said.error);
     return said.answer;
   } finally {
-    signal.removeEventListener('abort', stop);
     socket.destroy();
-  }
-}
-
-/** Failure: link/lost when the connection ends first. */
-async function nextFrame(socket: TLSSocket): Promise<unknown> {
-  const decoder = new FrameDecoder();
-  const ended = once(socket, 'close').then((): never => {
-    throw new CodedError('link/lost', 'the host of the other site ended the connection');
-  });
-  for (;;) {
-    const [chunk] = await Promise.race([once(socket, 'data') as Promise<[Buffer]>, ended]);
-    const [frame] = decoder.push(chunk);
-    if (frame !== undefined) return frame;
   }
 }
 
 /** Runs steps for hosts of other sites, as far as this site's ledger allows. */
 export class CrossSiteSteps implements SidePeers {
   readonly protocol = protocol;
-  #openCount = 0;
-  #parts: { readonly own: HostOperations; readonly context: HostContext } | null = null;
+  /** Each migration from another site has a step or two open. */
+  readonly connectionCountMax = 64;
+  #parts: { readonly own: VmSteps; readonly context: HostContext } | null = null;
 
   /**
    * Serves requests with `own` from now on; earlier callers must retry. Returns the operations for
    * this site's workflows, whose targets may be remote.
    */
-  join(own: HostOperations, context: HostContext): HostOperations {
+  join(own: VmSteps, context: HostContext): VmSteps {
     this.#parts = { own, context };
     return withRemoteTargets(own, context);
   }
 
   take(socket: TLSSocket, from: HostName): void {
-    if (this.#openCount >= openCountMax) return void socket.destroy();
-    this.#openCount += 1;
-    const gone = new AbortController();
-    socket.once('close', () => {
-      this.#openCount -= 1;
-      gone.abort();
-    });
-    this.#answer(socket, from, gone.signal).then(
+    answerOnce(socket, connectTimeoutMs, (message, gone) => this.#answer(message, from, gone).then(
       (said) => ({ answer: said }),
-      (error: unknown) => {
-        const { code, detail } = codedErrorOf(error);
-        return { error: { code, detail } };
-      },
-    ).then((said) => socket.end(encodeFrame(said))).catch(() => socket.destroy());
+      (error: unknown) => ({ error: wireFailureOf(codedErrorOf(error)) })));
   }
 
-  async #answer(socket: TLSSocket, from: HostName, signal: AbortSignal): Promise<unknown> {
-    const timer = setTimeout(() => socket.destroy(), connectTimeoutMs);
-    const { step, of, input: said } = request.parse(
-      await nextFrame(socket).finally(() => clearTimeout(timer)));
+  async #answer(message: unknown, from: HostName, signal: AbortSignal): Promise<unknown> {
+    const { step, of, input: said } = request.parse(message);
     if (this.#parts === null) throw new CodedError('host/unreachable', 'the runner is starting');
     const { own, context } = this.#parts;
     const { world, host, log } = context;

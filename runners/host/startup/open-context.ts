@@ -20,7 +20,6 @@ import { FaultPoints } from '../../fault-injection/fault-points.ts';
 import { AddressRoutes } from '../../gates/address-routes.ts';
 import { UnpluggedTaps } from '../../gates/links.ts';
 import { NicGate } from '../../gates/nic-gate.ts';
-import { volumeRaiser } from '../../gates/volume-gate.ts';
 import { signDeclined, signTransferRecord } from '../../ownership/signing.ts';
 import { Hypervisor } from '../../hypervisor/hypervisor.ts';
 import { probeQemu, type QemuBinary } from '../../hypervisor/qemu-binary.ts';
@@ -36,7 +35,7 @@ import { bootFileServer } from '../incoming/boot-file-transfer.ts';
 import { CrossSiteSteps } from '../incoming/cross-site-steps.ts';
 import type { HostContext } from '../host-context.ts';
 import { gatherFacts } from '../host-facts.ts';
-import { consoleServer } from '../local-api.ts';
+import { consoleServer, type LocalHostOperations } from '../local-api.ts';
 import { HostGossip } from '../gossip/host-gossip.ts';
 import type { VmNetwork } from '../health/network-keeper.ts';
 import { HostRunner } from '../host-runner.ts';
@@ -48,6 +47,7 @@ import { imageServer } from '../images/image-transfer.ts';
 import { nowMs, servePeerLinks, type PeerGreeter, type SidePeers } from '../migration/peer-link.ts';
 import { offlineProtocol } from '../offline/file-link.ts';
 import { HostGates, type HostGatesOptions } from '../fencing/vm-gates.ts';
+import { openVolumeAccess } from '../fencing/volume-access.ts';
 import { HostForecasts } from '../forecast/host-forecasts.ts';
 import { HostReplication } from '../replication/host-replication.ts';
 import { SettingsStore } from '../rollout/settings-store.ts';
@@ -56,14 +56,28 @@ import { openStores } from './stores.ts';
 
 type Witness = Pick<LeaseKeeperOptions, 'witnessEndsAtMs'>;
 
+async function uidsInUse(hypervisor: Hypervisor): Promise<number[]> {
+  const uids: number[] = [];
+  for (const vm of await hypervisor.names()) {
+    // A VM without a readable identity cannot start.
+    const identity = await hypervisor.identity(vm).catch(() => null);
+    if (identity !== null) uids.push(identity.uid);
+  }
+  return uids;
+}
+
 /** Opens leases and gates together, because a renewed lease keeps the NIC gates open. */
 async function openGates(
-  parts: Pick<HostGatesOptions, 'epochPath' | 'log' | 'raiseVolume'>
-    & Pick<HostContext, 'config' | 'ledger' | 'hypervisor'> & Witness,
-): Promise<Pick<OpenContext, 'leases' | 'network'> & { readonly gates: HostGates }> {
-  const { config: { runtimeDir, routed }, log } = parts;
+  parts: Pick<HostGatesOptions, 'epochPath' | 'log'>
+    & Pick<HostContext, 'config' | 'revoked' | 'hypervisor'> & Pick<OpenContext, 'ledger'>
+    & Witness,
+): Promise<Pick<OpenContext, 'leases' | 'network'> & Pick<HostContext, 'volumes'>
+  & { readonly gates: HostGates }> {
+  const { config: { runtimeDir, routed, uidBase }, log } = parts;
+  const vmUids = { uidBase, inUse: await uidsInUse(parts.hypervisor) };
   const network = {
-    nicGate: await NicGate.open({ tapPrefix, log, recordPath: join(runtimeDir, 'nic-gate.json') }),
+    nicGate: await NicGate.open(
+      { tapPrefix, log, vmUids, recordPath: join(runtimeDir, 'nic-gate.json') }),
     taps: await UnpluggedTaps.open(tapPrefix),
     routes: routed === null ? null : new AddressRoutes({ ...routed, log }),
   };
@@ -72,8 +86,10 @@ async function openGates(
     sleep: async (ms) => { await sleep(ms); },
     admitNics: (vm, leaseMs) => gates.admit(vm, leaseMs),
   });
-  const gates = new HostGates({ ...parts, ...network, leases });
-  return { leases, gates, network };
+  const volumes = openVolumeAccess(
+    { ...parts, material: parts.config.tls, vmsDirectory: vmsDirectoryOf(parts.config) });
+  const gates = new HostGates({ ...parts, ...network, leases, raiseVolume: volumes.gates.raise });
+  return { leases, gates, network, volumes };
 }
 
 /** Configuration of the links to shared volumes; null on a host without them. */
@@ -179,6 +195,18 @@ const peerHandlers = (
   }],
 });
 
+/** Parts of the runner that are built on the context. */
+interface LaterParts extends Witness, Pick<LocalHostOperations, 'read'> {
+  readonly gossip: HostGossip | null;
+  readonly runner: () => HostRunner | null;
+}
+
+const operatorSide = ({ runner, read }: Pick<LaterParts, 'runner' | 'read'>, log: Logger) =>
+  consoleServer(() => {
+    const operations = runner()?.localOperations(async () => ({}));
+    return operations === undefined ? null : { ...operations, read };
+  }, log);
+
 interface OpenContext {
   readonly context: HostContext;
   readonly ledger: Ledger & LedgerKeeping;
@@ -189,9 +217,7 @@ interface OpenContext {
 }
 
 export async function openContext(
-  config: HostConfig, log: Logger,
-  { gossip, runner, witnessEndsAtMs }:
-    { gossip: HostGossip | null; runner: () => HostRunner | null } & Witness,
+  config: HostConfig, log: Logger, { gossip, runner, read, witnessEndsAtMs }: LaterParts,
 ): Promise<OpenContext> {
   for (const directory of [config.stateDir, config.runtimeDir, config.memoryDir]) {
     await makeEnterable(directory);
@@ -204,9 +230,8 @@ export async function openContext(
   const hypervisor = await openHypervisor(config, qemu, log);
   const stores = await openStores(config);
   const ledger = joinedLedger(config, revoked, log);
-  const { leases, gates, network } = await openGates({
-    config, ledger, hypervisor, log, epochPath: stores.gatePath, witnessEndsAtMs,
-    raiseVolume: volumeRaiser({ material: config.tls, revoked }),
+  const { leases, gates, network, volumes } = await openGates({
+    config, ledger, hypervisor, log, epochPath: stores.gatePath, witnessEndsAtMs, revoked,
   });
   const engine = openMemoryEngine();
   const tunnelSocket = config.switchedOff.includes('quic')
@@ -222,7 +247,7 @@ export async function openContext(
     ...peerHandlers(runner, [
       crossSite, bootFileServer({ hypervisor, ledger }), gossip,
       imageServer({ config, ledger, imageOffers }),
-      consoleServer(() => runner()?.localOperations(async () => ({})) ?? null, log)]),
+      operatorSide({ runner, read }, log)]),
   });
   const { facts, ...resources } = await openResources(
     { config, qemu, log, peerPort: peers.port, lanePort: lanes.port });
@@ -231,7 +256,7 @@ export async function openContext(
   const context: HostContext = {
     config, host, facts, hypervisor, ledger, engine, lanes, revoked, signingKey, log,
     ...resources, points: new FaultPoints(), events: new EventEmitter(), settings,
-    switchedOff, forecasts, imageOffers,
+    switchedOff, forecasts, imageOffers, volumes,
     world: {
       host, ledger, nowMs,
       sign: (record) => signTransferRecord(record, signingKey),
@@ -251,6 +276,7 @@ export async function openContext(
   const close = async (): Promise<void> => {
     await Promise.all([peers.close(), context.replication.close(), forecasts.close()]);
     await lanes.close();
+    volumes.courier.stop();
     hypervisor.close();
     await ledger.close();
   };

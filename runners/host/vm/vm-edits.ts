@@ -1,13 +1,12 @@
 /** The host's part of `editVm` and `readVmLogs`. */
 import { isDeepStrictEqual } from 'node:util';
-import { codedActivities, withHeartbeat } from '../../../activities/coded-activity.ts';
+import type { Steps } from '../../../activities/host-activities.ts';
 import { isQuarantined } from '../../../contracts/cloud/ownership.ts';
 import { CodedError } from '../../../contracts/failures.ts';
 import type { EditHostActivities } from '../../../contracts/guest/edit.ts';
 import type { VmName } from '../../../contracts/identity.ts';
 import type { VmEntry } from '../../../contracts/ownership.ts';
 import type { VmSpec } from '../../../contracts/runner.ts';
-import { readTail } from '../../hypervisor/durable-file.ts';
 import { applyLiveEdit, withLiveChanges } from '../../hypervisor/hardware/live-edit.ts';
 import {
   applySpecEdit, dropDisksAside, writeDisksAside, type SpecEdit,
@@ -16,9 +15,7 @@ import type { Hypervisor } from '../../hypervisor/hypervisor.ts';
 import type { HostContext } from '../host-context.ts';
 import { fetchImages } from '../images/image-transfer.ts';
 import type { VmMutex } from './vm-mutex.ts';
-
-const consoleBytesMax = 64 * 1024;
-const qemuLogBytesMax = 16 * 1024;
+import { readLogs } from './vm-console.ts';
 
 async function editOf(hypervisor: Hypervisor, vm: VmName, after: VmSpec): Promise<SpecEdit> {
   const [before, { uid }] = await Promise.all([hypervisor.spec(vm), hypervisor.identity(vm)]);
@@ -79,32 +76,29 @@ function requireFit({ facts, offer, host }: HostContext, spec: VmSpec): void {
   }
 }
 
-export function editActivities(
+export function editSteps(
   context: HostContext, turns: VmMutex, ownEntry: (vm: VmName) => Promise<VmEntry>,
-): EditHostActivities {
+): Steps<EditHostActivities> {
   const { hypervisor } = context;
-  return codedActivities<EditHostActivities>({
-    prepareEdit: ({ vm, spec, imageSources }) => withHeartbeat(async (signal) => {
+  return {
+    prepareEdit: async ({ vm, spec, imageSources }, { signal }) => {
       requireFit(context, spec);
       await fetchImages(context, { vm, imageSources, signal });
       await turns.take(vm, async () => {
         await ownEntry(vm);
         await writeDisksAside(await editOf(hypervisor, vm, hypervisor.checkedSpec(spec)));
       });
-    }),
-    applyEdit: ({ vm }) => withHeartbeat(() => turns.take(vm, async () => {
+    },
+    applyEdit: ({ vm }) => turns.take(vm, async () => {
       const entry = await ownEntry(vm);
       if (await hypervisor.vmmPid(vm) === null) {
         if (entry.phase === 'owned') await followEdits(context, entry);
       } else if (entry.desired === 'running') await followLiveEdits(context, entry);
       await dropDisksAside(hypervisor.paths(vm));
-    })),
-    readVmLogs: ({ vm }) => withHeartbeat(async () => {
-      const { runState, incarnation } = await hypervisor.look(vm);
-      return { runState, incarnation, logs: {
-        console: await hypervisor.consoleTail({ vm, bytesMax: consoleBytesMax }),
-        qemu: await readTail(hypervisor.paths(vm).vmmLog, qemuLogBytesMax),
-      } };
     }),
-  });
+    readVmLogs: async ({ vm }) => {
+      const { runState, incarnation } = await hypervisor.look(vm);
+      return { runState, incarnation, logs: await readLogs(hypervisor, vm) };
+    },
+  };
 }

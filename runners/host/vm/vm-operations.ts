@@ -4,6 +4,7 @@
  */
 import { randomBytes } from 'node:crypto';
 import { existsSync } from 'node:fs';
+import { requireExpectedVm } from '../../../activities/host-vm-check.ts';
 import { isQuarantined } from '../../../contracts/cloud/ownership.ts';
 import { CodedError } from '../../../contracts/failures.ts';
 import {
@@ -15,11 +16,11 @@ import type { CreatedFiles, LifecycleHostActivities } from '../../../contracts/v
 import { withdrawPermit } from '../../edge/boot-permit.ts';
 import { disconnectedPath } from '../../hypervisor/disk/restore-record.ts';
 import type { Heir } from '../../hypervisor/hypervisor.ts';
-import type { VmIdentity } from '../../hypervisor/vm-directory.ts';
 import type { VmMonitor } from '../../hypervisor/vm-monitor.ts';
 import type { HostContext } from '../host-context.ts';
 import { exitText } from './lost-vms.ts';
 import { proposeUntilAnswered, readEntry } from '../migration/ledger-steps.ts';
+import { isLastStarted } from './ownership-steps.ts';
 import { VmCreations } from './vm-creations.ts';
 import { followEdits } from './vm-edits.ts';
 import type { VmMutex } from './vm-mutex.ts';
@@ -30,17 +31,6 @@ type Step<Name extends keyof LifecycleHostActivities> = Parameters<
 
 /** A new VMM's identity: 128 random bits. */
 export const newIncarnation = (): Incarnation => incarnation(randomBytes(16).toString('hex'));
-
-/**
- * Whether the local memory image is the one that ran last. The incarnation in the ledger decides,
- * stamped or not, because the stamp is written after the start. After a declined start the ledger
- * names none, and the stamp decides. Pure.
- */
-export const isLastStarted = <Image extends Pick<VmIdentity, 'incarnation' | 'imageStamp'>>(
-  image: Image, { startedBy, lastStarted }: Pick<VmEntry, 'startedBy' | 'lastStarted'>,
-): image is Image & { readonly incarnation: Incarnation } =>
-  image.incarnation !== null
-    && (startedBy === null ? image.imageStamp === lastStarted : startedBy === image.incarnation);
 
 /** Vetoes starts and removals of a protected VM; see ../recovery/copy-guard.ts. */
 export interface VmGuard {
@@ -68,6 +58,8 @@ export class VmOperations {
   async ownEntry(vm: VmName): Promise<VmEntry> {
     const entry = await readEntry(this.#context.world, vm);
     if (entry === null) throw new CodedError('vm/unknown', `${vm} is not in the ledger`);
+    // The step may have waited for images or for the VM's mutex since its first check.
+    requireExpectedVm(entry);
     if (entry.owner !== this.#context.host) {
       throw new CodedError('ownership/refused', `${vm} belongs to ${entry.owner ?? 'nobody'}`);
     }
@@ -184,7 +176,7 @@ export class VmOperations {
       entry = await this.ownEntry(entry.vm);
     }
     // The VMM opens the disks when it starts: nobody of before may write them any more.
-    await (await this.#context.gatesOf(entry.vm)).raise(entry.epoch);
+    await (await this.#context.gatesOf(entry.vm)).raise(entry.epoch, entry.volumePermit);
     await followEdits(this.#context, entry);
     const { memoryBytes } = await hypervisor.spec(entry.vm);
     const fresh = newIncarnation();
@@ -208,7 +200,7 @@ export class VmOperations {
     const { world, hypervisor } = this.#context;
     const { vm, epoch } = entry;
     const gates = await this.#context.gatesOf(vm);
-    await gates.raise(epoch);
+    await gates.raise(epoch, entry.volumePermit);
     if (isQuarantined(entry) || existsSync(disconnectedPath(hypervisor.paths(vm)))) {
       await gates.closeNics({ keepsRunning: true });
     }
