@@ -53,12 +53,12 @@ export type VmSteps = Steps<HostActivities & OfflineHostActivities & PlanHostAct
 
 type Step = (input: never, call: StepCall) => Promise<unknown>;
 type Activity = (input: never) => Promise<unknown>;
-type ReadVm = (vm: VmName) => Promise<VmEntry | null>;
+type ReadVm = (vm: VmName, signal: AbortSignal) => Promise<VmEntry | null>;
 
 /** These find their session by its migration id, and must reach it while the ledger is down. */
 const sessionSteps: ReadonlySet<string> = new Set<keyof VmSteps>([
   'copyDisk', 'copyMemoryAndSwitchOver', 'copyStoppedVm', 'commandSession', 'peekSession',
-  'awaitEnding',
+  'awaitEnding', 'abortSource',
 ]);
 
 function onExpectedVm(step: Step, readVm: ReadVm): Step {
@@ -66,7 +66,7 @@ function onExpectedVm(step: Step, readVm: ReadVm): Step {
     const expected = expectedVmOfStep();
     if (expected === undefined) return step(input, call);
     return whileExpecting(expected, async () => {
-      requireExpectedVm(await readVm(expected.vm as VmName));
+      requireExpectedVm(await readVm(expected.vm as VmName, call.signal));
       call.signal.throwIfAborted();
       return step(input, call);
     });

@@ -1,5 +1,6 @@
 /** Reads from a runner itself, on its local socket or with the operator's certificate. */
 import { randomUUID } from 'node:crypto';
+import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
 import { isDeepStrictEqual } from 'node:util';
 import { identityOf } from '../../contracts/api/expected-vm.ts';
@@ -28,7 +29,11 @@ export const hostsAtOnce = 32;
 async function connectToRunner(backend: Services, facts: HostFacts): Promise<Socket | null> {
   const { hosts, tls, revokedPath } = await backend.config();
   const socketPath = hosts[facts.name]?.localSocket;
-  if (socketPath !== undefined) return connect(socketPath);
+  if (socketPath !== undefined) {
+    // A user who may not open the local socket still has the peer port.
+    const socket = connect(socketPath);
+    if (await once(socket, 'connect').then(() => true, () => false)) return socket;
+  }
   if (isEdge(facts)) return null;
   return connectTls({
     host: facts.migrationAddress, port: facts.peerPort, protocol: consoleProtocol, material: tls,

@@ -11,7 +11,7 @@ export async function hearHosts(
   { backend }: { readonly backend: StatusSources }, all: readonly HostView[],
 ): Promise<readonly GossipView[]> {
   if (whomToAsk(all).length === 0) return [];
-  const reported = await (await backend.ledger()).readReports('gossip');
+  const reported = await (await backend.ledger()).readReports('gossip').catch(() => []);
   if (reported !== null && reported.length > 0) return reported;
   const hosts = whomToAsk(all.filter(({ facts }) =>
     reported === null || !facts.features.includes(statusReportFeature)));

@@ -17,6 +17,7 @@ import { loadPolicy } from './identity/policy.ts';
 import type { Policy } from './identity/policy.ts';
 import { Tokens } from './identity/tokens.ts';
 import { CallerLimits } from './limits/caller-limits.ts';
+import { sharedReads, type SharedRead } from './shared-reads.ts';
 import { StateFile } from './state-file.ts';
 
 export interface ServiceParts {
@@ -37,6 +38,7 @@ export interface Services extends ServiceParts {
   readonly policy: Policy;
   readonly idempotencyKeys: IdempotencyKeys;
   readonly consoles: Consoles;
+  readonly shared: SharedRead;
   readonly limits: CallerLimits;
   /** When each alert was acted on, by request id. */
   readonly handledAlerts: StateFile<number>;
@@ -52,7 +54,7 @@ export async function openServices(
   const revoked = openRevocationList({ path: revokedPath, caPath });
   const logins = new Logins({ ...parts, stateDir, tokens });
   return {
-    ...parts,
+    ...parts, shared: sharedReads(parts.now),
     limits: new CallerLimits(parts.config, parts.now),
     audit, tokens, logins, templates: new StateFile(join(stateDir, 'templates.json')),
     identities: new Identities({ ...parts, audit, tokens, logins, caPath, revoked }), revoked,

@@ -70,6 +70,12 @@ it('leaves edge hosts and closed ports to the workflow', async () => {
   }
 });
 
+it('uses the peer port if the local socket does not open', async () => {
+  const config = { ...await context.backend.config(), hosts: { [hostA]: { localSocket: `${served.dir}/absent.sock` } } };
+  const backend = { ...context.backend, config: async () => config as never };
+  expect(await readDirectly(backend, hostWith(), { kind: 'logs', vm })).toEqual(answers['logs']);
+});
+
 it('answers neither a host nor an invalid name', async () => {
   expect(await readDirectly(contextOf(asHost(hostB)).backend, hostWith(), { kind: 'logs', vm })).toBeNull();
   await expect(readDirectly(context.backend, hostWith(), { kind: 'logs', vm: 'My VM' as typeof vm }))

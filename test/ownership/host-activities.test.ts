@@ -3,8 +3,10 @@ import { MockActivityEnvironment } from '@temporalio/testing';
 import { beforeEach, expect, it, vi } from 'vitest';
 import { createHostActivities } from '../../activities/host-activities.ts';
 import { identityOf } from '../../contracts/api/expected-vm.ts';
+import { CodedError } from '../../contracts/failures.ts';
 import type { VmEntry } from '../../contracts/ownership.ts';
 import type { HostContext } from '../../runners/host/host-context.ts';
+import { readEntry } from '../../runners/host/migration/ledger-steps.ts';
 import { VmMutex } from '../../runners/host/vm/vm-mutex.ts';
 import { VmOperations } from '../../runners/host/vm/vm-operations.ts';
 
@@ -33,6 +35,7 @@ it('removes the files of a VM whose entry is gone', async () => {
 
 it('needs no ledger for a session, or for a step of an older workflow', async () => {
   expect(await run('commandSession', act)).toBe('done');
+  expect(await run('abortSource', act)).toBe('done');
   expect(await run('stopVm', act, [])).toBe('done');
   expect(readVm).not.toHaveBeenCalled();
 });
@@ -49,4 +52,11 @@ it('does not bind background work that outlives the step', async () => {
   await run('startVm', async () => { background = ended.promise.then(() => vms.ownEntry(first.vm)); });
   ended.resolve();
   expect(await background).toBe(later);
+});
+
+it('stops asking a silent ledger when the attempt has ended', async () => {
+  readVm.mockRejectedValueOnce(new CodedError('ownership/unreachable', 'it is down'));
+  const attempt = new AbortController();
+  const world = { ledger: { readVm }, sleep: async () => attempt.abort(new Error('timed out')) };
+  await expect(readEntry(world as never, first.vm, attempt.signal)).rejects.toThrow('timed out');
 });

@@ -21,8 +21,9 @@ export const clusterOperations: readonly Operation[] = [
   operation({
     id: 'getStatus', route: 'GET /v1/status', access: 'read', cli: ['status'], resource: 'cluster',
     summary: 'Check Temporal, the ledger and the control worker', output: resources.status,
-    run: async ({ backend }) => {
-      const { parts, hosts, vms, migrations } = await readClusterStatus(await backend.config());
+    run: async ({ backend, services }) => {
+      const { parts, hosts, vms, migrations } =
+        await services.shared('status', async () => readClusterStatus(await backend.config()));
       const [hostCount, vmCount] = [hosts?.length, vms?.length];
       return { parts, hostCount, vmCount, migrations: migrations ?? [] };
     },

@@ -15,7 +15,7 @@ import {
 import * as resources from '../../../contracts/api/resources.ts';
 import { recoveryPlan as plan } from '../../../contracts/replication/plan.ts';
 import {
-  backupVmType, fencingModes, protectVmType, unprotectVmType,
+  backupVmType, fencingModes, protectedVms, protectVmType, unprotectVmType,
 } from '../../../contracts/replication/protection.ts';
 import { handOverVmsType, recoverVmsType } from '../../../contracts/replication/recovery.ts';
 import { restoreVmType } from '../../../contracts/replication/restore.ts';
@@ -34,9 +34,13 @@ export const protectionOperations: readonly Operation[] = [
     id: 'listProtections', route: 'GET /v1/protections', access: 'read', inProjects: true,
     resource: 'projects',
     summary: 'List protected VMs with the age of their newest point', item: resources.protection,
-    list: async ({ backend, may }) => {
+    list: async ({ backend, services, may }) => {
       const entries = await (await backend.ledger()).listVms();
-      return readReplication(backend, entries.filter(({ spec }) => may(spec.project)));
+      // A VM that was just protected or migrated shows at once.
+      const rows = await services.shared(`replication ${JSON.stringify(protectedVms(entries))}`,
+        () => readReplication(backend, entries));
+      const visible = new Set(entries.flatMap(({ vm, spec }) => (may(spec.project) ? vm : [])));
+      return rows.filter(({ vm }) => visible.has(vm));
     },
     key: ({ vm }) => vm,
   }),

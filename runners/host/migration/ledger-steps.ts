@@ -24,8 +24,11 @@ export const isLedgerFull = (error: unknown): boolean =>
   error instanceof CodedError && error.code === 'disk/full';
 
 /** Linearizable read that waits out a silent ledger. */
-export async function readEntry(world: LedgerAccess, vm: VmName): Promise<VmEntry | null> {
+export async function readEntry(
+  world: LedgerAccess, vm: VmName, signal?: AbortSignal,
+): Promise<VmEntry | null> {
   for (;;) {
+    signal?.throwIfAborted();
     try {
       return await world.ledger.readVm(vm);
     } catch (error) {

@@ -89,7 +89,7 @@ export async function openWorker(
     connection: connection.current, namespace: config.temporal.namespace,
     taskQueue: hostTaskQueue(host),
     activities: {
-      ...createHostActivities(steps, (vm) => readEntry(context.world, vm)),
+      ...createHostActivities(steps, (vm, signal) => readEntry(context.world, vm, signal)),
       ...repositoryCheckActivities(context.ledger, (...args) => connectivity.check(...args)),
     },
     dataConverter: workerDataConverter(config.payloadKeysPath),
