@@ -48,5 +48,6 @@ export function uidRangeProblem(
   if (range === undefined) return null;
   return `uids ${uidBase} to ${uidBase + vmUidCount - 1} overlap the range of ${range.account} in `
     + `${range.file} (${range.first} to ${range.first + range.count - 1}), so that account can `
-    + `read the memory and disks of VMs. Drain the host and set uidBase to ${freeUidBase(ranges)}`;
+    + `read the memory and disks of VMs. Drain the host and set uidBase to ${freeUidBase(ranges)}`
+    + ', then reboot it, because the old uids stay blocked from the network until then';
 }
