@@ -139,7 +139,7 @@ async function failedCall(options: ConnectionOptions): Promise<ReturnType<typeof
 /** One call on a connection of its own, without retries. Throws temporal/unreachable. */
 export async function pingTemporal(target: TemporalTarget, timeoutMs: number): Promise<void> {
   const { address, namespace } = target;
-  const options = await temporalConnectionOptions(target);
+  const options = renewing(target, await temporalConnectionOptions(target));
   const connection = Connection.lazy({ ...options, interceptors: [] });
   try {
     await connection.withDeadline(Date.now() + timeoutMs,
