@@ -172,7 +172,9 @@ const examplesStep = {
 
 /** All parts and the programs that they are tested against, unless `filters` select other tests. */
 export const integrationTestSteps = (filters) => {
-  if (!selectsIsolatedTest(filters, ['integrations', 'deployment'])) return [];
+  if (!selectsIsolatedTest(filters, ['integrations', 'deployment'])) {
+    return selectsIsolatedTest(filters, ['released-programs']) ? stepsOfParts(['python']) : [];
+  }
   return [
     ...stepsOfParts(Object.keys(parts)), examplesStep,
     toolStep('tofu', ['opentofu=1.11.5', 'kubernetes-server=1.34.3', 'kubernetes-client=1.34.3',

@@ -4,6 +4,7 @@ import { describe, expect, it } from 'vitest';
 import { commandBreaks, describeTree } from './commands.ts';
 import { readFixture } from './fixture.ts';
 import { zodFields } from './interface.ts';
+import { outputBreaks, shapeOf } from './json-shape.ts';
 import { apiBreaks, type Api, type Route, type Schema } from './openapi.ts';
 
 it('finds zod fields at any depth, but not the options of a check', () => {
@@ -80,5 +81,24 @@ describe('the API', () => {
       result(api)['added'] = { type: 'string' };
       api.schemas['Operation']!.required!.push('added');
     })).toEqual([]);
+  });
+});
+
+describe('JSON output', () => {
+  const output = { exitCode: 3, vms: [{ vm: 'db', target: null }], predicted: { totalMs: 5 } };
+
+  it.each([
+    ['.exitCode was 3, is 4', { exitCode: 4 }],
+    ['.vms was array, is object', { vms: {} }],
+    ['.vms[] is gone', { vms: [] }],
+    ['.vms[].target is gone', { vms: [{ vm: 'db' }] }],
+    ['.vms[].vm was string, is null', { vms: [{ vm: null, target: null }] }],
+    ['.predicted.totalMs was number, is string', { predicted: { totalMs: '5' } }],
+  ])('breaks when %s', (what, change) => {
+    expect(outputBreaks(shapeOf(output), { ...output, ...change })).toEqual([what]);
+  });
+
+  it('may have other values and more fields, and lack a measurement', () => {
+    expect(outputBreaks(shapeOf(output), { exitCode: 3, vms: [{ vm: 'web', target: 'h2', added: 1 }] })).toEqual([]);
   });
 });

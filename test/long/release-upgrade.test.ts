@@ -4,8 +4,7 @@
  * TypeScript comes from git; it runs on this build's native programs.
  */
 import { execFile } from 'node:child_process';
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { afterAll, beforeAll, expect, it } from 'vitest';
@@ -13,9 +12,10 @@ import { meetGuest } from '../../lab/bench/measure.ts';
 import { servicesOf } from '../../lab/compose.ts';
 import { Lab } from '../../lab/lab.ts';
 import { listLabs, readLabState } from '../../lab/state.ts';
-import { cacheDirectory, installationRoot, scriptPath } from '../../lib/installation.ts';
+import { installationRoot, scriptPath } from '../../lib/installation.ts';
 import { describeInLab } from '../support/lab-needs.ts';
 import { until } from '../support/move-stage.ts';
+import { unpackRelease } from '../support/released-source.ts';
 
 const run = promisify(execFile);
 const purpose = `release-${process.pid}`;
@@ -52,14 +52,7 @@ describeInLab('a cluster of release 16ff700', () => {
   }
 
   beforeAll(async () => {
-    release = mkdtempSync(join(tmpdir(), 'novacron-release-'));
-    await run('sh', ['-c', 'git archive 16ff700 -- . ":!native" | tar -x -C "$0" && chmod 755 "$0"',
-      release], { cwd: installationRoot });
-    mkdirSync(join(release, 'build'));
-    symlinkSync(cacheDirectory, join(release, '.cache'));
-    for (const name of ['node_modules', 'native']) {
-      symlinkSync(join(installationRoot, name), join(release, name));
-    }
+    release = unpackRelease('16ff700');
     const demo = await novacron(release, 'demo', '--memory', '256MiB', '--disk', '32MiB',
       '--working-set', '16MiB', '--dirty-rate', '1MB/s');
     firstMigration = demo.workflowId;
