@@ -24,6 +24,7 @@ export interface World extends ClientWorld {
   readonly interrupted: Promise<void>;
   readonly openBackend: (places: ConfigPlaces) => Backend;
   readonly readTextFile: (path: string) => Promise<string>;
+  readonly isInputTerminal?: boolean;
   /** Asks at a terminal without echo; otherwise reads standard input. */
   readonly readSecret: (prompt: string) => Promise<string>;
   /** Runs a NovaCron program on this process's streams and returns its exit code. */

@@ -40,7 +40,7 @@ export const exitCodeMeanings: Readonly<Record<ExitCode, string>> = {
 
 const notAllowedCodes: readonly FailureCode[] = ['link/refused', 'ownership/role',
   'certificate/revoked', 'temporal/refused', 'api/unauthenticated', 'api/forbidden',
-  'login/refused', 'login/ended'];
+  'login/refused', 'login/failed', 'login/ended'];
 const refusedFamilies = ['preflight', 'vm', 'host', 'site', 'migration', 'evacuation', 'schedule',
   'api', 'project'];
 const refusedCodes: readonly FailureCode[] = ['ownership/refused', 'ownership/outdated',

@@ -8,6 +8,7 @@ import { basename } from 'node:path';
 import { createInterface } from 'node:readline';
 import { text } from 'node:stream/consumers';
 import { setTimeout as delay } from 'node:timers/promises';
+import { isatty } from 'node:tty';
 import { CodedError } from '../contracts/failures.ts';
 import { attachConsole } from '../client/host-socket.ts';
 import { cacheDirectory, commandName, scriptPath } from '../lib/installation.ts';
@@ -100,6 +101,7 @@ const world: World = {
   openBackend: lazyBackend,
   // Not by its path: standard input may be a socket, which can't be opened again.
   readTextFile: (path) => path === '/dev/stdin' ? text(process.stdin) : readFile(path, 'utf8'),
+  isInputTerminal: isatty(0),
   readSecret, runProgram,
   joinConsole: (socket) => attachConsole(socket, process),
 };

@@ -353,6 +353,8 @@ export const failures = {
     'Start it, or correct `api.url` in the configuration.'),
   'login/refused': row('Wrong token', false, 'requester',
     'Paste all of it, or run `novacron token create NAME --role admin` on the first machine.'),
+  'login/failed': row('Single sign-on failed', false, 'requester',
+    'Run `novacron login` again, or use an admin\'s API token with `--method token`.'),
   'login/unreachable': row('The API server is unreachable or not trusted', true, 'operator',
     'Run `novacron login URL` with the page\'s address from `init`; `--ca` names its authority.'),
   'login/ended': row('The login has ended', false, 'requester',

@@ -21,7 +21,7 @@ function typesOnly(schema: Json): Json {
 }
 
 function documentWith(errors: Json): string {
-  const forPrograms = operations.filter(({ output }) => output !== 'redirect');
+  const forPrograms = operations.filter(({ path }) => !path.startsWith('/v1/oidc/'));
   return JSON.stringify(openApiDocument(forPrograms), (key, value: Json | null) => {
     if (typeof value?.['type'] === 'string' || value?.['oneOf']) return typesOnly(value);
     if (key === 'text/event-stream') return { schema: { type: 'string' } };

@@ -20,7 +20,7 @@ import { addressText, credentialsDir, temporalTargetOf } from './config-files.ts
 import { configPath, ports } from './machine.ts';
 import type { Machine } from './machine.ts';
 
-type Server = NonNullable<OperatorConfig['api']>;
+export type Server = NonNullable<OperatorConfig['api']>;
 
 /** The server to ask: the one that the user names, or that of this host's cluster. */
 export function serverOf(machine: Machine | null, url?: string, ca?: string): Server {
@@ -62,6 +62,7 @@ export interface LoginRequest {
   readonly path: string;
   readonly server: Server;
   readonly machine: Machine | null;
+  /** An API token, or that of an approved device flow. */
   readonly token: string;
   readonly valid: string;
 }
@@ -107,7 +108,7 @@ export async function logOut(path: string): Promise<{ readonly problem: string |
 }
 
 /** The remedies of the API's failures name settings that a login does not have yet. */
-function explained(error: unknown): never {
+export function explained(error: unknown): never {
   const { code, detail } = failureOfError(error);
   if (code === 'api/unauthenticated') throw new CodedError('login/refused', detail);
   if (code !== 'api/unreachable') throw error;
@@ -117,7 +118,7 @@ function explained(error: unknown): never {
 /** A login that exists ends only once the new one is granted. */
 export async function logIn(request: LoginRequest): Promise<LoginGrant> {
   const { path, server, token, valid } = request;
-  if (!/^nct_[\w-]{1,200}$/.test(token)) {
+  if (!/^nc[td]_[\w-]{1,200}$/.test(token)) {
     throw new CodedError('login/refused', 'an API token is one word that starts with nct_');
   }
   const { publicKey, privateKey } = generateKeyPairSync('ec', {

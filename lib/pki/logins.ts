@@ -13,15 +13,18 @@ export const loginLifeMs = { min: 30_000, max: 7 * 86_400_000 } as const;
 
 /** The API's response to a login. */
 export const loginGrant = z.object({
-  name: z.string(), expiresAtMs: z.int(), certPem: z.string(), caPem: z.string(),
+  name: z.string(), user: z.string(), expiresAtMs: z.int(), certPem: z.string(), caPem: z.string(),
   revoked: z.string().describe('The revocation list'),
   cluster: clusterSettings, authority: endpointAddress, uiUrl: z.string().nullable(),
   files: z.record(z.string(), z.string()).describe('Payload keys and Temporal credentials'),
 });
 export type LoginGrant = z.infer<typeof loginGrant>;
 
-/** `id` has eight hex digits. The token's name shows in the audit log, as far as it fits. */
-export const loginName = (id: string, token: string): string => `login-${id}-${token}`.slice(0, 40);
+/** `id` has eight hex digits. The user's name shows in the audit log, as far as it fits. */
+export function loginName(id: string, user: string): string {
+  const name = user.replace(/^\w+:/, '').toLowerCase().replace(/[^a-z0-9]+/g, '-');
+  return `login-${id}-${name.replace(/^-/, '') || 'user'}`.slice(0, 40).replace(/-$/, '');
+}
 
 export const isLogin = ({ role, name }: Identity): boolean =>
   role === 'operator' && /^login-[0-9a-f]{8}-/.test(name);

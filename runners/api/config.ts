@@ -58,8 +58,8 @@ export const apiConfig = z.strictObject({
     issuer: secureUrl,
     /** The `aud` that access tokens must have. */
     audience: z.string().trim().min(1),
-    /** Whether ID tokens for `clientId` work as bearer tokens. Default: if it is `audience`. */
-    acceptIdTokens: z.boolean().optional(),
+    /** Lets ID tokens for `audience` work as bearer tokens, as in release 0.2.0. */
+    acceptIdTokens: z.boolean().default(false),
     /** The client with which browsers sign in. */
     clientId: z.string().trim().min(1).optional(),
     /** File with that client's secret; none for a public client. */
@@ -69,6 +69,15 @@ export const apiConfig = z.strictObject({
       .default('client_secret_basic'),
     /** Scopes that a browser asks for. */
     scope: z.string().default('openid'),
+    /** The client with which `novacron login` signs in by the device flow. */
+    device: z.strictObject({
+      /** Its id. Google and Okta need another type of client than for browsers. */
+      clientId: z.string().trim().min(1),
+      /** File with its secret; none for a public client. */
+      clientSecretPath: pathField.optional(),
+      /** Scopes that it asks for. Default: `oidc.scope`. */
+      scope: z.string().optional(),
+    }).optional(),
     /** The claim that names the user. */
     userClaim: z.string().trim().default('sub'),
     /** The claim that lists the user's groups; a nested one as in `realm_access.roles`. */

@@ -64,14 +64,14 @@ export class Consoles {
   readonly #server = new WebSocketServer({ noServer: true, maxPayload: messageBytesMax });
   readonly #tickets = new Map<string, Console>();
   /** QEMU serves one serial client at a time, so the newest of a name ends the one before. */
-  readonly #newest = new Map<string, { readonly stream: Duplex; socket?: WebSocket }>();
+  readonly #newest = new Map<string, Console & { readonly socket?: WebSocket }>();
 
   issueTicket(console: Console): string {
     const { name, stream } = console;
     const earlier = this.#newest.get(name);
     earlier?.socket?.close(1000, 'The console was opened in another window');
     earlier?.stream.destroy();
-    this.#newest.set(name, { stream });
+    this.#newest.set(name, console);
     const ticket = randomBytes(32).toString('base64url');
     this.#tickets.set(ticket, console);
     setTimeout(() => this.#tickets.has(ticket) && stream.destroy(), ticketLifeMs).unref();
@@ -101,6 +101,12 @@ export class Consoles {
     return null;
   }
 
+  /** Closes the consoles of ended sessions without waiting for their next check. */
+  async closeEnded(): Promise<void> {
+    await Promise.all([...this.#newest.values()].map(({ verify, socket, stream }) =>
+      verify().catch(() => socket && endSession(socket, stream))));
+  }
+
   close(): void {
     for (const socket of this.#server.clients) socket.terminate();
     for (const { stream } of this.#newest.values()) stream.destroy();
@@ -118,7 +124,7 @@ export class Consoles {
         endSession(socket.on('error', () => socket.terminate()), stream);
         return;
       }
-      this.#newest.set(name, { stream, socket });
+      this.#newest.set(name, { ...console, socket });
       relay(socket, console);
     });
   }

@@ -36,8 +36,9 @@ type Reference = (schema: z.ZodType, fallbackName: string) => Json;
 
 function describe(row: Operation, reference: Reference): Json {
   const { id, summary, access, path, input, output, hasBody, isLong } = row;
-  const json = (schema: z.ZodType, role: string): Json =>
-    ({ 'application/json': { schema: reference(schema, `${capitalised(id)}${role}`) } });
+  const json = (schema: z.ZodType, role: string, type = 'application/json'): Json =>
+    ({ [type]: { schema: reference(schema, `${capitalised(id)}${role}`) } });
+  const form = row.isForm && 'application/x-www-form-urlencoded';
   const takesBody = hasBody && Object.keys(input.shape).length > 0;
   return {
     operationId: id, summary, tags: [path.split('/')[2] ?? 'health'], 'x-access': access,
@@ -47,7 +48,7 @@ function describe(row: Operation, reference: Reference): Json {
       ...(hasBody ? [] : parametersOf(input.shape, 'query')),
       ...(isLong ? parametersOf({ 'Idempotency-Key': idempotencyKey.optional() }, 'header') : []),
     ],
-    ...(takesBody && { requestBody: { required: true, content: json(input, 'Request') } }),
+    ...(takesBody && { requestBody: { required: true, content: json(input, 'Request', form) } }),
     responses: {
       ...(output === 'redirect' ? { 302: { description: 'Redirect' } } : { [isLong ? 202 : 200]: {
         description: isLong ? 'The operation has started' : 'Success',

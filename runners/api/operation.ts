@@ -56,6 +56,8 @@ interface Head<R extends Route, Shape> {
   readonly isUnaudited?: true;
   /** Ignores unknown fields, in a body whose format another program owns. */
   readonly isLenient?: true;
+  /** The body is a URL-encoded form, as another protocol prescribes. */
+  readonly isForm?: true;
   /** Default: `apiLimits.bodyBytesMax`. */
   readonly bodyBytesMax?: number;
 }

@@ -1,4 +1,5 @@
 /** Reads a request's query or JSON body within the API's limits. */
+import { parse as parseForm } from 'node:querystring';
 import type { Context } from 'hono';
 import type { z } from 'zod';
 import { apiLimits } from '../../contracts/api/requests.ts';
@@ -70,7 +71,9 @@ function queryValue(field: z.ZodType | undefined, text: string): unknown {
 
 /** The input as sent, before validation. */
 export async function rawInput(http: Context, row: Operation): Promise<unknown> {
-  if (row.hasBody) return readBody(http, row.bodyBytesMax ?? apiLimits.bodyBytesMax);
+  const { bodyBytesMax = apiLimits.bodyBytesMax } = row;
+  if (row.isForm) return parseForm((await readBytes(http.req.raw, bodyBytesMax)).toString());
+  if (row.hasBody) return readBody(http, bodyBytesMax);
   const fields = new Map<string, z.ZodType>(Object.entries(row.input.shape));
   return Object.fromEntries(Object.entries(http.req.query())
     .map(([name, text]) => [name, queryValue(fields.get(name), text ?? '')]));

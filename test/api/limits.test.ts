@@ -98,8 +98,8 @@ it('keeps one viewer from filling the log by signing in and out', async () => {
 it('takes room for a session from the identity that has the most', () => {
   const sessions = new Sessions(3);
   const ids = ['ann', 'eve', 'eve', 'eve', 'eve', 'bob'].map((actor) =>
-    sessions.add({ actor, verify: async () => ({ name: actor, grants: [] }) }, 0));
-  expect(ids.map((id) => sessions.find(id, 0)?.actor)).toEqual(['ann', undefined, undefined, undefined, 'eve', 'bob']);
+    sessions.add({ kind: 'browser', user: actor, verify: async () => ({ name: actor, grants: [] }) }, 0));
+  expect(ids.map((id) => sessions.find(id, 0)?.user)).toEqual(['ann', undefined, undefined, undefined, 'eve', 'bob']);
 });
 
 it('does not log an upload that breaks off as an error of its own', async () => {

@@ -2,44 +2,19 @@
 import { generateKeyPairSync } from 'node:crypto';
 import { existsSync, globSync, statSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { afterAll, beforeAll, expect, it } from 'vitest';
+import { afterAll, expect, it } from 'vitest';
 import { ApiCaller } from '../../client/api/api-caller.ts';
 import { readCertificates } from '../../client/diagnosis/cluster-status.ts';
 import { loadOperatorConfig, loginConfigPath } from '../../client/operator-config.ts';
 import { logIn, logOut, serverOf } from '../../infra/cluster/login.ts';
-import { createPayloadKeys } from '../../lib/codec/payload-keys.ts';
 import { renewCertificate, revokeLogin, signLogin } from '../../lib/pki/authority-client.ts';
-import { serveAuthority } from '../../lib/pki/authority-endpoint.ts';
 import { issueCertificate, readCertificate } from '../../lib/pki/certificates.ts';
-import { apiIdentity } from '../../lib/pki/logins.ts';
-import { localApi } from './local-api.ts';
-import type { LocalApi } from './local-api.ts';
+import { apiWithLogins } from './local-logins.ts';
 
-const cluster = {
-  temporal: { address: '127.0.0.1:1', namespace: 'default' }, ledger: { address: '127.0.0.1', port: 1, others: [] } };
-const startAuthority = (dir: string, port: number) =>
-  serveAuthority({ dir, address: '127.0.0.1', port, now: Date.now, cluster });
-const published: string[] = [];
-let api: LocalApi;
-let authority: Awaited<ReturnType<typeof startAuthority>>;
-const endpoint = () => ({ address: '127.0.0.1', port: authority.port });
-
-beforeAll(async () => {
-  api = await localApi({}, async (dir) => {
-    await createPayloadKeys(join(dir, 'payload-keys.json'), Date.now());
-    authority = await startAuthority(dir, 0);
-    const tls = await issueCertificate({ dir, identity: apiIdentity, addresses: [], nowMs: Date.now() });
-    return { tls, authority: endpoint(), temporal: { uiUrl: 'https://vms.example.net:7444' } };
-  });
-  const ledger = await api.backend.ledger();
-  Object.assign(api.backend,
-    { ledger: async () => Object.assign(ledger, { publishRevocations: async (list: string) => published.push(list) }) });
-  await api.admin('PUT /v1/projects/shop', {});
-});
-afterAll(async () => {
-  await api.close();
-  await authority.close();
-});
+const api = await apiWithLogins();
+const { endpoint, published } = api;
+await api.admin('PUT /v1/projects/shop', {});
+afterAll(api.close);
 
 async function login(user: string, token: string, valid = '12h') {
   const environment = { HOME: join(api.dir, user) };
@@ -60,7 +35,7 @@ it('gives an admin a private configuration that ends no later than the token', a
   expect(await new ApiCaller(config).call('GET /v1/session')).toMatchObject({ name: `certificate:${grant.name}` });
   expect((await api.admin('GET /v1/audit?action=createLogin')).body.items[0]).toMatchObject({ actor: 'token:ann', outcome: 'succeeded' });
   expect(await readCertificates(config), 'status has nothing to warn about').toEqual([]);
-  await expect(renewCertificate({ endpoint: endpoint(), material: config.tls, nowMs: notAfterMs - 1_000 }))
+  await expect(renewCertificate({ endpoint, material: config.tls, nowMs: notAfterMs - 1_000 }))
     .rejects.toThrow(/not renewed/);
   await expect(new ApiCaller(config).call('POST /v1/logins', { publicKey: newKey() })).rejects.toThrow(/needs an API token/);
 });
@@ -81,9 +56,9 @@ it('is signed and revoked for the API server only, and only under the name of a 
   const request = { name: 'login-00000000-x', publicKey: newKey(), validMs: 60_000 };
   for (const role of ['host', 'operator', 'web'] as const) {
     const material = await api.issue({ role, name: 'h2' });
-    await expect(signLogin({ endpoint: endpoint(), material }, request)).rejects.toMatchObject({ code: 'ownership/role' });
+    await expect(signLogin({ endpoint, material }, request)).rejects.toMatchObject({ code: 'ownership/role' });
   }
-  const own = { endpoint: endpoint(), material: (await api.backend.config()).tls };
+  const own = { endpoint, material: (await api.backend.config()).tls };
   await expect(signLogin(own, { ...request, name: 'ann' })).rejects.toThrow(/not the name of a login/);
   await expect(revokeLogin(own, 'ann')).rejects.toThrow(/not the name of a login/);
   await signLogin(own, request);
@@ -94,7 +69,7 @@ it('renews the page\'s certificate with its names, and files it where release 0.
   const addresses = ['192.0.2.1', 'vms.example.net'];
   const material = await issueCertificate({ dir: api.dir, identity: { role: 'web', name: 'h1' }, addresses,
     validMs: 3_600_000, nowMs: Date.now() - 3_000_000 });
-  const renewed = await renewCertificate({ endpoint: endpoint(), material, nowMs: Date.now() });
+  const renewed = await renewCertificate({ endpoint, material, nowMs: Date.now() });
   expect(renewed).toMatchObject({ isRenewed: true, addresses });
   const filed = await Promise.all(globSync(join(api.dir, 'issued/*.pem')).map(readCertificate));
   expect(new Set(filed.map(({ identity }) => identity.role))).toEqual(new Set(['operator', 'control', 'host']));
@@ -110,13 +85,13 @@ it('ends with a logout or the next login', async () => {
 
 it('ends with its token, also if the authority is down just then', async () => {
   const { config, isRevoked } = await login('dan', await api.token({ name: 'dan', role: 'admin' }));
-  await authority.close();
+  await api.stopAuthority();
   await api.admin('DELETE /v1/tokens/dan');
   await api.token({ name: 'dan', role: 'admin' });
   await expect(new ApiCaller(config).call('GET /v1/session')).rejects.toThrow(/the login has ended/);
   await expect(api.server.services.logins.revokeEnded()).rejects.toMatchObject({ code: 'host/unreachable' });
   published.splice(0);
-  authority = await startAuthority(api.dir, authority.port);
+  await api.startAuthority();
   await expect.poll(() => published.length, { timeout: 30_000 }).toBe(1);
   expect(isRevoked()).toBe(true);
 });

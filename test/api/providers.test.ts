@@ -1,11 +1,7 @@
 /** The manual's configuration for each provider, against the claims that the provider documents. */
-import { readFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
-import { localProvider } from './local-provider.ts';
+import { configOf, localProvider } from './local-provider.ts';
 
-const manual = readFileSync(new URL('../../docs/operations/access.md', import.meta.url), 'utf8');
-const configOf = (heading: string): Record<string, any> =>
-  JSON.parse(`{${new RegExp(`### ${heading}\n[^]*?\`\`\`json\n([^\`]+)`).exec(manual)![1]}}`).oidc;
 const admin = [{ role: 'admin' }];
 
 describe('Google', () => {
@@ -110,8 +106,16 @@ describe('Entra ID', () => {
   });
 });
 
-it('keeps the meaning of a configuration of release 0.2.0, and warns', async () => {
-  const { bearing, api } = await localProvider({ audience: 'web', clientId: 'web', groupsClaim: 'email',
+it('refuses ID tokens by default, and still takes a plain access token', async () => {
+  const { bearing } = await localProvider({ audience: 'api', clientId: 'web', device: { clientId: 'cli' }, grants: [] });
+  for (const claims of [{ aud: ['api', 'web'] }, { aud: ['api', 'cli'] }, { nonce: 'n' }, { at_hash: 'h' }, { typ: 'ID' }]) {
+    expect((await bearing({ aud: 'api', ...claims })).detail).toMatch(/an ID token/);
+  }
+  expect((await bearing({ aud: 'api' })).name).toBe('oidc:u1');
+});
+
+it('behaves like release 0.2.0 on request, and warns', async () => {
+  const { bearing, api } = await localProvider({ audience: 'web', clientId: 'web', groupsClaim: 'email', acceptIdTokens: true,
     grants: [{ group: 'ann@example.net', role: 'admin' }] });
   expect((await bearing({ aud: 'web', nonce: 'n', email: 'ann@example.net', email_verified: false })).grants).toEqual(admin);
   expect(api.warnings.join('\n')).toMatch(/oidc.acceptIdTokens[^]*oidc.groupsClaim/);

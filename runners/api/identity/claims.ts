@@ -6,6 +6,8 @@ import type { ApiConfig } from '../config.ts';
 export type OidcSettings = NonNullable<ApiConfig['oidc']>;
 export type Claims = Readonly<Record<string, unknown>>;
 
+const logoutEvent = 'http://schemas.openid.net/event/backchannel-logout';
+const clockToleranceMs = 30_000;
 const shownValueCountMax = 5;
 const shownValueLengthMax = 60;
 
@@ -76,26 +78,70 @@ export const withWhyNoRole = (failure: FailureReport, { whyNoRole }: Principal):
   (failure.code === 'api/forbidden' && whyNoRole !== undefined
     ? { ...failure, detail: `${failure.detail}; ${whyNoRole}` } : failure);
 
+export const clientIdsOf = ({ clientId, device }: OidcSettings): string[] =>
+  [clientId, device?.clientId].filter((id) => id !== undefined);
+
+const hasAny = (claims: Claims, names: readonly string[]): boolean =>
+  names.some((name) => claims[name] !== undefined);
+
 /**
- * Whether a bearer token is an ID token that the settings refuse. No standard marks an ID token, so
- * one for the client counts as such unless it is marked as an access token: by RFC 9068's type,
- * by Keycloak's `typ`, by scopes, or by Entra ID's `azpacr` for an application.
+ * No standard marks an ID token. An access token is known by RFC 9068's type, by Keycloak's `typ`,
+ * by scopes, or by Entra ID's `azpacr` for an application. Any other token counts as an ID token if
+ * it is for one of the server's clients or has a claim of a sign-in.
  */
-export function isRefusedIdToken(
-  { audience, clientId = audience, acceptIdTokens = clientId === audience }: OidcSettings,
-  headerType: string | undefined, claims: Claims,
-): boolean {
-  if (acceptIdTokens || ![claims['aud']].flat().includes(clientId)) return false;
+function isIdToken(settings: OidcSettings, headerType: string, claims: Claims): boolean {
   if (claims['typ'] === 'ID') return true;
-  return !/^(application\/)?at\+jwt$/i.test(headerType ?? '') && claims['typ'] !== 'Bearer'
-    && ['scope', 'scp', 'azpacr'].every((name) => claims[name] === undefined);
+  if (/^(application\/)?at\+jwt$/i.test(headerType) || claims['typ'] === 'Bearer') return false;
+  if (hasAny(claims, ['scope', 'scp', 'azpacr'])) return false;
+  return clientIdsOf(settings).some((id) => [claims['aud']].flat().includes(id))
+    || hasAny(claims, ['nonce', 'at_hash', 'c_hash']);
 }
 
-/** Settings that keep their released meaning although it is unsafe. */
+const isLogoutToken = (claims: Claims): boolean =>
+  typeof claimAt(claims, `events.${logoutEvent}`) === 'object';
+
+/** Why a token of the provider is refused as a bearer token, or null. */
+export function whyNoAccessToken(
+  settings: OidcSettings, headerType: string | undefined, claims: Claims,
+): string | null {
+  if (isLogoutToken(claims)) return 'it is a logout token: send an access token';
+  if (settings.acceptIdTokens || !isIdToken(settings, headerType ?? '', claims)) return null;
+  return 'it is an ID token: send an access token, or see oidc.acceptIdTokens';
+}
+
+/** The provider's ids of a user and of a session. */
+export interface ProviderSession {
+  readonly sub: string;
+  readonly sid?: string;
+}
+
+export interface Logout extends Partial<ProviderSession> {
+  readonly issuedAtMs: number;
+}
+
+/** Checks a verified token as OpenID Connect Back-Channel Logout 1.0 asks. */
+export function logoutOf(claims: Claims): Logout {
+  const { sub, sid, iat, nonce } = claims;
+  if (!isLogoutToken(claims)) throw new Error('it has no logout event');
+  if (nonce !== undefined) throw new Error('it has a nonce');
+  if (typeof sub !== 'string' && typeof sid !== 'string') throw new Error('it has no sub or sid');
+  return {
+    issuedAtMs: Number(iat) * 1_000,
+    ...(typeof sub === 'string' && { sub }), ...(typeof sid === 'string' && { sid }),
+  };
+}
+
+export function isEndedBy(logout: Logout, session: ProviderSession, startedAtMs: number): boolean {
+  if (logout.sid !== undefined && session.sid !== undefined) return logout.sid === session.sid;
+  // A token that is sent again must not end the user's later sessions.
+  return logout.sub === session.sub && startedAtMs <= logout.issuedAtMs + clockToleranceMs;
+}
+
+/** Settings that are allowed although they are unsafe. */
 export const warningsOf = (settings: OidcSettings): string[] => [
-  ...(settings.audience === settings.clientId && settings.acceptIdTokens === undefined
-    ? ['oidc.audience equals oidc.clientId, so ID tokens work as bearer tokens: '
-      + 'set oidc.acceptIdTokens to false, or to true if programs send them'] : []),
+  ...(settings.acceptIdTokens
+    ? ['oidc.acceptIdTokens lets ID tokens work as bearer tokens: '
+      + 'remove it once all programs send access tokens'] : []),
   ...(settings.groupsClaim === 'email'
     ? ['oidc.groupsClaim "email" also matches addresses that the provider has not verified: '
       + 'write "claim": "email" in each grant instead'] : []),

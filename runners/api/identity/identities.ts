@@ -1,9 +1,11 @@
 /** Finds out who sent a request: by its bearer token, or by the session cookie of a browser. */
+import { join } from 'node:path';
 import type { Context } from 'hono';
 import { deleteCookie, getCookie, setCookie } from 'hono/cookie';
 import { decodeProtectedHeader } from 'jose';
 import { failureOfError } from '../../../client/failure-of-error.ts';
 import type { Principal } from '../../../contracts/api/access.ts';
+import type { DevicePoll } from '../../../contracts/api/sessions.ts';
 import { CodedError } from '../../../contracts/failures.ts';
 import { joinTokenPrefix } from '../../../lib/pki/join-token.ts';
 import type { RevocationList } from '../../../lib/pki/revocation.ts';
@@ -11,19 +13,35 @@ import type { AuditLog } from '../audit/audit-log.ts';
 import type { ApiConfig } from '../config.ts';
 import { tokenBuckets } from '../rate-limit.ts';
 import type { Take } from '../rate-limit.ts';
-import type { Logins } from './logins.ts';
+import { StateFile } from '../state-file.ts';
+import type { ProviderSession } from './claims.ts';
+import { DeviceFlows } from './device-flow.ts';
+import type { Applicant, Logins } from './logins.ts';
 import { Oidc } from './oidc.ts';
 import { certificateVerifier } from './operator-certificate.ts';
 import { sessionLifeMs, Sessions } from './sessions.ts';
+import type { NewSession, Session, SessionFacts, SessionFilter } from './sessions.ts';
 import { tokenPrefix } from './tokens.ts';
 import type { Tokens } from './tokens.ts';
 
 const sessionCookie = 'novacron_session';
+/** Of the bearer token that an approved device flow gives. */
+const approvalPrefix = 'ncd_';
 const sessionCountMax = 10_000;
 /** For each identity, because every sign-in stays in the audit log. */
 const signIns = { perSecond: 1 / 60, burst: 100 };
 
 const refusal = (why: string): CodedError => new CodedError('api/unauthenticated', why);
+
+const bearerOf = ({ req }: Context): string | undefined =>
+  req.header('authorization')?.replace(/^bearer +/i, '');
+
+/** The secret of an approved device flow, which is good for a login and nothing else. */
+function approvalOf(http: Context): string | undefined {
+  const token = bearerOf(http);
+  return http.req.path === '/v1/logins' && token?.startsWith(approvalPrefix)
+    ? token.slice(approvalPrefix.length) : undefined;
+}
 
 interface Parts {
   readonly config: ApiConfig;
@@ -41,12 +59,18 @@ export class Identities {
   readonly #oidc: Oidc | null;
   readonly #sessions = new Sessions(sessionCountMax);
   readonly #signIns: Take;
+  readonly #deviceFlows: DeviceFlows | undefined;
+  /** When an admin last ended all sessions of each OIDC user. */
+  readonly #signedOut: StateFile<number>;
 
   constructor(parts: Parts) {
+    const { oidc, publicUrl, stateDir } = parts.config;
     this.#parts = parts;
     this.#signIns = tokenBuckets(signIns, parts.now);
     this.#ofCertificate = certificateVerifier(parts.caPath, parts.revoked);
-    this.#oidc = parts.config.oidc && new Oidc(parts.config.oidc, parts.config.publicUrl);
+    this.#oidc = oidc && new Oidc(oidc, publicUrl);
+    this.#deviceFlows = oidc?.device && new DeviceFlows(oidc, oidc.device, parts.now);
+    this.#signedOut = new StateFile(join(stateDir, 'signed-out.json'));
   }
 
   oidc(): Oidc {
@@ -54,15 +78,20 @@ export class Identities {
     return this.#oidc;
   }
 
+  deviceFlows(): DeviceFlows {
+    if (this.#deviceFlows !== undefined) return this.#deviceFlows;
+    throw new CodedError('login/failed', 'the API server\'s configuration has no oidc.device');
+  }
+
   /** Failure: api/unauthenticated, with the cause. */
   async ofRequest(http: Context): Promise<Principal> {
-    const header = http.req.header('authorization');
-    if (header !== undefined) return this.ofToken(header.replace(/^bearer +/i, ''));
-    const id = getCookie(http, sessionCookie);
-    if (id === undefined) throw refusal('the request has no token');
-    const session = this.#sessions.find(id, this.#parts.now());
-    if (session !== undefined) return session.verify();
-    throw refusal('the session has ended');
+    const approval = approvalOf(http);
+    if (approval !== undefined) return this.#session(approval, 'cli').verify();
+    const token = bearerOf(http);
+    if (token !== undefined) return this.ofToken(token);
+    const secret = getCookie(http, sessionCookie);
+    if (secret === undefined) throw refusal('the request has no token');
+    return this.#session(secret, 'browser').verify();
   }
 
   async ofToken(token: string): Promise<Principal> {
@@ -74,7 +103,7 @@ export class Identities {
     }
     try {
       const [certificate] = decodeProtectedHeader(token).x5c ?? [];
-      if (certificate === undefined) return await this.oidc().ofAccessToken(token, now());
+      if (certificate === undefined) return await this.#ofAccessToken(token);
       const principal = await this.#ofCertificate(token, certificate, now());
       if (logins.hasEnded(principal)) throw refusal('the login has ended');
       return principal;
@@ -83,25 +112,89 @@ export class Identities {
     }
   }
 
-  async signIn(http: Context, verify: () => Promise<Principal>): Promise<Principal> {
+  async signIn(
+    http: Context, verify: () => Promise<Principal>, provider?: ProviderSession,
+  ): Promise<Principal> {
     const principal = await verify();
-    const { config: { publicUrl }, audit, now } = this.#parts;
-    if (this.#signIns(principal.name) === null) {
-      throw new CodedError('api/rate', `${principal.name} has signed in too often: wait a minute`);
-    }
-    await audit.append({
-      via: 'api', actor: principal.name, action: 'signIn', outcome: 'accepted',
-      address: http.get('caller').address, detail: principal.whyNoRole?.slice(0, 500),
-    });
-    const id = this.#sessions.add({ actor: principal.name, verify }, now());
-    setCookie(http, sessionCookie, id, {
-      httpOnly: true, sameSite: 'Strict', maxAge: sessionLifeMs / 1_000,
-      secure: [http.req.url, publicUrl].some((url) => url?.startsWith('https:')),
+    const secret = await this.#open(http, principal, { kind: 'browser', verify, provider });
+    setCookie(http, sessionCookie, secret, {
+      httpOnly: true, sameSite: 'Strict', maxAge: sessionLifeMs.browser / 1_000,
+      secure: [http.req.url, this.#parts.config.publicUrl].some((url) => url?.startsWith('https:')),
     });
     return principal;
   }
 
   signOut(http: Context): boolean {
     return this.#sessions.end(deleteCookie(http, sessionCookie) ?? '');
+  }
+
+  async pollDeviceFlow(http: Context, flow: string): Promise<DevicePoll> {
+    const poll = await this.deviceFlows().poll(flow);
+    if (poll.state === 'pending') return poll;
+    const { principal, provider } = poll.user;
+    const secret =
+      await this.#open(http, principal, { kind: 'cli', verify: async () => principal, provider });
+    return { state: 'approved', token: `${approvalPrefix}${secret}` };
+  }
+
+  /** The caller of a request for a login. */
+  applicantOf(http: Context): Applicant {
+    const { actor: user, address } = http.get('caller');
+    const approval = approvalOf(http);
+    if (approval === undefined) return { user, address };
+    const redeem = (): ProviderSession | undefined => {
+      const { provider } = this.#session(approval, 'cli');
+      this.#sessions.end(approval);
+      return provider;
+    };
+    return { user, address, redeem };
+  }
+
+  /** Sessions and logins, of one user or of all. */
+  async listSessions(user?: string): Promise<SessionFacts[]> {
+    const { logins, now } = this.#parts;
+    const all = [...await this.#sessions.list(now()), ...logins.list()];
+    return all.filter((session) => user === undefined || session.user === user);
+  }
+
+  /** Logins come last, because a session can turn into one. */
+  async endSessions(matches: SessionFilter): Promise<SessionFacts[]> {
+    const { logins, now } = this.#parts;
+    return [...this.#sessions.endAll(matches, now()), ...await logins.endAll(matches)];
+  }
+
+  /** Those that the provider has issued until now. They could start new sessions or make tokens. */
+  async refuseAccessTokensOf(user: string): Promise<void> {
+    if (!user.startsWith('oidc:')) return;
+    await this.#signedOut.update((times) => times.set(user, this.#parts.now()));
+  }
+
+  async #ofAccessToken(token: string): Promise<Principal> {
+    const { principal, issuedAtMs } = await this.oidc().ofAccessToken(token, this.#parts.now());
+    const signedOutAtMs = this.#signedOut.records.get(principal.name);
+    if (signedOutAtMs === undefined || issuedAtMs > signedOutAtMs) return principal;
+    throw refusal(`an admin ended the sessions of ${principal.name}: get a token with a later iat`);
+  }
+
+  #session(secret: string, kind: Session['kind']): Session {
+    const session = this.#sessions.find(secret, this.#parts.now());
+    if (session?.kind !== kind) throw refusal('the session has ended');
+    return session;
+  }
+
+  /** Returns the session's secret. */
+  async #open(
+    http: Context, principal: Principal, session: Omit<NewSession, 'user' | 'address'>,
+  ): Promise<string> {
+    const { audit, logins, now } = this.#parts;
+    const { address } = http.get('caller');
+    if (this.#signIns(principal.name) === null) {
+      throw new CodedError('api/rate', `${principal.name} has signed in too often: wait a minute`);
+    }
+    await audit.append({
+      via: 'api', actor: principal.name, action: 'signIn', outcome: 'accepted',
+      address, detail: principal.whyNoRole?.slice(0, 500),
+    });
+    return this.#sessions.add({ ...session, user: logins.userOf(principal), address }, now());
   }
 }

@@ -1,4 +1,4 @@
-/** The certificates that `novacron login` got for API tokens. Each ends with its token. */
+/** The certificates that `novacron login` got, for an API token or by the device flow. */
 import { randomBytes } from 'node:crypto';
 import { join } from 'node:path';
 import type { Backend } from '../../../client/backend.ts';
@@ -8,12 +8,22 @@ import { revokeLogin, signLogin } from '../../../lib/pki/authority-client.ts';
 import { loginKey, loginLifeMs, loginName } from '../../../lib/pki/logins.ts';
 import { packRevocations } from '../../../lib/pki/revocation.ts';
 import { StateFile } from '../state-file.ts';
+import type { ProviderSession } from './claims.ts';
+import { sessionLifeMs } from './sessions.ts';
+import type { SessionFacts, SessionFilter } from './sessions.ts';
 import type { Tokens } from './tokens.ts';
 
-interface Login {
-  /** Null after a logout. A later token of the same name has another time. */
-  readonly token: Pick<ApiToken, 'name' | 'createdAtMs'> | null;
-  readonly expiresAtMs: number;
+interface Login extends Omit<SessionFacts, 'id' | 'kind'> {
+  readonly state: 'open' | 'ended';
+  /** The login ends with it. A later token of the same name has another time. */
+  readonly token?: Pick<ApiToken, 'name' | 'createdAtMs'> | undefined;
+}
+
+export interface Applicant {
+  readonly user: string;
+  readonly address: string | undefined;
+  /** Uses up an approved device flow. Throws if that has been used or ended. */
+  readonly redeem?: () => ProviderSession | undefined;
 }
 
 interface Parts {
@@ -36,65 +46,90 @@ export class Logins {
     this.#file = new StateFile(join(parts.stateDir, 'logins.json'));
   }
 
-  /** Failures: api/forbidden for anything but an API token, input/invalid, host/unreachable. */
-  begin(principal: Principal, publicKey: string, validMs: number) {
+  /** Failures: api/forbidden, api/unauthenticated, input/invalid, host/unreachable. */
+  begin({ user, address, redeem }: Applicant, publicKey: string, validMs: number) {
     loginKey(publicKey);
     return this.#inTurn(async () => {
-      const { tokens, now } = this.#parts;
-      const token = tokens.list().find(({ name }) => `token:${name}` === principal.name);
-      // Otherwise a login could prolong itself.
-      if (token === undefined) throw new CodedError('api/forbidden', 'a login needs an API token');
-      const lifeMs = Math.min(validMs, token.expiresAtMs - now());
-      if (lifeMs < loginLifeMs.min) {
-        throw new CodedError('input/invalid', `the token ${token.name} is about to expire`);
+      const authority = await this.#authority();
+      const startedAtMs = this.#parts.now();
+      const token = this.#parts.tokens.list().find(({ name }) => `token:${name}` === user);
+      // Otherwise a login or a session could prolong itself.
+      if (token === undefined && redeem === undefined) {
+        throw new CodedError('api/forbidden', 'a login needs an API token or the device flow');
       }
-      const name = loginName(randomBytes(4).toString('hex'), token.name);
-      const [authority, expiresAtMs] = [await this.#authority(), now() + lifeMs];
-      // Recorded first, so that no certificate exists that a revocation would miss.
-      await this.#file.update((logins) => logins.set(name,
-        { token: { name: token.name, createdAtMs: token.createdAtMs }, expiresAtMs }));
+      // The provider is not asked again, so its roles last no longer than in a browser.
+      const lifeMsMax = token ? token.expiresAtMs - startedAtMs : sessionLifeMs.browser;
+      const lifeMs = Math.min(validMs, lifeMsMax);
+      if (lifeMs < loginLifeMs.min) {
+        throw new CodedError('input/invalid', `${user} is about to expire`);
+      }
+      const name = loginName(randomBytes(4).toString('hex'), user);
+      const expiresAtMs = startedAtMs + lifeMs;
+      // Recorded first, and in one step with `redeem`, so that no revocation can miss it.
+      await this.#file.update((logins) => logins.set(name, {
+        state: 'open', user, address, startedAtMs, expiresAtMs, provider: redeem?.(),
+        token: token && { name: token.name, createdAtMs: token.createdAtMs },
+      }));
       const signed = await signLogin(authority, { name, publicKey, validMs: lifeMs })
         .catch(async (error: unknown) => {
-          await this.#file.update((logins) => logins.set(name, { token: null, expiresAtMs }));
+          await this.endAll(({ id }) => id === name);
           throw error;
         });
-      return { ...signed, name, expiresAtMs, authority: authority.endpoint };
+      return { ...signed, name, user, expiresAtMs, authority: authority.endpoint };
     });
+  }
+
+  list(): SessionFacts[] {
+    return [...this.#file.records].filter(([, login]) => this.#isOpen(login))
+      .map(([id, login]) => ({ ...login, id, kind: 'cli' }));
+  }
+
+  /** The user behind a login, or the name of any other principal. */
+  userOf(principal: Principal): string {
+    return this.#file.records.get(certificateName(principal))?.user ?? principal.name;
   }
 
   /** Whether the principal is a login that has ended, even before its certificate is revoked. */
   hasEnded(principal: Principal): boolean {
     const login = this.#file.records.get(certificateName(principal));
-    return login !== undefined && !this.#hasToken(login);
+    return login !== undefined && !this.#isOpen(login);
   }
 
   /** Ends the principal's login. Returns false if it is none. */
   async end(principal: Principal): Promise<boolean> {
     const name = certificateName(principal);
-    const login = this.#file.records.get(name);
-    if (login === undefined) return false;
-    await this.#file.update((logins) => logins.set(name, { ...login, token: null }));
+    if (!this.#file.records.has(name)) return false;
+    await this.endAll(({ id }) => id === name);
     await this.revokeEnded();
     return true;
   }
 
+  /** The API refuses them from now on, and the rest of the cluster after `revokeEnded`. */
+  endAll(matches: SessionFilter): Promise<SessionFacts[]> {
+    return this.#file.update((logins) => {
+      const found = this.list().filter(matches);
+      for (const { id } of found) logins.set(id, { ...logins.get(id)!, state: 'ended' });
+      return found;
+    });
+  }
+
   /** Revokes the certificates of ended logins. If it throws, a later call does the rest. */
-  revokeEnded(): Promise<void> {
+  revokeEnded(ofUser?: string): Promise<void> {
     return this.#inTurn(async () => {
-      const { backend, now } = this.#parts;
       for (const [name, login] of this.#file.records) {
-        if (now() < login.expiresAtMs && this.#hasToken(login)) continue;
+        if (this.#isOpen(login) || (ofUser !== undefined && login.user !== ofUser)) continue;
         // An expired one too, because open connections outlive their certificate.
         const list = await revokeLogin(await this.#authority(), name);
-        await (await backend.ledger()).publishRevocations(packRevocations(list));
+        await (await this.#parts.backend.ledger()).publishRevocations(packRevocations(list));
         await this.#file.update((logins) => logins.delete(name));
       }
     });
   }
 
-  #hasToken({ token }: Login): boolean {
-    return this.#parts.tokens.list().some(({ name, createdAtMs }) =>
-      name === token?.name && createdAtMs === token.createdAtMs);
+  #isOpen({ state, token, expiresAtMs }: Login): boolean {
+    if (state !== 'open' || this.#parts.now() >= expiresAtMs) return false;
+    return token === undefined || this.#parts.tokens.list().some(({ name, createdAtMs }) =>
+      name === token.name && createdAtMs === token.createdAtMs);
   }
 
   async #authority() {

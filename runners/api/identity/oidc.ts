@@ -1,54 +1,55 @@
-/** Identity from an OpenID Connect provider: access tokens, and the code flow for browsers. */
+/** Identity from an OpenID Connect provider: its tokens, and the code flow for browsers. */
 import type { Context } from 'hono';
 import { deleteCookie, getCookie, setCookie } from 'hono/cookie';
-import { createRemoteJWKSet, errors, jwtVerify } from 'jose';
-import type { JWTVerifyOptions } from 'jose';
 import * as openid from 'openid-client';
 import type { Principal } from '../../../contracts/api/access.ts';
 import { CodedError } from '../../../contracts/failures.ts';
-import { readInputText } from '../../../lib/input-file.ts';
-import { isRefusedIdToken, lacksClaims, principalOf } from './claims.ts';
-import type { Claims, OidcSettings } from './claims.ts';
+import { clientIdsOf, logoutOf, principalOf, whyNoAccessToken } from './claims.ts';
+import type { Logout, OidcSettings } from './claims.ts';
+import { causeOf, ProviderClient } from './provider-client.ts';
+import type { ProviderUser } from './provider-client.ts';
 
 const flowCookie = 'novacron_sign_in';
-const algorithms = ['RS256', 'RS384', 'RS512', 'PS256', 'ES256', 'ES384', 'EdDSA'];
 
-/** The libraries' messages leave out what the provider said, and the values that they refused. */
-function causeOf(error: unknown): string {
-  const { message, cause } = error as Error;
-  if (error instanceof errors.JWTClaimValidationFailed && error.reason === 'check_failed') {
-    return `${message}: ${JSON.stringify(error.payload[error.claim])}`;
-  }
-  const answer = error instanceof openid.WWWAuthenticateChallengeError ? error.cause[0]?.parameters
-    : error instanceof openid.ResponseBodyError
-      || error instanceof openid.AuthorizationResponseError ? error : undefined;
-  if (answer?.error === undefined) {
-    return cause instanceof Error ? `${message}: ${cause.message}` : message;
-  }
-  const said = [answer.error, answer.error_description ?? []].flat().join(': ').slice(0, 300);
-  return `the provider answered ${said}${answer.error === 'invalid_client'
-    ? '; check oidc.clientId, oidc.clientSecretPath and oidc.clientAuthMethod' : ''}`;
+interface AccessToken {
+  readonly principal: Principal;
+  /** Zero if the token does not say. */
+  readonly issuedAtMs: number;
 }
 
 export class Oidc {
   readonly #settings: OidcSettings;
   readonly #publicUrl: string | null;
-  readonly #secret: string | undefined;
-  #provider: ReturnType<typeof discover> | null = null;
+  readonly #client: ProviderClient;
 
   constructor(settings: OidcSettings, publicUrl: string | null) {
+    const { audience, clientId = audience, clientSecretPath } = settings;
     this.#settings = settings;
     this.#publicUrl = publicUrl;
-    this.#secret = settings.clientSecretPath && readInputText(settings.clientSecretPath).trim();
+    this.#client = new ProviderClient(settings, { clientId, clientSecretPath });
   }
 
-  async ofAccessToken(jwt: string, nowMs: number): Promise<Principal> {
-    const { payload, protectedHeader } = await this.#verify(jwt,
+  async ofAccessToken(jwt: string, nowMs: number): Promise<AccessToken> {
+    const { payload, protectedHeader } = await this.#client.verify(jwt,
       { audience: this.#settings.audience, currentDate: new Date(nowMs) });
-    if (isRefusedIdToken(this.#settings, protectedHeader.typ, payload)) {
-      throw new Error('it is an ID token: send an access token');
+    const problem = whyNoAccessToken(this.#settings, protectedHeader.typ, payload);
+    if (problem !== null) throw new Error(problem);
+    const issuedAtMs = (payload.iat ?? 0) * 1_000;
+    return { principal: principalOf(this.#settings, [payload]), issuedAtMs };
+  }
+
+  /** Failure: input/invalid, because the standard asks for status 400. */
+  async ofLogoutToken(jwt: string, nowMs: number): Promise<Logout> {
+    try {
+      // Older releases of Keycloak send no `exp`, so the age limits the token too.
+      const { payload } = await this.#client.verify(jwt, {
+        audience: clientIdsOf(this.#settings), requiredClaims: [], maxTokenAge: '10m',
+        currentDate: new Date(nowMs),
+      });
+      return logoutOf(payload);
+    } catch (error) {
+      throw new CodedError('input/invalid', `logout_token is not valid: ${causeOf(error)}`);
     }
-    return principalOf(this.#settings, [payload]);
   }
 
   /** Returns the provider's sign-in page. The cookie ties its answer to this browser. */
@@ -57,14 +58,14 @@ export class Oidc {
     const [verifier, callback] = [openid.randomPKCECodeVerifier(), this.#callback(http)];
     setCookie(http, flowCookie, `${state}.${verifier}.${nonce}`,
       { httpOnly: true, sameSite: 'Lax', maxAge: 600, secure: callback.protocol === 'https:' });
-    return openid.buildAuthorizationUrl((await this.#discover()).client, {
+    return openid.buildAuthorizationUrl(await this.#client.configuration(), {
       redirect_uri: callback.href, scope: this.#settings.scope, state, nonce,
       code_challenge: await openid.calculatePKCECodeChallenge(verifier),
       code_challenge_method: 'S256',
     }).href;
   }
 
-  async finish(http: Context): Promise<Principal> {
+  async finish(http: Context): Promise<ProviderUser> {
     const [expectedState, pkceCodeVerifier, expectedNonce] =
       getCookie(http, flowCookie)?.split('.') ?? [];
     deleteCookie(http, flowCookie);
@@ -73,61 +74,15 @@ export class Oidc {
       if (!expectedState || !pkceCodeVerifier || !expectedNonce) {
         throw new Error('this browser did not start it');
       }
-      const tokens = await openid.authorizationCodeGrant((await this.#discover()).client, answer,
+      const tokens = await openid.authorizationCodeGrant(await this.#client.configuration(), answer,
         { expectedState, pkceCodeVerifier, expectedNonce, idTokenExpected: true });
-      return await this.#userOf(tokens.claims()!, tokens.access_token);
+      return await this.#client.userOf(tokens.claims()!, tokens.access_token);
     } catch (error) {
       throw new CodedError('api/unauthenticated', `sign-in failed: ${causeOf(error)}`);
     }
   }
 
-  /** Okta has claims only at its userinfo endpoint, and Keycloak roles only in the access token. */
-  async #userOf(idToken: openid.IDToken, accessToken: string): Promise<Principal> {
-    const { client } = await this.#discover();
-    const sources: Claims[] = [idToken];
-    const problems: string[] = [];
-    if (lacksClaims(this.#settings, sources) && client.serverMetadata().userinfo_endpoint) {
-      await openid.fetchUserInfo(client, accessToken, idToken.sub).then(
-        (claims) => sources.push(claims),
-        (error: unknown) => problems.push(`the userinfo endpoint failed: ${causeOf(error)}`));
-    }
-    if (lacksClaims(this.#settings, sources)) {
-      // Many access tokens are opaque, which is no problem to report.
-      const verified = await this.#verify(accessToken, { subject: idToken.sub }).catch(() => null);
-      if (verified !== null) sources.push(verified.payload);
-    }
-    return principalOf(this.#settings, sources, problems);
-  }
-
-  async #verify(jwt: string, expected: JWTVerifyOptions) {
-    const { client, keys } = await this.#discover();
-    return jwtVerify(jwt, keys, {
-      issuer: client.serverMetadata().issuer, algorithms, requiredClaims: ['exp'],
-      clockTolerance: '30s', ...expected,
-    }).catch((error: unknown) => { throw new Error(causeOf(error)); });
-  }
-
   #callback(http: Context): URL {
     return new URL('/v1/oidc/callback', this.#publicUrl ?? http.req.url);
   }
-
-  /** On first use, so that the server starts while the provider is down. */
-  #discover(): ReturnType<typeof discover> {
-    return this.#provider ??= discover(this.#settings, this.#secret).catch((error: unknown) => {
-      this.#provider = null;
-      throw new CodedError('api/unauthenticated', `${this.#settings.issuer}: ${causeOf(error)}`);
-    });
-  }
-}
-
-async function discover(
-  { issuer, audience, clientId = audience, clientAuthMethod }: OidcSettings, secret?: string,
-) {
-  const withSecret = clientAuthMethod === 'client_secret_post'
-    ? openid.ClientSecretPost : openid.ClientSecretBasic;
-  // The configuration allows plain HTTP only on loopback.
-  const execute = issuer.startsWith('http:') ? [openid.allowInsecureRequests] : [];
-  const client = await openid.discovery(new URL(issuer), clientId, undefined,
-    secret === undefined ? openid.None() : withSecret(secret), { execute, timeout: 5 });
-  return { client, keys: createRemoteJWKSet(new URL(client.serverMetadata().jwks_uri ?? '')) };
 }

@@ -1,46 +1,76 @@
-/** The sessions of browsers, in memory. */
+/** The sessions that a secret opens, in memory: those of browsers, and approved device flows. */
 import { randomBytes } from 'node:crypto';
 import type { Principal } from '../../../contracts/api/access.ts';
+import type { SessionView } from '../../../contracts/api/sessions.ts';
+import type { ProviderSession } from './claims.ts';
 
-export const sessionLifeMs = 12 * 3_600_000;
+/** The CLI exchanges its session for a login at once. */
+export const sessionLifeMs = { browser: 12 * 3_600_000, cli: 60_000 } as const;
 
-export interface Session {
-  readonly actor: string;
+/** What sessions and logins share. */
+export interface SessionFacts extends SessionView {
+  readonly provider?: ProviderSession | undefined;
+}
+export type SessionFilter = (session: SessionFacts) => boolean;
+
+export interface Session extends SessionFacts {
   /** Runs on every request, so a session ends when its token is revoked. */
   readonly verify: () => Promise<Principal>;
 }
+export type NewSession = Omit<Session, 'id' | 'startedAtMs' | 'expiresAtMs'>;
 
 export class Sessions {
   /** Oldest first. */
-  readonly #byId = new Map<string, Session & { readonly endsAtMs: number }>();
+  readonly #bySecret = new Map<string, Session>();
   readonly #countMax: number;
 
   constructor(countMax: number) {
     this.#countMax = countMax;
   }
 
-  /** Returns the id. In a full table, the identity with the most sessions loses its oldest. */
-  add(session: Session, nowMs: number): string {
-    for (const [id, { endsAtMs }] of this.#byId) {
-      if (nowMs < endsAtMs) break;
-      this.#byId.delete(id);
-    }
-    const id = randomBytes(32).toString('base64url');
-    this.#byId.set(id, { ...session, endsAtMs: nowMs + sessionLifeMs });
-    if (this.#byId.size > this.#countMax) {
-      const most = [...Map.groupBy(this.#byId, ([, { actor }]) => actor).values()]
+  /** Returns the secret. In a full table, the user with the most sessions loses the oldest. */
+  add(session: NewSession, nowMs: number): string {
+    this.#dropExpired(nowMs);
+    const secret = randomBytes(32).toString('base64url');
+    this.#bySecret.set(secret, {
+      ...session, id: `${session.kind}-${randomBytes(6).toString('hex')}`,
+      startedAtMs: nowMs, expiresAtMs: nowMs + sessionLifeMs[session.kind],
+    });
+    if (this.#bySecret.size > this.#countMax) {
+      const most = [...Map.groupBy(this.#bySecret, ([, { user }]) => user).values()]
         .reduce((one, other) => (other.length > one.length ? other : one));
-      this.#byId.delete(most[0]![0]);
+      this.#bySecret.delete(most[0]![0]);
     }
-    return id;
+    return secret;
   }
 
-  find(id: string, nowMs: number): Session | undefined {
-    const session = this.#byId.get(id);
-    return session !== undefined && nowMs < session.endsAtMs ? session : undefined;
+  find(secret: string, nowMs: number): Session | undefined {
+    const session = this.#bySecret.get(secret);
+    return session !== undefined && nowMs < session.expiresAtMs ? session : undefined;
   }
 
-  end(id: string): boolean {
-    return this.#byId.delete(id);
+  /** Leaves out those whose token no longer works. */
+  async list(nowMs: number): Promise<Session[]> {
+    this.#dropExpired(nowMs);
+    const checked = [...this.#bySecret.values()]
+      .map((session) => session.verify().then(() => [session], () => []));
+    return (await Promise.all(checked)).flat();
+  }
+
+  end(secret: string): boolean {
+    return this.#bySecret.delete(secret);
+  }
+
+  endAll(matches: SessionFilter, nowMs: number): Session[] {
+    this.#dropExpired(nowMs);
+    const found = [...this.#bySecret].filter(([, session]) => matches(session));
+    for (const [secret] of found) this.#bySecret.delete(secret);
+    return found.map(([, session]) => session);
+  }
+
+  #dropExpired(nowMs: number): void {
+    for (const [secret, { expiresAtMs }] of this.#bySecret) {
+      if (nowMs >= expiresAtMs) this.#bySecret.delete(secret);
+    }
   }
 }

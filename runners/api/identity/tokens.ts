@@ -19,6 +19,17 @@ export class Tokens {
     return [...this.#file.records.values()];
   }
 
+  /** The working tokens that a user is or has made, also by way of other tokens. */
+  heldBy(user: string, nowMs: number): ApiToken[] {
+    const holders = new Set([user]);
+    // One pass is enough, because tokens are in the order of their creation.
+    for (const { name, createdBy } of this.list()) {
+      if (holders.has(createdBy)) holders.add(`token:${name}`);
+    }
+    return this.list()
+      .filter(({ name, expiresAtMs }) => holders.has(`token:${name}`) && nowMs < expiresAtMs);
+  }
+
   /** Returns the secret. */
   create(token: ApiToken): Promise<string> {
     return this.#file.update((tokens) => {

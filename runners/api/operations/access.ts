@@ -24,9 +24,11 @@ export const accessOperations: readonly Operation[] = [
     id: 'getSignIn', route: 'GET /v1/sign-in', access: 'public',
     resource: 'cluster',
     summary: 'Show where a browser signs in with OIDC, if that is configured',
-    output: z.object({ oidcUrl: z.string().nullable() }),
-    run: async ({ services }) =>
-      ({ oidcUrl: services.config.oidc?.clientId === undefined ? null : '/v1/oidc/start' }),
+    output: z.object({ oidcUrl: z.string().nullable(), hasDeviceFlow: z.boolean().optional() }),
+    run: async ({ services: { config: { oidc } } }) => ({
+      oidcUrl: oidc?.clientId === undefined ? null : '/v1/oidc/start',
+      ...(oidc?.device && { hasDeviceFlow: true }),
+    }),
   }),
   operation({
     id: 'startOidc', route: 'GET /v1/oidc/start', access: 'public', output: 'redirect',
@@ -44,7 +46,7 @@ export const accessOperations: readonly Operation[] = [
     }),
     run: async ({ services: { identities }, http }) => {
       const user = await identities.oidc().finish(http);
-      await identities.signIn(http, async () => user);
+      await identities.signIn(http, async () => user.principal, user.provider);
       return http.redirect('/');
     },
   }),
@@ -77,12 +79,14 @@ export const accessOperations: readonly Operation[] = [
       valid: duration.default('12h'),
     },
     output: loginGrant,
-    run: async ({ services: { logins, backend }, principal: caller }, { publicKey, valid }) => {
+    run: async ({ services, http, trail }, { publicKey, valid }) => {
+      const { logins, identities, backend } = services;
       const validMs = Math.ceil(readDurationMs({ text: valid, option: 'valid', bareUnit: 's' }));
       if (validMs < loginLifeMs.min || validMs > loginLifeMs.max || !/[a-z]/i.test(valid)) {
         throw new CodedError('input/invalid', `valid: ${valid}: write 30s to 7d, with its unit`);
       }
-      const granted = await logins.begin(caller, publicKey, validMs);
+      const granted = await logins.begin(identities.applicantOf(http), publicKey, validMs);
+      trail.note({ changes: [{ field: 'login', to: granted.name }] });
       return { ...granted, uiUrl: (await backend.config()).temporal.uiUrl };
     },
   }),
@@ -99,7 +103,8 @@ export const accessOperations: readonly Operation[] = [
     input: { name: nameField(40, 'ci'), ...grant.shape, valid: duration.default('90d') },
     output: apiToken.extend({ secret: z.string() }),
     run: async (call, { valid, ...fields }) => {
-      const { services: { tokens, now }, principal: { name } } = call;
+      const { tokens, logins, now } = call.services;
+      const createdBy = logins.userOf(call.principal);
       if (fields.project !== undefined) await findProject(call, fields.project);
       const validMs = Math.ceil(readDurationMs({ text: valid, option: 'valid', bareUnit: 's' }));
       // A bare 30 may mean days.
@@ -107,7 +112,7 @@ export const accessOperations: readonly Operation[] = [
         throw new CodedError('input/invalid', `valid: ${valid}: write 1s to 3650d, with its unit`);
       }
       const createdAtMs = now();
-      const token = { ...fields, createdBy: name, createdAtMs, expiresAtMs: createdAtMs + validMs };
+      const token = { ...fields, createdBy, createdAtMs, expiresAtMs: createdAtMs + validMs };
       return { ...token, secret: await tokens.create(token) };
     },
   }),

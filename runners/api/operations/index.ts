@@ -10,6 +10,7 @@ import { migrationOperations } from './migrations.ts';
 import { placementOperations } from './placement.ts';
 import { projectOperations } from './projects.ts';
 import { protectionOperations } from './protection.ts';
+import { providerOperations } from './provider.ts';
 import { reportOperations } from './reports.ts';
 import { rolloutOperations } from './rollouts.ts';
 import { runOperations } from './runs.ts';
@@ -33,5 +34,6 @@ export const operations: readonly Operation[] = [
   ...projectOperations,
   ...reportOperations,
   ...accessOperations,
+  ...providerOperations,
   ...auditOperations,
 ];
