@@ -14,6 +14,7 @@ import { CodedError } from '../../contracts/failures.ts';
 import { vmName } from '../../contracts/identity.ts';
 import { openRevocationList } from '../../lib/pki/revocation.ts';
 import { connectTls } from '../../lib/pki/tls.ts';
+import { endSessionsOf } from '../../runners/api/identity/end-sessions.ts';
 import { consoleServer } from '../../runners/host/local-api.ts';
 import { servePeerLinks } from '../../runners/host/migration/peer-link.ts';
 import { hostOf } from '../cli/fake-world.ts';
@@ -95,6 +96,14 @@ it('gives nothing for a ticket whose token was revoked', async () => {
   await api.admin('DELETE /v1/tokens/brief');
   const { seen } = await redeem(ticket);
   await expect.poll(() => seen, { timeout: 5_000 }).toEqual({ text: '', reason: 'The session has ended' });
+});
+
+it('closes a console when its session is ended', async () => {
+  const { headers } = await api.anonymous('POST /v1/session', { token: await api.token({ name: 'eve', role: 'operator' }) });
+  const cookie = headers.get('set-cookie')!.split(';')[0]!;
+  const { seen } = await redeem((await api.anonymous('POST /v1/vms/db/console', {}, { cookie })).body.ticket);
+  await endSessionsOf(api.server.services, 'token:eve');
+  await expect.poll(() => seen.reason, { timeout: 5_000 }).toBe('The session has ended');
 });
 
 it('gives no ticket if the name passed to another VM while the console opened', async () => {

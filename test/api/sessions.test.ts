@@ -1,0 +1,78 @@
+/** Listing and ending sessions and logins. */
+import { randomUUID } from 'node:crypto';
+import { expect, it } from 'vitest';
+import { endSession, endSessionsOf } from '../../runners/api/identity/end-sessions.ts';
+import type { LocalApi } from './local-api.ts';
+import { storedLogin } from './local-logins.ts';
+import { browser, configOf, localProvider } from './local-provider.ts';
+import { sender } from './requests.ts';
+
+const claims = { preferred_username: 'ann', groups: ['vm-admins'] };
+
+/** Ann has a browser's session and a login, and the token bob has a session. */
+async function open() {
+  const provider = await localProvider(configOf('Okta'), { scopes: { profile: claims, groups: {} } });
+  const { api } = provider;
+  const visit = browser();
+  await provider.signIn({ visit });
+  await provider.logIn({ visit });
+  await api.anonymous('POST /v1/session', { token: await api.token({ name: 'bob', role: 'viewer' }) });
+  return { ...provider, visit, login: await storedLogin(api) };
+}
+
+const list = async (api: LocalApi, user?: string): Promise<any[]> =>
+  (await api.server.services.identities.listSessions(user)).toSorted((a, b) => a.startedAtMs - b.startedAtMs);
+
+it('lists the sessions and logins that still work', async () => {
+  const { api } = await open();
+  expect(await list(api)).toMatchObject(
+    [{ user: 'oidc:ann', kind: 'browser' }, { user: 'oidc:ann', kind: 'cli' }, { user: 'token:bob', kind: 'browser' }]);
+  const [bob] = await list(api, 'token:bob');
+  expect(bob).toMatchObject({ id: expect.any(String), kind: 'browser', user: 'token:bob', address: '127.0.0.1',
+    startedAtMs: expect.any(Number), expiresAtMs: bob.startedAtMs + 12 * 3_600_000 });
+  await api.admin('DELETE /v1/tokens/bob');
+  expect(await list(api, 'token:bob')).toEqual([]);
+  api.clock.aheadMs += 12 * 3_600_000;
+  expect(await api.server.services.identities.listSessions()).toEqual([]);
+});
+
+it('ends one session with its stream', async () => {
+  const { api, visit, login } = await open();
+  const run = { workflowId: 'other', runId: randomUUID(), type: 'other', startTime: new Date(), raw: {}, status: { name: 'RUNNING' } };
+  Object.assign(api.server.services.backend, {
+    temporal: async () => ({ options: {}, workflow: { list: () => [], getHandle: () => ({ describe: async () => run }) } }),
+    workflows: async () => ({ workflowUrl: () => null }),
+  });
+  const stream = await visit(`${api.url}/v1/operations/${Buffer.from(run.workflowId).toString('base64url')}.${run.runId}/events`);
+  const [{ id }] = await list(api);
+  await endSession(api.server.services, id);
+  expect(await stream.text()).toContain('"running"');
+  expect((await visit(`${api.url}/v1/session`)).status).toBe(401);
+  expect((await login.send('GET /v1/session')).status).toBe(200);
+  await expect(endSession(api.server.services, id)).rejects.toMatchObject({ code: 'api/unknown' });
+});
+
+it('ends all of a user, refuses earlier access tokens, and shows the tokens that remain', async () => {
+  const { api, login, sign } = await open();
+  const program = async () => sender(api.url, await sign({ ...claims, aud: 'api://novacron' }));
+  const earlier = await program();
+  await earlier('POST /v1/tokens', { name: 'direct', role: 'viewer' });
+  const { secret } = (await login.send('POST /v1/tokens', { name: 'by-cli', role: 'admin' })).body;
+  await sender(api.url, secret)('POST /v1/tokens', { name: 'by-token', role: 'admin' });
+  expect(await endSessionsOf(api.server.services, 'oidc:ann'))
+    .toMatchObject({ problem: null, tokens: [{ name: 'direct' }, { name: 'by-cli' }, { name: 'by-token' }] });
+  expect(login.isRevoked()).toBe(true);
+  expect(await list(api)).toMatchObject([{ user: 'token:bob' }]);
+  expect((await earlier('GET /v1/session')).body.detail).toMatch(/an admin ended/);
+  api.clock.aheadMs += 2_000;
+  expect((await (await program())('GET /v1/session')).status).toBe(200);
+});
+
+it('says that a certificate is not revoked while the authority is down, and revokes it later', async () => {
+  const { api, login } = await open();
+  await api.stopAuthority();
+  expect((await endSessionsOf(api.server.services, 'oidc:ann')).problem).toContain('127.0.0.1');
+  expect((await login.send('GET /v1/session')).status).toBe(401);
+  await api.startAuthority();
+  await expect.poll(login.isRevoked, { timeout: 30_000 }).toBe(true);
+});
