@@ -46,7 +46,7 @@ export const codeMutants: readonly TestedMutant[] = [
     'if (!this.#isQuiesced) return', 'if (coded !== null) return'),
   source('an image that is given back keeps its old stamp', '    await vmm.stamp(end.epoch);\n', ''),
   source('the gate stays where it was when a VM is given back',
-    '    await gates.raise(end.epoch);\n', ''),
+    '    await gates.raise(end.epoch, end.volumePermit);\n', ''),
   epochGate('writers of before pass a raised gate', ' || epoch < this.#epoch) {', ') {'),
   epochGate('a gate is up before its epoch is written',
     '    await writeDurably(this.#path, `${JSON.stringify({ version: 1, epoch })}\\n`);\n', ''),
