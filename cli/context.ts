@@ -9,6 +9,7 @@ import type { ClientContext, ClientWorld } from '../client/context.ts';
 import type { ConsoleEnd } from '../client/host-socket.ts';
 import type { NovaCron } from '../client/novacron.ts';
 import type { ConfigPlaces } from '../client/operator-config.ts';
+import type { Offers } from './offer.ts';
 import type { CommandResult, TextSink } from './output.ts';
 
 export * from '../client/parse.ts';
@@ -35,7 +36,7 @@ export interface World extends ClientWorld {
   readonly joinConsole: (socket: Socket) => Promise<ConsoleEnd>;
 }
 
-export interface Context extends ClientContext {
+export interface Context extends ClientContext, Offers {
   readonly world: World;
   readonly client: NovaCron;
   /** True with --json: nothing but the last line may go to stdout. */

@@ -52,9 +52,7 @@ function lazyBackend(places: ConfigPlaces): Backend {
     .then(({ connectedBackend }) => connectedBackend(places));
   return {
     config: async () => (await get()).config(),
-    workflows: async () => (await get()).workflows(),
     temporal: async () => (await get()).temporal(),
-    schedules: async () => (await get()).schedules(),
     ledger: async () => (await get()).ledger(),
     keeping: async () => (await get()).keeping(),
     site: async () => (await get()).site(),

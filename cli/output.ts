@@ -4,7 +4,7 @@
  */
 import type { FailureReport } from '../contracts/failures.ts';
 import { textTable } from '../lib/table.ts';
-import type { ExitCode } from './exit-codes.ts';
+import { exitCodes, type ExitCode } from './exit-codes.ts';
 
 /** A command's result: fields for `--json`, lines of text, and the exit code. */
 export interface CommandResult {
@@ -12,6 +12,9 @@ export interface CommandResult {
   readonly fields: Readonly<Record<string, unknown>>;
   readonly lines: readonly string[];
 }
+
+export const done = (fields: object, ...lines: string[]): CommandResult =>
+  ({ exitCode: exitCodes.ok, fields: { ...fields }, lines });
 
 /** An output stream. `columns` is null when it is not a terminal. */
 export interface TextSink {

@@ -3,8 +3,10 @@
  * commands are in commands/; all I/O goes through `World`.
  */
 import { Command, CommanderError } from 'commander';
-import { failureReport } from '../contracts/failures.ts';
-import type { FailureReport } from '../contracts/failures.ts';
+import type { Backend } from '../client/backend.ts';
+import { failureOfError } from '../client/failure-of-error.ts';
+import { createClient } from '../client/novacron.ts';
+import { failureReport, type FailureReport } from '../contracts/failures.ts';
 import { rateWarning } from '../contracts/units.ts';
 import { version } from '../lib/installation.ts';
 import { addAuditCommands } from './commands/api/audit.ts';
@@ -34,10 +36,10 @@ import { addRecoverCommands } from './commands/replication/recover.ts';
 import { addRepositoryCommands } from './commands/replication/repository.ts';
 import { addModelCommands } from './commands/report/model.ts';
 import { addReportCommands } from './commands/report/report.ts';
-import { addFlagCommands } from './commands/rollout/flag.ts';
-import { addRolloutCommands } from './commands/rollout/rollout.ts';
 import { addDrillCommands } from './commands/restore/drill.ts';
 import { addRestoreCommand } from './commands/restore/restore.ts';
+import { addFlagCommands } from './commands/rollout/flag.ts';
+import { addRolloutCommands } from './commands/rollout/rollout.ts';
 import { addScheduleCommands } from './commands/schedule.ts';
 import { addServerlessCommands } from './commands/serverless/serverless.ts';
 import { addSiteCommands } from './commands/site.ts';
@@ -45,11 +47,9 @@ import { addStatusCommand } from './commands/status.ts';
 import { addTemporalCommands } from './commands/temporal.ts';
 import { addVmCommands } from './commands/vm.ts';
 import { addWhyCommand } from './commands/why.ts';
-import type { Backend } from '../client/backend.ts';
-import { createClient } from '../client/novacron.ts';
 import type { Context, World } from './context.ts';
 import { exitCodeOfFailure, exitCodes } from './exit-codes.ts';
-import { failureOfError } from '../client/failure-of-error.ts';
+import { flagName, offersOf } from './offer.ts';
 import { failureLines, printable, printResult, withCommandName } from './output.ts';
 import type { CommandResult } from './output.ts';
 
@@ -79,7 +79,6 @@ interface Run {
 
 /** Builds the tree. `run` collects the result of the chosen command. */
 function buildTree({ world, run, backend }: { world: World; run: Run; backend: Backend }): Command {
-  const optionName = (key: string): string => `--${key.replace(/[A-Z]/g, '-$&').toLowerCase()}`;
   const program = new Command('novacron')
     .description('Live migration and failover of virtual machines, as durable workflows.')
     .version(version, '-V, --version', 'print the version')
@@ -88,52 +87,53 @@ function buildTree({ world, run, backend }: { world: World; run: Run; backend: B
       + '~/.config/novacron/config.json, /etc/novacron/operator.json, then the demo\'s')
     .enablePositionalOptions(false)
     .showSuggestionAfterError();
+  const client = createClient({ world, backend, optionName: flagName });
+  const act: Context['act'] = (command, action) => command.action(async (...args: unknown[]) => {
+    run.command = pathOf(command);
+    warnAboutRate(world, command.opts<{ bandwidth?: string }>().bandwidth);
+    // Commander's last argument is the command itself, which actions do not take.
+    run.result = await withAudit({ backend, world }, run.command, command,
+      async () => action(...args.slice(0, -1) as Parameters<typeof action>));
+  });
   const context: Context = {
-    ...createClient({ world, backend, optionName }), world,
+    ...client, ...offersOf(program, client, world.workingDirectory, act), world, act,
     json: () => program.opts<{ json?: boolean }>().json === true,
-    act: (command, action) => command.action(async (...args: unknown[]) => {
-      run.command = pathOf(command);
-      warnAboutRate(world, command.opts<{ bandwidth?: string }>().bandwidth);
-      // Commander's last argument is the command itself, which actions do not take.
-      run.result = await withAudit(context, run.command, command,
-        async () => action(...args.slice(0, -1) as Parameters<typeof action>));
-    }),
   };
   addClusterCommands(program, context);
-  addStatusCommand(program, context);
+  addStatusCommand(context);
   addHostCommands(program, context);
   addEdgeCommands(program, context);
   addVmCommands(program, context);
   addImageCommands(program, context);
-  addMigrateCommand(program, context);
+  addMigrateCommand(context);
   addMigrationCommands(program, context);
   addEvacuationCommands(program, context);
   addRolloutCommands(program, context);
   addFlagCommands(program, context);
-  addRestoreCommand(program, context);
+  addRestoreCommand(context);
   addDrillCommands(program, context);
   addCloudCommands(program, context, (code) => { run.childCode = code; });
   addScheduleCommands(program, context);
-  addProtectCommands(program, context);
+  addProtectCommands(context);
   addRepositoryCommands(program, context);
-  addRecoverCommands(program, context);
-  addFailoverCommand(program, context);
-  addOwnerCommand(program, context);
-  addPlaceCommand(program, context);
-  addRebalanceCommand(program, context);
-  const report = addReportCommands(program, context);
+  addRecoverCommands(context);
+  addFailoverCommand(context);
+  addOwnerCommand(context);
+  addPlaceCommand(context);
+  addRebalanceCommand(context);
+  addReportCommands(program, context);
   addModelCommands(program, context);
   addFunctionCommands(program, context);
   addServerlessCommands(program, context);
   addGroupCommands(program, context);
   addTemporalCommands(program, context);
   addSiteCommands(program, context);
-  addWhyCommand(program, context);
+  addWhyCommand(context);
   addChildCommands({ program, context, onExit: (code) => { run.childCode = code; } });
   addLoginCommands(program, context);
   addTokenCommands(program, context);
   addProjectCommands(program, context);
-  addAuditCommands(program, report, context);
+  addAuditCommands(program, context);
   addCertCommands(program, context);
   addCompletionCommands(program, context);
   return program;

@@ -2,14 +2,12 @@
  * Progress display of a watched migration. A terminal gets one redrawn line; other outputs get a
  * line per significant change.
  */
-import type { MigrationView } from '../client/backend.ts';
 import { adviceLines, convergenceAdvice } from '../client/diagnosis/convergence-advice.ts';
 import type { ConvergenceAdvice } from '../client/diagnosis/convergence-advice.ts';
+import type { MigrationView } from '../client/temporal/migration.ts';
 import type { Context } from './context.ts';
-import type { TextSink } from './output.ts';
-import { printable } from './output.ts';
-import { nextView, progressLine } from './progress.ts';
-import type { ProgressView } from './progress.ts';
+import { printable, type TextSink } from './output.ts';
+import { nextView, progressLine, type ProgressView } from './progress.ts';
 
 /** Plain lines: one at each change of phase, and one this often. */
 export const plainLineEveryMs = 5_000;

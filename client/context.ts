@@ -1,5 +1,7 @@
 /** The dependencies of the client's operations. The CLI and tests supply their own. */
 import type { Backend } from './backend.ts';
+import type { Origin } from './temporal/runs.ts';
+import { workflowUrl } from './temporal/workflow-url.ts';
 
 /** Clock, randomness and environment. */
 export interface ClientWorld {
@@ -19,8 +21,18 @@ export interface ClientContext {
   readonly optionName: OptionName;
   /** Aborted when the client is closed. */
   readonly closed: AbortSignal;
+  /** Set by the API server, which starts long operations for its callers. */
+  readonly origin?: Origin | undefined;
 }
 
 /** The name recorded with a cancellation. */
 export const operatorName = ({ environment }: ClientWorld): string =>
   environment['SUDO_USER'] ?? environment['USER'] ?? 'operator';
+
+/** A workflow's page in Temporal's UI; null where the configuration names none. */
+export async function workflowUrlOf(
+  { backend }: Pick<ClientContext, 'backend'>, workflowId: string, runId: string | null = null,
+): Promise<string | null> {
+  const { uiUrl, namespace } = (await backend.config()).temporal;
+  return uiUrl === null ? null : workflowUrl({ uiUrl, namespace, workflowId, runId });
+}

@@ -87,3 +87,7 @@ export const codedOf = (error: unknown): CodedError => {
   return error instanceof CodedError && error.code === code
     ? error : new CodedError(code, detail, error);
 };
+
+export function rethrowCoded(error: unknown): never {
+  throw codedOf(error);
+}

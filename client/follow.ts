@@ -11,6 +11,9 @@ const preflightPollMs = 100;
 const outageCodes: readonly FailureCode[] = [
   'temporal/unreachable', 'control/unreachable', 'host/unreachable', 'internal'];
 
+/** Fast enough for a display; a query costs the worker a few milliseconds. */
+export const progressEveryMs = 500;
+
 export interface WaitOptions<Progress> {
   /** Called about once or twice a second. If it throws, the wait ends with that error. */
   readonly onProgress?: ((progress: Progress) => void) | undefined;
@@ -79,6 +82,15 @@ export async function pollProgress<Progress, Outcome>(
     if (outcome !== null) return outcome;
   }
 }
+
+/** Returns the first state that `isReached` accepts. */
+export const awaitState = <State>(
+  context: Waiter, read: () => Promise<State>, isReached: (state: State) => boolean,
+  { onProgress, signal: given }: WaitOptions<State> = {},
+): Promise<State> => abortably(context, given, (signal) => pollProgress(context, {
+  read, outcomeOf: (state) => (isReached(state) ? state : null),
+  everyMs: progressEveryMs, onProgress, signal,
+}));
 
 /**
  * Polls until an operation is past its preflight, and returns null. If the

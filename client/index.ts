@@ -16,44 +16,49 @@ export type {
   MigrationCompleted, MigrationOutcome, MigrationPhase, MigrationStatus,
 } from '../contracts/migration.ts';
 export type { MigrationPlan } from '../contracts/migration/plan.ts';
-export type { MigrationRow } from './backend.ts';
-export type { EdgeHost, EdgeHostReport, EdgeHosts } from './edge/edge-hosts.ts';
-export type {
-  EvacuateOptions, Evacuation, Evacuations, EvacuationSettings, StartedEvacuation,
-} from './evacuations.ts';
-export type { WaitOptions } from './follow.ts';
-export type { Host, Hosts } from './hosts.ts';
-export type { Placements, RebalanceOptions } from './placement/placement.ts';
-export type { MigrateOptions, PolicyOptions } from './migration-options.ts';
-export type {
-  Migration, MigrationFilter, MigrationProgress, Migrations, MigrationSettings,
-} from './migrations.ts';
-export type { NovaCron } from './novacron.ts';
-export type { Duration, Rate } from './parse.ts';
-export type { Protections, ProtectOptions } from './replication/protection.ts';
+export type { VmSpecInput } from '../contracts/input/vm-request.ts';
 export type {
   ProtectionOutcome, ReplicationStatus,
 } from '../contracts/replication/protection.ts';
 export type { RolloutStatus } from '../contracts/rollout/rollout.ts';
-export type { Flag, FlagOptions, Flags } from './rollout/flags.ts';
-export type { RolloutOptions } from './rollout/options.ts';
-export type { Rollouts } from './rollout/rollouts.ts';
-export type { Drill, Drills } from './restore/drills.ts';
-export type { CloneOptions, RestoreOptions, Restores } from './restore/restores.ts';
-export type { RevertOptions, Snapshots } from './restore/snapshots.ts';
 export type { Snapshot } from '../contracts/guest/snapshot.ts';
 export type { SpecVersion } from '../contracts/guest/spec-versions.ts';
-export type { ScheduledAction, ScheduledOptions } from './scheduled-actions.ts';
-export type { Firing, Schedule, ScheduleOptions, Schedules } from './schedules.ts';
+export type { EdgeHost, EdgeHostReport } from './edge/edge-hosts.ts';
+export type { Evacuation, EvacuationSettings, StartedEvacuation } from './evacuations.ts';
+export type { WaitOptions } from './follow.ts';
+export type { Host } from './hosts.ts';
+export type { VmResult } from './lifecycle.ts';
+export type { Operations } from './methods/bound.ts';
+export type { EdgeHosts, Hosts } from './methods/hosts.ts';
+export type {
+  EvacuateOptions, Evacuations, MigrateOptions, MigrationFilter, Migrations, Placements,
+  PolicyOptions, RebalanceOptions,
+} from './methods/moves.ts';
+export type {
+  CloneOptions, Drills, Protections, ProtectOptions, RestoreOptions, Restores, RevertOptions,
+  Snapshots,
+} from './methods/recovery.ts';
+export type { FlagOptions, Flags, RolloutOptions, Rollouts } from './methods/rollouts.ts';
+export type { ScheduledOptions, ScheduleOptions, Schedules } from './methods/schedules.ts';
+export type {
+  CreateVmOptions, DeleteVmOptions, EditVmOptions, FailoverVmOptions, StopVmOptions,
+  VmRequestOptions, Vms,
+} from './methods/vms.ts';
+export type { Migration, MigrationProgress, MigrationSettings } from './migrations.ts';
+export type { NovaCron } from './novacron.ts';
+export type { Duration, Rate } from './parse.ts';
+export type { Flag } from './rollout/flags.ts';
+export type { Run } from './run.ts';
+export type { ScheduledAction } from './scheduled-actions.ts';
+export type { Drill } from './temporal/drills.ts';
 export type { EvacuationView } from './temporal/evacuation.ts';
+export type { MigrationRow } from './temporal/migration-list.ts';
+export type { Firing, Schedule } from './temporal/schedules.ts';
 export type { ImportDomainOptions } from './vm-import/takeover.ts';
 export type { ExportedVm, ExportVmOptions } from './vm-import/exports.ts';
 export type { AddImageOptions, Image, Images } from './vm-import/images.ts';
 export type { ImportPlan, ImportVmOptions, PlanImportOptions } from './vm-import/imports.ts';
-export type {
-  CreateVmOptions, DeleteVmOptions, EditVmOptions, FailoverVmOptions, StopVmOptions, Vm,
-  VmRequestOptions, VmResult, Vms, VmSpecInput,
-} from './vms.ts';
+export type { Vm } from './vms.ts';
 
 export interface ConnectOptions {
   /** Path of the operator's configuration. Default: the file that the CLI would use. */

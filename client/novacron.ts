@@ -6,43 +6,32 @@ import { setMaxListeners } from 'node:events';
 import type { EvacuationOutcome } from '../contracts/evacuation.ts';
 import { CodedError } from '../contracts/failures.ts';
 import type { MigrationCompleted } from '../contracts/migration.ts';
-import { cloudsOf } from './cloud/clouds.ts';
-import type { Clouds } from './cloud/clouds.ts';
 import type { ClientContext } from './context.ts';
-import { edgeHostsOf } from './edge/edge-hosts.ts';
-import type { EdgeHosts } from './edge/edge-hosts.ts';
-import { completedEvacuation, evacuationsOf } from './evacuations.ts';
-import type { EvacuateOptions, Evacuations } from './evacuations.ts';
+import { completedEvacuation } from './evacuations.ts';
 import type { WaitOptions } from './follow.ts';
 import { modelsOf, type Models } from './forecast/models.ts';
-import { reportsOf, type Reports } from './forecast/reports.ts';
-import { functionsOf } from './functions/functions.ts';
-import type { Functions } from './functions/functions.ts';
-import { hostsOf } from './hosts.ts';
-import type { Hosts } from './hosts.ts';
-import type { MigrateOptions } from './migration-options.ts';
-import { completedMigration, migrationsOf } from './migrations.ts';
-import type { MigrationProgress, Migrations } from './migrations.ts';
-import { placementsOf, type Placements } from './placement/placement.ts';
-import { protectionsOf } from './replication/protection.ts';
-import type { Protections } from './replication/protection.ts';
-import { flagsOf, type Flags } from './rollout/flags.ts';
-import { rolloutsOf, type Rollouts } from './rollout/rollouts.ts';
-import { drillsOf } from './restore/drills.ts';
-import type { Drills } from './restore/drills.ts';
-import { restoresOf } from './restore/restores.ts';
-import type { Restores } from './restore/restores.ts';
-import { snapshotsOf, type Snapshots } from './restore/snapshots.ts';
-import { schedulesOf } from './schedules.ts';
-import type { Schedules } from './schedules.ts';
+import { operationsOf, splitWait, type Operations } from './methods/bound.ts';
+import { cloudsOf, type Clouds } from './methods/clouds.ts';
+import { edgeHostsOf, functionsOf, hostsOf, reportsOf } from './methods/hosts.ts';
+import type { EdgeHosts, Functions, Hosts, Reports } from './methods/hosts.ts';
+import { evacuationsOf, migrationsOf, placementsOf } from './methods/moves.ts';
+import type {
+  EvacuateOptions, Evacuations, MigrateOptions, Migrations, Placements,
+} from './methods/moves.ts';
+import { drillsOf, protectionsOf, restoresOf, snapshotsOf } from './methods/recovery.ts';
+import type { Drills, Protections, Restores, Snapshots } from './methods/recovery.ts';
+import { flagsOf, rolloutsOf, type Flags, type Rollouts } from './methods/rollouts.ts';
+import { schedulesOf, type Schedules } from './methods/schedules.ts';
+import { vmsOf, type Vms } from './methods/vms.ts';
+import { completedMigration, type MigrationProgress } from './migrations.ts';
 import type { EvacuationView } from './temporal/evacuation.ts';
 import { imagesOf, type Images } from './vm-import/images.ts';
 import { withTransfers, type VmTransfers } from './vm-import/transfers.ts';
-import { vmsOf } from './vms.ts';
-import type { Vms } from './vms.ts';
 
 /** A connection to a NovaCron cluster. Its methods reject with a CodedError. */
 export interface NovaCron {
+  /** Every operation of the CLI and the API. The other members are shorter forms of these. */
+  readonly operations: Operations;
   /** Live-migrates a VM and waits for the end. Throws an OutcomeError unless it completed. */
   migrate(
     vm: string, options?: MigrateOptions & WaitOptions<MigrationProgress>,
@@ -81,26 +70,24 @@ export function createClient(
   // Each running wait listens, and a caller may have hundreds.
   setMaxListeners(0, closing.signal);
   const context = { ...parts, closed: closing.signal };
-  const [migrations, evacuations] = [migrationsOf(context), evacuationsOf(context)];
+  const run = operationsOf(context);
   const client: NovaCron = {
-    migrations, evacuations, schedules: schedulesOf(context),
-    vms: withTransfers(context, vmsOf(context)), images: imagesOf(context),
-    hosts: hostsOf(context), protections: protectionsOf(context),
-    edge: edgeHostsOf(context), functions: functionsOf(context),
-    reports: reportsOf(context), models: modelsOf(context),
-    rollouts: rolloutsOf(context), flags: flagsOf(context),
-    restores: restoresOf(context), snapshots: snapshotsOf(context), drills: drillsOf(context),
-    clouds: cloudsOf(context), placement: placementsOf(context),
-    migrate: async (vm, given) => {
-      const { onProgress, signal, ...options } = { ...given };
-      signal?.throwIfAborted();
-      const migration = await migrations.submit(vm, options);
-      return completedMigration(await migration.wait({ onProgress, signal }));
+    operations: run,
+    vms: withTransfers(context, vmsOf(run)), images: imagesOf(context),
+    migrations: migrationsOf(run, context), evacuations: evacuationsOf(run),
+    placement: placementsOf(run), schedules: schedulesOf(run, context),
+    hosts: hostsOf(run), edge: edgeHostsOf(run), functions: functionsOf(run),
+    reports: reportsOf(run), models: modelsOf(context),
+    rollouts: rolloutsOf(run, context), flags: flagsOf(run), clouds: cloudsOf(run, context),
+    protections: protectionsOf(run), restores: restoresOf(run), snapshots: snapshotsOf(run),
+    drills: drillsOf(run, context),
+    migrate: async (vm, options) => {
+      const { input, wait } = splitWait({ ...options });
+      return completedMigration(await (await run.migrateVm({ ...input, vm })).wait(wait));
     },
-    evacuate: async (host, { onProgress, signal, ...options } = {}) => {
-      signal?.throwIfAborted();
-      const evacuation = await evacuations.submit(host, options);
-      return completedEvacuation(await evacuation.wait({ onProgress, signal }));
+    evacuate: async (host, options = {}) => {
+      const { input, wait } = splitWait(options);
+      return completedEvacuation(await (await client.evacuations.submit(host, input)).wait(wait));
     },
     close: async () => {
       closing.abort(new CodedError('input/invalid', 'the client is closed'));

@@ -1,9 +1,9 @@
 /** Parsers for the names and quantities that users pass to the client and the CLI. */
+import { isCloudName, type CloudName } from '../contracts/cloud/places.ts';
 import { CodedError } from '../contracts/failures.ts';
 import { isHostName, isRequestId, isSiteName, isVmName } from '../contracts/identity.ts';
 import type { HostName, RequestId, SiteName, VmName } from '../contracts/identity.ts';
-import { parseEndpoint } from '../contracts/input/fields.ts';
-import type { Endpoint } from '../contracts/input/fields.ts';
+import { parseEndpoint, type Endpoint } from '../contracts/input/fields.ts';
 import { parseDurationMs, parseRate } from '../contracts/units.ts';
 import type { ClientWorld } from './context.ts';
 
@@ -27,10 +27,25 @@ export function readHostName(text: string): HostName {
 export const listOf = (text: string | undefined): string[] =>
   (text === undefined ? [] : text.split(',').map((word) => word.trim()));
 
+/** Collects the values of a repeated flag. */
+export const repeated = (text: string, earlier: readonly string[] = []): string[] =>
+  [...earlier, text];
+
 /** Parses a site name. */
 export function readSiteName(text: string): SiteName {
   if (typeof text === 'string' && isSiteName(text)) return text;
   throw invalid(text, "a site name is 1 to 30 of a-z, 0-9 and '-', starting with a letter");
+}
+
+export function readCloudName(text: string): CloudName {
+  if (typeof text === 'string' && isCloudName(text)) return text;
+  throw invalid(text, 'a cloud is aws:REGION, azure:REGION or gcp:REGION, e.g. aws:eu-west-1');
+}
+
+export function readUsd(value: number | string, option: string): number {
+  const amount = /^\$?(\d{1,9}(?:\.\d+)?)$/.exec(String(value))?.[1];
+  if (amount !== undefined) return Number(amount);
+  throw invalid(String(value), `${option} is an amount in US dollars, e.g. 25 or 0.50`);
 }
 
 /** Parses a request id, or generates one from the time. */
@@ -99,6 +114,23 @@ export type Rate = string | number;
 /** A duration as the text that `readDurationMs` takes. */
 export const durationText = (value: Duration): string =>
   (typeof value === 'number' ? `${value}ms` : value);
+
+/** Turns an age or a time into ISO 8601, and leaves other names of a point as they are. */
+export function readPoint(text: string, nowMs: number): string {
+  const [, age] = /^(.+) ago$/.exec(text) ?? [];
+  if (age === undefined) return text.replace(/^(\d{4}-\d\d-\d\d) /, '$1T').replace(/ UTC$/, 'Z');
+  try {
+    return new Date(nowMs - parseDurationMs(age, 's')).toISOString();
+  } catch {
+    throw invalid(text, 'write an age like "90s ago", "10min ago" or "2h ago"');
+  }
+}
+
+/** An age or a time with its zone; null for any other text. */
+export function parseTimeMs(text: string, nowMs: number): number | null {
+  const time = readPoint(text, nowMs);
+  return (/T.*(Z|[+-][\d:]+)$/.test(time) && Date.parse(time)) || null;
+}
 
 /** Parses one of a fixed set of words. */
 export function readChoice<T extends string>(

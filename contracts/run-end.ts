@@ -14,9 +14,16 @@ import type { LifecycleOutcome } from './vm-lifecycle.ts';
 export const outcomeInFailure = (failure: unknown): unknown =>
   (failure as { readonly details?: readonly unknown[] | null } | undefined)?.details?.[1] ?? null;
 
-/** Whether a workflow type changes nothing; such runs are neither audited nor traced. */
+/** The workflows that change nothing; their runs are neither audited nor traced. */
+export const readOnlyWorkflows: readonly string[] = [
+  'hearHosts', 'listFunctions', 'placeVm', 'planMove', 'readHostHistory', 'readVmLogs',
+  'replicationStatus', 'repositoryStatus',
+  // It only starts `finishMigration`, which is audited.
+  'sweepMigrations',
+];
+
 export const onlyReads = (workflowType: string): boolean =>
-  /^(hear|plan|read|list|report|explain|sweep)[A-Z]|Status$/.test(workflowType);
+  readOnlyWorkflows.includes(workflowType);
 
 export type RunEnd = 'completed' | 'cancelled' | FailureReport;
 

@@ -1,26 +1,25 @@
 /** `novacron cert …`: manages the certificate authority, on the machine that holds it. */
 import { readFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
-import { Option } from 'commander';
-import type { Command } from 'commander';
+import { Option, type Command } from 'commander';
 import { CodedError } from '../../contracts/failures.ts';
-import { identityUri } from '../../contracts/identity.ts';
-import type { HostClass } from '../../contracts/identity.ts';
-import { createAuthority, defaultValidDays, issueCertificate, listCertificates, parseIdentityText,
-  rotateCertificate } from '../../lib/pki/certificates.ts';
-import type { IssuedFiles } from '../../lib/pki/certificates.ts';
+import { identityUri, type HostClass } from '../../contracts/identity.ts';
+import { createPayloadKeys, rotatePayloadKeys } from '../../lib/codec/payload-keys.ts';
 import { renewCertificate } from '../../lib/pki/authority-client.ts';
 import { serveAuthority } from '../../lib/pki/authority-endpoint.ts';
+import {
+  createAuthority, defaultValidDays, issueCertificate, listCertificates, parseIdentityText,
+  rotateCertificate, type IssuedFiles,
+} from '../../lib/pki/certificates.ts';
 import { expiryText } from '../../lib/pki/expiry.ts';
 import { createJoinToken } from '../../lib/pki/join-token.ts';
-import { createPayloadKeys, rotatePayloadKeys } from '../../lib/codec/payload-keys.ts';
-import { createRevocationList, openRevocationList, packRevocations, revokeCertificates,
+import {
+  createRevocationList, openRevocationList, packRevocations, revokeCertificates,
 } from '../../lib/pki/revocation.ts';
-import { readCount, readDurationMs, readEndpoint, readHostName } from '../context.ts';
-import type { Context } from '../context.ts';
+import { readCount, readDurationMs, readEndpoint, readHostName, type Context } from '../context.ts';
 import { exitCodes } from '../exit-codes.ts';
-import { table } from '../output.ts';
-import type { CommandResult } from '../output.ts';
+import { unaudited } from '../offer.ts';
+import { table, type CommandResult } from '../output.ts';
 
 interface Place {
   readonly dir?: string;
@@ -212,7 +211,8 @@ export function addCertCommands(program: Command, context: Context): void {
   const address = ['--address <address>', 'IP address or DNS name to include; repeatable', collect,
     [] as readonly string[]] as const;
   const edge = ['--edge', 'the host can only be an edge host'] as const;
-  act(cert.command('init').description('create the authority unless it exists').option(...dir),
+  act(unaudited(cert.command('init'))
+    .description('create the authority unless it exists').option(...dir),
     (options: Place) => init(context, options));
   act(cert.command('issue <identity>').description('issue a key and certificate for ROLE/NAME')
     .option(...dir).option(...address).option(...edge)
@@ -234,7 +234,8 @@ export function addCertCommands(program: Command, context: Context): void {
   act(cert.command('publish <file>')
     .description('send a revocation list to the ledger, which distributes it to all processes'),
   (file: string) => publish(context, file));
-  act(cert.command('list').description('list all certificates and their state').option(...dir),
+  act(unaudited(cert.command('list'))
+    .description('list all certificates and their state').option(...dir),
     (options: Place) => list(context, options));
   act(cert.command('payload-keys <file>')
     .description('create the keys that encrypt Temporal payloads; an existing file is kept')

@@ -1,7 +1,6 @@
 /** `novacron init`, `join`, `join-token` and `services`: set up and run this machine's services. */
 import { resolve } from 'node:path';
-import { Option } from 'commander';
-import type { Command } from 'commander';
+import { Option, type Command } from 'commander';
 import { CodedError } from '../../contracts/failures.ts';
 import type { HostClass, HostName } from '../../contracts/identity.ts';
 import { bridgeWarning } from '../../infra/cluster/bridge-choice.ts';
@@ -11,11 +10,10 @@ import type { InitFlags } from '../../infra/cluster/setup.ts';
 import { readBridges } from '../../lib/bridges.ts';
 import { createJoinToken } from '../../lib/pki/join-token.ts';
 import type { EndpointAddress } from '../../lib/rpc/authority-wire.ts';
-import { readCount, readDurationMs, readEndpoint, readHostName } from '../context.ts';
-import type { Context } from '../context.ts';
+import { readCount, readDurationMs, readEndpoint, readHostName, type Context } from '../context.ts';
 import { exitCodes } from '../exit-codes.ts';
-import { printable } from '../output.ts';
-import type { CommandResult } from '../output.ts';
+import { unaudited } from '../offer.ts';
+import { printable, type CommandResult } from '../output.ts';
 import { webSummary } from './api/web-summary.ts';
 
 // These load Temporal's client, which takes half a second.
@@ -221,7 +219,7 @@ const withHostOptions = (command: Command, address: string): Command => command
 
 export function addClusterCommands(program: Command, context: Context): void {
   const { act } = context;
-  act(withHostOptions(program.command('init'), 'that of the default route')
+  act(withHostOptions(unaudited(program.command('init')), 'that of the default route')
     .description('make this machine a cluster of one host and print a join command')
     .option('--certificate-life <time>', 'life of certificates, which renew; default: 90 days')
     .option('--no-api', 'do not run the API server, which also serves the page and the audit log')
@@ -235,7 +233,8 @@ export function addClusterCommands(program: Command, context: Context): void {
     .option('--temporal-key <file>', 'key of that certificate')
     .option('--temporal-api-key <file>', 'file with an API key, as for Temporal Cloud'),
   (options: Options) => init(context, options));
-  act(withHostOptions(program.command('join <token>'), 'that of the route to the cluster')
+  act(withHostOptions(unaudited(program.command('join <token>')),
+    'that of the route to the cluster')
     .description('add this machine to a cluster as a host; the token - is read from stdin')
     .option('--edge', 'an edge host: only outbound connections, and may be offline for days'),
   (token: string, options: Options) => join(context, token, options));
@@ -245,7 +244,7 @@ export function addClusterCommands(program: Command, context: Context): void {
     .addOption(new Option('--core <host>', 'promote this edge host to a core host')
       .conflicts('edge')),
   (options: TokenOptions) => joinToken(context, options));
-  const services = program.command('services')
+  const services = unaudited(program.command('services'))
     .description('start, stop or restart the services that `init` or `join` set up here');
   act(services.command('start').description('start them and wait until they work')
     .option('--dir <dir>', 'as given to `init` or `join`'),

@@ -1,10 +1,10 @@
 /** `novacron completion` and the hidden `names` behind it. */
-import { Argument } from 'commander';
-import type { Command } from 'commander';
+import { Argument, type Command } from 'commander';
+import { listMigrations } from '../../client/operations/migrations.ts';
+import { completionScript, shells, type Shell } from '../completion.ts';
 import type { Context } from '../context.ts';
-import { completionScript, shells } from '../completion.ts';
-import type { Shell } from '../completion.ts';
 import { exitCodes } from '../exit-codes.ts';
+import { unaudited } from '../offer.ts';
 
 /** More completions than this are no help. */
 const nameCountMax = 200;
@@ -15,13 +15,13 @@ async function namesOf(context: Context, kind: string): Promise<string[]> {
   if (kind === 'hosts') {
     return (await (await backend.ledger()).listHosts()).map(({ facts }) => facts.name);
   }
-  return (await (await backend.workflows()).listMigrations({ vm: null, openOnly: true,
-    countMax: nameCountMax })).map(({ migration }) => migration);
+  return (await listMigrations.run(context, { open: true, limit: nameCountMax }))
+    .map(({ migration }) => migration);
 }
 
 export function addCompletionCommands(program: Command, context: Context): void {
   context.act(
-    program.command('completion').description(
+    unaudited(program.command('completion')).description(
       'print a shell completion script: source <(novacron completion bash)')
       .addArgument(new Argument('<shell>').choices(shells)),
     async (shell: Shell) => {
@@ -29,7 +29,7 @@ export function addCompletionCommands(program: Command, context: Context): void 
       return { exitCode: exitCodes.ok, fields: { shell, script }, lines: script.split('\n') };
     });
   context.act(
-    program.command('names', { hidden: true })
+    unaudited(program.command('names', { hidden: true }))
       .addArgument(new Argument('<kind>').choices(['vms', 'hosts', 'migrations'])),
     async (kind: string) => {
       const names = (await namesOf(context, kind)).slice(0, nameCountMax);

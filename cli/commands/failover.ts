@@ -2,19 +2,18 @@
  * `novacron failover VM`: restarts the VM of a failed host elsewhere, once that is safe. `--revert`
  * live-migrates it back when that host has recovered.
  */
-import type { Command } from 'commander';
-import { CodedError } from '../../contracts/failures.ts';
-import type { VmEntry } from '../../contracts/ownership.ts';
-import { timing } from '../../contracts/limits.ts';
+import type { InputOf } from '../../client/definition.ts';
+import { failoverVm } from '../../client/operations/failovers.ts';
 import { readEntry } from '../../client/vms.ts';
+import { CodedError } from '../../contracts/failures.ts';
+import { timing } from '../../contracts/limits.ts';
+import type { VmEntry } from '../../contracts/ownership.ts';
 import type { Context } from '../context.ts';
 import type { CommandResult } from '../output.ts';
+import { followStep } from './guest/lifecycle.ts';
 import { migrate } from './migrate.ts';
-import { lifecycle } from './guest/lifecycle.ts';
 
-interface FailoverOptions {
-  readonly to?: string;
-  readonly fence?: string;
+interface Flags {
   readonly revert?: boolean;
   readonly watch?: boolean;
   readonly request?: string;
@@ -36,34 +35,19 @@ async function previousHost(context: Context, { vm, owner, previous }: VmEntry):
 
 /** Migrates back with the defaults of `novacron migrate`. */
 async function revert(
-  context: Context, entry: VmEntry, options: FailoverOptions,
+  context: Context, { vm, to, fence }: InputOf<typeof failoverVm>, { watch, request }: Flags,
 ): Promise<CommandResult> {
-  if (options.to !== undefined || options.fence !== undefined) {
+  const entry = await readEntry(context, vm);
+  if (to !== undefined || fence !== undefined) {
     throw new CodedError('input/invalid', '--revert cannot be combined with --to or --fence');
   }
-  const { watch, request } = options;
-  return migrate(context, entry.vm, {
-    to: await previousHost(context, entry),
-    ...(watch === undefined ? {} : { watch }), ...(request === undefined ? {} : { request }),
-  });
+  return migrate(context, { vm, to: await previousHost(context, entry), request }, watch);
 }
 
-async function failover(
-  context: Context, name: string, options: FailoverOptions,
-): Promise<CommandResult> {
-  if (options.revert === true) return revert(context, await readEntry(context, name), options);
-  const { to, fence } = options;
-  return lifecycle(context, (more) => context.client.vms.failover(name, { to, fence, ...more }));
-}
-
-export function addFailoverCommand(program: Command, context: Context): void {
-  context.act(program.command('failover <vm>')
-    .description('restart a VM with shared volumes on another host after its host has failed')
-    .option('--to <host>', 'new host; default: the least loaded one that fits')
-    .option('--fence <how>', 'how the old host was fenced, e.g. "power is off"; '
-      + 'default: wait for the lease to expire')
+export function addFailoverCommand(context: Context): void {
+  context.offerWith(failoverVm, async (input, flags: Flags) => (flags.revert
+    ? revert(context, input, flags) : followStep(context, await failoverVm.run(context, input))))
     .option('--revert', 'live-migrate it back to its previous host')
     .option('--watch', 'with --revert: follow the migration to its end')
-    .option('--request <id>', 'with --revert: request id; repeating it starts nothing new'),
-  (name: string, options: FailoverOptions) => failover(context, name, options));
+    .option('--request <id>', 'with --revert: request id; repeating it starts nothing new');
 }

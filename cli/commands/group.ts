@@ -1,16 +1,15 @@
 /** `novacron group …`: membership, leadership and backups of the replicated ledger. */
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
+import { codedOf, ofNewerLedger } from '../../client/failure-of-error.ts';
+import { assertEmptyFolder, writeBackup } from '../../client/ledger/backup.ts';
+import { getGroup, setGroupMembers, transferGroupLead } from '../../client/operations/cluster.ts';
 import { CodedError } from '../../contracts/failures.ts';
 import type { LedgerGroupView, LedgerMemberView } from '../../contracts/ledger-group.ts';
 import { formatBytes, formatMillis } from '../../contracts/units.ts';
-import { assertEmptyFolder, writeBackup } from '../../client/ledger/backup.ts';
-import { readCount } from '../context.ts';
-import type { Context } from '../context.ts';
+import { readCount, type Context } from '../context.ts';
 import { exitCodes } from '../exit-codes.ts';
-import { codedOf, ofNewerLedger } from '../../client/failure-of-error.ts';
-import { table } from '../output.ts';
-import type { CommandResult } from '../output.ts';
+import { table, type CommandResult } from '../output.ts';
 
 const pollEveryMs = 500;
 /** Members send ten heartbeats a second; a longer silence than this is shown. */
@@ -30,8 +29,7 @@ const groupResult = (group: LedgerGroupView): CommandResult => ({
     [`${member.id}`, member.name, member.address, stateOf(member)])),
 });
 
-async function status(context: Context): Promise<CommandResult> {
-  const group = await (await context.backend.keeping()).readGroup();
+function status(group: LedgerGroupView | null): CommandResult {
   return group === null ? {
     exitCode: exitCodes.ok, fields: { alone: true, members: [], wanted: null },
     lines: ['the ledger has a single member; to replicate it see docs/operations/ledger.md'],
@@ -76,9 +74,8 @@ async function members(
   const number = (word: string): number =>
     readCount({ text: word, option: 'members', min: 1, max: memberNumberMax });
   const wanted = text.split(',').map(number);
-  const ledger = await context.backend.keeping();
   return applyChange(context, {
-    timeout, ask: () => ledger.changeMembers(wanted),
+    timeout, ask: () => setGroupMembers.run(context, { members: wanted }),
     missing: (group) => {
       if (group.wanted === null) return null;
       const waitsFor = group.members.filter(({ id }) => wanted.includes(id))
@@ -105,15 +102,14 @@ function successorOf(group: LedgerGroupView, text: string | undefined): LedgerMe
 async function transfer(
   context: Context, { to, timeout }: { readonly to?: string; readonly timeout: string },
 ): Promise<CommandResult> {
-  const ledger = await context.backend.keeping();
-  const group = await ledger.readGroup();
+  const group = await getGroup.run(context, {});
   if (group === null) throw new CodedError('input/invalid', 'the ledger has a single member');
   const successor = successorOf(group, to);
   let isFirst = true;
   return applyChange(context, {
     timeout,
     ask: () => {
-      const asked = ledger.transferLead(successor.id);
+      const asked = transferGroupLead.run(context, { to: successor.id });
       if (!isFirst) return asked;
       isFirst = false;
       return ofNewerLedger(asked);
@@ -176,17 +172,16 @@ async function restore(
 
 export function addGroupCommands(program: Command, context: Context): void {
   const group = program.command('group').description('manage the replicated ledger');
-  context.act(group.command('status').description('show members, leader and lag'),
-    () => status(context));
-  context.act(group.command('members <numbers>')
+  context.offer(getGroup, status);
+  context.offerWith(setGroupMembers,
+    (_, own: { numbers: string; timeout: string }) => members(context, own.numbers, own))
     .description('set the voting members, e.g. 1,2,4')
-    .option('--timeout <seconds>', 'how long to wait for the change', '60'),
-  (numbers: string, options: { timeout: string }) => members(context, numbers, options));
-  context.act(group.command('transfer')
+    .option('--timeout <seconds>', 'how long to wait for the change', '60');
+  context.offerWith(transferGroupLead,
+    (_, own: { to?: string; timeout: string }) => transfer(context, own))
     .description('transfer leadership, e.g. before shutting down the leader\'s machine')
     .option('--to <member>', 'name or number of the new leader; default: the one that lags least')
-    .option('--timeout <seconds>', 'how long to wait for the transfer', '60'),
-  (options: { to?: string; timeout: string }) => transfer(context, options));
+    .option('--timeout <seconds>', 'how long to wait for the transfer', '60');
   context.act(group.command('backup')
     .description('back up the ledger to a local folder')
     .requiredOption('--to <folder>', 'a new or empty folder'),

@@ -3,41 +3,18 @@
  * or site. The workflow outlives the command, and repeating the command joins it. VMs that only the
  * failed host can start are reported.
  */
-import type { Command } from 'commander';
-import { startFailover } from '../../client/failovers.ts';
-import { CodedError } from '../../contracts/failures.ts';
-import { defaultHostFailoverPolicy, failoverId } from '../../contracts/host-failover.ts';
+import type { ResultOf } from '../../client/definition.ts';
+import { failoverHost, failoverSite } from '../../client/operations/failovers.ts';
+import { failoverId } from '../../contracts/host-failover.ts';
 import type {
-  FailoverOutcome, HostFailoverRow, OfHost, OfSite, StartOrder,
+  FailoverOutcome, FailoverStatus, HostFailoverRow, OfHost, OfSite,
 } from '../../contracts/host-failover.ts';
-import { limits } from '../../contracts/limits.ts';
 import { formatMillis } from '../../contracts/units.ts';
-import { listOf, readHostName, readSiteName, readVmName } from '../context.ts';
-import type { Context } from '../context.ts';
+import { readHostName, readSiteName, type Context } from '../context.ts';
 import { exitCodeOfHost, exitCodes } from '../exit-codes.ts';
 import { failoverPartsText } from '../failover-parts.ts';
-import { printable, table, warningLines } from '../output.ts';
-import type { CommandResult } from '../output.ts';
-
-interface Options {
-  readonly to?: string;
-  readonly fence?: string;
-  readonly first?: string;
-  readonly after?: string;
-  readonly concurrency?: string;
-  readonly watch?: boolean;
-  readonly offered?: boolean;
-}
-
-/** Poll interval of --watch. */
-const pollEveryMs = 1_000;
-
-/** "web=db": web starts once db runs. */
-function readOrder(text: string): StartOrder {
-  const [vm = '', needs = '', ...more] = text.split('=');
-  if (more.length === 0) return { vm: readVmName(vm), needs: readVmName(needs) };
-  throw new CodedError('input/invalid', `--after ${JSON.stringify(text.slice(0, 80))}: write A=B`);
-}
+import { printable, table, warningLines, type CommandResult } from '../output.ts';
+import { untilInterrupted } from '../watch.ts';
 
 function rowText(row: HostFailoverRow): string {
   const { state, target, startedAtMs, endedAtMs, parts, failure } = row;
@@ -47,28 +24,6 @@ function rowText(row: HostFailoverRow): string {
 }
 
 const nameOf = (of: OfHost | OfSite): string => ('host' in of ? of.host : `site ${of.site}`);
-
-/** Waits for the outcome; returns null at Ctrl-C. `watch` prints each VM as it finishes. */
-async function follow(
-  { world, backend }: Context, of: OfHost | OfSite, watch: boolean,
-): Promise<FailoverOutcome | null> {
-  const workflows = await backend.workflows();
-  const outcome = workflows.outcomeOfFailover(of);
-  const interrupted = world.interrupted.then(() => null);
-  const printed = new Set<string>();
-  const pollIsDue = (): Promise<'poll'> => world.sleep(pollEveryMs).then(() => 'poll');
-  for (;;) {
-    const end = await Promise.race([outcome, interrupted, ...(watch ? [pollIsDue()] : [])]);
-    if (end !== 'poll') return end;
-    // A failed poll is harmless: the outcome is awaited separately.
-    const rows = (await workflows.failoverStatus(of).catch(() => null))?.rows ?? [];
-    for (const row of rows.filter(({ vm, state }) =>
-      state !== 'waiting' && state !== 'starting' && !printed.has(vm))) {
-      printed.add(row.vm);
-      world.stderr.write(`${printable(`${row.vm} ${rowText(row)}`)}\n`);
-    }
-  }
-}
 
 function resultOf(
   of: OfHost | OfSite, outcome: FailoverOutcome, workflowUrl: string | null,
@@ -92,20 +47,24 @@ function resultOf(
   };
 }
 
-async function failover(
-  context: Context, of: OfHost | OfSite, options: Options,
+async function follow(
+  context: Context, run: ResultOf<typeof failoverHost>, of: OfHost | OfSite, watch?: boolean,
 ): Promise<CommandResult> {
-  const { to, first, after } = options;
-  const { joined, workflowId } = await startFailover(context, of, {
-    ...options, to: to === undefined ? undefined : listOf(to), first: listOf(first),
-    after: listOf(after).map(readOrder),
-  });
+  const { id: workflowId, url: workflowUrl, joined } = run;
   if (joined) {
     context.world.stderr.write(
       `joined the running failover of ${nameOf(of)}, which keeps its own options\n`);
   }
-  const workflowUrl = (await context.backend.workflows()).workflowUrl({ workflowId, runId: null });
-  const outcome = await follow(context, of, options.watch === true);
+  const printed = new Set<string>();
+  const printEnded = ({ rows }: FailoverStatus): void => {
+    for (const row of rows) {
+      if (row.state === 'waiting' || row.state === 'starting' || printed.has(row.vm)) continue;
+      printed.add(row.vm);
+      context.world.stderr.write(`${printable(`${row.vm} ${rowText(row)}`)}\n`);
+    }
+  };
+  const outcome = await untilInterrupted(context,
+    (signal) => run.wait({ signal, onProgress: watch ? printEnded : undefined }));
   const again = 'host' in of ? `host failover ${of.host}` : `site failover ${of.site}`;
   return outcome !== null ? resultOf(of, outcome, workflowUrl) : {
     exitCode: exitCodes.interrupted,
@@ -114,25 +73,14 @@ async function failover(
   };
 }
 
-const withOptions = (command: Command): Command => command
-  .option('--to <hosts>', 'target hosts, comma-separated; default: the least loaded that fits')
-  .option('--first <vms>', 'VMs to start before all others, comma-separated')
-  .option('--after <pairs>', 'web=db,app=db: web and app start once db runs')
-  .option('--concurrency <count>', `concurrent starts, 1 to ${limits.failoverConcurrencyMax}; `
-    + `default: ${defaultHostFailoverPolicy.concurrency}`)
-  .option('--watch', 'print each VM as soon as it runs or fails');
+const watchOption = ['--watch', 'print each VM as soon as it runs or fails'] as const;
 
-export function addHostFailoverCommand(host: Command, context: Context): void {
-  context.act(withOptions(host.command('failover <host>')
-    .description('restart a failed host\'s VMs elsewhere; report those that must wait for it'))
-    .option('--fence <how>', 'how the host was fenced, e.g. "power is off"; '
-      + 'default: wait for each lease to expire'),
-  (name: string, options: Options) => failover(context, { host: readHostName(name) }, options));
+export function addHostFailoverCommand(context: Context): void {
+  context.offer(failoverHost, (run, { host }, { watch }: { watch?: boolean }) =>
+    follow(context, run, { host: readHostName(host) }, watch)).option(...watchOption);
 }
 
-export function addSiteFailoverCommand(site: Command, context: Context): void {
-  context.act(withOptions(site.command('failover <site>')
-    .description('start another site\'s VMs at this site once its lease has expired'))
-    .option('--offered', 'the site is up: take only the VMs offered with `site failback`'),
-  (name: string, options: Options) => failover(context, { site: readSiteName(name) }, options));
+export function addSiteFailoverCommand(context: Context): void {
+  context.offer(failoverSite, (run, { site }, { watch }: { watch?: boolean }) =>
+    follow(context, run, { site: readSiteName(site) }, watch)).option(...watchOption);
 }

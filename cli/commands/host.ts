@@ -1,16 +1,18 @@
 /** `novacron host …`: list, show, cordon, enrol and remove hosts. */
 import { join, resolve } from 'node:path';
 import type { Command } from 'commander';
+import type { Host } from '../../client/hosts.ts';
+import {
+  cordonHost, getHost, listHosts, readmitHost, removeHost, uncordonHost,
+} from '../../client/operations/hosts.ts';
 import { isEdge } from '../../contracts/edge/host.ts';
 import type { HostStatus } from '../../contracts/gossip-view.ts';
-import { formatBytes, formatMillis } from '../../contracts/units.ts';
-import type { Bytes } from '../../contracts/units.ts';
+import { formatBytes, formatMillis, type Bytes } from '../../contracts/units.ts';
 import { enrolHost } from '../../lib/pki/authority-client.ts';
-import type { Host } from '../../client/hosts.ts';
 import type { Context } from '../context.ts';
 import { exitCodes } from '../exit-codes.ts';
-import { table } from '../output.ts';
-import type { CommandResult } from '../output.ts';
+import { unaudited } from '../offer.ts';
+import { done, table, type CommandResult } from '../output.ts';
 import { addEvacuateCommands } from './evacuation.ts';
 import { addHostFailoverCommand } from './host-failover.ts';
 import { addHostLabelCommand, labelsText } from './placement/labels.ts';
@@ -36,8 +38,7 @@ const statusFields = (status: HostStatus | null): Record<string, unknown> => ({
   memoryFreeBytes: status?.room?.memoryFreeBytes ?? null, load: status?.room?.load ?? null,
 });
 
-async function list(context: Context): Promise<CommandResult> {
-  const hosts = await context.client.hosts.list();
+function list(hosts: readonly Host[]): CommandResult {
   const countOf = ({ vms, vmsStarting }: Host): string =>
     `${vms.length}${vmsStarting.length === 0 ? '' : ` (${vmsStarting.length} starting)`}`;
   return {
@@ -54,8 +55,7 @@ async function list(context: Context): Promise<CommandResult> {
   };
 }
 
-async function show(context: Context, text: string): Promise<CommandResult> {
-  const { gossip: status, silent, ...host } = await context.client.hosts.get(text);
+function show({ gossip: status, silent, ...host }: Host): CommandResult {
   const { facts, cordoned, joinedAtMs, silentForMs, vms, vmsStarting } = host;
   const named = vms.map((vm) => (vmsStarting.includes(vm) ? `${vm} (starting)` : vm));
   return {
@@ -81,40 +81,6 @@ async function show(context: Context, text: string): Promise<CommandResult> {
   };
 }
 
-async function cordon(
-  { client }: Context, host: string, cordoned: boolean,
-): Promise<CommandResult> {
-  const changed = await (cordoned ? client.hosts.cordon(host) : client.hosts.uncordon(host));
-  return {
-    exitCode: exitCodes.ok,
-    fields: { host, cordoned, changed },
-    lines: [`${host} ${cordoned ? 'takes no new VMs' : 'takes VMs again'}`],
-  };
-}
-
-async function remove({ client }: Context, host: string): Promise<CommandResult> {
-  const changed = await client.hosts.remove(host);
-  return {
-    exitCode: exitCodes.ok,
-    fields: { host, removed: true, changed },
-    lines: [
-      `${host} ${changed ? 'is removed' : 'was removed already'}; its runner cannot join again`,
-      '  on the host: disable the runner and erase its stateDir, which may hold old guest data',
-      `  its certificate is valid until you run: novacron cert revoke host/${host}`,
-    ],
-  };
-}
-
-async function readmit({ client }: Context, host: string): Promise<CommandResult> {
-  const changed = await client.hosts.readmit(host);
-  return {
-    exitCode: exitCodes.ok,
-    fields: { host, removed: false, changed },
-    lines: [changed ? `${host} may join again; start its runner, then run: `
-      + `novacron host uncordon ${host}` : `${host} is not removed`],
-  };
-}
-
 async function joinHost(
   context: Context, options: { readonly token: string; readonly out: string },
 ): Promise<CommandResult> {
@@ -136,23 +102,26 @@ async function joinHost(
 }
 
 export function addHostCommands(program: Command, context: Context): void {
-  const { act } = context;
-  const host = program.command('host').description('list, cordon, drain, join and remove hosts');
-  act(host.command('list').description('list all hosts'), () => list(context));
-  act(host.command('show <host>').description('show a host\'s resources and VMs'),
-    (name: string) => show(context, name));
-  act(host.command('cordon <host>').description('place no new VMs on a host; its VMs stay'),
-    (name: string) => cordon(context, name, true));
-  act(host.command('uncordon <host>').description('let a host accept VMs again'),
-    (name: string) => cordon(context, name, false));
-  addHostLabelCommand(host, context);
-  addEvacuateCommands(host, context);
-  addHostFailoverCommand(host, context);
-  act(host.command('remove <host>').description('remove an empty host from the cluster'),
-    (name: string) => remove(context, name));
-  act(host.command('readmit <host>').description('let a removed host join again'),
-    (name: string) => readmit(context, name));
-  act(host.command('join').description('on a new machine: get its certificate with a join token')
+  const { act, offer } = context;
+  const group = program.command('host').description('list, cordon, drain, join and remove hosts');
+  offer(listHosts, list);
+  offer(getHost, show);
+  offer(cordonHost, ({ changed }, { host }) =>
+    done({ host, cordoned: true, changed }, `${host} takes no new VMs`));
+  offer(uncordonHost, ({ changed }, { host }) =>
+    done({ host, cordoned: false, changed }, `${host} takes VMs again`));
+  addHostLabelCommand(context);
+  addEvacuateCommands(context);
+  addHostFailoverCommand(context);
+  offer(removeHost, ({ changed }, { host }) => done({ host, removed: true, changed },
+    `${host} ${changed ? 'is removed' : 'was removed already'}; its runner cannot join again`,
+    '  on the host: disable the runner and erase its stateDir, which may hold old guest data',
+    `  its certificate is valid until you run: novacron cert revoke host/${host}`));
+  offer(readmitHost, ({ changed }, { host }) => done({ host, removed: false, changed }, changed
+    ? `${host} may join again; start its runner, then run: novacron host uncordon ${host}`
+    : `${host} is not removed`));
+  act(unaudited(group.command('join'))
+    .description('on a new machine: get its certificate with a join token')
     .requiredOption('--token <token>',
       'from `novacron cert join-token`; - reads it from stdin, unseen by ps')
     .option('--out <dir>', 'folder for the certificate files', join('/etc', 'novacron', 'tls')),

@@ -1,14 +1,16 @@
 /** `novacron migration …`: list, watch and control migrations. */
 import type { Command } from 'commander';
-import type { MigrationStatus } from '../../contracts/migration.ts';
-import type { MigrationView } from '../../client/backend.ts';
 import { adviceLines, convergenceAdvice } from '../../client/diagnosis/convergence-advice.ts';
-import { settingCommands } from '../../client/migrations.ts';
-import type { Migration, MigrationSettings } from '../../client/migrations.ts';
+import type { Migration } from '../../client/migrations.ts';
+import {
+  cancelMigration, getMigration, listMigrations, pauseMigration, postCopyMigration, resumeMigration,
+  setMigration, type SteeredMigration,
+} from '../../client/operations/migrations.ts';
+import type { MigrationRow } from '../../client/temporal/migration-list.ts';
+import type { MigrationView } from '../../client/temporal/migration.ts';
 import type { Context } from '../context.ts';
 import { exitCodes } from '../exit-codes.ts';
-import { table } from '../output.ts';
-import type { CommandResult } from '../output.ts';
+import { table, type CommandResult } from '../output.ts';
 import { nextView, progressLine } from '../progress.ts';
 import { migrationResult } from '../summary.ts';
 import { linksOf, watchToEnd } from './migrate.ts';
@@ -16,11 +18,7 @@ import { linksOf, watchToEnd } from './migrate.ts';
 const time = (ms: number | null): string =>
   ms === null ? '' : new Date(ms).toISOString().replace(/\.\d+Z$/, 'Z');
 
-async function list(
-  context: Context,
-  options: { readonly vm?: string; readonly open?: boolean; readonly limit: string },
-): Promise<CommandResult> {
-  const migrations = await context.client.migrations.list(options);
+function list(migrations: readonly MigrationRow[]): CommandResult {
   return {
     exitCode: exitCodes.ok,
     fields: { migrations },
@@ -53,8 +51,7 @@ function statusLines(
   ];
 }
 
-async function show(context: Context, text: string): Promise<CommandResult> {
-  const migration = await context.client.migrations.get(text);
+async function show(migration: Migration): Promise<CommandResult> {
   const view = await migration.progress();
   const { status, check, attempt, lastFailure } = view;
   const links = linksOf(migration);
@@ -71,13 +68,7 @@ async function show(context: Context, text: string): Promise<CommandResult> {
   };
 }
 
-/** Runs `send` on a migration. `done` names its commands in the output. */
-async function command(context: Context, text: string, { done, send }: {
-  readonly done: readonly string[];
-  readonly send: (migration: Migration) => Promise<MigrationStatus>;
-}): Promise<CommandResult> {
-  const migration = await context.client.migrations.get(text);
-  const status = await send(migration);
+function steered({ migration, done, status }: SteeredMigration): CommandResult {
   return {
     exitCode: exitCodes.ok,
     fields: { workflowId: migration.id, done, status },
@@ -87,35 +78,14 @@ async function command(context: Context, text: string, { done, send }: {
 }
 
 export function addMigrationCommands(program: Command, context: Context): void {
-  const { act, client } = context;
-  const migration = program.command('migration').description('watch and control live migrations');
-  const one = '<migration>';
-  const about = 'MIGRATION is a workflow id, or a VM name for its running or latest migration.';
-  act(migration.command('list').description('list migrations, newest first')
-    .option('--vm <vm>', 'only of this VM').option('--open', 'only running ones')
-    .option('--limit <count>', 'maximum number of rows', '50'),
-  (options: { vm?: string; open?: boolean; limit: string }) => list(context, options));
-  act(migration.command(`show ${one}`).description(`show a migration. ${about}`),
-    (text: string) => show(context, text));
-  act(migration.command(`watch ${one}`).description('follow a migration to its end'),
-    async (text: string) => watchToEnd(context, await client.migrations.get(text)));
-  act(migration.command(`pause ${one}`).description('pause the copy; the VM keeps running'),
-    (text: string) => command(context, text, { done: ['pause'], send: (it) => it.pause() }));
-  act(migration.command(`resume ${one}`).description('resume the copy'),
-    (text: string) => command(context, text, { done: ['resume'], send: (it) => it.resume() }));
-  act(migration.command(`cancel ${one}`)
-    .description('cancel a migration; refused after the point of no return'),
-  (text: string) => command(context, text, { done: ['cancel'], send: (it) => it.cancel() }));
-  act(migration.command(`set ${one}`).description('change limits of a running migration')
-    .option('--bandwidth <rate>', 'limit for memory and disks together, e.g. 100MB, or none')
-    .option('--downtime-budget <time>', 'longest downtime to aim for, e.g. 100ms')
-    .option('--deadline <time>', 'new deadline, counted from now, e.g. 12h'),
-  async (text: string, options: MigrationSettings) => command(context, text, {
-    done: settingCommands(options, context.optionName).map(({ kind }) => kind),
-    send: (it) => it.set(options),
-  }));
-  act(migration.command(`post-copy ${one}`)
-    .description('switch over now and fetch the rest afterwards; needs --post-copy when-needed'),
-  (text: string) => command(context, text,
-    { done: ['post-copy-now'], send: (it) => it.postCopy() }));
+  const { offer } = context;
+  program.command('migration').description('watch and control live migrations');
+  offer(listMigrations, list);
+  offer(getMigration, show);
+  offer({ ...getMigration, command: 'migration watch <migration>',
+    summary: 'Follow it to its end' },
+    (migration) => watchToEnd(context, migration));
+  for (const one of [
+    pauseMigration, resumeMigration, cancelMigration, setMigration, postCopyMigration,
+  ]) offer(one, steered);
 }

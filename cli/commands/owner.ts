@@ -1,23 +1,12 @@
 /** `novacron owner VM`: a VM's owner, the ledger entry that records it, and who confirms it. */
-import type { Command } from 'commander';
+import { getOwner } from '../../client/operations/vms.ts';
 import { epochText } from '../../contracts/epoch.ts';
-import { CodedError } from '../../contracts/failures.ts';
 import type { OwnerProof } from '../../contracts/ledger-group.ts';
 import { formatMillis } from '../../contracts/units.ts';
 import type { Context } from '../context.ts';
 import { exitCodes } from '../exit-codes.ts';
-import { ofNewerLedger } from '../../client/failure-of-error.ts';
 import type { CommandResult } from '../output.ts';
 import { siteProof, siteProofLine } from '../site-proof.ts';
-import { readEntry } from '../../client/vms.ts';
-
-async function readProof(context: Context, name: string): Promise<OwnerProof> {
-  const { vm } = await readEntry(context, name);
-  const ledger = await context.backend.ledger();
-  const proof = await ofNewerLedger(ledger.proveOwner(vm));
-  if (proof === null) throw new CodedError('vm/unknown', vm);
-  return proof;
-}
 
 const leaseLine = ({ lease, entry: { owner, desired } }: OwnerProof): string => {
   if (lease === null) {
@@ -58,8 +47,7 @@ const siteLines = ({ outcome }: OwnerProof): string[] => (outcome === undefined 
     : [`  ${siteProofLine(siteProof(outcome))}`,
       '  (`--json` has the signatures, `novacron site check` verifies them)']);
 
-async function owner(context: Context, name: string): Promise<CommandResult> {
-  const proof = await readProof(context, name);
+function owner(proof: OwnerProof): CommandResult {
   const { entry, tenure, lease, group, digest, line, index, outcome } = proof;
   const { vm, epoch, phase, target, lastStarted, cause } = entry;
   const hasStarted = lastStarted === epoch;
@@ -88,8 +76,6 @@ async function owner(context: Context, name: string): Promise<CommandResult> {
   };
 }
 
-export function addOwnerCommand(program: Command, context: Context): void {
-  context.act(program.command('owner <vm>')
-    .description('show which host owns a VM, since when, and the proof'),
-  (name: string) => owner(context, name));
+export function addOwnerCommand({ offer }: Context): void {
+  offer(getOwner, owner);
 }

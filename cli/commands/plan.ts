@@ -1,20 +1,14 @@
 /** `novacron migrate VM --to HOST --plan`: a dry run that estimates duration and downtime. */
+import type { HostPlan } from '../../client/placement/plan-move.ts';
 import type { FailureReport } from '../../contracts/failures.ts';
 import { formatRange, type DeadlineFit } from '../../contracts/forecast/forecast.ts';
 import type { MigrationPolicy } from '../../contracts/migration.ts';
-import type {
-  LinkRate, MigrationPlan, SourceProbe,
-} from '../../contracts/migration/plan.ts';
+import type { LinkRate, MigrationPlan, SourceProbe } from '../../contracts/migration/plan.ts';
 import type { MigrationForecast } from '../../contracts/migration/prediction.ts';
 import { formatBytes, formatMillis } from '../../contracts/units.ts';
-import { policyOf } from '../../client/migration-options.ts';
-import type { MigrateOptions } from '../../client/migration-options.ts';
-import type { Context } from '../context.ts';
 import { exitCodeOfPlan } from '../exit-codes.ts';
 import type { CommandResult } from '../output.ts';
 
-/** A plan from both hosts, or from the running migration. */
-type Answered = Exclude<MigrationPlan, { kind: 'failed' }>;
 type Planned = Extract<MigrationPlan, { kind: 'planned' }>;
 
 const unknown = 'not known';
@@ -80,7 +74,7 @@ function plannedLines(plan: Planned, policy: MigrationPolicy): string[] {
   ];
 }
 
-function linesOf(plan: Answered, policy: MigrationPolicy): readonly string[] {
+function linesOf(plan: HostPlan, policy: MigrationPolicy): readonly string[] {
   if (plan.kind === 'planned') return plannedLines(plan, policy);
   const { vm, source, target, migration, progress } = plan;
   const { etaMs = null, sendBytesPerSecond = 0, dirtyBytesPerSecond = 0, outlook } = progress ?? {};
@@ -95,13 +89,11 @@ function linesOf(plan: Answered, policy: MigrationPolicy): readonly string[] {
 }
 
 /** The exit code is the one that the migration would have. */
-export function planResult(
-  context: Context, plan: Answered, options: MigrateOptions,
-): CommandResult {
+export function planResult(plan: HostPlan, policy: MigrationPolicy): CommandResult {
   const { kind, ...fields } = plan;
   return {
     exitCode: exitCodeOfPlan(plan),
     fields: { outcome: kind, ...fields },
-    lines: linesOf(plan, policyOf(options, context.optionName)),
+    lines: linesOf(plan, policy),
   };
 }

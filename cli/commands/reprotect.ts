@@ -1,21 +1,13 @@
 /** `novacron vm reprotect`: sets a VM's recovery sites and reports whether each is ready. */
-import type { Command } from 'commander';
+import type { InputOf } from '../../client/definition.ts';
+import { reprotectVm } from '../../client/operations/sites.ts';
 import { CodedError } from '../../contracts/failures.ts';
-import type { VmName } from '../../contracts/identity.ts';
 import type { RecoveryRow } from '../../contracts/sites/reprotection.ts';
-import { listOf, readDurationMs, readSiteName, readVmName } from '../context.ts';
 import type { Context } from '../context.ts';
 import { exitCodeOfFailure, exitCodes } from '../exit-codes.ts';
-import { failureLines } from '../output.ts';
-import type { CommandResult } from '../output.ts';
+import { failureLines, type CommandResult } from '../output.ts';
 
-interface Options {
-  readonly recovery?: string;
-  readonly alone?: boolean;
-  readonly wait: string;
-}
-
-function rowText({ site, standby }: RecoveryRow, vm: VmName): string {
+function rowText({ site, standby }: RecoveryRow, vm: string): string {
   switch (standby) {
     case 'ready': return `${site} can take it over`;
     case 'no-room': return `waits for ${site}: none of its hosts has room for it`;
@@ -27,17 +19,13 @@ function rowText({ site, standby }: RecoveryRow, vm: VmName): string {
 }
 
 async function reprotect(
-  { backend }: Context, text: string, { recovery, alone = false, wait }: Options,
+  context: Context, { vm, recovery, wait }: InputOf<typeof reprotectVm>, alone?: boolean,
 ): Promise<CommandResult> {
-  const vm = readVmName(text);
   if (alone && recovery !== undefined) {
     throw new CodedError('input/invalid', 'either --recovery or --alone');
   }
-  const workflows = await backend.workflows();
-  const { rows, failure } = await workflows.runReprotection({
-    version: 1, vm, waitMs: readDurationMs({ text: wait, option: '--wait', bareUnit: 's' }),
-    recovery: alone ? [] : recovery === undefined ? null : listOf(recovery).map(readSiteName),
-  });
+  const run = await reprotectVm.run(context, { vm, wait, recovery: alone ? [] : recovery });
+  const { rows, failure } = await run.wait();
   const isReady = rows.every(({ standby }) => standby === 'ready');
   return {
     exitCode: failure !== null ? exitCodeOfFailure(failure.code)
@@ -51,11 +39,8 @@ async function reprotect(
   };
 }
 
-export function addReprotectCommand(vm: Command, context: Context): void {
-  context.act(vm.command('reprotect <vm>')
-    .description('set the recovery sites that may take a VM over, also while it runs')
-    .option('--recovery <sites>', 'comma-separated sites; default: capable ones, by trust')
-    .option('--alone', 'no recovery sites: only this site manages the VM')
-    .option('--wait <time>', 'how long to wait until the sites are ready', '60s'),
-  (name: string, options: Options) => reprotect(context, name, options));
+export function addReprotectCommand(context: Context): void {
+  context.offerWith(reprotectVm,
+    (input, { alone }: { alone?: boolean }) => reprotect(context, input, alone))
+    .option('--alone', 'no recovery sites: only this site manages the VM');
 }

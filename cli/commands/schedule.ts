@@ -1,48 +1,16 @@
 /** `novacron schedule …`: recurring migrations and evacuations on Temporal Schedules. */
 import type { Command } from 'commander';
+import {
+  deleteSchedule, getSchedule, listSchedules, pauseSchedule, resumeSchedule, scheduleBackup,
+  scheduleDrill, scheduleEvacuation, scheduleMaintenance, scheduleMigration, scheduleRebalance,
+  scheduleRollout, triggerSchedule,
+} from '../../client/operations/schedules.ts';
+import type { Firing, Schedule } from '../../client/temporal/schedules.ts';
 import { formatMillis } from '../../contracts/units.ts';
-import type { ScheduledAction } from '../../client/scheduled-actions.ts';
-import type { Firing, Schedule } from '../../client/schedules.ts';
 import type { Context } from '../context.ts';
 import { exitCodeOfFailure, exitCodes } from '../exit-codes.ts';
-import { failureLines, table } from '../output.ts';
-import type { CommandResult } from '../output.ts';
+import { failureLines, table, type CommandResult } from '../output.ts';
 import { untilInterrupted } from '../watch.ts';
-import { withCloudOptions } from './cloud/move.ts';
-import { withEvacuationOptions } from './evacuation.ts';
-import { withPolicyOptions } from './migrate.ts';
-import { withRebalanceOptions } from './placement/rebalance.ts';
-import { changeHelp, withRolloutOptions } from './rollout/rollout.ts';
-
-/** The subcommand of `schedule create` for each action. */
-const actionCommands: Readonly<Record<ScheduledAction, (create: Command) => Command>> = {
-  migrate: (create) => withCloudOptions(withPolicyOptions(create.command('migrate <vm>')
-    .description('schedule a live migration; a VM that is already on the target is a success')
-    .option('--to <host>', 'target host; SITE/HOST at another site; default: the best other host')
-    .option('--at <address>', 'ADDRESS:PORT where the runner of a host at another site listens')
-    .option('--bandwidth <rate>', 'limit for memory and disks together, e.g. 100MB, or none'))),
-  rebalance: (create) => withRebalanceOptions(create.command('rebalance')
-    .description('schedule `rebalance --apply`')),
-  backup: (create) => create.command('backup <vm>')
-    .description('schedule a recovery point of a protected VM'),
-  maintain: (create) => create.command('maintain <repository>')
-    .description('schedule the merging and deleting of a repository\'s points'),
-  rollout: (create) => withRolloutOptions(create.command('rollout <change>')
-    .description(`schedule a rollout of ${changeHelp}`)),
-  evacuate: (create) => withEvacuationOptions(create.command('evacuate <host>')
-    .description('schedule the evacuation of a host')
-    .option('--cordon', 'cordon the host first, as `host drain` does')),
-  drill: (create) => create.command('drill <plan>')
-    .description('schedule a drill; the schedule keeps a copy of the plan as it is now'),
-};
-
-const withScheduleOptions = (command: Command): Command => command
-  .option('--cron <expression>', 'when to fire: five cron fields, e.g. "0 2 * * SAT", or @daily')
-  .option('--time-zone <zone>', 'time zone of --cron, e.g. Europe/Berlin; default: UTC')
-  .option('--every <time>', 'fire at this interval instead, counted from 1970 in UTC, e.g. 6h')
-  .option('--name <name>', 'name of the schedule; default: migrate-VM or evacuate-HOST')
-  .option('--catch-up <time>', 'make up a firing that Temporal missed only this long; default: 60s')
-  .option('--paused', 'create it paused');
 
 const time = (ms: number | undefined): string =>
   (ms === undefined ? '-' : new Date(ms).toISOString().replace(/\.\d+Z$/, 'Z'));
@@ -99,9 +67,10 @@ const list = (schedules: readonly Schedule[]): CommandResult => ({
       one.name, one.summary, one.when, nextOf(one), one.firings.map(outcomeOf)[0] ?? '-'])),
 });
 
-async function trigger(context: Context, name: string, watch: boolean): Promise<CommandResult> {
+async function triggered(
+  context: Context, started: Firing, name: string, watch?: boolean,
+): Promise<CommandResult> {
   const { schedules } = context.client;
-  const started = await schedules.trigger(name);
   if (watch) context.world.stderr.write(`${started.workflowId}: waiting for its end\n`);
   const firing = watch
     ? await untilInterrupted(context, (signal) => schedules.wait(started, { signal })) : started;
@@ -121,29 +90,20 @@ async function trigger(context: Context, name: string, watch: boolean): Promise<
 }
 
 export function addScheduleCommands(program: Command, context: Context): void {
-  const { act, client: { schedules } } = context;
+  const { offer } = context;
   const group = program.command('schedule').description('schedule migrations and evacuations');
-  const create = group.command('create')
+  group.command('create')
     .description('create a schedule; it skips a firing while the previous one still runs');
-  for (const [action, commandOf] of Object.entries(actionCommands)) {
-    const command = withScheduleOptions(commandOf(create));
-    act(command, async () => show(
-      await schedules.create(action as ScheduledAction, command.args[0] ?? '', command.opts())));
-  }
-  act(group.command('list').description('list schedules with their next and latest firing'),
-    async () => list(await schedules.list()));
-  act(group.command('show <name>').description('show a schedule and its recent firings'),
-    async (name: string) => show(await schedules.get(name)));
-  act(group.command('pause <name>').description('stop firing; a running firing continues'),
-    async (name: string) => result(await schedules.pause(name), [`${name} is paused`]));
-  act(group.command('resume <name>').description('fire again, without making up for the pause'),
-    async (name: string) => {
-      const schedule = await schedules.resume(name);
-      return result(schedule, [`${name} fires next at ${nextOf(schedule)}`]);
-    });
-  act(group.command('trigger <name>').description('fire now, even if paused')
-    .option('--watch', 'wait for the outcome and exit with its code'),
-  (name: string, { watch }: { watch?: boolean }) => trigger(context, name, watch === true));
-  act(group.command('delete <name>').description('delete a schedule; a running firing continues'),
-    async (name: string) => result(await schedules.delete(name), [`${name} is deleted`]));
+  for (const creation of [
+    scheduleMigration, scheduleRebalance, scheduleBackup, scheduleMaintenance, scheduleRollout,
+    scheduleEvacuation, scheduleDrill,
+  ]) offer(creation, show);
+  offer(listSchedules, list);
+  offer(getSchedule, show);
+  offer(pauseSchedule, (one) => result(one, [`${one.name} is paused`]));
+  offer(resumeSchedule, (one) => result(one, [`${one.name} fires next at ${nextOf(one)}`]));
+  offer(triggerSchedule,
+    (firing, { name }, { watch }: { watch?: boolean }) => triggered(context, firing, name, watch))
+    .option('--watch', 'wait for the outcome and exit with its code');
+  offer(deleteSchedule, (one) => result(one, [`${one.name} is deleted`]));
 }

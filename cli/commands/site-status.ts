@@ -1,9 +1,8 @@
 /** `novacron site status`: the site group as seen from this site. */
+import { noSiteReplicas } from '../../client/backend.ts';
 import type { SiteGroupView, SiteMemberView } from '../../contracts/sites/group.ts';
-import type { Context } from '../context.ts';
 import { exitCodes } from '../exit-codes.ts';
-import { table } from '../output.ts';
-import type { CommandResult } from '../output.ts';
+import { table, type CommandResult } from '../output.ts';
 
 const opinionOf = ({ isLiar, standing, score }: SiteMemberView): string =>
   (isLiar ? 'proven Byzantine' : standing === 'trusted' ? standing
@@ -20,8 +19,8 @@ function remarksOn({ members, isChanging }: SiteGroupView): string[] {
   ];
 }
 
-export async function siteStatus({ backend }: Context): Promise<CommandResult> {
-  const group = await (await backend.site()).look();
+export function siteStatus(group: SiteGroupView | null): CommandResult {
+  if (group === null) throw noSiteReplicas();
   const rows = group.members.map((member) => [
     member.name, member.hasVote ? 'yes' : 'no',
     member.name === group.self ? 'this site' : opinionOf(member), member.offences.join(', ') || '-',

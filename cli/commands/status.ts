@@ -1,18 +1,17 @@
 /** `novacron status`: the cluster on one screen, also while parts of it are down. */
-import type { Command } from 'commander';
 import type { ClusterStatus } from '../../client/diagnosis/cluster-status.ts';
 import { silenceOf } from '../../client/diagnosis/explain.ts';
 import {
   ageText, reportAgeText, rpoText, stateText,
 } from '../../client/diagnosis/replication-text.ts';
 import { vmState } from '../../client/diagnosis/vm-state.ts';
+import { getStatus } from '../../client/operations/cluster.ts';
 import { isAbsent } from '../../contracts/edge/host.ts';
 import { isSilent } from '../../contracts/limits.ts';
 import { expiryState, expiryText } from '../../lib/pki/expiry.ts';
 import type { Context } from '../context.ts';
 import { exitCodes } from '../exit-codes.ts';
-import { table } from '../output.ts';
-import type { CommandResult } from '../output.ts';
+import { table, type CommandResult } from '../output.ts';
 
 /** Rows of one table; `--json` has them all. */
 const rowCountMax = 8;
@@ -107,12 +106,8 @@ export function statusResult(status: ClusterStatus, nowMs: number): CommandResul
   return { exitCode, fields, lines };
 }
 
-export function addStatusCommand(program: Command, context: Context): void {
-  context.act(program.command('status').description('show the cluster on one screen; exit code 6 '
-    + 'if a part or host is down, 7 if a certificate is near expiry, 9 if anything else needs '
-    + 'attention'), async () => {
-    const config = await context.backend.config();
-    const { readClusterStatus } = await import('../../client/diagnosis/cluster-status.ts');
-    return statusResult(await readClusterStatus(config), context.world.now());
-  });
+export function addStatusCommand({ offer, world }: Context): void {
+  offer(getStatus, (status) => statusResult(status, world.now()))
+    .description('show the cluster on one screen; exit code 6 if a part or host is down, 7 if a '
+      + 'certificate is near expiry, 9 if anything else needs attention');
 }

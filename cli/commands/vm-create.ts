@@ -1,19 +1,18 @@
 /** The options of `novacron vm create`, and the spec that they or a spec file describe. */
 import { dirname, resolve } from 'node:path';
-import { Option } from 'commander';
-import type { Command } from 'commander';
+import { Option, type Command } from 'commander';
+import type { InputOf } from '../../client/definition.ts';
+import { importImage } from '../../client/image-import.ts';
+import { createVm } from '../../client/operations/vms.ts';
+import { repeated } from '../../client/parse.ts';
 import { CodedError } from '../../contracts/failures.ts';
 import { checkInput } from '../../contracts/input/problems.ts';
-import { parseVmRequest, vmRequest } from '../../contracts/input/vm-request.ts';
-import type { VmSpecInput } from '../../contracts/input/vm-request.ts';
-import { importImage } from '../../client/image-import.ts';
-import type { CreateVmOptions } from '../../client/vms.ts';
+import { parseVmRequest, vmRequest, type VmSpecInput } from '../../contracts/input/vm-request.ts';
 import {
   absolutePath, readInputFile, readInputText, withAbsolutePaths,
 } from '../../lib/input-file.ts';
-import { listOf } from '../context.ts';
-import type { Context } from '../context.ts';
-import { labelChangesOf, placementOf, placementOptions, repeated } from './placement/labels.ts';
+import { listOf, type Context } from '../context.ts';
+import { labelChangesOf, placementOf, placementOptions } from './placement/labels.ts';
 import type { PlacementFlags } from './placement/labels.ts';
 
 /** Each option that replaces a spec file: its argument, its help and its field in the spec. */
@@ -34,7 +33,7 @@ const specOptions = {
 type SpecOptions = { readonly [Key in keyof typeof specOptions]?: string | undefined }
   & { readonly guestAgent?: boolean; readonly label?: readonly string[] } & PlacementFlags;
 
-export type CreateOptions = SpecOptions & CreateVmOptions & { readonly spec?: string };
+export type CreateOptions = SpecOptions & { readonly name?: string; readonly spec?: string };
 
 export function addCreateOptions(command: Command): Command {
   for (const [flags, help] of Object.values(specOptions)) {
@@ -45,10 +44,7 @@ export function addCreateOptions(command: Command): Command {
   for (const option of [label, ...placementOptions()]) command.addOption(option.conflicts('spec'));
   return command
     .addOption(new Option('--guest-agent', 'add a channel for qemu-guest-agent').conflicts('spec'))
-    .option('--spec <file>', 'YAML or JSON spec instead of the options above')
-    .option('--host <host>', 'host to create it on; default: the best one')
-    .option('--recovery <sites>', 'recovery sites that may take it over, comma-separated', listOf)
-    .option('--no-start', 'leave it stopped');
+    .option('--spec <file>', 'YAML or JSON spec instead of the options above');
 }
 
 /** The option behind a field of the spec, for errors. */
@@ -92,21 +88,20 @@ function specOfFile(name: string | undefined, file: string): unknown {
   return parseVmRequest(isNamed ? { ...content, name } : content, file);
 }
 
-/** Returns the arguments for `vms.create`. Failures: input/invalid, host/files. */
+/** Adds the spec, and the host that has its image. Failures: input/invalid, host/files. */
 export async function creationOf(
-  { world, backend }: Context, name: string | undefined, options: CreateOptions,
-): Promise<[VmSpecInput, CreateVmOptions]> {
-  const { spec: file, image, host, start, recovery, request } = options;
+  { world, backend }: Context, input: InputOf<typeof createVm>, options: CreateOptions,
+): Promise<InputOf<typeof createVm>> {
+  const { name, spec: file, image } = options;
   const folder = world.workingDirectory;
-  const rest = { host, start, recovery, request };
   if (file !== undefined) {
-    return [specOfFile(name, resolve(folder, file)) as VmSpecInput, rest];
+    return { ...input, spec: specOfFile(name, resolve(folder, file)) as VmSpecInput };
   }
   // Checked first, with a stand-in for the image, so that a mistake costs no copy.
   specOfOptions(name, { ...options, image: image && '/image' }, folder);
   const imported = await importImage(
-    { path: absolutePath(image ?? '', folder), host }, (await backend.config()).hosts,
+    { path: absolutePath(image ?? '', folder), host: input.host }, (await backend.config()).hosts,
     (path) => world.stderr.write(`copying the image to ${path}\n`));
   const spec = specOfOptions(name, { ...options, image: imported.path }, folder);
-  return [spec as VmSpecInput, { ...rest, host: imported.host }];
+  return { ...input, spec: spec as VmSpecInput, host: imported.host };
 }

@@ -79,14 +79,16 @@ export class ApiCaller {
   }
 
   /** All pages of a list. */
-  async list<Item>(path: string): Promise<Item[]> {
+  async list<Item>(path: string, filter?: URLSearchParams): Promise<Item[]> {
     const all: Item[] = [];
-    for (let query = ''; ;) {
-      const { items, nextCursor } = await this.call<{ items: Item[]; nextCursor: string | null }>(
-        `GET ${path}?limit=1000${query}`);
+    const query = new URLSearchParams(filter);
+    query.set('limit', '1000');
+    for (;;) {
+      const { items, nextCursor } =
+        await this.call<{ items: Item[]; nextCursor: string | null }>(`GET ${path}?${query}`);
       all.push(...items);
       if (nextCursor === null) return all;
-      query = `&cursor=${nextCursor}`;
+      query.set('cursor', nextCursor);
     }
   }
 }

@@ -6,11 +6,11 @@ import { epochText } from '../../contracts/epoch.ts';
 import { parseMigrationId } from '../../contracts/identity.ts';
 import type { OwnerProof } from '../../contracts/ledger-group.ts';
 import { isSilent, timing } from '../../contracts/limits.ts';
+import { interruptionSentence } from '../../contracts/migration/interrupted-switchover.ts';
 import type { HostView, MigrationEnd, VmEntry } from '../../contracts/ownership.ts';
 import { outlivesItsHost } from '../../contracts/runner.ts';
-import { interruptionSentence } from '../../contracts/migration/interrupted-switchover.ts';
 import { formatMillis } from '../../contracts/units.ts';
-import type { MigrationView } from '../backend.ts';
+import type { MigrationView } from '../temporal/migration.ts';
 import { convergenceAdvice } from './convergence-advice.ts';
 
 /** An explanation. `waitsFor` is null when nothing is pending. */

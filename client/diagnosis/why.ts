@@ -3,11 +3,13 @@ import { CodedError } from '../../contracts/failures.ts';
 import { isVmName, migrationId, parseMigrationId } from '../../contracts/identity.ts';
 import type { MigrationId, VmName } from '../../contracts/identity.ts';
 import type { VmEntry } from '../../contracts/ownership.ts';
-import type { MigrationView } from '../backend.ts';
 import type { ClientContext } from '../context.ts';
 import { codedOf } from '../failure-of-error.ts';
-import { readVmName } from '../parse.ts';
 import { readReplication } from '../host-status/replication.ts';
+import { askMigration } from '../migrations.ts';
+import { readVmName } from '../parse.ts';
+import { migrationRows } from '../temporal/migration-list.ts';
+import type { MigrationView } from '../temporal/migration.ts';
 import { explainEntry, explainMigrationState, explainSiteLease, silenceOf } from './explain.ts';
 import type { Explanation, Silence } from './explain.ts';
 import { withReplication } from './replication-text.ts';
@@ -26,7 +28,7 @@ async function orSilent<T>(
 }
 
 async function viewOf(context: ClientContext, migration: MigrationId): Promise<MigrationView> {
-  return (await context.backend.workflows()).viewMigration(migration);
+  return askMigration(await context.backend.temporal(), migration);
 }
 
 /** The VM's running migration according to the ledger, which knows it once it is reserved. */
@@ -36,8 +38,8 @@ function openMigrationOf(entry: VmEntry | null): MigrationId | null {
 }
 
 async function runningMigrationOf(context: ClientContext, vm: VmName): Promise<MigrationId | null> {
-  const rows = await (await context.backend.workflows())
-    .listMigrations({ vm, openOnly: true, countMax: 1 });
+  const rows = await migrationRows(
+    await context.backend.temporal(), { vm, openOnly: true, countMax: 1 });
   const id = rows[0]?.migration;
   return id !== undefined && parseMigrationId(id) !== null ? id as MigrationId : null;
 }

@@ -2,9 +2,9 @@
 import { isAbsent, isEdge, type PendingCommand } from '../../contracts/edge/host.ts';
 import type { JournalEvent } from '../../contracts/edge/journal.ts';
 import { CodedError } from '../../contracts/failures.ts';
+import type { HostName } from '../../contracts/identity.ts';
 import { rethrowOutdatedLedger } from '../../contracts/outdated-ledger.ts';
 import type { ClientContext } from '../context.ts';
-import { readHostName } from '../parse.ts';
 
 export interface EdgeHost {
   readonly host: string;
@@ -28,13 +28,8 @@ export interface EdgeHostReport extends EdgeHost {
   readonly droppedEventCount: number;
 }
 
-export interface EdgeHosts {
-  /** All edge hosts, sorted by name. */
-  list(): Promise<readonly EdgeHost[]>;
-  get(host: string): Promise<EdgeHostReport>;
-}
-
-async function list({ backend }: ClientContext): Promise<readonly EdgeHost[]> {
+/** Sorted by name. */
+export async function readEdgeHosts({ backend }: ClientContext): Promise<readonly EdgeHost[]> {
   const ledger = await backend.ledger();
   const [hosts, entries] = await Promise.all([ledger.listHosts(), ledger.listVms()]);
   const byOwner = new Map<string | null, typeof entries>();
@@ -49,9 +44,10 @@ async function list({ backend }: ClientContext): Promise<readonly EdgeHost[]> {
   }).toSorted((a, b) => a.host.localeCompare(b.host));
 }
 
-async function get(context: ClientContext, text: string): Promise<EdgeHostReport> {
-  const name = readHostName(text);
-  const host = (await list(context)).find((one) => one.host === name);
+export async function readEdgeReport(
+  context: ClientContext, name: HostName,
+): Promise<EdgeHostReport> {
+  const host = (await readEdgeHosts(context)).find((one) => one.host === name);
   if (host === undefined) throw new CodedError('host/unknown', `no edge host is named ${name}`);
   const journal = await (await context.backend.keeping()).readJournal(name)
     .catch(rethrowOutdatedLedger('edge hosts'));
@@ -63,8 +59,3 @@ async function get(context: ClientContext, text: string): Promise<EdgeHostReport
     events: journal?.events ?? [], droppedEventCount: journal?.droppedCount ?? 0,
   };
 }
-
-export const edgeHostsOf = (context: ClientContext): EdgeHosts => ({
-  list: () => list(context),
-  get: (host) => get(context, host),
-});

@@ -6,6 +6,7 @@ import type { HostView } from '../../contracts/ownership.ts';
 import type { ClientContext } from '../context.ts';
 import { failureOfError } from '../failure-of-error.ts';
 import { hostsAtOnce, readDirectly } from '../host-status/direct-reads.ts';
+import { runProbe } from '../temporal/runs.ts';
 
 /** Ends the wait for a runner that is too old to have a history. */
 const answerMsMax = 30_000;
@@ -50,7 +51,6 @@ async function askEach<T>(
 async function runOnHost<T>(
   { backend }: ClientContext, { facts: { name: host } }: HostView, type: string, input: object,
 ): Promise<T> {
-  const { runProbe } = await import('../temporal/runs.ts');
   return runProbe<T>(await backend.temporal(), {
     type, workflowId: `${type}/${host}/${randomUUID()}`, input: { host, ...input },
     workflowExecutionTimeout: answerMsMax,

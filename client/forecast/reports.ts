@@ -1,7 +1,6 @@
 /** Reports from the hosts' histories and the ledger. Their rows are flat, to fit a CSV. */
 import { hourlyPrice, hoursPerMonth } from '../../contracts/cloud/cost.ts';
-import { dayMs, historyLimits, hourMs } from '../../contracts/forecast/history.ts';
-import type { HistoryAnswers } from '../../contracts/forecast/history.ts';
+import { dayMs, hourMs, type HistoryAnswers } from '../../contracts/forecast/history.ts';
 import { hostLabels, labelOf } from '../../contracts/placement/rules.ts';
 import { gib } from '../../contracts/units.ts';
 import type { CsvCell } from '../../lib/csv.ts';
@@ -9,7 +8,6 @@ import { exhaustionOf, hoursMin } from '../../lib/forecast/capacity.ts';
 import { numberLabel, placementHosts } from '../../placement/fleet.ts';
 import { readPrices } from '../cloud/cloud-files.ts';
 import type { ClientContext } from '../context.ts';
-import { readCount } from '../parse.ts';
 import { listHosts, readHistory } from './host-history.ts';
 
 export type ReportRow = Readonly<Record<string, CsvCell>>;
@@ -19,13 +17,7 @@ export interface Report {
   readonly notes: readonly string[];
 }
 
-export interface ReportOptions {
-  /** The period in UTC days, today included. Default: 30. */
-  readonly days?: number | string | undefined;
-}
-
 export type ReportName = 'capacity' | 'usage' | 'cost' | 'paths' | 'anomalies' | 'forecasts';
-export type Reports = Readonly<Record<ReportName, (options?: ReportOptions) => Promise<Report>>>;
 
 const iso = (atMs: number): string => new Date(atMs).toISOString().replace(/\.\d+/, '');
 const total = (values: readonly number[]): number => values.reduce((a, b) => a + b, 0);
@@ -167,13 +159,7 @@ async function forecasts(context: ClientContext, days: number): Promise<Report> 
   return { rows, notes: problems };
 }
 
-export function reportsOf(context: ClientContext): Reports {
-  const over = (report: (context: ClientContext, days: number) => Promise<Report>) =>
-    async ({ days = 30 }: ReportOptions = {}): Promise<Report> => report(context, readCount({
-      text: String(days), option: context.optionName('days'), min: 1, max: historyLimits.usageDays,
-    }));
-  return {
-    capacity: over(capacity), usage: over(usage), cost: over(cost), paths: over(paths),
-    anomalies: over(anomalies), forecasts: over(forecasts),
-  };
-}
+type Reader = (context: ClientContext, days: number) => Promise<Report>;
+
+export const reportReaders: Readonly<Record<ReportName, Reader>> =
+  { capacity, usage, cost, paths, anomalies, forecasts };

@@ -10,14 +10,14 @@ import type { DeployedFunction } from '../../contracts/functions/function.ts';
 import { isSilent } from '../../contracts/limits.ts';
 import type { HostView, VmEntry } from '../../contracts/ownership.ts';
 import type { HostFacts } from '../../contracts/runner.ts';
-import {
-  directReadFeature, type HostRead, type HostReadAnswers,
-} from '../../contracts/status/host-reads.ts';
+import { directReadFeature } from '../../contracts/status/host-reads.ts';
+import type { HostRead, HostReadAnswers } from '../../contracts/status/host-reads.ts';
 import type { VmLogs } from '../../contracts/vm-lifecycle.ts';
 import { openRevocationList } from '../../lib/pki/revocation.ts';
 import { connectTls } from '../../lib/pki/tls.ts';
 import type { Backend } from '../backend.ts';
 import { consoleProtocol, readFromHost } from '../host-socket.ts';
+import { runProbe } from '../temporal/runs.ts';
 import { askByWorkflow } from './sources.ts';
 
 type Services = Pick<Backend, 'config' | 'ledger' | 'temporal'>;
@@ -89,7 +89,6 @@ export async function readFunctions(
   }
   const hosts = [...lists.keys()].filter((name) => lists.get(name) === null);
   if (hosts.length > 0) {
-    const { runProbe } = await import('../temporal/runs.ts');
     const run = {
       type: 'listFunctions', workflowId: `list-functions/${randomUUID()}`, input: { hosts },
     };

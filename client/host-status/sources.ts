@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Client } from '@temporalio/client';
 import type { Ledger } from '../../contracts/ownership.ts';
-import type { WorkflowRun } from '../temporal/runs.ts';
+import { runProbe, type WorkflowRun } from '../temporal/runs.ts';
 
 /** A `Backend` fits. */
 export interface StatusSources {
@@ -21,7 +21,6 @@ export async function askByWorkflow<Row>(
   const ask = async (): Promise<readonly Row[]> => {
     const client = await sources.temporal();
     if (client === null) return [];
-    const { runProbe } = await import('../temporal/runs.ts');
     // A frozen Temporal does not enforce the workflow's own timeout.
     return client.withAbortSignal(AbortSignal.timeout(answerMsMax),
       () => runProbe<readonly Row[]>(client, { ...run, workflowExecutionTimeout: answerMsMax }));

@@ -1,24 +1,21 @@
 /** An operator's work with recovery repositories: adding, checking and listing their points. */
 import { randomBytes } from 'node:crypto';
 import { existsSync } from 'node:fs';
-import { CodedError, failureReport } from '../../contracts/failures.ts';
-import type { FailureReport } from '../../contracts/failures.ts';
+import { CodedError, failureReport, type FailureReport } from '../../contracts/failures.ts';
+import { checkInput } from '../../contracts/input/problems.ts';
 import { rethrowOutdatedLedger } from '../../contracts/outdated-ledger.ts';
 import {
-  currentBranch, defaultRetention, repositoryEntry,
+  currentBranch, defaultRetention, repositoryEntry, type Branch, type Point, type PointId,
+  type RepositoryEntry,
 } from '../../contracts/replication/repository.ts';
-import type {
-  Branch, Point, PointId, RepositoryEntry,
-} from '../../contracts/replication/repository.ts';
-import { checkInput } from '../../contracts/input/problems.ts';
 import { secretFileMode, writeFileAtomically } from '../../lib/atomic-file.ts';
 import { encryptSecrets, findRepository, repositoryOf } from '../../lib/repository/registry.ts';
 import { Repository } from '../../lib/repository/repository.ts';
 import { shareRepository } from '../../lib/repository/shared-directory.ts';
 import type { ClientContext } from '../context.ts';
 import { proposeOne } from '../ledger/propose-one.ts';
+import { scheduleMaintenance } from '../operations/schedules.ts';
 import { readVmName } from '../parse.ts';
-import { schedulesOf } from '../schedules.ts';
 import {
   readCredentials, readRepositoryKey, readRepositoryUrl, readRetention, readStoreEndpoint,
 } from './repository-options.ts';
@@ -102,17 +99,19 @@ export async function addRepository(
   // A recovery site's default must not delete what the protected site's retention keeps.
   const schedule = prepared.created || options.retention !== undefined ? `maintain-${name}` : null;
   if (schedule !== null) {
-    await schedulesOf(context).create('maintain', name, { every: '5min', name: schedule })
+    await scheduleMaintenance.run(context, { repository: name, every: '5min', name: schedule })
       .catch((error: unknown) => { if (!hasCode(error, 'schedule/exists')) throw error; });
   }
   return { repository: viewOf(settings), ...prepared, schedule, sharing };
 }
 
-export const listRepositories = async ({ backend }: ClientContext): Promise<RepositoryView[]> =>
+export const readRepositories = async ({ backend }: ClientContext): Promise<RepositoryView[]> =>
   (await (await backend.ledger()).listRepositories()).map(viewOf)
     .sort((a, b) => a.name.localeCompare(b.name));
 
-export async function open({ backend, closed }: ClientContext, name: string): Promise<Repository> {
+export async function openRepository(
+  { backend, closed }: ClientContext, name: string,
+): Promise<Repository> {
   const entry = await findRepository(await backend.ledger(), name);
   return repositoryOf(entry, (await backend.config()).payloadKeysPath).withSignal(closed);
 }
@@ -126,10 +125,10 @@ export interface CheckedVm {
 }
 
 /** Checks the store, and that each VM's newest point opens. `verify` also reads all its blocks. */
-export async function* checkRepository(
+export async function* checkNewestPoints(
   context: ClientContext, name: string, { verify = false } = {},
 ): AsyncGenerator<CheckedVm> {
-  const repository = await open(context, name);
+  const repository = await openRepository(context, name);
   await repository.check();
   for (const id of await repository.listVms()) {
     let newest: Point | null = null;
@@ -149,8 +148,8 @@ export async function* checkRepository(
 /** The branches of every VM that had this name, in the named repository or in all. */
 async function branchesOf(context: ClientContext, vm: string, name: string | undefined) {
   const found: { name: string; repository: Repository; branch: Branch }[] = [];
-  for (const one of name === undefined ? await listRepositories(context) : [{ name }]) {
-    const repository = await open(context, one.name);
+  for (const one of name === undefined ? await readRepositories(context) : [{ name }]) {
+    const repository = await openRepository(context, one.name);
     found.push(...(await repository.listBranches(vm))
       .map((branch) => ({ name: one.name, repository, branch })));
   }
@@ -161,7 +160,7 @@ export type ListedPoint = Omit<Point, 'spec' | 'details'>
   & { readonly repository: string; readonly salvage: boolean };
 
 /** A VM's points, newest first. It needs no such VM in the cluster. */
-export async function listPoints(context: ClientContext, vm: string, query: {
+export async function readPoints(context: ClientContext, vm: string, query: {
   readonly from?: string | undefined; readonly countMax: number; readonly capturedUntilMs?: number;
 }): Promise<ListedPoint[]> {
   const { from, ...range } = query;
@@ -179,7 +178,7 @@ export async function listPoints(context: ClientContext, vm: string, query: {
 }
 
 /** Deletes all points of a branch that no VM of this cluster writes to. */
-export async function deleteBranch(
+export async function deleteUnusedBranch(
   context: ClientContext, name: string, vm: string, branch: string,
 ): Promise<Omit<PointId, 'sequence'>> {
   const found = (await branchesOf(context, readVmName(vm), name))

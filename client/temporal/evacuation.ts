@@ -2,21 +2,21 @@
  * Client for evacuations: start or join, command, view and wait. A host has one at a time; the same
  * request joins it, and another is refused.
  */
-import { WorkflowNotFoundError } from '@temporalio/client';
 import type { Client, WorkflowExecutionInfo } from '@temporalio/client';
+import { evacuationProgress } from '../../contracts/evacuation-progress.ts';
+import type { EvacuationProgress } from '../../contracts/evacuation-progress.ts';
 import { evacuateHostType, evacuationMessages } from '../../contracts/evacuation.ts';
 import type {
   EvacuateHostInput, EvacuationCommand, EvacuationOutcome, EvacuationStatus,
 } from '../../contracts/evacuation.ts';
-import { evacuationProgress } from '../../contracts/evacuation-progress.ts';
-import type { EvacuationProgress } from '../../contracts/evacuation-progress.ts';
 import { CodedError } from '../../contracts/failures.ts';
 import { evacuationId, evacuationRequestLengthMax } from '../../contracts/identity.ts';
 import type { HostName, MigrationId } from '../../contracts/identity.ts';
 import type { MigrationStatus } from '../../contracts/migration.ts';
+import { codedError, isTemporalError } from './errors.ts';
 import { viewMigration } from './migration.ts';
-import { codedError, keywords, outcomeHandle, startRun } from './runs.ts';
-import type { OutcomeHandle } from './runs.ts';
+import { keywords, outcomeHandle, startRun, type OutcomeHandle, type WorkflowRun } from './runs.ts';
+import { startWorkflow, type Started, type Workflow } from './workflow.ts';
 
 const grpcUnimplemented = 12;
 
@@ -38,21 +38,14 @@ async function* runsOf(client: Client, workflowId: string): AsyncIterable<Run> {
     yield* client.workflow.list({ query: `WorkflowId = ${JSON.stringify(workflowId)}` });
   } catch (error) {
     const { code } = (error as { cause?: { code?: unknown } }).cause ?? {};
-    if (error instanceof WorkflowNotFoundError || code === grpcUnimplemented) return;
+    if (isTemporalError(error, 'WorkflowNotFoundError') || code === grpcUnimplemented) return;
     throw codedError(error, workflowId);
   }
 }
 
-/** A request that was started, joined, or found to have emptied its host earlier. */
-export interface EvacuationStart {
-  readonly handle: EvacuationHandle;
-  readonly joined: boolean;
-  readonly recorded?: EvacuationOutcome;
-}
-
 async function completedBefore(
   client: Client, { host, request }: EvacuateHostInput,
-): Promise<EvacuationStart | null> {
+): Promise<Started<EvacuationOutcome> | null> {
   for await (const { workflowId, runId, memo, status } of runsOf(client, evacuationId(host))) {
     if (memo?.['request'] !== request || status.name !== 'COMPLETED') continue;
     const handle: EvacuationHandle = outcomeHandle(client, workflowId, runId);
@@ -67,28 +60,36 @@ async function completedBefore(
  * again; one that left VMs there continues with them. Failures: evacuation/open with the running
  * request, input/invalid.
  */
-export async function startEvacuation(
-  client: Client, input: EvacuateHostInput,
-): Promise<EvacuationStart> {
+async function startOrJoin(
+  client: Client, run: WorkflowRun, input: EvacuateHostInput,
+): Promise<Started<EvacuationOutcome>> {
   const { host, request } = input;
-  const workflowId = evacuationId(host);
+  const { workflowId } = run;
   if (request.length > evacuationRequestLengthMax) {
     throw new CodedError('input/invalid',
       `the request id of an evacuation has at most ${evacuationRequestLengthMax} characters`);
   }
   const earlier = await completedBefore(client, input);
   if (earlier !== null) return earlier;
-  const started = await startRun<EvacuationOutcome>(client, {
-    type: evacuateHostType, input, workflowId, staticSummary: `evacuate ${host}`, memo: { request },
-    workflowIdConflictPolicy: 'FAIL', workflowIdReusePolicy: 'ALLOW_DUPLICATE',
-    typedSearchAttributes: keywords({ source: host, outcome: 'running' }),
-  });
+  const started = await startRun<EvacuationOutcome>(client,
+    { ...run, workflowIdConflictPolicy: 'FAIL', workflowIdReusePolicy: 'ALLOW_DUPLICATE' });
   if (started !== null) return { handle: started, joined: false };
   const handle: EvacuationHandle = outcomeHandle(client, workflowId);
   const running = await evacuationStatus(client, host);
   if (running.request === request) return { handle, joined: true };
   throw new CodedError('evacuation/open', `${workflowId}, request ${running.request}`);
 }
+
+export const evacuationWorkflow: Workflow<EvacuateHostInput, EvacuationOutcome> = {
+  type: evacuateHostType, id: ({ host }) => evacuationId(host), repeat: startOrJoin,
+  summary: ({ host }) => `evacuate ${host}`,
+  options: ({ host, request }) => (
+    { memo: { request }, typedSearchAttributes: keywords({ source: host, outcome: 'running' }) }),
+};
+
+export const startEvacuation = (
+  client: Client, input: EvacuateHostInput,
+): Promise<Started<EvacuationOutcome>> => startWorkflow(client, evacuationWorkflow, input);
 
 /** The status of the running evacuation of a host, or of the last. Failure: evacuation/unknown. */
 export async function evacuationStatus(client: Client, host: HostName): Promise<EvacuationStatus> {

@@ -12,3 +12,11 @@ export async function heartbeatDetail<Detail>(
   const [first] = activity?.heartbeatDetails?.payloads ?? [];
   return first === undefined ? null : decodePayload<Detail | null>(client, first);
 }
+
+/** Reads a workflow's progress from its activity of this name, or else from its first. */
+export const heartbeatOf = <Detail>(name?: string) =>
+  async (client: Client, workflowId: string): Promise<Detail | null> => {
+    const { raw } = await client.workflow.getHandle(workflowId).describe();
+    return heartbeatDetail<Detail>(client, raw.pendingActivities
+      ?.find(({ activityType }) => name === undefined || activityType?.name === name));
+  };

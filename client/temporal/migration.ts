@@ -1,22 +1,24 @@
 /** Client for migrations: start or join, command, view and wait. */
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { ServiceError } from '@temporalio/client';
 import type { Client } from '@temporalio/client';
-import { migrationId, moveWorkflowId } from '../../contracts/identity.ts';
+import { migrationId, moveWorkflowId, planWorkflowId } from '../../contracts/identity.ts';
 import type { MigrationId } from '../../contracts/identity.ts';
 import { timing } from '../../contracts/limits.ts';
 import { migrateVmType, migrationMessages } from '../../contracts/migration.ts';
-import type { CheckProgress } from '../../contracts/migration/verification.ts';
-import {
-  checkPercent, neverFalling, percentOf, refinedPhase,
-} from '../../contracts/migration/percent.ts';
 import type {
   MigrateVmInput, MigrationOutcome, MigrationStatus, SessionCommand, SessionProgress,
 } from '../../contracts/migration.ts';
+import {
+  checkPercent, neverFalling, percentOf, refinedPhase,
+} from '../../contracts/migration/percent.ts';
+import { planMoveType } from '../../contracts/migration/plan.ts';
+import type { MigrationPlan, PlanMigrationInput } from '../../contracts/migration/plan.ts';
+import type { CheckProgress } from '../../contracts/migration/verification.ts';
+import { codedError, isTemporalError } from './errors.ts';
 import { heartbeatDetail, type PendingActivity } from './heartbeat.ts';
-import { codedError, keywords, outcomeOf, startOnce } from './runs.ts';
-import type { OutcomeHandle } from './runs.ts';
+import { keywords, outcomeOf, type OutcomeHandle } from './runs.ts';
+import { startWorkflow, type Workflow } from './workflow.ts';
 
 type MigrationHandle = OutcomeHandle<MigrationOutcome>;
 
@@ -31,18 +33,26 @@ const checkingActivity = 'verifyTarget';
 const commandAttemptsMax = 3;
 const commandRetryMs = 250;
 
+export const migrationWorkflow: Workflow<MigrateVmInput, MigrationOutcome> = {
+  type: migrateVmType, id: ({ vm, request }) => migrationId(vm, request), repeat: 'once',
+  summary: ({ vm, target }) => `${vm} to ${target}`,
+  options: ({ vm, target }) =>
+    ({ typedSearchAttributes: keywords({ vm, target, outcome: 'running' }) }),
+};
+
+/** The dry run. The hosts' refusals are in the plan. */
+export const planWorkflow: Workflow<PlanMigrationInput, MigrationPlan> = {
+  type: planMoveType, id: ({ vm, request }) => planWorkflowId(vm, request), repeat: 'join',
+  summary: ({ vm, target }) => `dry run: ${vm} to ${target}`,
+};
+
 /** Starts the migration, or joins the same request, whether it is running or finished. */
 export async function startMigration(
   client: Client,
   input: MigrateVmInput,
 ): Promise<{ readonly handle: MigrationHandle; readonly migration: MigrationId }> {
-  const { vm, target, request } = input;
-  const migration = migrationId(vm, request);
-  const handle = await startOnce<MigrationOutcome>(client, {
-    type: migrateVmType, input, workflowId: migration, staticSummary: `${vm} to ${target}`,
-    typedSearchAttributes: keywords({ vm, target, outcome: 'running' }),
-  });
-  return { handle, migration };
+  const { handle } = await startWorkflow(client, migrationWorkflow, input);
+  return { handle, migration: handle.workflowId as MigrationId };
 }
 
 /** Sends a command and returns the status after it took effect. Throws its refusal. */
@@ -60,7 +70,7 @@ export async function commandMigration(
     try {
       return await handle.executeUpdate<MigrationStatus, [object]>(kind, options);
     } catch (error) {
-      if (!(error instanceof ServiceError) || attempt === commandAttemptsMax) {
+      if (!isTemporalError(error, 'ServiceError') || attempt === commandAttemptsMax) {
         throw codedError(error, migration);
       }
       await sleep(commandRetryMs);

@@ -2,54 +2,42 @@
  * Starting requests and reading their outcomes. This client's runs are Failed or Canceled in
  * Temporal when they do not succeed; its functions still return the outcome.
  */
-import {
-  ServiceError, WorkflowExecutionAlreadyStartedError, WorkflowFailedError, WorkflowNotFoundError,
-} from '@temporalio/client';
 import type { Client, WorkflowHandle, WorkflowStartOptions } from '@temporalio/client';
-import {
-  CancelledFailure, defineSearchAttributeKey, SearchAttributeType, TerminatedFailure,
-  TypedSearchAttributes,
-} from '@temporalio/common';
-import type { Payload } from '@temporalio/common';
-import { CodedError, readFailure } from '../../contracts/failures.ts';
+import type { Payload, SearchAttributePair } from '@temporalio/common';
+import { withExpectedVm, type ExpectedVm } from '../../contracts/api/expected-vm.ts';
+import { CodedError } from '../../contracts/failures.ts';
 import { controlTaskQueue } from '../../contracts/identity.ts';
 import { timing } from '../../contracts/limits.ts';
 import { migrationSearchAttributes } from '../../contracts/migration.ts';
 import { describeRun } from '../../contracts/run-description.ts';
-import { outcomeInFailure } from '../../contracts/run-end.ts';
-import type { RunActivities } from '../../contracts/run-end.ts';
+import { outcomeInFailure, type RunActivities } from '../../contracts/run-end.ts';
+import { grpcStatus } from '../failure-of-error.ts';
+import { codedError, isTemporalError } from './errors.ts';
 
-const [grpcInvalidArgument, grpcNotFound] = [3, 5];
+/** For whom the API starts a run. It is stored in the run's memo. */
+export interface Origin {
+  readonly actor?: string;
+  readonly project?: string | undefined;
+  /** The VM that was authorised. The run acts on no other of that name. */
+  readonly expected?: ExpectedVm;
+  /** The actor's right came from the project, not from the cluster. */
+  readonly byMember?: true;
+}
 
 /** A workflow type with its input and start options. */
 export type WorkflowRun = Pick<WorkflowStartOptions,
   'workflowId' | 'workflowExecutionTimeout' | 'workflowIdConflictPolicy' | 'workflowIdReusePolicy'
   | 'staticSummary' | 'typedSearchAttributes' | 'memo' | 'versioningOverride'>
-  & { readonly type: string; readonly input: object };
+  & { readonly type: string; readonly input: object; readonly origin?: Origin | undefined };
 
 /** A handle whose `result` returns the outcome of a Failed or Canceled run too. */
 export type OutcomeHandle<Outcome> = WorkflowHandle<() => Promise<Outcome>>;
 
-/** The coded failure for an error of Temporal's client, else the error itself. */
-export function codedError(error: unknown, workflowId: string): unknown {
-  if (error instanceof ServiceError) {
-    return new CodedError('temporal/unreachable', `${workflowId}: ${error.message}`, error);
-  }
-  if (error instanceof WorkflowNotFoundError) {
-    return new CodedError('migration/unknown', workflowId);
-  }
-  if (error instanceof WorkflowFailedError && error.cause instanceof TerminatedFailure) {
-    return new CodedError('migration/cancelled', `${workflowId} was terminated`, error);
-  }
-  const failure = readFailure(error);
-  return failure === null ? error : new CodedError(failure.code, failure.detail, error);
-}
-
 export const keywords = (
   values: Partial<Record<keyof typeof migrationSearchAttributes, string>>,
-): TypedSearchAttributes => new TypedSearchAttributes(Object.entries(values).map(
-  ([name, value]) => ({ value, key: defineSearchAttributeKey(
-    migrationSearchAttributes[name as keyof typeof values], SearchAttributeType.KEYWORD) })));
+): SearchAttributePair[] => Object.entries(values).map(([name, value]) => (
+  { value, key: { name: migrationSearchAttributes[name as keyof typeof values], type: 'KEYWORD' } }
+));
 
 /** Decodes a payload that the client returns raw, as in histories and heartbeats. */
 export async function decodePayload<T>(client: Client, raw: Payload): Promise<T> {
@@ -68,8 +56,8 @@ async function outcomeOfCancelled(client: Client, handle: WorkflowHandle): Promi
 
 function withOutcome<Outcome>(client: Client, handle: WorkflowHandle): OutcomeHandle<Outcome> {
   const result = (): Promise<Outcome> => handle.result().catch(async (error: unknown) => {
-    if (!(error instanceof WorkflowFailedError)) throw error;
-    const outcome: unknown = error.cause instanceof CancelledFailure
+    if (!isTemporalError(error, 'WorkflowFailedError')) throw error;
+    const outcome: unknown = isTemporalError(error.cause, 'CancelledFailure')
       ? await outcomeOfCancelled(client, handle) : outcomeInFailure(error.cause);
     if (outcome === null || outcome === undefined) throw error;
     return outcome;
@@ -89,16 +77,18 @@ export const outcomeOf = <Outcome>(client: Client, workflowId: string): Promise<
 
 /** Starts a run on the control queue. Returns null if the id's policies refuse another one. */
 export async function startRun<Outcome>(
-  client: Client, { type, input, ...options }: WorkflowRun,
+  client: Client, { type, input, origin, ...options }: WorkflowRun,
 ): Promise<OutcomeHandle<Outcome> | null> {
+  const args = [{ throwOnFailure: true, ...input }];
   try {
     return withOutcome(client, await client.workflow.start(type, {
       ...describeRun(type, input), ...options,
-      args: [{ throwOnFailure: true, ...input }], taskQueue: controlTaskQueue,
-      workflowTaskTimeout: timing.workflowTaskTimeoutMs,
+      ...(origin && { memo: { ...options.memo, ...origin } }),
+      args: origin?.expected ? withExpectedVm(args, origin.expected) : args,
+      taskQueue: controlTaskQueue, workflowTaskTimeout: timing.workflowTaskTimeoutMs,
     }));
   } catch (error) {
-    if (error instanceof WorkflowExecutionAlreadyStartedError) return null;
+    if (isTemporalError(error, 'WorkflowExecutionAlreadyStartedError')) return null;
     throw codedError(error, options.workflowId);
   }
 }
@@ -128,7 +118,7 @@ async function recordedOutcome(
   try {
     return (await handle.describe()).status.name === 'RUNNING' ? 'running' : await handle.result();
   } catch (error) {
-    if (error instanceof WorkflowFailedError) return null;
+    if (isTemporalError(error, 'WorkflowFailedError')) return null;
     throw codedError(error, workflowId);
   }
 }
@@ -167,7 +157,7 @@ export async function canonicalIdOf(
       .find((child) => child?.workflowType?.name === type)?.workflowId ?? workflowId;
   } catch (error) {
     const { code } = error as { readonly code?: unknown };
-    if (code === grpcNotFound || code === grpcInvalidArgument) return null;
+    if (code === grpcStatus.notFound || code === grpcStatus.invalidArgument) return null;
     throw error;
   }
 }

@@ -1,20 +1,62 @@
 /** NovaCron's schedules as Temporal Schedules. Nothing about them is stored elsewhere. */
-import {
-  ScheduleAlreadyRunning, ScheduleNotFoundError, ScheduleOverlapPolicy, WorkflowNotFoundError,
-} from '@temporalio/client';
 import type { Client, ScheduleDescription, ScheduleSpec } from '@temporalio/client';
-import { CodedError } from '../../contracts/failures.ts';
+import { CodedError, type FailureReport } from '../../contracts/failures.ts';
 import { controlTaskQueue } from '../../contracts/identity.ts';
 import { timing } from '../../contracts/limits.ts';
 import { describeRun } from '../../contracts/run-description.ts';
 import { pollUntil } from '../../lib/poll.ts';
 import { failureOfError } from '../failure-of-error.ts';
 import { intervalText } from '../parse.ts';
-import { actionOfWorkflow, scheduledActions } from '../scheduled-actions.ts';
-import type { Firing, NewSchedule, Schedule, ScheduleStore } from '../schedules.ts';
+import { actionOfWorkflow, scheduledActions, type ScheduledAction } from '../scheduled-actions.ts';
+import { isTemporalError, nullIfUnknown } from './errors.ts';
 import { canonicalIdOf } from './runs.ts';
 import { requireSearchAttributes } from './search-attributes.ts';
 import { scheduleUrl } from './workflow-url.ts';
+
+export interface Schedule {
+  readonly name: string;
+  readonly action: ScheduledAction;
+  /** Such as "migrate db to h2". */
+  readonly summary: string;
+  /** The workflow's input. */
+  readonly input: unknown;
+  /** Such as "0 2 * * * (UTC)" or "every 6h". */
+  readonly when: string;
+  readonly paused: boolean;
+  /** The next few firing times, ms since the epoch. */
+  readonly nextAtMs: readonly number[];
+  readonly firedCount: number;
+  /** Firings skipped because the previous one was still running. */
+  readonly skippedCount: number;
+  /** Firings that Temporal missed by more than the catch-up window. */
+  readonly missedCount: number;
+  /** Newest first: up to ten from `get`, only the latest from `list`. */
+  readonly firings: readonly Firing[];
+  /** Its page in Temporal's UI, if the configuration names one. */
+  readonly url: string | null;
+}
+
+/** One run that a schedule started. */
+export interface Firing {
+  readonly workflowId: string;
+  /** The workflow that does the work: `migrate/VM/REQUEST` or `evacuate/HOST`. */
+  readonly runsAs: string | null;
+  readonly startedAtMs: number;
+  readonly endedAtMs: number | null;
+  /** `expired`: older than the namespace's retention. */
+  readonly outcome: 'running' | 'completed' | 'failed' | 'cancelled' | 'terminated' | 'expired';
+  readonly failure: FailureReport | null;
+}
+
+export interface NewSchedule {
+  readonly name: string;
+  readonly action: ScheduledAction;
+  readonly input: Readonly<Record<string, unknown>>;
+  readonly when: { readonly cron: string; readonly timeZone: string }
+    | { readonly everyMs: number };
+  readonly catchUpMs: number;
+  readonly paused: boolean;
+}
 
 /** Temporal starts a triggered workflow within a second. */
 const triggerMsMax = 15_000;
@@ -26,14 +68,11 @@ const outcomes: Readonly<Record<string, Firing['outcome']>> = {
   TIMED_OUT: 'failed', CANCELLED: 'cancelled', TERMINATED: 'terminated',
 };
 
-async function firingOf(
+export async function firingOf(
   client: Client, { workflowId, startedAtMs }: Pick<Firing, 'workflowId' | 'startedAtMs'>,
 ): Promise<Firing> {
   const handle = client.workflow.getHandle(workflowId);
-  const run = await handle.describe().catch((error: unknown) => {
-    if (error instanceof WorkflowNotFoundError) return null;
-    throw error;
-  });
+  const run = await handle.describe().catch(nullIfUnknown);
   const outcome = run === null ? 'expired' : outcomes[run.status.name] ?? 'running';
   return {
     workflowId, startedAtMs, endedAtMs: run?.closeTime?.getTime() ?? null, outcome,
@@ -52,7 +91,7 @@ const specOf = (when: NewSchedule['when']): ScheduleSpec => ('cron' in when
   ? { cronExpressions: [`${when.cron} #${when.cron}`], timezone: when.timeZone }
   : { intervals: [{ every: when.everyMs }] });
 
-class TemporalSchedules {
+export class TemporalSchedules {
   readonly #client: Client;
   readonly #uiUrl: string | null;
 
@@ -64,7 +103,7 @@ class TemporalSchedules {
   /** Returns null also for NovaCron's own sweep and for schedules of other applications. */
   async find(name: string, firingCountMax: number): Promise<Schedule | null> {
     const found = await this.#client.schedule.getHandle(name).describe().catch((error: unknown) => {
-      if (error instanceof ScheduleNotFoundError) return null;
+      if (isTemporalError(error, 'ScheduleNotFoundError')) return null;
       throw error;
     });
     const action = actionOfWorkflow(found?.action.workflowType);
@@ -110,14 +149,16 @@ class TemporalSchedules {
     const { workflowType, summary } = scheduledActions[action];
     const handle = await this.#client.schedule.create({
       scheduleId: name, spec: specOf(when), state: { paused },
-      policies: { overlap: ScheduleOverlapPolicy.SKIP, catchupWindow: catchUpMs },
+      policies: { overlap: 'SKIP', catchupWindow: catchUpMs },
       action: {
         type: 'startWorkflow', workflowType, workflowId: name, args: [input],
         taskQueue: controlTaskQueue, workflowTaskTimeout: timing.workflowTaskTimeoutMs,
         ...describeRun(workflowType, input), staticSummary: summary(input),
       },
     }).catch((error: unknown) => {
-      if (error instanceof ScheduleAlreadyRunning) throw new CodedError('schedule/exists', name);
+      if (isTemporalError(error, 'ScheduleAlreadyRunning')) {
+        throw new CodedError('schedule/exists', name);
+      }
       // The SDK turns Temporal's refusal of a specification into a TypeError.
       if (!(error instanceof TypeError)) throw error;
       throw new CodedError('input/invalid',
@@ -134,7 +175,7 @@ class TemporalSchedules {
     const [last] = before.firings;
     const busy = new CodedError('schedule/busy', last?.workflowId ?? name);
     if (last?.outcome === 'running') throw busy;
-    await this.#client.schedule.getHandle(name).trigger(ScheduleOverlapPolicy.SKIP);
+    await this.#client.schedule.getHandle(name).trigger('SKIP');
     const firing = await pollUntil(async () => {
       const { firedCount, skippedCount, firings } = await this.get(name, 1);
       if (firedCount > before.firedCount) return firings[0];
@@ -145,28 +186,17 @@ class TemporalSchedules {
     throw new CodedError('temporal/unreachable',
       `${name} was triggered but has not fired yet; see \`novacron schedule show ${name}\``);
   }
-}
 
-export function scheduleStoreOf(client: Client, uiUrl: string | null): ScheduleStore {
-  const schedules = new TemporalSchedules(client, uiUrl);
-  const setPaused = async (name: string, paused: boolean): Promise<Schedule> => {
-    await schedules.get(name, 0);
-    const handle = client.schedule.getHandle(name);
+  async setPaused(name: string, paused: boolean): Promise<Schedule> {
+    await this.get(name, 0);
+    const handle = this.#client.schedule.getHandle(name);
     await (paused ? handle.pause('paused with NovaCron') : handle.unpause('resumed with NovaCron'));
-    return schedules.get(name);
-  };
-  return {
-    create: (schedule) => schedules.create(schedule),
-    list: () => schedules.list(),
-    get: (name) => schedules.get(name),
-    pause: (name) => setPaused(name, true),
-    resume: (name) => setPaused(name, false),
-    trigger: (name) => schedules.trigger(name),
-    refresh: (firing) => firingOf(client, firing),
-    delete: async (name) => {
-      const schedule = await schedules.get(name);
-      await client.schedule.getHandle(name).delete();
-      return schedule;
-    },
-  };
+    return this.get(name);
+  }
+
+  async delete(name: string): Promise<Schedule> {
+    const schedule = await this.get(name);
+    await this.#client.schedule.getHandle(name).delete();
+    return schedule;
+  }
 }

@@ -6,13 +6,12 @@ import { CodedError } from '../../contracts/failures.ts';
 import { hardwareNeeds, hardwareObstacle, macAddressesOf } from '../../contracts/guest/hardware.ts';
 import { parseVmRequest, type VmSpecInput } from '../../contracts/input/vm-request.ts';
 import type { ClientContext } from '../context.ts';
+import type { VmResult } from '../lifecycle.ts';
+import type { CreateVmOptions, Vms } from '../methods/vms.ts';
 import { OutcomeError } from '../outcome-error.ts';
 import { readVmName, refuseUnknownOptions } from '../parse.ts';
-import type { CreateVmOptions, VmResult, Vms } from '../vms.ts';
-import {
-  specOf, unreadable, withFiles,
-  type Choices, type Difference, type ForeignVm, type LeftOut, type SourceFile,
-} from './foreign-vm.ts';
+import { specOf, unreadable, withFiles } from './foreign-vm.ts';
+import type { Choices, Difference, ForeignVm, LeftOut, SourceFile } from './foreign-vm.ts';
 import { readLibvirt } from './libvirt.ts';
 import { localImageHost, refused } from './local-files.ts';
 import { descriptionBytesMax, readOvaDescriptor, unpackOva } from './ova.ts';

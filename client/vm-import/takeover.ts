@@ -8,16 +8,14 @@ import { dirname, isAbsolute } from 'node:path';
 import { CodedError } from '../../contracts/failures.ts';
 import { pollUntil } from '../../lib/poll.ts';
 import type { ClientContext } from '../context.ts';
+import type { VmResult } from '../lifecycle.ts';
+import type { Vms } from '../methods/vms.ts';
 import { OutcomeError } from '../outcome-error.ts';
-import {
-  durationText, readDurationMs, readVmName, refuseUnknownOptions, type Duration,
-} from '../parse.ts';
-import type { VmResult, Vms } from '../vms.ts';
+import { durationText, readDurationMs, readVmName, refuseUnknownOptions } from '../parse.ts';
+import type { Duration } from '../parse.ts';
 import { unreadable, type Choices } from './foreign-vm.ts';
-import {
-  choiceKeys, createImported, importKeys, translate,
-  type ImportedFiles, type ImportPlan, type ImportVmOptions, type Translation,
-} from './imports.ts';
+import { choiceKeys, createImported, importKeys, translate } from './imports.ts';
+import type { ImportedFiles, ImportPlan, ImportVmOptions, Translation } from './imports.ts';
 import { LibvirtDomain, type DomainState } from './libvirt-domain.ts';
 import { diskSource, readLibvirt } from './libvirt.ts';
 import { whileRoomLasts } from './local-files.ts';

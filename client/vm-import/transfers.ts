@@ -1,6 +1,7 @@
 /** Import and export as methods of `vms`. Their parsers load only when they are used. */
 import type { ClientContext } from '../context.ts';
-import type { VmResult, Vms } from '../vms.ts';
+import type { VmResult } from '../lifecycle.ts';
+import type { Vms } from '../methods/vms.ts';
 import type { ExportedVm, ExportVmOptions } from './exports.ts';
 import type { ImportPlan, ImportVmOptions, PlanImportOptions } from './imports.ts';
 import type { ImportDomainOptions } from './takeover.ts';

@@ -18,6 +18,7 @@ import { hostProgram } from '../../runners/host/local-cli.ts';
 import { dashboardFiles } from '../monitoring/dashboards.ts';
 import { configurationPage } from './configuration-page.ts';
 import { metricsPage } from './metrics-page.ts';
+import { operationsPage } from './operations-page.ts';
 
 const read = (name) => readFileSync(new URL(`../../docs/${name}`, import.meta.url), 'utf8');
 const resultsOf = (name) => read(`measurements/${name}.jsonl`);
@@ -30,6 +31,7 @@ const pages = {
   'docs/reference/configuration.md':
     `${notice('the configuration schemas')}\n\n${configuration.text}`,
   'docs/reference/metrics.md': `${notice('the metric definitions')}\n\n${metrics.text}`,
+  'docs/reference/operations.md': `${notice('client/operations/')}\n\n${operationsPage()}`,
   ...dashboardFiles(),
   'docs/reference/failures.md': failuresPage(),
   'docs/measurements/faults.md': coverage('faults', 'Fault campaign results'),

@@ -3,8 +3,10 @@ import { createHash } from 'node:crypto';
 import { z } from 'zod';
 import { failureOfError } from '../../client/failure-of-error.ts';
 import { findHost } from '../../client/hosts.ts';
+import { drainHost } from '../../client/operations/evacuations.ts';
+import { cordonHost } from '../../client/operations/hosts.ts';
+import { rebalance } from '../../client/operations/placement.ts';
 import { CodedError } from '../../contracts/failures.ts';
-import { rebalanceVmsType } from '../../contracts/placement/rebalance.ts';
 import type { ApiConfig } from './config.ts';
 import type { Call } from './operation.ts';
 import { startOperation } from './workflow-runs.ts';
@@ -36,11 +38,11 @@ const actions: Readonly<Record<Action, {
   readonly id: string;
   readonly run: (call: Call, host: string, request: string) => Promise<unknown>;
 }>> = {
-  cordon: { id: 'cordonHost', run: ({ client }, host) => client.hosts.cordon(host) },
-  drain: { id: 'drainHost', run: (call, host, request) => startOperation(call, undefined,
-    async () => (await call.client.evacuations.submit(host, { cordon: true, request })).id) },
-  rebalance: { id: 'rebalance', run: (call) =>
-    startOperation(call, rebalanceVmsType, () => call.client.placement.rebalance()) },
+  cordon: { id: 'cordonHost', run: (call, host) => cordonHost.run(call, { host }) },
+  drain: { id: 'drainHost', run: (call, host, request) =>
+    startOperation(call, (caller) => drainHost.run(caller, { host, request })) },
+  rebalance:
+    { id: 'rebalance', run: (call) => startOperation(call, (caller) => rebalance.run(caller, {})) },
 };
 
 async function act(call: Call, action: Action, one: Alert): Promise<Result> {

@@ -7,44 +7,41 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { serveStatic } from '@hono/node-server/serve-static';
-import { Hono } from 'hono';
-import type { Context } from 'hono';
+import { Hono, type Context } from 'hono';
 import { secureHeaders } from 'hono/secure-headers';
+import type { ClientContext } from '../../client/context.ts';
 import { failureOfError } from '../../client/failure-of-error.ts';
-import { createClient } from '../../client/novacron.ts';
 import { readEntry } from '../../client/vms.ts';
 import type { Principal } from '../../contracts/api/access.ts';
-import { expectingVm } from '../../contracts/api/expected-vm.ts';
-import type { ExpectedVm } from '../../contracts/api/expected-vm.ts';
+import { expectingVm, type ExpectedVm } from '../../contracts/api/expected-vm.ts';
+import { isOwned } from '../../contracts/api/operation.ts';
 import { idempotencyKey } from '../../contracts/api/requests.ts';
 import type { OperationView } from '../../contracts/api/resources.ts';
 import { failureReport } from '../../contracts/failures.ts';
 import { checkInput } from '../../contracts/input/problems.ts';
 import { installationRoot } from '../../lib/installation.ts';
 import { trailsOf } from './audit/request-trail.ts';
-import type { Trail } from './audit/request-trail.ts';
 import { authorise } from './authorise.ts';
 import { refuseCrossSite } from './browser-origin.ts';
 import { withWhyNoRole } from './identity/claims.ts';
 import { openApiDocument } from './openapi.ts';
-import type { Call, Operation } from './operation.ts';
+import type { Call, Operation, Trail } from './operation.ts';
 import { problemResponse } from './problem.ts';
 import { rawInput } from './request-input.ts';
-import { isOwned, resolve, subjectOfRun } from './resource.ts';
-import type { Fields } from './resource.ts';
+import { resolve, subjectOfRun, type Fields } from './resource.ts';
 import type { Services } from './services.ts';
 import { findRun, viewOfRun } from './workflow-runs.ts';
 
 const webRoot = join(installationRoot, 'build/web');
 const anonymous: Principal = { name: 'anonymous', grants: [] };
 
-function clientOf(services: Services, { name }: Principal, expected?: ExpectedVm) {
+function contextOf(services: Services, { name }: Principal, expected?: ExpectedVm): ClientContext {
   const { now } = services;
   const ledger = async () => expectingVm(await services.backend.ledger(), () => expected);
   const backend = { ...services.backend, ledger };
   const randomText = (): string => randomBytes(3).toString('hex');
   const world = { environment: { USER: name }, now, sleep, randomText };
-  return createClient({ backend, world, optionName: (key) => key });
+  return { backend, world, optionName: (key) => key, closed: new AbortController().signal };
 }
 
 async function perform(
@@ -59,7 +56,7 @@ async function perform(
   });
   const key = row.isLong && checkInput({ schema: idempotencyKey.optional(),
     value: http.req.header('idempotency-key'), source: 'Idempotency-Key' });
-  const context = clientOf(services, principal);
+  const context = contextOf(services, principal);
   const decide = async (fields: Fields) => {
     const resource = await resolve(context, row.resource, fields);
     trail.note({ project: resource.project ?? resource.eventsOf });
@@ -71,7 +68,7 @@ async function perform(
       { schema: row.input, value: await raw(), source: row.hasBody ? 'the body' : 'the query' });
     const scope = row.hasBody ? await decide({ ...input, ...path }) : early;
     const call: Call = {
-      ...clientOf(services, principal, scope.resource.expected), ...scope,
+      ...contextOf(services, principal, scope.resource.expected), ...scope,
       services, http, principal, request: key, trail,
     };
     await trail.begin({ ...input, ...path });

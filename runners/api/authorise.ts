@@ -1,8 +1,8 @@
 /** Decides whether a principal may call an operation on a resource that has been resolved. */
 import type { Principal } from '../../contracts/api/access.ts';
+import { isOwned } from '../../contracts/api/operation.ts';
 import { CodedError } from '../../contracts/failures.ts';
 import type { Call, Operation } from './operation.ts';
-import { isOwned } from './resource.ts';
 import type { Fields, Resource, Subject } from './resource.ts';
 import type { Services } from './services.ts';
 

@@ -7,7 +7,6 @@ import { openTracing } from '../metrics/tracing.ts';
 import { createLogger } from '../telemetry.ts';
 import { apiConfig } from './config.ts';
 import { serveApi } from './server.ts';
-import { startInterceptor } from './workflow-runs.ts';
 
 const config = loadServiceConfig(apiConfig);
 const log = createLogger({ process: 'api', name: 'api', level: config.logLevel });
@@ -16,7 +15,7 @@ try {
   const tracing = await openTracing('novacron-api');
   const backend = connectedBackend(
     { flag: config.operatorConfigPath, environment: {}, workingDirectory: '/' },
-    { workflow: [startInterceptor, ...tracing ? [tracing.client] : []] });
+    { workflow: tracing ? [tracing.client] : [] });
   const server = await serveApi({ config, backend, log, now: Date.now, tracing });
   log.info({ ...config.listen, port: server.port, webUrl: config.web?.url }, 'ready');
   await Promise.race([once(process, 'SIGTERM'), once(process, 'SIGINT')]);

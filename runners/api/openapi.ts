@@ -42,6 +42,7 @@ function describe(row: Operation, reference: Reference): Json {
   const takesBody = hasBody && Object.keys(input.shape).length > 0;
   return {
     operationId: id, summary, tags: [path.split('/')[2] ?? 'health'], 'x-access': access,
+    ...(row.result && { 'x-result': reference(row.result, `${capitalised(id)}Result`) }),
     ...(access === 'public' && { security: [] }),
     parameters: [
       ...parametersOf(row.parameters.shape, 'path'),

@@ -2,8 +2,10 @@
  * The recovery points that a member may use. A repository files points under the VM's name, also
  * those of earlier VMs of that name, so a member gets only the branch of the VM's own protection.
  */
-import { listPoints } from '../../client/replication/repositories.ts';
-import { readPoint } from '../../client/restore/restores.ts';
+import type { InputOf } from '../../client/definition.ts';
+import { listPoints } from '../../client/operations/protection.ts';
+import { listSnapshots, restoreVm } from '../../client/operations/restores.ts';
+import { parseTimeMs } from '../../client/parse.ts';
 import { apiLimits } from '../../contracts/api/requests.ts';
 import { CodedError } from '../../contracts/failures.ts';
 import { parseSnapshotPoint } from '../../contracts/guest/snapshot.ts';
@@ -27,7 +29,7 @@ export async function usable<Point extends { readonly branch: string }>(
 }
 
 export const usableSnapshots = (call: Call, vm: string, from?: string) =>
-  usable(call, from, (repository) => call.client.snapshots.list(vm, { from: repository }));
+  usable(call, from, (repository) => listSnapshots.run(call, { vm, from: repository }));
 
 /** Returns the repository to use. Failure: repository/no-point, as if it did not exist. */
 export async function requireSnapshot(
@@ -41,32 +43,25 @@ export async function requireSnapshot(
 
 function findOwn(call: Call, vm: string, point: string, from?: string) {
   const [snapshot, id] = [parseSnapshotPoint(point), parsePointText(point)];
-  const capturedUntilMs = Date.parse(readPoint(point, call.world.now()));
-  const isTime = /(Z|[+-]\d\d:\d\d| UTC| ago)$/.test(point) && !Number.isNaN(capturedUntilMs);
+  const isTime = parseTimeMs(point, call.world.now()) !== null;
   return usable(call, from, async (repository) => {
     if (id !== null) return [id];
     if (snapshot !== null) {
-      return (await call.client.snapshots.list(vm, { from: repository }))
+      return (await listSnapshots.run(call, { vm, from: repository }))
         .filter(({ name }) => name === snapshot);
     }
     if (point !== 'latest' && !isTime) {
       throw new CodedError('input/invalid',
         'point: write "latest", a point\'s id, "snapshot:NAME", an age, or a time with its zone');
     }
-    const range = { countMax: apiLimits.pageSizeDefault, ...(isTime && { capturedUntilMs }) };
-    return listPoints(call, vm, { from: repository, ...range });
+    const until = isTime ? point : undefined;
+    return listPoints.run(call, { vm, from: repository, until, limit: apiLimits.pageSizeDefault });
   });
-}
-
-interface Restore {
-  readonly point: string;
-  readonly as?: string;
-  readonly from?: string;
 }
 
 /** A member's point becomes an id, so that the host cannot choose from another branch. */
 export async function restoredPoint(
-  call: Call, vm: string, { point, as, from }: Restore,
+  call: Call, { vm, point = 'latest', as, from }: InputOf<typeof restoreVm>,
 ): Promise<string> {
   if (!isMember(call)) return point;
   if (as !== undefined) throw needsClusterRole('a restored copy belongs to no project, so it');

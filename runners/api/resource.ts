@@ -1,50 +1,16 @@
 /** Finds what a request is about, so that the policy and the operation see the same thing. */
 import type { WorkflowExecutionInfo } from '@temporalio/client';
 import type { Backend } from '../../client/backend.ts';
+import type { ClientContext } from '../../client/context.ts';
 import { failureOfError } from '../../client/failure-of-error.ts';
-import type { Migration } from '../../client/migrations.ts';
-import { identityOf } from '../../contracts/api/expected-vm.ts';
-import type { ExpectedVm } from '../../contracts/api/expected-vm.ts';
+import { findMigration, type Migration } from '../../client/migrations.ts';
+import { identityOf, type ExpectedVm } from '../../contracts/api/expected-vm.ts';
+import type { ResourceKind } from '../../contracts/api/operation.ts';
 import { CodedError } from '../../contracts/failures.ts';
 import { isVmName, moveWorkflowId, parseMigrationId } from '../../contracts/identity.ts';
 import type { MigrationId } from '../../contracts/identity.ts';
 import type { VmEntry } from '../../contracts/ownership.ts';
-import { describeRun, findRun, memoOf } from './workflow-runs.ts';
-import type { Caller, RunMemo } from './workflow-runs.ts';
-
-/** The policy decides these on their project, or on the cluster if they have none. */
-const ownedKinds = [
-  // The VM in the path, and its recovery points, which outlive it.
-  'vm', 'points',
-  'migration', 'operation',
-  // The VM that the request creates in the path's project.
-  'new-vm',
-] as const;
-type OwnedKind = (typeof ownedKinds)[number];
-
-/** The policy decides these on the cluster, and must not forbid any VM or project in them. */
-type ClusterKind =
-  | 'cluster'
-  /** A list across projects, which its operation filters with `may`. */
-  | 'projects'
-  /** The settings of the path's project. */
-  | 'project'
-  /** The body's `vm`, `spec` or `plan`. */
-  | 'named-vm' | 'spec' | 'plan';
-
-export type ResourceKind = OwnedKind | ClusterKind;
-
-export const isOwned = (kind: ResourceKind): boolean => ownedKinds.some((one) => one === kind);
-
-/** The kinds that fit an operation's route and input. */
-export type KindOf<Route, Shape> =
-  Route extends `${string} /v1/vms/{vm}${string}` ? 'vm' | 'points'
-    : Route extends `${string}{migration}${string}` ? 'migration'
-      : Route extends `${string}{operation}${string}` ? 'operation'
-        : Route extends `${string}{project}${string}` ? 'project' | 'new-vm'
-          : 'plan' extends keyof Shape ? 'plan'
-            : 'spec' extends keyof Shape ? 'spec' | 'cluster'
-              : 'vm' extends keyof Shape ? 'named-vm' | 'projects' : 'cluster' | 'projects';
+import { describeRun, findRun, memoOf, type RunMemo } from './workflow-runs.ts';
 
 export interface Subject {
   readonly project?: string | undefined;
@@ -101,9 +67,10 @@ export async function subjectOfRun(
   return { project: projectAt(await entryOf(backend, vm), run.closeTime?.getTime()), vm };
 }
 
-async function resolveMigration({ backend, client }: Caller, text: string): Promise<Resource> {
+async function resolveMigration(context: ClientContext, text: string): Promise<Resource> {
+  const { backend } = context;
   try {
-    const migration = await client.migrations.get(text);
+    const migration = await findMigration(context, text);
     const run = await describeRun(backend, moveWorkflowId(migration.id as MigrationId));
     return { ...await subjectOfRun(backend, run), migration, memo: memoOf(run) };
   } catch (error) {
@@ -121,7 +88,7 @@ const naming = (subject: Subject): Resource => ({ named: [subject], eventsOf: su
 
 /** Failures: vm/unknown, and api/unknown for an operation. */
 export async function resolve(
-  caller: Caller, kind: ResourceKind, fields: Fields,
+  caller: ClientContext, kind: ResourceKind, fields: Fields,
 ): Promise<Resource> {
   const { backend } = caller;
   const { vm, project, name, spec, plan } = fields;

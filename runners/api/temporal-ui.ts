@@ -4,22 +4,20 @@
  * share the origin of the API.
  */
 import type { PayloadCodec } from '@temporalio/common';
-import { Hono } from 'hono';
-import type { Context } from 'hono';
+import { Hono, type Context } from 'hono';
 import { getCookie } from 'hono/cookie';
 import { proxy } from 'hono/proxy';
 import { failureOfError } from '../../client/failure-of-error.ts';
 import type { Principal } from '../../contracts/api/access.ts';
-import { CodedError } from '../../contracts/failures.ts';
-import type { FailureReport } from '../../contracts/failures.ts';
+import { CodedError, type FailureReport } from '../../contracts/failures.ts';
 import { checkInput } from '../../contracts/input/problems.ts';
 import { createPayloadCodec } from '../../lib/codec/payload-codec.ts';
 import { openPayloadKeys } from '../../lib/codec/payload-keys.ts';
 import { applyCodec, codecBody, codecBodyBytesMax } from '../../lib/codec/remote-codec.ts';
 import { trailsOf } from './audit/request-trail.ts';
-import type { Trail } from './audit/request-trail.ts';
 import { refuseCrossSite } from './browser-origin.ts';
 import type { ApiConfig } from './config.ts';
+import type { Trail } from './operation.ts';
 import { statusOf } from './problem.ts';
 import { readBody, readBytes } from './request-input.ts';
 import type { Services } from './services.ts';

@@ -1,18 +1,16 @@
 /** Long operations. Each is a workflow run, so the API keeps no state about them. */
-import { AsyncLocalStorage } from 'node:async_hooks';
-import {
-  WorkflowExecutionAlreadyStartedError, WorkflowFailedError, WorkflowNotFoundError,
-} from '@temporalio/client';
-import type {
-  WorkflowClientInterceptor, WorkflowExecutionDescription, WorkflowExecutionInfo,
-} from '@temporalio/client';
+import { WorkflowFailedError, WorkflowNotFoundError } from '@temporalio/client';
+import type { WorkflowExecutionDescription, WorkflowExecutionInfo } from '@temporalio/client';
 import type { Backend } from '../../client/backend.ts';
+import { workflowUrlOf, type ClientContext } from '../../client/context.ts';
 import { failureOfError } from '../../client/failure-of-error.ts';
-import type { NovaCron } from '../../client/novacron.ts';
+import { findMigration } from '../../client/migrations.ts';
+import { getDrill } from '../../client/operations/drills.ts';
+import { getEvacuation } from '../../client/operations/evacuations.ts';
+import { getRollout } from '../../client/operations/rollouts.ts';
+import { codedError } from '../../client/temporal/errors.ts';
 import { heartbeatDetail } from '../../client/temporal/heartbeat.ts';
-import { codedError, outcomeHandle } from '../../client/temporal/runs.ts';
-import { withExpectedVm } from '../../contracts/api/expected-vm.ts';
-import type { ExpectedVm } from '../../contracts/api/expected-vm.ts';
+import { outcomeHandle, type Origin } from '../../client/temporal/runs.ts';
 import type { OperationView } from '../../contracts/api/resources.ts';
 import { evacuateHostType } from '../../contracts/evacuation.ts';
 import { CodedError } from '../../contracts/failures.ts';
@@ -21,49 +19,12 @@ import { runDrillType } from '../../contracts/replication/drill.ts';
 import { rollOutType } from '../../contracts/rollout/rollout.ts';
 
 /** The memo of a workflow that the API has started. */
-export interface RunMemo {
-  readonly actor?: string;
-  readonly project?: string | undefined;
-  readonly expected?: ExpectedVm;
-  /** The actor's right came from the project, not from the cluster. */
-  readonly byMember?: true;
+export interface RunMemo extends Origin {
   /** The request id of an evacuation, whose workflow id has none. */
   readonly request?: string;
 }
 
 export const memoOf = ({ memo = {} }: Pick<WorkflowExecutionInfo, 'memo'>): RunMemo => memo;
-
-export interface Caller {
-  readonly backend: Backend;
-  readonly client: NovaCron;
-}
-
-const starting = new AsyncLocalStorage<{
-  readonly memo: RunMemo;
-  readonly workflow: string | undefined;
-  readonly onStarted: (workflowId: string) => void;
-}>();
-
-/**
- * Adds the caller to a workflow's memo, and the authorised VM to its arguments. Once the awaited
- * workflow has started, it ends the client call, which would keep a long poll open for nobody.
- */
-export const startInterceptor: WorkflowClientInterceptor = {
-  startWithDetails: async (input, next) => {
-    const call = starting.getStore();
-    if (call === undefined) return next(input);
-    const memo = { ...input.options.memo, ...call.memo };
-    const { expected } = call.memo;
-    const args = expected ? withExpectedVm(input.options.args, expected) : input.options.args;
-    const started = next({ ...input, options: { ...input.options, memo, args } });
-    if (input.workflowType !== call.workflow) return started;
-    await started.catch((error: unknown) => {
-      if (!(error instanceof WorkflowExecutionAlreadyStartedError)) throw error;
-    });
-    call.onStarted(input.options.workflowId);
-    throw new Error('the API does not wait for the workflow');
-  },
-};
 
 /** Failure: api/unknown. */
 export async function describeRun(
@@ -86,30 +47,32 @@ export function findRun(backend: Backend, id: string): Promise<WorkflowExecution
 }
 
 async function progressOf(
-  { backend, client }: Caller, { type, workflowId, raw }: WorkflowExecutionDescription,
+  context: ClientContext, { type, workflowId, raw }: WorkflowExecutionDescription,
 ): Promise<Pick<OperationView, 'percent' | 'progress'>> {
   switch (type) {
     case migrateVmType: {
-      const { percent, status } = await (await client.migrations.get(workflowId)).progress();
+      const { percent, status } = await (await findMigration(context, workflowId)).progress();
       return { percent, progress: status };
     }
     case evacuateHostType: {
-      const evacuation = await client.evacuations.get(workflowId.replace(/^.*\//, ''));
+      const evacuation =
+        await getEvacuation.run(context, { host: workflowId.replace(/^.*\//, '') });
       const { status, progress } = await evacuation.progress();
       return { percent: progress.percent, progress: status };
     }
-    case rollOutType: return { progress: await client.rollouts.get(workflowId) };
-    case runDrillType: return { progress: { steps: (await client.drills.get(workflowId)).steps } };
+    case rollOutType: return { progress: await getRollout.run(context, { name: workflowId }) };
+    case runDrillType:
+      return { progress: { steps: (await getDrill.run(context, { drill: workflowId })).steps } };
     default: {
       const detail = await heartbeatDetail<unknown>(
-        await backend.temporal(), raw.pendingActivities?.[0]);
+        await context.backend.temporal(), raw.pendingActivities?.[0]);
       return typeof detail === 'object' && detail !== null ? { progress: detail } : {};
     }
   }
 }
 
 export async function endOf(
-  { backend }: Pick<Caller, 'backend'>,
+  { backend }: Pick<ClientContext, 'backend'>,
   { workflowId, runId, status }: Omit<WorkflowExecutionInfo, 'raw'>,
 ): Promise<Pick<OperationView, 'result' | 'failure'>
   & { readonly state: Exclude<OperationView['state'], 'running'> }> {
@@ -129,12 +92,12 @@ export async function endOf(
 
 /** A run as an operation. Progress is only a hint: reading it needs a control worker. */
 export async function viewOfRun(
-  caller: Caller, run: WorkflowExecutionDescription, { withProgress = true } = {},
+  caller: ClientContext, run: WorkflowExecutionDescription, { withProgress = true } = {},
 ): Promise<OperationView> {
   const { workflowId, runId, type: kind, startTime, closeTime, status } = run;
   return {
     id: `${Buffer.from(workflowId).toString('base64url')}.${runId}`, kind, workflowId,
-    workflowUrl: (await caller.backend.workflows()).workflowUrl({ workflowId, runId }),
+    workflowUrl: await workflowUrlOf(caller, workflowId, runId),
     startedAtMs: startTime.getTime(), endedAtMs: closeTime?.getTime() ?? null,
     ...(status.name !== 'RUNNING' ? await endOf(caller, run) : {
       state: 'running', ...(withProgress && await progressOf(caller, run).catch(() => ({}))),
@@ -142,7 +105,7 @@ export async function viewOfRun(
   };
 }
 
-interface Starter extends Caller {
+interface Starter extends ClientContext {
   readonly principal: { readonly name: string };
   readonly request: string | undefined;
   readonly resource: Pick<RunMemo, 'project' | 'expected'>
@@ -162,20 +125,17 @@ function isForeign(run: WorkflowExecutionDescription, own: RunMemo, key?: string
     || (isKeyed && (actor !== own.actor || (request ?? key) !== key));
 }
 
-/** Runs `start` until its workflow has started; see `longOperation`. */
-export async function startOperation(
-  call: Starter, workflow: string | undefined, start: () => Promise<unknown>,
+/** Starts a long operation in the caller's name, on the VM that was authorised. */
+export async function startOperation<Call extends Starter>(
+  call: Call, start: (call: Call) => Promise<{ readonly id: string }>,
 ): Promise<OperationView> {
   const { expected, eventsOf, project = eventsOf } = call.resource;
   const memo: RunMemo = {
     actor: call.principal.name, ...(project && { project }), ...(expected && { expected }),
     ...(!call.may(undefined) && { byMember: true }),
   };
-  const workflowId = await new Promise<unknown>((resolve, reject) => {
-    starting.run({ memo, workflow, onStarted: resolve }, start).then(resolve, reject);
-  });
-  if (typeof workflowId !== 'string') throw new Error(`${workflow} was not started`);
-  const run = await describeRun(call.backend, workflowId);
+  const { id } = await start({ ...call, origin: memo });
+  const run = await describeRun(call.backend, id);
   if (!isForeign(run, memo, call.request)) return viewOfRun(call, run, { withProgress: false });
   throw new CodedError('api/key-reused',
     'another identity has used it, or it was used for an earlier VM of this name');

@@ -3,7 +3,8 @@ import { execFileSync, spawn } from 'node:child_process';
 import { createHash, randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import {
-  copyFileSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, truncateSync, writeFileSync,
+  copyFileSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync,
+  truncateSync, writeFileSync,
 } from 'node:fs';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
@@ -14,9 +15,10 @@ import { gzipSync } from 'node:zlib';
 import { pack, type Header } from 'tar-stream';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import type { ClientContext } from '../../client/context.ts';
+import type { VmResult } from '../../client/lifecycle.ts';
 import { imagesOf } from '../../client/vm-import/images.ts';
 import { importVm, type ImportVmOptions } from '../../client/vm-import/imports.ts';
-import type { VmResult, VmSpecInput } from '../../client/vms.ts';
+import type { VmSpecInput } from '../../contracts/input/vm-request.ts';
 import { mib } from '../../contracts/units.ts';
 import { describeWith, missingPrograms } from '../support/lab-needs.ts';
 

@@ -3,6 +3,7 @@
  * anything is copied. h1 has the machine's QEMU and its own firmware. h2 has QEMU 10. h3 has QEMU
  * 10 without UDP segmentation offload, a small tmpfs and a qemu-img that the test can hold.
  */
+import { scheduler } from 'node:timers/promises';
 import { execFileSync } from 'node:child_process';
 import {
   copyFileSync, existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, statSync,
@@ -10,14 +11,19 @@ import {
 } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import type { Client } from '@temporalio/client';
 import { afterAll, beforeAll, expect, it } from 'vitest';
+import { startRunFor } from '../../client/definition.ts';
 import { armFaultPoint } from '../../client/fault-points-client.ts';
-import { runLifecycle } from '../../client/temporal/lifecycle.ts';
+import { createClient } from '../../client/novacron.ts';
+import { lifecycleWorkflow, runLifecycle } from '../../client/temporal/lifecycle.ts';
 import { hostName, vmName } from '../../contracts/identity.ts';
 import type { VmSpec } from '../../contracts/runner.ts';
 import { mib } from '../../contracts/units.ts';
 import type { CreateProgress, LifecycleOutcome } from '../../contracts/vm-lifecycle.ts';
-import { credentialsOf, faultSocketOf, hostStateDirectory, imageDirectory } from '../../lab/compose.ts';
+import {
+  credentialsOf, faultSocketOf, hostStateDirectory, imageDirectory,
+} from '../../lab/compose.ts';
 import { readQemuProgram, systemQemuProgram } from '../../lab/guest-image.ts';
 import { cacheDirectory } from '../../lib/installation.ts';
 import { readFacts } from '../../runners/hypervisor/inspection.ts';
@@ -43,14 +49,18 @@ describeWith('unequal hosts', missing, () => {
   const pathsOf = (host: number, vm: string): VmPaths => vmPaths(vmsOf(host), vmName(vm));
   const disk = (changes: Partial<VmSpec['disks'][number]>): VmSpec['disks'] =>
     [{ name: 'data', format: 'qcow2', sizeBytes: 64 * mib, sourceImage: null, volume: 'local', ...changes }];
+  const contextOn = (client: Client) => createClient({
+    backend: { temporal: async () => client, config: async () => ({ temporal: { uiUrl: null } }) } as never,
+    world: { environment: {}, now: Date.now, sleep: (ms) => scheduler.wait(ms), randomText: () => 'a' }, optionName: String,
+  });
   const create = async (
     name: string, host: number, changes: Partial<VmSpec>, start = true,
-  ): Promise<LifecycleOutcome> => (await runLifecycle(stage.client, { step: 'create', input: {
+  ): Promise<LifecycleOutcome> => (await startRunFor(contextOn(stage.client), lifecycleWorkflow('create'), {
     version: 1, host: hostName(`h${host}`), request: stage.freshRequest(), start, spec: {
       version: 1, name: vmName(name), vcpuCount: 1, memoryBytes: 64 * mib, disks: [], nics: [],
       machineType: 'pc-i440fx-7.2', cpuModel: 'qemu64', failover: 'none',
       boot: { kind: 'disk', firmware: 'bios', cloudInitUserData: null }, ...changes,
-    } } }, (told) => progress.push(told))).outcome;
+    } })).wait({ onProgress: (told) => progress.push(told) });
   const move = async (vm: string, host: number) => (await stage.move({ vm: vmName(vm), target: `h${host}` })).outcome;
   const change = async (step: 'start' | 'stop' | 'delete', vm: string): Promise<void> => {
     const input = { version: 1, vm: vmName(vm), request: stage.freshRequest(), graceMs: 0 } as const;

@@ -1,10 +1,10 @@
 /** Policies, soft rules, the solver and the model. */
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { rankWithModel, solvingEvacuations } from '../../activities/placement-activities.ts';
+import { scheduleMigration, scheduleRebalance } from '../../client/operations/schedules.ts';
 import { loadSolver } from '../../client/placement/highs.ts';
-import { scheduledActions } from '../../client/scheduled-actions.ts';
-import type { EvacuationActivities } from '../../contracts/evacuation.ts';
-import { defaultEvacuationPolicy } from '../../contracts/evacuation.ts';
+import { TemporalSchedules } from '../../client/temporal/schedules.ts';
+import { defaultEvacuationPolicy, type EvacuationActivities } from '../../contracts/evacuation.ts';
 import { hostName, requestId, vmName } from '../../contracts/identity.ts';
 import { limits } from '../../contracts/limits.ts';
 import type { PlacementHost, PlacementVm } from '../../contracts/placement.ts';
@@ -145,13 +145,19 @@ it('ranks the sites with room by reputation', () => {
     .toEqual([['full', null], ['good', 0.9], ['fair', 0.6], ['bad', null]]);
 });
 
-it('schedules a rebalancing and a migration without a target with inputs that the workflows accept', () => {
+it('schedules a rebalancing and a migration without a target with inputs that the workflows accept', async () => {
   const context = { runId: requestId('run'), isScheduled: true };
-  const { input } = scheduledActions.rebalance.prepare('', { limit: '5', bandwidth: '1MB' }, String);
+  const create = vi.spyOn(TemporalSchedules.prototype, 'create').mockImplementation(async (one) => one as never);
+  onTestFinished(() => create.mockRestore());
+  // The ledger has no `listHosts`, so naming a host would fail.
+  const client = { optionName: String, backend: {
+    temporal: async () => ({}), config: async () => ({ temporal: {} }), ledger: async () => ({ readVm: async () => ({}) }),
+  } } as never;
+  const { input } = await scheduleRebalance.run(client, { every: '1h', limit: '5', bandwidth: '1MB' });
   expect(parseRebalanceInput(input, context))
     .toMatchObject({ limit: 5, cooldownMs: 1_800_000, move: { bandwidthBytesPerSecond: 1e6 } });
-  const migration = scheduledActions.migrate.prepare('db', {}, String);
-  expect([parseMigrateVmInput(migration.input, context).target, migration.hosts]).toEqual([anyHost, []]);
+  const migration = await scheduleMigration.run(client, { every: '1h', vm: 'db' });
+  expect(parseMigrateVmInput(migration.input, context).target).toBe(anyHost);
 });
 
 it('lets a VM burst from a drained host only after the others have left', () => {

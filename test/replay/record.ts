@@ -3,27 +3,25 @@
  * of run appears; existing files stay as they are, they stand for runs that began with older code.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { defaultEvacuationPolicy } from '../../contracts/evacuation.ts';
-import type { EvacuationPolicy } from '../../contracts/evacuation.ts';
-import { plainReport } from '../../contracts/migration/verification.ts';
-import { CodedError, FinalError } from '../../contracts/failures.ts';
-import { defaultHostFailoverPolicy } from '../../contracts/host-failover.ts';
-import type { HostFailoverPolicy } from '../../contracts/host-failover.ts';
-import {
-  failoverRequest, hearHostsId, hostFailoverId, hostName, lifecycleWorkflowId, planWorkflowId,
-  requestId, siteFailbackId, siteFailoverId, siteVm, vmName,
-} from '../../contracts/identity.ts';
-import type { VmName } from '../../contracts/identity.ts';
-import { defaultPolicy } from '../../contracts/migration.ts';
 import {
   commandEvacuation, startEvacuation, viewEvacuation,
 } from '../../client/temporal/evacuation.ts';
 import { outcomeOfFailover, startFailover } from '../../client/temporal/host-failover.ts';
 import { runLifecycle } from '../../client/temporal/lifecycle.ts';
-import { commandMigration, startMigration } from '../../client/temporal/migration.ts';
-import { planMigration } from '../../client/temporal/plan.ts';
+import { commandMigration, planWorkflow, startMigration } from '../../client/temporal/migration.ts';
 import { outcomeOf, runWorkflow } from '../../client/temporal/runs.ts';
-import { runFailback } from '../../client/temporal/site-failback.ts';
+import { failbackWorkflow } from '../../client/temporal/sites.ts';
+import { runToEnd } from '../../client/temporal/workflow.ts';
+import { defaultEvacuationPolicy, type EvacuationPolicy } from '../../contracts/evacuation.ts';
+import { CodedError, FinalError } from '../../contracts/failures.ts';
+import { defaultHostFailoverPolicy } from '../../contracts/host-failover.ts';
+import type { HostFailoverPolicy } from '../../contracts/host-failover.ts';
+import {
+  failoverRequest, hearHostsId, hostFailoverId, hostName, lifecycleWorkflowId, planWorkflowId,
+  requestId, siteFailbackId, siteFailoverId, siteVm, vmName, type VmName,
+} from '../../contracts/identity.ts';
+import { defaultPolicy } from '../../contracts/migration.ts';
+import { plainReport } from '../../contracts/migration/verification.ts';
 import { createSchedules, sweepScheduleId } from '../../infra/temporal/namespace.ts';
 import { FakeDatacentre } from '../workflows/support/fake-datacentre.ts';
 import { FakeSites, siteA, siteC } from '../workflows/support/fake-sites.ts';
@@ -324,14 +322,14 @@ const scenes: Readonly<Record<string, Scene>> = {
   },
   'failback-of-site': async (centre, sites) => {
     await ofOtherSite(centre, sites);
-    await runFailback(env.client, { version: 1, site: siteA, graceMs: 0 });
+    await runToEnd(env.client, failbackWorkflow, { version: 1, site: siteA, graceMs: 0 });
     return siteFailbackId(siteA);
   },
   'plan-answered': async (centre) => {
     vmNumber += 1;
     const vm = await centre.runningVm(`db-${vmNumber}`, source);
     const request = requestId('p1');
-    await planMigration(env.client, { version: 1, vm, target, request, policy: defaultPolicy });
+    await runToEnd(env.client, planWorkflow, { version: 1, vm, target, request, policy: defaultPolicy });
     return planWorkflowId(vm, request);
   },
   'hosts-heard': async (centre) => {

@@ -9,19 +9,14 @@ import { certificateToken } from '../../client/api/api-caller.ts';
 import { connectedBackend } from '../../client/connected-backend.ts';
 import { runWorkflow } from '../../client/temporal/runs.ts';
 import { hardwareFeature } from '../../contracts/guest/hardware.ts';
-import { hostName, hostTaskQueue, vmName } from '../../contracts/identity.ts';
-import type { HostName } from '../../contracts/identity.ts';
+import { hostName, hostTaskQueue, vmName, type HostName } from '../../contracts/identity.ts';
 import type { HostView } from '../../contracts/ownership.ts';
 import type { VmSpec } from '../../contracts/runner.ts';
 import { apiConfig } from '../../runners/api/config.ts';
-import { serveApi } from '../../runners/api/server.ts';
-import type { ApiServer } from '../../runners/api/server.ts';
-import { startInterceptor } from '../../runners/api/workflow-runs.ts';
-import { follow, sender } from '../api/requests.ts';
-import type { Answer, Send } from '../api/requests.ts';
+import { serveApi, type ApiServer } from '../../runners/api/server.ts';
+import { follow, sender, type Answer, type Send } from '../api/requests.ts';
 import { FakeDatacentre } from './support/fake-datacentre.ts';
-import { servedCluster } from './support/served-cluster.ts';
-import type { ServedCluster } from './support/served-cluster.ts';
+import { servedCluster, type ServedCluster } from './support/served-cluster.ts';
 import { allWorkers, controlWorker, devServerBench, hostWorker } from './support/workbench.ts';
 import type { Running } from './support/workbench.ts';
 
@@ -68,7 +63,7 @@ describe.skipIf(bench.env === null)('two projects', () => {
     cluster = await servedCluster(folder, centre);
     workers = await allWorkers({ env, centre });
     const flag = cluster.operatorConfig({ address: env.address, namespace: 'default', tls: null });
-    const backend = connectedBackend({ flag, environment: {}, workingDirectory: '/' }, { workflow: [startInterceptor] });
+    const backend = connectedBackend({ flag, environment: {}, workingDirectory: '/' });
     const config = apiConfig.parse({
       operatorConfigPath: flag, stateDir: join(folder, 'api'), listen: '127.0.0.1:0', requestsPerSecond: 10_000 });
     server = await serveApi({ config, backend, log: pino({ level: 'silent' }), now: Date.now });

@@ -2,20 +2,19 @@
 import { afterAll, afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { failoverSteps } from '../../activities/failover-activities.ts';
 import { SiteSteps } from '../../activities/site-steps.ts';
+import { outcomeOfFailover, startFailover } from '../../client/temporal/host-failover.ts';
+import { failbackWorkflow, reprotectionWorkflow } from '../../client/temporal/sites.ts';
+import { runToEnd } from '../../client/temporal/workflow.ts';
 import { siteEpochOf } from '../../contracts/epoch.ts';
 import { defaultHostFailoverPolicy } from '../../contracts/host-failover.ts';
 import type { HostFailoverPolicy, SiteFailoverOutcome } from '../../contracts/host-failover.ts';
-import { hostName, siteVm, vmName } from '../../contracts/identity.ts';
-import type { VmName } from '../../contracts/identity.ts';
-import { outcomeOfFailover, startFailover } from '../../client/temporal/host-failover.ts';
-import { runReprotection } from '../../client/temporal/reprotection.ts';
-import { runFailback } from '../../client/temporal/site-failback.ts';
+import { hostName, siteVm, vmName, type VmName } from '../../contracts/identity.ts';
+import type { FailbackOutcome } from '../../contracts/sites/failback.ts';
 import { itLong } from '../support/it-long.ts';
 import { joinHost } from '../support/ledger-fixtures.ts';
 import { FakeDatacentre } from './support/fake-datacentre.ts';
 import { FakeSites, siteA, siteB, siteC } from './support/fake-sites.ts';
-import { allWorkers, devServerBench } from './support/workbench.ts';
-import type { Bench, Running } from './support/workbench.ts';
+import { allWorkers, devServerBench, type Bench, type Running } from './support/workbench.ts';
 
 const bench: Bench = await devServerBench();
 if (bench.env === null) console.warn(`skipped: they need ${bench.missing}`);
@@ -94,8 +93,8 @@ describe.skipIf(bench.env === null)('failoverSite', () => {
     const vm = await theirs('web');
     await failover();
     const { epoch } = (await centre.entry(vm))!;
-    const failback = (): ReturnType<typeof runFailback> =>
-      runFailback(env.client, { version: 1, site: siteA, graceMs: 0 });
+    const failback = (): Promise<FailbackOutcome> =>
+      runToEnd(env.client, failbackWorkflow, { version: 1, site: siteA, graceMs: 0 });
     expect(await failback()).toEqual({ version: 1, failure: null, rows: [{ vm, failure: null }] });
     expect(centre.whereRuns(vm)).toEqual([]);
     // The ledger waits for the end of its last host's lease.
@@ -115,7 +114,7 @@ describe.skipIf(bench.env === null)('failoverSite', () => {
     await centre.ledger.as({ role: 'host', name: gone }).propose([joinHost(gone)]);
     const parties = { ledger: centre.control, sites: new SiteSteps(centre.site) };
     await failoverSteps(parties).proposeFailover({ vm, epoch: 0, to: gone, fenceProof: null });
-    expect(await runFailback(env.client, { version: 1, site: siteA, graceMs: 0 }))
+    expect(await runToEnd(env.client, failbackWorkflow, { version: 1, site: siteA, graceMs: 0 }))
       .toEqual({ version: 1, failure: null, rows: [
         { vm, failure: null, warning: expect.objectContaining({ code: 'host/unreachable' }) }] });
     expect(group.ask(siteA, { kind: 'read', vm: siteVm(siteA, vm) }).entry).toMatchObject({ offeredTo: siteA });
@@ -125,14 +124,14 @@ describe.skipIf(bench.env === null)('failoverSite', () => {
     const vm = await centre.runningVm(`own-${round}`, centre.hosts[0]!);
     const of = siteVm(siteB, vm);
     const asked = { version: 1, vm, recovery: [siteA], waitMs: 60_000 } as const;
-    const older = runReprotection(env.client, asked).catch((error: unknown) => error);
+    const older = runToEnd(env.client, reprotectionWorkflow, asked).catch((error: unknown) => error);
     await expect.poll(() => group.ask(siteA, { kind: 'read', vm: of }).entry?.recovery, { timeout: 20_000 })
       .toEqual([siteA]);
-    const newer = runReprotection(env.client, asked);
+    const newer = runToEnd(env.client, reprotectionWorkflow, asked);
     expect(await older).toBeInstanceOf(Error);
     group.ask(siteA, { kind: 'standby', vm: of, is: 'ready' });
     expect(await newer).toEqual({ version: 1, vm, failure: null, rows: [{ site: siteA, standby: 'ready' }] });
-    expect(await runReprotection(env.client, { ...asked, recovery: [siteB] }))
+    expect(await runToEnd(env.client, reprotectionWorkflow, { ...asked, recovery: [siteB] }))
       .toMatchObject({ rows: [], failure: { code: 'input/invalid' } });
   });
 

@@ -1,24 +1,21 @@
 /** `migrateVm` against a time-skipping server, a real ledger and hosts that keep books. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { plainReport } from '../../contracts/migration/verification.ts';
-import type { VerificationReport } from '../../contracts/migration/verification.ts';
-import { CodedError } from '../../contracts/failures.ts';
-import type { FailureCode } from '../../contracts/failures.ts';
-import { hostName, migrationId, requestId } from '../../contracts/identity.ts';
-import type { VmName } from '../../contracts/identity.ts';
-import { limits } from '../../contracts/limits.ts';
-import { defaultPolicy } from '../../contracts/migration.ts';
-import type { MigrateVmInput, MigrationOutcome, MigrationPolicy } from '../../contracts/migration.ts';
-import type { MigrationPlan } from '../../contracts/migration/plan.ts';
 import { runLifecycle } from '../../client/temporal/lifecycle.ts';
-import { commandMigration, startMigration } from '../../client/temporal/migration.ts';
-import { planMigration } from '../../client/temporal/plan.ts';
+import { commandMigration, planWorkflow, startMigration } from '../../client/temporal/migration.ts';
+import { runToEnd } from '../../client/temporal/workflow.ts';
+import { CodedError, type FailureCode } from '../../contracts/failures.ts';
+import { hostName, migrationId, requestId, type VmName } from '../../contracts/identity.ts';
+import { limits } from '../../contracts/limits.ts';
+import {
+  defaultPolicy, type MigrateVmInput, type MigrationOutcome, type MigrationPolicy,
+} from '../../contracts/migration.ts';
+import type { MigrationPlan } from '../../contracts/migration/plan.ts';
+import { plainReport, type VerificationReport } from '../../contracts/migration/verification.ts';
 import { FakeDatacentre, surveyed } from './support/fake-datacentre.ts';
 import {
-  allWorkers, controlWorker, hostWorker, Running, timeSkippingBench,
+  allWorkers, controlWorker, hostWorker, Running, timeSkippingBench, type Bench,
 } from './support/workbench.ts';
-import type { Bench } from './support/workbench.ts';
 
 const bench: Bench = await timeSkippingBench();
 if (bench.env === null) console.warn(`skipped: time-skipped workflow tests need ${bench.missing}`);
@@ -76,7 +73,7 @@ describe.skipIf(bench.env === null)('migrateVm', () => {
   it('says what a move would be like, and moves nothing', async () => {
     centre.obstacles = ['preflight/memory', 'host/cordoned'];
     const plan = (request: string, target = hostB): Promise<MigrationPlan> =>
-      planMigration(env.client, input(request, {}, target));
+      runToEnd(env.client, planWorkflow, input(request, {}, target));
     expect(await plan('asked')).toEqual({
       version: 1, kind: 'planned', vm, source: hostA, target: hostB, keptBytes: 0,
       survey: surveyed, obstacles: [
@@ -96,7 +93,7 @@ describe.skipIf(bench.env === null)('migrateVm', () => {
     centre.copyMs = 60_000;
     const { handle } = await startMigration(env.client, input('long'));
     while (centre.sessions.size === 0) await sleep(10);
-    expect(await planMigration(env.client, input('asked'))).toMatchObject({
+    expect(await runToEnd(env.client, planWorkflow, input('asked'))).toMatchObject({
       kind: 'under-way', migration: migrationId(vm, requestId('long')), source: hostA,
       progress: { phase: 'memory', sendBytesPerSecond: 1e8 },
     });

@@ -1,36 +1,34 @@
 /** `novacron audit …`, `novacron events` and `novacron report compliance`. */
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
+import type { InputOf } from '../../../client/definition.ts';
+import { getCompliance, listAudit, listEvents } from '../../../client/operations/access.ts';
 import type { AuditRecord } from '../../../contracts/api/audit.ts';
 import type { ComplianceReport } from '../../../contracts/api/compliance.ts';
-import { readCount } from '../../context.ts';
-import type { Context } from '../../context.ts';
+import { apiLimits } from '../../../contracts/api/requests.ts';
+import { readCount, type Context } from '../../context.ts';
 import { exitCodes } from '../../exit-codes.ts';
-import { printable, table } from '../../output.ts';
-import type { CommandResult } from '../../output.ts';
+import { unaudited } from '../../offer.ts';
+import { printable, table, type CommandResult } from '../../output.ts';
 import { apiOf, timeText } from './caller.ts';
 
 const followEveryMs = 1_000;
 const exporting = () => import('../../../client/api/audit-export.ts');
 
-interface ListOptions {
+type Records = typeof listAudit;
+
+interface ListFlags {
   readonly limit: string;
-  readonly actor?: string;
-  readonly action?: string;
   readonly follow?: boolean;
 }
 
 /** The newest `countMax` records, oldest first. */
 async function read(
-  context: Context, path: string, filter: Record<string, string>, countMax: number,
+  context: Context, source: Records, filter: InputOf<Records>, countMax: number,
 ): Promise<AuditRecord[]> {
-  const api = await apiOf(context);
   const found: AuditRecord[] = [];
-  for (let cursor: string | null = ''; cursor !== null && found.length < countMax;) {
-    const query: URLSearchParams =
-      new URLSearchParams({ ...filter, limit: '1000', ...(cursor && { cursor }) });
-    const page = await api
-      .call<{ items: AuditRecord[]; nextCursor: string | null }>(`GET ${path}?${query}`);
+  for (let cursor: string | null | undefined; cursor !== null && found.length < countMax;) {
+    const page = await source.run(context, { ...filter, limit: apiLimits.pageSizeMax, cursor });
     found.push(...page.items);
     cursor = page.nextCursor;
   }
@@ -47,11 +45,11 @@ const cellsOf = (one: AuditRecord): string[] => [
 ].map((cell) => printable(cell).replace(/\s/g, ' '));
 
 async function list(
-  context: Context, path: string, { limit, follow, ...filter }: ListOptions,
+  context: Context, source: Records, filter: InputOf<Records>, { limit, follow }: ListFlags,
 ): Promise<CommandResult> {
   const { world, json } = context;
   const countMax = readCount({ text: limit, option: '--limit', min: 1, max: 100_000 });
-  let records = await read(context, path, filter, countMax);
+  let records = await read(context, source, filter, countMax);
   for (let from = 0; follow === true;) {
     for (const one of records) {
       world.stdout.write(`${json() ? JSON.stringify(one) : cellsOf(one).join('  ')}\n`);
@@ -60,15 +58,14 @@ async function list(
     if (await Promise.race([world.sleep(followEveryMs), world.interrupted.then(() => true)])) {
       return { exitCode: exitCodes.ok, fields: {}, lines: [] };
     }
-    records = await read(context, path, { ...filter, from: String(from) }, Infinity);
+    records = await read(context, source, { ...filter, from }, Infinity);
   }
   const none = `no record${filter.actor === undefined ? '' : '; write an actor like token:ci'}`;
   return { exitCode: exitCodes.ok, fields: { records }, lines: records.length === 0 ? [none]
     : table(['TIME', 'VIA', 'ACTOR', 'ACTION', 'OUTCOME', 'DETAIL'], records.map(cellsOf)) };
 }
 
-async function compliance(context: Context): Promise<CommandResult> {
-  const report = await (await apiOf(context)).call<ComplianceReport>('GET /v1/compliance');
+async function compliance(context: Context, report: ComplianceReport): Promise<CommandResult> {
   const { certificateEvidence } = await import('../../../client/api/certificate-evidence.ts');
   const local = await certificateEvidence(await context.backend.config(), context.world.now());
   const evidence =
@@ -82,17 +79,14 @@ async function compliance(context: Context): Promise<CommandResult> {
   ] };
 }
 
-const withFilters = (command: Command): Command => command
-  .option('--actor <name>', 'only this actor, e.g. token:ci')
-  .option('--action <name>', 'only this action, e.g. migrateVm')
-  .option('--limit <count>', 'number of records', '50');
-
-export function addAuditCommands(program: Command, report: Command, context: Context): void {
-  const { act, world } = context;
+export function addAuditCommands(program: Command, context: Context): void {
+  const { act, offer, offerWith, world } = context;
+  const listing = (source: Records): Command =>
+    offerWith(source, (filter, flags: ListFlags) => list(context, source, filter, flags))
+      .option('--limit <count>', 'number of records', '50');
   const path = (text: string): string => resolve(world.workingDirectory, text);
-  const audit = program.command('audit').description('read and verify the audit log');
-  act(withFilters(audit.command('list')).description('list the newest changes and refusals'),
-    (options: ListOptions) => list(context, '/v1/audit', options));
+  const audit = unaudited(program.command('audit')).description('read and verify the audit log');
+  listing(listAudit);
   act(audit.command('export <dir>').description('copy the log and a checkpoint to an empty folder'),
     async (dir: string) => {
       const head = await (await exporting()).exportAudit(await apiOf(context), path(dir));
@@ -109,9 +103,6 @@ export function addAuditCommands(program: Command, report: Command, context: Con
       ...(since ? [] : ['to detect a shortened or replaced log too, pass --since']),
     ] };
   });
-  act(withFilters(program.command('events')).description('list finished changes')
-    .option('--follow', 'keep printing new ones until Ctrl-C'),
-  (options: ListOptions) => list(context, '/v1/events', options));
-  act(report.command('compliance')
-    .description('collect evidence for SOC 2, GDPR and HIPAA controls'), () => compliance(context));
+  listing(listEvents).option('--follow', 'keep printing new ones until Ctrl-C');
+  offer(getCompliance, (report) => compliance(context, report));
 }

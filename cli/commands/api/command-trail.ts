@@ -6,15 +6,8 @@ import type { AuditOutcome, ReportedRecord } from '../../../contracts/api/audit.
 import type { FailureReport } from '../../../contracts/failures.ts';
 import type { Context } from '../../context.ts';
 import { exitCodeOfFailure, exitCodes } from '../../exit-codes.ts';
-import { printable } from '../../output.ts';
-import type { CommandResult } from '../../output.ts';
-
-/** Commands that only read, that set up this machine, or that the API server records itself. */
-const unrecorded = new RegExp([
-  '(^| )(list|show|watch|status|why|explain|logs|owner|points|events|check|init|join|doctor|demo)$',
-  '^(report|audit|token|project|template|services|completion|names|drill verify)( |$)',
-  '^(login|logout)$',
-].join('|'));
+import { isAudited } from '../../offer.ts';
+import { printable, type CommandResult } from '../../output.ts';
 
 const outcomes: Readonly<Record<number, AuditOutcome>> = {
   [exitCodes.usage]: 'refused', [exitCodes.refused]: 'refused', [exitCodes.notAllowed]: 'refused',
@@ -26,7 +19,7 @@ export async function withAudit(
   run: () => Promise<CommandResult>,
 ): Promise<CommandResult> {
   const options = command.opts<Record<string, unknown>>();
-  const isReading = unrecorded.test(action) || options['plan'] === true;
+  const isReading = !isAudited(command) || options['plan'] === true;
   // A command that needs the configuration reports its problems itself.
   const config = isReading ? null : await backend.config().catch(() => null);
   if (config?.api === undefined) return run();

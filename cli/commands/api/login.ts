@@ -1,15 +1,13 @@
 /** `novacron login` and `novacron logout`. */
 import { existsSync } from 'node:fs';
 import { resolve } from 'node:path';
-import { Option } from 'commander';
-import type { Command } from 'commander';
+import { Option, type Command } from 'commander';
 import type { Server } from '../../../infra/cluster/login.ts';
-import { configPath, layoutOf, readMachine } from '../../../infra/cluster/machine.ts';
-import type { Machine } from '../../../infra/cluster/machine.ts';
+import { configPath, layoutOf, readMachine, type Machine } from '../../../infra/cluster/machine.ts';
 import type { Context, World } from '../../context.ts';
 import { exitCodes } from '../../exit-codes.ts';
-import { printable } from '../../output.ts';
-import type { CommandResult } from '../../output.ts';
+import { unaudited } from '../../offer.ts';
+import { printable, type CommandResult } from '../../output.ts';
 import { timeText } from './caller.ts';
 
 // These load Temporal's client, which takes half a second.
@@ -86,7 +84,7 @@ async function logout({ world }: Context): Promise<CommandResult> {
 }
 
 export function addLoginCommands(program: Command, context: Context): void {
-  context.act(program.command('login [url]')
+  context.act(unaudited(program.command('login [url]'))
     .description('use the CLI here as an admin, by single sign-on or with an API token')
     .addOption(new Option('--method <method>',
       'default: sso at a terminal if the server offers it, else a token from stdin')
@@ -95,6 +93,7 @@ export function addLoginCommands(program: Command, context: Context): void {
     .option('--ca <file>', "authority of the server's certificate; default: that of this host")
     .option('--dir <dir>', 'as given to `join`'),
   (url: string | undefined, options: Options) => login(context, url, options));
-  context.act(program.command('logout').description('revoke the login and delete its files'),
+  context.act(unaudited(program.command('logout'))
+    .description('revoke the login and delete its files'),
     () => logout(context));
 }

@@ -1,28 +1,28 @@
 /** `novacron cloud …`: cloud accounts, the cloud worker, and the VMs and resources in clouds. */
 import type { Command } from 'commander';
+import type { CloudRow } from '../../../client/cloud/clouds.ts';
+import { cloudResult } from '../../../client/cloud/requests.ts';
+import type { InputOf } from '../../../client/definition.ts';
+import {
+  adoptInstance, checkCloud, listClouds, prepareVm, releaseVm, sweepCloud, verifyCloud,
+} from '../../../client/operations/clouds.ts';
 import { formatCost } from '../../../contracts/cloud/cost.ts';
+import type { CloudResults } from '../../../contracts/cloud/operations.ts';
 import { failureReport } from '../../../contracts/failures.ts';
 import { formatMillis } from '../../../contracts/units.ts';
-import { listOf } from '../../context.ts';
-import type { Context } from '../../context.ts';
+import { listOf, type Context } from '../../context.ts';
 import { exitCodes } from '../../exit-codes.ts';
-import { table } from '../../output.ts';
-import type { CommandResult } from '../../output.ts';
+import { done, table, type CommandResult } from '../../output.ts';
 import { addStandbyCommands } from './standby.ts';
 
-const done = (fields: CommandResult['fields'], ...lines: string[]): CommandResult =>
-  ({ exitCode: exitCodes.ok, fields, lines });
-
-async function list({ client }: Context): Promise<CommandResult> {
-  const clouds = await client.clouds.list();
+function list(clouds: readonly CloudRow[]): CommandResult {
   return done({ clouds }, ...(clouds.length === 0 ? ['no clouds; see novacron cloud add --help']
     : table(['CLOUD', 'VMS', 'SUBNET'], clouds.map(({ cloud, config, vms }) => [
       cloud, vms.map(({ vm, instance }) => `${vm} (${instance})`).join(', ') || '-',
       config?.subnet ?? '(not added on this machine)']))));
 }
 
-async function check({ client }: Context, cloud: string): Promise<CommandResult> {
-  const { findings, policy } = await client.clouds.check(cloud);
+function check(cloud: string, { findings, policy }: CloudResults['check']): CommandResult {
   const problems = findings.map(({ kind, detail }) => failureReport(`cloud/${kind}`, detail));
   return {
     exitCode: problems.length === 0 ? exitCodes.ok : exitCodes.refused,
@@ -35,10 +35,9 @@ async function check({ client }: Context, cloud: string): Promise<CommandResult>
   };
 }
 
-async function sweep(
-  { client }: Context, cloud: string, options: { dryRun?: boolean; run?: string },
-): Promise<CommandResult> {
-  const { runs, undone } = await client.clouds.sweep(cloud, options);
+function sweep(
+  { cloud, ...options }: InputOf<typeof sweepCloud>, { runs, undone }: CloudResults['sweep'],
+): CommandResult {
   const was = options.dryRun === true ? 'would be' : 'was';
   return done({ cloud, runs, undone },
     ...undone.map((vm) => `the abandoned move of ${vm} ${was} undone`),
@@ -48,11 +47,7 @@ async function sweep(
       ...resources.map(({ kind, id }) => `  ${kind} ${id}`)]));
 }
 
-async function verify(
-  { client, world }: Context, cloud: string, options: { maxCost: string },
-): Promise<CommandResult> {
-  world.stderr.write(`verifying ${cloud}: this boots a small VM and takes several minutes\n`);
-  const result = await client.clouds.verify(cloud, options);
+function verify(cloud: string, result: CloudResults['verify']): CommandResult {
   return {
     exitCode: result.passed ? exitCodes.ok : exitCodes.moveFailed, fields: { cloud, ...result },
     lines: [
@@ -64,8 +59,7 @@ async function verify(
   };
 }
 
-async function prepare({ client }: Context, vm: string): Promise<CommandResult> {
-  const { problems } = await client.clouds.prepare(vm);
+function prepare(vm: string, { problems }: CloudResults['prepare']): CommandResult {
   return {
     exitCode: Object.values(problems).flat().length === 0 ? exitCodes.ok : exitCodes.moveFailed,
     fields: { vm, problems },
@@ -93,7 +87,7 @@ const withSettings = (command: Command): Command => command
 export function addCloudCommands(
   program: Command, context: Context, onExit: (code: number) => void,
 ): void {
-  const { act, client: { clouds } } = context;
+  const { act, offer, world, client: { clouds } } = context;
   const group = program.command('cloud').description('manage AWS, Azure and GCP as places for VMs');
   act(withSettings(group.command('add <cloud>')
     .description('add or change a cloud, such as aws:eu-west-1; run it where the worker runs')),
@@ -106,38 +100,29 @@ export function addCloudCommands(
       await clouds.remove(cloud);
       return done({ cloud }, `${cloud} is removed`);
     });
-  act(group.command('list').description('list clouds and their VMs'), () => list(context));
+  offer(listClouds, list);
   group.command('worker').description('run the cloud worker, signed in as this user')
     .action(async () => {
       const { config } = program.opts<{ config?: string }>();
-      onExit(await context.world.runProgram({
+      onExit(await world.runProgram({
         script: 'runners/cloud/main.ts', argv: config === undefined ? [] : ['--config', config] }));
     });
-  act(group.command('check <cloud>')
-    .description('test sign-in, region, rights and quota, and print the minimal policy'),
-  (cloud: string) => check(context, cloud));
-  act(group.command('verify <cloud>').description('run the conformance suite on your account')
-    .requiredOption('--max-cost <dollars>', 'refuse a higher or unknown cost; none for no limit'),
-  (cloud: string, options: { maxCost: string }) => verify(context, cloud, options));
-  act(group.command('sweep <cloud>').description('delete what NovaCron created and nothing uses')
-    .option('--dry-run', 'only list it')
-    .option('--run <name>', 'only this run, even if it has a VM that the ledger does not know'),
-  (cloud: string, options: { dryRun?: boolean; run?: string }) => sweep(context, cloud, options));
-  act(group.command('prepare <vm>').description('change a guest so that it boots in every cloud'),
-    (vm: string) => prepare(context, vm));
-  addStandbyCommands(group, context);
-  act(group.command('adopt <cloud> <instance>').description('manage an existing cloud VM')
-    .requiredOption('--as <vm>', 'its name in NovaCron')
-    .option('--segment <name>', 'its network on a host; default: the only one'),
-  async (cloud: string, id: string, options: { as: string; segment?: string }) => {
-    const { instance } = await clouds.adopt(cloud, id, options);
-    return done({ vm: options.as, cloud, instance },
-      `${options.as} is ${instance.id} in ${cloud}: ${instance.instanceType}, ${instance.power}`);
+  offer(checkCloud, async (run, { cloud }) => check(cloud, await cloudResult(run)));
+  offer(verifyCloud, async (run, { cloud }) => {
+    world.stderr.write(`verifying ${cloud}: this boots a small VM and takes several minutes\n`);
+    return verify(cloud, await cloudResult(run));
   });
-  act(group.command('release <vm>').description('stop managing a cloud VM, and leave it running'),
-    async (vm: string) => {
-      const { cloud, instance, run } = await clouds.release(vm);
-      return done({ vm, cloud, instance, run }, `${instance} stays in ${cloud} and is still billed`,
-        ...(run === null ? [] : [`  to delete it: novacron cloud sweep ${cloud} --run ${run}`]));
-    });
+  offer(sweepCloud, async (run, input) => sweep(input, await cloudResult(run)));
+  offer(prepareVm, async (run, { vm }) => prepare(vm, await cloudResult(run)));
+  addStandbyCommands(group, context);
+  offer(adoptInstance, async (run, { cloud, as: vm }) => {
+    const { instance } = await cloudResult(run);
+    return done({ vm, cloud, instance },
+      `${vm} is ${instance.id} in ${cloud}: ${instance.instanceType}, ${instance.power}`);
+  });
+  offer(releaseVm, async (started, { vm }) => {
+    const { cloud, instance, run } = await cloudResult(started);
+    return done({ vm, cloud, instance, run }, `${instance} stays in ${cloud} and is still billed`,
+      ...(run === null ? [] : [`  to delete it: novacron cloud sweep ${cloud} --run ${run}`]));
+  });
 }

@@ -1,21 +1,10 @@
 /** The parts of `novacron migrate` for a source or target in a cloud. */
-import type { Command } from 'commander';
-import { formatCost } from '../../../contracts/cloud/cost.ts';
-import type { CostEstimate } from '../../../contracts/cloud/cost.ts';
+import { formatCost, type CostEstimate } from '../../../contracts/cloud/cost.ts';
 import type { CloudMovePlan, CloudMoveReport } from '../../../contracts/cloud/move.ts';
 import type { TransferStats } from '../../../contracts/migration.ts';
 import { formatBytes, formatMillis } from '../../../contracts/units.ts';
 import { exitCodeOfFailure, exitCodes } from '../../exit-codes.ts';
 import type { CommandResult } from '../../output.ts';
-
-export const withCloudOptions = (command: Command): Command => command
-  .option('--via <repository>', 'cloud: the repository that the disks pass through')
-  .option('--instance-type <name>', 'cloud: default is the cheapest type that fits')
-  .option('--max-cost <dollars>', 'cloud: refuse a higher or unknown cost for the first month')
-  .option('--prepare-guest', 'cloud: change the guest so that it boots there')
-  .option('--trust-guest', 'cloud: skip the inspection of the guest')
-  .option('--health-text <text>', 'cloud: console text that shows a healthy VM')
-  .option('--boot-timeout <time>', 'cloud: time for that text to appear; default: 10min');
 
 const line = (label: string, text: string): string => `  ${label.padEnd(10)} ${text}`;
 

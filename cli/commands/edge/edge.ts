@@ -1,8 +1,9 @@
 /** `novacron edge list|show`: edge hosts, their pending commands, usage and events. */
 import type { Command } from 'commander';
+import type { EdgeHost, EdgeHostReport } from '../../../client/edge/edge-hosts.ts';
+import { getEdgeHost, listEdgeHosts } from '../../../client/operations/hosts.ts';
 import { edgeTiming } from '../../../contracts/edge/host.ts';
 import { formatMillis } from '../../../contracts/units.ts';
-import type { EdgeHost } from '../../../client/edge/edge-hosts.ts';
 import type { Context } from '../../context.ts';
 import { exitCodes } from '../../exit-codes.ts';
 import { table, type CommandResult } from '../../output.ts';
@@ -18,8 +19,7 @@ const stateOf = ({ state, silentForMs }: EdgeHost): string =>
 const section = (head: readonly string[], rows: readonly string[][]): readonly string[] =>
   (rows.length === 0 ? [] : ['', ...table(head, rows)]);
 
-async function list({ client }: Context): Promise<CommandResult> {
-  const hosts = await client.edge.list();
+function list(hosts: readonly EdgeHost[]): CommandResult {
   return {
     exitCode: exitCodes.ok, fields: { hosts },
     lines: hosts.length === 0 ? ['no edge hosts; see `novacron join --help`'] : table(
@@ -32,8 +32,7 @@ async function list({ client }: Context): Promise<CommandResult> {
   };
 }
 
-async function show({ client }: Context, name: string): Promise<CommandResult> {
-  const host = await client.edge.get(name);
+function show(host: EdgeHostReport): CommandResult {
   const { pending, usage, events, droppedEventCount, clockOffsetMs, reportedAtMs } = host;
   const offsetMs = Math.abs(clockOffsetMs);
   return {
@@ -55,10 +54,7 @@ async function show({ client }: Context, name: string): Promise<CommandResult> {
 }
 
 export function addEdgeCommands(program: Command, context: Context): void {
-  const edge = program.command('edge').description('inspect edge hosts');
-  context.act(edge.command('list').description('list edge hosts and their pending commands'),
-    () => list(context));
-  context.act(edge.command('show <host>')
-    .description("show an edge host's pending commands, usage and events"),
-  (name: string) => show(context, name));
+  program.command('edge').description('inspect edge hosts');
+  context.offer(listEdgeHosts, list);
+  context.offer(getEdgeHost, show);
 }

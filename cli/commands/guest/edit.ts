@@ -1,14 +1,18 @@
 /** `novacron vm edit`, `resize`, `history`, `reboot`, `reset` and `logs`. */
 import { stripVTControlCharacters } from 'node:util';
-import type { Command } from 'commander';
 import { parse, stringify } from 'yaml';
+import type { InputOf } from '../../../client/definition.ts';
+import { editVm, getVmLogs, listSpecVersions, rebootVm } from '../../../client/operations/vms.ts';
+import { readEntry } from '../../../client/vms.ts';
 import { CodedError } from '../../../contracts/failures.ts';
+import type { SpecVersion } from '../../../contracts/guest/spec-versions.ts';
 import { formatBytes } from '../../../contracts/units.ts';
-import type { EditVmOptions, StopVmOptions, VmRequestOptions } from '../../../client/vms.ts';
+import type { VmLogs } from '../../../contracts/vm-lifecycle.ts';
 import type { Context } from '../../context.ts';
 import { exitCodes } from '../../exit-codes.ts';
+import { withField } from '../../offer.ts';
 import { table, type CommandResult } from '../../output.ts';
-import { lifecycle } from './lifecycle.ts';
+import { followStep } from './lifecycle.ts';
 
 /** `FIELD=VALUE`. Lists and groups are YAML; an empty value removes the field. */
 function changeOf(text: string): [string, unknown] {
@@ -21,15 +25,13 @@ function changeOf(text: string): [string, unknown] {
   }
 }
 
-async function logs(context: Context, vm: string, isQemu: boolean): Promise<CommandResult> {
-  const found = await context.client.vms.logs(vm);
+function logs(found: VmLogs, vm: string, isQemu: boolean): CommandResult {
   const text = stripVTControlCharacters(isQemu ? found.qemu : found.console);
   return { exitCode: exitCodes.ok, fields: { vm, ...found },
     lines: text === '' ? [] : text.replaceAll('\r', '').trimEnd().split('\n') };
 }
 
-async function history(context: Context, vm: string): Promise<CommandResult> {
-  const versions = await context.client.vms.history(vm);
+function history(versions: readonly SpecVersion[], { vm }: { readonly vm: string }): CommandResult {
   const shown = (field: string, value: unknown): string => (value === null ? '-'
     : typeof value === 'number' && field.endsWith('Bytes') ? formatBytes(value)
       : stringify(value, { collectionStyle: 'flow', lineWidth: 0 }).trim());
@@ -40,38 +42,27 @@ async function history(context: Context, vm: string): Promise<CommandResult> {
         new Date(atMs).toISOString(), field, shown(field, from), shown(field, to)]))) };
 }
 
-export function addEditCommands(vm: Command, context: Context): void {
-  const { act, client } = context;
-  const requested = (command: Command): Command =>
-    command.option('--request <id>', 'request id; repeating it starts nothing new');
-  const graceful = (command: Command): Command =>
-    requested(command).option('--grace <time>', 'time for the guest to shut down', '60s');
-  const editing = (command: Command): Command =>
-    graceful(command).option('--restart', 'restart a running VM if the change needs it');
-  const edit = (name: string, changes: Record<string, unknown>, options: EditVmOptions) =>
-    lifecycle(context, (more) => client.vms.edit(name, changes, { ...options, ...more }));
-  act(editing(vm.command('edit <vm> <field=value...>'))
-    .description('change its spec, e.g. memory=4G (docs/guides/change-vms.md)'),
-  async (name: string, texts: string[], options: EditVmOptions) =>
-    edit(name, Object.fromEntries(texts.map(changeOf)), options));
-  act(editing(vm.command('resize <vm> <disk> <size>')).description('grow a local disk'),
-    async (name: string, disk: string, size: string, options: EditVmOptions) => {
-      const { disks } = (await client.vms.get(name)).entry.spec;
-      if (disks.some((one) => one.name === disk)) {
-        return edit(name, { [`disks.${disk}.size`]: size }, options);
-      }
+export function addEditCommands(context: Context): void {
+  const { offer, offerWith } = context;
+  const edit = async (input: InputOf<typeof editVm>): Promise<CommandResult> =>
+    followStep(context, await editVm.run(context, input));
+  offerWith(editVm, (input, { words }: { words: string[] }) =>
+    edit({ ...input, changes: Object.fromEntries(words.map(changeOf)) }))
+    .description('change its spec, e.g. memory=4G (docs/guides/change-vms.md)');
+  offerWith({ ...editVm, command: 'vm resize <vm> <disk> <size>', summary: 'Grow a local disk' },
+    async (input, { disk, size }: { disk: string; size: string }) => {
+      const disks = (await readEntry(context, input.vm)).spec.disks.map(({ name }) => name);
+      const changes = { [`disks.${disk}.size`]: size };
+      if (disks.includes(disk)) return edit({ ...input, changes });
       throw new CodedError('input/invalid',
-        `${name} has no disk ${disk}, only ${disks.map((one) => one.name).join(', ') || 'none'}`);
+        `${input.vm} has no disk ${disk}, only ${disks.join(', ') || 'none'}`);
     });
-  act(vm.command('history <vm>').description('list the latest versions of its spec'),
-    (name: string) => history(context, name));
-  act(graceful(vm.command('reboot <vm>')).description('shut a VM down and boot it again'),
-    (name: string, options: StopVmOptions) =>
-      lifecycle(context, (more) => client.vms.reboot(name, { ...options, ...more })));
-  act(requested(vm.command('reset <vm>')).description('power a VM off at once and boot it again'),
-    (name: string, options: VmRequestOptions) =>
-      lifecycle(context, (more) => client.vms.reboot(name, { ...options, ...more, grace: 0 })));
-  act(vm.command('logs <vm>').description("print the end of a VM's serial console")
-    .option('--qemu', "print QEMU's log instead"),
-  (name: string, { qemu }: { qemu?: boolean }) => logs(context, name, qemu === true));
+  offer(listSpecVersions, history);
+  offer(rebootVm, (run) => followStep(context, run));
+  offerWith({
+    ...withField(rebootVm, 'grace', { flag: undefined }),
+    command: 'vm reset <vm>', summary: 'Power a VM off at once and boot it again',
+  }, async (input) => followStep(context, await rebootVm.run(context, { ...input, grace: 0 })));
+  offer(getVmLogs, (found, { vm }, { qemu = false }: { qemu?: boolean }) => logs(found, vm, qemu))
+    .option('--qemu', "print QEMU's log instead of the console");
 }

@@ -4,6 +4,7 @@ import { formatBytes, mib } from '../../../contracts/units.ts';
 import { absolutePath } from '../../../lib/input-file.ts';
 import type { Context } from '../../context.ts';
 import { exitCodes } from '../../exit-codes.ts';
+import { unaudited } from '../../offer.ts';
 import { table, type CommandResult } from '../../output.ts';
 import { untilInterrupted } from './lifecycle.ts';
 
@@ -41,7 +42,7 @@ export function addImageCommands(program: Command, context: Context): void {
     .option('--name <name>', "name of the image; default: the file's")
     .option('--checksum <hex>', 'its SHA-256 or SHA-512; required for a URL'),
   (source: string, options: { name?: string; checksum?: string }) => add(context, source, options));
-  act(image.command('list').description('list the images'), () => list(context));
+  act(unaudited(image.command('list')).description('list the images'), () => list(context));
   act(image.command('delete <name>').description('delete an image; VMs keep their disks'),
     async (name: string) => {
       const deleted = await client.images.delete(name);

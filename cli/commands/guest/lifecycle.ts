@@ -1,7 +1,8 @@
 /** Runs and prints the life-cycle requests of `novacron vm`. */
-import { epochText } from '../../../contracts/epoch.ts';
+import { endOfStep } from '../../../client/lifecycle.ts';
+import type { LifecycleRun, StepListeners, VmResult } from '../../../client/lifecycle.ts';
 import { OutcomeError } from '../../../client/outcome-error.ts';
-import type { VmRequestOptions, VmResult } from '../../../client/vms.ts';
+import { epochText } from '../../../contracts/epoch.ts';
 import type { Context, World } from '../../context.ts';
 import { exitCodeOfFailure, exitCodes } from '../../exit-codes.ts';
 import { failoverPartsText } from '../../failover-parts.ts';
@@ -41,13 +42,12 @@ function lifecycleResult(outcome: VmResult): CommandResult {
 
 /** Runs a life-cycle request of the client and prints its outcome, whatever it is. */
 export async function lifecycle(
-  { world }: Context,
-  run: (options: Pick<VmRequestOptions, 'onWaiting' | 'onProgress'>) => Promise<VmResult>,
+  { world }: Context, run: (options: StepListeners) => Promise<VmResult>,
 ): Promise<CommandResult> {
   const onWaiting = (step: string): void =>
     world.stderr.write(`${step}: waiting for the workers; Ctrl-C leaves it running\n`);
   let shown = '';
-  const onProgress: VmRequestOptions['onProgress'] = ({ disk, fetching, percent }) => {
+  const onProgress: StepListeners['onProgress'] = ({ disk, fetching, percent }) => {
     const line = `  ${fetching ? `fetching ${fetching}` : `disk ${disk}`}: ${percent} %\n`;
     if (shown === '') world.stderr.write('  to cancel, delete the VM\n');
     if (line !== shown) world.stderr.write(line);
@@ -58,3 +58,6 @@ export async function lifecycle(
     throw error;
   }));
 }
+
+export const followStep = (context: Context, run: LifecycleRun): Promise<CommandResult> =>
+  lifecycle(context, (listeners) => endOfStep(run, listeners));

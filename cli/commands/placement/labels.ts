@@ -1,13 +1,14 @@
 /** `novacron host label` and `novacron vm label`, and the placement options of `vm create`. */
 import { Option } from 'commander';
-import type { Command } from 'commander';
+import { labelHost, labelVm } from '../../../client/operations/placement.ts';
+import { repeated } from '../../../client/parse.ts';
+import type { LabelChanges } from '../../../client/placement/labels.ts';
+import { readEntry } from '../../../client/vms.ts';
 import { placementPolicies } from '../../../contracts/placement/rules.ts';
 import type { Labels, VmPlacement } from '../../../contracts/placement/rules.ts';
-import type { LabelChanges } from '../../../client/placement/placement.ts';
-import { invalid, listOf } from '../../context.ts';
-import type { Context } from '../../context.ts';
+import { invalid, listOf, type Context } from '../../context.ts';
 import { exitCodes } from '../../exit-codes.ts';
-import type { CommandResult } from '../../output.ts';
+import { done, type CommandResult } from '../../output.ts';
 
 export interface PlacementFlags {
   readonly rule?: readonly string[];
@@ -15,16 +16,10 @@ export interface PlacementFlags {
   readonly burst?: readonly string[];
 }
 
-export const repeated = (text: string, earlier: readonly string[] = []): string[] =>
-  [...earlier, text];
-
-export const policyOption = (help: string): Option =>
-  new Option('--policy <name>', `${help}; default: balanced`).choices([...placementPolicies]);
-
 export const placementOptions = (): Option[] => [
   new Option('--rule <rule>', 'placement rule, e.g. "apart app=web"; repeat it for several')
     .argParser(repeated),
-  policyOption('placement policy'),
+  new Option('--policy <name>', 'placement policy; default: balanced').choices(placementPolicies),
   new Option('--burst <clouds>', 'clouds that it may reboot into if no host fits, comma-separated')
     .argParser((text) => listOf(text)),
 ];
@@ -60,11 +55,11 @@ export const placementLines = ({ policy, rules = [], burst }: VmPlacement = {}):
   ...(burst === undefined ? [] : [`  bursts to: ${burst.clouds.join(', ')}`]),
 ];
 
-async function labelVm(
-  { client }: Context, vm: string, words: readonly string[], flags: PlacementFlags,
-): Promise<CommandResult> {
-  const old = (await client.vms.get(vm)).entry.spec.placement;
-  const result = await client.placement.labelVm(vm, labelChangesOf(words), placementOf(flags, old));
+type Flags = PlacementFlags & { readonly labels: readonly string[] };
+
+async function label(context: Context, vm: string, flags: Flags): Promise<CommandResult> {
+  const placement = placementOf(flags, (await readEntry(context, vm)).spec.placement);
+  const result = await labelVm.run(context, { vm, set: labelChangesOf(flags.labels), placement });
   return {
     exitCode: exitCodes.ok, fields: { vm, ...result },
     lines: [`${vm}: ${labelsText(result.labels)}`, ...placementLines(result.placement),
@@ -75,22 +70,16 @@ async function labelVm(
 
 const labelsHelp = 'KEY=VALUE sets a label, KEY- removes it';
 
-export function addVmLabelCommand(vm: Command, context: Context): void {
-  const command = vm.command('label <vm> [labels...]')
+export function addVmLabelCommand(context: Context): void {
+  const command = context.offerWith(labelVm, ({ vm }, flags: Flags) => label(context, vm, flags))
     .description(`show or change labels and placement; ${labelsHelp}. --rule and --burst replace `
       + 'the earlier ones, and take "none"');
   for (const option of placementOptions()) command.addOption(option);
-  context.act(command, (name: string, words: string[], flags: PlacementFlags) =>
-    labelVm(context, name, words, flags));
 }
 
-export function addHostLabelCommand(host: Command, context: Context): void {
-  context.act(host.command('label <host> [labels...]')
-    .description(`show or change labels; ${labelsHelp}`), async (name: string, words: string[]) => {
-    const labels = await context.client.placement.labelHost(name, labelChangesOf(words));
-    return {
-      exitCode: exitCodes.ok, fields: { host: name, labels },
-      lines: [`${name}: ${labelsText(labels)}`],
-    };
-  });
+export function addHostLabelCommand(context: Context): void {
+  context.offerWith(labelHost, async ({ host }, flags: Flags) => {
+    const { labels } = await labelHost.run(context, { host, set: labelChangesOf(flags.labels) });
+    return done({ host, labels }, `${host}: ${labelsText(labels)}`);
+  }).description(`show or change labels; ${labelsHelp}`);
 }

@@ -1,19 +1,15 @@
 /** `novacron place`: where a VM would go, and with --explain why. */
-import type { Command } from 'commander';
-import type { PlacementPolicy } from '../../../contracts/placement/rules.ts';
+import type { InputOf } from '../../../client/definition.ts';
+import { placeVm } from '../../../client/operations/placement.ts';
+import type { PlacementAdvice } from '../../../contracts/placement/advice.ts';
 import type { Context } from '../../context.ts';
 import { exitCodeOfFailure, exitCodes } from '../../exit-codes.ts';
-import { failureLines, table } from '../../output.ts';
-import type { CommandResult } from '../../output.ts';
-import { policyOption } from './labels.ts';
+import { failureLines, table, type CommandResult } from '../../output.ts';
 
-interface Flags {
-  readonly explain?: boolean;
-  readonly policy?: PlacementPolicy;
-}
-
-async function place(context: Context, vm: string, flags: Flags): Promise<CommandResult> {
-  const { failure, ...advice } = await context.client.placement.explain(vm, flags);
+function place(
+  { failure, ...advice }: PlacementAdvice, { vm }: InputOf<typeof placeVm>,
+  flags: { readonly explain?: boolean },
+): CommandResult {
   const { current, choice, policy, candidates, warnings } = advice;
   return {
     exitCode: failure === null ? exitCodes.ok : exitCodeOfFailure(failure.code),
@@ -30,10 +26,7 @@ async function place(context: Context, vm: string, flags: Flags): Promise<Comman
   };
 }
 
-export function addPlaceCommand(program: Command, context: Context): void {
-  context.act(program.command('place <vm>')
-    .description('show where `migrate` without --to would take a VM; moves nothing')
-    .option('--explain', 'list each candidate with its score, or the rule that excludes it')
-    .addOption(policyOption('try this policy instead of the VM\'s own')),
-  (vm: string, flags: Flags) => place(context, vm, flags));
+export function addPlaceCommand({ offer }: Context): void {
+  offer(placeVm, place)
+    .option('--explain', 'list each candidate with its score, or the rule that excludes it');
 }

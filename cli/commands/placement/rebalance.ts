@@ -1,18 +1,15 @@
 /** `novacron rebalance`: proposes or runs the migrations that are worth their cost. */
 import { Option } from 'commander';
-import type { Command } from 'commander';
+import type { ResultOf } from '../../../client/definition.ts';
+import { cancelRebalance, planRebalance, rebalance } from '../../../client/operations/placement.ts';
 import { CodedError } from '../../../contracts/failures.ts';
 import type { RebalancePlan, RebalanceStatus } from '../../../contracts/placement/rebalance.ts';
-import type { RebalanceOptions } from '../../../client/placement/placement.ts';
 import type { Context } from '../../context.ts';
 import { exitCodeOfFailure, exitCodes } from '../../exit-codes.ts';
-import { failureLines, table } from '../../output.ts';
-import type { CommandResult } from '../../output.ts';
+import { done, failureLines, table, type CommandResult } from '../../output.ts';
 import { untilInterrupted } from '../../watch.ts';
-import { withPolicyOptions } from '../migrate.ts';
-import { policyOption } from './labels.ts';
 
-type Flags = RebalanceOptions & Partial<Record<'plan' | 'apply' | 'cancel', boolean>>;
+type Flags = Partial<Record<'plan' | 'apply' | 'cancel', boolean>>;
 
 const percent = (share: number): string => `${(share * 100).toFixed(0)} %`;
 
@@ -32,8 +29,7 @@ const remarks = ({ returns, violations, coolingDown }: RebalancePlan): string[] 
     + `it: novacron migrate ${vm} --to ${target}`),
 ];
 
-async function propose(context: Context, options: RebalanceOptions): Promise<CommandResult> {
-  const plan = await context.client.placement.planRebalance(options);
+function proposal(plan: RebalancePlan): CommandResult {
   const commands = plan.moves.map(({ vm, target }) => `  novacron migrate ${vm} --to ${target}`);
   return {
     exitCode: exitCodes.ok, fields: { ...plan },
@@ -43,7 +39,7 @@ async function propose(context: Context, options: RebalanceOptions): Promise<Com
   };
 }
 
-async function run(context: Context, options: RebalanceOptions): Promise<CommandResult> {
+async function follow(context: Context, run: ResultOf<typeof rebalance>): Promise<CommandResult> {
   let shown = -1;
   const onProgress = ({ moves, results: { length } }: RebalanceStatus): void => {
     const move = moves[length];
@@ -51,8 +47,7 @@ async function run(context: Context, options: RebalanceOptions): Promise<Command
     shown = length;
     context.world.stderr.write(`${length + 1}/${moves.length}: ${move.vm} to ${move.target}\n`);
   };
-  const outcome = await untilInterrupted(context,
-    (signal) => context.client.placement.rebalance({ ...options, onProgress, signal }));
+  const outcome = await untilInterrupted(context, (signal) => run.wait({ onProgress, signal }));
   if (outcome === null) {
     return { exitCode: exitCodes.interrupted, fields: { outcome: 'running' },
       lines: ['the rebalancing continues; stop it with: novacron rebalance --cancel'] };
@@ -69,27 +64,15 @@ async function run(context: Context, options: RebalanceOptions): Promise<Command
   };
 }
 
-async function rebalance(
-  context: Context, { plan, apply, cancel, ...options }: Flags,
-): Promise<CommandResult> {
-  if (plan === true) return propose(context, options);
-  if (apply === true) return run(context, options);
-  if (cancel !== true) throw new CodedError('input/invalid', 'give --plan, --apply or --cancel');
-  await context.client.placement.cancelRebalance();
-  return { exitCode: exitCodes.ok, fields: {}, lines: ['no further migration starts'] };
-}
-
-export const withRebalanceOptions = (command: Command): Command => withPolicyOptions(command
-  .option('--limit <count>', 'maximum number of migrations; default: 20')
-  .option('--cooldown <time>', 'how long a VM stays after a migration; default: 30min')
-  .addOption(policyOption('policy for the VMs that name none'))
-  .option('--bandwidth <rate>', 'limit for each migration, e.g. 100MB, or none'));
-
-export function addRebalanceCommand(program: Command, context: Context): void {
-  context.act(withRebalanceOptions(program.command('rebalance')
-    .description('migrate VMs to hosts that suit their rules and policies better')
+export function addRebalanceCommand(context: Context): void {
+  context.offerWith(rebalance, async (input, { plan, apply, cancel }: Flags) => {
+    if (plan) return proposal(await planRebalance.run(context, input));
+    if (apply) return follow(context, await rebalance.run(context, input));
+    if (!cancel) throw new CodedError('input/invalid', 'give --plan, --apply or --cancel');
+    await cancelRebalance.run(context, {});
+    return done({}, 'no further migration starts');
+  })
     .addOption(new Option('--plan', 'print the proposal and start nothing').conflicts('apply'))
     .option('--apply', 'run the migrations, one after another')
-    .addOption(new Option('--cancel', 'stop a running --apply').conflicts(['plan', 'apply']))),
-  (flags: Flags) => rebalance(context, flags));
+    .addOption(new Option('--cancel', 'stop a running --apply').conflicts(['plan', 'apply']));
 }

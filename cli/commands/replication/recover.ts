@@ -1,34 +1,19 @@
 /** `novacron recover PLAN` and `novacron handover PLAN`: failover and failback by a repository. */
-import { resolve } from 'node:path';
-import type { Command } from 'commander';
-import { readCloudName } from '../../../client/cloud/clouds.ts';
-import { readRecoveryPlan } from '../../../client/restore/plan-file.ts';
-import { readPoint } from '../../../client/restore/restores.ts';
-import { CodedError } from '../../../contracts/failures.ts';
-import type { FailureReport } from '../../../contracts/failures.ts';
-import type { RecoveryOutcome, RecoveryRow } from '../../../contracts/replication/recovery.ts';
+import type { InputOf } from '../../../client/definition.ts';
+import { handOverVms, recoverVms } from '../../../client/operations/recovery.ts';
+import type { PlanSource } from '../../../client/restore/plan-file.ts';
+import type { Run } from '../../../client/run.ts';
+import { CodedError, type FailureReport } from '../../../contracts/failures.ts';
+import type {
+  HandoverOutcome, RecoveryOutcome, RecoveryRow,
+} from '../../../contracts/replication/recovery.ts';
 import { bytes, formatBytes, formatMillis } from '../../../contracts/units.ts';
-import { readDurationMs, readRequestId } from '../../context.ts';
-import type { Context } from '../../context.ts';
+import { readRequestId, type Context } from '../../context.ts';
 import { exitCodeOfFailure, exitCodes } from '../../exit-codes.ts';
-import { failureLines, printable, table, warningLines } from '../../output.ts';
-import type { CommandResult } from '../../output.ts';
+import { failureLines, printable, table, warningLines, type CommandResult } from '../../output.ts';
+import { untilInterrupted } from '../../watch.ts';
 
-interface RecoverOptions {
-  readonly fence?: string;
-  readonly hostDestroyed?: boolean;
-  readonly to?: string;
-  readonly deletedIn?: string;
-  readonly point: string;
-  readonly yes?: boolean;
-  readonly dryRun?: boolean;
-  readonly prefetch?: boolean;
-  readonly request?: string;
-}
-
-const pollEveryMs = 1_000;
-/** Loaded on use, because Temporal's client would slow down the start of every command. */
-const workflows = () => import('../../../client/temporal/recovery.ts');
+type Flags = Readonly<Partial<Record<'yes' | 'dryRun' | 'prefetch', boolean>>>;
 
 const fencingTexts: Readonly<Record<NonNullable<RecoveryRow['fencing']>, string>> = {
   none: 'here already', planned: 'handed over', witness: 'witness lease', lease: 'host lease',
@@ -90,50 +75,32 @@ const interrupted = (what: string, option = ''): CommandResult => ({
 });
 
 async function recover(
-  context: Context, file: string, options: RecoverOptions,
+  context: Context, input: InputOf<typeof recoverVms>, { yes, dryRun, prefetch }: Flags,
 ): Promise<CommandResult> {
-  const { world, backend } = context;
-  if (options.dryRun === true && options.prefetch === true) {
-    throw new CodedError('input/invalid', 'either --dry-run or --prefetch');
-  }
-  const input = {
-    plan: readRecoveryPlan(resolve(world.workingDirectory, file)),
-    request: readRequestId({ text: options.request, world }),
-    mode: options.dryRun === true ? 'survey' : options.prefetch === true ? 'prefetch' : 'recover',
-    point: readPoint(options.point, world.now()), fence: options.fence ?? null,
-    hostDestroyed: options.hostDestroyed === true, acceptLoss: options.yes === true,
-    ...(options.to !== undefined && { to: readCloudName(options.to) }),
-    ...(options.deletedIn !== undefined && { deletedIn: readCloudName(options.deletedIn) }),
-  } as const;
-  const [client, { readRecoveryRows, runRecovery }] = [await backend.temporal(), await workflows()];
-  const ended = Promise.race([runRecovery(client, input), world.interrupted.then(() => null)]);
+  const { world } = context;
+  if (dryRun && prefetch) throw new CodedError('input/invalid', 'either --dry-run or --prefetch');
+  const mode = dryRun ? 'survey' : prefetch ? 'prefetch' : 'recover';
+  const request = readRequestId({ text: input.request, world });
+  const run = await recoverVms.run(context, { ...input, request, mode, acceptLoss: yes });
   const shown = new Set<string>();
-  for (;;) {
-    const end = await Promise.race([ended, world.sleep(pollEveryMs)]);
-    if (end === null) return interrupted('recovery', ` with --request ${input.request}`);
-    if (end !== undefined) return recoveryResult(end);
-    // A failed poll is harmless: the outcome is awaited separately.
-    const rows = await Promise.race([readRecoveryRows(client, input), ended.then(() => [])])
-      .catch(() => []);
+  const onProgress = (rows: readonly RecoveryRow[]): void => {
     for (const row of rows.filter(({ state }) => state !== 'unchanged')) {
       const isWaiting = row.state === 'sealed' && row.fencing === 'witness';
       const line = `${row.vm} ${stateText(row)}${isWaiting ? '; its old lease must expire' : ''}`;
       if (!shown.has(line)) world.stderr.write(`${printable(line)}\n`);
       shown.add(line);
     }
-  }
+  };
+  const outcome = await untilInterrupted(context, (signal) => run.wait({ onProgress, signal }));
+  return outcome === null
+    ? interrupted('recovery', ` with --request ${request}`) : recoveryResult(outcome);
 }
 
 async function handOver(
-  context: Context, file: string, { grace }: { readonly grace: string },
+  context: Context, run: Run<HandoverOutcome>, file: PlanSource,
 ): Promise<CommandResult> {
-  const { world, backend } = context;
-  const graceMs = readDurationMs({ text: grace, option: '--grace', bareUnit: 's' });
-  const plan = readRecoveryPlan(resolve(world.workingDirectory, file));
-  const [client, { runHandover }] = [await backend.temporal(), await workflows()];
-  world.stderr.write(`shutting down and releasing the VMs of ${plan.name}\n`);
-  const outcome = await Promise.race(
-    [runHandover(client, { plan, graceMs }), world.interrupted.then(() => null)]);
+  context.world.stderr.write(`${run.id}: shutting down and releasing its VMs\n`);
+  const outcome = await untilInterrupted(context, (signal) => run.wait({ signal }));
   if (outcome === null) return interrupted('handover');
   const result = failureResult(outcome);
   const released = outcome.rows.filter(({ failure }) => failure === null).map(({ vm }) => vm);
@@ -146,22 +113,10 @@ async function handOver(
   };
 }
 
-export function addRecoverCommands(program: Command, context: Context): void {
-  context.act(program.command('recover <plan>')
-    .description('start the VMs of a recovery plan at this site, from their repository')
-    .option('--fence <how>', 'how you know that the old hosts are off or isolated')
-    .option('--host-destroyed', 'the old hosts are destroyed or wiped; for VMs with local autonomy')
-    .option('--to <cloud>', 'recover into a cloud of the plan, such as aws:eu-west-1')
-    .option('--deleted-in <cloud>', 'you have deleted the VMs of an earlier recovery in this cloud')
-    .option('--point <time>', 'use the newest points up to a time: 2027-01-05T14:30Z or '
-      + '"10min ago"', 'latest')
+export function addRecoverCommands(context: Context): void {
+  context.offerWith(recoverVms, (input, flags: Flags) => recover(context, input, flags))
     .option('--yes', 'confirm the loss of the writes after the points')
     .option('--dry-run', 'only show the points, the data at risk and the fencing')
-    .option('--prefetch', 'only update the disks that this site has kept, before a failback')
-    .option('--request <id>', 'request id; repeating it starts nothing new'),
-  (file: string, options: RecoverOptions) => recover(context, file, options));
-  context.act(program.command('handover <plan>')
-    .description('shut down the VMs of a recovery plan and release them for a lossless recovery')
-    .option('--grace <time>', 'time for each guest to shut down', '60s'),
-  (file: string, options: { grace: string }) => handOver(context, file, options));
+    .option('--prefetch', 'only update the disks that this site has kept, before a failback');
+  context.offer(handOverVms, (run, { plan }) => handOver(context, run, plan));
 }

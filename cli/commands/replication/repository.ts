@@ -1,23 +1,22 @@
 /** `novacron repository …` and `novacron points`. */
 import type { Command } from 'commander';
-import { CodedError, failureReport } from '../../../contracts/failures.ts';
-import type { FailureReport } from '../../../contracts/failures.ts';
+import type { InputOf } from '../../../client/definition.ts';
+import {
+  checkRepository, deleteBranch, listPoints, listRepositories,
+} from '../../../client/operations/protection.ts';
+import { intervalText } from '../../../client/parse.ts';
+import {
+  addRepository, type AddRepositoryOptions, type CheckedVm, type ListedPoint, type RepositoryView,
+} from '../../../client/replication/repositories.ts';
+import { checkRepositoryUsers } from '../../../client/replication/repository-users.ts';
+import { CodedError, failureReport, type FailureReport } from '../../../contracts/failures.ts';
 import type { RetentionTier } from '../../../contracts/replication/repository.ts';
 import { pointText } from '../../../contracts/replication/restore.ts';
 import { bytes, formatBytes } from '../../../contracts/units.ts';
-import {
-  addRepository, checkRepository, deleteBranch, listPoints, listRepositories,
-} from '../../../client/replication/repositories.ts';
-import type { AddRepositoryOptions, CheckedVm } from '../../../client/replication/repositories.ts';
-import { checkRepositoryUsers } from '../../../client/replication/repository-users.ts';
-import { intervalText, invalid } from '../../../client/parse.ts';
-import { readPoint } from '../../../client/restore/restores.ts';
 import { onMachine } from '../../../lib/repository/usability.ts';
-import { readCount } from '../../context.ts';
 import type { Context } from '../../context.ts';
 import { exitCodeOfFailure, exitCodes } from '../../exit-codes.ts';
-import { failureLines, table } from '../../output.ts';
-import type { CommandResult } from '../../output.ts';
+import { done, failureLines, table, type CommandResult } from '../../output.ts';
 import { untilInterrupted } from '../../watch.ts';
 import { usersReport } from './repository-users.ts';
 
@@ -54,8 +53,7 @@ async function add(
   ] };
 }
 
-async function list(context: Context): Promise<CommandResult> {
-  const repositories = await listRepositories(context);
+function list(repositories: readonly RepositoryView[]): CommandResult {
   return {
     exitCode: exitCodes.ok, fields: { repositories },
     lines: repositories.length === 0 ? ['no repositories; add one with `novacron repository add`']
@@ -71,12 +69,12 @@ async function checkHere(
   context: Context, name: string, verify: boolean, vms: VmRow[],
 ): Promise<{ readonly failure: FailureReport | null }> {
   try {
-    for await (const { newest, ...vm } of checkRepository(context, name, { verify })) {
+    await checkRepository.run(context, { name, verify, onChecked: ({ newest, ...vm }) => {
       vms.push({ ...vm, newest: newest && pointText(newest) });
       const state = newest === null ? 'no point yet' : `point of ${time(newest.capturedAtMs)} ${
         verify ? `verified, ${formatBytes(bytes(vm.verifiedBytes))}` : 'opens'}`;
       context.world.stderr.write(`${vm.id}: ${vm.failure?.detail ?? state}\n`);
-    }
+    } });
     return { failure: null };
   } catch (error) {
     const isOfStore = error instanceof CodedError
@@ -103,17 +101,9 @@ async function check(context: Context, name: string, verify: boolean): Promise<C
       lines: [...lines, ...failureLines(failure)] };
 }
 
-async function points(context: Context, vm: string, options: {
-  readonly from?: string; readonly until?: string; readonly limit?: string;
-}): Promise<CommandResult> {
-  const { from, limit = '20' } = options;
-  const until = options.until && readPoint(options.until, context.world.now());
-  const countMax = readCount({ text: limit, option: '--limit', min: 1, max: 100_000 });
-  if (until !== undefined && (!/T.*(Z|[+-][\d:]+)$/.test(until) || !Date.parse(until))) {
-    throw invalid(until, '--until takes a time with a zone, e.g. 2026-03-01T14:00Z, or "2h ago"');
-  }
-  const found = await listPoints(context, vm,
-    { from, countMax, ...(until === undefined ? {} : { capturedUntilMs: Date.parse(until) }) });
+function points(
+  found: readonly ListedPoint[], { vm, limit }: InputOf<typeof listPoints>,
+): CommandResult {
   return {
     exitCode: exitCodes.ok,
     fields: { points: found.map((point) => ({ id: pointText(point), ...point })) },
@@ -121,13 +111,13 @@ async function points(context: Context, vm: string, options: {
       ...table(['CAPTURED', 'CONSISTENCY', 'CHANGED', 'REPOSITORY', 'POINT', ''], found.map(
         (one) => [time(one.capturedAtMs), one.consistency, formatBytes(bytes(one.changedBytes)),
           one.repository, pointText(one), one.salvage ? 'salvage' : one.group ? 'group' : ''])),
-      ...(found.length === countMax ? ['for older points use --limit or --until'] : []),
+      ...(found.length === Number(limit) ? ['for older points use --limit or --until'] : []),
     ],
   };
 }
 
 export function addRepositoryCommands(program: Command, context: Context): void {
-  const { act } = context;
+  const { act, offer, offerWith } = context;
   const group = program.command('repository').description('manage stores of recovery points');
   act(group.command('add <name> <location>')
     .description('add a directory, s3://BUCKET/PREFIX, az://… or gs://…, or change its settings')
@@ -139,22 +129,12 @@ export function addRepositoryCommands(program: Command, context: Context): void 
     .option('--retention <tiers>', 'INTERVAL:AGE tiers; default: all:1h,1min:1d,1h:7d,1d:30d'),
   (name: string, location: string, options: AddRepositoryOptions) =>
     add(context, name, location, options));
-  act(group.command('list').description('list repositories'), () => list(context));
-  act(group.command('check <name>')
-    .description('check that every host can use it, and that each VM\'s newest point opens')
-    .option('--verify', 'also download and verify every block of those points'),
-  (name: string, { verify }: { verify?: boolean }) => check(context, name, verify === true));
-  act(group.command('delete-branch <name> <vm> <branch>')
-    .description('delete all points of a branch, such as those of a deleted VM')
-    .option('--yes', 'confirm that these points are lost'),
-  async (name: string, vm: string, branch: string, { yes }: { yes?: boolean }) => {
-    if (yes !== true) throw new CodedError('input/invalid', 'this cannot be undone: add --yes');
-    const deleted = await deleteBranch(context, name, vm, branch);
-    return { exitCode: exitCodes.ok, fields: { deleted }, lines: [`${branch} is deleted`] };
-  });
-  act(program.command('points <vm>').description('list a VM\'s recovery points, newest first')
-    .option('--from <repository>', 'default: the one that protects the VM, else all')
-    .option('--until <time>', 'only points up to this time: 2026-03-01T14:00Z, or "2h ago"')
-    .option('--limit <count>', 'at most this many; default: 20'),
-  (vm: string, options: object) => points(context, vm, options));
+  offer(listRepositories, list);
+  offerWith(checkRepository, ({ name, verify = false }) => check(context, name, verify))
+    .description('check that every host can use it, and that each VM\'s newest point opens');
+  offerWith(deleteBranch, async (input, { yes }: { yes?: boolean }) => {
+    if (!yes) throw new CodedError('input/invalid', 'this cannot be undone: add --yes');
+    return done({ deleted: await deleteBranch.run(context, input) }, `${input.branch} is deleted`);
+  }).option('--yes', 'confirm that these points are lost');
+  offer(listPoints, points);
 }

@@ -1,13 +1,14 @@
 /** `novacron model …`: the models that forecast bandwidth. */
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
+import type { ResultOf } from '../../../client/definition.ts';
 import { failureOfError } from '../../../client/failure-of-error.ts';
 import type { StoredModel, TrainOptions } from '../../../client/forecast/models.ts';
-import { listOf } from '../../context.ts';
-import type { Context } from '../../context.ts';
+import { listModels } from '../../../client/operations/reports.ts';
+import { listOf, type Context } from '../../context.ts';
 import { exitCodes } from '../../exit-codes.ts';
-import { printable, table } from '../../output.ts';
-import type { CommandResult } from '../../output.ts';
+import { unaudited } from '../../offer.ts';
+import { printable, table, type CommandResult } from '../../output.ts';
 
 const score = (value: number | null): string => value?.toFixed(3) ?? '-';
 
@@ -25,11 +26,11 @@ function cardResult(model: StoredModel): CommandResult {
   ] };
 }
 
-async function list({ client: { models } }: Context): Promise<CommandResult> {
-  const { answers, problems } = await models.inShadow().catch((error: unknown) =>
-    ({ answers: [], problems: [`The hosts were not asked: ${failureOfError(error).detail}`] }));
-  const running = answers.flatMap(({ host, answer }) => answer.map((one) => ({ host, ...one })));
-  const local = models.names();
+async function list(context: Context): Promise<CommandResult> {
+  const { models: running, notes: problems } = await listModels.run(context, {})
+    .catch((error: unknown): ResultOf<typeof listModels> =>
+      ({ models: [], notes: [`The hosts were not asked: ${failureOfError(error).detail}`] }));
+  const local = context.client.models.names();
   const rows = [...new Set([...local, ...running.map(({ name }) => name)])].map((name) => ({
     name, isLocal: local.includes(name),
     hosts: running.flatMap((one) => (one.name === name && one.problem === null ? one.host : [])),
@@ -73,9 +74,9 @@ async function promote({ client }: Context, name: string, only?: string[]): Prom
 export function addModelCommands(program: Command, context: Context): void {
   const { act, client } = context;
   const group = program.command('model').description('manage the models that forecast bandwidth');
-  act(group.command('list').description('list the models and the hosts that run them'),
-    () => list(context));
-  act(group.command('show <name>').description("print a model's card: its data and accuracy"),
+  context.offerWith(listModels, () => list(context));
+  act(unaudited(group.command('show <name>'))
+    .description("print a model's card: its data and accuracy"),
     async (name: string) => cardResult(client.models.show(name)));
   act(group.command('train <name>').description("train a model on the cluster's own history")
     .option('--traces <folder>', 'train on these "seconds Mbit/s" files instead')

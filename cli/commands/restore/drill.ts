@@ -1,22 +1,21 @@
 /** `novacron drill …`: runs drills, and shows and verifies their reports. */
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
+import { cancelDrill, getDrill, listDrills, runDrill } from '../../../client/operations/drills.ts';
+import type { Drill } from '../../../client/temporal/drills.ts';
 import { CodedError } from '../../../contracts/failures.ts';
 import { siteDrillSummary } from '../../../contracts/replication/drill.ts';
 import type { DrillReport, DrillStep, SiteDrill } from '../../../contracts/replication/drill.ts';
 import { formatMillis } from '../../../contracts/units.ts';
-import type { Drill } from '../../../client/restore/drills.ts';
 import { writeReportFiles } from '../../../lib/drill/report-files.ts';
-import { readCount } from '../../context.ts';
 import type { Context } from '../../context.ts';
 import { exitCodes } from '../../exit-codes.ts';
-import { failureLines, printable, table } from '../../output.ts';
-import type { CommandResult } from '../../output.ts';
+import { unaudited } from '../../offer.ts';
+import { failureLines, printable, table, type CommandResult } from '../../output.ts';
 import { untilInterrupted } from '../../watch.ts';
 
 interface Options {
   readonly out?: string;
-  readonly request?: string;
 }
 
 const time = (ms: number): string => new Date(ms).toISOString().replace(/\.\d+Z$/, 'Z');
@@ -59,9 +58,8 @@ async function shown(
       : `signed report: ${files.join(' and ')}`] };
 }
 
-async function run(context: Context, plan: string, options: Options): Promise<CommandResult> {
+async function follow(context: Context, id: string, options: Options): Promise<CommandResult> {
   const { world, client: { drills } } = context;
-  const id = await drills.start(resolve(world.workingDirectory, plan), options);
   world.stderr.write(`${id}: Ctrl-C leaves it running; to end it: novacron drill cancel ${id}\n`);
   const seen = new Set<string>();
   const onProgress = ({ steps }: Drill): void => {
@@ -78,9 +76,7 @@ async function run(context: Context, plan: string, options: Options): Promise<Co
   return { ...await shown(context, drill, options), exitCode };
 }
 
-async function list({ client }: Context, limit: string): Promise<CommandResult> {
-  const countMax = readCount({ text: limit, option: '--limit', min: 1, max: 1_000 });
-  const found = await client.drills.list({ countMax });
+function list(found: readonly Drill[]): CommandResult {
   const drills = found.map(({ id, startedAtMs, state, signed }) => ({
     id, startedAtMs, state,
     sites: signed?.report.sites.map(({ site, passed, achievedRpoMs, achievedRtoMs }) =>
@@ -95,24 +91,15 @@ async function list({ client }: Context, limit: string): Promise<CommandResult> 
 }
 
 export function addDrillCommands(program: Command, context: Context): void {
-  const { act, world, client: { drills } } = context;
+  const { act, offer, world, client: { drills } } = context;
   const drill = program.command('drill').description('prove that protected VMs can be recovered');
   const outOption = ['--out <directory>', 'write the signed report as JSON and HTML'] as const;
-  act(drill.command('run <plan>')
-    .description('boot isolated copies by a recovery plan (docs/reference/recovery-plan.md)')
-    .option(...outOption).option('--request <id>', 'request id; repeating it starts nothing new'),
-  (plan: string, options: Options) => run(context, plan, options));
-  act(drill.command('list').description('list recent drills')
-    .option('--limit <count>', 'how many', '20'),
-  ({ limit }: { limit: string }) => list(context, limit));
-  act(drill.command('show <id>').description('show a drill\'s report').option(...outOption),
-    async (id: string, options: Options) => shown(context, await drills.get(id), options));
-  act(drill.command('cancel <id>').description('end a drill, and wait for its clean-up'),
-    async (id: string) => {
-      await drills.cancel(id);
-      return shown(context, await drills.wait(id), {});
-    });
-  act(drill.command('verify <file>').description('check the signature of a JSON or HTML report')
+  offer(runDrill, ({ id }, _, flags: Options) => follow(context, id, flags)).option(...outOption);
+  offer(listDrills, list);
+  offer(getDrill, (found, _, flags: Options) => shown(context, found, flags)).option(...outOption);
+  offer(cancelDrill, async ({ id }) => shown(context, await drills.wait(id), {}));
+  act(unaudited(drill.command('verify <file>'))
+    .description('check the signature of a JSON or HTML report')
     .option('--ca <file>', 'the authority\'s certificate; default: that of the configuration'),
   async (file: string, options: { ca?: string }) => {
     const { report, signer, serial } =

@@ -1,9 +1,10 @@
 /** `novacron flag list|set|reset`. */
 import type { Command } from 'commander';
+import { listFlags, resetFlag, setFlag } from '../../../client/operations/rollouts.ts';
 import type { Flag } from '../../../client/rollout/flags.ts';
 import { killSwitch } from '../../../contracts/rollout/flags.ts';
 import { hostsText } from '../../../contracts/rollout/report.ts';
-import { listOf, type Context } from '../../context.ts';
+import type { Context } from '../../context.ts';
 import { exitCodes } from '../../exit-codes.ts';
 import { table, type CommandResult } from '../../output.ts';
 
@@ -34,20 +35,9 @@ const listed = (flags: readonly Flag[]): CommandResult => ({
   ],
 });
 
-export function addFlagCommands(program: Command, { act, client: { flags } }: Context): void {
-  const group = program.command('flag').description('turn data-plane features on and off');
-  const hostsOption = ['--hosts <names>', 'change only these hosts, e.g. h1,h2'] as const;
-  const hostsOf = (text?: string) => ({ hosts: text === undefined ? undefined : listOf(text) });
-  act(group.command('list').description('list the flags and their values'),
-    async () => listed(await flags.list()));
-  act(group.command('set <flag> <value>')
-    .description('set a flag to on or off at once, with no gate and no restart')
-    .option(...hostsOption)
-    .option('--percent <number>', 'a stable share of the hosts gets the value, the rest the other'),
-  async (flag: string, value: string, { hosts, percent }: { hosts?: string; percent?: string }) =>
-    changed(await flags.set(flag, value, { ...hostsOf(hosts), percent })));
-  act(group.command('reset <flag>').description('return a flag to its default')
-    .option(...hostsOption),
-  async (flag: string, { hosts }: { hosts?: string }) =>
-    changed(await flags.reset(flag, hostsOf(hosts))));
+export function addFlagCommands(program: Command, { offer }: Context): void {
+  program.command('flag').description('turn data-plane features on and off');
+  offer(listFlags, listed);
+  offer(setFlag, changed);
+  offer(resetFlag, changed);
 }

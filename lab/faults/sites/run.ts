@@ -3,29 +3,26 @@
  * moment of that, and what came of it is seen from outside. Every wait has a limit.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
+import { outcomeOfFailover, startFailover } from '../../../client/temporal/host-failover.ts';
+import { failbackWorkflow } from '../../../client/temporal/sites.ts';
+import { runToEnd } from '../../../client/temporal/workflow.ts';
 import { isFaultPoint } from '../../../contracts/fault-points.ts';
 import { defaultHostFailoverPolicy } from '../../../contracts/host-failover.ts';
 import type { MigrationOutcome } from '../../../contracts/migration.ts';
-import { outcomeOfFailover, startFailover } from '../../../client/temporal/host-failover.ts';
-import { runFailback } from '../../../client/temporal/site-failback.ts';
 import { pollUntil } from '../../../lib/poll.ts';
 import type { WitnessStatus } from '../../client/witness-line.ts';
-import type { LargeSite } from '../../remote-sites.ts';
 import { cutSite, portsOfSite } from '../../network/far-networks.ts';
+import type { LargeSite } from '../../remote-sites.ts';
 import { Beacons } from '../beacons.ts';
 import { wayTo } from '../cells.ts';
 import { lightLoad, lookAt, putToWork } from '../guests.ts';
 import { contradictionOf, wordsOf } from '../recovery.ts';
 import { StepClock } from '../step-clock.ts';
-import { judgeBy } from '../verdict.ts';
-import type { Judgement } from '../verdict.ts';
+import { judgeBy, type Judgement } from '../verdict.ts';
 import { within } from '../waiting.ts';
-import { Watch } from '../watch.ts';
-import type { Copies } from '../watch.ts';
-import { allowedIn, nameOfSiteCell } from './cells.ts';
-import type { SiteCell } from './cells.ts';
-import { isRunning } from './ground.ts';
-import type { Sides, SitesGround } from './ground.ts';
+import { Watch, type Copies } from '../watch.ts';
+import { allowedIn, nameOfSiteCell, type SiteCell } from './cells.ts';
+import { isRunning, type Sides, type SitesGround } from './ground.ts';
 import { harm } from './harm.ts';
 
 /** Until the moment of a fault has come, ms: the end of a lease, and a failover, take 40 s. */
@@ -220,7 +217,7 @@ export class SiteRun {
 
   /** The source shuts the VM down and lets the target begin it. */
   #offer({ source, target }: Sides): Promise<unknown> {
-    return within(runFailback(source.site.client, {
+    return within(runToEnd(source.site.client, failbackWorkflow, {
       version: 1, site: target.site.name, graceMs: shutdownMsMax }), reachMsMax);
   }
 

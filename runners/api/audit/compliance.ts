@@ -1,5 +1,8 @@
 /** Evidence about this cluster, under the controls that it supports. It certifies nothing. */
 import { certificateEvidence } from '../../../client/api/certificate-evidence.ts';
+import { listDrills } from '../../../client/operations/drills.ts';
+import { listProtections } from '../../../client/operations/protection.ts';
+import { listVms } from '../../../client/operations/vms.ts';
 import type { Evidence } from '../../../contracts/api/compliance.ts';
 import { hostLabels, labelOf, parseRules, satisfies } from '../../../contracts/placement/rules.ts';
 import { openCheckpoint } from '../../../lib/audit/checkpoint.ts';
@@ -45,10 +48,11 @@ async function encryption({ backend, services: { config } }: Call): Promise<Foun
   };
 }
 
-async function residency({ client, backend }: Call): Promise<Found> {
+async function residency(call: Call): Promise<Found> {
+  const { backend } = call;
   const hosts = new Map((await (await backend.ledger()).listHosts())
     .map(({ facts, settings }) => [facts.name, hostLabels(settings)]));
-  const rows = (await client.vms.list()).flatMap(({ vm, host, entry }) =>
+  const rows = (await listVms.run(call, {})).flatMap(({ vm, host, entry }) =>
     parseRules(entry.spec.placement?.rules).flatMap((rule) => (rule.kind !== 'on' || rule.isSoft
       ? [] : { text: `${vm} on ${host ?? 'no host of this site'}: "${rule.text}"`,
         holds: satisfies(rule, labelOf(hosts.get(host ?? ''), rule.key)) })));
@@ -58,9 +62,9 @@ async function residency({ client, backend }: Call): Promise<Found> {
   };
 }
 
-async function recovery({ client }: Call): Promise<Found> {
+async function recovery(call: Call): Promise<Found> {
   const [vms, rows, drills] = await Promise.all(
-    [client.vms.list(), client.protections.status(), client.drills.list({ countMax: 20 })]);
+    [listVms.run(call, {}), listProtections.run(call, {}), listDrills.run(call, { limit: 20 })]);
   return {
     facts: [`${rows.length} of ${vms.length} VMs are protected`,
       ...drills.map(({ id, state, startedAtMs }) => `${day(startedAtMs)} ${id}: ${state}`)],

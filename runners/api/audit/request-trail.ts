@@ -1,21 +1,9 @@
 /** The audit records of one request: its intent before it acts, then its end or its refusal. */
 import { auditedFailure, auditedInput } from '../../../contracts/api/audit.ts';
 import type { AuditOutcome, NewRecord } from '../../../contracts/api/audit.ts';
-import type { FailureReport } from '../../../contracts/failures.ts';
-import type { Operation } from '../operation.ts';
+import type { Operation, Trail } from '../operation.ts';
 import { statusOf } from '../problem.ts';
 import type { Services } from '../services.ts';
-
-export interface Trail {
-  /** Adds facts to the records that follow. */
-  note(facts: Partial<NewRecord>): void;
-  /** Throws if the intent cannot be stored, so that nothing changes unrecorded. */
-  begin(input: object): Promise<void>;
-  end(result: unknown): Promise<void>;
-  /** Ends a request that was passed on to another server, which did not carry it out. */
-  refusedBy(detail: string): Promise<void>;
-  fail(failure: FailureReport): Promise<void>;
-}
 
 type Action = Pick<Operation, 'id' | 'method' | 'access' | 'isUnaudited' | 'isLong'>;
 

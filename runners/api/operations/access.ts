@@ -1,26 +1,26 @@
 /** Health, sign-in and API tokens. */
 import { z } from 'zod';
+import { createToken, listTokens, revokeToken } from '../../../client/operations/access.ts';
 import { readDurationMs } from '../../../client/parse.ts';
-import { apiToken, grant, principal } from '../../../contracts/api/access.ts';
+import { principal } from '../../../contracts/api/access.ts';
 import { apiLimits, duration, optional } from '../../../contracts/api/requests.ts';
 import { change } from '../../../contracts/api/resources.ts';
 import { CodedError } from '../../../contracts/failures.ts';
-import { nameField } from '../../../contracts/input/fields.ts';
 import { loginGrant, loginLifeMs } from '../../../lib/pki/logins.ts';
-import { listOperation, operation } from '../operation.ts';
-import type { Operation } from '../operation.ts';
+import { serve, type Handler } from '../defined.ts';
+import { httpOperation, type Operation } from '../operation.ts';
 import { findProject } from './projects.ts';
 
 const validMsMax = 3_650 * 86_400_000;
 
 export const accessOperations: readonly Operation[] = [
-  operation({
+  httpOperation({
     id: 'getHealth', route: 'GET /healthz', access: 'public',
     resource: 'cluster',
     summary: 'Check that the API server runs; `getStatus` checks the cluster',
     output: z.object({ healthy: z.boolean() }), run: async () => ({ healthy: true }),
   }),
-  operation({
+  httpOperation({
     id: 'getSignIn', route: 'GET /v1/sign-in', access: 'public',
     resource: 'cluster',
     summary: 'Show where a browser signs in with OIDC, if that is configured',
@@ -30,13 +30,13 @@ export const accessOperations: readonly Operation[] = [
       ...(oidc?.device && { hasDeviceFlow: true }),
     }),
   }),
-  operation({
+  httpOperation({
     id: 'startOidc', route: 'GET /v1/oidc/start', access: 'public', output: 'redirect',
     resource: 'cluster',
     summary: 'Send a browser to the OIDC provider',
     run: async ({ services, http }) => http.redirect(await services.identities.oidc().begin(http)),
   }),
-  operation({
+  httpOperation({
     id: 'finishOidc', route: 'GET /v1/oidc/callback', access: 'public', output: 'redirect',
     resource: 'cluster',
     summary: 'Take the OIDC provider\'s answer and start a session', isLenient: true,
@@ -50,7 +50,7 @@ export const accessOperations: readonly Operation[] = [
       return http.redirect('/');
     },
   }),
-  operation({
+  httpOperation({
     id: 'signIn', route: 'POST /v1/session', access: 'public',
     resource: 'cluster',
     summary: 'Exchange a token for a session cookie', bodyBytesMax: apiLimits.signInBytesMax,
@@ -58,19 +58,19 @@ export const accessOperations: readonly Operation[] = [
     run: ({ services: { identities }, http }, { token }) =>
       identities.signIn(http, () => identities.ofToken(token.trim())),
   }),
-  operation({
+  httpOperation({
     id: 'getSession', route: 'GET /v1/session', access: 'self', summary: 'Show who you are',
     resource: 'cluster',
     output: principal, run: async (call) => call.principal,
   }),
-  operation({
+  httpOperation({
     id: 'signOut', route: 'DELETE /v1/session', access: 'self', summary: 'End the session',
     resource: 'cluster',
     cli: ['logout'], output: change,
     run: async ({ services: { identities, logins }, http, principal: caller }) =>
       ({ changed: [identities.signOut(http), await logins.end(caller)].includes(true) }),
   }),
-  operation({
+  httpOperation({
     id: 'createLogin', route: 'POST /v1/logins', access: 'administer', bypassesPolicies: true,
     resource: 'cluster',
     summary: 'Exchange an API token for a short-lived operator\'s certificate', cli: ['login'],
@@ -90,37 +90,22 @@ export const accessOperations: readonly Operation[] = [
       return { ...granted, uiUrl: (await backend.config()).temporal.uiUrl };
     },
   }),
-  listOperation({
-    id: 'listTokens', route: 'GET /v1/tokens', access: 'administer', cli: ['token list'],
-    resource: 'cluster',
-    summary: 'List API tokens', item: apiToken,
-    list: async ({ services }) => services.tokens.list(), key: ({ name }) => name,
+];
+
+export const accessHandlers: readonly Handler[] = [
+  serve(listTokens, async ({ services }) => services.tokens.list()),
+  serve(createToken, async (call, { valid, ...fields }) => {
+    const { tokens, logins, now } = call.services;
+    const createdBy = logins.userOf(call.principal);
+    if (fields.project !== undefined) await findProject(call, fields.project);
+    const validMs = Math.ceil(readDurationMs({ text: valid, option: 'valid', bareUnit: 's' }));
+    // A bare 30 may mean days.
+    if (validMs < 1_000 || validMs > validMsMax || !/[a-z]/i.test(valid)) {
+      throw new CodedError('input/invalid', `valid: ${valid}: write 1s to 3650d, with its unit`);
+    }
+    const createdAtMs = now();
+    const token = { ...fields, createdBy, createdAtMs, expiresAtMs: createdAtMs + validMs };
+    return { ...token, secret: await tokens.create(token) };
   }),
-  operation({
-    id: 'createToken', route: 'POST /v1/tokens', access: 'administer', cli: ['token create'],
-    resource: 'cluster',
-    summary: 'Create an API token; its secret is shown only once',
-    input: { name: nameField(40, 'ci'), ...grant.shape, valid: duration.default('90d') },
-    output: apiToken.extend({ secret: z.string() }),
-    run: async (call, { valid, ...fields }) => {
-      const { tokens, logins, now } = call.services;
-      const createdBy = logins.userOf(call.principal);
-      if (fields.project !== undefined) await findProject(call, fields.project);
-      const validMs = Math.ceil(readDurationMs({ text: valid, option: 'valid', bareUnit: 's' }));
-      // A bare 30 may mean days.
-      if (validMs < 1_000 || validMs > validMsMax || !/[a-z]/i.test(valid)) {
-        throw new CodedError('input/invalid', `valid: ${valid}: write 1s to 3650d, with its unit`);
-      }
-      const createdAtMs = now();
-      const token = { ...fields, createdBy, createdAtMs, expiresAtMs: createdAtMs + validMs };
-      return { ...token, secret: await tokens.create(token) };
-    },
-  }),
-  operation({
-    id: 'revokeToken', route: 'DELETE /v1/tokens/{name}', access: 'administer',
-    resource: 'cluster',
-    summary: 'Revoke an API token and end its sessions and logins', cli: ['token revoke'],
-    output: apiToken,
-    run: ({ services }, { name }) => services.tokens.revoke(name),
-  }),
+  serve(revokeToken, ({ services }, { name }) => services.tokens.revoke(name)),
 ];

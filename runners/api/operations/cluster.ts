@@ -1,102 +1,61 @@
-/** The cluster as a whole: its status, its ledger group and its sites. */
+/** What the server adds to the operations on hosts and on the whole cluster. */
+import { hash } from 'node:crypto';
 import { z } from 'zod';
-import { readClusterStatus } from '../../../client/diagnosis/cluster-status.ts';
-import { startFailover } from '../../../client/failovers.ts';
-import { proposeOne } from '../../../client/ledger/propose-one.ts';
-import { readDurationMs, readSiteName, readVmName } from '../../../client/parse.ts';
-import { readEntry } from '../../../client/vms.ts';
-import { duration, failoverRequest } from '../../../contracts/api/requests.ts';
-import * as resources from '../../../contracts/api/resources.ts';
-import { CodedError } from '../../../contracts/failures.ts';
-import { siteVm } from '../../../contracts/identity.ts';
-import { checkInput } from '../../../contracts/input/problems.ts';
-import { vmSpec } from '../../../contracts/runner.ts';
-import { failbackSiteType } from '../../../contracts/sites/failback.ts';
-import { listOperation, longOperation, operation } from '../operation.ts';
-import type { Operation } from '../operation.ts';
+import { findHost } from '../../../client/hosts.ts';
+import { requireKnown } from '../../../client/ledger/known-names.ts';
+import { getStatus } from '../../../client/operations/cluster.ts';
+import { drainHost, evacuateHost } from '../../../client/operations/evacuations.ts';
+import { deployFunction } from '../../../client/operations/functions.ts';
+import {
+  cordonHost, readmitHost, removeHost, uncordonHost,
+} from '../../../client/operations/hosts.ts';
+import { labelHost } from '../../../client/operations/placement.ts';
+import { listFlags, resetFlag, setFlag } from '../../../client/operations/rollouts.ts';
+import { auditedInput } from '../../../contracts/api/audit.ts';
+import type { HostView } from '../../../contracts/ownership.ts';
+import { hostLabels } from '../../../contracts/placement/rules.ts';
+import { actOnAlerts, alert, alertResult } from '../alert-actions.ts';
+import { guard, tracked, type Handler } from '../defined.ts';
+import { httpOperation, type Call } from '../operation.ts';
 
-const member = z.int().min(1).max(1_000_000);
+const hostViews = async ({ backend }: Call): Promise<readonly HostView[]> =>
+  (await backend.ledger()).listHosts();
 
-export const clusterOperations: readonly Operation[] = [
-  operation({
-    id: 'getStatus', route: 'GET /v1/status', access: 'read', cli: ['status'], resource: 'cluster',
-    summary: 'Check Temporal, the ledger and the control worker', output: resources.status,
-    run: async ({ backend, services }) => {
-      const { parts, hosts, vms, migrations } =
-        await services.shared('status', async () => readClusterStatus(await backend.config()));
-      const [hostCount, vmCount] = [hosts?.length, vms?.length];
-      return { parts, hostCount, vmCount, migrations: migrations ?? [] };
-    },
+/** A flag's value on each host. */
+async function flagState(call: Call, input: { readonly name: string }): Promise<object> {
+  const { on = [], off = [] } =
+    (await listFlags.run(call, {})).find(({ name }) => name === input.name) ?? {};
+  return Object.fromEntries(
+    [...on.map((host) => [host, 'on'] as const), ...off.map((host) => [host, 'off'] as const)]);
+}
+
+export const clusterHandlers: readonly Handler[] = [
+  guard(getStatus, (call) => call.services.shared('status', () => getStatus.run(call, {}))),
+  // An unknown host is a 404, not an operation that fails later.
+  ...[evacuateHost, drainHost].map((one) => guard(one, async (call, input) => {
+    await requireKnown(call, { hosts: [input.host] });
+    return one.run(call, input);
+  })),
+  guard(deployFunction, (call, { module, ...input }) => {
+    const bytes = Buffer.from(module as string, 'base64');
+    call.trail.note({ input: auditedInput({ ...input, sha256: hash('sha256', bytes) }) });
+    return deployFunction.run(call, { ...input, module: bytes });
   }),
-  operation({
-    id: 'getGroup', route: 'GET /v1/group', access: 'read', cli: ['group status'],
-    resource: 'cluster', summary: 'Show the members of the ledger', output: resources.details,
-    run: async ({ backend }) => {
-      const group = await (await backend.keeping()).readGroup();
-      return { alone: group === null, members: [], ...group };
-    },
-  }),
-  operation({
-    id: 'setGroupMembers', route: 'PUT /v1/group/members', access: 'administer',
-    resource: 'cluster', summary: 'Ask for other voting members; repeat it until `wanted` is null',
-    cli: ['group members'], input: { members: z.array(member).min(1).max(7) },
-    output: resources.details,
-    run: async ({ backend }, { members }) => (await backend.keeping()).changeMembers(members),
-  }),
-  operation({
-    id: 'transferGroupLead', route: 'POST /v1/group/transfer', access: 'administer',
-    resource: 'cluster', summary: 'Ask the leader of the ledger to hand over to another member',
-    cli: ['group transfer'], input: { to: member }, output: resources.details,
-    run: async ({ backend }, { to }) => (await backend.keeping()).transferLead(to),
-  }),
-  listOperation({
-    id: 'listSites', route: 'GET /v1/sites', access: 'read', cli: ['site status'],
-    resource: 'cluster',
-    summary: 'List the group of sites; empty if this site is alone', item: resources.site,
-    list: async ({ backend }) => {
-      if ((await backend.config()).site === undefined) return [];
-      const { members, self, primary } = await (await backend.site()).look();
-      return members.map((one) =>
-        ({ ...one, isSelf: one.name === self, isPrimary: one.name === primary }));
-    },
-    key: ({ name }) => name,
-  }),
-  longOperation({
-    id: 'failoverSite', route: 'POST /v1/sites/{site}/failover', access: 'administer',
-    resource: 'cluster',
-    summary: 'Start another site\'s VMs here once its lease has expired', cli: ['site failover'],
-    input: { ...failoverRequest, offered: z.boolean().optional() },
-    start: async (call, { site, ...options }) =>
-      (await startFailover(call, { site: readSiteName(site) }, options)).workflowId,
-  }),
-  longOperation({
-    id: 'failbackSite', route: 'POST /v1/sites/{site}/failback', access: 'administer',
-    resource: 'cluster',
-    summary: 'Shut down the VMs taken over from a site, so that it can start them again',
-    cli: ['site failback'], input: { grace: duration.default('60s') }, workflow: failbackSiteType,
-    start: async ({ backend }, { site, grace }) => (await backend.workflows()).runFailback({
-      version: 1, site: readSiteName(site),
-      graceMs: readDurationMs({ text: grace, option: 'grace', bareUnit: 's' }),
-    }),
-  }),
-  operation({
-    id: 'expectVm', route: 'PUT /v1/sites/{site}/vms/{vm}', access: 'administer', resource: 'spec',
-    summary: 'Store the complete spec of another site\'s VM, so that it can fail over here',
-    cli: ['site expect'], input: { spec: resources.details }, output: resources.change,
-    run: async (call, input) => {
-      const spec = checkInput({ schema: vmSpec, value: input.spec, source: 'spec' });
-      const of = siteVm(readSiteName(input.site), readVmName(input.vm));
-      return {
-        changed: await proposeOne(call, { kind: 'expect', vm: readVmName(spec.name), of, spec }) };
-    },
-  }),
-  operation({
-    id: 'forgetVm', route: 'POST /v1/vms/{vm}/forget', access: 'administer', cli: ['site forget'],
-    resource: 'vm', summary: 'Remove a spec that `expectVm` stored', output: resources.change,
-    run: async (call, input) => {
-      const { vm, epoch, owner } = await readEntry(call, input.vm);
-      if (owner !== null) throw new CodedError('ownership/refused', `${vm} is here, on ${owner}`);
-      return { changed: await proposeOne(call, { kind: 'delete', vm, epoch }) };
-    },
-  }),
+  ...[cordonHost, uncordonHost, removeHost, readmitHost].map((one) =>
+    tracked(one, async (call, { host }) => {
+      const found = (await hostViews(call)).find(({ facts }) => facts.name === host);
+      return { member: found !== undefined, cordoned: found?.cordoned };
+    })),
+  tracked(labelHost, async (call, { host }) =>
+    ({ labels: hostLabels(findHost(host, await hostViews(call)).settings) })),
+  tracked(setFlag, flagState),
+  tracked(resetFlag, flagState),
 ];
+
+export const receiveAlerts = httpOperation({
+  id: 'receiveAlerts', route: 'POST /v1/alerts', access: 'operate', isLenient: true,
+  resource: 'cluster', summary: 'Take the configured actions for an Alertmanager notification',
+  input: { alerts: z.array(alert).max(1_000) },
+  output: z.object({ results: z.array(alertResult) }),
+  run: async (call, { alerts }) => ({ results: await actOnAlerts(call, alerts) }),
+});

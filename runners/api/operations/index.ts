@@ -1,39 +1,26 @@
-/** The operation table. */
+/** The operation table: every definition, and the routes that exist only over HTTP. */
+import type { Definition } from '../../../client/definition.ts';
+import * as definitions from '../../../client/operations/index.ts';
+import { rowOfDefinition } from '../defined.ts';
 import type { Operation } from '../operation.ts';
-import { accessOperations } from './access.ts';
-import { auditOperations } from './audit.ts';
-import { cloudOperations } from './clouds.ts';
-import { clusterOperations } from './cluster.ts';
-import { functionOperations } from './functions.ts';
-import { hostOperations } from './hosts.ts';
-import { migrationOperations } from './migrations.ts';
-import { placementOperations } from './placement.ts';
-import { projectOperations } from './projects.ts';
-import { protectionOperations } from './protection.ts';
+import { accessHandlers, accessOperations } from './access.ts';
+import { auditHandlers, auditOperations } from './audit.ts';
+import { clusterHandlers, receiveAlerts } from './cluster.ts';
+import { consoleOperations } from './consoles.ts';
+import { createProjectVm, projectHandlers } from './projects.ts';
 import { providerOperations } from './provider.ts';
-import { reportOperations } from './reports.ts';
-import { rolloutOperations } from './rollouts.ts';
+import { recoveryHandlers } from './recovery.ts';
 import { runOperations } from './runs.ts';
-import { scheduleOperations } from './schedules.ts';
-import { snapshotOperations } from './snapshots.ts';
-import { vmOperations } from './vms.ts';
+import { vmHandlers } from './vms.ts';
+
+const handlers = new Map([
+  ...accessHandlers, ...auditHandlers, ...clusterHandlers, ...projectHandlers, ...recoveryHandlers,
+  ...vmHandlers,
+].map((handler) => [handler.definition, handler]));
 
 export const operations: readonly Operation[] = [
-  ...vmOperations,
-  ...migrationOperations,
-  ...runOperations,
-  ...hostOperations,
-  ...placementOperations,
-  ...clusterOperations,
-  ...protectionOperations,
-  ...snapshotOperations,
-  ...rolloutOperations,
-  ...scheduleOperations,
-  ...cloudOperations,
-  ...functionOperations,
-  ...projectOperations,
-  ...reportOperations,
-  ...accessOperations,
-  ...providerOperations,
-  ...auditOperations,
-];
+  ...Object.entries<Definition>(definitions)
+    .map(([id, definition]) => rowOfDefinition(id, definition, handlers.get(definition))),
+  ...accessOperations, ...providerOperations, ...auditOperations, ...consoleOperations,
+  ...runOperations, createProjectVm, receiveAlerts,
+].toSorted((a, b) => a.path.localeCompare(b.path, 'en'));

@@ -2,22 +2,22 @@
 import { hash } from 'node:crypto';
 import { z } from 'zod';
 import { proposeOne } from '../../../client/ledger/propose-one.ts';
-import type { VmSpecInput } from '../../../client/vms.ts';
 import {
-  amounts, hostRulesOf, projectEntry, specsOf, templateName, usageOf,
-} from '../../../contracts/api/project.ts';
+  deleteProject, deleteTemplate, listProjects, listTemplates, setProject, setTemplate,
+} from '../../../client/operations/projects.ts';
+import { createVm } from '../../../client/operations/vms.ts';
+import { hostRulesOf, specsOf, templateName, usageOf } from '../../../contracts/api/project.ts';
 import type { ProjectEntry } from '../../../contracts/api/project.ts';
 import { hostName, optional, text, vmName } from '../../../contracts/api/requests.ts';
-import { change } from '../../../contracts/api/resources.ts';
+import * as results from '../../../contracts/api/results/index.ts';
 import { CodedError } from '../../../contracts/failures.ts';
 import { checkInput } from '../../../contracts/input/problems.ts';
 import { parseVmRequest } from '../../../contracts/input/vm-request.ts';
-import type { VmRequest } from '../../../contracts/input/vm-request.ts';
+import type { VmRequest, VmSpecInput } from '../../../contracts/input/vm-request.ts';
 import { rethrowOutdatedLedger } from '../../../contracts/outdated-ledger.ts';
-import { createVmType } from '../../../contracts/vm-lifecycle.ts';
+import { serve, type Handler } from '../defined.ts';
 import { refuseReservedName } from '../member-limits.ts';
-import { listOperation, longOperation, operation } from '../operation.ts';
-import type { Call, Operation } from '../operation.ts';
+import { longRow, type Call } from '../operation.ts';
 
 const projectsOf = async ({ backend }: Pick<Call, 'backend'>): Promise<readonly ProjectEntry[]> =>
   (await backend.keeping()).listProjects();
@@ -71,99 +71,62 @@ function readTemplate(name: string, spec: object): VmRequest {
     'a template makes many VMs, so it names no shared volume, address or MAC address');
 }
 
-export const projectOperations: readonly Operation[] = [
-  listOperation({
-    id: 'listProjects', route: 'GET /v1/projects', access: 'read', inProjects: true,
-    resource: 'projects',
-    summary: 'List projects with their quotas and usage', cli: ['project list'],
-    item: z.object({ ...projectEntry.shape, usage: amounts }).meta({ id: 'Project' }),
-    list: async (call) => {
-      const entries = await (await call.backend.ledger()).listVms();
-      return (await projectsOf(call)).filter(({ name }) => call.may(name))
-        .map((project) => ({ ...project, usage: usageOf(specsOf(project.name, entries)) }));
-    },
-    key: ({ name }) => name,
+export const projectHandlers: readonly Handler[] = [
+  serve(listProjects, async (call) => {
+    const entries = await (await call.backend.ledger()).listVms();
+    return (await projectsOf(call)).filter(({ name }) => call.may(name))
+      .map((project) => ({ ...project, usage: usageOf(specsOf(project.name, entries)) }));
   }),
-  operation({
-    id: 'setProject', route: 'PUT /v1/projects/{project}', access: 'administer',
-    resource: 'project', summary: 'Create a project or replace its settings', cli: ['project set'],
-    input: projectEntry.omit({ name: true }).shape, output: change,
-    state: projectState,
-    run: async (call, { project: name, ...settings }) => {
-      const unknown = settings.templates.find((one) => !call.services.templates.records.has(one));
-      if (unknown) throw new CodedError('api/unknown', `no template is named ${unknown}`);
-      const event = { kind: 'set-project', project: { name, ...settings } } as const;
-      return { changed: await proposeOne(call, event).catch(rethrowOutdatedLedger('projects')) };
-    },
+  serve(setProject, async (call, { project: name, ...settings }) => {
+    const unknown = settings.templates.find((one) => !call.services.templates.records.has(one));
+    if (unknown) throw new CodedError('api/unknown', `no template is named ${unknown}`);
+    const event = { kind: 'set-project', project: { name, ...settings } } as const;
+    return { changed: await proposeOne(call, event).catch(rethrowOutdatedLedger('projects')) };
+  }, projectState),
+  serve(deleteProject, async (call, { project: name }) => {
+    const changed = await proposeOne(call, { kind: 'remove-project', name });
+    const { tokens } = call.services;
+    for (const one of tokens.list()) if (one.project === name) await tokens.revoke(one.name);
+    return { changed };
+  }, projectState),
+  serve(listTemplates, async (call) => {
+    const own = (await projectsOf(call))
+      .flatMap((one) => (call.may(one.name) ? one.templates : []));
+    return [...call.services.templates.records.values()]
+      .filter(({ name }) => call.may(undefined) || own.includes(name));
   }),
-  operation({
-    id: 'deleteProject', route: 'DELETE /v1/projects/{project}', access: 'administer',
-    resource: 'project',
-    summary: 'Delete a project that has no VMs, and revoke its tokens', cli: ['project delete'],
-    output: change,
-    state: projectState,
-    run: async (call, { project: name }) => {
-      const changed = await proposeOne(call, { kind: 'remove-project', name });
-      const { tokens } = call.services;
-      for (const one of tokens.list()) if (one.project === name) await tokens.revoke(one.name);
-      return { changed };
-    },
-  }),
-  longOperation({
-    id: 'createProjectVm', route: 'POST /v1/projects/{project}/vms', access: 'operate',
-    resource: 'new-vm',
-    summary: 'Create a VM in a project from one of its templates', inProjects: true,
-    input: {
-      name: vmName, template: templateName, ...choices,
-      ...optional({ host: hostName, start: z.boolean() }),
-    },
-    workflow: createVmType,
-    start: async (call, { name, host, start, ...input }) => {
-      refuseReservedName(call, name);
-      const project = await findProject(call, input.project);
-      const template = call.services.templates.records.get(input.template);
-      if (template === undefined || !project.templates.includes(input.template)) {
-        throw new CodedError('project/refused', `it has no template ${input.template}`);
-      }
-      return call.client.vms
-        .create(specOf(template, project, name, input), { host, start, request: call.request });
-    },
-  }),
-  listOperation({
-    id: 'listTemplates', route: 'GET /v1/templates', access: 'read', inProjects: true,
-    resource: 'projects', summary: 'List the templates that you may use', cli: ['template list'],
-    item: z.object({ name: z.string(), vcpuCount: z.int(), memoryBytes: z.int() })
-      .meta({ id: 'Template' }),
-    list: async (call) => {
-      const own = (await projectsOf(call))
-        .flatMap((one) => (call.may(one.name) ? one.templates : []));
-      return [...call.services.templates.records.values()]
-        .filter(({ name }) => call.may(undefined) || own.includes(name));
-    },
-    key: ({ name }) => name,
-  }),
-  operation({
-    id: 'setTemplate', route: 'PUT /v1/templates/{name}', access: 'administer', resource: 'cluster',
-    summary: 'Store a VM spec as a template', cli: ['template set'], output: change,
-    input: { spec: z.record(z.string(), z.unknown()) },
-    state: templateState,
-    run: ({ services }, { name, spec }) => services.templates.update((templates) => {
-      templates.set(name, readTemplate(name, spec));
-      return { changed: true };
-    }),
-  }),
-  operation({
-    id: 'deleteTemplate', route: 'DELETE /v1/templates/{name}', access: 'administer',
-    resource: 'cluster',
-    summary: 'Delete a template; its VMs stay', cli: ['template delete'], output: change,
-    state: templateState,
-    run: async (call, { name }) => {
-      const user = (await projectsOf(call)).find(({ templates }) => templates.includes(name));
-      if (user === undefined) {
-        return call.services.templates.update((all) => ({ changed: all.delete(name) }));
-      }
-      throw new CodedError('input/invalid',
-        `the project ${user.name} offers ${name}: first take it from that project's templates`);
-    },
-  }),
+  serve(setTemplate, ({ services }, { name, spec }) => services.templates.update((templates) => {
+    templates.set(name, readTemplate(name, spec));
+    return { changed: true };
+  }), templateState),
+  serve(deleteTemplate, async (call, { name }) => {
+    const user = (await projectsOf(call)).find(({ templates }) => templates.includes(name));
+    if (user === undefined) {
+      return call.services.templates.update((all) => ({ changed: all.delete(name) }));
+    }
+    throw new CodedError('input/invalid',
+      `the project ${user.name} offers ${name}: first take it from that project's templates`);
+  }, templateState),
 ];
+
+const creation = z.object({
+  name: vmName, template: templateName, ...choices,
+  ...optional({ host: hostName, start: z.boolean() }),
+});
+
+export const createProjectVm = longRow({
+  id: 'createProjectVm', route: 'POST /v1/projects/{project}/vms',
+  summary: 'Create a VM in a project from one of its templates',
+  access: 'operate', resource: 'new-vm', inProjects: true,
+  input: creation.shape, result: results.lifecycleOutcome,
+}, async (call, input: z.infer<typeof creation> & { readonly project: string }) => {
+  const { name, host, start } = input;
+  refuseReservedName(call, name);
+  const project = await findProject(call, input.project);
+  const template = call.services.templates.records.get(input.template);
+  if (template === undefined || !project.templates.includes(input.template)) {
+    throw new CodedError('project/refused', `it has no template ${input.template}`);
+  }
+  const spec = specOf(template, project, name, input);
+  return createVm.run(call, { spec, host, start, request: call.request });
+});

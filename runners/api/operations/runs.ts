@@ -1,10 +1,8 @@
 /** Following long operations. */
 import { streamSSE } from 'hono/streaming';
-import { operationView } from '../../../contracts/api/resources.ts';
-import type { OperationView } from '../../../contracts/api/resources.ts';
+import { operationView, type OperationView } from '../../../contracts/api/resources.ts';
 import { afterResponse } from '../limits/caller-limits.ts';
-import { operation } from '../operation.ts';
-import type { Call, Operation } from '../operation.ts';
+import { httpOperation, type Call, type Operation } from '../operation.ts';
 import { findRun, viewOfRun } from '../workflow-runs.ts';
 
 const pollEveryMs = 500;
@@ -33,13 +31,13 @@ async function watch(call: Call, id: string): Promise<Response> {
 }
 
 export const runOperations: readonly Operation[] = [
-  operation({
+  httpOperation({
     id: 'getOperation', route: 'GET /v1/operations/{operation}', access: 'read', inProjects: true,
     resource: 'operation',
     summary: 'Show the progress or the result of a long operation', output: operationView,
     run: (call, { operation: id }) => read(call, id),
   }),
-  operation({
+  httpOperation({
     id: 'watchOperation', route: 'GET /v1/operations/{operation}/events', access: 'read',
     resource: 'operation',
     summary: 'Stream an Operation as server-sent events, twice a second until it ends',

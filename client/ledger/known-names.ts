@@ -1,0 +1,20 @@
+/** Refuses a mistyped name before a workflow or a schedule is made for it. */
+import { findRepository } from '../../lib/repository/registry.ts';
+import type { ClientContext } from '../context.ts';
+import { findHost } from '../hosts.ts';
+import { readEntry } from '../vms.ts';
+
+export type Names =
+  Readonly<Partial<Record<'vms' | 'hosts' | 'repositories', readonly string[] | undefined>>>;
+
+/** Failures: repository/unknown, vm/unknown, host/unknown. */
+export async function requireKnown(
+  context: ClientContext, { vms = [], hosts = [], repositories = [] }: Names,
+): Promise<void> {
+  const { backend } = context;
+  for (const name of repositories) await findRepository(await backend.ledger(), name);
+  for (const vm of new Set(vms)) await readEntry(context, vm);
+  if (hosts.length === 0) return;
+  const known = await (await backend.ledger()).listHosts();
+  for (const host of hosts) findHost(host, known);
+}

@@ -1,0 +1,57 @@
+/** Failover and failback through a repository, by a recovery plan. */
+import { z } from 'zod';
+import * as results from '../../contracts/api/results/index.ts';
+import { parseRecoverVmsInput } from '../../contracts/replication/recovery-input.ts';
+import {
+  handOverVmsType, recoverVmsType, recoveryRowsQuery, type HandoverOutcome, type HandOverVmsInput,
+  type RecoverVmsInput, type RecoveryOutcome, type RecoveryRow,
+} from '../../contracts/replication/recovery.ts';
+import { longOperation } from '../definition.ts';
+import { parseWith, withPublishedDefault } from '../input/field.ts';
+import * as kinds from '../input/kinds.ts';
+import type { Workflow } from '../temporal/workflow.ts';
+
+const recovery: Workflow<RecoverVmsInput, RecoveryOutcome, readonly RecoveryRow[]> = {
+  type: recoverVmsType, id: ({ plan, request }) => `recover/${plan.name}/${request}`,
+  repeat: 'never', summary: ({ mode, plan }) => `${mode} ${plan.name}`,
+  progress: (client, id) => client.workflow.getHandle(id).query(recoveryRowsQuery),
+};
+
+export const recoverVms = longOperation({
+  route: 'POST /v1/recoveries', command: 'recover <plan>', access: 'administer', resource: 'plan',
+  summary: 'Start the VMs of a recovery plan at this site, from their repository',
+  input: {
+    plan: kinds.plan,
+    mode: withPublishedDefault(kinds.checked(
+      z.enum(['recover', 'survey', 'prefetch']).describe('`survey` is a dry run')), 'recover'),
+    point: kinds.point('use the newest points'),
+    fence: kinds.text('how', 'how you know that the old hosts are off or isolated'),
+    hostDestroyed: withPublishedDefault(
+      kinds.toggle('the old hosts are destroyed or wiped; for VMs with local autonomy'), false),
+    acceptLoss: withPublishedDefault(kinds.checked(
+      z.boolean().describe('Confirms the loss of the writes after the points')), false),
+    to: kinds.cloud('recover into a cloud of the plan, such as aws:eu-west-1'),
+    deletedIn: kinds.cloud('you have deleted the VMs of an earlier recovery in this cloud'),
+    request: kinds.request,
+  },
+  workflow: recovery, result: results.recoveryOutcome,
+  prepare: (_, given) => {
+    const input = { fence: null, ...given };
+    parseWith(parseRecoverVmsInput, input);
+    return input;
+  },
+});
+
+/** After its end, a new run continues with the remaining VMs. */
+const handover: Workflow<HandOverVmsInput, HandoverOutcome> = {
+  type: handOverVmsType, id: ({ plan }) => `handover/${plan.name}`, repeat: 'join',
+  summary: ({ plan }) => `hand over ${plan.name}`,
+};
+
+export const handOverVms = longOperation({
+  route: 'POST /v1/handovers', command: 'handover <plan>', access: 'administer', resource: 'plan',
+  summary: 'Shut down the VMs of a recovery plan and release them for a lossless recovery',
+  input: { plan: kinds.plan, grace: withPublishedDefault(kinds.grace, '60s') },
+  workflow: handover, result: results.handoverOutcome,
+  prepare: (_, { plan, grace }) => ({ plan, graceMs: grace }),
+});

@@ -1,0 +1,164 @@
+/** VMs and their life cycle. */
+import { z } from 'zod';
+import * as json from '../../contracts/api/requests.ts';
+import * as resources from '../../contracts/api/resources.ts';
+import * as results from '../../contracts/api/results/index.ts';
+import { CodedError } from '../../contracts/failures.ts';
+import { specChanges, type SpecChanges } from '../../contracts/guest/edit.ts';
+import { checkInput } from '../../contracts/input/problems.ts';
+import { parseVmRequest, vmRequest, type VmSpecInput } from '../../contracts/input/vm-request.ts';
+import type { VmLogs } from '../../contracts/vm-lifecycle.ts';
+import { listOperation, longOperation, operation, startRunFor } from '../definition.ts';
+import { why } from '../diagnosis/why.ts';
+import { ofNewerLedger } from '../failure-of-error.ts';
+import { readLogsDirectly } from '../host-status/direct-reads.ts';
+import { field, required, withDefault } from '../input/field.ts';
+import * as kinds from '../input/kinds.ts';
+import { completedStep, endOfStep } from '../lifecycle.ts';
+import { readRequestId, readSiteName } from '../parse.ts';
+import { lifecycleWorkflow } from '../temporal/lifecycle.ts';
+import { readEntry, vmOf, type Vm } from '../vms.ts';
+
+const { request, grace } = kinds;
+const ownVm = { access: 'operate', resource: 'vm', inProjects: true } as const;
+const result = results.lifecycleOutcome;
+
+const summaryOf = ({ entry: { spec, protection }, ...vm }: Vm) => ({
+  ...vm, project: spec.project, repository: protection?.repository,
+  addresses: spec.nics.flatMap(({ address }) => address ?? []),
+});
+
+export const listVms = listOperation({
+  route: 'GET /v1/vms', command: 'vm list', summary: 'List VMs with their host and state',
+  access: 'read', resource: 'projects', inProjects: true,
+  input: { host: kinds.host('only the VMs of this host') },
+  perform: async (context, { host }): Promise<readonly Vm[]> => {
+    const ledger = await context.backend.ledger();
+    const [entries, hosts] = await Promise.all([ledger.listVms(), ledger.listHosts()]);
+    return entries.filter(({ phase, owner }) => phase !== 'absent' && (host ?? owner) === owner)
+      .toSorted((a, b) => a.vm.localeCompare(b.vm)).map((entry) => vmOf(context, entry, hosts));
+  },
+  present: (vms) => vms.map(summaryOf), item: resources.vm, key: ({ vm }) => vm,
+});
+
+export const getVm = operation({
+  route: 'GET /v1/vms/{vm}', command: 'vm show <vm>', summary: 'Show a VM\'s host, state and spec',
+  ...ownVm, access: 'read',
+  perform: async (context, { vm }) =>
+    vmOf(context, await readEntry(context, vm), await (await context.backend.ledger()).listHosts()),
+  present: (vm) => {
+    const { spec } = vm.entry;
+    const boot = { ...spec.boot, cloudInitUserData: undefined };
+    return { ...summaryOf(vm), spec: { ...spec, boot } };
+  },
+  output: resources.vm,
+});
+
+export const createVm = longOperation({
+  route: 'POST /v1/vms', command: 'vm create [name]', access: 'operate', resource: 'spec',
+  summary: 'Create a VM from a spec, whose images are on at least one host',
+  input: {
+    spec: required(field(vmRequest, (spec: VmSpecInput) => parseVmRequest(spec, 'the spec'))),
+    host: kinds.host('host to create it on; default: the best one'),
+    start: withDefault(kinds.toggle('leave it stopped'), true),
+    recovery: kinds.names(readSiteName, 'sites', 'recovery sites that may take it over'), request,
+  },
+  workflow: lifecycleWorkflow('create'), result,
+  prepare: (_, input) => ({ version: 1, ...input }),
+});
+
+export const startVm = longOperation({
+  route: 'POST /v1/vms/{vm}/start', command: 'vm start <vm>', summary: 'Boot a VM on its host',
+  ...ownVm, input: { request }, workflow: lifecycleWorkflow('start'), result,
+  prepare: (_, input) => ({ version: 1, ...input }),
+});
+
+export const stopVm = longOperation({
+  route: 'POST /v1/vms/{vm}/stop', command: 'vm stop <vm>', summary: 'Shut a VM down',
+  ...ownVm, input: { grace, request }, workflow: lifecycleWorkflow('stop'), result,
+  prepare: (_, { grace: graceMs, ...input }) => ({ version: 1, ...input, graceMs }),
+});
+
+export const rebootVm = longOperation({
+  route: 'POST /v1/vms/{vm}/reboot', command: 'vm reboot <vm>',
+  summary: 'Shut a VM down and boot it again',
+  ...ownVm, input: { grace, request }, workflow: lifecycleWorkflow('reboot'), result,
+  prepare: (_, { grace: graceMs, ...input }) => ({ version: 1, ...input, graceMs }),
+});
+
+export const editVm = longOperation({
+  route: 'PATCH /v1/vms/{vm}', command: 'vm edit <vm> <field=value...:words>', ...ownVm,
+  summary: 'Change the spec of a VM (docs/guides/change-vms.md)',
+  input: {
+    changes: required(field(json.anyObject.describe('Such as `{"memory": "4G"}`'),
+      (value: SpecChanges) => checkInput({ schema: specChanges, value, source: 'the changes' }))),
+    restart: withDefault(kinds.toggle('restart a running VM if the change needs it'), false),
+    grace, request,
+  },
+  workflow: lifecycleWorkflow('edit'), result,
+  prepare: (_, { grace: graceMs, ...input }) => ({ version: 1, ...input, graceMs }),
+});
+
+export const deleteVm = longOperation({
+  route: 'DELETE /v1/vms/{vm}', command: 'vm delete <vm>', summary: 'Delete a VM and its disks',
+  ...ownVm, input: { request }, workflow: lifecycleWorkflow('delete'), result,
+  prepare: (_, input) => ({ version: 1, ...input }),
+});
+
+export const abandonVm = longOperation({
+  route: 'POST /v1/vms/{vm}/abandon', access: 'administer', resource: 'vm',
+  summary: 'Delete a VM whose edge host is destroyed, without waiting for that host',
+  input: { request }, workflow: lifecycleWorkflow('delete'), result,
+  prepare: (_, input) => ({ version: 1, ...input, destroyed: true }),
+});
+
+export const resolveVm = longOperation({
+  route: 'POST /v1/vms/{vm}/resolve', command: 'vm resolve <vm>', ...ownVm,
+  summary: 'Resume or reboot a VM that a migration left damaged, and delete its source image',
+  input: { choice: required(kinds.choice(['accept', 'cold'])), request },
+  workflow: lifecycleWorkflow('resolve'), result,
+  prepare: (_, input) => ({ version: 1, ...input }),
+});
+
+export const listSpecVersions = listOperation({
+  route: 'GET /v1/vms/{vm}/history', command: 'vm history <vm>', ...ownVm, access: 'read',
+  summary: 'List the latest edits of a VM, newest first',
+  perform: async (context, { vm }) =>
+    (await readEntry(context, vm)).specVersions?.toReversed() ?? [],
+  item: resources.specVersion, key: ({ version }) => String(version), history: true,
+});
+
+export const getVmLogs = operation({
+  route: 'GET /v1/vms/{vm}/logs', command: 'vm logs <vm>', ...ownVm,
+  summary: 'Get the end of a VM\'s serial console, or of QEMU\'s log',
+  perform: async (context, { vm }): Promise<VmLogs> => {
+    const { backend, world } = context;
+    const logs = await readLogsDirectly(backend, await readEntry(context, vm));
+    if (logs !== null) return logs;
+    const input = { version: 1, vm, request: readRequestId({ text: undefined, world }) } as const;
+    const run = await startRunFor(context, lifecycleWorkflow('logs'), input);
+    return completedStep(await endOfStep(run)).logs!;
+  },
+  output: z.object({ console: z.string(), qemu: z.string() }),
+});
+
+export const getOwner = operation({
+  route: 'GET /v1/vms/{vm}/owner', command: 'owner <vm>', access: 'read', resource: 'vm',
+  summary: 'Show which host owns a VM, since when, and the proof',
+  perform: async (context, { vm }) => {
+    await readEntry(context, vm);
+    const proof = await ofNewerLedger((await context.backend.ledger()).proveOwner(vm));
+    if (proof === null) throw new CodedError('vm/unknown', vm);
+    return proof;
+  },
+  present: ({ entry: { vm, owner, epoch }, ...proof }) => ({ vm, owner, epoch, ...proof }),
+  output: resources.details, result: results.ownerProof,
+});
+
+export const explainVm = operation({
+  route: 'GET /v1/vms/{vm}/why', command: 'why <vm-or-migration:vm>', ...ownVm, access: 'read',
+  summary: 'Explain what a VM or its migration is waiting for, and what to do next',
+  input: { vm: required(kinds.passed<string>(null)) },
+  perform: (context, { vm }) => why(context, vm),
+  present: ({ explanation }) => explanation, output: resources.details, result: results.explanation,
+});

@@ -1,0 +1,42 @@
+/** Keeps members of a project to the protections and recovery points of their own VMs. */
+import { readReplication } from '../../../client/host-status/replication.ts';
+import { listPoints, listProtections, protectVm } from '../../../client/operations/protection.ts';
+import {
+  cloneVm, deleteSnapshot, listSnapshots, restoreVm, revertSnapshot,
+} from '../../../client/operations/restores.ts';
+import { protectedVms } from '../../../contracts/replication/protection.ts';
+import { guard, type Handler } from '../defined.ts';
+import { isMember, needsClusterRole, refuseReservedName } from '../member-limits.ts';
+import { requireSnapshot, restoredPoint, usable, usableSnapshots } from '../own-points.ts';
+
+export const recoveryHandlers: readonly Handler[] = [
+  guard(listProtections, async (call) => {
+    const entries = await (await call.backend.ledger()).listVms();
+    // A VM that was just protected or migrated shows at once.
+    const rows = await call.services.shared(`replication ${JSON.stringify(protectedVms(entries))}`,
+      () => readReplication(call.backend, entries));
+    const visible = new Set(entries.flatMap(({ vm, spec }) => (call.may(spec.project) ? vm : [])));
+    return rows.filter(({ vm }) => visible.has(vm));
+  }),
+  guard(protectVm, async (call, input) => {
+    // A group freezes its VMs together, and its name is not scoped by project.
+    if (input.group !== undefined && isMember(call)) throw needsClusterRole('setting a group');
+    return protectVm.run(call, input);
+  }),
+  guard(listPoints, (call, input) =>
+    usable(call, input.from, (from) => listPoints.run(call, { ...input, from }))),
+  guard(restoreVm, async (call, input) =>
+    restoreVm.run(call, { ...input, point: await restoredPoint(call, input) })),
+  guard(listSnapshots, (call, { vm, from }) => usableSnapshots(call, vm, from)),
+  guard(revertSnapshot, async (call, input) => {
+    await requireSnapshot(call, input.vm, input.snapshot);
+    return revertSnapshot.run(call, input);
+  }),
+  guard(deleteSnapshot, async (call, { vm, snapshot, from }) => deleteSnapshot
+    .run(call, { vm, snapshot, from: await requireSnapshot(call, vm, snapshot, from) })),
+  guard(cloneVm, async (call, input) => {
+    refuseReservedName(call, input.as);
+    if (input.snapshot !== undefined) await requireSnapshot(call, input.vm, input.snapshot);
+    return cloneVm.run(call, input);
+  }),
+];
