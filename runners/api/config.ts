@@ -58,8 +58,8 @@ export const apiConfig = z.strictObject({
     issuer: secureUrl,
     /** The `aud` that access tokens must have. */
     audience: z.string().trim().min(1),
-    /** Lets ID tokens for `audience` work as bearer tokens, as in release 0.2.0. */
-    acceptIdTokens: z.boolean().default(false),
+    /** False refuses ID tokens as bearer tokens. If absent, those for `audience` work. */
+    acceptIdTokens: z.boolean().optional(),
     /** The client with which browsers sign in. */
     clientId: z.string().trim().min(1).optional(),
     /** File with that client's secret; none for a public client. */

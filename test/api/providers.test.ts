@@ -106,16 +106,16 @@ describe('Entra ID', () => {
   });
 });
 
-it('refuses ID tokens by default, and still takes a plain access token', async () => {
-  const { bearing } = await localProvider({ audience: 'api', clientId: 'web', device: { clientId: 'cli' }, grants: [] });
+it('refuses ID tokens on request, and still takes a plain access token', async () => {
+  const { bearing } = await localProvider({ audience: 'api', clientId: 'web', device: { clientId: 'cli' }, grants: [], acceptIdTokens: false });
   for (const claims of [{ aud: ['api', 'web'] }, { aud: ['api', 'cli'] }, { nonce: 'n' }, { at_hash: 'h' }, { typ: 'ID' }]) {
     expect((await bearing({ aud: 'api', ...claims })).detail).toMatch(/an ID token/);
   }
   expect((await bearing({ aud: 'api' })).name).toBe('oidc:u1');
 });
 
-it('behaves like release 0.2.0 on request, and warns', async () => {
-  const { bearing, api } = await localProvider({ audience: 'web', clientId: 'web', groupsClaim: 'email', acceptIdTokens: true,
+it('behaves like release 0.2.0 by default, and warns', async () => {
+  const { bearing, api } = await localProvider({ audience: 'web', clientId: 'web', groupsClaim: 'email',
     grants: [{ group: 'ann@example.net', role: 'admin' }] });
   expect((await bearing({ aud: 'web', nonce: 'n', email: 'ann@example.net', email_verified: false })).grants).toEqual(admin);
   expect(api.warnings.join('\n')).toMatch(/oidc.acceptIdTokens[^]*oidc.groupsClaim/);

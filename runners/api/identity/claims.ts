@@ -105,7 +105,8 @@ export function whyNoAccessToken(
   settings: OidcSettings, headerType: string | undefined, claims: Claims,
 ): string | null {
   if (isLogoutToken(claims)) return 'it is a logout token: send an access token';
-  if (settings.acceptIdTokens || !isIdToken(settings, headerType ?? '', claims)) return null;
+  if (settings.acceptIdTokens !== false) return null;
+  if (!isIdToken(settings, headerType ?? '', claims)) return null;
   return 'it is an ID token: send an access token, or see oidc.acceptIdTokens';
 }
 
@@ -139,9 +140,9 @@ export function isEndedBy(logout: Logout, session: ProviderSession, startedAtMs:
 
 /** Settings that are allowed although they are unsafe. */
 export const warningsOf = (settings: OidcSettings): string[] => [
-  ...(settings.acceptIdTokens
-    ? ['oidc.acceptIdTokens lets ID tokens work as bearer tokens: '
-      + 'remove it once all programs send access tokens'] : []),
+  ...(settings.acceptIdTokens === undefined
+    ? ['ID tokens for oidc.audience work as bearer tokens: set oidc.acceptIdTokens to false, '
+      + 'or to true if your programs send them'] : []),
   ...(settings.groupsClaim === 'email'
     ? ['oidc.groupsClaim "email" also matches addresses that the provider has not verified: '
       + 'write "claim": "email" in each grant instead'] : []),
