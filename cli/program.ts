@@ -13,6 +13,7 @@ import { addAuditCommands } from './commands/api/audit.ts';
 import { withAudit } from './commands/api/command-trail.ts';
 import { addLoginCommands } from './commands/api/login.ts';
 import { addProjectCommands } from './commands/api/project.ts';
+import { addSessionCommands } from './commands/api/session.ts';
 import { addTokenCommands } from './commands/api/token.ts';
 import { addCertCommands } from './commands/cert.ts';
 import { addChildCommands, childPrograms } from './commands/children.ts';
@@ -132,6 +133,7 @@ function buildTree({ world, run, backend }: { world: World; run: Run; backend: B
   addChildCommands({ program, context, onExit: (code) => { run.childCode = code; } });
   addLoginCommands(program, context);
   addTokenCommands(program, context);
+  addSessionCommands(program, context);
   addProjectCommands(program, context);
   addAuditCommands(program, context);
   addCertCommands(program, context);

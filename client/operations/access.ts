@@ -1,9 +1,10 @@
-/** API tokens and the audit log, which the API server keeps. */
+/** API tokens, sessions and the audit log, which the API server keeps. */
 import { z } from 'zod';
 import { apiToken, projectName, roles } from '../../contracts/api/access.ts';
 import { auditRecord } from '../../contracts/api/audit.ts';
 import { complianceReport } from '../../contracts/api/compliance.ts';
 import * as json from '../../contracts/api/requests.ts';
+import { endedSessions, sessionView, userName } from '../../contracts/api/sessions.ts';
 import { nameField } from '../../contracts/input/fields.ts';
 import { servedList, servedOperation } from '../definition.ts';
 import { required, withDefault, withPublishedDefault } from '../input/field.ts';
@@ -33,6 +34,23 @@ export const createToken = servedOperation({
 export const revokeToken = servedOperation({
   route: 'DELETE /v1/tokens/{name}', command: 'token revoke <name>', ...forAdmins,
   summary: 'Revoke an API token and end its sessions and logins', output: apiToken,
+});
+
+export const listSessions = servedList({
+  route: 'GET /v1/sessions', command: 'session list', ...forAdmins,
+  summary: 'List the sessions of browsers and the logins of the CLI, oldest first',
+  input: { user: kinds.checked(userName, { argument: 'user', help: 'only of this user' }) },
+  item: sessionView, key: ({ startedAtMs, id }) => `${startedAtMs} ${id}`,
+});
+
+export const endSessions = servedOperation({
+  route: 'POST /v1/sessions/end', command: 'session end [id]', ...forAdmins,
+  summary: 'End one session, or all sessions and access tokens of a user',
+  input: {
+    id: kinds.text('id', 'the session, as the list shows it'),
+    user: kinds.checked(userName, { argument: 'user', help: 'all of this user, e.g. oidc:ann' }),
+  },
+  output: endedSessions,
 });
 
 const recordPages = {

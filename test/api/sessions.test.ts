@@ -1,9 +1,8 @@
-/** Listing and ending sessions and logins. */
+/** `novacron session list` and `session end`. */
 import { randomUUID } from 'node:crypto';
 import { expect, it } from 'vitest';
-import { endSession, endSessionsOf } from '../../runners/api/identity/end-sessions.ts';
 import type { LocalApi } from './local-api.ts';
-import { storedLogin } from './local-logins.ts';
+import { runCli, storedLogin } from './local-logins.ts';
 import { browser, configOf, localProvider } from './local-provider.ts';
 import { sender } from './requests.ts';
 
@@ -20,23 +19,23 @@ async function open() {
   return { ...provider, visit, login: await storedLogin(api) };
 }
 
-const list = async (api: LocalApi, user?: string): Promise<any[]> =>
-  (await api.server.services.identities.listSessions(user)).toSorted((a, b) => a.startedAtMs - b.startedAtMs);
+const list = async (api: LocalApi, ...flags: string[]): Promise<any[]> =>
+  JSON.parse((await runCli(api, ['session', 'list', '--json', ...flags])).text).sessions;
 
 it('lists the sessions and logins that still work', async () => {
   const { api } = await open();
   expect(await list(api)).toMatchObject(
     [{ user: 'oidc:ann', kind: 'browser' }, { user: 'oidc:ann', kind: 'cli' }, { user: 'token:bob', kind: 'browser' }]);
-  const [bob] = await list(api, 'token:bob');
-  expect(bob).toMatchObject({ id: expect.any(String), kind: 'browser', user: 'token:bob', address: '127.0.0.1',
+  const [bob] = await list(api, '--user', 'token:bob');
+  expect(bob).toEqual({ id: expect.any(String), kind: 'browser', user: 'token:bob', address: '127.0.0.1',
     startedAtMs: expect.any(Number), expiresAtMs: bob.startedAtMs + 12 * 3_600_000 });
   await api.admin('DELETE /v1/tokens/bob');
-  expect(await list(api, 'token:bob')).toEqual([]);
+  expect((await runCli(api, ['session', 'list'])).text).toMatch(/^SESSION.*\nbrowser-\w+ +oidc:ann .*\nlogin-\w+-ann +oidc:ann .*\n$/);
   api.clock.aheadMs += 12 * 3_600_000;
   expect(await api.server.services.identities.listSessions()).toEqual([]);
 });
 
-it('ends one session with its stream', async () => {
+it('ends one session with its stream, and records whose it was', async () => {
   const { api, visit, login } = await open();
   const run = { workflowId: 'other', runId: randomUUID(), type: 'other', startTime: new Date(), raw: {}, status: { name: 'RUNNING' } };
   Object.assign(api.server.services.backend, {
@@ -45,11 +44,15 @@ it('ends one session with its stream', async () => {
   });
   const stream = await visit(`${api.url}/v1/operations/${Buffer.from(run.workflowId).toString('base64url')}.${run.runId}/events`);
   const [{ id }] = await list(api);
-  await endSession(api.server.services, id);
+  expect((await runCli(api, ['session', 'end', id])).code).toBe(0);
   expect(await stream.text()).toContain('"running"');
   expect((await visit(`${api.url}/v1/session`)).status).toBe(401);
-  expect((await login.send('GET /v1/session')).status).toBe(200);
-  await expect(endSession(api.server.services, id)).rejects.toMatchObject({ code: 'api/unknown' });
+  expect((await login.send('GET /v1/audit?action=endSessions')).body.items[0])
+    .toMatchObject({ actor: 'certificate:ann', outcome: 'succeeded', changes: [{ from: `${id} of oidc:ann` }] });
+  expect(await runCli(api, ['session', 'end', id])).toMatchObject({ code: 3, text: expect.stringContaining('no session has') });
+  for (const wrong of [[], ['--user', 'ann'], [id, '--user', 'oidc:ann']]) {
+    expect((await runCli(api, ['session', 'end', ...wrong])).code).toBe(2);
+  }
 });
 
 it('ends all of a user, refuses earlier access tokens, and shows the tokens that remain', async () => {
@@ -59,9 +62,9 @@ it('ends all of a user, refuses earlier access tokens, and shows the tokens that
   await earlier('POST /v1/tokens', { name: 'direct', role: 'viewer' });
   const { secret } = (await login.send('POST /v1/tokens', { name: 'by-cli', role: 'admin' })).body;
   await sender(api.url, secret)('POST /v1/tokens', { name: 'by-token', role: 'admin' });
-  expect(await endSessionsOf(api.server.services, 'oidc:ann'))
-    .toMatchObject({ problem: null, tokens: [{ name: 'direct' }, { name: 'by-cli' }, { name: 'by-token' }] });
-  expect(login.isRevoked()).toBe(true);
+  const { code, text } = await runCli(api, ['session', 'end', '--user', 'oidc:ann']);
+  expect(text).toMatch(/token revoke.*\nTOKEN.*\ndirect .*\nby-cli .*\nby-token .*\n$/);
+  expect([code, login.isRevoked()]).toEqual([0, true]);
   expect(await list(api)).toMatchObject([{ user: 'token:bob' }]);
   expect((await earlier('GET /v1/session')).body.detail).toMatch(/an admin ended/);
   api.clock.aheadMs += 2_000;
@@ -71,7 +74,8 @@ it('ends all of a user, refuses earlier access tokens, and shows the tokens that
 it('says that a certificate is not revoked while the authority is down, and revokes it later', async () => {
   const { api, login } = await open();
   await api.stopAuthority();
-  expect((await endSessionsOf(api.server.services, 'oidc:ann')).problem).toContain('127.0.0.1');
+  expect(await runCli(api, ['session', 'end', '--user', 'oidc:ann']))
+    .toMatchObject({ code: 6, text: expect.stringContaining('not revoked yet') });
   expect((await login.send('GET /v1/session')).status).toBe(401);
   await api.startAuthority();
   await expect.poll(login.isRevoked, { timeout: 30_000 }).toBe(true);

@@ -1,6 +1,8 @@
-/** Health, sign-in and API tokens. */
+/** Health, sign-in, sessions and API tokens. */
 import { z } from 'zod';
-import { createToken, listTokens, revokeToken } from '../../../client/operations/access.ts';
+import {
+  createToken, endSessions, listSessions, listTokens, revokeToken,
+} from '../../../client/operations/access.ts';
 import { readDurationMs } from '../../../client/parse.ts';
 import { principal } from '../../../contracts/api/access.ts';
 import { apiLimits, duration, optional } from '../../../contracts/api/requests.ts';
@@ -8,6 +10,7 @@ import { change } from '../../../contracts/api/resources.ts';
 import { CodedError } from '../../../contracts/failures.ts';
 import { loginGrant, loginLifeMs } from '../../../lib/pki/logins.ts';
 import { serve, type Handler } from '../defined.ts';
+import { changesOf, endSession, endSessionsOf } from '../identity/end-sessions.ts';
 import { httpOperation, type Operation } from '../operation.ts';
 import { findProject } from './projects.ts';
 
@@ -108,4 +111,13 @@ export const accessHandlers: readonly Handler[] = [
     return { ...token, secret: await tokens.create(token) };
   }),
   serve(revokeToken, ({ services }, { name }) => services.tokens.revoke(name)),
+  serve(listSessions, ({ services }, { user }) => services.identities.listSessions(user)),
+  serve(endSessions, async ({ services, trail }, { id, user }) => {
+    if ((id === undefined) === (user === undefined)) {
+      throw new CodedError('input/invalid', 'name either a session or a user');
+    }
+    const ended = await (id ? endSession(services, id) : endSessionsOf(services, user!));
+    trail.note({ changes: changesOf(ended.sessions) });
+    return ended;
+  }),
 ];
