@@ -9,6 +9,7 @@ import { findProgram } from '../../../infra/cluster/detect.ts';
 import { cacheDirectory } from '../../../lib/installation.ts';
 import { describeInLab } from '../../support/lab-needs.ts';
 import { releasedDeb } from '../../support/released-package.ts';
+import { asUser, expectNoPortForScope, expectNoPortForUid, reached, uidOf } from '../../support/vm-reach.ts';
 
 describeInLab('a cluster of release 0.2.0 under systemd', () => {
   let tier: FastTier;
@@ -38,8 +39,15 @@ describeInLab('a cluster of release 0.2.0 under systemd', () => {
     await tier?.lower();
   });
 
+  it('closes Temporal to a QEMU that was running before the upgrade', async () => {
+    const h1 = tier.machine(1);
+    expect(await reached(h1, asUser(await uidOf(h1, 'web')), ['127.0.0.1:7233'])).toHaveLength(1);
+    await h1.run(`dpkg --install ${deb}; novacron init; novacron services restart`);
+    await expectNoPortForUid(h1, 'web');
+    await expectNoPortForScope(h1, 'web');
+  });
+
   it('migrates to and from a host that is still on 0.2.0', async () => {
-    await tier.machine(1).run(`dpkg --install ${deb}; novacron init; novacron services restart`);
     await migrate('h2');
     await migrate('h1');
   });
