@@ -23,20 +23,24 @@ const imageDirectoryCountMax = 16;
 const hostKeys = z.looseObject({
   vmBridge: z.string().nullish(), imageDirectories: z.array(z.string()).default([]),
   memoryDir: z.string().optional(), accelerator: z.enum(['kvm', 'tcg']).optional(),
+  edge: z.boolean().default(false),
 });
 
-function readHostKeys({ layout }: Machine): z.infer<typeof hostKeys> {
+function readHostKeys({ layout, host: { edge } }: Machine): z.infer<typeof hostKeys> {
   const path = configPath(layout, 'host');
-  return existsSync(path) ? readConfigFile({ path, schema: hostKeys }) : hostKeys.parse({});
+  return existsSync(path) ? readConfigFile({ path, schema: hostKeys }) : hostKeys.parse({ edge });
 }
 
 /** The machine with the choices in host.json, which the operator may have edited. */
-function asConfigured(machine: Machine): Machine {
+export function asConfigured(machine: Machine): Machine {
   const { host } = machine;
-  const { vmBridge, imageDirectories: [images], memoryDir, accelerator } = readHostKeys(machine);
+  const { vmBridge, imageDirectories: [images], memoryDir, accelerator, edge } =
+    readHostKeys(machine);
   return { ...machine, host: {
     ...host, bridge: vmBridge ?? host.bridge, images: images ?? host.images,
     memoryDir: memoryDir ?? host.memoryDir, accelerator: accelerator ?? host.accelerator,
+    // Under 0.2.0 an edit of host.json promoted a host. The ledger knows whether it did.
+    edge: host.edge && edge,
   } };
 }
 

@@ -31,7 +31,7 @@ import {
   chooseHost, detectAddress, requireFreePorts, requirePrograms, requireRoot,
 } from './detect.ts';
 import type { HostFlags } from './detect.ts';
-import { changeableChoices, changeHost } from './host-changes.ts';
+import { asConfigured, changeableChoices, changeHost } from './host-changes.ts';
 import { layoutOf, ports, readMachine } from './machine.ts';
 import type { FounderChoices, Layout, Machine } from './machine.ts';
 import { promoteHost } from './promotion.ts';
@@ -219,7 +219,8 @@ async function enrol(
     throw invalid(`the token is for the host ${token.host}`);
   }
   const { caPem, localAddress } = await fetchAuthority(token);
-  const host = known?.host ?? await chooseHost(layout, { ...flags, name }, localAddress, report);
+  const host = known !== null ? asConfigured(known).host
+    : await chooseHost(layout, { ...flags, name }, localAddress, report);
   const outDir = credentialsDir(layout, 'host');
   const hostClass = token.hostClass ?? (host.edge ? 'edge' : undefined);
   const { cluster, files } =

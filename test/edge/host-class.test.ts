@@ -1,11 +1,15 @@
 /** From a join token to the repositories that a host gets, with a real authority and ledger. */
+import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterEach, beforeEach, describe, expect, it, onTestFinished } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { connectLedger } from '../../client/ledger/client.ts';
 import { edgeFeature } from '../../contracts/edge/host.ts';
 import type { HostClass, Identity } from '../../contracts/identity.ts';
 import type { LedgerEvent } from '../../contracts/ownership.ts';
 import { defaultRetention } from '../../contracts/replication/repository.ts';
+import { credentialsDir, materialOf, writeConfig } from '../../infra/cluster/config-files.ts';
+import { layoutOf } from '../../infra/cluster/machine.ts';
+import { joinHost as joinMachine } from '../../infra/cluster/setup.ts';
 import { enrolHost, fetchAuthority, joinCluster, renewCertificate } from '../../lib/pki/authority-client.ts';
 import { serveAuthority } from '../../lib/pki/authority-endpoint.ts';
 import { issueCertificate, rotateCertificate } from '../../lib/pki/certificates.ts';
@@ -14,6 +18,11 @@ import { createJoinToken, parseJoinToken } from '../../lib/pki/join-token.ts';
 import {
   asHost, control, facts, hostA, hostKey, joinHost, must, servedLedger, spec, vm, type ServedLedger,
 } from '../support/ledger-fixtures.ts';
+
+// `join` runs up to the start of the services, whose part the tests take.
+vi.mock('../../infra/cluster/services.ts');
+vi.mock('../../infra/cluster/readiness.ts');
+vi.mock('../../infra/cluster/detect.ts');
 
 const operator: Identity = { role: 'operator', name: 'ada' };
 const refusal = { accepted: false, reason: expect.stringContaining('novacron join-token --core host-a') };
@@ -97,6 +106,30 @@ it('lets no edge token join a core host, even under the name of a former one', a
   await must(served.as(operator).propose([asCore]));
   expect(await host.propose(asCore)).toMatchObject(refusal);
   expect(await host.repositories()).toEqual([]);
+});
+
+it.each([
+  ['a host that was promoted by hand is a core host', asCore, {}, { accepted: true }],
+  ['an edge host that edits its host.json stays one', asEdge, {}, refusal],
+  ['an edge host gets a marked certificate', asCore, { edge: true }, refusal],
+])('after an expiry and a new join, %s', async (_, lastJoin, hostJson, verdict) => {
+  await must(served.as(operator).propose([lastJoin]));
+  const layout = layoutOf(served.dir);
+  mkdirSync(layout.etc);
+  await writeConfig(layout, 'host', hostJson);
+  await writeConfig(layout, 'machine', {
+    version: 1, founder: null, authority: endpoint(),
+    cluster: { temporal: { address: '127.0.0.1:7430', namespace: 'default' }, ledger: { ...endpoint(), others: [] } },
+    host: {
+      name: hostA, address: '127.0.0.1', bridge: 'br0', images: join(served.dir, 'images'), memoryDir: served.dir,
+      accelerator: 'tcg', uidBase: 61_000, systemd: false, edge: true,
+    },
+  });
+  await issueCertificate({
+    dir, identity: asHost(hostA), addresses: [], nowMs: Date.now() - 100 * 86_400_000, outDir: credentialsDir(layout, 'host') });
+  const { token } = await createJoinToken({ dir, host: null, addresses: [], endpoint: endpoint(), nowMs: Date.now() });
+  await joinMachine(token, { dir: served.dir }, () => undefined);
+  expect(await connect(materialOf(layout, { role: 'host', name: hostA })).propose(asCore)).toMatchObject(verdict);
 });
 
 describe.each([['a marked', { granted: 'edge' }], ['an unmarked', {}]] as const)('an edge host with %s certificate', (_, request) => {
