@@ -8,8 +8,12 @@ import type { LedgerState } from '../ownership/state.ts';
 /** Removes the cloud-init data, which often holds secrets, of a VM that is not this host's. */
 export function entryFor(host: string, entry: VmEntry | null): VmEntry | null {
   if (entry?.spec.boot.kind !== 'disk') return entry;
-  const { owner, target, previous, spec } = entry;
-  return [owner, target, previous].includes(host as HostName) ? entry
+  const { owner, target, previous, phase, spec } = entry;
+  // A 0.2.0 runner builds a VM from another site by the entry that it read before its Prepare.
+  const mayMove = phase !== 'owned' || (owner === null && entry.site !== undefined);
+  const mayRunIt = host === owner || (mayMove && host === target)
+    || (mayMove && phase !== 'preparing' && host === previous);
+  return mayRunIt ? entry
     : { ...entry, spec: { ...spec, boot: { ...entry.spec.boot, cloudInitUserData: null } } };
 }
 

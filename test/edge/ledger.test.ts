@@ -12,7 +12,7 @@ import { Spool } from '../../runners/edge/spool.ts';
 import { directoryStorage } from '../../runners/group/ledger-log/log-storage.ts';
 import { verifyLedger } from '../../runners/group/ledger-log/verify.ts';
 import {
-  asHost, control, facts, hostA, hostB, hostKey, moveId, must, runningVm, servedLedger,
+  asHost, control, facts, hostA, hostB, hostKey, moveId, must, record, runningVm, servedLedger,
   silent, vm, vmm, type ServedLedger,
 } from '../support/ledger-fixtures.ts';
 
@@ -158,6 +158,28 @@ describe('the spool', () => {
 });
 
 describe('a host', () => {
+  it('gets cloud-init data only while a migration is open', async () => {
+    const target = as(asHost(hostB));
+    const seenBy = async (host: Ledger) => JSON.stringify(await host.readVm(vm));
+    await must(as(control).propose([prepare]));
+    expect(await seenBy(target)).toContain('hunter2');
+    await must(as(control).propose([{ kind: 'abort', vm, epoch: 1, migration: moveId('m'), reason: 'cancelled' }]));
+    expect(await seenBy(target)).not.toContain('hunter2');
+
+    const move = { epoch: 1, migration: moveId('again') };
+    await must(as(control).propose([{ ...prepare, ...move }]));
+    await must(edge().propose([{ kind: 'quiesced', vm, ...move, record: record(move, hostKey(hostA).privateKey) }]));
+    await must(target.propose([
+      { kind: 'ready', vm, ...move, record: record(move, hostKey(hostB).privateKey) },
+      { kind: 'commit', vm, ...move },
+      { kind: 'started', vm, epoch: 2, incarnation: vmm(2), imageStamp: 1 },
+    ]));
+    expect(await seenBy(edge())).toContain('hunter2');
+    await must(as(control).propose([{ kind: 'settle', vm, ...move, epoch: 2 }]));
+    expect(await seenBy(edge())).not.toContain('hunter2');
+    expect(await seenBy(target)).toContain('hunter2');
+  });
+
   it("gets no cloud-init data of another host's VM, nor any journal", async () => {
     const other = as(asHost(hostB));
     const watch = other.watchVm(vm, new AbortController().signal)[Symbol.asyncIterator]();

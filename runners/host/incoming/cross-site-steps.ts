@@ -140,7 +140,9 @@ export class CrossSiteSteps implements SidePeers {
       if (step === 'checkTarget') return own.checkTarget(input, { signal });
       await propose({ kind: 'prepare', vm, migration, epoch: entry.epoch, target: host,
         postCopyAllowed: false, commitDelegated: true, siteEpoch: siteEpochOf(said.epoch) });
-      return own.prepareTarget(input, { signal });
+      // The ledger shows the cloud-init data only now that this host is the target.
+      const running = asExpected(given.running, await readEntry(world, vm) ?? entry);
+      return own.prepareTarget({ ...given, running }, { signal });
     }
     if (step === 'verifyTarget') return own.verifyTarget(given, { signal });
     await own.discardTarget(given, { signal });
