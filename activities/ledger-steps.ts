@@ -61,6 +61,7 @@ export class LedgerSteps {
       epoch: entry.epoch,
       desired: entry.desired,
       inMigration: isOpen(entry),
+      createdAtMs: entry.createdAtMs ?? 0,
       ...(entry.spec.project && { project: entry.spec.project }),
     };
   }

@@ -24,6 +24,9 @@ export const failures = {
   'input/invalid': row('The request is not valid', false, 'requester', 'Correct the named field.'),
   'vm/unknown': row('No VM of that name', false, 'requester', 'See `novacron vm list`.'),
   'vm/exists': row('A VM of that name exists', false, 'requester', 'Choose another name.'),
+  'vm/namesake': row('The host has files of another VM of that name', false, 'operator',
+    'They are of a VM that was deleted, or that a restored ledger has forgotten. Delete the named '
+    + 'directory once that VM is stopped and nobody needs its disks.'),
   'vm/not-running': row('The VM is not running', false, 'requester',
     'Start it with `novacron vm start VM`.'),
   'vm/in-cloud': row('The VM is in a cloud', false, 'requester',

@@ -155,6 +155,8 @@ export interface VmLocation {
   readonly desired: 'running' | 'stopped';
   readonly inMigration: boolean;
   readonly project?: string;
+  /** As in the VM's entry, or 0. Absent from an older worker. */
+  readonly createdAtMs?: number;
   /** Set by `locate` and `createEntry` if the host is an edge host. */
   readonly edge?: { readonly isAbsent: boolean };
 }
@@ -217,6 +219,8 @@ export interface VmStep {
   readonly version: 1;
   readonly vm: VmName;
   readonly epoch: number;
+  /** With it, `stopVm` and `destroyVmFiles` leave any other VM of the name alone. */
+  readonly createdAtMs?: number | undefined;
 }
 
 /** Heartbeat detail of `createVmFiles` while it copies or converts a source image. */

@@ -39,7 +39,7 @@ export class EdgeProfile {
     this.#context = context;
     this.#spool = spool;
     this.#pending = new PendingCommands(
-      context, { ...lifecycleSteps(context, runner), removeVm: (vm) => runner.removeVm(vm) });
+      context, { ...lifecycleSteps(context, runner), removeVm: runner.removeVm.bind(runner) });
     this.#link = new LedgerLink({
       ledger, spool, log: context.log,
       onEntries: (entries) => {

@@ -9,6 +9,7 @@ import type { VmEntry } from '../../contracts/ownership.ts';
 import type { HostContext } from '../host/host-context.ts';
 import { proposeUntilDecided } from '../host/migration/ledger-steps.ts';
 import { stopGraceMsDefault } from '../hypervisor/hypervisor.ts';
+import { holdsNamesake, type VmOrigin } from '../hypervisor/disk/vm-origin.ts';
 import { ledgerBounds } from '../ownership/state.ts';
 import { fetchImages, pendingImages } from '../host/images/image-transfer.ts';
 
@@ -18,7 +19,7 @@ const transientCodes: readonly FailureCode[] =
   ['ownership/unreachable', 'host/unreachable', 'link/lost', 'runner/finishing'];
 
 export type VmCommands = Pick<VmSteps, 'createVmFiles' | 'startVm' | 'stopVm'>
-  & { removeVm(vm: VmName): Promise<void> };
+  & { removeVm(vm: VmName, origin: VmOrigin): Promise<void> };
 
 export class PendingCommands {
   readonly #context: HostContext;
@@ -83,8 +84,10 @@ export class PendingCommands {
     const { vm, epoch, spec, desired, lastStarted } = entry;
     const step = { version: 1, vm, epoch } as const;
     const call = { signal, isRetry: false };
-    const hasFiles = (await this.#context.hypervisor.look(vm)).runState !== 'absent';
-    if (pending.command === 'delete') return this.#commands.removeVm(vm);
+    const { hypervisor } = this.#context;
+    const hasFiles = (await hypervisor.look(vm)).runState !== 'absent'
+      && !await holdsNamesake(hypervisor.paths(vm), entry);
+    if (pending.command === 'delete') return this.#commands.removeVm(vm, entry);
     // A VM that has run and lost its files must fail, not start again with empty disks.
     if (!hasFiles && lastStarted === 0) {
       await fetchImages(this.#context,

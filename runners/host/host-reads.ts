@@ -5,9 +5,9 @@ import type { HostContext } from './host-context.ts';
 import { readLogs } from './vm/vm-console.ts';
 
 export function answerRead(
-  { hypervisor, forecasts }: HostContext, functions: HostFunctions, query: HostRead,
+  context: HostContext, functions: HostFunctions, query: HostRead,
 ): Promise<HostReadAnswers[HostRead['kind']]> {
-  if (query.kind === 'logs') return readLogs(hypervisor, query.vm);
+  if (query.kind === 'logs') return readLogs(context, query.vm);
   if (query.kind === 'functions') return functions.operations.listFunctions();
-  return forecasts.activities().readHistory(query);
+  return context.forecasts.activities().readHistory(query);
 }

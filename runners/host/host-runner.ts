@@ -9,6 +9,7 @@ import type { LocalStatus, LocalVm } from '../../client/host-socket.ts';
 import { withdrawPermit } from '../edge/boot-permit.ts';
 import { LocalAutonomy } from '../edge/local-autonomy.ts';
 import { rotateLogs } from '../hypervisor/log-rotation.ts';
+import { holdsNamesake, type VmOrigin } from '../hypervisor/disk/vm-origin.ts';
 import { baselinesByVm } from './baselines/baseline-store.ts';
 import { HostConnectivity } from './connectivity/host-connectivity.ts';
 import { Finish } from './finish.ts';
@@ -96,9 +97,10 @@ export class HostRunner {
   }
 
   /** Ends and deletes a VM whose deletion is pending in the ledger. */
-  removeVm(vm: VmName): Promise<void> {
+  removeVm(vm: VmName, origin: VmOrigin): Promise<void> {
     this.vms.creations.cancel(vm);
     return this.turns.take(vm, async () => {
+      if (await holdsNamesake(this.#context.hypervisor.paths(vm), origin)) return;
       await withdrawPermit(this.#context.hypervisor.paths(vm));
       await this.vms.remove(vm);
       await this.#context.baselines.clear(vm);
@@ -129,7 +131,7 @@ export class HostRunner {
         stoppedFiles(this.#context.hypervisor, await this.vms.ownEntry(vm)),
       listBaselines: async () => baselinesByVm(await this.#context.baselines.list()),
       clearBaselines: ({ vm }) => this.#context.baselines.clear(vm),
-      openConsole: (input) => connectConsole(this.#context.hypervisor, input),
+      openConsole: (input) => connectConsole(this.#context, input),
       consoleHistory: ({ vm }) => this.#context.hypervisor.consoleTail({ vm, bytesMax: 64 * 1024 }),
     };
   }

@@ -51,6 +51,7 @@ import {
 } from './vm-directory.ts';
 import { VmMonitor } from './vm-monitor.ts';
 import { endLinks, keepVolumeEpoch, mendLinks } from './disk/volume-links.ts';
+import { moveToUnclaimed, type VmOrigin } from './disk/vm-origin.ts';
 
 /** A guest gets this long to shut down by itself. */
 export const stopGraceMsDefault = 60_000;
@@ -190,7 +191,8 @@ export class Hypervisor {
    * vm/start-failed. A failed attempt leaves nothing. `fill` may put other files of the same sizes
    * in the place of the empty ones.
    */
-  async createTarget({ running, fetchBootFile, ...launch }: Omit<Launch, 'vm'> & {
+  async createTarget({ running, origin, fetchBootFile, ...launch }: Omit<Launch, 'vm'> & {
+    readonly origin?: VmOrigin | undefined;
     readonly running: RunningVm;
     readonly fetchBootFile?: FetchBootFile;
     readonly fill?: (ground: VmGround) => Promise<void>;
@@ -200,6 +202,7 @@ export class Hypervisor {
     await this.requireDirectories();
     try {
       await this.#creation.make(spec.data, {
+        origin,
         placeBootFiles: (home) => receiveBootFiles(this.#config, running, home, fetchBootFile),
       });
     } catch (error) {
@@ -435,11 +438,25 @@ export class Hypervisor {
    * takes away once the VMM is reaped. Idempotent.
    */
   async deleteVm(vm: VmName, heir?: Heir): Promise<void> {
+    await this.#remove(vm, (paths) => removeVmDirectory(this.#config.vmsDirectory, paths), heir);
+  }
+
+  /** Like `deleteVm`, but keeps the directory for an operator, and returns its new path. */
+  async setVmAside(vm: VmName): Promise<string> {
+    let keptPath = '';
+    await this.#remove(vm, async (paths) => { keptPath = await moveToUnclaimed(paths); });
+    this.#log.warn({ vm, keptPath }, 'another VM has the name; delete these files if not needed');
+    return keptPath;
+  }
+
+  async #remove(
+    vm: VmName, dispose: (paths: VmPaths) => Promise<void>, heir?: Heir,
+  ): Promise<void> {
     const remove = async (): Promise<void> => {
       await this.killVm(vm, heir);
       const restore = await readRestoreRecord(this.paths(vm)).catch(() => null);
       if (restore !== null) await this.#points?.release(this.paths(vm), restore);
-      await removeVmDirectory(this.#config.vmsDirectory, this.paths(vm));
+      await dispose(this.paths(vm));
     };
     await (this.#watcher?.aroundRemoval(vm, remove) ?? remove());
     await this.isolatedSegments.prune();

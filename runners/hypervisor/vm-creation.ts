@@ -26,9 +26,12 @@ import {
   writeIdentity,
   type VmPaths,
 } from './vm-directory.ts';
+import { writeOrigin, type VmOrigin } from './disk/vm-origin.ts';
 
 /** Options of one creation. */
 export interface CreationOptions {
+  /** The ledger entry that the files are for. */
+  readonly origin?: VmOrigin | undefined;
   /** Aborts the copy of a source image; the creation then throws the signal's reason. */
   readonly signal?: AbortSignal;
   readonly onProgress?: (progress: CreateProgress) => void;
@@ -94,6 +97,7 @@ export class VmCreation {
     const uid = await this.#makeDirectory(spec, paths, options.resumes);
     try {
       await (options.fill?.({ paths, uid }) ?? this.#fill(spec, paths, uid, options));
+      if (options.origin !== undefined) await writeOrigin(paths, options.origin);
       // After a migration these are the only copies, and a power cut would leave them empty.
       await flushTree(paths.directory);
       await flushDirectory(vmsDirectory);

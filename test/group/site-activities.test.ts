@@ -45,7 +45,7 @@ test('a VM is taken over once, whatever is repeated', async () => {
   // The group gives it away, and the ledger is not sure yet.
   await expect(takeOver()).rejects.toMatchObject({ code: 'ownership/lease' });
   await wait();
-  const there = { host: first, epoch: firstEpochOf(2), desired: 'running', inMigration: false };
+  const there = { host: first, epoch: firstEpochOf(2), desired: 'running', inMigration: false, createdAtMs: expect.any(Number) };
   expect(await takeOver()).toEqual(there);
   expect(await takeOver(0, second)).toEqual(there);
   // One that comes late does not undo what a person has wished since.

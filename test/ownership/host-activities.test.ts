@@ -13,7 +13,8 @@ import { VmOperations } from '../../runners/host/vm/vm-operations.ts';
 const first = { vm: 'db', owner: 'h1', createdAtMs: 1, spec: { project: 'shop' } } as VmEntry;
 const later = { ...first, createdAtMs: 2 };
 const readVm = vi.fn<() => Promise<VmEntry | null>>();
-const vms = new VmOperations({ host: 'h1', world: { ledger: { readVm } } } as unknown as HostContext, new VmMutex());
+const hypervisor = { paths: () => ({ directory: '/nonexistent' }) };
+const vms = new VmOperations({ host: 'h1', hypervisor, world: { ledger: { readVm } } } as unknown as HostContext, new VmMutex());
 const act = async () => 'done';
 const refusal = { type: 'vm/unknown', nonRetryable: true };
 

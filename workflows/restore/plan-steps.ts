@@ -28,7 +28,8 @@ export async function removeCopy(vm: VmName): Promise<void> {
   });
   if (location === null) return;
   const host = hostCleanUpSteps(location.host);
-  const step = { version: 1, vm, epoch: location.epoch } as const;
+  const { epoch, createdAtMs } = location;
+  const step = { version: 1, vm, epoch, createdAtMs } as const;
   try {
     await host.stopVm({ ...step, graceMs: 0 });
   } finally {

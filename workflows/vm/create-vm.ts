@@ -38,7 +38,7 @@ async function create(input: CreateVmInput): Promise<LifecycleOutcome> {
     run.enter('record', input.host ?? null);
     const { spec, host, isRepeat, bursts, location, imageSources = {}, ...images } =
       await untilRulesHold(input.host === undefined, () => record(input));
-    const { epoch, edge, desired } = location;
+    const { epoch, edge, desired, createdAtMs } = location;
     // A repeated request that fails must not delete the VM that the first one created.
     const undo = isRepeat ? new Compensations() : run.undo;
     if (edge) {
@@ -48,7 +48,7 @@ async function create(input: CreateVmInput): Promise<LifecycleOutcome> {
       return runOnEdge(
         { vm, host, command: 'create', desired: input.start ? 'running' : desired, ...images });
     }
-    const step = { version: 1, vm, epoch } as const;
+    const step = { version: 1, vm, epoch, createdAtMs } as const;
     // The files may go only after the ledger entry; compensations run in reverse order.
     undo.push('destroyVmFiles', () => hostSteps(host).destroyVmFiles(step));
     undo.push('deleteEntry', () => controlSteps.deleteEntry({ vm, epoch }));

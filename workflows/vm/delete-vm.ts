@@ -10,8 +10,8 @@ import { runOnEdge } from './edge-command.ts';
 import { LifecycleRun } from './lifecycle-run.ts';
 
 /**
- * Workflow `deleteVm`, id `delete/<vm>/<request>`. It has no compensations: the runner removes the
- * files of any VM that the ledger has deleted.
+ * Workflow `deleteVm`, id `delete/<vm>/<request>`. It has no compensations: files that it leaves
+ * are set aside when another VM takes the name.
  */
 export function deleteVm(raw: unknown): Promise<LifecycleOutcome> {
   return runPublic(raw, { parse: parseDeleteVmInput, run: remove, endOf: lifecycleRunEnd });
@@ -33,8 +33,8 @@ async function remove({ vm, destroyed = false }: DeleteVmInput): Promise<Lifecyc
       return { ...reached, ...owned };
     }
     // The VM may have migrated since it was located.
-    const { host, epoch } = await controlSteps.desire({ vm, desired: 'stopped' });
-    const step = { version: 1, vm, epoch } as const;
+    const { host, epoch, createdAtMs } = await controlSteps.desire({ vm, desired: 'stopped' });
+    const step = { version: 1, vm, epoch, createdAtMs } as const;
     run.enter('stop', host);
     if (!destroyed) await hostSteps(host).stopVm({ ...step, graceMs: 0 });
     run.enter('delete');

@@ -44,7 +44,7 @@ describe('a target whose move is over', () => {
       facts: { features: [] },
       log: pino({ level: 'silent' }), points: new FaultPoints(),
       hypervisor: {
-        paths: () => ({}), look: async () => ({ vmmPid: nobody }),
+        paths: () => ({ directory: '/nonexistent' }), look: async () => ({ vmmPid: nobody }),
         identity: async () => ({ memoryPath: '/memory' }),
         createTarget: async () => ({
           qmp: { onEvent: () => () => undefined, gone: gone.promise },

@@ -124,7 +124,7 @@ export class IncomingMigrations {
       // Another host owns the VM: what an earlier try has left is nobody's, and begins this one.
       await this.#vms.retire(input.vm);
       // Commit gives it the next epoch.
-      const ahead = { running: input.running, epoch: input.epoch + 1 };
+      const ahead = { running: input.running, epoch: input.epoch + 1, origin: entry };
       await withNewVmm(this.#context, ahead, (vmm) => this.#make(input, images, vmm));
       return endpointOf(session);
     });

@@ -6,6 +6,7 @@ import type { Incarnation } from '../../../contracts/identity.ts';
 import { neededDiskBytes } from '../../../contracts/runner.ts';
 import type { RunningVm } from '../../../contracts/runner.ts';
 import type { VmMonitor } from '../../hypervisor/vm-monitor.ts';
+import type { VmOrigin } from '../../hypervisor/disk/vm-origin.ts';
 import type { HostContext } from '../host-context.ts';
 import { newIncarnation } from '../vm/vm-operations.ts';
 import { bootFileFetcher } from './boot-file-transfer.ts';
@@ -25,7 +26,9 @@ export interface IncomingVmm {
  */
 export async function withNewVmm(
   context: HostContext,
-  { running, epoch }: { readonly running: RunningVm; readonly epoch: number },
+  { running, epoch, origin }: {
+    readonly running: RunningVm; readonly epoch: number; readonly origin?: VmOrigin;
+  },
   prepare: (vmm: IncomingVmm) => Promise<void>,
 ): Promise<void> {
   const { hypervisor, baselines, memory, facts, log } = context;
@@ -37,7 +40,8 @@ export async function withNewVmm(
   const attempt = async (): Promise<void> => {
     const incarnation = newIncarnation();
     const launch = (): Promise<VmMonitor> => hypervisor.createTarget({
-      running, incarnation, epoch, cpuFlagsOff, fetchBootFile: bootFileFetcher(context, running),
+      running, incarnation, epoch, cpuFlagsOff, origin,
+      fetchBootFile: bootFileFetcher(context, running),
       fill: async (ground) => {
         if (context.switchedOff().includes('state-sync')) await baselines.clear(vm);
         isFilled = await baselines.restore(ground, running);

@@ -53,6 +53,7 @@ export async function receiveVm(
     await link.send({ kind: 'held' });
   } else {
     await hypervisor.createVm(offer.spec, {
+      origin: entry,
       resumes: wasBegun,
       fill: (home) => writeFiles(context, { link, offer, source, entry, wasBegun }, home),
       mayResume: async (error) => error instanceof CodedError && error.code === 'link/lost'

@@ -69,6 +69,7 @@ export class OfflineMigrations {
         throw new CodedError('ownership/refused',
           `${vm} is still ${runState} on ${host}; finish \`novacron vm stop ${vm}\` first`);
       }
+      await this.#vms.ownEntry(vm);
       const [spec, { uid }] = await Promise.all([hypervisor.spec(vm), hypervisor.identity(vm)]);
       const paths = hypervisor.paths(vm);
       requireRestoreComplete(vm, paths);

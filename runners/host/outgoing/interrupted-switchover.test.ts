@@ -26,6 +26,7 @@ function hostWith(entry: VmEntry, stage: MigrationNote['stage']) {
   const context = {
     host: h1, log: pino({ level: 'silent' }),
     hypervisor: {
+      paths: () => ({ directory: '/nonexistent' }),
       look: async () => ({ vm, runState }),
       identity: async () => ({ incarnation: ran, imageStamp: 4 }),
       monitor: async () => ({

@@ -60,7 +60,7 @@ class Stand {
           ? { runState: 'paused', vmmPid: 99 } : { runState: 'failed', vmmPid: null },
         vmmPid: async () => 99,
         spec: async () => ({ memoryBytes: 4096 }),
-        paths: () => ({ incomingSocket: '/r/in', runDirectory: '/r' }),
+        paths: () => ({ directory: '/nonexistent', incomingSocket: '/r/in', runDirectory: '/r' }),
         forgetArrivals: async () => undefined,
         killVm: async () => { this.killed += 1; },
         deleteVm: async () => { this.removed += 1; },

@@ -19,6 +19,7 @@ import { pointSocket, readRestoreRecord } from '../../hypervisor/disk/restore-re
 import { restoreStateFiles } from '../../hypervisor/hardware/state-files.ts';
 import { runProgram } from '../../hypervisor/run-program.ts';
 import { diskPath } from '../../hypervisor/vm-directory.ts';
+import { writeOrigin } from '../../hypervisor/disk/vm-origin.ts';
 import type { HostContext } from '../host-context.ts';
 import { proposeUntilAnswered, readEntry } from '../migration/ledger-steps.ts';
 import { accepted } from '../replication/capture-session.ts';
@@ -187,6 +188,7 @@ export class HostRecovery {
     return restores.withPoint(source, signal, async (reader) => {
       const { disks } = reader.point;
       const isUsable = (entry?.owner ?? host) === host && sharedDisks(spec).length === 0
+        && record.protection.id === source.vm
         && await readRestoreRecord(hypervisor.paths(vm)) === null
         && spec.disks.length === Object.keys(disks).length
         && spec.disks.every(({ name, sizeBytes }) => disks[name] === sizeBytes);
@@ -214,8 +216,9 @@ export class HostRecovery {
   }
 
   /** The kept disks join the branch that the recovery has opened. */
-  async #adopt({ vm, epoch, protection }: VmEntry, point: Point): Promise<void> {
+  async #adopt({ vm, epoch, protection, createdAtMs }: VmEntry, point: Point): Promise<void> {
     const { hypervisor, replication } = this.#parts.context;
+    await writeOrigin(hypervisor.paths(vm), { createdAtMs });
     // A console check must not match what the old copy printed.
     await rm(hypervisor.paths(vm).serialLog, { force: true });
     await replication.expectDisks(vm, point);

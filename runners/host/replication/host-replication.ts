@@ -97,6 +97,11 @@ export class HostReplication implements DiskWatcher {
     return replicator;
   }
 
+  /** The entry that the ledger last sent for a VM with files here. */
+  lastEntry(vm: VmName): VmEntry | null {
+    return this.#replicators.get(vm)?.entry ?? null;
+  }
+
   /** The watch survives outages of the ledger; the next scan replaces one that has failed. */
   async #watch(vm: VmName, replicator: Replicator): Promise<void> {
     const watch = new AbortController();

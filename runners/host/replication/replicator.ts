@@ -20,6 +20,7 @@ import { onMachine } from '../../../lib/repository/usability.ts';
 import { wallClockStepMs } from '../../../lib/wall-clock.ts';
 import type { Hypervisor } from '../../hypervisor/hypervisor.ts';
 import { statusReply } from '../../hypervisor/qmp/replies.ts';
+import { refuseNamesake } from '../../hypervisor/disk/vm-origin.ts';
 import { isLastStarted } from '../vm/ownership-steps.ts';
 import { VmMutex } from '../vm/vm-mutex.ts';
 import { accepted, CaptureSession, markOf, type Quiescer } from './capture-session.ts';
@@ -244,6 +245,7 @@ export class Replicator {
       if (isExplicit) throw new CodedError('ownership/refused', `${this.#vm} is not on this host`);
       return this.#handOff(attempt);
     }
+    await refuseNamesake(this.#parts.hypervisor.paths(this.#vm), entry);
     const capture = await this.captureOfVmm();
     if (capture === null) return this.#takeOfFiles(attempt);
     const identity = await this.#parts.hypervisor.identity(this.#vm);

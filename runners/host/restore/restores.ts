@@ -72,7 +72,7 @@ export class Restores {
     const isDrill = input.isDrill === true;
     const record = { version: 1, source, key: `${epoch}/${replaceKey ?? ''}`, isDrill } as const;
     return this.#turns.take(vm, async () => {
-      const entry = await this.#vms.ownEntry(vm);
+      const { entry } = await this.#vms.claimName(vm);
       const { runState } = await hypervisor.look(vm);
       if (runState !== 'absent') {
         if ((await readRestoreRecord(hypervisor.paths(vm)))?.key === record.key) return;
@@ -86,7 +86,7 @@ export class Restores {
       await this.withPoint(source, signal, async (reader) => {
         requireFit(spec, reader.point);
         await this.#vms.removeReplaced(vm);
-        await hypervisor.createVm(spec, { fill: async ({ paths, uid }) => {
+        await hypervisor.createVm(spec, { origin: entry, fill: async ({ paths, uid }) => {
           await writeDurably(restoreRecordPath(paths), `${JSON.stringify(record)}\n`);
           if (input.disconnected === true) await writeDurably(disconnectedPath(paths), '');
           await allEnded([

@@ -17,6 +17,7 @@ import type { HostShutdown } from './host-shutdown.ts';
 import { stoppedStep, type RestartBackoff } from './lost-vms.ts';
 import { adoptionStep, idleStep, isArriving } from './ownership-steps.ts';
 import type { AdoptionStep, IdleStep, LocalCopy } from './ownership-steps.ts';
+import { markFiles } from './unmarked-files.ts';
 import type { VmMutex } from './vm-mutex.ts';
 import type { VmOperations } from './vm-operations.ts';
 
@@ -60,6 +61,9 @@ export class OwnershipReconciler {
     const { hypervisor, log } = this.#context;
     const { running, stopped } = await hypervisor.adopt();
     for (const vm of [...running.map((seen) => seen.vm), ...stopped]) {
+      await markFiles(this.#context, vm).catch((error: unknown) => {
+        log.error({ vm, error: String(error) }, 'its origin was not recorded; restart the runner');
+      });
       try {
         await this.#parts.turns.take(vm, () => this.#adoptOne(vm));
       } catch (error) {

@@ -6,8 +6,9 @@ import { connect, type Socket } from 'node:net';
 import { CodedError } from '../../../contracts/failures.ts';
 import type { VmName } from '../../../contracts/identity.ts';
 import type { VmLogs } from '../../../contracts/vm-lifecycle.ts';
-import type { Hypervisor } from '../../hypervisor/hypervisor.ts';
 import { readTail } from '../../hypervisor/durable-file.ts';
+import { refuseNamesake } from '../../hypervisor/disk/vm-origin.ts';
+import type { HostContext } from '../host-context.ts';
 
 const consoleBytesMax = 64 * 1024;
 const qemuLogBytesMax = 16 * 1024;
@@ -27,9 +28,17 @@ export async function connectWithoutLink(path: string): Promise<Socket> {
   }
 }
 
+/** Uses the last known entry, because consoles and logs must work while the ledger is down. */
+async function requireOwnOutput(context: HostContext, vm: VmName): Promise<void> {
+  const entry = context.replication.lastEntry(vm);
+  if (entry !== null) await refuseNamesake(context.hypervisor.paths(vm), entry);
+}
+
 export async function connectConsole(
-  hypervisor: Hypervisor, { vm, screen }: { readonly vm: VmName; readonly screen: boolean },
+  context: HostContext, { vm, screen }: { readonly vm: VmName; readonly screen: boolean },
 ): Promise<Socket> {
+  const { hypervisor } = context;
+  await requireOwnOutput(context, vm);
   const { runState } = await hypervisor.look(vm);
   if (runState !== 'running' && runState !== 'paused') {
     throw new CodedError('vm/not-running', `${vm} is ${runState}`);
@@ -44,7 +53,9 @@ export async function connectConsole(
   });
 }
 
-export async function readLogs(hypervisor: Hypervisor, vm: VmName): Promise<VmLogs> {
+export async function readLogs(context: HostContext, vm: VmName): Promise<VmLogs> {
+  const { hypervisor } = context;
+  await requireOwnOutput(context, vm);
   return {
     console: await hypervisor.consoleTail({ vm, bytesMax: consoleBytesMax }),
     qemu: await readTail(hypervisor.paths(vm).vmmLog, qemuLogBytesMax),

@@ -7,14 +7,18 @@ import { CodedError, failureReport, type FailureReport } from '../../../contract
 import type { SpecWithImages } from '../../../contracts/guest/images.ts';
 import type { VmName } from '../../../contracts/identity.ts';
 import { limits } from '../../../contracts/limits.ts';
+import type { VmEntry } from '../../../contracts/ownership.ts';
 import { localDisks } from '../../../contracts/runner.ts';
 import { formatBytes } from '../../../contracts/units.ts';
-import type { CreatedFiles, CreateProgress } from '../../../contracts/vm-lifecycle.ts';
+import type { CreatedFiles, CreateProgress, VmStep } from '../../../contracts/vm-lifecycle.ts';
 import { isCopiedAsIs, sourceOf } from '../../hypervisor/disk/image.ts';
 import type { HostContext } from '../host-context.ts';
 import { fetchImages } from '../images/image-transfer.ts';
 
+type Make = (entry: VmEntry) => Promise<CreatedFiles>;
+
 interface Creation {
+  readonly epoch: number;
   readonly abort: AbortController;
   readonly done: Promise<CreatedFiles>;
   progress: CreateProgress | null;
@@ -35,14 +39,20 @@ export class VmCreations {
 
   /** Starts or joins a creation. `inTurn` runs it under the VM's mutex, if the ledger allows. */
   create(
-    input: SpecWithImages, inTurn: (work: () => Promise<CreatedFiles>) => Promise<CreatedFiles>,
+    input: VmStep & SpecWithImages, inTurn: (make: Make) => Promise<CreatedFiles>,
   ): Promise<CreatedFiles> {
     const vm = input.spec.name as VmName;
     const known = this.#open.get(vm);
-    if (known !== undefined) return known.done;
+    if (known?.epoch === input.epoch) return known.done;
+    if (known !== undefined) {
+      // The two are for different VMs, and the one with the lower epoch is deleted.
+      if (known.epoch < input.epoch) this.cancel(vm);
+      return known.done.catch(() => null).then(() => this.create(input, inTurn));
+    }
     const creation: Creation = {
-      abort: new AbortController(), progress: null,
-      done: inTurn(() => this.#make(input, creation)).finally(() => this.#open.delete(vm)),
+      epoch: input.epoch, abort: new AbortController(), progress: null,
+      done: inTurn((entry) => this.#make(input, entry, creation))
+        .finally(() => this.#open.delete(vm)),
     };
     this.#open.set(vm, creation);
     return creation.done;
@@ -61,10 +71,16 @@ export class VmCreations {
     }));
   }
 
-  async #make({ spec, imageSources }: SpecWithImages, creation: Creation): Promise<CreatedFiles> {
+  async #make(
+    { spec, imageSources }: SpecWithImages, entry: VmEntry, creation: Creation,
+  ): Promise<CreatedFiles> {
     const { hypervisor, baseImages, config } = this.#context;
     const vm = spec.name as VmName;
     if (await hypervisor.identity(vm).catch(() => null) !== null) return { warnings: [] };
+    if (entry.epoch !== creation.epoch) {
+      throw new CodedError('ownership/refused',
+        `${vm} was deleted or reassigned while its creation waited; repeat the command`);
+    }
     const { signal } = creation.abort;
     await fetchImages(this.#context, { vm, imageSources, signal, onProgress: (path, part) => {
       creation.progress = { disk: '', fetching: path, percent: Math.floor(part * 100) };
@@ -82,7 +98,7 @@ export class VmCreations {
     }
     await this.#requireSpace(vm, diskBytes);
     await hypervisor.createVm(spec, {
-      signal, onProgress: (progress) => { creation.progress = progress; },
+      origin: entry, signal, onProgress: (progress) => { creation.progress = progress; },
     });
     // Puts the images into the regional cache before the first migration needs them.
     await baseImages.find(spec, spec.disks);

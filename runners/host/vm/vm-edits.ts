@@ -98,7 +98,7 @@ export function editSteps(
     }),
     readVmLogs: async ({ vm }) => {
       const { runState, incarnation } = await hypervisor.look(vm);
-      return { runState, incarnation, logs: await readLogs(hypervisor, vm) };
+      return { runState, incarnation, logs: await readLogs(context, vm) };
     },
   };
 }

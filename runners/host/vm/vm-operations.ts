@@ -6,17 +6,20 @@ import { randomBytes } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { requireExpectedVm } from '../../../activities/host-vm-check.ts';
 import { isQuarantined } from '../../../contracts/cloud/ownership.ts';
-import { CodedError } from '../../../contracts/failures.ts';
+import { CodedError, failureReport, type FailureReport } from '../../../contracts/failures.ts';
 import {
   incarnation, type Incarnation, type MigrationId, type VmName,
 } from '../../../contracts/identity.ts';
 import type { VmEntry } from '../../../contracts/ownership.ts';
 import type { VmRunState } from '../../../contracts/runner.ts';
-import type { CreatedFiles, LifecycleHostActivities } from '../../../contracts/vm-lifecycle.ts';
+import type {
+  CreatedFiles, LifecycleHostActivities, VmStep,
+} from '../../../contracts/vm-lifecycle.ts';
 import { withdrawPermit } from '../../edge/boot-permit.ts';
 import { disconnectedPath } from '../../hypervisor/disk/restore-record.ts';
 import type { Heir } from '../../hypervisor/hypervisor.ts';
 import type { VmMonitor } from '../../hypervisor/vm-monitor.ts';
+import { holdsNamesake, refuseNamesake } from '../../hypervisor/disk/vm-origin.ts';
 import type { HostContext } from '../host-context.ts';
 import { exitText } from './lost-vms.ts';
 import { proposeUntilAnswered, readEntry } from '../migration/ledger-steps.ts';
@@ -54,8 +57,31 @@ export class VmOperations {
     this.#guard = guard;
   }
 
-  /** Reads the entry of a VM that this host owns. Failures: vm/unknown, ownership/refused. */
+  /** The entry of a VM of this host. Failures: vm/unknown, vm/namesake, ownership/refused. */
   async ownEntry(vm: VmName): Promise<VmEntry> {
+    const entry = await this.#readOwned(vm);
+    await refuseNamesake(this.#context.hypervisor.paths(vm), entry);
+    return entry;
+  }
+
+  /**
+   * Like `ownEntry`, before files are made. Those of a namesake are set aside, because they may be
+   * the only copy of a VM that a restored ledger has forgotten.
+   */
+  async claimName(vm: VmName): Promise<{ entry: VmEntry; warnings: FailureReport[] }> {
+    const { hypervisor, host } = this.#context;
+    const entry = await this.#readOwned(vm);
+    const paths = hypervisor.paths(vm);
+    if (!await holdsNamesake(paths, entry)) return { entry, warnings: [] };
+    if (await hypervisor.vmmPid(vm) !== null) {
+      throw new CodedError('vm/namesake', `it still runs from ${paths.directory} on ${host}; `
+        + `choose another name, or run \`novacron-host stop ${vm}\` there and retry`);
+    }
+    const detail = `they were moved to ${await this.#setAside(vm)} on ${host}`;
+    return { entry, warnings: [failureReport('vm/namesake', detail)] };
+  }
+
+  async #readOwned(vm: VmName): Promise<VmEntry> {
     const entry = await readEntry(this.#context.world, vm);
     if (entry === null) throw new CodedError('vm/unknown', `${vm} is not in the ledger`);
     // The step may have waited for images or for the VM's mutex since its first check.
@@ -67,9 +93,10 @@ export class VmOperations {
   }
 
   createVmFiles(step: Step<'createVmFiles'>): Promise<CreatedFiles> {
-    return this.creations.create(step, (work) => this.#turns.take(step.vm, async () => {
-      await this.ownEntry(step.vm);
-      return work();
+    return this.creations.create(step, (make) => this.#turns.take(step.vm, async () => {
+      const { entry, warnings } = await this.claimName(step.vm);
+      const made = await make(entry);
+      return { warnings: [...warnings, ...made.warnings] };
     }));
   }
 
@@ -93,6 +120,7 @@ export class VmOperations {
     if (identity === null) {
       throw new CodedError('vm/start-failed', `${vm} has no files on this host`);
     }
+    await refuseNamesake(hypervisor.paths(vm), entry);
     // Do not query the VMM of an earlier start: its lease may have stopped it, and then it never
     // replies.
     if (!isLastStarted(identity, entry)) return this.startCold(entry);
@@ -226,6 +254,7 @@ export class VmOperations {
     const { creations } = this;
     if (creations.has(step.vm) && await this.#context.hypervisor.vmmPid(step.vm) === null) return;
     return this.#turns.take(step.vm, async () => {
+      if (await this.#isForNamesake(step)) return;
       await withdrawPermit(this.#context.hypervisor.paths(step.vm));
       await this.#context.hypervisor.stopVm({ vm: step.vm, graceMs: step.graceMs });
       await (await this.#context.gatesOf(step.vm)).closeNics();
@@ -243,9 +272,19 @@ export class VmOperations {
         throw new CodedError(
           'ownership/refused', `${step.vm} belongs to this host: ${entry.phase}`);
       }
-      await this.remove(step.vm);
-      await this.#context.baselines.clear(step.vm);
+      const { vm, createdAtMs = entry?.createdAtMs } = step;
+      if (await this.#isForNamesake({ ...step, createdAtMs })) return;
+      // An older workflow does not say which VM it means, but it has stopped that one.
+      const isUnidentified = entry === null && createdAtMs === undefined;
+      if (isUnidentified && await this.#context.hypervisor.vmmPid(vm) !== null) return;
+      await this.remove(vm);
+      await this.#context.baselines.clear(vm);
     });
+  }
+
+  async #isForNamesake({ vm, createdAtMs }: VmStep): Promise<boolean> {
+    if (createdAtMs === undefined) return false;
+    return holdsNamesake(this.#context.hypervisor.paths(vm), { createdAtMs });
   }
 
   /**
@@ -258,6 +297,11 @@ export class VmOperations {
     const wasComing = note?.side === 'target';
     if (wasComing && await this.#mayCommit(vm, note.migration)) return;
     await this.#guard?.requireSaved(vm);
+    const entry = await readEntry(this.#context.world, vm);
+    if (entry !== null && await holdsNamesake(hypervisor.paths(vm), entry)) {
+      await this.#setAside(vm);
+      return;
+    }
     await this.remove(vm, async (remains) => {
       if (remains.hasRun) await hypervisor.keepSnapshots(remains);
       if (wasComing) await baselines.setAside(remains);
@@ -285,6 +329,17 @@ export class VmOperations {
   async remove(vm: VmName, heir?: Heir): Promise<void> {
     await this.#context.forgetGates(vm);
     await this.#context.hypervisor.deleteVm(vm, heir);
+    await this.#forgetNotes(vm);
+  }
+
+  async #setAside(vm: VmName): Promise<string> {
+    await this.#context.forgetGates(vm);
+    const keptPath = await this.#context.hypervisor.setVmAside(vm);
+    await this.#forgetNotes(vm);
+    return keptPath;
+  }
+
+  async #forgetNotes(vm: VmName): Promise<void> {
     await this.#context.world.note(vm, null);
     await this.#context.noteEnded(vm, false);
   }
