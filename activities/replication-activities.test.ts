@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest';
 import { requestId } from '../contracts/identity.ts';
 import type { HostView, VmEntry } from '../contracts/ownership.ts';
-import { parseProtectVmInput } from '../contracts/replication/protection-input.ts';
-import { protection } from '../contracts/replication/protection.ts';
+import { parseProtectVmInput } from '../contracts/recovery/protection-input.ts';
+import { protection } from '../contracts/recovery/protection.ts';
 import { nextProtection, requireReplication } from './replication-activities.ts';
 
 const entry = { vm: 'db', epoch: 3, spec: { disks: [{}], failover: 'none' } } as VmEntry;

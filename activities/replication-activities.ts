@@ -5,12 +5,12 @@ import { rethrowOutdatedLedger } from '../contracts/outdated-ledger.ts';
 import type { HostView, Ledger, VmEntry } from '../contracts/ownership.ts';
 import {
   defaultApplicationConsistentEveryMs, defaultRpoMs, replicationFeature, protectedVms,
-} from '../contracts/replication/protection.ts';
+} from '../contracts/recovery/protection.ts';
 import type {
   GroupStep, Protection, ProtectionControlActivities, ProtectionSettings,
   ReplicationHostActivities, ReplicationStatus, TakenPoint,
-} from '../contracts/replication/protection.ts';
-import { branchName } from '../contracts/replication/repository.ts';
+} from '../contracts/recovery/protection.ts';
+import { branchName } from '../contracts/recovery/repository.ts';
 import type { Steps } from './host-activities.ts';
 import { LedgerSteps } from './ledger-steps.ts';
 

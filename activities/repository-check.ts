@@ -3,8 +3,8 @@ import { CodedError } from '../contracts/failures.ts';
 import type { Ledger } from '../contracts/ownership.ts';
 import type {
   RepositoryCheckActivities, RepositoryVerdict,
-} from '../contracts/replication/repository-check.ts';
-import type { RepositoryEntry } from '../contracts/replication/repository.ts';
+} from '../contracts/recovery/repository-check.ts';
+import type { RepositoryEntry } from '../contracts/recovery/repository.ts';
 import { codedActivities } from './coded-activity.ts';
 
 export const repositoryCheckActivities = (

@@ -19,7 +19,7 @@ export type { MigrationPlan } from '../contracts/migration/plan.ts';
 export type { VmSpecInput } from '../contracts/input/vm-request.ts';
 export type {
   ProtectionOutcome, ReplicationStatus,
-} from '../contracts/replication/protection.ts';
+} from '../contracts/recovery/protection.ts';
 export type { RolloutStatus } from '../contracts/rollout/rollout.ts';
 export type { Snapshot } from '../contracts/guest/snapshot.ts';
 export type { SpecVersion } from '../contracts/guest/spec-versions.ts';

@@ -3,9 +3,9 @@ import { evacuateHostType } from '../contracts/evacuation.ts';
 import { migrateVmType } from '../contracts/migration.ts';
 import { anyHost } from '../contracts/placement/advice.ts';
 import { rebalanceVmsType } from '../contracts/placement/rebalance.ts';
-import { runDrillType } from '../contracts/replication/drill.ts';
-import { maintainRepositoryType } from '../contracts/replication/maintenance.ts';
-import { backupVmType } from '../contracts/replication/protection.ts';
+import { runDrillType } from '../contracts/recovery/drill.ts';
+import { maintainRepositoryType } from '../contracts/recovery/maintenance.ts';
+import { backupVmType } from '../contracts/recovery/protection.ts';
 import { rollOutType } from '../contracts/rollout/rollout.ts';
 
 export type ShortInput = Readonly<Record<string, unknown>>;

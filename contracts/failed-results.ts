@@ -13,8 +13,8 @@ import type { FunctionActivities } from './functions/function.ts';
 import type { ControlActivities, HostActivities, SinceStart } from './migration.ts';
 import type { OfflineHostActivities } from './migration/offline.ts';
 import type { AdviceActivities } from './placement/advice.ts';
-import type { MaintenanceActivities } from './replication/maintenance.ts';
-import type { RestoreHostActivities } from './replication/restore.ts';
+import type { MaintenanceActivities } from './recovery/maintenance.ts';
+import type { RestoreHostActivities } from './recovery/restore.ts';
 import type { RolloutActivities } from './rollout/rollout.ts';
 
 /**

@@ -14,9 +14,9 @@ import type {
 } from './identity.ts';
 import type { VmPlacement } from './placement/rules.ts';
 import type { HostSettings, SettingsPatch } from './rollout/settings.ts';
-import type { Protection } from './replication/protection.ts';
-import type { RecoveryRecord } from './replication/recovery.ts';
-import type { RepositoryEntry } from './replication/repository.ts';
+import type { Protection } from './recovery/protection.ts';
+import type { RecoveryRecord } from './recovery/recovery.ts';
+import type { RepositoryEntry } from './recovery/repository.ts';
 import type { HostProblem } from './host-health.ts';
 import type { HostFacts, VmSpec } from './runner.ts';
 import type { Reports } from './status/reports.ts';

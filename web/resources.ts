@@ -4,7 +4,7 @@ import type * as api from '../contracts/api/resources.ts';
 import type { EvacuationProgress } from '../contracts/evacuation-progress.ts';
 import type { EvacuationStatus } from '../contracts/evacuation.ts';
 import type { MigrationStatus } from '../contracts/migration.ts';
-import type { DrillStep, SignedDrillReport } from '../contracts/replication/drill.ts';
+import type { DrillStep, SignedDrillReport } from '../contracts/recovery/drill.ts';
 import type { RolloutStatus } from '../contracts/rollout/rollout.ts';
 import type { HostFacts, VmSpec } from '../contracts/runner.ts';
 

@@ -18,12 +18,12 @@ import type { HostFailoverActivities } from '../contracts/host-failover.ts';
 import type { ControlActivities, HostActivities, StepInput } from '../contracts/migration.ts';
 import type { OfflineHostActivities } from '../contracts/migration/offline.ts';
 import type { PlanHostActivities } from '../contracts/migration/plan.ts';
-import type { DrillControlActivities } from '../contracts/replication/drill.ts';
-import type { ReplicationHostActivities } from '../contracts/replication/protection.ts';
+import type { DrillControlActivities } from '../contracts/recovery/drill.ts';
+import type { ReplicationHostActivities } from '../contracts/recovery/protection.ts';
 import type {
   RestoreControlActivities, RestoreHostActivities,
-} from '../contracts/replication/restore.ts';
-import type { MaintenanceActivities } from '../contracts/replication/maintenance.ts';
+} from '../contracts/recovery/restore.ts';
+import type { MaintenanceActivities } from '../contracts/recovery/maintenance.ts';
 import type { RunActivities } from '../contracts/run-end.ts';
 import type { ReprotectionActivities } from '../contracts/sites/reprotection.ts';
 import type { SiteFailbackActivities } from '../contracts/sites/failback.ts';

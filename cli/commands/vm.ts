@@ -20,7 +20,7 @@ import { followStep } from './guest/lifecycle.ts';
 import { addSnapshotCommands } from './guest/snapshot.ts';
 import { addVmLabelCommand, labelsText, placementLines } from './placement/labels.ts';
 import { addReprotectCommand } from './reprotect.ts';
-import { addConnectCommand } from './restore/restore.ts';
+import { addConnectCommand } from './recovery/restore.ts';
 import { addCreateOptions, creationOf, type CreateOptions } from './vm-create.ts';
 
 function list(vms: readonly Vm[]): CommandResult {

@@ -7,9 +7,9 @@ import {
 import { cloudTraits } from '../../contracts/cloud/traits.ts';
 import { CodedError } from '../../contracts/failures.ts';
 import { controlTaskQueue } from '../../contracts/identity.ts';
-import type { RecoveryPlan } from '../../contracts/replication/plan.ts';
+import type { RecoveryPlan } from '../../contracts/recovery/plan.ts';
 import { describeRun } from '../../contracts/run-description.ts';
-import { readRecoveryPlan, type PlanSource } from '../restore/plan-file.ts';
+import { readRecoveryPlan, type PlanSource } from '../recovery/plan-file.ts';
 import { nullIfUnknown } from '../temporal/errors.ts';
 
 export interface Standby {

@@ -9,7 +9,7 @@ import { hearHostsType } from '../../contracts/gossip-view.ts';
 import { controlDeployment, hearHostsId, requestId } from '../../contracts/identity.ts';
 import type { MigrationId } from '../../contracts/identity.ts';
 import type { HostView, Ledger, VmEntry } from '../../contracts/ownership.ts';
-import type { ReplicationStatus } from '../../contracts/replication/protection.ts';
+import type { ReplicationStatus } from '../../contracts/recovery/protection.ts';
 import { endpointIdentity } from '../../lib/pki/authority-endpoint.ts';
 import { listCertificates, readCertificate } from '../../lib/pki/certificates.ts';
 import type { IssuedCertificate } from '../../lib/pki/certificates.ts';

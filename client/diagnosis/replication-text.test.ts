@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { failureReport } from '../../contracts/failures.ts';
 import type { VmEntry } from '../../contracts/ownership.ts';
-import type { ReplicationStatus } from '../../contracts/replication/protection.ts';
+import type { ReplicationStatus } from '../../contracts/recovery/protection.ts';
 import { readReplication } from '../host-status/replication.ts';
 import type { Explanation } from './explain.ts';
 import { withReplication } from './replication-text.ts';

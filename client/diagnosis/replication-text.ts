@@ -1,6 +1,6 @@
 /** The state of a VM's replication in words, for `status` and `why`. */
 import { formatRange } from '../../contracts/forecast/forecast.ts';
-import type { ReplicationStatus } from '../../contracts/replication/protection.ts';
+import type { ReplicationStatus } from '../../contracts/recovery/protection.ts';
 import { formatBytes, formatMillis } from '../../contracts/units.ts';
 import { reportTiming } from '../../contracts/status/reports.ts';
 import type { Explanation } from './explain.ts';

@@ -4,7 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { VmEntry } from '../../contracts/ownership.ts';
 import {
   protectedVms, replicationStatusType, type ProtectedVm, type ReplicationStatus,
-} from '../../contracts/replication/protection.ts';
+} from '../../contracts/recovery/protection.ts';
 import {
   namedVmCountMax, reportTiming, type ReplicationReport,
 } from '../../contracts/status/reports.ts';

@@ -4,12 +4,12 @@ import * as json from '../../contracts/api/requests.ts';
 import type { CloudName } from '../../contracts/cloud/places.ts';
 import type { HostName, VmName } from '../../contracts/identity.ts';
 import { checkInput } from '../../contracts/input/problems.ts';
-import { recoveryPlan } from '../../contracts/replication/plan.ts';
+import { recoveryPlan } from '../../contracts/recovery/plan.ts';
 import {
   durationText, listOf, readBandwidth, readChoice, readCloudName, readCount, readDurationMs,
   readHostName, readPoint, readRequestId, readSiteName, readVmName, type Duration, type Rate,
 } from '../parse.ts';
-import { readRecoveryPlan } from '../restore/plan-file.ts';
+import { readRecoveryPlan } from '../recovery/plan-file.ts';
 import { field, required, withDefault, withPublishedDefault } from './field.ts';
 import type { Field, Flag, Optional } from './field.ts';
 

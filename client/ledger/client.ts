@@ -12,7 +12,7 @@ import type {
   HostView, Ledger, MigrationEnd, Verdict, VmEntry,
 } from '../../contracts/ownership.ts';
 import type { ProjectEntry } from '../../contracts/api/project.ts';
-import type { RepositoryEntry } from '../../contracts/replication/repository.ts';
+import type { RepositoryEntry } from '../../contracts/recovery/repository.ts';
 import type { VolumePermit } from '../../contracts/guest/volume-permit.ts';
 import type { ReportReply, Reports } from '../../contracts/status/reports.ts';
 import { EntryQueue } from './entry-queue.ts';

@@ -10,7 +10,7 @@ import { pickFields, readFields, type Given } from '../input/field.ts';
 import { cloudMoveFields, cloudOptionsOf } from '../input/migration.ts';
 import { readCloudName, readVmName } from '../parse.ts';
 import { planInCloud } from '../placement/plan-move.ts';
-import type { PlanSource } from '../restore/plan-file.ts';
+import type { PlanSource } from '../recovery/plan-file.ts';
 import type { Operations, OptionsOf } from './bound.ts';
 
 /** Each method takes a recovery plan or its path. */

@@ -4,8 +4,8 @@ import { CodedError } from '../../contracts/failures.ts';
 import type { Snapshot } from '../../contracts/guest/snapshot.ts';
 import type {
   ProtectionOutcome, ReplicationStatus,
-} from '../../contracts/replication/protection.ts';
-import type { RestoreOutcome } from '../../contracts/replication/restore.ts';
+} from '../../contracts/recovery/protection.ts';
+import type { RestoreOutcome } from '../../contracts/recovery/restore.ts';
 import type { LifecycleOutcome } from '../../contracts/vm-lifecycle.ts';
 import { verifyReportFile } from '../../lib/drill/report-files.ts';
 import { readInputText } from '../../lib/input-file.ts';
@@ -14,7 +14,7 @@ import { awaitState, type WaitOptions } from '../follow.ts';
 import * as kinds from '../input/kinds.ts';
 import { completedRestore, type Completed } from '../lifecycle.ts';
 import type { RestoreProgress } from '../operations/restores.ts';
-import type { PlanSource } from '../restore/plan-file.ts';
+import type { PlanSource } from '../recovery/plan-file.ts';
 import type { Run } from '../run.ts';
 import type { Drill } from '../temporal/drills.ts';
 import { splitWait, type Operations, type OptionsOf } from './bound.ts';

@@ -2,9 +2,9 @@
 import * as resources from '../../contracts/api/resources.ts';
 import * as results from '../../contracts/api/results/index.ts';
 import type { RequestId } from '../../contracts/identity.ts';
-import { drillWorkflowId, runDrillType } from '../../contracts/replication/drill.ts';
-import type { SignedDrillReport } from '../../contracts/replication/drill.ts';
-import type { RecoveryPlan } from '../../contracts/replication/plan.ts';
+import { drillWorkflowId, runDrillType } from '../../contracts/recovery/drill.ts';
+import type { SignedDrillReport } from '../../contracts/recovery/drill.ts';
+import type { RecoveryPlan } from '../../contracts/recovery/plan.ts';
 import { workflowUrlOf, type ClientContext } from '../context.ts';
 import { listOperation, longOperation, operation } from '../definition.ts';
 import * as kinds from '../input/kinds.ts';

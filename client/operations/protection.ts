@@ -4,11 +4,11 @@ import * as json from '../../contracts/api/requests.ts';
 import * as resources from '../../contracts/api/resources.ts';
 import * as results from '../../contracts/api/results/index.ts';
 import { checkInput } from '../../contracts/input/problems.ts';
-import { protectionFields } from '../../contracts/replication/protection-input.ts';
+import { protectionFields } from '../../contracts/recovery/protection-input.ts';
 import {
   backupVmType, fencingModes, protectVmType, unprotectVmType, type ProtectionOutcome,
   type ReplicationStatus,
-} from '../../contracts/replication/protection.ts';
+} from '../../contracts/recovery/protection.ts';
 import { listOperation, longOperation, operation } from '../definition.ts';
 import { readReplication } from '../host-status/replication.ts';
 import { field, onlyGiven, required, withDefault } from '../input/field.ts';
@@ -16,8 +16,8 @@ import * as kinds from '../input/kinds.ts';
 import { invalid, parseTimeMs, type Duration } from '../parse.ts';
 import {
   checkNewestPoints, deleteUnusedBranch, readPoints, readRepositories,
-} from '../replication/repositories.ts';
-import type { CheckedVm, ListedPoint } from '../replication/repositories.ts';
+} from '../recovery/repositories.ts';
+import type { CheckedVm, ListedPoint } from '../recovery/repositories.ts';
 import { heartbeatOf } from '../temporal/heartbeat.ts';
 import type { Workflow } from '../temporal/workflow.ts';
 

@@ -1,11 +1,11 @@
 /** Failover and failback through a repository, by a recovery plan. */
 import { z } from 'zod';
 import * as results from '../../contracts/api/results/index.ts';
-import { parseRecoverVmsInput } from '../../contracts/replication/recovery-input.ts';
+import { parseRecoverVmsInput } from '../../contracts/recovery/recovery-input.ts';
 import {
   handOverVmsType, recoverVmsType, recoveryRowsQuery, type HandoverOutcome, type HandOverVmsInput,
   type RecoverVmsInput, type RecoveryOutcome, type RecoveryRow,
-} from '../../contracts/replication/recovery.ts';
+} from '../../contracts/recovery/recovery.ts';
 import { longOperation } from '../definition.ts';
 import { parseWith, withPublishedDefault } from '../input/field.ts';
 import * as kinds from '../input/kinds.ts';

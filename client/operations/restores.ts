@@ -5,8 +5,8 @@ import * as results from '../../contracts/api/results/index.ts';
 import {
   cloneVmType, revertVmType, snapshotName, snapshotVmType, type Snapshot,
 } from '../../contracts/guest/snapshot.ts';
-import { connectVmType, restoreVmType } from '../../contracts/replication/restore.ts';
-import type { RestoreOutcome } from '../../contracts/replication/restore.ts';
+import { connectVmType, restoreVmType } from '../../contracts/recovery/restore.ts';
+import type { RestoreOutcome } from '../../contracts/recovery/restore.ts';
 import type { LifecycleOutcome, VmInput } from '../../contracts/vm-lifecycle.ts';
 import {
   parseCloneVmInput, parseRestoreVmInput, parseRevertVmInput, parseSnapshotVmInput,
@@ -15,7 +15,7 @@ import * as stored from '../../lib/repository/snapshots.ts';
 import { listOperation, longOperation, operation } from '../definition.ts';
 import { parseWith, required, withDefault } from '../input/field.ts';
 import * as kinds from '../input/kinds.ts';
-import { openRepository } from '../replication/repositories.ts';
+import { openRepository } from '../recovery/repositories.ts';
 import { heartbeatOf } from '../temporal/heartbeat.ts';
 import type { Workflow } from '../temporal/workflow.ts';
 

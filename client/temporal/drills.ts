@@ -1,8 +1,8 @@
 /** Drills in Temporal, which keeps their reports. */
 import type { Client, WorkflowExecutionDescription } from '@temporalio/client';
 import { CodedError } from '../../contracts/failures.ts';
-import { drillTimelineQuery, runDrillType } from '../../contracts/replication/drill.ts';
-import type { DrillStep, SignedDrillReport } from '../../contracts/replication/drill.ts';
+import { drillTimelineQuery, runDrillType } from '../../contracts/recovery/drill.ts';
+import type { DrillStep, SignedDrillReport } from '../../contracts/recovery/drill.ts';
 import { failureOfError } from '../failure-of-error.ts';
 import { codedError, nullIfUnknown } from './errors.ts';
 import { outcomeOf } from './runs.ts';

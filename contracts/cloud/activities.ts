@@ -2,7 +2,7 @@
 import type { VmName } from '../identity.ts';
 import type { SessionProgress } from '../migration.ts';
 import type { VmEntry } from '../ownership.ts';
-import type { FoundPoint, PointSource } from '../replication/restore.ts';
+import type { FoundPoint, PointSource } from '../recovery/restore.ts';
 import type { VmSpec } from '../runner.ts';
 import type {
   CloudFinding, CloudKey, CloudResource, CloudVm, DiskPoint, IsolatedNetwork, PreparedVm,

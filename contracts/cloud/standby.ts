@@ -1,8 +1,8 @@
 /** Contract of the workflow `keepStandby`, which keeps a plan's disks current in one cloud. */
 import type { FailureReport } from '../failures.ts';
 import type { VmName } from '../identity.ts';
-import { nameHash } from '../replication/drill.ts';
-import type { FoundPoint, PointSource } from '../replication/restore.ts';
+import { nameHash } from '../recovery/drill.ts';
+import type { FoundPoint, PointSource } from '../recovery/restore.ts';
 import { cloudRunWorkflowId } from './activities.ts';
 import type { DiskPoint } from './adapter.ts';
 import type { CloudName } from './places.ts';

@@ -4,7 +4,7 @@
  */
 import type { HostName, VmName } from '../identity.ts';
 import { textField } from '../input/fields.ts';
-import type { PointSource } from '../replication/restore.ts';
+import type { PointSource } from '../recovery/restore.ts';
 import type { StopVmInput, VmInput } from '../vm-lifecycle.ts';
 
 export const snapshotVmType = 'snapshotVm';

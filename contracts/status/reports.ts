@@ -5,7 +5,7 @@
 import { z } from 'zod';
 import type { GossipView } from '../gossip-view.ts';
 import { timing } from '../limits.ts';
-import type { ReplicationStatus } from '../replication/protection.ts';
+import type { ReplicationStatus } from '../recovery/protection.ts';
 
 /** Feature of a runner that reports its status. */
 export const statusReportFeature = 'status-reports';

@@ -18,7 +18,7 @@ const sources: readonly (readonly [title: string, source: string, name: string])
   ['Host runner: volumes', 'runners/host/fencing/volume-access.ts', 'registerVolumeMetrics'],
   ['Host runner: VMs', 'runners/metrics/guest-metrics.ts', 'registerGuestMetrics'],
   ['Host runner with gossip', 'runners/host/gossip/gossip-metrics.ts', 'registerGossipMetrics'],
-  ['Host runner: replication', 'runners/host/replication/replication-metrics.ts',
+  ['Host runner: replication', 'runners/host/recovery/replication/replication-metrics.ts',
     'registerReplicationMetrics'],
   ['Control worker', 'runners/metrics/control-metrics.ts', 'registerControlMetrics'],
   ['Host runner: forecasts', 'runners/host/forecast/forecast-metrics.ts',

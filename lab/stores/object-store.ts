@@ -3,7 +3,7 @@ import { spawn } from 'node:child_process';
 import { createHmac, randomBytes } from 'node:crypto';
 import { closeSync, mkdirSync, openSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import type { RepositoryAccess } from '../../contracts/replication/repository.ts';
+import type { RepositoryAccess } from '../../contracts/recovery/repository.ts';
 import { retryOnError } from '../../lib/poll.ts';
 import { freePort } from '../../runners/free-port.ts';
 import { killed } from '../child-process.ts';

@@ -3,7 +3,7 @@ import type { X509Certificate } from 'node:crypto';
 import { mkdir, readFile, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { CodedError } from '../../contracts/failures.ts';
-import type { SignedDrillReport } from '../../contracts/replication/drill.ts';
+import type { SignedDrillReport } from '../../contracts/recovery/drill.ts';
 import { publicFileMode, replaceFile } from '../atomic-file.ts';
 import { embeddedReport, reportPage } from './report-page.ts';
 import { verifyReport } from './signature.ts';

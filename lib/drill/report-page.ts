@@ -2,7 +2,7 @@
 import type { FailureReport } from '../../contracts/failures.ts';
 import type {
   DrillReport, SignedDrillReport, SiteDrill, VmDrill,
-} from '../../contracts/replication/drill.ts';
+} from '../../contracts/recovery/drill.ts';
 import { formatMillis } from '../../contracts/units.ts';
 import { canonicalJson } from '../canonical-json.ts';
 

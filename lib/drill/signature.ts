@@ -4,8 +4,8 @@ import { readFile } from 'node:fs/promises';
 import { z } from 'zod';
 import { CodedError } from '../../contracts/failures.ts';
 import { parseIdentityUri } from '../../contracts/identity.ts';
-import { reportSignature } from '../../contracts/replication/drill.ts';
-import type { DrillReport, SignedDrillReport } from '../../contracts/replication/drill.ts';
+import { reportSignature } from '../../contracts/recovery/drill.ts';
+import type { DrillReport, SignedDrillReport } from '../../contracts/recovery/drill.ts';
 import { canonicalJson } from '../canonical-json.ts';
 
 const signedBytes = (report: unknown): Buffer => Buffer.from(canonicalJson(report));

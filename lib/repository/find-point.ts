@@ -1,10 +1,10 @@
 /** Finds a recovery point from what an operator knows: a VM's name, and a time or a point's id. */
 import { CodedError } from '../../contracts/failures.ts';
 import { parseSnapshotPoint } from '../../contracts/guest/snapshot.ts';
-import type { CaptureDetails } from '../../contracts/replication/protection.ts';
-import { currentBranch } from '../../contracts/replication/repository.ts';
-import type { Point } from '../../contracts/replication/repository.ts';
-import { parsePointText } from '../../contracts/replication/restore.ts';
+import type { CaptureDetails } from '../../contracts/recovery/protection.ts';
+import { currentBranch } from '../../contracts/recovery/repository.ts';
+import type { Point } from '../../contracts/recovery/repository.ts';
+import { parsePointText } from '../../contracts/recovery/restore.ts';
 import { findGroupPoint } from './group-sets.ts';
 import type { Repository } from './repository.ts';
 import { listSnapshots, noSnapshot } from './snapshots.ts';

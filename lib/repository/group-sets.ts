@@ -1,6 +1,6 @@
 /** Finds the points that the members of a consistency group took together. */
-import { currentBranch } from '../../contracts/replication/repository.ts';
-import type { BranchId, Point } from '../../contracts/replication/repository.ts';
+import { currentBranch } from '../../contracts/recovery/repository.ts';
+import type { BranchId, Point } from '../../contracts/recovery/repository.ts';
 import type { Repository } from './repository.ts';
 
 /** Sets are a minute apart, so this reaches back many of them at any RPO. */

@@ -1,5 +1,5 @@
 /** Reads one point. Every byte is authenticated; a bad or missing one is `repository/damaged`. */
-import type { Extent, Point, PointId, Traffic } from '../../contracts/replication/repository.ts';
+import type { Extent, Point, PointId, Traffic } from '../../contracts/recovery/repository.ts';
 import { withExport } from './disk-source.ts';
 import type { DiskSource } from './disk-source.ts';
 import type { ReplicaProcess } from './replica-process.ts';

@@ -1,7 +1,7 @@
 /** The writer of one branch. It collects changed blocks in a draft; `commit` makes it a point. */
 import type {
   Appended, Point, PointDescription, Traffic,
-} from '../../contracts/replication/repository.ts';
+} from '../../contracts/recovery/repository.ts';
 import { withExport } from './disk-source.ts';
 import type { DiskSource } from './disk-source.ts';
 import type { ReplicaProcess } from './replica-process.ts';

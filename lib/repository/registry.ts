@@ -7,7 +7,7 @@ import { CodedError } from '../../contracts/failures.ts';
 import type { Ledger } from '../../contracts/ownership.ts';
 import type {
   RepositoryEntry, RepositorySecrets,
-} from '../../contracts/replication/repository.ts';
+} from '../../contracts/recovery/repository.ts';
 import { openPayloadKeys } from '../codec/payload-keys.ts';
 import { Repository } from './repository.ts';
 

@@ -5,7 +5,7 @@
 import { spawn } from 'node:child_process';
 import type { ChildProcessWithoutNullStreams } from 'node:child_process';
 import { CodedError } from '../../contracts/failures.ts';
-import type { RepositoryAccess } from '../../contracts/replication/repository.ts';
+import type { RepositoryAccess } from '../../contracts/recovery/repository.ts';
 import { nativeProgram } from '../installation.ts';
 import { FrameCutter, frameHead } from '../rpc/frames.ts';
 import { PendingCalls } from '../rpc/pending-calls.ts';

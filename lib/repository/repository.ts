@@ -2,10 +2,10 @@
  * The client of a recovery repository. It needs no closing: each call, writer and reader has a
  * `novacron-replica` process to itself. Get one by name from registry.ts.
  */
-import type { Maintenance } from '../../contracts/replication/maintenance.ts';
+import type { Maintenance } from '../../contracts/recovery/maintenance.ts';
 import type {
   Appended, Branch, BranchId, Point, PointId, RepositoryAccess, RetentionTier, Seal,
-} from '../../contracts/replication/repository.ts';
+} from '../../contracts/recovery/repository.ts';
 import { PointReader } from './point-reader.ts';
 import { PointWriter } from './point-writer.ts';
 import { ReplicaProcess } from './replica-process.ts';

@@ -1,7 +1,7 @@
 /** Snapshots: recovery points that a pin keeps under a name. */
 import { CodedError } from '../../contracts/failures.ts';
 import { snapshotCountMax, type Snapshot } from '../../contracts/guest/snapshot.ts';
-import type { PointId } from '../../contracts/replication/repository.ts';
+import type { PointId } from '../../contracts/recovery/repository.ts';
 import type { Repository } from './repository.ts';
 
 /** No host's name begins with a hyphen, so no restore's pin is taken for a snapshot. */

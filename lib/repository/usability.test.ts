@@ -4,7 +4,7 @@ import { createServer, type AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, it, onTestFinished } from 'vitest';
-import { defaultRetention } from '../../contracts/replication/repository.ts';
+import { defaultRetention } from '../../contracts/recovery/repository.ts';
 import { encryptSecrets, repositoryOf } from './registry.ts';
 import { markDirectory, tryRepository } from './usability.ts';
 

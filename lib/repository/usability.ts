@@ -5,9 +5,9 @@ import { join } from 'node:path';
 import { CodedError, failureReport } from '../../contracts/failures.ts';
 import type { FailureReport } from '../../contracts/failures.ts';
 import { codedErrorOf } from '../../contracts/foreign-errors.ts';
-import { repositoryCheckTiming } from '../../contracts/replication/repository-check.ts';
-import type { RepositoryVerdict } from '../../contracts/replication/repository-check.ts';
-import type { RepositoryEntry } from '../../contracts/replication/repository.ts';
+import { repositoryCheckTiming } from '../../contracts/recovery/repository-check.ts';
+import type { RepositoryVerdict } from '../../contracts/recovery/repository-check.ts';
+import type { RepositoryEntry } from '../../contracts/recovery/repository.ts';
 import { repositoryOf } from './registry.ts';
 
 /** The folder of the store's own probe objects, which no reader of points looks at. */

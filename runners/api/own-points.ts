@@ -9,7 +9,7 @@ import { parseTimeMs } from '../../client/parse.ts';
 import { apiLimits } from '../../contracts/api/requests.ts';
 import { CodedError } from '../../contracts/failures.ts';
 import { parseSnapshotPoint } from '../../contracts/guest/snapshot.ts';
-import { parsePointText, pointText } from '../../contracts/replication/restore.ts';
+import { parsePointText, pointText } from '../../contracts/recovery/restore.ts';
 import { noSnapshot } from '../../lib/repository/snapshots.ts';
 import { isMember, needsClusterRole } from './member-limits.ts';
 import type { Call } from './operation.ts';

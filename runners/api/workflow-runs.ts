@@ -15,7 +15,7 @@ import type { OperationView } from '../../contracts/api/resources.ts';
 import { evacuateHostType } from '../../contracts/evacuation.ts';
 import { CodedError } from '../../contracts/failures.ts';
 import { migrateVmType } from '../../contracts/migration.ts';
-import { runDrillType } from '../../contracts/replication/drill.ts';
+import { runDrillType } from '../../contracts/recovery/drill.ts';
 import { rollOutType } from '../../contracts/rollout/rollout.ts';
 
 /** The memo of a workflow that the API has started. */

@@ -3,7 +3,7 @@ import type { CloudActivities } from '../../contracts/cloud/activities.ts';
 import type { DiskSource } from '../../contracts/cloud/adapter.ts';
 import { cloudTraits } from '../../contracts/cloud/traits.ts';
 import { withDisksOf } from '../../contracts/guest/spec-versions.ts';
-import type { PointId } from '../../contracts/replication/repository.ts';
+import type { PointId } from '../../contracts/recovery/repository.ts';
 import type { VmSpec } from '../../contracts/runner.ts';
 import type { ExtentQuery, PointReader } from '../../lib/repository/point-reader.ts';
 import type { Ends, Transfer } from './transfer.ts';

@@ -1,7 +1,7 @@
 /** The control worker's signature on drill reports, and its archive of them. */
 import { log } from '@temporalio/activity';
 import { codedActivities } from '../../activities/coded-activity.ts';
-import type { DrillControlActivities, DrillReport } from '../../contracts/replication/drill.ts';
+import type { DrillControlActivities, DrillReport } from '../../contracts/recovery/drill.ts';
 import { writeReportFiles } from '../../lib/drill/report-files.ts';
 import { signReport } from '../../lib/drill/signature.ts';
 import type { ControlConfig } from '../config.ts';

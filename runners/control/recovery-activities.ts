@@ -6,16 +6,16 @@ import { CodedError } from '../../contracts/failures.ts';
 import type { VmName } from '../../contracts/identity.ts';
 import { timing } from '../../contracts/limits.ts';
 import type { Ledger, VmEntry } from '../../contracts/ownership.ts';
-import { defaultRpoMs, protection } from '../../contracts/replication/protection.ts';
-import type { Protection } from '../../contracts/replication/protection.ts';
-import { recoveryTiming } from '../../contracts/replication/recovery.ts';
+import { defaultRpoMs, protection } from '../../contracts/recovery/protection.ts';
+import type { Protection } from '../../contracts/recovery/protection.ts';
+import { recoveryTiming } from '../../contracts/recovery/recovery.ts';
 import type {
   Claim, RecoveryControlActivities, VmSurvey,
-} from '../../contracts/replication/recovery.ts';
+} from '../../contracts/recovery/recovery.ts';
 import {
   branchName, currentBranch, deletedSuccessor,
-} from '../../contracts/replication/repository.ts';
-import type { Branch, PointId, Seal } from '../../contracts/replication/repository.ts';
+} from '../../contracts/recovery/repository.ts';
+import type { Branch, PointId, Seal } from '../../contracts/recovery/repository.ts';
 import { findPoint } from '../../lib/repository/find-point.ts';
 import { findGroupPoint } from '../../lib/repository/group-sets.ts';
 import { openRepository } from '../../lib/repository/registry.ts';

@@ -5,7 +5,7 @@ import { readFailure } from '../../contracts/failures.ts';
 import type { Ledger } from '../../contracts/ownership.ts';
 import type {
   MaintenanceActivities, MaintenanceOutcome,
-} from '../../contracts/replication/maintenance.ts';
+} from '../../contracts/recovery/maintenance.ts';
 import { findRepository, repositoryOf } from '../../lib/repository/registry.ts';
 
 /** A sweep for unused parts reads every index, so each repository gets one in this time. */

@@ -18,7 +18,7 @@ import type { BaseImages } from './baselines/base-images.ts';
 import type { BaselineStore } from './baselines/baseline-store.ts';
 import type { HostForecasts } from './forecast/host-forecasts.ts';
 import type { MigrationNote, MigrationWorld, VmGates } from './migration/ports.ts';
-import type { HostReplication } from './replication/host-replication.ts';
+import type { HostReplication } from './recovery/replication/host-replication.ts';
 import type { SettingsStore } from './rollout/settings-store.ts';
 import type { MemoryAdmission } from './vm/memory-admission.ts';
 import type { VolumeAccess } from './fencing/volume-access.ts';

@@ -9,10 +9,10 @@ import { cloudInitNetworkFeature, cpuModelFeatures } from '../../contracts/input
 import type { HostFacts } from '../../contracts/runner.ts';
 import { offlineFeature } from '../../contracts/migration/offline.ts';
 import { quicFeature } from '../../contracts/migration/transport.ts';
-import { repositoryCheckFeature } from '../../contracts/replication/repository-check.ts';
-import { restoreFeature } from '../../contracts/replication/restore.ts';
+import { repositoryCheckFeature } from '../../contracts/recovery/repository-check.ts';
+import { restoreFeature } from '../../contracts/recovery/restore.ts';
 import { settingsFeature } from '../../contracts/rollout/settings.ts';
-import { replicationFeature } from '../../contracts/replication/protection.ts';
+import { replicationFeature } from '../../contracts/recovery/protection.ts';
 import { statusReportFeature } from '../../contracts/status/reports.ts';
 import { directReadFeature } from '../../contracts/status/host-reads.ts';
 import type { HostConfig } from '../config.ts';

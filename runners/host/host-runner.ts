@@ -23,7 +23,7 @@ import { OrphanSweep } from './vm/orphan-sweep.ts';
 import { OwnershipReconciler } from './vm/ownership-reconciler.ts';
 import { MigrationProbes } from './plan/migration-probes.ts';
 import { HostRecovery } from './recovery/host-recovery.ts';
-import { Restores } from './restore/restores.ts';
+import { Restores } from './recovery/restore/restores.ts';
 import { OutgoingMigrations } from './outgoing/outgoing-migrations.ts';
 import { IncomingMigrations } from './incoming/incoming-migrations.ts';
 import { stoppedFiles } from './vm/stopped-files.ts';

@@ -9,7 +9,7 @@ import type { Logger } from 'pino';
 import { CodedError } from '../../contracts/failures.ts';
 import { addedCpuFlags } from '../../contracts/guest/hardware.ts';
 import type { Incarnation, VmName } from '../../contracts/identity.ts';
-import { isIsolatedSegment } from '../../contracts/replication/restore.ts';
+import { isIsolatedSegment } from '../../contracts/recovery/restore.ts';
 import {
   vmSpec, type RunningDisk, type RunningVm, type VmRunState, type VmSpec,
 } from '../../contracts/runner.ts';

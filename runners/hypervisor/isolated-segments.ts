@@ -9,7 +9,7 @@ import { readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { z } from 'zod';
 import { CodedError } from '../../contracts/failures.ts';
-import { isIsolatedSegment } from '../../contracts/replication/restore.ts';
+import { isIsolatedSegment } from '../../contracts/recovery/restore.ts';
 import { readChecked, writeDurably } from './durable-file.ts';
 import { processStartTime, signalProcess } from './guard-process.ts';
 import { runProgram } from './run-program.ts';

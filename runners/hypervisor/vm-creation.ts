@@ -5,7 +5,7 @@
  */
 import { chown, stat, writeFile } from 'node:fs/promises';
 import { CodedError } from '../../contracts/failures.ts';
-import { isIsolatedSegment } from '../../contracts/replication/restore.ts';
+import { isIsolatedSegment } from '../../contracts/recovery/restore.ts';
 import { localDisks, type VmSpec } from '../../contracts/runner.ts';
 import type { CreateProgress } from '../../contracts/vm-lifecycle.ts';
 import { installBootFiles } from './boot-files.ts';

@@ -5,7 +5,7 @@
 import { open, rm } from 'node:fs/promises';
 import { CodedError } from '../../contracts/failures.ts';
 import type { Incarnation } from '../../contracts/identity.ts';
-import { isIsolatedSegment } from '../../contracts/replication/restore.ts';
+import { isIsolatedSegment } from '../../contracts/recovery/restore.ts';
 import type { VmSpec } from '../../contracts/runner.ts';
 import { buildArguments, type LaunchPlan } from './command-line.ts';
 import { deviceGroup } from './device-group.ts';

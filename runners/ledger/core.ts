@@ -13,7 +13,7 @@ import { isSilent } from '../../contracts/limits.ts';
 import type {
   HostPoll, HostView, LedgerEvent, MigrationEnd, SiteTenure, Verdict, VmEntry,
 } from '../../contracts/ownership.ts';
-import type { RepositoryEntry } from '../../contracts/replication/repository.ts';
+import type { RepositoryEntry } from '../../contracts/recovery/repository.ts';
 import { DurableLog } from '../group/ledger-log/durable-log.ts';
 import type { LogStorage } from '../group/ledger-log/log-storage.ts';
 import { decide } from '../ownership/decide.ts';

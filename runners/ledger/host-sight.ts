@@ -2,7 +2,7 @@
 import { isEdge } from '../../contracts/edge/host.ts';
 import type { HostName, Identity } from '../../contracts/identity.ts';
 import type { VmEntry } from '../../contracts/ownership.ts';
-import type { RepositoryEntry } from '../../contracts/replication/repository.ts';
+import type { RepositoryEntry } from '../../contracts/recovery/repository.ts';
 import type { LedgerState } from '../ownership/state.ts';
 
 /** Removes the cloud-init data, which often holds secrets, of a VM that is not this host's. */

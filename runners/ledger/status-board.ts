@@ -10,7 +10,7 @@ import { gossipedHost, type GossipedHost } from '../../contracts/host-capacity.t
 import type { HostName, Identity, VmName } from '../../contracts/identity.ts';
 import { isSilent } from '../../contracts/limits.ts';
 import type { HostView, VmEntry } from '../../contracts/ownership.ts';
-import type { ReplicationStatus } from '../../contracts/replication/protection.ts';
+import type { ReplicationStatus } from '../../contracts/recovery/protection.ts';
 import {
   reportTiming, statusReport, statusReportFeature,
   type ReplicationReport, type ReportReply, type Reports,

@@ -3,7 +3,7 @@ import type { Client } from '@temporalio/client';
 import { Counter, Gauge, type Registry } from 'prom-client';
 import { migrateVmType } from '../../contracts/migration.ts';
 import { rebalanceVmsType } from '../../contracts/placement/rebalance.ts';
-import { runDrillType, type DrillReport } from '../../contracts/replication/drill.ts';
+import { runDrillType, type DrillReport } from '../../contracts/recovery/drill.ts';
 import { rollOutType } from '../../contracts/rollout/rollout.ts';
 import { runResults, type RunResult } from '../../contracts/run-end.ts';
 import { createVmType } from '../../contracts/vm-lifecycle.ts';

@@ -20,10 +20,10 @@ import { limits } from '../../contracts/limits.ts';
 import type { LedgerEvent } from '../../contracts/ownership.ts';
 import { labelKey, labelValue, placementField } from '../../contracts/placement/rules.ts';
 import { settingsPatch } from '../../contracts/rollout/settings.ts';
-import { fenceEvidence } from '../../contracts/replication/recovery.ts';
-import { protection } from '../../contracts/replication/protection.ts';
+import { fenceEvidence } from '../../contracts/recovery/recovery.ts';
+import { protection } from '../../contracts/recovery/protection.ts';
 import { projectEntry } from '../../contracts/api/project.ts';
-import { repositoryEntry } from '../../contracts/replication/repository.ts';
+import { repositoryEntry } from '../../contracts/recovery/repository.ts';
 import { hostFacts, vmSpec } from '../../contracts/runner.ts';
 import { ledgerBounds } from './state.ts';
 

@@ -9,7 +9,7 @@ import type {
 import type {
   HostEntry, LedgerEvent, MigrationEnd, VmEntry,
 } from '../../contracts/ownership.ts';
-import type { RepositoryEntry } from '../../contracts/replication/repository.ts';
+import type { RepositoryEntry } from '../../contracts/recovery/repository.ts';
 
 /** Bounds of the ledger's state, each with its reason. */
 export const ledgerBounds = {

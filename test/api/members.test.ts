@@ -3,7 +3,7 @@ import { expect, it, onTestFinished } from 'vitest';
 import { auditedInput } from '../../contracts/api/audit.ts';
 import { CodedError } from '../../contracts/failures.ts';
 import { vmName } from '../../contracts/identity.ts';
-import { defaultRetention } from '../../contracts/replication/repository.ts';
+import { defaultRetention } from '../../contracts/recovery/repository.ts';
 import { encryptSecrets } from '../../lib/repository/registry.ts';
 import { keepSnapshot } from '../../lib/repository/snapshots.ts';
 import { spec } from '../cli/fake-world.ts';

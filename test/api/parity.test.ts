@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { afterAll, expect, it } from 'vitest';
 import type { World } from '../../cli/context.ts';
 import { runCommandLine } from '../../cli/program.ts';
-import { parseRecoverVmsInput } from '../../contracts/replication/recovery-input.ts';
+import { parseRecoverVmsInput } from '../../contracts/recovery/recovery-input.ts';
 import { CodedError } from '../../contracts/failures.ts';
 import { localApi } from './local-api.ts';
 

@@ -2,7 +2,7 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import type { RecoveryRow } from '../../contracts/replication/recovery.ts';
+import type { RecoveryRow } from '../../contracts/recovery/recovery.ts';
 import { mib } from '../../contracts/units.ts';
 import { nowMs } from '../../lab/client/gaps.ts';
 import { powerOff, powerOn } from '../../lab/faults/inject/power.ts';

@@ -1,7 +1,7 @@
 /** A drill and a restore through the CLI, beside a protected guest that keeps serving. */
 import { readFileSync } from 'node:fs';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import type { SignedDrillReport } from '../../contracts/replication/drill.ts';
+import type { SignedDrillReport } from '../../contracts/recovery/drill.ts';
 import { describeInLab } from '../support/lab-needs.ts';
 import { stageMsMax, type StageGuest } from '../support/move-stage.ts';
 import { RestoreStage } from '../support/restore-stage.ts';

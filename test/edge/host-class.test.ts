@@ -6,7 +6,7 @@ import { connectLedger } from '../../client/ledger/client.ts';
 import { edgeFeature } from '../../contracts/edge/host.ts';
 import type { HostClass, Identity } from '../../contracts/identity.ts';
 import type { LedgerEvent } from '../../contracts/ownership.ts';
-import { defaultRetention } from '../../contracts/replication/repository.ts';
+import { defaultRetention } from '../../contracts/recovery/repository.ts';
 import { credentialsDir, materialOf, writeConfig } from '../../infra/cluster/config-files.ts';
 import { layoutOf } from '../../infra/cluster/machine.ts';
 import { joinHost as joinMachine } from '../../infra/cluster/setup.ts';

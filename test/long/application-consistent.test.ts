@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { runLifecycle } from '../../client/temporal/lifecycle.ts';
 import { hostName, vmName } from '../../contracts/identity.ts';
-import type { TakenPoint } from '../../contracts/replication/protection.ts';
+import type { TakenPoint } from '../../contracts/recovery/protection.ts';
 import { imageDirectory } from '../../lab/compose.ts';
 import { placeDebianImage } from '../../lab/debian-guest/image.ts';
 import { debianBootMsMax, debianSpec, labSshKey } from '../../lab/debian-guest/spec.ts';

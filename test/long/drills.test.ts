@@ -2,8 +2,8 @@
 import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, expect, it } from 'vitest';
-import { nameHash } from '../../contracts/replication/drill.ts';
-import type { SiteDrill } from '../../contracts/replication/drill.ts';
+import { nameHash } from '../../contracts/recovery/drill.ts';
+import type { SiteDrill } from '../../contracts/recovery/drill.ts';
 import { encryptSecrets } from '../../lib/repository/registry.ts';
 import { QmpClient } from '../../runners/hypervisor/qmp/client.ts';
 import { describeInLab } from '../support/lab-needs.ts';

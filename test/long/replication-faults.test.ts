@@ -1,7 +1,7 @@
 /** Replication goes on through crashes, outages and moves, and never copies a disk again. */
 import { renameSync } from 'node:fs';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import type { Point } from '../../contracts/replication/repository.ts';
+import type { Point } from '../../contracts/recovery/repository.ts';
 import { mib } from '../../contracts/units.ts';
 import { meetGuest } from '../../lab/bench/measure.ts';
 import { runCommand } from '../../lab/command.ts';

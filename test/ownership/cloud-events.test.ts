@@ -4,7 +4,7 @@ import type { Place } from '../../contracts/cloud/places.ts';
 import type { Identity } from '../../contracts/identity.ts';
 import { vmName } from '../../contracts/identity.ts';
 import type { LedgerEvent } from '../../contracts/ownership.ts';
-import { branchName } from '../../contracts/replication/repository.ts';
+import { branchName } from '../../contracts/recovery/repository.ts';
 import {
   asHost, control, hostA, hostB, joinHost, moveId, spec, vm, vmm,
 } from '../support/ledger-fixtures.ts';

@@ -1,10 +1,10 @@
 import { describe, expect, it } from 'vitest';
 import type { Identity, SiteVm } from '../../contracts/identity.ts';
 import type { LedgerEvent } from '../../contracts/ownership.ts';
-import { protectedVms } from '../../contracts/replication/protection.ts';
-import type { Protection } from '../../contracts/replication/protection.ts';
-import type { FenceEvidence } from '../../contracts/replication/recovery.ts';
-import { branchName } from '../../contracts/replication/repository.ts';
+import { protectedVms } from '../../contracts/recovery/protection.ts';
+import type { Protection } from '../../contracts/recovery/protection.ts';
+import type { FenceEvidence } from '../../contracts/recovery/recovery.ts';
+import { branchName } from '../../contracts/recovery/repository.ts';
 import { lineProblem } from '../../runners/group/ledger-log/verify.ts';
 import { decide } from '../../runners/ownership/decide.ts';
 import { parseEvents } from '../../runners/ownership/event-schema.ts';

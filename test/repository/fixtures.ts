@@ -4,7 +4,7 @@ import { globSync, mkdtempSync, rmSync, utimesSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { onTestFinished } from 'vitest';
-import type { Appended, Point, PointId } from '../../contracts/replication/repository.ts';
+import type { Appended, Point, PointId } from '../../contracts/recovery/repository.ts';
 import type { VmSpec } from '../../contracts/runner.ts';
 import type { PointWriter } from '../../lib/repository/point-writer.ts';
 import { Repository, type WriterOptions } from '../../lib/repository/repository.ts';

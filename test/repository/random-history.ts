@@ -6,7 +6,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'vitest';
-import type { Point, PointId } from '../../contracts/replication/repository.ts';
+import type { Point, PointId } from '../../contracts/recovery/repository.ts';
 import type { PointWriter } from '../../lib/repository/point-writer.ts';
 import type { Repository } from '../../lib/repository/repository.ts';
 import { accepted, described, mib, noise, openWriter, scratch, sha256 } from './fixtures.ts';

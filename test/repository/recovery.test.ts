@@ -3,7 +3,7 @@ import { MockActivityEnvironment } from '@temporalio/testing';
 import { expect, it } from 'vitest';
 import { vmName } from '../../contracts/identity.ts';
 import type { Ledger } from '../../contracts/ownership.ts';
-import type { VmSurvey } from '../../contracts/replication/recovery.ts';
+import type { VmSurvey } from '../../contracts/recovery/recovery.ts';
 import { encryptSecrets } from '../../lib/repository/registry.ts';
 import type { PointWriter } from '../../lib/repository/point-writer.ts';
 import { recoveryActivities } from '../../runners/control/recovery-activities.ts';

@@ -8,7 +8,7 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { currentBranch } from '../../contracts/replication/repository.ts';
+import { currentBranch } from '../../contracts/recovery/repository.ts';
 import { runCommand } from '../../lab/command.ts';
 import { pollUntil } from '../../lib/poll.ts';
 import { Repository } from '../../lib/repository/repository.ts';

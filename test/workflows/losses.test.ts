@@ -10,7 +10,7 @@ import { hostName } from '../../contracts/identity.ts';
 import type { HostName } from '../../contracts/identity.ts';
 import type { Ledger } from '../../contracts/ownership.ts';
 import type { SegmentLink } from '../../contracts/placement/connectivity.ts';
-import { defaultRetention } from '../../contracts/replication/repository.ts';
+import { defaultRetention } from '../../contracts/recovery/repository.ts';
 import { encryptSecrets, repositoryOf } from '../../lib/repository/registry.ts';
 import type { HostConfig } from '../../runners/config.ts';
 import { HostConnectivity } from '../../runners/host/connectivity/host-connectivity.ts';

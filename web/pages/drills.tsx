@@ -1,7 +1,7 @@
 /** Drills: starting one from a recovery plan, following it, and its report. */
 import { useEffect, useMemo, useState } from 'preact/hooks';
-import type { DrillStep, SignedDrillReport, SiteDrill } from '../../contracts/replication/drill.ts';
-import type { RecoveryPlan } from '../../contracts/replication/plan.ts';
+import type { DrillStep, SignedDrillReport, SiteDrill } from '../../contracts/recovery/drill.ts';
+import type { RecoveryPlan } from '../../contracts/recovery/plan.ts';
 import { endedMs, post, slowMs, url, useResource, useRights } from '../api.ts';
 import { spanText, timeText } from '../format.ts';
 import { Action, FormAction, goTo, type Fields } from '../parts/actions.tsx';

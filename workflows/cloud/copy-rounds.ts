@@ -10,7 +10,7 @@ import type { CloudName } from '../../contracts/cloud/places.ts';
 import { cloudTraits } from '../../contracts/cloud/traits.ts';
 import type { HostName } from '../../contracts/identity.ts';
 import type { VmEntry } from '../../contracts/ownership.ts';
-import type { PointSource } from '../../contracts/replication/restore.ts';
+import type { PointSource } from '../../contracts/recovery/restore.ts';
 import type { VmSpec } from '../../contracts/runner.ts';
 import { codedFailure } from '../failure-of.ts';
 import type { MigrationRun } from '../migration/migration-run.ts';

@@ -10,7 +10,7 @@ import { cloudTraits } from '../../contracts/cloud/traits.ts';
 import { failureReport } from '../../contracts/failures.ts';
 import type { FailureReport } from '../../contracts/failures.ts';
 import type { VmEntry } from '../../contracts/ownership.ts';
-import { restoredSpec } from '../../contracts/replication/restore.ts';
+import { restoredSpec } from '../../contracts/recovery/restore.ts';
 import { sharedDisks } from '../../contracts/runner.ts';
 import type { VmSpec } from '../../contracts/runner.ts';
 import { codedFailure } from '../failure-of.ts';

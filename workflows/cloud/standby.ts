@@ -14,7 +14,7 @@ import {
 } from '../../contracts/cloud/standby.ts';
 import type { StandbyLoan, StandbySettings, StandbyVm } from '../../contracts/cloud/standby.ts';
 import type { VmName } from '../../contracts/identity.ts';
-import type { PointSource } from '../../contracts/replication/restore.ts';
+import type { PointSource } from '../../contracts/recovery/restore.ts';
 import { failureOf } from '../failure-of.ts';
 import { requireResidency } from './recovery-steps.ts';
 import { cloudSteps } from './steps.ts';

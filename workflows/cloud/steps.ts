@@ -13,7 +13,7 @@ import type { FailureReport } from '../../contracts/failures.ts';
 import { controlTaskQueue, hostTaskQueue } from '../../contracts/identity.ts';
 import type { HostName } from '../../contracts/identity.ts';
 import { timing } from '../../contracts/limits.ts';
-import type { ReplicationHostActivities } from '../../contracts/replication/protection.ts';
+import type { ReplicationHostActivities } from '../../contracts/recovery/protection.ts';
 import { codedFailure, failureOf } from '../failure-of.ts';
 
 const retry = {

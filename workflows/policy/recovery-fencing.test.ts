@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import type { VmSurvey } from '../../contracts/replication/recovery.ts';
+import type { VmSurvey } from '../../contracts/recovery/recovery.ts';
 import { fencingOf } from './recovery-fencing.ts';
 
 const witness = { fencing: 'witness' };

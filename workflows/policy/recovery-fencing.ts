@@ -2,10 +2,10 @@
 import { isCloudName } from '../../contracts/cloud/places.ts';
 import { failureReport } from '../../contracts/failures.ts';
 import type { FailureReport } from '../../contracts/failures.ts';
-import { recoveryTiming } from '../../contracts/replication/recovery.ts';
+import { recoveryTiming } from '../../contracts/recovery/recovery.ts';
 import type {
   FenceEvidence, RecoverVmsInput, VmSurvey,
-} from '../../contracts/replication/recovery.ts';
+} from '../../contracts/recovery/recovery.ts';
 import { formatMillis } from '../../contracts/units.ts';
 
 export type Fencing = FenceEvidence | FailureReport;

@@ -8,7 +8,7 @@ import type { FailureReport } from '../../contracts/failures.ts';
 import type { VmName } from '../../contracts/identity.ts';
 import type {
   Claim, FenceEvidence, RecoverVmsInput, RecoveryRow, VmSurvey,
-} from '../../contracts/replication/recovery.ts';
+} from '../../contracts/recovery/recovery.ts';
 import { failureOf } from '../failure-of.ts';
 import { fencingOf } from '../policy/recovery-fencing.ts';
 import { claimSteps, recoverySteps } from './recovery-steps.ts';

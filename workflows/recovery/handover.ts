@@ -6,12 +6,12 @@
 import { setWorkflowOptions } from '@temporalio/workflow';
 import type { FailureReport } from '../../contracts/failures.ts';
 import type { VmName } from '../../contracts/identity.ts';
-import { bootGroups } from '../../contracts/replication/plan.ts';
-import { parseHandOverVmsInput } from '../../contracts/replication/recovery-input.ts';
-import type { HandoverOutcome, HandOverVmsInput } from '../../contracts/replication/recovery.ts';
+import { bootGroups } from '../../contracts/recovery/plan.ts';
+import { parseHandOverVmsInput } from '../../contracts/recovery/recovery-input.ts';
+import type { HandoverOutcome, HandOverVmsInput } from '../../contracts/recovery/recovery.ts';
 import { endByRows } from '../../contracts/run-end.ts';
 import { failureOf } from '../failure-of.ts';
-import { pointSteps } from '../protection/protection-steps.ts';
+import { pointSteps } from './protection-steps.ts';
 import { runPublic } from '../public-workflow.ts';
 import { controlSteps, stopSteps } from '../step-options.ts';
 import { recoveryHostSteps, recoverySteps } from './recovery-steps.ts';

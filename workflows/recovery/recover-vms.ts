@@ -7,22 +7,22 @@ import {
 } from '@temporalio/workflow';
 import type { FailureReport } from '../../contracts/failures.ts';
 import type { HostName } from '../../contracts/identity.ts';
-import { mappedSegment } from '../../contracts/replication/plan.ts';
-import type { PlanVm, RecoveryPlan } from '../../contracts/replication/plan.ts';
-import { parseRecoverVmsInput } from '../../contracts/replication/recovery-input.ts';
-import { recoveryRowsQuery } from '../../contracts/replication/recovery.ts';
+import { mappedSegment } from '../../contracts/recovery/plan.ts';
+import type { PlanVm, RecoveryPlan } from '../../contracts/recovery/plan.ts';
+import { parseRecoverVmsInput } from '../../contracts/recovery/recovery-input.ts';
+import { recoveryRowsQuery } from '../../contracts/recovery/recovery.ts';
 import type {
   RecoverVmsInput, RecoveryOutcome, RecoveryRow,
-} from '../../contracts/replication/recovery.ts';
-import { restoredSpec } from '../../contracts/replication/restore.ts';
-import type { PointSource } from '../../contracts/replication/restore.ts';
+} from '../../contracts/recovery/recovery.ts';
+import { restoredSpec } from '../../contracts/recovery/restore.ts';
+import type { PointSource } from '../../contracts/recovery/restore.ts';
 import { endByRows } from '../../contracts/run-end.ts';
 import type { VmSpec } from '../../contracts/runner.ts';
 import { describedVm } from '../../placement/fleet.ts';
 import { recoverInCloud } from '../cloud/recover-in-cloud.ts';
 import { failureOf } from '../failure-of.ts';
 import { runPublic } from '../public-workflow.ts';
-import { checkHealth, walkBootOrder } from '../restore/plan-steps.ts';
+import { checkHealth, walkBootOrder } from './plan-steps.ts';
 import { restoreControlSteps, restoreSteps } from '../step-options.ts';
 import { claimVms, forEachRow, newRow, surveyVms, unconfirmedLoss } from './claim.ts';
 import type { Candidate } from './claim.ts';

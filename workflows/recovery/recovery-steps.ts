@@ -4,7 +4,7 @@ import { controlTaskQueue, hostTaskQueue } from '../../contracts/identity.ts';
 import type { HostName } from '../../contracts/identity.ts';
 import type {
   RecoveryControlActivities, RecoveryHostActivities,
-} from '../../contracts/replication/recovery.ts';
+} from '../../contracts/recovery/recovery.ts';
 import { hostDefaults } from '../step-options.ts';
 
 const { retry } = hostDefaults;

@@ -7,12 +7,12 @@ import {
 } from '../../../client/operations/restores.ts';
 import { CodedError } from '../../../contracts/failures.ts';
 import type { Snapshot } from '../../../contracts/guest/snapshot.ts';
-import { pointText } from '../../../contracts/replication/restore.ts';
+import { pointText } from '../../../contracts/recovery/restore.ts';
 import { readVmName, type Context } from '../../context.ts';
 import { exitCodes } from '../../exit-codes.ts';
 import { done, table, type CommandResult } from '../../output.ts';
 import { untilInterrupted } from '../../watch.ts';
-import { followRestore } from '../restore/restore.ts';
+import { followRestore } from '../recovery/restore.ts';
 
 async function create(
   context: Context, run: ResultOf<typeof createSnapshot>, vm: string, name: string,

@@ -3,7 +3,7 @@ import { chownSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { CodedError } from '../../../contracts/failures.ts';
-import type { BranchId, RepositoryAccess } from '../../../contracts/replication/repository.ts';
+import type { BranchId, RepositoryAccess } from '../../../contracts/recovery/repository.ts';
 import { ReplicaProcess } from '../../../lib/repository/replica-process.ts';
 import { Repository } from '../../../lib/repository/repository.ts';
 import { imageNode } from '../../../runners/hypervisor/command-line.ts';

@@ -4,9 +4,9 @@
  */
 import { existsSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { DrillReport } from '../../../contracts/replication/drill.ts';
-import { recoveryTiming } from '../../../contracts/replication/recovery.ts';
-import type { RecoveryRow } from '../../../contracts/replication/recovery.ts';
+import type { DrillReport } from '../../../contracts/recovery/drill.ts';
+import { recoveryTiming } from '../../../contracts/recovery/recovery.ts';
+import type { RecoveryRow } from '../../../contracts/recovery/recovery.ts';
 import { CodedError } from '../../../contracts/failures.ts';
 import { bytes, formatBytes, formatMillis } from '../../../contracts/units.ts';
 import { probeAccelerator } from '../../../infra/doctor/accelerator.ts';

@@ -157,7 +157,7 @@ impl Branch {
         parallel(chain, REQUESTS, |entry| self.repository.object(&entry.object.path))
     }
 
-    /// `Point` of contracts/replication/repository.ts.
+    /// `Point` of contracts/recovery/repository.ts.
     pub(crate) fn point_json(&self, point: &Manifest, sequence: u64, stored_at_ms: u64) -> Value {
         let files: Value = point.files.iter().map(|(name, file)| (name.clone(), file.0)).collect();
         let mut value = json!({
@@ -179,7 +179,7 @@ impl Branch {
         self.point_json(point, entry.sequence, entry.time_ms)
     }
 
-    /// `Branch` of contracts/replication/repository.ts; `None` if no more than its seal is left.
+    /// `Branch` of contracts/recovery/repository.ts; `None` if no more than its seal is left.
     pub(crate) fn describe(&self) -> Result<Option<Value>> {
         let log = self.log(0)?;
         let (Some(last), Some((sequence, head))) = (log.last(), self.head(&log)?) else {

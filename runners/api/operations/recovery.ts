@@ -4,7 +4,7 @@ import { listPoints, listProtections, protectVm } from '../../../client/operatio
 import {
   cloneVm, deleteSnapshot, listSnapshots, restoreVm, revertSnapshot,
 } from '../../../client/operations/restores.ts';
-import { protectedVms } from '../../../contracts/replication/protection.ts';
+import { protectedVms } from '../../../contracts/recovery/protection.ts';
 import { guard, type Handler } from '../defined.ts';
 import { isMember, needsClusterRole, refuseReservedName } from '../member-limits.ts';
 import { requireSnapshot, restoredPoint, usable, usableSnapshots } from '../own-points.ts';

@@ -3,7 +3,7 @@ import type {
   LossConsent, SegmentLink, SourceConnections,
 } from '../../../contracts/placement/connectivity.ts';
 import { failureReport, type FailureReport } from '../../../contracts/failures.ts';
-import type { RepositoryVerdict } from '../../../contracts/replication/repository-check.ts';
+import type { RepositoryVerdict } from '../../../contracts/recovery/repository-check.ts';
 
 export interface Loss {
   readonly of: 'network' | 'protection';

@@ -1,7 +1,7 @@
 /** Warns before a VM's replication misses its RPO, from its writes and the repository's path. */
 import type { ForecastRecord, Quantiles, TimeRange } from '../../../contracts/forecast/forecast.ts';
-import type { TakenPoint } from '../../../contracts/replication/protection.ts';
-import { pointIntervalMs } from '../replication/rpo.ts';
+import type { TakenPoint } from '../../../contracts/recovery/protection.ts';
+import { pointIntervalMs } from '../recovery/replication/rpo.ts';
 import type { PathHistory } from './path-history.ts';
 
 /** The time for a smaller point is mostly round trips, which say nothing of the path's rate. */

@@ -4,7 +4,7 @@
  */
 import type { Logger } from 'pino';
 import type { VmName } from '../../../contracts/identity.ts';
-import { isIsolatedSegment } from '../../../contracts/replication/restore.ts';
+import { isIsolatedSegment } from '../../../contracts/recovery/restore.ts';
 import type { AddressRoutes } from '../../gates/address-routes.ts';
 import { readLinks, type Link, type UnpluggedTaps } from '../../gates/links.ts';
 import { MonitorProcess } from '../../gates/monitor-process.ts';

@@ -6,7 +6,7 @@ import type { Logger } from 'pino';
 import { readFailure } from '../../../contracts/failures.ts';
 import type { GossipedHost } from '../../../contracts/host-capacity.ts';
 import type { LedgerKeeping } from '../../../contracts/ledger-group.ts';
-import type { ReplicationStatus } from '../../../contracts/replication/protection.ts';
+import type { ReplicationStatus } from '../../../contracts/recovery/protection.ts';
 import {
   reportLimits, reportTiming, statusReport, type ReportReply,
 } from '../../../contracts/status/reports.ts';

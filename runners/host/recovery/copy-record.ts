@@ -5,7 +5,7 @@
 import { join } from 'node:path';
 import { z } from 'zod';
 import type { VmEntry } from '../../../contracts/ownership.ts';
-import { protection } from '../../../contracts/replication/protection.ts';
+import { protection } from '../../../contracts/recovery/protection.ts';
 import { readChecked, removeFile, writeDurably } from '../../hypervisor/durable-file.ts';
 import type { VmPaths } from '../../hypervisor/vm-directory.ts';
 

@@ -1,7 +1,7 @@
 import { setImmediate as settle } from 'node:timers/promises';
 import { expect, it } from 'vitest';
 import { vmName } from '../../../contracts/identity.ts';
-import type { Protection } from '../../../contracts/replication/protection.ts';
+import type { Protection } from '../../../contracts/recovery/protection.ts';
 import { WitnessLeases } from './witness-leases.ts';
 
 const entry = (branch = 'b1', fencing = 'witness') =>

@@ -6,8 +6,8 @@
 import type { Logger } from 'pino';
 import type { VmName } from '../../../contracts/identity.ts';
 import type { VmEntry } from '../../../contracts/ownership.ts';
-import type { Protection } from '../../../contracts/replication/protection.ts';
-import { recoveryTiming } from '../../../contracts/replication/recovery.ts';
+import type { Protection } from '../../../contracts/recovery/protection.ts';
+import { recoveryTiming } from '../../../contracts/recovery/recovery.ts';
 
 const askEveryMs = 5_000;
 

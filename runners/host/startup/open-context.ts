@@ -49,7 +49,7 @@ import { offlineProtocol } from '../offline/file-link.ts';
 import { HostGates, type HostGatesOptions } from '../fencing/vm-gates.ts';
 import { openVolumeAccess } from '../fencing/volume-access.ts';
 import { HostForecasts } from '../forecast/host-forecasts.ts';
-import { HostReplication } from '../replication/host-replication.ts';
+import { HostReplication } from '../recovery/replication/host-replication.ts';
 import { SettingsStore } from '../rollout/settings-store.ts';
 import { MemoryAdmission } from '../vm/memory-admission.ts';
 import { openStores } from './stores.ts';

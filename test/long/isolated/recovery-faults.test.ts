@@ -5,8 +5,8 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { vmName } from '../../../contracts/identity.ts';
-import type { RecoveryRow } from '../../../contracts/replication/recovery.ts';
-import type { Branch } from '../../../contracts/replication/repository.ts';
+import type { RecoveryRow } from '../../../contracts/recovery/recovery.ts';
+import type { Branch } from '../../../contracts/recovery/repository.ts';
 import { mib } from '../../../contracts/units.ts';
 import { specOf } from '../../../lab/bench/engines/direct.ts';
 import { runCommand } from '../../../lab/command.ts';

@@ -2,8 +2,8 @@
 import { randomBytes } from 'node:crypto';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { vmName } from '../../../contracts/identity.ts';
-import type { TakenPoint } from '../../../contracts/replication/protection.ts';
-import type { RecoveryRow } from '../../../contracts/replication/recovery.ts';
+import type { TakenPoint } from '../../../contracts/recovery/protection.ts';
+import type { RecoveryRow } from '../../../contracts/recovery/recovery.ts';
 import { mib } from '../../../contracts/units.ts';
 import { specOf } from '../../../lab/bench/engines/direct.ts';
 import { imageDirectory } from '../../../lab/compose.ts';

@@ -7,7 +7,7 @@ import { basename, join } from 'node:path';
 import { expect } from 'vitest';
 import { vmName } from '../../../contracts/identity.ts';
 import type { VmEntry } from '../../../contracts/ownership.ts';
-import type { Point } from '../../../contracts/replication/repository.ts';
+import type { Point } from '../../../contracts/recovery/repository.ts';
 import type { VmSpec } from '../../../contracts/runner.ts';
 import { mib } from '../../../contracts/units.ts';
 import { GapMeter } from '../../../lab/client/gaps.ts';

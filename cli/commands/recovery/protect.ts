@@ -1,0 +1,53 @@
+/** `novacron protect`, `unprotect` and `backup`. */
+import { rpoText, stateText } from '../../../client/diagnosis/replication-text.ts';
+import { backupVm, protectVm, unprotectVm } from '../../../client/operations/protection.ts';
+import type { Run } from '../../../client/run.ts';
+import type {
+  ProtectionOutcome, ReplicationStatus,
+} from '../../../contracts/recovery/protection.ts';
+import { formatBytes } from '../../../contracts/units.ts';
+import type { Context } from '../../context.ts';
+import { exitCodeOfFailure, exitCodes } from '../../exit-codes.ts';
+import { failureLines, printable, type CommandResult } from '../../output.ts';
+import { untilInterrupted } from '../../watch.ts';
+
+const pointLines = ({ point }: ProtectionOutcome): string[] => (point === null ? []
+  : [`point ${new Date(point.capturedAtMs).toISOString()}: ${point.consistency === 'stopped'
+    ? 'of the stopped VM' : `${point.consistency}-consistent`}, ${
+    formatBytes(point.changedBytes)} changed`]);
+
+const policyLines = ({ vm, protection: policy }: ProtectionOutcome): string[] => (policy === null
+  ? [] : [`${vm} is protected in ${policy.repository}: RPO ${rpoText(policy.rpoMs)}, ${
+    policy.fencing} fencing${policy.group === null ? '' : `, group ${policy.group}`}`]);
+
+async function follow(
+  context: Context, run: Run<ProtectionOutcome, ReplicationStatus>, vm: string,
+  linesOf: (outcome: ProtectionOutcome) => string[],
+): Promise<CommandResult> {
+  let shown = '';
+  const onProgress = (status: ReplicationStatus): void => {
+    const line = `${vm}: ${printable(stateText(status))}\n`;
+    if (line !== shown) context.world.stderr.write(shown = line);
+  };
+  const outcome = await untilInterrupted(context, (signal) => run.wait({ onProgress, signal }));
+  if (outcome === null) {
+    return { exitCode: exitCodes.interrupted, fields: { vm },
+      lines: [`the host goes on; see \`novacron why ${vm}\``] };
+  }
+  const { protection, point, failure } = outcome;
+  return {
+    exitCode: failure === null ? exitCodes.ok : exitCodeOfFailure(failure.code),
+    fields: { vm, protection, point, ...(failure === null ? {} : { failure }) },
+    lines: failure === null ? linesOf(outcome) : [...failureLines(failure),
+      ...protection === null ? [] : [`the policy is set; see \`novacron why ${vm}\``]],
+  };
+}
+
+export function addProtectCommands(context: Context): void {
+  const { offer } = context;
+  offer(protectVm, (run, { vm }) =>
+    follow(context, run, vm, (outcome) => [...policyLines(outcome), ...pointLines(outcome)]));
+  offer(unprotectVm, (run, { vm }) =>
+    follow(context, run, vm, () => [`${vm} is not protected; its points stay in the repository`]));
+  offer(backupVm, (run, { vm }) => follow(context, run, vm, pointLines));
+}

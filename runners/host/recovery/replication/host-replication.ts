@@ -1,0 +1,323 @@
+/**
+ * Replication on one host: a Replicator for each VM that has files here, fed by the ledger, and the
+ * hooks by which starts, stops and migrations keep a VM's chain of points unbroken.
+ */
+import { EventEmitter } from 'node:events';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { isDeepStrictEqual } from 'node:util';
+import { CodedError, type FailureCode } from '../../../../contracts/failures.ts';
+import type { MigrationId, VmName } from '../../../../contracts/identity.ts';
+import type { Ledger, VmEntry } from '../../../../contracts/ownership.ts';
+import type {
+  GroupStep, Protection, ReplicationStatus, TakenPoint,
+} from '../../../../contracts/recovery/protection.ts';
+import type { Point, RepositoryEntry } from '../../../../contracts/recovery/repository.ts';
+import { sharedDisks, type VmSpec } from '../../../../contracts/runner.ts';
+import { pollUntil } from '../../../../lib/poll.ts';
+import { findRepository, repositoryOf } from '../../../../lib/repository/registry.ts';
+import type { Repository } from '../../../../lib/repository/repository.ts';
+import { onMachine } from '../../../../lib/repository/usability.ts';
+import type { DiskWatcher } from '../../../hypervisor/hypervisor.ts';
+import { statusReply } from '../../../hypervisor/qmp/replies.ts';
+import type { VmMonitor } from '../../../hypervisor/vm-monitor.ts';
+import type { HostGates } from '../../fencing/vm-gates.ts';
+import type { HostForecasts } from '../../forecast/host-forecasts.ts';
+import { accepted } from './capture-session.ts';
+import { unlessAborted } from './disk-capture.ts';
+import { GroupCut } from './group-cut.ts';
+import {
+  interrupted, Replicator, switchoverMark, type ReplicatorParts, type Request,
+} from './replicator.ts';
+import { forgetCleanStop, readCleanStop, recordCleanStop, takenPoint } from './vm-files.ts';
+
+const tickEveryMs = 100;
+const scanEveryMs = 2_000;
+/** A stop waits this long for its closing point, which is otherwise read from the files later. */
+const closingMsMax = 20_000;
+
+export interface ReplicationOptions extends Pick<ReplicatorParts, 'host' | 'hypervisor' | 'log'> {
+  readonly ledger: Pick<Ledger, 'readVm' | 'watchVm' | 'listRepositories'>;
+  readonly payloadKeysPath: string | null;
+  readonly gates: Pick<HostGates, 'pause'>;
+  readonly forecasts?: Pick<HostForecasts, 'pointStored' | 'rpoRisk'>;
+}
+
+interface ReplicationEvents {
+  /** The ledger entry of a VM that has files here, and each change of it. */
+  entry: [vm: VmName, entry: VmEntry | null];
+  point: [point: TakenPoint];
+  /** A caller has got its point, and may ask for the status next. */
+  requestedPoint: [];
+  failure: [code: FailureCode, vm: VmName];
+}
+
+export class HostReplication implements DiskWatcher {
+  readonly events = new EventEmitter<ReplicationEvents>();
+  readonly #options: ReplicationOptions;
+  readonly #replicators = new Map<VmName, Replicator>();
+  readonly #watches = new Map<VmName, AbortController>();
+  readonly #repositories = new Map<string, RepositoryEntry>();
+  readonly #groupCuts = new Map<VmName, GroupCut>();
+  #timers: readonly NodeJS.Timeout[] = [];
+
+  constructor(options: ReplicationOptions) {
+    this.#options = options;
+    options.hypervisor.watchDisks(this);
+  }
+
+  start(): void {
+    const scan = (): void => void this.#scan().catch((error: unknown) => {
+      this.#options.log.error({ error: String(error) }, 'listing the VMs failed');
+    });
+    const tick = (): void => this.#replicators.forEach((replicator) => replicator.tick());
+    this.#timers = [setInterval(scan, scanEveryMs), setInterval(tick, tickEveryMs)];
+    scan();
+  }
+
+  async #scan(): Promise<void> {
+    const known = [...this.#replicators];
+    const vms = await this.#options.hypervisor.names();
+    for (const vm of vms) this.#of(vm);
+    for (const [vm, { isSuspended }] of known) {
+      if (!isSuspended && !vms.includes(vm)) void this.#drop(vm);
+    }
+  }
+
+  #of(vm: VmName): Replicator {
+    const replicator = this.#replicators.get(vm) ?? new Replicator(vm, {
+      ...this.#options, openRepository: (name) => this.openRepository(name),
+      onPoint: (point, { repository, rpoMs }, tookMs) => {
+        this.events.emit('point', point);
+        this.#options.forecasts?.pointStored(vm, repository, { ...point, rpoMs, tookMs });
+      },
+      onFailure: ({ code }) => this.events.emit('failure', code, vm),
+    });
+    this.#replicators.set(vm, replicator);
+    if (!this.#watches.has(vm)) void this.#watch(vm, replicator);
+    return replicator;
+  }
+
+  /** The entry that the ledger last sent for a VM with files here. */
+  lastEntry(vm: VmName): VmEntry | null {
+    return this.#replicators.get(vm)?.entry ?? null;
+  }
+
+  /** The watch survives outages of the ledger; the next scan replaces one that has failed. */
+  async #watch(vm: VmName, replicator: Replicator): Promise<void> {
+    const watch = new AbortController();
+    this.#watches.set(vm, watch);
+    try {
+      for await (const entry of this.#options.ledger.watchVm(vm, watch.signal)) {
+        replicator.follow(entry);
+        this.events.emit('entry', vm, entry);
+      }
+    } catch (error) {
+      this.#options.log.warn({ vm, error: String(error) }, 'following the ledger failed');
+    } finally {
+      if (this.#watches.get(vm) === watch) this.#watches.delete(vm);
+    }
+  }
+
+  /** The replicator, once it has seen what the ledger holds now. */
+  async #current(vm: VmName): Promise<Replicator> {
+    await this.#options.hypervisor.identity(vm).catch((error: unknown) => {
+      throw new CodedError('ownership/refused', `${vm} is not on ${this.#options.host}`, error);
+    });
+    const replicator = this.#of(vm);
+    const isCurrent = await pollUntil(
+      async () => isDeepStrictEqual(await this.#options.ledger.readVm(vm), replicator.entry),
+      { timeoutMs: scanEveryMs, intervalMs: 20 });
+    if (isCurrent === null) throw interrupted(`the ledger entry of ${vm} keeps changing`);
+    return replicator;
+  }
+
+  /** Falls back on the last known settings while the ledger is unreachable. */
+  async openRepository(name: string): Promise<Repository> {
+    const entry = await findRepository(this.#options.ledger, name).catch((error: unknown) => {
+      const known = this.#repositories.get(name);
+      const isOutage = error instanceof CodedError && error.code === 'ownership/unreachable';
+      if (isOutage && known !== undefined) return known;
+      throw error;
+    });
+    this.#repositories.set(name, entry);
+    return repositoryOf(entry, this.#options.payloadKeysPath);
+  }
+
+  /** See ReplicationHostActivities. */
+  async check(vm: VmName, { repository }: Protection, signal: AbortSignal): Promise<void> {
+    await (await (await this.#current(vm)).captureOfVmm())?.bitmaps();
+    // An edge host learns of a repository only once it protects one of its VMs.
+    const known = await this.#options.ledger.listRepositories();
+    if (!known.some(({ name }) => name === repository)) return;
+    await (await this.openRepository(repository)).withSignal(signal).check()
+      .catch((error: unknown) => { throw onMachine(this.#options.host, error); });
+  }
+
+  /** See ReplicationHostActivities. */
+  async takePoint(
+    vm: VmName, request: Omit<Request, 'isExplicit'> = {},
+  ): Promise<TakenPoint> {
+    const point = await (await this.#current(vm)).attempt({ ...request, isExplicit: true })
+      .catch((error: unknown) => { throw onMachine(this.#options.host, error); });
+    if (point === null) throw new CodedError('internal', `${vm} got no point`);
+    this.events.emit('requestedPoint');
+    return takenPoint(point);
+  }
+
+  /** See ReplicationHostActivities. */
+  stepGroupPoint({ vm, set, step }: GroupStep): Promise<TakenPoint | null> {
+    if (step === 'prepare') {
+      this.#groupCuts.set(vm, new GroupCut({
+        set, pauseNetwork: (during) => this.#options.gates.pause(vm, during),
+        takePoint: (quiescer) => this.takePoint(vm, { quiescer }),
+      }));
+    }
+    const cut = this.#groupCuts.get(vm);
+    return cut?.id === set.id ? cut.step(step)
+      : Promise.reject(new CodedError('replication/group', `${vm} is not prepared for ${set.id}`));
+  }
+
+  async status(): Promise<readonly ReplicationStatus[]> {
+    const all = await Promise.all([...this.#replicators.values()].map((one) => one.status()));
+    return all.filter((status) => status !== null).map((status) => {
+      const isMet = status.missed === null && status.state !== 'stopped';
+      const atRisk = isMet ? this.#options.forecasts?.rpoRisk(status.vm) : null;
+      return atRisk ? { ...status, atRisk } : status;
+    });
+  }
+
+  /** Writes a heartbeat to the entry's branch now. Throws if the store is unreachable. */
+  confirm({ vm, epoch, protection }: VmEntry): Promise<'accepted' | 'sealed'> {
+    const { host, hypervisor } = this.#options;
+    return this.suspended(vm, async () => {
+      if (protection === undefined) throw new CodedError('replication/unprotected', vm);
+      const opened = await (await this.openRepository(protection.repository)).openWriter({
+        vm: protection.id, branch: protection.branch, epoch, details: { host, protection },
+        spoolDirectory: hypervisor.paths(vm).directory,
+      });
+      if (opened.outcome === 'sealed') return 'sealed';
+      await accepted(opened).writer.close();
+      return 'accepted';
+    });
+  }
+
+  /** Runs `work` while replication neither reads the VM's disks nor writes to its branch. */
+  suspended<T>(vm: VmName, work: () => Promise<T>): Promise<T> {
+    return this.#of(vm).suspended(work);
+  }
+
+  /** Runs `edit`, which gives the VM's VMM that spec, between two points. */
+  aroundLiveEdit(vm: VmName, { disks }: VmSpec, edit: () => Promise<void>): Promise<void> {
+    const replicator = this.#of(vm);
+    return replicator.suspended(async () => {
+      const capture = replicator.isActive ? await replicator.captureOfVmm() : null;
+      await capture?.tidy();
+      // A bitmap grows with its disk, but counts only if every disk has it.
+      if (capture !== null && capture.target.disks.length !== disks.length) {
+        await capture.forget((await capture.bitmaps()).map(({ mark }) => mark));
+      }
+      await edit().finally(() => replicator.forgetDisks());
+    });
+  }
+
+  /** Declares that the files of a stopped VM equal a point, which saves their comparison. */
+  async expectDisks(vm: VmName, point: Point): Promise<void> {
+    const { hypervisor } = this.#options;
+    await recordCleanStop(hypervisor.paths(vm), await hypervisor.spec(vm), point);
+    this.#of(vm).wake();
+  }
+
+  aroundColdStart(vm: VmName, launch: () => Promise<VmMonitor>): Promise<VmMonitor> {
+    const { hypervisor } = this.#options;
+    const replicator = this.#of(vm);
+    return replicator.suspended(async () => {
+      const spec = await hypervisor.spec(vm);
+      // Nothing shows whether a shared volume has been written since.
+      const clean = sharedDisks(spec).length > 0
+        ? null : await readCleanStop(hypervisor.paths(vm), spec);
+      const monitor = await launch();
+      await Promise.all([forgetCleanStop(hypervisor.paths(vm)), replicator.freeze.forget()]);
+      const isWanted = replicator.entry === null || replicator.entry.protection !== undefined;
+      if (clean?.isIntact === true && isWanted) await this.#track(vm, clean.mark);
+      return monitor;
+    });
+  }
+
+  /** Without the bitmap the disks are compared, so a failure must not keep the VM from running. */
+  async #track(vm: VmName, mark: string): Promise<void> {
+    try {
+      await (await this.#of(vm).captureOfVmm())?.track(mark);
+    } catch (error) {
+      this.#options.log.warn({ vm, error: String(error) }, 'the disks will be compared');
+    }
+  }
+
+  async powerOff(vm: VmName, { qmp }: VmMonitor, graceMs: number): Promise<boolean> {
+    const { hypervisor, log } = this.#options;
+    const replicator = this.#of(vm);
+    const isShutDown = async (): Promise<boolean> =>
+      (await qmp.execute('query-status', { reply: statusReply })).status === 'shutdown';
+    // An earlier runner may have died at this step.
+    if (!replicator.isActive && !await isShutDown()) return false;
+    await qmp.execute('set-action', { arguments: { shutdown: 'pause' } });
+    await qmp.execute('system_powerdown');
+    if (await pollUntil(isShutDown, { timeoutMs: graceMs, intervalMs: 50 }) === null) {
+      throw new CodedError('vmm/timeout', `the guest is still running after ${graceMs} ms`);
+    }
+    const point = await unlessAborted(
+      replicator.attempt({ isExplicit: true }), AbortSignal.timeout(closingMsMax),
+    ).catch((error: unknown) => {
+      log.warn({ vm, error: String(error) }, 'the closing point will be read from the files');
+      return null;
+    });
+    await replicator.suspended(async () => {
+      // The VMM may exit before it replies.
+      await qmp.execute('quit').catch(() => undefined);
+      await hypervisor.waitExit({ vm, timeoutMs: closingMsMax });
+      if (point !== null) await this.expectDisks(vm, point);
+    });
+    return true;
+  }
+
+  async aroundRemoval(vm: VmName, remove: () => Promise<void>): Promise<void> {
+    const replicator = this.#replicators.get(vm);
+    await replicator?.handedOff();
+    replicator?.endSwitchover();
+    await (replicator?.suspended(remove) ?? remove());
+  }
+
+  async #drop(vm: VmName): Promise<void> {
+    const replicator = this.#replicators.get(vm);
+    this.#watches.get(vm)?.abort();
+    this.#watches.delete(vm);
+    for (const map of [this.#replicators, this.#groupCuts]) map.delete(vm);
+    await replicator?.suspended(async () => replicator.follow(null));
+  }
+
+  /** Source of a migration: resolves when the VMM holds no snapshot, and takes none until `end`. */
+  switchoverOf(vm: VmName): { readonly begin: () => Promise<void>; readonly end: () => void } {
+    const replicator = this.#of(vm);
+    return { begin: () => replicator.holdForSwitchover(), end: () => replicator.endSwitchover() };
+  }
+
+  /** Target of a migration: returns the step that starts tracking once the disks are complete. */
+  arrivalOf(vm: VmName, migration: MigrationId): () => Promise<void> {
+    const replicator = this.#of(vm);
+    // Ahead of the blackout, which has no time for reading files.
+    const capture = replicator.captureOfVmm().catch(() => null);
+    return async () => {
+      const { entry } = replicator;
+      if (entry?.protection === undefined || sharedDisks(entry.spec).length > 0) return;
+      await (await capture)?.track(switchoverMark(migration)).catch((error: unknown) => {
+        this.#options.log.warn({ vm, error: String(error) }, 'the disks will be compared');
+      });
+    };
+  }
+
+  /** The bitmaps stay in the VMMs for the next runner. */
+  async close(): Promise<void> {
+    this.#timers.forEach(clearInterval);
+    const drops = [...this.#replicators.keys()].map((vm) => this.#drop(vm));
+    await Promise.race([Promise.all(drops), sleep(scanEveryMs, null, { ref: false })]);
+  }
+}

@@ -1,0 +1,87 @@
+/** Sets and ends a VM's protection, and takes points on demand. Hosts follow the ledger. */
+import { setCurrentDetails, setWorkflowOptions, sleep, uuid4 } from '@temporalio/workflow';
+import type { VmName } from '../../contracts/identity.ts';
+import type {
+  Protection, ProtectionOutcome, ProtectVmInput, TakenPoint, UnprotectVmInput, VmRequest,
+} from '../../contracts/recovery/protection.ts';
+import { endByFailure } from '../../contracts/run-end.ts';
+import {
+  parseBackupVmInput, parseProtectVmInput, parseUnprotectVmInput,
+} from '../../contracts/recovery/protection-input.ts';
+import { codedFailure, failureOf } from '../failure-of.ts';
+import { runPublic } from '../public-workflow.ts';
+import { keepGroupPoints } from './group-points.ts';
+import { checkSteps, pointSteps, policySteps } from './protection-steps.ts';
+
+/** A VM may migrate between the lookup of its host and the point. */
+const relocationCountMax = 5;
+
+type Reached = { protection: Protection | null; point: TakenPoint | null };
+
+function run<Input extends VmRequest>(
+  raw: unknown, parse: Parameters<typeof runPublic<Input, ProtectionOutcome>>[1]['parse'],
+  steps: (input: Input, reached: Reached) => Promise<void>,
+): Promise<ProtectionOutcome> {
+  return runPublic<Input, ProtectionOutcome>(raw, {
+    parse, endOf: ({ failure }) => endByFailure(failure),
+    run: async (input) => {
+      const reached: Reached = { protection: null, point: null };
+      const failure = await steps(input, reached).then(() => null, failureOf);
+      return { version: 1, vm: input.vm, ...reached, failure };
+    },
+  });
+}
+
+/** Takes a point of a protected VM on the host that has it. */
+export async function takePoint(vm: VmName, reached: Partial<Reached> = {}) {
+  for (let count = 0; ; count += 1) {
+    const [found] = await policySteps.listProtected({ vm });
+    if (found === undefined) throw codedFailure('replication/unprotected', vm);
+    const { host, protection } = found;
+    reached.protection = protection;
+    setCurrentDetails(`\`${host}\` stores a point of \`${vm}\` in \`${protection.repository}\``);
+    try {
+      const freeze = protection.applicationConsistentEveryMs !== null;
+      const point = reached.point = await pointSteps(host).takePoint({ vm, freeze });
+      return { host, point, repository: protection.repository };
+    } catch (error) {
+      if (failureOf(error).code !== 'ownership/refused' || count >= relocationCountMax) throw error;
+      await sleep(1_000);
+    }
+  }
+}
+
+/** Records a policy. A witness lease ends only once the branch no longer promises it. */
+async function record(vm: VmName, protection: Protection | null, force = false): Promise<void> {
+  const [before] = await policySteps.listProtected({ vm });
+  if (before?.protection.fencing === 'witness'
+    && (protection?.fencing !== 'witness' || protection.branch !== before.protection.branch)) {
+    await policySteps.recordProtection(
+      { vm, protection: { ...before.protection, witnessEnding: true } });
+    if (!force) await checkSteps(before.host).confirmWitnessEnding({ vm });
+  }
+  await policySteps.recordProtection({ vm, protection });
+}
+
+/** Workflow `protectVm`. The policy stays if the first point fails, and the host keeps trying. */
+export const protectVm = (raw: unknown): Promise<ProtectionOutcome> =>
+  run<ProtectVmInput>(raw, parseProtectVmInput, async ({ vm, wait, settings }, reached) => {
+    const unique = uuid4().slice(0, 8);
+    const { host, protection } = await policySteps.planProtection({ vm, unique, ...settings });
+    await checkSteps(host).checkProtection({ vm, protection });
+    await record(vm, protection);
+    reached.protection = protection;
+    if (protection.group !== null) await keepGroupPoints(protection.group);
+    if (wait) await takePoint(vm, reached);
+  });
+setWorkflowOptions({ versioningBehavior: 'AUTO_UPGRADE' }, protectVm);
+
+/** Workflow `unprotectVm`. The points stay in the repository. */
+export const unprotectVm = (raw: unknown): Promise<ProtectionOutcome> =>
+  run<UnprotectVmInput>(raw, parseUnprotectVmInput, ({ vm, force }) => record(vm, null, force));
+setWorkflowOptions({ versioningBehavior: 'AUTO_UPGRADE' }, unprotectVm);
+
+/** Workflow `backupVm`: one point of a protected VM, running or stopped. */
+export const backupVm = (raw: unknown): Promise<ProtectionOutcome> =>
+  run(raw, parseBackupVmInput, async ({ vm }, reached) => void await takePoint(vm, reached));
+setWorkflowOptions({ versioningBehavior: 'AUTO_UPGRADE' }, backupVm);

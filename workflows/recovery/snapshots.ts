@@ -1,0 +1,69 @@
+/** Snapshots and clones of a protected VM, on its recovery points. */
+import { setWorkflowOptions, uuid4 } from '@temporalio/workflow';
+import {
+  snapshotPoint, type CloneVmInput, type RevertVmInput, type SnapshotVmInput,
+} from '../../contracts/guest/snapshot.ts';
+import { pointText, type RestoreOutcome } from '../../contracts/recovery/restore.ts';
+import { lifecycleRunEnd } from '../../contracts/run-end.ts';
+import type { VmSpec } from '../../contracts/runner.ts';
+import {
+  parseCloneVmInput, parseRevertVmInput, parseSnapshotVmInput,
+} from '../../contracts/workflow-input.ts';
+import { takePoint } from './protect-vm.ts';
+import { runPublic } from '../public-workflow.ts';
+import { restoreControlSteps, restoreSteps } from '../step-options.ts';
+import { whileStopped } from '../vm/edit-vm.ts';
+import { restoreCopy, restoreInPlace, runRestore } from './restore-vm.ts';
+
+/** Workflow `snapshotVm`: takes a point and keeps it under a name. */
+export function snapshotVm(raw: unknown): Promise<RestoreOutcome> {
+  return runPublic(raw, { parse: parseSnapshotVmInput, run: keep, endOf: lifecycleRunEnd });
+}
+setWorkflowOptions({ versioningBehavior: 'AUTO_UPGRADE' }, snapshotVm);
+
+/** Workflow `revertVm`: shuts the VM down and boots it from a snapshot. */
+export function revertVm(raw: unknown): Promise<RestoreOutcome> {
+  return runPublic(raw, { parse: parseRevertVmInput, run: revert, endOf: lifecycleRunEnd });
+}
+
+/** Workflow `cloneVm`: boots a disconnected copy of the VM as it is now, or of a snapshot. */
+export function cloneVm(raw: unknown): Promise<RestoreOutcome> {
+  return runPublic(raw, { parse: parseCloneVmInput, run: clone, endOf: lifecycleRunEnd });
+}
+
+const keep = ({ vm, snapshot: name }: SnapshotVmInput): Promise<RestoreOutcome> =>
+  runRestore(vm, false, async (_run, points) => {
+    const { host, repository, point } = await takePoint(vm);
+    const { branch, sequence } = point;
+    await restoreSteps(host).keepSnapshot(
+      { name, source: { repository, vm: point.vm, branch, sequence } });
+    points.point = { branch, sequence, takenAtMs: point.capturedAtMs };
+    const { epoch, desired } = await restoreControlSteps.locate({ vm });
+    return { host, epoch, runState: desired, incarnation: null };
+  });
+
+const revert = (input: RevertVmInput): Promise<RestoreOutcome> =>
+  runRestore(input.vm, input.wait, async (run, points) => {
+    const { vm, request, snapshot } = input;
+    const point = snapshotPoint(snapshot);
+    const { host, repository, isRunning } =
+      await restoreControlSteps.planRestoreInPlace({ vm, mayRun: true });
+    const restore = () =>
+      restoreInPlace(run, { version: 1, vm, request, point, replace: true }, points);
+    if (!isRunning) return restore();
+    // A mistyped name must not stop the VM.
+    await restoreSteps(host).findPoint({ repository, vm, point });
+    return whileStopped(run, input, async () => void await restore());
+  });
+
+/** Unlike a restored copy, a clone is a new machine, and counts against its project's quota. */
+const cloneIdentity = ({ uuid, project }: VmSpec): Partial<VmSpec> =>
+  ({ ...(uuid && { uuid: uuid4() }), ...(project && { project }) });
+
+const clone = (input: CloneVmInput): Promise<RestoreOutcome> =>
+  runRestore(input.as, input.wait, async (run, points) => {
+    const { vm, snapshot } = input;
+    const point = snapshot === undefined
+      ? pointText((await takePoint(vm)).point) : snapshotPoint(snapshot);
+    return restoreCopy(run, { ...input, point }, points, cloneIdentity);
+  });
