@@ -14,6 +14,9 @@ import { explainEntry, explainMigrationState, explainSiteLease, silenceOf } from
 import type { Explanation, Silence } from './explain.ts';
 import { withReplication } from './replication-text.ts';
 
+/** A frozen Temporal must not hold up what the ledger can explain. */
+const listMsMax = 5_000;
+
 /** Records an unreachable service as a finding instead of failing. */
 async function orSilent<T>(
   answer: Promise<T>, silent: string[],
@@ -38,8 +41,9 @@ function openMigrationOf(entry: VmEntry | null): MigrationId | null {
 }
 
 async function runningMigrationOf(context: ClientContext, vm: VmName): Promise<MigrationId | null> {
-  const rows = await migrationRows(
-    await context.backend.temporal(), { vm, openOnly: true, countMax: 1 });
+  const client = await context.backend.temporal();
+  const rows = await client.withDeadline(Date.now() + listMsMax,
+    () => migrationRows(client, { vm, openOnly: true, countMax: 1 }));
   const id = rows[0]?.migration;
   return id !== undefined && parseMigrationId(id) !== null ? id as MigrationId : null;
 }

@@ -136,20 +136,29 @@ async function failedCall(options: ConnectionOptions): Promise<ReturnType<typeof
     .then(() => null, grpcErrorOf).finally(() => connection.close());
 }
 
+/** gRPC cannot close a socket whose handshake hangs, so pings of a frozen server share one. */
+const unanswered = new Map<string, Connection>();
+
 /** One call on a connection of its own, without retries. Throws temporal/unreachable. */
 export async function pingTemporal(target: TemporalTarget, timeoutMs: number): Promise<void> {
   const { address, namespace } = target;
   const options = renewing(target, await temporalConnectionOptions(target));
-  const connection = Connection.lazy({ ...options, interceptors: [] });
+  const key = JSON.stringify(target);
+  const connection = unanswered.get(key) ?? Connection.lazy({
+    ...options, interceptors: [],
+    channelArgs: { ...options.channelArgs, 'grpc.max_reconnect_backoff_ms': reconnectBackoffMsMax },
+  });
+  unanswered.delete(key);
   try {
     await connection.withDeadline(Date.now() + timeoutMs,
       () => connection.workflowService.describeNamespace({ namespace }));
   } catch (cause) {
+    if (isGrpcDeadlineError(cause) && !unanswered.has(key)) unanswered.set(key, connection);
     const reason = isGrpcDeadlineError(cause)
       ? `no answer in ${timeoutMs} ms` : String(grpcErrorOf(cause)?.details ?? cause);
     throw new CodedError('temporal/unreachable', `${address}: ${reason}`, cause);
   } finally {
-    await connection.close();
+    if (unanswered.get(key) !== connection) await connection.close();
   }
 }
 
