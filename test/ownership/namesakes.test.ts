@@ -2,7 +2,7 @@
 import { chmodSync, existsSync, globSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { edgeFeature } from '../../contracts/edge/host.ts';
 import type { LedgerEvent, VmEntry } from '../../contracts/ownership.ts';
 import { PendingCommands, type VmCommands } from '../../runners/edge/pending-commands.ts';
@@ -136,6 +136,17 @@ describe.skipIf(!isRoot)('a VM with the name of an earlier one', () => {
       await markFiles(context, vm);
       await vms.createVmFiles(step);
       expect([disk, ...keptDisks()].map(hasSecret)).toEqual([false, true]);
+    });
+
+    it.each([[1, false], [2, true]])('corrects a wrong mark only if the VM has run from it: start %i', async (start, isRefused) => {
+      await markFiles(context, vm);
+      await createEntry();
+      await propose({ kind: 'desire', vm, epoch: 1, desired: 'running' });
+      await must(context.world.ledger.propose([{ kind: 'started', vm, epoch: 1, incarnation: vmm(start), imageStamp: null }]));
+      const identity = { ...await context.hypervisor.identity(vm), incarnation: vmm(1) };
+      vi.spyOn(context.hypervisor, 'identity').mockResolvedValue(identity);
+      await markFiles(context, vm);
+      expect(await vms.ownEntry(vm).then(() => null, ({ code }) => code)).toBe(isRefused ? 'vm/namesake' : null);
     });
 
     it('keeps its own, which an older workflow can delete', async () => {
