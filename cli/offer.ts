@@ -1,11 +1,13 @@
 /** Derives a command, with its arguments, flags and audit class, from an operation's definition. */
 import { resolve } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { Option, type Command } from 'commander';
 import type { ClientContext } from '../client/context.ts';
 import { commandPathOf } from '../client/definition.ts';
 import type { Definition, InputOf, ResultOf } from '../client/definition.ts';
 import type { Field, Flag } from '../client/input/field.ts';
 import { listOf } from '../client/parse.ts';
+import { exitCodes } from './exit-codes.ts';
 import type { CommandResult } from './output.ts';
 
 type Printed = CommandResult | Promise<CommandResult>;
@@ -92,15 +94,32 @@ function valuesOf(
   return { input, own };
 }
 
+interface Terminal {
+  readonly workingDirectory: string;
+  readonly interrupted: Promise<void>;
+}
+
+/** A command that follows its run answers Ctrl-C itself within this time. */
+const ownAnswerMs = 300;
+
+async function afterInterrupt({ interrupted }: Terminal): Promise<CommandResult> {
+  await interrupted;
+  await sleep(ownAnswerMs);
+  const lines = ['', 'if Temporal has received the request, it continues'];
+  return { exitCode: exitCodes.interrupted, fields: {}, lines };
+}
+
 export function offersOf(
-  program: Command, context: ClientContext, folder: string,
+  program: Command, context: ClientContext, terminal: Terminal,
   act: (command: Command, action: () => Promise<CommandResult>) => Command,
 ): Offers {
   const offerWith: Offers['offerWith'] = (definition, action) => {
     const command = commandOf(program, definition);
     return act(command, async () => {
-      const { input, own } = valuesOf(command, definition, folder);
-      return action(input as never, own as never);
+      const { input, own } = valuesOf(command, definition, terminal.workingDirectory);
+      const result = action(input as never, own as never);
+      return definition.answer.kind === 'run'
+        ? Promise.race([result, afterInterrupt(terminal)]) : result;
     });
   };
   return {

@@ -97,7 +97,7 @@ function buildTree({ world, run, backend }: { world: World; run: Run; backend: B
       async () => action(...args.slice(0, -1) as Parameters<typeof action>));
   });
   const context: Context = {
-    ...client, ...offersOf(program, client, world.workingDirectory, act), world, act,
+    ...client, ...offersOf(program, client, world, act), world, act,
     json: () => program.opts<{ json?: boolean }>().json === true,
   };
   addClusterCommands(program, context);

@@ -46,9 +46,12 @@ export async function runOf<Outcome, Progress>(
       const outcome = awaitOutcome(context, handle, signal)
         .then((end) => complete?.(client, end) ?? end);
       if (onProgress === undefined || progress === undefined) return outcome;
+      // Temporal's SDK never removes its listener from a signal, so each poll gets its own.
+      const poll = (): Promise<Progress | null> => abortably(context, signal,
+        (own) => client.withAbortSignal(own, () => progress(client, id)));
       return Promise.race([outcome, pollProgress(context, {
         // Progress is only a hint: the wait for the outcome reports errors.
-        read: () => client.withAbortSignal(signal, () => progress(client, id)).catch(() => null),
+        read: () => poll().catch(() => null),
         onProgress: (now) => { if (now !== null) onProgress(now); },
         outcomeOf: (): Outcome | null => null, everyMs: progressEveryMs, signal,
       })]);

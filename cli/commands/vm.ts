@@ -1,5 +1,6 @@
 /** `novacron vm …`: list and show VMs, manage their life cycle, attach to their consoles. */
 import type { Command } from 'commander';
+import type { InputOf } from '../../client/definition.ts';
 import { explainEntry, explanationLines } from '../../client/diagnosis/explain.ts';
 import type { LifecycleRun } from '../../client/lifecycle.ts';
 import {
@@ -19,15 +20,16 @@ import { addImportCommands } from './guest/import.ts';
 import { followStep } from './guest/lifecycle.ts';
 import { addSnapshotCommands } from './guest/snapshot.ts';
 import { addVmLabelCommand, labelsText, placementLines } from './placement/labels.ts';
-import { addReprotectCommand } from './reprotect.ts';
 import { addConnectCommand } from './recovery/restore.ts';
+import { addReprotectCommand } from './reprotect.ts';
 import { addCreateOptions, creationOf, type CreateOptions } from './vm-create.ts';
 
-function list(vms: readonly Vm[]): CommandResult {
+function list(vms: readonly Vm[], { host: only }: InputOf<typeof listVms>): CommandResult {
+  const none = only ? `no VMs on ${only}` : 'no VMs; create one with `novacron vm create`';
   return {
     exitCode: exitCodes.ok,
     fields: { vms: vms.map(({ entry: _entry, hostSilentSinceMs: _since, ...row }) => row) },
-    lines: vms.length === 0 ? ['no VMs; create one with `novacron vm create`'] : table(
+    lines: vms.length === 0 ? [none] : table(
       ['VM', 'STATE', 'HOST', 'VCPUS', 'MEMORY', 'EPOCH'],
       vms.map(({ vm, state, host, vcpuCount, memoryBytes, epoch, entry }) => [vm, state,
         host ?? entry.cloud?.cloud ?? '-',

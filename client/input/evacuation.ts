@@ -4,7 +4,7 @@ import { defaultEvacuationPolicy } from '../../contracts/evacuation.ts';
 import type { EvacuationPolicy, MigrationWindow } from '../../contracts/evacuation.ts';
 import { limits } from '../../contracts/limits.ts';
 import { invalid, readHostName, readVmName } from '../parse.ts';
-import { field, onlyGiven, type Values } from './field.ts';
+import { field, notNull, onlyGiven, type Values } from './field.ts';
 import * as kinds from './kinds.ts';
 import { policyFields, policyOf } from './migration.ts';
 
@@ -28,7 +28,7 @@ export const evacuationLimits = {
 
 export const evacuationFields = {
   ...policyFields,
-  to: kinds.names(readHostName, 'hosts', 'target hosts; default: all that accept VMs'),
+  to: notNull(kinds.names(readHostName, 'hosts', 'target hosts; default: all that accept VMs')),
   ...evacuationLimits,
   order: kinds.choice(['large-first', 'small-first', 'name'],
     { argument: 'order', help: 'which VMs migrate first; default: large-first' }),

@@ -25,6 +25,8 @@ export interface Field<Input = never, Value = unknown, Is extends Presence = Pre
   readonly presence: Is;
   /** With the presence `default`, this is read if the field is left out. */
   readonly fallback?: unknown;
+  /** Null is refused, where it would otherwise mean that the field is left out. */
+  readonly refusesNull?: true;
   /** Its type in a request to the API; null if the body or query does not have it. */
   readonly json: z.ZodType | null;
   /** Absent if the command has its own syntax for it. */
@@ -58,6 +60,9 @@ export const field = <Input, Value>(
 export const required = <Input, Value>(one: Field<Input, Value>): Field<Input, Value, 'required'> =>
   ({ ...one, presence: 'required' });
 
+/** For a choice of hosts: the null of a failed look-up must not stand for any host or for all. */
+export const notNull = <One extends Field>(one: One): One => ({ ...one, refusesNull: true });
+
 export const withDefault = <Input, Value>(
   one: Field<Input, Value>, fallback: NoInfer<Input>,
 ): Field<Input, Value, 'default'> => ({ ...one, presence: 'default', fallback });
@@ -68,15 +73,19 @@ export const withPublishedDefault = <Input, Value>(
 ): Field<Input, Value, 'default'> =>
   withDefault({ ...one, json: one.json?.default(fallback) ?? null }, fallback);
 
-/** Null means the same as leaving a field out. Failure: input/invalid. */
+/** Failure: input/invalid. */
 export function readFields<Shape extends Fields>(
   context: ClientContext, shape: Shape, given: Given<Shape>,
 ): Values<Shape> {
   refuseUnknownOptions(given, Object.keys(shape));
   const values: Record<string, unknown> = {};
-  for (const [key, { presence, fallback, read }] of Object.entries(shape)) {
-    const input = (given as Record<string, unknown>)[key] ?? fallback;
+  for (const [key, { presence, fallback, refusesNull, read }] of Object.entries(shape)) {
+    const raw = (given as Record<string, unknown>)[key];
     const option = context.optionName(key);
+    if (raw === null && refusesNull) {
+      throw new CodedError('input/invalid', `${option} is null: give a name, or leave it out`);
+    }
+    const input = raw ?? fallback;
     if (input === undefined && presence === 'optional') continue;
     if (input === undefined && presence === 'required') {
       throw new CodedError('input/invalid', `${option} is missing`);

@@ -10,7 +10,7 @@ import {
   readHostName, readPoint, readRequestId, readSiteName, readVmName, type Duration, type Rate,
 } from '../parse.ts';
 import { readRecoveryPlan } from '../recovery/plan-file.ts';
-import { field, required, withDefault, withPublishedDefault } from './field.ts';
+import { field, notNull, required, withDefault, withPublishedDefault } from './field.ts';
 import type { Field, Flag, Optional } from './field.ts';
 
 /** Passed on unread, to a schema that checks several fields together. */
@@ -65,8 +65,8 @@ export const bandwidth = (of: string): Optional<Rate, number> =>
 export const vmName = (flag?: Flag): Optional<string, VmName> =>
   field(json.vmName, readVmName, flag);
 
-export const host = (help?: string): Optional<string, HostName> =>
-  field(json.hostName, readHostName, help === undefined ? undefined : { argument: 'host', help });
+export const host = (help?: string): Optional<string, HostName> => notNull(
+  field(json.hostName, readHostName, help === undefined ? undefined : { argument: 'host', help }));
 
 export const cloud = (help: string): Optional<string, CloudName> =>
   field(json.pathParameters.cloud, readCloudName, { argument: 'cloud', help });

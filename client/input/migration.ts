@@ -17,7 +17,7 @@ import type { ClientContext, OptionName } from '../context.ts';
 import {
   durationText, readCloudName, readDurationMs, readHostName, readSiteName, readUsd, type Duration,
 } from '../parse.ts';
-import { field, onlyGiven, type Values } from './field.ts';
+import { field, notNull, onlyGiven, type Values } from './field.ts';
 import * as kinds from './kinds.ts';
 
 /** More than a minute of downtime is not a live migration. */
@@ -98,8 +98,8 @@ export function cloudOptionsOf(
 }
 
 export const migrationFields = {
-  to: kinds.text('host',
-    'target host; SITE/HOST at another site; a cloud: aws:REGION; default: the best other host'),
+  to: notNull(kinds.text('host',
+    'target host; SITE/HOST at another site; a cloud: aws:REGION; default: the best other host')),
   ...policyFields,
   at: kinds.text('address', 'ADDRESS:PORT where the runner of a host at another site listens'),
   ...cloudMoveFields,

@@ -6,7 +6,7 @@ import * as results from '../../contracts/api/results/index.ts';
 import { functionLimits, hostEvents } from '../../contracts/functions/function.ts';
 import { listOperation, operation } from '../definition.ts';
 import { deleteOn, deployOn, functionsOn, invokeOn, readFunction } from '../functions/functions.ts';
-import { field, required, type Flag, type Optional } from '../input/field.ts';
+import { field, notNull, required, type Flag, type Optional } from '../input/field.ts';
 import * as kinds from '../input/kinds.ts';
 import { listOf, repeated, type Duration } from '../parse.ts';
 
@@ -14,7 +14,8 @@ const listed = (text: string, earlier: string[] = []): string[] => [...earlier, 
 const texts = (flag: Flag): Optional<readonly string[]> =>
   kinds.passed(z.array(json.text).max(100), flag);
 const hosts = (type: z.ZodType, help: string): Optional<string | readonly string[], string[]> =>
-  field(type, (names) => [names].flat(), { argument: 'hosts', help, parse: listed });
+  notNull(field(type, (names: string | readonly string[]) => [names].flat(),
+    { argument: 'hosts', help, parse: listed }));
 const someOrAll = 'hosts, separated by commas; default: all';
 
 export const listFunctions = listOperation({

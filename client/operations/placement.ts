@@ -91,7 +91,7 @@ export const cancelRebalance = operation({
   summary: 'Cancel the running migration of a rebalancing if it still can, and start no more',
   perform: async ({ backend }) => {
     await (await backend.temporal()).workflow.getHandle(rebalanceWorkflowId).cancel()
-      .catch((error: unknown) => { throw codedError(error, rebalanceWorkflowId); });
+      .catch((error: unknown) => { throw codedError(error, 'a running rebalancing'); });
     return { workflowId: rebalanceWorkflowId };
   },
   output: z.object({ workflowId: z.string() }),

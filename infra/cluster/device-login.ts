@@ -36,7 +36,7 @@ export async function awaitApproval(
       lostCount = 0;
     } catch (error) {
       lostCount += 1;
-      const isLost = failureOfError(error).code === 'api/unreachable';
+      const isLost = ['api/unreachable', 'api/rate'].includes(failureOfError(error).code);
       if (!isLost || lostCount > lostPollCountMax) explained(error);
       waitMs = code.waitMs * 2 ** lostCount;
     }

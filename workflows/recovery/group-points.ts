@@ -1,4 +1,7 @@
-/** The common points of a consistency group; runners/host/recovery/replication/group-cut.ts has the rule. */
+/**
+ * The common points of a consistency group; runners/host/recovery/replication/group-cut.ts has the
+ * rule.
+ */
 import {
   continueAsNew, ParentClosePolicy, setCurrentDetails, setWorkflowOptions, sleep, startChild, uuid4,
   WorkflowIdReusePolicy,
