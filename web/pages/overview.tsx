@@ -28,8 +28,9 @@ function useConcerns(hosts: Host[], vms: Vm[], protections: Protection[]): Conce
     ...hosts.filter((one) => hostState(one) === 'silent').map(({ host, silentForMs }) => ({
       state: 'silent', link: url`#/hosts/${host}`,
       text: `Host ${host} has sent no heartbeat for ${spanText(silentForMs)}` })),
-    ...hosts.flatMap(({ host, problems = [] }) => problems.map(({ problem }) =>
-      ({ state: 'failing', text: `Host ${host}: ${problem}`, link: url`#/hosts/${host}` }))),
+    ...hosts.flatMap(({ host, problems = [] }) => problems.map(({ check, problem }) =>
+      ({ state: 'failing', text: `Host ${host}, check ${check}: ${problem}`,
+        link: url`#/hosts/${host}` }))),
     ...vms.filter(({ state }) => state.endsWith('-failed'))
       .map(({ vm, state }) => ({ state, text: `VM ${vm}`, link: url`#/vms/${vm}` })),
     ...protections.filter(({ missed }) => missed).map(({ vm, missed }) => ({
