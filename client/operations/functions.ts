@@ -8,13 +8,13 @@ import { listOperation, operation } from '../definition.ts';
 import { deleteOn, deployOn, functionsOn, invokeOn, readFunction } from '../functions/functions.ts';
 import { field, notNull, required, type Flag, type Optional } from '../input/field.ts';
 import * as kinds from '../input/kinds.ts';
-import { listOf, repeated, type Duration } from '../parse.ts';
+import { listOf, readHostName, repeated, type Duration } from '../parse.ts';
 
 const listed = (text: string, earlier: string[] = []): string[] => [...earlier, ...listOf(text)];
 const texts = (flag: Flag): Optional<readonly string[]> =>
   kinds.passed(z.array(json.text).max(100), flag);
 const hosts = (type: z.ZodType, help: string): Optional<string | readonly string[], string[]> =>
-  notNull(field(type, (names: string | readonly string[]) => [names].flat(),
+  notNull(field(type, (names: string | readonly string[]) => [names].flat().map(readHostName),
     { argument: 'hosts', help, parse: listed }));
 const someOrAll = 'hosts, separated by commas; default: all';
 

@@ -104,10 +104,12 @@ export const checkRepository = operation({
   access: 'operate', resource: 'cluster', readOnly: true,
   input: {
     // This can take hours, which no HTTP request lasts.
-    verify: { ...kinds.toggle('also download and verify every block of those points'), json: null },
+    verify: withDefault({
+      ...kinds.toggle('also download and verify every block of those points'), json: null,
+    }, false),
     onChecked: kinds.passed<(vm: CheckedVm) => void>(null),
   },
-  perform: async (context, { name, verify = false, onChecked }) => {
+  perform: async (context, { name, verify, onChecked }) => {
     const vms: CheckedVm[] = [];
     for await (const vm of checkNewestPoints(context, name, { verify })) {
       vms.push(vm);

@@ -11,7 +11,7 @@ import { listOperation, longOperation, operation } from '../definition.ts';
 import { field, required } from '../input/field.ts';
 import * as kinds from '../input/kinds.ts';
 import { checkRollout, rolloutFields } from '../input/rollout.ts';
-import { readChoice } from '../parse.ts';
+import { readChoice, readHostName } from '../parse.ts';
 import { readFlags, writeFlag } from '../rollout/flags.ts';
 import { rolloutWorkflow, TemporalRollouts } from '../temporal/rollouts.ts';
 
@@ -71,7 +71,7 @@ export const listFlags = listOperation({
   perform: readFlags, item: resources.flag, key: ({ name }) => name,
 });
 
-const hosts = kinds.names(String, 'names', 'change only these hosts');
+const hosts = kinds.names(readHostName, 'names', 'change only these hosts');
 
 export const setFlag = operation({
   route: 'PUT /v1/flags/{name}', command: 'flag set <flag:name> <value>',

@@ -2,6 +2,7 @@
 import type { Command } from 'commander';
 import { expect, it } from 'vitest';
 import { childPrograms } from '../../cli/commands/children.ts';
+import { definitionOf } from '../../cli/offer.ts';
 import { describeProgram } from '../../cli/program.ts';
 import { operations } from '../../runners/api/operations/index.ts';
 
@@ -34,17 +35,18 @@ const leftOut: Readonly<Record<string, string>> = {
   'image': 'works on local files',
 };
 
-const leaves = (command: Command, path: string[] = []): string[] => (command.commands.length === 0
-  ? [path.join(' ')] : command.commands.flatMap((one) => leaves(one, [...path, one.name()])));
-const commands = leaves(describeProgram());
+const leaves = (command: Command, path: string[] = []): [string, Command][] => (command.commands.length === 0
+  ? [[path.join(' '), command]] : command.commands.flatMap((one) => leaves(one, [...path, one.name()])));
+const tree = new Map(leaves(describeProgram()));
+const commands = [...tree.keys()];
 const offered = operations.flatMap(({ cli = [] }) => cli);
 const covers = (key: string, name: string): boolean => `${name} `.startsWith(`${key} `);
 
 it('offers every CLI command or says why not', () => {
-  const missing = commands.filter((name) =>
-    !offered.includes(name) && !Object.keys(leftOut).some((key) => covers(key, name)));
-  expect(missing, 'For each of these commands, add a row with `cli: [\'COMMAND\']` to a file in '
-    + 'runners/api/operations/ (copy a neighbour: it only calls client/). If the command works on '
+  const missing = commands.filter((name) => definitionOf(tree.get(name)!) === undefined
+    && !offered.includes(name) && !Object.keys(leftOut).some((key) => covers(key, name)));
+  expect(missing, 'For each of these commands, define an operation in client/operations/ and '
+    + '`offer` it. If the command works on '
     + 'local files, keys or processes, add it with that reason to `leftOut` in '
     + 'test/api/coverage.test.ts instead').toEqual([]);
 });

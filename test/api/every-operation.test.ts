@@ -3,16 +3,17 @@ import { randomUUID } from 'node:crypto';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { z } from 'zod';
 import { afterAll, describe, expect, it } from 'vitest';
+import { z } from 'zod';
+import { operation } from '../../client/definition.ts';
+import { isOwned } from '../../contracts/api/operation.ts';
 import { CodedError } from '../../contracts/failures.ts';
-import { operation } from '../../runners/api/operation.ts';
+import { migrationSearchAttributes } from '../../contracts/migration.ts';
 import type { Operation } from '../../runners/api/operation.ts';
 import { operations } from '../../runners/api/operations/index.ts';
-import { isOwned } from '../../runners/api/resource.ts';
+import { fakeTemporal } from '../support/fake-temporal.ts';
 import { localApi } from './local-api.ts';
-import { sender, withheld } from './requests.ts';
-import type { Send } from './requests.ts';
+import { sender, withheld, type Send } from './requests.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'novacron-policy-'));
 writeFileSync(join(folder, 'policy.cedar'), `
@@ -32,13 +33,11 @@ await api.admin('PATCH /v1/vms/payroll/labels', { set: { tier: 'db' } });
 
 /** Temporal with one run: a migration of bank's VM that was started outside the API. */
 const run = { workflowId: 'migrate/payroll/one', runId: randomUUID(), status: { name: 'RUNNING' } };
-Object.assign(api.server.services.backend, {
-  temporal: async () => ({ workflow: { list: () => [], getHandle: () => ({ describe: async () => run }) } }),
-  workflows: async () => ({
-    canonicalMigrationId: async () => run.workflowId, workflowUrl: () => null,
-    listMigrations: async ({ vm }: { vm: string | null }) => (vm === null ? [{ vm: 'payroll', closedAtMs: null }] : []),
-    viewMigration: () => Promise.reject(new CodedError('control/unreachable', 'not part of this test')),
-  }),
+const listed = { ...run, startTime: new Date(), searchAttributes: { [migrationSearchAttributes.vm]: ['payroll'] } };
+api.server.services.backend.temporal = async () => fakeTemporal({
+  describe: () => run, canonicalId: () => run.workflowId,
+  list: (query) => (query.includes('migrateVm') && !query.includes('ticket-42') ? [listed] : []),
+  query: () => Promise.reject(new CodedError('control/unreachable', 'not part of this test')),
 });
 
 const values: Record<string, string> = {
@@ -123,8 +122,8 @@ it('refuses a token that is revoked while the body arrives', async () => {
   expect(rows.filter((_, at) => statuses[at] !== 401).map(({ id }) => id)).toEqual([]);
 });
 
-it('does not compile a row without its resource', () => {
-  const row = { id: 'new', route: 'POST /v1/vms/{vm}/new', access: 'operate', summary: '', output: z.object({}), run: async () => ({}) } as const;
+it('does not compile a definition without its resource', () => {
+  const row = { route: 'POST /v1/vms/{vm}/new', access: 'operate', summary: '', output: z.object({}), perform: async () => ({}) } as const;
   // @ts-expect-error It has no resource.
   operation(row);
   // @ts-expect-error Its route names a VM.

@@ -132,7 +132,6 @@ it('leaves event streams for others, and frees those that nobody reads', async (
   const run = { workflowId: 'w', runId: 'r', type: 'stopVm', status: { name: 'RUNNING' }, startTime: new Date(), raw: {} };
   Object.assign(api.server.services.backend, {
     temporal: async () => ({ workflow: { list: () => [], getHandle: () => ({ describe: async () => run }) } }),
-    workflows: async () => ({ workflowUrl: () => null }),
   });
   const [eve, bob] = [await api.token({ role: 'viewer' }), await api.token({ role: 'viewer' })];
   const watch = (token: string, method = 'GET') => socketTo(api, '127.0.0.1', head(

@@ -39,10 +39,11 @@ export async function localApi(settings: object = {}, prepare = async (_dir: str
   }
   const absent = (): Promise<never> =>
     Promise.reject(new CodedError('temporal/unreachable', 'not part of this test'));
-  const operator = { tls, revokedPath, cloudDir: dir, payloadKeysPath: null, ...await prepare(dir) } as unknown as OperatorConfig;
+  const temporal = { address: '127.0.0.1:1', namespace: 'default', tls: null, uiUrl: null };
+  const operator = { temporal, tls, revokedPath, cloudDir: dir, payloadKeysPath: null, ...await prepare(dir) } as unknown as OperatorConfig;
   const backend = {
     config: async () => operator, ledger: async () => ledger.as({ role: 'operator', name: 'api' }),
-    workflows: absent, temporal: absent, schedules: absent, site: absent,
+    temporal: absent, site: absent,
     keeping: async () => ({ listProjects: async () => [...ledger.core.state.projects.values()] }),
   } as unknown as Backend;
   const config = apiConfig.parse({

@@ -40,7 +40,6 @@ it('ends one session with its stream, and records whose it was', async () => {
   const run = { workflowId: 'other', runId: randomUUID(), type: 'other', startTime: new Date(), raw: {}, status: { name: 'RUNNING' } };
   Object.assign(api.server.services.backend, {
     temporal: async () => ({ options: {}, workflow: { list: () => [], getHandle: () => ({ describe: async () => run }) } }),
-    workflows: async () => ({ workflowUrl: () => null }),
   });
   const stream = await visit(`${api.url}/v1/operations/${Buffer.from(run.workflowId).toString('base64url')}.${run.runId}/events`);
   const [{ id }] = await list(api);

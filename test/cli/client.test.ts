@@ -29,7 +29,7 @@ describe('migrate', () => {
     expect(on.started).toMatchObject([{ policy }, { policy }]);
   });
   it.each([
-    [undefined, { to: 'h2' }, /a VM name is/], ['db', { at: '192.0.2.1:7401' }, /to is missing/],
+    [undefined, { to: 'h2' }, /vm is missing/], ['db', { at: '192.0.2.1:7401' }, /to is missing/],
     ['db', { to: 'h2', bandwith: '1MB' }, /"bandwith": no such option/],
     ['db', { to: 'h2', postCopy: true }, /postCopy takes one of never, when-needed/],
     ['db', { to: 'h2', downtimeBudget: '2h' }, /^downtimeBudget 2h/],

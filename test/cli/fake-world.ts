@@ -4,38 +4,40 @@
 import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import type { Backend, MigrationRow, Workflows } from '../../client/backend.ts';
-import { createClient } from '../../client/novacron.ts';
-import type { NovaCron } from '../../client/novacron.ts';
+import type { Client } from '@temporalio/client';
 import type { World } from '../../cli/context.ts';
 import { runCommandLine } from '../../cli/program.ts';
-import { defaultEvacuationPolicy } from '../../contracts/evacuation.ts';
-import type { EvacuateHostInput, EvacuationCommand, EvacuationStatus, RefusedCommand,
-} from '../../contracts/evacuation.ts';
+import type { Backend } from '../../client/backend.ts';
+import { createClient, type NovaCron } from '../../client/novacron.ts';
+import type { EvacuationView } from '../../client/temporal/evacuation.ts';
+import type { LifecycleRequest } from '../../client/temporal/lifecycle.ts';
+import { migrationsQuery, type MigrationRow } from '../../client/temporal/migration-list.ts';
 import { evacuationProgress } from '../../contracts/evacuation-progress.ts';
+import { defaultEvacuationPolicy } from '../../contracts/evacuation.ts';
+import type {
+  EvacuateHostInput, EvacuationCommand, EvacuationStatus, RefusedCommand,
+} from '../../contracts/evacuation.ts';
 import { CodedError } from '../../contracts/failures.ts';
 import type { GossipView } from '../../contracts/gossip-view.ts';
-import { defaultHostFailoverPolicy } from '../../contracts/host-failover.ts';
 import type {
   FailoverHostInput, FailoverOutcome, FailoverSiteInput,
 } from '../../contracts/host-failover.ts';
-import { migrationId, vmName } from '../../contracts/identity.ts';
-import type { HostName, MigrationId } from '../../contracts/identity.ts';
+import { migrationId, vmName, type HostName, type MigrationId } from '../../contracts/identity.ts';
 import type { LedgerBackup } from '../../contracts/ledger-backup.ts';
 import type { LedgerGroupView, OwnerProof } from '../../contracts/ledger-group.ts';
-import { defaultPolicy } from '../../contracts/migration.ts';
-import type { MigrateVmInput, MigrationOutcome, MigrationStatus, SessionCommand, SessionProgress,
+import { defaultPolicy, migrationSearchAttributes } from '../../contracts/migration.ts';
+import type {
+  MigrateVmInput, MigrationOutcome, MigrationStatus, SessionCommand, SessionProgress,
 } from '../../contracts/migration.ts';
 import type { MigrationPlan, PlanMigrationInput } from '../../contracts/migration/plan.ts';
 import type { HostView, LedgerEvent, VmEntry } from '../../contracts/ownership.ts';
 import type { DiskSpec, VmSpec } from '../../contracts/runner.ts';
-import type { ReprotectionOutcome, ReprotectVmInput } from '../../contracts/sites/reprotection.ts';
-import type { SiteGroupView } from '../../contracts/sites/group.ts';
 import type { FailbackOutcome, FailbackSiteInput } from '../../contracts/sites/failback.ts';
+import type { SiteGroupView } from '../../contracts/sites/group.ts';
+import type { ReprotectionOutcome, ReprotectVmInput } from '../../contracts/sites/reprotection.ts';
 import type { LifecycleOutcome } from '../../contracts/vm-lifecycle.ts';
-import type { EvacuationView } from '../../client/temporal/evacuation.ts';
-import type { LifecycleRequest } from '../../client/temporal/lifecycle.ts';
 import { installationRoot } from '../../lib/installation.ts';
+import { fakeTemporal, temporalError } from '../support/fake-temporal.ts';
 
 export const spec: VmSpec = {
   version: 1, name: vmName('db'), vcpuCount: 2, memoryBytes: 1 << 30,
@@ -193,7 +195,7 @@ export const scene = (more: Partial<Scene> = {}): Scene => ({
   programs: [], runsPrograms: false, interrupt: new Promise(() => {}), ...more,
 });
 
-function workflowsOf(on: Scene): Workflows {
+function temporalOf(on: Scene): Client {
   let looks = 0;
   let evacuationLooks = 0;
   const view = (): MigrationStatus => {
@@ -205,76 +207,68 @@ function workflowsOf(on: Scene): Workflows {
     return status;
   };
   const isShown = (): boolean => on.statuses === null || looks >= on.statuses.length;
-  return {
-    startMigration: async (input) => {
-      on.started.push(input);
-      return { migration: migrationId(input.vm, input.request), runId: 'run-1',
-        target: on.startedTarget ?? input.target };
+  const evacuationNow = () => on.evacuation?.[Math.min(evacuationLooks, on.evacuation.length) - 1];
+  const attributesOf = (row: object) => Object.fromEntries(
+    Object.entries(migrationSearchAttributes).map(([key, name]) => [name, [(row as any)[key]]]));
+  const types = new Map<string, string>();
+  const typeOf = (id: string) => types.get(id) ?? (id.startsWith('evacuate/') ? 'evacuateHost' : id.startsWith('migrate/') ? 'migrateVm' : '');
+  const isFailover = (id: string) => /^failover(Host|Site)$/.test(typeOf(id));
+  return fakeTemporal({
+    start: (type, { workflowId, args: [{ throwOnFailure: _, ...input }] }) => {
+      types.set(workflowId, type);
+      const inputs = {
+        migrateVm: on.started, planMove: on.planned, evacuateHost: on.evacuations, failoverHost: on.failovers,
+        failoverSite: on.failovers, failbackSite: on.failbacks, reprotectVm: on.reprotections,
+      }[type] as object[] | undefined;
+      if (inputs) inputs.push(input);
+      else on.lifecycleRequests.push({ step: workflowId.split('/')[0], input });
+      if (inputs === on.failovers && inputs.length > 1) throw temporalError('WorkflowExecutionAlreadyStartedError');
     },
-    planMove: async (input) => {
-      on.planned.push(input);
-      if (on.plan === null) throw new Error('no plan in this scene');
-      return on.plan;
-    },
-    canonicalMigrationId: async (workflowId) => (workflowId === 'nightly:1' ? migration : null),
-    viewMigration: async () => ({ status: view(), check: null, attempt: 1, lastFailure: null }),
-    commandMigration: async ({ command }) => {
-      on.commands.push(command);
-      return view();
-    },
-    outcomeOf: async (_, signal) => {
-      while (on.outcome === null || !isShown()) await delay(1, null, { signal });
-      if (on.outcome instanceof Error) throw on.outcome;
-      return on.outcome;
-    },
-    listMigrations: async ({ vm, openOnly, countMax }) => on.rows
-      .filter((row) => (vm === null || row.vm === vm) && (!openOnly || row.outcome === 'running'))
-      .slice(0, countMax),
-    runLifecycle: async (request) => {
-      on.lifecycleRequests.push(request);
-      if (on.lifecycle === null) throw new Error('no lifecycle outcome in this scene');
-      return { workflowId: `${request.step}/x/y`, outcome: on.lifecycle };
-    },
-    startEvacuation: async (input) => {
-      on.evacuations.push(input);
-      return { runId: 'run-1', joined: false };
-    },
-    viewEvacuation: async (host) => {
-      const seen = on.evacuation?.[Math.min(evacuationLooks, on.evacuation.length - 1)];
-      evacuationLooks += 1;
-      if (seen === undefined) throw new CodedError('evacuation/unknown', host);
+    describe: (id) => (typeOf(id) === 'evacuateHost'
+      ? { status: { name: (evacuationNow() as EvacuationView | undefined)?.closedAs?.toUpperCase() ?? 'RUNNING' } }
+      : { searchAttributes: attributesOf({ target: on.startedTarget }),
+        raw: { pendingActivities: [{ activityType: { name: 'copyDisk' }, attempt: 1 }] } }),
+    query: (id) => {
+      if (isFailover(id)) {
+        on.failoverLooks -= 1;
+        return { rows: on.failover?.rows ?? [] };
+      }
+      if (typeOf(id) !== 'evacuateHost' && on.evacuation === null) return view();
+      if (typeOf(id) === 'evacuateHost') evacuationLooks += 1;
+      const seen = evacuationNow();
       if (seen instanceof Error) throw seen;
-      return seen;
+      const status = typeOf(id) === 'evacuateHost' ? seen?.status : seen?.moves.get(id as MigrationId);
+      if (status === undefined) throw temporalError('WorkflowNotFoundError');
+      return status;
     },
-    startFailover: async (input) => {
-      on.failovers.push(input);
-      return { joined: on.failovers.length > 1 };
+    update: (id, command) => {
+      const isEvacuation = typeOf(id) === 'evacuateHost';
+      (isEvacuation ? on.evacuationCommands : on.commands).push(command);
+      return isEvacuation ? evacuationStatusOf({ refused: on.refused }) : view();
     },
-    failoverStatus: async () => {
-      on.failoverLooks -= 1;
-      return { version: 1, policy: defaultHostFailoverPolicy, startedAtMs: 0,
-        rows: on.failover?.rows ?? [], outcome: null };
+    result: async (id, signal) => {
+      if (typeOf(id) === 'migrateVm') {
+        while (on.outcome === null || !isShown()) await delay(1, null, { signal });
+        if (on.outcome instanceof Error) throw on.outcome;
+        return on.outcome;
+      }
+      if (isFailover(id)) {
+        while (on.failover === null || on.failoverLooks > 0) await delay(1, null, { signal });
+        return on.failover;
+      }
+      const outcome = { planMove: on.plan, failbackSite: on.failback, reprotectVm: on.reprotection }[typeOf(id)] ?? on.lifecycle;
+      if (outcome === null) throw temporalError('WorkflowFailedError', new Error(`no outcome of ${id} in this scene`));
+      return outcome;
     },
-    outcomeOfFailover: async () => {
-      while (on.failover === null || on.failoverLooks > 0) await delay(1);
-      return on.failover;
-    },
-    commandEvacuation: async ({ command }) => {
-      on.evacuationCommands.push(command);
-      return evacuationStatusOf({ refused: on.refused });
-    },
-    runFailback: async (input) => {
-      on.failbacks.push(input);
-      return on.failback;
-    },
-    runReprotection: async (input) => {
-      on.reprotections.push(input);
-      if (on.reprotection === null) throw new Error('no recovery sites in this scene');
-      return on.reprotection;
-    },
-    workflowUrl: ({ workflowId }) => `http://127.0.0.1:8233/namespaces/default/workflows/${
-      encodeURIComponent(workflowId)}`,
-  };
+    canonicalId: (id) => (id === 'nightly:1' ? migration : null),
+    list: (query) => on.rows
+      .filter(({ vm, outcome }) => [null, vm].some((name) => [false, outcome === 'running']
+        .some((openOnly) => query === migrationsQuery({ vm: name, openOnly }))))
+      .map((row) => ({
+        workflowId: row.migration, searchAttributes: attributesOf(row), status: { name: row.outcome.toUpperCase() },
+        startTime: new Date(row.startedAtMs), closeTime: row.closedAtMs === null ? undefined : new Date(row.closedAtMs),
+      })),
+  });
 }
 
 const proofOf = ({ proof }: Scene): OwnerProof | null => {
@@ -288,17 +282,16 @@ const backupIn = ({ backup }: Scene): LedgerBackup => {
 };
 
 function backendOf(on: Scene): Backend {
-  const workflows = workflowsOf(on);
+  const temporal = temporalOf(on);
   return {
     config: async () => ({ version: 1, temporal: { address: '127.0.0.1:7233', namespace: 'default',
-      tls: null, uiUrl: null }, payloadKeysPath: null, ledger: { address: '127.0.0.1', port: 1, others: [] },
-    tls: { certPath: '/c', keyPath: '/k', caPath: '/a' }, revokedPath: '/r', cloudDir: '/clouds', hosts: on.localHosts }),
-    workflows: async () => {
+      tls: null, uiUrl: 'http://127.0.0.1:8233' }, payloadKeysPath: null, ledger: { address: '127.0.0.1', port: 1, others: [] },
+    tls: { certPath: '/c', keyPath: '/k', caPath: '/a' }, revokedPath: '/r', cloudDir: '/clouds', hosts: on.localHosts,
+    ...(on.sites && { site: { voices: [] } }) }),
+    temporal: async () => {
       if (on.temporalFails !== null) throw on.temporalFails;
-      return workflows;
+      return temporal;
     },
-    temporal: async () => { throw new Error('no Temporal in a scene'); },
-    schedules: async () => { throw new Error('no schedules in a scene: they need Temporal'); },
     ledger: async () => {
       if (on.ledgerFails !== null) throw on.ledgerFails;
       return {

@@ -2,11 +2,11 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, expect, it } from 'vitest';
-import type { World } from '../../cli/context.ts';
-import { runCommandLine } from '../../cli/program.ts';
-import { parseRecoverVmsInput } from '../../contracts/recovery/recovery-input.ts';
-import { CodedError } from '../../contracts/failures.ts';
-import { localApi } from './local-api.ts';
+import type { World } from '../../../cli/context.ts';
+import { runCommandLine } from '../../../cli/program.ts';
+import { parseRecoverVmsInput } from '../../../contracts/recovery/recovery-input.ts';
+import { CodedError } from '../../../contracts/failures.ts';
+import { localApi } from '../local-api.ts';
 
 const api = await localApi();
 await api.addVm('db');
@@ -17,14 +17,14 @@ writeFileSync(join(api.dir, 'plan.json'), JSON.stringify(plan));
 const cloudPlan = { vm: 'db', from: 'aws:eu-west-1', to: 'h2', repository: 'offsite', instanceType: null,
   cost: { hours: 730, computeUsd: 0, storageUsd: 0, egressUsd: 0, totalUsd: 0, prices: [] }, guestChanges: [], notes: [], obstacles: [] };
 const started: any[] = [];
-const start = async (_type: string, { args: [input] }: { args: any[] }) => {
+const start = async (type: string, { args: [input] }: { args: any[] }) => {
+  if (type === 'planMove') return { result: async () => ({ kind: 'failed', failure: { code: 'vm/in-cloud', detail: 'db' } }) };
   if (input.op === 'plan') return { result: async () => ({ failure: null, result: cloudPlan }) };
   started.push(input);
   throw new CodedError('temporal/unreachable', 'only recorded');
 };
 const backend = Object.assign(api.server.services.backend, {
-  temporal: async () => ({ workflow: { list: () => [], start } }),
-  workflows: async () => ({ planMove: async () => ({ kind: 'failed', failure: { code: 'vm/in-cloud', detail: 'db' } }) }),
+  temporal: async () => ({ workflow: { list: () => [], start }, withAbortSignal: (_: unknown, call: () => unknown) => call() }),
 });
 
 async function cli(...argv: string[]): Promise<any> {

@@ -1,0 +1,131 @@
+/** An input for every operation, and the same input as a command line and as a request. */
+import { flagName } from '../../../cli/offer.ts';
+import { commandPathOf, type Definition } from '../../../client/definition.ts';
+import { hasBody, parametersOf } from '../../../contracts/api/operation.ts';
+import { spec } from '../../cli/fake-world.ts';
+
+export type Input = Record<string, any>;
+
+const hosts = ['h2'];
+const plan = { name: 'shop', repository: 'offsite', vms: [{ name: 'db', checks: [{ console: 'login:' }] }], clouds: ['aws:eu-west-1'] };
+const short = { name: 'new', memory: '1G', image: '/a.qcow2' };
+const probe = { memory: '64M', disks: [] };
+export const files: Input = { 'plan.json': plan, 'short.json': short, 'whole.json': spec, 'probe.json': probe, 'f.wat': 'module' };
+
+/** By field. `undefined` leaves out a field that excludes another. */
+const values: Input = {
+  vm: 'db', host: 'h1', site: 'west', cloud: 'aws:eu-west-1', project: 'shop', name: 'one', snapshot: 'before',
+  drill: 'drill/shop/r1', migration: 'migrate/db/r1', plan, spec: short, probe, to: 'h2', as: 'copy', first: ['db'],
+  downtimeBudget: '200ms', bandwidth: '10MB', deadline: '1h', postCopy: 'never', lanes: 4, engine: 'stream',
+  exactness: 'before-resume', mode: 'internet', share: 50, transport: 'tcp', throttle: 20, acceptLoss: true,
+  via: 'offsite', instanceType: 'm5.large', maxCost: 25, prepareGuest: true, healthText: 'login', bootTimeout: '5min',
+  concurrency: 3, order: 'name', window: '22:00-06:00', after: [{ vm: 'db', needs: 'db' }], fence: 'power is off',
+  offered: true, limit: 5, cooldown: '1h', policy: 'balanced', grace: '5s', start: false, recovery: ['east'], restart: true,
+  changes: { memory: '4G' }, choice: 'cold', open: true, dryRun: true, run: 'r1', instance: 'i-1', segment: 'lab',
+  every: '1h', catchUp: '2min', paused: true, cordon: true, repository: 'offsite', members: [1, 2], wait: true,
+  set: { tier: 'db' }, remove: ['old'], placement: { policy: 'balanced' }, rpo: '10s', fencing: 'witness', group: 'shop',
+  applicationConsistentEvery: '2h', force: true, from: 'offsite', until: '2h ago', branch: 'e1', point: '2027-01-05T14:30Z',
+  hostDestroyed: true, deletedIn: 'aws:eu-west-1', change: 'compression=off', hosts, waves: [50, 100], soak: '1m',
+  approval: true, timeout: '5s', roundTrips: 2, downtimeMargin: '20ms', bytesFactor: 2, promql: 'up', promqlMax: 1,
+  function: 'check', value: 'off', percent: 50, days: 7, module: btoa('"module"'), fuel: 5_000_000, memory: '16MiB',
+  on: ['runner-started'], env: ['A=b'], dir: ['/data:rw'], input: 'text', role: 'viewer', valid: '1d', actor: 'token:ci',
+  action: 'migrateVm', user: 'oidc:ann', quota: { vmCount: 3 }, segments: ['lab'], templates: [],
+  at: undefined, rdma: undefined, trustGuest: undefined, cron: undefined, timeZone: undefined, replace: undefined, id: undefined,
+};
+
+/** The fields that `values` leaves out, with what they need or exclude. */
+export const alternatives: Record<string, Input> = {
+  at: { to: 'west/h2', at: '192.0.2.1:7410' }, rdma: { rdma: true }, trustGuest: { trustGuest: true },
+  cron: { cron: '@daily', timeZone: 'Europe/Berlin', every: undefined }, replace: { replace: true, as: undefined },
+  id: { id: 'browser-1', user: undefined },
+};
+
+interface Sample {
+  readonly values?: Input;
+  /** Optional fields without which it is refused. */
+  readonly needs?: readonly string[];
+  /** The command with its arguments, where that has its own syntax. Flags are added. */
+  readonly words?: (input: Input) => string;
+}
+
+const labels = ({ set, remove }: Input): string => `${set ? 'tier=db' : ''} ${remove ? 'old-' : ''}`;
+const toHosts = { values: { to: hosts } };
+/** The command pages by itself. */
+const paged = { values: { limit: 1_000, cursor: undefined, from: undefined }, needs: ['limit'] };
+const ofNow = { values: { days: undefined } };
+const flag = { values: { name: 'compression' } };
+
+const samples: Record<string, Sample> = {
+  createVm: { words: () => 'vm create --spec short.json' },
+  editVm: { words: ({ vm }) => `vm edit ${vm} memory=4G` },
+  deleteVm: { words: ({ vm }) => `vm delete ${vm} --yes` },
+  abandonVm: { words: ({ vm }) => `vm delete ${vm} --yes --destroyed` },
+  resolveVm: { words: ({ vm, choice }) => `vm resolve ${vm} --${choice}` },
+  planMigration: { words: ({ vm }) => `migrate ${vm} --plan` },
+  setMigration: { needs: ['bandwidth'] }, setEvacuation: { needs: ['bandwidth'] },
+  evacuateHost: toHosts, drainHost: toHosts, scheduleEvacuation: toHosts, failoverHost: toHosts, failoverSite: toHosts,
+  labelHost: { needs: ['set'], words: (input) => `host label ${input['host']} ${labels(input)}` },
+  labelVm: { needs: ['set'], words: (input) => `vm label ${input['vm']} ${labels(input)} ${input['placement'] ? '--policy balanced' : ''}` },
+  rebalance: { words: () => 'rebalance --apply' }, planRebalance: { words: () => 'rebalance --plan' },
+  cancelRebalance: { words: () => 'rebalance --cancel' },
+  setGroupMembers: { words: ({ members }) => `group members ${members}` },
+  transferGroupLead: { values: { to: 1 }, words: ({ to }) => `group transfer --to ${to}` },
+  expectVm: { values: { spec }, words: ({ site, vm }) => `site expect ${site}/${vm} --spec whole.json` },
+  reprotectVm: { values: { wait: '5s' } }, protectVm: { values: { to: 'offsite', wait: false } },
+  checkRepository: { values: { name: 'offsite' } },
+  deleteBranch: { values: { name: 'offsite' }, words: ({ name, vm, branch }) => `repository delete-branch ${name} ${vm} ${branch} --yes` },
+  restoreVm: { needs: ['point', 'as'], words: ({ vm, replace }) => `restore ${vm} ${replace ? '--yes' : ''}` },
+  revertSnapshot: { words: ({ vm, snapshot }) => `vm snapshot revert ${vm} ${snapshot} --yes` },
+  recoverVms: {
+    values: { mode: 'survey', to: 'aws:eu-west-1' },
+    words: ({ mode, acceptLoss }) => `recover plan.json ${mode ? '--dry-run' : ''} ${acceptLoss ? '--yes' : ''}`,
+  },
+  setFlag: flag, resetFlag: flag, reportPaths: ofNow, reportAnomalies: ofNow,
+  deployFunction: { values: { host: hosts }, words: ({ name }) => `function deploy ${name} f.wat` },
+  listAudit: paged, listEvents: paged, endSessions: { needs: ['user'] },
+  setProject: {
+    values: { hosts: 'pool=a' },
+    words: ({ project, quota }) => `project set ${project} ${quota ? '--vms 3 --hosts pool=a --segments lab' : ''}`,
+  },
+  setTemplate: { words: ({ name }) => `template set ${name} short.json` },
+};
+
+/** The fields that all three entrances have. */
+export const sharedFields = ({ fields, route }: Definition): string[] =>
+  Object.keys(fields).filter((key) => fields[key]!.json !== null || parametersOf(route).includes(key));
+
+export function fullInput(id: string, definition: Definition): Input {
+  const all = { ...values, ...samples[id]?.values };
+  return Object.fromEntries(sharedFields(definition).map((key) => {
+    if (key in all) return [key, all[key]];
+    throw new Error(`give ${key} of ${id} a value in test/api/parity/samples.ts`);
+  }));
+}
+
+export function leastInput(id: string, definition: Definition): Input {
+  const needs = 'cron' in definition.fields ? ['every'] : samples[id]?.needs ?? [];
+  return Object.fromEntries(Object.entries(fullInput(id, definition))
+    .filter(([key]) => definition.fields[key]!.presence === 'required' || needs.includes(key)));
+}
+
+const textOf = (key: string, value: any): string => (key === 'after' ? value.map((pair: any) => `${pair.vm}=${pair.needs}`).join()
+  : `${key}.json` in files ? `${key}.json` : String(value));
+
+/** Null if the operation has no command. */
+export function commandLine(id: string, { command = '', fields }: Definition, input: Input): string[] | null {
+  const positional = [...command.matchAll(/(\w+)[>\]]/g)].map(([, key]) => key!);
+  const own = samples[id]?.words?.(input);
+  if (own === undefined && command === '') return null;
+  const words = own?.trim().split(/ +/)
+    ?? [...commandPathOf(command).split(' '), ...positional.filter((key) => key in input).map((key) => textOf(key, input[key]))];
+  const flags = Object.entries(input).filter(([key]) => fields[key]!.flag && !positional.includes(key))
+    .map(([key, value]) => (typeof value === 'boolean' ? flagName(value ? key : `no-${key}`) : `${flagName(key)}=${textOf(key, value)}`));
+  return [...words, ...flags];
+}
+
+export function requestOf({ route }: Definition, { request, ...input }: Input): [string, unknown, Record<string, string>] {
+  const path = route.replace(/{(\w+)}/g, (_, key: string) => encodeURIComponent(input[key]));
+  const rest = Object.fromEntries(Object.entries(input).filter(([key]) => !parametersOf(route).includes(key)));
+  const headers: Record<string, string> = request ? { 'idempotency-key': request } : {};
+  return hasBody(route) ? [path, rest, headers] : [`${path}?${new URLSearchParams(rest)}`, undefined, headers];
+}
