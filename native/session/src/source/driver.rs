@@ -36,6 +36,9 @@ const FLYING_BYTES_MAX: u64 = 512 * 1024;
 /// While more rounds are sure to come, what a long path carries in so many round trips may be: it
 /// would lie idle between any two.
 const FLYING_ROUND_TRIPS: f64 = 1.5;
+/// Part of the downtime budget that pages in flight may take once rounds stop shrinking. The rest
+/// is for dirty pages and the fixed costs.
+const FLYING_BUDGET_PART: f64 = 0.5;
 /// How often the flight is looked at while it empties.
 const FLIGHT_POLL_EVERY: Duration = Duration::from_micros(300);
 
@@ -208,7 +211,9 @@ impl<'a> Driver<'a> {
         }
         let flights = &self.shared.flights;
         let bytes_max = self.flying_bytes_max();
-        while flights.iter().map(|flight| flight.flying_bytes()).sum::<u64>() > bytes_max {
+        while flights.iter().map(|flight| flight.flying_bytes()).sum::<u64>() > bytes_max
+            || self.flight_hides_trend()
+        {
             match self.shared.orders.wait_finish(FLIGHT_POLL_EVERY) {
                 Err(()) => return None,
                 Ok(Some(_)) => break,
@@ -216,6 +221,21 @@ impl<'a> Driver<'a> {
             }
         }
         Some(())
+    }
+
+    /// Whether pages in flight would make the next round look flat too. On a slow link, or when
+    /// compressed, `FLYING_BYTES_MAX` is worth many budgets. Empty rounds of a millisecond would
+    /// count those pages again and again, and blame the guest.
+    fn flight_hides_trend(&self) -> bool {
+        let pages: u64 = self.shared.flights.iter().map(|flight| flight.pending().0).sum();
+        let view = lock(&self.shared.view);
+        let must_decide = view.post_copy_requested || millis(self.began) >= view.deadline_ms;
+        if view.decided || must_decide || self.trend.flat_rounds == 0 {
+            return false;
+        }
+        let Some(rate) = view.rates.send() else { return false };
+        let flight_ms = (pages * PAGE_BYTES as u64) as f64 / rate * 1e3;
+        flight_ms > view.downtime_budget_ms * FLYING_BUDGET_PART
     }
 
     fn flying_bytes_max(&self) -> u64 {
@@ -319,7 +339,7 @@ impl<'a> Driver<'a> {
 
     fn answer(&self, situation: &Situation, decision: Decision) {
         let reason = format!(
-            "{}: {:.1} MB left after {} rounds, sent at {:.0} MB/s, dirtied at {:.0} MB/s, \
+            "{}: {:.1} MB left after {} rounds, sent at {:.1} MB/s, dirtied at {:.1} MB/s, \
              blackout of about {:.0} ms ({:.0} ms of it scanning), budget {:.0} ms",
             decision.reason().name(),
             situation.remaining_bytes / 1e6,
