@@ -33,7 +33,7 @@ export const getGroup = operation({
 export const setGroupMembers = operation({
   route: 'PUT /v1/group/members', command: 'group members <numbers>', access: 'administer',
   summary: 'Ask for other voting members; repeat it until `wanted` is null', ...ofGroup,
-  input: { members: required(kinds.checked(z.array(member).min(1).max(100))) },
+  input: { members: required(kinds.checked(z.array(member).min(1).max(7))) },
   perform: async ({ backend }, { members }) => (await backend.keeping()).changeMembers(members),
 });
 
