@@ -57,9 +57,8 @@ describeWith('sign-in', [...missingForLab(), ...missingPrograms('chromium')], ()
     await h2.run('novacron login', await h1.run('novacron token create on-h2 --role admin'));
     await h2.run(`novacron vm create shopdb --image ${await tier.placeSmallGuest()} --memory 192M`);
     expect(await h2.run('novacron vm list')).toMatch(/shopdb +running +h2/);
-    // A guest that has not booted yet has so little in memory that it meets the deadline.
-    await tier.guestAddress();
-    const tooSlow = await h2.novacron('migrate shopdb --to h1 --watch --bandwidth 5MB --deadline 8s --post-copy never');
+    // No switchover fits this budget, however fast the machine is.
+    const tooSlow = await h2.novacron('migrate shopdb --to h1 --watch --bandwidth 5MB --deadline 8s --downtime-budget 1ms --post-copy never');
     const moved = await h2.novacron('migrate shopdb --to h1 --watch');
     expect([tooSlow['outcome'], moved['outcome']]).toEqual(['failed', 'completed']);
     [failed, completed] = [String(tooSlow['workflowUrl']), String(moved['workflowUrl'])];
