@@ -41,13 +41,13 @@ const refusalOf = async (token: string): Promise<string> => {
 describe('every route', () => {
   it('needs an identity, except health and sign-in', async () => {
     expect(await notAnswering(401, api.anonymous, [...operations]))
-      .toEqual(['getHealth', 'getSignIn', 'startOidc', 'finishOidc', 'signIn']);
+      .toEqual(['getHealth', 'finishOidc', 'startDeviceFlow', 'pollDeviceFlow', 'receiveLogout', 'startOidc', 'signIn', 'getSignIn']);
   });
 
   it('refuses a viewer unless it only reads', async () => {
     const viewer = sender(api.url, await api.token({ role: 'viewer' }));
     expect(await notAnswering(403, viewer, walked.filter(({ method }) => method !== 'GET')))
-      .toEqual(['showStandby', 'signIn', 'signOut']);
+      .toEqual(['startDeviceFlow', 'pollDeviceFlow', 'receiveLogout', 'signIn', 'signOut', 'showStandby']);
     expect((await viewer('GET /v1/tokens')).body.detail).toMatch(/only the role viewer/);
   });
 
