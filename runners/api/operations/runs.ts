@@ -41,6 +41,7 @@ export const runOperations: readonly Operation[] = [
     id: 'watchOperation', route: 'GET /v1/operations/{operation}/events', access: 'read',
     resource: 'operation',
     summary: 'Stream an Operation as server-sent events, twice a second until it ends',
-    inProjects: true, output: 'text/event-stream', run: (call, { operation: id }) => watch(call, id),
+    inProjects: true, output: 'text/event-stream',
+    run: (call, { operation: id }) => watch(call, id),
   }),
 ];
