@@ -81,7 +81,7 @@ export function protectionSteps(ledger: Ledger): ProtectionControlActivities {
   };
 }
 
-/** What runners/host/replication provides. */
+/** What runners/host/recovery provides. */
 export interface ReplicationOperations {
   check(vm: VmName, protection: Protection, signal: AbortSignal): Promise<void>;
   takePoint(vm: VmName, request: { readonly freeze: boolean }): Promise<TakenPoint>;

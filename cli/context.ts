@@ -9,6 +9,7 @@ import type { ClientContext, ClientWorld } from '../client/context.ts';
 import type { ConsoleEnd } from '../client/host-socket.ts';
 import type { NovaCron } from '../client/novacron.ts';
 import type { ConfigPlaces } from '../client/operator-config.ts';
+import type { UntilInterrupted } from './interruption.ts';
 import type { Offers } from './offer.ts';
 import type { CommandResult, TextSink } from './output.ts';
 
@@ -39,6 +40,7 @@ export interface World extends ClientWorld {
 export interface Context extends ClientContext, Offers {
   readonly world: World;
   readonly client: NovaCron;
+  readonly untilInterrupted: UntilInterrupted;
   /** True with --json: nothing but the last line may go to stdout. */
   readonly json: () => boolean;
   /** Registers a command's action, whose result is printed when it resolves. */

@@ -1,6 +1,5 @@
 /** Derives a command, with its arguments, flags and audit class, from an operation's definition. */
 import { resolve } from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { Option, type Command } from 'commander';
 import type { ClientContext } from '../client/context.ts';
 import { commandPathOf } from '../client/definition.ts';
@@ -8,6 +7,7 @@ import type { Definition, InputOf, ResultOf } from '../client/definition.ts';
 import type { Field, Flag } from '../client/input/field.ts';
 import { listOf } from '../client/parse.ts';
 import { exitCodes } from './exit-codes.ts';
+import type { UntilInterrupted } from './interruption.ts';
 import type { CommandResult } from './output.ts';
 
 type Printed = CommandResult | Promise<CommandResult>;
@@ -96,18 +96,13 @@ function valuesOf(
 
 interface Terminal {
   readonly workingDirectory: string;
-  readonly interrupted: Promise<void>;
+  readonly untilInterrupted: UntilInterrupted;
 }
 
-/** A command that follows its run answers Ctrl-C itself within this time. */
-const ownAnswerMs = 300;
-
-async function afterInterrupt({ interrupted }: Terminal): Promise<CommandResult> {
-  await interrupted;
-  await sleep(ownAnswerMs);
-  const lines = ['', 'if Temporal has received the request, it continues'];
-  return { exitCode: exitCodes.interrupted, fields: {}, lines };
-}
+const interruptedStart: CommandResult = {
+  exitCode: exitCodes.interrupted, fields: {},
+  lines: ['', 'if Temporal has received the request, it continues'],
+};
 
 export function offersOf(
   program: Command, context: ClientContext, terminal: Terminal,
@@ -117,9 +112,9 @@ export function offersOf(
     const command = commandOf(program, definition);
     return act(command, async () => {
       const { input, own } = valuesOf(command, definition, terminal.workingDirectory);
-      const result = action(input as never, own as never);
-      return definition.answer.kind === 'run'
-        ? Promise.race([result, afterInterrupt(terminal)]) : result;
+      const work = async (): Promise<CommandResult> => action(input as never, own as never);
+      if (definition.answer.kind !== 'run') return work();
+      return await terminal.untilInterrupted(work) ?? interruptedStart;
     });
   };
   return {

@@ -50,6 +50,7 @@ import { addVmCommands } from './commands/vm.ts';
 import { addWhyCommand } from './commands/why.ts';
 import type { Context, World } from './context.ts';
 import { exitCodeOfFailure, exitCodes } from './exit-codes.ts';
+import { waitsOf } from './interruption.ts';
 import { flagName, offersOf } from './offer.ts';
 import { failureLines, printable, printResult, withCommandName } from './output.ts';
 import type { CommandResult } from './output.ts';
@@ -96,8 +97,10 @@ function buildTree({ world, run, backend }: { world: World; run: Run; backend: B
     run.result = await withAudit({ backend, world }, run.command, command,
       async () => action(...args.slice(0, -1) as Parameters<typeof action>));
   });
+  const untilInterrupted = waitsOf(world);
+  const terminal = { workingDirectory: world.workingDirectory, untilInterrupted };
   const context: Context = {
-    ...client, ...offersOf(program, client, world, act), world, act,
+    ...client, ...offersOf(program, client, terminal, act), world, act, untilInterrupted,
     json: () => program.opts<{ json?: boolean }>().json === true,
   };
   addClusterCommands(program, context);

@@ -5,7 +5,6 @@
 import { adviceLines, convergenceAdvice } from '../client/diagnosis/convergence-advice.ts';
 import type { ConvergenceAdvice } from '../client/diagnosis/convergence-advice.ts';
 import type { MigrationView } from '../client/temporal/migration.ts';
-import type { Context } from './context.ts';
 import { printable, type TextSink } from './output.ts';
 import { nextView, progressLine, type ProgressView } from './progress.ts';
 
@@ -13,18 +12,6 @@ import { nextView, progressLine, type ProgressView } from './progress.ts';
 export const plainLineEveryMs = 5_000;
 /** Guests have busy moments, so advice appears only after this many polls in a row. */
 const adviseAfterPolls = 4;
-
-/** Returns the result of `wait`, or null at Ctrl-C, which stops only the waiting. */
-export async function untilInterrupted<T>(
-  { world }: Context, wait: (signal: AbortSignal) => Promise<T>,
-): Promise<T | null> {
-  const stop = new AbortController();
-  try {
-    return await Promise.race([wait(stop.signal), world.interrupted.then(() => null)]);
-  } finally {
-    stop.abort();
-  }
-}
 
 /** Draws views on a sink. */
 export class ProgressDisplay {

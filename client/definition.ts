@@ -7,6 +7,7 @@ import { hasBody, parametersOf } from '../contracts/api/operation.ts';
 import type {
   Frozen, KindOf, OperationHead, ParameterOf, ResourceKind, Route,
 } from '../contracts/api/operation.ts';
+import { apiOf } from './api/api-of.ts';
 import type { ClientContext } from './context.ts';
 import { codedOf, rethrowCoded } from './failure-of-error.ts';
 import { readFields, type Fields, type Given, type Values } from './input/field.ts';
@@ -172,11 +173,9 @@ export function longOperation<
 }
 
 async function sendToApi(
-  { backend }: ClientContext, route: Route, answer: Answer, input: Record<string, unknown>,
+  context: ClientContext, route: Route, answer: Answer, input: Record<string, unknown>,
 ): Promise<unknown> {
-  // Loaded on use, with the libraries that sign its requests.
-  const { ApiCaller } = await import('./api/api-caller.ts');
-  const api = new ApiCaller(await backend.config());
+  const api = await apiOf(context);
   const [method = '', path = ''] = route
     .replace(/{(\w+)}/g, (_, key: string) => encodeURIComponent(String(input[key]))).split(' ');
   const rest = Object.entries(input).filter(([key]) => !parametersOf(route).includes(key));

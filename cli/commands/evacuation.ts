@@ -17,7 +17,6 @@ import type { Context } from '../context.ts';
 import { exitCodeOfFailure, exitCodeOfHost, exitCodes } from '../exit-codes.ts';
 import type { CommandResult } from '../output.ts';
 import { EvacuationDisplay, evacuationLine, rowText } from '../watch-evacuation.ts';
-import { untilInterrupted } from '../watch.ts';
 
 /** Result of an evacuation that ended. */
 function evacuationResult(outcome: EvacuationOutcome, workflowUrl: string | null): CommandResult {
@@ -56,7 +55,7 @@ const stillRunning = ({ id, host, url }: Evacuation): CommandResult => ({
 /** Follows an evacuation to its end. Ctrl-C stops watching and leaves it running. */
 async function watchToEnd(context: Context, evacuation: Evacuation): Promise<CommandResult> {
   const display = new EvacuationDisplay(context.world.stderr, context.world.now);
-  const outcome = await untilInterrupted(context, (signal) => evacuation.wait({
+  const outcome = await context.untilInterrupted((signal) => evacuation.wait({
     signal, onProgress: (view) => display.show(view),
   })).finally(() => display.end());
   return outcome === null ? stillRunning(evacuation) : evacuationResult(outcome, evacuation.url);
@@ -70,7 +69,7 @@ async function started(
     context.world.stderr.write(`${workflowId}${workflowUrl === null ? '' : `  ${workflowUrl}`}\n`);
     return watchToEnd(context, evacuation);
   }
-  const checked = await untilInterrupted(context,
+  const checked = await context.untilInterrupted(
     async (signal) => ({ outcome: await evacuation.preflight(signal) }));
   if (checked === null) return stillRunning(evacuation);
   if (checked.outcome !== null) {

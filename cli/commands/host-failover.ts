@@ -14,7 +14,6 @@ import { readHostName, readSiteName, type Context } from '../context.ts';
 import { exitCodeOfHost, exitCodes } from '../exit-codes.ts';
 import { failoverPartsText } from '../failover-parts.ts';
 import { printable, table, warningLines, type CommandResult } from '../output.ts';
-import { untilInterrupted } from '../watch.ts';
 
 function rowText(row: HostFailoverRow): string {
   const { state, target, startedAtMs, endedAtMs, parts, failure } = row;
@@ -63,7 +62,7 @@ async function follow(
       context.world.stderr.write(`${printable(`${row.vm} ${rowText(row)}`)}\n`);
     }
   };
-  const outcome = await untilInterrupted(context,
+  const outcome = await context.untilInterrupted(
     (signal) => run.wait({ signal, onProgress: watch ? printEnded : undefined }));
   const again = 'host' in of ? `host failover ${of.host}` : `site failover ${of.site}`;
   return outcome !== null ? resultOf(of, outcome, workflowUrl) : {

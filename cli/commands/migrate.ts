@@ -6,7 +6,7 @@ import type { Context } from '../context.ts';
 import { exitCodes } from '../exit-codes.ts';
 import { warningLines, type CommandResult } from '../output.ts';
 import { migrationResult, type MigrationLinks } from '../summary.ts';
-import { ProgressDisplay, untilInterrupted } from '../watch.ts';
+import { ProgressDisplay } from '../watch.ts';
 import { cloudPlanResult } from './cloud/move.ts';
 import { planResult } from './plan.ts';
 
@@ -25,7 +25,7 @@ const stillRunning = (migration: Migration): CommandResult => ({
 /** Follows a migration and returns its summary. Ctrl-C stops watching and leaves it running. */
 export async function watchToEnd(context: Context, migration: Migration): Promise<CommandResult> {
   const display = new ProgressDisplay(context.world.stderr, context.world.now);
-  const outcome = await untilInterrupted(context, (signal) => migration.wait({
+  const outcome = await context.untilInterrupted((signal) => migration.wait({
     signal, onProgress: (progress) => display.show(progress, migration.id),
   })).finally(() => display.end());
   return outcome === null ? stillRunning(migration) : migrationResult(outcome, linksOf(migration));
@@ -46,7 +46,7 @@ export async function migrate(
     context.world.stderr.write(`${id}${url === null ? '' : `  ${url}`}\n`);
     return watchToEnd(context, migration);
   }
-  const checked = await untilInterrupted(context,
+  const checked = await context.untilInterrupted(
     async (signal) => ({ outcome: await migration.preflight(signal) }));
   if (checked === null) return stillRunning(migration);
   if (checked.outcome !== null) return migrationResult(checked.outcome, linksOf(migration));

@@ -10,7 +10,6 @@ import { formatMillis } from '../../contracts/units.ts';
 import type { Context } from '../context.ts';
 import { exitCodeOfFailure, exitCodes } from '../exit-codes.ts';
 import { failureLines, table, type CommandResult } from '../output.ts';
-import { untilInterrupted } from '../watch.ts';
 
 const time = (ms: number | undefined): string =>
   (ms === undefined ? '-' : new Date(ms).toISOString().replace(/\.\d+Z$/, 'Z'));
@@ -73,7 +72,7 @@ async function triggered(
   const { schedules } = context.client;
   if (watch) context.world.stderr.write(`${started.workflowId}: waiting for its end\n`);
   const firing = watch
-    ? await untilInterrupted(context, (signal) => schedules.wait(started, { signal })) : started;
+    ? await context.untilInterrupted((signal) => schedules.wait(started, { signal })) : started;
   if (firing === null || firing.outcome === 'running') {
     return {
       exitCode: firing === null ? exitCodes.interrupted : exitCodes.ok, fields: { firing: started },

@@ -67,7 +67,7 @@ export const withDefault = <Input, Value>(
   one: Field<Input, Value>, fallback: NoInfer<Input>,
 ): Field<Input, Value, 'default'> => ({ ...one, presence: 'default', fallback });
 
-/** Also states the default in the OpenAPI document, so that the generated SDKs send it. */
+/** Also states the default in the OpenAPI document. The SDKs leave it to the server. */
 export const withPublishedDefault = <Input, Value>(
   one: Field<Input, Value>, fallback: NoInfer<Input>,
 ): Field<Input, Value, 'default'> =>

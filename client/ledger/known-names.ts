@@ -7,13 +7,19 @@ import { readEntry } from '../vms.ts';
 export type Names =
   Readonly<Partial<Record<'vms' | 'hosts' | 'repositories', readonly string[] | undefined>>>;
 
+/** Saves round trips without listing the whole cluster, and leaves room for lease renewals. */
+const readsAtOnce = 32;
+
 /** Failures: repository/unknown, vm/unknown, host/unknown. */
 export async function requireKnown(
   context: ClientContext, { vms = [], hosts = [], repositories = [] }: Names,
 ): Promise<void> {
   const { backend } = context;
   for (const name of repositories) await findRepository(await backend.ledger(), name);
-  for (const vm of new Set(vms)) await readEntry(context, vm);
+  const names = [...new Set(vms)];
+  for (let at = 0; at < names.length; at += readsAtOnce) {
+    await Promise.all(names.slice(at, at + readsAtOnce).map((vm) => readEntry(context, vm)));
+  }
   if (hosts.length === 0) return;
   const known = await (await backend.ledger()).listHosts();
   for (const host of hosts) findHost(host, known);

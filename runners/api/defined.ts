@@ -34,6 +34,19 @@ export const serve = <Input, Read, Result>(
 ): Handler =>
   ({ definition, state, run: (call, input) => run(call, definition.read(call, input)) });
 
+/** Throws if a definition has two handlers, because the later one could drop a `guard`. */
+export function handlersByDefinition(handlers: readonly Handler[]): Map<Definition, Handler> {
+  const found = new Map<Definition, Handler>();
+  for (const handler of handlers) {
+    const { definition } = handler;
+    if (found.has(definition)) {
+      throw new Error(`${definition.route} has two handlers in runners/api/operations; merge them`);
+    }
+    found.set(definition, handler);
+  }
+  return found;
+}
+
 function schemaOf(type: z.ZodType, { presence, fallback, flag }: Field): z.ZodType {
   // The help of a `--no-` flag describes the opposite of its field.
   const help = fallback === true ? undefined : flag?.help;

@@ -166,10 +166,14 @@ describe('migrate', () => {
       vm: spec.name as never, source: 'h1' as HostName, target: 'h2' as HostName,
       compensationFailures: [] } });
     expect((await novacron(cancelled, 'migrate', 'db', '--to', 'h2', '--watch')).code).toBe(5);
-    const left = await novacron(scene({ interrupt: Promise.resolve() }),
+    const left = await novacron(scene({ interruptedWait: 2 }),
       'migrate', 'db', '--to', 'h2', '--watch', '--json');
     expect(left.code).toBe(130);
     expect(left.last).toMatchObject({ outcome: 'running', ok: false, exitCode: 130 });
+  });
+  it('prints a result after Ctrl-C during the start', async () => {
+    const { code, stdout } = await novacron(scene({ interruptedWait: 1 }), 'migrate', 'db', '--to', 'h2');
+    expect([code, stdout]).toEqual([130, '\nif Temporal has received the request, it continues\n']);
   });
   it('refuses a request id that stands for another target', async () => {
     const on = scene({ startedTarget: 'h3' });

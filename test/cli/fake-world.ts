@@ -177,7 +177,8 @@ export interface Scene {
   programs: { script: string; argv: readonly string[] }[];
   /** Programs really run, and their exit codes count; else it is 4. */
   runsPrograms: boolean;
-  interrupt: Promise<void>;
+  /** Ctrl-C comes when the command has begun so many waits for it. */
+  interruptedWait: number;
 }
 
 export const scene = (more: Partial<Scene> = {}): Scene => ({
@@ -192,7 +193,7 @@ export const scene = (more: Partial<Scene> = {}): Scene => ({
   failovers: [], failover: null, failoverLooks: 0,
   sites: null, reprotections: [], reprotection: null,
   failbacks: [], failback: { version: 1, rows: [], failure: null },
-  programs: [], runsPrograms: false, interrupt: new Promise(() => {}), ...more,
+  programs: [], runsPrograms: false, interruptedWait: Infinity, ...more,
 });
 
 function temporalOf(on: Scene): Client {
@@ -372,12 +373,17 @@ export async function novacron(on: Scene, ...argv: string[]): Promise<{
 }> {
   let stdout = '';
   let stderr = '';
+  let waitCount = 0;
+  const interruption = Promise.withResolvers<void>();
   const world: World = {
     stdout: { write: (text) => { stdout += text; }, columns: null },
     stderr: { write: (text) => { stderr += text; }, columns: on.columns },
     environment: { USER: 'ada' }, workingDirectory: '/', commandName: on.commandName,
     now: () => 2_000_000, sleep: () => delay(1), randomText: () => 'abc123',
-    interrupted: on.interrupt,
+    get interrupted() {
+      if (++waitCount >= on.interruptedWait) interruption.resolve();
+      return interruption.promise;
+    },
     openBackend: () => backendOf(on),
     readSecret: async () => '',
     readTextFile: async (path) => {

@@ -78,7 +78,7 @@ describe('host failover', () => {
   });
 
   it('goes on without its watcher', async () => {
-    const on = scene({ interrupt: Promise.resolve() });
+    const on = scene({ interruptedWait: 2 });
     const { code, stdout } = await novacron(on, 'host', 'failover', 'h1');
     expect(code).toBe(130);
     expect(stdout).toMatch(/continues; watch it with: novacron host failover h1 --watch/);

@@ -1,6 +1,7 @@
 /** `novacron audit …`, `novacron events` and `novacron report compliance`. */
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
+import { apiOf } from '../../../client/api/api-of.ts';
 import type { InputOf } from '../../../client/definition.ts';
 import { getCompliance, listAudit, listEvents } from '../../../client/operations/access.ts';
 import type { AuditRecord } from '../../../contracts/api/audit.ts';
@@ -10,7 +11,7 @@ import { readCount, type Context } from '../../context.ts';
 import { exitCodes } from '../../exit-codes.ts';
 import { unaudited } from '../../offer.ts';
 import { printable, table, type CommandResult } from '../../output.ts';
-import { apiOf, timeText } from './caller.ts';
+import { timeText } from './time-text.ts';
 
 const followEveryMs = 1_000;
 const exporting = () => import('../../../client/api/audit-export.ts');

@@ -8,7 +8,7 @@ import type { Context, World } from '../../context.ts';
 import { exitCodes } from '../../exit-codes.ts';
 import { unaudited } from '../../offer.ts';
 import { printable, type CommandResult } from '../../output.ts';
-import { timeText } from './caller.ts';
+import { timeText } from './time-text.ts';
 
 // These load Temporal's client, which takes half a second.
 const load = async () => ({

@@ -5,7 +5,7 @@ import type { EndedSessions, SessionView } from '../../../contracts/api/sessions
 import type { Context } from '../../context.ts';
 import { exitCodes } from '../../exit-codes.ts';
 import { table, type CommandResult } from '../../output.ts';
-import { timeText } from './caller.ts';
+import { timeText } from './time-text.ts';
 
 const sessionTable = (sessions: readonly SessionView[]): string[] => table(
   ['SESSION', 'USER', 'FROM', 'STARTED', 'EXPIRES'], sessions.map((one) => [

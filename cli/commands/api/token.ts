@@ -4,7 +4,7 @@ import { createToken, listTokens, revokeToken } from '../../../client/operations
 import type { Context } from '../../context.ts';
 import { withField } from '../../offer.ts';
 import { done, table } from '../../output.ts';
-import { timeText } from './caller.ts';
+import { timeText } from './time-text.ts';
 
 export function addTokenCommands(program: Command, { offer, world }: Context): void {
   program.command('token').description('manage tokens for the API and the web page');

@@ -4,9 +4,9 @@ import { formatBytes, mib } from '../../../contracts/units.ts';
 import { absolutePath } from '../../../lib/input-file.ts';
 import type { Context } from '../../context.ts';
 import { exitCodes } from '../../exit-codes.ts';
+import { interruptSignal } from '../../interruption.ts';
 import { unaudited } from '../../offer.ts';
 import { table, type CommandResult } from '../../output.ts';
-import { untilInterrupted } from './lifecycle.ts';
 
 const progressStepBytes = 100 * mib;
 
@@ -20,7 +20,7 @@ async function add(
   };
   const image = await client.images.add(
     source.includes('://') ? source : absolutePath(source, world.workingDirectory),
-    { ...options, onProgress, signal: untilInterrupted(world) });
+    { ...options, onProgress, signal: interruptSignal(world) });
   return { exitCode: exitCodes.ok, fields: { image },
     lines: [`added; use it with \`novacron vm create NAME --image ${image.path} --memory 2G\``] };
 }

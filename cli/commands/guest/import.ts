@@ -6,8 +6,9 @@ import type { ImportPlan } from '../../../client/vm-import/imports.ts';
 import { absolutePath } from '../../../lib/input-file.ts';
 import type { Context } from '../../context.ts';
 import { exitCodes } from '../../exit-codes.ts';
+import { interruptSignal } from '../../interruption.ts';
 import { printable, type CommandResult } from '../../output.ts';
-import { lifecycle, untilInterrupted } from './lifecycle.ts';
+import { lifecycle } from './lifecycle.ts';
 
 interface ImportFlags {
   readonly fromLibvirt?: string;
@@ -33,7 +34,7 @@ const differenceLines = ({ changed, leftOut }: ImportPlan): string[] => [
 ].map((line) => line.replace(/\s+/g, ' '));
 
 const copyControl = ({ world }: Context) => ({
-  signal: untilInterrupted(world),
+  signal: interruptSignal(world),
   onCopy: (file: string): void => world.stderr.write(`copying ${printable(file)}\n`),
 });
 

@@ -3,17 +3,10 @@ import { endOfStep } from '../../../client/lifecycle.ts';
 import type { LifecycleRun, StepListeners, VmResult } from '../../../client/lifecycle.ts';
 import { OutcomeError } from '../../../client/outcome-error.ts';
 import { epochText } from '../../../contracts/epoch.ts';
-import type { Context, World } from '../../context.ts';
+import type { Context } from '../../context.ts';
 import { exitCodeOfFailure, exitCodes } from '../../exit-codes.ts';
 import { failoverPartsText } from '../../failover-parts.ts';
 import { failureLines, type CommandResult } from '../../output.ts';
-
-/** A signal for work on this machine, which Ctrl-C ends. */
-export function untilInterrupted(world: World): AbortSignal {
-  const interruption = new AbortController();
-  void world.interrupted.then(() => interruption.abort());
-  return interruption.signal;
-}
 
 function lifecycleResult(outcome: VmResult): CommandResult {
   const { step } = outcome;

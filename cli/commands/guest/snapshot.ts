@@ -11,14 +11,13 @@ import { pointText } from '../../../contracts/recovery/restore.ts';
 import { readVmName, type Context } from '../../context.ts';
 import { exitCodes } from '../../exit-codes.ts';
 import { done, table, type CommandResult } from '../../output.ts';
-import { untilInterrupted } from '../../watch.ts';
 import { followRestore } from '../recovery/restore.ts';
 
 async function create(
   context: Context, run: ResultOf<typeof createSnapshot>, vm: string, name: string,
 ): Promise<CommandResult> {
   context.world.stderr.write('snapshot: waiting for the point; Ctrl-C leaves it running\n');
-  const outcome = await untilInterrupted(context, (signal) => completedRestore(run, { signal }));
+  const outcome = await context.untilInterrupted((signal) => completedRestore(run, { signal }));
   return outcome === null ? { exitCode: exitCodes.interrupted, fields: {}, lines: [] }
     : { exitCode: exitCodes.ok, fields: { ...outcome, name },
       lines: [`${vm} has the snapshot ${name}`] };

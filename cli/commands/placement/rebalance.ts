@@ -7,7 +7,6 @@ import type { RebalancePlan, RebalanceStatus } from '../../../contracts/placemen
 import type { Context } from '../../context.ts';
 import { exitCodeOfFailure, exitCodes } from '../../exit-codes.ts';
 import { done, failureLines, table, type CommandResult } from '../../output.ts';
-import { untilInterrupted } from '../../watch.ts';
 
 type Flags = Partial<Record<'plan' | 'apply' | 'cancel', boolean>>;
 
@@ -47,7 +46,7 @@ async function follow(context: Context, run: ResultOf<typeof rebalance>): Promis
     shown = length;
     context.world.stderr.write(`${length + 1}/${moves.length}: ${move.vm} to ${move.target}\n`);
   };
-  const outcome = await untilInterrupted(context, (signal) => run.wait({ onProgress, signal }));
+  const outcome = await context.untilInterrupted((signal) => run.wait({ onProgress, signal }));
   if (outcome === null) {
     return { exitCode: exitCodes.interrupted, fields: { outcome: 'running' },
       lines: ['the rebalancing continues; stop it with: novacron rebalance --cancel'] };

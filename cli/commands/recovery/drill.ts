@@ -12,7 +12,6 @@ import type { Context } from '../../context.ts';
 import { exitCodes } from '../../exit-codes.ts';
 import { unaudited } from '../../offer.ts';
 import { failureLines, printable, table, type CommandResult } from '../../output.ts';
-import { untilInterrupted } from '../../watch.ts';
 
 interface Options {
   readonly out?: string;
@@ -69,7 +68,7 @@ async function follow(context: Context, id: string, options: Options): Promise<C
     }
   };
   const drill =
-    await untilInterrupted(context, (signal) => drills.wait(id, { onProgress, signal }));
+    await context.untilInterrupted((signal) => drills.wait(id, { onProgress, signal }));
   if (drill === null) return { exitCode: exitCodes.interrupted, fields: { id }, lines: [] };
   const exitCode = drill.state === 'passed' ? exitCodes.ok
     : drill.state === 'failed' ? exitCodes.moveFailed : exitCodes.cancelled;

@@ -9,7 +9,6 @@ import { formatBytes } from '../../../contracts/units.ts';
 import type { Context } from '../../context.ts';
 import { exitCodeOfFailure, exitCodes } from '../../exit-codes.ts';
 import { failureLines, printable, type CommandResult } from '../../output.ts';
-import { untilInterrupted } from '../../watch.ts';
 
 const pointLines = ({ point }: ProtectionOutcome): string[] => (point === null ? []
   : [`point ${new Date(point.capturedAtMs).toISOString()}: ${point.consistency === 'stopped'
@@ -29,7 +28,7 @@ async function follow(
     const line = `${vm}: ${printable(stateText(status))}\n`;
     if (line !== shown) context.world.stderr.write(shown = line);
   };
-  const outcome = await untilInterrupted(context, (signal) => run.wait({ onProgress, signal }));
+  const outcome = await context.untilInterrupted((signal) => run.wait({ onProgress, signal }));
   if (outcome === null) {
     return { exitCode: exitCodes.interrupted, fields: { vm },
       lines: [`the host goes on; see \`novacron why ${vm}\``] };

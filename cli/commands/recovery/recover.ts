@@ -11,7 +11,6 @@ import { bytes, formatBytes, formatMillis } from '../../../contracts/units.ts';
 import { readRequestId, type Context } from '../../context.ts';
 import { exitCodeOfFailure, exitCodes } from '../../exit-codes.ts';
 import { failureLines, printable, table, warningLines, type CommandResult } from '../../output.ts';
-import { untilInterrupted } from '../../watch.ts';
 
 type Flags = Readonly<Partial<Record<'yes' | 'dryRun' | 'prefetch', boolean>>>;
 
@@ -91,7 +90,7 @@ async function recover(
       shown.add(line);
     }
   };
-  const outcome = await untilInterrupted(context, (signal) => run.wait({ onProgress, signal }));
+  const outcome = await context.untilInterrupted((signal) => run.wait({ onProgress, signal }));
   return outcome === null
     ? interrupted('recovery', ` with --request ${request}`) : recoveryResult(outcome);
 }
@@ -100,7 +99,7 @@ async function handOver(
   context: Context, run: Run<HandoverOutcome>, file: PlanSource,
 ): Promise<CommandResult> {
   context.world.stderr.write(`${run.id}: shutting down and releasing its VMs\n`);
-  const outcome = await untilInterrupted(context, (signal) => run.wait({ signal }));
+  const outcome = await context.untilInterrupted((signal) => run.wait({ signal }));
   if (outcome === null) return interrupted('handover');
   const result = failureResult(outcome);
   const released = outcome.rows.filter(({ failure }) => failure === null).map(({ vm }) => vm);

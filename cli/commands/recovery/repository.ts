@@ -17,7 +17,6 @@ import { onMachine } from '../../../lib/repository/usability.ts';
 import type { Context } from '../../context.ts';
 import { exitCodeOfFailure, exitCodes } from '../../exit-codes.ts';
 import { done, failureLines, table, type CommandResult } from '../../output.ts';
-import { untilInterrupted } from '../../watch.ts';
 import { usersReport } from './repository-users.ts';
 
 const time = (ms: number): string => new Date(ms).toISOString();
@@ -28,7 +27,7 @@ const retentionText = (tiers: readonly RetentionTier[]): string => tiers.map((ti
 /** Null after Ctrl-C. */
 async function tryEverywhere(context: Context, name: string, isUsableHere: boolean) {
   context.world.stderr.write(`trying ${name} on every host and on the control worker\n`);
-  return untilInterrupted(context, () => checkRepositoryUsers(context, name, { isUsableHere }));
+  return context.untilInterrupted(() => checkRepositoryUsers(context, name, { isUsableHere }));
 }
 
 /** A directory that only some hosts have still protects their VMs, so this only warns. */
@@ -86,7 +85,7 @@ async function checkHere(
 
 async function check(context: Context, name: string, verify: boolean): Promise<CommandResult> {
   const vms: VmRow[] = [];
-  const here = await untilInterrupted(context, () => checkHere(context, name, verify, vms));
+  const here = await context.untilInterrupted(() => checkHere(context, name, verify, vms));
   const users = here && await tryEverywhere(context, name, here.failure === null);
   if (here === null || users === null) {
     return { exitCode: exitCodes.interrupted, fields: { vms }, lines: [] };

@@ -8,7 +8,6 @@ import { readVmName, type Context } from '../../context.ts';
 import { exitCodeOfFailure, exitCodes } from '../../exit-codes.ts';
 import { withField } from '../../offer.ts';
 import { done, failureLines, warningLines, type CommandResult } from '../../output.ts';
-import { untilInterrupted } from '../../watch.ts';
 
 type Input = InputOf<typeof restoreVm>;
 
@@ -55,7 +54,7 @@ export async function followRestore(
     shown = filledPercent;
   };
   context.world.stderr.write('restore: waiting for the workers; Ctrl-C leaves it running\n');
-  const outcome = await untilInterrupted(context, (signal) => run.wait({ onProgress, signal }));
+  const outcome = await context.untilInterrupted((signal) => run.wait({ onProgress, signal }));
   if (outcome === null) return { exitCode: exitCodes.interrupted, fields: {}, lines: [] };
   const result = resultOf(outcome, input);
   return { ...result, fields: { ...result.fields, workflowId: run.id } };

@@ -7,6 +7,7 @@ import type { StoredModel, TrainOptions } from '../../../client/forecast/models.
 import { listModels } from '../../../client/operations/reports.ts';
 import { listOf, type Context } from '../../context.ts';
 import { exitCodes } from '../../exit-codes.ts';
+import { interruptSignal } from '../../interruption.ts';
 import { unaudited } from '../../offer.ts';
 import { printable, table, type CommandResult } from '../../output.ts';
 
@@ -47,15 +48,14 @@ async function list(context: Context): Promise<CommandResult> {
 async function train(
   { client, world }: Context, name: string, options: TrainOptions,
 ): Promise<CommandResult> {
-  const stop = new AbortController();
-  void world.interrupted.then(() => stop.abort());
+  const signal = interruptSignal(world);
   try {
     return cardResult(await client.models.train(name, {
       ...options, traces: options.traces && resolve(world.workingDirectory, options.traces),
-      signal: stop.signal, onProgress: (line) => world.stderr.write(`${printable(line)}\n`),
+      signal, onProgress: (line) => world.stderr.write(`${printable(line)}\n`),
     }));
   } catch (error) {
-    if (!stop.signal.aborted) throw error;
+    if (!signal.aborted) throw error;
     return { exitCode: exitCodes.cancelled, fields: {}, lines: ['cancelled; no model was saved'] };
   }
 }

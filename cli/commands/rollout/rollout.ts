@@ -9,7 +9,6 @@ import type { RolloutStatus } from '../../../contracts/rollout/rollout.ts';
 import type { Context } from '../../context.ts';
 import { exitCodeOfFailure, exitCodes, type ExitCode } from '../../exit-codes.ts';
 import { failureLines, printable, table, type CommandResult } from '../../output.ts';
-import { untilInterrupted } from '../../watch.ts';
 
 function exitCodeOf({ failure, stoppedBy }: RolloutStatus, isStopWanted = false): ExitCode {
   if (failure !== null) return exitCodeOfFailure(failure.code);
@@ -37,7 +36,7 @@ async function watch(
     }
     [last, lastLine] = [status, line];
   };
-  const ended = await untilInterrupted(context,
+  const ended = await context.untilInterrupted(
     (signal) => context.client.rollouts.wait(first.name, { onProgress, signal }));
   if (ended === null) return shown(last, exitCodes.interrupted);
   return shown(ended, exitCodeOf(ended, isStopWanted));

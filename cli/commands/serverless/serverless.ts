@@ -116,21 +116,16 @@ async function buildPackage(
 }
 
 async function register(
-  { world, backend }: Context, options: RegisterOptions,
+  { world, backend, untilInterrupted }: Context, options: RegisterOptions,
 ): Promise<CommandResult> {
   const [buildId, provider] = [readBuildId(options.buildId), readProvider(options)];
   const timeoutMs = readDurationMs({ text: options.timeout, option: '--timeout', bareUnit: 's' });
   if (timeoutMs < 1_000 || timeoutMs > 3_600_000) throw invalid('--timeout: write 1s to 1h');
   const { registerFunction } = await import('../../../client/serverless/register.ts');
-  const interruption = new AbortController();
-  const done = await Promise.race([
-    registerFunction(await backend.temporal(), {
-      buildId, provider, timeoutMs, makesCurrent: options.current, signal: interruption.signal,
-      onStep: (what) => world.stderr.write(`${what}\n`),
-    }),
-    world.interrupted.then(() => null),
-  ]);
-  interruption.abort();
+  const done = await untilInterrupted(async (signal) => registerFunction(await backend.temporal(), {
+    buildId, provider, timeoutMs, makesCurrent: options.current, signal,
+    onStep: (what) => world.stderr.write(`${what}\n`),
+  }));
   const fields = { buildId, provider: provider.type, ...done };
   if (done === null) {
     return { exitCode: exitCodes.interrupted, fields, lines: ['interrupted; run it again'] };

@@ -1,7 +1,7 @@
 /** The operation table: every definition, and the routes that exist only over HTTP. */
 import type { Definition } from '../../../client/definition.ts';
 import * as definitions from '../../../client/operations/index.ts';
-import { rowOfDefinition } from '../defined.ts';
+import { handlersByDefinition, rowOfDefinition } from '../defined.ts';
 import type { Operation } from '../operation.ts';
 import { accessHandlers, accessOperations } from './access.ts';
 import { auditHandlers, auditOperations } from './audit.ts';
@@ -13,10 +13,10 @@ import { recoveryHandlers } from './recovery.ts';
 import { runOperations } from './runs.ts';
 import { vmHandlers } from './vms.ts';
 
-const handlers = new Map([
+const handlers = handlersByDefinition([
   ...accessHandlers, ...auditHandlers, ...clusterHandlers, ...projectHandlers, ...recoveryHandlers,
   ...vmHandlers,
-].map((handler) => [handler.definition, handler]));
+]);
 
 export const operations: readonly Operation[] = [
   ...Object.entries<Definition>(definitions)

@@ -1,0 +1,2 @@
+/** A time in UTC, to the second. */
+export const timeText = (ms: number): string => new Date(ms).toISOString().replace(/\.\d+/, '');
