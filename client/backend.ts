@@ -10,7 +10,7 @@ import type { SiteClient } from './site-client.ts';
 export type LedgerView = Pick<Ledger,
   'propose' | 'readVm' | 'listVms' | 'listHosts' | 'listRepositories' | 'migrationEnd' | 'close'
   | 'readReports'>
-  & Pick<LedgerKeeping, 'proveOwner' | 'takeBackup' | 'publishRevocations'>;
+  & Pick<LedgerKeeping, 'proveOwner' | 'takeBackup' | 'publishRevocations' | 'readRecords'>;
 
 /** All services that a client uses. Each connects on first use. */
 export interface Backend {

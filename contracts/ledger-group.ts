@@ -5,6 +5,7 @@ import type { HostProblem } from './host-health.ts';
 import type { HostName, VmName } from './identity.ts';
 import type { LedgerBackup } from './ledger-backup.ts';
 import type { HostHeartbeat, HostPoll, VmEntry } from './ownership.ts';
+import type { RecordQuery, RecordSet } from './api/records.ts';
 import type { SiteOutcome } from './sites/ownership.ts';
 import type { PermitQuery, VolumePermit } from './guest/volume-permit.ts';
 import type { ReportReply, StatusReport } from './status/reports.ts';
@@ -67,6 +68,8 @@ export interface OwnerProof {
 export interface LedgerKeeping {
   /** Failures: ownership/role, ownership/outdated. */
   listProjects(): Promise<readonly ProjectEntry[]>;
+  /** Linearizable. Failures: ownership/role, ownership/outdated. */
+  readRecords(query: RecordQuery): Promise<RecordSet>;
   /** Returns null for a single ledger process. */
   readGroup(): Promise<LedgerGroupView | null>;
   /**

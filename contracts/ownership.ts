@@ -16,6 +16,7 @@ import type { VmPlacement } from './placement/rules.ts';
 import type { HostSettings, SettingsPatch } from './rollout/settings.ts';
 import type { Protection } from './recovery/protection.ts';
 import type { RecoveryRecord } from './recovery/recovery.ts';
+import type { RecordEvent } from './api/records.ts';
 import type { RepositoryEntry } from './recovery/repository.ts';
 import type { HostProblem } from './host-health.ts';
 import type { HostFacts, VmSpec } from './runner.ts';
@@ -219,6 +220,7 @@ export type LedgerEvent =
   | CloudEvent
   | { readonly kind: 'add-repository'; readonly repository: RepositoryEntry }
   | ProjectEvent
+  | RecordEvent
   | EdgeEvent
   | { readonly kind: 'join-host'; readonly facts: HostFacts; readonly publicKeyPem: string }
   | { readonly kind: 'cordon-host'; readonly host: HostName; readonly cordoned: boolean }

@@ -12,6 +12,7 @@ import type {
   HostView, Ledger, MigrationEnd, Verdict, VmEntry,
 } from '../../contracts/ownership.ts';
 import type { ProjectEntry } from '../../contracts/api/project.ts';
+import type { LedgerRecord } from '../../contracts/api/records.ts';
 import type { RepositoryEntry } from '../../contracts/recovery/repository.ts';
 import type { VolumePermit } from '../../contracts/guest/volume-permit.ts';
 import type { ReportReply, Reports } from '../../contracts/status/reports.ts';
@@ -82,6 +83,10 @@ const ledgerOf = (client: LedgerClient): Ledger & LedgerKeeping => ({
   listRepositories: async () =>
     await client.ask({ op: 'list-repositories' }) as RepositoryEntry[],
   listProjects: async () => await client.ask({ op: 'list-projects' }) as ProjectEntry[],
+  readRecords: async (query) => {
+    const [revision, ...records] = await client.ask({ op: 'read-records', ...query });
+    return { revision: revision as string, records: records as LedgerRecord[] };
+  },
   migrationEnd: async (migration) =>
     (await client.ask({ op: 'migration-end', migration }))[0] as MigrationEnd | null,
   readGroup: async () => (await client.ask({ op: 'read-group' }))[0] as LedgerGroupView | null,

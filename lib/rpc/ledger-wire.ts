@@ -31,6 +31,11 @@ export const clientMessage = z.discriminatedUnion('op', [
   z.strictObject({ ...base, op: z.literal('list-heartbeats') }),
   z.strictObject({ ...base, op: z.literal('list-repositories') }),
   z.strictObject({ ...base, op: z.literal('list-projects') }),
+  /** The response is the kind's revision followed by its records. */
+  z.strictObject({
+    ...base, op: z.literal('read-records'), of: z.string(), name: z.string().optional(),
+    unlessRevision: name.optional(),
+  }),
   z.strictObject({ ...base, op: z.literal('migration-end'), migration: name }),
   z.strictObject({ ...base, op: z.literal('read-group') }),
   z.strictObject({ ...base, op: z.literal('transfer-lead'), to: z.int().min(1) }),

@@ -40,6 +40,8 @@ export interface DeciderOptions {
   readonly siteLeaseMs?: (tenure: SiteTenure) => number;
   /** Called with each entry that has changed, once that is durable. */
   readonly onEntry?: (entry: VmEntry) => void;
+  /** Why the log cannot take these events yet, or null. */
+  readonly refusal?: (events: readonly LedgerEvent[]) => CodedError | null;
   /** Called once when the log failed in a way that leaves unknown what is final. */
   readonly onBroken?: (error: Error) => void;
 }
@@ -120,6 +122,8 @@ export class LedgerCore {
     if (this.waiting.length >= waitingProposalsMax) {
       return Promise.reject(new CodedError('ownership/unreachable', 'too many proposals wait'));
     }
+    const refusal = this.options.refusal?.(events);
+    if (refusal) return Promise.reject(refusal);
     if (proposer.role === 'host') this.heardAtMs.set(proposer.name, this.now().steadyMs);
     const { promise, resolve, reject } = Promise.withResolvers<readonly Verdict[]>();
     this.waiting.push({ events, proposer, resolve, reject });

@@ -24,6 +24,7 @@ import type { RevocationList } from '../../lib/pki/revocation.ts';
 import type { LedgerCore } from './core.ts';
 import type { LogKeepers } from './decision-log.ts';
 import { entryFor, repositoriesFor } from './host-sight.ts';
+import { recordsFor } from './record-reads.ts';
 import type { SiteMigrations } from './site-migrations.ts';
 import type { PermitSigner } from './volume-permits.ts';
 
@@ -159,6 +160,7 @@ export class LedgerPeer {
       case 'list-projects':
         this.assertOperator(message.op);
         return [...this.core.state.projects.values()];
+      case 'read-records': return recordsFor(this.identity, this.core.state, message);
       case 'list-heartbeats': return this.core.listHosts()
         .map(({ facts: { name }, silentForMs }) => ({ facts: { name }, silentForMs }));
       case 'read-reports':

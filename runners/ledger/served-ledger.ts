@@ -12,6 +12,7 @@ import { LedgerCore, systemMoment } from './core.ts';
 import type { DeciderOptions } from './core.ts';
 import type { DecisionLog } from './decision-log.ts';
 import { LedgerGroup } from './ledger-group.ts';
+import { announceEveryMs, formatAnnouncement, MemberFormats } from './member-formats.ts';
 import { serveLedger } from './server.ts';
 import type { LedgerServer } from './server.ts';
 import { SiteLease } from './site-lease.ts';
@@ -110,10 +111,12 @@ export async function serveMember(
   const { config, storage, revoked, logger, onBroken } = options;
   await refuseOthersLog(storage, 'segment-');
   const disk = await GroupDisk.open({ storage, logger, onBroken });
+  const formats = new MemberFormats(group.id);
+  const peers = group.members.filter(({ id }) => id !== group.id);
   const links = await GroupLinks.open({
-    peers: group.members.filter(({ id }) => id !== group.id), listen: group.listen,
+    peers, listen: group.listen,
     role: 'ledger', tls: config.tls, revoked, logger, sharesRevocations: true,
-    onFrame: (frame) => loop.receive(frame),
+    onFrame: (frame, from) => formats.take(frame, from) || loop.receive(frame),
   });
   const loop = new RaftLoop({ disk, links, onBroken });
   let deciding: Deciding | null = null;
@@ -124,7 +127,8 @@ export async function serveMember(
   };
   const lead = async (log: DecisionLog): Promise<void> => {
     if (log.failure !== null) return;
-    deciding = await beginToDecide(options, (more) => new LedgerCore(log, more));
+    deciding = await beginToDecide(options, (more) =>
+      new LedgerCore(log, { ...more, refusal: (events) => formats.refusal(log, events) }));
   };
   const follow = (): void => {
     // Not awaited: a client that is out of reach must not keep this member from leading again.
@@ -140,10 +144,14 @@ export async function serveMember(
     throw new CodedError('input/invalid', 'stateDir is of a member of another group: '
       + '`group.founders` stays as it was when the group began');
   }
+  const announcing = setInterval(() => {
+    for (const { id } of peers) links.send(id, formatAnnouncement);
+  }, announceEveryMs);
   logger.info({ member: group.id, index: member.index }, 'member of a group');
   return {
     deciding: () => deciding,
     close: async () => {
+      clearInterval(announcing);
       loop.close();
       change(follow);
       await changes;

@@ -23,6 +23,7 @@ import { decideEditSpec } from './edit-events.ts';
 import { decideLabelVm, refusedByRules } from './placement-events.ts';
 import { decideProject, refusedByProject } from './project-events.ts';
 import { decideProtect } from './protection-events.ts';
+import { decideRecord } from './record-events.ts';
 import { decideCedeProtected, decideRecover, refusedByRepository } from './recovery-events.ts';
 import { decideAddRepository } from './repository-events.ts';
 import { decideCede, decideExpect, decideShare } from './site-events.ts';
@@ -63,6 +64,7 @@ function decideOwnership(
     case 'readmit-host': return decideReadmitHost(view, event, circumstances);
     case 'add-repository': return decideAddRepository(view, event, circumstances);
     case 'set-project': case 'remove-project': return decideProject(view, event, circumstances);
+    case 'set-record': return decideRecord(view, event, circumstances);
     case 'create': return decideCreate(view, event, circumstances);
     case 'recover': return decideRecover(view, event, circumstances);
     case 'expect': return decideExpect(view, event, circumstances);
@@ -74,7 +76,7 @@ function decideOwnership(
 type VmEvent = Exclude<
   LedgerEvent,
   | CloudEvent
-  | { readonly kind: `${string}-${'host' | 'repository' | 'project'}` }
+  | { readonly kind: `${string}-${'host' | 'repository' | 'project' | 'record'}` }
   | { readonly kind: 'create' | 'recover' | 'expect' | 'delete' | 'label-vm' }
 >;
 

@@ -25,6 +25,7 @@ import { protection } from '../../contracts/recovery/protection.ts';
 import { projectEntry } from '../../contracts/api/project.ts';
 import { repositoryEntry } from '../../contracts/recovery/repository.ts';
 import { hostFacts, vmSpec } from '../../contracts/runner.ts';
+import { recordEvent } from './record-events.ts';
 import { ledgerBounds } from './state.ts';
 
 /** Events of one proposal; the longest real batch (ready, commit, started) has three. */
@@ -128,6 +129,7 @@ const ledgerEvent = z.discriminatedUnion('kind', [
   z.strictObject({ kind: z.literal('set-project'), project: projectEntry }),
   z.strictObject({ kind: z.literal('remove-project'), name: projectEntry.shape.name }),
   z.strictObject({ kind: z.literal('add-repository'), repository: repositoryEntry }),
+  recordEvent,
   z.strictObject({
     kind: z.literal('defer'), vm, host, desired: z.enum(['running', 'stopped']),
     command: z.enum(deferredCommands), graceMs: count.exactOptional(),

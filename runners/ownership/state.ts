@@ -10,6 +10,7 @@ import type {
   HostEntry, LedgerEvent, MigrationEnd, VmEntry,
 } from '../../contracts/ownership.ts';
 import type { RepositoryEntry } from '../../contracts/recovery/repository.ts';
+import { PendingRecords, RecordTable, type RecordChange, type RecordView } from './record-table.ts';
 
 /** Bounds of the ledger's state, each with its reason. */
 export const ledgerBounds = {
@@ -79,6 +80,7 @@ export interface LedgerView {
   ended(migration: MigrationId): MigrationRecord | undefined;
   allRepositories(): readonly RepositoryEntry[];
   allProjects(): ReadonlyMap<string, ProjectEntry>;
+  readonly records: RecordView;
   /** Steady-clock time of the last renewal of the owner's lease. */
   leaseRenewedAtMs(vm: VmName): number;
 }
@@ -91,13 +93,14 @@ export interface Change {
   readonly repository?: RepositoryEntry;
   /** A null entry removes the project. */
   readonly project?: { readonly name: string; readonly entry: ProjectEntry | null };
+  readonly record?: RecordChange;
   /** Leases live in memory: a ledger that restarts treats every lease as just renewed. */
   readonly lease: { readonly vm: VmName; readonly renewedAtMs: number } | null;
 }
 
 export const isDurable = (change: Omit<Change, 'lease'>): boolean =>
   change.vm !== null || change.host !== null || change.ended !== null
-  || change.repository !== undefined || change.project !== undefined;
+  || change.repository !== undefined || change.project !== undefined || change.record !== undefined;
 
 function applyProject(projects: Map<string, ProjectEntry>, { project }: Partial<Change>): void {
   if (project?.entry) projects.set(project.name, project.entry);
@@ -139,6 +142,7 @@ export interface StoredState {
   /** Absent where there are none. */
   readonly repositories?: readonly RepositoryEntry[];
   readonly projects?: readonly ProjectEntry[];
+  readonly records?: readonly RecordChange[];
   /** Absent where it is 0. */
   readonly epochFloor?: number;
   /** Absent in checkpoints of older ledgers, and where a restore has changed the entries. */
@@ -159,6 +163,7 @@ export class LedgerState implements LedgerView {
   readonly endedMoves = new Map<MigrationId, MigrationRecord>();
   readonly repositories = new Map<string, RepositoryEntry>();
   readonly projects = new Map<string, ProjectEntry>();
+  readonly records = new RecordTable();
   readonly provenance = new Map<VmName, Provenance>();
   private readonly leases = new Map<VmName, number>();
   private readonly leaseFloorMs: number;
@@ -215,6 +220,7 @@ export class LedgerState implements LedgerView {
     if (change.lease) this.leases.set(change.lease.vm, change.lease.renewedAtMs);
     if (change.repository) this.repositories.set(change.repository.name, change.repository);
     applyProject(this.projects, change);
+    if (change.record) this.records.apply(change.record);
     if (isDurable(change)) this.index += 1;
   }
 
@@ -249,6 +255,7 @@ export class LedgerState implements LedgerView {
       provenance: [...this.provenance],
       ...(this.repositories.size === 0 ? {} : { repositories: this.allRepositories() }),
       ...(this.projects.size === 0 ? {} : { projects: [...this.projects.values()] }),
+      ...this.records.store(),
       ...(this.epochFloor === 0 ? {} : { epochFloor: this.epochFloor }),
     };
   }
@@ -262,6 +269,7 @@ export class LedgerState implements LedgerView {
     for (const host of stored.hosts) state.hosts.set(host.facts.name as HostName, host);
     for (const entry of stored.repositories ?? []) state.repositories.set(entry.name, entry);
     for (const entry of stored.projects ?? []) state.projects.set(entry.name, entry);
+    for (const change of stored.records ?? []) state.records.apply(change);
     for (const move of stored.ended) state.endedMoves.set(move.migration, move);
     for (const [vm, lines] of stored.provenance ?? []) state.provenance.set(vm, lines);
     return state;
@@ -271,6 +279,7 @@ export class LedgerState implements LedgerView {
 /** Changes decided on top of a state, not durable yet; dropped as a whole if the disk refuses. */
 export class PendingState implements LedgerView {
   index: number;
+  readonly records: PendingRecords;
   private readonly base: LedgerState;
   private readonly changes: Change[] = [];
   private readonly vms = new Map<VmName, VmRecord>();
@@ -280,6 +289,7 @@ export class PendingState implements LedgerView {
 
   constructor(base: LedgerState) {
     this.base = base;
+    this.records = new PendingRecords(base.records);
     this.index = base.index;
   }
 
@@ -326,6 +336,7 @@ export class PendingState implements LedgerView {
 
   add(change: Change): void {
     this.changes.push(change);
+    if (change.record) this.records.add(change.record);
     if (change.vm !== null) this.vms.set(change.vm.entry.vm, change.vm);
     if (change.host !== null) this.hosts.set(change.host.facts.name as HostName, change.host);
     if (change.ended !== null) this.moves.set(change.ended.migration, change.ended);

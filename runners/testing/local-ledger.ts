@@ -9,11 +9,12 @@ import type { LogStorage } from '../group/ledger-log/log-storage.ts';
 import { memoryStorage } from './memory-storage.ts';
 import type { Moment } from '../ownership/state.ts';
 import { EntryQueue } from '../../client/ledger/entry-queue.ts';
+import type { RecordLedger } from '../../client/ledger/records.ts';
 import { LedgerCore } from '../ledger/core.ts';
 
 /** A ledger that several identities share; `as` gives the view of one of them. */
 export interface LocalLedger {
-  as(identity: Identity): Ledger;
+  as(identity: Identity): Ledger & RecordLedger;
   readonly core: LedgerCore;
   close(): Promise<void>;
 }
@@ -54,7 +55,7 @@ export async function openLocalLedger(options: LocalLedgerOptions): Promise<Loca
 }
 
 /** The `Ledger` that one identity sees; closing it ends its watches, not the ledger. */
-function ledgerAs(core: LedgerCore, identity: Identity): Ledger {
+function ledgerAs(core: LedgerCore, identity: Identity): Ledger & RecordLedger {
   const queues = new Set<EntryQueue>();
   return {
     propose: (events) => core.propose(events, identity),
@@ -62,6 +63,7 @@ function ledgerAs(core: LedgerCore, identity: Identity): Ledger {
     listVms: async () => core.listVms(),
     listHosts: async () => core.listHosts(),
     listRepositories: async () => core.listRepositories(),
+    readRecords: async (query) => core.state.records.read(query),
     readReports: async (kind, vms) => core.reports.read(kind, vms),
     migrationEnd: async (migration) => core.migrationEnd(migration),
     watchVm: (vm, signal) => {

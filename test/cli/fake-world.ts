@@ -301,6 +301,7 @@ function backendOf(on: Scene): Backend {
         listHosts: async () => on.hosts,
         readReports: async (kind) => (kind === 'gossip' ? on.gossip : []) as never,
         listRepositories: async () => [],
+        readRecords: async () => ({ revision: '0', records: [] }),
         propose: async (events) => {
           on.proposals.push(...events);
           return events.map(() => ({ accepted: true as const, changed: true, index: 1,
@@ -326,6 +327,7 @@ function backendOf(on: Scene): Backend {
       listHeartbeats: async () => [],
       pollHost: async () => null,
       listProjects: async () => [],
+      readRecords: async () => ({ revision: '0', records: [] }),
       readJournal: async () => null,
       volumePermits: async (queries) => queries.map(() => null),
       reportHealth: async () => null,

@@ -7,6 +7,7 @@
 import type { HostName, Identity, Incarnation, MigrationId } from '../../contracts/identity.ts';
 import type { LedgerEvent, TransferRecord, VmEntry } from '../../contracts/ownership.ts';
 import type { decide as productionDecide } from '../../runners/ownership/decide.ts';
+import { RecordTable } from '../../runners/ownership/record-table.ts';
 import { leaseOutAfterMs } from '../../runners/ownership/leases.ts';
 import { actionsOfEvent, modelActions } from '../../runners/ownership/model-actions.ts';
 import type { SignatureChecks } from '../../runners/ownership/signing.ts';
@@ -98,10 +99,13 @@ function viewOf(world: World): LedgerView {
     allVms: () => [world.record],
     host: (name) => hostEntries.get(name),
     removedHost: () => undefined, allRepositories: () => [], allProjects: () => new Map(), activeHosts: () => [],
+    records: noRecords,
     ended: (id) => world.ended[moveIds.indexOf(id)] ?? undefined,
     leaseRenewedAtMs: () => (lease === 'exp' ? nowMs - leaseOutAfterMs() - 1 : nowMs),
   };
 }
+
+const noRecords = new RecordTable();
 
 /** A state as text: everything that can matter later, incarnations only by what they equal. */
 function keyOf(world: World): string {

@@ -1,0 +1,67 @@
+/** Small cluster-wide records that the ledger stores for other services, and never interprets. */
+import type { Role } from '../identity.ts';
+
+interface KindRules {
+  /** The roles that may read and write it. Never `host`. */
+  readonly roles: readonly Role[];
+  readonly countMax: number;
+}
+
+const ofApi = (countMax: number): KindRules => ({ roles: ['operator'], countMax });
+
+export const recordKinds = {
+  schedule: { roles: ['operator', 'control'], countMax: 20_000 },
+  token: ofApi(20_000),
+  template: ofApi(10_000),
+  alert: ofApi(20_000),
+  login: ofApi(20_000),
+  'sign-out': ofApi(20_000),
+  'idempotency-key': ofApi(50_000),
+  /** How far the files of each API server have been imported. */
+  import: ofApi(1_000),
+} as const satisfies Record<string, KindRules>;
+export type RecordKind = keyof typeof recordKinds;
+
+export const recordLimits = {
+  nameLengthMax: 1_000,
+  /** As JSON. A record must fit in one frame. */
+  valueBytesMax: 192 << 10,
+  /** Names and values of one kind, so that no kind can crowd out another. */
+  kindBytesMax: 24 << 20,
+} as const;
+
+export interface LedgerRecord<Value = unknown> {
+  readonly name: string;
+  /** The log position of its last change. */
+  readonly version: number;
+  readonly changedAtMs: number;
+  readonly value: Value;
+}
+
+/** A compare-and-set. A failed comparison is refused with `ownership/refused`. */
+export interface RecordEvent {
+  readonly kind: 'set-record';
+  readonly of: RecordKind;
+  readonly name: string;
+  /** Any JSON value; null removes the record. */
+  readonly value: unknown;
+  /** The version that the record must have; 0 if it must not exist. */
+  readonly ifVersion: number;
+  /** The revision that the whole kind must have, for rules that span records. */
+  readonly ifRevision?: string;
+}
+
+export interface RecordQuery {
+  readonly of: RecordKind;
+  /** Selects one record. */
+  readonly name?: string | undefined;
+  /** A revision that the caller has. */
+  readonly unlessRevision?: string | undefined;
+}
+
+export interface RecordSet<Value = unknown> {
+  /** Changes whenever a record of the kind does. */
+  readonly revision: string;
+  /** Empty if the revision is `unlessRevision`. */
+  readonly records: readonly LedgerRecord<Value>[];
+}

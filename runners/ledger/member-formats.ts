@@ -1,0 +1,39 @@
+/**
+ * Keeps records out of a group's log until every member can apply them. A member of release 0.2.0
+ * would stop at the line after one, and an upgrade of one member at a time would lose its majority.
+ */
+import { CodedError } from '../../contracts/failures.ts';
+import type { LedgerEvent } from '../../contracts/ownership.ts';
+import type { DecisionLog } from './decision-log.ts';
+
+/** The first format with records. */
+const recordsFormat = 2;
+/** Members of 0.2.0 ignore a frame that is too short for Raft. */
+export const formatAnnouncement = Buffer.of(recordsFormat);
+export const announceEveryMs = 1_000;
+
+export class MemberFormats {
+  readonly #formats: Map<number, number>;
+
+  constructor(ownId: number) {
+    this.#formats = new Map([[ownId, recordsFormat]]);
+  }
+
+  /** Returns false if the frame is not an announcement. */
+  take(frame: Buffer, from: number): boolean {
+    if (frame.length !== formatAnnouncement.length) return false;
+    this.#formats.set(from, frame.readUInt8(0));
+    return true;
+  }
+
+  /** Only the first record waits for all members, so that a lost member blocks no later one. */
+  refusal(log: DecisionLog, events: readonly LedgerEvent[]): CodedError | null {
+    const isFirst = events.some(({ kind }) => kind === 'set-record') && log.state.records.isEmpty;
+    if (!isFirst) return null;
+    const names = log.keepers?.view().members
+      .filter(({ id, role }) => role !== 'outside' && (this.#formats.get(id) ?? 0) < recordsFormat)
+      .map(({ name }) => name) ?? [];
+    return names.length === 0 ? null : new CodedError('ownership/outdated', 'it stores schedules, '
+      + `API tokens and templates once these members run this release: ${names.join(', ')}`);
+  }
+}
