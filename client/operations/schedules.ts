@@ -16,10 +16,27 @@ import { checkRollout, rolloutFields } from '../input/rollout.ts';
 import { scheduleFields, scheduleOf } from '../input/schedule.ts';
 import { requireKnown, type Names } from '../ledger/known-names.ts';
 import type { ScheduledAction, ShortInput } from '../scheduled-actions.ts';
+import { ScheduleRecords } from '../temporal/schedule-records.ts';
 import { TemporalSchedules, type Schedule } from '../temporal/schedules.ts';
 
 const schedulesIn = async ({ backend }: ClientContext): Promise<TemporalSchedules> =>
   new TemporalSchedules(await backend.temporal(), (await backend.config()).temporal.uiUrl);
+
+/** Applies a change in Temporal, and then to the schedule's record. */
+async function change(
+  context: ClientContext, apply: (schedules: TemporalSchedules) => Promise<Schedule>,
+  ifMissing: 'keep' | 'remove' = 'keep',
+): Promise<Schedule> {
+  const schedule = await apply(await schedulesIn(context));
+  const { backend } = context;
+  try {
+    await new ScheduleRecords(await backend.temporal(), await backend.ledger())
+      .sync(schedule.name, ifMissing);
+  } catch {
+    // The change has taken effect. The control worker records it, or logs why it cannot.
+  }
+  return schedule;
+}
 
 /** `{ [key]: fields }` with the fields that differ from their defaults, or nothing. */
 function changes(key: string, values: object, defaults: object): ShortInput {
@@ -41,7 +58,7 @@ async function create(
 ): Promise<Schedule> {
   const schedule = scheduleOf(context, timing, `${action}-${subject.replace(/[=+]/g, '-')}`);
   await requireKnown(context, names);
-  return (await schedulesIn(context)).create({ ...schedule, action, input });
+  return change(context, (all) => all.create({ ...schedule, action, input }));
 }
 
 const changing = { access: 'administer', resource: 'cluster', output: resources.schedule } as const;
@@ -139,13 +156,13 @@ export const getSchedule = operation({
 export const pauseSchedule = operation({
   route: 'POST /v1/schedules/{name}/pause', command: 'schedule pause <name>', ...changing,
   summary: 'Stop firing; a running firing continues',
-  perform: async (context, { name }) => (await schedulesIn(context)).setPaused(name, true),
+  perform: (context, { name }) => change(context, (all) => all.setPaused(name, true)),
 });
 
 export const resumeSchedule = operation({
   route: 'POST /v1/schedules/{name}/resume', command: 'schedule resume <name>', ...changing,
   summary: 'Fire again, without making up for the pause',
-  perform: async (context, { name }) => (await schedulesIn(context)).setPaused(name, false),
+  perform: (context, { name }) => change(context, (all) => all.setPaused(name, false)),
 });
 
 export const triggerSchedule = operation({
@@ -157,5 +174,5 @@ export const triggerSchedule = operation({
 export const deleteSchedule = operation({
   route: 'DELETE /v1/schedules/{name}', command: 'schedule delete <name>', ...changing,
   summary: 'Delete a schedule; a running firing continues',
-  perform: async (context, { name }) => (await schedulesIn(context)).delete(name),
+  perform: (context, { name }) => change(context, (all) => all.delete(name), 'remove'),
 });

@@ -1,4 +1,4 @@
-/** NovaCron's schedules as Temporal Schedules. Nothing about them is stored elsewhere. */
+/** NovaCron's schedules as Temporal Schedules. schedule-records.ts keeps them in the ledger. */
 import type { Client, ScheduleDescription, ScheduleSpec } from '@temporalio/client';
 import { CodedError, type FailureReport } from '../../contracts/failures.ts';
 import { controlTaskQueue } from '../../contracts/identity.ts';

@@ -27,6 +27,7 @@ import { controlDeployment, controlWorkerOptions, ownSiteOf } from './compositio
 import { makeCurrent } from '../../client/temporal/deployment.ts';
 import { failoverBy, watchForFailover } from './failover-watch.ts';
 import { untilUnused } from './finish.ts';
+import { ScheduleKeeper } from './schedule-keeper.ts';
 import { checkSearchAttributes } from './search-attribute-check.ts';
 import { reportWorker } from './worker-reports.ts';
 
@@ -82,11 +83,11 @@ async function run(config: ControlConfig, logger: Logger): Promise<void> {
     logger.info('stopping');
     if (worker.getState() === 'RUNNING') worker.shutdown();
   };
-  process.once('SIGTERM', stop);
-  process.once('SIGINT', stop);
+  process.once('SIGTERM', stop).once('SIGINT', stop);
   process.once('SIGUSR2', () => void untilUnused({ client, version, log: logger }).then(stop));
   const polling = worker.run();
   void reportWorker({ ledger, worker, connection, config, log: logger });
+  void new ScheduleKeeper({ client, ledger, log: logger }).run(polling);
   try {
     const takeOver = config.profile === 'lab' ? 'always' : 'first';
     const isCurrent = await Promise.race([
