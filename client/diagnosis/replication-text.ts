@@ -23,7 +23,10 @@ export function stateText(status: ReplicationStatus): string {
   if (progress !== null) {
     return `${state}, ${formatBytes(progress.bytesDone)} of ${formatBytes(progress.bytesTotal)}`;
   }
-  if (state === 'unknown') return `unknown: no answer from ${host}`;
+  if (state === 'unknown') {
+    return failure === null ? `unknown: no answer from ${host}`
+      : `unknown: ${host} could not be asked (${failure.code}: ${failure.detail})`;
+  }
   if (state === 'stopped') return lagMs === 0 ? 'stopped, all stored' : 'stopped, not compared';
   if (failure !== null) return `${state}: ${failure.code}`;
   return atRisk ? `${state}; RPO AT RISK: a lag of ${formatRange(atRisk)} is forecast` : state;

@@ -14,9 +14,13 @@ export interface StatusSources {
 /** Hosts get at most four seconds in these workflows. */
 const answerMsMax = 6_000;
 
-/** The rows of a reading workflow; none if Temporal or the control worker does not answer. */
+/**
+ * The rows of a reading workflow; none if Temporal or the control worker does not answer, or if it
+ * fails. `onFailure` gets the error in that case.
+ */
 export async function askByWorkflow<Row>(
   sources: Pick<StatusSources, 'temporal'>, run: WorkflowRun,
+  onFailure: (error: unknown) => void = () => {},
 ): Promise<readonly Row[]> {
   const ask = async (): Promise<readonly Row[]> => {
     const client = await sources.temporal();
@@ -25,5 +29,9 @@ export async function askByWorkflow<Row>(
     return client.withAbortSignal(AbortSignal.timeout(answerMsMax),
       () => runProbe<readonly Row[]>(client, { ...run, workflowExecutionTimeout: answerMsMax }));
   };
-  return Promise.race([ask().catch(() => []), sleep(answerMsMax, [], { ref: false })]);
+  const rows = ask().catch((error: unknown) => {
+    onFailure(error);
+    return [];
+  });
+  return Promise.race([rows, sleep(answerMsMax, [], { ref: false })]);
 }

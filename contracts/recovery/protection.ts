@@ -79,7 +79,7 @@ export interface ReplicationStatus {
   readonly missed: { readonly sinceMs: number; readonly reason: string } | null;
   /** The forecast lag, while the RPO is still met but the forecast exceeds it. */
   readonly atRisk?: TimeRange;
-  /** Why the last attempt failed; the host keeps trying. */
+  /** Why the last attempt failed; the host keeps trying. With `unknown`: why asking it failed. */
   readonly failure: FailureReport | null;
   /** Progress of the current pass over the disks. */
   readonly progress: { readonly bytesDone: number; readonly bytesTotal: number } | null;

@@ -1,4 +1,5 @@
 /** Codec and keys: what is stored, rotation, and everything that must not be accepted. */
+import { createCipheriv, randomBytes } from 'node:crypto';
 import { chmodSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -6,7 +7,8 @@ import { defaultPayloadConverter } from '@temporalio/common';
 import type { Payload } from '@temporalio/common';
 import fc from 'fast-check';
 import { afterAll, describe, expect, it } from 'vitest';
-import { createPayloadCodec, payloadBytesMax, payloadEncoding } from './payload-codec.ts';
+import { compress } from 'zstd-napi';
+import { createPayloadCodec, packedBytesMax, payloadBytesMax, payloadEncoding } from './payload-codec.ts';
 import { createPayloadKeys, openPayloadKeys, rotatePayloadKeys } from './payload-keys.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'novacron-payloads-'));
@@ -96,6 +98,25 @@ describe('the payload codec', () => {
     await fc.assert(fc.asyncProperty(fc.uint8Array({ maxLength: 200 }), async (data) => {
       await expect(codec.decode([{ metadata, data }])).rejects.toThrow(/payload/);
     }), { numRuns: 300 });
+  });
+
+  it('limits the size after compression', async () => {
+    const codec = createPayloadCodec(openPayloadKeys(await keyFile()));
+    const rows = Array.from({ length: 20_000 }, (_, at) => ({ vm: `vm-${at}`, note: 'x'.repeat(200) }));
+    expect((await codec.decode(await codec.encode([payloadOf(rows)]))).map(valueOf)).toEqual([rows]);
+    await expect(codec.encode([payloadOf(randomBytes(packedBytesMax).toString('base64'))]))
+      .rejects.toThrow(/compressed bytes is above/);
+  });
+
+  it('expands a payload no further than its header says', async () => {
+    const keys = openPayloadKeys(await keyFile());
+    const { id, key } = keys.newest();
+    const [head, nonce] = [Buffer.of(1, 1, 0, 0, 0, 100), randomBytes(12)];
+    const cipher = createCipheriv('aes-256-gcm', key, nonce).setAAD(Buffer.concat([head, Buffer.from(id)]));
+    const body = Buffer.concat([cipher.update(compress(Buffer.alloc(1 << 20))), cipher.final()]);
+    const sealed = await sealOne(createPayloadCodec(keys), 1);
+    const data = Buffer.concat([head, nonce, cipher.getAuthTag(), body]);
+    await expect(createPayloadCodec(keys).decode([{ ...sealed, data }])).rejects.toThrow(/does not expand/);
   });
 
   it('refuses what is too large, both ways', async () => {

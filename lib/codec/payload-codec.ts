@@ -17,17 +17,17 @@ import { createCipheriv, createDecipheriv, randomBytes } from 'node:crypto';
 import type { Payload, PayloadCodec } from '@temporalio/common';
 import { ValueError } from '@temporalio/common';
 import proto from '@temporalio/proto';
-import { compress, decompress } from 'zstd-napi';
+import { compress } from 'zstd-napi';
+import binding from 'zstd-napi/binding.js';
 import type { PayloadKeys } from './payload-keys.ts';
 
 /** Value of the metadata `encoding` of our frames. */
 export const payloadEncoding = 'binary/novacron-encrypted';
 const keyIdField = 'novacron-key-id';
-/**
- * Largest plain payload: Temporal refuses 2 MB, ours are ids, counters and digests. The bound also
- * holds for what a frame claims to expand to.
- */
-export const payloadBytesMax = 1 << 20;
+/** Largest payload after compression. Temporal refuses 2 MiB, including the frame and metadata. */
+export const packedBytesMax = 2_000_000;
+/** Largest payload before compression, and so the most that a frame may expand to. */
+export const payloadBytesMax = 32 << 20;
 /** Below this zstd's own frame is longer than what it saves. */
 const compressBytesMin = 256;
 
@@ -51,6 +51,10 @@ function seal(payload: Payload, keys: PayloadKeys): Payload {
   const isLarge = plain.length >= compressBytesMin;
   const packed = isLarge ? compress(plain) : plain;
   const isSmaller = packed.length < plain.length;
+  const storedBytes = Math.min(packed.length, plain.length);
+  if (storedBytes > packedBytesMax) {
+    throw new ValueError(`a payload of ${storedBytes} compressed bytes is above ${packedBytesMax}`);
+  }
   const head = Buffer.alloc(nonceAt);
   head.writeUInt8(frameVersion, 0);
   head.writeUInt8(isSmaller ? zstdFlag : 0, 1);
@@ -65,10 +69,20 @@ function seal(payload: Payload, keys: PayloadKeys): Payload {
   };
 }
 
+/** Never allocates more than the authenticated length, whatever zstd's own header claims. */
+function expand(packed: Buffer, plainLength: number): Buffer {
+  const plain = Buffer.alloc(plainLength);
+  try {
+    return plain.subarray(0, binding.decompress(plain, packed));
+  } catch {
+    throw new ValueError(`an encrypted payload does not expand to ${plainLength} bytes`);
+  }
+}
+
 function open(payload: Payload, keys: PayloadKeys): Payload {
   const data = Buffer.from(payload.data ?? []);
   const id = text.decode(payload.metadata?.[keyIdField] ?? new Uint8Array());
-  if (data.length < bodyAt || data.length > payloadBytesMax + bodyAt) {
+  if (data.length < bodyAt || data.length > packedBytesMax + bodyAt) {
     throw new ValueError(`an encrypted payload has ${data.length} bytes`);
   }
   if (data.readUInt8(0) !== frameVersion) {
@@ -92,7 +106,7 @@ function open(payload: Payload, keys: PayloadKeys): Payload {
     throw new ValueError(`an encrypted payload of key ${id} is damaged`);
   }
   const isCompressed = (data.readUInt8(1) & zstdFlag) !== 0;
-  const plain = isCompressed ? decompress(packed) : packed;
+  const plain = isCompressed ? expand(packed, plainLength) : packed;
   if (plain.length !== plainLength) {
     throw new ValueError(`an encrypted payload has ${plain.length} of ${plainLength} bytes`);
   }
