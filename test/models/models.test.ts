@@ -27,6 +27,7 @@ const sound = [
   { module: 'VmRecovery', config: 'recovery_local', statesMin: 160_000 },
   { module: 'VmRecovery', config: 'recovery_witness', statesMin: 130_000 },
   { module: 'VmAutonomy', config: 'autonomy', statesMin: 10_000 },
+  { module: 'VmNames', config: 'names', statesMin: 1_000 },
   { module: 'VmShared', config: 'shared', statesMin: 200_000 },
   { module: 'VmVolume', config: 'volume', statesMin: 140_000 },
 ] as const;
@@ -52,6 +53,8 @@ const mistaken = [
   { module: 'VmAutonomy', config: 'autonomy_m_files', finds: 'OneRunning' },
   { module: 'VmAutonomy', config: 'autonomy_m_stale', finds: 'OneRunning' },
   { module: 'VmAutonomy', config: 'autonomy_boots', finds: 'OnlyRecordedBoots' },
+  { module: 'VmNames', config: 'names_m_last', finds: 'EpochsRise' },
+  { module: 'VmNames', config: 'names_m_site', finds: 'EpochsRise' },
   { module: 'VmLedger', config: 'm1', finds: 'OneRunning' },
   { module: 'VmLedger', config: 'm2', finds: 'OneRunning' },
   { module: 'VmLedger', config: 'm3', finds: 'NoTimeTravel' },
