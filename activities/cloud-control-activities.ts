@@ -60,7 +60,7 @@ export function cloudControlSteps(
         const id = cloudRunWorkflowId(run);
         if (await isWorkflowRunning(id)) users.set(run, `the workflow ${id}`);
       }
-      const entries = await ledger.listVms();
+      const entries = await ledger.listVms({ keys: ['cloud'] });
       for (const { vm, cloud, cloudMove: move } of entries) {
         if (typeof cloud?.run === 'string') users.set(cloud.run, `the VM ${vm}`);
         if (move === undefined) continue;

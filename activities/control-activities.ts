@@ -282,7 +282,7 @@ function migrationSteps({ ledger, isWorkflowRunning }: ControlDependencies): Con
       return entry === null ? null : open(entry);
     },
     listOpenMigrations: async () => {
-      const all = await Promise.all((await ledger.listVms()).map(open));
+      const all = await Promise.all((await ledger.listVms({ keys: ['open'] })).map(open));
       return all.filter((migration) => migration !== null);
     },
     reserve: async ({ vm, migration, target, epoch, policy, far, offline }) => {

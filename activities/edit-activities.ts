@@ -10,13 +10,14 @@ import { defaultCpuModel, defaultMachineType } from '../contracts/input/vm-defau
 import { limits } from '../contracts/limits.ts';
 import type { Ledger } from '../contracts/ownership.ts';
 import { rethrowOutdatedLedger } from '../contracts/outdated-ledger.ts';
+import { addressKeys } from '../contracts/vm-query.ts';
 import { LedgerSteps } from './ledger-steps.ts';
 import { randomMac, refuseTakenAddresses } from './new-vm.ts';
 
 export const editSteps = (ledger: Ledger): EditControlActivities => ({
   planEdit: async ({ vm, changes }) => {
-    const [entry, hosts, entries] = await Promise.all(
-      [new LedgerSteps(ledger).entry(vm), ledger.listHosts(), ledger.listVms()]);
+    const [entry, hosts] =
+      await Promise.all([new LedgerSteps(ledger).entry(vm), ledger.listHosts()]);
     const { owner: host, epoch, phase, spec, specVersion = 1, desired, site } = entry;
     if (phase !== 'owned') throw new CodedError('migration/open', `${vm} is ${phase}`);
     const cluster = hosts.map(({ facts }) => facts);
@@ -31,6 +32,7 @@ export const editSteps = (ledger: Ledger): EditControlActivities => ({
     const isNew = (nic: NonNullable<typeof request.nics>[number]): boolean => !spec.nics.some(
       (one) => one.address === nic.address && one.segment === nic.segment
         && macAddressesOf(one).join() === macAddressesOf(nic).join());
+    const entries = await ledger.listVms({ keys: addressKeys(request.nics) });
     refuseTakenAddresses({ ...request, nics: request.nics?.filter(isNew) },
       entries.filter((one) => one.vm !== vm && one.phase !== 'absent'), facts.segments);
     return {

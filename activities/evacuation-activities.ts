@@ -8,6 +8,8 @@ import type { GossipView } from '../contracts/gossip-view.ts';
 import type { HostName, MigrationId } from '../contracts/identity.ts';
 import type { SessionCommand } from '../contracts/migration.ts';
 import type { HostView, Ledger, VmEntry } from '../contracts/ownership.ts';
+import { hostKey } from '../contracts/vm-query.ts';
+import { readFleetAround } from '../placement/fleet-reads.ts';
 import { asOffline, hintedVm, placementHosts } from '../placement/fleet.ts';
 
 export interface EvacuationDependencies {
@@ -36,7 +38,7 @@ export function evacuationSteps(
       if (!verdict.accepted) throw new CodedError(verdict.code, verdict.reason);
     },
     surveyHost: async ({ host, mayBeOffline }) => {
-      const [hosts, entries] = await Promise.all([ledger.listHosts(), ledger.listVms()]);
+      const { hosts, entries } = await readFleetAround(ledger, [hostKey(host)]);
       if (!hosts.some(({ facts }) => facts.name === host)) {
         throw new CodedError('host/unknown', host);
       }

@@ -11,6 +11,8 @@ import type { HostView, Ledger, VmEntry } from '../contracts/ownership.ts';
 import type { PlacementHost } from '../contracts/placement.ts';
 import { outlivesItsHost } from '../contracts/runner.ts';
 import type { LifecycleControlActivities } from '../contracts/vm-lifecycle.ts';
+import { hostKey } from '../contracts/vm-query.ts';
+import { readFleet, readFleetAround } from '../placement/fleet-reads.ts';
 import { placementHosts, placementVm } from '../placement/fleet.ts';
 import { placeVms } from '../placement/place.ts';
 import { LedgerSteps } from './ledger-steps.ts';
@@ -25,7 +27,8 @@ const isHeard = ({ silentForMs }: HostView): boolean => silentForMs <= timing.fa
 /** The hosts that are heard from. A silent one stays, as silent, if rules must see its VMs. */
 const survivors = (hosts: readonly HostView[], entries: readonly VmEntry[]): PlacementHost[] =>
   placementHosts(hosts, entries).map((host, at) => ({ ...host, silent: !isHeard(hosts[at]!) }))
-    .filter(({ silent, residents = [] }) => !silent || residents.length > 0);
+    .filter(({ silent, residents = [], otherSpare }) =>
+      !silent || residents.length > 0 || otherSpare !== undefined);
 
 /**
  * The VM and its host's other VMs with automatic failover, by name. Their parallel runs all compute
@@ -47,9 +50,7 @@ export function failoverSteps({ ledger, sites }: FailoverParties): FailoverActiv
   const steps = new LedgerSteps(ledger);
   return {
     planFailover: async ({ vm, epoch, to }) => {
-      const [entry, hosts, entries] = await Promise.all([
-        steps.entry(vm), ledger.listHosts(), ledger.listVms(),
-      ]);
+      const entry = await steps.entry(vm);
       const { spec, owner } = entry;
       // The epoch that was to end has ended: what is left is that its owner of now runs it.
       if (entry.epoch > epoch) return { to: steps.owner(entry), spec, decidedEpoch: entry.epoch };
@@ -59,6 +60,8 @@ export function failoverSteps({ ledger, sites }: FailoverParties): FailoverActiv
       if (!outlivesItsHost(spec)) {
         throw new CodedError('preflight/local-disk', `${vm} waits for ${entry.diskHolder}`);
       }
+      const { hosts, entries } = await (to === null && owner !== null
+        ? readFleetAround(ledger, [hostKey(owner)]) : readFleet(ledger, [spec]));
       const { moves, unplaced } = placeVms({
         vms: (to === null ? placedTogether(entry, entries) : [entry]).map(placementVm),
         hosts: survivors(hosts, entries), targets: to === null ? null : [to],
@@ -147,7 +150,7 @@ export function hostFailoverSteps({ ledger, sites }: FailoverParties): HostFailo
   const steps = new LedgerSteps(ledger);
   return {
     surveyGoneHost: async ({ host }) => {
-      const [hosts, entries] = await Promise.all([ledger.listHosts(), ledger.listVms()]);
+      const { hosts, entries } = await readFleetAround(ledger, [hostKey(host)]);
       const gone = hosts.find(({ facts }) => facts.name === host);
       if (gone === undefined) throw new CodedError('host/unknown', host);
       return {
@@ -157,7 +160,7 @@ export function hostFailoverSteps({ ledger, sites }: FailoverParties): HostFailo
       };
     },
     surveyGoneSite: async ({ site, offeredOnly }) => {
-      const [hosts, entries] = await Promise.all([ledger.listHosts(), ledger.listVms()]);
+      const { hosts, entries } = await readFleetAround(ledger, ['site']);
       const expected = await expectedVms(entries, sites);
       const isTheirs = ({ at }: ExpectedVm): boolean => at === site;
       // What this site has been given already has only to start; what it has offered, and the other

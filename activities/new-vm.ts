@@ -23,6 +23,8 @@ import type { HostView, Ledger, VmEntry } from '../contracts/ownership.ts';
 import type { PlacementHost } from '../contracts/placement.ts';
 import type { HostFacts, VmSpec } from '../contracts/runner.ts';
 import type { NewVmPlan } from '../contracts/vm-lifecycle.ts';
+import { addressKeys } from '../contracts/vm-query.ts';
+import { readFleet } from '../placement/fleet-reads.ts';
 import { asOffline, describedVm, nowhere, placementHosts } from '../placement/fleet.ts';
 import type { LearnedModel } from '../placement/learned.ts';
 import { describeMisses, rankHosts } from '../placement/place.ts';
@@ -129,7 +131,7 @@ export async function planNewVm(
   { request, host }: { readonly request: VmRequest; readonly host: HostName | null },
   model?: LearnedModel,
 ): Promise<NewVmPlan> {
-  const [hosts, all] = await Promise.all([ledger.listHosts(), ledger.listVms()]);
+  const { hosts, entries: all } = await readFleet(ledger, [request], addressKeys(request.nics));
   const entries = all.filter(({ phase }) => phase !== 'absent');
   const { owner = null, spec } = entries.find(({ vm }) => vm === request.name) ?? {};
   if (owner !== null && spec !== undefined) {

@@ -7,7 +7,9 @@ import type { PlacementHost, PlacementVm } from '../contracts/placement.ts';
 import { listedHostsMax } from '../contracts/placement/advice.ts';
 import type { AdviceActivities, Alternative } from '../contracts/placement/advice.ts';
 import type { RebalanceActivities, RebalancePlan } from '../contracts/placement/rebalance.ts';
+import { nameKey } from '../contracts/vm-query.ts';
 import { brokenRule } from '../placement/constraints.ts';
+import { readFleetAround, type Fleet } from '../placement/fleet-reads.ts';
 import { asOffline, hintedVm, placementHosts } from '../placement/fleet.ts';
 import { rankLearned } from '../placement/learned.ts';
 import type { LearnedModel } from '../placement/learned.ts';
@@ -93,14 +95,17 @@ const alternativesOf = (vm: PlacementVm, { candidates, refusals }: Ranking): Alt
 export function placementSteps(
   { ledger, hearHosts }: EvacuationDependencies, tools: PlacementTools, sites: SiteSteps,
 ): AdviceActivities & RebalanceActivities {
-  const read = async () => {
-    const [hosts, entries] = await Promise.all([ledger.listHosts(), ledger.listVms()]);
-    return { hosts, entries, views: await hearHosts(hosts), nowMs: Date.now() };
-  };
+  const withViews = async (fleet: Fleet) =>
+    ({ ...fleet, views: await hearHosts(fleet.hosts), nowMs: Date.now() });
   return {
-    planRebalance: async (settings) => tools.rebalance({ ...settings, ...await read() }),
+    planRebalance: async (settings) => {
+      // Any VM may be worth a move.
+      const [hosts, entries] = await Promise.all([ledger.listHosts(), ledger.listVms()]);
+      return tools.rebalance({ ...settings, ...await withViews({ hosts, entries }) });
+    },
     rankTargets: async ({ vm: name, policy, migration, excluded = [] }) => {
-      const { hosts: all, entries, views, nowMs } = await read();
+      const { hosts: all, entries, views, nowMs } =
+        await withViews(await readFleetAround(ledger, [nameKey(name)]));
       const entry = entries.find((one) => one.vm === name && one.phase !== 'absent');
       if (entry === undefined) throw new CodedError('vm/unknown', name);
       const running = { ...hintedVm(entry, nowMs), ...(policy && { policy }) };

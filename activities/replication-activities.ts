@@ -11,6 +11,7 @@ import type {
   ReplicationHostActivities, ReplicationStatus, TakenPoint,
 } from '../contracts/recovery/protection.ts';
 import { branchName } from '../contracts/recovery/repository.ts';
+import { groupKey } from '../contracts/vm-query.ts';
 import type { Steps } from './host-activities.ts';
 import { LedgerSteps } from './ledger-steps.ts';
 
@@ -57,8 +58,9 @@ export function protectionSteps(ledger: Ledger): ProtectionControlActivities {
     planProtection: async ({ vm, unique, ...settings }) => {
       const entry = await steps.entry(vm);
       const [host, protection] = [steps.owner(entry), nextProtection(entry, settings, unique)];
-      const [hosts, entries, repositories] = await Promise.all(
-        [ledger.listHosts(), ledger.listVms(), ledger.listRepositories()]);
+      const keys = protection.group === null ? [] : [groupKey(protection.group)];
+      const [hosts, entries, repositories] = await Promise.all([
+        ledger.listHosts(), ledger.listVms({ keys, form: 'summary' }), ledger.listRepositories()]);
       if (!repositories.some(({ name }) => name === protection.repository)) {
         throw new CodedError('repository/unknown', protection.repository);
       }
@@ -76,7 +78,8 @@ export function protectionSteps(ledger: Ledger): ProtectionControlActivities {
         .catch(rethrowOutdatedLedger('protecting VMs'));
     },
     listProtected: async ({ vm, group }) => protectedVms(
-      vm === undefined ? await ledger.listVms() : [await steps.entry(vm)],
+      vm !== undefined ? [await steps.entry(vm)] : await ledger.listVms(
+        { keys: [group === undefined ? 'protected' : groupKey(group)], form: 'summary' }),
     ).filter(({ protection }) => group === undefined || protection.group === group),
   };
 }

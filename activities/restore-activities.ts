@@ -8,7 +8,9 @@ import { isIsolatedSegment, restoreFeature } from '../contracts/recovery/restore
 import type { RestoreControlActivities } from '../contracts/recovery/restore.ts';
 import { sharedDisks } from '../contracts/runner.ts';
 import type { NicSpec, VmSpec } from '../contracts/runner.ts';
-import { hostWith, placementHosts, placementVm } from '../placement/fleet.ts';
+import { addressKeys, nameKey } from '../contracts/vm-query.ts';
+import { readFleet } from '../placement/fleet-reads.ts';
+import { hostWith, placementHosts, placementVm, unloaded } from '../placement/fleet.ts';
 import { assess, byRank, describeMisses, placeVms } from '../placement/place.ts';
 import { LedgerSteps } from './ledger-steps.ts';
 
@@ -32,8 +34,10 @@ type RestoreRequest = Parameters<RestoreControlActivities['chooseRestoreHost']>[
 async function chooseRestoreHost(
   ledger: Ledger, { specs, host, repository, planned = [] }: RestoreRequest,
 ): Promise<HostName> {
-  const [views, entries] = await Promise.all([ledger.listHosts(), ledger.listVms()]);
-  const names = new Set([...specs.map(({ name }) => name), ...planned.map(({ vm }) => vm)]);
+  const names =
+    new Set([...specs.map(({ name }) => name), ...planned.flatMap(({ vm }) => vm ?? [])]);
+  const { hosts: loaded, entries } = await readFleet(ledger, specs, [...names].map(nameKey));
+  const views = unloaded(loaded, entries.filter(({ vm }) => names.has(vm)));
   const hosts = placementHosts(views, entries.filter(({ vm }) => !names.has(vm))).map((one) =>
     planned.filter((vm) => vm.host === one.host).reduce<PlacementHost>((rest, vm) => hostWith(
       rest, { vm: '' as VmName, diskBytes: 0, machineType: '', segments: [], ...vm }),
@@ -94,7 +98,8 @@ export const restoreSteps = (ledger: Ledger): RestoreControlActivities => ({
   requireFreeAddresses: async ({ vm }) => {
     const { nics, project } = (await new LedgerSteps(ledger).entry(vm)).spec;
     const own = nics.flatMap(placeOf);
-    for (const { vm: other, spec, phase, desired } of await ledger.listVms()) {
+    const entries = await ledger.listVms({ keys: addressKeys(nics) });
+    for (const { vm: other, spec, phase, desired } of entries) {
       const taken = spec.nics.flatMap(placeOf).find((place) => own.includes(place));
       if (other === vm || phase === 'absent' || desired !== 'running' || !taken) continue;
       const holder = mayName(project, spec.project) ? `the running VM ${other}` : unnamedVm;

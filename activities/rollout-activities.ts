@@ -10,7 +10,9 @@ import { hostsText } from '../contracts/rollout/report.ts';
 import { claimKey, rolloutName } from '../contracts/rollout/rollout.ts';
 import type { HostConfiguration, RolloutActivities } from '../contracts/rollout/rollout.ts';
 import { settingsFeature } from '../contracts/rollout/settings.ts';
+import { hostKey } from '../contracts/vm-query.ts';
 import { lossFinder, refusal } from '../placement/filters.ts';
+import { readFleetAround } from '../placement/fleet-reads.ts';
 import { asOffline, placementHosts, placementVm } from '../placement/fleet.ts';
 import { placeVms } from '../placement/place.ts';
 
@@ -81,13 +83,13 @@ export const rolloutLedgerSteps = (
     if (verdict?.accepted === false) throw new CodedError(verdict.code, verdict.reason);
   },
   checkDrainable: async ({ hosts: names }) => {
-    const [hosts, entries] = await Promise.all([ledger.listHosts(), ledger.listVms()]);
-    const candidates = placementHosts(hosts, entries);
-    const problems = hosts.filter(({ facts }) => names.includes(facts.name as HostName))
-      .flatMap((host) => {
-        const obstacle = drainObstacle(host, entries, candidates);
-        return obstacle === null ? [] : [`${host.facts.name} cannot be emptied: ${obstacle}`];
-      });
+    const problems: string[] = [];
+    for (const name of names) {
+      const { hosts, entries } = await readFleetAround(ledger, [hostKey(name)]);
+      const host = hosts.find(({ facts }) => facts.name === name);
+      const obstacle = host && drainObstacle(host, entries, placementHosts(hosts, entries));
+      if (obstacle) problems.push(`${name} cannot be emptied: ${obstacle}`);
+    }
     if (problems.length > 0) throw new CodedError('rollout/refused', hostsText(problems));
   },
 });

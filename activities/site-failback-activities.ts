@@ -16,7 +16,7 @@ export function siteFailbackSteps({ ledger, sites }: FailoverParties): SiteFailb
   };
   return {
     surveyReturn: async ({ site }) => {
-      const theirs = (await ledger.listVms()).filter((entry) =>
+      const theirs = (await ledger.listVms({ keys: ['site'] })).filter((entry) =>
         entry.site !== undefined && parseSiteVm(entry.site.vm)?.maker === site);
       const isHad = await Promise.all(theirs.map(isOurs));
       return theirs.filter((_, index) => isHad[index])

@@ -27,7 +27,8 @@ export interface Host extends Pick<HostView, 'facts' | 'cordoned' | 'joinedAtMs'
 /** Sorted by name. */
 export async function readHosts(context: ClientContext): Promise<readonly Host[]> {
   const ledger = await context.backend.ledger();
-  const [hosts, entries] = await Promise.all([ledger.listHosts(), ledger.listVms()]);
+  const [hosts, entries] =
+    await Promise.all([ledger.listHosts(), ledger.listVms({ form: 'summary' })]);
   const gossip = await hearHosts(context, hosts);
   return hosts.map(({ facts, cordoned, joinedAtMs, silentForMs, settings, problems = [] }) => {
     const owned = entries.filter(({ owner }) => owner === facts.name);

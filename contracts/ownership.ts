@@ -21,6 +21,7 @@ import type { RepositoryEntry } from './recovery/repository.ts';
 import type { HostProblem } from './host-health.ts';
 import type { HostFacts, VmSpec } from './runner.ts';
 import type { Reports } from './status/reports.ts';
+import type { HostLoad, VmKey } from './vm-query.ts';
 
 /** The record that source (Quiesced) and target (Ready) sign. Commit requires equal records. */
 export interface TransferRecord {
@@ -114,6 +115,24 @@ export interface VmEntry extends CloudTenure {
   /** Tells this VM from earlier ones of its name. Absent if a ledger before 0.3.0 created it. */
   readonly createdAtMs?: number | undefined;
   readonly changedAtMs: number;
+}
+
+/** The part of an entry that lists of the whole cluster need. */
+export interface VmSummary extends Pick<VmEntry,
+  'vm' | 'phase' | 'epoch' | 'owner' | 'previous' | 'target' | 'migration' | 'lastStarted'
+  | 'desired' | 'pending' | 'ceded' | 'cloud' | 'cloudMove' | 'protection'> {
+  readonly spec: Pick<VmSpec, 'project'>;
+}
+
+export interface VmForms {
+  readonly whole: VmEntry;
+  readonly summary: VmSummary;
+}
+
+export interface VmQuery<Form extends keyof VmForms> {
+  /** Only the VMs with one of these keys (vm-query.ts). Default: all. */
+  readonly keys?: readonly VmKey[];
+  readonly form?: Form;
 }
 
 /** The target's evidence for a VM that has arrived from another site. */
@@ -261,6 +280,8 @@ export interface HostView extends HostEntry {
   readonly silentForMs: number;
   /** Its failing health checks. Absent if it has none, is silent, or is too old to tell. */
   readonly problems?: readonly HostProblem[];
+  /** Only if it was asked for, and never from an older ledger. */
+  readonly load?: HostLoad;
 }
 
 /** The part of a host's view that failure detection needs. */
@@ -318,8 +339,10 @@ export interface Ledger {
   propose(events: readonly LedgerEvent[]): Promise<readonly Verdict[]>;
   /** Linearizable read; null for an unknown or deleted VM. */
   readVm(vm: VmName): Promise<VmEntry | null>;
-  listVms(): Promise<readonly VmEntry[]>;
-  listHosts(): Promise<readonly HostView[]>;
+  listVms<Form extends keyof VmForms = 'whole'>(
+    query?: VmQuery<Form>,
+  ): Promise<readonly VmForms[Form][]>;
+  listHosts(options?: { readonly withLoad?: boolean }): Promise<readonly HostView[]>;
   listRepositories(): Promise<readonly RepositoryEntry[]>;
   migrationEnd(migration: MigrationId): Promise<MigrationEnd | null>;
   /** The latest status reports; null from a ledger that is too old. Not for hosts. */

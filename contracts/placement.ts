@@ -32,8 +32,13 @@ export interface PlacementHost extends Partial<ReportedConnectivity> {
   /** Free disk space in that report. */
   readonly diskReportedBytes?: number;
   readonly labels?: Labels;
-  /** Its VMs that have labels or rules, including those on their way to it. */
+  /**
+   * Its VMs that have labels or rules, including those on their way to it. VMs that no rule ties to
+   * the ones to be placed may be left out.
+   */
   readonly residents?: readonly Resident[];
+  /** Its VMs with the rule `spare` that were left out, and the largest need of any such VM. */
+  readonly otherSpare?: { readonly count: number; readonly slotBytes: number };
   /** Memory that its stopped VMs would need. */
   readonly stoppedBytes?: number;
   /** Its limit of running vCPUs, from the label `vcpus`, and the free part of it. */

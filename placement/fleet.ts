@@ -17,6 +17,7 @@ import type { Labels } from '../contracts/placement/rules.ts';
 import { usesPolicies } from '../contracts/rollout/flags.ts';
 import { localDisks } from '../contracts/runner.ts';
 import type { VmSpec } from '../contracts/runner.ts';
+import type { HostLoad } from '../contracts/vm-query.ts';
 
 /** Share of a host's memory that is reserved for its kernel, runner and page cache. */
 const hostMemoryReserve = 0.1;
@@ -85,59 +86,82 @@ function incomingTo({ phase, target, far, owner, cloudMove }: VmEntry): string |
   return phase === 'preparing' && (far === undefined || owner === null) ? target : null;
 }
 
-interface Usage {
-  readonly factsAtMs: number;
-  readonly residents: Resident[];
-  runningBytes: number;
-  stoppedBytes: number;
-  addedDiskBytes: number;
-  vcpuCount: number;
+/** An entry on a host, where it is or is on its way to. */
+interface Stay {
+  readonly entry: VmEntry;
+  readonly host: string;
+  readonly target: string | null;
 }
 
-function usageByHost(hosts: readonly HostView[], entries: readonly VmEntry[]): Map<string, Usage> {
-  const usage = new Map<string, Usage>(hosts.map(({ facts, changedAtMs }) => [facts.name, {
-    factsAtMs: changedAtMs, residents: [], runningBytes: 0, stoppedBytes: 0, addedDiskBytes: 0,
-    vcpuCount: 0,
-  }]));
-  const add = (entry: VmEntry, host: string | null, target: string | null): void => {
-    const used = host === null ? undefined : usage.get(host);
-    if (used === undefined) return;
-    const { spec } = entry;
-    if (entry.desired === 'running') {
-      used.runningBytes += memoryNeed(spec);
-      used.vcpuCount += spec.vcpuCount;
-    } else {
-      used.stoppedBytes += memoryNeed(spec);
-    }
-    if (host === target || entry.changedAtMs > used.factsAtMs) {
-      used.addedDiskBytes += diskBytesOf(spec);
-    }
-    if (spec.labels === undefined && spec.placement?.rules === undefined) return;
-    const resident = residentOf(spec);
-    const stays = target === null || host === target;
-    used.residents.push(stays ? resident : { ...resident, isLeaving: true });
-  };
-  for (const entry of entries) {
-    if (entry.phase === 'absent') continue;
-    const target = incomingTo(entry);
-    add(entry, entry.owner, target);
-    add(entry, target, target);
-  }
-  return usage;
+function staysOf(entry: VmEntry): Stay[] {
+  const target = incomingTo(entry);
+  return entry.phase === 'absent' ? []
+    : [entry.owner, target].flatMap((host) => (host === null ? [] : { entry, host, target }));
 }
+
+const residentsOf = (stays: readonly Stay[]): Resident[] =>
+  stays.flatMap(({ entry: { spec }, host, target }): Resident | Resident[] => {
+    if (spec.labels === undefined && spec.placement?.rules === undefined) return [];
+    const resident = residentOf(spec);
+    return target === null || host === target ? resident : { ...resident, isLeaving: true };
+  });
+
+export const wantsSpare = ({ rules }: Resident): boolean => rules?.includes('spare') === true;
+const keepsSpare = (one: Resident): boolean => wantsSpare(one) && one.isLeaving !== true;
+
+/** The load that these entries put on a host. */
+export function loadOf(
+  { facts, changedAtMs }: Pick<HostView, 'facts' | 'changedAtMs'>, entries: readonly VmEntry[],
+): HostLoad {
+  return sumOf(entries.flatMap(staysOf).filter(({ host }) => host === facts.name), changedAtMs);
+}
+
+function sumOf(stays: readonly Stay[], factsAtMs: number): HostLoad {
+  const load = { runningBytes: 0, stoppedBytes: 0, addedDiskBytes: 0, vcpuCount: 0 };
+  for (const { entry: { spec, desired, changedAtMs }, host, target } of stays) {
+    if (desired === 'running') {
+      load.runningBytes += memoryNeed(spec);
+      load.vcpuCount += spec.vcpuCount;
+    } else {
+      load.stoppedBytes += memoryNeed(spec);
+    }
+    if (host === target || changedAtMs > factsAtMs) load.addedDiskBytes += diskBytesOf(spec);
+  }
+  const needs = residentsOf(stays).filter(keepsSpare).map(memoryNeed);
+  return { ...load, spare: { count: needs.length, slotBytes: Math.max(0, ...needs) } };
+}
+
+/** The hosts as if these VMs did not exist. */
+export const unloaded = (hosts: readonly HostView[], entries: readonly VmEntry[]): HostView[] =>
+  hosts.map((host) => {
+    const { load } = host;
+    if (load === undefined) return host;
+    const gone = loadOf(host, entries);
+    return { ...host, load: {
+      runningBytes: load.runningBytes - gone.runningBytes,
+      stoppedBytes: load.stoppedBytes - gone.stoppedBytes,
+      addedDiskBytes: load.addedDiskBytes - gone.addedDiskBytes,
+      vcpuCount: load.vcpuCount - gone.vcpuCount,
+      spare: { ...load.spare, count: load.spare.count - gone.spare.count },
+    } };
+  });
 
 /**
  * Hosts with their free capacity. A migrating VM counts on both hosts. A disk counts if it came
- * after the host reported its free space. Gossip can only lower the free memory.
+ * after the host reported its free space. Gossip can only lower the free memory. Unless the hosts
+ * carry their `load`, the entries must be all that there are.
  */
 export function placementHosts(
   hosts: readonly HostView[], entries: readonly VmEntry[], views: readonly GossipView[] = [],
 ): PlacementHost[] {
-  const usage = usageByHost(hosts, entries);
+  const stays = new Map(hosts.map(({ facts }): [string, Stay[]] => [facts.name, []]));
+  for (const stay of entries.flatMap(staysOf)) stays.get(stay.host)?.push(stay);
   const statuses = hostStatuses(views);
-  return hosts.map(({ facts, cordoned, silentForMs, settings }) => {
-    const { runningBytes, stoppedBytes, addedDiskBytes, vcpuCount, residents } =
-      usage.get(facts.name)!;
+  return hosts.map(({ facts, cordoned, silentForMs, settings, changedAtMs, load }) => {
+    const { runningBytes, stoppedBytes, addedDiskBytes, vcpuCount, spare } =
+      load ?? sumOf(stays.get(facts.name)!, changedAtMs);
+    const residents = residentsOf(stays.get(facts.name)!);
+    const otherCount = spare.count - residents.filter(keepsSpare).length;
     const { suspected = false, room = null } = statuses.get(facts.name) ?? {};
     const heard = room !== null && room.ageMs <= statusAgeMsMax ? room : null;
     const memoryBytes = Math.floor(facts.memoryBytes * (1 - hostMemoryReserve));
@@ -151,6 +175,7 @@ export function placementHosts(
         Math.max(0, Math.min(memoryBytes - runningBytes, heard?.memoryFreeBytes ?? Infinity)),
       diskFreeBytes: Math.max(0, facts.diskFreeBytes - addedDiskBytes),
       diskReportedBytes: facts.diskFreeBytes, labels, residents, stoppedBytes,
+      ...(otherCount > 0 && { otherSpare: { ...spare, count: otherCount } }),
       ...reportedConnectivity(facts.features),
       ...(facts.features.includes(hardwareFeature) && { features: facts.features }),
       ...(suspected && { suspected }), ...(isEdge(facts) && { edge: true }),

@@ -3,10 +3,8 @@
  * is counted in slots the size of the largest such VM, so that fragmentation does not matter.
  * Stopped VMs keep their memory here, so that starting one needs no check.
  */
-import type { PlacementHost, PlacementVm, Resident } from '../contracts/placement.ts';
-import { acceptsVms, memoryNeed } from './fleet.ts';
-
-const wantsSpare = ({ rules }: Resident): boolean => rules?.includes('spare') === true;
+import type { PlacementHost, PlacementVm } from '../contracts/placement.ts';
+import { acceptsVms, memoryNeed, wantsSpare } from './fleet.ts';
 
 /** Returns the check of a target for this VM; null if no VM has the rule. */
 export function spareBreach(
@@ -14,7 +12,9 @@ export function spareBreach(
 ): ((target: PlacementHost) => string | null) | null {
   const counts = new Map<string, number>();
   let slotBytes = wantsSpare(vm) ? memoryNeed(vm) : 0;
-  for (const { host, residents = [] } of hosts) {
+  for (const { host, residents = [], otherSpare } of hosts) {
+    if (otherSpare !== undefined) counts.set(host, otherSpare.count);
+    slotBytes = Math.max(slotBytes, otherSpare?.slotBytes ?? 0);
     for (const one of residents) {
       if (!wantsSpare(one) || one.vm === vm.vm || one.isLeaving === true) continue;
       counts.set(host, (counts.get(host) ?? 0) + 1);

@@ -11,7 +11,9 @@ const nameCountMax = 200;
 
 async function namesOf(context: Context, kind: string): Promise<string[]> {
   const { backend } = context;
-  if (kind === 'vms') return (await (await backend.ledger()).listVms()).map(({ vm }) => vm);
+  if (kind === 'vms') {
+    return (await (await backend.ledger()).listVms({ form: 'summary' })).map(({ vm }) => vm);
+  }
   if (kind === 'hosts') {
     return (await (await backend.ledger()).listHosts()).map(({ facts }) => facts.name);
   }

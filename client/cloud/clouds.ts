@@ -18,7 +18,7 @@ export interface CloudRow {
 
 export async function readClouds({ backend }: ClientContext): Promise<CloudRow[]> {
   const { cloudDir } = await backend.config();
-  const entries = await (await backend.ledger()).listVms();
+  const entries = await (await backend.ledger()).listVms({ keys: ['cloud'] });
   const added = cloudNames(cloudDir);
   return [...new Set([...added, ...entries.flatMap(({ cloud }) => cloud?.cloud ?? [])])]
     .map((name) => ({
@@ -47,7 +47,7 @@ export async function addCloud(
 export async function removeCloud(context: ClientContext, cloud: CloudName): Promise<void> {
   const { cloudDir } = await context.backend.config();
   if (!cloudNames(cloudDir).includes(cloud)) throw new CodedError('cloud/unknown', cloud);
-  const user = (await (await context.backend.ledger()).listVms())
+  const user = (await (await context.backend.ledger()).listVms({ keys: ['cloud'] }))
     .find((entry) => entry.cloud?.cloud === cloud || entry.cloudMove?.to === cloud);
   if (user !== undefined) throw new CodedError('vm/in-cloud', `${user.vm} uses ${cloud}`);
   await rm(cloudFile(cloudDir, cloud));

@@ -8,7 +8,7 @@ import type { Client } from '@temporalio/client';
 import { hearHostsType } from '../../contracts/gossip-view.ts';
 import { controlDeployment, hearHostsId, requestId } from '../../contracts/identity.ts';
 import type { MigrationId } from '../../contracts/identity.ts';
-import type { HostView, Ledger, VmEntry } from '../../contracts/ownership.ts';
+import type { HostView, Ledger, VmSummary } from '../../contracts/ownership.ts';
 import type { ReplicationStatus } from '../../contracts/recovery/protection.ts';
 import { endpointIdentity } from '../../lib/pki/authority-endpoint.ts';
 import { listCertificates, readCertificate } from '../../lib/pki/certificates.ts';
@@ -50,7 +50,7 @@ export interface ClusterStatus {
   readonly parts: readonly PartStatus[];
   /** These three are null while the ledger is down. */
   readonly hosts: readonly HostView[] | null;
-  readonly vms: readonly VmEntry[] | null;
+  readonly vms: readonly VmSummary[] | null;
   readonly migrations: readonly RunningMigration[] | null;
   /** One row for each protected VM. */
   readonly replication?: readonly ReplicationStatus[];
@@ -116,7 +116,8 @@ const unknownInventory: Inventory = { hosts: null, vms: null, migrations: null, 
 
 /** `working` gives Temporal's client if workflows can run. */
 async function readInventory(ledger: Ledger, working: Promise<Client | null>): Promise<Inventory> {
-  const [hosts, entries] = await Promise.all([ledger.listHosts(), ledger.listVms()]);
+  const [hosts, entries] =
+    await Promise.all([ledger.listHosts(), ledger.listVms({ form: 'summary' })]);
   const vms = entries.filter(({ phase }) => phase !== 'absent');
   const client = await working;
   const migrations = await runningMigrations(vms, client);
@@ -148,7 +149,7 @@ export async function readCertificates(
 }
 
 const runningMigrations = (
-  vms: readonly VmEntry[], client: Client | null,
+  vms: readonly VmSummary[], client: Client | null,
 ): Promise<RunningMigration[]> => Promise.all(vms.flatMap(
   ({ vm, migration, phase, owner, previous, target }) => (migration === null || phase === 'owned'
     ? [] : [{ vm, migration, source: previous ?? owner, target: target ?? owner }]),

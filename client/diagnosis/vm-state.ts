@@ -1,12 +1,12 @@
 /** A VM's state in one word, for lists, derived from its ledger entry. */
-import type { VmEntry } from '../../contracts/ownership.ts';
+import type { VmSummary } from '../../contracts/ownership.ts';
 import type { Silence } from './explain.ts';
 
 /**
  * `elsewhere`: at another site. `starting`: should run but has not started under its epoch; its VMM
  * may just have died.
  */
-export function vmState(entry: VmEntry, silence: Silence | null): string {
+export function vmState(entry: VmSummary, silence: Silence | null): string {
   if (entry.phase === 'absent') return entry.phase;
   if (entry.phase !== 'owned' || entry.cloudMove !== undefined) return 'migrating';
   if (entry.cloud !== undefined) return 'in-cloud';
@@ -20,5 +20,5 @@ export function vmState(entry: VmEntry, silence: Silence | null): string {
 }
 
 /** The VMs that should be running but are not, according to the ledger. */
-export const waitingVms = (entries: readonly VmEntry[]): readonly VmEntry[] =>
+export const waitingVms = <Vm extends VmSummary>(entries: readonly Vm[]): readonly Vm[] =>
   entries.filter((entry) => vmState(entry, null) === 'starting');

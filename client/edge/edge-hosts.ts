@@ -31,7 +31,8 @@ export interface EdgeHostReport extends EdgeHost {
 /** Sorted by name. */
 export async function readEdgeHosts({ backend }: ClientContext): Promise<readonly EdgeHost[]> {
   const ledger = await backend.ledger();
-  const [hosts, entries] = await Promise.all([ledger.listHosts(), ledger.listVms()]);
+  const [hosts, entries] =
+    await Promise.all([ledger.listHosts(), ledger.listVms({ form: 'summary' })]);
   const byOwner = new Map<string | null, typeof entries>();
   for (const entry of entries) byOwner.set(entry.owner, [...byOwner.get(entry.owner) ?? [], entry]);
   return hosts.filter(({ facts }) => isEdge(facts)).map((view): EdgeHost => {

@@ -6,6 +6,7 @@ import { gib } from '../../contracts/units.ts';
 import type { CsvCell } from '../../lib/csv.ts';
 import { exhaustionOf, hoursMin } from '../../lib/forecast/capacity.ts';
 import { numberLabel, placementHosts } from '../../placement/fleet.ts';
+import { readFleet } from '../../placement/fleet-reads.ts';
 import { readPrices } from '../cloud/cloud-files.ts';
 import type { ClientContext } from '../context.ts';
 import { listHosts, readHistory } from './host-history.ts';
@@ -55,7 +56,8 @@ async function capacity(context: ClientContext, days: number): Promise<Report> {
   const { answers, problems } = await readHistory(context, { kind: 'hours', days }, hosts);
   const histories = new Map(answers.map(({ host, answer }) => [host as string, answer]));
   const sites = new Map<string, Record<'memory' | 'disk', Resource>[]>();
-  for (const host of placementHosts(hosts, await (await context.backend.ledger()).listVms())) {
+  const fleet = await readFleet(await context.backend.ledger(), []);
+  for (const host of placementHosts(fleet.hosts, fleet.entries)) {
     const history: HistoryAnswers['hours'] | undefined = histories.get(host.host);
     if (history === undefined) continue;
     const site = labelOf(host.labels, 'site') ?? 'local';

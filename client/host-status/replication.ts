@@ -1,13 +1,15 @@
 /** The state of replication, as the hosts have reported it to the ledger. */
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { VmEntry } from '../../contracts/ownership.ts';
+import type { FailureReport } from '../../contracts/failures.ts';
+import type { VmSummary } from '../../contracts/ownership.ts';
 import {
   protectedVms, replicationStatusType, type ProtectedVm, type ReplicationStatus,
 } from '../../contracts/recovery/protection.ts';
 import {
   namedVmCountMax, reportTiming, type ReplicationReport,
 } from '../../contracts/status/reports.ts';
+import { failureOfError } from '../failure-of-error.ts';
 import { askByWorkflow, type StatusSources } from './sources.ts';
 
 /** A host connects to a new leader within a second, and reports with its next heartbeat. */
@@ -34,13 +36,13 @@ async function readReports(
 }
 
 async function askHosts(
-  sources: StatusSources, vms: readonly ProtectedVm[],
+  sources: StatusSources, vms: readonly ProtectedVm[], onFailure: (error: unknown) => void,
 ): Promise<readonly ReplicationStatus[]> {
   if (vms.length === 0) return [];
   return askByWorkflow(sources, {
     type: replicationStatusType, input: { hosts: [...new Set(vms.map(({ host }) => host))] },
     workflowId: `replication-status/${randomUUID()}`, staticSummary: 'state of replication',
-  });
+  }, onFailure);
 }
 
 const unknownStatus = ({ vm, host, protection }: ProtectedVm): ReplicationStatus => ({
@@ -51,20 +53,23 @@ const unknownStatus = ({ vm, host, protection }: ProtectedVm): ReplicationStatus
 
 /** One row for each protected VM among the entries; `unknown` without a current report. */
 export async function readReplication(
-  sources: StatusSources, entries: readonly VmEntry[],
+  sources: StatusSources, entries: readonly VmSummary[],
 ): Promise<readonly ReplicationStatus[]> {
   const wanted = protectedVms(entries);
   if (wanted.length === 0) return [];
   const reports = await readReports(sources, wanted.map(({ vm }) => vm));
   const unreported = wanted.filter(({ vm }) => !reports || reports.get(vm)?.kind === 'unreported');
-  const answers = new Map(
-    (await askHosts(sources, unreported)).map((row) => [`${row.host}/${row.vm}`, row]));
+  let failure: FailureReport | null = null;
+  const rows = await askHosts(sources, unreported, (error) => { failure = failureOfError(error); });
+  const answers = new Map(rows.map((row) => [`${row.host}/${row.vm}`, row]));
   return wanted.map((one) => {
     const report = reports?.get(one.vm);
     if (report?.kind === 'current') return report.status;
     if (report?.kind === 'overdue' && report.ageMs !== null) {
       return { ...unknownStatus(one), reportAgeMs: report.ageMs };
     }
-    return answers.get(`${one.host}/${one.vm}`) ?? unknownStatus(one);
+    const wasAsked = reports === null || report?.kind === 'unreported';
+    return answers.get(`${one.host}/${one.vm}`)
+      ?? { ...unknownStatus(one), failure: wasAsked ? failure : null };
   });
 }

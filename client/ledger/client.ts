@@ -19,6 +19,7 @@ import type { ReportReply, Reports } from '../../contracts/status/reports.ts';
 import { EntryQueue } from './entry-queue.ts';
 import { encodeFrame, onMessages } from '../../lib/rpc/frames.ts';
 import { backupOfParts } from './backup.ts';
+import { vmQueries } from './vm-queries.ts';
 import { parseServerMessage, wireVersion } from '../../lib/rpc/ledger-wire.ts';
 import type { ClientRequest, ServerMessage } from '../../lib/rpc/ledger-wire.ts';
 import { PendingCalls } from '../../lib/rpc/pending-calls.ts';
@@ -78,8 +79,7 @@ const ledgerOf = (client: LedgerClient): Ledger & LedgerKeeping => ({
   propose: async (events) =>
     await client.ask({ op: 'propose', events }) as readonly Verdict[],
   readVm: async (vm) => (await client.ask({ op: 'read-vm', vm }))[0] as VmEntry | null,
-  listVms: async () => await client.ask({ op: 'list-vms' }) as VmEntry[],
-  listHosts: async () => await client.ask({ op: 'list-hosts' }) as HostView[],
+  ...vmQueries((request) => client.ask(request)),
   listRepositories: async () =>
     await client.ask({ op: 'list-repositories' }) as RepositoryEntry[],
   listProjects: async () => await client.ask({ op: 'list-projects' }) as ProjectEntry[],

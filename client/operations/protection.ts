@@ -68,8 +68,8 @@ export const backupVm = longOperation({
 export const listProtections = listOperation({
   route: 'GET /v1/protections', summary: 'List protected VMs with the age of their newest point',
   access: 'read', resource: 'projects', inProjects: true,
-  perform: async ({ backend }) =>
-    readReplication(backend, await (await backend.ledger()).listVms()),
+  perform: async ({ backend }) => readReplication(
+    backend, await (await backend.ledger()).listVms({ keys: ['protected'], form: 'summary' })),
   item: resources.protection, key: ({ vm }) => vm,
 });
 

@@ -1,6 +1,7 @@
 /** VMs and their life cycle. */
 import { z } from 'zod';
 import * as json from '../../contracts/api/requests.ts';
+import { hostKey } from '../../contracts/vm-query.ts';
 import * as resources from '../../contracts/api/resources.ts';
 import * as results from '../../contracts/api/results/index.ts';
 import { CodedError } from '../../contracts/failures.ts';
@@ -34,7 +35,8 @@ export const listVms = listOperation({
   input: { host: kinds.host('only the VMs of this host') },
   perform: async (context, { host }): Promise<readonly Vm[]> => {
     const ledger = await context.backend.ledger();
-    const [entries, hosts] = await Promise.all([ledger.listVms(), ledger.listHosts()]);
+    const query = host === undefined ? {} : { keys: [hostKey(host)] };
+    const [entries, hosts] = await Promise.all([ledger.listVms(query), ledger.listHosts()]);
     return entries.filter(({ phase, owner }) => phase !== 'absent' && (host ?? owner) === owner)
       .toSorted((a, b) => a.vm.localeCompare(b.vm)).map((entry) => vmOf(context, entry, hosts));
   },

@@ -1,6 +1,7 @@
 /** The labels of hosts and VMs, and the placement rules of VMs. */
 import { z } from 'zod';
 import { CodedError } from '../../contracts/failures.ts';
+import { nameKey } from '../../contracts/vm-query.ts';
 import type { HostName, VmName } from '../../contracts/identity.ts';
 import { checkInput } from '../../contracts/input/problems.ts';
 import { rethrowOutdatedLedger } from '../../contracts/outdated-ledger.ts';
@@ -8,6 +9,7 @@ import {
   hostLabelPrefix, hostLabels, labelKey, labelValue, placementField, type Labels, type VmPlacement,
 } from '../../contracts/placement/rules.ts';
 import { brokenRule } from '../../placement/constraints.ts';
+import { readFleetAround } from '../../placement/fleet-reads.ts';
 import { numberLabel, numericLabels, placementHosts, placementVm } from '../../placement/fleet.ts';
 import type { ClientContext } from '../context.ts';
 import { findHost } from '../hosts.ts';
@@ -56,7 +58,7 @@ export async function changeVmRules(
     }).catch(rethrowOutdatedLedger('labels'));
   }
   const ledger = await context.backend.ledger();
-  const [hosts, entries] = await Promise.all([ledger.listHosts(), ledger.listVms()]);
+  const { hosts, entries } = await readFleetAround(ledger, [nameKey(vm)]);
   const entry = entries.find((one) => one.vm === vm);
   if (entry === undefined) throw new CodedError('vm/unknown', vm);
   return {

@@ -3,7 +3,7 @@ import { randomUUID } from 'node:crypto';
 import { isEdge } from '../../contracts/edge/host.ts';
 import type { HostName } from '../../contracts/identity.ts';
 import { isSilent } from '../../contracts/limits.ts';
-import type { HostView, VmEntry } from '../../contracts/ownership.ts';
+import type { HostView, VmSummary } from '../../contracts/ownership.ts';
 import {
   repositoryCheckFeature, repositoryCheckTiming, repositoryStatusType,
 } from '../../contracts/recovery/repository-check.ts';
@@ -18,7 +18,7 @@ const notChecked = (reason: string): RepositoryVerdict => ({ state: 'not-checked
 
 /** Why the host is not asked, or null. */
 export function reasonToSkip(
-  host: HostView, entries: readonly VmEntry[], repository: string,
+  host: HostView, entries: readonly VmSummary[], repository: string,
 ): string | null {
   const { facts } = host;
   if (isSilent(host)) return 'it is offline';
@@ -49,8 +49,8 @@ export async function checkRepositoryUsers(
   context: ClientContext, repository: string, { isUsableHere }: { readonly isUsableHere: boolean },
 ): Promise<RepositoryUsers> {
   const ledger = await context.backend.ledger();
-  const [entry, views, entries] =
-    await Promise.all([findRepository(ledger, repository), ledger.listHosts(), ledger.listVms()]);
+  const [entry, views, entries] = await Promise.all([findRepository(ledger, repository),
+    ledger.listHosts(), ledger.listVms({ keys: ['protected'], form: 'summary' })]);
   const all = views.map((view) =>
     ({ host: view.facts.name as HostName, reason: reasonToSkip(view, entries, repository) }))
     .toSorted((a, b) => a.host.localeCompare(b.host));

@@ -5,6 +5,7 @@ import { link, mkdir, open, readdir, rm } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import { pipeline } from 'node:stream/promises';
 import { CodedError } from '../../contracts/failures.ts';
+import { fileKey } from '../../contracts/vm-query.ts';
 import { flushDirectory } from '../../lib/atomic-file.ts';
 import { readImageHeader } from '../../lib/image-format.ts';
 import type { ClientContext } from '../context.ts';
@@ -132,7 +133,7 @@ async function remove(context: ClientContext, name: string): Promise<Image> {
   const image = (await list(context)).find((one) => one.name === name || one.path === name);
   if (image === undefined) throw invalid(`there is no image ${name}; see \`novacron image list\``);
   // A failover boots such a VM from the new host's copy.
-  const entries = await (await context.backend.ledger()).listVms();
+  const entries = await (await context.backend.ledger()).listVms({ keys: [fileKey(image.path)] });
   const user = entries.find(({ phase, spec: { boot } }) => phase !== 'absent'
     && boot.kind === 'kernel' && [boot.kernel, boot.initrd].includes(image.path));
   if (user !== undefined) throw invalid(`${user.vm} boots from ${image.path}`);

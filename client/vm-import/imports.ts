@@ -2,6 +2,7 @@
 import { mkdir, mkdtemp, open, rm } from 'node:fs/promises';
 import { basename, dirname, join, resolve } from 'node:path';
 import { isEdge } from '../../contracts/edge/host.ts';
+import { addressKeys } from '../../contracts/vm-query.ts';
 import { CodedError } from '../../contracts/failures.ts';
 import { hardwareNeeds, hardwareObstacle, macAddressesOf } from '../../contracts/guest/hardware.ts';
 import { parseVmRequest, type VmSpecInput } from '../../contracts/input/vm-request.ts';
@@ -150,7 +151,8 @@ async function localHost(context: ClientContext, spec: VmSpecInput, wanted?: str
   const lack = hardwareObstacle(hardwareNeeds(request), facts);
   if (lack !== null) throw new CodedError('preflight/device', `${host} ${lack}`);
   const addresses = request.nics?.flatMap(macAddressesOf) ?? [];
-  const user = (await ledger.listVms()).find(({ phase, spec: { nics } }) =>
+  const entries = await ledger.listVms({ keys: addressKeys(request.nics) });
+  const user = entries.find(({ phase, spec: { nics } }) =>
     phase !== 'absent' && nics.flatMap(macAddressesOf).some((one) => addresses.includes(one)));
   if (user !== undefined) {
     throw new CodedError('preflight/address-taken', `the VM ${user.vm} has its MAC address`);

@@ -14,6 +14,7 @@ import { CodedError } from '../../contracts/failures.ts';
 import { hostProblems } from '../../contracts/host-health.ts';
 import { permitQueryCountMax } from '../../contracts/guest/volume-permit.ts';
 import { namedVmCountMax } from '../../contracts/status/reports.ts';
+import { vmKeyLimits } from '../../contracts/vm-query.ts';
 import { wireFailure } from './wire-failure.ts';
 
 export const wireVersion = 1;
@@ -27,7 +28,12 @@ export const clientMessage = z.discriminatedUnion('op', [
   z.strictObject({ ...base, op: z.literal('propose'), events: z.unknown() }),
   z.strictObject({ ...base, op: z.literal('read-vm'), vm: name }),
   z.strictObject({ ...base, op: z.literal('list-vms') }),
+  z.strictObject({
+    ...base, op: z.literal('select-vms'), form: z.enum(['whole', 'summary']),
+    keys: z.array(z.string().max(vmKeyLimits.lengthMax)).max(vmKeyLimits.countMax).optional(),
+  }),
   z.strictObject({ ...base, op: z.literal('list-hosts') }),
+  z.strictObject({ ...base, op: z.literal('list-host-loads') }),
   z.strictObject({ ...base, op: z.literal('list-heartbeats') }),
   z.strictObject({ ...base, op: z.literal('list-repositories') }),
   z.strictObject({ ...base, op: z.literal('list-projects') }),

@@ -12,6 +12,7 @@ import { timing } from '../../contracts/limits.ts';
 import type { HostHeartbeat, Ledger, VmEntry } from '../../contracts/ownership.ts';
 import { outlivesItsHost } from '../../contracts/runner.ts';
 import type { LifecycleOutcome } from '../../contracts/vm-lifecycle.ts';
+import { hostKey, nameKey } from '../../contracts/vm-query.ts';
 import { runLifecycle } from '../../client/temporal/lifecycle.ts';
 
 const silentHosts = (hosts: readonly HostHeartbeat[]): ReadonlySet<string> => new Set(hosts
@@ -31,11 +32,11 @@ export function abandonedVms(
     && entry.desired === 'running' && canFailOver(entry));
 }
 
-/** Longest interval between two reads of all VMs while the silent hosts have none to fail over. */
+/** Longest interval between two reads while the silent hosts have no VM to fail over. */
 const idleReadMsMax = 60_000;
 
 /**
- * Spaces out the reads of all VMs, megabytes each, for silent hosts that have no VM to fail over.
+ * Spaces out the reads for silent hosts that have no VM to fail over; edge hosts may be many.
  * The reads never stop, because a late request can still assign a VM to such a host.
  */
 class IdleHosts {
@@ -173,7 +174,8 @@ export function watchForFailover(
     const silent = silentHosts(hosts);
     if (!idle.needsRead(silent, performance.now()) && failed.size === 0) return;
     const known = [...failed.values()];
-    const entries = await ledger.listVms();
+    const entries = await ledger.listVms(
+      { keys: [...[...silent].map(hostKey), ...known.map(({ vm }) => nameKey(vm))] });
     idle.noteRead(silent, entries, performance.now());
     const left = unstartedVms(known, hosts, entries);
     for (const entry of known) if (!left.includes(entry)) failed.delete(entry.vm);

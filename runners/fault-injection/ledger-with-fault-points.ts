@@ -15,9 +15,9 @@ export const ledgerWithFaultPoints = (
     return points.of(last.vm)(step, () => ledger.propose(events));
   },
   readVm: (vm) => ledger.readVm(vm),
-  listVms: () => ledger.listVms(),
+  listVms: (query) => ledger.listVms(query),
   readReports: (kind, vms) => ledger.readReports(kind, vms),
-  listHosts: () => ledger.listHosts(),
+  listHosts: (options) => ledger.listHosts(options),
   listRepositories: () => ledger.listRepositories(),
   migrationEnd: (migration) => ledger.migrationEnd(migration),
   watchVm: (vm, signal) => ledger.watchVm(vm, signal),

@@ -3,6 +3,7 @@ import { isEdge } from '../../contracts/edge/host.ts';
 import type { HostName, Identity } from '../../contracts/identity.ts';
 import type { VmEntry } from '../../contracts/ownership.ts';
 import type { RepositoryEntry } from '../../contracts/recovery/repository.ts';
+import { hostKey } from '../../contracts/vm-query.ts';
 import type { LedgerState } from '../ownership/state.ts';
 
 /** Removes the cloud-init data, which often holds secrets, of a VM that is not this host's. */
@@ -25,7 +26,7 @@ export function repositoriesFor(
   if (facts === undefined) return [];
   // The facts may be those of a core host that had this name before.
   if (hostClass !== 'edge' && !isEdge(facts)) return state.allRepositories();
-  const used = new Set(state.allVms().map(({ entry }) =>
+  const used = new Set(state.lookup.select([hostKey(host)]).map((entry) =>
     entry.owner === host && entry.protection?.repository));
   return state.allRepositories().filter(({ name }) => used.has(name));
 }

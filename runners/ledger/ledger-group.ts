@@ -6,9 +6,8 @@
 import type { Logger } from 'pino';
 import { CodedError } from '../../contracts/failures.ts';
 import type { LedgerGroupView } from '../../contracts/ledger-group.ts';
-import {
-  decodeCheckpoint, decodeLines, encodeCheckpoint, encodeLines,
-} from '../group/ledger-log/log-format.ts';
+import { checkpointSlices } from '../group/ledger-log/checkpoint-slices.ts';
+import { decodeCheckpoint, decodeLines, encodeLines } from '../group/ledger-log/log-format.ts';
 import type { LogLine, Moment } from '../ownership/state.ts';
 import { LedgerState } from '../ownership/state.ts';
 import type { RaftLoop, RunningMember } from '../group/raft/loop.ts';
@@ -22,6 +21,9 @@ import type { DecisionLog, LogKeepers } from './decision-log.ts';
 
 /** Bytes of lines after which the log is compacted: a start applies them again in about 0.2 s. */
 const compactEveryBytes = 16 * 1024 * 1024;
+
+/** Slices of a snapshot that are encoded in one tick: about 10 ms of work. */
+const slicesPerTick = 10;
 
 /** A leader with a full disk tries another successor after this many ticks; a transfer takes 10. */
 const transferTicks = 20;
@@ -93,6 +95,9 @@ export class LedgerGroup {
   private state: LedgerState;
   private applied: number;
   private bytesSinceState = 0;
+  /** The state up to a log index, while it is being encoded. */
+  private snapshot: { readonly index: number; readonly slices: Iterator<void, Buffer> } | null =
+    null;
   private leading: LeaderLog | null = null;
   private number = 0;
   private ticks = 0;
@@ -124,6 +129,7 @@ export class LedgerGroup {
         this.state = stateOf(report.state);
         this.applied = report.index;
         this.bytesSinceState = 0;
+        this.snapshot = null;
         return;
       case 'state-wanted':
         this.bytesSinceState = Infinity;
@@ -186,10 +192,23 @@ export class LedgerGroup {
       const next = others[this.ticks / transferTicks % others.length];
       if (next !== undefined) this.member.give((member) => member.transfer(next));
     }
-    if (this.bytesSinceState < (options.compactEveryBytes ?? compactEveryBytes)) return;
-    this.bytesSinceState = 0;
-    const state = encodeCheckpoint(this.state.store());
-    this.member.give((member) => member.compact(this.applied, state));
+    this.compact();
+  }
+
+  private compact(): void {
+    if (this.snapshot === null) {
+      if (this.bytesSinceState < (this.options.compactEveryBytes ?? compactEveryBytes)) return;
+      this.bytesSinceState = 0;
+      this.snapshot = { index: this.applied, slices: checkpointSlices(this.state.store()) };
+    }
+    const { index, slices } = this.snapshot;
+    for (let count = 0; count < slicesPerTick; count += 1) {
+      const slice = slices.next();
+      if (slice.done !== true) continue;
+      this.snapshot = null;
+      this.member.give((member) => member.compact(index, slice.value));
+      return;
+    }
   }
 
   private view(): LedgerGroupView {

@@ -44,12 +44,12 @@ it('makes a backup as fast as it is read, and one at a time', async () => {
     socket.emit('data', encodeFrame({ version: 1, id, op: 'take-backup' }));
   ask(1);
   await new Promise(setImmediate);
-  expect(socket.messages, 'other requests get a turn after each frame').toHaveLength(1);
+  expect(socket.messages, 'other requests get a turn while it is encoded').toHaveLength(0);
   const untilIdle = async (): Promise<void> => {
     for (let round = 0; round < 200; round += 1) await new Promise(setImmediate);
   };
+  await expect.poll(() => socket.messages.length).toBeGreaterThan(10);
   await untilIdle();
-  expect(socket.messages.length).toBeGreaterThan(10);
   expect(socket.writableLength).toBeLessThan(2 * mib);
   ask(2);
   await expect.poll(() => socket.messages.at(-1)).toMatchObject({ id: 2, error: {

@@ -14,7 +14,6 @@ import type { VmEntry } from '../../contracts/ownership.ts';
 import { Responder } from '../../lib/rpc/responder.ts';
 import { wireFailureOf } from '../../lib/rpc/wire-failure.ts';
 import { partsOfBackup } from '../../client/ledger/backup.ts';
-import { backupOf } from '../group/ledger-log/backup.ts';
 import { parseEvents } from '../ownership/event-schema.ts';
 import {
   clientMessage, packedBytesMax, unknownQuestion, wireVersion,
@@ -25,7 +24,9 @@ import type { LedgerCore } from './core.ts';
 import type { LogKeepers } from './decision-log.ts';
 import { entryFor, repositoriesFor } from './host-sight.ts';
 import { recordsFor } from './record-reads.ts';
+import { liveBackupOf } from './live-backup.ts';
 import type { SiteMigrations } from './site-migrations.ts';
+import { hostsWithLoad, selectVms, summariesOf } from './vm-reads.ts';
 import type { PermitSigner } from './volume-permits.ts';
 
 /** Requests of one connection in work; a move has two or three. */
@@ -38,6 +39,8 @@ const questionsOf: Partial<Record<Role, readonly ClientMessage['op'][]>> = {
   site: ['read-vm', 'newer-revocations'], volume: ['newer-revocations', 'volume-permits'],
   temporal: ['newer-revocations'],
 };
+
+type Items = Iterable<unknown> | AsyncIterable<unknown>;
 
 interface Watch {
   readonly vm: VmName;
@@ -122,7 +125,7 @@ export class LedgerPeer {
 
   private async work(
     message: Exclude<ClientMessage, { op: 'stop' | 'watch-vm' }>,
-  ): Promise<Iterable<unknown>> {
+  ): Promise<Items> {
     if (message.op === 'propose') {
       const events = parseEvents(message.events);
       if ('problem' in events) throw new CodedError('input/invalid', events.problem);
@@ -154,7 +157,11 @@ export class LedgerPeer {
       case 'volume-permits': return message.queries.map(({ vm, known }) =>
         this.permits.permitOf(this.core.state.vm(vm as VmName), known));
       case 'list-vms': return this.core.listVms().map((entry) => this.shown(entry));
+      case 'select-vms': return message.form === 'summary'
+        ? summariesOf(selectVms(this.core, message.keys))
+        : selectVms(this.core, message.keys).map((entry) => this.shown(entry));
       case 'list-hosts': return this.core.listHosts();
+      case 'list-host-loads': return hostsWithLoad(this.core);
       case 'list-repositories': return this.identity.role === 'host'
         ? repositoriesFor(this.identity, this.core.state) : this.core.listRepositories();
       case 'list-projects':
@@ -220,12 +227,11 @@ export class LedgerPeer {
   }
 
   /** One at a time: the whole state is kept until the peer has read it. */
-  private* takeBackup(): Generator<unknown, void> {
+  private async* takeBackup(): AsyncGenerator<unknown, void> {
     if (this.isTakingBackup) throw new CodedError('input/invalid', 'one backup at a time');
     this.isTakingBackup = true;
     try {
-      const state = this.core.state.store();
-      yield* partsOfBackup(backupOf(state, { nowMs: Date.now(), mayLack: false }));
+      yield* partsOfBackup(await liveBackupOf(this.core.state.store(), Date.now()));
     } finally {
       this.isTakingBackup = false;
     }
@@ -282,11 +288,11 @@ export class LedgerPeer {
   }
 
   /** Packs items into as many frames as they need; the last one says that it is. */
-  private async answer(id: number, items: Iterable<unknown>): Promise<void> {
+  private async answer(id: number, items: Items): Promise<void> {
     const isOne = Array.isArray(items) && items.length === 1;
     let packed: unknown[] = [];
     let packedBytes = 0;
-    for (const item of items) {
+    for await (const item of items) {
       const itemBytes = isOne ? 0 : JSON.stringify(item).length;
       if (packed.length > 0 && packedBytes + itemBytes > packedBytesMax) {
         this.send(id, { items: packed, more: true });

@@ -3,15 +3,19 @@
  * has the spec's networks, machine type and capacity. Each VM is assessed alone. The result is a
  * hint for choosing recovery sites, not a reservation.
  */
+import { setImmediate as nextRound } from 'node:timers/promises';
 import type { Logger } from 'pino';
-import type { HostView, SiteTenure, VmEntry } from '../../contracts/ownership.ts';
+import type { SiteTenure, VmEntry } from '../../contracts/ownership.ts';
 import type { PlacementHost } from '../../contracts/placement.ts';
 import type { Standby } from '../../contracts/sites/ownership.ts';
+import { peerKeys } from '../../contracts/vm-query.ts';
 import type { SiteClient } from '../../client/site-client.ts';
 import { placementHosts, placementVm } from '../../placement/fleet.ts';
 import { assess } from '../../placement/place.ts';
 import { isElsewhere } from '../ownership/decision.ts';
 import { lookedAtMax } from '../group/sites/site-ownership.ts';
+import type { LedgerCore } from './core.ts';
+import { hostsWithLoad } from './vm-reads.ts';
 
 const pollEveryMs = 30_000;
 
@@ -20,10 +24,7 @@ export interface StandbyOptions {
   readonly logger: Pick<Logger, 'info' | 'warn'>;
 }
 
-interface Known {
-  listVms(): readonly VmEntry[];
-  listHosts(): readonly HostView[];
-}
+type Known = Pick<LedgerCore, 'state' | 'listHosts'>;
 
 type Expected = VmEntry & { readonly site: SiteTenure };
 const isExpected = (entry: VmEntry): entry is Expected =>
@@ -66,14 +67,15 @@ export class Standbys {
   /** Reports changed assessments to the group. Failure: ownership/unreachable. */
   async tell(ledger: Known): Promise<void> {
     const { site, logger } = this.#options;
-    const entries = ledger.listVms();
-    const expected = entries.filter(isExpected);
-    const hosts = placementHosts(ledger.listHosts(), entries);
+    const expected = ledger.state.lookup.select(['site']).filter(isExpected);
     for (let from = 0; from < expected.length; from += lookedAtMax) {
       const some = expected.slice(from, from + lookedAtMax);
       const { verdict } = await site.ask({ kind: 'look', vms: some.map((entry) => entry.site.vm) });
       for (const [index, entry] of some.entries()) {
-        const is = standbyOf(entry, hosts);
+        // Lease renewals are served between two assessments.
+        await nextRound();
+        const peers = ledger.state.lookup.select(peerKeys(entry.spec));
+        const is = standbyOf(entry, placementHosts(hostsWithLoad(ledger), peers));
         // One that no site has any more, or this one: its ledger learns that elsewhere.
         if (verdict.epochs?.[index] !== 0 || verdict.standbys?.[index] === is) continue;
         const { vm } = entry.site;

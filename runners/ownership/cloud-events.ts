@@ -9,8 +9,8 @@ import { isCloudName } from '../../contracts/cloud/places.ts';
 import type { LedgerEvent, VmEntry } from '../../contracts/ownership.ts';
 import type { Circumstances, Decision, VmCase } from './decision.ts';
 import {
-  causeText, changedRecord, decided, firstRecord, leaseFrom, moveAfterEpochChange, nextEpoch,
-  refused, refusedHost, refusedName, repeated, visibleEntry, wrongEpoch, wrongRole,
+  causeText, changedRecord, decided, firstRecord, lastEpochOf, leaseFrom, moveAfterEpochChange,
+  nextEpoch, refused, refusedHost, refusedName, repeated, visibleEntry, wrongEpoch, wrongRole,
 } from './decision.ts';
 import { refusedWhilePending } from './edge-events.ts';
 import { refusedReplacement } from './recovery-events.ts';
@@ -76,14 +76,14 @@ function decideAdopt(
     return canonicalJson(old?.entry.cloud ?? null) === canonicalJson(event.cloud)
       ? repeated(view, old) : refused(old, 'vm/exists', event.vm);
   }
-  const twin = view.allVms()
-    .find(({ entry }) => entry.cloud?.cloud === cloud && entry.cloud.instance === instance);
-  if (twin !== undefined) return refused(old, 'vm/exists', `${instance} is ${twin.entry.vm}`);
+  const twin = view.lookup.select(['cloud'])
+    .find((entry) => entry.cloud?.cloud === cloud && entry.cloud.instance === instance);
+  if (twin !== undefined) return refused(old, 'vm/exists', `${instance} is ${twin.vm}`);
   const vm = firstRecord(old, event, circumstances, {
-    epoch: firstEpochAfter(old?.entry.epoch ?? 0, undefined, view),
+    epoch: firstEpochAfter(lastEpochOf(view, event.vm), undefined, view),
     owner: null, diskHolder: null, desired: 'running',
   });
-  return refusedName(view, event)
+  return refusedName(view, event, circumstances)
     ?? decided(view, old, { vm: { ...vm, entry: { ...vm.entry, cloud: event.cloud } } });
 }
 
@@ -94,11 +94,11 @@ function decideRecover(
   const { vm, cloud, protection, point, evidence } = event;
   const old = view.vm(vm);
   if (old?.entry.cloud?.run === cloud.run) return repeated(view, old);
-  const refusal = refusedByCloud(view, event) ?? refusedName(view, event)
+  const refusal = refusedByCloud(view, event) ?? refusedName(view, event, circumstances)
     ?? (old === undefined || old.entry.phase === 'absent' ? null
       : refusedReplacement(view, old, event, circumstances));
   if (refusal !== null) return refusal;
-  const epoch = Math.max(event.epoch, (old?.entry.epoch ?? 0) + 1);
+  const epoch = Math.max(event.epoch, lastEpochOf(view, event.vm) + 1);
   const first = firstRecord(old, event, circumstances,
     { epoch, owner: null, diskHolder: null, desired: 'running' });
   const entry = {

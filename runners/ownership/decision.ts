@@ -134,13 +134,19 @@ export const firstRecord = (
 
 /** Returns the refusal if no VM of that name can be created, or null. */
 export function refusedName(
-  view: LedgerView, { vm, spec }: Pick<VmEntry, 'vm' | 'spec'>,
+  view: LedgerView, { vm, spec }: Pick<VmEntry, 'vm' | 'spec'>, { now }: Circumstances,
 ): Decision | null {
   const old = view.vm(vm);
   if (spec.name !== vm) return refused(old, 'input/invalid', 'the spec names another VM');
-  return old === undefined && view.vmCount >= ledgerBounds.vmCountMax
-    ? refused(old, 'ownership/refused', `${ledgerBounds.vmCountMax} VM names were used`) : null;
+  const { vmCountMax } = ledgerBounds;
+  return old !== undefined || view.vmCount < vmCountMax || view.hasExpiredTombstone(now.wallMs)
+    ? null : refused(old, 'ownership/refused', `${vmCountMax} VM names were used, counting those `
+      + 'deleted in the last 30 days; use the name of a deleted VM');
 }
+
+/** An epoch that no VM of that name has exceeded. */
+export const lastEpochOf = (view: LedgerView, vm: VmName): number =>
+  view.vm(vm)?.entry.epoch ?? view.forgottenEpoch;
 
 /** A record with a changed entry; cause and time always follow the event. */
 export const changedRecord = (

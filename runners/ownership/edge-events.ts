@@ -5,6 +5,7 @@ import { GCounter, VectorClock } from '../gossip/crdt/counters.ts';
 import type { Circumstances, Decision, VmCase } from './decision.ts';
 import { changedRecord, decided, proposingHost, refused, repeated, wrongRole } from './decision.ts';
 import type { LedgerView } from './state.ts';
+import { tombstoneFields } from './tombstones.ts';
 
 type Of<K extends EdgeEvent['kind']> = Extract<EdgeEvent, { readonly kind: K }>;
 
@@ -49,7 +50,7 @@ export function decideApplied(context: VmCase<Of<'applied'>>): Decision {
   }
   const { failure } = event;
   const change = failure !== undefined ? { pending: { ...pending, failure } }
-    : pending.command === 'delete' ? { pending: undefined, phase: 'absent' as const, owner: null }
+    : pending.command === 'delete' ? { pending: undefined, ...tombstoneFields(record.entry) }
       : { pending: undefined };
   return decided(view, record, { vm: changedRecord(context, change) });
 }

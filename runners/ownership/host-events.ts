@@ -8,6 +8,7 @@ import {
   hasSettings, inversePatch, patchedSettings, settingCountMax, type HostSettings,
 } from '../../contracts/rollout/settings.ts';
 import { outlivesItsHost } from '../../contracts/runner.ts';
+import { hostKey } from '../../contracts/vm-query.ts';
 import type { Circumstances, Decision } from './decision.ts';
 import { decided, isGone, proposingHost, refused, repeated, wrongRole } from './decision.ts';
 import { canonicalJson } from './signing.ts';
@@ -144,7 +145,8 @@ export function decideRemoveHost(
   if (view.removedHost(event.host) !== undefined) return repeated(view, undefined);
   const old = view.host(event.host);
   if (old === undefined) return refused(undefined, 'host/unknown', event.host);
-  const reasons = view.allVms().flatMap(({ entry }) => dependenceOn(event.host, entry) ?? []);
+  const reasons = view.lookup.select([hostKey(event.host)])
+    .flatMap((entry) => dependenceOn(event.host, entry) ?? []);
   if (reasons.length > 0) {
     const moreCount = reasons.length - namedVmCountMax;
     return refused(undefined, 'host/in-use', `${event.host} ${

@@ -107,10 +107,12 @@ const isFresh = (entry: VmEntry): boolean =>
   entry.phase === 'owned' && entry.owner !== null && entry.diskHolder === entry.owner
   && entry.lastStarted === 0 && entry.startedBefore === 0 && entry.previous === null;
 
-function isInit(before: VmEntry | null, after: VmEntry): boolean {
+function isInit(before: VmEntry | null, after: VmEntry, forgottenEpoch: number): boolean {
   const fresh = isFresh(after);
   const epoch = before?.epoch ?? 0;
   return fresh && (before === null || isGone(before)) && (after.epoch === epoch + 1
+    // VmNames.tla. Lines of the same sync may have raised the floor since this one was decided.
+    || (before === null && after.epoch > 0 && after.epoch <= forgottenEpoch + 1)
     // Of a newer epoch of the site: the first, or after a restore one that it can't have forgotten.
     || (after.site !== undefined && after.epoch > epoch
       && siteEpochOf(after.epoch) === after.site.epoch));
@@ -135,9 +137,11 @@ const isGone = ({ phase, owner }: VmEntry): boolean => phase === 'absent' || own
 
 /**
  * The actions of the specification that lead from one entry to the next; empty means that the
- * specification does not allow the step. `before` is null for a name never used.
+ * specification does not allow the step. `before` is null for a name without a record.
  */
-export function modelActions(before: VmEntry | null, after: VmEntry): readonly ModelAction[] {
+export function modelActions(
+  before: VmEntry | null, after: VmEntry, forgottenEpoch = 0,
+): readonly ModelAction[] {
   if (before?.cloudMove?.stage !== after.cloudMove?.stage) {
     const stages = `${before?.cloudMove?.stage ?? 'none'} ${
       after.cloudMove?.stage ?? after.lastCloudMove?.end}`;
@@ -158,8 +162,8 @@ export function modelActions(before: VmEntry | null, after: VmEntry): readonly M
   if (before !== null && isOfSites(before, after)) return ['Learn'];
   if (before === null || before.phase === 'absent' || (isGone(before) && !isGone(after))) {
     const isExpected = after.phase === 'owned' && after.owner === null
-      && after.epoch === (before?.epoch ?? 0);
-    return isInit(before, after) ? ['Init'] : isExpected ? ['Learn'] : [];
+      && (before === null ? after.epoch <= forgottenEpoch : after.epoch === before.epoch);
+    return isInit(before, after, forgottenEpoch) ? ['Init'] : isExpected ? ['Learn'] : [];
   }
   const b = variables(before);
   const a = variables(after);

@@ -6,6 +6,7 @@ import { isCloudName } from '../../contracts/cloud/places.ts';
 import type { LedgerEvent } from '../../contracts/ownership.ts';
 import { labelCountMax } from '../../contracts/placement/rules.ts';
 import { patchedSettings } from '../../contracts/rollout/settings.ts';
+import { peerKeys } from '../../contracts/vm-query.ts';
 import { cloudBreach, constraintsOf, hardBreach } from '../../placement/constraints.ts';
 import { placementHosts, placementVm } from '../../placement/fleet.ts';
 import type { Circumstances, Decision } from './decision.ts';
@@ -61,12 +62,15 @@ export function refusedByRules(
   const refuse = (breach: string | null): Decision | null => (breach === null ? null
     : refused(record, 'preflight/rule', `${name} on ${target} would break ${breach}`));
   if (isCloudName(target)) return refuse(cloudBreach(vm, target));
-  const entries = view.allVms().map(({ entry }) => entry);
-  const hasRules = vm.rules !== undefined || entries.some((one) => one.spec.placement?.rules);
+  const { lookup } = view;
+  const peers = lookup.select(peerKeys(spec));
+  const hasRules = vm.rules !== undefined || peers.some((one) => one.spec.placement?.rules)
+    || view.activeHosts().some((host) => lookup.loadOf(host).spare.count > 0);
   if (!hasRules || target === vm.host) return null;
   const hosts = placementHosts(view.activeHosts().map((host) => ({
-    ...host, silentForMs: event.kind === 'failover' && host.facts.name === vm.host ? Infinity : 0,
-  })), entries);
+    ...host, load: lookup.loadOf(host),
+    silentForMs: event.kind === 'failover' && host.facts.name === vm.host ? Infinity : 0,
+  })), peers);
   const host = hosts.find((one) => one.host === target);
   return refuse(host === undefined ? null : hardBreach(constraintsOf(vm, hosts), host));
 }

@@ -5,6 +5,7 @@
 import { hostRulesOf, specsOf, usageOf } from '../../contracts/api/project.ts';
 import type { Amounts, ProjectEvent } from '../../contracts/api/project.ts';
 import type { LedgerEvent } from '../../contracts/ownership.ts';
+import { projectKey } from '../../contracts/vm-query.ts';
 import type { Circumstances, Decision } from './decision.ts';
 import { decided, refused, repeated, visibleEntry, wrongRole } from './decision.ts';
 import { canonicalJson } from './signing.ts';
@@ -13,7 +14,7 @@ import type { LedgerView } from './state.ts';
 const projectCountMax = 10_000;
 
 const membersOf = (view: LedgerView, project: string) =>
-  specsOf(project, view.allVms().map(({ entry }) => entry));
+  specsOf(project, view.lookup.select([projectKey(project)]));
 
 export function decideProject(
   view: LedgerView, event: ProjectEvent, { proposer }: Circumstances,

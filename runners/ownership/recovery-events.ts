@@ -5,8 +5,8 @@
 import type { LedgerEvent } from '../../contracts/ownership.ts';
 import type { Circumstances, Decision, VmCase } from './decision.ts';
 import {
-  causeText, changedRecord, decided, firstRecord, leaseFrom, moveAfterEpochChange, nextEpoch,
-  proposingHost, refused, refusedName, repeated, visibleEntry, wrongEpoch, wrongRole,
+  causeText, changedRecord, decided, firstRecord, lastEpochOf, leaseFrom, moveAfterEpochChange,
+  nextEpoch, proposingHost, refused, refusedName, repeated, visibleEntry, wrongEpoch, wrongRole,
 } from './decision.ts';
 import { hasLeaseRunOut } from './leases.ts';
 import type { LedgerView, VmRecord } from './state.ts';
@@ -43,12 +43,12 @@ export function decideRecover(
   if (proposer.role !== 'control') return wrongRole(old, proposer, event, 'control');
   const isKnown = old !== undefined && old.entry.phase !== 'absent';
   if (isKnown && old.entry.protection?.branch === protection.branch) return repeated(view, old);
-  const refusal = refusedName(view, event)
+  const refusal = refusedName(view, event, circumstances)
     ?? (isKnown ? refusedReplacement(view, old, event, circumstances) : null);
   if (refusal !== null) return refusal;
   // A cordon is not checked: the seal is final, so the VM has no other place to run.
   if (view.host(host) === undefined) return refused(old, 'host/unknown', host);
-  const epoch = Math.max(event.epoch, (old?.entry.epoch ?? 0) + 1);
+  const epoch = Math.max(event.epoch, lastEpochOf(view, event.vm) + 1);
   const first = firstRecord(old, event, circumstances, {
     epoch, owner: host, diskHolder: host, desired: 'stopped' });
   const entry = {

@@ -10,8 +10,8 @@ import type { VmSpec } from '../../contracts/runner.ts';
 import { outlivesItsHost } from '../../contracts/runner.ts';
 import type { Circumstances, Decision, VmCase } from './decision.ts';
 import {
-  changedRecord, decided, firstRecord, isElsewhere, moveAfterEpochChange, refused, refusedName,
-  repeated, wrongEpoch, wrongRole,
+  changedRecord, decided, firstRecord, isElsewhere, lastEpochOf, moveAfterEpochChange, refused,
+  refusedName, repeated, wrongEpoch, wrongRole,
 } from './decision.ts';
 import { hasLeaseRunOut } from './leases.ts';
 import { canonicalJson } from './signing.ts';
@@ -55,10 +55,10 @@ export function decideExpect(
     && !hasLeaseRunOut(view, event.vm, circumstances)) {
     return refused(old, 'ownership/lease', 'a host of this site may have a lease from before');
   }
-  const refusal = refusedName(view, event) ?? refusedSpec(old, event.spec);
+  const refusal = refusedName(view, event, circumstances) ?? refusedSpec(old, event.spec);
   return refusal ?? decided(view, old, {
     vm: firstRecord(old, event, circumstances, {
-      epoch: old?.entry.epoch ?? 0, owner: null, diskHolder: null, desired: 'running',
+      epoch: lastEpochOf(view, event.vm), owner: null, diskHolder: null, desired: 'running',
       // It may have been here before: then it comes back under a newer one.
       site: {
         vm: event.of,

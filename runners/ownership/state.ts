@@ -11,10 +11,12 @@ import type {
 } from '../../contracts/ownership.ts';
 import type { RepositoryEntry } from '../../contracts/recovery/repository.ts';
 import { PendingRecords, RecordTable, type RecordChange, type RecordView } from './record-table.ts';
+import { Tombstones } from './tombstones.ts';
+import { VmIndex, type VmLookup } from './vm-index.ts';
 
 /** Bounds of the ledger's state, each with its reason. */
 export const ledgerBounds = {
-  /** Names ever used; a tombstone stays, because it keeps the epoch. At 3 KiB each 300 MB. */
+  /** VMs and the tombstones that are kept (tombstones.ts). At 3 KiB each 300 MB. */
   vmCountMax: 100_000,
   hostCountMax: 10_000,
   /** Ended migrations kept for readers (workflows that retry late); about 5 MB. */
@@ -69,9 +71,13 @@ export interface LedgerView {
   readonly hostCount: number;
   /** A restore may have forgotten host epochs below it, of any VM; 0 without one. */
   readonly epochFloor: number;
+  /** The highest epoch of any forgotten tombstone; a name without a record may have had it. */
+  readonly forgottenEpoch: number;
+  /** Whether the next change of a VM makes room for a name. */
+  hasExpiredTombstone(nowMs: number): boolean;
   vm(name: VmName): VmRecord | undefined;
-  /** All records, in time linear in their number. */
-  allVms(): readonly VmRecord[];
+  /** No rule reads all VMs: each decision delays the lease renewals behind it. */
+  readonly lookup: VmLookup;
   /** Undefined for a removed host too. */
   host(name: HostName): HostEntry | undefined;
   removedHost(name: HostName): HostEntry | undefined;
@@ -145,6 +151,7 @@ export interface StoredState {
   readonly records?: readonly RecordChange[];
   /** Absent where it is 0. */
   readonly epochFloor?: number;
+  readonly forgottenEpoch?: number;
   /** Absent in checkpoints of older ledgers, and where a restore has changed the entries. */
   readonly provenance?: readonly (readonly [VmName, Provenance])[];
 }
@@ -158,6 +165,7 @@ const ifRemoved = (host: HostEntry | undefined): HostEntry | undefined =>
 export class LedgerState implements LedgerView {
   index = 0;
   epochFloor = 0;
+  forgottenEpoch = 0;
   readonly vms = new Map<VmName, VmRecord>();
   readonly hosts = new Map<HostName, HostEntry>();
   readonly endedMoves = new Map<MigrationId, MigrationRecord>();
@@ -167,6 +175,9 @@ export class LedgerState implements LedgerView {
   readonly provenance = new Map<VmName, Provenance>();
   private readonly leases = new Map<VmName, number>();
   private readonly leaseFloorMs: number;
+  private readonly tombstones = new Tombstones();
+  /** Built on first use, which a follower never makes. */
+  private vmIndex: VmIndex | undefined;
 
   constructor(leaseFloorMs: number) {
     this.leaseFloorMs = leaseFloorMs;
@@ -181,8 +192,11 @@ export class LedgerState implements LedgerView {
   vm(name: VmName): VmRecord | undefined {
     return this.vms.get(name);
   }
-  allVms(): readonly VmRecord[] {
-    return [...this.vms.values()];
+  hasExpiredTombstone(nowMs: number): boolean {
+    return this.tombstones.expired(nowMs) !== undefined;
+  }
+  get lookup(): VmLookup {
+    return this.vmIndex ??= new VmIndex(this.vms.values());
   }
   host(name: HostName): HostEntry | undefined {
     return unlessRemoved(this.hosts.get(name));
@@ -211,6 +225,9 @@ export class LedgerState implements LedgerView {
     if (change.vm !== null) {
       this.noteProvenance(change.vm.entry);
       this.vms.set(change.vm.entry.vm, change.vm);
+      this.vmIndex?.put(change.vm.entry);
+      this.tombstones.note(change.vm.entry);
+      this.forgetOldNames(change.vm.entry.changedAtMs);
     }
     if (change.host !== null) this.hosts.set(change.host.facts.name as HostName, change.host);
     if (change.ended !== null) {
@@ -230,6 +247,17 @@ export class LedgerState implements LedgerView {
     const isSameTenure = this.vms.get(vm)?.entry.epoch === epoch;
     this.provenance.set(vm, { line, tenure: isSameTenure
       ? this.provenance.get(vm)?.tenure ?? null : { line, atMs: changedAtMs } });
+  }
+
+  /** A few at a time, so that no change takes long. */
+  private forgetOldNames(nowMs: number): void {
+    for (let count = 0; count < 100; count += 1) {
+      const old = this.tombstones.expired(nowMs);
+      if (old === undefined) return;
+      this.forgottenEpoch = Math.max(this.forgottenEpoch, old.epoch);
+      this.tombstones.remove(old.vm);
+      for (const map of [this.vms, this.provenance, this.leases]) map.delete(old.vm);
+    }
   }
 
   /** Drops the oldest ends whose epoch is past; those of a present epoch guard against repeats. */
@@ -257,6 +285,7 @@ export class LedgerState implements LedgerView {
       ...(this.projects.size === 0 ? {} : { projects: [...this.projects.values()] }),
       ...this.records.store(),
       ...(this.epochFloor === 0 ? {} : { epochFloor: this.epochFloor }),
+      ...(this.forgottenEpoch === 0 ? {} : { forgottenEpoch: this.forgottenEpoch }),
     };
   }
 
@@ -265,6 +294,7 @@ export class LedgerState implements LedgerView {
     const state = new LedgerState(leaseFloorMs);
     state.index = stored.index;
     state.epochFloor = stored.epochFloor ?? 0;
+    state.forgottenEpoch = stored.forgottenEpoch ?? 0;
     for (const record of stored.vms) state.vms.set(record.entry.vm, record);
     for (const host of stored.hosts) state.hosts.set(host.facts.name as HostName, host);
     for (const entry of stored.repositories ?? []) state.repositories.set(entry.name, entry);
@@ -272,6 +302,11 @@ export class LedgerState implements LedgerView {
     for (const change of stored.records ?? []) state.records.apply(change);
     for (const move of stored.ended) state.endedMoves.set(move.migration, move);
     for (const [vm, lines] of stored.provenance ?? []) state.provenance.set(vm, lines);
+    const lineOf = ({ entry }: VmRecord): number => state.provenance.get(entry.vm)?.line ?? 0;
+    const deleted = stored.vms.filter(({ entry }) => entry.phase === 'absent');
+    for (const { entry } of deleted.sort((a, b) => lineOf(a) - lineOf(b))) {
+      state.tombstones.note(entry);
+    }
     return state;
   }
 }
@@ -286,6 +321,7 @@ export class PendingState implements LedgerView {
   private readonly hosts = new Map<HostName, HostEntry>();
   private readonly moves = new Map<MigrationId, MigrationRecord>();
   private readonly leases = new Map<VmName, number>();
+  private vmIndex: VmIndex | undefined;
 
   constructor(base: LedgerState) {
     this.base = base;
@@ -302,11 +338,17 @@ export class PendingState implements LedgerView {
   get epochFloor(): number {
     return this.base.epochFloor;
   }
+  get forgottenEpoch(): number {
+    return this.base.forgottenEpoch;
+  }
+  hasExpiredTombstone(nowMs: number): boolean {
+    return this.base.hasExpiredTombstone(nowMs);
+  }
   vm(name: VmName): VmRecord | undefined {
     return this.vms.get(name) ?? this.base.vm(name);
   }
-  allVms(): readonly VmRecord[] {
-    return [...new Map([...this.base.vms, ...this.vms]).values()];
+  get lookup(): VmLookup {
+    return this.vmIndex ??= new VmIndex(this.vms.values(), this.base.lookup);
   }
   host(name: HostName): HostEntry | undefined {
     return unlessRemoved(this.hosts.get(name) ?? this.base.hosts.get(name));
@@ -338,6 +380,7 @@ export class PendingState implements LedgerView {
     this.changes.push(change);
     if (change.record) this.records.add(change.record);
     if (change.vm !== null) this.vms.set(change.vm.entry.vm, change.vm);
+    if (change.vm !== null) this.vmIndex?.put(change.vm.entry);
     if (change.host !== null) this.hosts.set(change.host.facts.name as HostName, change.host);
     if (change.ended !== null) this.moves.set(change.ended.migration, change.ended);
     if (change.lease !== null) this.leases.set(change.lease.vm, change.lease.renewedAtMs);

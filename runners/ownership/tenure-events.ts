@@ -7,7 +7,7 @@ import { outlivesItsHost } from '../../contracts/runner.ts';
 import type { LedgerEvent } from '../../contracts/ownership.ts';
 import type { Circumstances, Decision, VmCase } from './decision.ts';
 import {
-  changedRecord, decided, firstRecord, isElsewhere, isGone, isLeaving, leaseFrom,
+  changedRecord, decided, firstRecord, isElsewhere, isGone, isLeaving, lastEpochOf, leaseFrom,
   moveAfterEpochChange, nextEpoch, proposingHost, refused, refusedName, repeated, visibleEntry,
   wrongEpoch, wrongRole,
 } from './decision.ts';
@@ -15,6 +15,7 @@ import { hasLeaseRunOut } from './leases.ts';
 import { canonicalJson } from './signing.ts';
 import { firstEpochAfter, leaseMsOf, refusedTenure } from './site-events.ts';
 import type { LedgerView, VmRecord } from './state.ts';
+import { tombstoneFields } from './tombstones.ts';
 
 type Of<K extends LedgerEvent['kind']> = Extract<LedgerEvent, { readonly kind: K }>;
 
@@ -41,10 +42,11 @@ export function decideCreate(
   if (host === undefined) return refused(old, 'host/unknown', event.host);
   if (host.cordoned) return refused(old, 'host/cordoned', event.host);
   const desired = old !== undefined && isElsewhere(old.entry) ? old.entry.desired : 'stopped';
-  const refusal = refusedName(view, event) ?? refusedTenure(view, event, circumstances);
+  const refusal = refusedName(view, event, circumstances)
+    ?? refusedTenure(view, event, circumstances);
   if (refusal !== null) return refusal;
   const vm = firstRecord(old, event, circumstances, {
-    epoch: firstEpochAfter(old?.entry.epoch ?? 0, event.site, view),
+    epoch: firstEpochAfter(lastEpochOf(view, event.vm), event.site, view),
     owner: event.host, diskHolder: event.host, desired,
     ...(event.site === undefined ? {} : { site: event.site }),
   });
@@ -73,7 +75,7 @@ export function decideDelete(
     return refused(record, 'ownership/refused', 'it is not to be stopped');
   }
   const context: VmCase = { ...circumstances, view, event, record };
-  return decided(view, record, { vm: changedRecord(context, { phase: 'absent', owner: null }) });
+  return decided(view, record, { vm: changedRecord(context, tombstoneFields(entry)) });
 }
 
 /** Sets the desired state; the owner may report that its guest shut itself down. */

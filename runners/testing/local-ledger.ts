@@ -11,6 +11,7 @@ import type { Moment } from '../ownership/state.ts';
 import { EntryQueue } from '../../client/ledger/entry-queue.ts';
 import type { RecordLedger } from '../../client/ledger/records.ts';
 import { LedgerCore } from '../ledger/core.ts';
+import { hostsWithLoad, selectVms, summariesOf } from '../ledger/vm-reads.ts';
 
 /** A ledger that several identities share; `as` gives the view of one of them. */
 export interface LocalLedger {
@@ -60,8 +61,11 @@ function ledgerAs(core: LedgerCore, identity: Identity): Ledger & RecordLedger {
   return {
     propose: (events) => core.propose(events, identity),
     readVm: async (vm) => core.readVm(vm),
-    listVms: async () => core.listVms(),
-    listHosts: async () => core.listHosts(),
+    listVms: async ({ keys, form } = {}) => {
+      const entries = selectVms(core, keys);
+      return (form === 'summary' ? [...summariesOf(entries)] : entries) as never;
+    },
+    listHosts: async ({ withLoad } = {}) => (withLoad ? hostsWithLoad(core) : core.listHosts()),
     listRepositories: async () => core.listRepositories(),
     readRecords: async (query) => core.state.records.read(query),
     readReports: async (kind, vms) => core.reports.read(kind, vms),

@@ -12,6 +12,7 @@ import { leaseOutAfterMs } from '../../runners/ownership/leases.ts';
 import { actionsOfEvent, modelActions } from '../../runners/ownership/model-actions.ts';
 import type { SignatureChecks } from '../../runners/ownership/signing.ts';
 import type { LedgerView, MigrationRecord, VmRecord } from '../../runners/ownership/state.ts';
+import { VmIndex } from '../../runners/ownership/vm-index.ts';
 import { LedgerState } from '../../runners/ownership/state.ts';
 import { asHost, control, facts, moveId, spec, vm } from '../support/ledger-fixtures.ts';
 
@@ -96,7 +97,8 @@ function viewOf(world: World): LedgerView {
   return {
     index: 1, vmCount: 1, epochFloor: 0, hostCount: hostEntries.size,
     vm: () => world.record,
-    allVms: () => [world.record],
+    get lookup() { return new VmIndex([world.record]); },
+    forgottenEpoch: 0, hasExpiredTombstone: () => false,
     host: (name) => hostEntries.get(name),
     removedHost: () => undefined, allRepositories: () => [], allProjects: () => new Map(), activeHosts: () => [],
     records: noRecords,

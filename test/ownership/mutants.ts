@@ -137,7 +137,7 @@ export const decisionMutants: readonly Mutant[] = [
   },
   {
     name: 'the tombstone forgets the epoch', file: `${ownership}/tenure-events.ts`,
-    find: 'firstEpochAfter(old?.entry.epoch ?? 0,', replace: 'firstEpochAfter(0,',
+    find: 'firstEpochAfter(lastEpochOf(view, event.vm),', replace: 'firstEpochAfter(0,',
   },
   {
     name: 'a lease runs out early', file: `${ownership}/leases.ts`,
@@ -173,7 +173,7 @@ export const logMutants: readonly Mutant[] = [
   },
   {
     name: 'the checkpoint is written after the old segment is gone', file: `${log}/durable-log.ts`,
-    find: '      await this.storage.writeWhole(checkpoint, encodeCheckpoint(stored));\n',
+    find: '    await this.storage.writeWhole(checkpoint, await encodeCheckpointInTurns(stored));\n',
     replace: '',
   },
 ];

@@ -50,7 +50,7 @@ describe.skipIf(bench.env === null)('a host without the VM\'s network or reposit
       name: 'net0', segment: 'lab', macAddress: `52:54:00:00:00:${name.slice(-2)}` }] });
     centre.operations = (host) => {
       const ledger = {
-        readVm: (vm) => centre.control.readVm(vm), listVms: () => centre.control.listVms(),
+        readVm: (vm) => centre.control.readVm(vm), listVms: (query) => centre.control.listVms(query),
         listHosts: () => centre.control.listHosts(),
         listRepositories: async () => [repositoryIn(folders[host] ?? 'shared')],
       } satisfies Partial<Ledger> as unknown as Ledger;

@@ -7,9 +7,9 @@ import { CodedError } from '../../../contracts/failures.ts';
 import type { LogLine, StoredState } from '../../ownership/state.ts';
 import { LedgerState } from '../../ownership/state.ts';
 import {
-  decodeCheckpoint, encodeCheckpoint, encodeHeader, encodeLines, headerBytes, scanSegment,
-  tornBytesAfter,
+  decodeCheckpoint, encodeHeader, encodeLines, headerBytes, scanSegment, tornBytesAfter,
 } from './log-format.ts';
+import { encodeCheckpointInTurns } from './checkpoint-slices.ts';
 import { isDiskFull } from './log-storage.ts';
 import type { AppendFile, LogStorage } from './log-storage.ts';
 
@@ -123,6 +123,8 @@ export class DurableLog {
   private sizeBytes: number;
   /** Set when durability is unknown; the ledger must stop replying. */
   private broken: Error | null = null;
+  /** The checkpoint that is being written; it never rejects. */
+  private compaction: Promise<void> | null = null;
 
   private constructor(
     options: DurableLogOptions, state: LedgerState, file: AppendFile,
@@ -160,7 +162,9 @@ export class DurableLog {
     // Zeros go as well: the next record follows the last one.
     await file.truncate(tail.validBytes);
     const log = new DurableLog(options, loaded.state, file, tail);
-    if (log.sizeBytes > log.segmentLimit) await log.checkpoint();
+    // A second segment is left by a checkpoint that was not completed.
+    if (log.wantsCheckpoint || loaded.segments.length > 1) await log.checkpoint();
+    await log.compaction;
     return log;
   }
 
@@ -210,32 +214,38 @@ export class DurableLog {
   }
 
   get wantsCheckpoint(): boolean {
-    return this.sizeBytes > this.segmentLimit;
+    return this.sizeBytes > this.segmentLimit && this.compaction === null;
   }
 
   /**
-   * Stores the whole state, begins a new segment, and removes what both make needless. A crash in
-   * between leaves a log that loads to the same state; without room the old segment goes on.
+   * Begins a new segment and returns, so that appends and lease renewals go on while the state is
+   * stored. A crash at any point leaves a log that loads to the same state; without room the old
+   * segments stay.
    */
   async checkpoint(): Promise<void> {
-    const stored: StoredState = this.state.store();
-    const checkpoint = checkpointName(stored.index);
+    const stored = this.state.store();
     const segment = segmentName(stored.index + 1);
-    try {
-      await this.storage.writeWhole(checkpoint, encodeCheckpoint(stored));
-      if (segment !== this.name) {
-        await this.storage.writeWhole(segment, encodeHeader('segment', stored.index + 1));
-      }
-    } catch (error) {
-      this.logger.error({ err: error }, 'no checkpoint of the ledger; its log goes on growing');
-      return;
-    }
     if (segment !== this.name) {
+      try {
+        await this.storage.writeWhole(segment, encodeHeader('segment', stored.index + 1));
+      } catch (error) {
+        this.warnOfGrowth(error);
+        return;
+      }
       await this.file.close();
       this.file = await this.storage.openAppend(segment);
       this.name = segment;
       this.sizeBytes = headerBytes;
     }
+    this.compaction = this.compact(stored).catch((error: unknown) => this.warnOfGrowth(error))
+      .finally(() => { this.compaction = null; });
+  }
+
+  /** Stores a state, and removes the files that it makes needless. */
+  private async compact(stored: StoredState): Promise<void> {
+    const checkpoint = checkpointName(stored.index);
+    const segment = segmentName(stored.index + 1);
+    await this.storage.writeWhole(checkpoint, await encodeCheckpointInTurns(stored));
     for (const name of await this.storage.list()) {
       const old = (segmentPattern.test(name) && name < segment)
         || (checkpointPattern.test(name) && name < checkpoint);
@@ -244,7 +254,12 @@ export class DurableLog {
     this.logger.info({ index: stored.index, segment }, 'ledger checkpoint');
   }
 
+  private warnOfGrowth(error: unknown): void {
+    this.logger.error({ err: error }, 'no checkpoint of the ledger; its log goes on growing');
+  }
+
   async close(): Promise<void> {
+    await this.compaction;
     await this.file.close();
   }
 }

@@ -15,7 +15,7 @@ import { crc32c } from './crc32c.ts';
 
 export const logFormatVersion = 1;
 export const headerBytes = 24;
-const recordHeadBytes = 8;
+export const recordHeadBytes = 8;
 /** A batch holds 256 proposals of at most one control frame; a larger length is damage. */
 export const recordBytesMax = 256 * 1024 * 1024;
 const magics = { segment: 'NVLEDGER', checkpoint: 'NVLSTATE', groups: 'NVGROUPS' } as const;

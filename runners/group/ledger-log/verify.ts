@@ -38,7 +38,7 @@ export function lineProblem(line: LogLine, before: LedgerState): string | null {
     return `the epoch of ${old.vm} falls from ${old.epoch} to ${record.entry.epoch}`;
   }
   const allowed = actionsOfEvent[line.event.kind] ?? [];
-  const taken = modelActions(old, record.entry);
+  const taken = modelActions(old, record.entry, before.forgottenEpoch);
   return taken.some((action) => allowed.includes(action))
     ? null
     : `${line.event.kind} of ${record.entry.vm} is no step of the specification`

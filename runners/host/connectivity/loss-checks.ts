@@ -9,6 +9,7 @@ import { CodedError, failureReport, type FailureReport } from '../../../contract
 import type { VmName } from '../../../contracts/identity.ts';
 import type { StepInput } from '../../../contracts/migration.ts';
 import type { NicSpec } from '../../../contracts/runner.ts';
+import { hostKey } from '../../../contracts/vm-query.ts';
 import { findRepository } from '../../../lib/repository/registry.ts';
 import { markDirectory } from '../../../lib/repository/usability.ts';
 import { segmentPorts } from '../../segments.ts';
@@ -87,7 +88,7 @@ async function lossesOf(
   const isLocal = Object.values(connections?.links ?? {}).includes('host-local');
   const [links, protection, entries] = await Promise.all([
     parts.connectivity.readLinks(), lostProtection(parts, vm, connections?.repository),
-    isLocal ? parts.ledger.listVms() : [],
+    isLocal ? parts.ledger.listVms({ keys: [hostKey(source)] }) : [],
   ]);
   const others = entries.filter((one) =>
     one.owner === source && one.vm !== vm && one.phase !== 'absent');
