@@ -42,7 +42,7 @@ const notAllowedCodes: readonly FailureCode[] = ['link/refused', 'ownership/role
   'certificate/revoked', 'temporal/refused', 'api/unauthenticated', 'api/forbidden',
   'login/refused', 'login/failed', 'login/ended'];
 const refusedFamilies = ['preflight', 'vm', 'host', 'site', 'migration', 'evacuation', 'schedule',
-  'api', 'project'];
+  'backup', 'api', 'project'];
 const refusedCodes: readonly FailureCode[] = ['ownership/refused', 'ownership/outdated',
   'rollout/unknown', 'rollout/open', 'rollout/refused',
   'function/unknown', 'function/refused', 'model/unknown', 'serverless/refused',

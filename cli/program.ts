@@ -15,6 +15,7 @@ import { addLoginCommands } from './commands/api/login.ts';
 import { addProjectCommands } from './commands/api/project.ts';
 import { addSessionCommands } from './commands/api/session.ts';
 import { addTokenCommands } from './commands/api/token.ts';
+import { addBackupCommands } from './commands/backup.ts';
 import { addCertCommands } from './commands/cert.ts';
 import { addChildCommands, childPrograms } from './commands/children.ts';
 import { addCloudCommands } from './commands/cloud/cloud.ts';
@@ -105,6 +106,7 @@ function buildTree({ world, run, backend }: { world: World; run: Run; backend: B
   };
   addClusterCommands(program, context);
   addStatusCommand(context);
+  addBackupCommands(program, context);
   addHostCommands(program, context);
   addEdgeCommands(program, context);
   addVmCommands(program, context);

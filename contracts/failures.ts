@@ -334,6 +334,10 @@ export const failures = {
     'See `novacron project list`.'),
   'project/refused': row('The project does not allow it', false, 'requester',
     'Stay within its settings, or ask an admin to change them with `novacron project set`.'),
+  'backup/damaged': row('The cluster backup is damaged or incomplete', false, 'operator',
+    'Copy it again, or use another: `novacron cluster backups` on any host lists them.'),
+  'backup/key': row('The key does not open this cluster backup', false, 'operator',
+    "Use the copy of the first machine's cluster.key from the time of the backup."),
   'audit/damaged': row('The audit log has been altered', false, 'operator',
     'Keep its folder as evidence and compare it with an export. To start a new log, move the '
       + 'folder away.'),

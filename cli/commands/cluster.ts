@@ -3,6 +3,7 @@ import { resolve } from 'node:path';
 import { Option, type Command } from 'commander';
 import { CodedError } from '../../contracts/failures.ts';
 import type { HostClass, HostName } from '../../contracts/identity.ts';
+import { clusterKeyPath } from '../../infra/cluster/backup/cluster-key.ts';
 import { bridgeWarning } from '../../infra/cluster/bridge-choice.ts';
 import { configPath, defaultBridge, layoutOf, readMachine } from '../../infra/cluster/machine.ts';
 import type { Machine } from '../../infra/cluster/machine.ts';
@@ -41,7 +42,7 @@ function readFlags({ world }: Context, options: Options): InitFlags {
   };
 }
 
-const reporter = ({ world }: Context) => (line: string): void =>
+export const reporter = ({ world }: Context) => (line: string): void =>
   world.stderr.write(`${printable(line)}\n`);
 
 const shellWord = (text: string): string =>
@@ -125,17 +126,20 @@ async function init(context: Context, options: Options): Promise<CommandResult> 
   const { layout, host, authority } = machine;
   const invite = await invitation(context, layout.state('authority'), authority);
   const operatorConfigPath = configPath(layout, 'operator');
+  const keyPath = clusterKeyPath(layout);
   const isFound = await configInUse(context) === operatorConfigPath;
   const web = await webSummary(machine);
   const summary = await hostSummary(machine);
   return {
     exitCode: exitCodes.ok,
-    fields: { ...summary.fields, operatorConfigPath, ...web.fields, ...invite.fields },
+    fields: { ...summary.fields, operatorConfigPath, keyPath, ...web.fields, ...invite.fields },
     lines: [
       `The cluster is running, with the host ${host.name} at ${host.address}.`,
       ...web.addresses, ...summary.lines,
       ...isFound ? [] : ['', 'For the following commands:',
         `  export NOVACRON_CONFIG=${shellWord(operatorConfigPath)}`],
+      '', `Keep a copy of ${keyPath} off the cluster. Without it, the hourly backups`,
+      'cannot be restored.',
       ...web.signIn, '', ...invite.lines, '', '`novacron join-token` prints another join command.',
     ],
   };
@@ -164,7 +168,7 @@ async function joinToken(context: Context, options: TokenOptions): Promise<Comma
   return { exitCode: exitCodes.ok, ...invite };
 }
 
-async function openMachine(context: Context, options: Options): Promise<Machine> {
+export async function openMachine(context: Context, options: Options): Promise<Machine> {
   (await import('../../infra/cluster/detect.ts')).requireRoot();
   const layout = layoutOf(readFlags(context, options).dir ?? null);
   const machine = readMachine(layout);

@@ -8,6 +8,8 @@ import { vmState } from '../../client/diagnosis/vm-state.ts';
 import { getStatus } from '../../client/operations/cluster.ts';
 import { isAbsent } from '../../contracts/edge/host.ts';
 import { isSilent } from '../../contracts/limits.ts';
+import { backupOverdueMs } from '../../contracts/status/cluster-backup.ts';
+import type { BackupNote } from '../../contracts/status/cluster-backup.ts';
 import { expiryState, expiryText } from '../../lib/pki/expiry.ts';
 import type { Context } from '../context.ts';
 import { exitCodes } from '../exit-codes.ts';
@@ -33,10 +35,36 @@ const troubleFirst = <Row extends { readonly state: string }>(
 ): Row[] => rows.toSorted((a, b) => Number(usual.includes(a.state))
   - Number(usual.includes(b.state)) || name(a).localeCompare(name(b)));
 
+/** A cluster that has never had a copy elsewhere is `local`, which is no fault on one machine. */
+function backupOf({ newest, newestOffMachine: off, warnings, host }: BackupNote, nowMs: number) {
+  const isOverdue = nowMs - (off ?? newest).takenAtMs > backupOverdueMs;
+  return {
+    state: isOverdue ? 'overdue' : off === null ? 'local' : 'current', host, warnings,
+    name: newest.name, ageMs: nowMs - newest.takenAtMs,
+    offMachineAgeMs: off && nowMs - off.takenAtMs,
+    copies: off?.copies.filter(({ isOffMachine }) => isOffMachine) ?? [],
+  };
+}
+
+function backupLines(backup: ReturnType<typeof backupOf>): string[] {
+  const { state, host, ageMs, offMachineAgeMs, copies, warnings } = backup;
+  const age = (ms: number): string => (ms < 7_200_000
+    ? `${Math.max(0, Math.floor(ms / 60_000))} min old` : `${Math.floor(ms / 3_600_000)} h old`);
+  const places = copies.map(({ name }) => name).join(', ');
+  const where = offMachineAgeMs === null ? `only on ${host}`
+    : offMachineAgeMs === ageMs ? `copied to ${places}`
+      : `only on ${host}; the copy on ${places} is ${age(offMachineAgeMs)}`;
+  return [
+    `backup: ${age(ageMs)}, ${where}; a restore needs your own copy of cluster.key`,
+    ...warnings.slice(0, rowCountMax).map((warning) => `  ${warning}`),
+    ...state === 'overdue' ? [`  OVERDUE: run \`novacron cluster backup\` on ${host}`] : [],
+  ];
+}
+
 function fieldsOf(status: ClusterStatus, nowMs: number) {
   const { parts, hosts, vms, migrations } = status;
   return {
-    parts, migrations,
+    parts, migrations, backup: status.backup ? backupOf(status.backup, nowMs) : null,
     problems: (hosts ?? []).flatMap(({ facts, problems = [] }) =>
       problems.map((one) => ({ host: facts.name, ...one }))),
     replication: (status.replication ?? []).toSorted((a, b) =>
@@ -64,7 +92,7 @@ function fieldsOf(status: ClusterStatus, nowMs: number) {
  */
 export function statusResult(status: ClusterStatus, nowMs: number): CommandResult {
   const fields = fieldsOf(status, nowMs);
-  const { parts, hosts, vms, migrations, certificates, replication, problems } = fields;
+  const { parts, hosts, vms, migrations, certificates, replication, problems, backup } = fields;
   const overdue = certificates.filter(({ state }) => state !== 'valid');
   const isDown = parts.some(({ problem }) => problem !== null)
     || hosts?.some(({ state }) => state === 'silent') === true;
@@ -99,10 +127,12 @@ export function statusResult(status: ClusterStatus, nowMs: number): CommandResul
       migrations?.length}`,
     ...first === undefined ? [] : [`certificates: ${certificates.length}; the first (${
       first.identity}) ${expiryText(first, nowMs)}`],
+    ...backup === null ? [] : backupLines(backup),
   ];
   const exitCode = isDown ? exitCodes.unreachable
     : overdue.length > 0 ? exitCodes.notAllowed
-      : missed.length + problems.length > 0 ? exitCodes.degraded : exitCodes.ok;
+      : missed.length + problems.length > 0 || backup?.state === 'overdue'
+        ? exitCodes.degraded : exitCodes.ok;
   return { exitCode, fields, lines };
 }
 

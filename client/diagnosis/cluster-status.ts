@@ -10,6 +10,7 @@ import { controlDeployment, hearHostsId, requestId } from '../../contracts/ident
 import type { MigrationId } from '../../contracts/identity.ts';
 import type { HostView, Ledger, VmSummary } from '../../contracts/ownership.ts';
 import type { ReplicationStatus } from '../../contracts/recovery/protection.ts';
+import type { BackupNote } from '../../contracts/status/cluster-backup.ts';
 import { endpointIdentity } from '../../lib/pki/authority-endpoint.ts';
 import { listCertificates, readCertificate } from '../../lib/pki/certificates.ts';
 import type { IssuedCertificate } from '../../lib/pki/certificates.ts';
@@ -18,6 +19,7 @@ import { openRevocationList } from '../../lib/pki/revocation.ts';
 import { failureOfError } from '../failure-of-error.ts';
 import { openLedger } from '../ledger/client.ts';
 import type { OperatorConfig } from '../operator-config.ts';
+import { readBackupNote } from '../host-status/backup-copies.ts';
 import { readReplication } from '../host-status/replication.ts';
 import { throughColdStart } from '../serverless/cold-start.ts';
 import { connectTemporal, pingTemporal } from '../temporal/connection.ts';
@@ -54,6 +56,8 @@ export interface ClusterStatus {
   readonly migrations: readonly RunningMigration[] | null;
   /** One row for each protected VM. */
   readonly replication?: readonly ReplicationStatus[];
+  /** Null if no host that was asked knows of a cluster backup. */
+  readonly backup?: BackupNote | null;
   /** Earliest expiry first. */
   readonly certificates: readonly IssuedCertificate[];
 }
@@ -169,8 +173,10 @@ export async function readClusterStatus(config: OperatorConfig): Promise<Cluster
     (client) => problemOf(checkControl(client, toLedger)), () => 'unknown while Temporal is down');
   const working = controlProblem.then((problem) => (problem === null ? toTemporal : null));
   const inventory = toLedger.then((opened) => readInventory(opened, working));
-  const [temporal, ledger, control, endpoint] = await Promise.all([
-    problemOf(toTemporal), problemOf(inventory), controlProblem,
+  const toNote = toLedger.then((opened) => opened.listHosts())
+    .then((hosts) => readBackupNote(config, hosts), () => null);
+  const [temporal, ledger, control, backup, endpoint] = await Promise.all([
+    problemOf(toTemporal), problemOf(inventory), controlProblem, toNote,
     authority === undefined ? null : problemOf(probePort(authority.address, authority.port)),
   ]);
   await Promise.allSettled([
@@ -182,5 +188,5 @@ export async function readClusterStatus(config: OperatorConfig): Promise<Cluster
     { name: 'control', address: null, problem: control },
   ];
   if (authority) parts.push({ name: 'authority', address: at(authority), problem: endpoint });
-  return { parts, certificates, ...await inventory.catch(() => unknownInventory) };
+  return { parts, certificates, backup, ...await inventory.catch(() => unknownInventory) };
 }

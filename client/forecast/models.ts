@@ -2,7 +2,6 @@
 import { createHash } from 'node:crypto';
 import { existsSync, readdirSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
-import { homedir } from 'node:os';
 import { basename, join } from 'node:path';
 import { CodedError } from '../../contracts/failures.ts';
 import {
@@ -20,6 +19,7 @@ import type { ClientContext } from '../context.ts';
 import { findHost } from '../hosts.ts';
 import { invalid, readChoice, readCount } from '../parse.ts';
 import { listHosts, onHosts, readHistory, type HostAnswers } from './host-history.ts';
+import { modelsFolder } from './models-folder.ts';
 
 /** Named like the flags of `novacron model train`. */
 export interface TrainOptions extends Pick<Training, 'python' | 'onProgress' | 'signal'> {
@@ -84,10 +84,7 @@ async function train(
 }
 
 export function modelsOf(context: ClientContext): Models {
-  const folder = (): string => {
-    const { XDG_DATA_HOME: data, HOME: home = homedir() } = context.world.environment;
-    return join(data ?? join(home, '.local/share'), 'novacron/models');
-  };
+  const folder = (): string => modelsFolder(context.world.environment);
   const fileOf = (name: string, ending: string): string => {
     const file = `${checkInput({ schema: modelName, value: name, source: 'the name' })}.${ending}`;
     return name === shippedModelName ? shippedModelPath(file) : join(folder(), file);

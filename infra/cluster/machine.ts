@@ -85,6 +85,16 @@ export type Machine = MachineRecord & { readonly layout: Layout };
 
 export const configPath = ({ etc }: Layout, name: string): string => join(etc, `${name}.json`);
 
+/** Exists from the first change of a restore or an adoption until it is complete. */
+export const restorePath = (layout: Layout): string => configPath(layout, 'restore');
+
+/** A half-restored machine must neither become an empty cluster nor be backed up. */
+export function requireNoOpenRestore(layout: Layout): void {
+  if (!existsSync(restorePath(layout))) return;
+  throw new CodedError('input/invalid', '`novacron init --restore` or `--adopt` was interrupted '
+    + `here; repeat that command, which ${restorePath(layout)} names`);
+}
+
 /** Returns null if the machine is not set up. Throws if it was set up by hand. */
 export function readMachine(layout: Layout): Machine | null {
   const path = configPath(layout, 'machine');

@@ -1,7 +1,9 @@
 /**
  * Renews a machine's certificates in place: `node infra/cluster/renewal.ts --config FILE`. Running
  * processes watch their certificate files, so none needs a restart. Logs a line with msg "ready".
+ * On a first machine without systemd it also stands in for the timer of the backups.
  */
+import { dirname, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { pino, stdTimeFunctions } from 'pino';
 import { renewCertificate } from '../../lib/pki/authority-client.ts';
@@ -9,6 +11,7 @@ import { lifeMsOf, readCertificate } from '../../lib/pki/certificates.ts';
 import type { TlsMaterial } from '../../lib/pki/certificates.ts';
 import { copyPair } from '../../lib/pki/own-certificate.ts';
 import { readConfig } from '../temporal/config-file.ts';
+import { keepBackedUp } from './backup/timer.ts';
 import { renewalConfig } from './service-config.ts';
 
 /** Gives at least twenty attempts in the last third of a certificate's life. */
@@ -49,4 +52,5 @@ async function keepCopied({ from, to }: (typeof copies)[number]): Promise<never>
 }
 
 logger.info({ certificateCount: certificates.length }, 'ready');
-await Promise.all([...certificates.map(keepRenewed), ...copies.map(keepCopied)]);
+await Promise.all([...certificates.map(keepRenewed), ...copies.map(keepCopied),
+  keepBackedUp(dirname(resolve(process.argv[process.argv.indexOf('--config') + 1] ?? '')))]);

@@ -17,6 +17,7 @@ import { publicFileMode, secretFileMode } from '../../lib/atomic-file.ts';
 import { readConfigFile } from '../../lib/input-file.ts';
 import { installationRoot, scriptPath } from '../../lib/installation.ts';
 import { pollUntil } from '../../lib/poll.ts';
+import { backupTimer, writeBackupTimer } from './backup/timer.ts';
 import { credentialsDir, writeIfMissing } from './config-files.ts';
 import { ensureDefaultBridge, requireReachable, run, searchPath } from './detect.ts';
 import { configPath, defaultBridge } from './machine.ts';
@@ -102,7 +103,8 @@ async function installUnits(machine: Machine, units: readonly string[]): Promise
   for (const path of founder === null ? [] : [installationRoot, localPath(unitNode), ...programs]) {
     requireReachable(path, `the services run as system users, who can't reach ${path}`);
   }
-  for (const service of units) {
+  if (founder !== null) await writeBackupTimer();
+  for (const service of [...units, ...founder === null ? [] : ['backup']]) {
     const text = unitText(service, programs);
     const packaged = join('/lib/systemd/system', unitName(service));
     if (!existsSync(packaged) || readFileSync(packaged, 'utf8') !== text) {
@@ -133,7 +135,8 @@ function systemd(machine: Machine): Supervisor {
       await installUnits(machine, units);
       // This also resets NRestarts. It fails for a unit that has never been loaded.
       await run('systemctl', 'reset-failed', ...units.map(unitName)).catch(() => undefined);
-      await run('systemctl', 'enable', '--now', ...units.map(unitName));
+      await run('systemctl', 'enable', '--now', ...units.map(unitName),
+        ...machine.founder === null ? [] : [backupTimer]);
     },
     stop: async (only = services) => void await run('systemctl', 'stop', ...only.map(unitName)),
     restart: async (only = services) => {

@@ -21,6 +21,9 @@ import type { JoinToken } from '../../lib/pki/join-token.ts';
 import { createRevocationList, openRevocationList } from '../../lib/pki/revocation.ts';
 import { isLoopbackHost } from '../temporal/front-config.ts';
 import { serverPorts } from '../temporal/server-config.ts';
+import { reasonOf } from './backup/copies.ts';
+import { localStore } from './backup/settings.ts';
+import { takeBackup } from './backup/take.ts';
 import { chooseBridge } from './bridge-choice.ts';
 import {
   addressText, credentialsDir, identityOf, materialOf, parseAddress, rolesOf, temporalTargetOf,
@@ -169,6 +172,13 @@ async function planCluster(layout: Layout, flags: InitFlags, report: Report): Pr
   };
 }
 
+/** The first backup creates the cluster key. The cluster works without it, so it only warns. */
+async function backUpOnce(machine: Machine, report: Report): Promise<void> {
+  if (await localStore(machine.layout).readNote() !== null) return;
+  await takeBackup(machine, report).catch((error: unknown) =>
+    report(`warning: no backup yet; run \`novacron cluster backup\`: ${reasonOf(error)}`));
+}
+
 /** Makes this machine a cluster of one, and returns when all its services work. */
 export async function initCluster(flags: InitFlags, report: Report): Promise<Machine> {
   const { layout, known } = begin(flags);
@@ -191,7 +201,9 @@ export async function initCluster(flags: InitFlags, report: Report): Promise<Mac
   await writeFounderConfigs(machine, founder, temporalPath);
   await writeHostConfigs(machine);
   if (founder.api) await openWebAccess(machine, flags);
-  return finish(machine, report);
+  await finish(machine, report);
+  await backUpOnce(machine, report);
+  return machine;
 }
 
 /**

@@ -20,6 +20,7 @@ const files = [
   ['Temporal TLS proxy', 'temporal-front.json', 'infra/temporal/front-config.ts', 'frontConfig'],
   ['Authority', 'authority.json', 'infra/cluster/service-config.ts', 'authorityConfig'],
   ['Certificate renewal', 'renewal.json', 'infra/cluster/service-config.ts', 'renewalConfig'],
+  ['Cluster backup', 'backup.json', 'infra/cluster/backup/settings.ts', 'backupConfig'],
   ['Command line', 'config.json', 'client/operator-config.ts', 'operatorConfig'],
 ] as const;
 

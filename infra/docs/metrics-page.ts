@@ -20,6 +20,7 @@ const sources: readonly (readonly [title: string, source: string, name: string])
   ['Host runner with gossip', 'runners/host/gossip/gossip-metrics.ts', 'registerGossipMetrics'],
   ['Host runner: replication', 'runners/host/recovery/replication/replication-metrics.ts',
     'registerReplicationMetrics'],
+  ['Host runner: cluster backups', 'runners/host/backup-copies.ts', 'registerBackupMetrics'],
   ['Control worker', 'runners/metrics/control-metrics.ts', 'registerControlMetrics'],
   ['Host runner: forecasts', 'runners/host/forecast/forecast-metrics.ts',
     'registerForecastMetrics'],

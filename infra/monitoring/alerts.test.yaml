@@ -152,6 +152,26 @@ tests:
       - expr: 'count(ALERTS{alertname="NovaCronCertificateNotRenewed", alertstate="firing"})'
         eval_time: 26m
         exp_samples: [{value: 1}]
+  - name: NovaCronBackupOld
+    interval: 1m
+    input_series:
+      - {series: 'novacron_cluster_backup_age_seconds{name="h1"}', values: 600x9 90000x19}
+      - {series: 'novacron_cluster_backup_age_seconds{name="h2"}', values: 900000x31}
+    alert_rule_test: [{alertname: NovaCronBackupOld, eval_time: 9m}]
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="NovaCronBackupOld", alertstate="firing"})'
+        eval_time: 26m
+        exp_samples: [{value: 1}]
+  - name: NovaCronBackupNotCopied
+    interval: 1m
+    input_series:
+      - {series: 'novacron_cluster_backup_off_machine_age_seconds{name="h1"}', values: 600x9 90000x129}
+      - {series: 'novacron_cluster_backup_off_machine_age_seconds{name="h2"}', values: 900000x136}
+    alert_rule_test: [{alertname: NovaCronBackupNotCopied, eval_time: 9m}]
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="NovaCronBackupNotCopied", alertstate="firing"})'
+        eval_time: 131m
+        exp_samples: [{value: 1}]
   - name: NovaCronSiteSuspect
     interval: 1m
     input_series:

@@ -116,6 +116,20 @@ groups:
         annotations:
           summary: The certificate of {{ $labels.process }} {{ $labels.name }} expires soon
           runbook: docs/operations/alerts.md#novacroncertificatenotrenewed
+      - alert: NovaCronBackupOld
+        expr: min(novacron_cluster_backup_age_seconds) > 86400
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: The newest cluster backup is more than a day old
+          runbook: docs/operations/alerts.md#novacronbackupold
+      - alert: NovaCronBackupNotCopied
+        expr: min(novacron_cluster_backup_off_machine_age_seconds) > 86400
+        for: 2h
+        labels: {severity: warning}
+        annotations:
+          summary: No cluster backup of the last day has left the first machine
+          runbook: docs/operations/alerts.md#novacronbackupnotcopied
       - alert: NovaCronSiteSuspect
         expr: min by (site) (novacron_site_trust) < 0.5
         for: 5m

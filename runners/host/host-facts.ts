@@ -14,6 +14,7 @@ import { restoreFeature } from '../../contracts/recovery/restore.ts';
 import { settingsFeature } from '../../contracts/rollout/settings.ts';
 import { replicationFeature } from '../../contracts/recovery/protection.ts';
 import { statusReportFeature } from '../../contracts/status/reports.ts';
+import { backupCopiesFeature } from '../../contracts/status/cluster-backup.ts';
 import { directReadFeature } from '../../contracts/status/host-reads.ts';
 import type { HostConfig } from '../config.ts';
 import { hasSwtpm } from '../hypervisor/hardware/tpm.ts';
@@ -57,7 +58,7 @@ export async function gatherFacts(options: {
       ...(config.edge ? [edgeFeature] : []),
       hardwareFeature, ...(await hasSwtpm() ? [tpmFeature] : []),
       offlineFeature, replicationFeature, restoreFeature, settingsFeature, imageFetchFeature,
-      statusReportFeature, directReadFeature,
+      statusReportFeature, directReadFeature, backupCopiesFeature,
       repositoryCheckFeature, ...cpuModelFeatures(options.offer.cpu.runnable),
     ],
   };

@@ -12,5 +12,12 @@ copy_current_units() {
     mkdir -p "$units"
     install -m 644 /opt/novacron/infra/host/*.service "$units/"
   fi
+  # `novacron init` writes the timer, which must not outlive its service.
+  timer=/etc/systemd/system/novacron-backup.timer
+  if [ -e "$timer" ] && [ ! -e "$units/novacron-backup.service" ] \
+    && [ ! -e "${timer%.timer}.service" ]; then
+    if has_systemd; then systemctl stop novacron-backup.timer; fi
+    rm -f "$timer" /etc/systemd/system/timers.target.wants/novacron-backup.timer
+  fi
   if has_systemd; then systemctl daemon-reload; fi
 }

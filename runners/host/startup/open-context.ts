@@ -43,6 +43,7 @@ import {
   boottimeMs, callGuard, LeaseKeeper, type LeaseKeeperOptions,
 } from '../fencing/lease-keeper.ts';
 import { ImageOffers } from '../images/image-offers.ts';
+import { backupCopyServer } from '../backup-copies.ts';
 import { imageServer } from '../images/image-transfer.ts';
 import { nowMs, servePeerLinks, type PeerGreeter, type SidePeers } from '../migration/peer-link.ts';
 import { offlineProtocol } from '../offline/file-link.ts';
@@ -246,7 +247,7 @@ export async function openContext(
     ...config.peer, log, tls: { material: config.tls, revoked }, tunnelSocket,
     ...peerHandlers(runner, [
       crossSite, bootFileServer({ hypervisor, ledger }), gossip,
-      imageServer({ config, ledger, imageOffers }),
+      imageServer({ config, ledger, imageOffers }), backupCopyServer({ config, revoked }),
       operatorSide({ runner, read }, log)]),
   });
   const { facts, ...resources } = await openResources(

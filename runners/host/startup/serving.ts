@@ -15,6 +15,7 @@ import { openTracing } from '../../metrics/tracing.ts';
 import { checkHealth, serveTelemetry } from '../../telemetry.ts';
 import { installTemporalRuntime } from '../../temporal-runtime.ts';
 import { WorkerConnection } from '../../worker-connection.ts';
+import { registerBackupMetrics } from '../backup-copies.ts';
 import { withLossChecks } from '../connectivity/loss-checks.ts';
 import { CrossSiteSteps } from '../incoming/cross-site-steps.ts';
 import type { HostContext } from '../host-context.ts';
@@ -55,6 +56,7 @@ export function operationsOf(
   registerGuestMetrics(
     registry, { hypervisor: context.hypervisor, isMoving: (vm) => runner.isMoving(vm) });
   registerForecastMetrics(registry, context.forecasts);
+  registerBackupMetrics(registry, context.config);
   const steps = runner.finish.guard(vmSteps(context, runner));
   const checked = withLossChecks(steps, { ...context, connectivity: runner.connectivity });
   const own = operationsWithFaultPoints(countedMigrations(checked, noteMove), context.points);
