@@ -91,3 +91,6 @@ export const codedOf = (error: unknown): CodedError => {
 export function rethrowCoded(error: unknown): never {
   throw codedOf(error);
 }
+
+export const hasCode = (error: unknown, ...codes: string[]): error is CodedError =>
+  error instanceof CodedError && codes.includes(error.code);

@@ -13,6 +13,7 @@ import { encryptSecrets, findRepository, repositoryOf } from '../../lib/reposito
 import { Repository } from '../../lib/repository/repository.ts';
 import { shareRepository } from '../../lib/repository/shared-directory.ts';
 import type { ClientContext } from '../context.ts';
+import { hasCode } from '../failure-of-error.ts';
 import { proposeOne } from '../ledger/propose-one.ts';
 import { scheduleMaintenance } from '../operations/schedules.ts';
 import { readVmName } from '../parse.ts';
@@ -32,9 +33,6 @@ export interface AddRepositoryOptions {
 
 export type RepositoryView = Omit<RepositoryEntry, 'secrets'>;
 const viewOf = ({ secrets: _, ...view }: RepositoryEntry): RepositoryView => view;
-
-const hasCode = (error: unknown, ...codes: string[]): error is CodedError =>
-  error instanceof CodedError && codes.includes(error.code);
 
 function credentialsOf(
   { optionName }: ClientContext, url: string, options: AddRepositoryOptions,

@@ -17,8 +17,8 @@ export const recordKinds = {
   login: ofApi(20_000),
   'sign-out': ofApi(20_000),
   'idempotency-key': ofApi(50_000),
-  /** How far the files of each API server have been imported. */
-  import: ofApi(1_000),
+  /** What has been imported from the files of API servers. */
+  import: ofApi(100_000),
 } as const satisfies Record<string, KindRules>;
 export type RecordKind = keyof typeof recordKinds;
 

@@ -15,7 +15,7 @@ export type SessionView = z.infer<typeof sessionView>;
 export const endedSessions = z.object({
   user: z.string(), sessions: z.array(sessionView),
   tokens: z.array(apiToken).describe('Tokens that the user has made and that still work'),
-  problem: z.string().nullable().describe('Why a certificate is not revoked yet'),
+  problem: z.string().nullable().describe('Why access is not revoked everywhere yet'),
 }).meta({ id: 'EndedSessions' });
 export type EndedSessions = z.infer<typeof endedSessions>;
 

@@ -14,6 +14,8 @@ import { startOperation } from './workflow-runs.ts';
 const hourMs = 3_600_000;
 /** An alert that fires for longer is acted on again. */
 const rememberedMs = 30 * 24 * hourMs;
+/** Expired alerts that are removed for each new one, within the size of a proposal. */
+const pruneCount = 10;
 
 type Action = ApiConfig['alerts']['actions'][string];
 
@@ -46,7 +48,7 @@ const actions: Readonly<Record<Action, {
 };
 
 async function act(call: Call, action: Action, one: Alert): Promise<Result> {
-  const { principal, backend, services: { config, policy, handledAlerts, now } } = call;
+  const { principal, backend, services: { config, policy, state: { handledAlerts }, now } } = call;
   const { id, run } = actions[action];
   const host = action === 'rebalance' ? undefined : one.labels['host'];
   const denial = policy({ principal, action: { id, access: 'operate' }, project: undefined, host });
@@ -60,17 +62,18 @@ async function act(call: Call, action: Action, one: Alert): Promise<Result> {
   const request = `alert-${
     createHash('sha256').update(`${one.fingerprint} ${one.startsAt}`).digest('hex').slice(0, 16)}`;
   const result = await handledAlerts.update((times): Result['result'] => {
-    for (const [key, atMs] of times) if (atMs < now() - rememberedMs) times.delete(key);
-    if (times.has(request)) return 'repeated';
+    const isExpired = (key: string): boolean => (times.get(key) ?? 0) < now() - rememberedMs;
+    if (!isExpired(request)) return 'repeated';
     const recentCount = [...times.values()].filter((atMs) => atMs > now() - hourMs).length;
     if (recentCount >= config.alerts.actionsPerHour) return 'over-limit';
+    for (const key of [...times.keys()].filter(isExpired).slice(0, pruneCount)) times.delete(key);
     times.set(request, now());
     return 'started';
   });
   if (result !== 'started') return { result };
   await run(call, host ?? '', request).catch(async (error: unknown) => {
     // The next notification tries again, under the same request id.
-    await handledAlerts.update((times) => times.delete(request));
+    await handledAlerts.force([[request, null]]);
     throw error;
   });
   return { result };

@@ -81,7 +81,7 @@ async function perform(
   const once = async (given: string): Promise<OperationView> => {
     const id = await services.idempotencyKeys.once(
       { actor: principal.name, key: given, request: { id: row.id, path, raw: await raw() } },
-      async () => (await run() as OperationView).id);
+      { check: () => decide(path), start: async () => (await run() as OperationView).id });
     const started = await findRun(services.backend, id);
     // A repeat runs no check of its own, and a token's name can be given to another project.
     const subject = await subjectOfRun(services.backend, started);

@@ -4,12 +4,13 @@ import { followRevocations } from '../../client/ledger/revocation-feed.ts';
 import { webhookSenders } from './audit/webhooks.ts';
 import { workflowEndCollector } from './audit/workflow-ends.ts';
 import type { Services } from './services.ts';
+import { sharedTiming } from './shared/shared-state.ts';
 
 const backoffMsMax = 60_000;
 
 /** Returns a function that stops it. */
 export async function startBackground(services: Services): Promise<() => void> {
-  const { backend, idempotencyKeys, log, now, revoked } = services;
+  const { backend, idempotencyKeys, log, now, revoked, state } = services;
   const stopping = new AbortController();
   const repeat = async (name: string, everyMs: number, round: () => Promise<void>) => {
     for (let waitMs = everyMs; await sleep(waitMs, true, stopping).catch(() => false);) {
@@ -21,6 +22,8 @@ export async function startBackground(services: Services): Promise<() => void> {
   };
   for (const send of await webhookSenders(services)) void repeat('a webhook', 500, send);
   void repeat('recording workflows', 2_000, workflowEndCollector(services));
+  void state.sync().catch(() => undefined);
+  void repeat('reading the ledger', sharedTiming.syncEveryMs, () => state.sync());
   void repeat('revoking ended logins', 1_000, () => services.logins.revokeEnded());
   void repeat('dropping idempotency keys', 3_600_000, () => idempotencyKeys.dropExpired(now()));
   stopping.signal.addEventListener('abort', followRevocations({ revoked, log, ledger: {

@@ -21,7 +21,7 @@ export const apiConfig = z.strictObject({
   version: z.literal(1).default(1),
   /** A command-line configuration, with whose certificate the server acts. */
   operatorConfigPath: pathField,
-  /** Folder of the server's tokens, templates and audit log. */
+  /** Folder of the audit log, and of this server's copy of the tokens and templates. */
   stateDir: pathField,
   /** Listen address. Beyond loopback it needs `https`, or an https `publicUrl` of a proxy. */
   listen: endpointField,

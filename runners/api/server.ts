@@ -96,7 +96,7 @@ export async function serveApi(parts: ServiceParts): Promise<ApiServer> {
       stopBackground();
       services.consoles.close();
       await Promise.all([main, web, ui].map(async (one) => one?.close()));
-      await services.audit.close();
+      await Promise.all([services.state.close(), services.audit.close()]);
     },
   };
 }

@@ -2,7 +2,6 @@
 import { join } from 'node:path';
 import type { Logger } from 'pino';
 import type { Backend } from '../../client/backend.ts';
-import type { VmRequest } from '../../contracts/input/vm-request.ts';
 import { readInputText } from '../../lib/input-file.ts';
 import { openRevocationList } from '../../lib/pki/revocation.ts';
 import type { RevocationList } from '../../lib/pki/revocation.ts';
@@ -10,7 +9,6 @@ import { AuditLog } from './audit/audit-log.ts';
 import type { Tracing } from '../metrics/otlp-tracing.ts';
 import type { ApiConfig } from './config.ts';
 import { Consoles } from './console.ts';
-import { IdempotencyKeys } from './idempotency.ts';
 import { Identities } from './identity/identities.ts';
 import { Logins } from './identity/logins.ts';
 import { loadPolicy } from './identity/policy.ts';
@@ -18,7 +16,8 @@ import type { Policy } from './identity/policy.ts';
 import { Tokens } from './identity/tokens.ts';
 import { CallerLimits } from './limits/caller-limits.ts';
 import { sharedReads, type SharedRead } from './shared-reads.ts';
-import { StateFile } from './state-file.ts';
+import { IdempotencyKeys } from './shared/idempotency.ts';
+import { SharedState } from './shared/shared-state.ts';
 
 export interface ServiceParts {
   readonly config: ApiConfig;
@@ -32,7 +31,7 @@ export interface Services extends ServiceParts {
   readonly audit: AuditLog;
   readonly tokens: Tokens;
   readonly logins: Logins;
-  readonly templates: StateFile<VmRequest>;
+  readonly state: SharedState;
   readonly identities: Identities;
   readonly revoked: RevocationList;
   readonly policy: Policy;
@@ -40,8 +39,6 @@ export interface Services extends ServiceParts {
   readonly consoles: Consoles;
   readonly shared: SharedRead;
   readonly limits: CallerLimits;
-  /** When each alert was acted on, by request id. */
-  readonly handledAlerts: StateFile<number>;
 }
 
 export async function openServices(
@@ -49,18 +46,21 @@ export async function openServices(
 ): Promise<Services> {
   const { config: { stateDir, policyPath }, backend } = parts;
   const audit = await AuditLog.open(join(stateDir, 'audit'), parts.now);
-  const tokens = new Tokens(join(stateDir, 'tokens.json'));
+  const ledger = () => backend.ledger();
+  const { verifierKey } = audit.head();
+  const state = await SharedState.open({ ...parts, stateDir, verifierKey, ledger });
+  const tokens = new Tokens(state.tokens);
   const { tls: { caPath }, revokedPath } = await backend.config();
   const revoked = openRevocationList({ path: revokedPath, caPath });
-  const logins = new Logins({ ...parts, stateDir, tokens });
+  const logins = new Logins({ ...parts, state, tokens });
   return {
     ...parts, shared: sharedReads(parts.now),
     limits: new CallerLimits(parts.config, parts.now),
-    audit, tokens, logins, templates: new StateFile(join(stateDir, 'templates.json')),
-    identities: new Identities({ ...parts, audit, tokens, logins, caPath, revoked }), revoked,
+    audit, tokens, logins, state, revoked,
+    identities: new Identities({ ...parts, audit, state, tokens, logins, caPath, revoked }),
     policy: policyPath === null ? loadPolicy(actions)
       : loadPolicy(actions, readInputText(policyPath), policyPath),
-    idempotencyKeys: new IdempotencyKeys(join(stateDir, 'idempotency')),
-    consoles: new Consoles(), handledAlerts: new StateFile(join(stateDir, 'alerts.json')),
+    idempotencyKeys: new IdempotencyKeys({ ...parts, dir: join(stateDir, 'idempotency'), ledger }),
+    consoles: new Consoles(),
   };
 }

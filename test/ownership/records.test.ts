@@ -60,16 +60,19 @@ it('bounds names, values, counts and bytes, and lets a full kind shrink', async 
   const local = await openLocalLedger({ dir: null });
   onTestFinished(() => local.close());
   const ledger = local.as(operator);
-  const add = (of: 'import' | 'template', name: string, value: unknown) => writeRecord(ledger, { of, name, value, ifVersion: 0 });
-  await expect(add('import', '', 1)).rejects.toThrow(/1 to 1000 characters/);
+  const add = (of: 'alert' | 'template', name: string, value: unknown) => writeRecord(ledger, { of, name, value, ifVersion: 0 });
+  await expect(add('alert', '', 1)).rejects.toThrow(/1 to 1000 characters/);
   const value = 'x'.repeat(recordLimits.valueBytesMax);
-  await expect(add('import', 'large', value)).rejects.toThrow(/at most 196608/);
-  expect(await ledger.propose([{ kind: 'set-record', of: 'import', name: 'large', value, ifVersion: 0 }]))
+  await expect(add('alert', 'large', value)).rejects.toThrow(/at most 196608/);
+  expect(await ledger.propose([{ kind: 'set-record', of: 'alert', name: 'large', value, ifVersion: 0 }]))
     .toMatchObject([{ code: 'input/invalid' }]);
-  const [first = 0] = await Promise.all(Array.from({ length: recordKinds.import.countMax }, (_, at) => add('import', `n${at}`, 1)));
-  await expect(add('import', 'more', 1)).rejects.toThrow(/at most 1000 import records/);
+  for (let at = 1; at < recordKinds.alert.countMax; at += 1) {
+    local.core.state.records.apply({ of: 'alert', name: `n${at}`, record: { name: `n${at}`, version: 1, changedAtMs: 1, value: 1 } });
+  }
+  const first = await add('alert', 'n0', 1) ?? 0;
+  await expect(add('alert', 'more', 1)).rejects.toThrow(/at most 20000 alert records/);
   expect(await writeRecords(ledger, [
-    { of: 'import', name: 'n0', value: null, ifVersion: first }, { of: 'import', name: 'more', value: 1, ifVersion: 0 },
+    { of: 'alert', name: 'n0', value: null, ifVersion: first }, { of: 'alert', name: 'more', value: 1, ifVersion: 0 },
   ])).toHaveLength(2);
   await expect(Promise.all(Array.from({ length: 130 }, (_, at) => add('template', `n${at}`, value.slice(10)))))
     .rejects.toThrow(/24 MiB/);

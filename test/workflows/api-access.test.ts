@@ -159,6 +159,21 @@ describe.skipIf(bench.env === null)('two projects', () => {
     expect((await stop(shop)).status).toBe(422);
   });
 
+  it('answers a key alike on a second server, also when both get it at once', async () => {
+    await runningVm('twice', 'shop');
+    const { backend, config, log, now } = server.services;
+    const second = await serveApi({ backend, log, now, config: { ...config, stateDir: join(folder, 'second-api') } });
+    const { secret } = (await admin('POST /v1/tokens', { name: 'twice', role: 'operator' })).body;
+    const [one, two] = [server, second].map(({ port }) => sender(`http://127.0.0.1:${port}`, secret)) as [Send, Send];
+    const key = { 'idempotency-key': 'both' };
+    const answers = await Promise.all([one, two].map((send) => send('POST /v1/vms/twice/stop', {}, key)));
+    const reused = await Promise.all([one, two].map((send) => send('POST /v1/vms/twice/start', {}, key)));
+    await second.close();
+    expect(answers).toMatchObject([{ status: 202 }, { status: 202, body: { id: answers[0]!.body.id } }]);
+    expect(reused).toMatchObject([{ status: 422 }, { status: 422 }]);
+    await ended(one, answers[0]!);
+  });
+
   it('names no VM or host of another project in a refusal', async () => {
     const nics = [{ name: 'eth0', macAddress: '52:54:00:00:00:09', address: '198.18.1.201/24', segment: 'lab' }];
     await addVm('secret-db', 'bank', { nics });

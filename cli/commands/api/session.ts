@@ -19,7 +19,7 @@ function ended(result: EndedSessions): CommandResult {
       ...(sessions.length === 0 ? [`${user} has no session`] : []),
       ...sessions.map(({ id }) => `ended ${id} of ${user}`),
       ...(problem === null ? []
-        : [`a login's certificate is not revoked yet, and the server keeps trying: ${problem}`]),
+        : [`access is not revoked yet everywhere, and the server keeps trying: ${problem}`]),
       ...(tokens.length === 0 ? [] : [
         `these tokens of ${user} still work; end each with \`novacron token revoke NAME\`:`,
         ...table(['TOKEN', 'ROLE', 'EXPIRES'],

@@ -38,8 +38,9 @@ export async function endSession(services: Services, id: string): Promise<EndedS
 }
 
 export async function endSessionsOf(services: Services, user: string): Promise<EndedSessions> {
-  await services.identities.refuseAccessTokensOf(user);
-  return finish(services, user, await end(services, (one) => one.user === user));
+  const problem = await services.identities.signOutEverywhere(user);
+  const ended = await finish(services, user, await end(services, (one) => one.user === user));
+  return { ...ended, problem: ended.problem ?? problem };
 }
 
 /** Providers wait only briefly, so certificates are left to the server's recurring revocation. */

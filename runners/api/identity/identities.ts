@@ -1,5 +1,4 @@
 /** Finds out who sent a request: by its bearer token, or by the session cookie of a browser. */
-import { join } from 'node:path';
 import type { Context } from 'hono';
 import { deleteCookie, getCookie, setCookie } from 'hono/cookie';
 import { decodeProtectedHeader } from 'jose';
@@ -13,7 +12,7 @@ import type { AuditLog } from '../audit/audit-log.ts';
 import type { ApiConfig } from '../config.ts';
 import { tokenBuckets } from '../rate-limit.ts';
 import type { Take } from '../rate-limit.ts';
-import { StateFile } from '../state-file.ts';
+import type { SharedState } from '../shared/shared-state.ts';
 import type { ProviderSession } from './claims.ts';
 import { DeviceFlows } from './device-flow.ts';
 import type { Applicant, Logins } from './logins.ts';
@@ -48,6 +47,7 @@ interface Parts {
   readonly caPath: string;
   readonly revoked: RevocationList;
   readonly audit: AuditLog;
+  readonly state: SharedState;
   readonly tokens: Tokens;
   readonly logins: Logins;
   readonly now: () => number;
@@ -60,17 +60,14 @@ export class Identities {
   readonly #sessions = new Sessions(sessionCountMax);
   readonly #signIns: Take;
   readonly #deviceFlows: DeviceFlows | undefined;
-  /** When an admin last ended all sessions of each OIDC user. */
-  readonly #signedOut: StateFile<number>;
 
   constructor(parts: Parts) {
-    const { oidc, publicUrl, stateDir } = parts.config;
+    const { oidc, publicUrl } = parts.config;
     this.#parts = parts;
     this.#signIns = tokenBuckets(signIns, parts.now);
     this.#ofCertificate = certificateVerifier(parts.caPath, parts.revoked);
     this.#oidc = oidc && new Oidc(oidc, publicUrl);
     this.#deviceFlows = oidc?.device && new DeviceFlows(oidc, oidc.device, parts.now);
-    this.#signedOut = new StateFile(join(stateDir, 'signed-out.json'));
   }
 
   oidc(): Oidc {
@@ -83,18 +80,37 @@ export class Identities {
     throw new CodedError('login/failed', 'the API server\'s configuration has no oidc.device');
   }
 
-  /** Failure: api/unauthenticated, with the cause. */
-  async ofRequest(http: Context): Promise<Principal> {
+  /** Failures: api/unauthenticated with the cause, ownership/unreachable. */
+  ofRequest(http: Context): Promise<Principal> {
+    const { method, path } = http.req;
+    const isRead = method === 'GET' || method === 'HEAD' || path === '/v1/session';
+    return this.#identify(isRead ? 'read' : 'change', () => this.#ofCredentials(http));
+  }
+
+  ofToken(token: string): Promise<Principal> {
+    return this.#identify('read', () => this.#ofToken(token));
+  }
+
+  async #identify(use: 'read' | 'change', find: () => Promise<Principal>): Promise<Principal> {
+    const { state } = this.#parts;
+    await state.refresh();
+    const principal = await find();
+    // A certificate opens the cluster without this server too.
+    if (!principal.name.startsWith('certificate:')) state.requireTrusted(use);
+    return principal;
+  }
+
+  async #ofCredentials(http: Context): Promise<Principal> {
     const approval = approvalOf(http);
     if (approval !== undefined) return this.#session(approval, 'cli').verify();
     const token = bearerOf(http);
-    if (token !== undefined) return this.ofToken(token);
+    if (token !== undefined) return this.#ofToken(token);
     const secret = getCookie(http, sessionCookie);
     if (secret === undefined) throw refusal('the request has no token');
     return this.#session(secret, 'browser').verify();
   }
 
-  async ofToken(token: string): Promise<Principal> {
+  async #ofToken(token: string): Promise<Principal> {
     const { tokens, logins, now } = this.#parts;
     if (token.startsWith(tokenPrefix)) return tokens.authenticate(token, now());
     if (token.startsWith(joinTokenPrefix)) throw refusal('this is a join token, not an API token');
@@ -152,7 +168,8 @@ export class Identities {
 
   /** Sessions and logins, of one user or of all. */
   async listSessions(user?: string): Promise<SessionFacts[]> {
-    const { logins, now } = this.#parts;
+    const { logins, state, now } = this.#parts;
+    await state.logins.latest();
     const all = [...await this.#sessions.list(now()), ...logins.list()];
     return all.filter((session) => user === undefined || session.user === user);
   }
@@ -163,15 +180,17 @@ export class Identities {
     return [...this.#sessions.endAll(matches, now()), ...await logins.endAll(matches)];
   }
 
-  /** Those that the provider has issued until now. They could start new sessions or make tokens. */
-  async refuseAccessTokensOf(user: string): Promise<void> {
-    if (!user.startsWith('oidc:')) return;
-    await this.#signedOut.update((times) => times.set(user, this.#parts.now()));
+  /**
+   * Ends the user's sessions on other servers too, and refuses the access tokens that the provider
+   * has issued until now. Returns why the other servers do not know yet, or null.
+   */
+  signOutEverywhere(user: string): Promise<string | null> {
+    return this.#parts.state.signOuts.force([[user, this.#parts.now()]]);
   }
 
   async #ofAccessToken(token: string): Promise<Principal> {
     const { principal, issuedAtMs } = await this.oidc().ofAccessToken(token, this.#parts.now());
-    const signedOutAtMs = this.#signedOut.records.get(principal.name);
+    const signedOutAtMs = this.#parts.state.signOuts.records.get(principal.name);
     if (signedOutAtMs === undefined || issuedAtMs > signedOutAtMs) return principal;
     throw refusal(`an admin ended the sessions of ${principal.name}: get a token with a later iat`);
   }
@@ -186,7 +205,7 @@ export class Identities {
   async #open(
     http: Context, principal: Principal, session: Omit<NewSession, 'user' | 'address'>,
   ): Promise<string> {
-    const { audit, logins, now } = this.#parts;
+    const { audit, logins, state, now } = this.#parts;
     const { address } = http.get('caller');
     if (this.#signIns(principal.name) === null) {
       throw new CodedError('api/rate', `${principal.name} has signed in too often: wait a minute`);
@@ -195,6 +214,11 @@ export class Identities {
       via: 'api', actor: principal.name, action: 'signIn', outcome: 'accepted',
       address, detail: principal.whyNoRole?.slice(0, 500),
     });
-    return this.#sessions.add({ ...session, user: logins.userOf(principal), address }, now());
+    const [user, startedAtMs] = [logins.userOf(principal), now()];
+    const verify = async (): Promise<Principal> => {
+      if (startedAtMs >= (state.signOuts.records.get(user) ?? 0)) return session.verify();
+      throw refusal('the session has ended');
+    };
+    return this.#sessions.add({ ...session, verify, user, address }, startedAtMs);
   }
 }

@@ -1,23 +1,19 @@
 /** The certificates that `novacron login` got, for an API token or by the device flow. */
 import { randomBytes } from 'node:crypto';
-import { join } from 'node:path';
 import type { Backend } from '../../../client/backend.ts';
-import type { ApiToken, Principal } from '../../../contracts/api/access.ts';
+import { hasCode } from '../../../client/failure-of-error.ts';
+import type { Principal } from '../../../contracts/api/access.ts';
 import { CodedError } from '../../../contracts/failures.ts';
 import { revokeLogin, signLogin } from '../../../lib/pki/authority-client.ts';
 import { loginKey, loginLifeMs, loginName } from '../../../lib/pki/logins.ts';
 import { packRevocations } from '../../../lib/pki/revocation.ts';
-import { StateFile } from '../state-file.ts';
+import type { SharedFile } from '../shared/shared-file.ts';
+import type { SharedState } from '../shared/shared-state.ts';
 import type { ProviderSession } from './claims.ts';
+import type { Login } from './login-record.ts';
 import { sessionLifeMs } from './sessions.ts';
 import type { SessionFacts, SessionFilter } from './sessions.ts';
 import type { Tokens } from './tokens.ts';
-
-interface Login extends Omit<SessionFacts, 'id' | 'kind'> {
-  readonly state: 'open' | 'ended';
-  /** The login ends with it. A later token of the same name has another time. */
-  readonly token?: Pick<ApiToken, 'name' | 'createdAtMs'> | undefined;
-}
 
 export interface Applicant {
   readonly user: string;
@@ -27,7 +23,7 @@ export interface Applicant {
 }
 
 interface Parts {
-  readonly stateDir: string;
+  readonly state: SharedState;
   readonly backend: Backend;
   readonly tokens: Tokens;
   readonly now: () => number;
@@ -37,13 +33,12 @@ const certificateName = ({ name }: Principal): string => /^certificate:(.*)/.exe
 
 export class Logins {
   readonly #parts: Parts;
-  /** By the name in the certificate. A record stays until its certificate is void. */
-  readonly #file: StateFile<Login>;
+  readonly #file: SharedFile<Login>;
   #last: Promise<unknown> = Promise.resolve();
 
   constructor(parts: Parts) {
     this.#parts = parts;
-    this.#file = new StateFile(join(parts.stateDir, 'logins.json'));
+    this.#file = parts.state.logins;
   }
 
   /** Failures: api/forbidden, api/unauthenticated, input/invalid, host/unreachable. */
@@ -65,8 +60,9 @@ export class Logins {
       }
       const name = loginName(randomBytes(4).toString('hex'), user);
       const expiresAtMs = startedAtMs + lifeMs;
+      let login: Login | undefined;
       // Recorded first, and in one step with `redeem`, so that no revocation can miss it.
-      await this.#file.update((logins) => logins.set(name, {
+      await this.#file.update((logins) => logins.set(name, login ??= {
         state: 'open', user, address, startedAtMs, expiresAtMs, provider: redeem?.(),
         token: token && { name: token.name, createdAtMs: token.createdAtMs },
       }));
@@ -105,12 +101,13 @@ export class Logins {
   }
 
   /** The API refuses them from now on, and the rest of the cluster after `revokeEnded`. */
-  endAll(matches: SessionFilter): Promise<SessionFacts[]> {
-    return this.#file.update((logins) => {
-      const found = this.list().filter(matches);
-      for (const { id } of found) logins.set(id, { ...logins.get(id)!, state: 'ended' });
-      return found;
-    });
+  async endAll(matches: SessionFilter): Promise<SessionFacts[]> {
+    // This also waits for a login that is being recorded.
+    await this.#file.sync().catch(() => undefined);
+    const found = this.list().filter(matches);
+    await this.#file.force(
+      found.map(({ id }) => [id, { ...this.#file.records.get(id)!, state: 'ended' }]));
+    return found;
   }
 
   /** Revokes the certificates of ended logins. If it throws, a later call does the rest. */
@@ -118,17 +115,27 @@ export class Logins {
     return this.#inTurn(async () => {
       for (const [name, login] of this.#file.records) {
         if (this.#isOpen(login) || (ofUser !== undefined && login.user !== ofUser)) continue;
+        if (login.state === 'open' && await this.#isOpenByLedger(login)) continue;
         // An expired one too, because open connections outlive their certificate.
         const list = await revokeLogin(await this.#authority(), name);
         await (await this.#parts.backend.ledger()).publishRevocations(packRevocations(list));
-        await this.#file.update((logins) => logins.delete(name));
+        await this.#file.force([[name, null]]);
       }
     });
   }
 
+  /** The copy of the logins can be newer than that of the tokens. */
+  async #isOpenByLedger(login: Login): Promise<boolean> {
+    await this.#parts.state.tokens.sync().catch((error: unknown) => {
+      if (!hasCode(error, 'ownership/outdated')) throw error;
+    });
+    return this.#isOpen(login);
+  }
+
   #isOpen({ state, token, expiresAtMs }: Login): boolean {
+    const { tokens } = this.#parts.state;
     if (state !== 'open' || this.#parts.now() >= expiresAtMs) return false;
-    return token === undefined || this.#parts.tokens.list().some(({ name, createdAtMs }) =>
+    return token === undefined || [...tokens.records.values()].some(({ name, createdAtMs }) =>
       name === token.name && createdAtMs === token.createdAtMs);
   }
 

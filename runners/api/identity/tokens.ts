@@ -1,22 +1,24 @@
 /** API tokens. Only their SHA-256 digests are stored. */
 import { hash, randomBytes } from 'node:crypto';
+import { hasCode } from '../../../client/failure-of-error.ts';
 import type { ApiToken, Principal } from '../../../contracts/api/access.ts';
 import { CodedError } from '../../../contracts/failures.ts';
-import { StateFile } from '../state-file.ts';
+import type { SharedFile } from '../shared/shared-file.ts';
 
 export const tokenPrefix = 'nct_';
 const tokenCountMax = 10_000;
 
 export class Tokens {
   /** By digest. */
-  readonly #file: StateFile<ApiToken>;
+  readonly #file: SharedFile<ApiToken>;
 
-  constructor(path: string) {
-    this.#file = new StateFile(path);
+  constructor(file: SharedFile<ApiToken>) {
+    this.#file = file;
   }
 
+  /** Oldest first. */
   list(): ApiToken[] {
-    return [...this.#file.records.values()];
+    return [...this.#file.records.values()].sort((a, b) => a.createdAtMs - b.createdAtMs);
   }
 
   /** The working tokens that a user is or has made, also by way of other tokens. */
@@ -45,17 +47,32 @@ export class Tokens {
     });
   }
 
-  revoke(name: string): Promise<ApiToken> {
-    return this.#file.update((tokens) => {
-      const found = [...tokens].find(([, token]) => token.name === name);
-      if (found === undefined) throw new CodedError('api/unknown', `no token is named ${name}`);
-      tokens.delete(found[0]);
-      return found[1];
-    });
+  /** Failures: api/unknown, and ownership/unreachable if only this server refuses it so far. */
+  async revoke(name: string): Promise<ApiToken> {
+    const [token] = await this.revokeAll((one) => one.name === name);
+    if (token === undefined) throw new CodedError('api/unknown', `no token is named ${name}`);
+    return token;
   }
 
-  authenticate(secret: string, nowMs: number): Principal {
-    const token = this.#file.records.get(hash('sha256', secret));
+  async revokeAll(matches: (token: ApiToken) => boolean): Promise<ApiToken[]> {
+    const found = [...await this.#file.latest()].filter(([, token]) => matches(token));
+    const tokens = found.map(([, token]) => token);
+    // A token that the copy lacks may exist.
+    const problem = found.length > 0 ? await this.#file.force(found.map(([key]) => [key, null]))
+      : await this.#file.sync().then(() => null, (error: unknown) => {
+        if (hasCode(error, 'ownership/outdated')) return null;
+        throw error;
+      });
+    if (problem === null) return tokens;
+    const names = tokens.map(({ name }) => name).join(', ');
+    throw new CodedError('ownership/unreachable',
+      `${problem}; this API server refuses ${names} from now on, and tells the ledger when it can`);
+  }
+
+  async authenticate(secret: string, nowMs: number): Promise<Principal> {
+    const digest = hash('sha256', secret);
+    // Another server may have created it a moment ago.
+    const token = this.#file.records.get(digest) ?? (await this.#file.latest()).get(digest);
     if (token === undefined) {
       throw new CodedError('api/unauthenticated', 'the token is unknown or revoked');
     }

@@ -96,7 +96,10 @@ export const accessOperations: readonly Operation[] = [
 ];
 
 export const accessHandlers: readonly Handler[] = [
-  serve(listTokens, async ({ services }) => services.tokens.list()),
+  serve(listTokens, async ({ services: { state, tokens } }) => {
+    await state.tokens.latest();
+    return tokens.list();
+  }),
   serve(createToken, async (call, { valid, ...fields }) => {
     const { tokens, logins, now } = call.services;
     const createdBy = logins.userOf(call.principal);

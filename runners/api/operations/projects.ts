@@ -31,8 +31,10 @@ export async function findProject(call: Call, name: string): Promise<ProjectEntr
 const projectState = async (call: Call, { project }: { readonly project: string }) =>
   (await projectsOf(call)).find(({ name }) => name === project);
 
-const templateState = async ({ services }: Call, { name }: { readonly name: string }) =>
-  services.templates.records.get(name);
+const templatesOf = ({ services }: Call) => services.state.templates.latest();
+
+const templateState = async (call: Call, { name }: { readonly name: string }) =>
+  (await templatesOf(call)).get(name);
 
 const choices = optional({
   vcpuCount: z.int(), memory: text.describe('Such as `2GiB`'), segment: text,
@@ -78,31 +80,32 @@ export const projectHandlers: readonly Handler[] = [
       .map((project) => ({ ...project, usage: usageOf(specsOf(project.name, entries)) }));
   }),
   serve(setProject, async (call, { project: name, ...settings }) => {
-    const unknown = settings.templates.find((one) => !call.services.templates.records.has(one));
+    const templates = await templatesOf(call);
+    const unknown = settings.templates.find((one) => !templates.has(one));
     if (unknown) throw new CodedError('api/unknown', `no template is named ${unknown}`);
     const event = { kind: 'set-project', project: { name, ...settings } } as const;
     return { changed: await proposeOne(call, event).catch(rethrowOutdatedLedger('projects')) };
   }, projectState),
   serve(deleteProject, async (call, { project: name }) => {
     const changed = await proposeOne(call, { kind: 'remove-project', name });
-    const { tokens } = call.services;
-    for (const one of tokens.list()) if (one.project === name) await tokens.revoke(one.name);
+    await call.services.tokens.revokeAll(({ project }) => project === name);
     return { changed };
   }, projectState),
   serve(listTemplates, async (call) => {
     const own = (await projectsOf(call))
       .flatMap((one) => (call.may(one.name) ? one.templates : []));
-    return [...call.services.templates.records.values()]
+    return [...(await templatesOf(call)).values()]
       .filter(({ name }) => call.may(undefined) || own.includes(name));
   }),
-  serve(setTemplate, ({ services }, { name, spec }) => services.templates.update((templates) => {
-    templates.set(name, readTemplate(name, spec));
+  serve(setTemplate, async ({ services }, { name, spec }) => {
+    const template = readTemplate(name, spec);
+    await services.state.templates.update((templates) => templates.set(name, template));
     return { changed: true };
-  }), templateState),
+  }, templateState),
   serve(deleteTemplate, async (call, { name }) => {
     const user = (await projectsOf(call)).find(({ templates }) => templates.includes(name));
     if (user === undefined) {
-      return call.services.templates.update((all) => ({ changed: all.delete(name) }));
+      return call.services.state.templates.update((all) => ({ changed: all.delete(name) }));
     }
     throw new CodedError('input/invalid',
       `the project ${user.name} offers ${name}: first take it from that project's templates`);
@@ -123,7 +126,7 @@ export const createProjectVm = longRow({
   const { name, host, start } = input;
   refuseReservedName(call, name);
   const project = await findProject(call, input.project);
-  const template = call.services.templates.records.get(input.template);
+  const template = (await templatesOf(call)).get(input.template);
   if (template === undefined || !project.templates.includes(input.template)) {
     throw new CodedError('project/refused', `it has no template ${input.template}`);
   }

@@ -74,7 +74,10 @@ const hosts = await ledger.listHosts();
 const group = { wanted: null, members: [{ id: 1, name: 'l1', address: 'a', role: 'voter', decides: true, behind: 0, silentForMs: 0 }] };
 Object.assign(backend, {
   ledger: async () => Object.assign(Object.create(ledger), {
-    listHosts: async () => hosts, propose: recorded('propose', [{ accepted: true, changed: true }]),
+    listHosts: async () => hosts,
+    // Records are the server's own state, which a client has no reason to write.
+    propose: (events: Parameters<typeof ledger.propose>[0]) => (events[0]?.kind === 'set-record'
+      ? ledger.propose(events) : recorded('propose', [{ accepted: true, changed: true }])(events)),
     proveOwner: async (vm: never) => ({ entry: await ledger.readVm(vm), tenure: null, lease: null, group: null }),
   }),
   keeping: async () => (
