@@ -304,6 +304,8 @@ export const failures = {
     'The owner may still be running the VM: its lease has not expired', true, 'nobody',
     'The step is retried automatically. For a VM without a lease, state how the host was '
       + 'fenced (`--fence`).'),
+  'ownership/restoring': row('The VM is held, because the ledger was restored', false, 'operator',
+    'Run `novacron group reconcile`, which says what it waits for.'),
   'ownership/outdated': row('The ledger is too old for this request', false, 'operator',
     'Upgrade and restart every ledger member.'),
   'ownership/unreachable': row('The ledger is unreachable', true, 'operator',

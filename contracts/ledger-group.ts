@@ -4,6 +4,7 @@ import type { HostJournal } from './edge/journal.ts';
 import type { HostProblem } from './host-health.ts';
 import type { HostName, VmName } from './identity.ts';
 import type { LedgerBackup } from './ledger-backup.ts';
+import type { ReconcileRequest, RestoreView, VmCopy } from './ledger/restore.ts';
 import type { HostHeartbeat, HostPoll, VmEntry } from './ownership.ts';
 import type { RecordQuery, RecordSet } from './api/records.ts';
 import type { SiteOutcome } from './sites/ownership.ts';
@@ -82,6 +83,13 @@ export interface LedgerKeeping {
    * ownership/role, ownership/outdated, input/invalid (a single process, or not a voter).
    */
   transferLead(to: number): Promise<LedgerGroupView>;
+  /**
+   * Carries out an operator's decisions on held VMs, if any, and returns what is still held.
+   * Failures: ownership/role, ownership/outdated, input/invalid.
+   */
+  reconcile(request?: ReconcileRequest): Promise<RestoreView>;
+  /** For a host: replaces its report of a held VM. Returns those of its VMs that are still held. */
+  updateCopy(copy: VmCopy): Promise<readonly VmName[]>;
   /** Includes every earlier decision. Failures: ownership/role, ownership/outdated. */
   takeBackup(): Promise<LedgerBackup>;
   /** Linearizable; null for an unknown VM. Failures: ownership/role, ownership/outdated. */

@@ -155,6 +155,28 @@ interface OfEpoch extends OfVm {
   readonly epoch: number;
 }
 
+/** `gone`: an operator has said that the host is off for good. */
+export type HostStanding = 'awaited' | 'heard' | 'gone';
+
+/**
+ * `confirmed`: the owner's word. `unconfirmed`: a host that may know higher epochs was not heard,
+ * so the next start skips them. `fenced`: they are skipped now, and the VM is marked stopped.
+ */
+export type ReleaseKind = 'confirmed' | 'unconfirmed' | 'fenced';
+
+/** Only a restored ledger itself proposes these. */
+export type RestoreEvent =
+  | { readonly kind: 'begin-restore'; readonly host: HostName; readonly lostTimeline: number }
+  | {
+      readonly kind: 'advance-restore'; readonly host: HostName;
+      readonly standing: Exclude<HostStanding, 'awaited'>; readonly hold: readonly VmName[];
+    }
+  /** A null entry releases a name that no VM has. */
+  | {
+      readonly kind: 'reconcile'; readonly vm: VmName; readonly entry: VmEntry | null;
+      readonly release: ReleaseKind;
+    };
+
 export type LedgerEvent =
   | ({
       readonly kind: 'create';
@@ -241,6 +263,7 @@ export type LedgerEvent =
   | ProjectEvent
   | RecordEvent
   | EdgeEvent
+  | RestoreEvent
   | { readonly kind: 'join-host'; readonly facts: HostFacts; readonly publicKeyPem: string }
   | { readonly kind: 'cordon-host'; readonly host: HostName; readonly cordoned: boolean }
   /** Changes a host's settings, provided that they include `expect`. */
@@ -301,7 +324,7 @@ export interface Refusal {
   readonly accepted: false;
   readonly code: 'ownership/refused' | 'ownership/role' | 'ownership/lease' | 'migration/open'
     | 'vm/unknown' | 'vm/exists' | 'host/unknown' | 'host/cordoned' | 'migration/same-host'
-    | 'preflight/rule'
+    | 'preflight/rule' | 'ownership/restoring'
     | 'input/invalid' | 'host/in-use' | 'host/removed' | 'vm/in-cloud'
     | 'project/unknown' | 'project/refused';
   readonly reason: string;

@@ -3,13 +3,16 @@ import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import { codedOf, ofNewerLedger } from '../../client/failure-of-error.ts';
 import { assertEmptyFolder, writeBackup } from '../../client/ledger/backup.ts';
-import { getGroup, setGroupMembers, transferGroupLead } from '../../client/operations/cluster.ts';
+import {
+  getGroup, reconcileLedger, setGroupMembers, transferGroupLead,
+} from '../../client/operations/cluster.ts';
 import { CodedError } from '../../contracts/failures.ts';
 import type { LedgerGroupView, LedgerMemberView } from '../../contracts/ledger-group.ts';
 import { formatBytes, formatMillis } from '../../contracts/units.ts';
 import { readCount, type Context } from '../context.ts';
 import { exitCodes } from '../exit-codes.ts';
 import { table, type CommandResult } from '../output.ts';
+import { reconcileResult } from './held-vms.ts';
 
 const pollEveryMs = 500;
 /** Members send ten heartbeats a second; a longer silence than this is shown. */
@@ -141,32 +144,38 @@ async function backup(
 }
 
 interface RestoreOptions {
-  readonly from: string;
+  readonly from?: string;
   readonly ledger: string;
   readonly complete?: true;
   readonly rolledBack?: true;
+  readonly empty?: true;
 }
 
 /** Delegates to the ledger program, which has the safety checks. */
 async function restore(
-  { world }: Context, { from, ledger, complete, rolledBack }: RestoreOptions,
+  { world }: Context, { from, ledger, complete, rolledBack, empty }: RestoreOptions,
 ): Promise<CommandResult> {
-  if (complete === rolledBack) {
-    throw new CodedError('input/invalid', 'write --complete if the ledger recorded nothing after '
-      + 'this backup, else --rolled-back');
+  if ((from === undefined) !== (empty === true)) {
+    throw new CodedError('input/invalid', 'write --from with a backup, or --empty without one');
+  }
+  if ([complete, rolledBack, empty].filter(Boolean).length !== 1) {
+    throw new CodedError('input/invalid', empty ? '--empty stands alone'
+      : 'write --complete if the ledger recorded nothing after this backup, else --rolled-back');
   }
   const placeOf = (path: string): string => resolve(world.workingDirectory, path);
-  const kind = complete === true ? 'complete' : 'rolled-back';
+  const kind = complete ? 'complete' : rolledBack ? 'rolled-back' : 'empty';
+  const source = from === undefined ? null : placeOf(from);
   const code = await world.runProgram({ script: 'runners/ledger/main.ts', argv: [
-    'restore', '--config', placeOf(ledger), '--from', placeOf(from), `--${kind}`] });
+    'restore', '--config', placeOf(ledger), ...source === null ? [] : ['--from', source],
+    `--${kind}`] });
   if (code !== 0) {
     return { exitCode: exitCodes.refused, fields: { restored: false },
       lines: ['nothing was restored; see the ledger\'s message above'] };
   }
-  return { exitCode: exitCodes.ok, fields: { restored: true, kind, from: placeOf(from) }, lines: [
-    `restored from ${placeOf(from)}; now start the ledger`,
-    ...(kind === 'complete' ? [] : ['  every VM is marked stopped: check each host, stop what runs '
-      + 'there, then start each VM where its disk is newest (docs/operations/ledger.md)']),
+  return { exitCode: exitCodes.ok, fields: { restored: true, kind, from: source }, lines: [
+    `${source === null ? 'made an empty ledger' : `restored from ${source}`}; now start the ledger`,
+    ...(kind === 'complete' ? [] : ['  the hosts then report their VMs, and running VMs keep '
+      + 'running; `novacron group reconcile` shows what still waits']),
   ] };
 }
 
@@ -188,9 +197,11 @@ export function addGroupCommands(program: Command, context: Context): void {
   (options: { to: string }) => backup(context, options));
   context.act(group.command('restore')
     .description('restore a ledger from a backup, on the machine where it will run')
-    .requiredOption('--from <folder>', 'the backup')
+    .option('--from <folder>', 'the backup')
     .requiredOption('--ledger <file>', 'ledger configuration; its stateDir must be new or empty')
     .option('--complete', 'the ledger recorded nothing after this backup')
-    .option('--rolled-back', 'later entries may be lost: raise epochs and mark every VM stopped'),
+    .option('--rolled-back', 'later entries may be lost: hold each VM until its hosts report')
+    .option('--empty', 'there is no backup: take the VMs from the hosts'),
   (options: RestoreOptions) => restore(context, options));
+  context.offer(reconcileLedger, (view) => reconcileResult(view, context.world.now()));
 }

@@ -7,6 +7,8 @@
 import type { TLSSocket } from 'node:tls';
 import type { HostJournal } from '../../contracts/edge/journal.ts';
 import { CodedError } from '../../contracts/failures.ts';
+import type { VmName } from '../../contracts/identity.ts';
+import type { HeldVm, RestoreView } from '../../contracts/ledger/restore.ts';
 import type { LedgerGroupView, LedgerKeeping, OwnerProof } from '../../contracts/ledger-group.ts';
 import type {
   HostView, Ledger, MigrationEnd, Verdict, VmEntry,
@@ -21,7 +23,7 @@ import { encodeFrame, onMessages } from '../../lib/rpc/frames.ts';
 import { backupOfParts } from './backup.ts';
 import { vmQueries } from './vm-queries.ts';
 import { parseServerMessage, wireVersion } from '../../lib/rpc/ledger-wire.ts';
-import type { ClientRequest, ServerMessage } from '../../lib/rpc/ledger-wire.ts';
+import type { ClientRequest, ServerMessage, WirePosition } from '../../lib/rpc/ledger-wire.ts';
 import { PendingCalls } from '../../lib/rpc/pending-calls.ts';
 import { errorOf } from '../../lib/rpc/wire-failure.ts';
 import type { RevocationList } from '../../lib/pki/revocation.ts';
@@ -30,6 +32,8 @@ import type { TlsMaterial } from '../../lib/pki/tls.ts';
 
 /** A reply takes a millisecond; this long means that the ledger is unreachable. */
 const requestTimeoutMsDefault = 5_000;
+/** A restored ledger takes the reports of its hosts one after another. */
+const greetingTimeoutMs = 30_000;
 const connectTimeoutMs = 3_000;
 const backoffFirstMs = 50;
 const backoffMsMaxDefault = 1_000;
@@ -46,6 +50,14 @@ interface Place {
   readonly port: number;
 }
 
+/** A host's part in noticing and repairing an old ledger. */
+export interface HostGreeter {
+  /** Runs on each new connection. Other requests wait until it resolves. */
+  greet(ask: (request: ClientRequest) => Promise<unknown[]>): Promise<void>;
+  /** Called before the reply that carried the position is handed on. */
+  notePosition(position: WirePosition): void;
+}
+
 export interface LedgerConnection extends Place {
   /** Other members of a replicated ledger. Only the leader listens. */
   readonly others?: readonly Place[];
@@ -58,6 +70,7 @@ export interface LedgerConnection extends Place {
   readonly requestTimeoutMs?: number;
   /** Longest pause between two connection attempts; default 1 s. */
   readonly backoffMsMax?: number;
+  readonly greeter?: HostGreeter;
 }
 
 interface Watch {
@@ -94,6 +107,12 @@ const ledgerOf = (client: LedgerClient): Ledger & LedgerKeeping => ({
     (await client.ask({ op: 'change-members', voters: [...voters] }))[0] as LedgerGroupView,
   transferLead: async (to) =>
     (await client.ask({ op: 'transfer-lead', to }))[0] as LedgerGroupView,
+  reconcile: async (request = { without: [], keep: [], forget: [] }) => {
+    const [view, ...held] = await client.ask({ op: 'reconcile', ...request });
+    return { ...view as RestoreView, held: held as HeldVm[] };
+  },
+  updateCopy: async (copy) =>
+    await client.ask({ op: 'report-copies', copies: [copy], isLast: true }) as VmName[],
   takeBackup: async () => backupOfParts(await client.ask({ op: 'take-backup' })),
   proveOwner: async (vm) =>
     (await client.ask({ op: 'prove-owner', vm }))[0] as OwnerProof | null,
@@ -153,6 +172,8 @@ class LedgerClient {
   /** The current or most recent address. */
   private place: Place;
   private socket: TLSSocket | null = null;
+  /** The calls of a greeting that is under way; no other request is sent meanwhile. */
+  private greeting: PendingCalls<ClientRequest> | null = null;
   private heardAtMs = 0;
   private lastProblem: Error | null = null;
   private wakeFromBackoff: () => void = () => {};
@@ -196,12 +217,17 @@ class LedgerClient {
    * retransmission backoff would take as long again, whereas a new connection works at once.
    */
   private expire(afterMs: number): CodedError {
-    if (performance.now() - this.heardAtMs >= afterMs) this.socket?.destroy();
+    const isSilent = performance.now() - this.heardAtMs >= afterMs;
+    if (isSilent && this.greeting === null) this.socket?.destroy();
     return this.unreachable(this.socket === null
       ? this.lastProblem?.message ?? 'not connected yet' : `no answer in ${afterMs} ms`);
   }
 
   private send(id: number, request: ClientRequest): void {
+    if (this.greeting === null) this.write(id, request);
+  }
+
+  private write(id: number, request: ClientRequest): void {
     this.socket?.write(encodeFrame({ version: wireVersion, id, ...request }));
   }
 
@@ -298,20 +324,48 @@ class LedgerClient {
     });
     this.socket = socket;
     logger?.info({ ledger: this.where }, 'connected to the ledger');
+    if (this.connection.greeter === undefined) this.resume();
+    else void this.greet(socket, this.connection.greeter);
+  }
+
+  private async greet(socket: TLSSocket, greeter: HostGreeter): Promise<void> {
+    const calls = new PendingCalls<ClientRequest>({ timeout: {
+      afterMs: greetingTimeoutMs, expire: () => this.unreachable('no answer to the greeting') } });
+    this.greeting = calls;
+    calls.attach((id, request) => this.write(id, request));
+    try {
+      await greeter.greet((request) => calls.call(request));
+      if (this.greeting === calls) this.resume();
+    } catch (error) {
+      this.lastProblem = error as Error;
+      this.connection.logger?.warn({ err: error, ledger: this.where }, 'the greeting failed');
+      // A failure that repeats must not make a busy loop.
+      setTimeout(() => socket.destroy(), backoffMsMaxDefault).unref();
+    }
+  }
+
+  private resume(): void {
+    this.greeting = null;
     for (const [id, { vm }] of this.watches) this.send(id, { op: 'watch-vm', vm });
     this.calls.attach((id, request) => this.send(id, request));
   }
 
   private take(message: ServerMessage): void {
-    const watch = this.watches.get(message.id);
-    if ('error' in message) this.calls.fail(message.id, errorOf(message.error));
-    else if (watch === undefined) this.calls.receive(message.id, message.items, message);
+    const calls = this.greeting ?? this.calls;
+    const watch = this.greeting === null ? this.watches.get(message.id) : undefined;
+    if ('error' in message) return calls.fail(message.id, errorOf(message.error));
+    if (message.position !== undefined) this.connection.greeter?.notePosition(message.position);
+    if (watch === undefined) calls.receive(message.id, message.items, message);
     else for (const item of message.items) pushNew(watch, item);
   }
 
   /** The connection is gone: proposals on their way are unknown, reads will be asked again. */
   private lose(): void {
     this.socket = null;
+    const greeting = this.greeting;
+    this.greeting = null;
+    // Nothing else was sent on this connection.
+    if (greeting !== null) return greeting.end(this.unreachable('the connection broke'));
     this.calls.detach(({ op }) => (op === 'propose'
       ? this.unreachable('the connection broke; the events may have happened') : null));
   }
@@ -322,6 +376,7 @@ class LedgerClient {
 
   private end(reason: CodedError): void {
     this.calls.end(reason);
+    this.greeting?.end(reason);
     for (const { queue } of this.watches.values()) queue.end();
     this.socket?.end();
     this.socket?.destroySoon();

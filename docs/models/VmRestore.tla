@@ -131,7 +131,7 @@ Newest == CHOOSE e \in Candidates : \A f \in Candidates : Rank(f) <= Rank(e)
 \* no trail, unless the owner still runs the VM.
 Needed ==
   IF Shared /\ Newest.owner \notin running /\ Wrong # "all" THEN Hosts
-  ELSE IF Wrong = "trail" THEN Parties(entry) ELSE Parties(entry) \cup Parties(Newest)
+  ELSE IF Wrong = "trail" THEN Parties(entry) ELSE UNION {Parties(e) : e \in Candidates}
 \* The product also stops for an operator when two hosts claim the VM. That only waits longer.
 Release ==
   /\ held /\ (Needed \subseteq heard \/ Wrong = "wait") /\ held' = FALSE /\ Write(Newest)

@@ -13,6 +13,7 @@ import { z } from 'zod';
 import { CodedError } from '../../contracts/failures.ts';
 import { hostProblems } from '../../contracts/host-health.ts';
 import { permitQueryCountMax } from '../../contracts/guest/volume-permit.ts';
+import { reconcileNameCountMax } from '../../contracts/ledger/restore.ts';
 import { namedVmCountMax } from '../../contracts/status/reports.ts';
 import { vmKeyLimits } from '../../contracts/vm-query.ts';
 import { wireFailure } from './wire-failure.ts';
@@ -23,6 +24,15 @@ export const packedBytesMax = 64 * 1024;
 
 const base = { version: z.literal(wireVersion), id: z.int().min(0) };
 const name = z.string().max(200);
+
+const names = z.array(name).max(reconcileNameCountMax).readonly();
+const position = z.strictObject({
+  timeline: z.int().min(0), index: z.int().min(0), signature: z.string().max(256),
+  certificate: z.string().max(8_192),
+});
+/** It repeats the certificate only when that has changed. */
+const wirePosition = position.partial({ certificate: true });
+export type WirePosition = z.infer<typeof wirePosition>;
 
 export const clientMessage = z.discriminatedUnion('op', [
   z.strictObject({ ...base, op: z.literal('propose'), events: z.unknown() }),
@@ -69,6 +79,15 @@ export const clientMessage = z.discriminatedUnion('op', [
     vms: z.array(name).max(namedVmCountMax).readonly().optional(),
   }),
   z.strictObject({ ...base, op: z.literal('read-journal'), host: name }),
+  /** A host's first request. The response is a `Greeting`, and later ones carry `position`. */
+  z.strictObject({ ...base, op: z.literal('greet'), position: position.nullable() }),
+  /** The response is the names of the host's VMs that are held. */
+  z.strictObject({
+    ...base, op: z.literal('report-copies'), copies: z.array(z.unknown()), isLast: z.boolean() }),
+  z.strictObject({
+    ...base, op: z.literal('reconcile'), without: names, forget: names,
+    keep: z.array(z.strictObject({ vm: name, host: name })).max(reconcileNameCountMax).readonly(),
+  }),
   z.strictObject({ ...base, op: z.literal('watch-vm'), vm: name }),
   /** Ends the watch with this id; has no response. */
   z.strictObject({ ...base, op: z.literal('stop') }),
@@ -89,7 +108,8 @@ export function unknownQuestion(value: unknown): Question | null {
 }
 
 const serverMessage = z.union([
-  z.strictObject({ ...base, items: z.array(z.unknown()), more: z.boolean() }),
+  z.strictObject({
+    ...base, items: z.array(z.unknown()), more: z.boolean(), position: wirePosition.optional() }),
   z.strictObject({ ...base, error: wireFailure }),
 ]);
 export type ServerMessage = z.infer<typeof serverMessage>;

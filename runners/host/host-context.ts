@@ -17,6 +17,7 @@ import type { ImageOffers } from './images/image-offers.ts';
 import type { BaseImages } from './baselines/base-images.ts';
 import type { BaselineStore } from './baselines/baseline-store.ts';
 import type { HostForecasts } from './forecast/host-forecasts.ts';
+import type { SeenEntries } from './ledger/seen-entries.ts';
 import type { MigrationNote, MigrationWorld, VmGates } from './migration/ports.ts';
 import type { HostReplication } from './recovery/replication/host-replication.ts';
 import type { SettingsStore } from './rollout/settings-store.ts';
@@ -47,6 +48,9 @@ export interface HostContext {
   readonly replication: HostReplication;
   readonly forecasts: HostForecasts;
   readonly ledger: Ledger;
+  readonly seen: Pick<SeenEntries, 'of' | 'dropClaim'>;
+  /** Whether a restored ledger holds the VM, so that a read of it would wait. */
+  isHeld(vm: VmName): boolean;
   readonly engine: MemoryEngine;
   readonly lanes: LaneListener;
   readonly revoked: RevocationList;

@@ -26,6 +26,7 @@ import { HostRecovery } from './recovery/host-recovery.ts';
 import { Restores } from './recovery/restore/restores.ts';
 import { OutgoingMigrations } from './outgoing/outgoing-migrations.ts';
 import { IncomingMigrations } from './incoming/incoming-migrations.ts';
+import { isBaselineUseless } from './vm/removal.ts';
 import { stoppedFiles } from './vm/stopped-files.ts';
 import { connectConsole } from './vm/vm-console.ts';
 import { VmMutex } from './vm/vm-mutex.ts';
@@ -193,6 +194,7 @@ export class HostRunner {
       const vms = await this.#context.hypervisor.list();
       await this.#reconciler.take(vms, async ({ vm, runState }) => {
         if (this.vms.creations.has(vm) || this.offline.has(vm)) return;
+        if (this.#context.isHeld(vm)) return this.#tendHeld(vm, runState);
         void this.restores.tend(vm);
         this.recovery.guard.tend(vm, runState === 'running');
         if (runState === 'running') this.ownership.noteRunning(vm);
@@ -212,11 +214,24 @@ export class HostRunner {
   }
 
   async #tidyBaselines(): Promise<void> {
-    const { baselines, host, world } = this.#context;
+    const { baselines, hypervisor, host, seen, world } = this.#context;
     await baselines.tidy();
     if (world.nowMs() < this.#baselinesAskedMs + baselinesAskEveryMs) return;
     this.#baselinesAskedMs = world.nowMs();
-    await baselines.forgetUseless(host, (vm) => world.ledger.readVm(vm));
+    const here = await hypervisor.names();
+    await baselines.forgetUseless(async (vm) => {
+      // Silence, as of a held VM, shows nothing.
+      const entry = await world.ledger.readVm(vm).catch(() => undefined);
+      return entry !== undefined
+        && isBaselineUseless({ host, entry, seen: seen.of(vm), hasFiles: here.includes(vm) });
+    });
+  }
+
+  /** What a held VM needs without the ledger: a seal must still end it, and its disks be served. */
+  async #tendHeld(vm: VmName, runState: VmRunState): Promise<void> {
+    void this.restores.tend(vm);
+    this.recovery.guard.tend(vm, runState === 'running');
+    if (runState === 'running' && !this.turns.isBusy(vm)) await this.#mendVolumes(vm);
   }
 
   /** Admission cannot keep other programs from filling a shared tmpfs. */

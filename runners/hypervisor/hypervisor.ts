@@ -445,7 +445,7 @@ export class Hypervisor {
   async setVmAside(vm: VmName): Promise<string> {
     let keptPath = '';
     await this.#remove(vm, async (paths) => { keptPath = await moveToUnclaimed(paths); });
-    this.#log.warn({ vm, keptPath }, 'another VM has the name; delete these files if not needed');
+    this.#log.warn({ vm, keptPath }, 'its files are kept; delete them if they are not needed');
     return keptPath;
   }
 

@@ -18,6 +18,7 @@ import { DurableLog } from '../group/ledger-log/durable-log.ts';
 import type { LogStorage } from '../group/ledger-log/log-storage.ts';
 import { decide } from '../ownership/decide.ts';
 import { visibleEntry } from '../ownership/decision.ts';
+import { timelineAfter } from '../ownership/restore/history.ts';
 import { ed25519Checks } from '../ownership/signing.ts';
 import type { LedgerState, LogLine, Moment } from '../ownership/state.ts';
 import { PendingState, isDurable } from '../ownership/state.ts';
@@ -86,6 +87,8 @@ export class LedgerCore {
   /** The failing checks that each host last reported. They decide nothing, so no log has them. */
   private readonly problems = new Map<string, readonly HostProblem[]>();
   private readonly openedAtMs: number;
+  /** Begins with the first line that this core writes. */
+  private readonly timeline: number;
   private readonly polls: HostPolls;
   private turning: Promise<void> | null = null;
   private closed = false;
@@ -95,7 +98,9 @@ export class LedgerCore {
     this.log = log;
     this.options = options;
     this.now = options.now ?? systemMoment;
-    this.openedAtMs = this.now().steadyMs;
+    const { steadyMs, wallMs } = this.now();
+    this.openedAtMs = steadyMs;
+    this.timeline = timelineAfter(log.state.history.timeline, wallMs);
     this.polls = new HostPolls(log.state);
     this.reports = new StatusBoard(this, this.now);
   }
@@ -174,6 +179,8 @@ export class LedgerCore {
     }
     for (const line of lines) this.polls.note(line);
     for (const { change } of lines) {
+      const released = change.restore?.release;
+      if (change.vm === null && released !== undefined) this.tell(released, null);
       if (change.vm === null) continue;
       this.reports.note(change.vm.entry);
       this.tell(change.vm.entry.vm, visibleEntry(change.vm));
@@ -193,7 +200,7 @@ export class LedgerCore {
     const { leaseTtlMs, siteLeaseMs } = this.options;
     for (const event of events) {
       const now = this.now();
-      const { verdict, change } = decide(pending, event, {
+      const { verdict, change: decided } = decide(pending, event, {
         proposer, now, checks: ed25519Checks,
         ...(leaseTtlMs === undefined ? {} : { leaseTtlMs }),
         ...(siteLeaseMs === undefined ? {} : { siteLeaseMs }),
@@ -204,7 +211,9 @@ export class LedgerCore {
         this.figures.refusals += 1;
         break;
       }
-      if (change === null) continue;
+      if (decided === null) continue;
+      const isFirst = isDurable(decided) && pending.history.timeline < this.timeline;
+      const change = isFirst ? { timeline: this.timeline, ...decided } : decided;
       pending.add(change);
       if (!isDurable(change)) continue;
       const { lease: _, ...durable } = change;

@@ -30,6 +30,8 @@ export function registerLedgerMetrics(
       () => deciding()?.core.state.index],
     ['vms', 'VMs in the ledger', () => deciding()?.core.state.vmCount],
     ['hosts', 'Hosts in the ledger', () => deciding()?.core.state.activeHosts().length],
+    ['held_vms', 'VMs that a restored ledger holds until it knows where they are',
+      () => deciding()?.core.state.history.held.size],
     ['connections', 'Open client connections', () => deciding()?.server.connectionCount()],
     ['site_lease_milliseconds', 'Time left on this site\'s lease', () => deciding()?.siteLeaseMs()],
   ] as const;

@@ -12,7 +12,7 @@ import { openRevocationList } from '../../lib/pki/revocation.ts';
 import { registerCertificateMetrics } from '../certificate-metrics.ts';
 import { ledgerConfig, loadConfig } from '../config.ts';
 import { raiseThisProcess } from '../cpu-priority.ts';
-import { backupLedger, restoreLedger } from '../group/ledger-log/backup.ts';
+import { backupLedger, restoreEmptyLedger, restoreLedger } from '../group/ledger-log/backup.ts';
 import { lockDirectory } from '../group/ledger-log/directory-lock.ts';
 import { loadLiveLog } from '../group/ledger-log/durable-log.ts';
 import { directoryStorage } from '../group/ledger-log/log-storage.ts';
@@ -118,7 +118,8 @@ async function dump(configPath: string, json: boolean): Promise<void> {
   }
   for (const { entry } of state.vms.values()) {
     process.stdout.write(
-      `vm ${entry.vm} ${entry.phase} epoch ${entry.epoch} owner ${entry.owner ?? '-'}`
+      `vm ${entry.vm}${state.history.isHeld(entry.vm) ? ' (held)' : ''} ${entry.phase}`
+      + ` epoch ${entry.epoch} owner ${entry.owner ?? '-'}`
       + ` desired ${entry.desired}: ${entry.cause}\n`
       + `  line ${state.provenance.get(entry.vm)?.line ?? '-'} SHA-256 ${entryDigest(entry)}\n`);
   }
@@ -137,10 +138,18 @@ export function ledgerProgram(): Command {
     .action(async ({ config, to }) => printJson(
       await backupLedger({ ...placeOf(config), to, nowMs: Date.now() })));
   command('restore', 'make the state directory (empty) from a backup')
-    .requiredOption('--from <dir>', 'the backup')
+    .option('--from <dir>', 'the backup')
     .option('--complete', 'the ledger decided nothing after this backup')
-    .option('--rolled-back', 'decisions may be lost: raise epochs and keep every VM stopped')
-    .action(async ({ config, from, complete, rolledBack }) => {
+    .option('--rolled-back', 'decisions may be lost: hold every VM until its hosts have reported')
+    .option('--empty', 'there is no backup: take the VMs from the hosts')
+    .action(async ({ config, from, complete, rolledBack, empty }) => {
+      if (Boolean(empty) === Boolean(from) || (empty && (complete || rolledBack))) {
+        throw new CodedError('input/invalid', 'write either --from DIR, or --empty alone');
+      }
+      if (empty) {
+        await restoreEmptyLedger({ ...placeOf(config), nowMs: Date.now() });
+        return printJson({ version: 1, index: 0 });
+      }
       if (Boolean(complete) === Boolean(rolledBack)) {
         throw new CodedError('input/invalid', 'write either --complete or --rolled-back');
       }

@@ -37,7 +37,7 @@ it('makes a backup as fast as it is read, and one at a time', async () => {
   new LedgerPeer({
     socket: socket as unknown as TLSSocket, logger: pino({ level: 'silent' }),
     core: { confirm: async () => {}, state: { store: () => state } } as unknown as LedgerCore,
-    permits: { permitOf: () => null },
+    permits: { permitOf: () => null }, restore: {} as never,
     identity: { role: 'operator', name: 'ada' }, revoked: {} as RevocationList,
   }).serve();
   const ask = (id: number): boolean =>

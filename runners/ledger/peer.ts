@@ -10,7 +10,8 @@ import { z } from 'zod';
 import { CodedError } from '../../contracts/failures.ts';
 import type { HostName, Identity, MigrationId, Role, VmName } from '../../contracts/identity.ts';
 import type { OwnerProof } from '../../contracts/ledger-group.ts';
-import type { VmEntry } from '../../contracts/ownership.ts';
+import type { ReconcileRequest } from '../../contracts/ledger/restore.ts';
+import type { LedgerEvent, Verdict, VmEntry } from '../../contracts/ownership.ts';
 import { Responder } from '../../lib/rpc/responder.ts';
 import { wireFailureOf } from '../../lib/rpc/wire-failure.ts';
 import { partsOfBackup } from '../../client/ledger/backup.ts';
@@ -22,6 +23,7 @@ import type { ClientMessage } from '../../lib/rpc/ledger-wire.ts';
 import type { RevocationList } from '../../lib/pki/revocation.ts';
 import type { LedgerCore } from './core.ts';
 import type { LogKeepers } from './decision-log.ts';
+import { HostSession, type RestoreParts } from './host-session.ts';
 import { entryFor, repositoriesFor } from './host-sight.ts';
 import { recordsFor } from './record-reads.ts';
 import { liveBackupOf } from './live-backup.ts';
@@ -42,6 +44,11 @@ const questionsOf: Partial<Record<Role, readonly ClientMessage['op'][]>> = {
 
 type Items = Iterable<unknown> | AsyncIterable<unknown>;
 
+/** These continue an operation, and their proposer would act on a refusal. So it waits instead. */
+const continues = ({ kind }: LedgerEvent): boolean =>
+  ['commit', 'abort', 'revert', 'settle', 'cloud-stop', 'cloud-commit', 'cloud-settle',
+    'cloud-abort', 'cloud-return', 'cloud-launched'].includes(kind);
+
 interface Watch {
   readonly vm: VmName;
   stop: () => void;
@@ -55,6 +62,7 @@ export interface LedgerPeerOptions {
   /** Adds what only sites can sign; null where this one is in no group of them. */
   readonly site?: Pick<SiteMigrations, 'attested' | 'outcomeOf'> | null;
   readonly permits: Pick<PermitSigner, 'permitOf'>;
+  readonly restore: RestoreParts;
   readonly identity: Identity;
   readonly logger: Logger;
   readonly revoked: RevocationList;
@@ -70,9 +78,16 @@ export class LedgerPeer {
   private readonly revoked: RevocationList;
   private readonly responder: Responder;
   private readonly watches = new Map<number, Watch>();
+  private readonly restorer: RestoreParts['restorer'];
+  /** Null unless the peer is a host. */
+  private readonly session: HostSession | null;
   private isTakingBackup = false;
 
-  constructor({ socket, core, site, permits, identity, logger, revoked }: LedgerPeerOptions) {
+  constructor(options: LedgerPeerOptions) {
+    const { socket, core, site, permits, restore, identity, logger, revoked } = options;
+    this.restorer = restore.restorer;
+    this.session = identity.role !== 'host' ? null
+      : new HostSession(identity.name as HostName, core, restore, () => socket.destroy());
     this.site = site ?? null;
     this.socket = socket;
     this.core = core;
@@ -90,6 +105,7 @@ export class LedgerPeer {
       for (const { stop } of this.watches.values()) stop();
       this.watches.clear();
       this.core.reports.forget(this);
+      this.session?.close();
     });
   }
 
@@ -129,7 +145,7 @@ export class LedgerPeer {
     if (message.op === 'propose') {
       const events = parseEvents(message.events);
       if ('problem' in events) throw new CodedError('input/invalid', events.problem);
-      const verdicts = (await this.core.propose(events, this.identity)).map((verdict, index) => {
+      const verdicts = (await this.propose(events)).map((verdict, index) => {
         const isCommit = events[index]?.kind === 'commit';
         const entry = isCommit ? this.shownWithPermit(verdict.entry) : this.shown(verdict.entry);
         return { ...verdict, entry };
@@ -146,16 +162,29 @@ export class LedgerPeer {
       return [await this.revoked.take(message.list)];
     }
     if (message.op === 'report-health') {
-      return [this.core.reportHealth(this.hostName(message.op), message.problems)];
+      return [this.core.reportHealth(this.hostSession(message.op).host, message.problems)];
     }
     if (message.op === 'report-status') {
       return [this.core.reports.take(message.report, this.identity, this)];
     }
     await this.core.confirm();
     switch (message.op) {
-      case 'read-vm': return [this.shownWithPermit(this.core.readVm(message.vm as VmName))];
+      case 'read-vm':
+        this.session?.requireShown(message.vm as VmName);
+        return [this.shownWithPermit(this.core.readVm(message.vm as VmName))];
       case 'volume-permits': return message.queries.map(({ vm, known }) =>
-        this.permits.permitOf(this.core.state.vm(vm as VmName), known));
+        (this.core.state.history.isHeld(vm as VmName) ? null
+          : this.permits.permitOf(this.core.state.vm(vm as VmName), known)));
+      case 'greet': return [await this.hostSession(message.op).greet(message.position)];
+      case 'report-copies':
+        return this.hostSession(message.op).report(message.copies, message.isLast);
+      case 'reconcile': {
+        this.assertOperator(message.op);
+        const { without, keep, forget } = message;
+        const { held, ...rest } =
+          await this.restorer.decide({ without, keep, forget } as ReconcileRequest);
+        return [rest, ...held];
+      }
       case 'list-vms': return this.core.listVms().map((entry) => this.shown(entry));
       case 'select-vms': return message.form === 'summary'
         ? summariesOf(selectVms(this.core, message.keys))
@@ -194,6 +223,17 @@ export class LedgerPeer {
     }
   }
 
+  private async propose(events: readonly LedgerEvent[]): Promise<readonly Verdict[]> {
+    if (events.some((event) => 'vm' in event)) this.session?.requireShown(null);
+    const verdicts = await this.core.propose(events, this.identity);
+    const [last, event] = [verdicts.at(-1), events[verdicts.length - 1]];
+    if (last?.accepted === false && last.code === 'ownership/restoring'
+      && (this.session !== null || (event !== undefined && continues(event)))) {
+      throw new CodedError('ownership/unreachable', last.reason);
+    }
+    return verdicts;
+  }
+
   private shown(entry: VmEntry | null): VmEntry | null {
     return this.identity.role === 'host' ? entryFor(this.identity.name, entry) : entry;
   }
@@ -208,15 +248,16 @@ export class LedgerPeer {
     return permit === null ? entry : { ...entry, volumePermit: permit.text };
   }
 
-  private hostName(what: string): string {
-    const { role, name } = this.identity;
-    if (role === 'host') return name;
-    throw new CodedError('ownership/role', `${what} is not for ${role}`);
+  private hostSession(what: string): HostSession {
+    if (this.session !== null) return this.session;
+    throw new CodedError('ownership/role', `${what} is not for ${this.identity.role}`);
   }
 
   private async pollHost(after: number | null): Promise<readonly unknown[]> {
-    const answer = await this.core.pollHost(this.hostName('poll-host'), after);
-    return answer === null ? [] : [answer.index, ...answer.entries];
+    const session = this.hostSession('poll-host');
+    const answer = await this.core.pollHost(session.host, after);
+    return answer === null ? []
+      : [answer.index, ...answer.entries.filter(({ vm }) => session.secrecy(vm) === null)];
   }
 
   private async proveOwner(vm: VmName): Promise<OwnerProof | null> {
@@ -284,6 +325,8 @@ export class LedgerPeer {
   }
 
   private push(id: number, entry: VmEntry | null): void {
+    // Its release wakes the watch.
+    if (this.session?.secrecy(this.watches.get(id)?.vm ?? null) != null) return;
     this.send(id, { items: [this.shownWithPermit(entry)], more: true });
   }
 
@@ -315,7 +358,9 @@ export class LedgerPeer {
     this.send(id, { error: { code, detail: detail.slice(0, 1_000) } });
   }
 
-  private send(id: number, reply: object): void {
-    this.responder.send({ version: wireVersion, id, ...reply });
+  private send(id: number, reply: { items: unknown[]; more: boolean } | { error: object }): void {
+    const position = 'items' in reply && reply.items.length > 0
+      ? this.session?.newPosition() : undefined;
+    this.responder.send({ version: wireVersion, id, ...reply, position });
   }
 }

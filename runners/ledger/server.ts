@@ -4,6 +4,8 @@ import { serveTls } from '../../lib/rpc/tls-server.ts';
 import { LedgerPeer } from './peer.ts';
 import type { LedgerPeerOptions } from './peer.ts';
 import type { LedgerCore } from './core.ts';
+import { Positions } from './positions.ts';
+import { Restorer } from './restorer.ts';
 import { PermitSigner } from './volume-permits.ts';
 
 export type LedgerServer = TlsServer;
@@ -18,6 +20,8 @@ export async function serveLedger(
   { core, site = null, ...options }: LedgerServerOptions,
 ): Promise<LedgerServer> {
   const permits = new PermitSigner(options.tls, options.logger);
+  const positions = new Positions(options.tls, options.logger);
+  const restore = { positions, restorer: new Restorer(core, positions, options.logger) };
   return serveTls({
     ...options,
     // What each may propose is in the table of group/ownership; what is for the ledger itself there
@@ -28,7 +32,8 @@ export async function serveLedger(
     ],
     serve: (socket, identity) =>
       new LedgerPeer({
-        socket, core, site, permits, identity, logger: options.logger, revoked: options.revoked,
+        socket, core, site, permits, restore, identity,
+        logger: options.logger, revoked: options.revoked,
       }).serve(),
   });
 }

@@ -3,14 +3,12 @@
  * VM's durable record alone, so it needs no log entry and every member states the same.
  * native/volume/src/permit.rs describes the format.
  */
-import { createPrivateKey, sign, type KeyObject } from 'node:crypto';
-import { statSync } from 'node:fs';
 import type { Logger } from 'pino';
 import { sharedDisks } from '../../contracts/runner.ts';
 import type { VolumePermit } from '../../contracts/guest/volume-permit.ts';
-import { readPair, type CertificateFiles } from '../../lib/pki/own-certificate.ts';
-import { rolledBackEpochStep } from '../group/ledger-log/backup.ts';
-import type { VmRecord } from '../ownership/state.ts';
+import type { CertificateFiles } from '../../lib/pki/own-certificate.ts';
+import { rolledBackEpochStep, type VmRecord } from '../ownership/state.ts';
+import { SigningKey } from './signing-key.ts';
 
 /** False where the VM may be running on a host that this ledger does not know of. */
 function knowsOwner({ entry, origin }: VmRecord): boolean {
@@ -38,22 +36,12 @@ function statementOf(record: VmRecord): string {
   ].join(' ');
 }
 
-interface SigningKey {
-  readonly changedAtMs: number;
-  readonly key: KeyObject;
-  readonly certificate: string;
-}
-
 export class PermitSigner {
-  readonly #files: CertificateFiles;
-  readonly #logger: Logger;
-  #signingKey: SigningKey;
+  readonly #key: SigningKey;
 
   /** Failure: input/invalid, unless the files hold a certificate and its key. */
   constructor(files: CertificateFiles, logger: Logger) {
-    this.#files = files;
-    this.#logger = logger;
-    this.#signingKey = this.#read();
+    this.#key = new SigningKey(files, logger);
   }
 
   /** Null if the VM has no permit, or if its revision is `known`. */
@@ -62,25 +50,7 @@ export class PermitSigner {
     const revision = `${record.entry.epoch}.${turnOf(record)}`;
     if (revision === known || !knowsOwner(record)) return null;
     const statement = statementOf(record);
-    const { key, certificate } = this.#current();
-    const signature = sign(null, Buffer.from(statement), key).toString('base64');
+    const { certificate, signature } = this.#key.sign(statement);
     return { vm: record.entry.vm, revision, text: `${statement} ${certificate} ${signature}` };
-  }
-
-  #current(): SigningKey {
-    try {
-      const isRenewed = statSync(this.#files.certPath).ctimeMs !== this.#signingKey.changedAtMs;
-      if (isRenewed) this.#signingKey = this.#read();
-    } catch (error) {
-      // A renewal replaces the two files one after the other.
-      this.#logger.warn({ err: error }, 'volume permits are signed with the previous certificate');
-    }
-    return this.#signingKey;
-  }
-
-  #read(): SigningKey {
-    const changedAtMs = statSync(this.#files.certPath, { throwIfNoEntry: false })?.ctimeMs ?? 0;
-    const { key, leaf } = readPair(this.#files);
-    return { changedAtMs, key: createPrivateKey(key), certificate: leaf.raw.toString('base64') };
   }
 }

@@ -4,7 +4,7 @@
  * and transport in ../ledger.
  */
 import type { CloudEvent } from '../../contracts/cloud/ownership.ts';
-import type { LedgerEvent } from '../../contracts/ownership.ts';
+import type { LedgerEvent, RestoreEvent } from '../../contracts/ownership.ts';
 import { decideCloud, isCloudEvent, refusedByCloud } from './cloud-events.ts';
 import type { Circumstances, Decision, VmCase } from './decision.ts';
 import { isElsewhere, isGone, refused } from './decision.ts';
@@ -26,6 +26,7 @@ import { decideProtect } from './protection-events.ts';
 import { decideRecord } from './record-events.ts';
 import { decideCedeProtected, decideRecover, refusedByRepository } from './recovery-events.ts';
 import { decideAddRepository } from './repository-events.ts';
+import { decideRestore, isRestoreEvent, refusedWhileHeld } from './restore/events.ts';
 import { decideCede, decideExpect, decideShare } from './site-events.ts';
 import type { LedgerView } from './state.ts';
 import {
@@ -40,6 +41,9 @@ import {
 export function decide(
   view: LedgerView, event: LedgerEvent, circumstances: Circumstances,
 ): Decision {
+  if (isRestoreEvent(event)) return decideRestore(view, event, circumstances);
+  const held = refusedWhileHeld(view, event);
+  if (held !== null) return held;
   if (event.kind === 'label-vm') return decideLabelVm(view, event, circumstances);
   const decision = decideOwnership(view, event, circumstances);
   return refusedByProject(view, event, decision) ?? refusedByRules(view, event, decision)
@@ -47,7 +51,7 @@ export function decide(
 }
 
 function decideOwnership(
-  view: LedgerView, event: Exclude<LedgerEvent, { readonly kind: 'label-vm' }>,
+  view: LedgerView, event: Exclude<LedgerEvent, RestoreEvent | { readonly kind: 'label-vm' }>,
   circumstances: Circumstances,
 ): Decision {
   const refusal = refusedByRepository(view, event);
@@ -76,6 +80,7 @@ function decideOwnership(
 type VmEvent = Exclude<
   LedgerEvent,
   | CloudEvent
+  | RestoreEvent
   | { readonly kind: `${string}-${'host' | 'repository' | 'project' | 'record'}` }
   | { readonly kind: 'create' | 'recover' | 'expect' | 'delete' | 'label-vm' }
 >;

@@ -7,7 +7,7 @@ import type { SignatureChecks } from './signing.ts';
 import type {
   Change, EpochOrigin, LedgerView, Moment, MigrationRecord, VmRecord,
 } from './state.ts';
-import { ledgerBounds } from './state.ts';
+import { ledgerBounds, rolledBackEpochStep } from './state.ts';
 
 /** The proposer, the time of the decision and the signature checks. */
 export interface Circumstances {
@@ -191,8 +191,11 @@ export function moveAfterEpochChange(record: VmRecord): MigrationRecord | null {
 export const nextEpoch = (
   record: VmRecord, kind: EpochOrigin['kind'], incarnation: EpochOrigin['incarnation'] = null,
 ): { readonly epoch: number; readonly rest: Partial<VmRecord> } => ({
-  epoch: record.entry.epoch + 1,
+  // The two ends of a migration count on the next epoch.
+  epoch: record.entry.epoch + (record.isUnconfirmed && (kind === 'failover' || kind === 'restart')
+    ? rolledBackEpochStep : 1),
   rest: {
+    ...(record.isUnconfirmed && { isUnconfirmed: undefined }),
     origin: { kind, fromEpoch: record.entry.epoch, incarnation },
     abortsAtEpoch: 0,
   },

@@ -65,6 +65,8 @@ const ofRecovery = {
 };
 const offline = z.literal(true).exactOptional();
 
+export const eventFields = { vm, host, migration, incarnation, count, transferRecord };
+
 const ledgerEvent = z.discriminatedUnion('kind', [
   z.strictObject({ kind: z.literal('create'), vm, host, spec: vmSpec, site: site.exactOptional() }),
   z.strictObject({ kind: z.literal('expect'), vm, of: siteVm, spec: vmSpec }),

@@ -10,6 +10,9 @@ import type {
   HostEntry, LedgerEvent, MigrationEnd, VmEntry,
 } from '../../contracts/ownership.ts';
 import type { RepositoryEntry } from '../../contracts/recovery/repository.ts';
+import {
+  History, PendingHistory, type HistoryView, type RestoreChange, type StoredHistory,
+} from './restore/history.ts';
 import { PendingRecords, RecordTable, type RecordChange, type RecordView } from './record-table.ts';
 import { Tombstones } from './tombstones.ts';
 import { VmIndex, type VmLookup } from './vm-index.ts';
@@ -29,6 +32,9 @@ export const ledgerBounds = {
   /** Longest reason or fence proof that is kept. */
   reasonLengthMax: 1_024,
 } as const;
+
+/** More epochs than a VM can have used since any backup: one a second for eleven days. */
+export const rolledBackEpochStep = 1_000_000;
 
 /** A migration: open while `end` is null. `decision` and `end` are set once, for good (P5). */
 export interface MigrationRecord {
@@ -61,6 +67,8 @@ export interface VmRecord {
   readonly move: MigrationRecord | null;
   readonly origin: EpochOrigin;
   readonly abortsAtEpoch: number;
+  /** Set by a restore that could not ask every host: the next cold start skips forgotten epochs. */
+  readonly isUnconfirmed?: true | undefined;
 }
 
 /** The read-only state that the rules use. */
@@ -87,6 +95,7 @@ export interface LedgerView {
   allRepositories(): readonly RepositoryEntry[];
   allProjects(): ReadonlyMap<string, ProjectEntry>;
   readonly records: RecordView;
+  readonly history: HistoryView;
   /** Steady-clock time of the last renewal of the owner's lease. */
   leaseRenewedAtMs(vm: VmName): number;
 }
@@ -100,13 +109,17 @@ export interface Change {
   /** A null entry removes the project. */
   readonly project?: { readonly name: string; readonly entry: ProjectEntry | null };
   readonly record?: RecordChange;
+  readonly restore?: RestoreChange;
+  /** Begins a timeline with this line. */
+  readonly timeline?: number;
   /** Leases live in memory: a ledger that restarts treats every lease as just renewed. */
   readonly lease: { readonly vm: VmName; readonly renewedAtMs: number } | null;
 }
 
 export const isDurable = (change: Omit<Change, 'lease'>): boolean =>
   change.vm !== null || change.host !== null || change.ended !== null
-  || change.repository !== undefined || change.project !== undefined || change.record !== undefined;
+  || change.repository !== undefined || change.project !== undefined || change.record !== undefined
+  || change.restore !== undefined;
 
 function applyProject(projects: Map<string, ProjectEntry>, { project }: Partial<Change>): void {
   if (project?.entry) projects.set(project.name, project.entry);
@@ -139,7 +152,7 @@ export interface Provenance {
 }
 
 /** State as it is stored in a checkpoint. */
-export interface StoredState {
+export interface StoredState extends StoredHistory {
   readonly version: 1;
   readonly index: number;
   readonly vms: readonly VmRecord[];
@@ -172,6 +185,7 @@ export class LedgerState implements LedgerView {
   readonly repositories = new Map<string, RepositoryEntry>();
   readonly projects = new Map<string, ProjectEntry>();
   readonly records = new RecordTable();
+  readonly history = new History();
   readonly provenance = new Map<VmName, Provenance>();
   private readonly leases = new Map<VmName, number>();
   private readonly leaseFloorMs: number;
@@ -238,7 +252,16 @@ export class LedgerState implements LedgerView {
     if (change.repository) this.repositories.set(change.repository.name, change.repository);
     applyProject(this.projects, change);
     if (change.record) this.records.apply(change.record);
+    this.applyHistory(change);
     if (isDurable(change)) this.index += 1;
+  }
+
+  applyHistory(change: Pick<Change, 'timeline' | 'restore'>): void {
+    this.history.apply(change, this);
+    if (change.restore?.begin === undefined) return;
+    // Hosts' gates still have the epochs of names that the restore has lost.
+    this.epochFloor += rolledBackEpochStep;
+    this.forgottenEpoch += rolledBackEpochStep;
   }
 
   /** An owner stays the same under one epoch. */
@@ -284,6 +307,7 @@ export class LedgerState implements LedgerView {
       ...(this.repositories.size === 0 ? {} : { repositories: this.allRepositories() }),
       ...(this.projects.size === 0 ? {} : { projects: [...this.projects.values()] }),
       ...this.records.store(),
+      ...this.history.store(),
       ...(this.epochFloor === 0 ? {} : { epochFloor: this.epochFloor }),
       ...(this.forgottenEpoch === 0 ? {} : { forgottenEpoch: this.forgottenEpoch }),
     };
@@ -293,6 +317,7 @@ export class LedgerState implements LedgerView {
   static restore(stored: StoredState, leaseFloorMs: number): LedgerState {
     const state = new LedgerState(leaseFloorMs);
     state.index = stored.index;
+    state.history.load(stored);
     state.epochFloor = stored.epochFloor ?? 0;
     state.forgottenEpoch = stored.forgottenEpoch ?? 0;
     for (const record of stored.vms) state.vms.set(record.entry.vm, record);
@@ -315,6 +340,7 @@ export class LedgerState implements LedgerView {
 export class PendingState implements LedgerView {
   index: number;
   readonly records: PendingRecords;
+  readonly history: PendingHistory;
   private readonly base: LedgerState;
   private readonly changes: Change[] = [];
   private readonly vms = new Map<VmName, VmRecord>();
@@ -326,6 +352,7 @@ export class PendingState implements LedgerView {
   constructor(base: LedgerState) {
     this.base = base;
     this.records = new PendingRecords(base.records);
+    this.history = new PendingHistory(base.history);
     this.index = base.index;
   }
 
@@ -378,6 +405,7 @@ export class PendingState implements LedgerView {
 
   add(change: Change): void {
     this.changes.push(change);
+    this.history.add(change);
     if (change.record) this.records.add(change.record);
     if (change.vm !== null) this.vms.set(change.vm.entry.vm, change.vm);
     if (change.vm !== null) this.vmIndex?.put(change.vm.entry);

@@ -13,7 +13,7 @@ import { createAuthority, issueCertificate, rotateCertificate } from '../../lib/
 import { revokeCertificates } from '../../lib/pki/revocation.ts';
 import { serveTls } from '../../lib/rpc/tls-server.ts';
 import { PermitCourier } from '../../runners/gates/permit-courier.ts';
-import { rollBack } from '../../runners/group/ledger-log/backup.ts';
+import { fence } from '../../runners/ownership/restore/events.ts';
 import { directoryStorage } from '../../runners/group/ledger-log/log-storage.ts';
 import type { HostContext } from '../../runners/host/host-context.ts';
 import { CrossSiteSteps } from '../../runners/host/incoming/cross-site-steps.ts';
@@ -232,7 +232,7 @@ describeWith('permits at the gate of a shared volume', missing, () => {
     expect(permitOf(real, { ...arriving, diskHolder: null })).toBeUndefined();
     expect(await deliver(b, permitOf(real, arriving)!)).toBeNull();
     expect(await bench.rightsOf(b, 1)).toEqual([]);
-    const restored = rollBack(ledger.core.state.store(), Date.now()).vms[0]!;
+    const restored = fence(real, Date.now()).vm;
     expect(permitOf(restored, {})).toBeUndefined();
     await raise(a, restored.entry.epoch, permitOf(restored, { desired: 'running' }));
     expect(await bench.writes(a, restored.entry.epoch)).toBe(true);

@@ -331,6 +331,8 @@ function backendOf(on: Scene): Backend {
       readJournal: async () => null,
       volumePermits: async (queries) => queries.map(() => null),
       reportHealth: async () => null,
+      updateCopy: async () => [],
+      reconcile: async () => ({ restore: null, awaitedHosts: [], held: [] }),
       transferLead: async (to) => {
         on.leadsWanted.push(to);
         if (on.leadFails !== null) throw on.leadFails;

@@ -289,7 +289,14 @@ export class SiteWorld {
   /** Its ledger is lost, and what the backup says is here is started by somebody. */
   private restore(site: Site): void {
     this.restoreCount += 1;
+    const lost = site.state;
     site.state = this.code.LedgerState.restore(this.code.rollBack(site.backup, this.nowMs), this.nowMs);
+    // Its one host reports what it saw last.
+    for (const vm of new Set(site.state.history.held)) {
+      const { entry } = lost.vm(vm) ?? site.state.vm(vm)!;
+      const release = entry.site === undefined ? 'confirmed' : 'fenced';
+      this.propose(site, { kind: 'reconcile', vm, entry, release }, { role: 'ledger', name: 'ledger' });
+    }
     site.lease = this.newLease(site.self);
     site.leaving.clear();
     this.propose(site, joinHost(site.host), asHost(site.host));

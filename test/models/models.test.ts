@@ -30,6 +30,9 @@ const sound = [
   { module: 'VmNames', config: 'names', statesMin: 1_000 },
   { module: 'VmShared', config: 'shared', statesMin: 200_000 },
   { module: 'VmVolume', config: 'volume', statesMin: 140_000 },
+  { module: 'VmRestore', config: 'restore', statesMin: 600_000 },
+  { module: 'VmRestore', config: 'restore3', statesMin: 100_000 },
+  { module: 'VmRestore', config: 'restore_shared', statesMin: 100_000 },
 ] as const;
 
 /** Configurations with a mistake, and what finds it. */
@@ -104,6 +107,15 @@ const mistaken = [
   { module: 'VmVolume', config: 'volume_m_cut', finds: 'OnlyPermitted' },
   { module: 'VmVolume', config: 'volume_m_forget', finds: 'OnlyPermitted' },
   { module: 'VmVolume', config: 'volume_m_raise', finds: 'NoLockOut' },
+  { module: 'VmRestore', config: 'restore_reaches', finds: 'NeverReconciled' },
+  { module: 'VmRestore', config: 'restore_m_notice', finds: 'NewestDiskKept' },
+  { module: 'VmRestore', config: 'restore_m_hold', finds: 'NewestDiskKept' },
+  { module: 'VmRestore', config: 'restore_m_wait', finds: 'NewestDiskKept' },
+  { module: 'VmRestore', config: 'restore_m_trail', finds: 'NewestDiskKept' },
+  { module: 'VmRestore', config: 'restore_m_epoch', finds: 'NewestDiskKept' },
+  { module: 'VmRestore', config: 'restore_m_store', finds: 'NewestDiskKept' },
+  { module: 'VmRestore', config: 'restore_m_all', finds: 'OneRunning' },
+  { module: 'VmRestore', config: 'restore_m_switchover', finds: 'OneRunning' },
 ] as const;
 
 describe('models', () => {

@@ -95,7 +95,7 @@ function viewOf(world: World): LedgerView {
   const owner = world.record.entry.owner;
   const lease = owner === null ? 'no' : world.hosts[hostNames.indexOf(owner)]?.lease;
   return {
-    index: 1, vmCount: 1, epochFloor: 0, hostCount: hostEntries.size,
+    index: 1, vmCount: 1, epochFloor: 0, history: { timeline: 0, isHeld: () => false }, hostCount: hostEntries.size,
     vm: () => world.record,
     get lookup() { return new VmIndex([world.record]); },
     forgottenEpoch: 0, hasExpiredTombstone: () => false,

@@ -8,7 +8,7 @@ import { basename, join } from 'node:path';
 import { pino } from 'pino';
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
 import type { LedgerEvent } from '../../contracts/ownership.ts';
-import { backupLedger, restoreLedger, rolledBackEpochStep } from '../../runners/group/ledger-log/backup.ts';
+import { backupLedger, restoreLedger } from '../../runners/group/ledger-log/backup.ts';
 import { lockDirectory } from '../../runners/group/ledger-log/directory-lock.ts';
 import { directoryStorage } from '../../runners/group/ledger-log/log-storage.ts';
 import { memoryStorage } from '../../runners/testing/memory-storage.ts';
@@ -227,7 +227,7 @@ describe('backup and restore', () => {
       .rejects.toMatchObject({ code: 'input/invalid' });
   });
 
-  test('an old backup raises epochs and starts nothing by itself', async () => {
+  test('an old backup holds every VM', async () => {
     const local = await openLocalLedger({ dir: state() });
     await runningVm(local);
     await backupLedger({ stateDir: state(), to: join(dir, 'backup'), nowMs: 1 });
@@ -235,15 +235,10 @@ describe('backup and restore', () => {
     const copy = join(dir, 'restored');
     await restoreLedger({ from: join(dir, 'backup'), stateDir: copy, kind: 'rolled-back', nowMs: 2 });
     const restored = await openLocalLedger({ dir: copy });
-    const epoch = 1 + rolledBackEpochStep;
-    const start = (imageStamp: number | null): LedgerEvent =>
-      ({ kind: 'started', vm, epoch, incarnation: vmm(3), imageStamp });
-    const owner = restored.as(asHost(hostA));
-    expect(await owner.readVm(vm)).toMatchObject({ epoch, desired: 'stopped', owner: hostA });
-    expect(await owner.propose([start(null)])).toMatchObject([{ accepted: false }]);
-    await must(restored.as(control).propose([desire('running', epoch)]));
-    expect(await owner.propose([start(1)])).toMatchObject([{ accepted: false }]);
-    await must(owner.propose([start(null)]));
+    const held = [{ accepted: false, code: 'ownership/restoring' }];
+    const restart: LedgerEvent = { kind: 'restart', vm, epoch: 1, incarnation: vmm(1) };
+    expect(await restored.as(asHost(hostA)).propose([restart])).toMatchObject(held);
+    expect(await restored.as(control).propose([desire('stopped', 1)])).toMatchObject(held);
     await restored.close();
   });
 

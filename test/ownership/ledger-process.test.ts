@@ -137,7 +137,7 @@ describe('the program', () => {
     const report = JSON.parse((await run(process.execPath, [main, 'verify', '--config', elsewhere])).stdout);
     expect(report).toMatchObject({ problems: [], vmCount: 1, hostCount: 2 });
     const { stdout } = await run(process.execPath, [main, 'dump', '--config', elsewhere]);
-    expect(stdout).toContain('vm vm-1 owned epoch 1000001 owner host-a desired stopped');
+    expect(stdout).toContain('vm vm-1 (held) owned epoch 1 owner host-a desired running');
   }, 90_000);
 
   test('a wrong configuration is named', async () => {

@@ -4,7 +4,6 @@ import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { Identity } from '../../contracts/identity.ts';
 import type { LedgerKeeping, OwnerProof } from '../../contracts/ledger-group.ts';
 import { openLedger } from '../../client/ledger/client.ts';
-import { rollBack } from '../../runners/group/ledger-log/backup.ts';
 import { LedgerState } from '../../runners/ownership/state.ts';
 import { asHost, control, hostA, hostB, must, runningVm, servedLedger, vm,
 } from '../support/ledger-fixtures.ts';
@@ -60,9 +59,10 @@ test('a ledger that is alone has nobody to decide in its place', async () => {
     .rejects.toMatchObject({ code: 'input/invalid' });
 }, 30_000);
 
-test('no line is named that did not make the entry: after a restore none, then the next one', () => {
+test('no line is named that did not make the entry: in an older checkpoint none, then the next one', () => {
   const { state } = ledger.core;
-  const restored = LedgerState.restore(rollBack(state.store(), 1), 0);
+  const { provenance: _, ...older } = state.store();
+  const restored = LedgerState.restore(older, 0);
   expect(restored.provenance.get(vm)).toBeUndefined();
   const record = restored.vm(vm) ?? null;
   restored.apply({ vm: record, host: null, ended: null });

@@ -99,7 +99,8 @@ export interface ServedLedger extends LedgerSeats {
   readonly server: LedgerServer;
   readonly files: (identity: Identity) => IssuedFiles;
   readonly revoked: RevocationList;
-  restart(): Promise<void>;
+  /** `whileDown` may replace the state directory, `dir/state`. */
+  restart(whileDown?: () => Promise<unknown>): Promise<void>;
   stop(): Promise<void>;
   close(): Promise<void>;
 }
@@ -160,8 +161,9 @@ export async function servedLedger(identities: readonly Identity[]): Promise<Ser
       clients.set(key, client);
       return client;
     },
-    restart: async () => {
+    restart: async (whileDown) => {
       await stop();
+      await whileDown?.();
       running = await start(port);
       up = true;
     },

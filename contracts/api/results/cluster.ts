@@ -11,6 +11,12 @@ const members = listOf('LedgerMember', {
 export const ledgerGroup = named('LedgerGroup',
   { members, wanted: z.array(count).nullish(), alone: truth.optional() });
 
+export const ledgerRestore = named('LedgerRestore', {
+  restore: z.object({ cause: text, sinceMs: amount, noticedBy: text.nullable() }).nullable(),
+  awaitedHosts: z.array(text),
+  held: listOf('HeldVm', { vm: text, waitsFor: z.array(text), conflict: text.nullable() }),
+});
+
 export const ownerProof = named('OwnerProof', {
   vm: text, owner: text.nullable(), epoch: count,
   ...optional({

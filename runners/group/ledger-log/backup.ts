@@ -3,27 +3,23 @@
  * files, also while the ledger runs, or by the ledger on an operator's request. It holds everything
  * acknowledged before it began, unless its manifest states otherwise.
  *
- * Restore is the only operation that can break single ownership, because later decisions are lost.
- * The operator therefore chooses a mode. `complete` (nothing was decided since) keeps every entry.
- * `rolled-back` raises every epoch beyond what any gate can hold, forbids every memory image, and
- * leaves all VMs stopped until an operator has checked where they run.
+ * A restore may lose later decisions, so the operator chooses a mode. `complete` (nothing was
+ * decided since) keeps every entry. `rolled-back` holds every VM until its hosts report.
  */
 import { readdir } from 'node:fs/promises';
-import { siteEpochMax } from '../../../contracts/epoch.ts';
 import { CodedError } from '../../../contracts/failures.ts';
 import type { LedgerBackup, LedgerBackupManifest } from '../../../contracts/ledger-backup.ts';
 import {
   assertEmptyFolder, readBackup, sha256Of, writeBackup,
 } from '../../../client/ledger/backup.ts';
-import { endMigration, isElsewhere, isGone } from '../../ownership/decision.ts';
-import type { StoredState, VmRecord } from '../../ownership/state.ts';
+import type { RestoreCause } from '../../../contracts/ledger/restore.ts';
+import { fence } from '../../ownership/restore/events.ts';
+import { timelineAfter } from '../../ownership/restore/history.ts';
+import { LedgerState, type StoredState } from '../../ownership/state.ts';
 import { checkpointName, loadLiveLog } from './durable-log.ts';
 import { decodeCheckpoint, encodeCheckpoint } from './log-format.ts';
 import { directoryStorage } from './log-storage.ts';
 import type { LogStorage } from './log-storage.ts';
-
-/** More epochs than a VM can have used since any backup: one a second for eleven days. */
-export const rolledBackEpochStep = 1_000_000;
 
 export type RestoreKind = 'complete' | 'rolled-back';
 
@@ -89,36 +85,31 @@ export async function restoreLedger({ from, stateDir, kind, nowMs, form = plainF
   return manifest;
 }
 
-/** A state that is safe although decisions after it are lost; see the head of this file. */
-export function rollBack(stored: StoredState, nowMs: number): StoredState {
-  // No line of the log has made the entries that come of this.
-  const { provenance: _, ...kept } = stored;
-  const ended = [...stored.ended];
-  const vms = stored.vms.map((record): VmRecord => {
-    const { entry, move } = record;
-    const closed = move !== null && move.end === null
-      ? endMigration(move, entry.phase === 'preparing' ? 'aborted'
-        : entry.lastStarted === entry.epoch ? 'committed' : 'reverted')
-      : null;
-    if (closed !== null) ended.push(closed);
-    const epoch = entry.epoch + rolledBackEpochStep;
-    return {
-      ...record,
-      move: closed ?? move,
-      origin: { kind: 'failover', fromEpoch: entry.epoch, incarnation: null },
-      abortsAtEpoch: 0,
-      entry: {
-        ...entry, epoch,
-        ...(entry.phase === 'absent' ? {} : { phase: 'owned', isRecalled: undefined }),
-        ...(isGone(entry) ? { arrival: undefined } : { owner: entry.diskHolder }),
-        // It may have left and come back since: only a new epoch of the site is above all of those.
-        ...(entry.site === undefined ? {} : { site: { ...entry.site, epoch: siteEpochMax } }),
-        previous: entry.owner, desired: isElsewhere(entry) ? 'running' : 'stopped',
-        // No image carries a stamp just below the new epoch: only cold starts are left.
-        lastStarted: epoch - 1, startedBefore: epoch - 1, startedBy: null,
-        cause: 'restored from a backup that may be old', changedAtMs: nowMs,
-      },
-    };
-  });
-  return { ...kept, vms, ended, epochFloor: (stored.epochFloor ?? 0) + rolledBackEpochStep };
+/** Makes a state directory with a ledger that takes its VMs from the hosts that join it. */
+export async function restoreEmptyLedger({ stateDir, nowMs, form = plainForm }: {
+  readonly stateDir: string; readonly nowMs: number; readonly form?: LedgerForm;
+}): Promise<void> {
+  await assertEmptyFolder(stateDir);
+  const state = rollBack(new LedgerState(0).store(), nowMs, 'empty');
+  await form.begin(await directoryStorage(stateDir), state);
+}
+
+/** A state that is safe although decisions after it are lost. */
+export function rollBack(
+  stored: StoredState, nowMs: number, cause: RestoreCause = 'backup',
+): StoredState {
+  const state = LedgerState.restore(stored, 0);
+  const timeline = timelineAfter(state.history.timeline, nowMs);
+  const begin = { cause, sinceMs: nowMs, noticedBy: null, timeline };
+  state.applyHistory({ timeline, restore: { begin } });
+  // Tombstones too: the name may have been at another site since.
+  for (const [name, record] of state.vms) {
+    if (record.entry.site === undefined) continue;
+    const { vm, ended } = fence(record, nowMs);
+    state.vms.set(name, vm);
+    if (ended !== null) state.endedMoves.set(ended.migration, ended);
+    state.provenance.delete(name);
+    state.history.held.delete(name);
+  }
+  return state.store();
 }

@@ -33,6 +33,9 @@ export function lineProblem(line: LogLine, before: LedgerState): string | null {
     }
   }
   if (record === null) return null;
+  // The specification of these steps is VmRestore.tla, which has other variables.
+  const wasUnconfirmed = before.vm(record.entry.vm)?.isUnconfirmed && !record.isUnconfirmed;
+  if (line.event.kind === 'reconcile' || wasUnconfirmed) return null;
   const old = before.vm(record.entry.vm as VmName)?.entry ?? null;
   if (old !== null && record.entry.epoch < old.epoch) {
     return `the epoch of ${old.vm} falls from ${old.epoch} to ${record.entry.epoch}`;

@@ -9,7 +9,6 @@ import { join } from 'node:path';
 import { pino } from 'pino';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { hostName, vmName } from '../../../contracts/identity.ts';
-import type { HostName } from '../../../contracts/identity.ts';
 import type { RunningVm } from '../../../contracts/runner.ts';
 import { gib, kib, mib } from '../../../contracts/units.ts';
 import { missingForImages } from '../../testing/disk-image-needs.ts';
@@ -195,8 +194,7 @@ describe.skipIf(lacking !== null)('baselines', () => {
     expect(await kept()).toEqual([vm]);
   });
 
-  it('go when they are old, are switched off, or their VM is deleted or here again', async () => {
-    const host = hostName('h1');
+  it('go when they are old, are switched off, or are of no use', async () => {
     const keepOne = async (changes: Partial<BaselineStoreOptions> = {}): Promise<BaselineStore> => {
       const store = await open(changes);
       await store.keep(remains(ground(7)));
@@ -210,15 +208,12 @@ describe.skipIf(lacking !== null)('baselines', () => {
     await store.tidy();
     expect(await store.list()).toEqual([]);
 
-    for (const [owner, count] of [['h2', 3], ['h1', 0], [null, 0]] as const) {
-      const again = await keepOne();
-      const entry = owner === null ? null : { owner: hostName(owner) as HostName, phase: 'owned' as const };
-      await again.forgetUseless(host, () => Promise.resolve(entry));
-      expect(await again.list()).toHaveLength(count);
-    }
+    const useless = await keepOne();
+    await useless.forgetUseless(async () => true);
+    expect(await useless.list()).toEqual([]);
     const cleared = await keepOne();
-    await cleared.forgetUseless(host, () => Promise.resolve({ owner: host, phase: 'unsettled' }));
-    expect(await cleared.list(), 'it may go back, and come once more').toHaveLength(3);
+    await cleared.forgetUseless(async () => false);
+    expect(await cleared.list()).toHaveLength(3);
     expect(await cleared.clear(vm)).toBeGreaterThan(3 * mib - kib);
     expect(await cleared.list()).toEqual([]);
   });

@@ -14,8 +14,7 @@ import {
 import { basename, join } from 'node:path';
 import type { Logger } from 'pino';
 import { isVmName, vmName } from '../../../contracts/identity.ts';
-import type { HostName, VmName } from '../../../contracts/identity.ts';
-import type { VmEntry } from '../../../contracts/ownership.ts';
+import type { VmName } from '../../../contracts/identity.ts';
 import { runningLocalDisks } from '../../../contracts/runner.ts';
 import type { RunningVm } from '../../../contracts/runner.ts';
 import { gib } from '../../../contracts/units.ts';
@@ -250,18 +249,9 @@ export class BaselineStore {
     for (const place of places) await this.#evict(place, { neededBytes: 0, besides: null });
   }
 
-  /**
-   * Deletes baselines of VMs that are deleted or back here for good. An unsettled VM may still be
-   * reverted and come again. `entryOf` throws while the ledger is unreachable, and nothing is
-   * deleted then.
-   */
-  async forgetUseless(
-    host: HostName, entryOf: (vm: VmName) => Promise<Pick<VmEntry, 'owner' | 'phase'> | null>,
-  ): Promise<void> {
+  async forgetUseless(isUseless: (vm: VmName) => Promise<boolean>): Promise<void> {
     for (const vm of new Set((await this.list()).map((file) => file.vm))) {
-      const entry = await entryOf(vm);
-      const isHere = entry?.owner === host && entry.phase !== 'unsettled';
-      if (entry === null || isHere) await this.clear(vm);
+      if (await isUseless(vm)) await this.clear(vm);
     }
   }
 

@@ -66,6 +66,7 @@ class Stand {
         deleteVm: async () => { this.removed += 1; },
       },
       forgetGates: async () => undefined, noteEnded: async () => undefined,
+      seen: { of: () => undefined, dropClaim: async () => {} },
       lanes: { resume: (options: TargetOptions) => this.#target(options) },
       engine: {
         resumeSource: (options: SourceOptions, frozen: FrozenRecord) =>

@@ -11,7 +11,7 @@ import type { LedgerKeeping } from '../../../contracts/ledger-group.ts';
 import type { Ledger } from '../../../contracts/ownership.ts';
 import { switchedOffBy } from '../../../contracts/rollout/flags.ts';
 import { followRevocations } from '../../../client/ledger/revocation-feed.ts';
-import { openRevocationList, type RevocationList } from '../../../lib/pki/revocation.ts';
+import { openRevocationList } from '../../../lib/pki/revocation.ts';
 import { vmUidCount } from '../../../lib/uid-range.ts';
 import type { HostConfig } from '../../config.ts';
 import { openMemoryEngine } from '../../data-plane/memory-engine.ts';
@@ -26,7 +26,6 @@ import { probeQemu, type QemuBinary } from '../../hypervisor/qemu-binary.ts';
 import { QemuOffer } from '../../hypervisor/qemu-offer.ts';
 import { tapPrefix } from '../../hypervisor/tap.ts';
 import type { VolumeLinkConfig } from '../../hypervisor/disk/volume-links.ts';
-import { connectLedger } from '../../../client/ledger/client.ts';
 import { segmentPorts } from '../../segments.ts';
 import { BaseImages } from '../baselines/base-images.ts';
 import { BaselineStore } from '../baselines/baseline-store.ts';
@@ -42,6 +41,9 @@ import { HostRunner } from '../host-runner.ts';
 import {
   boottimeMs, callGuard, LeaseKeeper, type LeaseKeeperOptions,
 } from '../fencing/lease-keeper.ts';
+import { HostLedger, type HostLedgerOptions } from '../ledger/host-ledger.ts';
+import { SeenEntries } from '../ledger/seen-entries.ts';
+import { vmFilesOf } from '../ledger/vm-files.ts';
 import { ImageOffers } from '../images/image-offers.ts';
 import { backupCopyServer } from '../backup-copies.ts';
 import { imageServer } from '../images/image-transfer.ts';
@@ -174,14 +176,31 @@ async function openSettings(
 }
 
 /** Connects to the ledger and follows certificate revocations over that connection. */
-function joinedLedger(
-  { ledger: place, tls, edge }: HostConfig, revoked: RevocationList, log: Logger,
-): Ledger & LedgerKeeping {
-  const ledger = connectLedger(
-    { ...place, tls, revoked, logger: log, ...(edge && edgeConnection) });
+async function joinLedger(
+  { ledger: place, tls, edge, name, stateDir }: HostConfig,
+  { revoked, files, log }: Pick<HostLedgerOptions, 'files' | 'log'> & Pick<HostContext, 'revoked'>,
+): Promise<Pick<OpenContext, 'ledger'> & Pick<HostContext, 'seen' | 'isHeld'>> {
+  const seen = await SeenEntries.open(join(stateDir, 'entries'), hostName(name), log);
+  const joined = new HostLedger({
+    connection: { ...place, tls, revoked, logger: log, ...(edge && edgeConnection) },
+    seen, files, log,
+  });
+  const { ledger } = joined;
   followRevocations(
     { ledger, revoked, log, ...(edge && { everyMs: edgeTiming.revocationsEveryMs }) });
-  return ledger;
+  return { ledger, seen, isHeld: (vm) => joined.isHeld(vm) };
+}
+
+/** A report to the ledger tells of the leases, which in turn need the ledger. */
+async function openOwnership(
+  parts: Omit<Parameters<typeof openGates>[0], 'ledger'>,
+): Promise<Awaited<ReturnType<typeof joinLedger>> & Awaited<ReturnType<typeof openGates>>> {
+  let leases: LeaseKeeper | null = null;
+  const files = vmFilesOf(parts.hypervisor, async (vm) => leases?.leftMs(vm) ?? 0);
+  const joined = await joinLedger(parts.config, { ...parts, files });
+  const gates = await openGates({ ...parts, ledger: joined.ledger });
+  leases = gates.leases;
+  return { ...joined, ...gates };
 }
 
 /** The peer port opens before the runner exists; until then its callers must retry. */
@@ -230,10 +249,8 @@ export async function openContext(
   });
   const hypervisor = await openHypervisor(config, qemu, log);
   const stores = await openStores(config);
-  const ledger = joinedLedger(config, revoked, log);
-  const { leases, gates, network, volumes } = await openGates({
-    config, ledger, hypervisor, log, epochPath: stores.gatePath, witnessEndsAtMs, revoked,
-  });
+  const { ledger, leases, gates, network, volumes, ...stored } = await openOwnership(
+    { config, hypervisor, log, epochPath: stores.gatePath, witnessEndsAtMs, revoked });
   const engine = openMemoryEngine();
   const tunnelSocket = config.switchedOff.includes('quic')
     ? null : join(config.runtimeDir, 'peer.sock');
@@ -256,7 +273,7 @@ export async function openContext(
   const { settings, switchedOff, forecasts } = await openSettings(config, hypervisor, log);
   const context: HostContext = {
     config, host, facts, hypervisor, ledger, engine, lanes, revoked, signingKey, log,
-    ...resources, points: new FaultPoints(), events: new EventEmitter(), settings,
+    ...resources, ...stored, points: new FaultPoints(), events: new EventEmitter(), settings,
     switchedOff, forecasts, imageOffers, volumes,
     world: {
       host, ledger, nowMs,

@@ -10,7 +10,6 @@ import { removeTap } from '../../hypervisor/tap.ts';
 import { removeMemory } from '../../hypervisor/vm-start.ts';
 import { endVmm } from '../../hypervisor/vmm-processes.ts';
 import type { HostContext } from '../host-context.ts';
-import { readEntry } from '../migration/ledger-steps.ts';
 import { mayRemove } from '../migration/post-copy.ts';
 import type { VmMutex } from './vm-mutex.ts';
 import type { VmOperations } from './vm-operations.ts';
@@ -79,8 +78,9 @@ export class OrphanSweep {
   async #removeIfAbandoned(orphan: Orphan): Promise<void> {
     const { host, world, log } = this.#context;
     const { vm, kind, what, reason, process } = orphan;
-    const entry = vm === null ? null : await readEntry(world, vm);
-    if (vm === null || !isAbandoned(orphan, entry, host)) return;
+    // Waiting for a VM that a restored ledger holds would stop the whole sweep.
+    const entry = vm === null ? null : await world.ledger.readVm(vm).catch(() => undefined);
+    if (vm === null || entry === undefined || !isAbandoned(orphan, entry, host)) return;
     log.warn({ vm, what, reason }, 'what a crash has left is removed');
     if (process !== undefined) {
       await endVmm(process);

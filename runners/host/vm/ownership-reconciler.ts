@@ -61,19 +61,19 @@ export class OwnershipReconciler {
     const { hypervisor, log } = this.#context;
     const { running, stopped } = await hypervisor.adopt();
     for (const vm of [...running.map((seen) => seen.vm), ...stopped]) {
-      await markFiles(this.#context, vm).catch((error: unknown) => {
-        log.error({ vm, error: String(error) }, 'its origin was not recorded; restart the runner');
-      });
-      try {
-        await this.#parts.turns.take(vm, () => this.#adoptOne(vm));
-      } catch (error) {
+      const adopted = this.#parts.turns.take(vm, () => this.#adoptOne(vm)).catch((error) => {
         log.error({ vm, error: String(error) }, 'adoption failed; the VM is left as it is');
-      }
+      });
+      // A held VM may wait for an operator, and the others must not.
+      if (!this.#context.isHeld(vm)) await adopted;
     }
   }
 
   async #adoptOne(vm: VmName): Promise<void> {
     const { hypervisor, host, world, log } = this.#context;
+    await markFiles(this.#context, vm).catch((error: unknown) => {
+      log.error({ vm, error: String(error) }, 'its origin was not recorded; restart the runner');
+    });
     if (await this.#parts.autonomy.holds(vm)) return;
     const entry = await readEntry(world, vm);
     // This comes first, because a VMM that lacks pages may not respond.

@@ -11,7 +11,7 @@ import {
   incarnation, type Incarnation, type MigrationId, type VmName,
 } from '../../../contracts/identity.ts';
 import type { VmEntry } from '../../../contracts/ownership.ts';
-import type { VmRunState } from '../../../contracts/runner.ts';
+import { localDisks, type VmRunState } from '../../../contracts/runner.ts';
 import type {
   CreatedFiles, LifecycleHostActivities, VmStep,
 } from '../../../contracts/vm-lifecycle.ts';
@@ -24,6 +24,7 @@ import type { HostContext } from '../host-context.ts';
 import { exitText } from './lost-vms.ts';
 import { proposeUntilAnswered, readEntry } from '../migration/ledger-steps.ts';
 import { isLastStarted } from './ownership-steps.ts';
+import { removalStep, type RemovalStep } from './removal.ts';
 import { VmCreations } from './vm-creations.ts';
 import { followEdits } from './vm-edits.ts';
 import type { VmMutex } from './vm-mutex.ts';
@@ -277,6 +278,10 @@ export class VmOperations {
       // An older workflow does not say which VM it means, but it has stopped that one.
       const isUnidentified = entry === null && createdAtMs === undefined;
       if (isUnidentified && await this.#context.hypervisor.vmmPid(vm) !== null) return;
+      // With an entry the VM has moved, and nobody has asked for the end of its data.
+      if (entry !== null && await this.#removalOf(vm, entry) === 'set-aside') {
+        return void await this.#setAside(vm);
+      }
       await this.remove(vm);
       await this.#context.baselines.clear(vm);
     });
@@ -298,7 +303,8 @@ export class VmOperations {
     if (wasComing && await this.#mayCommit(vm, note.migration)) return;
     await this.#guard?.requireSaved(vm);
     const entry = await readEntry(this.#context.world, vm);
-    if (entry !== null && await holdsNamesake(hypervisor.paths(vm), entry)) {
+    const isNamesake = entry !== null && await holdsNamesake(hypervisor.paths(vm), entry);
+    if (isNamesake || await this.#removalOf(vm, entry) === 'set-aside') {
       await this.#setAside(vm);
       return;
     }
@@ -307,6 +313,21 @@ export class VmOperations {
       if (wasComing) await baselines.setAside(remains);
       else if (remains.hasRun) await baselines.keep(remains);
     });
+  }
+
+  /** Failure: ownership/refused, if the ledger is older than the files. */
+  async #removalOf(vm: VmName, entry: VmEntry | null): Promise<Exclude<RemovalStep, 'refuse'>> {
+    const { hypervisor, host, seen } = this.#context;
+    const files = await Promise.all([hypervisor.identity(vm), hypervisor.spec(vm)])
+      .catch(() => null);
+    if (files === null) return 'delete';
+    const [{ imageStamp }, spec] = files;
+    const hasLocalDisks = localDisks(spec).length > 0;
+    const step = removalStep({ host, entry, imageStamp, hasLocalDisks, seen: seen.of(vm) });
+    if (step !== 'refuse') return step;
+    throw new CodedError('ownership/refused', `${vm} stays on ${host}: the ledger gives it to ${
+      entry?.owner} under epoch ${entry?.epoch}, but shows no copy newer than this one; see `
+      + 'docs/operations/ledger.md');
   }
 
   /**
@@ -342,5 +363,6 @@ export class VmOperations {
   async #forgetNotes(vm: VmName): Promise<void> {
     await this.#context.world.note(vm, null);
     await this.#context.noteEnded(vm, false);
+    await this.#context.seen.dropClaim(vm);
   }
 }

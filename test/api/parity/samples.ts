@@ -70,6 +70,7 @@ const samples: Record<string, Sample> = {
   cancelRebalance: { words: () => 'rebalance --cancel' },
   setGroupMembers: { words: ({ members }) => `group members ${members}` },
   transferGroupLead: { values: { to: 1 }, words: ({ to }) => `group transfer --to ${to}` },
+  reconcileLedger: { values: { keep: ['web=h1'], without: ['h2'], forget: ['db'] } },
   expectVm: { values: { spec }, words: ({ site, vm }) => `site expect ${site}/${vm} --spec whole.json` },
   reprotectVm: { values: { wait: '5s' } }, protectVm: { values: { to: 'offsite', wait: false } },
   checkRepository: { values: { name: 'offsite' } },

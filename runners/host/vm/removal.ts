@@ -1,0 +1,43 @@
+/** Whether a host has evidence that it may delete its files of a VM that is not its own. Pure. */
+import type { HostName } from '../../../contracts/identity.ts';
+import type { VmEntry } from '../../../contracts/ownership.ts';
+import type { SeenEntry } from '../ledger/seen-entries.ts';
+
+export interface RemovalCase {
+  readonly host: HostName;
+  readonly entry: Pick<VmEntry, 'epoch' | 'owner' | 'diskHolder' | 'site'> | null;
+  readonly seen: (Pick<SeenEntry, 'claim'> & { entry: Pick<VmEntry, 'phase'> }) | undefined;
+  /** The epoch under which the files last ran; null if they have not run here. */
+  readonly imageStamp: number | null;
+  readonly hasLocalDisks: boolean;
+}
+
+/**
+ * `delete`: a newer copy exists, or a user has deleted the VM. `set-aside`: the VM must not run
+ * here, but the data may exist nowhere else. `refuse`: the ledger is older than the files.
+ */
+export type RemovalStep = 'delete' | 'set-aside' | 'refuse';
+
+export function removalStep(
+  { host, entry, seen, imageStamp, hasLocalDisks }: RemovalCase,
+): RemovalStep {
+  const isDeleted = entry === null && seen?.entry.phase === 'absent';
+  if (seen?.claim === 'overruled' || (entry === null && !isDeleted && imageStamp !== null)) {
+    return hasLocalDisks ? 'set-aside' : 'delete';
+  }
+  // The group of sites moves a VM under epochs of its own.
+  if (entry === null || entry.site !== undefined) return 'delete';
+  const isBehind = imageStamp !== null && entry.epoch <= imageStamp;
+  const isOnlyCopy = hasLocalDisks && entry.diskHolder === host && entry.owner !== null;
+  return isBehind || isOnlyCopy ? 'refuse' : 'delete';
+}
+
+/**
+ * A baseline is of no use once the VM is deleted, or back here with its files for good. An
+ * unsettled VM may still be reverted and come again.
+ */
+export const isBaselineUseless = ({ host, entry, seen, hasFiles }: {
+  readonly host: HostName; readonly entry: Pick<VmEntry, 'owner' | 'phase'> | null;
+  readonly seen: RemovalCase['seen']; readonly hasFiles: boolean;
+}): boolean => (entry === null ? seen?.entry.phase === 'absent'
+  : entry.owner === host && entry.phase !== 'unsettled' && hasFiles);
