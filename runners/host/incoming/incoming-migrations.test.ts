@@ -45,7 +45,7 @@ describe('a target whose move is over', () => {
       log: pino({ level: 'silent' }), points: new FaultPoints(),
       hypervisor: {
         paths: () => ({ directory: '/nonexistent' }), look: async () => ({ vmmPid: nobody }),
-        identity: async () => ({ memoryPath: '/memory' }),
+        identity: async () => ({ memoryPath: '/memory', imageStamp: null }), spec: async () => ({ disks: [] }),
         createTarget: async () => ({
           qmp: { onEvent: () => () => undefined, gone: gone.promise },
           armIncoming: nothing, waitIncomingCompleted: () => never,

@@ -59,7 +59,7 @@ class Stand {
         look: async () => host === h1
           ? { runState: 'paused', vmmPid: 99 } : { runState: 'failed', vmmPid: null },
         vmmPid: async () => 99,
-        spec: async () => ({ memoryBytes: 4096 }),
+        spec: async () => ({ memoryBytes: 4096, disks: [] }),
         paths: () => ({ directory: '/nonexistent', incomingSocket: '/r/in', runDirectory: '/r' }),
         forgetArrivals: async () => undefined,
         killVm: async () => { this.killed += 1; },

@@ -318,9 +318,10 @@ export class VmOperations {
   /** Failure: ownership/refused, if the ledger is older than the files. */
   async #removalOf(vm: VmName, entry: VmEntry | null): Promise<Exclude<RemovalStep, 'refuse'>> {
     const { hypervisor, host, seen } = this.#context;
-    const files = await Promise.all([hypervisor.identity(vm), hypervisor.spec(vm)])
-      .catch(() => null);
-    if (files === null) return 'delete';
+    // Without an identity it is half made or half removed. A damaged one proves nothing.
+    const files = await Promise.all([hypervisor.identity(vm), hypervisor.spec(vm)]).catch((error) =>
+      (error instanceof CodedError && error.code === 'vm/unknown' ? 'delete' : 'set-aside'));
+    if (typeof files === 'string') return files;
     const [{ imageStamp }, spec] = files;
     const hasLocalDisks = localDisks(spec).length > 0;
     const step = removalStep({ host, entry, imageStamp, hasLocalDisks, seen: seen.of(vm) });
