@@ -1,6 +1,6 @@
 /** The control worker's steps of restores and drills: ledger reads only. */
 import { mayName, unnamedVm } from '../contracts/api/project.ts';
-import { CodedError } from '../contracts/failures.ts';
+import { CodedError, failureReport } from '../contracts/failures.ts';
 import type { HostName, VmName } from '../contracts/identity.ts';
 import type { Ledger } from '../contracts/ownership.ts';
 import type { PlacementHost, PlacementVm } from '../contracts/placement.ts';
@@ -31,9 +31,10 @@ function obstacleOf(
 
 type RestoreRequest = Parameters<RestoreControlActivities['chooseRestoreHost']>[0];
 
-async function chooseRestoreHost(
-  ledger: Ledger, { specs, host, repository, planned = [] }: RestoreRequest,
-): Promise<HostName> {
+/** The hosts without the old entries of these VMs, and with the earlier choices. */
+async function readTargets(
+  ledger: Ledger, { specs, planned = [] }: Pick<RestoreRequest, 'specs' | 'planned'>,
+) {
   const names =
     new Set([...specs.map(({ name }) => name), ...planned.flatMap(({ vm }) => vm ?? [])]);
   const { hosts: loaded, entries } = await readFleet(ledger, specs, [...names].map(nameKey));
@@ -42,11 +43,18 @@ async function chooseRestoreHost(
     planned.filter((vm) => vm.host === one.host).reduce<PlacementHost>((rest, vm) => hostWith(
       rest, { vm: '' as VmName, diskBytes: 0, machineType: '', segments: [], ...vm }),
     { ...one, tracks: true }));
+  const able = new Set(views.filter(({ facts }) => facts.features.includes(restoreFeature))
+    .map(({ facts }) => facts.name));
+  return { hosts, able };
+}
+
+function chooseAmong(
+  { hosts, able }: Awaited<ReturnType<typeof readTargets>>,
+  { specs, host, repository }: RestoreRequest,
+): HostName {
   // An edge host runs a restored VM only if it is named.
   const offered = hosts.filter((one) => (host === null ? one.edge !== true : one.host === host));
   if (offered.length === 0) throw new CodedError('host/unknown', host ?? 'no host has joined yet');
-  const able = new Set(views.filter(({ facts }) => facts.features.includes(restoreFeature))
-    .map(({ facts }) => facts.name));
   const vms = specs.map(restoredVm);
   const ranked = vms[0] === undefined
     ? offered.toSorted((a, b) => b.memoryFreeBytes - a.memoryFreeBytes)
@@ -68,7 +76,22 @@ const placeOf = ({ segment, address, furtherMacAddresses = [] }: NicSpec): strin
   [...address?.split('/', 1) ?? [], ...furtherMacAddresses].map((one) => `${one} on ${segment}`);
 
 export const restoreSteps = (ledger: Ledger): RestoreControlActivities => ({
-  chooseRestoreHost: (request) => chooseRestoreHost(ledger, request),
+  chooseRestoreHost: async (request) => chooseAmong(await readTargets(ledger, request), request),
+
+  chooseRestoreHosts: async ({ vms, repository, planned }) => {
+    const targets = await readTargets(ledger, { specs: vms.map(({ spec }) => spec), planned });
+    return vms.map(({ spec, host: named }) => {
+      try {
+        const host = chooseAmong(targets, { specs: [spec], host: named, repository });
+        targets.hosts = targets.hosts.map((one) =>
+          (one.host === host ? hostWith(one, restoredVm(spec)) : one));
+        return { host };
+      } catch (error) {
+        if (!(error instanceof CodedError) || error.code === 'host/unreachable') throw error;
+        return { failure: failureReport(error.code, error.detail) };
+      }
+    });
+  },
 
   planCopy: async ({ vm, as, repository }) => {
     const [original, existing] = await Promise.all([ledger.readVm(vm), ledger.readVm(as)]);

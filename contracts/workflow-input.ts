@@ -37,7 +37,7 @@ import type { RebalanceInput } from './placement/rebalance.ts';
 import { placementPolicies } from './placement/rules.ts';
 import type { MaintainRepositoryInput } from './recovery/maintenance.ts';
 import type { RunDrillInput } from './recovery/drill.ts';
-import { recoveryPlan } from './recovery/plan.ts';
+import { drillPlan } from './recovery/plan.ts';
 import { pointOfVm } from './recovery/point-choice.ts';
 import type { ConnectVmInput, RestoreVmInput } from './recovery/restore.ts';
 import type { FailbackSiteInput } from './sites/failback.ts';
@@ -222,7 +222,7 @@ export const parseResolveVmInput = parser<ResolveVmInput>(
 export const parseRestoreVmInput = parser<RestoreVmInput>(
   'restoreVm', ['request', 'wait'], () => ({
     vm, request, point: pointOfVm, as: vm.optional(), host: host.optional(),
-    repository: recoveryPlan.shape.repository.optional(), wait: z.boolean().default(false),
+    repository: drillPlan.shape.repository.optional(), wait: z.boolean().default(false),
     replace: z.boolean().default(false),
   }));
 
@@ -243,7 +243,7 @@ export const parseConnectVmInput = parser<ConnectVmInput>(
   'connectVm', ['request', 'force'], () => ({ vm, request, force: z.boolean().default(false) }));
 
 export const parseRunDrillInput = parser<RunDrillInput>(
-  'runDrill', ['request'], () => ({ plan: recoveryPlan, request }));
+  'runDrill', ['request'], () => ({ plan: drillPlan, request }));
 
 export const parseFailoverVmInput = parser<FailoverVmInput>(
   'failoverVm', ['request', 'epoch'], () => ({

@@ -1,5 +1,7 @@
 /** Drills of recovery plans. */
 import * as resources from '../../contracts/api/resources.ts';
+import { checkInput } from '../../contracts/input/problems.ts';
+import { drillPlan } from '../../contracts/recovery/plan.ts';
 import * as results from '../../contracts/api/results/index.ts';
 import type { RequestId } from '../../contracts/identity.ts';
 import { drillWorkflowId, runDrillType } from '../../contracts/recovery/drill.ts';
@@ -20,7 +22,9 @@ export const runDrill = longOperation({
   route: 'POST /v1/drills', command: 'drill run <plan>', access: 'operate', resource: 'plan',
   summary: 'Boot isolated copies of the VMs of a recovery plan, and check them',
   input: { plan: kinds.plan, request: kinds.request },
-  workflow: drilling, result: results.drillOutcome, prepare: (_, input) => input,
+  workflow: drilling, result: results.drillOutcome,
+  prepare: (_, input) =>
+    ({ ...input, plan: checkInput({ schema: drillPlan, value: input.plan, source: 'the plan' }) }),
 });
 
 const viewOf = async (drill: Drill, context: ClientContext) => ({

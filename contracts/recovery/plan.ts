@@ -10,8 +10,13 @@ import {
 } from '../input/fields.ts';
 import { addProblem } from '../input/problems.ts';
 
-/** The report of a drill is one Temporal payload, which these limits keep below 2 MB. */
-export const planLimits = { vmCountMax: 100, checkCountMax: 16, textLengthMax: 200 } as const;
+export const planLimits = {
+  vmCountMax: 1_000,
+  /** So many fit one workflow's history. A larger plan runs in parts. */
+  singleRunVmCountMax: 100,
+  checkCountMax: 16,
+  textLengthMax: 200,
+} as const;
 
 const dayMs = 86_400_000;
 const hostField = nameField(30, 'h2').transform((name) => name as HostName);
@@ -86,6 +91,10 @@ export const recoveryPlan = z.strictObject({
   vms: z.array(planVm).min(1).max(planLimits.vmCountMax),
 }).superRefine(({ vms, clouds = [] }, context) => {
   if (new Set(clouds).size < clouds.length) addProblem(context, ['clouds'], 'one is listed twice');
+  if (clouds.length > 0 && vms.length > planLimits.singleRunVmCountMax) {
+    addProblem(context, ['clouds'], `a plan with clouds has at most ${
+      planLimits.singleRunVmCountMax} VMs; split it`);
+  }
   for (const [index, { name, checks }] of vms.entries()) {
     if (clouds.length > 0 && checks.every((check) => check.console === undefined)) {
       addProblem(context, ['vms', index, 'checks'],
@@ -96,6 +105,13 @@ export const recoveryPlan = z.strictObject({
   }
 });
 export type RecoveryPlan = z.infer<typeof recoveryPlan>;
+
+/** A drill boots all its copies on one host. */
+export const drillPlan = recoveryPlan.superRefine(({ vms }, context) => {
+  if (vms.length <= planLimits.singleRunVmCountMax) return;
+  addProblem(context, ['vms'], `a drill boots at most ${planLimits.singleRunVmCountMax} VMs, all `
+    + 'on one host; drill parts of this plan, each under its own name');
+});
 
 /** The plan's VMs, grouped and sorted by `order`. */
 export const bootGroups = ({ vms }: Pick<RecoveryPlan, 'vms'>): PlanVm[][] =>

@@ -124,6 +124,12 @@ export interface RestoreControlActivities {
     /** Earlier choices, which the ledger does not show yet. */
     readonly planned?: readonly (Partial<Resident> & Pick<PlacementVm, 'host' | 'memoryBytes'>)[];
   }): Promise<HostName>;
+  /** `chooseRestoreHost` for one VM after another; each choice counts the earlier ones. */
+  chooseRestoreHosts(input: {
+    readonly vms: readonly { readonly spec: VmSpec; readonly host: HostName | null }[];
+    readonly repository: string;
+    readonly planned: readonly (Resident & Pick<PlacementVm, 'host'>)[];
+  }): Promise<({ readonly host: HostName } | { readonly failure: FailureReport })[]>;
   /** Checks that the copy's name is free, and returns the repository to read. */
   planCopy(input: {
     readonly vm: VmName; readonly as: VmName; readonly repository: string | null;

@@ -11,6 +11,7 @@ import type {
 } from '../../contracts/recovery/recovery.ts';
 import { failureOf } from '../failure-of.ts';
 import { fencingOf } from '../policy/recovery-fencing.ts';
+import type { PartItem } from './plan-parts.ts';
 import { claimSteps, recoverySteps } from './recovery-steps.ts';
 
 /** One VM on its way through a recovery. */
@@ -27,7 +28,7 @@ export const newRow = (vm: VmName): Candidate['row'] => ({
 });
 
 /** Runs `step` for all items side by side, and records each failure in its row. */
-export async function forEachRow<Item extends Pick<Candidate, 'row'>, Result>(
+export async function forEachRow<Item extends PartItem, Result>(
   items: readonly Item[], step: (item: Item) => Promise<Result>,
 ): Promise<Result[]> {
   const results = await Promise.all(items.map((item) => step(item).then(
@@ -67,6 +68,23 @@ export function unconfirmedLoss(
     : failureReport('recovery/unconfirmed', lossy.map(({ row }) => row.vm).join(', '));
 }
 
+export type Fenced<Item extends Candidate> = Item & { readonly evidence: FenceEvidence };
+
+export const newSealTag = (): string => uuid4().replaceAll('-', '').slice(0, 16);
+
+export const inSealOrder = <Item extends Candidate>(candidates: readonly Item[]): Fenced<Item>[] =>
+  candidates.flatMap((item) => (item.evidence === null ? []
+    : [{ ...item, evidence: item.evidence }])).toSorted((a, b) => (a.row.vm < b.row.vm ? -1 : 1));
+
+export async function sealVm<Item extends Fenced<Candidate>>(
+  item: Item, tag: string, target: string,
+): Promise<Item & { readonly claim: Claim }> {
+  const { survey, evidence } = item;
+  const claim = await claimSteps.sealBranch({ survey, evidence, tag, target });
+  item.row.state = 'sealed';
+  return { ...item, claim };
+}
+
 /**
  * Seals the candidates' branches, waits for their old copies' leases and calls `record` for each
  * won seal. A seal is final, so none of this can be cancelled.
@@ -78,15 +96,9 @@ export function claimVms<Item extends Candidate>(
     readonly record: (item: Item, claim: Claim) => Promise<void>;
   },
 ): Promise<void> {
-  const tag = uuid4().replaceAll('-', '').slice(0, 16);
-  const seal = async (item: Item & { readonly evidence: FenceEvidence }) => {
-    const { survey, evidence } = item;
-    const claim = await claimSteps.sealBranch({ survey, evidence, tag, target: targetOf(item) });
-    item.row.state = 'sealed';
-    return { ...item, claim };
-  };
-  const sorted = candidates.flatMap((item) => (item.evidence === null ? []
-    : [{ ...item, evidence: item.evidence }])).toSorted((a, b) => (a.row.vm < b.row.vm ? -1 : 1));
+  const tag = newSealTag();
+  const seal = (item: Fenced<Item>) => sealVm(item, tag, targetOf(item));
+  const sorted = inSealOrder(candidates);
   return CancellationScope.nonCancellable(async () => {
     // Concurrent recoveries of a plan race for one seal, so that they do not split its VMs.
     const first = await forEachRow(sorted.slice(0, 1), seal);

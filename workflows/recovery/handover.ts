@@ -6,11 +6,14 @@
 import { setWorkflowOptions } from '@temporalio/workflow';
 import type { FailureReport } from '../../contracts/failures.ts';
 import type { VmName } from '../../contracts/identity.ts';
-import { bootGroups } from '../../contracts/recovery/plan.ts';
+import { bootGroups, type PlanVm } from '../../contracts/recovery/plan.ts';
 import { parseHandOverVmsInput } from '../../contracts/recovery/recovery-input.ts';
 import type { HandoverOutcome, HandOverVmsInput } from '../../contracts/recovery/recovery.ts';
 import { endByRows } from '../../contracts/run-end.ts';
 import { failureOf } from '../failure-of.ts';
+import { forEachRow } from './claim.ts';
+import { isLargePlan, partRunner, runPart } from './plan-parts.ts';
+import type { PartInput, PartItem, PartOutcome } from './plan-parts.ts';
 import { pointSteps } from './protection-steps.ts';
 import { runPublic } from '../public-workflow.ts';
 import { controlSteps, stopSteps } from '../step-options.ts';
@@ -26,11 +29,9 @@ async function run({ plan, graceMs }: HandOverVmsInput): Promise<HandoverOutcome
   const rows: { vm: VmName; failure: FailureReport | null }[] = [];
   try {
     const { ceded } = await recoverySteps.checkHandover({ plan });
-    // Nothing is stopped unless the store takes writes and every first copy is complete.
-    await Promise.all(plan.vms.filter(({ name }) => !ceded.includes(name)).map(async ({ name }) => {
-      const { host } = await controlSteps.locate({ vm: name });
-      await pointSteps(host).takePoint({ vm: name, freeze: false });
-    }));
+    if (isLargePlan(plan)) return await handOverInParts({ plan, graceMs }, ceded);
+    await Promise.all(
+      plan.vms.filter(({ name }) => !ceded.includes(name)).map(({ name }) => tryPoint(name)));
     for (const group of bootGroups(plan).toReversed()) {
       rows.push(...await Promise.all(group.map(async ({ name: vm }) => ({
         vm, failure: await handOver(vm, graceMs, ceded.includes(vm)).then(() => null, failureOf),
@@ -41,6 +42,47 @@ async function run({ plan, graceMs }: HandOverVmsInput): Promise<HandoverOutcome
   } catch (error) {
     return { version: 1, rows, failure: failureOf(error) };
   }
+}
+
+/** Nothing is stopped unless the store takes writes and every first copy is complete. */
+async function tryPoint(vm: VmName): Promise<void> {
+  const { host } = await controlSteps.locate({ vm });
+  await pointSteps(host).takePoint({ vm, freeze: false });
+}
+
+type Items = readonly (PartItem & { readonly isCeded: boolean })[];
+const steps = {
+  check: async (items: Items, _: null) => {
+    await forEachRow(items, ({ row }) => tryPoint(row.vm));
+  },
+  stop: async (items: Items, graceMs: number) => {
+    await forEachRow(items, ({ row, isCeded }) => handOver(row.vm, graceMs, isCeded));
+  },
+};
+
+/** Child workflow `handOverPart`. */
+export function handOverPart(input: PartInput): Promise<PartOutcome> {
+  return runPart(steps, input);
+}
+setWorkflowOptions({ versioningBehavior: 'AUTO_UPGRADE' }, handOverPart);
+
+async function handOverInParts(
+  { plan, graceMs }: HandOverVmsInput, ceded: readonly VmName[],
+): Promise<HandoverOutcome> {
+  const inParts = partRunner<typeof steps>('handOverPart');
+  const itemsOf = (vms: readonly PlanVm[]): Items =>
+    vms.map(({ name: vm }) => ({ row: { vm, failure: null }, isCeded: ceded.includes(vm) }));
+  const checked = itemsOf(plan.vms).filter(({ isCeded }) => !isCeded);
+  await inParts('check', checked, null);
+  const [failure = null] = checked.flatMap(({ row }) => row.failure ?? []);
+  const rows: PartItem['row'][] = [];
+  for (const group of failure === null ? bootGroups(plan).toReversed() : []) {
+    const items = itemsOf(group);
+    await inParts('stop', items, graceMs);
+    rows.push(...items.map(({ row }) => row));
+    if (items.some(({ row }) => row.failure !== null)) break;
+  }
+  return { version: 1, rows, failure };
 }
 
 async function handOver(vm: VmName, graceMs: number, isCeded: boolean): Promise<void> {

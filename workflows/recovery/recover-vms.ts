@@ -6,33 +6,25 @@ import {
   defineQuery, setCurrentDetails, setHandler, setWorkflowOptions,
 } from '@temporalio/workflow';
 import type { FailureReport } from '../../contracts/failures.ts';
-import type { HostName } from '../../contracts/identity.ts';
-import { mappedSegment } from '../../contracts/recovery/plan.ts';
-import type { PlanVm, RecoveryPlan } from '../../contracts/recovery/plan.ts';
+import { planLimits, type RecoveryPlan } from '../../contracts/recovery/plan.ts';
 import { parseRecoverVmsInput } from '../../contracts/recovery/recovery-input.ts';
 import { recoveryRowsQuery } from '../../contracts/recovery/recovery.ts';
 import type {
   RecoverVmsInput, RecoveryOutcome, RecoveryRow,
 } from '../../contracts/recovery/recovery.ts';
-import { restoredSpec } from '../../contracts/recovery/restore.ts';
-import type { PointSource } from '../../contracts/recovery/restore.ts';
 import { endByRows } from '../../contracts/run-end.ts';
-import type { VmSpec } from '../../contracts/runner.ts';
 import { describedVm } from '../../placement/fleet.ts';
 import { recoverInCloud } from '../cloud/recover-in-cloud.ts';
 import { failureOf } from '../failure-of.ts';
 import { runPublic } from '../public-workflow.ts';
-import { checkHealth, walkBootOrder } from './plan-steps.ts';
-import { restoreControlSteps, restoreSteps } from '../step-options.ts';
+import { isLargePlan } from './plan-parts.ts';
+import { walkBootOrder } from './plan-steps.ts';
+import { restoreControlSteps } from '../step-options.ts';
 import { claimVms, forEachRow, newRow, surveyVms, unconfirmedLoss } from './claim.ts';
 import type { Candidate } from './claim.ts';
-import { claimSteps, recoveryHostSteps, recoverySteps } from './recovery-steps.ts';
-
-type Row = Candidate['row'];
-interface Placed extends Candidate {
-  readonly host: HostName;
-  readonly spec: VmSpec;
-}
+import { recoverLargePlan } from './recover-large-plan.ts';
+import { bringUp, recoveredSpec, reuseDisks, type Placed, type Row } from './recover-one.ts';
+import { claimSteps } from './recovery-steps.ts';
 
 const rowsQuery = defineQuery<readonly RecoveryRow[]>(recoveryRowsQuery);
 
@@ -45,9 +37,10 @@ setWorkflowOptions({ versioningBehavior: 'AUTO_UPGRADE' }, recoverVms);
 async function run(input: RecoverVmsInput): Promise<RecoveryOutcome> {
   const rows = input.plan.vms.map(({ name }) => newRow(name));
   setHandler(rowsQuery, () => rows);
-  const failure = await (input.to === undefined ? recover(input, rows)
+  const onHosts = isLargePlan(input.plan) ? recoverLargePlan : recover;
+  const failure = await (input.to === undefined ? onHosts(input, rows)
     : recoverInCloud(input, rows, input.to)).catch(failureOf);
-  setCurrentDetails(rows.map((row) =>
+  setCurrentDetails(rows.slice(0, planLimits.singleRunVmCountMax).map((row) =>
     `- \`${row.vm}\` **${row.state}** ${row.failure?.code ?? ''}`).join('\n'));
   return { version: 1, rows, failure };
 }
@@ -85,8 +78,7 @@ async function place(plan: RecoveryPlan, candidates: readonly Candidate[]): Prom
   const placed: Placed[] = [];
   for (const candidate of candidates) {
     placed.push(...await forEachRow([candidate], async ({ row, survey: { point, local } }) => {
-      const spec = restoredSpec(point.spec,
-        { nic: (nic) => ({ ...nic, segment: mappedSegment(plan, nic.segment) }) });
+      const spec = recoveredSpec(plan, point.spec);
       const named = plan.vms.find(({ name }) => name === row.vm)?.host ?? plan.host;
       // The host of the old copy has most of the data, and has run this VM before.
       row.host = local?.state === 'former' && (named ?? local.host) === local.host ? local.host
@@ -98,34 +90,4 @@ async function place(plan: RecoveryPlan, candidates: readonly Candidate[]): Prom
     }));
   }
   return placed;
-}
-
-/** Returns the spec of the disks that the host had kept, or null. */
-async function reuseDisks(row: Row, host: HostName, source: PointSource): Promise<VmSpec | null> {
-  const reused = await recoveryHostSteps(host).reuseDisks({ vm: row.vm, source });
-  if (reused === null) return null;
-  row.reused = {
-    changedBytes: reused.changedBytes + (row.reused?.changedBytes ?? 0),
-    downloadedBytes: reused.downloadedBytes + (row.reused?.downloadedBytes ?? 0),
-  };
-  return reused.spec;
-}
-
-async function bringUp(
-  row: Row, host: HostName, planVm: PlanVm, beganAtMs: number,
-): Promise<FailureReport | null> {
-  const { vm } = row;
-  const { epoch, spec, unstarted: source } = await recoverySteps.readRecovered({ vm });
-  const step = { version: 1, vm, epoch } as const;
-  if (source !== null && await reuseDisks(row, host, source) === null) {
-    await restoreSteps(host).restoreVmFiles({ ...step, spec, source });
-  }
-  await restoreControlSteps.desire({ vm, desired: 'running' });
-  const { warnings } = await restoreSteps(host).startVm(step);
-  if (warnings !== undefined) row.warnings = warnings;
-  row.state = 'running';
-  const { checks, failure } = await checkHealth(host, vm, planVm);
-  row.checks = checks;
-  if (failure === null) [row.state, row.achievedRtoMs] = ['healthy', Date.now() - beganAtMs];
-  return failure;
 }

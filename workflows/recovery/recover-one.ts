@@ -1,0 +1,51 @@
+/** The steps of a recovery that concern one VM on its new host. */
+import type { FailureReport } from '../../contracts/failures.ts';
+import type { HostName } from '../../contracts/identity.ts';
+import { mappedSegment, type PlanVm, type RecoveryPlan } from '../../contracts/recovery/plan.ts';
+import { restoredSpec, type PointSource } from '../../contracts/recovery/restore.ts';
+import type { VmSpec } from '../../contracts/runner.ts';
+import { restoreControlSteps, restoreSteps } from '../step-options.ts';
+import type { Candidate } from './claim.ts';
+import { checkHealth } from './plan-steps.ts';
+import { recoveryHostSteps, recoverySteps } from './recovery-steps.ts';
+
+export type Row = Candidate['row'];
+export interface Placed extends Candidate {
+  readonly host: HostName;
+  readonly spec: VmSpec;
+}
+
+export const recoveredSpec = (plan: RecoveryPlan, spec: VmSpec): VmSpec =>
+  restoredSpec(spec, { nic: (nic) => ({ ...nic, segment: mappedSegment(plan, nic.segment) }) });
+
+/** Returns the spec of the disks that the host had kept, or null. */
+export async function reuseDisks(
+  row: Row, host: HostName, source: PointSource,
+): Promise<VmSpec | null> {
+  const reused = await recoveryHostSteps(host).reuseDisks({ vm: row.vm, source });
+  if (reused === null) return null;
+  row.reused = {
+    changedBytes: reused.changedBytes + (row.reused?.changedBytes ?? 0),
+    downloadedBytes: reused.downloadedBytes + (row.reused?.downloadedBytes ?? 0),
+  };
+  return reused.spec;
+}
+
+export async function bringUp(
+  row: Row, host: HostName, planVm: PlanVm, beganAtMs: number,
+): Promise<FailureReport | null> {
+  const { vm } = row;
+  const { epoch, spec, unstarted: source } = await recoverySteps.readRecovered({ vm });
+  const step = { version: 1, vm, epoch } as const;
+  if (source !== null && await reuseDisks(row, host, source) === null) {
+    await restoreSteps(host).restoreVmFiles({ ...step, spec, source });
+  }
+  await restoreControlSteps.desire({ vm, desired: 'running' });
+  const { warnings } = await restoreSteps(host).startVm(step);
+  if (warnings !== undefined) row.warnings = warnings;
+  row.state = 'running';
+  const { checks, failure } = await checkHealth(host, vm, planVm);
+  row.checks = checks;
+  if (failure === null) [row.state, row.achievedRtoMs] = ['healthy', Date.now() - beganAtMs];
+  return failure;
+}
