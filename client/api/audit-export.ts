@@ -5,13 +5,16 @@ import { join } from 'node:path';
 import type { AuditHead } from '../../contracts/api/audit.ts';
 import { CodedError } from '../../contracts/failures.ts';
 import { openCheckpoint } from '../../lib/audit/checkpoint.ts';
+import { listSegments, readStart, segmentDir } from '../../lib/audit/segments.ts';
 import { auditFiles, linesOfFile, verifyLines } from '../../lib/audit/verify.ts';
 import { readInputText } from '../../lib/input-file.ts';
 import { assertEmptyFolder } from '../ledger/backup.ts';
 import type { ApiCaller } from './api-caller.ts';
 
-async function* linesOfServer(api: ApiCaller, size: number): AsyncGenerator<Buffer> {
-  for (let from = 0; from < size; from += 1_000) {
+async function* linesOfServer(
+  api: ApiCaller, first: number, size: number,
+): AsyncGenerator<Buffer> {
+  for (let from = first; from < size; from += 1_000) {
     const { lines } = await api.call<{ lines: string[] }>(
       `GET /v1/audit/lines?from=${from}&limit=${Math.min(1_000, size - from)}`);
     yield* lines.map((line) => Buffer.from(line));
@@ -27,8 +30,10 @@ export async function exportAudit(api: ApiCaller, dir: string): Promise<AuditHea
   await writeFile(join(dir, auditFiles.verifierKey), `${head.verifierKey}\n`);
   const file = await open(join(dir, auditFiles.log), 'wx');
   const signed = openCheckpoint(head.checkpoint, head.verifierKey);
-  await verifyLines(linesOfServer(api, signed.size), [signed],
-    (line) => file.write(`${line.toString()}\n`)).finally(() => file.close());
+  const { start } = head;
+  await verifyLines(linesOfServer(api, start?.size ?? 0, signed.size), [signed],
+    { start, onLine: (line) => file.write(`${line.toString()}\n`) }).finally(() => file.close());
+  if (start !== undefined) await writeFile(join(dir, auditFiles.start), JSON.stringify(start));
   return head;
 }
 
@@ -37,25 +42,47 @@ const headOf = (dir: string): Omit<AuditHead, 'size'> => ({
   verifierKey: readInputText(join(dir, auditFiles.verifierKey)).trim(),
 });
 
+/** The folder of a server has closed segments before its own records. */
+const partsOf = (dir: string): string[] =>
+  [...listSegments(dir).map((first) => segmentDir(dir, first)), dir];
+
+async function* linesOfFolder(dir: string): AsyncGenerator<Buffer> {
+  for (const path of partsOf(dir).map((part) => join(part, auditFiles.log))) {
+    if (!existsSync(path)) throw new CodedError('audit/damaged', `${path} is missing`);
+    let byteCount = 0;
+    for await (const line of linesOfFile(path)) {
+      byteCount += line.length + 1;
+      yield line;
+    }
+    if ((await stat(path)).size > byteCount) {
+      throw new CodedError('audit/damaged', `unsigned data follows the records of ${path}`);
+    }
+  }
+}
+
 /**
- * Verifies a server's log or an export. `since` is an earlier export: its key is the trusted one,
- * and its checkpoint must be a prefix. Failure: audit/damaged.
+ * Verifies a server's log, an export or a segment. `since` is an earlier export or segment: its key
+ * is the trusted one, and its checkpoint must be a prefix. Failure: audit/damaged.
  */
 export async function verifyAudit(source: ApiCaller | string, since?: string) {
-  const isExport = typeof source === 'string';
-  const head = isExport ? headOf(source) : await source.call<AuditHead>('GET /v1/audit/checkpoint');
+  const isFolder = typeof source === 'string';
+  const head = isFolder ? { ...headOf(source), start: readStart(partsOf(source)[0]!) }
+    : await source.call<AuditHead>('GET /v1/audit/checkpoint');
   const earlier = since === undefined ? head : headOf(since);
   const { verifierKey } = earlier;
   const signed = openCheckpoint(head.checkpoint, verifierKey);
-  const path = isExport ? join(source, auditFiles.log) : '';
-  if (isExport && !existsSync(path)) throw new CodedError('audit/damaged', `${path} is missing`);
-  let byteCount = 0;
+  const trusted = openCheckpoint(earlier.checkpoint, verifierKey);
+  const first = head.start?.size ?? 0;
+  // Whoever has shortened the log would cause this too, so it is no mere input error.
+  if (since !== undefined && trusted.size < first) {
+    throw new CodedError('audit/damaged', `records ${trusted.size} to ${first - 1} are in neither `
+      + 'log; if they were archived, verify each archived segment --since the one before it');
+  }
   const { size } = await verifyLines(
-    isExport ? linesOfFile(path) : linesOfServer(source, signed.size),
-    [signed, openCheckpoint(earlier.checkpoint, verifierKey)],
-    (line) => { byteCount += line.length + 1; });
-  if (size > signed.size || (isExport && (await stat(path)).size > byteCount)) {
+    isFolder ? linesOfFolder(source) : linesOfServer(source, first, signed.size),
+    [signed, trusted], { start: head.start });
+  if (size > signed.size) {
     throw new CodedError('audit/damaged', `unsigned data follows ${signed.size} signed records`);
   }
-  return { ...signed, verifierKey };
+  return { ...signed, verifierKey, first };
 }

@@ -35,9 +35,14 @@ export const auditRecord = z.object({
 export type AuditRecord = z.infer<typeof auditRecord>;
 export type NewRecord = Omit<AuditRecord, 'index' | 'atMs'>;
 
+/** The first `size` records, as the roots of their complete subtrees, the largest first. */
+export const treeStart = z.object({ size: z.int().min(0), subtrees: z.array(z.string()).max(53) });
+export type TreeStart = z.infer<typeof treeStart>;
+
 export const auditHead = z.object({
   size: z.int(), checkpoint: z.string().describe('A C2SP signed checkpoint'),
   verifierKey: z.string(),
+  start: treeStart.optional().describe('Stands in for the records that were archived'),
 }).meta({ id: 'AuditHead' });
 export type AuditHead = z.infer<typeof auditHead>;
 

@@ -1,6 +1,7 @@
 /** The RFC 9162 Merkle tree of a log, and its checkpoints in the C2SP signed-note format. */
 import { createPublicKey, hash, sign, verify } from 'node:crypto';
 import type { KeyObject } from 'node:crypto';
+import type { TreeStart } from '../../contracts/api/audit.ts';
 import { CodedError } from '../../contracts/failures.ts';
 
 const sha256 = (...parts: Uint8Array[]): Buffer => hash('sha256', Buffer.concat(parts), 'buffer');
@@ -8,8 +9,21 @@ const nodeHash = (left: Buffer, right: Buffer): Buffer => sha256(Buffer.of(1), l
 
 /** Keeps only the roots of the complete subtrees, one for each set bit of the size. */
 export class MerkleTree {
-  size = 0;
-  readonly #subtrees: Buffer[] = [];
+  size: number;
+  readonly #subtrees: Buffer[];
+
+  /** Failure: audit/damaged for a start that no tree has. */
+  constructor({ size, subtrees }: TreeStart = { size: 0, subtrees: [] }) {
+    this.size = size;
+    this.#subtrees = subtrees.map((root) => Buffer.from(root, 'base64'));
+    const isWhole = subtrees.length === size.toString(2).replaceAll('0', '').length
+      && this.#subtrees.every(({ length }) => length === 32);
+    if (!isWhole) throw new CodedError('audit/damaged', `no tree of ${size} records starts so`);
+  }
+
+  start(): TreeStart {
+    return { size: this.size, subtrees: this.#subtrees.map((root) => root.toString('base64')) };
+  }
 
   add(leaf: Uint8Array): void {
     let node = sha256(Buffer.of(0), leaf);

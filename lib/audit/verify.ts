@@ -1,12 +1,14 @@
 /** Checks the lines of an audit log against signed checkpoints. */
 import { createReadStream } from 'node:fs';
+import type { TreeStart } from '../../contracts/api/audit.ts';
 import { CodedError } from '../../contracts/failures.ts';
 import { MerkleTree } from './checkpoint.ts';
 import type { Checkpoint } from './checkpoint.ts';
 
 /** The files of a log's folder, on the server and in an export. */
-export const auditFiles =
-  { log: 'log.jsonl', checkpoint: 'checkpoint', verifierKey: 'verifier-key' } as const;
+export const auditFiles = {
+  log: 'log.jsonl', checkpoint: 'checkpoint', verifierKey: 'verifier-key', start: 'start',
+} as const;
 
 /** The exact bytes of each complete line. */
 export async function* linesOfFile(path: string): AsyncGenerator<Buffer> {
@@ -20,18 +22,29 @@ export async function* linesOfFile(path: string): AsyncGenerator<Buffer> {
   }
 }
 
-/** Returns the tree of all lines. Failure: audit/damaged, unless each checkpoint is a prefix. */
+/**
+ * Returns the tree of `start` and the lines that follow it. Failure: audit/damaged, unless each
+ * checkpoint is a prefix that reaches `start`.
+ */
 export async function verifyLines(
   lines: AsyncIterable<Buffer>, checkpoints: readonly Checkpoint[],
-  onLine?: (line: Buffer) => unknown,
+  { start, onLine }: {
+    readonly start?: TreeStart | undefined; readonly onLine?: (line: Buffer) => unknown;
+  } = {},
 ): Promise<MerkleTree> {
-  const tree = new MerkleTree();
+  const tree = new MerkleTree(start);
+  if (checkpoints.some(({ size }) => size < tree.size)) {
+    throw new CodedError('audit/damaged', `it starts at record ${tree.size}, after its checkpoint`);
+  }
+  const compare = (): void => {
+    if (checkpoints.every(({ size, root }) => size !== tree.size || root === tree.root())) return;
+    throw new CodedError('audit/damaged', `the first ${tree.size} records are not as signed`);
+  };
+  compare();
   for await (const line of lines) {
     tree.add(line);
     await onLine?.(line);
-    if (checkpoints.some(({ size, root }) => size === tree.size && root !== tree.root())) {
-      throw new CodedError('audit/damaged', `the first ${tree.size} records are not as signed`);
-    }
+    compare();
   }
   const longer = checkpoints.find(({ size }) => size > tree.size);
   if (longer === undefined) return tree;

@@ -32,6 +32,15 @@ it('verifies its audit log, serves every field of it, and continues it', async (
   expect(await verifyAudit(at('continued'), at('audit'))).toMatchObject({ size: 15 });
 });
 
+it('closes its audit log into a segment, byte for byte', async () => {
+  cpSync(at('audit'), at('closed'), { recursive: true });
+  const log = await AuditLog.open(at('closed'), Date.now, 1_000);
+  await log.append({ via: 'api', actor: 'token:ci', action: 'labelHost', outcome: 'succeeded' });
+  await log.close();
+  expect(readFileSync(at('closed/segments/0000000000000000/log.jsonl'))).toEqual(readFileSync(at('audit/log.jsonl')));
+  expect(await verifyAudit(at('closed'), at('audit'))).toMatchObject({ size: 15 });
+});
+
 it('opens its ledger, with a project and its VM', async () => {
   const storage = await directoryStorage(at('ledger'));
   expect(await verifyLedger(storage)).toMatchObject({ problems: [], vmCount: 1, hostCount: 2 });

@@ -91,7 +91,7 @@ export function addAuditCommands(program: Command, context: Context): void {
   act(audit.command('export <dir>').description('copy the log and a checkpoint to an empty folder'),
     async (dir: string) => {
       const head = await (await exporting()).exportAudit(await apiOf(context), path(dir));
-      const lines = [`wrote ${head.size} records to ${dir}`];
+      const lines = [`wrote ${head.size - (head.start?.size ?? 0)} records to ${dir}`];
       return { exitCode: exitCodes.ok, fields: head, lines };
     });
   act(audit.command('verify [dir]').description('verify the server\'s log, or an export offline')
@@ -100,7 +100,8 @@ export function addAuditCommands(program: Command, context: Context): void {
     const fields = await (await exporting())
       .verifyAudit(dir === undefined ? await apiOf(context) : path(dir), since && path(since));
     return { exitCode: exitCodes.ok, fields, lines: [
-      `${fields.size} records are as signed by ${fields.verifierKey}`,
+      `${fields.size - fields.first} records are as signed by ${fields.verifierKey}`,
+      ...(fields.first === 0 ? [] : [`the ${fields.first} records before them are not here`]),
       ...(since ? [] : ['to detect a shortened or replaced log too, pass --since']),
     ] };
   });

@@ -2,20 +2,22 @@
 import { createPrivateKey, generateKeyPairSync } from 'node:crypto';
 import type { KeyObject } from 'node:crypto';
 import { existsSync, mkdirSync, readFileSync } from 'node:fs';
-import { open } from 'node:fs/promises';
-import type { FileHandle } from 'node:fs/promises';
+import { appendFile, open, stat } from 'node:fs/promises';
 import { join } from 'node:path';
-import type { AuditHead, AuditRecord, NewRecord } from '../../../contracts/api/audit.ts';
+import type {
+  AuditHead, AuditRecord, NewRecord, TreeStart,
+} from '../../../contracts/api/audit.ts';
 import { CodedError } from '../../../contracts/failures.ts';
-import { secretFileMode, writeFileAtomically } from '../../../lib/atomic-file.ts';
-import {
-  MerkleTree, openCheckpoint, signCheckpoint, verifierKeyOf,
-} from '../../../lib/audit/checkpoint.ts';
-import { auditFiles, linesOfFile, verifyLines } from '../../../lib/audit/verify.ts';
+import { secretFileMode } from '../../../lib/atomic-file.ts';
+import { MerkleTree, signCheckpoint, verifierKeyOf } from '../../../lib/audit/checkpoint.ts';
+import { listSegments, readStart, segmentDir } from '../../../lib/audit/segments.ts';
+import { auditFiles } from '../../../lib/audit/verify.ts';
 import { lockDirectory } from '../../group/ledger-log/directory-lock.ts';
+import { closeSegment, finishClosing, loadLines, readLines, store } from './segments.ts';
+import type { Lines } from './segments.ts';
 
-const store = (dir: string, name: string, data: string): Promise<void> =>
-  writeFileAtomically({ path: join(dir, name), data, mode: secretFileMode });
+/** About 75,000 records, which a start hashes in under a second. */
+const segmentBytesDefault = 16 * 1024 * 1024;
 
 /** The key is written last, so a log with a key always has a checkpoint. */
 async function openKey(dir: string, isEmpty: boolean): Promise<KeyObject> {
@@ -30,11 +32,12 @@ async function openKey(dir: string, isEmpty: boolean): Promise<KeyObject> {
 
 interface Parts {
   readonly dir: string;
-  readonly file: FileHandle;
   readonly key: KeyObject;
   readonly tree: MerkleTree;
-  /** Where each line starts, and where the last one ends. */
-  readonly offsets: number[];
+  /** The open segment. */
+  start: TreeStart;
+  lines: Lines;
+  readonly segmentBytes: number;
   readonly now: () => number;
   readonly unlock: () => Promise<void>;
 }
@@ -43,26 +46,31 @@ export class AuditLog {
   readonly #parts: Parts;
   #writing: Promise<unknown> = Promise.resolve();
   #batch: { readonly records: NewRecord[]; readonly written: Promise<void> } | null = null;
+  /** The closed segment that was read last. */
+  #closed: Lines | null = null;
+  /** Settles when `log.jsonl` is the file that `lines` describes. */
+  #closing: Promise<unknown> = Promise.resolve();
 
   private constructor(parts: Parts) {
     this.#parts = parts;
   }
 
-  /** Failure: audit/damaged, so that an altered log is never signed again. */
-  static async open(dir: string, now: () => number): Promise<AuditLog> {
+  /** Failure: audit/damaged, so that an altered open segment is never signed again. */
+  static async open(
+    dir: string, now: () => number, segmentBytes = segmentBytesDefault,
+  ): Promise<AuditLog> {
     mkdirSync(dir, { recursive: true, mode: 0o700 });
     const unlock = await lockDirectory(dir);
     const path = join(dir, auditFiles.log);
-    const file = await open(path, 'a+', secretFileMode);
     try {
-      const key = await openKey(dir, (await file.stat()).size === 0);
-      const note = readFileSync(join(dir, auditFiles.checkpoint), 'utf8');
-      const offsets = [0];
-      const tree = await verifyLines(linesOfFile(path), [openCheckpoint(note, verifierKeyOf(key))],
-        (line) => offsets.push(offsets.at(-1)! + line.length + 1));
-      return new AuditLog({ dir, file, key, tree, offsets, now, unlock });
+      await appendFile(path, '', { mode: secretFileMode });
+      const isNew = (await stat(path)).size === 0 && !existsSync(join(dir, auditFiles.start));
+      const key = await openKey(dir, isNew);
+      await finishClosing(dir, verifierKeyOf(key));
+      const loaded = await loadLines(dir, verifierKeyOf(key));
+      return new AuditLog({ dir, key, ...loaded, segmentBytes, now, unlock });
     } catch (error) {
-      await Promise.all([file.close(), unlock()]);
+      await unlock();
       throw error;
     }
   }
@@ -71,10 +79,20 @@ export class AuditLog {
     return this.#parts.tree.size;
   }
 
+  /** The index of the oldest record that has not been archived. */
+  get first(): number {
+    return listSegments(this.#parts.dir)[0] ?? this.#parts.start.size;
+  }
+
   head(): AuditHead {
-    const { tree, key } = this.#parts;
-    const checkpoint = signCheckpoint(tree, key);
-    return { size: tree.size, checkpoint, verifierKey: verifierKeyOf(key) };
+    const { dir, tree, key } = this.#parts;
+    const { first } = this;
+    const start =
+      first === this.#parts.start.size ? this.#parts.start : readStart(segmentDir(dir, first));
+    return {
+      size: tree.size, checkpoint: signCheckpoint(tree, key), verifierKey: verifierKeyOf(key),
+      ...(first > 0 && { start }),
+    };
   }
 
   /** Records that arrive during a write share the next one. Failure: audit/unreachable. */
@@ -92,11 +110,23 @@ export class AuditLog {
     return this.#batch.written;
   }
 
+  /** Leaves out archived records. Failure: audit/damaged for a closed segment that was altered. */
   async lines(from: number, until: number): Promise<string[]> {
-    const { file, offsets } = this.#parts;
-    const [start = 0, end = 0] = [from, until].map((index) => offsets[Math.min(index, this.size)]);
-    const { buffer } = await file.read(Buffer.alloc(Math.max(0, end - start)), { position: start });
-    return buffer.toString().split('\n').slice(0, -1);
+    const { dir, key } = this.#parts;
+    const closing = this.#closing;
+    await closing;
+    const { lines } = this.#parts;
+    const firsts = from >= lines.first ? [] : listSegments(dir).filter((one) => one < lines.first);
+    let found: string[] = [];
+    for (const [at, first] of firsts.entries()) {
+      if (first >= until || (firsts[at + 1] ?? lines.first) <= from) continue;
+      const segment = segmentDir(dir, first);
+      const closed = this.#closed = this.#closed?.first === first ? this.#closed
+        : (await loadLines(segment, verifierKeyOf(key))).lines;
+      found = found.concat(await readLines(segment, closed, from, until));
+    }
+    found = found.concat(await readLines(dir, lines, from, until));
+    return closing === this.#closing ? found : this.lines(from, until);
   }
 
   async records(from: number, until: number): Promise<AuditRecord[]> {
@@ -105,17 +135,42 @@ export class AuditLog {
 
   async close(): Promise<void> {
     await this.#writing;
-    await Promise.all([this.#parts.file.close(), this.#parts.unlock()]);
+    await this.#parts.unlock();
+  }
+
+  async #closeSegment(): Promise<void> {
+    const { dir, key, tree, start } = this.#parts;
+    const end = tree.start();
+    await closeSegment(dir, start, end, signCheckpoint(tree, key));
+    this.#parts.start = end;
+    this.#parts.lines = { first: end.size, offsets: [0] };
+  }
+
+  /** Drops what a crash or a failed write has left of a line, and appends the bytes. */
+  async #appendDurably(bytes: Buffer): Promise<void> {
+    const file = await open(join(this.#parts.dir, auditFiles.log), 'a', secretFileMode);
+    try {
+      const endsAt = this.#parts.lines.offsets.at(-1)!;
+      if ((await file.stat()).size > endsAt) await file.truncate(endsAt);
+      await file.appendFile(bytes);
+      await file.datasync();
+    } finally {
+      await file.close();
+    }
   }
 
   async #write(records: readonly NewRecord[]): Promise<void> {
-    const { dir, file, key, tree, offsets, now } = this.#parts;
+    const { dir, key, tree, now, segmentBytes } = this.#parts;
+    if (this.#parts.lines.offsets.at(-1)! >= segmentBytes) {
+      await this.#appendDurably(Buffer.alloc(0));
+      const closed = this.#closeSegment();
+      this.#closing = closed.catch(() => undefined);
+      await closed;
+    }
+    const { offsets } = this.#parts.lines;
     const lines = records.map((record, at) =>
       Buffer.from(`${JSON.stringify({ index: tree.size + at, atMs: now(), ...record })}\n`));
-    // Drops what a crash or a failed write has left of a line.
-    await file.truncate(offsets.at(-1));
-    await file.appendFile(Buffer.concat(lines));
-    await file.datasync();
+    await this.#appendDurably(Buffer.concat(lines));
     for (const line of lines) {
       tree.add(line.subarray(0, -1));
       offsets.push(offsets.at(-1)! + line.length);

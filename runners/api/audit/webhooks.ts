@@ -28,7 +28,7 @@ export async function webhookSenders(
   return config.webhooks.map(({ url, secretPath }) => {
     const signer = signerOf(secretPath);
     return async () => {
-      const from = Math.min(cursors.records.get(url) ?? 0, audit.size);
+      const from = Math.min(Math.max(cursors.records.get(url) ?? 0, audit.first), audit.size);
       const records = await audit.records(from, from + batchSize);
       for (const data of records.filter(isEvent)) {
         const [id, sentAt] = [`${origin}/${data.index}`, new Date()];
@@ -47,7 +47,8 @@ export async function webhookSenders(
         if (!response.ok) throw new Error(`${new URL(url).host} answered ${response.status}`);
         await cursors.update((next) => next.set(url, data.index + 1));
       }
-      if (records.length > 0) await cursors.update((next) => next.set(url, from + records.length));
+      const last = records.at(-1);
+      if (last !== undefined) await cursors.update((next) => next.set(url, last.index + 1));
     };
   });
 }

@@ -27,7 +27,8 @@ async function newestFirst(
   { services: { audit }, http }: Call, input: ReturnType<typeof listAudit.read>,
   isShown: (record: AuditRecord) => boolean,
 ): Promise<ResultOf<typeof listAudit>> {
-  const { cursor = audit.size, from = 0, actor, action } = input;
+  const { cursor = audit.size, actor, action } = input;
+  const from = Math.max(input.from ?? 0, audit.first);
   const until = Math.min(Number(cursor), audit.size);
   const start = Math.max(from, until - scanCountMax);
   const found: AuditRecord[] = [];
