@@ -8,9 +8,11 @@ import { commandIn } from './processes.ts';
 /** Node with these arguments, in a network namespace if one is named; its log is for `logged`. */
 export function startNode(
   argv: readonly string[], namespace: string | null = null,
+  environment: Readonly<Record<string, string>> = {},
 ): ChildProcessByStdio<null, Readable, null> {
   const [program = '', ...words] = commandIn(namespace, [process.execPath, ...argv]);
-  return spawn(program, words, { stdio: ['ignore', 'pipe', 'inherit'] });
+  const env = { ...process.env, ...environment };
+  return spawn(program, words, { stdio: ['ignore', 'pipe', 'inherit'], env });
 }
 
 /** Returns when it logs a line with this `msg`; throws when it ends instead. */
@@ -20,7 +22,8 @@ export async function logged(
   const lines = createInterface({ input: child.stdout });
   await new Promise<void>((resolve, reject) => {
     lines.on('line', (line) => {
-      if (JSON.parse(line).msg === msg) resolve();
+      // Temporal prints a banner.
+      if (line.startsWith('{') && JSON.parse(line).msg === msg) resolve();
     });
     child.once('exit', (code) =>
       reject(new Error(`${child.spawnargs.slice(1).join(' ')} ended with ${code}`)));

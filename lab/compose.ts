@@ -138,7 +138,7 @@ const temporalFor = ({ front, namespace }: LabTemporal, tls: TlsMaterial): Tempo
 const listenAt = (address: string, port: number): Endpoint => ({ address, port });
 
 /** Temporal's program: on PATH, or where the bootstrap has built it. */
-const temporalPath = (): string => {
+export const temporalPath = (): string => {
   const built = join(cacheDirectory, 'bin/temporal');
   return existsSync(built) ? built : 'temporal';
 };
