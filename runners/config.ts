@@ -158,6 +158,8 @@ const hostFields = z.strictObject({
   }).prefault({}),
   /** Whether migrations skip disk blocks that the target has in the VM's source image. */
   baseImages: z.boolean().default(true),
+  /** Days after which an unused image that came from another host is removed; null for never. */
+  fetchedImageDays: countField(1, 3_650, 30).nullable().default(30),
   /** A cache of source images that the hosts of a region share; null for none. */
   regionalCache: z.strictObject({
     /** The shared folder. */
@@ -366,6 +368,8 @@ export const controlConfig = z.strictObject({
     'a URL without a password, e.g. http://127.0.0.1:9090').nullable().default(null),
   /** Where the worker archives every drill's report; null leaves them to Temporal's retention. */
   drillReportDir: path.nullable().default(null),
+  /** Days for which it keeps them there; a plan's newest ten always stay. Null keeps all. */
+  drillReportDays: countField(1, 36_500, 400).nullable().default(400),
   /** Worker deployment version. After a change, running migrations stay on the old workers. */
   buildId: textField(/^[A-Za-z0-9._-]{1,64}$/,
     "1 to 64 letters, digits, '.', '_' and '-', in quotes, e.g. \"0.1.0\""),

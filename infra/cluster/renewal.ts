@@ -13,11 +13,13 @@ import { copyPair } from '../../lib/pki/own-certificate.ts';
 import { readConfig } from '../temporal/config-file.ts';
 import { keepBackedUp } from './backup/timer.ts';
 import { renewalConfig } from './service-config.ts';
+import { logFolderVariable, rotateServiceLogs } from './service-logs.ts';
 
 /** Gives at least twenty attempts in the last third of a certificate's life. */
 const checksPerLife = 60;
 const checkEveryMsMax = 600_000;
 const copyEveryMs = 5_000;
+const rotateEveryMs = 60_000;
 
 const { authority: endpoint, certificates, copies } = readConfig(renewalConfig);
 const logger = pino({ base: { process: 'renewal' }, timestamp: stdTimeFunctions.isoTime });
@@ -49,6 +51,12 @@ async function keepCopied({ from, to }: (typeof copies)[number]): Promise<never>
       lastReason = reason;
     }
   }
+}
+
+const logFolder = process.env[logFolderVariable];
+if (logFolder !== undefined) {
+  setInterval(() => void rotateServiceLogs(logFolder).catch((error: Error) =>
+    logger.error({ reason: error.message }, 'rotating the logs failed')), rotateEveryMs);
 }
 
 logger.info({ certificateCount: certificates.length }, 'ready');

@@ -23,6 +23,7 @@ import { ensureDefaultBridge, requireReachable, run, searchPath } from './detect
 import { configPath, defaultBridge } from './machine.ts';
 import type { Machine } from './machine.ts';
 import { adaptAppArmor, writeUnitSettings } from './unit-settings.ts';
+import { logFolderVariable } from './service-logs.ts';
 
 export type Service =
   'authority' | 'ledger' | 'temporal' | 'temporal-front' | 'control' | 'renewal' | 'runner' | 'api';
@@ -180,6 +181,7 @@ function detached(machine: Machine): Supervisor {
     const [program = '', ...args] = commandOf(service);
     const variables = valuesOf(template(service), 'Environment')
       .map((word) => word.split(/=(.*)/, 2) as [string, string]);
+    variables.push([logFolderVariable, layout.logs]);
     const log = openSync(logPath(service), 'a', secretFileMode);
     const child = spawn(program, args, {
       detached: true, cwd: '/', stdio: ['ignore', log, log],

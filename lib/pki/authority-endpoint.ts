@@ -22,6 +22,7 @@ import {
   describeCertificate, identityFileStem, issueCertificate, issuedPath, keyIdOf, lifeMsOf,
   listCertificates, openAuthority, readCertificate, signCertificate, subjectOf,
 } from './certificates.ts';
+import { removeExpired } from './issued-retention.ts';
 import type { CertificateRequest, IssuedCertificate, TlsMaterial } from './certificates.ts';
 import { renewAtMs } from './expiry.ts';
 import { redeemJoinToken } from './join-token.ts';
@@ -126,6 +127,8 @@ async function renew(records: Records, socket: TLSSocket): Promise<object> {
   if (isLogin(identity)) {
     throw new CodedError('input/invalid', 'a login is not renewed: run `novacron login` again');
   }
+  // The client's valid certificate shows that this machine's clock is not far ahead.
+  await removeExpired({ ...records, nowMs: records.now() });
   return { certPem: await currentCertificate(records, 'renew', key,
     { identity, addresses, validMs: lifeMsOf(old) }) };
 }

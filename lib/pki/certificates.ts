@@ -347,13 +347,17 @@ export function subjectAlternativeNames(
   return { identity, addresses: [...of('IP Address:'), ...of('DNS:')] };
 }
 
-/** All certificates that this authority has issued, oldest first. */
+/** All certificates that this authority has issued and still keeps, oldest first. */
 export async function listCertificates(dir: string): Promise<readonly IssuedCertificate[]> {
   await openAuthority(dir);
   const names = (await readdir(join(dir, 'issued'))).filter((name) => /\.(pem|crt)$/.test(name));
-  const all = await Promise.all(names.map(async (name) =>
-    describeCertificate(await readFile(join(dir, 'issued', name), 'utf8'))));
-  return all.toSorted((a, b) => a.notBeforeMs - b.notBeforeMs || a.serial.localeCompare(b.serial));
+  const all = await Promise.all(names.map((name) =>
+    readFile(join(dir, 'issued', name), 'utf8').then(
+      (pem) => [describeCertificate(pem)],
+      // The authority may just have removed an expired one.
+      (error: NodeJS.ErrnoException) => (error.code === 'ENOENT' ? [] : Promise.reject(error)))));
+  return all.flat()
+    .sort((a, b) => a.notBeforeMs - b.notBeforeMs || a.serial.localeCompare(b.serial));
 }
 
 /** Parses `role/name`; `input/invalid` lists the valid roles. */

@@ -2,14 +2,16 @@
 import { log } from '@temporalio/activity';
 import { codedActivities } from '../../activities/coded-activity.ts';
 import type { DrillControlActivities, DrillReport } from '../../contracts/recovery/drill.ts';
-import { writeReportFiles } from '../../lib/drill/report-files.ts';
+import { removeOldReports, writeReportFiles } from '../../lib/drill/report-files.ts';
 import { signReport } from '../../lib/drill/signature.ts';
 import type { ControlConfig } from '../config.ts';
 
-export type DrillReportSettings = Pick<ControlConfig, 'tls' | 'drillReportDir'>;
+export type DrillReportSettings = Pick<ControlConfig, 'tls' | 'drillReportDir'>
+  & Partial<Pick<ControlConfig, 'drillReportDays'>>;
 
 export const drillReportActivities = (
-  { tls, drillReportDir }: DrillReportSettings, onSigned?: (report: DrillReport) => void,
+  { tls, drillReportDir, drillReportDays = null }: DrillReportSettings,
+  onSigned?: (report: DrillReport) => void,
 ): DrillControlActivities => codedActivities<DrillControlActivities>({
   signDrillReport: async (report) => {
     const signature = await signReport(report, tls);
@@ -18,6 +20,10 @@ export const drillReportActivities = (
     // Failing here would lose the report altogether; Temporal still has it for its retention.
     await writeReportFiles(drillReportDir, { report, signature }).catch((error: unknown) =>
       log.error('the drill report was not archived', { drill: report.id, error: String(error) }));
+    if (drillReportDays === null) return signature;
+    const beforeMs = report.startedAtMs - drillReportDays * 86_400_000;
+    await removeOldReports(drillReportDir, report.plan.name, beforeMs).catch((error: unknown) =>
+      log.warn('old drill reports were not removed', { error: String(error) }));
     return signature;
   },
 });

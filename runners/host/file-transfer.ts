@@ -44,12 +44,15 @@ export async function connectToHost(
   });
 }
 
+export const etagOf = ({ size, ctimeMs }: { size: number; ctimeMs: number }): string =>
+  `${size}-${Math.floor(ctimeMs)}`;
+
 /** The headers identify the version of the file. */
 const senderTo = (response: ServerResponse, isCompressed: boolean): SendFile =>
   async (file, offset) => {
     const { size, blocks, ctimeMs } = await file.stat();
     response.writeHead(200, {
-      etag: `${size}-${Math.floor(ctimeMs)}`, 'image-bytes': size, 'allocated-bytes': blocks * 512,
+      etag: etagOf({ size, ctimeMs }), 'image-bytes': size, 'allocated-bytes': blocks * 512,
     }).flushHeaders();
     const data = file.createReadStream({ start: offset, autoClose: false, highWaterMark: mib });
     const encoder = isCompressed ? createZstdCompress({ chunkSize: mib }) : new PassThrough();

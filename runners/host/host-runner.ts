@@ -19,6 +19,7 @@ import { HostShutdown } from './vm/host-shutdown.ts';
 import { RestartBackoff } from './vm/lost-vms.ts';
 import type { PeerGreeter } from './migration/peer-link.ts';
 import { OfflineMigrations } from './offline/offline-migrations.ts';
+import { tidyImages } from './images/image-transfer.ts';
 import { OrphanSweep } from './vm/orphan-sweep.ts';
 import { OwnershipReconciler } from './vm/ownership-reconciler.ts';
 import { MigrationProbes } from './plan/migration-probes.ts';
@@ -60,6 +61,7 @@ export class HostRunner {
   #baselinesAskedMs = -Infinity;
   #timer: NodeJS.Timeout | null = null;
   #sweeping = false;
+  #imagesDueAtMs = 0;
   #leaving: Promise<void> | null = null;
   #isTmpfsShort = false;
   #isAtRest: (vm: VmName) => boolean = () => false;
@@ -185,6 +187,13 @@ export class HostRunner {
     void this.#sweep();
   }
 
+  /** Beside the sweep, because it waits for other hosts. */
+  #tidyImages(): void {
+    if (performance.now() < this.#imagesDueAtMs) return;
+    this.#imagesDueAtMs = performance.now() + 6 * 3_600_000;
+    void tidyImages(this.#context, Date.now());
+  }
+
   async #sweep(): Promise<void> {
     if (this.#sweeping) return;
     this.#sweeping = true;
@@ -206,6 +215,7 @@ export class HostRunner {
       await this.#tidyBaselines();
       await this.#watchMemory();
       await this.#orphans.run();
+      this.#tidyImages();
     } catch (error) {
       this.#context.log.error({ error: String(error) }, 'sweep failed');
     } finally {

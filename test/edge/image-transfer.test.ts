@@ -1,6 +1,8 @@
 /** Images travel from a core host's peer port to another host, through a link that breaks. */
 import { randomBytes } from 'node:crypto';
-import { mkdirSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import {
+  appendFileSync, existsSync, linkSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, symlinkSync, writeFileSync,
+} from 'node:fs';
 import { connect, createServer, type AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it, vi } from 'vitest';
@@ -8,7 +10,7 @@ import type { VmEntry } from '../../contracts/ownership.ts';
 import { mib } from '../../contracts/units.ts';
 import type { HostContext } from '../../runners/host/host-context.ts';
 import { ImageOffers } from '../../runners/host/images/image-offers.ts';
-import { fetchImages, imageServer, pendingImages } from '../../runners/host/images/image-transfer.ts';
+import { fetchImages, imageServer, pendingImages, tidyImages } from '../../runners/host/images/image-transfer.ts';
 import { servePeerLinks } from '../../runners/host/migration/peer-link.ts';
 import {
   asHost, control, facts, hostA, hostB, hostKey, joinHost, must, servedLedger, silent, spec, vm,
@@ -29,7 +31,8 @@ const content = Buffer.concat([randomBytes(12 * mib), Buffer.alloc(20 * mib)]);
 const imageOffers = new ImageOffers([images]);
 const contextOf = (name: typeof hostA) => ({
   ledger: served.as(asHost(name)), revoked: served.revoked, log: silent, imageOffers,
-  config: { name, tls: served.files(asHost(name)), imageDirectories: [images] },
+  config: { name, tls: served.files(asHost(name)), imageDirectories: [images], stateDir: served.dir, fetchedImageDays: 30 },
+  hypervisor: { list: async () => [] },
 }) as unknown as HostContext;
 const peers = await servePeerLinks({
   address: '127.0.0.1', port: 0, log: silent, tunnelSocket: null,
@@ -113,4 +116,33 @@ it('serves an offered image to that host only, with progress, until it is cancel
   await fetchImages(contextOf(hostA), { ...wanted, onProgress: (_, part) => parts.push(part) });
   expect(parts.at(-1)).toBe(1);
   expect(readFileSync(path).equals(content)).toBe(true);
+}, 60_000);
+
+it('removes a fetched image only if it is old, unused, unchanged and still at its origin', async () => {
+  const [small, origin, own] = ['small.raw', 'core/small.raw', 'mine.qcow2'].map((name) => join(images, name)) as [string, string, string];
+  writeFileSync(origin, 'x'.repeat(512));
+  const fetchSmall = async (): Promise<void> => {
+    writeFileSync(small, content.subarray(0, 512));
+    await imageOffers.activities().offerImages({ paths: [small], to: hostA });
+    rmSync(small);
+    await fetchImages(contextOf(hostA), { vm, imageSources: { [small]: hostB }, signal: new AbortController().signal });
+  };
+  const isKeptAfter = async (days: number): Promise<boolean> => {
+    await tidyImages(contextOf(hostA), Date.now() + days * 86_400_000);
+    return existsSync(small);
+  };
+  await fetchSmall();
+  expect(await isKeptAfter(29)).toBe(true);
+  for (const depend of [() => writeFileSync(own, 'QFI backed by small.raw'), () => symlinkSync(small, own)]) {
+    depend();
+    expect(await isKeptAfter(31)).toBe(true);
+    rmSync(own);
+  }
+  expect(await isKeptAfter(31)).toBe(false);
+  expect([existsSync(path), existsSync(origin)], 'a VM names one, and the other was not fetched').toEqual([true, true]);
+  for (const change of [() => appendFileSync(small, 'mine'), () => linkSync(small, own), () => appendFileSync(origin, 'newer')]) {
+    await fetchSmall();
+    change();
+    expect(await isKeptAfter(31)).toBe(true);
+  }
 }, 60_000);

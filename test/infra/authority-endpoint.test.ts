@@ -63,6 +63,14 @@ describe('renewal', () => {
     expect(await renew(old)).toMatchObject({ isRenewed: false, serial: renewed.serial });
   });
 
+  it('removes long-expired certificates, but no identity\'s newest and none that is listed as revoked', async () => {
+    const [gone, listed, recent, only] = [await aged(150), await aged(140), await aged(100), await aged(150, 'control')];
+    await revokeCertificates({ dir, of: { serial: listed.serial }, reason: 'test', nowMs: Date.now() - 130 * dayMs });
+    await renew(await aged(61));
+    const kept = new Set((await listCertificates(dir)).map(({ serial }) => serial));
+    expect([gone, listed, recent, only].map(({ serial }) => kept.has(serial))).toEqual([false, true, true, true]);
+  });
+
   it('waits for the last third, also if the client\'s clock is ahead', async () => {
     const old = await aged(59);
     expect((await renew(old)).isRenewed).toBe(false);

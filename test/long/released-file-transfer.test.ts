@@ -43,7 +43,7 @@ it.each([
   const contextOf = (name: HostName) => ({
     ledger: { readVm: async () => entry, listHosts: async () => [{ facts }] }, imageOffers: { has },
     hypervisor: { paths: () => ({ kernel }) }, revoked: served.revoked, log: silent,
-    config: { name, tls: served.files(asHost(name)), imageDirectories: [dir] },
+    config: { name, tls: served.files(asHost(name)), imageDirectories: [dir], stateDir: served.dir },
   }) as unknown as HostContext;
   const peers = await source.servePeerLinks({
     address: '127.0.0.1', port: 0, log: silent, greet: () => ({ code: 'link/lost', detail: '' }),

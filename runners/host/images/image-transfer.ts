@@ -14,13 +14,16 @@ import { isVmName, type HostName, type VmName } from '../../../contracts/identit
 import { limits } from '../../../contracts/limits.ts';
 import type { VmEntry } from '../../../contracts/ownership.ts';
 import { formatBytes } from '../../../contracts/units.ts';
-import { checkpointBytes, fileServer, receiveFile, requestFile } from '../file-transfer.ts';
+import {
+  checkpointBytes, etagOf, fileServer, receiveFile, requestFile,
+} from '../file-transfer.ts';
 import type { FileProtocol, SendFile } from '../file-transfer.ts';
 import type { HostContext } from '../host-context.ts';
 import type { SidePeers } from '../migration/peer-link.ts';
 import { VmMutex } from '../vm/vm-mutex.ts';
 import { imageRefused, requireImagePath, withSource } from '../../hypervisor/disk/source-image.ts';
 import { flushDirectory } from '../../hypervisor/durable-file.ts';
+import { noteFetched, removeUnusedImages, type ImageSweep } from './fetched-images.ts';
 
 const images: FileProtocol = { protocol: 'novacron-images', isCompressed: true };
 /** An offset behind the end of any image, which fetches only the headers. */
@@ -29,10 +32,22 @@ const endOffset = 10 ** 14;
 type Server = Pick<HostContext, 'ledger' | 'config' | 'imageOffers'>;
 type Fetcher = Pick<HostContext, 'ledger' | 'config' | 'revoked' | 'log'>;
 
-/** `GET /VM/OFFSET/PATH`. */
+/** Sends no data, and says nothing to a caller who does not know the version already. */
+async function confirmVersion(
+  config: Server['config'], etag: string, sourcePath: string, send: SendFile,
+): Promise<void> {
+  await withSource({ sourcePath, bytesMax: Infinity }, config.imageDirectories, async (file) => {
+    if (etagOf(await file.stat()) !== etag) throw new Error('another version');
+    await send(file, endOffset);
+  }).catch(() => { throw imageRefused(sourcePath, 'that version is not here'); });
+}
+
+/** `GET /VM/OFFSET/PATH`, or `GET /-/ETAG/PATH` to ask whether a version is still here. */
 async function serve(
   { ledger, config, imageOffers }: Server, from: HostName, url: string, send: SendFile,
 ): Promise<void> {
+  const [, etag, heldPath = ''] = /^\/-\/([\d-]+)(\/.+)$/.exec(url) ?? [];
+  if (etag !== undefined) return confirmVersion(config, etag, heldPath, send);
   const [, vm = '', offset = '', sourcePath = ''] = /^\/([^/]+)\/(\d{1,15})(\/.+)$/.exec(url) ?? [];
   const entry = isVmName(vm) ? await ledger.readVm(vm) : null;
   const isPending = entry?.owner === from && entry.pending?.imageHost === config.name
@@ -80,6 +95,7 @@ async function fetchImage(fetcher: Fetcher, wanted: Wanted): Promise<void> {
   fetcher.log.info({ path, from, offset }, 'fetching an image');
   const file = await open(partPath, held.size > 0 ? 'r+' : 'w', 0o644);
   try {
+    await noteFetched(fetcher.config, partPath, null);
     await file.truncate(offset);
     const response = await request(offset);
     const sizeBytes = Number(headers['image-bytes']);
@@ -95,6 +111,7 @@ async function fetchImage(fetcher: Fetcher, wanted: Wanted): Promise<void> {
   }
   await rename(partPath, path);
   await flushDirectory(directory);
+  await noteFetched(fetcher.config, path, { host: from, etag: headers.etag ?? '' });
 }
 
 /** VMs that share an image wait for one transfer. */
@@ -117,6 +134,15 @@ export async function fetchImages(
       });
   }
 }
+
+/** Applies the retention of fetched images. */
+export const tidyImages = (
+  context: Fetcher & Pick<ImageSweep, 'hypervisor'>, nowMs: number,
+): Promise<void> => removeUnusedImages({
+  ledger: context.ledger, log: context.log, config: context.config, hypervisor: context.hypervisor,
+  isHeldBy: (from, path, etag) => requestFile(context, images, { from, url: `/-/${etag}${path}` })
+    .then((response) => response.destroy().headers.etag === etag, () => false),
+}, nowMs);
 
 /** The sources of an edge host's pending VM. */
 export const pendingImages = ({ spec, pending }: VmEntry): ImageSources => Object.fromEntries(
