@@ -48,7 +48,7 @@ it('creates a VM apart from its peers, and refuses an address that is taken', as
 it('drains a host', async () => {
   const host = sampleHost(20);
   expect((await ownedBy(host)).length).toBeGreaterThanOrEqual(50);
-  expect(await cluster.run('host', 'drain', host)).toMatchObject({ ok: true });
+  expect(await cluster.run('host', 'drain', host, '--concurrency', '4', '--watch')).toMatchObject({ ok: true });
   expect(await ownedBy(host)).toEqual([]);
   await expectOrder(vmCount + 1);
 });
@@ -57,7 +57,7 @@ it('fails a host over', async () => {
   const host = sampleHost(40);
   expect((await ownedBy(host)).length).toBeGreaterThanOrEqual(50);
   await cluster.cutPower(host);
-  expect(await cluster.run('host', 'failover', host)).toMatchObject({ ok: true });
+  expect(await cluster.run('host', 'failover', host, '--watch')).toMatchObject({ ok: true });
   expect(await ownedBy(host)).toEqual([]);
   await expectOrder(vmCount + 1);
 });
