@@ -10,7 +10,7 @@ import { defaultCpuModel, defaultMachineType } from '../contracts/input/vm-defau
 import { limits } from '../contracts/limits.ts';
 import type { Ledger } from '../contracts/ownership.ts';
 import { rethrowOutdatedLedger } from '../contracts/outdated-ledger.ts';
-import { addressKeys } from '../contracts/vm-query.ts';
+import { addressKeys } from '../contracts/vm-index/query.ts';
 import { LedgerSteps } from './ledger-steps.ts';
 import { randomMac, refuseTakenAddresses } from './new-vm.ts';
 

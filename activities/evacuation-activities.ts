@@ -8,7 +8,7 @@ import type { GossipView } from '../contracts/gossip-view.ts';
 import type { HostName, MigrationId } from '../contracts/identity.ts';
 import type { SessionCommand } from '../contracts/migration.ts';
 import type { HostView, Ledger, VmEntry } from '../contracts/ownership.ts';
-import { hostKey } from '../contracts/vm-query.ts';
+import { hostKey } from '../contracts/vm-index/query.ts';
 import { readFleetAround } from '../placement/fleet-reads.ts';
 import { asOffline, hintedVm, placementHosts } from '../placement/fleet.ts';
 

@@ -11,7 +11,7 @@ import type { HostView, Ledger, VmEntry } from '../contracts/ownership.ts';
 import type { PlacementHost } from '../contracts/placement.ts';
 import { outlivesItsHost } from '../contracts/runner.ts';
 import type { LifecycleControlActivities } from '../contracts/vm-lifecycle.ts';
-import { hostKey } from '../contracts/vm-query.ts';
+import { hostKey } from '../contracts/vm-index/query.ts';
 import { readFleet, readFleetAround } from '../placement/fleet-reads.ts';
 import { placementHosts, placementVm } from '../placement/fleet.ts';
 import { placeVms } from '../placement/place.ts';

@@ -23,7 +23,7 @@ import type { HostView, Ledger, VmEntry } from '../contracts/ownership.ts';
 import type { PlacementHost } from '../contracts/placement.ts';
 import type { HostFacts, VmSpec } from '../contracts/runner.ts';
 import type { NewVmPlan } from '../contracts/vm-lifecycle.ts';
-import { addressKeys } from '../contracts/vm-query.ts';
+import { addressKeys } from '../contracts/vm-index/query.ts';
 import { readFleet } from '../placement/fleet-reads.ts';
 import { asOffline, describedVm, nowhere, placementHosts } from '../placement/fleet.ts';
 import type { LearnedModel } from '../placement/learned.ts';

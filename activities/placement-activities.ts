@@ -7,7 +7,7 @@ import type { PlacementHost, PlacementVm } from '../contracts/placement.ts';
 import { listedHostsMax } from '../contracts/placement/advice.ts';
 import type { AdviceActivities, Alternative } from '../contracts/placement/advice.ts';
 import type { RebalanceActivities, RebalancePlan } from '../contracts/placement/rebalance.ts';
-import { nameKey } from '../contracts/vm-query.ts';
+import { nameKey } from '../contracts/vm-index/query.ts';
 import { brokenRule } from '../placement/constraints.ts';
 import { readFleetAround, type Fleet } from '../placement/fleet-reads.ts';
 import { asOffline, hintedVm, placementHosts } from '../placement/fleet.ts';

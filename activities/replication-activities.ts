@@ -11,7 +11,7 @@ import type {
   ReplicationHostActivities, ReplicationStatus, TakenPoint,
 } from '../contracts/recovery/protection.ts';
 import { branchName } from '../contracts/recovery/repository.ts';
-import { groupKey } from '../contracts/vm-query.ts';
+import { groupKey } from '../contracts/vm-index/query.ts';
 import type { Steps } from './host-activities.ts';
 import { LedgerSteps } from './ledger-steps.ts';
 

@@ -8,7 +8,7 @@ import { isIsolatedSegment, restoreFeature } from '../contracts/recovery/restore
 import type { RestoreControlActivities } from '../contracts/recovery/restore.ts';
 import { sharedDisks } from '../contracts/runner.ts';
 import type { NicSpec, VmSpec } from '../contracts/runner.ts';
-import { addressKeys, nameKey } from '../contracts/vm-query.ts';
+import { addressKeys, nameKey } from '../contracts/vm-index/query.ts';
 import { readFleet } from '../placement/fleet-reads.ts';
 import { hostWith, placementHosts, placementVm, unloaded } from '../placement/fleet.ts';
 import { assess, byRank, describeMisses, placeVms } from '../placement/place.ts';

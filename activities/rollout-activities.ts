@@ -10,7 +10,7 @@ import { hostsText } from '../contracts/rollout/report.ts';
 import { claimKey, rolloutName } from '../contracts/rollout/rollout.ts';
 import type { HostConfiguration, RolloutActivities } from '../contracts/rollout/rollout.ts';
 import { settingsFeature } from '../contracts/rollout/settings.ts';
-import { hostKey } from '../contracts/vm-query.ts';
+import { hostKey } from '../contracts/vm-index/query.ts';
 import { lossFinder, refusal } from '../placement/filters.ts';
 import { readFleetAround } from '../placement/fleet-reads.ts';
 import { asOffline, placementHosts, placementVm } from '../placement/fleet.ts';

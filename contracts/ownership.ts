@@ -21,7 +21,7 @@ import type { RepositoryEntry } from './recovery/repository.ts';
 import type { HostProblem } from './host-health.ts';
 import type { HostFacts, VmSpec } from './runner.ts';
 import type { Reports } from './status/reports.ts';
-import type { HostLoad, VmKey } from './vm-query.ts';
+import type { HostLoad, VmKey } from './vm-index/query.ts';
 
 /** The record that source (Quiesced) and target (Ready) sign. Commit requires equal records. */
 export interface TransferRecord {
@@ -130,7 +130,7 @@ export interface VmForms {
 }
 
 export interface VmQuery<Form extends keyof VmForms> {
-  /** Only the VMs with one of these keys (vm-query.ts). Default: all. */
+  /** Only the VMs with one of these keys (vm-index/query.ts). Default: all. */
   readonly keys?: readonly VmKey[];
   readonly form?: Form;
 }
@@ -362,9 +362,9 @@ export interface Ledger {
   propose(events: readonly LedgerEvent[]): Promise<readonly Verdict[]>;
   /** Linearizable read; null for an unknown or deleted VM. */
   readVm(vm: VmName): Promise<VmEntry | null>;
-  listVms<Form extends keyof VmForms = 'whole'>(
+  readonly listVms: <Form extends keyof VmForms = 'whole'>(
     query?: VmQuery<Form>,
-  ): Promise<readonly VmForms[Form][]>;
+  ) => Promise<readonly VmForms[Form][]>;
   listHosts(options?: { readonly withLoad?: boolean }): Promise<readonly HostView[]>;
   listRepositories(): Promise<readonly RepositoryEntry[]>;
   migrationEnd(migration: MigrationId): Promise<MigrationEnd | null>;

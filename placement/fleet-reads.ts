@@ -1,6 +1,6 @@
 /** Reads what the placement of some VMs depends on, and no other VM. */
 import type { HostView, Ledger, VmEntry } from '../contracts/ownership.ts';
-import { peerKeys, type RuledSpec, type VmKey } from '../contracts/vm-query.ts';
+import { peerKeys, type RuledSpec, type VmKey } from '../contracts/vm-index/query.ts';
 
 export type FleetLedger = Pick<Ledger, 'listHosts' | 'listVms'>;
 

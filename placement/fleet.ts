@@ -17,7 +17,7 @@ import type { Labels } from '../contracts/placement/rules.ts';
 import { usesPolicies } from '../contracts/rollout/flags.ts';
 import { localDisks } from '../contracts/runner.ts';
 import type { VmSpec } from '../contracts/runner.ts';
-import type { HostLoad } from '../contracts/vm-query.ts';
+import type { HostLoad } from '../contracts/vm-index/query.ts';
 
 /** Share of a host's memory that is reserved for its kernel, runner and page cache. */
 const hostMemoryReserve = 0.1;

@@ -73,7 +73,7 @@ export async function verifyAudit(source: ApiCaller | string, since?: string) {
   const signed = openCheckpoint(head.checkpoint, verifierKey);
   const trusted = openCheckpoint(earlier.checkpoint, verifierKey);
   const first = head.start?.size ?? 0;
-  // Whoever has shortened the log would cause this too, so it is no mere input error.
+  // A log that was shortened on purpose looks the same, so it is no mere input error.
   if (since !== undefined && trusted.size < first) {
     throw new CodedError('audit/damaged', `records ${trusted.size} to ${first - 1} are in neither `
       + 'log; if they were archived, verify each archived segment --since the one before it');

@@ -1,8 +1,8 @@
 /** Filtered reads, which an older ledger answers with all its entries. */
 import { CodedError } from '../../contracts/failures.ts';
 import type { HostView, Ledger, VmEntry } from '../../contracts/ownership.ts';
-import { keysOf } from '../../contracts/vm-index-keys.ts';
-import { vmKeyLimits, type VmKey } from '../../contracts/vm-query.ts';
+import { keysOf } from '../../contracts/vm-index/entry-keys.ts';
+import { vmKeyLimits, type VmKey } from '../../contracts/vm-index/query.ts';
 import type { ClientRequest } from '../../lib/rpc/ledger-wire.ts';
 
 type Ask = (request: ClientRequest) => Promise<unknown[]>;

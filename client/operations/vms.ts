@@ -1,7 +1,7 @@
 /** VMs and their life cycle. */
 import { z } from 'zod';
 import * as json from '../../contracts/api/requests.ts';
-import { hostKey } from '../../contracts/vm-query.ts';
+import { hostKey } from '../../contracts/vm-index/query.ts';
 import * as resources from '../../contracts/api/resources.ts';
 import * as results from '../../contracts/api/results/index.ts';
 import { CodedError } from '../../contracts/failures.ts';

@@ -1,7 +1,7 @@
 /** The labels of hosts and VMs, and the placement rules of VMs. */
 import { z } from 'zod';
 import { CodedError } from '../../contracts/failures.ts';
-import { nameKey } from '../../contracts/vm-query.ts';
+import { nameKey } from '../../contracts/vm-index/query.ts';
 import type { HostName, VmName } from '../../contracts/identity.ts';
 import { checkInput } from '../../contracts/input/problems.ts';
 import { rethrowOutdatedLedger } from '../../contracts/outdated-ledger.ts';

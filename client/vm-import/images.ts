@@ -5,7 +5,7 @@ import { link, mkdir, open, readdir, rm } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import { pipeline } from 'node:stream/promises';
 import { CodedError } from '../../contracts/failures.ts';
-import { fileKey } from '../../contracts/vm-query.ts';
+import { fileKey } from '../../contracts/vm-index/query.ts';
 import { flushDirectory } from '../../lib/atomic-file.ts';
 import { readImageHeader } from '../../lib/image-format.ts';
 import type { ClientContext } from '../context.ts';

@@ -2,7 +2,7 @@
 import { mkdir, mkdtemp, open, rm } from 'node:fs/promises';
 import { basename, dirname, join, resolve } from 'node:path';
 import { isEdge } from '../../contracts/edge/host.ts';
-import { addressKeys } from '../../contracts/vm-query.ts';
+import { addressKeys } from '../../contracts/vm-index/query.ts';
 import { CodedError } from '../../contracts/failures.ts';
 import { hardwareNeeds, hardwareObstacle, macAddressesOf } from '../../contracts/guest/hardware.ts';
 import { parseVmRequest, type VmSpecInput } from '../../contracts/input/vm-request.ts';

@@ -15,7 +15,7 @@ import { hostProblems } from '../../contracts/host-health.ts';
 import { permitQueryCountMax } from '../../contracts/guest/volume-permit.ts';
 import { reconcileNameCountMax } from '../../contracts/ledger/restore.ts';
 import { namedVmCountMax } from '../../contracts/status/reports.ts';
-import { vmKeyLimits } from '../../contracts/vm-query.ts';
+import { vmKeyLimits } from '../../contracts/vm-index/query.ts';
 import { wireFailure } from './wire-failure.ts';
 
 export const wireVersion = 1;

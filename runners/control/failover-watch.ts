@@ -12,7 +12,7 @@ import { timing } from '../../contracts/limits.ts';
 import type { HostHeartbeat, Ledger, VmEntry } from '../../contracts/ownership.ts';
 import { outlivesItsHost } from '../../contracts/runner.ts';
 import type { LifecycleOutcome } from '../../contracts/vm-lifecycle.ts';
-import { hostKey, nameKey } from '../../contracts/vm-query.ts';
+import { hostKey, nameKey } from '../../contracts/vm-index/query.ts';
 import { runLifecycle } from '../../client/temporal/lifecycle.ts';
 
 const silentHosts = (hosts: readonly HostHeartbeat[]): ReadonlySet<string> => new Set(hosts

@@ -3,7 +3,7 @@ import { isEdge } from '../../contracts/edge/host.ts';
 import type { HostName, Identity } from '../../contracts/identity.ts';
 import type { VmEntry } from '../../contracts/ownership.ts';
 import type { RepositoryEntry } from '../../contracts/recovery/repository.ts';
-import { hostKey } from '../../contracts/vm-query.ts';
+import { hostKey } from '../../contracts/vm-index/query.ts';
 import type { LedgerState } from '../ownership/state.ts';
 
 /** Removes the cloud-init data, which often holds secrets, of a VM that is not this host's. */

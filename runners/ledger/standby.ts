@@ -8,7 +8,7 @@ import type { Logger } from 'pino';
 import type { SiteTenure, VmEntry } from '../../contracts/ownership.ts';
 import type { PlacementHost } from '../../contracts/placement.ts';
 import type { Standby } from '../../contracts/sites/ownership.ts';
-import { peerKeys } from '../../contracts/vm-query.ts';
+import { peerKeys } from '../../contracts/vm-index/query.ts';
 import type { SiteClient } from '../../client/site-client.ts';
 import { placementHosts, placementVm } from '../../placement/fleet.ts';
 import { assess } from '../../placement/place.ts';

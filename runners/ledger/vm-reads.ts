@@ -1,8 +1,8 @@
 /** The ledger's answers to filtered reads. */
 import { CodedError } from '../../contracts/failures.ts';
 import type { HostView, VmEntry, VmSummary } from '../../contracts/ownership.ts';
-import { vmSummaryOf } from '../../contracts/vm-index-keys.ts';
-import { isVmKey } from '../../contracts/vm-query.ts';
+import { vmSummaryOf } from '../../contracts/vm-index/entry-keys.ts';
+import { isVmKey } from '../../contracts/vm-index/query.ts';
 import type { LedgerCore } from './core.ts';
 
 /** Failure: ownership/outdated for a key of a newer client, which then reads all entries. */

@@ -8,7 +8,7 @@ import {
   hasSettings, inversePatch, patchedSettings, settingCountMax, type HostSettings,
 } from '../../contracts/rollout/settings.ts';
 import { outlivesItsHost } from '../../contracts/runner.ts';
-import { hostKey } from '../../contracts/vm-query.ts';
+import { hostKey } from '../../contracts/vm-index/query.ts';
 import type { Circumstances, Decision } from './decision.ts';
 import { decided, isGone, proposingHost, refused, repeated, wrongRole } from './decision.ts';
 import { canonicalJson } from './signing.ts';

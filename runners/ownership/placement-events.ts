@@ -6,7 +6,7 @@ import { isCloudName } from '../../contracts/cloud/places.ts';
 import type { LedgerEvent } from '../../contracts/ownership.ts';
 import { labelCountMax } from '../../contracts/placement/rules.ts';
 import { patchedSettings } from '../../contracts/rollout/settings.ts';
-import { peerKeys } from '../../contracts/vm-query.ts';
+import { peerKeys } from '../../contracts/vm-index/query.ts';
 import { cloudBreach, constraintsOf, hardBreach } from '../../placement/constraints.ts';
 import { placementHosts, placementVm } from '../../placement/fleet.ts';
 import type { Circumstances, Decision } from './decision.ts';

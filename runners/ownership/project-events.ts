@@ -5,7 +5,7 @@
 import { hostRulesOf, specsOf, usageOf } from '../../contracts/api/project.ts';
 import type { Amounts, ProjectEvent } from '../../contracts/api/project.ts';
 import type { LedgerEvent } from '../../contracts/ownership.ts';
-import { projectKey } from '../../contracts/vm-query.ts';
+import { projectKey } from '../../contracts/vm-index/query.ts';
 import type { Circumstances, Decision } from './decision.ts';
 import { decided, refused, repeated, visibleEntry, wrongRole } from './decision.ts';
 import { canonicalJson } from './signing.ts';

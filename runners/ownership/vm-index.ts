@@ -1,8 +1,8 @@
-/** The ledger's VMs by their keys (contracts/vm-query.ts), and the load of each host. */
+/** The ledger's VMs by their keys (contracts/vm-index/query.ts), and the load of each host. */
 import type { VmName } from '../../contracts/identity.ts';
 import type { HostEntry, VmEntry } from '../../contracts/ownership.ts';
-import { hostsOf, keysOf } from '../../contracts/vm-index-keys.ts';
-import { hostKey, type HostLoad, type VmKey } from '../../contracts/vm-query.ts';
+import { hostsOf, keysOf } from '../../contracts/vm-index/entry-keys.ts';
+import { hostKey, type HostLoad, type VmKey } from '../../contracts/vm-index/query.ts';
 import { loadOf } from '../../placement/fleet.ts';
 
 export interface VmLookup {

@@ -3,7 +3,7 @@ import { afterAll, beforeAll, expect, it } from 'vitest';
 import type { ClusterStatus } from '../../client/diagnosis/cluster-status.ts';
 import { connect } from '../../client/index.ts';
 import type { HostName } from '../../contracts/identity.ts';
-import { hostKey, nameKey } from '../../contracts/vm-query.ts';
+import { hostKey, nameKey } from '../../contracts/vm-index/query.ts';
 import { ScaleCluster } from '../../lab/bench/scale/cluster.ts';
 import { sampleHost, sampleSpec, sampleVm } from '../../lab/bench/scale/samples.ts';
 

@@ -8,7 +8,7 @@ import { CodedError } from '../../contracts/failures.ts';
 import type { MigrationId } from '../../contracts/identity.ts';
 import type { LedgerEvent } from '../../contracts/ownership.ts';
 import { gib } from '../../contracts/units.ts';
-import { addressKeys, hostKey, nameKey, type VmKey } from '../../contracts/vm-query.ts';
+import { addressKeys, hostKey, nameKey, type VmKey } from '../../contracts/vm-index/query.ts';
 import { sampleFacts, sampleHost, sampleSpec, sampleVm } from '../../lab/bench/scale/samples.ts';
 import { readFleetAround } from '../../placement/fleet-reads.ts';
 import { placementHosts, placementVm } from '../../placement/fleet.ts';

@@ -9,7 +9,7 @@ import { CodedError, failureReport, type FailureReport } from '../../../contract
 import type { VmName } from '../../../contracts/identity.ts';
 import type { StepInput } from '../../../contracts/migration.ts';
 import type { NicSpec } from '../../../contracts/runner.ts';
-import { hostKey } from '../../../contracts/vm-query.ts';
+import { hostKey } from '../../../contracts/vm-index/query.ts';
 import { findRepository } from '../../../lib/repository/registry.ts';
 import { markDirectory } from '../../../lib/repository/usability.ts';
 import { segmentPorts } from '../../segments.ts';

@@ -8,7 +8,7 @@ import { basename, join } from 'node:path';
 import { z } from 'zod';
 import { imagePathsOf } from '../../../contracts/edge/host.ts';
 import type { HostName } from '../../../contracts/identity.ts';
-import { fileKey } from '../../../contracts/vm-query.ts';
+import { fileKey } from '../../../contracts/vm-index/query.ts';
 import { secretFileMode, writeFileAtomically } from '../../../lib/atomic-file.ts';
 import type { HostContext } from '../host-context.ts';
 

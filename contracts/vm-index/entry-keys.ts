@@ -1,6 +1,6 @@
-/** The index keys and the short form of a VM's entry; see vm-query.ts. */
-import type { VmEntry, VmSummary } from './ownership.ts';
-import { groupKey, hostKey, nameKey, specKeys, type VmKey } from './vm-query.ts';
+/** The index keys and the short form of a VM's entry; see query.ts. */
+import type { VmEntry, VmSummary } from '../ownership.ts';
+import { groupKey, hostKey, nameKey, specKeys, type VmKey } from './query.ts';
 
 export const hostsOf = ({ owner, target, previous, diskHolder, cloudMove }: VmEntry): string[] =>
   [owner, target, previous, diskHolder, cloudMove?.to].flatMap((host) => host ?? []);

@@ -2,10 +2,10 @@
  * Filtered reads of the ledger's VMs. Each entry has index keys, and a query returns the entries
  * that have any of its keys. Keys only narrow a read: the reader still applies its exact condition.
  */
-import { macAddressesOf } from './guest/hardware.ts';
-import type { Labels } from './placement/rules.ts';
-import { parseRules } from './placement/rules.ts';
-import type { VmSpec } from './runner.ts';
+import { macAddressesOf } from '../guest/hardware.ts';
+import type { Labels } from '../placement/rules.ts';
+import { parseRules } from '../placement/rules.ts';
+import type { VmSpec } from '../runner.ts';
 
 /** A ledger that does not know a kind refuses the query. So a kind's meaning must never change. */
 const valueKinds =
