@@ -104,7 +104,8 @@ const fenced = { fence: 'the power is off', acceptLoss: true };
 
 let runCount = 0;
 async function run<Outcome>(type: string, input: object): Promise<Outcome> {
-  const handle = await env.client.workflow.start(type, { taskQueue: controlTaskQueue, workflowId: `run-${runCount += 1}`, args: [input] });
+  const handle = await env.client.workflow.start(type, {
+    taskQueue: controlTaskQueue, workflowId: `run-${runCount += 1}`, args: [{ ...input, throwOnFailure: false }] });
   const outcome = await handle.result() as Outcome;
   const { historyLength, historySize = 0 } = await handle.describe();
   // Temporal warns from 10,240 events and 10 MiB.
