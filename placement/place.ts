@@ -25,9 +25,16 @@ export interface Candidate {
 export const penalties =
   { loss: 2 ** 23, suspected: 2 ** 22, disk: 2 ** 21, cpu: 2 ** 20 } as const;
 
+/** A host has about 150 flags, and is compared once for every VM to be placed. */
+const flagSets = new WeakMap<readonly string[], ReadonlySet<string>>();
+
 /** Other hosts may fit as well: their preflight checks the flags that the guest really uses. */
-const hasAllFlags = (host: PlacementHost, source: PlacementHost | undefined): boolean =>
-  source === undefined || source.cpuFlags.every((flag) => host.cpuFlags.includes(flag));
+function hasAllFlags({ cpuFlags }: PlacementHost, source: PlacementHost | undefined): boolean {
+  if (source === undefined) return true;
+  const flags = flagSets.get(cpuFlags) ?? new Set(cpuFlags);
+  flagSets.set(cpuFlags, flags);
+  return source.cpuFlags.every((flag) => flags.has(flag));
+}
 
 /** The rules and the policy of one VM, prepared once for all hosts. */
 export function assess(vm: PlacementVm, hosts: readonly PlacementHost[]) {

@@ -27,7 +27,7 @@ const sound = [
   { module: 'VmRecovery', config: 'recovery_local', statesMin: 160_000 },
   { module: 'VmRecovery', config: 'recovery_witness', statesMin: 130_000 },
   { module: 'VmAutonomy', config: 'autonomy', statesMin: 10_000 },
-  { module: 'VmNames', config: 'names', statesMin: 1_000 },
+  { module: 'VmNames', config: 'names', statesMin: 90_000 },
   { module: 'VmShared', config: 'shared', statesMin: 200_000 },
   { module: 'VmVolume', config: 'volume', statesMin: 140_000 },
   { module: 'VmRestore', config: 'restore', statesMin: 600_000 },
