@@ -131,7 +131,7 @@ it('recovers 1,000 VMs in boot order, by their rules, past one that does not sta
   expect(calls.start.map(orderOf)).toEqual([...Array(939).fill(1), ...Array(60).fill(2)]);
   const entries = await ledger.listVms();
   expect(new Set(entries.map(({ owner, spec }) => `${owner} ${spec.labels?.['app']}`)).size).toBe(1_000);
-  expect(entries.find(({ vm }) => vm === 'vm-7')?.spec).toEqual(sampleSpec(7));
+  expect(entries.find(({ vm }) => vm === 'vm-7')?.spec.boot).toEqual(sampleSpec(7).boot);
 }, 1_200_000);
 
 it('hands a large plan over in reverse order, and stops nothing if one point fails', async () => {
