@@ -336,6 +336,8 @@ export const failures = {
     'See `novacron project list`.'),
   'project/refused': row('The project does not allow it', false, 'requester',
     'Stay within its settings, or ask an admin to change them with `novacron project set`.'),
+  'backup/cluster-alive': row("The cluster's control plane is still running", false, 'operator',
+    'Two ledgers could run a VM twice. To replace it, first run `novacron services stop` there.'),
   'backup/damaged': row('The cluster backup is damaged or incomplete', false, 'operator',
     'Copy it again, or use another: `novacron cluster backups` on any host lists them.'),
   'backup/key': row('The key does not open this cluster backup', false, 'operator',

@@ -5,7 +5,9 @@ import { CodedError } from '../../contracts/failures.ts';
 import type { HostClass, HostName } from '../../contracts/identity.ts';
 import { clusterKeyPath } from '../../infra/cluster/backup/cluster-key.ts';
 import { bridgeWarning } from '../../infra/cluster/bridge-choice.ts';
-import { configPath, defaultBridge, layoutOf, readMachine } from '../../infra/cluster/machine.ts';
+import {
+  configPath, defaultBridge, layoutOf, readMachine, requireNoOpenRestore,
+} from '../../infra/cluster/machine.ts';
 import type { Machine } from '../../infra/cluster/machine.ts';
 import type { InitFlags } from '../../infra/cluster/setup.ts';
 import { readBridges } from '../../lib/bridges.ts';
@@ -16,17 +18,23 @@ import { exitCodes } from '../exit-codes.ts';
 import { unaudited } from '../offer.ts';
 import { printable, type CommandResult } from '../output.ts';
 import { webSummary } from './api/web-summary.ts';
+import { adoptedSummary, restoredSummary, type Summary } from './rebuilt-summary.ts';
 
 // These load Temporal's client, which takes half a second.
 const loadSetup = () => import('../../infra/cluster/setup.ts');
 const loadServices = () => import('../../infra/cluster/services.ts');
 
 const pathOptions = ['dir', 'images', 'memoryDir', 'temporalCa', 'temporalCert', 'temporalKey',
-  'temporalApiKey', 'webCert', 'webKey'] as const;
+  'temporalApiKey', 'webCert', 'webKey', 'restore', 'keyFile'] as const;
 type Options = Omit<InitFlags, 'uidBase' | 'certificateLifeMs'>
-  & { readonly uidBase?: string; readonly certificateLife?: string };
+  & Source & { readonly uidBase?: string; readonly certificateLife?: string };
 
-function readFlags({ world }: Context, options: Options): InitFlags {
+interface Source {
+  readonly restore?: string;
+  readonly keyFile?: string;
+}
+
+function readFlags({ world }: Context, options: Options): InitFlags & Source {
   const { name, temporal, uidBase, certificateLife, systemd } = options;
   if (name !== undefined) readHostName(name);
   if (temporal !== undefined) readEndpoint({ text: temporal, option: '--temporal' });
@@ -59,6 +67,7 @@ interface Invitee {
   readonly host: HostName | null;
   readonly hostClass?: HostClass;
   readonly purpose: string;
+  readonly option?: string;
 }
 
 const anyHost: Invitee = { host: null, purpose: 'add one host' };
@@ -72,7 +81,7 @@ function inviteeOf({ edge, core }: TokenOptions): Invitee {
 
 async function invitation(
   { world }: Context, dir: string, endpoint: EndpointAddress,
-  { host, hostClass, purpose }: Invitee = anyHost, validMs = 3_600_000,
+  { host, hostClass, purpose, option = '' }: Invitee, validMs = 3_600_000,
 ): Promise<Pick<CommandResult, 'fields' | 'lines'>> {
   const { token, expiresAtMs } = await createJoinToken(
     { dir, host, hostClass, addresses: [], endpoint, nowMs: world.now(), validMs });
@@ -80,7 +89,7 @@ async function invitation(
   return {
     fields: { token, expiresAtMs },
     lines: [`To ${purpose}, run this on it as root before ${until}:`, '',
-      `  novacron join ${token}`],
+      `  novacron join ${token}${option}`],
   };
 }
 
@@ -120,11 +129,38 @@ async function configInUse({ world }: Context): Promise<string | null> {
   }
 }
 
+interface Founded extends Summary {
+  readonly machine: Machine;
+  readonly invitee: Invitee;
+}
+
+async function found(context: Context, options: Options): Promise<Founded> {
+  const [{ restore: backup, keyFile, ...flags }, report] =
+    [readFlags(context, options), reporter(context)];
+  if (backup !== undefined && keyFile !== undefined) {
+    const { restoreCluster } = await import('../../infra/cluster/restore/restore.ts');
+    const restored = await restoreCluster({ backup, keyFile }, flags, report);
+    const invitee = restored.hasMoved
+      ? { host: null, purpose: 'give each host the new address' } : anyHost;
+    return { machine: restored.machine, invitee, ...restoredSummary(restored) };
+  }
+  if ((backup ?? keyFile) !== undefined) {
+    throw new CodedError('input/invalid', 'pass both --restore and --key-file');
+  }
+  if (flags.adopt === true) {
+    const { adoptCluster } = await import('../../infra/cluster/restore/adopt.ts');
+    const adopted = await adoptCluster(flags, report);
+    const invitee = { host: null, purpose: 'adopt one host with its VMs', option: ' --adopt' };
+    return { machine: adopted.machine, invitee, ...adoptedSummary(adopted) };
+  }
+  const machine = await (await loadSetup()).initCluster(flags, report);
+  return { machine, invitee: anyHost, fields: {}, lines: [] };
+}
+
 async function init(context: Context, options: Options): Promise<CommandResult> {
-  const flags = readFlags(context, options);
-  const machine = await (await loadSetup()).initCluster(flags, reporter(context));
+  const { machine, invitee, ...origin } = await found(context, options);
   const { layout, host, authority } = machine;
-  const invite = await invitation(context, layout.state('authority'), authority);
+  const invite = await invitation(context, layout.state('authority'), authority, invitee);
   const operatorConfigPath = configPath(layout, 'operator');
   const keyPath = clusterKeyPath(layout);
   const isFound = await configInUse(context) === operatorConfigPath;
@@ -132,7 +168,10 @@ async function init(context: Context, options: Options): Promise<CommandResult> 
   const summary = await hostSummary(machine);
   return {
     exitCode: exitCodes.ok,
-    fields: { ...summary.fields, operatorConfigPath, keyPath, ...web.fields, ...invite.fields },
+    fields: {
+      ...summary.fields, operatorConfigPath, keyPath, ...web.fields, ...invite.fields,
+      ...origin.fields,
+    },
     lines: [
       `The cluster is running, with the host ${host.name} at ${host.address}.`,
       ...web.addresses, ...summary.lines,
@@ -140,7 +179,8 @@ async function init(context: Context, options: Options): Promise<CommandResult> 
         `  export NOVACRON_CONFIG=${shellWord(operatorConfigPath)}`],
       '', `Keep a copy of ${keyPath} off the cluster. Without it, the hourly backups`,
       'cannot be restored.',
-      ...web.signIn, '', ...invite.lines, '', '`novacron join-token` prints another join command.',
+      ...web.signIn, ...origin.lines, '', ...invite.lines, '',
+      '`novacron join-token` prints another join command.',
     ],
   };
 }
@@ -181,6 +221,7 @@ async function start(
   context: Context, options: Options, action: 'startServices' | 'restartServices',
 ): Promise<CommandResult> {
   const machine = await openMachine(context, options);
+  requireNoOpenRestore(machine.layout);
   const { servicesOf, [action]: begin } = await loadServices();
   const { awaitServices } = await import('../../infra/cluster/readiness.ts');
   await begin(machine);
@@ -235,12 +276,18 @@ export function addClusterCommands(program: Command, context: Context): void {
     .option('--temporal-ca <file>', "authority of Temporal's server certificate")
     .option('--temporal-cert <file>', 'client certificate for Temporal')
     .option('--temporal-key <file>', 'key of that certificate')
-    .option('--temporal-api-key <file>', 'file with an API key, as for Temporal Cloud'),
+    .option('--temporal-api-key <file>', 'file with an API key, as for Temporal Cloud')
+    .addOption(new Option('--restore <backup>', 'restore a cluster from this file or directory')
+      .conflicts(['adopt', 'certificateLife', 'api', 'temporal', 'temporalNamespace', 'temporalCa',
+        'temporalCert', 'temporalKey', 'temporalApiKey']))
+    .option('--key-file <file>', 'your copy of cluster.key, for --restore')
+    .option('--adopt', 'rebuild a cluster from its hosts, because there is no backup'),
   (options: Options) => init(context, options));
   act(withHostOptions(unaudited(program.command('join <token>')),
     'that of the route to the cluster')
     .description('add this machine to a cluster as a host; the token - is read from stdin')
-    .option('--edge', 'an edge host: only outbound connections, and may be offline for days'),
+    .option('--edge', 'an edge host: only outbound connections, and may be offline for days')
+    .option('--adopt', 'leave a cluster that is gone, and bring the VMs into this one'),
   (token: string, options: Options) => join(context, token, options));
   act(program.command('join-token').description('print a join command for one more host')
     .option('--valid <time>', 'at most 24h', '1h')

@@ -76,14 +76,15 @@ const founderChoices = z.object({
 export type FounderChoices = z.infer<typeof founderChoices>;
 
 /** `machine.json`. A repeated run reads it, and recreates from it whatever is missing. */
-const machineRecord = z.object({
+export const machineRecord = z.object({
   version: z.literal(1), host: hostChoices, founder: founderChoices.nullable(),
   cluster: clusterSettings, authority: endpointAddress,
 });
 export type MachineRecord = z.infer<typeof machineRecord>;
 export type Machine = MachineRecord & { readonly layout: Layout };
 
-export const configPath = ({ etc }: Layout, name: string): string => join(etc, `${name}.json`);
+export const configPath = ({ etc }: Pick<Layout, 'etc'>, name: string): string =>
+  join(etc, `${name}.json`);
 
 /** Exists from the first change of a restore or an adoption until it is complete. */
 export const restorePath = (layout: Layout): string => configPath(layout, 'restore');

@@ -35,10 +35,13 @@ import {
 } from './detect.ts';
 import type { HostFlags } from './detect.ts';
 import { asConfigured, changeableChoices, changeHost } from './host-changes.ts';
-import { layoutOf, ports, readMachine } from './machine.ts';
-import type { FounderChoices, Layout, Machine } from './machine.ts';
+import { layoutOf, ports, readMachine, requireNoOpenRestore } from './machine.ts';
+import type { FounderChoices, HostChoices, Layout, Machine } from './machine.ts';
 import { promoteHost } from './promotion.ts';
 import { awaitServices } from './readiness.ts';
+import {
+  changeCluster, followRestored, isAdoptionOpen, namesOtherMachine,
+} from './restore/rejoin.ts';
 import { startServices } from './services.ts';
 import {
   developmentServerFor, hasCredentials, prepareTemporal, storeCredentials,
@@ -51,6 +54,8 @@ type Report = (line: string) => void;
 
 export interface JoinFlags extends HostFlags {
   readonly dir?: string | undefined;
+  /** Consent to take the host and its VMs out of their cluster. */
+  readonly adopt?: boolean | undefined;
 }
 
 export interface InitFlags extends JoinFlags, TemporalCredentials, WebFlags {
@@ -63,7 +68,9 @@ export interface InitFlags extends JoinFlags, TemporalCredentials, WebFlags {
 const invalid = (detail: string): CodedError => new CodedError('input/invalid', detail);
 
 /** Checks the machine and returns its record, if an earlier run left one. */
-function begin(flags: InitFlags): { readonly layout: Layout; readonly known: Machine | null } {
+export function begin(
+  flags: InitFlags,
+): { readonly layout: Layout; readonly known: Machine | null } {
   requireRoot();
   requirePrograms();
   // Service users and VMs must be able to enter the new directories.
@@ -83,10 +90,14 @@ function begin(flags: InitFlags): { readonly layout: Layout; readonly known: Mac
 const record = ({ layout, ...choices }: Machine): Promise<void> =>
   writeConfig(layout, 'machine', choices);
 
+/** The runner would create its directory with this mode; VMs enter it but can't list it. */
+export function makeHostDirectory(layout: Layout): void {
+  mkdirSync(dirname(layout.state('host')), { recursive: true });
+  mkdirSync(layout.state('host'), { recursive: true, mode: 0o711 });
+}
+
 async function finish(machine: Machine, report: Report): Promise<Machine> {
-  // The runner would create its directory with this mode; VMs enter it but can't list it.
-  mkdirSync(dirname(machine.layout.state('host')), { recursive: true });
-  mkdirSync(machine.layout.state('host'), { recursive: true, mode: 0o711 });
+  makeHostDirectory(machine.layout);
   mkdirSync(machine.host.images, { recursive: true });
   await writeHostConfigs(machine);
   report(`starting the services ${machine.host.systemd ? 'with' : 'without'} systemd`);
@@ -126,7 +137,7 @@ async function ensureCredentials(
   await writeIfMissing(join(outDir, 'revoked.json'), list, publicFileMode);
 }
 
-function chooseFounder(flags: InitFlags): FounderChoices {
+export function chooseFounder(flags: InitFlags): FounderChoices {
   const { temporal = null, certificateLifeMs = defaultValidDays * 86_400_000 } = flags;
   checkLife(certificateLifeMs);
   if (temporal === null && hasCredentials(flags)) throw invalid('credentials need --temporal');
@@ -142,29 +153,9 @@ function chooseFounder(flags: InitFlags): FounderChoices {
   return { temporal, temporalNamespace, hasFront, certificateLifeMs, api: flags.api ?? true };
 }
 
-/** The first run's choices. Nothing that depends on them is written until Temporal has answered. */
-async function planCluster(layout: Layout, flags: InitFlags, report: Report): Promise<Machine> {
-  const founder = chooseFounder(flags);
+export function machineOf(layout: Layout, host: HostChoices, founder: FounderChoices): Machine {
   const { temporal, temporalNamespace: namespace, hasFront } = founder;
-  const host = await chooseHost(layout, flags, await detectAddress(), report);
   const at = (port: number) => ({ address: host.address, port });
-  await requireFreePorts(host.address, [ports.ledger, ports.authority, ports.temporalFront,
-    ...founder.api ? [ports.web, ports.webTemporalUi] : []]);
-  await requireFreePorts('127.0.0.1', [ports.ledgerMetrics, ports.controlMetrics,
-    ...temporal === null ? [...serverPorts(ports.temporal), ports.temporalUi] : [],
-    ...founder.api ? [ports.api] : []]);
-  const [dir, nowMs] = [layout.state('authority'), Date.now()];
-  await createAuthority({ dir, nowMs });
-  await storeCredentials(dir, flags);
-  if (temporal !== null) {
-    report(`preparing the namespace ${namespace} at ${temporal}`);
-    // The endpoint's certificate serves for a Temporal that trusts this authority.
-    const { certPath, keyPath, caPath } = await issueCertificate({
-      dir, identity: endpointIdentity, addresses: [], nowMs });
-    const target = { address: temporal, namespace };
-    await prepareTemporal(layout, hasFront ? { ...target, tls: null }
-      : temporalTargetOf(target, dir, { certPath, keyPath, caPath }));
-  }
   const address = temporal === null || hasFront ? addressText(at(ports.temporalFront)) : temporal;
   return {
     version: 1, layout, host, founder, authority: at(ports.authority),
@@ -172,19 +163,60 @@ async function planCluster(layout: Layout, flags: InitFlags, report: Report): Pr
   };
 }
 
+async function requireControlPorts({ host, founder }: Machine): Promise<void> {
+  await requireFreePorts(host.address, [ports.ledger, ports.authority, ports.temporalFront,
+    ...founder?.api ? [ports.web, ports.webTemporalUi] : []]);
+  await requireFreePorts('127.0.0.1', [ports.ledgerMetrics, ports.controlMetrics,
+    ...founder?.temporal === null ? [...serverPorts(ports.temporal), ports.temporalUi] : [],
+    ...founder?.api ? [ports.api] : []]);
+}
+
+/** Prepares an existing Temporal, with the credentials of the authority in `dir`. */
+async function reachTemporal(
+  { layout, founder }: Machine, dir: string, report: Report,
+): Promise<void> {
+  if (!founder?.temporal) return;
+  const target = { address: founder.temporal, namespace: founder.temporalNamespace };
+  report(`preparing the namespace ${target.namespace} at ${target.address}`);
+  // The endpoint's certificate serves for a Temporal that trusts this authority.
+  const { certPath, keyPath, caPath } = await issueCertificate({
+    dir, identity: endpointIdentity, addresses: [], nowMs: Date.now() });
+  await prepareTemporal(layout, founder.hasFront ? { ...target, tls: null }
+    : temporalTargetOf(target, dir, { certPath, keyPath, caPath }));
+}
+
+/** Throws unless a control plane with the authority in `dir` can start here. */
+export async function checkControlPlane(
+  machine: Machine, dir: string, report: Report,
+): Promise<void> {
+  await requireControlPorts(machine);
+  await reachTemporal(machine, dir, report);
+}
+
+/** The first run's choices. Nothing that depends on them is written until Temporal has answered. */
+async function planCluster(layout: Layout, flags: InitFlags, report: Report): Promise<Machine> {
+  const founder = chooseFounder(flags);
+  const host = await chooseHost(layout, flags, await detectAddress(), report);
+  const [machine, dir] = [machineOf(layout, host, founder), layout.state('authority')];
+  await requireControlPorts(machine);
+  await createAuthority({ dir, nowMs: Date.now() });
+  await storeCredentials(dir, flags);
+  await reachTemporal(machine, dir, report);
+  return machine;
+}
+
 /** The first backup creates the cluster key. The cluster works without it, so it only warns. */
-async function backUpOnce(machine: Machine, report: Report): Promise<void> {
+export async function backUpOnce(machine: Machine, report: Report): Promise<void> {
   if (await localStore(machine.layout).readNote() !== null) return;
   await takeBackup(machine, report).catch((error: unknown) =>
     report(`warning: no backup yet; run \`novacron cluster backup\`: ${reasonOf(error)}`));
 }
 
-/** Makes this machine a cluster of one, and returns when all its services work. */
-export async function initCluster(flags: InitFlags, report: Report): Promise<Machine> {
-  const { layout, known } = begin(flags);
-  checkWebFlags(flags, known?.founder?.api ?? flags.api ?? true);
-  const planned = known ?? await planCluster(layout, flags, report);
-  const { founder } = planned;
+/** Creates what the first machine lacks, and returns when all its services work. */
+export async function foundCluster(
+  planned: Machine, flags: InitFlags, report: Report,
+): Promise<Machine> {
+  const { layout, founder } = planned;
   if (founder === null) {
     throw invalid(`this machine has joined the cluster of ${planned.authority.address}`);
   }
@@ -201,22 +233,39 @@ export async function initCluster(flags: InitFlags, report: Report): Promise<Mac
   await writeFounderConfigs(machine, founder, temporalPath);
   await writeHostConfigs(machine);
   if (founder.api) await openWebAccess(machine, flags);
-  await finish(machine, report);
+  return finish(machine, report);
+}
+
+/** Makes this machine a cluster of one. */
+export async function initCluster(flags: InitFlags, report: Report): Promise<Machine> {
+  const { layout, known } = begin(flags);
+  requireNoOpenRestore(layout);
+  checkWebFlags(flags, known?.founder?.api ?? flags.api ?? true);
+  const planned = known ?? await planCluster(layout, flags, report);
+  const machine = await foundCluster(planned, flags, report);
   await backUpOnce(machine, report);
   return machine;
 }
 
-/**
- * Whether the machine has a valid certificate of the token's class. Throws if the token is for
- * another cluster.
- */
-async function isEnrolled(
-  { layout, host: { name } }: Machine, { fingerprint, hostClass }: JoinToken,
-): Promise<boolean> {
-  const { certPath, caPath } = materialOf(layout, { role: 'host', name });
-  if (existsSync(caPath) && (await openAuthority(dirname(caPath))).fingerprint !== fingerprint) {
-    throw invalid(`this machine belongs to another cluster as ${name}; see ${layout.etc}`);
+/** Why joining would take the machine out of its cluster; null if it would not. */
+async function departureOf(known: Machine, token: JoinToken): Promise<string | null> {
+  const { layout, host: { name } } = known;
+  const dir = credentialsDir(layout, 'host');
+  const own = existsSync(join(dir, 'ca.pem')) ? await openAuthority(dir) : null;
+  if (own === null ? isAdoptionOpen(known) : own.fingerprint !== token.fingerprint) {
+    return `this machine belongs to another cluster as ${name}; see ${layout.etc}`;
   }
+  if (known.founder !== null && namesOtherMachine(known, token)) {
+    return `this is the cluster's first machine, but the token is from ${token.address}`;
+  }
+  return null;
+}
+
+/** Whether the machine has a valid certificate of the token's class. */
+async function isEnrolled(
+  { layout, host: { name } }: Machine, { hostClass }: JoinToken,
+): Promise<boolean> {
+  const { certPath } = materialOf(layout, { role: 'host', name });
   if (!existsSync(certPath)) return false;
   const { notAfterMs, identity } = await readCertificate(certPath);
   return notAfterMs > Date.now() && (hostClass === undefined || hostClass === identity.hostClass);
@@ -259,7 +308,15 @@ export async function joinHost(text: string, given: JoinFlags, report: Report): 
   const found = begin(isPromotion ? { ...flags, address: undefined } : flags);
   const { known } = found;
   if (known === null) return finish(await enrol(token, found, flags, report), report);
-  if (!await isEnrolled(known, token)) await enrol(token, found, flags, report);
-  const machine = isPromotion ? await promoteHost(known, token, flags) : known;
+  requireNoOpenRestore(known.layout);
+  const departure = await departureOf(known, token);
+  if (departure !== null && flags.adopt !== true) {
+    throw invalid(`${departure}. If the token's cluster has replaced that one, add --adopt`);
+  }
+  const changes = departure !== null || (flags.adopt === true && isAdoptionOpen(known));
+  if (!changes && !await isEnrolled(known, token)) await enrol(token, found, flags, report);
+  const joined = changes ? await changeCluster(known, token, report)
+    : namesOtherMachine(known, token) ? await followRestored(known, token, report) : known;
+  const machine = isPromotion ? await promoteHost(joined, token, flags) : joined;
   return finish(await changeHost(machine, flags, report), report);
 }

@@ -17,7 +17,7 @@ import { hostName } from '../../contracts/identity.ts';
 import type { HostClass, HostName } from '../../contracts/identity.ts';
 import { publicFileMode, secretFileMode, writeFileAtomically } from '../atomic-file.ts';
 import {
-  enrolResponse, failureResponse, joinResponse, logoutResponse, renewResponse,
+  enrolResponse, failureResponse, followResponse, joinResponse, logoutResponse, renewResponse,
 } from '../rpc/authority-wire.ts';
 import type {
   AuthorityRequest, ClusterSettings, EndpointAddress, SharedFiles,
@@ -182,6 +182,13 @@ export async function joinCluster({ token, caPem, host, outDir, hostClass }: {
   }, joinResponse);
   return { ...await writeHostFiles(outDir, response), cluster, files };
 }
+
+/** Gives a restored authority a host's revocation list, and returns the cluster's settings. */
+export const followCluster = async (
+  { token, material, revoked }: { token: JoinToken; material: TlsMaterial; revoked: string },
+): Promise<ClusterSettings> => (await exchange(token, secureContextOptions(material),
+  { version: 1, kind: 'follow', id: token.id, secret: token.secret, revoked }, followResponse)
+).cluster;
 
 /**
  * Renews a certificate in place if it is due, and returns the one that the file then holds. Key,

@@ -25,10 +25,12 @@ import {
 import { removeExpired } from './issued-retention.ts';
 import type { CertificateRequest, IssuedCertificate, TlsMaterial } from './certificates.ts';
 import { renewAtMs } from './expiry.ts';
-import { redeemJoinToken } from './join-token.ts';
+import { checkJoinToken, redeemJoinToken } from './join-token.ts';
 import { apiIdentity, isLogin, loginKey, loginLifeMs } from './logins.ts';
+import { fileIfLost } from './record-gaps.ts';
 import {
-  createRevocationList, expiredKeptMs, openRevocationList, revokeCertificates, withAuthorityLock,
+  createRevocationList, expiredKeptMs, mergeRevocations, openRevocationList, revokeCertificates,
+  withAuthorityLock,
 } from './revocation.ts';
 import type { RevocationList } from './revocation.ts';
 import { handshakeTimeoutMs, linkFailure, secureContextOptions } from './tls.ts';
@@ -227,6 +229,17 @@ async function logout(records: Records, socket: TLSSocket, name: string): Promis
   return { revoked: (await trustFiles(dir)).revoked };
 }
 
+/** The token keeps a script that repeats an old command from leading a host back. */
+async function follow(
+  records: Records, socket: TLSSocket, request: Extract<AuthorityRequest, { kind: 'follow' }>,
+): Promise<object> {
+  const { dir, now, cluster = null } = records;
+  await checkJoinToken({ ...request, dir, keyId: clientOf(records, socket).keyId, nowMs: now() });
+  if (cluster === null) throw new CodedError('input/invalid', 'authority.json lacks `cluster`');
+  await mergeRevocations({ dir, packed: request.revoked, nowMs: now() });
+  return { cluster };
+}
+
 async function respond(
   options: EndpointOptions, revoked: RevocationList, socket: TLSSocket, message: unknown,
 ): Promise<object> {
@@ -234,7 +247,10 @@ async function respond(
     const { success, data: request, error } = authorityRequest.safeParse(message);
     if (!success) throw new CodedError('input/invalid', z.prettifyError(error));
     const read = async () => ({ ...options, revoked, issued: await listCertificates(options.dir) });
+    const shown = socket.authorized ? socket.getPeerX509Certificate() : undefined;
+    if (shown !== undefined) await fileIfLost(options.dir, shown);
     // A revocation takes the lock itself.
+    if (request.kind === 'follow') return await follow(await read(), socket, request);
     if (request.kind === 'logout') return await logout(await read(), socket, request.name);
     return await withAuthorityLock(options.dir, async () => {
       const records = await read();

@@ -83,17 +83,19 @@ export function parseJoinToken(token: string): JoinToken {
   }
 }
 
-/**
- * Checks a token and uses it up, unless `chooseHost` throws. Only the key that used it may use it
- * again, so that an interrupted join can be repeated. The caller holds the authority's lock.
- */
-export async function redeemJoinToken(
-  { dir, id, secret, keyId, nowMs }: {
-    readonly dir: string; readonly id: string; readonly secret: string; readonly keyId: string;
-    readonly nowMs: number;
-  },
-  chooseHost: (grant: TokenGrant) => string,
-): Promise<Omit<TokenGrant, 'host'> & { readonly host: string }> {
+interface ShownToken {
+  readonly dir: string;
+  readonly id: string;
+  readonly secret: string;
+  /** Only the key that used a token may use it again, so that a join can be repeated. */
+  readonly keyId: string;
+  readonly nowMs: number;
+}
+
+/** Throws `link/refused` unless the token is valid. */
+export async function checkJoinToken(
+  { dir, id, secret, keyId, nowMs }: ShownToken,
+): Promise<StoredToken> {
   const refuse = (why: string): CodedError => new CodedError('link/refused',
     `join token ${why}; create another with \`novacron join-token\``);
   const path = tokenPath(dir, id);
@@ -105,6 +107,15 @@ export async function redeemJoinToken(
     throw refuse('unknown or used');
   }
   if (token.expiresAtMs < nowMs) throw refuse('expired');
+  return token;
+}
+
+/** Checks a token and uses it up, unless `chooseHost` throws. The caller holds the lock. */
+export async function redeemJoinToken(
+  shown: ShownToken, chooseHost: (grant: TokenGrant) => string,
+): Promise<Omit<TokenGrant, 'host'> & { readonly host: string }> {
+  const { keyId } = shown;
+  const [token, path] = [await checkJoinToken(shown), tokenPath(shown.dir, shown.id)];
   const host = chooseHost(token);
   await writeFileAtomically({
     path: `${path}.used`, mode: secretFileMode,

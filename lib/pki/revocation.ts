@@ -18,6 +18,7 @@ import { identityUri } from '../../contracts/identity.ts';
 import type { Identity } from '../../contracts/identity.ts';
 import { publicFileMode, withLockFile, writeFileAtomically } from '../atomic-file.ts';
 import { listCertificates, openAuthority } from './certificates.ts';
+import { readGaps } from './record-gaps.ts';
 
 /** Certificates live at most 825 days: more revoked ones than this are a mistake. */
 const revokedCountMax = 100_000;
@@ -122,6 +123,11 @@ export interface RevocationRequest {
   readonly except?: readonly string[];
 }
 
+/** A restored authority must take the operator's word that it issued a serial. */
+const unrecorded = (dir: string, of: RevocationRequest['of']) =>
+  ('serial' in of && /^[4-7][0-9a-f]{31}$/i.test(of.serial) && readGaps(dir).length > 0
+    ? [{ serial: of.serial.toLowerCase(), identity: 'unknown' }] : []);
+
 /**
  * Revokes certificates and returns the newly revoked serials. A serial stands for its key, so
  * earlier and later renewals are revoked with it. Idempotent.
@@ -136,7 +142,9 @@ export async function revokeCertificates(
     const keyIds = new Set(issued.filter((one) => ('serial' in of
       ? one.serial === of.serial.toLowerCase()
       : identityUri(one.identity) === `novacron://${of.identity}`)).map(({ keyId }) => keyId));
-    const chosen = issued.filter((one) => keyIds.has(one.keyId) && !except.includes(one.serial));
+    const chosen = keyIds.size === 0 ? unrecorded(dir, of)
+      : issued.filter((one) => keyIds.has(one.keyId) && !except.includes(one.serial))
+        .map(({ serial, identity }) => ({ serial, identity: identityUri(identity) }));
     if (chosen.length === 0) {
       const what = 'serial' in of ? `serial ${of.serial}` : of.identity;
       throw new CodedError('input/invalid',
@@ -151,10 +159,37 @@ export async function revokeCertificates(
     const kept = entries.filter(({ serial }) => !expired.has(serial));
     // Later than the one before, also in the same millisecond or when the clock was set back.
     await writeRevoked(dir, Math.max(nowMs, issuedAtMs + 1), [
-      ...kept, ...fresh.map(({ serial, identity }) =>
-        ({ serial, identity: identityUri(identity), reason, atMs: nowMs })),
+      ...kept, ...fresh.map((one) => ({ ...one, reason, atMs: nowMs })),
     ]);
     return fresh.map(({ serial }) => serial);
+  });
+}
+
+/**
+ * Adds the entries of another of this authority's lists, which a restore has made it forget. The
+ * result is newer than both. Throws `input/invalid` if the authority did not sign that list.
+ */
+export async function mergeRevocations(
+  { dir, packed, nowMs }: { readonly dir: string; readonly packed: string; readonly nowMs: number },
+): Promise<void> {
+  const [{ caPem }, path] = [await openAuthority(dir), join(dir, 'revoked.json')];
+  const other = parseRevoked('a received revocation list', unpackRevocations(packed), caPem);
+  await withAuthorityLock(dir, async () => {
+    const own = parseRevoked(path, await readFile(path, 'utf8'), caPem);
+    const known = new Set(own.serials);
+    const lacking = other.entries.filter(({ serial }) => !known.has(serial));
+    if (lacking.length === 0 && other.issuedAtMs <= own.issuedAtMs) return;
+    // A key that was revoked then may have been renewed since.
+    const issued = await listCertificates(dir);
+    const keyOf = new Map(issued.map(({ serial, keyId }) => [serial, keyId]));
+    const byKey = new Map(lacking.map((entry) => [keyOf.get(entry.serial), entry]));
+    const renewed = issued.flatMap(({ serial, keyId }) => {
+      const entry = byKey.get(keyId);
+      return entry === undefined || known.has(serial) || other.serials.includes(serial)
+        ? [] : [{ ...entry, serial }];
+    });
+    await writeRevoked(dir, Math.max(nowMs, own.issuedAtMs + 1, other.issuedAtMs + 1),
+      [...own.entries, ...lacking, ...renewed]);
   });
 }
 

@@ -4,6 +4,7 @@
  *     enrol  join token and certificate request → certificate, CA certificate, revocation list
  *     join   the same, plus a host name         → the same, plus the cluster's settings
  *     renew  nothing; the TLS client certificate is the credential → certificate
+ *     follow from a host: join token and its revocation list → the cluster's settings
  *     login  from the API server: name, public key and life → as for join
  *     logout from the API server: name → revocation list
  */
@@ -55,6 +56,7 @@ export const authorityRequest = z.discriminatedUnion('kind', [
   z.strictObject({ ...enrolFields, kind: z.literal('enrol') }),
   z.strictObject({ ...enrolFields, kind: z.literal('join'), host: hostNameField }),
   z.strictObject({ version, kind: z.literal('renew') }),
+  z.strictObject({ version, kind: z.literal('follow'), ...tokenFields, revoked: z.string() }),
   z.strictObject({
     version, kind: z.literal('login'), name: z.string().max(40), publicKey: z.string().max(1_024),
     validMs: z.number(),
@@ -66,6 +68,7 @@ export type AuthorityRequest = z.infer<typeof authorityRequest>;
 export const renewResponse = z.object({ version, certPem: z.string() });
 export const enrolResponse = renewResponse.extend({ caPem: z.string(), revoked: z.string() });
 export const joinResponse = enrolResponse.extend({ cluster: clusterSettings, files: sharedFiles });
+export const followResponse = z.object({ version, cluster: clusterSettings });
 export const logoutResponse = z.object({ version, revoked: z.string() });
 export const failureResponse = z.object({
   version, failure: z.object({ code: z.string().refine(isFailureCode), detail: z.string() }),

@@ -48,10 +48,13 @@ function pathsIn(value: unknown, key = ''): string[] {
     ? Object.entries(value).flatMap(([name, one]) => pathsIn(one, name)) : [];
 }
 
+export const namedPaths = (config: unknown, folder: string): string[] =>
+  [...new Set(pathsIn(withAbsolutePaths(config, folder)))];
+
 function filesOutside(layout: Layout, origins: readonly string[]): Member[] {
   const named = referringConfigs.map((name) => configPath(layout, name))
     .filter((file) => statSync(file, { throwIfNoEntry: false }) !== undefined)
-    .flatMap((file) => pathsIn(withAbsolutePaths(readInputFile(file), dirname(file))));
+    .flatMap((file) => namedPaths(readInputFile(file), dirname(file)));
   return [...new Set(named)].filter((path) => !origins.some((dir) => isWithin(path, dir))
     && statSync(path, { throwIfNoEntry: false })?.isFile())
     .map((path) => ({ name: `outside${path}`, path }));

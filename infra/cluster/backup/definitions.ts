@@ -2,10 +2,13 @@
  * What only Temporal knows and a new one needs: schedules, and the workflows that never end. A
  * history is not saved, because an old one would repeat steps that have happened.
  */
+import { randomUUID } from 'node:crypto';
+import { readFile } from 'node:fs/promises';
 import type { Client } from '@temporalio/client';
 import { decodeArrayFromPayloads } from '@temporalio/common/lib/internal-non-workflow/index.js';
 import proto from '@temporalio/proto';
 import { z } from 'zod';
+import { grpcErrorOf, grpcStatus } from '../../../client/failure-of-error.ts';
 import { actionOfWorkflow } from '../../../client/scheduled-actions.ts';
 import { isTemporalError } from '../../../client/temporal/errors.ts';
 import { keepStandbyType, standbyMessages } from '../../../contracts/cloud/standby.ts';
@@ -14,14 +17,23 @@ import { describeRun } from '../../../contracts/run-description.ts';
 
 const { Schedule } = proto.temporal.api.schedule.v1;
 const endlessTypes = ['groupPoints', keepStandbyType];
-const grpcNotFound = 5;
 
-export const definitionsSchema = z.object({
+const definitionsSchema = z.object({
+  /** Differs in every Temporal. */
+  namespaceId: z.string(),
   /** Each is Temporal's message `Schedule` in base64, with its input still encrypted. */
   schedules: z.array(z.object({ name: z.string(), schedule: z.base64() })),
   workflows: z.array(z.object({ type: z.string(), workflowId: z.string(), input: z.unknown() })),
 });
-export type Definitions = z.infer<typeof definitionsSchema>;
+type Definitions = z.infer<typeof definitionsSchema>;
+
+const unless = (status: number) => (error: unknown): null => {
+  if (grpcErrorOf(error)?.code === status) return null;
+  throw error;
+};
+
+const namespaceIdOf = async ({ workflowService, options: { namespace } }: Client) =>
+  (await workflowService.describeNamespace({ namespace })).namespaceInfo?.id ?? '';
 
 async function readSchedules(client: Client): Promise<Definitions['schedules']> {
   const schedules: Definitions['schedules'] = [];
@@ -29,10 +41,7 @@ async function readSchedules(client: Client): Promise<Definitions['schedules']> 
     if (actionOfWorkflow(action?.workflowType) === undefined) continue;
     const found = await client.workflowService
       .describeSchedule({ namespace: client.options.namespace, scheduleId })
-      .catch((error: { code?: number }) => {
-        if (error.code === grpcNotFound) return null;
-        throw error;
-      });
+      .catch(unless(grpcStatus.notFound));
     if (!found?.schedule) continue;
     const bytes = Schedule.encode(found.schedule).finish();
     schedules.push({ name: scheduleId, schedule: Buffer.from(bytes).toString('base64') });
@@ -61,11 +70,22 @@ export async function readDefinitions(client: Client): Promise<Definitions> {
       workflows.push({ type, workflowId, input: await settingsOf(client, workflowId) });
     }
   }
-  return { schedules: await readSchedules(client), workflows };
+  const namespaceId = await namespaceIdOf(client);
+  return { namespaceId, schedules: await readSchedules(client), workflows };
 }
 
-/** Starts those that are not running, as they still are in a Temporal that has survived. */
-export async function startWorkflows(client: Client, { workflows }: Definitions): Promise<void> {
+/** Creates what is missing. A Temporal that has survived knows better, and is left alone. */
+export async function restoreDefinitions(client: Client, path: string): Promise<void> {
+  const { namespaceId, schedules, workflows } =
+    definitionsSchema.parse(JSON.parse(await readFile(path, 'utf8')));
+  if (await namespaceIdOf(client) === namespaceId) return;
+  const { namespace, identity } = client.options;
+  for (const { name: scheduleId, schedule } of schedules) {
+    await client.workflowService.createSchedule({
+      namespace, identity, scheduleId, requestId: randomUUID(),
+      schedule: Schedule.decode(Buffer.from(schedule, 'base64')),
+    }).catch(unless(grpcStatus.alreadyExists));
+  }
   for (const { type, workflowId, input } of workflows) {
     await client.workflow.start(type, {
       workflowId, taskQueue: controlTaskQueue, args: [input], ...describeRun(type, input),

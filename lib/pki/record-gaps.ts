@@ -1,0 +1,41 @@
+/**
+ * The times of which a restored authority has no records. It signed certificates then that are
+ * still in use, and files each when its holder shows it, so that it can be renewed and revoked.
+ */
+import { X509Certificate } from 'node:crypto';
+import { existsSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { z } from 'zod';
+import { publicFileMode, writeFileAtomically } from '../atomic-file.ts';
+import { describeCertificate, issuedPath, lifeMsOf, openAuthority } from './certificates.ts';
+
+const gapFile = z.object({
+  version: z.literal(1), gaps: z.array(z.object({ fromMs: z.number(), untilMs: z.number() })),
+});
+type Gap = z.infer<typeof gapFile>['gaps'][number];
+
+/** The lost machine's clock may have differed from this one's. */
+const marginMs = 3_600_000;
+const gapPath = (dir: string): string => join(dir, 'record-gaps.json');
+
+export const readGaps = (dir: string): readonly Gap[] => (existsSync(gapPath(dir))
+  ? gapFile.parse(JSON.parse(readFileSync(gapPath(dir), 'utf8'))).gaps : []);
+
+export const addGap = (dir: string, gap: Gap): Promise<void> => writeFileAtomically({
+  path: gapPath(dir), mode: publicFileMode,
+  data: `${JSON.stringify({ version: 1, gaps: [...readGaps(dir), gap] })}\n`,
+});
+
+/** Files a certificate if this authority signed it during a gap, and otherwise does nothing. */
+export async function fileIfLost(dir: string, certificate: X509Certificate): Promise<void> {
+  const gaps = readGaps(dir);
+  if (gaps.length === 0) return;
+  const { publicKey } = new X509Certificate((await openAuthority(dir)).caPem);
+  if (!certificate.verify(publicKey)) return;
+  const data = certificate.toString();
+  const issued = describeCertificate(data);
+  const [path, atMs] = [issuedPath(dir, issued), issued.notAfterMs - lifeMsOf(issued)];
+  const isLost = gaps.some(
+    ({ fromMs, untilMs }) => fromMs - marginMs <= atMs && atMs <= untilMs + marginMs);
+  if (isLost && !existsSync(path)) await writeFileAtomically({ path, data, mode: publicFileMode });
+}
