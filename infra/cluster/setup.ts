@@ -10,6 +10,7 @@ import { hostName } from '../../contracts/identity.ts';
 import { publicFileMode, writeFileAtomically } from '../../lib/atomic-file.ts';
 import { readBridges } from '../../lib/bridges.ts';
 import { createPayloadKeys } from '../../lib/codec/payload-keys.ts';
+import { giveToDirectoryOwner } from '../../lib/directory-owner.ts';
 import { fetchAuthority, joinCluster } from '../../lib/pki/authority-client.ts';
 import { endpointIdentity, readSharedFiles } from '../../lib/pki/authority-endpoint.ts';
 import {
@@ -226,7 +227,10 @@ export async function foundCluster(
   const dir = layout.state('authority');
   await createRevocationList({ dir, nowMs: Date.now() });
   const keysPath = join(dir, 'payload-keys.json');
-  if (!existsSync(keysPath)) await createPayloadKeys(keysPath, Date.now());
+  if (!existsSync(keysPath)) {
+    await createPayloadKeys(keysPath, Date.now());
+    await giveToDirectoryOwner(dir);
+  }
   for (const role of rolesOf(founder)) {
     await ensureCredentials(machine, role, founder.certificateLifeMs);
   }

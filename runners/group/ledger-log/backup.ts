@@ -13,6 +13,7 @@ import {
   assertEmptyFolder, readBackup, sha256Of, writeBackup,
 } from '../../../client/ledger/backup.ts';
 import type { RestoreCause } from '../../../contracts/ledger/restore.ts';
+import { giveToDirectoryOwner } from '../../../lib/directory-owner.ts';
 import { fence } from '../../ownership/restore/events.ts';
 import { timelineAfter } from '../../ownership/restore/history.ts';
 import { LedgerState, type StoredState } from '../../ownership/state.ts';
@@ -82,6 +83,7 @@ export async function restoreLedger({ from, stateDir, kind, nowMs, form = plainF
   await assertEmptyFolder(stateDir);
   const state = kind === 'complete' ? stored : rollBack(stored, nowMs);
   await form.begin(await directoryStorage(stateDir), state);
+  await giveToDirectoryOwner(stateDir);
   return manifest;
 }
 
@@ -92,6 +94,7 @@ export async function restoreEmptyLedger({ stateDir, nowMs, form = plainForm }: 
   await assertEmptyFolder(stateDir);
   const state = rollBack(new LedgerState(0).store(), nowMs, 'empty');
   await form.begin(await directoryStorage(stateDir), state);
+  await giveToDirectoryOwner(stateDir);
 }
 
 /** A state that is safe although decisions after it are lost. */

@@ -33,7 +33,7 @@ describeInLab('the loss of the first machine', () => {
     image = await tier.placeSmallGuest();
     await h1.run(`cp /etc/novacron/cluster.key /media; ${create('web', 'h2')}`);
     client = await tier.outsideClient();
-    writeFileSync(join(tier.media, 'small.json'), JSON.stringify({ name: 'small', memory: '192MiB', disks: [{ size: '1GiB' }] }));
+    writeFileSync(join(tier.media, 'small.json'), JSON.stringify({ name: 'small', memory: '192MiB', image }));
     secret = (await h1.run('novacron token create ci --role admin')).trim();
     await h1.run(`${create('moved', 'h2')}; ${create('gone', 'h3')}; novacron vm stop gone --grace 0
       ${create('home', 'h1')}; novacron vm stop home --grace 0
@@ -148,5 +148,13 @@ describeInLab('the loss of the first machine', () => {
     await expect.poll(() => owners(h2), soon).toEqual({ ...rightOwners, home: 'stopped on h1' });
     expect((await h1.attempt('systemctl is-enabled novacron-ledger')).stdout.trim()).toBe('disabled');
     await h2.run('novacron vm start home');
+  }, stepMsMax);
+
+  it("lets the ledger's user read what `group restore` wrote as root", async () => {
+    await h2.run(`novacron group backup --to /root/ledger; systemctl stop novacron-ledger; rm -r /var/lib/novacron-ledger/*
+      novacron group restore --ledger /etc/novacron/ledger.json --from /root/ledger --rolled-back`);
+    expect(await h2.run('find /var/lib/novacron-ledger ! -user novacron-ledger')).toBe('');
+    await h2.run('novacron services start');
+    await expect.poll(() => owners(h2), soon).toMatchObject(rightOwners);
   }, stepMsMax);
 });
