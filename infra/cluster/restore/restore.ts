@@ -8,7 +8,7 @@ import type { ApiToken } from '../../../contracts/api/access.ts';
 import { CodedError } from '../../../contracts/failures.ts';
 import { hostName, identityUri } from '../../../contracts/identity.ts';
 import { ledgerField } from '../../../contracts/input/fields.ts';
-import type { RestoreView } from '../../../contracts/ledger-restore.ts';
+import type { RestoreView } from '../../../contracts/ledger/restore.ts';
 import type { HostFacts } from '../../../contracts/runner.ts';
 import { parseBackupName } from '../../../contracts/status/cluster-backup.ts';
 import { BackupStore } from '../../../lib/cluster-backup/store.ts';

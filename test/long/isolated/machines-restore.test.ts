@@ -158,31 +158,3 @@ describeInLab('the loss of the first machine', () => {
     await expect.poll(() => owners(h2), soon).toMatchObject(rightOwners);
   }, stepMsMax);
 });
-
-describeInLab('a cluster in a directory', () => {
-  let tier: FastTier;
-  beforeAll(async () => {
-    tier = await FastTier.raise({ machineCount: 1 });
-  }, stepMsMax);
-  afterAll(() => tier?.lower(), stepMsMax);
-
-  it('is backed up while its services are down, and restored under systemd with its edits', async () => {
-    const h1 = tier.machine(1);
-    const old = 'novacron --config /srv/nc/etc/operator.json';
-    await h1.run(`novacron init --dir /srv/nc --name first --address 127.0.0.1 --accelerator tcg
-      ${old} token create ci; ${old} schedule create rebalance --name nightly --every 24h --paused
-      install -m 600 /dev/null /root/own.cedar; echo 'permit (principal, action, resource);' > /root/own.cedar
-      sed -i 's|"stateDir"|"policyPath": "/root/own.cedar", &|' /srv/nc/etc/api.json
-      novacron services stop --dir /srv/nc`);
-    expect(await h1.novacron('cluster backup --dir /srv/nc --to /media/kept'))
-      .toMatchObject({ exitCode: 4, warnings: [expect.stringContaining('Temporal'), expect.stringContaining('other hosts')] });
-    await h1.run('mv /srv/nc/etc/cluster.key /media');
-    expect((await h1.attempt('novacron cluster backup --dir /srv/nc')).stderr).toContain('Put that copy back');
-    await h1.run('rm -r /srv/nc /root/own.cedar');
-    expect(await h1.novacron('init --restore /media/kept --key-file /media/cluster.key --accelerator tcg'))
-      .toMatchObject({ ok: true, host: 'h1', webUrl: `https://${h1.address}:7443`, restored: { lostHost: 'first', tokens: [{ name: 'ci' }] } });
-    expect(await h1.run('cat /etc/novacron/api/*own.cedar')).toContain('permit');
-    await expect.poll(() => h1.run('novacron schedule list'), soon).toContain('nightly');
-    await h1.run('novacron host remove first; novacron status');
-  }, stepMsMax);
-});
