@@ -10,7 +10,8 @@ import type { SiteClient } from './site-client.ts';
 export type LedgerView = Pick<Ledger,
   'propose' | 'readVm' | 'listVms' | 'listHosts' | 'listRepositories' | 'migrationEnd' | 'close'
   | 'readReports'>
-  & Pick<LedgerKeeping, 'proveOwner' | 'takeBackup' | 'publishRevocations' | 'readRecords'>;
+  & Pick<LedgerKeeping,
+    'proveOwner' | 'takeBackup' | 'publishRevocations' | 'newerRevocations' | 'readRecords'>;
 
 /** All services that a client uses. Each connects on first use. */
 export interface Backend {

@@ -2,6 +2,7 @@
 import { readFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { Option, type Command } from 'commander';
+import { shareRevocations } from '../../client/ledger/authority-records.ts';
 import { CodedError } from '../../contracts/failures.ts';
 import { identityUri, type HostClass } from '../../contracts/identity.ts';
 import { createPayloadKeys, rotatePayloadKeys } from '../../lib/codec/payload-keys.ts';
@@ -122,7 +123,9 @@ Promise<CommandResult> {
     dir, of, reason: options.reason, nowMs: context.world.now() });
   const path = join(dir, 'revoked.json');
   // The authority's machine need not reach a ledger: what is revoked stays so.
-  const problem = await publishList(context, path).then(() => null, (error: unknown) =>
+  const share = async () =>
+    shareRevocations({ dir, ledger: await context.backend.ledger(), nowMs: context.world.now() });
+  const problem = await share().then(() => null, (error: unknown) =>
     (error instanceof CodedError ? `${error.code}: ${error.detail}` : String(error)));
   return done({ revoked: serials, isPublished: problem === null, problem }, [
     ...serials.length === 0 ? ['already revoked'] : serials.map((serial) => `revoked ${serial}`),

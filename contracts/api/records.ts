@@ -17,6 +17,8 @@ export const recordKinds = {
   login: ofApi(20_000),
   'sign-out': ofApi(20_000),
   'idempotency-key': ofApi(50_000),
+  revocation: { roles: ['operator', 'control'], countMax: 20_000 },
+  'used-join-token': { roles: ['control'], countMax: 20_000 },
   /** What has been imported from the files of API servers. */
   import: ofApi(100_000),
 } as const satisfies Record<string, KindRules>;

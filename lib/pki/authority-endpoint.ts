@@ -58,6 +58,10 @@ export interface EndpointOptions {
   /** Sent to hosts that join. Without it, only `novacron host join` works. */
   readonly cluster?: ClusterSettings | null;
   readonly onIssued?: (kind: AuthorityRequest['kind'], certificate: IssuedCertificate) => void;
+  /** Throws if another authority has redeemed the token for another key. */
+  readonly claimToken?: (token: { readonly id: string; readonly keyId: string }) => Promise<void>;
+  /** Awaited after a login was revoked. */
+  readonly onRevoked?: () => Promise<unknown>;
   readonly onRefused?: (error: Error, peerAddress: string | undefined) => void;
 }
 
@@ -175,6 +179,7 @@ async function enrol(
       refuseTakenName(records, request.host, keyId);
       return request.host;
     });
+  await records.claimToken?.({ id: request.id, keyId });
   // A machine may ask for less than its token grants, never for more.
   const asksForEdge = signing.subjectName.getField('OU').includes('edge');
   const identity: Identity = {
@@ -225,6 +230,7 @@ async function logout(records: Records, socket: TLSSocket, name: string): Promis
   if (issued.some(({ identity }) => identityUri(identity) === uri)) {
     await revokeCertificates(
       { dir, of: { identity: `operator/${name}` }, reason: 'the login ended', nowMs: now() });
+    await records.onRevoked?.();
   }
   return { revoked: (await trustFiles(dir)).revoked };
 }

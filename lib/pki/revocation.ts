@@ -8,6 +8,7 @@
  * details uses only `serials`.
  */
 import { sign, verify, createPrivateKey, X509Certificate } from 'node:crypto';
+import type { KeyObject } from 'node:crypto';
 import { existsSync, readFileSync, statSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -214,8 +215,11 @@ export interface RevocationList {
    * the authority did not sign it (nothing changes), and `host/files` if it can't be stored (it
    * applies until this process exits).
    */
-  take(packed: string): Promise<boolean>;
+  take(packed: string, check?: ListCheck): Promise<boolean>;
 }
+
+/** Throws to refuse a newer list. `key` is the authority's public key. */
+export type ListCheck = (serials: ReadonlySet<string>, key: KeyObject) => void;
 
 interface ListPlace {
   readonly path: string;
@@ -350,11 +354,12 @@ class FollowedFile implements RevocationList {
     return this.packedText ??= packRevocations(this.text);
   }
 
-  async take(packed: string): Promise<boolean> {
+  async take(packed: string, check?: ListCheck): Promise<boolean> {
     if (packed === this.packed()) return false;
     const text = unpackRevocations(packed);
     const next = parseRevoked('a received revocation list', text, this.caPem);
     if (next.issuedAtMs <= this.issuedAtMs()) return false;
+    check?.(new Set(next.serials), new X509Certificate(this.caPem).publicKey);
     this.hold(next, text);
     const path = this.place.keptPath ?? this.place.path;
     // One after the other, so that the newest is what stays.
@@ -368,3 +373,32 @@ class FollowedFile implements RevocationList {
     return true;
   }
 }
+
+/** The list in the authority's directory. */
+export async function readRevocations(dir: string): Promise<RevokedFile> {
+  const path = join(dir, 'revoked.json');
+  return parseRevoked(path, await readFile(path, 'utf8'), (await openAuthority(dir)).caPem);
+}
+
+/**
+ * Signs a new list if the authority's own lacks one of `entries`, or if the packed list `published`
+ * does and would win by its time.
+ */
+export const extendRevocations = ({ dir, entries, published, nowMs }: {
+  readonly dir: string; readonly entries: RevokedFile['entries'];
+  readonly published: string | null; readonly nowMs: number;
+}): Promise<void> => withAuthorityLock(dir, async () => {
+  const own = await readRevocations(dir);
+  const other = published === null ? own : parseRevoked(
+    "the ledger's list", unpackRevocations(published), (await openAuthority(dir)).caPem);
+  const lackedBy = ({ serials }: RevokedFile) => {
+    const known = new Set(serials);
+    return entries.filter(({ serial }) => !known.has(serial));
+  };
+  if (lackedBy(own).length + lackedBy(other).length === 0) return;
+  await writeRevoked(dir, Math.max(nowMs, own.issuedAtMs + 1, other.issuedAtMs + 1), [
+    ...own.entries,
+    ...lackedBy(own).map(({ serial, identity, reason, atMs }) =>
+      ({ serial, identity, reason, atMs })),
+  ]);
+});

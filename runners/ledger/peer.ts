@@ -25,8 +25,9 @@ import type { LedgerCore } from './core.ts';
 import type { LogKeepers } from './decision-log.ts';
 import { HostSession, type RestoreParts } from './host-session.ts';
 import { entryFor, repositoriesFor } from './host-sight.ts';
-import { recordsFor } from './record-reads.ts';
+import { recordsFor } from './records/record-reads.ts';
 import { liveBackupOf } from './live-backup.ts';
+import { isAuthority, keepsRevocations } from './records/revocation-guard.ts';
 import type { SiteMigrations } from './site-migrations.ts';
 import { hostsWithLoad, selectVms, summariesOf } from './vm-reads.ts';
 import type { PermitSigner } from './volume-permits.ts';
@@ -158,8 +159,9 @@ export class LedgerPeer {
       return [this.revoked.issuedAtMs() > message.thanMs ? this.revoked.packed() : null];
     }
     if (message.op === 'publish-revocations') {
-      this.assertOperator(message.op);
-      return [await this.revoked.take(message.list)];
+      if (!isAuthority(this.identity)) this.assertOperator(message.op);
+      const check = keepsRevocations(this.core.state, Date.now());
+      return [await this.revoked.take(message.list, check)];
     }
     if (message.op === 'report-health') {
       return [this.core.reportHealth(this.hostSession(message.op).host, message.problems)];

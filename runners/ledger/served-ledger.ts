@@ -12,7 +12,7 @@ import { LedgerCore, systemMoment } from './core.ts';
 import type { DeciderOptions } from './core.ts';
 import type { DecisionLog } from './decision-log.ts';
 import { LedgerGroup } from './ledger-group.ts';
-import { announceEveryMs, formatAnnouncement, MemberFormats } from './member-formats.ts';
+import { announceEveryMs, formatAnnouncement, MemberFormats } from './records/member-formats.ts';
 import { serveLedger } from './server.ts';
 import type { LedgerServer } from './server.ts';
 import { SiteLease } from './site-lease.ts';

@@ -310,6 +310,7 @@ function backendOf(on: Scene): Backend {
         migrationEnd: async (_: MigrationId) => null,
         proveOwner: async () => proofOf(on),
         takeBackup: async () => backupIn(on),
+        newerRevocations: async () => null,
         publishRevocations: async (packed) => {
           on.revocationLists.push(packed);
           return true;

@@ -8,7 +8,7 @@ import { recordKinds, recordLimits } from '../../contracts/api/records.ts';
 import { LedgerProcesses } from '../../lab/histories/ledger-processes.ts';
 import { backupLedger, restoreLedger } from '../../runners/group/ledger-log/backup.ts';
 import type { DecisionLog } from '../../runners/ledger/decision-log.ts';
-import { formatAnnouncement, MemberFormats } from '../../runners/ledger/member-formats.ts';
+import { formatAnnouncement, MemberFormats } from '../../runners/ledger/records/member-formats.ts';
 import { LedgerState } from '../../runners/ownership/state.ts';
 import { openLocalLedger } from '../../runners/testing/local-ledger.ts';
 import { asHost, control, hostA, servedLedger, type ServedLedger } from '../support/ledger-fixtures.ts';

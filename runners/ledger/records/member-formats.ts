@@ -2,9 +2,9 @@
  * Keeps records out of a group's log until every member can apply them. A member of release 0.2.0
  * would stop at the line after one, and an upgrade of one member at a time would lose its majority.
  */
-import { CodedError } from '../../contracts/failures.ts';
-import type { LedgerEvent } from '../../contracts/ownership.ts';
-import type { DecisionLog } from './decision-log.ts';
+import { CodedError } from '../../../contracts/failures.ts';
+import type { LedgerEvent } from '../../../contracts/ownership.ts';
+import type { DecisionLog } from '../decision-log.ts';
 
 /** The first format with records. */
 const recordsFormat = 2;

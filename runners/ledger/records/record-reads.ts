@@ -1,10 +1,10 @@
 /** Answers a request for records. */
-import { CodedError } from '../../contracts/failures.ts';
-import type { Identity } from '../../contracts/identity.ts';
-import { recordKinds } from '../../contracts/api/records.ts';
-import type { RecordKind, RecordQuery } from '../../contracts/api/records.ts';
-import { recordDenial } from '../ownership/record-events.ts';
-import type { LedgerState } from '../ownership/state.ts';
+import { CodedError } from '../../../contracts/failures.ts';
+import type { Identity } from '../../../contracts/identity.ts';
+import { recordKinds } from '../../../contracts/api/records.ts';
+import type { RecordKind, RecordQuery } from '../../../contracts/api/records.ts';
+import { recordDenial } from '../../ownership/record-events.ts';
+import type { LedgerState } from '../../ownership/state.ts';
 
 const isKnown = (of: string): of is RecordKind => Object.hasOwn(recordKinds, of);
 

@@ -1,0 +1,69 @@
+/** The authority's connection to the ledger, over which it keeps its revocations in step. */
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { Logger } from 'pino';
+import { failureOfError } from '../../client/failure-of-error.ts';
+import {
+  claimJoinToken, dropExpiredClaims, shareRevocations,
+} from '../../client/ledger/authority-records.ts';
+import { connectLedger } from '../../client/ledger/client.ts';
+import { readRecords } from '../../client/ledger/records.ts';
+import { endpointIdentity, type EndpointOptions } from '../../lib/pki/authority-endpoint.ts';
+import { identityFileStem } from '../../lib/pki/certificates.ts';
+import { createRevocationList, openRevocationList } from '../../lib/pki/revocation.ts';
+import type { ClusterSettings } from '../../lib/rpc/authority-wire.ts';
+
+const checkEveryMs = 2_000;
+/** Also without a change, because a ledger that moved has the records but no list. */
+const shareEveryMs = 60_000;
+
+interface Parts {
+  readonly dir: string;
+  readonly ledger: ClusterSettings['ledger'];
+  readonly log: Pick<Logger, 'warn'>;
+}
+
+export interface AuthorityLink extends Pick<EndpointOptions, 'claimToken' | 'onRevoked'> {
+  close(): Promise<void>;
+}
+
+/** It connects once the endpoint has issued its own certificate. */
+export async function linkToLedger({ dir, ledger: places, log }: Parts): Promise<AuthorityLink> {
+  const [stem, caPath] = [join(dir, identityFileStem(endpointIdentity)), join(dir, 'ca.pem')];
+  const path = await createRevocationList({ dir, nowMs: Date.now() });
+  const revoked = openRevocationList({ path, caPath });
+  const ledger = connectLedger(
+    { ...places, revoked, tls: { certPath: `${stem}.pem`, keyPath: `${stem}-key.pem`, caPath } });
+  const share = () => shareRevocations({ dir, ledger, nowMs: Date.now() });
+  let shared = { state: '', atMs: -Infinity };
+  const round = async (): Promise<void> => {
+    // No record has an empty name, so this reads only the revision.
+    const { revision } = await readRecords(ledger, { of: 'revocation', name: '' });
+    const next = { state: `${revision} ${revoked.issuedAtMs()}`, atMs: performance.now() };
+    if (next.state === shared.state && next.atMs - shared.atMs < shareEveryMs) return;
+    await share();
+    await dropExpiredClaims(ledger, Date.now());
+    shared = next;
+  };
+  const stopping = new AbortController();
+  const running = (async () => {
+    let lastCode: string | undefined;
+    while (await sleep(checkEveryMs, true, stopping).catch(() => false)) {
+      const failure = await round().then(() => undefined, failureOfError);
+      if (failure !== undefined && failure.code !== lastCode && !stopping.signal.aborted) {
+        log.warn(failure, 'the revocations are not in step with the ledger');
+      }
+      lastCode = failure?.code;
+    }
+  })();
+  return {
+    claimToken: (token) => claimJoinToken(ledger, token),
+    // The caller publishes the list too, and learns of a failure then.
+    onRevoked: () => share().catch(() => undefined),
+    close: async () => {
+      stopping.abort();
+      await ledger.close();
+      await running;
+    },
+  };
+}

@@ -1,0 +1,94 @@
+/** Two authorities with one key and their own directories, on one real ledger. */
+import { cpSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { pino } from 'pino';
+import { expect, it, onTestFinished } from 'vitest';
+import { shareRevocations } from '../../client/ledger/authority-records.ts';
+import { connectLedger } from '../../client/ledger/client.ts';
+import { readRecords, writeRecord } from '../../client/ledger/records.ts';
+import { hostName, type Identity } from '../../contracts/identity.ts';
+import { linkToLedger } from '../../infra/cluster/authority-ledger.ts';
+import { enrolHost } from '../../lib/pki/authority-client.ts';
+import { serveAuthority } from '../../lib/pki/authority-endpoint.ts';
+import { createJoinToken, joinTokenPrefix, parseJoinToken } from '../../lib/pki/join-token.ts';
+import { openRevocationList, packRevocations, readRevocations, revokeCertificates } from '../../lib/pki/revocation.ts';
+import { asHost, hostA, hostB, servedLedger } from '../support/ledger-fixtures.ts';
+
+const operator: Identity = { role: 'operator', name: 'ann' };
+const dayMs = 86_400_000;
+
+async function twoAuthorities() {
+  const served = await servedLedger([operator, asHost(hostA), asHost(hostB)]);
+  onTestFinished(() => served.close());
+  const [one, two] = [join(served.dir, 'one'), join(served.dir, 'two')];
+  for (const dir of [one, two]) cpSync(join(served.dir, 'ca'), dir, { recursive: true });
+  const place = { address: '127.0.0.1', port: served.server.port, others: [] };
+  const ledger = connectLedger({ ...place, tls: served.files(operator), revoked: served.revoked });
+  onTestFinished(() => ledger.close());
+  return {
+    served, one, two, ledger,
+    revoke: async (dir: string, host: string, nowMs = Date.now()) =>
+      (await revokeCertificates({ dir, of: { identity: `host/${host}` }, reason: 'lost', nowMs }))[0]!,
+    share: (dir: string, nowMs = Date.now()) => shareRevocations({ dir, ledger, nowMs }),
+    inForce: () => served.revoked.revokedSerials().toSorted(),
+    serve: async (dir: string) => {
+      const link = await linkToLedger({ dir, ledger: place, log: pino({ level: 'silent' }) });
+      const endpoint = await serveAuthority({ dir, address: '127.0.0.1', port: 0, now: Date.now, ...link });
+      onTestFinished(async () => { await Promise.all([endpoint.close(), link.close()]); });
+      return { address: '127.0.0.1', port: endpoint.port };
+    },
+  };
+}
+
+it.each([0, 60_000, -60_000])('keeps both revocations when the second clock is %i ms ahead', async (aheadMs) => {
+  const { one, two, revoke, share, inForce } = await twoAuthorities();
+  const serials = [await revoke(one, hostA), await revoke(two, hostB, Date.now() + aheadMs)].toSorted();
+  await Promise.all([share(one), share(two, Date.now() + aheadMs)]);
+  expect(inForce()).toEqual(serials);
+  for (const dir of [one, two]) await share(dir);
+  expect([await share(one), await share(two)]).toEqual([false, false]);
+  for (const dir of [one, two]) expect((await readRevocations(dir)).serials.toSorted()).toEqual(serials);
+});
+
+it('refuses a later list that would undo a revocation', async () => {
+  const { one, two, revoke, share, inForce, ledger } = await twoAuthorities();
+  const serial = await revoke(one, hostA);
+  await share(one);
+  await revoke(two, hostB, Date.now() + 60_000);
+  await expect(ledger.publishRevocations(packRevocations(readFileSync(join(two, 'revoked.json'), 'utf8'))))
+    .rejects.toMatchObject({ code: 'ownership/refused', detail: expect.stringContaining(serial) });
+  expect(inForce()).toEqual([serial]);
+});
+
+it('ignores and removes a record that the authority did not sign, and one that has expired', async () => {
+  const { one, two, revoke, share, inForce, ledger } = await twoAuthorities();
+  const serial = await revoke(one, hostA);
+  await share(one);
+  const names = async () => (await readRecords(ledger, { of: 'revocation' })).records.map(({ name }) => name);
+  const { value } = (await readRecords<object>(ledger, { of: 'revocation' })).records[0]!;
+  await writeRecord(ledger, { of: 'revocation', name: 'abcd', value: { ...value, serial: 'abcd' }, ifVersion: 0 });
+  await share(two);
+  expect([inForce(), await names()]).toEqual([[serial], [serial]]);
+  await share(one, Date.now() + 900 * dayMs);
+  expect(await names()).toEqual([]);
+});
+
+it('lets a running authority publish its revocations and learn the other\'s', async () => {
+  const { one, two, revoke, serve, inForce } = await twoAuthorities();
+  await Promise.all([serve(one), serve(two)]);
+  const serial = await revoke(one, hostA);
+  const ofTwo = openRevocationList({ path: join(two, 'revoked.json'), caPath: join(two, 'ca.pem') });
+  await expect.poll(() => [inForce(), ofTwo.revokedSerials()], { timeout: 30_000 }).toEqual([[serial], [serial]]);
+}, 60_000);
+
+it('lets a token work once although both have it', async () => {
+  const { one, two, serve, served } = await twoAuthorities();
+  const endpoints = await Promise.all([serve(one), serve(two)]);
+  const { token } = await createJoinToken({ dir: one, host: hostName('h9'), addresses: [], endpoint: endpoints[0], nowMs: Date.now() });
+  cpSync(join(one, 'tokens'), join(two, 'tokens'), { recursive: true });
+  const outcomes = await Promise.all(endpoints.map((endpoint, at) => enrolHost({
+    token: joinTokenPrefix + Buffer.from(JSON.stringify({ ...parseJoinToken(token), ...endpoint })).toString('base64url'),
+    outDir: join(served.dir, `machine-${at}`),
+  }).then(() => 'joined', ({ code }) => code)));
+  expect(outcomes.toSorted()).toEqual(['joined', 'link/refused']);
+});
