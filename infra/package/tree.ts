@@ -77,7 +77,7 @@ export function stageRuntime({ tree, nativeDirectory }: TreeOptions): void {
   }
   stageDependencies(tree);
   stageNative({ tree, from: nativeDirectory });
-  cpSync(temporalFolder, join(tree, 'temporal'), { recursive: true });
+  cpSync(temporalFolder, join(tree, 'temporal'), { recursive: true, dereference: true });
   run(process.execPath, [join(import.meta.dirname, 'manuals.ts'), tree]);
   makeReadable(tree);
 }
