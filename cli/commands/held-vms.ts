@@ -1,5 +1,5 @@
 /** Prints what a restored ledger still waits for. */
-import type { RestoreView } from '../../contracts/ledger/restore.ts';
+import type { HeldVm, RestoreView } from '../../contracts/ledger/restore.ts';
 import { formatMillis } from '../../contracts/units.ts';
 import { exitCodes } from '../exit-codes.ts';
 import { table, type CommandResult } from '../output.ts';
@@ -13,6 +13,9 @@ function causeText(restore: NonNullable<RestoreView['restore']>, nowMs: number):
   }[restore.cause];
 }
 
+export const heldRow = ({ vm, waitsFor, conflict }: HeldVm): string[] =>
+  [vm, conflict === null ? waitsFor.join(', ') : `you: ${conflict}`];
+
 /** Exit code 9 while a VM is held. */
 export function reconcileResult(view: RestoreView, nowMs: number): CommandResult {
   const { restore, awaitedHosts, held } = view;
@@ -20,9 +23,8 @@ export function reconcileResult(view: RestoreView, nowMs: number): CommandResult
   const disputed = held.find(({ conflict }) => conflict !== null)?.vm;
   const lines = restore === null ? ['The ledger was never restored, and holds no VM.'] : [
     causeText(restore, nowMs),
-    ...held.length === 0 ? ['It holds no VM.'] : ['', ...table(['HELD VM', 'WAITS FOR'],
-      held.map(({ vm, waitsFor, conflict }) =>
-        [vm, conflict === null ? waitsFor.join(', ') : `you: ${conflict}`])), ''],
+    ...held.length === 0 ? ['It holds no VM.']
+      : ['', ...table(['HELD VM', 'WAITS FOR'], held.map(heldRow)), ''],
     ...awaitedHosts.length === 0 ? []
       : [`These hosts have not reported: ${awaitedHosts.join(', ')}.`],
     ...needed.length === 0 ? [] : ['Start their runners. If a host is off for good, run '

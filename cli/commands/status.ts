@@ -14,6 +14,7 @@ import { expiryState, expiryText } from '../../lib/pki/expiry.ts';
 import type { Context } from '../context.ts';
 import { exitCodes } from '../exit-codes.ts';
 import { table, type CommandResult } from '../output.ts';
+import { heldRow } from './held-vms.ts';
 
 /** Rows of one table; `--json` has them all. */
 const rowCountMax = 8;
@@ -64,7 +65,8 @@ function backupLines(backup: ReturnType<typeof backupOf>): string[] {
 function fieldsOf(status: ClusterStatus, nowMs: number) {
   const { parts, hosts, vms, migrations } = status;
   return {
-    parts, migrations, backup: status.backup ? backupOf(status.backup, nowMs) : null,
+    parts, migrations, held: status.held ?? [],
+    backup: status.backup ? backupOf(status.backup, nowMs) : null,
     problems: (hosts ?? []).flatMap(({ facts, problems = [] }) =>
       problems.map((one) => ({ host: facts.name, ...one }))),
     replication: (status.replication ?? []).toSorted((a, b) =>
@@ -107,6 +109,9 @@ export function statusResult(status: ClusterStatus, nowMs: number): CommandResul
       problems.map(({ host, check, problem }) => [host, check, problem]), 'status --json'),
     ...section(['VM', 'STATE', 'HOST'],
       (vms ?? []).map(({ vm, state, host }) => [vm, state, host ?? '-']), 'vm list'),
+    ...section(['HELD VM', 'WAITS FOR'], fields.held.map(heldRow), 'group reconcile'),
+    ...fields.held.length === 0 ? []
+      : ['The ledger was restored and holds these VMs: see `novacron group reconcile`'],
     ...section(['MIGRATING', 'FROM', 'TO', 'PHASE', 'DONE'], (migrations ?? []).map((one) => [
       one.vm, one.source ?? '-', one.target ?? '-', one.phase ?? 'unknown',
       one.percent === null ? '-' : `${Math.floor(one.percent)} %`]), 'migration list'),
@@ -131,7 +136,7 @@ export function statusResult(status: ClusterStatus, nowMs: number): CommandResul
   ];
   const exitCode = isDown ? exitCodes.unreachable
     : overdue.length > 0 ? exitCodes.notAllowed
-      : missed.length + problems.length > 0 || backup?.state === 'overdue'
+      : missed.length + problems.length + fields.held.length > 0 || backup?.state === 'overdue'
         ? exitCodes.degraded : exitCodes.ok;
   return { exitCode, fields, lines };
 }

@@ -8,6 +8,8 @@ import type { Client } from '@temporalio/client';
 import { hearHostsType } from '../../contracts/gossip-view.ts';
 import { controlDeployment, hearHostsId, requestId } from '../../contracts/identity.ts';
 import type { MigrationId } from '../../contracts/identity.ts';
+import type { LedgerKeeping } from '../../contracts/ledger-group.ts';
+import type { HeldVm } from '../../contracts/ledger/restore.ts';
 import type { HostView, Ledger, VmSummary } from '../../contracts/ownership.ts';
 import type { ReplicationStatus } from '../../contracts/recovery/protection.ts';
 import type { BackupNote } from '../../contracts/status/cluster-backup.ts';
@@ -58,6 +60,8 @@ export interface ClusterStatus {
   readonly replication?: readonly ReplicationStatus[];
   /** Null if no host that was asked knows of a cluster backup. */
   readonly backup?: BackupNote | null;
+  /** VMs that a restored ledger holds. */
+  readonly held?: readonly HeldVm[];
   /** Earliest expiry first. */
   readonly certificates: readonly IssuedCertificate[];
 }
@@ -110,7 +114,9 @@ async function checkControl(client: Client, ledger: Promise<Ledger>): Promise<vo
   });
 }
 
-async function connectToLedger({ ledger, tls, revokedPath }: OperatorConfig): Promise<Ledger> {
+async function connectToLedger(
+  { ledger, tls, revokedPath }: OperatorConfig,
+): Promise<Ledger & LedgerKeeping> {
   const revoked = openRevocationList({ path: revokedPath, caPath: tls.caPath });
   return openLedger({ ...ledger, tls, revoked });
 }
@@ -175,8 +181,10 @@ export async function readClusterStatus(config: OperatorConfig): Promise<Cluster
   const inventory = toLedger.then((opened) => readInventory(opened, working));
   const toNote = toLedger.then((opened) => opened.listHosts())
     .then((hosts) => readBackupNote(config, hosts), () => null);
-  const [temporal, ledger, control, backup, endpoint] = await Promise.all([
-    problemOf(toTemporal), problemOf(inventory), controlProblem, toNote,
+  // A ledger of 0.2.0 holds nothing, and one that is down shows in its own row.
+  const toHeld = toLedger.then(async (opened) => (await opened.reconcile()).held).catch(() => []);
+  const [temporal, ledger, control, backup, held, endpoint] = await Promise.all([
+    problemOf(toTemporal), problemOf(inventory), controlProblem, toNote, toHeld,
     authority === undefined ? null : problemOf(probePort(authority.address, authority.port)),
   ]);
   await Promise.allSettled([
@@ -188,5 +196,5 @@ export async function readClusterStatus(config: OperatorConfig): Promise<Cluster
     { name: 'control', address: null, problem: control },
   ];
   if (authority) parts.push({ name: 'authority', address: at(authority), problem: endpoint });
-  return { parts, certificates, backup, ...await inventory.catch(() => unknownInventory) };
+  return { parts, certificates, backup, held, ...await inventory.catch(() => unknownInventory) };
 }

@@ -116,6 +116,15 @@ tests:
       - expr: 'count(ALERTS{alertname="NovaCronLedgerMemberSilent", alertstate="firing"})'
         eval_time: 13m
         exp_samples: [{value: 1}]
+  - name: NovaCronVmsHeld
+    interval: 1m
+    input_series:
+      - {series: 'novacron_ledger_held_vms', values: 0x9 3x9}
+    alert_rule_test: [{alertname: NovaCronVmsHeld, eval_time: 11m}]
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="NovaCronVmsHeld", alertstate="firing"})'
+        eval_time: 13m
+        exp_samples: [{value: 1}]
   - name: NovaCronLedgerDiskFull
     interval: 1m
     input_series:

@@ -89,6 +89,13 @@ groups:
         annotations:
           summary: Ledger member {{ $labels.member }} does not respond
           runbook: docs/operations/alerts.md#novacronledgermembersilent
+      - alert: NovaCronVmsHeld
+        expr: max(novacron_ledger_held_vms) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: A restored ledger holds {{ $value }} VMs
+          runbook: docs/operations/alerts.md#novacronvmsheld
       - alert: NovaCronLedgerDiskFull
         expr: increase(novacron_ledger_disk_full_total[10m]) > 0
         labels: {severity: critical}

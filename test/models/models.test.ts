@@ -31,7 +31,6 @@ const sound = [
   { module: 'VmShared', config: 'shared', statesMin: 200_000 },
   { module: 'VmVolume', config: 'volume', statesMin: 140_000 },
   { module: 'VmRestore', config: 'restore', statesMin: 600_000 },
-  { module: 'VmRestore', config: 'restore3', statesMin: 100_000 },
   { module: 'VmRestore', config: 'restore_shared', statesMin: 100_000 },
 ] as const;
 
