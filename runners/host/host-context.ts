@@ -48,7 +48,7 @@ export interface HostContext {
   readonly replication: HostReplication;
   readonly forecasts: HostForecasts;
   readonly ledger: Ledger;
-  readonly seen: Pick<SeenEntries, 'of' | 'dropClaim'>;
+  readonly seen: Pick<SeenEntries, 'of' | 'isOverruled' | 'forgetFiles'>;
   /** Whether a restored ledger holds the VM, so that a read of it would wait. */
   isHeld(vm: VmName): boolean;
   readonly engine: MemoryEngine;

@@ -2,6 +2,7 @@
  * Wires the parts of the host runner, serves its local socket, and runs the periodic sweep over
  * unattended VMs and migrations.
  */
+import { setTimeout as sleep } from 'node:timers/promises';
 import { CodedError } from '../../contracts/failures.ts';
 import type { VmName } from '../../contracts/identity.ts';
 import type { VmRunState } from '../../contracts/runner.ts';
@@ -36,6 +37,7 @@ import { VmReconciler } from './vm/vm-reconciler.ts';
 
 /** Sweep interval, ms. The sweep only ends work that was unattended for much longer. */
 const sweepEveryMs = 3_000;
+const sessionSweepMsMax = 10_000;
 /** How often the ledger is asked whether VMs that left still exist, ms. */
 const baselinesAskEveryMs = 60_000;
 
@@ -62,6 +64,7 @@ export class HostRunner {
   #timer: NodeJS.Timeout | null = null;
   #sweeping = false;
   #imagesDueAtMs = 0;
+  #sessionSweep: Promise<void> | null = null;
   #leaving: Promise<void> | null = null;
   #isTmpfsShort = false;
   #isAtRest: (vm: VmName) => boolean = () => false;
@@ -153,7 +156,8 @@ export class HostRunner {
 
   /** A stop needs no ledger: it can only end a copy, never make a second one. */
   async #stopLocally(vm: VmName, graceMs: number): Promise<VmRunState> {
-    if (this.isMoving(vm)) {
+    // Nothing can cancel the migration of a held VM.
+    if (this.isMoving(vm) && !this.#context.isHeld(vm)) {
       throw new CodedError('migration/open', `${vm} is being migrated; cancel that first`);
     }
     const { hypervisor } = this.#context;
@@ -198,8 +202,7 @@ export class HostRunner {
     if (this.#sweeping) return;
     this.#sweeping = true;
     try {
-      await this.sources.sweep();
-      await this.targets.sweep();
+      await this.#sweepSessions();
       const vms = await this.#context.hypervisor.list();
       await this.#reconciler.take(vms, async ({ vm, runState }) => {
         if (this.vms.creations.has(vm) || this.offline.has(vm)) return;
@@ -221,6 +224,14 @@ export class HostRunner {
     } finally {
       this.#sweeping = false;
     }
+  }
+
+  /** The session of a held VM may wait for an operator, and the rest of the sweep must not. */
+  async #sweepSessions(): Promise<void> {
+    this.#sessionSweep ??= this.sources.sweep().then(() => this.targets.sweep())
+      .catch((error: unknown) => this.#context.log.error({ error: String(error) }, 'sweep failed'))
+      .finally(() => { this.#sessionSweep = null; });
+    await Promise.race([this.#sessionSweep, sleep(sessionSweepMsMax, undefined, { ref: false })]);
   }
 
   async #tidyBaselines(): Promise<void> {

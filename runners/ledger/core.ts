@@ -41,6 +41,8 @@ export interface DeciderOptions {
   readonly siteLeaseMs?: (tenure: SiteTenure) => number;
   /** Called with each entry that has changed, once that is durable. */
   readonly onEntry?: (entry: VmEntry) => void;
+  /** False while a member of release 0.2.0, which would forget timelines, keeps the log too. */
+  readonly knowsTimelines?: () => boolean;
   /** Why the log cannot take these events yet, or null. */
   readonly refusal?: (events: readonly LedgerEvent[]) => CodedError | null;
   /** Called once when the log failed in a way that leaves unknown what is final. */
@@ -212,7 +214,8 @@ export class LedgerCore {
         break;
       }
       if (decided === null) continue;
-      const isFirst = isDurable(decided) && pending.history.timeline < this.timeline;
+      const isFirst = isDurable(decided) && pending.history.timeline < this.timeline
+        && (pending.history.timeline > 0 || (this.options.knowsTimelines?.() ?? true));
       const change = isFirst ? { timeline: this.timeline, ...decided } : decided;
       pending.add(change);
       if (!isDurable(change)) continue;

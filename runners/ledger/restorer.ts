@@ -54,7 +54,13 @@ export class Restorer {
   /** Whether a host that has not reported on this connection may be told about VMs. */
   trusts(host: HostName): boolean {
     const { held, hosts } = this.#core.state.history;
-    return held.size === 0 && (hosts.get(host) ?? 'heard') === 'heard';
+    const standing = hosts.get(host) ?? (this.#isAdopting ? 'awaited' : 'heard');
+    return held.size === 0 && standing === 'heard';
+  }
+
+  get #isAdopting(): boolean {
+    const { restore } = this.#core.state.history;
+    return restore?.cause === 'empty' && Date.now() < restore.sinceMs + adoptionMs;
   }
 
   /** `mayHold`: the host's first report of this restore may hold further VMs. */
@@ -74,9 +80,7 @@ export class Restorer {
         for (const other of this.#connections) if (other !== connection) other.drop();
       }
       const standing = history.hosts.get(host);
-      const isAdopting = history.restore?.cause === 'empty'
-        && Date.now() < history.restore.sinceMs + adoptionMs;
-      const mayHold = standing === undefined ? isProven || isAdopting : standing !== 'heard';
+      const mayHold = standing === undefined ? isProven || this.#isAdopting : standing !== 'heard';
       if (standing === undefined && isLost && !mayHold) return { greeting: 'foreign', mayHold };
       if (mayHold || history.held.size > 0) return { greeting: 'report', mayHold };
       this.#reports.set(host, new Map());

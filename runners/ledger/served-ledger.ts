@@ -127,8 +127,10 @@ export async function serveMember(
   };
   const lead = async (log: DecisionLog): Promise<void> => {
     if (log.failure !== null) return;
-    deciding = await beginToDecide(options, (more) =>
-      new LedgerCore(log, { ...more, refusal: (events) => formats.refusal(log, events) }));
+    deciding = await beginToDecide(options, (more) => new LedgerCore(log, {
+      ...more, refusal: (events) => formats.refusal(log, events),
+      knowsTimelines: () => formats.olderMembers(log).length === 0,
+    }));
   };
   const follow = (): void => {
     // Not awaited: a client that is out of reach must not keep this member from leading again.

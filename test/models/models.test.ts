@@ -31,7 +31,7 @@ const sound = [
   { module: 'VmShared', config: 'shared', statesMin: 200_000 },
   { module: 'VmVolume', config: 'volume', statesMin: 140_000 },
   { module: 'VmRestore', config: 'restore', statesMin: 600_000 },
-  { module: 'VmRestore', config: 'restore_shared', statesMin: 100_000 },
+  { module: 'VmRestore', config: 'restore_shared', statesMin: 300_000 },
 ] as const;
 
 /** Configurations with a mistake, and what finds it. */

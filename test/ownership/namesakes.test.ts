@@ -60,7 +60,7 @@ describe.skipIf(!isRoot)('a VM with the name of an earlier one', () => {
       host: hostA, hypervisor, log: silent, config: {}, world: { ledger: served.as(asHost(hostA)), sleep, note: nothing },
       baselines: { clear: nothing }, baseImages: { find: nothing }, replication: { lastEntry: () => entry },
       events: { emit: nothing }, readNote: nothing, forgetGates: nothing, noteEnded: nothing,
-      seen: { of: () => undefined, dropClaim: async () => {} },
+      seen: { of: () => undefined, isOverruled: () => false, forgetFiles: async () => {} },
     } as unknown as HostContext;
     vms = new VmOperations(context, new VmMutex());
     disk = diskPath(hypervisor.paths(vm), 'root');

@@ -74,7 +74,7 @@ async function openHost(served: ServedLedger, host: HostName, firstUid: number) 
       sign: (record: never) => signTransferRecord(record, hostKey(host).privateKey),
     },
     readNote: async () => note, forgetGates: nothing, noteEnded: nothing,
-    seen: { of: () => undefined, dropClaim: async () => {} },
+    seen: { of: () => undefined, isOverruled: () => false, forgetFiles: async () => {} },
   } as unknown as HostContext;
   const mutex = new VmMutex();
   const vms = new VmOperations(context, mutex);

@@ -46,7 +46,7 @@ export async function restoreStage() {
   const stage = {
     served, ledgerOf,
     filesOf: (host: HostName) => files.get(host)!,
-    seenBy: (host: HostName, vm: VmName) => runners.get(host)!.seen.of(vm),
+    seenBy: (host: HostName) => runners.get(host)!.seen,
     entry: (vm: VmName) => served.core.readVm(vm),
     held: () => [...served.core.state.history.held].sort(),
     byControl: (...events: LedgerEvent[]) => propose(served.as(control), ...events),
@@ -106,7 +106,7 @@ export async function restoreStage() {
       stage.filesOf(owner!).delete(vm);
     },
     /** Migrates up to the target's start, and returns the rest. */
-    async switchOver(vm: VmName, target: HostName) {
+    async switchOver(vm: VmName, target: HostName, { starts = true } = {}) {
       const { owner, epoch, lastStarted, spec: of } = stage.entry(vm)!;
       const [source, migration] = [owner!, migrationId(vm, requestId(`r${count += 1}`))];
       const step = { vm, migration, epoch };
@@ -115,7 +115,8 @@ export async function restoreStage() {
       for (const host of [source, target]) await ledgerOf(host).readVm(vm);
       await stage.byHost(source, { kind: 'quiesced', ...step, record: signed(source) });
       await stage.byHost(target, { kind: 'ready', ...step, record: signed(target) }, { kind: 'commit', ...step });
-      await stage.start(vm, epoch + 1, lastStarted);
+      if (starts) await stage.start(vm, epoch + 1, lastStarted);
+      else await ledgerOf(source).readVm(vm);
       return async () => {
         await stage.byControl({ kind: 'settle', ...step, epoch: epoch + 1 });
         for (const host of [source, target]) await ledgerOf(host).readVm(vm);

@@ -89,6 +89,40 @@ test('a migration that was open goes on from where its hosts were', async () => 
   expect(await stage.problems()).toEqual([]);
 });
 
+test('the source of an unstarted migration holds a VM that the ledger lacks', async () => {
+  const stage = await restoreStage();
+  await stage.up(h1, h2);
+  await stage.create(db, h1);
+  await stage.create(web, h1);
+  await stage.migrate(web, h2);
+  await stage.switchOver(db, h2, { starts: false });
+  await stage.down(h2);
+  await stage.goBack('empty');
+  await stage.settled([h1], [db]);
+  expect(await stage.ledgerOf(h1).readVm(web)).toBeNull();
+  expect(stage.seenBy(h1).of(web)?.entry.phase, 'nobody has deleted it').toBe('owned');
+  await expect(stage.served.as(asHost(h2)).readVm(web), 'a runner that cannot report').rejects.toMatchObject(unreachable);
+});
+
+test('a target that was given up keeps the disk that it wrote', async () => {
+  const stage = await restoreStage();
+  await stage.up(h1, h2);
+  await stage.create(db, h1);
+  await stage.backUp();
+  await stage.switchOver(db, h2);
+  await stage.down(h1, h2);
+  for (const host of [h1, h2]) stage.halt(host, db);
+  await stage.goBack('rolled-back');
+  await stage.up(h1);
+  await stage.reconcile({ without: [h2] });
+  const { epoch, migration } = stage.entry(db)!;
+  await stage.byControl({ kind: 'abort', vm: db, epoch, migration: migration!, reason: '' });
+  await stage.boot(db);
+  await stage.up(h2);
+  expect(await stage.ledgerOf(h2).readVm(db)).toMatchObject({ owner: h1, epoch: 1 + rolledBackEpochStep });
+  expect([h1, h2].map((host) => stage.seenBy(host).isOverruled(db))).toEqual([false, true]);
+});
+
 describe('while a host is silent', () => {
   async function silentTarget() {
     const stage = await restoreStage();
@@ -200,7 +234,9 @@ describe('when two hosts claim a VM', () => {
     await expect(stage.reconcile({ keep: [{ vm: web, host: h2 }] })).rejects.toMatchObject({ detail: 'web: it is not held' });
     await stage.reconcile({ keep: [{ vm: db, host: h2 }] });
     expect(await stage.ledgerOf(h1).readVm(db)).toMatchObject({ owner: h2, epoch: 2, desired: 'running' });
-    expect(stage.seenBy(h1, db)?.claim).toBe('overruled');
+    await stage.down(h1);
+    await stage.up(h1);
+    expect([h1, h2].map((host) => stage.seenBy(host).isOverruled(db))).toEqual([true, false]);
   });
 
   test('no choice is taken while the other copy runs', async () => {

@@ -64,7 +64,7 @@ describe('a target whose move is over', () => {
       baseImages: { find: () => Promise.resolve([]) },
       gatesOf: async () => ({ enter: () => ({ leave: () => undefined }) }),
       forgetGates: nothing, readNote: async () => null, noteEnded: nothing,
-      seen: { of: () => undefined, dropClaim: async () => {} },
+      seen: { of: () => undefined, isOverruled: () => false, forgetFiles: async () => {} },
       world: {
         host: h2, note: nothing, sleep: nothing, nowMs: () => 0,
         ledger: { readVm: async () => entry, migrationEnd: async () => end },

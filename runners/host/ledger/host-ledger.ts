@@ -85,10 +85,11 @@ export class HostLedger implements HostGreeter {
 
   async #report(ask: Ask): Promise<Map<VmName, string>> {
     const { seen, files, log } = this.#options;
-    await seen.markReported();
+    const withFiles = await files.names();
+    await seen.markReported(withFiles);
     const texts = new Map<VmName, string>();
     let [copies, bytes]: [VmCopy[], number] = [[], 0];
-    for (const vm of new Set([...seen.names(), ...await files.names()])) {
+    for (const vm of new Set([...seen.names(), ...withFiles])) {
       const copy = await this.#copyOf(vm);
       const text = JSON.stringify(copy);
       if (copies.length > 0 && bytes + text.length > packedBytesMax) {

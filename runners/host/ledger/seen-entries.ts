@@ -13,6 +13,7 @@ import type { VmEntry } from '../../../contracts/ownership.ts';
 import {
   flushDirectory, makeDirectory, readChecked, removeFile, writeDurably,
 } from '../../hypervisor/durable-file.ts';
+import { ReportedFiles } from './reported-files.ts';
 import { isOpenMigration, partiesOf } from '../../ownership/restore/reconciliation.ts';
 
 /** Entries of VMs that have left. A backup that names this host for an older one needs help. */
@@ -23,17 +24,14 @@ const switchoverDelayMs = 250;
 export interface SeenEntry {
   readonly entry: VmEntry;
   readonly position: SignedPosition;
-  /**
-   * `reported`: this host told a restored ledger that the VM is its own. `overruled`: the ledger
-   * then named another, so these files may be the only ones with their data.
-   */
-  readonly claim?: 'reported' | 'overruled' | undefined;
+  /** The last epoch under which the files here were the VM's disks. */
+  readonly holderEpoch?: number | undefined;
   /** Orders the files without a clock. */
   readonly serial: number;
 }
 
 const fileShape = z.object({
-  version: z.literal(1), serial: z.int(), claim: z.enum(['reported', 'overruled']).optional(),
+  version: z.literal(1), serial: z.int(), holderEpoch: z.int().optional(),
   entry: z.looseObject({ vm: z.string(), epoch: z.int() }),
   position: z.object(
     { timeline: z.int(), index: z.int(), certificate: z.string(), signature: z.string() }),
@@ -57,12 +55,14 @@ export class SeenEntries {
   /** The last write of each file; it resolves to whether it succeeded. */
   readonly #writes = new Map<VmName, Promise<boolean>>();
   readonly #delayed = new Map<VmName, NodeJS.Timeout>();
+  readonly #reported: ReportedFiles;
   #serial = 0;
 
   private constructor(directory: string, host: HostName, log: Logger) {
     this.#directory = directory;
     this.#host = host;
     this.#log = log;
+    this.#reported = new ReportedFiles(join(directory, '.reported.json'), log);
   }
 
   static async open(directory: string, host: HostName, log: Logger): Promise<SeenEntries> {
@@ -79,11 +79,18 @@ export class SeenEntries {
       opened.#entries.set(vm, stored as unknown as SeenEntry);
       opened.#serial = Math.max(opened.#serial, stored.serial);
     }
+    await opened.#reported.load();
+    opened.#serial = Math.max(opened.#serial, opened.#reported.serial);
     return opened;
   }
 
   of(vm: VmName): SeenEntry | undefined {
     return this.#entries.get(vm);
+  }
+
+  /** Whether a restored ledger gave the VM to another host, against this host's report. */
+  isOverruled(vm: VmName): boolean {
+    return this.#reported.stateOf(vm) === 'overruled';
   }
 
   names(): VmName[] {
@@ -99,35 +106,50 @@ export class SeenEntries {
   /** Takes what the ledger said of a VM. Resolves once the host may act on it. */
   async note(vm: VmName, told: VmEntry | null, position: SignedPosition): Promise<void> {
     const before = this.#entries.get(vm);
-    const entry = this.#toStore(told, before);
-    if (entry === null || (before !== undefined && isOlder(entry, position, before))) return;
-    const claim = before?.claim && entry.owner !== this.#host ? 'overruled' : undefined;
+    const judged = this.#judge(vm, told, before?.entry);
+    const isOfLostLog = before !== undefined && before.serial <= this.#reported.serial;
+    // A restored ledger that lacks the VM does not show that anybody has deleted it.
+    const entry = told === null && isOfLostLog ? null : this.#toStore(told, before);
+    if (entry === null || (before !== undefined && isOlder(entry, position, before))) return judged;
     const isSwitchover = before !== undefined && isOpenMigration(entry)
       && before.entry.migration === entry.migration;
-    const isSame = claim === before?.claim && isDeepStrictEqual(entry, before?.entry);
-    if (isSame && (isSwitchover || await this.#writes.get(vm) !== false)) return;
-    if (isSame) return void await this.#write(vm);
+    if (!isOfLostLog && isDeepStrictEqual(entry, before?.entry)) {
+      if (!isSwitchover && await this.#writes.get(vm) === false) await this.#write(vm);
+      return judged;
+    }
+    const holderEpoch = entry.owner === this.#host && entry.diskHolder === this.#host ? entry.epoch
+      : before?.entry.createdAtMs === entry.createdAtMs ? before?.holderEpoch : undefined;
     this.#serial += 1;
-    this.#entries.set(vm, { entry, position, claim, serial: this.#serial });
-    if (isSwitchover) return this.#writeLater(vm);
-    await this.#write(vm);
+    this.#entries.set(vm, { entry, position, holderEpoch, serial: this.#serial });
+    if (isSwitchover) this.#writeLater(vm);
+    await Promise.all([judged, isSwitchover || this.#write(vm)]);
     if (!this.#isParty(entry)) await this.#forgetOldest();
   }
 
-  /** Marks the VMs that this host is about to report as its own. */
-  async markReported(): Promise<void> {
-    const own = [...this.#entries].filter(([, { entry, claim }]) =>
-      entry.owner === this.#host && entry.phase === 'owned' && claim === undefined);
-    for (const [vm, seen] of own) this.#entries.set(vm, { ...seen, claim: 'reported' });
-    await Promise.all(own.map(([vm]) => this.#write(vm)));
+  /** Called before a report, with the VMs that have files here. */
+  markReported(withFiles: readonly VmName[]): Promise<void> {
+    return this.#reported.begin(this.#serial, withFiles.filter((vm) => {
+      const entry = this.#entries.get(vm)?.entry;
+      return entry === undefined || entry.owner === this.#host || entry.diskHolder === this.#host;
+    }));
   }
 
-  /** The files that a claim was about are gone. */
-  async dropClaim(vm: VmName): Promise<void> {
+  /** The VM's files are gone, or set aside. */
+  async forgetFiles(vm: VmName): Promise<void> {
+    await this.#reported.set(vm, undefined);
     const seen = this.#entries.get(vm);
-    if (seen?.claim === undefined) return;
-    this.#entries.set(vm, { ...seen, claim: undefined });
+    if (seen?.holderEpoch === undefined) return;
+    this.#entries.set(vm, { ...seen, holderEpoch: undefined });
     await this.#write(vm);
+  }
+
+  /** The ledger agrees with a report if it names this host, or the migration that it had begun. */
+  #judge(vm: VmName, told: VmEntry | null, before: VmEntry | undefined): Promise<void> {
+    if (this.#reported.stateOf(vm) === undefined) return Promise.resolve();
+    const hasHandedOver = before !== undefined && isOpenMigration(before)
+      && told?.migration === before.migration && told.owner === before.target;
+    return this.#reported.set(
+      vm, told?.owner === this.#host || hasHandedOver ? undefined : 'overruled');
   }
 
   /** Keeps the entries of another cluster beside the directory, and returns where. */
@@ -138,12 +160,13 @@ export class SeenEntries {
     await makeDirectory(this.#directory, 0o700);
     await flushDirectory(join(this.#directory, '..'));
     this.#entries.clear();
+    await this.#reported.load();
     return keptPath;
   }
 
   async flush(): Promise<void> {
     for (const vm of this.#delayed.keys()) void this.#write(vm);
-    await Promise.all(this.#writes.values());
+    await Promise.all([...this.#writes.values(), this.#reported.written]);
   }
 
   #writeLater(vm: VmName): void {
@@ -167,7 +190,7 @@ export class SeenEntries {
 
   async #forgetOldest(): Promise<void> {
     const departed = [...this.#entries]
-      .filter(([, { entry, claim }]) => !this.#isParty(entry) && claim === undefined)
+      .filter(([, { entry }]) => !this.#isParty(entry))
       .sort(([, a], [, b]) => b.serial - a.serial).slice(departedCountMax);
     for (const [vm] of departed) this.#entries.delete(vm);
     await Promise.all(departed.map(([vm]) => this.#write(vm)));

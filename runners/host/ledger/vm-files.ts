@@ -1,6 +1,7 @@
 /** What a host's VM directories tell a restored ledger. */
 import type { VmName } from '../../../contracts/identity.ts';
 import type { VmFiles } from '../../../contracts/ledger/restore.ts';
+import { isAutonomous } from '../../../contracts/runner.ts';
 import { readOrigin } from '../../hypervisor/disk/vm-origin.ts';
 import type { Hypervisor } from '../../hypervisor/hypervisor.ts';
 import type { HostLedgerOptions } from './host-ledger.ts';
@@ -15,8 +16,10 @@ export const vmFilesOf = (
       hypervisor.identity(vm), hypervisor.spec(vm), readOrigin(hypervisor.paths(vm)),
     ]).catch(() => null);
     if (read === null) return null;
-    const [{ imageStamp, incarnation }, spec, origin] = read;
-    const isRunning = imageStamp !== null && await hypervisor.vmmPid(vm) !== null
+    const [{ imageStamp, incarnation, role }, spec, origin] = read;
+    // A boot without the ledger has no stamp until the ledger records it.
+    const hasStarted = imageStamp !== null || (role === 'cold' && isAutonomous(spec));
+    const isRunning = hasStarted && await hypervisor.vmmPid(vm) !== null
       && (spec.failover !== 'automatic' || await leaseLeftMs(vm) > 0);
     return {
       imageStamp, incarnation, isRunning, createdAtMs: origin?.createdAtMs ?? 0,

@@ -66,7 +66,7 @@ class Stand {
         deleteVm: async () => { this.removed += 1; },
       },
       forgetGates: async () => undefined, noteEnded: async () => undefined,
-      seen: { of: () => undefined, dropClaim: async () => {} },
+      seen: { of: () => undefined, isOverruled: () => false, forgetFiles: async () => {} },
       lanes: { resume: (options: TargetOptions) => this.#target(options) },
       engine: {
         resumeSource: (options: SourceOptions, frozen: FrozenRecord) =>

@@ -6,7 +6,8 @@ import type { SeenEntry } from '../ledger/seen-entries.ts';
 export interface RemovalCase {
   readonly host: HostName;
   readonly entry: Pick<VmEntry, 'epoch' | 'owner' | 'diskHolder' | 'site'> | null;
-  readonly seen: (Pick<SeenEntry, 'claim'> & { entry: Pick<VmEntry, 'phase'> }) | undefined;
+  readonly seen: (Pick<SeenEntry, 'holderEpoch'> & { entry: Pick<VmEntry, 'phase'> }) | undefined;
+  readonly isOverruled: boolean;
   /** The epoch under which the files last ran; null if they have not run here. */
   readonly imageStamp: number | null;
   readonly hasLocalDisks: boolean;
@@ -19,15 +20,17 @@ export interface RemovalCase {
 export type RemovalStep = 'delete' | 'set-aside' | 'refuse';
 
 export function removalStep(
-  { host, entry, seen, imageStamp, hasLocalDisks }: RemovalCase,
+  { host, entry, seen, isOverruled, imageStamp, hasLocalDisks }: RemovalCase,
 ): RemovalStep {
+  // Files that came by an offline migration have no stamp.
+  const filesEpoch = Math.max(imageStamp ?? 0, seen?.holderEpoch ?? 0);
   const isDeleted = entry === null && seen?.entry.phase === 'absent';
-  if (seen?.claim === 'overruled' || (entry === null && !isDeleted && imageStamp !== null)) {
+  if (isOverruled || (entry === null && !isDeleted && filesEpoch > 0)) {
     return hasLocalDisks ? 'set-aside' : 'delete';
   }
   // The group of sites moves a VM under epochs of its own.
   if (entry === null || entry.site !== undefined) return 'delete';
-  const isBehind = imageStamp !== null && entry.epoch <= imageStamp;
+  const isBehind = filesEpoch > 0 && entry.epoch <= filesEpoch;
   const isOnlyCopy = hasLocalDisks && entry.diskHolder === host && entry.owner !== null;
   return isBehind || isOnlyCopy ? 'refuse' : 'delete';
 }

@@ -324,7 +324,9 @@ export class VmOperations {
     if (typeof files === 'string') return files;
     const [{ imageStamp }, spec] = files;
     const hasLocalDisks = localDisks(spec).length > 0;
-    const step = removalStep({ host, entry, imageStamp, hasLocalDisks, seen: seen.of(vm) });
+    const step = removalStep({
+      host, entry, imageStamp, hasLocalDisks, seen: seen.of(vm), isOverruled: seen.isOverruled(vm),
+    });
     if (step !== 'refuse') return step;
     throw new CodedError('ownership/refused', `${vm} stays on ${host}: the ledger gives it to ${
       entry?.owner} under epoch ${entry?.epoch}, but shows no copy newer than this one; see `
@@ -364,6 +366,6 @@ export class VmOperations {
   async #forgetNotes(vm: VmName): Promise<void> {
     await this.#context.world.note(vm, null);
     await this.#context.noteEnded(vm, false);
-    await this.#context.seen.dropClaim(vm);
+    await this.#context.seen.forgetFiles(vm);
   }
 }

@@ -26,13 +26,18 @@ export class MemberFormats {
     return true;
   }
 
+  /** Members that run release 0.2.0, or have not said otherwise to this process. */
+  olderMembers(log: DecisionLog): string[] {
+    return log.keepers?.view().members
+      .filter(({ id, role }) => role !== 'outside' && (this.#formats.get(id) ?? 0) < recordsFormat)
+      .map(({ name }) => name) ?? [];
+  }
+
   /** Only the first record waits for all members, so that a lost member blocks no later one. */
   refusal(log: DecisionLog, events: readonly LedgerEvent[]): CodedError | null {
     const isFirst = events.some(({ kind }) => kind === 'set-record') && log.state.records.isEmpty;
     if (!isFirst) return null;
-    const names = log.keepers?.view().members
-      .filter(({ id, role }) => role !== 'outside' && (this.#formats.get(id) ?? 0) < recordsFormat)
-      .map(({ name }) => name) ?? [];
+    const names = this.olderMembers(log);
     return names.length === 0 ? null : new CodedError('ownership/outdated', 'it stores schedules, '
       + `API tokens and templates once these members run this release: ${names.join(', ')}`);
   }

@@ -120,7 +120,8 @@ export function isLateNews(report: Report, stored: VmEntry | undefined, nowMs: n
   const isHigher = entry.epoch > (stored?.epoch ?? 0);
   // The name's next VM needs an epoch above the later tombstone's.
   if (entry.phase === 'absent') return isHigher && stored?.phase === 'absent';
-  if (!isHolder(claim)) return isHigher && entry.cloud !== undefined;
+  // The source of an unsettled migration may have the only disk.
+  if (!isHolder(claim)) return isHigher && (claim.files !== null || entry.cloud !== undefined);
   if (stored === undefined || isHigher || !isSameVm(entry, stored)) return true;
   return entry.epoch === stored.epoch && stored.phase !== 'absent' && stored.owner !== host;
 }
@@ -228,7 +229,7 @@ export function keep(held: HeldCase, place: string): Outcome {
   const { host, copy: { files } } = report;
   const cause = `kept on ${host} by an operator`;
   const entry = { ...ownedBy(host, files, base, held.nowMs), cause };
-  return files.isRunning && files.imageStamp !== null
+  return files.isRunning
     ? { kind: 'release', entry, release: 'unconfirmed' }
     : { kind: 'release', entry: { ...entry, epoch: highestEpoch(held) }, release: 'fenced' };
 }
