@@ -10,6 +10,7 @@ import { CodedError } from '../../contracts/failures.ts';
 import { isVmName, moveWorkflowId, parseMigrationId } from '../../contracts/identity.ts';
 import type { MigrationId } from '../../contracts/identity.ts';
 import type { VmEntry } from '../../contracts/ownership.ts';
+import { nameKey } from '../../contracts/vm-index/query.ts';
 import { describeRun, findRun, memoOf, type RunMemo } from './workflow-runs.ts';
 
 export interface Subject {
@@ -109,7 +110,8 @@ export async function resolve(
     case 'named-vm': return naming({ vm, project: (await entryOf(backend, vm))?.spec.project });
     case 'spec': return naming({ vm: textOf(spec?.name), project: textOf(spec?.project) });
     case 'plan': {
-      const entries = plan === undefined ? [] : await (await backend.ledger()).listVms();
+      const entries = plan === undefined ? [] : await (await backend.ledger())
+        .listVms({ keys: plan.vms.map(({ name }) => nameKey(name)), form: 'summary' });
       const projects = new Map(entries.map((one) => [String(one.vm), one.spec.project]));
       return { named: plan?.vms.map((one) => ({ vm: one.name, project: projects.get(one.name) }))
         ?? [] };

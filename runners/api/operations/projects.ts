@@ -15,6 +15,7 @@ import { checkInput } from '../../../contracts/input/problems.ts';
 import { parseVmRequest } from '../../../contracts/input/vm-request.ts';
 import type { VmRequest, VmSpecInput } from '../../../contracts/input/vm-request.ts';
 import { rethrowOutdatedLedger } from '../../../contracts/outdated-ledger.ts';
+import { projectKey } from '../../../contracts/vm-index/query.ts';
 import { serve, type Handler } from '../defined.ts';
 import { refuseReservedName } from '../member-limits.ts';
 import { longRow, type Call } from '../operation.ts';
@@ -75,8 +76,10 @@ function readTemplate(name: string, spec: object): VmRequest {
 
 export const projectHandlers: readonly Handler[] = [
   serve(listProjects, async (call) => {
-    const entries = await (await call.backend.ledger()).listVms();
-    return (await projectsOf(call)).filter(({ name }) => call.may(name))
+    const projects = (await projectsOf(call)).filter(({ name }) => call.may(name));
+    const keys = projects.map(({ name }) => projectKey(name));
+    const entries = await (await call.backend.ledger()).listVms({ keys });
+    return projects
       .map((project) => ({ ...project, usage: usageOf(specsOf(project.name, entries)) }));
   }),
   serve(setProject, async (call, { project: name, ...settings }) => {

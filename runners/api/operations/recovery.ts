@@ -11,7 +11,7 @@ import { requireSnapshot, restoredPoint, usable, usableSnapshots } from '../own-
 
 export const recoveryHandlers: readonly Handler[] = [
   guard(listProtections, async (call) => {
-    const entries = await (await call.backend.ledger()).listVms();
+    const entries = await (await call.backend.ledger()).listVms({ keys: ['protected'] });
     // A VM that was just protected or migrated shows at once.
     const rows = await call.services.shared(`replication ${JSON.stringify(protectedVms(entries))}`,
       () => readReplication(call.backend, entries));

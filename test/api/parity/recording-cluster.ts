@@ -81,6 +81,7 @@ Object.assign(backend, {
     proveOwner: async (vm: never) => ({ entry: await ledger.readVm(vm), tenure: null, lease: null, group: null }),
   }),
   keeping: async () => (
-    { ...keeping, readGroup: async () => group, changeMembers: recorded('members', group), transferLead: recorded('lead', group) }),
+    { ...keeping, readGroup: async () => group, changeMembers: recorded('members', group), transferLead: recorded('lead', group),
+      reconcile: recorded('reconcile', { restore: null, awaitedHosts: [], held: [] }) }),
   site: async () => ({ look: async () => ({ members: [], self: 'east', primary: 'east' }) }),
 });
