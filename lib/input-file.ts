@@ -13,8 +13,14 @@ import type { z } from 'zod';
 import { CodedError } from '../contracts/failures.ts';
 import { checkInput } from '../contracts/input/problems.ts';
 
+export interface FileLimits {
+  readonly bytesMax: number;
+  /** Uses of one YAML anchor, multiplied by those inside it. */
+  readonly aliasCountMax: number;
+}
+
 /** Real files have a few KiB; a spec with the longest cloud-init data has about 40. */
-const fileBytesMax = 256 * 1024;
+const usualLimits: FileLimits = { bytesMax: 256 * 1024, aliasCountMax: 100 };
 
 /** Formats of other tools that users pass by mistake. The first match wins. */
 const foreignFormats: readonly (readonly [RegExp, string])[] = [
@@ -29,8 +35,8 @@ const invalid = (file: string, problem: string, cause?: unknown): CodedError =>
   new CodedError('input/invalid', `${file}: ${problem}`, cause);
 
 /** Reads one byte past the limit, so that pipes and devices are bounded as well. */
-function readBounded(file: string): Buffer {
-  const buffer = Buffer.alloc(fileBytesMax + 1);
+function readBounded(file: string, bytesMax: number): Buffer {
+  const buffer = Buffer.alloc(bytesMax + 1);
   // Standard input may be a socket, which cannot be opened again.
   const descriptor = file === '/dev/stdin' ? 0 : openSync(file, 'r');
   try {
@@ -44,11 +50,11 @@ function readBounded(file: string): Buffer {
   }
 }
 
-/** Returns the text of a UTF-8 file of at most 256 KiB, without its byte order mark. */
-export function readInputText(file: string): string {
+/** Returns the text of a UTF-8 file within the limit, without its byte order mark. */
+export function readInputText(file: string, { bytesMax } = usualLimits): string {
   let bytes: Buffer;
   try {
-    bytes = readBounded(file);
+    bytes = readBounded(file, bytesMax);
   } catch (error) {
     const { code, message } = error as NodeJS.ErrnoException;
     throw invalid(file, `cannot be read (${message.split(',')[0] ?? code})`, error);
@@ -60,7 +66,7 @@ export function readInputText(file: string): string {
   if (bytes.includes(0)) {
     throw invalid(file, 'this is a binary file, such as a disk image or an OVA archive, not text');
   }
-  if (bytes.length > fileBytesMax) throw invalid(file, `larger than ${fileBytesMax} bytes`);
+  if (bytes.length > bytesMax) throw invalid(file, `larger than ${bytesMax} bytes`);
   try {
     return new TextDecoder('utf-8', { fatal: true }).decode(bytes);
   } catch (error) {
@@ -104,7 +110,7 @@ function parseJson(text: string): unknown {
 }
 
 /** The core schema keeps `no` and 52:54:00:12:34:56 as text, even under a %YAML 1.1 directive. */
-function parseYaml(text: string): unknown {
+function parseYaml(text: string, maxAliasCount: number): unknown {
   const document = parseDocument(text, {
     schema: 'core', merge: true, prettyErrors: false, uniqueKeys: false, stringKeys: true });
   const [first] = [...document.errors, ...document.warnings];
@@ -128,7 +134,7 @@ function parseYaml(text: string): unknown {
     },
   });
   // Rejects alias bombs, and aliases that contain themselves (JSON has no cycles).
-  return JSON.parse(JSON.stringify(document.toJS({ maxAliasCount: 100 }) ?? null));
+  return JSON.parse(JSON.stringify(document.toJS({ maxAliasCount }) ?? null));
 }
 
 /** Leftovers of copying from a web page or a chat, which the parsers' messages do not name. */
@@ -141,10 +147,10 @@ const pasteMistakes: readonly (readonly [RegExp, string])[] = [
 /** Anything else is read as YAML. */
 export const looksLikeJson = (text: string): boolean => /^\s*(\/[/*]|\{\s*["/}])/.test(text);
 
-function parseText(text: string, file: string): unknown {
+function parseText(text: string, file: string, limits: FileLimits): unknown {
   let value: unknown;
   try {
-    value = looksLikeJson(text) ? parseJson(text) : parseYaml(text);
+    value = looksLikeJson(text) ? parseJson(text) : parseYaml(text, limits.aliasCountMax);
   } catch (error) {
     if (error instanceof SyntaxProblem) {
       const line = text.slice(0, error.offset).split('\n').length;
@@ -159,10 +165,10 @@ function parseText(text: string, file: string): unknown {
 }
 
 /** Returns the content of a YAML or JSON file. Failure: input/invalid. */
-export function readInputFile(file: string): unknown {
-  const text = readInputText(file).replace(/\r\n?/g, '\n');
+export function readInputFile(file: string, limits = usualLimits): unknown {
+  const text = readInputText(file, limits).replace(/\r\n?/g, '\n');
   const foreign = foreignFormats.find(([pattern]) => pattern.test(text));
-  if (foreign === undefined) return parseText(text, file);
+  if (foreign === undefined) return parseText(text, file, limits);
   throw invalid(file, `this is ${foreign[1]}, not a spec (docs/reference/vm-spec.md). `
     + 'Use `novacron vm import FILE` for libvirt, Proxmox and OVF, or create the VM from its disk: '
     + '`novacron vm create NAME --image DISK --memory 2G`');
@@ -194,10 +200,10 @@ export function withAbsolutePaths(value: unknown, folder: string, key = ''): unk
  * Reads and validates a configuration file. Relative paths in it start from `folder`, by default
  * the file's own. `$schema` and `description` are ignored. Failure: input/invalid.
  */
-export function readConfigFile<S extends z.ZodType>(
-  { path, schema, folder }: { readonly path: string; readonly schema: S; readonly folder?: string },
-): z.infer<S> {
+export function readConfigFile<S extends z.ZodType>({ path, schema, folder, limits }: {
+  readonly path: string; readonly schema: S; readonly folder?: string; readonly limits?: FileLimits;
+}): z.infer<S> {
   const source = resolve(path);
-  const value = withAbsolutePaths(readInputFile(source), folder ?? dirname(source));
+  const value = withAbsolutePaths(readInputFile(source, limits), folder ?? dirname(source));
   return checkInput({ schema, value, source });
 }

@@ -67,8 +67,10 @@ export async function shareRevocations(parts: Parts): Promise<boolean> {
   const { dir, ledger, nowMs } = parts;
   for (let attempt = 1; ; attempt += 1) {
     const entries = await exchange(parts);
-    const published = await ledger.newerRevocations((await readRevocations(dir)).issuedAtMs - 1);
-    await extendRevocations({ dir, entries, published, nowMs });
+    // `cert publish` brings revocations that no record has.
+    const published = await ledger.newerRevocations(0);
+    const sinceMs = nowMs - certificateLifeMsMax - expiredKeptMs;
+    await extendRevocations({ dir, entries, published, sinceMs, nowMs });
     const list = packRevocations(await readFile(join(dir, 'revoked.json'), 'utf8'));
     try {
       return await ledger.publishRevocations(list);

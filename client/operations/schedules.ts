@@ -4,7 +4,9 @@ import * as resources from '../../contracts/api/resources.ts';
 import { defaultEvacuationPolicy } from '../../contracts/evacuation.ts';
 import { isHostName } from '../../contracts/identity.ts';
 import { nameField } from '../../contracts/input/fields.ts';
+import { checkInput } from '../../contracts/input/problems.ts';
 import { defaultPolicy } from '../../contracts/migration.ts';
+import { drillPlan } from '../../contracts/recovery/plan.ts';
 import type { ClientContext } from '../context.ts';
 import { listOperation, operation } from '../definition.ts';
 import { evacuationFields, evacuationPolicyOf } from '../input/evacuation.ts';
@@ -136,8 +138,10 @@ export const scheduleDrill = operation({
   summary: 'Schedule a drill; the schedule keeps a copy of the plan as it is now',
   ...changing, resource: 'plan', input: { plan: kinds.plan, ...scheduleFields },
   // The VMs may belong to another site, whose ledger this one does not know.
-  perform: (context, { plan, ...timing }) => create(context, timing,
-    { action: 'drill', subject: plan.name, input: { plan }, hosts: plan.host ? [plan.host] : [] }),
+  perform: async (context, { plan, ...timing }) => create(context, timing, {
+    action: 'drill', subject: plan.name, hosts: plan.host ? [plan.host] : [],
+    input: { plan: checkInput({ schema: drillPlan, value: plan, source: 'the plan' }) },
+  }),
 });
 
 export const listSchedules = listOperation({

@@ -7,6 +7,9 @@ import { readConfigFile } from '../../lib/input-file.ts';
 /** The path of a YAML or JSON file, or its content. */
 export type PlanSource = string | object;
 
+/** As large as a request to the API, and each of 1,000 VMs may use an anchor twice. */
+const limits = { bytesMax: 1024 * 1024, aliasCountMax: 2_000 };
+
 export const readRecoveryPlan = (plan: PlanSource): RecoveryPlan => (typeof plan === 'string'
-  ? readConfigFile({ path: plan, schema: recoveryPlan })
+  ? readConfigFile({ path: plan, schema: recoveryPlan, limits })
   : checkInput({ schema: recoveryPlan, value: plan, source: 'the plan' }));

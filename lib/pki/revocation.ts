@@ -382,20 +382,23 @@ export async function readRevocations(dir: string): Promise<RevokedFile> {
 
 /**
  * Signs a new list if the authority's own lacks one of `entries`, or if the packed list `published`
- * does and would win by its time.
+ * does and would win by its time. It also takes what `published` has revoked since `sinceMs`.
  */
-export const extendRevocations = ({ dir, entries, published, nowMs }: {
+export const extendRevocations = ({ dir, entries, published, sinceMs, nowMs }: {
   readonly dir: string; readonly entries: RevokedFile['entries'];
-  readonly published: string | null; readonly nowMs: number;
+  readonly published: string | null; readonly sinceMs: number; readonly nowMs: number;
 }): Promise<void> => withAuthorityLock(dir, async () => {
   const own = await readRevocations(dir);
   const other = published === null ? own : parseRevoked(
     "the ledger's list", unpackRevocations(published), (await openAuthority(dir)).caPem);
+  const all = new Map([...other.entries.filter(({ atMs }) => atMs >= sinceMs), ...entries]
+    .map((entry) => [entry.serial, entry]));
   const lackedBy = ({ serials }: RevokedFile) => {
     const known = new Set(serials);
-    return entries.filter(({ serial }) => !known.has(serial));
+    return [...all.values()].filter(({ serial }) => !known.has(serial));
   };
-  if (lackedBy(own).length + lackedBy(other).length === 0) return;
+  const wouldWin = other.issuedAtMs >= own.issuedAtMs && lackedBy(other).length > 0;
+  if (lackedBy(own).length === 0 && !wouldWin) return;
   await writeRevoked(dir, Math.max(nowMs, own.issuedAtMs + 1, other.issuedAtMs + 1), [
     ...own.entries,
     ...lackedBy(own).map(({ serial, identity, reason, atMs }) =>

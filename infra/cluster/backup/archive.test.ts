@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto';
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { chmodSync, mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Readable } from 'node:stream';
@@ -39,6 +39,17 @@ describe('a backup file', () => {
     for (const [name, data] of Object.entries(files)) expect(readFileSync(join(dir, 'out/api', name)).equals(data), name).toBe(true);
     expect(statSync(join(dir, 'out/api/empty')).mode & 0o777).toBe(0o640);
     expect(whole.includes('checkpoint')).toBe(false);
+  });
+
+  it('keeps a file private that only its folder protected', async () => {
+    for (const [name, mode] of [['open', 0o755], ['closed', 0o750]] as const) {
+      mkdirSync(join(dir, 'etc', name), { recursive: true });
+      chmodSync(join(dir, 'etc', name), mode);
+      chmodSync(stored(`etc/${name}/secret`, 'x'), 0o644);
+    }
+    const packed = await buffer(packBackup(filesBelow(join(dir, 'etc'), 'etc'), manifest, key));
+    await readBackupFile(stored('modes', packed), key, join(dir, 'modes-out'));
+    expect(['open', 'closed'].map((name) => statSync(join(dir, 'modes-out/etc', name, 'secret')).mode & 0o777)).toEqual([0o644, 0o600]);
   });
 
   it('is refused if it is cut off, changed, reordered or extended', async () => {

@@ -1,7 +1,7 @@
 /** The content of a backup file: a tar archive in Zstandard, with its manifest last. */
 import { createHash } from 'node:crypto';
 import { createWriteStream } from 'node:fs';
-import { chmod, mkdir, open } from 'node:fs/promises';
+import { chmod, mkdir, open, stat } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { Writable } from 'node:stream';
 import { json } from 'node:stream/consumers';
@@ -48,6 +48,17 @@ async function* measured(content: AsyncIterable<Buffer>, listed: ListedFile) {
   listed.sha256 = hash.digest('hex');
 }
 
+/** The archive has no directories, so an operator's file is as private as its folders were. */
+async function modeMask({ name, path }: Member): Promise<number> {
+  const isOperators = name.startsWith('etc/') && !name.startsWith('etc/tls/');
+  let [mask, folder] = [0o777, dirname(path)];
+  for (let depth = isOperators ? name.split('/').length - 2 : 0; depth > 0; depth -= 1) {
+    if (((await stat(folder)).mode & 0o001) === 0) mask = 0o700;
+    folder = dirname(folder);
+  }
+  return mask;
+}
+
 /** A file that grows is read up to its size at the start, and one that has gone is left out. */
 async function addFile(archive: Pack, { name, path }: Member): Promise<ListedFile[]> {
   await using file = await open(path).catch((error: NodeJS.ErrnoException) => {
@@ -60,7 +71,7 @@ async function addFile(archive: Pack, { name, path }: Member): Promise<ListedFil
   const content = size === 0 ? async function* () {}()
     : file.createReadStream({ end: size - 1, autoClose: false });
   const { promise, resolve, reject } = Promise.withResolvers<void>();
-  const entry = archive.entry({ name, size, mode: mode & 0o777, mtime },
+  const entry = archive.entry({ name, size, mode: mode & await modeMask({ name, path }), mtime },
     (error) => (error ? reject(error) : resolve()));
   await Promise.all([promise, pipeline(measured(content, listed), entry as never as Writable)]);
   return [listed];

@@ -104,8 +104,10 @@ async function writeArchive(
 }
 
 /** A ledger that has gone back was emptied or restored, and must not displace its past. */
-function continues(note: BackupNote | null, ledgerIndex: number): note is BackupNote {
-  return note !== null && ledgerIndex >= note.ledgerIndex;
+async function continues({ backend }: Run, note: BackupNote, index: number): Promise<boolean> {
+  // A disk snapshot takes the note back together with the ledger.
+  const view = await backend.keeping().then((ledger) => ledger.reconcile()).catch(() => null);
+  return index >= note.ledgerIndex && (view?.restore?.sinceMs ?? 0) < note.newest.takenAtMs;
 }
 
 async function backUp(run: Run, request: BackupRequest): Promise<TakenBackup> {
@@ -117,7 +119,7 @@ async function backUp(run: Run, request: BackupRequest): Promise<TakenBackup> {
   const takenAtMs = Date.now();
   report('backing up the control plane');
   const [ledgerIndex] = [await saveLedger(run), await saveDefinitions(run)];
-  const earlier = continues(last, ledgerIndex) ? last : null;
+  const earlier = last !== null && await continues(run, last, ledgerIndex) ? last : null;
   const named: BackupName = {
     takenAtMs, isBeforeUpgrade: request.isBeforeUpgrade ?? false,
     series: parseBackupName(earlier?.newest.name ?? '')?.series ?? randomBytes(4).toString('hex'),

@@ -3,7 +3,6 @@ import { cpSync, existsSync, statSync } from 'node:fs';
 import { basename, dirname, join, relative } from 'node:path';
 import { modelsFolder } from '../../../client/forecast/models-folder.ts';
 import { readInputFile } from '../../../lib/input-file.ts';
-import { version } from '../../../lib/installation.ts';
 import type { Manifest } from '../backup/archive.ts';
 import { filesBelow, isWithin, namedPaths, referringConfigs } from '../backup/contents.ts';
 import { credentialsDir, databasePathOf, materialOf, rolesOf } from '../config-files.ts';
@@ -62,10 +61,9 @@ function placeNamedFiles(
 function ownKeys({ layout, host }: Machine, temporalPath: string | null) {
   const hosts = { [host.name]: {
     localSocket: join(layout.run, 'host.sock'), imageDirectories: [host.images] } };
-  return (name: string, old: Record<string, unknown>): object | undefined => ({
+  return (name: string): object | undefined => ({
     ledger: { stateDir: layout.state('ledger'), group: undefined },
     temporal: { databasePath: databasePathOf(layout), temporalPath: temporalPath ?? undefined },
-    control: 'buildId' in old ? { buildId: version } : {},
     operator: { hosts },
   })[name];
 }
@@ -83,7 +81,7 @@ export async function placeConfiguration(
       ...referring === undefined ? [] : placeNamedFiles(unpacked, layout, referring)]);
     const old = readInputFile(path) as Record<string, unknown>;
     const next =
-      { ...relocated({ ...relocation, paths }, old), ...ownKeys(machine, temporalPath)(name, old) };
+      { ...relocated({ ...relocation, paths }, old), ...ownKeys(machine, temporalPath)(name) };
     await editConfig(path, editsBetween(old, next));
   }
   // Each service gets a new key and certificate, for this machine's name and address.

@@ -39,11 +39,12 @@ export async function requireLedgerGone(
 }
 
 /** The same for the ledger that this host's runner uses, if it has one. */
-export async function requireOwnLedgerGone(layout: Layout): Promise<void> {
+export async function requireOwnLedgerGone(layout: Layout, unlessAt?: string): Promise<void> {
   const path = configPath(layout, 'host');
   if (!existsSync(path)) return;
   const schema = z.object({ ledger: ledgerField, tls: tlsField, revokedPath: pathField });
   const { ledger, ...caller } = readConfigFile({ path, schema });
+  if (ledger.address === unlessAt) return;
   if (existsSync(caller.revokedPath)) await requireLedgerGone(caller, ledger);
 }
 

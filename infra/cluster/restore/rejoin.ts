@@ -33,6 +33,8 @@ export async function followRestored(
   known: Machine, token: JoinToken, report: Report,
 ): Promise<Machine> {
   const { layout, host: { name } } = known;
+  // Two live ledgers must not split the hosts. An interrupted run names the new one already.
+  await requireOwnLedgerGone(layout, token.address);
   const list = readFileSync(join(credentialsDir(layout, 'host'), 'revoked.json'), 'utf8');
   const material = materialOf(layout, { role: 'host', name });
   const cluster = await followCluster({ token, material, revoked: packRevocations(list) });
@@ -61,7 +63,7 @@ export async function changeCluster(
   if (token.host !== null && token.host !== name) {
     throw new CodedError('input/invalid', `the token is for the host ${token.host}`);
   }
-  await requireOwnLedgerGone(layout);
+  await requireOwnLedgerGone(layout, isAdoptionOpen(known) ? token.address : undefined);
   const [{ caPem }, outDir] = [await fetchAuthority(token), nextCredentials(known)];
   const { cluster, files } = await joinCluster({
     token, caPem, host: hostName(name), outDir,

@@ -102,12 +102,21 @@ async function isForeignHost(layout: Layout, { cluster }: Manifest): Promise<boo
     vms.slice(0, 10).join(', ')}); restore on another machine`);
 }
 
+const withMembers =
+  z.object({ group: z.object({ members: z.array(z.object({ name: z.string() })) }).nullish() });
+
 /** If the lost machine comes back, no host may take its ledger's word, or take it for a host. */
-async function revokeLostMachine(dir: string, { founder, host: { name } }: Machine): Promise<void> {
+async function revokeLostMachine(
+  dir: string, { dir: scratch, lost: { founder, host: { name } } }: Omit<Unpacked, 'manifest'>,
+): Promise<void> {
+  // The other members of its ledger could form a majority beside the restored one.
+  const { group } =
+    readConfigFile({ path: savedConfigPath(scratch, 'ledger'), schema: withMembers });
+  const members = group?.members.map((one) => ({ role: 'ledger', name: one.name } as const));
   const issued =
     new Set((await listCertificates(dir)).map(({ identity }) => identityUri(identity)));
   const held = [endpointIdentity, ...rolesOf(founder).map((role) => identityOf({ role, name }))];
-  for (const one of held.filter((own) => issued.has(identityUri(own)))) {
+  for (const one of [...held, ...members ?? []].filter((own) => issued.delete(identityUri(own)))) {
     await revokeCertificates({
       dir, of: { identity: `${one.role}/${one.name}` }, nowMs: Date.now(),
       reason: 'its machine was replaced by a restore',
@@ -141,7 +150,10 @@ async function catchUp(
       === manifest.cluster;
   // A newer list would replace those of the hosts, unless they have given theirs or will rejoin.
   if (!hasOwnKey && (hasMoved || heardHosts.length > 0 || hosts.length === 0)) {
-    await revokeLostMachine(dir, lost);
+    await revokeLostMachine(dir, { dir: scratch, lost });
+  } else if (!hasOwnKey) {
+    report('no host gave its revocation list, so the certificates of the lost machine stay valid; '
+      + 'find them with `novacron cert list`, and revoke them by their serials');
   }
   return {
     lostHost: lost.host.name === machine.host.name ? null : lost.host.name,

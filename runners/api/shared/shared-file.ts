@@ -28,8 +28,8 @@ export interface SharedFileOptions<Value> {
   readonly ledger: () => Promise<RecordLedger>;
   readonly log: Pick<Logger, 'info' | 'warn'>;
   readonly now: () => number;
-  /** Repeats a forced removal if a restored ledger has the record again. For unique names. */
-  readonly keepsRemovals?: boolean;
+  /** Repeats a forced change that a restored ledger has lost. For unique names, or with `merge`. */
+  readonly keepsForced?: boolean;
   /** Combines a forced value with the ledger's. By default the forced one wins. */
   readonly merge?: (forced: Value, stored: Value) => Value;
 }
@@ -160,7 +160,7 @@ export class SharedFile<Value> {
 
   /** What is not stored now stays forced, and the next comparison tries again. */
   async #pushForced(ledger: RecordLedger): Promise<void> {
-    const { of, keepsRemovals = false } = this.#options;
+    const { of, keepsForced = false } = this.#options;
     const forced = this.#forced.records;
     if (forced.size === 0) return;
     const stored = new Map(this.#stored!.records.map((record) => [record.name, record]));
@@ -177,7 +177,7 @@ export class SharedFile<Value> {
       if (version !== undefined) done.set(name, own);
     }
     if (isChanged) await this.#read(ledger);
-    if (keepsRemovals || done.size === 0) return;
+    if (keepsForced || done.size === 0) return;
     await this.#forced.update((all) => {
       for (const [name, own] of done) if (all.get(name) === own) all.delete(name);
     });

@@ -55,9 +55,9 @@ export class SharedState {
       ?? { source: hash('sha256', parts.verifierKey).slice(0, 32), confirmedAtMs: parts.now() };
     const common = { ...parts, source: this.#notes.source };
     this.logins = new SharedFile({ ...common, of: 'login', stem: 'logins' });
-    this.tokens = new SharedFile({ ...common, of: 'token', stem: 'tokens', keepsRemovals: true });
-    this.signOuts =
-      new SharedFile<number>({ ...common, of: 'sign-out', stem: 'signed-out', merge: Math.max });
+    this.tokens = new SharedFile({ ...common, of: 'token', stem: 'tokens', keepsForced: true });
+    this.signOuts = new SharedFile<number>(
+      { ...common, of: 'sign-out', stem: 'signed-out', merge: Math.max, keepsForced: true });
     this.templates = new SharedFile({ ...common, of: 'template', stem: 'templates' });
     this.handledAlerts = new SharedFile({ ...common, of: 'alert', stem: 'alerts' });
   }
