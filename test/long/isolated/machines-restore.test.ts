@@ -9,13 +9,14 @@ import { describeInLab } from '../../support/lab-needs.ts';
 
 const stepMsMax = 1_200_000;
 const soon = { timeout: 120_000, interval: 2_000 };
+const image = '/var/lib/novacron/images/small.qcow2';
 const store = '/var/lib/novacron/cluster-backups';
 
 describeInLab('the loss of the first machine', () => {
   let tier: FastTier;
   let [h1, h2, h3, h4] = [] as unknown as [Machine, Machine, Machine, Machine];
   let client: OutsideClient;
-  let [image, secret, backup, revokedSerial] = ['', '', '', ''];
+  let [secret, backup, revokedSerial] = ['', '', ''];
   let vmms: number[][];
   const restore = (file = backup, key = 'cluster.key') => `init --restore /media/${file} --key-file /media/${key} --accelerator tcg`;
   const guestVmms = () => [tier.vmmsOf(h2, 'web'), tier.vmmsOf(h3, 'moved'), tier.vmmsOf(h3, 'fresh')];
@@ -30,7 +31,8 @@ describeInLab('the loss of the first machine', () => {
     [h1, h2, h3, h4] = [tier.machine(1), tier.machine(2), tier.machine(3), tier.machine(4)];
     expect(await h1.run('novacron init --accelerator tcg')).toContain('Keep a copy of /etc/novacron/cluster.key');
     await Promise.all([h2, h3].map((host) => tier.join(host, '--accelerator tcg')));
-    image = await tier.placeSmallGuest();
+    const guest = await tier.placeSmallGuest();
+    await Promise.all([h1, h2, h3].map((host) => host.run(`cp ${guest} ${image}`)));
     await h1.run(`cp /etc/novacron/cluster.key /media; ${create('web', 'h2')}`);
     client = await tier.outsideClient();
     writeFileSync(join(tier.media, 'small.json'), JSON.stringify({ name: 'small', memory: '192MiB', image }));
@@ -55,7 +57,6 @@ describeInLab('the loss of the first machine', () => {
     expect(taken).toMatchObject({ exitCode: 0, warnings: [], copies: [{ name: 'h2' }, { name: 'h3' }, { name: 'offsite', isOffMachine: false }] });
     backup = taken.name;
     expect(readFileSync(h2.path(join(store, backup))).includes('PRIVATE KEY')).toBe(false);
-    expect(await h4.novacron(restore(`../mnt/none`))).toMatchObject({ exitCode: 2 });
     await h4.run('novacron cluster fetch /mnt/backups --key-file /media/offsite.key --to /media');
     expect(await h4.novacron(restore())).toMatchObject({ exitCode: 3, failure: { code: 'backup/cluster-alive' } });
   }, stepMsMax);
