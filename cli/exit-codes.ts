@@ -44,7 +44,7 @@ const notAllowedCodes: readonly FailureCode[] = ['link/refused', 'ownership/role
 const refusedFamilies = ['preflight', 'vm', 'host', 'site', 'migration', 'evacuation', 'schedule',
   'backup', 'api', 'project'];
 const refusedCodes: readonly FailureCode[] = ['ownership/refused', 'ownership/outdated',
-  'ownership/restoring', 'rollout/unknown', 'rollout/open', 'rollout/refused',
+  'ownership/restoring', 'rollout/unknown', 'rollout/open', 'rollout/refused', 'upgrade/refused',
   'function/unknown', 'function/refused', 'model/unknown', 'serverless/refused',
   'recovery/unconfirmed', 'recovery/unfenced', 'recovery/alive', 'recovery/claimed',
   'recovery/in-cloud',

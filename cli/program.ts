@@ -42,6 +42,7 @@ import { addDrillCommands } from './commands/recovery/drill.ts';
 import { addRestoreCommand } from './commands/recovery/restore.ts';
 import { addFlagCommands } from './commands/rollout/flag.ts';
 import { addRolloutCommands } from './commands/rollout/rollout.ts';
+import { addUpgradeCommand } from './commands/rollout/upgrade.ts';
 import { addScheduleCommands } from './commands/schedule.ts';
 import { addServerlessCommands } from './commands/serverless/serverless.ts';
 import { addSiteCommands } from './commands/site.ts';
@@ -105,6 +106,7 @@ function buildTree({ world, run, backend }: { world: World; run: Run; backend: B
     json: () => program.opts<{ json?: boolean }>().json === true,
   };
   addClusterCommands(program, context);
+  addUpgradeCommand(program, context);
   addStatusCommand(context);
   addBackupCommands(program, context);
   addHostCommands(program, context);

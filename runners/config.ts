@@ -370,9 +370,12 @@ export const controlConfig = z.strictObject({
   drillReportDir: path.nullable().default(null),
   /** Days for which it keeps them there; a plan's newest ten always stay. Null keeps all. */
   drillReportDays: countField(1, 36_500, 400).nullable().default(400),
-  /** Worker deployment version. After a change, running migrations stay on the old workers. */
+  /**
+   * Worker deployment version; running migrations stay with theirs. Default: the installed version,
+   * and the worker then also runs the earlier releases that workflows still need.
+   */
   buildId: textField(/^[A-Za-z0-9._-]{1,64}$/,
-    "1 to 64 letters, digits, '.', '_' and '-', in quotes, e.g. \"0.1.0\""),
+    "1 to 64 letters, digits, '.', '_' and '-', in quotes, e.g. \"0.1.0\"").optional(),
 });
 export type ControlConfig = z.infer<typeof controlConfig>;
 

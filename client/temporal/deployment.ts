@@ -34,10 +34,35 @@ export async function describeDeployment(client: Client, deploymentName: string)
   return { current, ramping, known, unused, conflictToken };
 }
 
+/** Visibility query for the running workflows pinned to this build. */
+export const pinnedTo = ({ deploymentName, buildId }: ControlVersion): string => [
+  `TemporalWorkerDeploymentVersion = "${deploymentName}:${buildId}"`,
+  'TemporalWorkflowVersioningBehavior = "Pinned"', 'ExecutionStatus = "Running"',
+].join(' AND ');
+
+export interface BuildInUse {
+  readonly buildId: string;
+  /** Whether it gets new workflows. */
+  readonly isRouted: boolean;
+}
+
+/** The builds that need a worker. A rollout may pin a workflow to a drained one. */
+export async function buildsInUse(client: Client, deploymentName: string): Promise<BuildInUse[]> {
+  const { current, ramping, known } = await describeDeployment(client, deploymentName);
+  const builds: BuildInUse[] = [];
+  for (const buildId of known) {
+    const isRouted = buildId === current || buildId === ramping;
+    const query = pinnedTo({ deploymentName, buildId });
+    const isUsed = isRouted || (await client.workflow.count(query)).count > 0;
+    if (isUsed) builds.push({ buildId, isRouted });
+  }
+  return builds;
+}
+
 /**
  * Makes a build current once its pollers have registered, and returns whether it is current.
  * Running PINNED workflows stay on their build. In production only the first build makes itself
- * current; the operator rolls out later ones (`novacron rollout start control=BUILD`).
+ * current; `novacron upgrade` or a rollout does so for later ones.
  */
 export async function makeCurrent(
   client: Client,

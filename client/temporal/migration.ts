@@ -15,6 +15,7 @@ import {
 import { planMoveType } from '../../contracts/migration/plan.ts';
 import type { MigrationPlan, PlanMigrationInput } from '../../contracts/migration/plan.ts';
 import type { CheckProgress } from '../../contracts/migration/verification.ts';
+import { statusOfEnded } from './ended-migration.ts';
 import { codedError, isTemporalError } from './errors.ts';
 import { heartbeatDetail, type PendingActivity } from './heartbeat.ts';
 import { keywords, outcomeOf, type OutcomeHandle } from './runs.ts';
@@ -140,17 +141,21 @@ export function viewMigration(client: Client, migration: MigrationId): Promise<M
   return view;
 }
 
+/** A worker replays an ended migration in a fraction of this. */
+const endedQueryMsMax = 3_000;
+
 /** Queries in flight. */
 const pendingViews = new WeakMap<Client, Map<MigrationId, Promise<MigrationView>>>();
 
 async function askView(client: Client, migration: MigrationId): Promise<MigrationView> {
   const handle = client.workflow.getHandle(moveWorkflowId(migration));
   try {
-    const [status, { raw }] = await Promise.all([
-      handle.query<MigrationStatus>(migrationMessages.status),
-      handle.describe(),
-    ]);
-    const pending = raw.pendingActivities ?? [];
+    const run = await handle.describe();
+    const query = () => handle.query<MigrationStatus>(migrationMessages.status);
+    const status = run.closeTime === undefined ? await query()
+      : await client.withDeadline(Date.now() + endedQueryMsMax, query)
+        .catch(() => statusOfEnded(client, run));
+    const pending = run.raw.pendingActivities ?? [];
     const copying = pending.find(
       ({ activityType }) => copyingActivities.includes(activityType?.name ?? ''),
     );

@@ -20,6 +20,7 @@ import {
   controlSettings, hostSettings, ledgerSettings, temporalSettings,
 } from './process-configs.ts';
 import type { ClientKeys } from './process-configs.ts';
+import { writeRecord } from './upgrade/record.ts';
 
 export const founderRoles =
   ['ledger', 'control', 'temporal', 'operator', 'host', 'api', 'web'] as const;
@@ -97,6 +98,8 @@ export async function writeHostConfigs(machine: Machine): Promise<void> {
   const { layout, founder, authority } = machine;
   const { name, address, bridge, images, memoryDir, accelerator, uidBase, edge } = machine.host;
   const command = (program: string): string[] => [findProgram(program) ?? program];
+  // A new machine has nothing to upgrade.
+  if (!existsSync(configPath(layout, 'host'))) await writeRecord(layout, null);
   await writeConfig(layout, 'host', hostSettings({
     name, ...clientKeys(machine, 'host'),
     revokedPath: join(credentialsDir(layout, 'host'), 'revoked.json'),

@@ -4,7 +4,6 @@
  */
 import { join } from 'node:path';
 import type { TemporalTarget } from '../../client/temporal/connection.ts';
-import { version } from '../../lib/installation.ts';
 import type { TlsMaterial } from '../../lib/pki/certificates.ts';
 import type { ClusterSettings, EndpointAddress } from '../../lib/rpc/authority-wire.ts';
 
@@ -57,7 +56,7 @@ export const ledgerSettings = (
 export const controlSettings = (
   { stateDir, ...control }: Process & ClientKeys & { readonly stateDir: string },
 ): object => ({
-  profile, buildId: version, ...control, codec: null, drillReportDir: join(stateDir, 'drills'),
+  profile, ...control, codec: null, drillReportDir: join(stateDir, 'drills'),
 });
 
 interface EmbeddedTemporal {

@@ -38,7 +38,7 @@ async function runnerObstacle(machine: Machine, mayBeOffline: boolean): Promise<
 }
 
 /** The operator may have moved the server to an address that this machine cannot check. */
-async function apiObstacle({ layout }: Machine): Promise<Obstacle | null> {
+export async function apiObstacle({ layout }: Machine): Promise<Obstacle | null> {
   const { listen, https } = readInputFile(configPath(layout, 'api')) as
     { listen?: { address?: string; port?: number }; https?: object };
   if (https || `http://${listen?.address}:${listen?.port}` !== apiUrl) return null;

@@ -5,17 +5,17 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import {
-  closeSync, existsSync, mkdirSync, openSync, readdirSync, readFileSync, realpathSync, rmSync,
-  statSync,
+  closeSync, existsSync, lstatSync, mkdirSync, openSync, readdirSync, readFileSync, readlinkSync,
+  realpathSync, rmSync, statSync,
 } from 'node:fs';
 import { basename, join } from 'node:path';
 import { z } from 'zod';
 import { askHost, shutdownFlagName } from '../../client/host-socket.ts';
 import type { GuestShutdown } from '../../client/host-socket.ts';
 import { CodedError } from '../../contracts/failures.ts';
-import { publicFileMode, secretFileMode } from '../../lib/atomic-file.ts';
+import { publicFileMode, secretFileMode, writeFileAtomically } from '../../lib/atomic-file.ts';
 import { readConfigFile } from '../../lib/input-file.ts';
-import { installationRoot, scriptPath } from '../../lib/installation.ts';
+import { installationRoot, scriptPath, version } from '../../lib/installation.ts';
 import { pollUntil } from '../../lib/poll.ts';
 import { backupTimer, writeBackupTimer } from './backup/timer.ts';
 import { credentialsDir, writeIfMissing } from './config-files.ts';
@@ -77,12 +77,19 @@ export function unitText(service: string, programs: readonly string[] = []): str
 
 /** Starts, stops and inspects the services of one machine. */
 export interface Supervisor {
+  /** Puts the units in place, and starts nothing. */
+  install(): Promise<void>;
   /** Starts what is not running. */
-  start(): Promise<void>;
+  start(except?: readonly Service[]): Promise<void>;
   /** Stops these services, or all. Leaves guests running. */
   stop(only?: readonly Service[]): Promise<void>;
   /** Restarts those of these services, or of all, that run. None is left stopped. */
   restart(only?: readonly Service[]): Promise<void>;
+  /** Gives a service a new process, whether or not it had one. */
+  relaunch(service: Service): Promise<void>;
+  pidOf(service: Service): Promise<number | null>;
+  /** Whether the operator has switched it off. */
+  isDisabled(service: Service): Promise<boolean>;
   /** Whether a service has exited with no restart to come, or keeps exiting, since `start`. */
   hasFailed(service: Service): Promise<boolean>;
   logTail(service: Service): Promise<string>;
@@ -91,21 +98,51 @@ export interface Supervisor {
 }
 
 /** Temporal's development server, if the configuration names one. */
-function temporalPrograms({ layout }: Machine): string[] {
+function temporalPrograms({ layout, founder }: Machine): string[] {
+  if (founder?.temporal !== null) return [];
   const path = configPath(layout, 'temporal');
   const schema = z.looseObject({ temporalPath: z.string().optional() });
   const { temporalPath } = readConfigFile({ path, schema });
   return temporalPath === undefined ? [] : [temporalPath];
 }
 
-async function installUnits(machine: Machine, units: readonly string[]): Promise<void> {
+const unitsOf = (machine: Machine): string[] =>
+  [...machine.host.bridge === defaultBridge ? ['bridge'] : [], ...servicesOf(machine), 'guests'];
+
+/** Also the unit that only its timer starts. */
+const installedUnitsOf = (machine: Machine): string[] =>
+  [...unitsOf(machine), ...machine.founder === null ? [] : ['backup']];
+
+/** The units in /etc that differ from this version's. Such a file hides the package's unit. */
+export function staleUnits(machine: Machine): { readonly path: string; readonly text: string }[] {
+  if (!machine.host.systemd) return [];
+  const programs = temporalPrograms(machine);
+  return installedUnitsOf(machine).map((service) =>
+    ({ path: join('/etc/systemd/system', unitName(service)), text: unitText(service, programs) }))
+    .filter(({ path, text }) => lstatSync(path, { throwIfNoEntry: false })?.isFile() === true
+      && readFileSync(path, 'utf8') !== text);
+}
+
+/** Rewrites the stale units, and returns the paths of their copies. */
+export async function replaceUnits(machine: Machine): Promise<string[]> {
+  const copies: string[] = [];
+  for (const { path, text } of staleUnits(machine)) {
+    const copy = join(machine.layout.etc, `${basename(path)}.before-${version}`);
+    await writeFileAtomically({ path: copy, data: readFileSync(path), mode: secretFileMode });
+    await writeFileAtomically({ path, data: text, mode: publicFileMode });
+    copies.push(copy);
+  }
+  return copies;
+}
+
+async function installUnits(machine: Machine): Promise<void> {
   const { layout, founder } = machine;
-  const programs = units.includes('temporal') ? temporalPrograms(machine) : [];
+  const programs = temporalPrograms(machine);
   for (const path of founder === null ? [] : [installationRoot, localPath(unitNode), ...programs]) {
     requireReachable(path, `the services run as system users, who can't reach ${path}`);
   }
   if (founder !== null) await writeBackupTimer();
-  for (const service of [...units, ...founder === null ? [] : ['backup']]) {
+  for (const service of installedUnitsOf(machine)) {
     const text = unitText(service, programs);
     const packaged = join('/lib/systemd/system', unitName(service));
     if (!existsSync(packaged) || readFileSync(packaged, 'utf8') !== text) {
@@ -120,7 +157,7 @@ async function installUnits(machine: Machine, units: readonly string[]): Promise
     const files = existsSync(dir) ? readdirSync(dir).map((name) => join(dir, name)) : [];
     if (files.length > 0) await run('chown', `${user}:`, ...files);
   }
-  await writeUnitSettings(machine, units);
+  await writeUnitSettings(machine, unitsOf(machine));
   await run('systemctl', 'daemon-reload');
 }
 
@@ -129,11 +166,14 @@ const journalTail = (match: string): Promise<string> =>
 
 function systemd(machine: Machine): Supervisor {
   const services = servicesOf(machine);
-  const units = [...machine.host.bridge === defaultBridge ? ['bridge'] : [], ...services, 'guests'];
+  const property = async (service: Service, name: string): Promise<string> =>
+    (await run('systemctl', 'show', '--value', `--property=${name}`, unitName(service))).trim();
   return {
     logs: "journalctl -u 'novacron-*'",
-    start: async () => {
-      await installUnits(machine, units);
+    install: () => installUnits(machine),
+    start: async (except = []) => {
+      const units = unitsOf(machine).filter((unit) => !except.includes(unit as Service));
+      await installUnits(machine);
       // This also resets NRestarts. It fails for a unit that has never been loaded.
       await run('systemctl', 'reset-failed', ...units.map(unitName)).catch(() => undefined);
       await run('systemctl', 'enable', '--now', ...units.map(unitName),
@@ -142,9 +182,17 @@ function systemd(machine: Machine): Supervisor {
     stop: async (only = services) => void await run('systemctl', 'stop', ...only.map(unitName)),
     restart: async (only = services) => {
       // First, because leases run out while the runner or the ledger is away.
-      await installUnits(machine, units);
+      await installUnits(machine);
       await run('systemctl', 'try-restart', ...only.map(unitName));
     },
+    relaunch: async (service) => {
+      await run('systemctl', 'reset-failed', unitName(service)).catch(() => undefined);
+      await run('systemctl', 'restart', unitName(service));
+    },
+    pidOf: async (service) => Number(await property(service, 'MainPID')) || null,
+    isDisabled: async (service) =>
+      /^(disabled|masked)/.test(await property(service, 'UnitFileState'))
+      && await property(service, 'MainPID') === '0',
     hasFailed: async (service) => {
       const shown =
         await run('systemctl', 'show', '--property=ActiveState,NRestarts', unitName(service));
@@ -195,22 +243,25 @@ function detached(machine: Machine): Supervisor {
     if (await pollUntil(() => isStopped(service), { timeoutMs: stopMsMax }) !== null) return;
     for (const pid of pidsOf(commandOf(service))) process.kill(pid, 'SIGKILL');
   };
+  const relaunch = (service: Service): Promise<void> => stop(service).then(() => start(service));
   return {
     logs: layout.logs,
-    start: async () => {
+    install: async () => void mkdirSync(layout.logs, { recursive: true }),
+    start: async (except = []) => {
       mkdirSync(layout.logs, { recursive: true });
       if (machine.host.bridge === defaultBridge) await ensureDefaultBridge();
-      for (const service of servicesOf(machine).filter(isStopped)) await start(service);
+      const wanted = servicesOf(machine).filter((service) => !except.includes(service));
+      for (const service of wanted.filter(isStopped)) await start(service);
     },
     stop: async (only = servicesOf(machine)) => {
       for (const service of only.toReversed()) await stop(service);
     },
     restart: async (only = servicesOf(machine)) => {
-      for (const service of only.filter((one) => !isStopped(one))) {
-        await stop(service);
-        await start(service);
-      }
+      for (const service of only.filter((one) => !isStopped(one))) await relaunch(service);
     },
+    relaunch,
+    pidOf: async (service) => pidsOf(commandOf(service))[0] ?? null,
+    isDisabled: async (service) => !servicesOf(machine).includes(service),
     hasFailed: async (service) => isStopped(service),
     logTail: async (service) =>
       readFileSync(logPath(service), 'utf8').trimEnd().split('\n').slice(-logTailLines).join('\n'),
@@ -219,6 +270,17 @@ function detached(machine: Machine): Supervisor {
 
 export const supervisorOf = (machine: Machine): Supervisor =>
   (machine.host.systemd ? systemd : detached)(machine);
+
+/** Whether a service runs under another installation's Node, or under one that was replaced. */
+export async function isOutdated(supervisor: Supervisor, service: Service): Promise<boolean> {
+  const pid = await supervisor.pidOf(service);
+  const own = realpathSync(localPath(unitNode));
+  try {
+    return pid !== null && readlinkSync(`/proc/${pid}/exe`) !== own;
+  } catch {
+    return false;
+  }
+}
 
 export const runnerSocket = ({ layout }: Machine): string => join(layout.run, 'host.sock');
 

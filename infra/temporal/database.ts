@@ -63,8 +63,8 @@ async function createDatabase(path: string): Promise<void> {
   await rm(partial, { recursive: true });
 }
 
-/** Creates the file if it is missing. Throws if the packaged server must not open it. */
-export async function prepareDatabase(path: string): Promise<void> {
+/** Returns the record of an existing file. Throws if the packaged server must not open it. */
+export async function checkDatabase(path: string): Promise<DatabaseRecord | null> {
   const [maker, server] = [makerOf(path), await packagedRecord()];
   if (maker === 'development') {
     throw new CodedError('input/invalid', `${path} has no ${recordPath(path)} beside it, so `
@@ -78,6 +78,12 @@ export async function prepareDatabase(path: string): Promise<void> {
       + `this package's Temporal ${server.serverVersion} ${why}. The file is unchanged. Switch `
       + 'back to the package that ran it with `update-alternatives --config novacron`');
   }
+  return file;
+}
+
+/** Creates the file if it is missing. Throws if the packaged server must not open it. */
+export async function prepareDatabase(path: string): Promise<void> {
+  const [file, server] = [await checkDatabase(path), await packagedRecord()];
   if (file?.serverVersion === server.serverVersion) return;
   await writeFileAtomically(
     { path: recordPath(path), data: `${JSON.stringify(server)}\n`, mode: secretFileMode });

@@ -2,7 +2,8 @@
 import type { Client } from '@temporalio/client';
 import { pino } from 'pino';
 import { expect, it } from 'vitest';
-import { pinnedTo, untilUnused } from './finish.ts';
+import { pinnedTo } from '../../client/temporal/deployment.ts';
+import { untilUnused } from './finish.ts';
 
 const version = { deploymentName: 'novacron-control', buildId: '1.0' };
 

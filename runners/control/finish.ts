@@ -5,19 +5,14 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Client } from '@temporalio/client';
 import type { Logger } from 'pino';
-import { describeDeployment, type ControlVersion } from '../../client/temporal/deployment.ts';
+import { describeDeployment, pinnedTo } from '../../client/temporal/deployment.ts';
+import type { ControlVersion } from '../../client/temporal/deployment.ts';
 
 const pollEveryMs = 2_000;
 /**
  * The visibility store lists a workflow a moment after it starts, so one empty poll is not enough.
  */
 const emptyPolls = 2;
-
-/** Visibility query for the running workflows pinned to this build. */
-export const pinnedTo = ({ deploymentName, buildId }: ControlVersion): string => [
-  `TemporalWorkerDeploymentVersion = "${deploymentName}:${buildId}"`,
-  'TemporalWorkflowVersioningBehavior = "Pinned"', 'ExecutionStatus = "Running"',
-].join(' AND ');
 
 /** Resolves when new workflows go to another build and none is left that is pinned to this one. */
 export async function untilUnused(

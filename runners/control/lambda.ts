@@ -12,6 +12,7 @@ import { describeDeployment, makeCurrent } from '../../client/temporal/deploymen
 import { standbyInvocationMs } from '../../client/serverless/layout.ts';
 import { followRevocations } from '../../client/ledger/revocation-feed.ts';
 import { openRevocationList } from '../../lib/pki/revocation.ts';
+import { version as installed } from '../../lib/installation.ts';
 import { configPathOf, controlConfig, loadConfig } from '../config.ts';
 import { connectLedger } from '../../client/ledger/client.ts';
 import { createLogger } from '../telemetry.ts';
@@ -31,7 +32,8 @@ const activitySlots = 50;
 const config = loadConfig({
   path: configPathOf({ argv: [], environment: process.env }), schema: controlConfig,
 });
-const logger = createLogger({ process: 'control', name: config.buildId, level: config.logLevel });
+const { buildId = installed } = config;
+const logger = createLogger({ process: 'control', name: buildId, level: config.logLevel });
 const revoked = openRevocationList({ path: config.revokedPath, caPath: config.tls.caPath });
 // Kept between invocations of a warm function; both reconnect after their socket was frozen.
 const client = await connectTemporal(config.temporal, config.payloadKeysPath);
@@ -43,7 +45,7 @@ const parts = await controlWorkerOptions({
   reports: config,
 });
 const connectionOptions = {};
-const version = { deploymentName: controlDeployment, buildId: config.buildId };
+const version = { deploymentName: controlDeployment, buildId };
 watchForFailover({ ledger, failover: failoverBy(client), log: logger });
 checkSearchAttributes(client, logger);
 
@@ -64,7 +66,7 @@ let rollout: Promise<unknown> | null = null;
 
 /** Unknown counts as in use, since that only makes the invocation longer. */
 const isUnused = (): Promise<boolean> => describeDeployment(client, controlDeployment)
-  .then(({ unused }) => unused.includes(config.buildId), () => false);
+  .then(({ unused }) => unused.includes(buildId), () => false);
 
 /** The entry point. The worker polls for the task that caused the invocation, and what follows. */
 export const handler: typeof work = async (event, context) => {

@@ -7,9 +7,11 @@ import type { Logger } from 'pino';
 import { checkTemporal, connectTemporal } from '../../client/temporal/connection.ts';
 import { followRevocations } from '../../client/ledger/revocation-feed.ts';
 import { awaitAddressesAndMounts } from '../../lib/boot-wait.ts';
+import { version as installed } from '../../lib/installation.ts';
 import { openRevocationList } from '../../lib/pki/revocation.ts';
+import { chosenBuildId } from '../../lib/releases.ts';
 import { registerCertificateMetrics } from '../certificate-metrics.ts';
-import { controlConfig, loadServiceConfig } from '../config.ts';
+import { configPathOf, controlConfig, loadServiceConfig } from '../config.ts';
 import type { ControlConfig } from '../config.ts';
 import {
   ledgerWithFaultPoints, controlLedgerSteps,
@@ -27,6 +29,7 @@ import { controlDeployment, controlWorkerOptions, ownSiteOf } from './compositio
 import { makeCurrent } from '../../client/temporal/deployment.ts';
 import { failoverBy, watchForFailover } from './failover-watch.ts';
 import { untilUnused } from './finish.ts';
+import { runOtherReleases } from './other-releases.ts';
 import { ScheduleKeeper } from './schedule-keeper.ts';
 import { checkSearchAttributes } from './search-attribute-check.ts';
 import { reportWorker } from './worker-reports.ts';
@@ -34,18 +37,32 @@ import { reportWorker } from './worker-reports.ts';
 /** A workflow task takes milliseconds, a ledger step at most its ten seconds. */
 const drainMs = 12_000;
 
+function stopOnSignals(worker: Worker, others: AbortController, unused: () => Promise<void>): void {
+  const stop = (): void => {
+    logger.info('stopping');
+    others.abort();
+    if (worker.getState() === 'RUNNING') worker.shutdown();
+  };
+  process.once('SIGTERM', stop);
+  process.once('SIGINT', stop);
+  process.once('SIGUSR2', () => void unused().then(stop));
+}
+
 async function run(config: ControlConfig, logger: Logger): Promise<void> {
+  const stop = new AbortController();
   const sdkMetrics = await installTemporalRuntime(logger);
   const revoked = openRevocationList({ path: config.revokedPath, caPath: config.tls.caPath });
   const connection = await WorkerConnection.open(config.temporal, logger);
   const client = await connectTemporal(config.temporal, config.payloadKeysPath);
+  const others = chosenId === null
+    ? runOtherReleases({ client, configPath, log: logger, signal: stop.signal }) : undefined;
   const ledger = connectLedger({ ...config.ledger, tls: config.tls, revoked, logger });
   const site = ownSiteOf(config, revoked);
   const unfollow = followRevocations({ ledger, revoked, log: logger });
   const points = new FaultPoints();
   const searchAttributes = checkSearchAttributes(client, logger);
-  const version = { deploymentName: controlDeployment, buildId: config.buildId };
-  const registry = createMetrics({ process: 'control', name: config.buildId });
+  const version = { deploymentName: controlDeployment, buildId };
+  const registry = createMetrics({ process: 'control', name: buildId });
   const worker = await Worker.create({
     ...(await controlWorkerOptions({
       ledger: ledgerWithFaultPoints(ledger, points, controlLedgerSteps),
@@ -54,7 +71,7 @@ async function run(config: ControlConfig, logger: Logger): Promise<void> {
       reports: config, metrics: registerControlMetrics(registry, client),
     })),
     connection: connection.current, namespace: config.temporal.namespace,
-    identity: `control@${config.buildId}`, shutdownGraceTime: drainMs,
+    identity: `control@${buildId}`, shutdownGraceTime: drainMs,
     interceptors: (await openTracing('novacron-control'))?.worker ?? {},
     workerDeploymentOptions:
       { version, useWorkerVersioning: true, defaultVersioningBehavior: 'PINNED' },
@@ -79,14 +96,9 @@ async function run(config: ControlConfig, logger: Logger): Promise<void> {
     { ...config.codec, tls: config.tls, revoked, logger, payloadKeysPath: config.payloadKeysPath });
   const watch = watchForFailover({ ledger, failover: failoverBy(client), log: logger });
   const faults = await openFaultPoints(config, { points, revoked, log: logger });
-  const stop = (): void => {
-    logger.info('stopping');
-    if (worker.getState() === 'RUNNING') worker.shutdown();
-  };
-  process.once('SIGTERM', stop).once('SIGINT', stop);
-  process.once('SIGUSR2', () => void untilUnused({ client, version, log: logger }).then(stop));
+  stopOnSignals(worker, stop, () => untilUnused({ client, version, log: logger }));
   const polling = worker.run();
-  void reportWorker({ ledger, worker, connection, config, log: logger });
+  void reportWorker({ ledger, worker, connection, config, buildId, log: logger });
   void new ScheduleKeeper({ client, ledger, log: logger }).run(polling);
   try {
     const takeOver = config.profile === 'lab' ? 'always' : 'first';
@@ -95,6 +107,7 @@ async function run(config: ControlConfig, logger: Logger): Promise<void> {
     ]);
     logger.info({ ...version, isCurrent, temporal: config.temporal.address }, 'ready');
     await polling;
+    await others;
   } finally {
     watch.close();
     unfollow();
@@ -106,7 +119,10 @@ async function run(config: ControlConfig, logger: Logger): Promise<void> {
 }
 
 const config = loadServiceConfig(controlConfig);
-const logger = createLogger({ process: 'control', name: config.buildId, level: config.logLevel });
+const configPath = configPathOf({ argv: process.argv, environment: process.env });
+const chosenId = chosenBuildId(configPath, config.buildId);
+const buildId = chosenId ?? installed;
+const logger = createLogger({ process: 'control', name: buildId, level: config.logLevel });
 try {
   await awaitAddressesAndMounts(config, logger);
   await run(config, logger);

@@ -13,12 +13,13 @@ interface WorkerReportOptions {
   readonly worker: Worker;
   readonly connection: WorkerConnection;
   readonly config: ControlConfig;
+  readonly buildId: string;
   readonly log: Pick<Logger, 'debug'>;
 }
 
 /** Runs until the worker stops polling. */
 export async function reportWorker(
-  { ledger, worker, connection, config: { buildId, temporal }, log }: WorkerReportOptions,
+  { ledger, worker, connection, config: { temporal }, buildId, log }: WorkerReportOptions,
 ): Promise<void> {
   while (worker.getState() === 'RUNNING') {
     try {

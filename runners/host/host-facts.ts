@@ -16,6 +16,8 @@ import { replicationFeature } from '../../contracts/recovery/protection.ts';
 import { statusReportFeature } from '../../contracts/status/reports.ts';
 import { backupCopiesFeature } from '../../contracts/status/cluster-backup.ts';
 import { directReadFeature } from '../../contracts/status/host-reads.ts';
+import { versionFeature } from '../../contracts/status/runner-version.ts';
+import { version } from '../../lib/installation.ts';
 import type { HostConfig } from '../config.ts';
 import { hasSwtpm } from '../hypervisor/hardware/tpm.ts';
 import { listMachineTypes, type QemuBinary } from '../hypervisor/qemu-binary.ts';
@@ -55,7 +57,7 @@ export async function gatherFacts(options: {
     features: [
       ...(obstacle === null ? ['direct-engine'] : []), ...(config.gossip ? [gossipFeature] : []),
       ...(config.switchedOff.includes('quic') ? [] : [quicFeature]), cloudInitNetworkFeature,
-      ...(config.edge ? [edgeFeature] : []),
+      ...(config.edge ? [edgeFeature] : []), versionFeature(version),
       hardwareFeature, ...(await hasSwtpm() ? [tpmFeature] : []),
       offlineFeature, replicationFeature, restoreFeature, settingsFeature, imageFetchFeature,
       statusReportFeature, directReadFeature, backupCopiesFeature,

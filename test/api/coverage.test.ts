@@ -11,6 +11,7 @@ const leftOut: Readonly<Record<string, string>> = {
   'init': 'sets up this machine',
   'join': 'sets up this machine',
   'host join': 'sets up this machine',
+  'upgrade': 'controls processes of this machine',
   'services': 'controls processes of this machine',
   'temporal prepare': 'runs before there is an API server',
   'cloud worker': 'runs a process on this machine',

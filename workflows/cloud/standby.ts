@@ -4,7 +4,7 @@
  */
 import {
   CancellationScope, condition, continueAsNew, defineQuery, defineSignal, getExternalWorkflowHandle,
-  isCancellation, setCurrentDetails, setHandler, workflowInfo,
+  isCancellation, setCurrentDetails, setHandler, setWorkflowOptions, workflowInfo,
 } from '@temporalio/workflow';
 import type { CopyCursor } from '../../contracts/cloud/activities.ts';
 import type { DiskPoint } from '../../contracts/cloud/adapter.ts';
@@ -135,6 +135,8 @@ export async function keepStandby(
   }
   await continueAsNew<typeof keepStandby>({ ...state.settings, carried: state });
 }
+// It never ends, so a pin would keep an old worker for ever.
+setWorkflowOptions({ versioningBehavior: 'AUTO_UPGRADE' }, keepStandby);
 
 async function removeRun(cloud: CloudName, run: string, points: readonly PointSource[]) {
   await cloudSteps.sweepRun({ cloud, run });

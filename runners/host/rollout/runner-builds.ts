@@ -5,12 +5,12 @@
  * build again. The fallback needs neither the new build's code nor a network.
  */
 import { spawn } from 'node:child_process';
-import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Logger } from 'pino';
 import { z } from 'zod';
 import { CodedError } from '../../../contracts/failures.ts';
 import { scriptPath, version as running } from '../../../lib/installation.ts';
+import { commandOf, homeOf } from '../../../lib/releases.ts';
 import type { HostConfig } from '../../config.ts';
 import { readChecked, writeDurably } from '../../hypervisor/durable-file.ts';
 
@@ -37,22 +37,8 @@ export const readSlots = async (stateDir: string): Promise<Slots> =>
 const writeSlots = (stateDir: string, slots: Slots): Promise<void> =>
   writeDurably(slotsPath(stateDir), `${JSON.stringify(slots)}\n`);
 
-const homeOf = ({ builds }: BuildsConfig, version: string): string =>
-  join(builds.directory, `novacron-${version}`);
-
-/** The program and script of an installed package or checkout; null if there is none. */
-function commandOf(config: BuildsConfig, version: string): readonly [string, string] | null {
-  const home = homeOf(config, version);
-  const main = ['main.js', 'main.ts'].map((name) => join(home, 'runners/host', name))
-    .find(existsSync);
-  const manifest = join(home, 'package.json');
-  if (main === undefined || !existsSync(manifest)) return null;
-  // Not parsed, because a damaged file must not keep the launcher from starting.
-  const [, found] = /"version":\s*"([^"]*)"/.exec(readFileSync(manifest, 'utf8')) ?? [];
-  if (found !== version) return null;
-  const node = join(home, 'node_modules/.bin/node');
-  return [existsSync(node) ? node : process.execPath, main];
-}
+const runnerOf = ({ builds }: BuildsConfig, version: string) =>
+  commandOf(version, 'runners/host/main', builds.directory);
 
 /** Returns only if this process is the build to run. */
 export async function launchChosenBuild(config: BuildsConfig, log: Logger): Promise<void> {
@@ -69,7 +55,7 @@ export async function launchChosenBuild(config: BuildsConfig, log: Logger): Prom
   }
   const version = trial?.hasStarted === false ? trial.version : chosen ?? running;
   if (version === running) return;
-  const command = commandOf(config, version);
+  const command = runnerOf(config, version);
   if (command === null) return log.error({ version }, 'the chosen version is not installed');
   log.info({ version }, 'starting the version that a rollout chose');
   process.execve?.(command[0], [...command, ...process.argv.slice(2)],
@@ -121,8 +107,8 @@ export class RunnerUpdate {
 
   #obstacle(version: string): string | null {
     if (version === running) return null;
-    if (version !== launcher && commandOf(this.#config, version) === null) {
-      return `${version} is not installed in ${homeOf(this.#config, version)}`;
+    if (version !== launcher && runnerOf(this.#config, version) === null) {
+      return `${version} is not installed in ${homeOf(version, this.#config.builds.directory)}`;
     }
     // systemd sets this variable for its services.
     const isSupervised = 'INVOCATION_ID' in process.env || this.#config.profile === 'lab';
