@@ -157,7 +157,7 @@ async function catchUp(
   }
   return {
     lostHost: lost.host.name === machine.host.name ? null : lost.host.name,
-    hosts: hosts.map(({ name }) => name), heardHosts, hasMoved,
+    hosts: hosts.map(({ name }) => name).toSorted(), heardHosts: heardHosts.toSorted(), hasMoved,
   };
 }
 
