@@ -142,6 +142,8 @@ describeInLab('a cluster of release 0.2.0 under systemd', () => {
   it('finishes an old workflow after a reboot, and then ends the old worker', async () => {
     await h1.reboot();
     await expect.poll(workerReleases, patiently).toEqual(['0.2.0', version]);
+    // The old worker's process exists well before it polls.
+    await expect.poll(() => printed(h1, 'novacron rollout show waiting'), patiently).toMatch(/approve.*exit 0$/s);
     await h1.run('novacron rollout approve waiting; novacron rollout watch waiting');
     expect(await workersOf('rollout/waiting')).toEqual(['control@0.2.0']);
     await expect.poll(workerReleases, patiently).toEqual([version]);
