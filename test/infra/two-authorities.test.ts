@@ -60,6 +60,15 @@ it('refuses a later list that would undo a revocation', async () => {
   expect(inForce()).toEqual([serial]);
 });
 
+it('keeps a revocation that was only published', async () => {
+  const { one, two, revoke, share, inForce, ledger } = await twoAuthorities();
+  const published = await revoke(one, hostA);
+  await ledger.publishRevocations(packRevocations(readFileSync(join(one, 'revoked.json'), 'utf8')));
+  const later = await revoke(two, hostB, Date.now() + 60_000);
+  await share(two, Date.now() + 60_000);
+  expect(inForce()).toEqual([published, later].toSorted());
+});
+
 it('ignores and removes a record that the authority did not sign, and one that has expired', async () => {
   const { one, two, revoke, share, inForce, ledger } = await twoAuthorities();
   const serial = await revoke(one, hostA);
