@@ -28,7 +28,8 @@ describeWith('a ledger that goes back in time', missingForLab(), () => {
     tier = await FastTier.raise({ machineCount: 2 });
     [h1, h2] = [tier.machine(1), tier.machine(2)];
     const [image] = await Promise.all([tier.placeSmallGuest(), tier.formCluster()]);
-    const create = `--image ${image} --memory 192M`;
+    for (const machine of [h1, h2]) await machine.run(`cp ${image} /var/lib/novacron/images/`);
+    const create = '--image /var/lib/novacron/images/small.qcow2 --memory 192M';
     await h1.run(`novacron vm create db ${create} --host h1; novacron vm create old ${create} --host h2 --no-start
       novacron group backup --to /root/backup; cp -a ${stateDir}/. /root/snapshot`);
     client = await tier.outsideClient();
