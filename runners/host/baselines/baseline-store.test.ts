@@ -8,7 +8,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { pino } from 'pino';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { hostName, vmName } from '../../../contracts/identity.ts';
+import { vmName } from '../../../contracts/identity.ts';
 import type { RunningVm } from '../../../contracts/runner.ts';
 import { gib, kib, mib } from '../../../contracts/units.ts';
 import { missingForImages } from '../../testing/disk-image-needs.ts';
