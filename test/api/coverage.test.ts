@@ -23,6 +23,7 @@ const leftOut: Readonly<Record<string, string>> = {
   'cloud add': 'writes a local file',
   'cloud remove': 'removes a local file',
   'repository add': 'reads local keys and credentials',
+  'cluster': 'works on local files and the cluster key',
   'group backup': 'writes local files',
   'group restore': 'works on local files',
   'model show': 'reads a local file',
