@@ -30,7 +30,7 @@ await createPayloadKeys(payloadKeysPath, Date.now());
 const bench = await devServerBench({ payloadKeysPath });
 if (bench.env === null) throw new Error(`needs ${bench.missing}`);
 const { env } = bench;
-// No host falls silent on a clock that stands still.
+// No host falls silent on a stopped clock.
 const moment = systemMoment();
 const ledger = (await openLocalLedger({ dir: null, now: () => moment })).as({ role: 'control', name: 'control' });
 const workers = new Running();

@@ -20,6 +20,7 @@ import {
 } from '../../../lib/pki/certificates.ts';
 import { addGap } from '../../../lib/pki/record-gaps.ts';
 import { mergeRevocations, revokeCertificates } from '../../../lib/pki/revocation.ts';
+import { compareReleases } from '../../../lib/releases.ts';
 import { readBackupFile } from '../backup/archive.ts';
 import type { Manifest } from '../backup/archive.ts';
 import { clusterKeyPath, readClusterKey, writeClusterKey } from '../backup/cluster-key.ts';
@@ -230,7 +231,7 @@ export async function restoreCluster(
   const [key, path] = [readClusterKey(source.keyFile), await chooseBackup(source.backup)];
   report(`checking ${path}`);
   const manifest = await readBackupFile(path, key);
-  if (manifest.release.localeCompare(version, 'en', { numeric: true }) > 0) {
+  if (compareReleases(manifest.release, version) > 0) {
     throw invalid(`${path} is from NovaCron ${manifest.release}; install that release first`);
   }
   const restoring = { ...found, flags, path, key, report };
