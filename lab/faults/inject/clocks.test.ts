@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { expect, it, vi } from 'vitest';
 import { nativeProgram } from '../../../lib/installation.ts';
+import { boottimeMs } from '../../../runners/host/fencing/lease-keeper.ts';
 import type { Lab } from '../../lab.ts';
 import { clockBytes, ProcessClock } from './clocks.ts';
 
@@ -22,7 +23,6 @@ const teller = 'process.stdin.on("data", () => console.log(JSON.stringify([Date.
   + 'Number(process.hrtime.bigint() / 1000000n), '
   + 'Number(require("fs").readFileSync("/proc/uptime", "utf8").split(" ")[0]) * 1000, '
   + 'process.env.LD_PRELOAD ?? null])))';
-const uptimeMs = (): number => Number(readFileSync('/proc/uptime', 'utf8').split(' ')[0]) * 1000;
 
 it('clocks of a process follow their setting while it runs, and those of its children do not', async () => {
   const folder = mkdtempSync(join(tmpdir(), 'novacron-clock-'));
@@ -39,7 +39,7 @@ it('clocks of a process follow their setting while it runs, and those of its chi
       [number, number, number, null];
     expect(preload).toBeNull();
     return [wall - Date.now(), steady - Number(process.hrtime.bigint() / 1_000_000n),
-      uptime - uptimeMs()];
+      uptime - await boottimeMs()];
   };
   const near = (wanted: number, found: number): void => {
     expect(Math.abs(found - wanted)).toBeLessThan(200);
@@ -73,7 +73,7 @@ it.skipIf(missing !== '').each([
   async ({ rate, leaseMs, from, to }) => {
     const folder = mkdtempSync(join(tmpdir(), 'novacron-guard-clock-'));
     const clock = new ProcessClock({ directories: { data: folder } } as Lab, 'guard', { isHost: true });
-    const begunMs = uptimeMs();
+    const begunMs = await boottimeMs();
     clock.set({ wallOffsetMs: 0, rate });
     const started = spawnSync(nativeProgram('guard'), [
       '--dir', folder, '--uid', '61234', '--gid', '61234', '--incarnation', '0'.repeat(32),
@@ -86,7 +86,7 @@ it.skipIf(missing !== '').each([
     try {
       await vi.waitUntil(() => readFileSync(`/proc/${vmmPid}/stat`, 'utf8').includes(') T '),
         { interval: 10, timeout: 5_000 });
-      const endedMs = uptimeMs() - begunMs;
+      const endedMs = await boottimeMs() - begunMs;
       expect(endedMs).toBeGreaterThan(from);
       expect(endedMs).toBeLessThan(to);
     } finally {
