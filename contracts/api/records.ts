@@ -19,6 +19,7 @@ export const recordKinds = {
   'idempotency-key': ofApi(50_000),
   revocation: { roles: ['operator', 'control'], countMax: 20_000 },
   'used-join-token': { roles: ['control'], countMax: 20_000 },
+  'control-machines': { roles: ['operator', 'control'], countMax: 1 },
   /** What has been imported from the files of API servers. */
   import: ofApi(100_000),
 } as const satisfies Record<string, KindRules>;
