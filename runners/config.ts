@@ -259,7 +259,13 @@ export const ledgerConfig = z.strictObject({
   /** Lease length; only the lab may change it. Hosts learn it at each renewal. */
   leaseTtlMs: durationField(1_000, 60_000, '12s').default(timing.leaseTtlMs),
   /** The Raft group that replicates the ledger; null for a single process. */
-  group: memberGroup.nullable().default(null),
+  group: memberGroup.extend({
+    /**
+     * Directory of `control-machines.json`, whose machines are members too. It is followed for
+     * changes.
+     */
+    machineListDir: path.optional(),
+  }).nullable().default(null),
   /** This site's replicas; null if no other site may take over this ledger's VMs. */
   site: ownSite.nullable().default(null),
 });
@@ -370,6 +376,8 @@ export const controlConfig = z.strictObject({
   drillReportDir: path.nullable().default(null),
   /** Days for which it keeps them there; a plan's newest ten always stay. Null keeps all. */
   drillReportDays: countField(1, 36_500, 400).nullable().default(400),
+  /** Access file of the PostgreSQL database through which workers share their drill reports. */
+  databasePath: path.optional(),
   /**
    * Worker deployment version; running migrations stay with theirs. Default: the installed version,
    * and the worker then also runs the earlier releases that workflows still need.

@@ -23,6 +23,8 @@ export const apiConfig = z.strictObject({
   operatorConfigPath: pathField,
   /** Folder of the audit log, and of this server's copy of the tokens and templates. */
   stateDir: pathField,
+  /** Access file of the PostgreSQL database in which several servers keep one audit log. */
+  databasePath: pathField.optional(),
   /** Listen address. Beyond loopback it needs `https`, or an https `publicUrl` of a proxy. */
   listen: endpointField,
   /** The server's own TLS; null serves plain HTTP. */
