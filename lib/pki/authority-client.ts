@@ -17,12 +17,15 @@ import { hostName } from '../../contracts/identity.ts';
 import type { HostClass, HostName } from '../../contracts/identity.ts';
 import { publicFileMode, secretFileMode, writeFileAtomically } from '../atomic-file.ts';
 import {
-  enrolResponse, failureResponse, followResponse, joinResponse, logoutResponse, renewResponse,
+  bundleResponse, enrolResponse, failureResponse, followResponse, joinResponse, logoutResponse,
+  renewResponse,
 } from '../rpc/authority-wire.ts';
 import type {
   AuthorityRequest, ClusterSettings, EndpointAddress, SharedFiles,
 } from '../rpc/authority-wire.ts';
+import { receiveBundle } from '../rpc/bundle-transfer.ts';
 import { askOnce } from '../rpc/exchange.ts';
+import { encodeFrame } from '../rpc/frames.ts';
 import {
   describeCertificate, pemBody, readCertificate, subjectAlternativeNames, subjectOf,
 } from './certificates.ts';
@@ -84,15 +87,18 @@ const checkServerIdentity: ConnectionOptions['checkServerIdentity'] = (name, cer
   (subjectAlternativeNames(certificate.subjectaltname ?? '').identity?.role === 'control'
     ? undefined : new CodedError('ownership/role', `${name} is not the authority's endpoint`));
 
+function parseResponse<Response>(schema: z.ZodType<Response>, message: unknown): Response {
+  const failure = failureResponse.safeParse(message).data?.failure;
+  if (failure !== undefined) throw new CodedError(failure.code, failure.detail);
+  return schema.parse(message);
+}
+
 /** One request; a certificate in the response is checked against `tls.ca`. */
 const exchange = <Response extends { readonly version: 1; readonly certPem?: string }>(
   endpoint: EndpointAddress, tls: ConnectionOptions, request: AuthorityRequest,
   schema: z.ZodType<Response>,
 ): Promise<Response> => withEndpoint(endpoint, { ...tls, checkServerIdentity }, async (socket) => {
-  const message = await askOnce(socket, request);
-  const failure = failureResponse.safeParse(message).data?.failure;
-  if (failure !== undefined) throw new CodedError(failure.code, failure.detail);
-  const response = schema.parse(message);
+  const response = parseResponse(schema, await askOnce(socket, request));
   if (response.certPem === undefined) return response;
   const { publicKey } = new X509Certificate(String(tls.ca));
   if (new X509Certificate(response.certPem).verify(publicKey)) return response;
@@ -189,6 +195,21 @@ export const followCluster = async (
 ): Promise<ClusterSettings> => (await exchange(token, secureContextOptions(material),
   { version: 1, kind: 'follow', id: token.id, secret: token.secret, revoked }, followResponse)
 ).cluster;
+
+/**
+ * Fetches the encrypted bundle of a control token with a core host's certificate. Only that key can
+ * use the token afterwards. Throws `link/refused`, `ownership/role` or `input/invalid`.
+ */
+export const fetchControlBundle = async (
+  { token, material }: { readonly token: JoinToken; readonly material: TlsMaterial },
+): Promise<Buffer> =>
+  withEndpoint(token, { ...secureContextOptions(material), checkServerIdentity }, async (link) => {
+    const { id, secret } = token;
+    link.write(encodeFrame({ version: 1, kind: 'bundle', id, secret } satisfies AuthorityRequest));
+    const { bundle, response } = await receiveBundle(link);
+    if (parseResponse(bundleResponse, response).bytes === bundle.length) return bundle;
+    throw new CodedError('link/lost', 'the bundle came incomplete; repeat the command');
+  });
 
 /**
  * Renews a certificate in place if it is due, and returns the one that the file then holds. Key,

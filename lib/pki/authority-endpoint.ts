@@ -5,6 +5,7 @@
  */
 import 'reflect-metadata';
 import { once } from 'node:events';
+import { existsSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
@@ -17,6 +18,7 @@ import { identityUri } from '../../contracts/identity.ts';
 import type { Identity } from '../../contracts/identity.ts';
 import { authorityRequest, sharedFileNames } from '../rpc/authority-wire.ts';
 import type { AuthorityRequest, ClusterSettings, SharedFiles } from '../rpc/authority-wire.ts';
+import { sendBundle } from '../rpc/bundle-transfer.ts';
 import { answerOnce } from '../rpc/exchange.ts';
 import {
   describeCertificate, identityFileStem, issueCertificate, issuedPath, keyIdOf, lifeMsOf,
@@ -25,7 +27,7 @@ import {
 import { removeExpired } from './issued-retention.ts';
 import type { CertificateRequest, IssuedCertificate, TlsMaterial } from './certificates.ts';
 import { renewAtMs } from './expiry.ts';
-import { checkJoinToken, redeemJoinToken } from './join-token.ts';
+import { bundlePath, checkJoinToken, redeemJoinToken, removeExpiredBundles } from './join-token.ts';
 import { apiIdentity, isLogin, loginKey, loginLifeMs } from './logins.ts';
 import { fileIfLost } from './record-gaps.ts';
 import {
@@ -39,6 +41,7 @@ const exchangeTimeoutMs = 15_000;
 /** Unauthenticated clients may connect, so the number of connections is small. */
 const connectionCountMax = 16;
 const ownRenewalPollMs = 3_600_000;
+const bundleSweepMs = 10_000;
 /** Each login ends on the revocation list, which holds about 6,000 certificates. */
 const loginCountMax = 2_000;
 
@@ -246,6 +249,27 @@ async function follow(
   return { cluster };
 }
 
+/** Uses a control token up for the client's key. */
+async function grantBundle(
+  records: Records, socket: TLSSocket, request: Extract<AuthorityRequest, { kind: 'bundle' }>,
+): Promise<void> {
+  const { dir, now } = records;
+  const { identity: { role, name, hostClass }, keyId } = clientOf(records, socket);
+  if (role !== 'host' || hostClass === 'edge') {
+    throw new CodedError('ownership/role',
+      `only a core host can become a control machine, and ${role}/${name} is none`);
+  }
+  await redeemJoinToken({ ...request, dir, keyId, nowMs: now() }, ({ host }) => {
+    if (!existsSync(bundlePath(dir, request.id))) {
+      throw new CodedError('input/invalid',
+        'this token is for a host; create another with `novacron join-token --control`');
+    }
+    if (host === null || host === name) return name;
+    throw new CodedError('input/invalid', `the token is for the host ${host}, not ${name}`);
+  });
+  await records.claimToken?.({ id: request.id, keyId });
+}
+
 async function respond(
   options: EndpointOptions, revoked: RevocationList, socket: TLSSocket, message: unknown,
 ): Promise<object> {
@@ -258,6 +282,10 @@ async function respond(
     // A revocation takes the lock itself.
     if (request.kind === 'follow') return await follow(await read(), socket, request);
     if (request.kind === 'logout') return await logout(await read(), socket, request.name);
+    if (request.kind === 'bundle') {
+      await withAuthorityLock(options.dir, async () => grantBundle(await read(), socket, request));
+      return { bytes: await sendBundle(socket, bundlePath(options.dir, request.id)) };
+    }
     return await withAuthorityLock(options.dir, async () => {
       const records = await read();
       if (request.kind === 'login') return login(records, socket, request);
@@ -307,14 +335,16 @@ export async function serveAuthority(
   server.maxConnections = connectionCountMax;
   server.on('tlsClientError', (_error, socket) => socket.destroy());
   await once(server.listen(port, address), 'listening');
-  const timer = setInterval(() => {
-    context().then((renewed) => server.setSecureContext(renewed))
-      .catch((error: unknown) => options.onRefused?.(error as Error, undefined));
-  }, ownRenewalPollMs);
+  const every = (ms: number, work: () => Promise<void>): NodeJS.Timeout => setInterval(
+    () => void work().catch((error: Error) => options.onRefused?.(error, undefined)), ms);
+  const timers = [
+    every(ownRenewalPollMs, async () => server.setSecureContext(await context())),
+    every(bundleSweepMs, () => removeExpiredBundles(dir, now())),
+  ];
   return {
     port: (server.address() as AddressInfo).port,
     close: () => {
-      clearInterval(timer);
+      for (const timer of timers) clearInterval(timer);
       return new Promise((resolve) => server.close(() => resolve()));
     },
   };

@@ -4,26 +4,31 @@
  * until it has seen that certificate. The authority stores only a hash of the token's secret.
  */
 import { createHash, randomBytes, timingSafeEqual } from 'node:crypto';
-import { readFile, rm, stat } from 'node:fs/promises';
+import { readdir, readFile, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { z } from 'zod';
 import { CodedError } from '../../contracts/failures.ts';
 import { hostClasses } from '../../contracts/identity.ts';
 import type { HostClass, HostName } from '../../contracts/identity.ts';
 import { secretFileMode, writeFileAtomically } from '../atomic-file.ts';
-import { endpointAddress, hostNameField, tokenFields } from '../rpc/authority-wire.ts';
+import {
+  bundleBytesMax, endpointAddress, hostNameField, tokenFields,
+} from '../rpc/authority-wire.ts';
 import type { EndpointAddress } from '../rpc/authority-wire.ts';
 import { openAuthority } from './certificates.ts';
 
 /** A token is pasted from one terminal into another; an hour is ample, a day is the most. */
 const validMsDefault = 3600_000;
 const validMsMax = 24 * 3600_000;
+const controlKeyBytes = 32;
 export const joinTokenPrefix = 'novacron-join-v1.';
 
 const tokenBody = endpointAddress.extend({
   fingerprint: z.string().regex(/^[0-9a-f]{64}$/), host: hostNameField.nullable(), ...tokenFields,
   /** Tells the machine how to set itself up. The authority goes by its own record. */
   hostClass: z.enum(hostClasses).optional(),
+  /** Opens the bundle of a control token. Only the token's text has it. */
+  controlKey: z.string().regex(/^[\w-]{43}$/).optional(),
 });
 export type JoinToken = z.infer<typeof tokenBody>;
 
@@ -39,34 +44,58 @@ type TokenGrant = Pick<StoredToken, 'host' | 'addresses' | 'hostClass'>;
 
 const hashOf = (secret: string): Buffer => createHash('sha256').update(secret).digest();
 const tokenPath = (dir: string, id: string): string => join(dir, 'tokens', `${id}.json`);
+export const bundlePath = (dir: string, id: string): string => join(dir, 'tokens', `${id}.bundle`);
+
+/** What a new control machine needs, already encrypted with `key`. */
+export interface ControlGrant {
+  readonly bundle: Buffer;
+  readonly key: Buffer;
+}
+
+function checkControl({ bundle, key }: ControlGrant, hostClass: HostClass | undefined): void {
+  if (hostClass === 'edge') {
+    throw new CodedError('input/invalid', 'an edge host cannot be a control machine; omit --edge');
+  }
+  if (key.length !== controlKeyBytes || bundle.length > bundleBytesMax) {
+    throw new CodedError('input/invalid', `a control token takes a key of ${controlKeyBytes} bytes `
+      + `and a bundle of at most ${bundleBytesMax}, not ${key.length} and ${bundle.length}`);
+  }
+}
 
 /**
  * Creates a token and returns its text, which is not stored. With `host` null the machine chooses
  * any name that is not in use. `addresses` go into the certificate; the machine can't choose them,
  * because Temporal's clients trust a server by its address.
  */
-export async function createJoinToken({ dir, host, addresses, endpoint, nowMs, hostClass,
+export async function createJoinToken({ dir, host, addresses, endpoint, nowMs, hostClass, control,
   validMs = validMsDefault }: {
   readonly dir: string; readonly host: HostName | null; readonly addresses: readonly string[];
   readonly endpoint: EndpointAddress; readonly nowMs: number; readonly validMs?: number;
-  readonly hostClass?: HostClass | undefined;
+  readonly hostClass?: HostClass | undefined; readonly control?: ControlGrant | undefined;
 }): Promise<{ readonly token: string; readonly expiresAtMs: number }> {
   if (!(validMs >= 1_000 && validMs <= validMsMax)) {
     throw new CodedError('input/invalid', `validity ${validMs} ms: write 1 s to 24 h`);
   }
+  if (control !== undefined) checkControl(control, hostClass);
   const { fingerprint } = await openAuthority(dir);
   const id = randomBytes(8).toString('hex');
   const secret = randomBytes(32).toString('base64url');
   const expiresAtMs = nowMs + validMs;
+  // Root creates tokens, and the endpoint's unprivileged user reads them.
+  const access = { mode: secretFileMode, owner: await stat(dir) };
   await writeFileAtomically({
-    // Root creates tokens, and the endpoint's unprivileged user reads them.
-    path: tokenPath(dir, id), mode: secretFileMode, owner: await stat(dir),
+    path: tokenPath(dir, id), ...access,
     data: JSON.stringify({
       version: 1, host, addresses: [...addresses], expiresAtMs, hostClass,
       secretHash: hashOf(secret).toString('hex'),
     } satisfies StoredToken),
   });
-  const body = tokenBody.parse({ ...endpoint, fingerprint, host, id, secret, hostClass });
+  // Second, because the authority removes a bundle that has no token.
+  if (control !== undefined) {
+    await writeFileAtomically({ path: bundlePath(dir, id), ...access, data: control.bundle });
+  }
+  const body = tokenBody.parse({ ...endpoint, fingerprint, host, id, secret, hostClass,
+    controlKey: control?.key.toString('base64url') });
   const text = Buffer.from(JSON.stringify(body)).toString('base64url');
   return { token: `${joinTokenPrefix}${text}`, expiresAtMs };
 }
@@ -123,4 +152,17 @@ export async function redeemJoinToken(
   });
   await rm(path, { force: true });
   return { host, addresses: token.addresses, hostClass: token.hostClass };
+}
+
+/** A bundle holds the cluster's secrets, so it must not outlive its token. */
+export async function removeExpiredBundles(dir: string, nowMs: number): Promise<void> {
+  for (const name of await readdir(join(dir, 'tokens')).catch(() => [])) {
+    // This also matches what an interrupted write has left.
+    const id = /^(\w+)\.bundle/.exec(name)?.[1];
+    if (id === undefined) continue;
+    const path = tokenPath(dir, id);
+    const expiresAtMs = await readFile(path, 'utf8').catch(() => readFile(`${path}.used`, 'utf8'))
+      .then((text) => storedToken.parse(JSON.parse(text)).expiresAtMs).catch(() => 0);
+    if (expiresAtMs < nowMs) await rm(join(dir, 'tokens', name), { force: true });
+  }
 }

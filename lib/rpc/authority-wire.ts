@@ -7,6 +7,7 @@
  *     follow from a host: join token and its revocation list → the cluster's settings
  *     login  from the API server: name, public key and life → as for join
  *     logout from the API server: name → revocation list
+ *     bundle from a core host: control token → its bundle, in frames that precede the response
  */
 import { z } from 'zod';
 import { isFailureCode } from '../../contracts/failures.ts';
@@ -56,6 +57,7 @@ export const authorityRequest = z.discriminatedUnion('kind', [
   z.strictObject({ ...enrolFields, kind: z.literal('enrol') }),
   z.strictObject({ ...enrolFields, kind: z.literal('join'), host: hostNameField }),
   z.strictObject({ version, kind: z.literal('renew') }),
+  z.strictObject({ version, kind: z.literal('bundle'), ...tokenFields }),
   z.strictObject({ version, kind: z.literal('follow'), ...tokenFields, revoked: z.string() }),
   z.strictObject({
     version, kind: z.literal('login'), name: z.string().max(40), publicKey: z.string().max(1_024),
@@ -70,6 +72,10 @@ export const enrolResponse = renewResponse.extend({ caPem: z.string(), revoked: 
 export const joinResponse = enrolResponse.extend({ cluster: clusterSettings, files: sharedFiles });
 export const followResponse = z.object({ version, cluster: clusterSettings });
 export const logoutResponse = z.object({ version, revoked: z.string() });
+export const bundleBytesMax = 64 << 20;
+/** In base64. */
+export const bundlePart = z.object({ version, part: z.string() });
+export const bundleResponse = z.object({ version, bytes: z.int() });
 export const failureResponse = z.object({
   version, failure: z.object({ code: z.string().refine(isFailureCode), detail: z.string() }),
 });
