@@ -17,7 +17,7 @@ import { expectingVm, type ExpectedVm } from '../../contracts/api/expected-vm.ts
 import { isOwned } from '../../contracts/api/operation.ts';
 import { idempotencyKey } from '../../contracts/api/requests.ts';
 import type { OperationView } from '../../contracts/api/resources.ts';
-import { failureReport } from '../../contracts/failures.ts';
+import { CodedError, failureReport } from '../../contracts/failures.ts';
 import { checkInput } from '../../contracts/input/problems.ts';
 import { installationRoot } from '../../lib/installation.ts';
 import { trailsOf } from './audit/request-trail.ts';
@@ -34,6 +34,8 @@ import { findRun, viewOfRun } from './workflow-runs.ts';
 
 const webRoot = join(installationRoot, 'build/web');
 const anonymous: Principal = { name: 'anonymous', grants: [] };
+/** An audit record that takes longer has waited for a failover of the database. */
+const promptMsMax = 2_000;
 
 function contextOf(services: Services, { name }: Principal, expected?: ExpectedVm): ClientContext {
   const { now } = services;
@@ -71,7 +73,15 @@ async function perform(
       ...contextOf(services, principal, scope.resource.expected), ...scope,
       services, http, principal, request: key, trail,
     };
+    const askedAtMs = performance.now();
     await trail.begin({ ...input, ...path });
+    if (performance.now() - askedAtMs > promptMsMax && row.access !== 'public') {
+      await services.identities.ofRequest(http);
+      // Without a key, its repetition on another server would make the change twice.
+      if (key === undefined && http.req.raw.signal.aborted) {
+        throw new CodedError('audit/unreachable', 'the caller left while the request was waiting');
+      }
+    }
     const result = await row.run(call, { ...input, ...path } as never);
     // Hosts and repositories are read by name, which may have passed to another VM meanwhile.
     if (row.method === 'GET' && scope.resource.entry) await readEntry(call, path.vm ?? '');

@@ -5,7 +5,8 @@ import type { Backend } from '../../client/backend.ts';
 import { readInputText } from '../../lib/input-file.ts';
 import { openRevocationList } from '../../lib/pki/revocation.ts';
 import type { RevocationList } from '../../lib/pki/revocation.ts';
-import { AuditLog } from './audit/audit-log.ts';
+import { openSharedStore } from './audit/database/shared-log.ts';
+import { openFileStore, type AuditStore } from './audit/store.ts';
 import type { Tracing } from '../metrics/otlp-tracing.ts';
 import type { ApiConfig } from './config.ts';
 import { Consoles } from './console.ts';
@@ -27,8 +28,7 @@ export interface ServiceParts {
   readonly tracing?: Tracing | null;
 }
 
-export interface Services extends ServiceParts {
-  readonly audit: AuditLog;
+export interface Services extends ServiceParts, AuditStore {
   readonly tokens: Tokens;
   readonly logins: Logins;
   readonly state: SharedState;
@@ -44,8 +44,9 @@ export interface Services extends ServiceParts {
 export async function openServices(
   parts: ServiceParts, actions: Parameters<typeof loadPolicy>[0],
 ): Promise<Services> {
-  const { config: { stateDir, policyPath }, backend } = parts;
-  const audit = await AuditLog.open(join(stateDir, 'audit'), parts.now);
+  const { config: { stateDir, policyPath, databasePath }, backend } = parts;
+  const { audit, positions } = await (databasePath === undefined
+    ? openFileStore(stateDir, parts.now) : openSharedStore({ ...parts, stateDir, databasePath }));
   const ledger = () => backend.ledger();
   const { verifierKey } = audit.head();
   const state = await SharedState.open({ ...parts, stateDir, verifierKey, ledger });
@@ -56,7 +57,7 @@ export async function openServices(
   return {
     ...parts, shared: sharedReads(parts.now),
     limits: new CallerLimits(parts.config, parts.now),
-    audit, tokens, logins, state, revoked,
+    audit, positions, tokens, logins, state, revoked,
     identities: new Identities({ ...parts, audit, state, tokens, logins, caPath, revoked }),
     policy: policyPath === null ? loadPolicy(actions)
       : loadPolicy(actions, readInputText(policyPath), policyPath),

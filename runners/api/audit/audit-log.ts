@@ -18,17 +18,41 @@ import type { Lines } from './segments.ts';
 
 /** About 75,000 records, which a start hashes in under a second. */
 const segmentBytesDefault = 16 * 1024 * 1024;
+const keyFile = 'signing-key.pem';
+
+const pemOf = (key: KeyObject): string => String(key.export({ type: 'pkcs8', format: 'pem' }));
 
 /** The key is written last, so a log with a key always has a checkpoint. */
+async function storeKey(dir: string, key: KeyObject, tree: MerkleTree): Promise<void> {
+  await store(dir, auditFiles.checkpoint, signCheckpoint(tree, key));
+  await store(dir, auditFiles.verifierKey, `${verifierKeyOf(key)}\n`);
+  await store(dir, keyFile, pemOf(key));
+}
+
 async function openKey(dir: string, isEmpty: boolean): Promise<KeyObject> {
-  const path = join(dir, 'signing-key.pem');
+  const path = join(dir, keyFile);
   if (existsSync(path) || !isEmpty) return createPrivateKey(readFileSync(path));
   const { privateKey } = generateKeyPairSync('ed25519');
-  await store(dir, auditFiles.checkpoint, signCheckpoint(new MerkleTree(), privateKey));
-  await store(dir, auditFiles.verifierKey, `${verifierKeyOf(privateKey)}\n`);
-  await store(dir, 'signing-key.pem', String(privateKey.export({ type: 'pkcs8', format: 'pem' })));
+  await storeKey(dir, privateKey, new MerkleTree());
   return privateKey;
 }
+
+/** Makes the folder for a copy of another log, from `start` on. */
+export async function beginLog(dir: string, keyPem: string, start: TreeStart): Promise<void> {
+  mkdirSync(dir, { recursive: true, mode: 0o700 });
+  await store(dir, auditFiles.start, JSON.stringify(start));
+  await storeKey(dir, createPrivateKey(keyPem), new MerkleTree(start));
+}
+
+export interface Leaf {
+  /** Without its line break. */
+  readonly line: Buffer;
+  /** So that all copies of a log have the same segments. */
+  readonly opensSegment: boolean;
+}
+
+export const lineOf = (index: number, atMs: number, record: NewRecord): Buffer =>
+  Buffer.from(JSON.stringify({ index, atMs, ...record }));
 
 interface Parts {
   readonly dir: string;
@@ -84,6 +108,20 @@ export class AuditLog {
     return listSegments(this.#parts.dir)[0] ?? this.#parts.start.size;
   }
 
+  /** Whether the next record should open a segment. */
+  get isFull(): boolean {
+    return this.#parts.lines.offsets.at(-1)! >= this.#parts.segmentBytes;
+  }
+
+  get keyPem(): string {
+    return pemOf(this.#parts.key);
+  }
+
+  /** A copy, which the caller may extend. */
+  tree(): MerkleTree {
+    return new MerkleTree(this.#parts.tree.start());
+  }
+
   head(): AuditHead {
     const { dir, tree, key } = this.#parts;
     const { first } = this;
@@ -101,13 +139,29 @@ export class AuditLog {
       const records: NewRecord[] = [];
       const written = this.#writing.then(() => {
         this.#batch = null;
-        return this.#write(records);
+        const lines = records.map((one, at) => lineOf(this.size + at, this.#parts.now(), one));
+        return this.#write(lines, this.isFull);
       }).catch((error: Error) => { throw new CodedError('audit/unreachable', error.message); });
       this.#batch = { records, written };
       this.#writing = written.catch(() => undefined);
     }
     this.#batch.records.push(record);
     return this.#batch.written;
+  }
+
+  /** Adds records whose order was decided elsewhere. No other write may be under way. */
+  async extend(leaves: readonly Leaf[]): Promise<void> {
+    const firsts = [...leaves.keys()].filter((at) => at === 0 || leaves[at]!.opensSegment);
+    for (const [at, first] of firsts.entries()) {
+      await this.#write(leaves.slice(first, firsts[at + 1]).map(({ line }) => line),
+        leaves[first]!.opensSegment);
+    }
+  }
+
+  async leaves(from: number, until: number): Promise<Leaf[]> {
+    const firsts = new Set([...listSegments(this.#parts.dir), this.#parts.start.size]);
+    return (await this.lines(from, until))
+      .map((line, at) => ({ line: Buffer.from(line), opensSegment: firsts.has(from + at) }));
   }
 
   /** Leaves out archived records. Failure: audit/damaged for a closed segment that was altered. */
@@ -159,21 +213,19 @@ export class AuditLog {
     }
   }
 
-  async #write(records: readonly NewRecord[]): Promise<void> {
-    const { dir, key, tree, now, segmentBytes } = this.#parts;
-    if (this.#parts.lines.offsets.at(-1)! >= segmentBytes) {
+  async #write(lines: readonly Buffer[], opensSegment: boolean): Promise<void> {
+    const { dir, key, tree, start } = this.#parts;
+    if (opensSegment && tree.size > start.size) {
       await this.#appendDurably(Buffer.alloc(0));
       const closed = this.#closeSegment();
       this.#closing = closed.catch(() => undefined);
       await closed;
     }
     const { offsets } = this.#parts.lines;
-    const lines = records.map((record, at) =>
-      Buffer.from(`${JSON.stringify({ index: tree.size + at, atMs: now(), ...record })}\n`));
-    await this.#appendDurably(Buffer.concat(lines));
+    await this.#appendDurably(Buffer.concat(lines.flatMap((line) => [line, Buffer.from('\n')])));
     for (const line of lines) {
-      tree.add(line.subarray(0, -1));
-      offsets.push(offsets.at(-1)! + line.length);
+      tree.add(line);
+      offsets.push(offsets.at(-1)! + line.length + 1);
     }
     await store(dir, auditFiles.checkpoint, signCheckpoint(tree, key));
   }

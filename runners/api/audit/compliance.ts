@@ -28,6 +28,7 @@ async function access({ services: { tokens, config, now } }: Call): Promise<Foun
 }
 
 async function auditLog({ services: { audit } }: Call): Promise<Found> {
+  await audit.refresh();
   const { checkpoint, verifierKey } = audit.head();
   const { size, root } = openCheckpoint(checkpoint, verifierKey);
   return { facts: [`${size} records with the signed root ${root}`], findings: [] };

@@ -15,7 +15,7 @@ export function trailsOf({ audit, log, limits }: Services): (row: Action, path: 
       { via: 'api', actor: '', action: row.id, input: auditedInput(path) };
     let hasBegun = false;
     const write = (outcome: AuditOutcome, more?: Partial<NewRecord>): Promise<void> =>
-      audit.append({ ...record, outcome, ...more })
+      audit.appendSoon({ ...record, outcome, ...more })
         .catch((error: unknown) => log.error({ err: error, ...record, outcome }, 'audit failed'));
     return {
       note: (facts) => void Object.assign(record, facts),

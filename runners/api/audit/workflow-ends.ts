@@ -2,7 +2,6 @@
  * Records how each workflow that changes something has ended. It asks Temporal, so it also sees
  * schedules, automatic failovers and runs that were started while this server was down.
  */
-import { join } from 'node:path';
 import type { WorkflowExecutionInfo } from '@temporalio/client';
 import { failureOfError } from '../../../client/failure-of-error.ts';
 import { auditedChanges, auditedFailure } from '../../../contracts/api/audit.ts';
@@ -12,7 +11,6 @@ import { onlyReads } from '../../../contracts/run-end.ts';
 import { subjectOfRun } from '../resource.ts';
 import type { Subject } from '../resource.ts';
 import type { Services } from '../services.ts';
-import { StateFile } from '../state-file.ts';
 import { endOf, memoOf } from '../workflow-runs.ts';
 
 /** Temporal's list may show a run this long after it has closed. */
@@ -68,28 +66,31 @@ const bareRecordOf = ({ type, workflowId, status }: WorkflowExecutionInfo): NewR
   outcome: status.name === 'COMPLETED' ? 'succeeded' : 'failed',
 });
 
-/** Returns one round of the collection. A crash can repeat a record, but not lose one. */
+/** Returns one round. A crash loses no record, and can repeat one only without a database. */
 export function workflowEndCollector(services: Services): () => Promise<void> {
-  /** The close time of each recently recorded run. */
-  const seen = new StateFile<number>(join(services.config.stateDir, 'recorded-runs.json'));
+  const { audit, positions } = services;
   return async () => {
-    const sinceMs = [...seen.records.values()].reduce((a, b) => Math.max(a, b - lagMsMax), 0);
+    if (!await positions.claim('workflow-ends')) return;
+    /** The close time of each recently recorded run. */
+    const seen = positions.of('recorded-runs');
+    const sinceMs = [...seen.values()].reduce((a, b) => Math.max(a, b - lagMsMax), 0);
     const query = `CloseTime > '${new Date(sinceMs).toISOString()}'`
       + " AND ExecutionStatus != 'ContinuedAsNew'";
     const runs: WorkflowExecutionInfo[] = [];
     for await (const run of (await services.backend.temporal()).workflow.list({ query })) {
       // Temporal's SQL stores let a running workflow match any lower bound on CloseTime.
       const hasEnded = run.status.name !== 'RUNNING';
-      if (hasEnded && !onlyReads(run.type) && !seen.records.has(run.runId)) runs.push(run);
+      if (hasEnded && !onlyReads(run.type) && !seen.has(run.runId)) runs.push(run);
     }
     const closedAtMs = (run: WorkflowExecutionInfo): number => run.closeTime?.getTime() ?? 0;
     for (const run of runs.toSorted((a, b) => closedAtMs(a) - closedAtMs(b))) {
-      await services.audit.append(await recordOf(services, run).catch((error: unknown) => {
+      if (!await positions.claim('workflow-ends')) return;
+      await audit.append(await recordOf(services, run).catch((error: unknown) => {
         if (failureOfError(error).code === 'temporal/unreachable') throw error;
         return bareRecordOf(run);
-      }));
+      }), `run/${run.runId}`);
       const oldMs = closedAtMs(run) - 2 * lagMsMax;
-      await seen.update((recent) => {
+      await positions.update('recorded-runs', (recent) => {
         for (const [id, atMs] of recent) if (atMs < oldMs) recent.delete(id);
         recent.set(run.runId, closedAtMs(run));
       });

@@ -51,7 +51,7 @@ export async function endByProvider(
   const ended = await end(services, ({ provider, startedAtMs }) =>
     provider !== undefined && isEndedBy(logout, provider, startedAtMs));
   for (const [actor, sessions] of Map.groupBy(ended, ({ user }) => user)) {
-    await services.audit.append({
+    await services.audit.appendSoon({
       via: 'api', actor, action: 'receiveLogout', outcome: 'succeeded', address,
       changes: changesOf(sessions),
     });

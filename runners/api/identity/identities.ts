@@ -8,7 +8,7 @@ import type { DevicePoll } from '../../../contracts/api/sessions.ts';
 import { CodedError } from '../../../contracts/failures.ts';
 import { joinTokenPrefix } from '../../../lib/pki/join-token.ts';
 import type { RevocationList } from '../../../lib/pki/revocation.ts';
-import type { AuditLog } from '../audit/audit-log.ts';
+import type { Audit } from '../audit/store.ts';
 import type { ApiConfig } from '../config.ts';
 import { tokenBuckets } from '../rate-limit.ts';
 import type { Take } from '../rate-limit.ts';
@@ -46,7 +46,7 @@ interface Parts {
   readonly config: ApiConfig;
   readonly caPath: string;
   readonly revoked: RevocationList;
-  readonly audit: AuditLog;
+  readonly audit: Audit;
   readonly state: SharedState;
   readonly tokens: Tokens;
   readonly logins: Logins;

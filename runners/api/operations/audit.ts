@@ -1,4 +1,5 @@
 /** The audit log, its events, and the compliance report. */
+import { hash } from 'node:crypto';
 import { z } from 'zod';
 import type { ResultOf } from '../../../client/definition.ts';
 import { getCompliance, listAudit, listEvents } from '../../../client/operations/access.ts';
@@ -7,6 +8,7 @@ import type { AuditRecord } from '../../../contracts/api/audit.ts';
 import { complianceNotice } from '../../../contracts/api/compliance.ts';
 import { pageSize } from '../../../contracts/api/requests.ts';
 import { change } from '../../../contracts/api/resources.ts';
+import { canonicalJson } from '../../../lib/canonical-json.ts';
 import { collectEvidence } from '../audit/compliance.ts';
 import { serve, type Handler } from '../defined.ts';
 import { httpOperation, type Call, type Operation } from '../operation.ts';
@@ -27,6 +29,7 @@ async function newestFirst(
   { services: { audit }, http }: Call, input: ReturnType<typeof listAudit.read>,
   isShown: (record: AuditRecord) => boolean,
 ): Promise<ResultOf<typeof listAudit>> {
+  await audit.refresh();
   const { cursor = audit.size, actor, action } = input;
   const from = Math.max(input.from ?? 0, audit.first);
   const until = Math.min(Number(cursor), audit.size);
@@ -58,7 +61,7 @@ export const auditOperations: readonly Operation[] = [
   httpOperation({
     id: 'getAuditHead', route: 'GET /v1/audit/checkpoint', access: 'administer', output: auditHead,
     resource: 'cluster', summary: 'Get a signed checkpoint of the audit log', cli: ['audit verify'],
-    run: async ({ services }) => services.audit.head(),
+    run: ({ services: { audit } }) => audit.refresh().then(() => audit.head()),
   }),
   httpOperation({
     id: 'getAuditLines', route: 'GET /v1/audit/lines', access: 'administer', cli: ['audit export'],
@@ -66,8 +69,10 @@ export const auditOperations: readonly Operation[] = [
     summary: 'Get the exact lines that checkpoints cover',
     input: { from: z.int().min(0).default(0), limit: pageSize },
     output: z.object({ lines: z.array(z.string()) }),
-    run: async ({ services }, { from, limit: count }) =>
-      ({ lines: await services.audit.lines(from, from + count) }),
+    run: async ({ services: { audit } }, { from, limit: count }) => {
+      if (from + count > audit.size) await audit.refresh();
+      return { lines: await audit.lines(from, from + count) };
+    },
   }),
   httpOperation({
     id: 'reportCommand', route: 'POST /v1/audit', access: 'administer', isUnaudited: true,
@@ -77,7 +82,10 @@ export const auditOperations: readonly Operation[] = [
       // A record without its project is better than none while the ledger is down.
       const entry = await entryOf(backend, String(record.input?.['vm'] ?? '')).catch(() => null);
       const project = projectAt(entry, record.occurredAtMs);
-      await services.audit.append({ via: 'cli', actor: principal.name, ...record, project });
+      // The CLI sends a record again if the reply is late, as it is during a failover.
+      const id = record.occurredAtMs === undefined ? undefined
+        : `cli/${hash('sha256', canonicalJson([principal.name, record]))}`;
+      await services.audit.append({ via: 'cli', actor: principal.name, ...record, project }, id);
       return { changed: true };
     },
   }),

@@ -16,8 +16,10 @@ import { secretFileMode, writeFileAtomically } from '../../../lib/atomic-file.ts
 import { canonicalJson } from '../../../lib/canonical-json.ts';
 
 const of = 'idempotency-key';
-/** A start takes well under a second. After this long, the server that claimed a key has died. */
+/** After this long without a renewal, the server that claimed a key has died. */
 const claimMsMax = 15_000;
+/** A start may wait for a failover of the audit log's database. */
+const renewEveryMs = 4_000;
 const claimPollMs = 100;
 
 interface Use {
@@ -85,10 +87,18 @@ export class IdempotencyKeys {
     if (existsSync(path)) return JSON.parse(readFileSync(path, 'utf8')) as Use;
     const claimed = await this.#claim(name, check);
     if (typeof claimed === 'object') return claimed;
-    const replaceClaim = async (value: Use | null): Promise<boolean> => claimed !== undefined
-      && await this.#parts.ledger()
-        .then((ledger) => writeRecord(ledger, { of, name, value, ifVersion: claimed }))
-        .then(() => true, () => false);
+    let version = Promise.resolve(claimed);
+    const write = async (value: Use | Claim | null, ifVersion: number) =>
+      writeRecord(await this.#parts.ledger(), { of, name, value, ifVersion });
+    const renewal = setInterval(() => {
+      version = version.then((held) => (held === undefined ? held
+        : write({ claimId: randomUUID() }, held).catch(() => held)));
+    }, renewEveryMs).unref();
+    const replaceClaim = async (value: Use | null): Promise<boolean> => {
+      clearInterval(renewal);
+      const held = await version;
+      return held !== undefined && write(value, held).then(() => true, () => false);
+    };
     const operationId = await start().catch(async (error: unknown) => {
       await replaceClaim(null);
       throw error;
