@@ -29,19 +29,31 @@ export async function writeReportFiles(
 /** So that a plan that is drilled rarely keeps its evidence. */
 const keptCountMin = 10;
 
+const namePattern = /^([^/]+)-(\d{4})(\d\d)(\d\dT\d\d)(\d\d)(\d\d\.\d{3}Z)\.(?:json|html)$/;
+
+export const isReportFile = (name: string): boolean => namePattern.test(name);
+const startOf = (name: string): number => Date.parse(name.replace(namePattern, '$2-$3-$4:$5:$6'));
+
+/** Each plan's files, oldest first. */
+const byPlan = (names: readonly string[]): Map<string, string[]> =>
+  Map.groupBy(names.filter(isReportFile).sort(), (name) => name.replace(namePattern, '$1'));
+
+function oldFiles(ofPlan: readonly string[], beforeMs: number): string[] {
+  const keptFromMs = [...new Set(ofPlan.map(startOf))].at(-keptCountMin) ?? -Infinity;
+  return ofPlan.filter((name) => startOf(name) < Math.min(beforeMs, keptFromMs));
+}
+
+/** The days count back from each plan's newest report, so all workers find the same files. */
+export const expiredReportFiles = (names: readonly string[], keptDays: number): string[] =>
+  [...byPlan(names).values()]
+    .flatMap((ofPlan) => oldFiles(ofPlan, startOf(ofPlan.at(-1)!) - keptDays * 86_400_000));
+
 /** Removes one plan's reports from before a time, other than its newest ten. */
 export async function removeOldReports(
   directory: string, plan: string, beforeMs: number,
 ): Promise<void> {
-  const times = (await readdir(directory)).flatMap((name) => {
-    const [, of, time] = /^(.+)-(\d{8}T\d{6}\.\d{3}Z)\.json$/.exec(name) ?? [];
-    return of === plan && time !== undefined ? time : [];
-  });
-  for (const time of times.sort().slice(0, -keptCountMin)) {
-    if (time >= timeText(beforeMs)) return;
-    for (const type of ['html', 'json']) {
-      await rm(join(directory, `${plan}-${time}.${type}`), { force: true });
-    }
+  for (const name of oldFiles(byPlan(await readdir(directory)).get(plan) ?? [], beforeMs)) {
+    await rm(join(directory, name), { force: true });
   }
 }
 

@@ -27,6 +27,7 @@ import { WorkerConnection } from '../worker-connection.ts';
 import { serveCodec } from './codec-server.ts';
 import { controlDeployment, controlWorkerOptions, ownSiteOf } from './composition.ts';
 import { makeCurrent } from '../../client/temporal/deployment.ts';
+import { shareReports } from './drill-reports.ts';
 import { failoverBy, watchForFailover } from './failover-watch.ts';
 import { untilUnused } from './finish.ts';
 import { runOtherReleases } from './other-releases.ts';
@@ -52,6 +53,7 @@ async function run(config: ControlConfig, logger: Logger): Promise<void> {
   const stop = new AbortController();
   const sdkMetrics = await installTemporalRuntime(logger);
   const revoked = openRevocationList({ path: config.revokedPath, caPath: config.tls.caPath });
+  const shared = shareReports(config, logger);
   const connection = await WorkerConnection.open(config.temporal, logger);
   const client = await connectTemporal(config.temporal, config.payloadKeysPath);
   const others = chosenId === null
@@ -68,7 +70,7 @@ async function run(config: ControlConfig, logger: Logger): Promise<void> {
       ledger: ledgerWithFaultPoints(ledger, points, controlLedgerSteps),
       site, client, payloadKeysPath: config.payloadKeysPath,
       rollouts: { ledger, prometheusUrl: config.prometheusUrl },
-      reports: config, metrics: registerControlMetrics(registry, client),
+      reports: { ...config, shared }, metrics: registerControlMetrics(registry, client),
     })),
     connection: connection.current, namespace: config.temporal.namespace,
     identity: `control@${buildId}`, shutdownGraceTime: drainMs,
@@ -112,7 +114,7 @@ async function run(config: ControlConfig, logger: Logger): Promise<void> {
     watch.close();
     unfollow();
     site?.close();
-    await Promise.all([codec?.close(), telemetry?.close(), faults?.close(), ledger.close()]);
+    await Promise.all([codec, telemetry, faults, ledger, shared].map(async (one) => one?.close()));
     await connection.close();
     await client.connection.close();
   }
