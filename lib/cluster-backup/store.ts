@@ -14,6 +14,8 @@ import {
 } from '../atomic-file.ts';
 
 const noteName = 'latest.json';
+/** Other control machines replace the first note, so each also keeps that of its own backups. */
+const ownNoteName = 'own.json';
 const partPattern = /^novacron-.*\.backup\.[0-9a-f]{12}\.part$/;
 /** In a shared directory, a younger part may be another cluster's transfer. */
 const partAgeMsMax = 24 * 3_600_000;
@@ -77,21 +79,44 @@ export class BackupStore {
 
   /** Null if there is none, or it is damaged; the next backup writes it again. */
   readNote(): Promise<BackupNote | null> {
-    return readFile(join(this.directory, noteName), 'utf8')
-      .then((text) => backupNote.parse(JSON.parse(text))).catch(() => null);
+    return this.#read(noteName);
   }
 
-  writeNote(note: BackupNote): Promise<void> {
-    const data = `${JSON.stringify(note, null, 2)}\n`;
-    return replaceFile({ path: join(this.directory, noteName), data, mode: secretFileMode });
+  /** The note of the last backup that `host`, which is this machine, has taken. */
+  async readOwnNote(host: string): Promise<BackupNote | null> {
+    const notes = [await this.#read(noteName), await this.#read(ownNoteName)];
+    return notes.find((note) => note?.host === host) ?? null;
   }
 
-  removeNote(): Promise<void> {
-    return removeFile(join(this.directory, noteName));
+  /** Keeps another machine's newer note, unless a wrong clock has dated it in the future. */
+  async writeNote(note: BackupNote): Promise<void> {
+    const held = await this.readNote();
+    const isLate = held?.cluster === note.cluster && held.host !== note.host
+      && held.newest.takenAtMs > note.newest.takenAtMs && held.newest.takenAtMs <= Date.now();
+    if (!isLate) await this.#write(noteName, note);
+  }
+
+  async writeOwnNote(note: BackupNote): Promise<void> {
+    await this.#write(ownNoteName, note);
+    await this.writeNote(note);
+  }
+
+  async removeNote(): Promise<void> {
+    for (const name of [ownNoteName, noteName]) await removeFile(join(this.directory, name));
   }
 
   async describe(): Promise<HeldBackups> {
     return { directory: this.directory, backups: await this.list(), note: await this.readNote() };
+  }
+
+  #read(name: string): Promise<BackupNote | null> {
+    return readFile(join(this.directory, name), 'utf8')
+      .then((text) => backupNote.parse(JSON.parse(text))).catch(() => null);
+  }
+
+  #write(name: string, note: BackupNote): Promise<void> {
+    const data = `${JSON.stringify(note, null, 2)}\n`;
+    return replaceFile({ path: join(this.directory, name), data, mode: secretFileMode });
   }
 
   #names(): Promise<string[]> {

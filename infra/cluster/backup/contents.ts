@@ -1,7 +1,8 @@
-/** The files of the first machine that a backup holds. */
+/** The files of a control machine that a backup holds. */
 import { readdirSync, statSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { modelsFolder } from '../../../client/forecast/models-folder.ts';
+import { followedMark } from '../../../lib/database/follower.ts';
 import { readInputFile, withAbsolutePaths } from '../../../lib/input-file.ts';
 import { configPath } from '../machine.ts';
 import type { Layout } from '../machine.ts';
@@ -13,6 +14,11 @@ import { configuredPath } from './settings.ts';
 const depthMax = 8;
 /** Locks, and files that are being written. */
 const transient = /^lock(\.\d+\..*)?$|\.lock$|\.[0-9a-f]{12}\.new$/;
+/** What belongs to the present control machines and their database. A restore makes new ones. */
+const madeAnew = [
+  /\.bundle$/, /\/control-machines\.json$/, /^etc\/database(\/|(-secrets)?\.json$)/,
+  /^etc\/.+\/database-access\.json$/,
+];
 /** Configuration files that may name a policy, a secret or a certificate anywhere. */
 export const referringConfigs = ['api', 'api-operator', 'control'] as const;
 
@@ -62,6 +68,7 @@ function filesOutside(layout: Layout, origins: readonly string[]): Member[] {
 
 export const membersOf = (layout: Layout, origins: Record<string, string>): Member[] => [
   ...Object.entries(origins).flatMap(([name, path]) => filesBelow(path, name))
-    .filter(({ name }) => name !== `etc/${clusterKeyName}`),
+    .filter(({ name }) => name !== `etc/${clusterKeyName}` && !name.endsWith(`/${followedMark}`)
+      && !madeAnew.some((pattern) => pattern.test(name))),
   ...filesOutside(layout, Object.values(origins)),
 ];

@@ -26,6 +26,8 @@ export interface Copying extends BackupName {
   readonly path: string;
   readonly bytes: number;
   readonly keep: BackupSettings['keep'];
+  /** The names of the control machines. */
+  readonly controlHosts: readonly string[];
   readonly scratch: string;
   readonly report: (line: string) => void;
   readonly warn: (line: string) => void;
@@ -90,7 +92,10 @@ export async function otherHosts({ backend, warn }: Copying, self: string): Prom
   return able.map(({ facts }) => facts);
 }
 
-/** Hosts that have earlier backups come first, so that a history stays in one place. */
+/**
+ * Control machines come last, because a backup is for their loss. Hosts that have earlier backups
+ * come first, so that a history stays in one place.
+ */
 export async function copyToHosts(
   copying: Copying, hosts: readonly HostFacts[], count: number, earlier: BackupNote | null,
 ): Promise<BackupCopy[]> {
@@ -98,8 +103,9 @@ export async function copyToHosts(
   const isHolder = (host: HostFacts): number => Number(earlier?.newestOffMachine?.copies
     .some(({ kind, name }) => kind === 'host' && name === host.name) ?? false);
   const copies: BackupCopy[] = [];
-  const ordered =
-    hosts.toSorted((a, b) => isHolder(b) - isHolder(a) || a.name.localeCompare(b.name));
+  const isControl = (host: HostFacts): number => Number(copying.controlHosts.includes(host.name));
+  const ordered = hosts.toSorted((a, b) =>
+    isControl(a) - isControl(b) || isHolder(b) - isHolder(a) || a.name.localeCompare(b.name));
   // A few more than needed, because a firewall would make each of a hundred hosts time out.
   for (const host of ordered.slice(0, 2 * count + 2)) {
     if (copies.length >= count) break;

@@ -13,6 +13,7 @@ import type {
 } from '../../../contracts/status/cluster-backup.ts';
 import { replaceFile, secretFileMode } from '../../../lib/atomic-file.ts';
 import type { BackupStore } from '../../../lib/cluster-backup/store.ts';
+import { readMachineList } from '../../../lib/control-plane/machine-list.ts';
 import { version as release } from '../../../lib/installation.ts';
 import { openAuthority } from '../../../lib/pki/certificates.ts';
 import { configPath, requireNoOpenRestore } from '../machine.ts';
@@ -25,6 +26,7 @@ import {
   copyToDirectory, copyToHosts, copyToRepository, otherHosts, prune, reasonOf, tellHosts,
 } from './copies.ts';
 import type { Copying } from './copies.ts';
+import { awaitDatabaseCopies } from './database-copies.ts';
 import { readDefinitions } from './definitions.ts';
 import { runLedgerProgram } from './ledger-files.ts';
 import { localStore, readBackupSettings } from './settings.ts';
@@ -50,18 +52,21 @@ export interface TakenBackup extends StoredBackup {
   readonly warnings: readonly string[];
 }
 
-interface Run extends Pick<Copying, 'backend' | 'scratch' | 'report' | 'warn'> {
+interface Run extends Pick<Copying, 'backend' | 'scratch' | 'report' | 'warn' | 'controlHosts'> {
   readonly machine: Machine;
   readonly store: BackupStore;
   readonly warnings: string[];
 }
 
 /** Returns the index of its last entry. */
-async function saveLedger({ machine, backend, scratch }: Run): Promise<number> {
+async function saveLedger({ machine, backend, scratch, controlHosts, warn }: Run): Promise<number> {
   const [dir, config] = [join(scratch, 'ledger'), configPath(machine.layout, 'ledger')];
   const taken = await backend.ledger().then((ledger) => ledger.takeBackup()).catch(() => null);
   if (taken !== null) await writeBackup(dir, taken);
   else await runLedgerProgram('backup', '--config', config, '--to', dir);
+  if (taken === null && controlHosts.length > 1) {
+    warn("the ledger did not reply, and this machine's copy may be older than the others'");
+  }
   return (await readBackup(dir)).manifest.index;
 }
 
@@ -110,15 +115,26 @@ async function continues({ backend }: Run, note: BackupNote, index: number): Pro
   return index >= note.ledgerIndex && (view?.restore?.sinceMs ?? 0) < note.newest.takenAtMs;
 }
 
+async function newestOffMachineOf(
+  run: Run, notes: readonly (BackupNote | null)[], index: number,
+): Promise<StoredBackup | null> {
+  const found = await Promise.all(notes.map(async (note) =>
+    (note?.newestOffMachine && await continues(run, note, index) ? note.newestOffMachine : [])));
+  return found.flat().toSorted((a, b) => b.takenAtMs - a.takenAtMs)[0] ?? null;
+}
+
 async function backUp(run: Run, request: BackupRequest): Promise<TakenBackup> {
   const { machine: { layout, host }, store, backend, report, warnings } = run;
   const [settings, origins] = [readBackupSettings(layout), originsOf(layout)];
   const { fingerprint: cluster } = await openAuthority(origins['authority'] ?? '');
-  const last = await store.readNote().then((note) => (note?.cluster === cluster ? note : null));
-  const { key, isNew: isKeyNew } = await ensureClusterKey(layout, last?.keyId ?? null);
+  // Each control machine has its own series, so none thins out the backups of another.
+  const [last = null, ofAny = null] = [await store.readOwnNote(host.name), await store.readNote()]
+    .map((note) => (note?.cluster === cluster ? note : null));
+  const { key, isNew: isKeyNew } = await ensureClusterKey(layout, (last ?? ofAny)?.keyId ?? null);
   const takenAtMs = Date.now();
   report('backing up the control plane');
   const [ledgerIndex] = [await saveLedger(run), await saveDefinitions(run)];
+  warnings.push(...await awaitDatabaseCopies(layout, takenAtMs));
   const earlier = last !== null && await continues(run, last, ledgerIndex) ? last : null;
   const named: BackupName = {
     takenAtMs, isBeforeUpgrade: request.isBeforeUpgrade ?? false,
@@ -144,9 +160,9 @@ async function backUp(run: Run, request: BackupRequest): Promise<TakenBackup> {
   const note: BackupNote = {
     version: 1, host: host.name, cluster, keyId, ledgerIndex, newest, warnings,
     newestOffMachine: copies.some((one) => one.isOffMachine)
-      ? newest : earlier?.newestOffMachine ?? null,
+      ? newest : await newestOffMachineOf(run, [last, ofAny], ledgerIndex),
   };
-  await store.writeNote(note);
+  await store.writeOwnNote(note);
   await prune(store, name, settings.keep);
   await tellHosts(backend, hosts, note);
   return { ...newest, path, keyPath: clusterKeyPath(layout), isKeyNew, warnings };
@@ -160,7 +176,7 @@ export async function takeBackup(
   machine: Machine, report: (line: string) => void, request: BackupRequest = {},
 ): Promise<TakenBackup> {
   if (machine.founder === null) {
-    throw new CodedError('input/invalid', `run this on the first machine, ${
+    throw new CodedError('input/invalid', `run this on a control machine, such as ${
       machine.authority.address}; \`novacron cluster backups\` lists the copies here`);
   }
   const [store, backend] = [localStore(machine.layout), operatorBackend(machine)];
@@ -168,6 +184,9 @@ export async function takeBackup(
   const warn = (line: string): void => void warnings.push(line);
   return withWorkspace(store, (scratch) => {
     requireNoOpenRestore(machine.layout);
-    return backUp({ machine, store, backend, scratch, report, warn, warnings }, request);
+    const controlHosts =
+      readMachineList(machine.layout.etc)?.machines.map(({ name }) => name) ?? [];
+    return backUp(
+      { machine, store, backend, scratch, report, warn, warnings, controlHosts }, request);
   }).finally(() => backend.close());
 }
