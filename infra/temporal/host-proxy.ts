@@ -11,6 +11,7 @@ import { hostRights, type Caller, type Right } from './host-rights.ts';
 const messageBytesMax = 8 * 1024 * 1024;
 /** A runner has a few polls, and a heartbeat for each running activity. */
 const callCountMax = 128;
+const greetingMsMax = 10_000;
 const prefixBytes = 5;
 const grpcStatus = { permissionDenied: 7, unavailable: 14 } as const;
 const passedHeaders = [':path', 'grpc-timeout', 'client-name', 'client-version', 'authorization',
@@ -76,16 +77,33 @@ async function forward(
   call.once('wantTrailers', () => call.sendTrailers(status)).end(answer);
 }
 
+/** Tasks that began before the fronts shared a key carry the signature of this front's own. */
+export type ProxyCaller = Caller & { readonly ownKey?: Buffer };
+
 /** Null for a request that is refused or malformed. */
-const allowedRequest = (call: ServerHttp2Stream, right: Right, caller: Caller) => readMessage(call)
-  .then((message) => message && right.request(message, caller)).catch(() => null);
+const allowedRequest = (call: ServerHttp2Stream, right: Right, caller: ProxyCaller) =>
+  readMessage(call).then((message) => message && (right.request(message, caller)
+    ?? right.request(message, { ...caller, key: caller.ownKey ?? caller.key }))).catch(() => null);
 
 /** Serves one connection of a host until either side closes. */
 export function proxyHost(
-  { outer, inner }: { readonly outer: Socket; readonly inner: Socket }, caller: Caller,
+  { outer, inner }: { readonly outer: Socket; readonly inner: Socket }, caller: ProxyCaller,
   logger: Pick<Logger, 'warn'>,
 ): void {
   const temporal = connect('http://temporal', { createConnection: () => inner });
+  const timer = setTimeout(() => temporal.destroy(), greetingMsMax).unref();
+  for (const event of ['error', 'close']) temporal.on(event, () => outer.destroy());
+  // A host takes the first frame as the sign that this front has a server.
+  temporal.once('remoteSettings', () => {
+    clearTimeout(timer);
+    if (outer.destroyed) temporal.destroy();
+    else serveCalls(outer, temporal, caller, logger);
+  });
+}
+
+function serveCalls(
+  outer: Socket, temporal: ClientHttp2Session, caller: ProxyCaller, logger: Pick<Logger, 'warn'>,
+): void {
   const session = performServerHandshake(
     outer, { settings: { maxConcurrentStreams: callCountMax } });
   const close = (): void => {

@@ -4,8 +4,9 @@
  * the other roles have all rights.
  */
 import { createHash } from 'node:crypto';
-import { readFileSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import type { AddressInfo, Socket } from 'node:net';
+import { dirname } from 'node:path';
 import { createServer } from 'node:tls';
 import type { TLSSocket } from 'node:tls';
 import type { Logger } from 'pino';
@@ -16,7 +17,7 @@ import {
   authorizePeer, endWhenRevoked, followMaterial, serverTlsOptions,
 } from '../../lib/pki/tls.ts';
 import type { ExpectedPeer } from '../../lib/pki/tls.ts';
-import { proxyHost } from './host-proxy.ts';
+import { proxyHost, type ProxyCaller } from './host-proxy.ts';
 
 /** Roles that use Temporal; the ledger and the lab do not. */
 const expected: readonly ExpectedPeer[] = [
@@ -38,6 +39,24 @@ export interface TlsFrontOptions {
 export interface TlsFront {
   readonly port: number;
   close(): Promise<void>;
+}
+
+/** Beside a front's private key. With it, a task from one front can be answered at another. */
+export const taskTokenKeyFile = 'task-token.key';
+
+/**
+ * The key of task tokens comes from a file, so that they survive a restart: the shared one from
+ * when it appears, and until then the private key.
+ */
+function callersOf(keyPath: string): (name: string) => ProxyCaller {
+  const keyOf = (path: string): Buffer =>
+    createHash('sha256').update('task tokens').update(readFileSync(path)).digest();
+  const [ownKey, sharedPath] = [keyOf(keyPath), `${dirname(keyPath)}/${taskTokenKeyFile}`];
+  const readShared = (): Buffer | null => (existsSync(sharedPath) ? keyOf(sharedPath) : null);
+  let shared = readShared();
+  return (name) => ({
+    host: hostName(name), ownKey, get key(): Buffer { return (shared ??= readShared()) ?? ownKey; },
+  });
 }
 
 /** Reads nothing from the client until the upstream connection is open. */
@@ -62,8 +81,7 @@ async function join(
 export async function serveTlsFront(options: TlsFrontOptions): Promise<TlsFront> {
   const { listen, behind, tls, revoked, logger } = options;
   const sockets = new Set<TLSSocket>();
-  // Derived from the private key, so that task tokens stay valid across a restart.
-  const key = createHash('sha256').update('task tokens').update(readFileSync(tls.keyPath)).digest();
+  const callerOf = callersOf(tls.keyPath);
   const server = createServer({ ...serverTlsOptions(tls), ALPNProtocols: ['h2'] }, (socket) => {
     try {
       const identity = authorizePeer({ socket, expected, revoked });
@@ -73,7 +91,7 @@ export async function serveTlsFront(options: TlsFrontOptions): Promise<TlsFront>
       endWhenRevoked({ socket, revoked });
       const serve = (inner: Socket): void => {
         if (identity.role !== 'host') socket.pipe(inner).pipe(socket);
-        else proxyHost({ outer: socket, inner }, { host: hostName(identity.name), key }, logger);
+        else proxyHost({ outer: socket, inner }, callerOf(identity.name), logger);
       };
       join(socket, behind, serve).then(() => {
         logger.debug({ peer: identityUri(identity) }, 'connected to Temporal');
@@ -87,7 +105,7 @@ export async function serveTlsFront(options: TlsFrontOptions): Promise<TlsFront>
     }
   });
   server.on('tlsClientError', (error: NodeJS.ErrnoException) => {
-    // The command line probes the port before it connects.
+    // Clients probe the port.
     const level = error.code === 'ECONNRESET' ? 'debug' : 'warn';
     logger[level]({ reason: error.message }, 'handshake refused');
   });
