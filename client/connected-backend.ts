@@ -1,14 +1,19 @@
 /** The real backend: Temporal's client and a connection to the ledger, opened when first needed. */
 import { connect } from 'node:net';
+import { dirname } from 'node:path';
 import type { Client, ClientInterceptors } from '@temporalio/client';
 import { CodedError } from '../contracts/failures.ts';
+import { writeMachineList } from '../lib/control-plane/machine-list.ts';
 import { openRevocationList } from '../lib/pki/revocation.ts';
 import { noSiteReplicas, type Backend } from './backend.ts';
 import { codedOf } from './failure-of-error.ts';
 import { connectLedger, openLedger, type LedgerConnection } from './ledger/client.ts';
-import { loadOperatorConfig, type ConfigPlaces, type OperatorConfig } from './operator-config.ts';
+import { listedMachines } from './ledger/listed-machines.ts';
+import {
+  loadOperatorConfig, loginConfigPath, type ConfigPlaces, type OperatorConfig,
+} from './operator-config.ts';
 import { connectSite, type SiteClient } from './site-client.ts';
-import { connectTemporal } from './temporal/connection.ts';
+import { connectTemporal, hasOtherFronts } from './temporal/connection.ts';
 
 /** A running frontend accepts a connection at once, even across a WAN. */
 const probeTimeoutMs = 3_000;
@@ -35,8 +40,20 @@ async function openClient(
   config: OperatorConfig, interceptors: ClientInterceptors,
 ): Promise<Client> {
   const { temporal: { uiUrl: _, ...target }, payloadKeysPath } = config;
-  await probeTemporal(target.address);
+  if (!hasOtherFronts(target)) await probeTemporal(target.address);
   return connectTemporal(target, payloadKeysPath, interceptors);
+}
+
+/** No service keeps a login's list of control machines current, so its commands do. */
+async function openOwnLedger(
+  connection: LedgerConnection, places: ConfigPlaces, onLost: () => void,
+): ReturnType<typeof openLedger> {
+  const [ledger, dir] = [await openLedger(connection, onLost), dirname(connection.tls.caPath)];
+  if (dir === dirname(loginConfigPath(places.environment))) {
+    await listedMachines(ledger).then((list) => list && writeMachineList(dir, list))
+      .catch(() => undefined);
+  }
+  return ledger;
 }
 
 /** A connection that opens on first use, and again after it failed or `open` reported it lost. */
@@ -79,7 +96,8 @@ export function connectedBackend(
   };
   const temporal = onDemand(
     () => openClient(configuration(), interceptors), (one) => one.connection.close());
-  const ledger = onDemand((onLost) => openLedger(connection(), onLost), (one) => one.close());
+  const ledger = onDemand(
+    (onLost) => openOwnLedger(connection(), places, onLost), (one) => one.close());
   const keeping = onDemand(() => connectLedger(connection()), (one) => one.close());
   const site = onDemand(connectOwnSite, (one) => one.close());
   return {

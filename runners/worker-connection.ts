@@ -1,10 +1,11 @@
 /** A worker's connection to Temporal: waits for the server, and follows renewed credentials. */
 import { isDeepStrictEqual } from 'node:util';
 import { NativeConnection } from '@temporalio/worker';
-import type { Worker } from '@temporalio/worker';
+import type { NativeConnectionOptions, Worker } from '@temporalio/worker';
 import type { Logger } from 'pino';
-import { temporalConnectionOptions } from '../client/temporal/connection.ts';
-import type { TemporalConnectionOptions, TemporalTarget } from '../client/temporal/connection.ts';
+import { frontsOf, temporalConnectionOptions } from '../client/temporal/connection.ts';
+import type { TemporalTarget } from '../client/temporal/connection.ts';
+import { tunnelTo, type FrontTunnel, type TunnelUser } from '../client/temporal/front-tunnel.ts';
 import { CodedError } from '../contracts/failures.ts';
 import { retryOnError } from '../lib/poll.ts';
 
@@ -12,18 +13,36 @@ const retryEveryMs = 500;
 const logEveryMs = 10_000;
 const credentialsPollMs = 2_000;
 
+interface Route {
+  readonly options: NativeConnectionOptions;
+  readonly tunnel?: FrontTunnel;
+}
+
+/**
+ * Uses the tunnel even with one control machine. A new connection would come too late for a poll
+ * under way, which the SDK keeps repeating on the old one.
+ */
+async function routeTo(target: TemporalTarget, user: TunnelUser): Promise<Route> {
+  const [options, fronts] = [await temporalConnectionOptions(target), frontsOf(target)];
+  if (fronts === null) return { options };
+  const tunnel = await tunnelTo(fronts, user);
+  const { address: targetHost, username, password } = tunnel;
+  const proxy = { type: 'http-connect', targetHost, basicAuth: { username, password } } as const;
+  return { tunnel, options: { address: target.address, tls: false, proxy } };
+}
+
 export class WorkerConnection {
-  readonly #target: TemporalTarget;
+  readonly #route: () => Promise<Route>;
   readonly #log: Logger;
-  #options: TemporalConnectionOptions;
+  #options: NativeConnectionOptions;
   #current: NativeConnection;
   #timer: NodeJS.Timeout | undefined;
 
   private constructor(
-    target: TemporalTarget, log: Logger, options: TemporalConnectionOptions,
+    route: () => Promise<Route>, log: Logger, options: NativeConnectionOptions,
     connection: NativeConnection,
   ) {
-    this.#target = target;
+    this.#route = route;
     this.#log = log;
     this.#options = options;
     this.#current = connection;
@@ -33,18 +52,24 @@ export class WorkerConnection {
    * Waits without limit, because after a reboot Temporal may start later, and systemd gives up on a
    * service that keeps exiting. Throws `input/invalid` for wrong settings.
    */
-  static open(target: TemporalTarget, log: Logger): Promise<WorkerConnection> {
+  static open(
+    target: TemporalTarget, log: Logger, user: TunnelUser = 'worker',
+  ): Promise<WorkerConnection> {
+    const route = (): Promise<Route> => routeTo(target, user);
+    let last: Route | undefined;
     let loggedAtMs = -Infinity;
     return retryOnError(async () => {
-      const options = await temporalConnectionOptions(target);
-      return new WorkerConnection(target, log, options, await NativeConnection.connect(options));
+      last = await route();
+      const { options } = last;
+      return new WorkerConnection(route, log, options, await NativeConnection.connect(options));
     }, {
       timeoutMs: Infinity, intervalMs: retryEveryMs,
       isTransient: (error) => {
         if (error instanceof CodedError) return false;
         if (performance.now() - loggedAtMs < logEveryMs) return true;
         loggedAtMs = performance.now();
-        log.warn({ address: target.address, reason: String(error) }, 'waiting for Temporal');
+        const reason = last?.tunnel?.problem() ?? String(error);
+        log.warn({ address: target.address, reason }, 'waiting for Temporal');
         return true;
       },
     });
@@ -56,7 +81,8 @@ export class WorkerConnection {
 
   /**
    * Gives the worker a new connection whenever certificate or API key change. Calls in flight end
-   * on the old one, and running activities are not interrupted.
+   * on the old one, and running activities are not interrupted. A tunnel needs none, because it
+   * reads the certificate whenever it connects.
    */
   follow(worker: Worker): void {
     this.#timer = setTimeout(() => {
@@ -67,7 +93,7 @@ export class WorkerConnection {
   }
 
   async #replace(worker: Worker): Promise<void> {
-    const options = await temporalConnectionOptions(this.#target);
+    const { options } = await this.#route();
     if (isDeepStrictEqual(options, this.#options)) return;
     const next = await NativeConnection.connect(options);
     if (worker.getState() !== 'RUNNING') return next.close();

@@ -3,13 +3,19 @@ import { createPrivateKey, X509Certificate } from 'node:crypto';
 import http from 'node:http';
 import type { IncomingMessage } from 'node:http';
 import https from 'node:https';
+import { dirname } from 'node:path';
 import { json } from 'node:stream/consumers';
 import { rootCertificates } from 'node:tls';
 import { SignJWT } from 'jose';
 import { certificateAudience } from '../../contracts/api/access.ts';
 import type { Problem } from '../../contracts/api/resources.ts';
 import { CodedError, isFailureCode } from '../../contracts/failures.ts';
+import { placesOf } from '../../lib/control-plane/machine-list.ts';
+import {
+  dropWhenSilent, firstAlive, placeOfUrl, sharedPorts,
+} from '../../lib/control-plane/reach.ts';
 import { readInputText } from '../../lib/input-file.ts';
+import type { EndpointAddress } from '../../lib/rpc/authority-wire.ts';
 import type { OperatorConfig } from '../operator-config.ts';
 
 const answerMsMax = 30_000;
@@ -19,7 +25,10 @@ export const certificateToken = ({ certPath, keyPath }: OperatorConfig['tls']): 
     alg: 'ES256', x5c: [new X509Certificate(readInputText(certPath)).raw.toString('base64')],
   }).sign(createPrivateKey(readInputText(keyPath)));
 
-type Server = NonNullable<OperatorConfig['api']>;
+export type Server = NonNullable<OperatorConfig['api']> & {
+  /** The cluster's ca.pem. The list beside it names the machines that can stand in. */
+  readonly clusterCaPath?: string | undefined;
+};
 
 interface Call {
   /** Such as `GET /v1/tokens`. */
@@ -29,17 +38,33 @@ interface Call {
   readonly timeoutMs?: number | undefined;
 }
 
-/** `fetch` can't be given an authority to trust. */
-async function send({ url, caPath }: Server, call: Call) {
+function serversOf({ url, clusterCaPath }: Server): readonly EndpointAddress[] | null {
+  const configured = placeOfUrl(new URL(url));
+  return clusterCaPath !== undefined && /^https:/i.test(url) && configured.port === sharedPorts.web
+    ? placesOf(dirname(clusterCaPath), configured) : null;
+}
+
+/**
+ * Chooses the machine first and sends the request once, because it may not be safe to repeat.
+ * `fetch` can't be given an authority to trust.
+ */
+async function send(server: Server, call: Call) {
   const { route, token, body, timeoutMs = answerMsMax } = call;
   const [method = '', path = ''] = route.split(' ');
+  const [{ url, caPath, clusterCaPath }, places] = [server, serversOf(server)];
+  const place = places && await firstAlive(places);
+  const trusted = [caPath, place && clusterCaPath]
+    .flatMap((file) => (file ? readInputText(file) : []));
   const response = await new Promise<IncomingMessage>((resolve, reject) => {
     (/^https:/i.test(url) ? https : http).request(`${url.replace(/\/+$/, '')}${path}`, {
+      ...(place && { hostname: place.address }),
       method, headers: { authorization: `Bearer ${token}`, 'content-type': 'application/json' },
       // A kept connection may have been closed while a command waited for its workflow.
       agent: false, signal: AbortSignal.timeout(timeoutMs),
-      ...(caPath !== undefined && { ca: [...rootCertificates, readInputText(caPath)] }),
-    }, resolve).on('error', reject).end(body && JSON.stringify(body));
+      ...(trusted.length > 0 && { ca: [...rootCertificates, ...trusted] }),
+    }, resolve).once('socket', (socket) => {
+      if (places && place) void dropWhenSilent(socket, place, () => places);
+    }).on('error', reject).end(body && JSON.stringify(body));
   });
   return { status: response.statusCode ?? 0, answer: await json(response) };
 }
@@ -68,7 +93,7 @@ export class ApiCaller {
         + '"api": { "url": "http://127.0.0.1:7480" } (docs/guides/api.md)');
     }
     this.#tls = tls;
-    this.#server = api;
+    this.#server = { ...api, clusterCaPath: tls.caPath };
     this.url = api.url.replace(/\/+$/, '');
   }
 

@@ -4,6 +4,7 @@
  * been sent as `ownership/unreachable`, and resumes watches at the current entry. A short-lived
  * client (`openLedger`) fails for good when its connection ends.
  */
+import { dirname } from 'node:path';
 import type { TLSSocket } from 'node:tls';
 import type { HostJournal } from '../../contracts/edge/journal.ts';
 import { CodedError } from '../../contracts/failures.ts';
@@ -21,6 +22,8 @@ import type { ReportReply, Reports } from '../../contracts/status/reports.ts';
 import { EntryQueue } from './entry-queue.ts';
 import { encodeFrame, onMessages } from '../../lib/rpc/frames.ts';
 import { backupOfParts } from './backup.ts';
+import { dropWhenReplaced, findLeader, isUnanswered, type Dial } from './leader-search.ts';
+import { placesOf } from '../../lib/control-plane/machine-list.ts';
 import { vmQueries } from './vm-queries.ts';
 import { parseServerMessage, wireVersion } from '../../lib/rpc/ledger-wire.ts';
 import type { ClientRequest, ServerMessage, WirePosition } from '../../lib/rpc/ledger-wire.ts';
@@ -35,6 +38,10 @@ const requestTimeoutMsDefault = 5_000;
 /** A restored ledger takes the reports of its hosts one after another. */
 const greetingTimeoutMs = 30_000;
 const connectTimeoutMs = 3_000;
+/** An election takes 1 to 2 s, and twice that after a split vote. */
+const electionMsMax = 5_000;
+/** This long before a request would time out, the client looks for another leader. */
+const lookAheadMs = 3_500;
 const backoffFirstMs = 50;
 const backoffMsMaxDefault = 1_000;
 const keepAliveAfterMs = 5_000;
@@ -61,6 +68,8 @@ export interface HostGreeter {
 export interface LedgerConnection extends Place {
   /** Other members of a replicated ledger. Only the leader listens. */
   readonly others?: readonly Place[];
+  /** The folder with the list of control machines. Default: that of `tls.caPath`. */
+  readonly listDir?: string | undefined;
   readonly tls: TlsMaterial;
   readonly revoked: RevocationList;
   /** Name in the ledger's certificate; any ledger of the installation when not given. */
@@ -154,7 +163,8 @@ export function connectLedger(connection: LedgerConnection): Ledger & LedgerKeep
 /**
  * Connects once, for a few requests. An unreachable or refusing ledger is an immediate error, and a
  * lost connection fails all later requests. Throws `ownership/unreachable`, `link/refused`,
- * `ownership/role` or `certificate/revoked`; a refused proposal is returned as a verdict.
+ * `ownership/role` or `certificate/revoked`; a refused proposal is returned as a verdict. With
+ * several control machines, it first waits for the end of an election.
  */
 export async function openLedger(
   connection: LedgerConnection, onLost: () => void = () => {},
@@ -168,7 +178,7 @@ class LedgerClient {
   private readonly connection: LedgerConnection;
   private readonly calls: PendingCalls<ClientRequest>;
   private readonly watches = new Map<number, Watch>();
-  private readonly places: readonly Place[];
+  private readonly ended = new AbortController();
   /** The current or most recent address. */
   private place: Place;
   private socket: TLSSocket | null = null;
@@ -180,9 +190,8 @@ class LedgerClient {
 
   constructor(connection: LedgerConnection) {
     this.connection = connection;
-    const { address, port, others = [] } = connection;
+    const { address, port } = connection;
     this.place = { address, port };
-    this.places = [this.place, ...others];
     const afterMs = connection.requestTimeoutMs ?? requestTimeoutMsDefault;
     this.calls = new PendingCalls({ timeout: { afterMs, expire: () => this.expire(afterMs) } });
   }
@@ -237,9 +246,8 @@ class LedgerClient {
     try {
       socket = await this.connect();
     } catch (error) {
-      const silent = error instanceof CodedError
-        && (error.code === 'host/unreachable' || error.code === 'link/lost');
-      throw silent ? new CodedError('ownership/unreachable', error.detail, error) : error;
+      throw isUnanswered(error)
+        ? new CodedError('ownership/unreachable', error.detail, error) : error;
     }
     socket.once('close', onLost);
     this.serve(socket, () => this.end(this.lastProblem instanceof CodedError
@@ -259,6 +267,7 @@ class LedgerClient {
         backoffMs = backoffFirstMs;
         await promise;
       } catch (error) {
+        if (this.calls.isEnded()) return;
         this.lastProblem = error as Error;
         this.connection.logger?.warn({ err: error, ledger: this.where }, 'cannot reach the ledger');
       }
@@ -279,39 +288,45 @@ class LedgerClient {
     });
   }
 
-  /** Tries all addresses in parallel, so that a silent one delays no other. */
-  private async connect(): Promise<TLSSocket> {
-    const tries = this.places.map((place) => this.connectTo(place));
-    try {
-      const [socket, place] = await Promise.any(
-        tries.map(async (one, index) => [await one, this.places[index]] as const));
-      this.place = place ?? this.place;
-      for (const one of tries) {
-        one.then((other) => other === socket || other.destroy(), () => undefined);
-      }
-      return socket;
-    } catch (error) {
-      // A refusal is more informative than an unreachable member.
-      const reasons = (error as AggregateError).errors as readonly Error[];
-      throw reasons.find((one) => !(one instanceof CodedError && one.code === 'host/unreachable'))
-        ?? reasons[0];
-    }
+  /** Read at each use, because control machines come and go. */
+  private listed(): readonly Place[] | null {
+    const { tls, ledgerName, listDir = dirname(tls.caPath) } = this.connection;
+    return ledgerName === undefined ? placesOf(listDir, this.connection) : null;
   }
 
-  private connectTo({ address, port }: Place): Promise<TLSSocket> {
+  private async connect(): Promise<TLSSocket> {
+    const { address, port, others = [], backoffMsMax } = this.connection;
+    const listed = this.listed() ?? [{ address, port }];
+    const unlisted = others.filter((other) =>
+      !listed.some((one) => one.address === other.address && one.port === other.port));
+    // A client with a backoff of its own is one of thousands.
+    const forMs = listed.length > 1 && backoffMsMax === undefined ? electionMsMax : 0;
+    const { socket, place } = await findLeader(
+      { places: [...listed, ...unlisted], dial: this.dial, forMs, signal: this.ended.signal });
+    this.place = place;
+    return socket;
+  }
+
+  private readonly dial: Dial = ({ address, port }, signal) => {
     const { tls, revoked, ledgerName, localAddress } = this.connection;
     return connectTls({
-      host: address, port, material: tls, revoked, timeoutMs: connectTimeoutMs,
+      host: address, port, material: tls, revoked, signal, timeoutMs: connectTimeoutMs,
       expected: [{ role: 'ledger', ...(ledgerName === undefined ? {} : { name: ledgerName }) }],
       ...(localAddress === undefined ? {} : { localAddress }),
     });
-  }
+  };
 
   private serve(socket: TLSSocket, onClosed: () => void): void {
-    const { revoked, logger } = this.connection;
+    const { revoked, logger, requestTimeoutMs = requestTimeoutMsDefault } = this.connection;
     socket.setNoDelay(true);
     socket.setKeepAlive(true, keepAliveAfterMs);
     endWhenRevoked({ socket, revoked });
+    dropWhenReplaced({
+      socket, dial: this.dial,
+      quietMs: Math.max(requestTimeoutMs, requestTimeoutMsDefault) - lookAheadMs,
+      isWaiting: () => (this.greeting ?? this.calls).isWaiting(),
+      others: () => this.listed()?.filter(({ address }) => address !== this.place.address) ?? [],
+    });
     socket.on('error', (error) => {
       this.lastProblem = error;
     });
@@ -376,6 +391,7 @@ class LedgerClient {
 
   private end(reason: CodedError): void {
     this.calls.end(reason);
+    this.ended.abort();
     this.greeting?.end(reason);
     for (const { queue } of this.watches.values()) queue.end();
     this.socket?.end();

@@ -14,8 +14,10 @@ import { CodedError } from '../../contracts/failures.ts';
 import { failureConverter } from '../../lib/codec/failure-converter.ts';
 import { createPayloadCodec } from '../../lib/codec/payload-codec.ts';
 import { openPayloadKeys } from '../../lib/codec/payload-keys.ts';
+import { placeOfUrl, sharedPorts } from '../../lib/control-plane/reach.ts';
 import { scriptPath } from '../../lib/installation.ts';
 import { grpcErrorOf } from '../failure-of-error.ts';
+import { frontPlaces, tunnelTo, type Fronts, type FrontTunnel } from './front-tunnel.ts';
 import { currentApiKey, renewingCredentials } from './renewed-credentials.ts';
 
 /** The `temporal` section of a configuration file. */
@@ -128,6 +130,40 @@ function renewing(
   return { ...options, ...renewingCredentials({ address, serverName, ca, certPath, keyPath }) };
 }
 
+/** Null unless the target is the front of a control machine, by the list beside its `caPath`. */
+export function frontsOf({ address, tls, apiKeyPath }: TemporalTarget): Fronts | null {
+  const [{ certPath, keyPath, caPath, serverName }, url] =
+    [{ ...tls }, URL.parse(`tcp://${address}`)];
+  if (!certPath || !keyPath || !caPath || serverName || apiKeyPath || url === null) return null;
+  const fronts = { configured: placeOfUrl(url), material: { certPath, keyPath, caPath } };
+  const isFront = fronts.configured.port === sharedPorts.temporalFront;
+  return isFront && frontPlaces(fronts) !== null ? fronts : null;
+}
+
+/** Whether Temporal may work although the configured address does not. */
+export function hasOtherFronts(target: TemporalTarget): boolean {
+  const fronts = frontsOf(target);
+  return fronts !== null
+    && (frontPlaces(fronts) ?? []).some(({ address }) => address !== fronts.configured.address);
+}
+
+async function clientOptions(
+  target: TemporalTarget,
+): Promise<{ readonly options: ConnectionOptions; readonly tunnel?: FrontTunnel }> {
+  const direct = await temporalConnectionOptions(target);
+  const fronts = hasOtherFronts(target) ? frontsOf(target) : null;
+  if (fronts === null) return { options: renewing(target, direct) };
+  const tunnel = await tunnelTo(fronts, 'client');
+  // gRPC would derive these from the environment's proxy, which applies to a whole process.
+  const channelArgs = {
+    'grpc.enable_http_proxy': 0, 'grpc.http_connect_target': `dns:${target.address}`,
+    'grpc.http_connect_creds': `${tunnel.username}:${tunnel.password}`,
+    // A new client must not inherit a connection to a machine that has just been lost.
+    'grpc.use_local_subchannel_pool': 1,
+  };
+  return { tunnel, options: { address: tunnel.address, tls: false, channelArgs } };
+}
+
 /** A failed connection reports only its timeout; a failed call has the reason, such as TLS. */
 async function failedCall(options: ConnectionOptions): Promise<ReturnType<typeof grpcErrorOf>> {
   const connection = Connection.lazy({ ...options, interceptors: [] });
@@ -142,8 +178,8 @@ const unanswered = new Map<string, Connection>();
 /** One call on a connection of its own, without retries. Throws temporal/unreachable. */
 export async function pingTemporal(target: TemporalTarget, timeoutMs: number): Promise<void> {
   const { address, namespace } = target;
-  const options = renewing(target, await temporalConnectionOptions(target));
-  const key = JSON.stringify(target);
+  const { options, tunnel } = await clientOptions(target);
+  const key = JSON.stringify([target, options.address]);
   const connection = unanswered.get(key) ?? Connection.lazy({
     ...options, interceptors: [],
     channelArgs: { ...options.channelArgs, 'grpc.max_reconnect_backoff_ms': reconnectBackoffMsMax },
@@ -156,7 +192,8 @@ export async function pingTemporal(target: TemporalTarget, timeoutMs: number): P
     if (isGrpcDeadlineError(cause) && !unanswered.has(key)) unanswered.set(key, connection);
     const reason = isGrpcDeadlineError(cause)
       ? `no answer in ${timeoutMs} ms` : String(grpcErrorOf(cause)?.details ?? cause);
-    throw new CodedError('temporal/unreachable', `${address}: ${reason}`, cause);
+    throw new CodedError('temporal/unreachable',
+      tunnel?.problem() ?? `${address}: ${reason}`, cause);
   } finally {
     if (unanswered.get(key) !== connection) await connection.close();
   }
@@ -168,7 +205,7 @@ export async function connectTemporal(
   payloadKeysPath: string | null,
   interceptors: ClientInterceptors = {},
 ): Promise<Client> {
-  const options = renewing(target, await temporalConnectionOptions(target));
+  const { options, tunnel } = await clientOptions(target);
   const dataConverter = clientDataConverter(payloadKeysPath);
   let connection: Connection;
   try {
@@ -178,6 +215,8 @@ export async function connectTemporal(
         ...options.channelArgs, 'grpc.max_reconnect_backoff_ms': reconnectBackoffMsMax },
     });
   } catch (cause) {
+    const problem = tunnel?.problem();
+    if (problem) throw new CodedError('temporal/unreachable', problem, cause);
     const reason = (grpcErrorOf(cause) ?? await failedCall(options))?.details;
     throw new CodedError('temporal/unreachable',
       typeof reason === 'string' ? `${target.address}: ${reason}` : target.address, cause);

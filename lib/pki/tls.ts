@@ -171,7 +171,7 @@ function checkOwn(material: TlsMaterial, revoked: RevocationList): void {
  * 1.3 the peer checks our certificate afterwards, and refuses it by closing the connection.
  */
 export async function connectTls({ host, port, material, expected, revoked, localAddress, protocol,
-  tunnel, timeoutMs = handshakeTimeoutMs }: {
+  tunnel, signal, timeoutMs = handshakeTimeoutMs }: {
   readonly host: string; readonly port: number; readonly material: TlsMaterial;
   readonly expected: readonly ExpectedPeer[]; readonly revoked: RevocationList;
   readonly localAddress?: string; readonly timeoutMs?: number;
@@ -179,6 +179,8 @@ export async function connectTls({ host, port, material, expected, revoked, loca
   readonly protocol?: string;
   /** Opens the stream to use instead of a TCP connection. */
   readonly tunnel?: (() => Promise<Duplex>) | undefined;
+  /** Gives the attempt up. It has no effect on the finished connection. */
+  readonly signal?: AbortSignal;
 }): Promise<TLSSocket> {
   checkOwn(material, revoked);
   const { promise, resolve, reject } = Promise.withResolvers<TLSSocket>();
@@ -194,9 +196,12 @@ export async function connectTls({ host, port, material, expected, revoked, loca
   // Stays on: a later error never ends the process, the caller learns of it by `close`.
   socket.on('error', (error) => reject(linkFailure(error, `${host}:${port}`)));
   socket.once('close', () => reject(new CodedError('link/refused', `${host}:${port} closed`)));
+  const abandon = (): void => void socket.destroy();
+  signal?.addEventListener('abort', abandon);
   try {
     return await promise;
   } finally {
+    signal?.removeEventListener('abort', abandon);
     clearTimeout(timer);
   }
 }

@@ -35,6 +35,10 @@ export class PendingCalls<Request, Part = unknown> {
     return this.#endReason !== null;
   }
 
+  isWaiting(): boolean {
+    return this.#open.size > 0;
+  }
+
   newId(): number {
     this.#lastId += 1;
     return this.#lastId;

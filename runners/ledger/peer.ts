@@ -10,6 +10,8 @@ import { z } from 'zod';
 import { CodedError } from '../../contracts/failures.ts';
 import type { HostName, Identity, MigrationId, Role, VmName } from '../../contracts/identity.ts';
 import type { OwnerProof } from '../../contracts/ledger-group.ts';
+import type { RecordQuery } from '../../contracts/api/records.ts';
+import { controlMachinesRecord } from '../../contracts/ledger/control-machines.ts';
 import type { ReconcileRequest } from '../../contracts/ledger/restore.ts';
 import type { LedgerEvent, Verdict, VmEntry } from '../../contracts/ownership.ts';
 import { Responder } from '../../lib/rpc/responder.ts';
@@ -198,7 +200,8 @@ export class LedgerPeer {
       case 'list-projects':
         this.assertOperator(message.op);
         return [...this.core.state.projects.values()];
-      case 'read-records': return recordsFor(this.identity, this.core.state, message);
+      case 'read-records': return message.of === controlMachinesRecord.of
+        ? this.controlMachines(message) : recordsFor(this.identity, this.core.state, message);
       case 'list-heartbeats': return this.core.listHosts()
         .map(({ facts: { name }, silentForMs }) => ({ facts: { name }, silentForMs }));
       case 'read-reports':
@@ -223,6 +226,13 @@ export class LedgerPeer {
         this.assertOperator(message.op);
         return [await this.proveOwner(message.vm as VmName)];
     }
+  }
+
+  /** Hosts and logins need this record too, though they may not write it. */
+  private controlMachines(query: Omit<RecordQuery, 'of'>): readonly unknown[] {
+    const { of } = controlMachinesRecord;
+    const { revision, records } = this.core.state.records.read({ ...query, of });
+    return [revision, ...records];
   }
 
   private async propose(events: readonly LedgerEvent[]): Promise<readonly Verdict[]> {

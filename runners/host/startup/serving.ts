@@ -74,7 +74,8 @@ export async function openWorker(
   operations: VmSteps, functions: HostFunctions,
 ): Promise<Polling> {
   const { config, host, log } = context;
-  const connection = await WorkerConnection.open(config.temporal, log);
+  const connection =
+    await WorkerConnection.open(config.temporal, log, config.edge ? 'edge' : 'worker');
   const steps = {
     ...operations,
     ...functions.operations,
