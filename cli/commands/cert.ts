@@ -1,11 +1,13 @@
 /** `novacron cert …`: manages the certificate authority, on the machine that holds it. */
 import { readFile } from 'node:fs/promises';
-import { join, resolve } from 'node:path';
+import { dirname, join, resolve } from 'node:path';
 import { Option, type Command } from 'commander';
 import { shareRevocations } from '../../client/ledger/authority-records.ts';
+import { shareCertificates } from '../../client/ledger/certificate-records.ts';
 import { CodedError } from '../../contracts/failures.ts';
 import { identityUri, type HostClass } from '../../contracts/identity.ts';
 import { createPayloadKeys, rotatePayloadKeys } from '../../lib/codec/payload-keys.ts';
+import { hasGrown } from '../../lib/control-plane/machine-list.ts';
 import { renewCertificate } from '../../lib/pki/authority-client.ts';
 import { serveAuthority } from '../../lib/pki/authority-endpoint.ts';
 import {
@@ -43,6 +45,20 @@ async function authorityDir(context: Context, { dir }: Place): Promise<string> {
   if (configured !== undefined) return configured;
   throw new CodedError('input/invalid',
     'the configuration names no certificatesDir; write --dir DIR on the machine of the authority');
+}
+
+/** The same, after it has taken what the cluster's other authorities issued a moment ago. */
+async function currentAuthorityDir(context: Context, place: Place): Promise<string> {
+  const [{ backend, world }, dir] = [context, await authorityDir(context, place)];
+  const config = await backend.config().catch(() => null);
+  if (config?.certificatesDir !== dir || !hasGrown(dirname(config.tls.caPath))) return dir;
+  try {
+    await shareCertificates({ dir, ledger: await backend.ledger(), nowMs: world.now() });
+  } catch (error) {
+    world.stderr.write('warning: the newest certificates of the other control machines may be '
+      + `missing; repeat the command later (${(error as Error).message})\n`);
+  }
+  return dir;
 }
 
 const done = (fields: Record<string, unknown>, lines: readonly string[]): CommandResult =>
@@ -118,7 +134,7 @@ async function revoke(context: Context, text: string, options: Place & { readonl
 Promise<CommandResult> {
   const of = text.includes('/') ? { identity: text } : { serial: text };
   if ('identity' in of) parseIdentityText(text);
-  const dir = await authorityDir(context, options);
+  const dir = await currentAuthorityDir(context, options);
   const serials = await revokeCertificates({
     dir, of, reason: options.reason, nowMs: context.world.now() });
   const path = join(dir, 'revoked.json');
@@ -137,7 +153,7 @@ Promise<CommandResult> {
 }
 
 async function list(context: Context, options: Place): Promise<CommandResult> {
-  const dir = await authorityDir(context, options);
+  const dir = await currentAuthorityDir(context, options);
   const nowMs = context.world.now();
   const path = await createRevocationList({ dir, nowMs });
   const revoked = openRevocationList({ path, caPath: join(dir, 'ca.pem') });

@@ -97,8 +97,9 @@ export async function claimJoinToken(
     'join token unknown or used; create another with `novacron join-token`');
 }
 
-export async function dropExpiredClaims(ledger: RecordLedger, nowMs: number): Promise<void> {
-  const of = 'used-join-token';
+export async function dropExpiredClaims(
+  ledger: RecordLedger, of: 'used-join-token' | 'host-name', nowMs: number,
+): Promise<void> {
   for (const { name, version, changedAtMs } of (await readRecords(ledger, { of })).records) {
     if (changedAtMs + usedTokenKeptMs >= nowMs) continue;
     await writeRecord(ledger, { of, name, value: null, ifVersion: version });

@@ -19,6 +19,10 @@ export const recordKinds = {
   'idempotency-key': ofApi(50_000),
   revocation: { roles: ['operator', 'control'], countMax: 20_000 },
   'used-join-token': { roles: ['control'], countMax: 20_000 },
+  certificate: { roles: ['operator', 'control'], countMax: 30_000 },
+  /** The key that is joining under a name. */
+  'host-name': { roles: ['control'], countMax: 20_000 },
+  /** Hosts and logins may read this one. */
   'control-machines': { roles: ['operator', 'control'], countMax: 1 },
   /** What has been imported from the files of API servers. */
   import: ofApi(100_000),

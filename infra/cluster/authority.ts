@@ -7,14 +7,15 @@ import { awaitAddressesAndMounts } from '../../lib/boot-wait.ts';
 import { serveAuthority } from '../../lib/pki/authority-endpoint.ts';
 import { readConfig } from '../temporal/config-file.ts';
 import { linkToLedger } from './authority-ledger.ts';
-import { authorityConfig } from './service-config.ts';
+import { authorityConfig, configDir } from './service-config.ts';
 
 const { dir, listen, certificateLifeMs, cluster } = readConfig(authorityConfig);
 const logger = pino({ base: { process: 'authority' }, timestamp: stdTimeFunctions.isoTime });
 await awaitAddressesAndMounts({ dir, listen }, logger);
-const link = cluster && await linkToLedger({ dir, ledger: cluster.ledger, log: logger });
+const listDir = configDir(process.argv);
+const link = cluster && await linkToLedger({ dir, listDir, ledger: cluster.ledger, log: logger });
 const endpoint = await serveAuthority({
-  dir, ...listen, ...link, cluster, validMs: certificateLifeMs, now: Date.now,
+  dir, listDir, ...listen, ...link, cluster, validMs: certificateLifeMs, now: Date.now,
   onIssued: (kind, { identity, serial, notAfterMs }) =>
     logger.info({ kind, identity, serial, notAfter: new Date(notAfterMs) }, 'certificate issued'),
   onRefused: ({ message }, peer) => logger.warn({ peer, reason: message }, 'request refused'),

@@ -6,12 +6,13 @@ import { generateKeyPairSync } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
 import { mkdir, rm } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import { ApiCaller, callApi } from '../../client/api/api-caller.ts';
+import { ApiCaller, callApi, type Server } from '../../client/api/api-caller.ts';
 import { failureOfError } from '../../client/failure-of-error.ts';
 import { operatorConfig } from '../../client/operator-config.ts';
-import type { OperatorConfig } from '../../client/operator-config.ts';
 import { CodedError } from '../../contracts/failures.ts';
 import { secretFileMode, writeFileAtomically } from '../../lib/atomic-file.ts';
+import { writeMachineList } from '../../lib/control-plane/machine-list.ts';
+import { placeOfUrl } from '../../lib/control-plane/reach.ts';
 import { readConfigFile, readInputFile, readInputText } from '../../lib/input-file.ts';
 import { loginGrant } from '../../lib/pki/logins.ts';
 import type { LoginGrant } from '../../lib/pki/logins.ts';
@@ -20,18 +21,20 @@ import { addressText, credentialsDir, temporalTargetOf } from './config-files.ts
 import { configPath, ports } from './machine.ts';
 import type { Machine } from './machine.ts';
 
-export type Server = NonNullable<OperatorConfig['api']>;
+export type { Server };
 
 /** The server to ask: the one that the user names, or that of this host's cluster. */
 export function serverOf(machine: Machine | null, url?: string, ca?: string): Server {
-  const caPath = ca
-    ?? (machine === null ? undefined : join(credentialsDir(machine.layout, 'host'), 'ca.pem'));
+  const clusterCaPath =
+    machine === null ? undefined : join(credentialsDir(machine.layout, 'host'), 'ca.pem');
+  const caPath = ca ?? clusterCaPath;
   if (url === undefined) {
     if (machine === null) {
       throw new CodedError('input/invalid', 'this machine has joined no cluster: name the address '
         + 'of its web page, as in `novacron login https://192.0.2.11:7443 --ca ca.pem`');
     }
-    return { url: `https://${addressText({ ...machine.authority, port: ports.web })}`, caPath };
+    const address = addressText({ ...machine.authority, port: ports.web });
+    return { url: `https://${address}`, caPath, clusterCaPath };
   }
   const given = URL.parse(url);
   const isLoopback = /^http:\/\/(localhost|127\.[\d.]+|\[::1\])(:\d+)?$/.test(given?.origin ?? '');
@@ -79,6 +82,10 @@ async function store({ path, server, machine }: LoginRequest, grant: LoginGrant,
     keyPath: await write('operator-key.pem', key), caPath: await write('ca.pem', caPem),
   };
   await write('revoked.json', grant.revoked);
+  if (grant.controlMachines !== undefined) {
+    const used = [cluster.ledger, authority, placeOfUrl(new URL(server.url))];
+    await writeMachineList(dir, grant.controlMachines, used.map(({ address }) => address));
+  }
   const files = sharedFiles.parse(grant.files);
   for (const [name, data] of Object.entries(files)) await write(name, data);
   const caPath = server.caPath && await write('api-ca.pem', readInputText(server.caPath));

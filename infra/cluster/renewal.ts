@@ -1,9 +1,9 @@
 /**
  * Renews a machine's certificates in place: `node infra/cluster/renewal.ts --config FILE`. Running
  * processes watch their certificate files, so none needs a restart. Logs a line with msg "ready".
- * On a first machine without systemd it also stands in for the timer of the backups.
+ * It also keeps the list of control machines current, and on a first machine without systemd it
+ * stands in for the timer of the backups.
  */
-import { dirname, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { pino, stdTimeFunctions } from 'pino';
 import { renewCertificate } from '../../lib/pki/authority-client.ts';
@@ -12,7 +12,8 @@ import type { TlsMaterial } from '../../lib/pki/certificates.ts';
 import { copyPair } from '../../lib/pki/own-certificate.ts';
 import { readConfig } from '../temporal/config-file.ts';
 import { keepBackedUp } from './backup/timer.ts';
-import { renewalConfig } from './service-config.ts';
+import { ListFollower } from './control/list-follower.ts';
+import { configDir, renewalConfig } from './service-config.ts';
 import { logFolderVariable, rotateServiceLogs } from './service-logs.ts';
 
 /** Gives at least twenty attempts in the last third of a certificate's life. */
@@ -60,5 +61,6 @@ if (logFolder !== undefined) {
 }
 
 logger.info({ certificateCount: certificates.length }, 'ready');
+const etc = configDir(process.argv);
 await Promise.all([...certificates.map(keepRenewed), ...copies.map(keepCopied),
-  keepBackedUp(dirname(resolve(process.argv[process.argv.indexOf('--config') + 1] ?? '')))]);
+  keepBackedUp(etc), new ListFollower(etc, endpoint).run(logger)]);

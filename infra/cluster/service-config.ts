@@ -1,6 +1,11 @@
 /** Configuration files of authority.ts and renewal.ts. */
+import { dirname, resolve } from 'node:path';
 import { z } from 'zod';
 import { clusterSettings, endpointAddress } from '../../lib/rpc/authority-wire.ts';
+
+/** The folder of the file that `--config` names. */
+export const configDir = (argv: readonly string[]): string =>
+  dirname(resolve(argv[argv.indexOf('--config') + 1] ?? ''));
 
 export const authorityConfig = z.strictObject({
   version: z.literal(1),

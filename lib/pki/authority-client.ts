@@ -7,7 +7,7 @@ import {
   createHash, createPublicKey, generateKeyPairSync, webcrypto, X509Certificate,
 } from 'node:crypto';
 import { readFile } from 'node:fs/promises';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { connect } from 'node:tls';
 import type { ConnectionOptions, TLSSocket } from 'node:tls';
 import * as x509 from '@peculiar/x509';
@@ -15,10 +15,13 @@ import type { z } from 'zod';
 import { CodedError } from '../../contracts/failures.ts';
 import { hostName } from '../../contracts/identity.ts';
 import type { HostClass, HostName } from '../../contracts/identity.ts';
+import type { ControlMachines } from '../../contracts/ledger/control-machines.ts';
 import { publicFileMode, secretFileMode, writeFileAtomically } from '../atomic-file.ts';
+import { placesOf, writeMachineList } from '../control-plane/machine-list.ts';
+import { firstAlive } from '../control-plane/reach.ts';
 import {
   bundleResponse, enrolResponse, failureResponse, followResponse, joinResponse, logoutResponse,
-  renewResponse,
+  machinesResponse, renewResponse,
 } from '../rpc/authority-wire.ts';
 import type {
   AuthorityRequest, ClusterSettings, EndpointAddress, SharedFiles,
@@ -105,6 +108,20 @@ const exchange = <Response extends { readonly version: 1; readonly certPem?: str
   throw new CodedError('link/refused', 'the certificate is not signed by the pinned authority');
 });
 
+/** The configured endpoint, and the caller's certificate. */
+interface AuthorityAccess {
+  readonly endpoint: EndpointAddress;
+  readonly material: TlsMaterial;
+}
+
+/** Asks the configured authority or, if that is down, the one of another control machine. */
+async function askAny<Response extends { readonly version: 1 }>(
+  { endpoint, material }: AuthorityAccess, request: AuthorityRequest, schema: z.ZodType<Response>,
+): Promise<Response> {
+  const place = await firstAlive(placesOf(dirname(material.caPath), endpoint) ?? [endpoint]);
+  return exchange(place, secureContextOptions(material), request, schema);
+}
+
 const newHostKey = (): string => generateKeyPairSync('ed25519').privateKey
   .export({ type: 'pkcs8', format: 'pem' }).toString();
 
@@ -182,10 +199,14 @@ export async function joinCluster({ token, caPem, host, outDir, hostClass }: {
     await writeFileAtomically({ path, data, mode: secretFileMode });
     return data;
   });
-  const { cluster, files, ...response } = await exchange(token, { ca: caPem }, {
+  const { cluster, files, controlMachines, ...response } = await exchange(token, { ca: caPem }, {
     version: 1, kind: 'join', id: token.id, secret: token.secret, host,
     requestPem: await certificateRequest(keyPem, host, hostClass),
   }, joinResponse);
+  // Without it the host would not find a ledger whose leader is another machine.
+  if (controlMachines !== undefined) {
+    await writeMachineList(outDir, controlMachines, [token.address, cluster.ledger.address]);
+  }
   return { ...await writeHostFiles(outDir, response), cluster, files };
 }
 
@@ -226,8 +247,8 @@ export async function renewCertificate({ endpoint, material, nowMs }: {
     throw new CodedError('certificate/revoked',
       `${certPath} ${expiryText(old, nowMs)}, and only a valid certificate can be renewed`);
   }
-  const { certPem } = await exchange(
-    endpoint, secureContextOptions(material), { version: 1, kind: 'renew' }, renewResponse);
+  const { certPem } = await askAny(
+    { endpoint, material }, { version: 1, kind: 'renew' }, renewResponse);
   const next = describeCertificate(certPem);
   // A rotation may have replaced the key meanwhile, or a promotion the class.
   const current = await readCertificate(certPath);
@@ -240,21 +261,18 @@ export async function renewCertificate({ endpoint, material, nowMs }: {
   return { ...next, isRenewed: true };
 }
 
-/** The endpoint, and the API server's certificate for it. */
-interface LoginAuthority {
-  readonly endpoint: EndpointAddress;
-  readonly material: TlsMaterial;
-}
+/** An authority's copy of the list, which may be behind the ledger's; null if it has none. */
+export const fetchMachineList = async (access: AuthorityAccess): Promise<ControlMachines | null> =>
+  (await askAny(access, { version: 1, kind: 'machines' }, machinesResponse)).controlMachines
+    ?? null;
 
 /** Gets the certificate of a login, with the settings and files that its holder needs. */
 export const signLogin = (
-  { endpoint, material }: LoginAuthority,
+  access: AuthorityAccess,
   login: { readonly name: string; readonly publicKey: string; readonly validMs: number },
-): Promise<z.infer<typeof joinResponse>> => exchange(
-  endpoint, secureContextOptions(material), { version: 1, kind: 'login', ...login }, joinResponse);
+): Promise<z.infer<typeof joinResponse>> =>
+  askAny(access, { version: 1, kind: 'login', ...login }, joinResponse);
 
 /** Revokes the certificate of a login, if there is one, and returns the revocation list. */
-export const revokeLogin = async (
-  { endpoint, material }: LoginAuthority, name: string,
-): Promise<string> => (await exchange(endpoint, secureContextOptions(material),
-  { version: 1, kind: 'logout', name }, logoutResponse)).revoked;
+export const revokeLogin = async (access: AuthorityAccess, name: string): Promise<string> =>
+  (await askAny(access, { version: 1, kind: 'logout', name }, logoutResponse)).revoked;

@@ -16,10 +16,12 @@ import { z } from 'zod';
 import { CodedError, failureReport } from '../../contracts/failures.ts';
 import { identityUri } from '../../contracts/identity.ts';
 import type { Identity } from '../../contracts/identity.ts';
+import { usableCopy } from '../control-plane/machine-list.ts';
 import { authorityRequest, sharedFileNames } from '../rpc/authority-wire.ts';
 import type { AuthorityRequest, ClusterSettings, SharedFiles } from '../rpc/authority-wire.ts';
 import { sendBundle } from '../rpc/bundle-transfer.ts';
 import { answerOnce } from '../rpc/exchange.ts';
+import { fileFromPeers, type AuthorityPeers } from './authority-peers.ts';
 import {
   describeCertificate, identityFileStem, issueCertificate, issuedPath, keyIdOf, lifeMsOf,
   listCertificates, openAuthority, readCertificate, signCertificate, subjectOf,
@@ -60,9 +62,13 @@ export interface EndpointOptions {
   readonly validMs?: number | undefined;
   /** Sent to hosts that join. Without it, only `novacron host join` works. */
   readonly cluster?: ClusterSettings | null;
+  /** The folder with this machine's list of control machines. */
+  readonly listDir?: string;
   readonly onIssued?: (kind: AuthorityRequest['kind'], certificate: IssuedCertificate) => void;
   /** Throws if another authority has redeemed the token for another key. */
   readonly claimToken?: (token: { readonly id: string; readonly keyId: string }) => Promise<void>;
+  /** Undefined while this is the only authority. */
+  readonly peers?: () => AuthorityPeers | undefined;
   /** Awaited after a login was revoked. */
   readonly onRevoked?: () => Promise<unknown>;
   readonly onRefused?: (error: Error, peerAddress: string | undefined) => void;
@@ -72,6 +78,10 @@ export interface EndpointOptions {
 interface Records extends EndpointOptions {
   readonly issued: readonly IssuedCertificate[];
   readonly revoked: RevocationList;
+}
+
+interface Signed {
+  readonly certPem: string;
 }
 
 /** The shared files that exist in a directory. */
@@ -130,7 +140,7 @@ function clientOf(records: Records, socket: TLSSocket) {
   return { ...old, key: shown.publicKey.export({ type: 'spki', format: 'der' }) };
 }
 
-async function renew(records: Records, socket: TLSSocket): Promise<object> {
+async function renew(records: Records, socket: TLSSocket): Promise<Signed> {
   const old = clientOf(records, socket);
   const { identity, addresses, key } = old;
   if (isLogin(identity)) {
@@ -147,17 +157,28 @@ const trustFiles = async (dir: string) => ({
   revoked: await readFile(join(dir, 'revoked.json'), 'utf8'),
 });
 
+const machinesOf = ({ listDir }: EndpointOptions): object =>
+  ({ controlMachines: listDir === undefined ? undefined : usableCopy(listDir) ?? undefined });
+
+/** What a host or a login needs to work in the cluster. */
+const settingsOf = async (options: EndpointOptions): Promise<object> => (
+  { cluster: options.cluster, files: await readSharedFiles(options.dir), ...machinesOf(options) });
+
 /** Two machines with one name would both act as the owner of its VMs. */
-function refuseTakenName({ issued, revoked }: Records, host: string, keyId: string): void {
-  const last = issued.findLast(({ identity }) => identityFileStem(identity) === `host-${host}`);
-  if (last === undefined || last.keyId === keyId || revoked.isRevoked(last.serial)) return;
+async function refuseTakenName(
+  { issued, revoked, peers }: Records, host: string, keyId: string,
+): Promise<void> {
+  const named = issued.filter(({ identity }) => identityFileStem(identity) === `host-${host}`);
+  const [last, known] = [named.at(-1), named.map((one) => one.keyId)];
+  const isFree = last === undefined || last.keyId === keyId || revoked.isRevoked(last.serial);
+  if (isFree && await peers?.()?.claimName(host, keyId, known) !== false) return;
   throw new CodedError('input/invalid', `the host name ${host} is taken: choose another with `
     + `--name, or if that machine is gone, run \`novacron cert revoke host/${host}\` first`);
 }
 
 async function enrol(
   records: Records, request: Extract<AuthorityRequest, { kind: 'enrol' | 'join' }>,
-): Promise<object> {
+): Promise<Signed> {
   const { dir, now, validMs, cluster = null } = records;
   const signing = new x509.Pkcs10CertificateRequest(request.requestPem);
   if (!await signing.verify() || signing.publicKey.algorithm.name !== 'Ed25519') {
@@ -171,15 +192,15 @@ async function enrol(
   const key = new Uint8Array(signing.publicKey.rawData);
   const keyId = keyIdOf(key);
   const grant = await redeemJoinToken({ ...request, dir, keyId, nowMs: now() },
-    ({ host: named, hostClass }) => {
+    async ({ host: named, hostClass }) => {
       refuseRevokedKey(records, keyId);
       // A promotion is for the machine that has the name.
-      if (named !== null && hostClass === 'core') refuseTakenName(records, named, keyId);
+      if (named !== null && hostClass === 'core') await refuseTakenName(records, named, keyId);
       if (named !== null) return named;
       if (request.kind === 'enrol') {
         throw new CodedError('input/invalid', 'this token is for `novacron join TOKEN`');
       }
-      refuseTakenName(records, request.host, keyId);
+      await refuseTakenName(records, request.host, keyId);
       return request.host;
     });
   await records.claimToken?.({ id: request.id, keyId });
@@ -191,7 +212,7 @@ async function enrol(
     certPem: await currentCertificate(records, request.kind, key,
       { identity, addresses: grant.addresses, validMs }),
     ...await trustFiles(dir),
-    ...(request.kind === 'join' ? { cluster, files: await readSharedFiles(dir) } : {}),
+    ...(request.kind === 'join' ? await settingsOf(records) : {}),
   };
 }
 
@@ -208,7 +229,7 @@ function loginOf(records: Records, socket: TLSSocket, name: string): Identity {
 async function login(
   records: Records, socket: TLSSocket,
   { name, publicKey, validMs }: Extract<AuthorityRequest, { kind: 'login' }>,
-): Promise<object> {
+): Promise<Signed> {
   const { dir, now, issued, cluster = null } = records;
   const [identity, key] = [loginOf(records, socket, name), loginKey(publicKey)];
   if (cluster === null) throw new CodedError('input/invalid', 'authority.json lacks `cluster`');
@@ -224,13 +245,16 @@ async function login(
   }
   const certPem = await currentCertificate(records, 'login', key,
     { identity, addresses: [], validMs: Math.min(validMs, loginLifeMs.max) });
-  return { certPem, ...await trustFiles(dir), cluster, files: await readSharedFiles(dir) };
+  return { certPem, ...await trustFiles(dir), ...await settingsOf(records) };
 }
 
 async function logout(records: Records, socket: TLSSocket, name: string): Promise<object> {
-  const { dir, now, issued } = records;
+  const { dir, now, peers } = records;
   const uri = identityUri(loginOf(records, socket, name));
-  if (issued.some(({ identity }) => identityUri(identity) === uri)) {
+  const isIn = (issued: Records['issued']): boolean =>
+    issued.some(({ identity }) => identityUri(identity) === uri);
+  if (!isIn(records.issued)) await peers?.()?.catchUp();
+  if (isIn(records.issued) || isIn(await listCertificates(dir))) {
     await revokeCertificates(
       { dir, of: { identity: `operator/${name}` }, reason: 'the login ended', nowMs: now() });
     await records.onRevoked?.();
@@ -278,7 +302,20 @@ async function respond(
     if (!success) throw new CodedError('input/invalid', z.prettifyError(error));
     const read = async () => ({ ...options, revoked, issued: await listCertificates(options.dir) });
     const shown = socket.authorized ? socket.getPeerX509Certificate() : undefined;
+    if (request.kind === 'machines') {
+      if (shown !== undefined && !revoked.isRevoked(shown.serialNumber)) return machinesOf(options);
+      throw new CodedError('link/refused', 'this request needs a valid certificate of the cluster');
+    }
     if (shown !== undefined) await fileIfLost(options.dir, shown);
+    const peers = options.peers?.();
+    if (peers && shown) await fileFromPeers(options.dir, peers, shown);
+    if (peers && 'requestPem' in request) {
+      // A stranger must not make the authority read the ledger.
+      const key = new x509.Pkcs10CertificateRequest(request.requestPem).publicKey.rawData;
+      await checkJoinToken({
+        ...request, dir: options.dir, keyId: keyIdOf(new Uint8Array(key)), nowMs: options.now() });
+      await peers.catchUp();
+    }
     // A revocation takes the lock itself.
     if (request.kind === 'follow') return await follow(await read(), socket, request);
     if (request.kind === 'logout') return await logout(await read(), socket, request.name);
@@ -286,11 +323,15 @@ async function respond(
       await withAuthorityLock(options.dir, async () => grantBundle(await read(), socket, request));
       return { bytes: await sendBundle(socket, bundlePath(options.dir, request.id)) };
     }
-    return await withAuthorityLock(options.dir, async () => {
+    const signed = await withAuthorityLock(options.dir, async () => {
       const records = await read();
       if (request.kind === 'login') return login(records, socket, request);
       return request.kind === 'renew' ? renew(records, socket) : enrol(records, request);
     });
+    const published = peers?.publish(signed.certPem);
+    // The ledger may be down for want of a renewal. A new key must be revocable everywhere.
+    await (request.kind === 'renew' ? published?.catch(() => undefined) : published);
+    return signed;
   } catch (error) {
     options.onRefused?.(error as Error, socket.remoteAddress);
     const { code, detail } = error instanceof CodedError ? error : new CodedError('input/invalid',

@@ -347,6 +347,9 @@ export function subjectAlternativeNames(
   return { identity, addresses: [...of('IP Address:'), ...of('DNS:')] };
 }
 
+export const oldestFirst = (a: IssuedCertificate, b: IssuedCertificate): number =>
+  a.notBeforeMs - b.notBeforeMs || a.serial.localeCompare(b.serial);
+
 /** All certificates that this authority has issued and still keeps, oldest first. */
 export async function listCertificates(dir: string): Promise<readonly IssuedCertificate[]> {
   await openAuthority(dir);
@@ -356,8 +359,7 @@ export async function listCertificates(dir: string): Promise<readonly IssuedCert
       (pem) => [describeCertificate(pem)],
       // The authority may just have removed an expired one.
       (error: NodeJS.ErrnoException) => (error.code === 'ENOENT' ? [] : Promise.reject(error)))));
-  return all.flat()
-    .sort((a, b) => a.notBeforeMs - b.notBeforeMs || a.serial.localeCompare(b.serial));
+  return all.flat().sort(oldestFirst);
 }
 
 /** Parses `role/name`; `input/invalid` lists the valid roles. */

@@ -1,23 +1,33 @@
 /** Bounds the authority's folder `issued`, which every request reads. */
 import { rm } from 'node:fs/promises';
 import { identityUri } from '../../contracts/identity.ts';
-import { issuedPath, type IssuedCertificate } from './certificates.ts';
+import { issuedPath, oldestFirst, type IssuedCertificate } from './certificates.ts';
 import { isLogin } from './logins.ts';
 import { expiredKeptMs, type RevocationList } from './revocation.ts';
 
+interface Holdings {
+  readonly issued: readonly IssuedCertificate[];
+  readonly revoked: Pick<RevocationList, 'isRevoked'>;
+  readonly nowMs: number;
+}
+
 /**
- * Removes the certificates that expired 30 days ago, from `issued` as `listCertificates` gave it.
- * The newest of each identity stays, because it keeps a host's name taken. So does a revoked one,
- * until the list has dropped it. The caller holds the authority's lock.
+ * The serials to keep: all but those that expired 30 days ago. The newest of each identity stays,
+ * because it keeps a host's name taken. So does a revoked one, until the list has dropped it.
  */
-export async function removeExpired({ dir, issued, revoked, nowMs }: {
-  readonly dir: string; readonly issued: readonly IssuedCertificate[];
-  readonly revoked: Pick<RevocationList, 'isRevoked'>; readonly nowMs: number;
-}): Promise<void> {
-  const newest = new Map(issued.map((one) => [identityUri(one.identity), one]));
-  for (const one of issued) {
-    const isNeeded = nowMs <= one.notAfterMs + expiredKeptMs || revoked.isRevoked(one.serial)
-      || (!isLogin(one.identity) && newest.get(identityUri(one.identity)) === one);
-    if (!isNeeded) await rm(issuedPath(dir, one), { force: true });
+export function neededOf({ issued, revoked, nowMs }: Holdings): ReadonlySet<string> {
+  const newest = new Map(
+    issued.toSorted(oldestFirst).map((one) => [identityUri(one.identity), one]));
+  const isNeeded = (one: IssuedCertificate): boolean => nowMs <= one.notAfterMs + expiredKeptMs
+    || revoked.isRevoked(one.serial)
+    || (!isLogin(one.identity) && newest.get(identityUri(one.identity)) === one);
+  return new Set(issued.filter(isNeeded).map(({ serial }) => serial));
+}
+
+/** The caller holds the authority's lock. */
+export async function removeExpired(holdings: Holdings & { readonly dir: string }): Promise<void> {
+  const needed = neededOf(holdings);
+  for (const one of holdings.issued) {
+    if (!needed.has(one.serial)) await rm(issuedPath(holdings.dir, one), { force: true });
   }
 }

@@ -141,11 +141,11 @@ export async function checkJoinToken(
 
 /** Checks a token and uses it up, unless `chooseHost` throws. The caller holds the lock. */
 export async function redeemJoinToken(
-  shown: ShownToken, chooseHost: (grant: TokenGrant) => string,
+  shown: ShownToken, chooseHost: (grant: TokenGrant) => string | Promise<string>,
 ): Promise<Omit<TokenGrant, 'host'> & { readonly host: string }> {
   const { keyId } = shown;
   const [token, path] = [await checkJoinToken(shown), tokenPath(shown.dir, shown.id)];
-  const host = chooseHost(token);
+  const host = await chooseHost(token);
   await writeFileAtomically({
     path: `${path}.used`, mode: secretFileMode,
     data: JSON.stringify({ ...token, host, usedBy: keyId }),

@@ -6,6 +6,7 @@ import { createPublicKey } from 'node:crypto';
 import { z } from 'zod';
 import { CodedError } from '../../contracts/failures.ts';
 import type { Identity } from '../../contracts/identity.ts';
+import { controlMachines } from '../../contracts/ledger/control-machines.ts';
 import { clusterSettings, endpointAddress } from '../rpc/authority-wire.ts';
 
 export const apiIdentity: Identity = { role: 'operator', name: 'api' };
@@ -17,6 +18,7 @@ export const loginGrant = z.object({
   revoked: z.string().describe('The revocation list'),
   cluster: clusterSettings, authority: endpointAddress, uiUrl: z.string().nullable(),
   files: z.record(z.string(), z.string()).describe('Payload keys and Temporal credentials'),
+  controlMachines: controlMachines.optional(),
 });
 export type LoginGrant = z.infer<typeof loginGrant>;
 

@@ -8,10 +8,12 @@
  *     login  from the API server: name, public key and life → as for join
  *     logout from the API server: name → revocation list
  *     bundle from a core host: control token → its bundle, in frames that precede the response
+ *     machines  nothing, as for renew → the list of control machines
  */
 import { z } from 'zod';
 import { isFailureCode } from '../../contracts/failures.ts';
 import { isHostName } from '../../contracts/identity.ts';
+import { controlMachines } from '../../contracts/ledger/control-machines.ts';
 
 export const endpointAddress = z.strictObject({
   /** IP address or DNS name. */
@@ -57,6 +59,7 @@ export const authorityRequest = z.discriminatedUnion('kind', [
   z.strictObject({ ...enrolFields, kind: z.literal('enrol') }),
   z.strictObject({ ...enrolFields, kind: z.literal('join'), host: hostNameField }),
   z.strictObject({ version, kind: z.literal('renew') }),
+  z.strictObject({ version, kind: z.literal('machines') }),
   z.strictObject({ version, kind: z.literal('bundle'), ...tokenFields }),
   z.strictObject({ version, kind: z.literal('follow'), ...tokenFields, revoked: z.string() }),
   z.strictObject({
@@ -69,7 +72,9 @@ export type AuthorityRequest = z.infer<typeof authorityRequest>;
 
 export const renewResponse = z.object({ version, certPem: z.string() });
 export const enrolResponse = renewResponse.extend({ caPem: z.string(), revoked: z.string() });
-export const joinResponse = enrolResponse.extend({ cluster: clusterSettings, files: sharedFiles });
+export const machinesResponse = z.object({ version, controlMachines: controlMachines.optional() });
+export const joinResponse = enrolResponse.extend(
+  { ...machinesResponse.shape, cluster: clusterSettings, files: sharedFiles });
 export const followResponse = z.object({ version, cluster: clusterSettings });
 export const logoutResponse = z.object({ version, revoked: z.string() });
 export const bundleBytesMax = 64 << 20;

@@ -1,15 +1,19 @@
 /** Two authorities with one key and their own directories, on one real ledger. */
+import { createPublicKey, generateKeyPairSync } from 'node:crypto';
 import { cpSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { pino } from 'pino';
 import { expect, it, onTestFinished } from 'vitest';
 import { shareRevocations } from '../../client/ledger/authority-records.ts';
+import { shareCertificates } from '../../client/ledger/certificate-records.ts';
 import { connectLedger } from '../../client/ledger/client.ts';
 import { readRecords, writeRecord } from '../../client/ledger/records.ts';
 import { hostName, type Identity } from '../../contracts/identity.ts';
 import { linkToLedger } from '../../infra/cluster/authority-ledger.ts';
-import { enrolHost } from '../../lib/pki/authority-client.ts';
+import { readMachineList, writeMachineList } from '../../lib/control-plane/machine-list.ts';
+import { enrolHost, joinCluster, renewCertificate, revokeLogin, signLogin } from '../../lib/pki/authority-client.ts';
 import { serveAuthority } from '../../lib/pki/authority-endpoint.ts';
+import { createAuthority, describeCertificate, issueCertificate, listCertificates, signCertificate } from '../../lib/pki/certificates.ts';
 import { createJoinToken, joinTokenPrefix, parseJoinToken } from '../../lib/pki/join-token.ts';
 import { openRevocationList, packRevocations, readRevocations, revokeCertificates } from '../../lib/pki/revocation.ts';
 import { asHost, hostA, hostB, servedLedger } from '../support/ledger-fixtures.ts';
@@ -33,7 +37,8 @@ async function twoAuthorities() {
     inForce: () => served.revoked.revokedSerials().toSorted(),
     serve: async (dir: string) => {
       const link = await linkToLedger({ dir, ledger: place, log: pino({ level: 'silent' }) });
-      const endpoint = await serveAuthority({ dir, address: '127.0.0.1', port: 0, now: Date.now, ...link });
+      const cluster = { ledger: place, temporal: { address: '127.0.0.1:1', namespace: 'default' } };
+      const endpoint = await serveAuthority({ dir, listDir: dir, cluster, address: '127.0.0.1', port: 0, now: Date.now, ...link });
       onTestFinished(async () => { await Promise.all([endpoint.close(), link.close()]); });
       return { address: '127.0.0.1', port: endpoint.port };
     },
@@ -100,4 +105,50 @@ it('lets a token work once although both have it', async () => {
     outDir: join(served.dir, `machine-${at}`),
   }).then(() => 'joined', ({ code }) => code)));
   expect(outcomes.toSorted()).toEqual(['joined', 'link/refused']);
+});
+
+it('gives a name to one key, and renews and logs out what the other has issued', async () => {
+  const { one, two, serve, served, inForce } = await twoAuthorities();
+  const list = { version: 1 as const, lastId: 2, machines: [{ id: 2, name: 'c2', address: '127.0.0.1' }] };
+  const caPem = readFileSync(join(one, 'ca.pem'), 'utf8');
+  const sides = await Promise.all([one, two].map(async (dir) => {
+    await writeMachineList(dir, list);
+    const [endpoint, common] = [await serve(dir), { dir, addresses: [], nowMs: Date.now() }];
+    const token = parseJoinToken((await createJoinToken({ ...common, host: null, endpoint })).token);
+    return { endpoint, token, material: await issueCertificate({ ...common, identity: { role: 'operator', name: 'api' } }) };
+  }));
+  const joinAt = (at: number, name: string) =>
+    joinCluster({ token: sides[at]!.token, caPem, host: hostName(name), outDir: join(served.dir, `machine-${at}`) });
+  const outcomes = await Promise.allSettled([joinAt(0, 'h9'), joinAt(1, 'h9')]);
+  expect(outcomes.flatMap((end) => (end.status === 'rejected' ? end.reason.detail : []))).toEqual([expect.stringContaining('is taken')]);
+  const loser = outcomes.findIndex(({ status }) => status === 'rejected');
+  const material = await joinAt(loser, 'h10');
+  expect(readMachineList(join(served.dir, `machine-${loser}`))).toEqual(list);
+  expect(await renewCertificate({ endpoint: sides[1 - loser]!.endpoint, material, nowMs: material.notAfterMs - dayMs }))
+    .toMatchObject({ keyId: material.keyId });
+
+  const publicKey = generateKeyPairSync('ec', { namedCurve: 'P-256' }).publicKey.export({ type: 'spki', format: 'pem' }).toString();
+  const name = 'login-0123abcd-ann';
+  const { certPem, controlMachines } = await signLogin(sides[0]!, { name, publicKey, validMs: dayMs });
+  expect(controlMachines).toEqual(list);
+  await revokeLogin(sides[1]!, name);
+  expect(inForce()).toEqual([describeCertificate(certPem).serial]);
+});
+
+it('revokes a renewal that crossed a revocation, and drops foreign and expired certificates', async () => {
+  const { one, two, revoke, served, ledger } = await twoAuthorities();
+  const [request, alien] = [{ identity: asHost(hostA), addresses: [], nowMs: Date.now() + 2_000 }, join(served.dir, 'alien')];
+  const publicKey = createPublicKey(readFileSync(served.files(asHost(hostA)).certPath)).export({ type: 'spki', format: 'der' });
+  await createAuthority({ dir: alien, nowMs: Date.now() });
+  const foreign = await signCertificate({ ...request, dir: alien, publicKey });
+  await writeRecord(ledger, { of: 'certificate', name: foreign.issued.serial, value: foreign.certPem, ifVersion: 0 });
+  const [old, { issued }] = [await revoke(one, hostA), await signCertificate({ ...request, dir: two, publicKey })];
+  for (const dir of [two, one]) await shareCertificates({ dir, ledger, nowMs: Date.now() });
+  expect((await readRevocations(one)).serials).toEqual([old, issued.serial]);
+  const names = async () => (await readRecords(ledger, { of: 'certificate' })).records.map(({ name }) => name).toSorted();
+  const all = (await listCertificates(one)).map(({ serial }) => serial).toSorted();
+  expect(all).not.toContain(foreign.issued.serial);
+  expect(await names()).toEqual(all);
+  await shareCertificates({ dir: two, ledger, nowMs: Date.now() + 200 * dayMs });
+  expect(await names()).toEqual(all.filter((serial) => serial !== old));
 });
