@@ -45,7 +45,7 @@ const refusedFamilies = ['preflight', 'vm', 'host', 'site', 'migration', 'evacua
   'backup', 'api', 'project'];
 const refusedCodes: readonly FailureCode[] = ['ownership/refused', 'ownership/outdated',
   'ownership/restoring', 'rollout/unknown', 'rollout/open', 'rollout/refused', 'upgrade/refused',
-  'function/unknown', 'function/refused', 'model/unknown', 'serverless/refused',
+  'function/unknown', 'function/refused', 'model/unknown', 'serverless/refused', 'control/refused',
   'recovery/unconfirmed', 'recovery/unfenced', 'recovery/alive', 'recovery/claimed',
   'recovery/in-cloud',
   'repository/unknown', 'repository/refused', 'repository/key', 'repository/no-point',

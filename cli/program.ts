@@ -20,6 +20,7 @@ import { addCertCommands } from './commands/cert.ts';
 import { addChildCommands, childPrograms } from './commands/children.ts';
 import { addCloudCommands } from './commands/cloud/cloud.ts';
 import { addClusterCommands } from './commands/cluster.ts';
+import { addControlCommands } from './commands/control/control.ts';
 import { addCompletionCommands } from './commands/completion.ts';
 import { addEdgeCommands } from './commands/edge/edge.ts';
 import { addEvacuationCommands } from './commands/evacuation.ts';
@@ -107,6 +108,7 @@ function buildTree({ world, run, backend }: { world: World; run: Run; backend: B
   };
   addClusterCommands(program, context);
   addUpgradeCommand(program, context);
+  addControlCommands(program, context);
   addStatusCommand(context);
   addBackupCommands(program, context);
   addHostCommands(program, context);

@@ -121,3 +121,11 @@ export interface LedgerKeeping {
   /** Null for a host that has not reported. Failures: ownership/role, ownership/outdated. */
   readJournal(host: HostName): Promise<HostJournal | null>;
 }
+
+/** Members send ten heartbeats a second. */
+export const memberSilentMsMax = 2_000;
+/** Under load, a member that keeps up still trails by the entries that are on their way. */
+const behindCountMax = 100;
+
+export const keepsUp = ({ silentForMs, behind }: LedgerMemberView): boolean =>
+  silentForMs <= memberSilentMsMax && behind <= behindCountMax;

@@ -112,12 +112,12 @@ export function addBackupCommands(program: Command, context: Context): void {
   const dirOption = ['--dir <dir>', 'as given to `init` or `join`'] as const;
   const cluster = program.command('cluster').description('back up the control plane');
   context.act(cluster.command('backup')
-    .description('write an encrypted backup on the first machine, and copy it to other hosts')
+    .description('write an encrypted backup on a control machine, and copy it to other hosts')
     .option('--to <dir>', 'also copy it to this directory')
     .option('--repository <name>', 'also copy it to this repository').option(...dirOption),
   (options: Parameters<typeof backup>[1]) => backup(context, options));
   context.act(unaudited(cluster.command('backups'))
-    .description('list the backups on this host, and where the newest is; needs no first machine')
+    .description('list the backups on this host, and where the newest is; needs no control plane')
     .option(...dirOption),
   (options: Place) => list(context, options));
   context.act(unaudited(cluster.command('fetch <location>'))

@@ -3,6 +3,7 @@ import { resolve } from 'node:path';
 import { Option, type Command } from 'commander';
 import { CodedError } from '../../contracts/failures.ts';
 import type { HostClass, HostName } from '../../contracts/identity.ts';
+import { tolerantCountMin } from '../../contracts/ledger/control-machines.ts';
 import { clusterKeyPath } from '../../infra/cluster/backup/cluster-key.ts';
 import { bridgeWarning } from '../../infra/cluster/bridge-choice.ts';
 import {
@@ -11,6 +12,7 @@ import {
 import type { Machine } from '../../infra/cluster/machine.ts';
 import type { InitFlags } from '../../infra/cluster/setup.ts';
 import { readBridges } from '../../lib/bridges.ts';
+import { readMachineList } from '../../lib/control-plane/machine-list.ts';
 import { createJoinToken } from '../../lib/pki/join-token.ts';
 import type { EndpointAddress } from '../../lib/rpc/authority-wire.ts';
 import { readCount, readDurationMs, readEndpoint, readHostName, type Context } from '../context.ts';
@@ -22,6 +24,7 @@ import { adoptedSummary, restoredSummary, type Summary } from './rebuilt-summary
 
 // These load Temporal's client, which takes half a second.
 const loadSetup = () => import('../../infra/cluster/setup.ts');
+const loadJoin = () => import('../../infra/cluster/join.ts');
 const loadServices = () => import('../../infra/cluster/services.ts');
 
 const pathOptions = ['dir', 'images', 'memoryDir', 'temporalCa', 'temporalCert', 'temporalKey',
@@ -43,6 +46,7 @@ function readFlags({ world }: Context, options: Options): InitFlags & Source {
     ...Object.fromEntries(pathOptions.flatMap((key) => (options[key] === undefined ? []
       : [[key, resolve(world.workingDirectory, options[key])]]))),
     systemd: systemd === false ? false : undefined, api: options.api === false ? false : undefined,
+    database: options.database === false ? false : undefined,
     uidBase: uidBase === undefined ? undefined
       : readCount({ text: uidBase, option: '--uid-base', min: 1_000, max: 2_000_000_000 }),
     certificateLifeMs: certificateLife === undefined ? undefined
@@ -60,6 +64,7 @@ interface TokenOptions {
   readonly valid: string;
   readonly edge?: boolean;
   readonly core?: string;
+  readonly control?: boolean;
 }
 
 /** Whom a join token is for. */
@@ -68,11 +73,18 @@ interface Invitee {
   readonly hostClass?: HostClass;
   readonly purpose: string;
   readonly option?: string;
+  readonly control?: { readonly bundle: Buffer; readonly key: Buffer };
 }
 
 const anyHost: Invitee = { host: null, purpose: 'add one host' };
 
-function inviteeOf({ edge, core }: TokenOptions): Invitee {
+async function inviteeOf(context: Context, options: TokenOptions): Promise<Invitee> {
+  const { edge, core } = options;
+  if (options.control === true) {
+    const { prepareInvitation } = await import('../../infra/cluster/control/invitation.ts');
+    const control = await prepareInvitation(await openMachine(context, {}), reporter(context));
+    return { host: null, purpose: 'give one machine the control plane and all its keys', control };
+  }
   if (core !== undefined) {
     return { host: readHostName(core), hostClass: 'core', purpose: `make ${core} a core host` };
   }
@@ -81,10 +93,10 @@ function inviteeOf({ edge, core }: TokenOptions): Invitee {
 
 async function invitation(
   { world }: Context, dir: string, endpoint: EndpointAddress,
-  { host, hostClass, purpose, option = '' }: Invitee, validMs = 3_600_000,
+  { host, hostClass, purpose, control, option = '' }: Invitee, validMs = 3_600_000,
 ): Promise<Pick<CommandResult, 'fields' | 'lines'>> {
   const { token, expiresAtMs } = await createJoinToken(
-    { dir, host, hostClass, addresses: [], endpoint, nowMs: world.now(), validMs });
+    { dir, host, hostClass, control, addresses: [], endpoint, nowMs: world.now(), validMs });
   const until = new Date(expiresAtMs).toISOString().replace(/\.\d+/, '');
   return {
     fields: { token, expiresAtMs },
@@ -185,12 +197,27 @@ async function init(context: Context, options: Options): Promise<CommandResult> 
   };
 }
 
+/** Says what the number of control machines means. */
+export function controlLines({ layout }: Machine): string[] {
+  const names = readMachineList(layout.etc)?.machines.map(({ name }) => name) ?? [];
+  return names.length === 0 ? [] : ['', `Control machines: ${names.join(', ')}.`,
+    names.length < tolerantCountMin
+      ? 'With fewer than three none may fail; add one with `novacron join-token --control`.'
+      : '`novacron control list` shows their state.'];
+}
+
 async function join(context: Context, text: string, options: Options): Promise<CommandResult> {
   const flags = readFlags(context, options);
   const token = (text === '-' ? await context.world.readTextFile('/dev/stdin') : text).trim();
-  const machine = await (await loadSetup()).joinHost(token, flags, reporter(context));
+  const machine = await (await loadJoin()).joinHost(token, flags, reporter(context));
   const { fields, lines } = await hostSummary(machine);
   const { name, address, edge } = machine.host;
+  if (machine.founder !== null) {
+    const web = await webSummary(machine);
+    return { exitCode: exitCodes.ok, fields: { ...fields, ...web.fields, control: true }, lines: [
+      `${name} at ${address} is a host and a control machine.`, ...web.addresses, ...lines,
+      ...controlLines(machine)] };
+  }
   return { exitCode: exitCodes.ok, fields, lines: [
     `${name} ${edge ? 'is an edge host' : `at ${address} is a host`} of the cluster at ${
       machine.authority.address}.`, ...lines, ...edge ? [] : ['',
@@ -204,7 +231,8 @@ async function joinToken(context: Context, options: TokenOptions): Promise<Comma
     throw new CodedError('input/invalid', 'the configuration lacks certificatesDir or authority; '
       + 'run this on the machine where `novacron init` ran');
   }
-  const invite = await invitation(context, certificatesDir, authority, inviteeOf(options), validMs);
+  const invitee = await inviteeOf(context, options);
+  const invite = await invitation(context, certificatesDir, authority, invitee, validMs);
   return { exitCode: exitCodes.ok, ...invite };
 }
 
@@ -268,6 +296,7 @@ export function addClusterCommands(program: Command, context: Context): void {
     .description('make this machine a cluster of one host and print a join command')
     .option('--certificate-life <time>', 'life of certificates, which renew; default: 90 days')
     .option('--no-api', 'do not run the API server, which also serves the page and the audit log')
+    .option('--no-database', 'use SQLite and files instead of PostgreSQL; for one control machine')
     .option('--web-name <name>', 'DNS name under which users open the page; default: the address')
     .option('--web-cert <file>', "the page's certificate chain; default: one from the cluster")
     .option('--web-key <file>', 'key of that certificate; both files are followed for changes')
@@ -279,7 +308,7 @@ export function addClusterCommands(program: Command, context: Context): void {
     .option('--temporal-api-key <file>', 'file with an API key, as for Temporal Cloud')
     .addOption(new Option('--restore <backup>', 'restore a cluster from this file or directory')
       .conflicts(['adopt', 'certificateLife', 'api', 'temporal', 'temporalNamespace', 'temporalCa',
-        'temporalCert', 'temporalKey', 'temporalApiKey']))
+        'temporalCert', 'temporalKey', 'temporalApiKey', 'database']))
     .option('--key-file <file>', 'your copy of cluster.key, for --restore')
     .option('--adopt', 'rebuild a cluster from its hosts, because there is no backup'),
   (options: Options) => init(context, options));
@@ -293,7 +322,9 @@ export function addClusterCommands(program: Command, context: Context): void {
     .option('--valid <time>', 'at most 24h', '1h')
     .option('--edge', 'the host can only be an edge host')
     .addOption(new Option('--core <host>', 'promote this edge host to a core host')
-      .conflicts('edge')),
+      .conflicts('edge'))
+    .addOption(new Option('--control', 'the host also becomes a control machine')
+      .conflicts(['edge', 'core'])),
   (options: TokenOptions) => joinToken(context, options));
   const services = unaudited(program.command('services'))
     .description('start, stop or restart the services that `init` or `join` set up here');

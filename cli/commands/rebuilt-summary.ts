@@ -25,12 +25,12 @@ function tokenLines(tokens: Restored['tokens']): string[] {
 
 export function restoredSummary(restored: Restored): Summary {
   const { path, manifest: { takenAtMs, warnings }, lostHost, hosts, heardHosts } = restored;
-  const { tokens, reconciliation, replacedDir, hasMoved } = restored;
+  const { tokens, reconciliation, replacedDir, hasMoved, controlMachines } = restored;
   const held = reconciliation.held.map(({ vm }) => vm);
   return {
     fields: { restored: {
       path, takenAtMs, warnings, lostHost, hosts, heardHosts, hasMoved, tokens, replacedDir,
-      heldVms: held,
+      heldVms: held, controlMachines,
     } },
     lines: [
       '', `Restored from the backup of ${timeText(takenAtMs)}. The hosts report what became of`,
@@ -40,6 +40,10 @@ export function restoredSummary(restored: Restored): Summary {
         : ['warning: no host gave its revocation list. Revoke again what you revoked since.'],
       ...lostHost === null ? []
         : [`The ledger no longer waits for ${lostHost}. That machine must stay off.`],
+      ...controlMachines.length === 0 ? [] : [
+        `This is now the only control machine. Join ${namesText(controlMachines)} again, each with `
+          + 'a token of',
+        `\`novacron join-token --control\`${hasMoved ? ' and the option --adopt' : ''}.`],
       ...held.length === 0 ? []
         : [`These VMs wait for their hosts; see \`novacron group reconcile\`: ${namesText(held)}`],
       ...tokenLines(tokens),

@@ -7,9 +7,11 @@ import {
 import { vmState } from '../../client/diagnosis/vm-state.ts';
 import { getStatus } from '../../client/operations/cluster.ts';
 import { isAbsent } from '../../contracts/edge/host.ts';
+import { tolerantCountMin } from '../../contracts/ledger/control-machines.ts';
 import { isSilent } from '../../contracts/limits.ts';
 import { backupOverdueMs } from '../../contracts/status/cluster-backup.ts';
 import type { BackupNote } from '../../contracts/status/cluster-backup.ts';
+import { toleranceText, type ControlPlaneStatus } from '../../contracts/status/control-plane.ts';
 import { expiryState, expiryText } from '../../lib/pki/expiry.ts';
 import type { Context } from '../context.ts';
 import { exitCodes } from '../exit-codes.ts';
@@ -62,10 +64,19 @@ function backupLines(backup: ReturnType<typeof backupOf>): string[] {
   ];
 }
 
+const lacksReserve = (plane: ControlPlaneStatus | null): boolean =>
+  plane !== null && plane.machines.length >= tolerantCountMin && plane.unready.length > 0;
+
+const controlLines = (plane: ControlPlaneStatus): string[] => [
+  `control machines: ${plane.machines.join(', ')}; ${toleranceText(plane.toleratedLossCount)}`,
+  ...lacksReserve(plane)
+    ? [`  NOT READY: ${plane.unready.join(', ')}; see \`novacron control list\``] : [],
+];
+
 function fieldsOf(status: ClusterStatus, nowMs: number) {
   const { parts, hosts, vms, migrations } = status;
   return {
-    parts, migrations, held: status.held ?? [],
+    parts, migrations, held: status.held ?? [], controlPlane: status.controlPlane ?? null,
     backup: status.backup ? backupOf(status.backup, nowMs) : null,
     problems: (hosts ?? []).flatMap(({ facts, problems = [] }) =>
       problems.map((one) => ({ host: facts.name, ...one }))),
@@ -132,12 +143,13 @@ export function statusResult(status: ClusterStatus, nowMs: number): CommandResul
       migrations?.length}`,
     ...first === undefined ? [] : [`certificates: ${certificates.length}; the first (${
       first.identity}) ${expiryText(first, nowMs)}`],
+    ...fields.controlPlane === null ? [] : controlLines(fields.controlPlane),
     ...backup === null ? [] : backupLines(backup),
   ];
   const exitCode = isDown ? exitCodes.unreachable
     : overdue.length > 0 ? exitCodes.notAllowed
       : missed.length + problems.length + fields.held.length > 0 || backup?.state === 'overdue'
-        ? exitCodes.degraded : exitCodes.ok;
+        || lacksReserve(fields.controlPlane) ? exitCodes.degraded : exitCodes.ok;
   return { exitCode, fields, lines };
 }
 

@@ -18,7 +18,8 @@ import { readInputText } from '../../lib/input-file.ts';
 import type { EndpointAddress } from '../../lib/rpc/authority-wire.ts';
 import type { OperatorConfig } from '../operator-config.ts';
 
-const answerMsMax = 30_000;
+/** The server holds a change for up to a minute while its database fails over. */
+const answerMsMax = { read: 30_000, change: 70_000 };
 
 export const certificateToken = ({ certPath, keyPath }: OperatorConfig['tls']): Promise<string> =>
   new SignJWT().setAudience(certificateAudience).setIssuedAt().setProtectedHeader({
@@ -49,8 +50,8 @@ function serversOf({ url, clusterCaPath }: Server): readonly EndpointAddress[] |
  * `fetch` can't be given an authority to trust.
  */
 async function send(server: Server, call: Call) {
-  const { route, token, body, timeoutMs = answerMsMax } = call;
-  const [method = '', path = ''] = route.split(' ');
+  const [method = '', path = ''] = call.route.split(' ');
+  const { token, body, timeoutMs = answerMsMax[method === 'GET' ? 'read' : 'change'] } = call;
   const [{ url, caPath, clusterCaPath }, places] = [server, serversOf(server)];
   const place = places && await firstAlive(places);
   const trusted = [caPath, place && clusterCaPath]

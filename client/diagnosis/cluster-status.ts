@@ -3,7 +3,7 @@ import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { existsSync } from 'node:fs';
 import { connect } from 'node:net';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import type { Client } from '@temporalio/client';
 import { hearHostsType } from '../../contracts/gossip-view.ts';
 import { controlDeployment, hearHostsId, requestId } from '../../contracts/identity.ts';
@@ -13,18 +13,24 @@ import type { HeldVm } from '../../contracts/ledger/restore.ts';
 import type { HostView, Ledger, VmSummary } from '../../contracts/ownership.ts';
 import type { ReplicationStatus } from '../../contracts/recovery/protection.ts';
 import type { BackupNote } from '../../contracts/status/cluster-backup.ts';
+import { controlPlaneStatus } from '../../contracts/status/control-plane.ts';
+import type { ControlPlaneStatus } from '../../contracts/status/control-plane.ts';
+import { placesOf } from '../../lib/control-plane/machine-list.ts';
+import { firstToWork, placeOfUrl } from '../../lib/control-plane/reach.ts';
 import { endpointIdentity } from '../../lib/pki/authority-endpoint.ts';
 import { listCertificates, readCertificate } from '../../lib/pki/certificates.ts';
 import type { IssuedCertificate } from '../../lib/pki/certificates.ts';
 import { isLogin } from '../../lib/pki/logins.ts';
 import { openRevocationList } from '../../lib/pki/revocation.ts';
+import type { EndpointAddress } from '../../lib/rpc/authority-wire.ts';
 import { failureOfError } from '../failure-of-error.ts';
 import { openLedger } from '../ledger/client.ts';
+import { listedMachines } from '../ledger/listed-machines.ts';
 import type { OperatorConfig } from '../operator-config.ts';
 import { readBackupNote } from '../host-status/backup-copies.ts';
 import { readReplication } from '../host-status/replication.ts';
 import { throughColdStart } from '../serverless/cold-start.ts';
-import { connectTemporal, pingTemporal } from '../temporal/connection.ts';
+import { connectTemporal, hasOtherFronts, pingTemporal } from '../temporal/connection.ts';
 import { describeDeployment } from '../temporal/deployment.ts';
 import { viewMigration } from '../temporal/migration.ts';
 import { runProbe } from '../temporal/runs.ts';
@@ -62,6 +68,8 @@ export interface ClusterStatus {
   readonly backup?: BackupNote | null;
   /** VMs that a restored ledger holds. */
   readonly held?: readonly HeldVm[];
+  /** Null unless the ledger answers and lists control machines. */
+  readonly controlPlane?: ControlPlaneStatus | null;
   /** Earliest expiry first. */
   readonly certificates: readonly IssuedCertificate[];
 }
@@ -78,10 +86,16 @@ async function probePort(host: string, port: number): Promise<void> {
   await once(socket, 'connect').finally(() => socket.destroy());
 }
 
+/** Any control machine's will do. */
+function probeAuthority(authority: EndpointAddress, caPath: string): Promise<unknown> {
+  const places = placesOf(dirname(caPath), authority) ?? [authority];
+  return firstToWork(places, ({ address, port }) => probePort(address, port));
+}
+
 async function openTemporal({ temporal, payloadKeysPath }: OperatorConfig): Promise<Client> {
   // This names a closed port more plainly than gRPC does.
-  const { hostname, port } = new URL(`tcp://${temporal.address}`);
-  await probePort(hostname.replace(/^\[|\]$/g, ''), Number(port));
+  const { address, port } = placeOfUrl(new URL(`tcp://${temporal.address}`));
+  if (!hasOtherFronts(temporal)) await probePort(address, port);
   // Connecting would wait ten seconds for a frozen server.
   await pingTemporal(temporal, connectMsMax);
   return connectTemporal(temporal, payloadKeysPath);
@@ -119,6 +133,13 @@ async function connectToLedger(
 ): Promise<Ledger & LedgerKeeping> {
   const revoked = openRevocationList({ path: revokedPath, caPath: tls.caPath });
   return openLedger({ ...ledger, tls, revoked });
+}
+
+async function readControlPlane(
+  ledger: Ledger & LedgerKeeping,
+): Promise<ControlPlaneStatus | null> {
+  const list = await listedMachines(ledger);
+  return list && controlPlaneStatus(list, await ledger.readGroup(), await ledger.listHosts());
 }
 
 type Inventory = Pick<ClusterStatus, 'hosts' | 'vms' | 'migrations' | 'replication'>;
@@ -183,9 +204,10 @@ export async function readClusterStatus(config: OperatorConfig): Promise<Cluster
     .then((hosts) => readBackupNote(config, hosts), () => null);
   // A ledger of 0.2.0 holds nothing, and one that is down shows in its own row.
   const toHeld = toLedger.then(async (opened) => (await opened.reconcile()).held).catch(() => []);
-  const [temporal, ledger, control, backup, held, endpoint] = await Promise.all([
+  const [temporal, ledger, control, backup, held, controlPlane, endpoint] = await Promise.all([
     problemOf(toTemporal), problemOf(inventory), controlProblem, toNote, toHeld,
-    authority === undefined ? null : problemOf(probePort(authority.address, authority.port)),
+    toLedger.then(readControlPlane).catch(() => null),
+    authority === undefined ? null : problemOf(probeAuthority(authority, config.tls.caPath)),
   ]);
   await Promise.allSettled([
     toTemporal.then(({ connection }) => connection.close()), toLedger.then((one) => one.close())]);
@@ -196,5 +218,8 @@ export async function readClusterStatus(config: OperatorConfig): Promise<Cluster
     { name: 'control', address: null, problem: control },
   ];
   if (authority) parts.push({ name: 'authority', address: at(authority), problem: endpoint });
-  return { parts, certificates, backup, held, ...await inventory.catch(() => unknownInventory) };
+  return {
+    parts, certificates, backup, held, controlPlane,
+    ...await inventory.catch(() => unknownInventory),
+  };
 }

@@ -1,4 +1,4 @@
-/** The list of control machines. The ledger has it as one record, and every machine keeps a copy. */
+/** The list of control machines. The ledger has it as one record, and each machine keeps a copy. */
 import { z } from 'zod';
 
 /** The ledger's limit on voters. */

@@ -227,9 +227,9 @@ const installedSteps = ['kernel', 'system packages', 'Temporal', 'guest image'];
  */
 export const stepsFor = ({ purpose, args = [] }) => {
   const names = isCheckout ? stepsOfPart[purpose]?.(args) : installedSteps;
-  // This demo builds a package, which the others need not wait for.
+  // These demos build a package, which the others need not wait for.
   const isMachinesDemo = isCheckout && purpose === 'demo'
-    && args.some((arg) => /^(--scenario=)?machines$/.test(arg));
+    && args.some((arg) => /^(--scenario=)?(machines|control-loss)$/.test(arg));
   const steps = allSteps(isMachinesDemo ? 'machines' : purpose)
     .filter(({ name }) => names?.includes(name) ?? true);
   const more = { sdk: stepsOfParts, long: longTestSteps }[purpose];

@@ -6,6 +6,7 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import type { TemporalTarget } from '../../client/temporal/connection.ts';
 import type { Identity } from '../../contracts/identity.ts';
+import { databaseRunDir } from '../../contracts/status/database-health.ts';
 import { publicFileMode, secretFileMode, writeFileAtomically } from '../../lib/atomic-file.ts';
 import { identityFileStem } from '../../lib/pki/certificates.ts';
 import type { TlsMaterial } from '../../lib/pki/certificates.ts';
@@ -28,8 +29,7 @@ export type MachineRole = (typeof founderRoles)[number];
 
 const loopback = (port: number): EndpointAddress => ({ address: '127.0.0.1', port });
 
-export const addressText = ({ address, port }: EndpointAddress): string =>
-  `${address.includes(':') ? `[${address}]` : address}:${port}`;
+export { addressText } from './machine.ts';
 
 export const parseAddress = (text: string): EndpointAddress => ({
   address: text.replace(/:\d+$/, '').replace(/^\[|\]$/g, ''),
@@ -37,7 +37,7 @@ export const parseAddress = (text: string): EndpointAddress => ({
 });
 
 /** The runner's unit may write only to `tls`. The API server holds the page's certificate. */
-export const credentialsDir = ({ etc }: Layout, role: MachineRole): string =>
+export const credentialsDir = ({ etc }: Layout, role: MachineRole | 'database'): string =>
   join(etc, role === 'host' ? 'tls' : role === 'web' ? 'api' : role);
 
 interface Holder {
@@ -123,7 +123,23 @@ export const rolesOf = (founder: FounderChoices | null): readonly MachineRole[] 
 export const databasePathOf = (layout: Layout): string =>
   join(layout.state('temporal'), 'temporal.db');
 
-/** Writes the files of the first machine. `temporalPath` selects Temporal's development server. */
+export const accessPathOf = (layout: Layout, client: 'api' | 'control'): string =>
+  join(credentialsDir(layout, client), 'database-access.json');
+
+/** The keys that connect each service to the database; without one their values are undefined. */
+export function databaseKeys({ layout, founder }: Machine): Record<string, object> {
+  const ifUsed = <Value>(value: Value) => (founder?.database ? value : undefined);
+  return {
+    api: { databasePath: ifUsed(accessPathOf(layout, 'api')) },
+    control: { databasePath: ifUsed(accessPathOf(layout, 'control')) },
+    temporal: { postgresql: ifUsed({
+      socketDir: databaseRunDir, port: ports.postgresql, relayPort: ports.temporalRelay,
+      machineListDir: layout.etc,
+    }) },
+  };
+}
+
+/** Writes the files of a control machine. `temporalPath` selects Temporal's development server. */
 export async function writeFounderConfigs(
   machine: Machine, founder: FounderChoices, temporalPath: string | null,
 ): Promise<void> {
@@ -132,6 +148,8 @@ export async function writeFounderConfigs(
   // The authority's own list, so a revocation applies here even while the ledger is down.
   const revokedPath = join(dir, 'revoked.json');
   const { certificateLifeMs } = founder;
+  const writeWithDatabase = (file: string, config: object): Promise<void> =>
+    writeConfig(layout, file, { ...config, ...databaseKeys(machine)[file] });
   await writeConfig(layout, 'authority', {
     dir, listen: authority, certificateLifeMs,
     cluster: { ...cluster, vmBridge: machine.host.bridge },
@@ -141,7 +159,7 @@ export async function writeFounderConfigs(
     listen: { address, port: ports.ledger }, tls: materialOf(layout, { role: 'ledger', name }),
     metrics: loopback(ports.ledgerMetrics),
   }));
-  await writeConfig(layout, 'control', controlSettings({
+  await writeWithDatabase('control', controlSettings({
     ...clientKeys(machine, 'control'), revokedPath, metrics: loopback(ports.controlMetrics),
     stateDir: layout.state('control'),
   }));
@@ -150,7 +168,7 @@ export async function writeFounderConfigs(
     tls: materialOf(layout, { role: 'temporal', name }),
   };
   if (founder.temporal === null) {
-    await writeConfig(layout, 'temporal', temporalSettings({
+    await writeWithDatabase('temporal', temporalSettings({
       temporalPath, databasePath: databasePathOf(layout), namespace: cluster.temporal.namespace,
       port: ports.temporal, uiPort: ports.temporalUi, front,
     }));
@@ -171,7 +189,7 @@ export async function writeFounderConfigs(
   const own = clientKeys(machine, 'api');
   await writeConfig(layout, 'api-operator',
     { ...own, temporal: { ...own.temporal, uiUrl }, revokedPath, authority });
-  await writeConfig(layout, 'api', {
+  await writeWithDatabase('api', {
     operatorConfigPath: configPath(layout, 'api-operator'), stateDir: layout.state('api'),
     listen: loopback(ports.api),
   });

@@ -137,6 +137,10 @@ function detectName(): string {
   return (isHostName(name) ? name : `host-${name}`).slice(0, 30);
 }
 
+/** The units have fixed paths. */
+export const usesSystemd = (layout: Layout, flags: HostFlags): boolean =>
+  flags.systemd !== false && layout.dir === null && existsSync('/run/systemd/system');
+
 /** Completes the flags with detected defaults and checks the result. */
 export async function chooseHost(
   layout: Layout, flags: HostFlags, detectedAddress: string, report: (line: string) => void,
@@ -162,7 +166,6 @@ export async function chooseHost(
     name, address, bridge, accelerator, uidBase, edge,
     images: flags.images ?? join(layout.state('host'), 'images'),
     memoryDir: flags.memoryDir ?? layout.memory,
-    // The units have fixed paths.
-    systemd: flags.systemd !== false && layout.dir === null && existsSync('/run/systemd/system'),
+    systemd: usesSystemd(layout, flags),
   };
 }

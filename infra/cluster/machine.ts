@@ -6,10 +6,14 @@ import { z } from 'zod';
 import { CodedError } from '../../contracts/failures.ts';
 import { readConfigFile } from '../../lib/input-file.ts';
 import { clusterSettings, endpointAddress } from '../../lib/rpc/authority-wire.ts';
+import type { EndpointAddress } from '../../lib/rpc/authority-wire.ts';
 
 export const ports = {
   ledger: 7400, peer: 7410, lanes: 7411, temporalFront: 7430, authority: 7440,
   web: 7443, webTemporalUi: 7444,
+  // These are for other control machines.
+  ledgerGroup: 7420, temporalRelay: 7431, postgresql: 7460, patroni: 7461,
+  etcd: 7462, etcdPeers: 7463,
   // These listen on loopback.
   temporal: 7233, temporalUi: 8233, hostMetrics: 9464, ledgerMetrics: 9465, controlMetrics: 9466,
   api: 7480,
@@ -20,6 +24,9 @@ export const defaultBridge = 'novacron0';
 
 /** A socket path has at most 107 bytes, and those of a VM with the longest name add 68. */
 const dirBytesMax = 39;
+
+export const addressText = ({ address, port }: EndpointAddress): string =>
+  `${address.includes(':') ? `[${address}]` : address}:${port}`;
 
 export const apiUrl = `http://127.0.0.1:${ports.api}`;
 export const loopbackUiUrl = `http://127.0.0.1:${ports.temporalUi}`;
@@ -32,7 +39,7 @@ export interface Layout {
   readonly logs: string;
   readonly memory: string;
   readonly state: (
-    part: 'host' | 'ledger' | 'temporal' | 'authority' | 'control' | 'api') => string;
+    part: 'host' | 'ledger' | 'temporal' | 'authority' | 'control' | 'api' | 'database') => string;
 }
 
 export function layoutOf(dir: string | null): Layout {
@@ -62,7 +69,7 @@ const hostChoices = z.object({
 });
 export type HostChoices = z.infer<typeof hostChoices>;
 
-/** Choices that only the first machine of a cluster has. */
+/** Choices that only control machines have. The first makes them, and the others take them. */
 const founderChoices = z.object({
   /** An existing Temporal; null for the embedded one. */
   temporal: z.string().nullable(),
@@ -72,6 +79,8 @@ const founderChoices = z.object({
   certificateLifeMs: z.number(),
   /** Whether the machine runs the API server. */
   api: z.boolean().default(false),
+  /** Whether it runs PostgreSQL, Patroni and etcd. */
+  database: z.boolean().default(false),
 });
 export type FounderChoices = z.infer<typeof founderChoices>;
 
@@ -95,6 +104,10 @@ export function requireNoOpenRestore(layout: Layout): void {
   throw new CodedError('input/invalid', '`novacron init --restore` or `--adopt` was interrupted '
     + `here; repeat that command, which ${restorePath(layout)} names`);
 }
+
+/** Exists from the first change of `novacron control promote` until it is complete. */
+export const promotionPath = (layout: Layout): string => configPath(layout, 'promotion');
+export const isPromotionOpen = (layout: Layout): boolean => existsSync(promotionPath(layout));
 
 /** Returns null if the machine is not set up. Throws if it was set up by hand. */
 export function readMachine(layout: Layout): Machine | null {

@@ -25,8 +25,8 @@ import type { Machine } from './machine.ts';
 import { adaptAppArmor, writeUnitSettings } from './unit-settings.ts';
 import { logFolderVariable } from './service-logs.ts';
 
-export type Service =
-  'authority' | 'ledger' | 'temporal' | 'temporal-front' | 'control' | 'renewal' | 'runner' | 'api';
+export type Service = 'authority' | 'ledger' | 'etcd' | 'database' | 'temporal' | 'temporal-front'
+  | 'control' | 'renewal' | 'runner' | 'api';
 
 const unitRoot = '/opt/novacron/';
 const unitNode = `${unitRoot}node_modules/.bin/node`;
@@ -41,8 +41,9 @@ const restartCountMax = 3;
 export function servicesOf({ founder }: Pick<Machine, 'founder'>): readonly Service[] {
   if (founder === null) return ['renewal', 'runner'];
   const temporal: Service = founder.temporal === null ? 'temporal' : 'temporal-front';
-  return ['authority', 'ledger', ...(founder.hasFront ? [temporal] : []), 'control', 'renewal',
-    'runner', ...(founder.api ? ['api' as const] : [])];
+  return ['authority', 'ledger', ...(founder.database ? ['etcd', 'database'] as const : []),
+    ...(founder.hasFront ? [temporal] : []), 'control', 'renewal', 'runner',
+    ...(founder.api ? ['api' as const] : [])];
 }
 
 const unitName = (service: string): string => `novacron-${service}.service`;

@@ -1,48 +1,37 @@
 /**
- * `novacron init` and `novacron join`. Both check first, record their choices in machine.json, and
- * then create whatever is missing, so that repeating them completes an interrupted run.
+ * `novacron init`, and what `join` shares with it. Both check first, record their choices in
+ * machine.json, and then create whatever is missing, so that repeating them completes a run.
  */
 import { createPublicKey } from 'node:crypto';
 import { existsSync, mkdirSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { CodedError } from '../../contracts/failures.ts';
-import { hostName } from '../../contracts/identity.ts';
 import { publicFileMode, writeFileAtomically } from '../../lib/atomic-file.ts';
-import { readBridges } from '../../lib/bridges.ts';
 import { createPayloadKeys } from '../../lib/codec/payload-keys.ts';
 import { giveToDirectoryOwner } from '../../lib/directory-owner.ts';
-import { fetchAuthority, joinCluster } from '../../lib/pki/authority-client.ts';
 import { endpointIdentity, readSharedFiles } from '../../lib/pki/authority-endpoint.ts';
 import {
-  checkLife, createAuthority, defaultValidDays, issueCertificate, openAuthority, readCertificate,
-  signCertificate,
+  checkLife, createAuthority, defaultValidDays, issueCertificate, readCertificate, signCertificate,
 } from '../../lib/pki/certificates.ts';
-import { parseJoinToken } from '../../lib/pki/join-token.ts';
-import type { JoinToken } from '../../lib/pki/join-token.ts';
 import { createRevocationList, openRevocationList } from '../../lib/pki/revocation.ts';
 import { isLoopbackHost } from '../temporal/front-config.ts';
-import { serverPorts } from '../temporal/server-config.ts';
 import { reasonOf } from './backup/copies.ts';
 import { localStore } from './backup/settings.ts';
 import { takeBackup } from './backup/take.ts';
-import { chooseBridge } from './bridge-choice.ts';
 import {
   addressText, credentialsDir, identityOf, materialOf, parseAddress, rolesOf, temporalTargetOf,
   writeConfig, writeFounderConfigs, writeHostConfigs, writeIfMissing, writeSharedFiles,
 } from './config-files.ts';
 import type { MachineRole } from './config-files.ts';
-import {
-  chooseHost, detectAddress, requireFreePorts, requirePrograms, requireRoot,
-} from './detect.ts';
+import { requireControlPorts } from './control/ports.ts';
+import { writeDatabaseFiles } from './database/files.ts';
+import { settleDatabase } from './database/programs.ts';
+import { chooseHost, detectAddress, requirePrograms, requireRoot } from './detect.ts';
 import type { HostFlags } from './detect.ts';
-import { asConfigured, changeableChoices, changeHost } from './host-changes.ts';
+import { changeableChoices, changeHost } from './host-changes.ts';
 import { layoutOf, ports, readMachine, requireNoOpenRestore } from './machine.ts';
 import type { FounderChoices, HostChoices, Layout, Machine } from './machine.ts';
-import { promoteHost } from './promotion.ts';
 import { awaitServices } from './readiness.ts';
-import {
-  changeCluster, followRestored, isAdoptionOpen, namesOtherMachine,
-} from './restore/rejoin.ts';
 import { startServices } from './services.ts';
 import {
   developmentServerFor, hasCredentials, prepareTemporal, storeCredentials,
@@ -64,6 +53,7 @@ export interface InitFlags extends JoinFlags, TemporalCredentials, WebFlags {
   readonly temporalNamespace?: string | undefined;
   readonly certificateLifeMs?: number | undefined;
   readonly api?: boolean | undefined;
+  readonly database?: boolean | undefined;
 }
 
 const invalid = (detail: string): CodedError => new CodedError('input/invalid', detail);
@@ -88,7 +78,7 @@ export function begin(
   return { layout, known };
 }
 
-const record = ({ layout, ...choices }: Machine): Promise<void> =>
+export const record = ({ layout, ...choices }: Machine): Promise<void> =>
   writeConfig(layout, 'machine', choices);
 
 /** The runner would create its directory with this mode; VMs enter it but can't list it. */
@@ -97,7 +87,7 @@ export function makeHostDirectory(layout: Layout): void {
   mkdirSync(layout.state('host'), { recursive: true, mode: 0o711 });
 }
 
-async function finish(machine: Machine, report: Report): Promise<Machine> {
+export async function finish(machine: Machine, report: Report): Promise<Machine> {
   makeHostDirectory(machine.layout);
   mkdirSync(machine.host.images, { recursive: true });
   await writeHostConfigs(machine);
@@ -151,7 +141,8 @@ export function chooseFounder(flags: InitFlags): FounderChoices {
   }
   const hasFront = temporal === null
     || (isLoopbackHost(parseAddress(temporal).address) && !hasCredentials(flags));
-  return { temporal, temporalNamespace, hasFront, certificateLifeMs, api: flags.api ?? true };
+  const { api = true, database = temporal === null } = flags;
+  return { temporal, temporalNamespace, hasFront, certificateLifeMs, api, database };
 }
 
 export function machineOf(layout: Layout, host: HostChoices, founder: FounderChoices): Machine {
@@ -162,14 +153,6 @@ export function machineOf(layout: Layout, host: HostChoices, founder: FounderCho
     version: 1, layout, host, founder, authority: at(ports.authority),
     cluster: { temporal: { address, namespace }, ledger: { ...at(ports.ledger), others: [] } },
   };
-}
-
-async function requireControlPorts({ host, founder }: Machine): Promise<void> {
-  await requireFreePorts(host.address, [ports.ledger, ports.authority, ports.temporalFront,
-    ...founder?.api ? [ports.web, ports.webTemporalUi] : []]);
-  await requireFreePorts('127.0.0.1', [ports.ledgerMetrics, ports.controlMetrics,
-    ...founder?.temporal === null ? [...serverPorts(ports.temporal), ports.temporalUi] : [],
-    ...founder?.api ? [ports.api] : []]);
 }
 
 /** Prepares an existing Temporal, with the credentials of the authority in `dir`. */
@@ -198,7 +181,8 @@ export async function checkControlPlane(
 async function planCluster(layout: Layout, flags: InitFlags, report: Report): Promise<Machine> {
   const founder = chooseFounder(flags);
   const host = await chooseHost(layout, flags, await detectAddress(), report);
-  const [machine, dir] = [machineOf(layout, host, founder), layout.state('authority')];
+  const machine = settleDatabase(machineOf(layout, host, founder), report);
+  const dir = layout.state('authority');
   await requireControlPorts(machine);
   await createAuthority({ dir, nowMs: Date.now() });
   await storeCredentials(dir, flags);
@@ -213,7 +197,7 @@ export async function backUpOnce(machine: Machine, report: Report): Promise<void
     report(`warning: no backup yet; run \`novacron cluster backup\`: ${reasonOf(error)}`));
 }
 
-/** Creates what the first machine lacks, and returns when all its services work. */
+/** Creates what a control machine lacks, and returns when all its services work. */
 export async function foundCluster(
   planned: Machine, flags: InitFlags, report: Report,
 ): Promise<Machine> {
@@ -234,6 +218,7 @@ export async function foundCluster(
   for (const role of rolesOf(founder)) {
     await ensureCredentials(machine, role, founder.certificateLifeMs);
   }
+  if (founder.database) await writeDatabaseFiles(machine);
   await writeFounderConfigs(machine, founder, temporalPath);
   await writeHostConfigs(machine);
   if (founder.api) await openWebAccess(machine, flags);
@@ -249,78 +234,4 @@ export async function initCluster(flags: InitFlags, report: Report): Promise<Mac
   const machine = await foundCluster(planned, flags, report);
   await backUpOnce(machine, report);
   return machine;
-}
-
-/** Why joining would take the machine out of its cluster; null if it would not. */
-async function departureOf(known: Machine, token: JoinToken): Promise<string | null> {
-  const { layout, host: { name } } = known;
-  const dir = credentialsDir(layout, 'host');
-  const own = existsSync(join(dir, 'ca.pem')) ? await openAuthority(dir) : null;
-  if (own === null ? isAdoptionOpen(known) : own.fingerprint !== token.fingerprint) {
-    return `this machine belongs to another cluster as ${name}; see ${layout.etc}`;
-  }
-  if (known.founder !== null && namesOtherMachine(known, token)) {
-    return `this is the cluster's first machine, but the token is from ${token.address}`;
-  }
-  return null;
-}
-
-/** Whether the machine has a valid certificate of the token's class. */
-async function isEnrolled(
-  { layout, host: { name } }: Machine, { hostClass }: JoinToken,
-): Promise<boolean> {
-  const { certPath } = materialOf(layout, { role: 'host', name });
-  if (!existsSync(certPath)) return false;
-  const { notAfterMs, identity } = await readCertificate(certPath);
-  return notAfterMs > Date.now() && (hostClass === undefined || hostClass === identity.hostClass);
-}
-
-/** Redeems the token, and returns the machine's record: `known`, or else a new one. */
-async function enrol(
-  token: JoinToken, { layout, known }: ReturnType<typeof begin>, flags: JoinFlags, report: Report,
-): Promise<Machine> {
-  const { name = token.host ?? undefined } = flags;
-  if (token.host !== null && (known?.host.name ?? name) !== token.host) {
-    throw invalid(`the token is for the host ${token.host}`);
-  }
-  const { caPem, localAddress } = await fetchAuthority(token);
-  const host = known !== null ? asConfigured(known).host
-    : await chooseHost(layout, { ...flags, name }, localAddress, report);
-  const outDir = credentialsDir(layout, 'host');
-  const hostClass = token.hostClass ?? (host.edge ? 'edge' : undefined);
-  const { cluster, files } =
-    await joinCluster({ token, caPem, host: hostName(host.name), outDir, hostClass });
-  await writeSharedFiles(outDir, files);
-  if (known !== null) return known;
-  const authority = { address: token.address, port: token.port };
-  const { bridge = chooseBridge(await readBridges(), cluster.vmBridge) } = flags;
-  const machine: Machine =
-    { version: 1, layout, host: { ...host, bridge }, founder: null, cluster, authority };
-  await record(machine);
-  return machine;
-}
-
-/** Adds this machine to a cluster as a host, and returns when the ledger lists it. */
-export async function joinHost(text: string, given: JoinFlags, report: Report): Promise<Machine> {
-  const token = parseJoinToken(text);
-  const isPromotion = token.hostClass === 'core';
-  if (isPromotion && given.edge === true) {
-    throw invalid(`the token makes ${token.host} a core host; repeat the command without --edge`);
-  }
-  const flags = token.hostClass === 'edge' ? { ...given, edge: true } : given;
-  // Only a promotion may change the address.
-  const found = begin(isPromotion ? { ...flags, address: undefined } : flags);
-  const { known } = found;
-  if (known === null) return finish(await enrol(token, found, flags, report), report);
-  requireNoOpenRestore(known.layout);
-  const departure = await departureOf(known, token);
-  if (departure !== null && flags.adopt !== true) {
-    throw invalid(`${departure}. If the token's cluster has replaced that one, add --adopt`);
-  }
-  const changes = departure !== null || (flags.adopt === true && isAdoptionOpen(known));
-  if (!changes && !await isEnrolled(known, token)) await enrol(token, found, flags, report);
-  const joined = changes ? await changeCluster(known, token, report)
-    : namesOtherMachine(known, token) ? await followRestored(known, token, report) : known;
-  const machine = isPromotion ? await promoteHost(joined, token, flags) : joined;
-  return finish(await changeHost(machine, flags, report), report);
 }

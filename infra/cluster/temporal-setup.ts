@@ -60,7 +60,8 @@ export async function findTemporal(report: (line: string) => void): Promise<stri
 export async function developmentServerFor(
   { layout, founder }: Machine, report: (line: string) => void,
 ): Promise<string | null> {
-  if (founder?.temporal !== null || existsSync(configPath(layout, 'temporal'))) return null;
+  if (founder?.temporal !== null || founder.database) return null;
+  if (existsSync(configPath(layout, 'temporal'))) return null;
   const maker = makerOf(databasePathOf(layout));
   if (maker === 'packaged' || (maker === null && hasTemporalServer())) return null;
   report('looking for Temporal');

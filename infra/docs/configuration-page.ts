@@ -17,6 +17,7 @@ const files = [
   ['Site replica', 'site.json', 'runners/config.ts', 'siteConfig'],
   ['Volume server', 'volume.json', 'runners/config.ts', 'volumeGateConfig'],
   ['Embedded Temporal', 'temporal.json', 'infra/temporal/embedded-config.ts', 'embeddedConfig'],
+  ['Database', 'database.json', 'infra/cluster/database/config.ts', 'databaseConfig'],
   ['Temporal TLS proxy', 'temporal-front.json', 'infra/temporal/front-config.ts', 'frontConfig'],
   ['Authority', 'authority.json', 'infra/cluster/service-config.ts', 'authorityConfig'],
   ['Certificate renewal', 'renewal.json', 'infra/cluster/service-config.ts', 'renewalConfig'],

@@ -37,6 +37,7 @@ Priority: optional
 Installed-Size: ${installedKib}
 Provides: novacron
 Depends: libc6 (>= ${libcVersion()}), ${dependencies.join(', ')}
+Recommends: postgresql, patroni, python3-etcd, etcd-server
 Suggests: libfabric1, npm
 Description: live migration of virtual machines as durable workflows
  NovaCron migrates and protects running QEMU virtual machines. The package

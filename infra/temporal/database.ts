@@ -30,22 +30,25 @@ export function makerOf(databasePath: string): 'packaged' | 'development' | null
   return existsSync(recordPath(databasePath)) ? 'packaged' : 'development';
 }
 
+export function minorOf(version: string): number {
+  const [major = 0, minor = 0] = version.split('.').map(Number);
+  return major * 1000 + minor;
+}
+
 /** Why `server` may not open `file`, or null. Temporal upgrades one minor version at a time. */
 export function incompatibility(file: DatabaseRecord, server: DatabaseRecord): string | null {
-  const [from = 0, to = 0] = [file, server].map(({ serverVersion }) => {
-    const [major = 0, minor = 0] = serverVersion.split('.').map(Number);
-    return major * 1000 + minor;
-  });
+  const [from, to] = [minorOf(file.serverVersion), minorOf(server.serverVersion)];
   if (to < from) return 'is older';
   if (to > from + 1) return 'is more than one minor version newer';
   return file.schemaSha256 === server.schemaSha256 ? null : 'has another schema';
 }
 
+export const packagedVersion = async (): Promise<string> =>
+  (JSON.parse(await readFile(temporalFiles.versions, 'utf8')) as { server: string }).server;
+
 async function packagedRecord(): Promise<DatabaseRecord> {
-  const { server } = JSON.parse(await readFile(temporalFiles.versions, 'utf8')) as {
-    server: string };
   const schemaSha256 = hash('sha256', await readFile(temporalFiles.sqliteSchema));
-  return { serverVersion: server, schemaSha256 };
+  return { serverVersion: await packagedVersion(), schemaSha256 };
 }
 
 async function createDatabase(path: string): Promise<void> {

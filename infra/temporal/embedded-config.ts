@@ -9,8 +9,19 @@ export const embeddedConfig = z.strictObject({
   version: z.literal(1),
   /** Program of Temporal's CLI, whose development server then runs instead of the packaged one. */
   temporalPath: z.string().optional(),
-  /** The SQLite file. */
+  /** The SQLite file, unless `postgresql` is set. Generated files go beside it. */
   databasePath: z.string(),
+  /** This machine's PostgreSQL. The server runs here only while that is the primary. */
+  postgresql: z.strictObject({
+    /** Folder of its socket. */
+    socketDir: z.string(),
+    /** Its port. */
+    port,
+    /** Port at which the other control machines reach the server. */
+    relayPort: port,
+    /** Folder of `control-machines.json`. */
+    machineListDir: z.string(),
+  }).optional(),
   /** Created if it is missing. */
   namespace: z.string(),
   /** Port of the frontend, on loopback. */
@@ -47,5 +58,6 @@ export const embeddedConfig = z.strictObject({
 }).refine((config) => config.temporalPath !== undefined
   || (config.port >= frontendPortRange.min && config.port <= frontendPortRange.max), {
   path: ['port'], message: `a port from ${frontendPortRange.min} to ${frontendPortRange.max}`,
-});
+}).refine((config) => config.temporalPath === undefined || config.postgresql === undefined,
+  { path: ['temporalPath'], message: 'no value, because the development server uses SQLite' });
 export type EmbeddedConfig = z.infer<typeof embeddedConfig>;

@@ -19,17 +19,39 @@ export const serverPorts = (frontendPort: number): number[] =>
 /** As durable as the default rollback journal, with one sync for each commit instead of three. */
 export const sqlitePragmas = { journal_mode: 'WAL', synchronous: 'FULL' };
 
+export const postgresqlPlugin = 'postgres12_pgx';
+export const temporalRole = 'temporal';
+/** By the names of their schemas. */
+export const temporalDatabases = { temporal: 'temporal', visibility: 'temporal_visibility' };
+
+const sqlitePersistence = ({ databasePath }: EmbeddedConfig): object => ({
+  defaultStore: 'sqlite', visibilityStore: 'sqlite', numHistoryShards: 1,
+  datastores: { sqlite: { sql: {
+    pluginName: 'sqlite', connectAddr: loopback, connectProtocol: 'tcp',
+    // It becomes the path of a URI. With the mode `rw`, a missing file is an error.
+    databaseName: databasePath.replaceAll(/[%?#]/g, encodeURIComponent),
+    connectAttributes: { mode: 'rw', ...sqlitePragmas },
+  } } },
+});
+
+const postgresqlPersistence = (
+  { socketDir, port }: NonNullable<EmbeddedConfig['postgresql']>,
+): object => ({
+  // The number of shards is fixed at the first start, and each is loaded again in a failover.
+  defaultStore: 'temporal', visibilityStore: 'visibility', numHistoryShards: 32,
+  datastores: Object.fromEntries(Object.entries(temporalDatabases).map(([store, databaseName]) =>
+    [store, { sql: {
+      pluginName: postgresqlPlugin, databaseName, user: temporalRole, connectProtocol: 'tcp',
+      // The attribute replaces the address. Each of the four services has its own pools.
+      connectAddr: `${loopback}:${port}`, connectAttributes: { host: socketDir },
+      maxConns: 16, maxIdleConns: 4, maxConnLifetime: '1h',
+    } }])),
+});
+
 export const serverSettings = (config: EmbeddedConfig, dynamicConfigPath: string): object => ({
   log: { stdout: true, level: 'error' },
-  persistence: {
-    defaultStore: 'sqlite', visibilityStore: 'sqlite', numHistoryShards: 1,
-    datastores: { sqlite: { sql: {
-      pluginName: 'sqlite', connectAddr: loopback, connectProtocol: 'tcp',
-      // It becomes the path of a URI. With the mode `rw`, a missing file is an error.
-      databaseName: config.databasePath.replaceAll(/[%?#]/g, encodeURIComponent),
-      connectAttributes: { mode: 'rw', ...sqlitePragmas },
-    } } },
-  },
+  persistence: config.postgresql === undefined
+    ? sqlitePersistence(config) : postgresqlPersistence(config.postgresql),
   global: { membership: { maxJoinDuration: '30s', broadcastAddress: loopback } },
   services: Object.fromEntries(servicesAt(config.port)
     .map(({ name, ...ports }) => [name, { rpc: { ...ports, bindOnIP: loopback } }])),

@@ -63,7 +63,7 @@ async function serverCommand(config: EmbeddedConfig): Promise<[string, string[]]
     throw new CodedError('host/program-missing', `${temporalFolder} lacks Temporal's server. `
       + 'Install the package again; in a checkout, `npm run package` builds it');
   }
-  await prepareDatabase(databasePath);
+  if (config.postgresql === undefined) await prepareDatabase(databasePath);
   const dynamic = await generate(config, 'dynamic', dynamicSettings(config));
   const path = await generate(config, 'server', serverSettings(config, dynamic));
   // The TLS front authorises every client that is not on this machine.

@@ -61,6 +61,16 @@ export class FastTier {
     }
   }
 
+  /** For a program: removes the machines after `use`, and also when it is interrupted. */
+  static async during<Result>(
+    options: FastTierOptions, use: (tier: FastTier) => Promise<Result>,
+  ): Promise<Result> {
+    const tier = await FastTier.raise(options);
+    const leave = (): void => void tier.lower().finally(() => process.exit(130));
+    process.once('SIGINT', leave).once('SIGTERM', leave);
+    return use(tier).finally(() => tier.lower());
+  }
+
   /** The first, second, … machine. */
   machine(number: number): Machine {
     const machine = this.machines[number - 1];

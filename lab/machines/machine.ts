@@ -155,6 +155,24 @@ export class Machine {
     await this.#untilOff();
   }
 
+  /** Drops all its IP traffic with other machines, until `reconnect` or the next boot. */
+  async disconnect(): Promise<void> {
+    await runCommand(['ip', 'netns', 'exec', this.namespace, 'nft', `table inet disconnected {
+      chain in { type filter hook input priority 0; iif != lo drop; };
+      chain out { type filter hook output priority 0; oif != lo drop; }; }`]);
+  }
+
+  async reconnect(): Promise<void> {
+    await runCommand(
+      ['ip', 'netns', 'exec', this.namespace, 'nft', 'delete table inet disconnected']);
+  }
+
+  /** A power cut as other machines see it: the shared kernel would close its connections. */
+  async vanish(): Promise<void> {
+    await this.disconnect();
+    await this.cutPower();
+  }
+
   async #untilOff(): Promise<void> {
     if (await pollUntil(() => !this.isOn, { timeoutMs: commandMsMax }) !== null) return;
     throw new CodedError('internal', `${this.name} is still on after ${commandMsMax} ms`);

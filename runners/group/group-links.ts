@@ -82,6 +82,7 @@ export class GroupLinks {
   /** By the number of the peer: one each, so that none can fill this member's memory. */
   private readonly incoming = new Map<number, TLSSocket>();
   private readonly timers = new Set<NodeJS.Timeout>();
+  private peers: readonly Peer[] = [];
   private server: TlsServer | null = null;
   private isClosed = false;
 
@@ -95,16 +96,29 @@ export class GroupLinks {
     const links = new GroupLinks(options);
     const { listen, role, tls, revoked, logger, peers } = options;
     links.server = await serveTls({
-      ...listen, tls, revoked, logger, expected: peers.map(({ name }) => ({ role, name })),
+      ...listen, tls, revoked, logger,
+      get expected() { return links.peers.map(({ name }) => ({ role, name })); },
       serve: (socket, identity) => links.accept(socket, identity),
     });
-    for (const peer of peers) void links.connect(peer, 0);
+    links.setPeers(peers);
     return links;
   }
 
+  /** Connects to new peers and drops those that have gone. A peer's id never gets another place. */
+  setPeers(peers: readonly Peer[]): void {
+    const kept = this.peers.filter(({ id }) => peers.some((one) => one.id === id));
+    const added = peers.filter(({ id }) => !kept.some((one) => one.id === id));
+    for (const { id } of this.peers.filter((one) => !kept.includes(one))) {
+      this.outgoing.get(id)?.socket.destroy();
+      this.incoming.get(id)?.destroy();
+    }
+    this.peers = [...kept, ...added];
+    for (const peer of added) void this.connect(peer, 0);
+  }
+
   private accept(socket: TLSSocket, { name }: Identity): void {
-    const { peers, logger, onFrame, revoked, isWary = false } = this.options;
-    const peer = peers.find((one) => one.name === name);
+    const { logger, onFrame, revoked, isWary = false } = this.options;
+    const peer = this.peers.find((one) => one.name === name);
     if (peer === undefined) return void socket.destroy();
     const { id } = peer;
     this.incoming.get(id)?.destroy();
@@ -144,7 +158,7 @@ export class GroupLinks {
         host, port, material: tls, revoked, timeoutMs: connectTimeoutMs,
         expected: [{ role, name: peer.name }],
       });
-      if (this.isClosed) return void socket.destroy();
+      if (this.isClosed || !this.peers.includes(peer)) return void socket.destroy();
       socket.setNoDelay(true);
       socket.setKeepAlive(true, keepAliveAfterMs);
       endWhenRevoked({ socket, revoked });
@@ -168,7 +182,7 @@ export class GroupLinks {
   }
 
   private connectLater(peer: Peer, attempt: number): void {
-    if (this.isClosed) return;
+    if (this.isClosed || !this.peers.includes(peer)) return;
     const timer = setTimeout(() => {
       this.timers.delete(timer);
       void this.connect(peer, attempt);

@@ -4,6 +4,7 @@
  */
 import type { Logger } from 'pino';
 import { CodedError } from '../../contracts/failures.ts';
+import type { LedgerConfig } from '../config.ts';
 import type { LedgerForm } from '../group/ledger-log/backup.ts';
 import { encodeCheckpoint } from '../group/ledger-log/log-format.ts';
 import type { LogStorage } from '../group/ledger-log/log-storage.ts';
@@ -12,7 +13,8 @@ import { GroupDisk, readGroup } from '../group/group-disk.ts';
 import { RaftLoop, placeIn } from '../group/raft/loop.ts';
 import { RaftMember } from '../group/raft/member.ts';
 import { applyEntry, stateOf } from './ledger-group.ts';
-import type { GroupConfig } from './served-ledger.ts';
+
+export type GroupConfig = NonNullable<LedgerConfig['group']>;
 
 /** What this member knows to be decided: the newest decisions may have reached others only. */
 async function read(storage: LogStorage, config: GroupConfig): Promise<StoredState> {

@@ -12,14 +12,14 @@ import { LedgerCore, systemMoment } from './core.ts';
 import type { DeciderOptions } from './core.ts';
 import type { DecisionLog } from './decision-log.ts';
 import { LedgerGroup } from './ledger-group.ts';
+import { beginListedGroup, membersOf } from './listed-members.ts';
+import type { GroupConfig } from './member-form.ts';
 import { announceEveryMs, formatAnnouncement, MemberFormats } from './records/member-formats.ts';
 import { serveLedger } from './server.ts';
 import type { LedgerServer } from './server.ts';
 import { SiteLease } from './site-lease.ts';
 import { SiteMigrations } from './site-migrations.ts';
 import { Standbys } from './standby.ts';
-
-export type GroupConfig = NonNullable<LedgerConfig['group']>;
 
 export interface ServedLedgerOptions {
   readonly config: LedgerConfig;
@@ -109,12 +109,14 @@ export async function serveMember(
   options: ServedLedgerOptions, group: GroupConfig,
 ): Promise<ServedLedger> {
   const { config, storage, revoked, logger, onBroken } = options;
+  await beginListedGroup(storage, group, logger);
   await refuseOthersLog(storage, 'segment-');
   const disk = await GroupDisk.open({ storage, logger, onBroken });
   const formats = new MemberFormats(group.id);
-  const peers = group.members.filter(({ id }) => id !== group.id);
+  let known = membersOf(group);
+  const peers = () => known.filter(({ id }) => id !== group.id);
   const links = await GroupLinks.open({
-    peers, listen: group.listen,
+    peers: peers(), listen: group.listen,
     role: 'ledger', tls: config.tls, revoked, logger, sharesRevocations: true,
     onFrame: (frame, from) => formats.take(frame, from) || loop.receive(frame),
   });
@@ -138,7 +140,7 @@ export async function serveMember(
     deciding = null;
   };
   const member = new LedgerGroup({
-    ...placeIn(group), loop, known: group.members, logger,
+    ...placeIn(group), loop, logger, get known() { return known; },
     now: systemMoment, isDiskFull: () => disk.isFull,
     onLead: (log) => change(() => lead(log)), onFollow: () => change(follow),
   });
@@ -147,7 +149,13 @@ export async function serveMember(
       + '`group.founders` stays as it was when the group began');
   }
   const announcing = setInterval(() => {
-    for (const { id } of peers) links.send(id, formatAnnouncement);
+    try {
+      known = membersOf(group);
+    } catch (error) {
+      logger.warn({ reason: (error as Error).message }, 'the members stay as they were');
+    }
+    links.setPeers(peers());
+    for (const { id } of peers()) links.send(id, formatAnnouncement);
   }, announceEveryMs);
   logger.info({ member: group.id, index: member.index }, 'member of a group');
   return {

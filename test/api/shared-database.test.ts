@@ -88,7 +88,7 @@ it('imports all or nothing, and drops the rows of an archived segment', async ()
   await first.append('i');
   expect(await sql(`TABLE ${user}.audit_leaves`)).toHaveLength(6);
   const joined = await open(databasePath);
-  expect(await joined.actions()).toEqual([...'defghi']);
+  expect(await joined.actions()).toEqual('defghi'.split(''));
   expect(await verifyAudit(joined.dir, archive)).toMatchObject({ first: 3, size: 9 });
 });
 
@@ -167,7 +167,7 @@ it('gives a backup the records of other servers, or a warning', async () => {
   const { databasePath, shutOut } = await postgres.addUser();
   const [here, layout] = [await open(databasePath, folder(), { appendMsMax: 100 }), { ...layoutOf('/unused'), etc: folder() }];
   put(configPath(layout, 'api'), { stateDir: here.stateDir, databasePath });
-  for (const name of ['a.bundle', 'control-machines.json', 'database.json', 'database/x', 'database-secrets.json', 'api/database-access.json']) {
+  for (const name of ['a.bundle', 'tls/control-machines.json', 'database.json', 'database/x', 'database-secrets.json', 'api/database-access.json']) {
     put(join(layout.etc, name), {});
   }
   await (await open(databasePath)).append('ab');

@@ -9,7 +9,7 @@ import type { LedgerEvent } from '../../contracts/ownership.ts';
 import { defaultRetention } from '../../contracts/recovery/repository.ts';
 import { credentialsDir, materialOf, writeConfig } from '../../infra/cluster/config-files.ts';
 import { layoutOf } from '../../infra/cluster/machine.ts';
-import { joinHost as joinMachine } from '../../infra/cluster/setup.ts';
+import { joinHost as joinMachine } from '../../infra/cluster/join.ts';
 import { enrolHost, fetchAuthority, joinCluster, renewCertificate } from '../../lib/pki/authority-client.ts';
 import { serveAuthority } from '../../lib/pki/authority-endpoint.ts';
 import { issueCertificate, rotateCertificate } from '../../lib/pki/certificates.ts';

@@ -9,15 +9,15 @@ import { cacheDirectory } from '../../lib/installation.ts';
 import { releasedDeb } from './released-package.ts';
 
 /** Forms a cluster of 0.2.0 on bare machines. Returns the path of this build's package on them. */
-export async function formReleasedCluster(tier: FastTier): Promise<string> {
+export async function formReleasedCluster(tier: FastTier, machines = tier.machines): Promise<string> {
   const cached = join(cacheDirectory, 'bin/temporal');
   copyFileSync(existsSync(cached) ? cached : findProgram('temporal')!, tier.machine(1).path('/usr/local/bin/temporal'));
   copyFileSync(await releasedDeb(), join(tier.media, 'released.deb'));
   const deb = `/media/${basename(buildCheckoutDeb(tier.media))}`;
   // That package's directory for guest memory otherwise appears only at the next boot.
-  await Promise.all(tier.machines.map((machine) => machine.run('dpkg --install /media/released.deb; systemd-tmpfiles --create')));
+  await Promise.all(machines.map((machine) => machine.run('dpkg --install /media/released.deb; systemd-tmpfiles --create')));
   await tier.machine(1).run('novacron init --bridge br-vm');
-  for (const machine of tier.machines.slice(1)) await tier.join(machine, '--bridge br-vm');
+  for (const machine of machines.slice(1)) await tier.join(machine, '--bridge br-vm');
   return deb;
 }
 

@@ -15,9 +15,11 @@ const depthMax = 8;
 /** Locks, and files that are being written. */
 const transient = /^lock(\.\d+\..*)?$|\.lock$|\.[0-9a-f]{12}\.new$/;
 /** What belongs to the present control machines and their database. A restore makes new ones. */
-const madeAnew = [
-  /\.bundle$/, /\/control-machines\.json$/, /^etc\/database(\/|(-secrets)?\.json$)/,
+const replacedByRestore = [
+  /\.bundle$/, /^etc\/database(\/|(-secrets)?\.json$)/,
   /^etc\/.+\/database-access\.json$/,
+  // The list's main copy tells a restore which machines to dismiss.
+  /(?<!^etc)\/control-machines\.json$/,
 ];
 /** Configuration files that may name a policy, a secret or a certificate anywhere. */
 export const referringConfigs = ['api', 'api-operator', 'control'] as const;
@@ -69,6 +71,6 @@ function filesOutside(layout: Layout, origins: readonly string[]): Member[] {
 export const membersOf = (layout: Layout, origins: Record<string, string>): Member[] => [
   ...Object.entries(origins).flatMap(([name, path]) => filesBelow(path, name))
     .filter(({ name }) => name !== `etc/${clusterKeyName}` && !name.endsWith(`/${followedMark}`)
-      && !madeAnew.some((pattern) => pattern.test(name))),
+      && !replacedByRestore.some((pattern) => pattern.test(name))),
   ...filesOutside(layout, Object.values(origins)),
 ];

@@ -16,7 +16,7 @@ import { controlTaskQueue } from '../../../contracts/identity.ts';
 import { describeRun } from '../../../contracts/run-description.ts';
 
 const { Schedule } = proto.temporal.api.schedule.v1;
-const endlessTypes = ['groupPoints', keepStandbyType];
+export const endlessTypes: readonly string[] = ['groupPoints', keepStandbyType];
 
 const definitionsSchema = z.object({
   /** Differs in every Temporal. */
@@ -35,10 +35,13 @@ const unless = (status: number) => (error: unknown): null => {
 const namespaceIdOf = async ({ workflowService, options: { namespace } }: Client) =>
   (await workflowService.describeNamespace({ namespace })).namespaceInfo?.id ?? '';
 
-async function readSchedules(client: Client): Promise<Definitions['schedules']> {
+/** An outside Temporal may have other programs' schedules. */
+type Scope = 'own' | 'all';
+
+async function readSchedules(client: Client, scope: Scope): Promise<Definitions['schedules']> {
   const schedules: Definitions['schedules'] = [];
   for await (const { scheduleId, action } of client.schedule.list()) {
-    if (actionOfWorkflow(action?.workflowType) === undefined) continue;
+    if (scope === 'own' && actionOfWorkflow(action?.workflowType) === undefined) continue;
     const found = await client.workflowService
       .describeSchedule({ namespace: client.options.namespace, scheduleId })
       .catch(unless(grpcStatus.notFound));
@@ -62,7 +65,7 @@ async function settingsOf(client: Client, workflowId: string): Promise<unknown> 
   return { ...input as object, carried: undefined };
 }
 
-export async function readDefinitions(client: Client): Promise<Definitions> {
+export async function readDefinitions(client: Client, scope: Scope = 'own'): Promise<Definitions> {
   const workflows: Definitions['workflows'] = [];
   for (const type of endlessTypes) {
     const query = `WorkflowType = '${type}' AND ExecutionStatus = 'Running'`;
@@ -71,7 +74,7 @@ export async function readDefinitions(client: Client): Promise<Definitions> {
     }
   }
   const namespaceId = await namespaceIdOf(client);
-  return { namespaceId, schedules: await readSchedules(client), workflows };
+  return { namespaceId, schedules: await readSchedules(client, scope), workflows };
 }
 
 /** Creates what is missing. A Temporal that has survived knows better, and is left alone. */

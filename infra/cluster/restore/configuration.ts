@@ -3,35 +3,20 @@ import { cpSync, existsSync, statSync } from 'node:fs';
 import { basename, dirname, join, relative } from 'node:path';
 import { modelsFolder } from '../../../client/forecast/models-folder.ts';
 import { readInputFile } from '../../../lib/input-file.ts';
-import type { Manifest } from '../backup/archive.ts';
 import { filesBelow, isWithin, namedPaths, referringConfigs } from '../backup/contents.ts';
-import { credentialsDir, databasePathOf, materialOf, rolesOf } from '../config-files.ts';
+import {
+  credentialsDir, databaseKeys, databasePathOf, materialOf, rolesOf,
+} from '../config-files.ts';
 import { editConfig, editsBetween } from '../edit-config.ts';
-import { configPath } from '../machine.ts';
 import type { Layout, Machine } from '../machine.ts';
 import { relocated } from './relocation.ts';
 import type { Relocation } from './relocation.ts';
 import { controlConfigs } from './set-aside.ts';
-
-export interface Unpacked {
-  readonly dir: string;
-  readonly manifest: Manifest;
-  /** The machine that took the backup. */
-  readonly lost: Machine;
-}
+import type { Unpacked } from './unpacked.ts';
 
 /** These describe the lost machine itself. */
-const ownFiles = /^(tls\/|(machine|host|renewal|restore|upgrade|site|volume)\.json$)/;
-
-/** Where the backup's directories are now. State always goes to the default places. */
-export function movedDirectories({ origins }: Manifest, layout: Layout): Map<string, string> {
-  const places: Record<string, string> = {
-    etc: layout.etc, authority: layout.state('authority'), api: layout.state('api'),
-    drills: join(layout.state('control'), 'drills'), clouds: join(layout.etc, 'clouds'),
-  };
-  return new Map(Object.entries(places).flatMap(([name, path]) =>
-    (origins[name] === undefined ? [] : [[origins[name], path] as const])));
-}
+const ownFiles =
+  /^(tls\/|(machine|host|renewal|restore|upgrade|promotion|control-machines|site|volume)\.json$)/;
 
 const copyIfMissing = (from: string, to: string): void => {
   if (existsSync(from)) cpSync(from, to, { recursive: true, force: false });
@@ -80,8 +65,10 @@ export async function placeConfiguration(
     const paths = new Map([...relocation.paths,
       ...referring === undefined ? [] : placeNamedFiles(unpacked, layout, referring)]);
     const old = readInputFile(path) as Record<string, unknown>;
-    const next =
-      { ...relocated({ ...relocation, paths }, old), ...ownKeys(machine, temporalPath)(name) };
+    const next = {
+      ...relocated({ ...relocation, paths }, old), ...ownKeys(machine, temporalPath)(name),
+      ...lost.founder?.database && databaseKeys(machine)[name],
+    };
     await editConfig(path, editsBetween(old, next));
   }
   // Each service gets a new key and certificate, for this machine's name and address.
@@ -95,6 +82,3 @@ export async function placeConfiguration(
   copyIfMissing(join(dir, 'clouds'), join(layout.etc, 'clouds'));
   copyIfMissing(join(dir, 'models'), modelsFolder(process.env));
 }
-
-export const savedConfigPath = (dir: string, name: string): string =>
-  configPath({ etc: join(dir, 'etc') }, name);

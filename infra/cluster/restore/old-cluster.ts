@@ -7,16 +7,20 @@ import { HostCopies, keepsCopies } from '../../../client/host-status/backup-copi
 import type { Caller } from '../../../client/host-status/backup-copies.ts';
 import { hostsAtOnce } from '../../../client/host-status/direct-reads.ts';
 import { CodedError } from '../../../contracts/failures.ts';
+import { identityUri, type Identity } from '../../../contracts/identity.ts';
 import { ledgerField, pathField, tlsField } from '../../../contracts/input/fields.ts';
+import type { ControlMachines } from '../../../contracts/ledger/control-machines.ts';
 import type { HostFacts } from '../../../contracts/runner.ts';
+import { readMachineList } from '../../../lib/control-plane/machine-list.ts';
 import { readConfigFile } from '../../../lib/input-file.ts';
+import { listCertificates } from '../../../lib/pki/certificates.ts';
 import { fileIfLost } from '../../../lib/pki/record-gaps.ts';
 import {
-  mergeRevocations, openRevocationList, packRevocations,
+  mergeRevocations, openRevocationList, packRevocations, revokeCertificates,
 } from '../../../lib/pki/revocation.ts';
 import { connectTls } from '../../../lib/pki/tls.ts';
 import type { ClusterSettings } from '../../../lib/rpc/authority-wire.ts';
-import { addressText, credentialsDir } from '../config-files.ts';
+import { addressText, credentialsDir, founderRoles } from '../config-files.ts';
 import { configPath } from '../machine.ts';
 import type { Layout } from '../machine.ts';
 
@@ -45,7 +49,31 @@ export async function requireOwnLedgerGone(layout: Layout, unlessAt?: string): P
   const schema = z.object({ ledger: ledgerField, tls: tlsField, revokedPath: pathField });
   const { ledger, ...caller } = readConfigFile({ path, schema });
   if (ledger.address === unlessAt) return;
-  if (existsSync(caller.revokedPath)) await requireLedgerGone(caller, ledger);
+  const listed = withListed(ledger, readMachineList(layout.etc));
+  if (existsSync(caller.revokedPath)) await requireLedgerGone(caller, listed);
+}
+
+/** Any control machine may lead the ledger. */
+export const withListed = (
+  ledger: ClusterSettings['ledger'], list: ControlMachines | null,
+): ClusterSettings['ledger'] => ({ ...ledger, others: [...ledger.others,
+  ...(list?.machines ?? []).filter(({ address }) => address !== ledger.address)
+    .map(({ address }) => ({ address, port: ledger.port }))] });
+
+/** The identities that a control machine has under its own name, beside that of its host. */
+export const controlIdentitiesOf = (name: string): Identity[] => founderRoles
+  .flatMap((role) => (role === 'host' || role === 'api' ? [] : [{ role, name }]));
+
+/** Revokes all certificates of those identities that have any. */
+export async function revokeIssued(
+  dir: string, identities: readonly Identity[], reason: string,
+): Promise<void> {
+  const issued =
+    new Set((await listCertificates(dir)).map(({ identity }) => identityUri(identity)));
+  for (const { role, name } of identities.filter((one) => issued.delete(identityUri(one)))) {
+    const of = { identity: `${role}/${name}` };
+    await revokeCertificates({ dir, of, reason, nowMs: Date.now() });
+  }
 }
 
 /** The revocation lists of this machine, packed. They may be another cluster's. */

@@ -2,18 +2,18 @@
  * The steps that `init --restore` and `init --adopt` share. Everything is prepared and checked in a
  * private directory first. restore.json then records the progress, so that a repeat completes it.
  */
-import { cpSync, existsSync, mkdirSync, readdirSync } from 'node:fs';
+import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { z } from 'zod';
 import { CodedError } from '../../../contracts/failures.ts';
 import { publicFileMode, removeFile, writeFileAtomically } from '../../../lib/atomic-file.ts';
 import { lacksAddress } from '../../../lib/boot-wait.ts';
-import { giveToDirectoryOwner } from '../../../lib/directory-owner.ts';
 import { readConfigFile } from '../../../lib/input-file.ts';
 import { runLedgerProgram } from '../backup/ledger-files.ts';
 import { localStore } from '../backup/settings.ts';
 import { withWorkspace } from '../backup/workspace.ts';
 import { credentialsDir, materialOf } from '../config-files.ts';
+import { forgetMachineList } from '../control/machine-list.ts';
 import { chooseHost, detectAddress, requireHostAddress, run } from '../detect.ts';
 import { editConfig } from '../edit-config.ts';
 import { asConfigured } from '../host-changes.ts';
@@ -35,6 +35,8 @@ const findings = z.object({
   hosts: z.array(z.string()), heardHosts: z.array(z.string()),
   /** Whether the hosts must be told another address. */
   hasMoved: z.boolean(),
+  /** The other control machines, and the highest id in their list; 0 without a list. */
+  controlMachines: z.array(z.string()).default([]), lastControlId: z.int().default(0),
 });
 export type Findings = z.infer<typeof findings>;
 
@@ -101,19 +103,6 @@ export async function prepareLedger(
   return path;
 }
 
-/** Copies a prepared directory, if there is one, to `below` in a service's state, durably. */
-export async function placeState(
-  layout: Layout, part: Parameters<Layout['state']>[0], from: string, below = '.',
-): Promise<void> {
-  if (!existsSync(from)) return;
-  const dir = layout.state(part);
-  // Other services read the authority's revocation list.
-  mkdirSync(dir, { recursive: true, mode: part === 'authority' ? 0o755 : 0o700 });
-  cpSync(from, join(dir, below), { recursive: true });
-  await giveToDirectoryOwner(dir);
-  await run('sync', '--file-system', dir);
-}
-
 function readProgress(layout: Layout): Progress | null {
   const path = restorePath(layout);
   return existsSync(path) ? readConfigFile({ path, schema: progress }) : null;
@@ -140,6 +129,7 @@ async function replace(
   });
   await writeMachine(machine);
   await aside.controlPlane();
+  await forgetMachineList(layout);
   if (prepared.isForeignHost) await aside.move('etc', [credentialsDir(layout, 'host')]);
   await localStore(layout).removeNote();
   await prepared.place(aside);

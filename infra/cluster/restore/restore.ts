@@ -1,47 +1,53 @@
 /** `novacron init --restore`: makes this machine the first machine of the cluster in a backup. */
-import { chmodSync, existsSync, mkdirSync, rmSync, statSync } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { existsSync, statSync } from 'node:fs';
+import { join } from 'node:path';
 import { z } from 'zod';
 import { ApiCaller } from '../../../client/api/api-caller.ts';
 import type { Caller } from '../../../client/host-status/backup-copies.ts';
 import type { ApiToken } from '../../../contracts/api/access.ts';
 import { CodedError } from '../../../contracts/failures.ts';
-import { hostName, identityUri } from '../../../contracts/identity.ts';
+import { hostName, type Identity } from '../../../contracts/identity.ts';
 import { ledgerField } from '../../../contracts/input/fields.ts';
+import type { ControlMachines } from '../../../contracts/ledger/control-machines.ts';
 import type { RestoreView } from '../../../contracts/ledger/restore.ts';
 import type { HostFacts } from '../../../contracts/runner.ts';
 import { parseBackupName } from '../../../contracts/status/cluster-backup.ts';
 import { BackupStore } from '../../../lib/cluster-backup/store.ts';
+import { readMachineList } from '../../../lib/control-plane/machine-list.ts';
 import { readConfigFile } from '../../../lib/input-file.ts';
 import { version } from '../../../lib/installation.ts';
 import { endpointIdentity } from '../../../lib/pki/authority-endpoint.ts';
-import {
-  issueCertificate, issuedPath, listCertificates, openAuthority,
-} from '../../../lib/pki/certificates.ts';
+import { openAuthority } from '../../../lib/pki/certificates.ts';
 import { addGap } from '../../../lib/pki/record-gaps.ts';
-import { mergeRevocations, revokeCertificates } from '../../../lib/pki/revocation.ts';
+import { mergeRevocations } from '../../../lib/pki/revocation.ts';
 import { compareReleases } from '../../../lib/releases.ts';
 import { readBackupFile } from '../backup/archive.ts';
 import type { Manifest } from '../backup/archive.ts';
-import { clusterKeyPath, readClusterKey, writeClusterKey } from '../backup/cluster-key.ts';
+import { readClusterKey } from '../backup/cluster-key.ts';
 import { restoreDefinitions } from '../backup/definitions.ts';
 import { runLedgerProgram } from '../backup/ledger-files.ts';
 import { operatorBackend } from '../backup/take.ts';
 import { credentialsDir, identityOf, rolesOf } from '../config-files.ts';
-import { layoutOf, machineRecord } from '../machine.ts';
+import { storeMachineList } from '../control/machine-list.ts';
+import { changeList, emptyList, withMachine } from '../control/members.ts';
+import { settleDatabase } from '../database/programs.ts';
 import type { Layout, Machine } from '../machine.ts';
 import { begin, checkControlPlane } from '../setup.ts';
 import type { InitFlags } from '../setup.ts';
 import { developmentServerFor } from '../temporal-setup.ts';
+import { askLedger } from '../upgrade/clients.ts';
 import { checkWebFlags } from '../web-access.ts';
-import { movedDirectories, placeConfiguration, savedConfigPath } from './configuration.ts';
-import type { Unpacked } from './configuration.ts';
+import { placeConfiguration } from './configuration.ts';
 import {
-  learnFromHosts, ownRevocations, requireLedgerGone, requireOwnLedgerGone,
+  controlIdentitiesOf, learnFromHosts, ownRevocations, requireLedgerGone, requireOwnLedgerGone,
+  revokeIssued, withListed,
 } from './old-cluster.ts';
-import { hostChoices, ownVms, placeState, prepareLedger, rebuild } from './rebuild.ts';
+import { hostChoices, ownVms, prepareLedger, rebuild } from './rebuild.ts';
 import type { Findings, Prepared, Rebuilt, Report } from './rebuild.ts';
-import { relocated } from './relocation.ts';
+import {
+  placeClusterKey, placeState, savedConfigPath, successorOf, temporaryCaller, unpack,
+} from './unpacked.ts';
+import type { Unpacked } from './unpacked.ts';
 
 export interface Restored extends Rebuilt {
   readonly path: string;
@@ -57,6 +63,9 @@ interface Restoring extends ReturnType<typeof begin> {
   readonly key: Buffer;
   readonly report: Report;
 }
+
+/** Machines may have joined since the backup, and hosts take only a list with a higher id. */
+const skippedIdCount = 100;
 
 const invalid = (detail: string): CodedError => new CodedError('input/invalid', detail);
 
@@ -74,24 +83,6 @@ export async function chooseBackup(path: string): Promise<string> {
       newest.slice(0, 10).join(', ')}`);
 }
 
-async function unpack({ path, key }: Restoring, dir: string): Promise<Unpacked> {
-  const manifest = await readBackupFile(path, key, dir);
-  const etc = manifest.origins['etc'] ?? '';
-  const layout = layoutOf(etc === layoutOf(null).etc ? null : dirname(etc));
-  const record = readConfigFile({ path: savedConfigPath(dir, 'machine'), schema: machineRecord });
-  return { dir, manifest, lost: { ...record, layout } };
-}
-
-/** A short-lived operator's certificate that the authority keeps no record of. */
-async function temporaryCaller(dir: string, outDir: string): Promise<Caller> {
-  const issued = await issueCertificate({
-    dir, outDir, identity: { role: 'operator', name: 'restore' }, addresses: [],
-    nowMs: Date.now(), validMs: 600_000,
-  });
-  rmSync(issuedPath(dir, issued));
-  return { tls: issued, revokedPath: join(dir, 'revoked.json') };
-}
-
 /** Whether this machine has a host's credentials, and they are not from the backup's authority. */
 async function isForeignHost(layout: Layout, { cluster }: Manifest): Promise<boolean> {
   const dir = credentialsDir(layout, 'host');
@@ -106,30 +97,39 @@ async function isForeignHost(layout: Layout, { cluster }: Manifest): Promise<boo
 const withMembers =
   z.object({ group: z.object({ members: z.array(z.object({ name: z.string() })) }).nullish() });
 
+/** The control machines that the backup or this machine knows of; null if there was no list. */
+function formerMachines(
+  layout: Layout, { dir }: Unpacked, isForeign: boolean,
+): ControlMachines | null {
+  const lists = [join(dir, 'etc'), ...isForeign ? [] : [layout.etc]]
+    .flatMap((folder) => readMachineList(folder) ?? []);
+  const machines = new Map(lists.flatMap((list) => list.machines).map((one) => [one.name, one]));
+  return lists.length === 0 ? null : {
+    version: 1, lastId: Math.max(...lists.map(({ lastId }) => lastId)),
+    machines: [...machines.values()],
+  };
+}
+
 /** If the lost machine comes back, no host may take its ledger's word, or take it for a host. */
-async function revokeLostMachine(
-  dir: string, { dir: scratch, lost: { founder, host: { name } } }: Omit<Unpacked, 'manifest'>,
-): Promise<void> {
+function lostIdentities({ dir: scratch, lost: { founder, host: { name } } }: Unpacked): Identity[] {
   // The other members of its ledger could form a majority beside the restored one.
   const { group } =
     readConfigFile({ path: savedConfigPath(scratch, 'ledger'), schema: withMembers });
   const members = group?.members.map((one) => ({ role: 'ledger', name: one.name } as const));
-  const issued =
-    new Set((await listCertificates(dir)).map(({ identity }) => identityUri(identity)));
-  const held = [endpointIdentity, ...rolesOf(founder).map((role) => identityOf({ role, name }))];
-  for (const one of [...held, ...members ?? []].filter((own) => issued.delete(identityUri(own)))) {
-    await revokeCertificates({
-      dir, of: { identity: `${one.role}/${one.name}` }, nowMs: Date.now(),
-      reason: 'its machine was replaced by a restore',
-    });
-  }
+  const held = rolesOf(founder).map((role) => identityOf({ role, name }));
+  return [endpointIdentity, ...held, ...members ?? []];
 }
 
 /** Brings the unpacked authority up to date, and restores the ledger beside it. */
 async function catchUp(
-  { layout, known, report }: Restoring, { dir: scratch, manifest, lost }: Unpacked,
-  machine: Machine, caller: Caller,
+  { layout, known, report }: Restoring, unpacked: Unpacked, machine: Machine,
+  { caller, former }: { readonly caller: Caller; readonly former: ControlMachines | null },
 ): Promise<Findings> {
+  const { dir: scratch, manifest, lost } = unpacked;
+  const names = former?.machines.map(({ name }) => name) ?? [];
+  // Of several control machines, the one that took the backup may well live on as a host.
+  const isOneOfSeveral = names.length > 1;
+  const lostHost = isOneOfSeveral || lost.host.name === machine.host.name ? null : lost.host.name;
   const dir = join(scratch, 'authority');
   const config =
     await prepareLedger(layout, scratch, '--from', join(scratch, 'state/ledger'), '--rolled-back');
@@ -137,7 +137,7 @@ async function catchUp(
     { hosts: readonly { facts: HostFacts; removedAtMs?: number }[] };
   const hosts = state.hosts.filter(({ removedAtMs }) => removedAtMs === undefined)
     .map(({ facts }) => facts)
-    .filter(({ name }) => name !== lost.host.name && name !== machine.host.name);
+    .filter(({ name }) => name !== lostHost && name !== machine.host.name);
   await addGap(dir, { fromMs: manifest.takenAtMs, untilMs: Date.now() });
   if (hosts.length > 0) report('asking the hosts for revocations since the backup');
   const heardHosts = await learnFromHosts(dir, caller, hosts);
@@ -145,50 +145,54 @@ async function catchUp(
     // Another cluster's list is refused.
     await mergeRevocations({ dir, packed, nowMs: Date.now() }).catch(() => undefined);
   }
-  const hasMoved = machine.host.address !== lost.host.address;
+  const hasMoved = ![lost.host, ...former?.machines ?? []]
+    .some(({ address }) => address === machine.host.address);
   const hasOwnKey = known?.host.name === lost.host.name
     && (await openAuthority(credentialsDir(layout, 'host')).catch(() => null))?.fingerprint
       === manifest.cluster;
+  const revoke = (identities: readonly Identity[]): Promise<void> =>
+    revokeIssued(dir, identities, 'its machine was replaced by a restore');
   // A newer list would replace those of the hosts, unless they have given theirs or will rejoin.
-  if (!hasOwnKey && (hasMoved || heardHosts.length > 0 || hosts.length === 0)) {
-    await revokeLostMachine(dir, { dir: scratch, lost });
+  const mayRevoke = hasMoved || heardHosts.length > 0 || hosts.length === 0;
+  if (isOneOfSeveral) {
+    // In any case, because the others could form a majority beside the restored ledger.
+    await revoke([...names.flatMap(controlIdentitiesOf),
+      ...lostIdentities(unpacked).filter(({ role }) => role !== 'host')]);
+  } else if (!hasOwnKey && mayRevoke) {
+    await revoke(lostIdentities(unpacked));
   } else if (!hasOwnKey) {
     report('no host gave its revocation list, so the certificates of the lost machine stay valid; '
       + 'find them with `novacron cert list`, and revoke them by their serials');
   }
   return {
-    lostHost: lost.host.name === machine.host.name ? null : lost.host.name,
+    lostHost, lastControlId: former === null ? 0 : former.lastId + skippedIdCount,
+    controlMachines: isOneOfSeveral ? names.filter((name) => name !== machine.host.name) : [],
     hosts: hosts.map(({ name }) => name).toSorted(), heardHosts: heardHosts.toSorted(), hasMoved,
   };
 }
 
 async function prepare(restoring: Restoring, scratch: string): Promise<Prepared> {
   const { layout, known, flags, key, report } = restoring;
-  const unpacked = await unpack(restoring, scratch);
+  const unpacked = await unpack(restoring.path, key, scratch);
   const { manifest, lost } = unpacked;
   checkWebFlags(flags, lost.founder?.api ?? false);
   const isForeign = await isForeignHost(layout, manifest);
   const authority = join(scratch, 'authority');
-  mkdirSync(join(authority, 'tokens'), { recursive: true });
-  chmodSync(join(authority, 'tokens'), 0o700);
+  const former = formerMachines(layout, unpacked, isForeign);
   const caller = await temporaryCaller(authority, scratch);
   const { ledger } = readConfigFile(
     { path: savedConfigPath(scratch, 'operator'), schema: z.object({ ledger: ledgerField }) });
-  await Promise.all([requireLedgerGone(caller, ledger), requireOwnLedgerGone(layout)]);
+  await Promise.all(
+    [requireLedgerGone(caller, withListed(ledger, former)), requireOwnLedgerGone(layout)]);
   const host = await hostChoices(layout, known, flags, report);
-  const relocation = { from: lost.host, to: host, paths: movedDirectories(manifest, layout) };
-  const { founder, cluster, authority: endpoint } = lost;
-  const machine: Machine = {
-    version: 1, layout, host, ...relocated(relocation, { founder, cluster, authority: endpoint }) };
+  const { machine: wanted, relocation } = successorOf(unpacked, layout, host);
+  const machine = settleDatabase(wanted, report);
   await checkControlPlane(machine, authority, report);
   return {
     machine, isForeignHost: isForeign,
-    findings: await catchUp(restoring, unpacked, machine, caller),
+    findings: await catchUp(restoring, unpacked, machine, { caller, former }),
     place: async (aside) => {
-      const old =
-        await Promise.resolve(clusterKeyPath(layout)).then(readClusterKey).catch(() => null);
-      if (old?.equals(key) !== true) await aside.move('etc', [clusterKeyPath(layout)]);
-      await writeClusterKey(layout, key);
+      await placeClusterKey(layout, key, aside);
       for (const part of ['authority', 'ledger', 'api'] as const) {
         await placeState(layout, part, join(scratch, part));
       }
@@ -200,15 +204,20 @@ async function prepare(restoring: Restoring, scratch: string): Promise<Prepared>
 }
 
 async function complete(
-  restoring: Restoring, machine: Machine, { lostHost }: Findings, scratch: string,
+  restoring: Restoring, machine: Machine, { lostHost, lastControlId }: Findings, scratch: string,
 ): Promise<Pick<Restored, 'tokens' | 'reconciliation'>> {
   const path = join(scratch, 'state/definitions.json');
   // A repeat that skipped the preparation has not unpacked it.
-  if (!existsSync(join(scratch, 'state'))) await unpack(restoring, scratch);
+  if (!existsSync(join(scratch, 'state'))) await unpack(restoring.path, restoring.key, scratch);
   const backend = operatorBackend(machine);
   try {
     if (existsSync(path)) await restoreDefinitions(await backend.temporal(), path);
     const [config, ledger] = [await backend.config(), await backend.keeping()];
+    if (lastControlId > 0) {
+      // Hosts that still have the old list find this machine through it, and take the new one.
+      await storeMachineList(machine.layout, await askLedger(machine, (opened) =>
+        changeList(opened, (list = emptyList(lastControlId)) => withMachine(list, machine.host))));
+    }
     const decide = (without: readonly string[]) =>
       ledger.reconcile({ without: without.map(hostName), keep: [], forget: [] });
     const view = await decide([]);

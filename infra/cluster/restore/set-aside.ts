@@ -10,8 +10,8 @@ import type { Layout } from '../machine.ts';
 /** The configuration files of the first machine's services. */
 export const controlConfigs = ['authority', 'ledger', 'temporal', 'temporal-front', 'control',
   'operator', 'api-operator', 'api'] as const;
-const controlRoles = ['ledger', 'control', 'temporal', 'operator', 'api'] as const;
-const controlStates = ['authority', 'ledger', 'temporal', 'control', 'api'] as const;
+const controlRoles = ['ledger', 'control', 'temporal', 'operator', 'api', 'database'] as const;
+const controlStates = ['authority', 'ledger', 'temporal', 'control', 'api', 'database'] as const;
 
 export class SetAside {
   readonly dir: string;
@@ -37,7 +37,8 @@ export class SetAside {
   async controlPlane(): Promise<void> {
     const layout = this.#layout;
     await this.move('etc', [
-      ...[...controlConfigs, 'renewal'].map((name) => configPath(layout, name)),
+      ...[...controlConfigs, 'renewal', 'promotion', 'database', 'database-secrets']
+        .map((name) => configPath(layout, name)),
       ...controlRoles.map((role) => credentialsDir(layout, role))]);
     for (const part of controlStates) {
       const dir = layout.state(part);

@@ -2,6 +2,7 @@
 import { existsSync } from 'node:fs';
 import { z } from 'zod';
 import { CodedError } from '../../../contracts/failures.ts';
+import { keepsUp, memberSilentMsMax } from '../../../contracts/ledger-group.ts';
 import type { LedgerGroupView, LedgerMemberView } from '../../../contracts/ledger-group.ts';
 import type { HostView } from '../../../contracts/ownership.ts';
 import { runnerVersionOf } from '../../../contracts/status/runner-version.ts';
@@ -13,15 +14,8 @@ import { askLedger } from './clients.ts';
 import { awaitService, refusal, restartStep } from './step.ts';
 import type { Planner, Step, Upgrade } from './step.ts';
 
-/** Members send ten heartbeats a second. */
-const silentMsMax = 2_000;
-/** Under load, a member that keeps up still trails by the entries that are on their way. */
-const behindCountMax = 100;
-
-const memberKeys = z.looseObject({ group: z.looseObject({ id: z.int() }).nullish() });
-
-const keepsUp = ({ silentForMs, behind }: LedgerMemberView): boolean =>
-  silentForMs <= silentMsMax && behind <= behindCountMax;
+const memberKeys = z.looseObject({
+  group: z.looseObject({ id: z.int(), machineListDir: z.string().optional() }).nullish() });
 
 /** Throws if the group would lose, by this member's restart, a majority that it could keep. */
 export function requireMajorityWithout({ members }: LedgerGroupView, id: number): void {
@@ -79,7 +73,7 @@ async function memberStep(upgrade: Upgrade, id: number): Promise<Step> {
         const sinceMs = performance.now() - restartedAtMs;
         const own = (await readGroup(upgrade)).members.find((one) => one.id === id);
         // Before that time, the leader may have heard only the old process.
-        if (own !== undefined && sinceMs > silentMsMax && keepsUp(own)) return;
+        if (own !== undefined && sinceMs > memberSilentMsMax && keepsUp(own)) return;
         throw new CodedError('ownership/unreachable', `member ${id} has not caught up`);
       });
     },
@@ -112,5 +106,7 @@ export const ledgerSteps: Planner = async (upgrade) => {
       () => askLedger(machine, (ledger) => ledger.listHeartbeats()))];
   }
   const member = await memberStep(upgrade, group.id);
-  return isFirst ? [member, otherMembersStep(upgrade, group.id)] : [member];
+  // Control machines would wait for each other, and none of them can be of 0.2.0.
+  const awaitsOthers = isFirst && group.machineListDir === undefined;
+  return awaitsOthers ? [member, otherMembersStep(upgrade, group.id)] : [member];
 };

@@ -11,6 +11,7 @@ import { apiObstacle, awaitServices } from '../readiness.ts';
 import { replaceUnits, servicesOf, staleUnits, type Service } from '../services.ts';
 import { adaptAppArmor } from '../unit-settings.ts';
 import { controlSteps } from './control.ts';
+import { databaseSteps } from './database.ts';
 import { ledgerSteps } from './ledger.ts';
 import { runnerSteps } from './runner.ts';
 import { refusal, restartStep, type Planner } from './step.ts';
@@ -80,6 +81,7 @@ const checkSteps: Planner = async ({ machine, supervisor, report }) => [{
 export const planners: readonly Planner[] = [
   backupSteps,
   configurationSteps,
+  databaseSteps,
   temporalSteps,
   ledgerSteps,
   controlSteps,

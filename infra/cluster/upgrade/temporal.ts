@@ -5,6 +5,7 @@ import { failureOfError } from '../../../client/failure-of-error.ts';
 import { readConfigFile } from '../../../lib/input-file.ts';
 import { checkDatabase } from '../../temporal/database.ts';
 import { embeddedConfig } from '../../temporal/embedded-config.ts';
+import { checkSchemas } from '../../temporal/postgresql.ts';
 import { readTemporalTarget } from '../../temporal/preparation.ts';
 import { run } from '../detect.ts';
 import { configPath } from '../machine.ts';
@@ -41,16 +42,23 @@ async function requireSameServer({ supervisor }: Upgrade, program: string): Prom
       : ` with \`cp --remove-destination ${runningProgram} ${program}\`; it is ${running}`}`);
 }
 
+function refuse(error: unknown): never {
+  throw refusal(failureOfError(error).detail);
+}
+
 async function checkEmbedded(upgrade: Upgrade): Promise<string> {
   const path = configPath(upgrade.machine.layout, 'temporal');
-  const { temporalPath, databasePath } = readConfigFile({ path, schema: embeddedConfig });
+  const { temporalPath, databasePath, postgresql } =
+    readConfigFile({ path, schema: embeddedConfig });
+  if (postgresql !== undefined) {
+    await checkSchemas(postgresql).catch(refuse);
+    return 'restart Temporal; it upgrades its schemas when it first runs beside the primary';
+  }
   if (temporalPath !== undefined) {
     await requireSameServer(upgrade, temporalPath);
     return `restart Temporal; ${basename(databasePath)} stays with the server in ${temporalPath}`;
   }
-  await checkDatabase(databasePath).catch((error: unknown) => {
-    throw refusal(failureOfError(error).detail);
-  });
+  await checkDatabase(databasePath).catch(refuse);
   return 'restart Temporal with the packaged server';
 }
 

@@ -37,13 +37,13 @@ export interface UpgradeResult {
 }
 
 /** The kernel holds the lock until the descriptor closes, so a killed upgrade leaves none. */
-function lock({ layout }: Machine): () => void {
+export function lockUpgrades({ layout }: Machine): () => void {
   const descriptor = openSync(`${layout.etc}/upgrade.lock`, 'a', 0o600);
   const { status, error } =
     spawnSync('flock', ['--nonblock', '3'], { stdio: ['ignore', 'ignore', 'ignore', descriptor] });
   if (status === 0) return () => closeSync(descriptor);
   closeSync(descriptor);
-  throw error ?? refusal('another `novacron upgrade` is running on this machine');
+  throw error ?? refusal('another upgrade or promotion is running on this machine');
 }
 
 async function olderHosts({ machine, note }: Upgrade): Promise<OlderHost[] | null> {
@@ -88,7 +88,7 @@ export async function upgradeMachine(
   process.umask(0o022);
   const notes: string[] = [];
   const note = (line: string): void => void notes.push(line);
-  const unlock = isPlan ? undefined : lock(machine);
+  const unlock = isPlan ? undefined : lockUpgrades(machine);
   const upgrade = { ...options, machine, supervisor: supervisorOf(machine), note };
   return { ...await upgradeWith(upgrade, isPlan).finally(unlock), notes };
 }

@@ -16,6 +16,7 @@ const maskedUnits = [
   'systemd-remount-fs.service', 'systemd-user-sessions.service', 'dev-hugepages.mount',
   'dev-mqueue.mount', 'sys-fs-fuse-connections.mount', 'sys-kernel-config.mount',
   'sys-kernel-debug.mount', 'sys-kernel-tracing.mount', 'tmp.mount',
+  'etcd.service', 'patroni.service', 'postgresql.service',
   ...['configfs', 'drm', 'efi_pstore', 'fuse'].map((module) => `modprobe@${module}.service`),
 ];
 const maskedGenerators = ['fstab', 'getty', 'gpt-auto', 'hibernate-resume', 'rc-local',

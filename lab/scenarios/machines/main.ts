@@ -145,12 +145,6 @@ async function show(tier: FastTier, context: ScenarioContext): Promise<MachinesR
 
 export async function run(context: ScenarioContext): Promise<MachinesResult> {
   context.tell('booting two Debian 13 machines');
-  const tier = await FastTier.raise({ machineCount: 2, system: 'bare', shared: [backups] });
-  const leave = (): void => void tier.lower().finally(() => process.exit(130));
-  process.once('SIGINT', leave).once('SIGTERM', leave);
-  try {
-    return await show(tier, context);
-  } finally {
-    await tier.lower();
-  }
+  return FastTier.during(
+    { machineCount: 2, system: 'bare', shared: [backups] }, (tier) => show(tier, context));
 }

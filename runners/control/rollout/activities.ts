@@ -10,6 +10,7 @@ import type { LedgerKeeping } from '../../../contracts/ledger-group.ts';
 import type { Ledger } from '../../../contracts/ownership.ts';
 import { probeHostType } from '../../../contracts/rollout/rollout.ts';
 import type { ProbeResult, RolloutActivities } from '../../../contracts/rollout/rollout.ts';
+import { withDatabaseHealth } from '../../../contracts/status/control-plane.ts';
 import { describeDeployment } from '../../../client/temporal/deployment.ts';
 import { highestSample } from './prometheus.ts';
 
@@ -38,7 +39,8 @@ export const rolloutActivities = (
   isWorkflowRunning: (workflowId: string) => Promise<boolean>,
 ): RolloutActivities => codedActivities(heartbeating<RolloutActivities>({
   ...rolloutLedgerSteps(ledger, isWorkflowRunning),
-  readLedgerGroup: () => ledger.readGroup(),
+  readLedgerGroup: async () =>
+    withDatabaseHealth(await ledger.readGroup(), await ledger.listHosts()),
   queryPrometheus: ({ query }) => highestSample(prometheusUrl, query),
   checkControlBuild: async ({ buildId }) => {
     const { current, known } = await describeDeployment(client, deploymentName).catch(unanswered);

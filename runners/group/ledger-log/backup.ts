@@ -12,6 +12,7 @@ import type { LedgerBackup, LedgerBackupManifest } from '../../../contracts/ledg
 import {
   assertEmptyFolder, readBackup, sha256Of, writeBackup,
 } from '../../../client/ledger/backup.ts';
+import { controlMachinesRecord } from '../../../contracts/ledger/control-machines.ts';
 import type { RestoreCause } from '../../../contracts/ledger/restore.ts';
 import { giveToDirectoryOwner } from '../../../lib/directory-owner.ts';
 import { fence } from '../../ownership/restore/events.ts';
@@ -68,6 +69,13 @@ export async function backupLedger({ stateDir, to, nowMs, form = plainForm }: {
   return backup.manifest;
 }
 
+/** A restored ledger is alone, and must not send its clients to the machines of its past. */
+const withoutControlMachines = (state: StoredState): StoredState => ({
+  ...state,
+  ...state.records && {
+    records: state.records.filter(({ of }) => of !== controlMachinesRecord.of) },
+});
+
 /** Makes a state directory from a backup; refuses one that is not empty. */
 export async function restoreLedger({ from, stateDir, kind, nowMs, form = plainForm }: {
   readonly from: string; readonly stateDir: string; readonly kind: RestoreKind;
@@ -82,7 +90,7 @@ export async function restoreLedger({ from, stateDir, kind, nowMs, form = plainF
   if ('problem' in stored) throw new CodedError('input/invalid', `${from}: ${stored.problem}`);
   await assertEmptyFolder(stateDir);
   const state = kind === 'complete' ? stored : rollBack(stored, nowMs);
-  await form.begin(await directoryStorage(stateDir), state);
+  await form.begin(await directoryStorage(stateDir), withoutControlMachines(state));
   await giveToDirectoryOwner(stateDir);
   return manifest;
 }

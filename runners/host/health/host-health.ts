@@ -12,11 +12,13 @@ import { Counter, type Registry } from 'prom-client';
 import { CodedError } from '../../../contracts/failures.ts';
 import type { VmName } from '../../../contracts/identity.ts';
 import type { LedgerKeeping } from '../../../contracts/ledger-group.ts';
+import { databaseCheck } from '../../../contracts/status/database-health.ts';
 import { readGuard } from '../../hypervisor/guard-process.ts';
 import { denyIpTraffic, isInRunnerService, moveToOwnScope } from '../../hypervisor/vm-scope.ts';
 import { segmentPorts } from '../../segments.ts';
 import type { HealthCheck } from '../../telemetry.ts';
 import type { HostContext } from '../host-context.ts';
+import { databaseProblems } from './database.ts';
 import { FailedUnits, showUnits } from './failed-units.ts';
 import { HealthReporter } from './health-reporter.ts';
 import { NetworkKeeper, type VmNetwork } from './network-keeper.ts';
@@ -92,6 +94,7 @@ export class HostHealth {
         devices.filter((path) => !existsSync(path)).map((path) => `${path} is gone`)),
       units: failsWith(() => this.#ofSystemd.units),
       scopes: failsWith(() => this.#ofSystemd.scopes),
+      [databaseCheck]: failsWith(() => databaseProblems(config.name, config.tls.caPath)),
       // An edge host reports its clock in its journal.
       ...config.edge ? {} : { clock: this.#reporter.checkClock },
     };
