@@ -18,11 +18,8 @@ interface Route {
   readonly tunnel?: FrontTunnel;
 }
 
-/**
- * Uses the tunnel even with one control machine. A new connection would come too late for a poll
- * under way, which the SDK keeps repeating on the old one.
- */
-async function routeTo(target: TemporalTarget, user: TunnelUser): Promise<Route> {
+/** Through the tunnel if there is a list of control machines, and else directly. */
+export async function routeTo(target: TemporalTarget, user: TunnelUser): Promise<Route> {
   const [options, fronts] = [await temporalConnectionOptions(target), frontsOf(target)];
   if (fronts === null) return { options };
   const tunnel = await tunnelTo(fronts, user);

@@ -5,7 +5,7 @@ import type { IncomingMessage } from 'node:http';
 import https from 'node:https';
 import { dirname } from 'node:path';
 import { json } from 'node:stream/consumers';
-import { rootCertificates } from 'node:tls';
+import { checkServerIdentity, rootCertificates } from 'node:tls';
 import { SignJWT } from 'jose';
 import { certificateAudience } from '../../contracts/api/access.ts';
 import type { Problem } from '../../contracts/api/resources.ts';
@@ -45,6 +45,11 @@ function serversOf({ url, clusterCaPath }: Server): readonly EndpointAddress[] |
     ? placesOf(dirname(clusterCaPath), configured) : null;
 }
 
+/** An operator's own certificate has the configured name, and no machine's address. */
+const orNameOf = (url: string): typeof checkServerIdentity => (name, certificate) =>
+  checkServerIdentity(name, certificate)
+  && checkServerIdentity(placeOfUrl(new URL(url)).address, certificate);
+
 /**
  * Chooses the machine first and sends the request once, because it may not be safe to repeat.
  * `fetch` can't be given an authority to trust.
@@ -58,7 +63,7 @@ async function send(server: Server, call: Call) {
     .flatMap((file) => (file ? readInputText(file) : []));
   const response = await new Promise<IncomingMessage>((resolve, reject) => {
     (/^https:/i.test(url) ? https : http).request(`${url.replace(/\/+$/, '')}${path}`, {
-      ...(place && { hostname: place.address }),
+      ...(place && { hostname: place.address, checkServerIdentity: orNameOf(url) }),
       method, headers: { authorization: `Bearer ${token}`, 'content-type': 'application/json' },
       // A kept connection may have been closed while a command waited for its workflow.
       agent: false, signal: AbortSignal.timeout(timeoutMs),

@@ -20,9 +20,9 @@ import type { Machine } from './machine.ts';
 import { promoteHost } from './promotion.ts';
 import {
   changeCluster, followRestored, isAdoptionOpen, isDismissed, isFromListed, isStillHost,
-  namesOtherMachine, resign,
+  learnStanding, namesOtherMachine, resign,
 } from './restore/rejoin.ts';
-import { begin, finish, foundCluster, makeHostDirectory, record } from './setup.ts';
+import { backUpOrWarn, begin, finish, foundCluster, makeHostDirectory, record } from './setup.ts';
 import type { JoinFlags } from './setup.ts';
 
 const invalid = (detail: string): CodedError => new CodedError('input/invalid', detail);
@@ -85,13 +85,15 @@ async function rejoin(
   if (departure !== null && flags.adopt !== true) {
     throw invalid(`${departure}. If the token's cluster has replaced that one, add --adopt`);
   }
-  const resigns = departure === null ? isDismissed(found) : await isStillHost(found, token);
-  if ((departure !== null && !resigns) || (flags.adopt === true && isAdoptionOpen(found))) {
+  const isStranger = departure !== null && !await isStillHost(found, token);
+  if (isStranger || (flags.adopt === true && isAdoptionOpen(found))) {
     return changeCluster(found, token, report);
   }
   if (!await isEnrolled(found, token)) {
     await enrol(token, { layout: found.layout, known: found }, flags, report);
   }
+  await learnStanding(found, token, flags);
+  const resigns = departure !== null || isDismissed(found);
   const known = resigns ? await resign(found, token, report) : found;
   // Between control machines a host finds its own way, unless it has named itself so far.
   const follows = known.founder === null && namesOtherMachine(known, token)
@@ -104,6 +106,8 @@ async function joinControl(host: Machine, token: JoinToken, report: Report): Pro
   const placed = host.founder === null ? await takeControlFiles(host, token, report) : host;
   const machine = await foundCluster(placed, {}, report);
   await awaitMembership(machine, report);
+  // A restore from an earlier backup would not know of this machine.
+  await backUpOrWarn(machine, report);
   return machine;
 }
 

@@ -190,11 +190,14 @@ async function planCluster(layout: Layout, flags: InitFlags, report: Report): Pr
   return machine;
 }
 
-/** The first backup creates the cluster key. The cluster works without it, so it only warns. */
-export async function backUpOnce(machine: Machine, report: Report): Promise<void> {
-  if (await localStore(machine.layout).readNote() !== null) return;
+export async function backUpOrWarn(machine: Machine, report: Report): Promise<void> {
   await takeBackup(machine, report).catch((error: unknown) =>
     report(`warning: no backup yet; run \`novacron cluster backup\`: ${reasonOf(error)}`));
+}
+
+/** The first backup creates the cluster key. The cluster works without it, so it only warns. */
+export async function backUpOnce(machine: Machine, report: Report): Promise<void> {
+  if (await localStore(machine.layout).readNote() === null) await backUpOrWarn(machine, report);
 }
 
 /** Creates what a control machine lacks, and returns when all its services work. */

@@ -157,14 +157,15 @@ export class Machine {
 
   /** Drops all its IP traffic with other machines, until `reconnect` or the next boot. */
   async disconnect(): Promise<void> {
-    await runCommand(['ip', 'netns', 'exec', this.namespace, 'nft', `table inet disconnected {
-      chain in { type filter hook input priority 0; iif != lo drop; };
-      chain out { type filter hook output priority 0; oif != lo drop; }; }`]);
+    // With its own nft, because Debian 12's crashes on the sets that a newer one has made.
+    await this.run('nft -f -', `table inet cut {
+      chain in { type filter hook input priority 0; iifname != lo drop; }
+      chain out { type filter hook output priority 0; oifname != lo drop; }
+    }`);
   }
 
   async reconnect(): Promise<void> {
-    await runCommand(
-      ['ip', 'netns', 'exec', this.namespace, 'nft', 'delete table inet disconnected']);
+    await this.run('nft delete table inet cut');
   }
 
   /** A power cut as other machines see it: the shared kernel would close its connections. */

@@ -266,6 +266,12 @@ export const fetchMachineList = async (access: AuthorityAccess): Promise<Control
   (await askAny(access, { version: 1, kind: 'machines' }, machinesResponse)).controlMachines
     ?? null;
 
+/** The same from this very authority. */
+export const fetchMachineListOf = async (
+  { endpoint, material }: AuthorityAccess,
+): Promise<ControlMachines | null> => (await exchange(endpoint, secureContextOptions(material),
+  { version: 1, kind: 'machines' }, machinesResponse)).controlMachines ?? null;
+
 /** Gets the certificate of a login, with the settings and files that its holder needs. */
 export const signLogin = (
   access: AuthorityAccess,

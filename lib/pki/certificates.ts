@@ -350,16 +350,20 @@ export function subjectAlternativeNames(
 export const oldestFirst = (a: IssuedCertificate, b: IssuedCertificate): number =>
   a.notBeforeMs - b.notBeforeMs || a.serial.localeCompare(b.serial);
 
+/** By PEM, from the last listing. Parsing 10,000 takes seconds, and each request lists them. */
+let described = new Map<string, IssuedCertificate>();
+
 /** All certificates that this authority has issued and still keeps, oldest first. */
 export async function listCertificates(dir: string): Promise<readonly IssuedCertificate[]> {
   await openAuthority(dir);
   const names = (await readdir(join(dir, 'issued'))).filter((name) => /\.(pem|crt)$/.test(name));
   const all = await Promise.all(names.map((name) =>
     readFile(join(dir, 'issued', name), 'utf8').then(
-      (pem) => [describeCertificate(pem)],
+      (pem) => [[pem, described.get(pem) ?? describeCertificate(pem)] as const],
       // The authority may just have removed an expired one.
       (error: NodeJS.ErrnoException) => (error.code === 'ENOENT' ? [] : Promise.reject(error)))));
-  return all.flat().sort(oldestFirst);
+  described = new Map(all.flat());
+  return [...described.values()].sort(oldestFirst);
 }
 
 /** Parses `role/name`; `input/invalid` lists the valid roles. */

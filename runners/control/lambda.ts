@@ -7,7 +7,7 @@
  * the sweep (workflows/migration/sweep-migrations.ts) causes one at least every minute.
  */
 import { runWorker } from '@temporalio/lambda-worker';
-import { connectTemporal, temporalConnectionOptions } from '../../client/temporal/connection.ts';
+import { connectTemporal } from '../../client/temporal/connection.ts';
 import { describeDeployment, makeCurrent } from '../../client/temporal/deployment.ts';
 import { standbyInvocationMs } from '../../client/serverless/layout.ts';
 import { followRevocations } from '../../client/ledger/revocation-feed.ts';
@@ -16,6 +16,7 @@ import { version as installed } from '../../lib/installation.ts';
 import { configPathOf, controlConfig, loadConfig } from '../config.ts';
 import { connectLedger } from '../../client/ledger/client.ts';
 import { createLogger } from '../telemetry.ts';
+import { routeTo } from '../worker-connection.ts';
 import { controlDeployment, controlWorkerOptions, ownSiteOf } from './composition.ts';
 import { failoverBy, watchForFailover } from './failover-watch.ts';
 import { checkSearchAttributes } from './search-attribute-check.ts';
@@ -71,7 +72,7 @@ const isUnused = (): Promise<boolean> => describeDeployment(client, controlDeplo
 /** The entry point. The worker polls for the task that caused the invocation, and what follows. */
 export const handler: typeof work = async (event, context) => {
   // The certificate may have been replaced since the last invocation.
-  Object.assign(connectionOptions, await temporalConnectionOptions(config.temporal));
+  Object.assign(connectionOptions, (await routeTo(config.temporal, 'worker')).options);
   const limitMs = await isUnused() ? standbyInvocationMs : Infinity;
   // As in main.ts, only the first build makes itself current. That needs a running poller.
   rollout ??= makeCurrent(client, version, 'first').catch((error: unknown) => {

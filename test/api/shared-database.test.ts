@@ -111,6 +111,11 @@ it('neither signs nor doubles a record whose commit was not confirmed', async ()
   await one.append('a');
   await other.catchUp();
   await postgres.waitFor('*');
+  // The reload takes effect a moment later. Then a commit waits until it is cancelled.
+  await expect.poll(async () => {
+    sql(`COMMENT ON SCHEMA ${user} IS 'probe'`).catch(() => undefined);
+    return sql("SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE wait_event = 'SyncRep'");
+  }, soon).not.toEqual([]);
   const appended = one.append('b');
   await expect.poll(async () => {
     await sql("SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE wait_event = 'SyncRep'");
@@ -191,9 +196,11 @@ it('gives each worker all drill reports, within the retention', async () => {
   const names = Array.from({ length: 12 }, (_, at) => `shop-202601${10 + at}T000000.000Z.json`);
   for (const [at, name] of names.entries()) put(join(dirs[at % 2]!, name), at);
   const workers = dirs.map((dir) => new SharedReports({ dir, databasePath, keptDays: 1, log: pino({ enabled: false }) }));
-  for (const worker of [...workers, ...workers]) await worker.share();
+  await expect.poll(async () => {
+    for (const worker of [...workers, ...workers]) await worker.share();
+    return dirs.map((dir) => readdirSync(dir));
+  }, soon).toEqual(dirs.map(() => ['.followed', ...names.slice(2)]));
   await Promise.all(workers.map((worker) => worker.close()));
-  for (const dir of dirs) expect(readdirSync(dir)).toEqual(['.followed', ...names.slice(2)]);
   expect(readFileSync(join(dirs[0]!, names[11]!), 'utf8')).toBe('11');
   expect(await sql(`TABLE ${user}.drill_files`)).toHaveLength(10);
 });

@@ -4,6 +4,7 @@ import { buffer } from 'node:stream/consumers';
 import { z } from 'zod';
 import { CodedError } from '../../../contracts/failures.ts';
 import { runnerVersionOf } from '../../../contracts/status/runner-version.ts';
+import { readMachineList } from '../../../lib/control-plane/machine-list.ts';
 import { readConfigFile } from '../../../lib/input-file.ts';
 import { version as release } from '../../../lib/installation.ts';
 import { endpointIdentity } from '../../../lib/pki/authority-endpoint.ts';
@@ -48,10 +49,11 @@ function obstacleOf({ layout, host, founder, authority }: Machine): string | nul
 async function foundGroup(machine: Machine, report: Report): Promise<void> {
   const { layout, host } = machine;
   const isGroup = () => askLedger(machine, async (ledger) => await ledger.readGroup() !== null);
+  // This machine's copy is all that is left after `group restore` with a backup from before it.
+  const first = readMachineList(layout.etc) ?? withMachine(emptyList(), host);
+  const list = await askLedger(machine, (ledger) => changeList(ledger, (old = first) => old));
   if (await isGroup()) return;
   report('restarting the ledger as the first member of a group');
-  const list = await askLedger(machine, (ledger) =>
-    changeList(ledger, (old = emptyList()) => withMachine(old, host)));
   await storeMachineList(layout, list);
   const own = entryOf(list, host.name);
   await configureMember(layout, own, [own.id]);

@@ -29,7 +29,7 @@ import { supervisorOf } from '../services.ts';
 import { readGroupKeys } from './invitation.ts';
 import { storeMachineList } from './machine-list.ts';
 import {
-  askForVoters, changeList, configureMember, emptyList, entryOf, waitOut, withMachine,
+  askForVoters, changeList, configureMember, entryOf, missingList, waitOut, withMachine,
 } from './members.ts';
 import type { Report } from './members.ts';
 import { requireControlPorts } from './ports.ts';
@@ -48,7 +48,7 @@ async function enlist(
       throw new CodedError('control/refused', `${host.name} has voted before, and has lost that `
         + `state. Run \`novacron control remove ${host.name}\` on another control machine first`);
     }
-    return await changeList(ledger, (list = emptyList()) => withMachine(list, host));
+    return await changeList(ledger, (list = missingList()) => withMachine(list, host));
   } finally {
     await ledger.close();
   }

@@ -49,6 +49,11 @@ export async function changeList(
   }
 }
 
+export function missingList(): never {
+  throw new CodedError('control/refused', 'the ledger has lost its list of control machines; '
+    + '`novacron join-token --control` puts it back');
+}
+
 export const emptyList = (lastId = 0): ControlMachines => ({ version: 1, lastId, machines: [] });
 
 /** Returns the same list if the machine is in it. */

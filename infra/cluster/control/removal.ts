@@ -10,7 +10,7 @@ import type { Machine } from '../machine.ts';
 import { controlIdentitiesOf, revokeIssued } from '../restore/old-cluster.ts';
 import { askLedger } from '../upgrade/clients.ts';
 import { storeMachineList } from './machine-list.ts';
-import { askForVoters, changeList, emptyList, entryOf, waitOut } from './members.ts';
+import { askForVoters, changeList, entryOf, missingList, waitOut } from './members.ts';
 import type { Report } from './members.ts';
 import { isComplete, readOverview } from './overview.ts';
 import type { MachineRow } from './overview.ts';
@@ -59,7 +59,7 @@ export async function removeMachine(machine: Machine, name: string, report: Repo
   await storeMachineList(layout, await askLedger(machine, async (ledger) => {
     await shareRevocations({ dir, ledger, nowMs: Date.now() });
     await giveToDirectoryOwner(dir);
-    return changeList(ledger, (list = emptyList()) =>
+    return changeList(ledger, (list = missingList()) =>
       ({ ...list, machines: list.machines.filter((one) => one.id !== id) }));
   }));
 }

@@ -41,6 +41,8 @@ export const membersOf = (config: DatabaseConfig): Member[] =>
 export const isListed = (config: DatabaseConfig): boolean =>
   membersOf(config).some(({ name }) => name === config.name);
 
+export const patroniScope = 'novacron';
+export const dataDir = ({ stateDir }: DatabaseConfig): string => join(stateDir, 'postgresql');
 export const etcdDir = ({ stateDir }: DatabaseConfig): string => join(stateDir, 'etcd');
 
 /** etcd goes by the same folder to tell a restart from a first start. */

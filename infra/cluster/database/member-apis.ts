@@ -34,13 +34,14 @@ async function call(
 }
 
 /** Asks one machine after another, and throws with the reasons of all. */
-async function ofAnyMember<Answer>(
-  config: DatabaseConfig, ask: (address: string) => Promise<string>,
+export async function askEtcd<Answer>(
+  config: DatabaseConfig, path: string, body: object,
 ): Promise<Answer> {
   const reasons: string[] = [];
   for (const { address } of membersOf(config)) {
     try {
-      return JSON.parse(await ask(address)) as Answer;
+      const url = `${httpsUrl(address, ports.etcd)}/v3/${path}`;
+      return JSON.parse(await call(config, 'POST', url, body)) as Answer;
     } catch (error) {
       reasons.push(error instanceof CodedError ? error.detail : String(error));
     }
@@ -60,8 +61,8 @@ export interface EtcdMember {
 /** Each action returns the members after it. */
 export const etcdMembers = async (
   config: DatabaseConfig, action: 'list' | 'add' | 'promote' | 'remove', body: object = {},
-): Promise<EtcdMember[]> => (await ofAnyMember<{ members?: EtcdMember[] }>(config, (address) =>
-  call(config, 'POST', `${httpsUrl(address, ports.etcd)}/v3/cluster/member/${action}`, body))
+): Promise<EtcdMember[]> => (
+  await askEtcd<{ members?: EtcdMember[] }>(config, `cluster/member/${action}`, body)
 ).members ?? [];
 
 export const etcdMemberAt = (

@@ -5,7 +5,7 @@ import { databaseRunDir } from '../../../contracts/status/database-health.ts';
 import { temporalRole } from '../../temporal/server-config.ts';
 import { addressText, ports } from '../machine.ts';
 import {
-  credentialFiles, databaseClients, databaseUser, recordsDatabase, roleOf,
+  credentialFiles, databaseClients, databaseUser, dataDir, patroniScope, recordsDatabase, roleOf,
 } from './config.ts';
 import type { DatabaseConfig, Member } from './config.ts';
 
@@ -53,7 +53,7 @@ function postgresqlSettings(config: DatabaseConfig, members: readonly Member[]):
   const tls = { sslmode: 'verify-ca', sslrootcert: ca, sslcert: cert, sslkey: key };
   return {
     listen, connect_address: listen, use_unix_socket: true, use_unix_socket_repl: true,
-    data_dir: join(config.stateDir, 'postgresql'), bin_dir: config.programDir,
+    data_dir: dataDir(config), bin_dir: config.programDir,
     pgpass: join(databaseRunDir, 'pgpass'),
     authentication: {
       superuser: { username: 'postgres', ...tls }, replication: { username: 'replicator', ...tls },
@@ -80,16 +80,16 @@ export function patroniSettings(
   const isAlone = members.length === 1;
   const isSpare = !hasVote && !isAlone;
   return {
-    scope: 'novacron', name: config.name, log: { level: 'WARNING', traceback_level: 'DEBUG' },
+    scope: patroniScope, name: config.name, log: { level: 'WARNING', traceback_level: 'DEBUG' },
     restapi: {
       listen, connect_address: listen, cafile: ca, certfile: cert, keyfile: key,
       verify_client: 'required',
     },
     ctl: { cacert: ca, certfile: cert, keyfile: key },
     etcd3: {
+      // Patroni reads these only at its start, and discovers later members itself.
       hosts: members.map(({ address }) => addressText({ address, port: ports.etcd })),
-      // Patroni would otherwise discover learners, which refuse its requests.
-      use_proxies: true, protocol: 'https', cacert: ca, cert, key,
+      protocol: 'https', cacert: ca, cert, key,
     },
     // A member of several must never begin an empty database. No libc changes the order of C.
     ...isAlone && { bootstrap: {

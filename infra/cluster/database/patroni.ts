@@ -16,6 +16,7 @@ import type { DatabaseStates } from './health.ts';
 import { askPatroni, isEtcdVoting, isPrimary, patroniStatus } from './member-apis.ts';
 import { patroniSettings } from './patroni-settings.ts';
 import { liveWith, openService, persist } from './service.ts';
+import { clearUnfinished } from './unfinished.ts';
 
 const healthEveryMs = 5_000;
 /** A standby asks every 5 s. One refusal may concern a segment that it then finds on its disk. */
@@ -51,6 +52,7 @@ await persist(service, 'reaching etcd', () => Promise.any(membersOf(config).map(
   await isEtcdVoting(config, one.address) || Promise.reject(new Error()))).catch(() => {
   throw new Error('no member of etcd has a majority yet');
 }));
+await clearUnfinished(service);
 let loaded = await writeSettings();
 const patroni = spawn('patroni', [settingsPath], { stdio: ['ignore', 'inherit', 'pipe'] });
 liveWith(service, patroni);

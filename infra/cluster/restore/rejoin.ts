@@ -4,8 +4,10 @@ import { join } from 'node:path';
 import { CodedError } from '../../../contracts/failures.ts';
 import { hostName } from '../../../contracts/identity.ts';
 import { flushDirectory } from '../../../lib/atomic-file.ts';
-import { readMachineList } from '../../../lib/control-plane/machine-list.ts';
-import { fetchAuthority, followCluster, joinCluster } from '../../../lib/pki/authority-client.ts';
+import { isOlder, readMachineList } from '../../../lib/control-plane/machine-list.ts';
+import {
+  fetchAuthority, fetchMachineListOf, followCluster, joinCluster,
+} from '../../../lib/pki/authority-client.ts';
 import type { JoinToken } from '../../../lib/pki/join-token.ts';
 import { packRevocations } from '../../../lib/pki/revocation.ts';
 import type { ClusterSettings } from '../../../lib/rpc/authority-wire.ts';
@@ -13,7 +15,7 @@ import { clusterKeyPath } from '../backup/cluster-key.ts';
 import { localStore } from '../backup/settings.ts';
 import { backupTimer } from '../backup/timer.ts';
 import { credentialsDir, materialOf, writeSharedFiles } from '../config-files.ts';
-import { forgetMachineList } from '../control/machine-list.ts';
+import { forgetMachineList, storeMachineList } from '../control/machine-list.ts';
 import { run } from '../detect.ts';
 import { asConfigured } from '../host-changes.ts';
 import type { Machine } from '../machine.ts';
@@ -42,6 +44,29 @@ export const isFromListed = (machine: Machine, token: JoinToken): boolean =>
 /** Whether a removal or a restore has taken this control machine off the list. */
 export const isDismissed = (machine: Machine): boolean =>
   machine.founder !== null && isListed(machine, machine.host.address) === false;
+
+/**
+ * A control machine whose services were stopped has not heard of a restore or of its removal, and
+ * must not start them again. So it asks the token's machine.
+ */
+export async function learnStanding(
+  known: Machine, token: JoinToken, { adopt }: { readonly adopt?: boolean | undefined },
+): Promise<void> {
+  const { layout, founder, host: { name } } = known;
+  const own = readMachineList(layout.etc);
+  if (founder === null || own === null || isDismissed(known)) return;
+  if (!namesOtherMachine(known, token) || !isFromListed(known, token)) return;
+  const material = materialOf(layout, { role: 'host', name });
+  const theirs = await fetchMachineListOf({ endpoint: token, material });
+  if (theirs?.machines.some((one) => one.name === name)) return;
+  if (theirs !== null && !isOlder(theirs, own)) return storeMachineList(layout, theirs);
+  if (adopt !== true) {
+    throw new CodedError('input/invalid', `${token.address} does not know ${name} as a control `
+      + 'machine. If it was restored from an older backup, add --adopt');
+  }
+  const others = own.machines.filter((one) => one.name !== name);
+  await storeMachineList(layout, theirs ?? { ...own, machines: others });
+}
 
 /** Gives the token's authority this host's revocations, and returns the cluster's settings. */
 function greet({ layout, host: { name } }: Machine, token: JoinToken): Promise<ClusterSettings> {

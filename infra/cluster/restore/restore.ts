@@ -3,7 +3,7 @@ import { existsSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { z } from 'zod';
 import { ApiCaller } from '../../../client/api/api-caller.ts';
-import type { Caller } from '../../../client/host-status/backup-copies.ts';
+import { keepsCopies, type Caller } from '../../../client/host-status/backup-copies.ts';
 import type { ApiToken } from '../../../contracts/api/access.ts';
 import { CodedError } from '../../../contracts/failures.ts';
 import { hostName, type Identity } from '../../../contracts/identity.ts';
@@ -138,6 +138,10 @@ async function catchUp(
   const hosts = state.hosts.filter(({ removedAtMs }) => removedAtMs === undefined)
     .map(({ facts }) => facts)
     .filter(({ name }) => name !== lostHost && name !== machine.host.name);
+  // A host may have become a control machine since the backup.
+  const others = hosts.filter(keepsCopies)
+    .map(({ migrationAddress: address }) => ({ address, port: machine.cluster.ledger.port }));
+  await requireLedgerGone(caller, { ...machine.cluster.ledger, others });
   await addGap(dir, { fromMs: manifest.takenAtMs, untilMs: Date.now() });
   if (hosts.length > 0) report('asking the hosts for revocations since the backup');
   const heardHosts = await learnFromHosts(dir, caller, hosts);

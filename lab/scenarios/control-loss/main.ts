@@ -17,7 +17,6 @@ import {
 
 const web = vmName('web');
 const outageMsAim = 60_000;
-const controlUnits = 'novacron-{api,control,temporal,database,etcd,ledger,authority}';
 
 interface Loss {
   readonly machine: string;
@@ -125,7 +124,7 @@ class Trial {
     await first.run(`${create('fresh', third)}; novacron vm delete gone --yes`);
     const vmms = tier.vmmsOf(third, 'fresh').join();
     this.#tell('destroying the control state of all three, and restoring the backup');
-    await Promise.all(tier.machines.map((machine) => machine.run(`systemctl stop ${controlUnits}
+    await Promise.all(tier.machines.map((machine) => machine.run(`novacron services stop
       rm -r /var/lib/novacron-* /var/lib/novacron/cluster-backups /etc/novacron/cluster.key`)));
     await first.run('novacron init --restore /media/backup --key-file /media/cluster.key');
     this.#tell('joining the other two again');

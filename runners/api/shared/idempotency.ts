@@ -90,14 +90,21 @@ export class IdempotencyKeys {
     let version = Promise.resolve(claimed);
     const write = async (value: Use | Claim | null, ifVersion: number) =>
       writeRecord(await this.#parts.ledger(), { of, name, value, ifVersion });
+    const renew = async (held: number): Promise<number | undefined> => {
+      const claimId = randomUUID();
+      return write({ claimId }, held).catch(async () => {
+        // The write may have happened although its reply was lost.
+        const found = await readRecord<Partial<Claim>>(await this.#parts.ledger(), of, name);
+        return found?.value.claimId === claimId ? found.version : held;
+      }).catch(() => held);
+    };
     const renewal = setInterval(() => {
-      version = version.then((held) => (held === undefined ? held
-        : write({ claimId: randomUUID() }, held).catch(() => held)));
+      version = version.then((held) => (held === undefined ? held : renew(held)));
     }, renewEveryMs).unref();
     const replaceClaim = async (value: Use | null): Promise<boolean> => {
       clearInterval(renewal);
       const held = await version;
-      return held !== undefined && write(value, held).then(() => true, () => false);
+      return held !== undefined && write(value, held).then(Boolean, () => false);
     };
     const operationId = await start().catch(async (error: unknown) => {
       await replaceClaim(null);

@@ -69,7 +69,7 @@ export async function backupLedger({ stateDir, to, nowMs, form = plainForm }: {
   return backup.manifest;
 }
 
-/** A restored ledger is alone, and must not send its clients to the machines of its past. */
+/** A ledger that is restored alone must not send its clients to the machines of its past. */
 const withoutControlMachines = (state: StoredState): StoredState => ({
   ...state,
   ...state.records && {
@@ -90,7 +90,8 @@ export async function restoreLedger({ from, stateDir, kind, nowMs, form = plainF
   if ('problem' in stored) throw new CodedError('input/invalid', `${from}: ${stored.problem}`);
   await assertEmptyFolder(stateDir);
   const state = kind === 'complete' ? stored : rollBack(stored, nowMs);
-  await form.begin(await directoryStorage(stateDir), withoutControlMachines(state));
+  await form.begin(await directoryStorage(stateDir),
+    form === plainForm ? withoutControlMachines(state) : state);
   await giveToDirectoryOwner(stateDir);
   return manifest;
 }

@@ -137,6 +137,17 @@ describeInLab('a cluster of release 0.2.0 that gets three control machines', () 
     expect(await standby.run('journalctl -u novacron-database')).toContain('copying the database again');
   }, stepMsMax);
 
+  it('comes back after a power cut of all three, which has cut a copy of the database short', async () => {
+    const standby = await withState('standby');
+    await standby.run('systemctl stop novacron-database; rm /var/lib/novacron-database/postgresql/global/pg_control');
+    await h4.run('novacron migrate web --to h4 --watch --downtime-budget 5s');
+    await Promise.all([h1, h2, h3].map((machine) => machine.vanish()));
+    await Promise.all([h1, h2, h3].map((machine) => machine.boot()));
+    await whenComplete(h2);
+    await expect.poll(() => printed(h4, 'novacron status'), patiently).toMatch(/exit 0$/);
+    expect(await missingRecords(standby, token)).toEqual([]);
+  }, stepMsMax);
+
   it('takes every step of an upgrade on the machine with the primary', async () => {
     const primary = await withState('primary');
     expect(await printed(primary, 'rm /etc/novacron/upgrade.json; novacron upgrade')).toMatch(/restart PostgreSQL.*is upgraded.*exit 0$/s);
@@ -148,7 +159,7 @@ describeInLab('a cluster of release 0.2.0 that gets three control machines', () 
     await outageMs(h4, performance.now());
     expect(await printed(h2, 'novacron control remove h9')).toMatch(/exit 2$/);
     expect(await printed(h2, 'novacron control remove h3')).toMatch(/h1, h2\..*exit 0$/s);
-    await h4.run('novacron migrate web --to h4 --watch --downtime-budget 5s; novacron logout');
+    await h4.run('novacron logout');
     await joinAsControl(h2, h4);
     expect((await whenComplete(h4)).map(({ name }) => name)).toEqual(['h1', 'h2', 'h4']);
   }, stepMsMax);
