@@ -7,6 +7,7 @@ import type { LedgerGroupView } from '../../contracts/ledger-group.ts';
 import type { HostView } from '../../contracts/ownership.ts';
 import { controlPlaneStatus, withDatabaseHealth } from '../../contracts/status/control-plane.ts';
 import { emptyList, withMachine } from '../../infra/cluster/control/members.ts';
+import { historyText } from '../../infra/cluster/control/old-temporal.ts';
 import type { MachineRow } from '../../infra/cluster/control/overview.ts';
 import { removalObstacle } from '../../infra/cluster/control/removal.ts';
 import { databaseState } from '../../infra/cluster/database/health.ts';
@@ -71,6 +72,11 @@ it('counts a machine with a database problem as lost, in status and in maintenan
 it('lets Temporal move one minor version at a time', () => {
   for (const recorded of [null, '1.31.9', '1.32.0', '1.33.0']) expect(() => requireNeighbour(recorded, '1.32.1')).not.toThrow();
   for (const recorded of ['1.30.0', '1.34.0']) expect(() => requireNeighbour(recorded, '1.32.1')).toThrow(recorded);
+});
+
+it("saves a history in the JSON that Temporal's tools read", () => {
+  expect(JSON.parse(historyText({ events: [{ eventId: 1, eventType: 1, eventTime: { seconds: 60 } }] })))
+    .toEqual({ events: [{ eventId: '1', eventType: 'EVENT_TYPE_WORKFLOW_EXECUTION_STARTED', eventTime: '1970-01-01T00:01:00Z' }] });
 });
 
 describe('a single ledger that becomes a group', () => {

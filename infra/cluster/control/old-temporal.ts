@@ -1,10 +1,11 @@
 /** What a promotion reads from the Temporal on SQLite, and what it gives to the new one. */
 import { existsSync } from 'node:fs';
 import { mkdir, rename, writeFile } from 'node:fs/promises';
+import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import type { Client } from '@temporalio/client';
-import { historyToJSON } from '@temporalio/common/lib/proto-utils.js';
 import { msToTs, optionalTsToMs } from '@temporalio/common/lib/time.js';
+import proto from '@temporalio/proto';
 import { grpcErrorOf, grpcStatus } from '../../../client/failure-of-error.ts';
 import { CodedError } from '../../../contracts/failures.ts';
 import { endlessTypes } from '../backup/definitions.ts';
@@ -33,6 +34,15 @@ export async function openWorkflows(client: Client, beforeMs = Infinity): Promis
   return open;
 }
 
+/** The SDK's `historyToJSON` fails when npm gives its packages separate copies of protobufjs. */
+export function historyText(history: object): string {
+  const { History } = proto.temporal.api.history.v1;
+  const besideTypes = createRequire(import.meta.resolve('@temporalio/proto'));
+  const { toJson } = besideTypes('protobufjs/ext/protojson') as
+    { toJson: (type: unknown, message: unknown) => unknown };
+  return JSON.stringify(toJson(History, History.fromObject(history)));
+}
+
 /** Writes each history that the folder lacks. Payloads stay encrypted. */
 export async function saveHistories(client: Client, dir: string, report: Report): Promise<void> {
   await mkdir(dir, { recursive: true, mode: 0o700 });
@@ -46,7 +56,7 @@ export async function saveHistories(client: Client, dir: string, report: Report)
       .catch((error: Error) =>
         (grpcErrorOf(error)?.code === grpcStatus.notFound ? null : Promise.reject(error)));
     if (history === null) continue;
-    await writeFile(`${path}.new`, historyToJSON(history));
+    await writeFile(`${path}.new`, historyText(history));
     await rename(`${path}.new`, path);
     count += 1;
     if (count % reportEveryCount === 0) report(`  saved ${count} histories`);

@@ -34,7 +34,7 @@ function databaseObstacle({ systemd }: Supervised, major?: number): string | nul
 export function requireDatabasePrograms(host: Supervised, major?: number): void {
   const obstacle = databaseObstacle(host, major);
   if (obstacle === null) return;
-  throw new CodedError('host/program-missing', `PostgreSQL cannot run here: ${obstacle}`);
+  throw new CodedError('control/refused', `PostgreSQL cannot run here: ${obstacle}`);
 }
 
 /** A new control plane does without a database that cannot run here, and says so. */

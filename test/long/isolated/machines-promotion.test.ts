@@ -103,7 +103,7 @@ describeInLab('a cluster of release 0.2.0 that gets three control machines', () 
 
   it("keeps a host's certificate away from etcd and Patroni", async () => {
     const codes = async (stem: string) => Promise.all([`${ports.etcd}/version`, `${ports.etcdPeers}/version`, `${ports.patroni}/patroni`].map(async (path) =>
-      (await h2.attempt(`cd /etc/novacron; curl -fsS --cacert database/authority.pem --cert ${stem}.pem --key ${stem}-key.pem https://${h1.address}:${path}`)).code));
+      (await h2.attempt(`cd /etc/novacron; curl --http1.1 -fsS --cacert database/authority.pem --cert ${stem}.pem --key ${stem}-key.pem https://${h1.address}:${path}`)).code));
     expect(await codes('database/member')).toEqual([0, 0, 0]);
     expect(await codes('tls/host-h2')).not.toContain(0);
   });
