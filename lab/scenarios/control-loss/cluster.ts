@@ -12,7 +12,7 @@ export const patiently = { timeoutMs: 300_000, intervalMs: 2_000 };
 export const create = (vm: string, host: Machine): string =>
   `novacron vm create ${vm} --host ${host.name} --image ${image} --memory 192M`;
 
-export const storeTemplate = (name: string): string =>
+const storeTemplate = (name: string): string =>
   `novacron template set ${name} /media/template.json`;
 
 /** Returns what `join` printed. */
