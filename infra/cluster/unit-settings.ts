@@ -6,6 +6,7 @@ import { mountUnitsOf } from '../../lib/boot-wait.ts';
 import { readConfigFile } from '../../lib/input-file.ts';
 import { repositoryGroup } from '../../lib/repository/shared-directory.ts';
 import { allowSwtpm } from '../doctor/apparmor.ts';
+import { databaseUser } from './database/config.ts';
 import { run } from './detect.ts';
 import { configPath } from './machine.ts';
 import type { Machine } from './machine.ts';
@@ -53,6 +54,9 @@ export async function writeUnitSettings(
   machine: Machine, services: readonly string[],
 ): Promise<void> {
   await writeDropIn('runner', await runnerLines(machine));
+  if (services.includes('temporal') && services.includes('database')) {
+    await writeDropIn('temporal', ['[Service]', `SupplementaryGroups=${databaseUser}`]);
+  }
   await ensureRepositoryGroup();
   // As the primary group, because NFS servers may ignore a client's other groups.
   for (const service of services.filter((one) => one === 'control' || one === 'api')) {

@@ -28,6 +28,8 @@ const sharedSettings = {
 
 const localParameters = {
   unix_socket_directories: databaseRunDir, ssl: 'on', ssl_min_protocol_version: 'TLSv1.3',
+  // Keeps out a guest that has broken into its QEMU. Temporal's unit has the group.
+  unix_socket_permissions: '0770',
   // Guests may fill /dev/shm.
   dynamic_shared_memory_type: 'sysv',
   // A machine that loses power closes no connection, and its sessions may hold locks.

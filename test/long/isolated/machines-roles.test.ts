@@ -64,6 +64,8 @@ describeInLab('roles under systemd', () => {
     await h1.cutPower();
     await h1.boot();
     await expect.poll(() => tier.vmmsOf(h1, 'web'), patiently).toHaveLength(1);
+    // Temporal listens only once PostgreSQL has recovered.
+    await expect.poll(() => tcpListeners(h1), patiently).toContain('127.0.0.1:7233');
     await expectNoPortForUid(h1, 'web');
     expect(await h1.run("systemctl show --property=IPAddressDeny 'novacron-vm-web-*'")).toContain('0.0.0.0/0');
   });
