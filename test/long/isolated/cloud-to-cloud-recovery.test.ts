@@ -13,7 +13,8 @@ it('recovers into a second cloud only after the copy in the first is deleted', a
   const plan = await protectAndPlan(stage);
   const recover = (to: string, ...flags: string[]) => stage.ask('recover', plan, '--to', to, '--yes', ...flags);
   const expectHealthyIn = async (host: string, ...flags: string[]): Promise<void> => {
-    expect(await recover(host, ...flags)).toMatchObject({ ok: true, vms: [{ state: 'healthy', host }] });
+    const result = await recover(host, ...flags);
+    expect(result, JSON.stringify(result)).toMatchObject({ ok: true, vms: [{ state: 'healthy', host }] });
     await stage.stopWriter();
     stage.acknowledgedWrites = acknowledged;
     await stage.followVm();

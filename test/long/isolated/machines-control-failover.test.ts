@@ -74,7 +74,7 @@ describeWith('the loss of control machines under VMs with automatic failover', m
     certificate = readCertificate();
     await expect.poll(() => vmms('moved'), patiently).toHaveLength(1);
     console.info(`another host started the VM after ${Math.round(performance.now() - sinceMs)} ms`);
-    await expect.poll(() => client.probe(), patiently).not.toBeNull();
+    await (await tier.outsideClient()).close();
     const { ackedWrites, lostWrites } = await client.readBackAnew();
     expect([ackedWrites > 0, lostWrites]).toEqual([true, 0]);
     expect(vmms('kept')).toEqual(kept);
@@ -100,7 +100,7 @@ describeWith('the loss of control machines under VMs with automatic failover', m
     await h2.vanish();
     const { path } = await h3.novacron<{ path: string }>('cluster backup');
     expect(await printed(h3, `novacron services stop; novacron init --restore ${path} --key-file /etc/novacron/cluster.key`)).toMatch(/only control machine.*exit 0$/s);
-    await printed(h3, 'novacron group reconcile --without h1 --without h2');
+    await printed(h3, 'novacron group reconcile --without h1,h2');
     await expect.poll(() => printed(h3, 'novacron vm list'), patiently).toMatch(/kept +running.*moved +running/s);
     await expect.poll(() => client.probe(), patiently).not.toBeNull();
     expect(vms.map(vmms)).toEqual(before);

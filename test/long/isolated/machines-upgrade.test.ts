@@ -148,7 +148,8 @@ describeInLab('a cluster of release 0.2.0 under systemd', () => {
     expect(await workersOf('rollout/waiting')).toEqual(['control@0.2.0']);
     await expect.poll(workerReleases, patiently).toEqual([version]);
     await expect.poll(() => workersOf('standby'), patiently).toEqual(['control@0.2.0', `control@${version}`]);
-    for (const command of [`migration show ${earlierMigration}`, 'migration list', 'rollout show waiting', 'rollout list']) {
+    expect(await printed(h1, `novacron migration show ${earlierMigration}`)).toMatch(/^web runs on h2.*exit 0$/s);
+    for (const command of ['migration list', 'rollout show waiting', 'rollout list']) {
       expect(await printed(h1, `novacron ${command}`)).toMatch(/completed.*exit 0$/s);
     }
   });
