@@ -214,6 +214,7 @@ export class HostRunner {
         if (runState !== 'running' && runState !== 'paused') return;
         await this.#mendVolumes(vm);
         if (!await this.autonomy.holds(vm)) await rotateLogs(this.#context.hypervisor.paths(vm));
+        if (runState === 'running') await this.ownership.completeAdoption(vm);
       });
       await this.#tidyBaselines();
       await this.#watchMemory();

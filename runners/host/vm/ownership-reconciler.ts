@@ -39,6 +39,8 @@ export class OwnershipReconciler {
   readonly #parts: ReconcilerParts;
   /** VMs that were seen running, and were not asked to stop since. */
   readonly #ran = new Set<VmName>();
+  /** The epochs of VMs whose VMM did not respond at their adoption. */
+  readonly #unresponsive = new Map<VmName, number>();
 
   constructor(context: HostContext, parts: ReconcilerParts) {
     this.#context = context;
@@ -84,11 +86,33 @@ export class OwnershipReconciler {
     if (entry === null) {
       return log.warn({ vm }, 'the ledger does not know this VM: it is left alone');
     }
+    if (runState === 'failed') this.#unresponsive.set(vm, entry.epoch);
     const hasArrived = isArriving(entry, host) && entry.lastStarted === entry.epoch
       && (runState === 'running' || runState === 'paused');
     if (hasArrived && !lacksPages) await clearLeftCheck(this.#context, vm);
     const copy = await this.#copyOf(entry, runState);
     await this.#carryOut(adoptionStep(copy), copy);
+  }
+
+  /**
+   * Sets the NIC gates of a VM that did not respond at its adoption and runs now. After a pause by
+   * its lease, a renewal resumes the VMM, but opens only the gates that this process has opened.
+   */
+  async completeAdoption(vm: VmName): Promise<void> {
+    if (!this.#unresponsive.has(vm)) return;
+    const [{ hypervisor, ledger }, { turns, sources, targets }] = [this.#context, this.#parts];
+    await turns.take(vm, async () => {
+      if (sources.has(vm) || targets.has(vm)) return;
+      const [entry, { runState }] = [await ledger.readVm(vm), await hypervisor.look(vm)];
+      if (runState !== 'running') return;
+      // A start under a later epoch has set the gates itself.
+      if (entry !== null && entry.epoch === this.#unresponsive.get(vm)) {
+        const copy = await this.#copyOf(entry, runState);
+        const step = adoptionStep(copy);
+        if (step === 'open-nics' || step === 'close-nics') await this.#carryOut(step, copy);
+      }
+      this.#unresponsive.delete(vm);
+    });
   }
 
   /** Reconciles a VM that is not running and has no session: resumes, reverts or removes it. */
