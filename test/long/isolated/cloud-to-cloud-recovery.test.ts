@@ -1,4 +1,5 @@
 /** A lost host's VM is recovered into Azure, and after its deletion there into GCP. */
+import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, it, onTestFinished } from 'vitest';
 import { powerOff } from '../../../lab/faults/inject/power.ts';
 import { protectAndPlan } from '../../../lab/scenarios/cloud-drill/main.ts';
@@ -13,7 +14,13 @@ it('recovers into a second cloud only after the copy in the first is deleted', a
   const plan = await protectAndPlan(stage);
   const recover = (to: string, ...flags: string[]) => stage.ask('recover', plan, '--to', to, '--yes', ...flags);
   const expectHealthyIn = async (host: string, ...flags: string[]): Promise<void> => {
-    const result = await recover(host, ...flags);
+    let result = await recover(host, ...flags);
+    // A claim holds for a minute, and a fast machine is here sooner.
+    while (result.failure?.code === 'recovery/claimed') {
+      console.info(result.failure.detail);
+      await sleep(5_000);
+      result = await recover(host, ...flags);
+    }
     expect(result, JSON.stringify(result)).toMatchObject({ ok: true, vms: [{ state: 'healthy', host }] });
     await stage.stopWriter();
     stage.acknowledgedWrites = acknowledged;
