@@ -4,7 +4,7 @@
  * project's npm packages; cargo decides what is up to date.
  */
 import { spawnSync } from 'node:child_process';
-import { copyFileSync, mkdirSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { packageWords } from './release.mjs';
@@ -42,7 +42,8 @@ try {
       }
     }
     const addon = 'novacron.linux-x64-gnu.node';
-    copyFileSync(join(output, addon), join(generated, addon));
+    // Writing into the file would crash the processes that have it mapped.
+    renameSync(join(output, addon), join(generated, addon));
   }
 } finally {
   if (check) rmSync(output, { recursive: true, force: true });
