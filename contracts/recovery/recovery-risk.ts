@@ -13,12 +13,15 @@ export const overdueRiskOf = (sinceMs: number | undefined, nowMs: number): Failu
   (sinceMs === undefined || nowMs - sinceMs <= overdueMs ? null : failureReport(
     'repository/unmaintained', `no maintenance since ${new Date(sinceMs).toISOString()}`));
 
-/** Until maintenance first extends them, objects have the bucket's lock of 1.5 times `lockMs`. */
+/** The bucket's default lock, to the promised one. native/replica/src/locks.rs explains it. */
+export const bucketLockFactor = 1.5;
+
+/** Until maintenance first extends them, objects have the bucket's default lock. */
 export function lockRiskOf({ lockMs, lockedUntilMs, createdAtMs }: {
   lockMs: number | undefined; lockedUntilMs: number | null; createdAtMs: number;
 }, nowMs: number): FailureReport | null {
   if (lockMs === undefined) return null;
-  const untilMs = lockedUntilMs ?? createdAtMs + 1.5 * lockMs;
+  const untilMs = lockedUntilMs ?? createdAtMs + bucketLockFactor * lockMs;
   return untilMs >= nowMs + lockMs ? null : failureReport('repository/unlocked',
     `its oldest objects are locked only until ${new Date(untilMs).toISOString()}`);
 }

@@ -1,4 +1,5 @@
 /** The settings of an S3 bucket in which hosts can only add, and nobody can erase the past. */
+import { bucketLockFactor } from '../../contracts/recovery/recovery-risk.ts';
 
 export interface BucketUse {
   /** `s3://BUCKET[/PREFIX]`. */
@@ -45,8 +46,7 @@ function statements(use: BucketUse, bucket: string, prefix: string): object[] {
 export function bucketSettings(use: BucketUse) {
   const [bucket = '', ...folders] = use.url.slice('s3://'.length).split('/');
   const prefix = folders.map((folder) => `${folder}/`).join('');
-  // native/replica/src/locks.rs explains the factor.
-  const DefaultRetention = { Mode: 'COMPLIANCE', Days: Math.ceil(1.5 * use.lockDays) };
+  const DefaultRetention = { Mode: 'COMPLIANCE', Days: Math.ceil(bucketLockFactor * use.lockDays) };
   return {
     bucket,
     policy: { Version: '2012-10-17', Statement: statements(use, bucket, prefix) },
