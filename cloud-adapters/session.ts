@@ -123,26 +123,23 @@ function failedLookUp(error: unknown, operation: string): CloudError | undefined
     + 'check the cloud worker\'s DNS, and the region and names in the cloud\'s settings', code);
 }
 
-/** Resolves to undefined if the resource does not exist. */
-export const ifFound = <T>(request: Promise<T>): Promise<T | undefined> =>
+const unless = <T>(request: Promise<T>, isExpected: (error: CloudError) => boolean) =>
   request.catch((error: unknown) => {
-    if (isCloudError(error, 'not-found')) return undefined;
+    if (isCloudError(error) && isExpected(error)) return undefined;
     throw error;
   });
+
+/** Resolves to undefined if the resource does not exist. */
+export const ifFound = <T>(request: Promise<T>): Promise<T | undefined> =>
+  unless(request, ({ kind }) => kind === 'not-found');
 
 /** Resolves to undefined if the identity lacks the right, as one with an older role may. */
 export const ifAllowed = <T>(request: Promise<T>): Promise<T | undefined> =>
-  request.catch((error: unknown) => {
-    if (isCloudError(error, 'denied')) return undefined;
-    throw error;
-  });
+  unless(request, ({ kind }) => kind === 'denied');
 
 /** Resolves to undefined if the provider answers with one of these codes. */
 export const ignoring = <T>(request: Promise<T>, ...codes: string[]): Promise<T | undefined> =>
-  request.catch((error: unknown) => {
-    if (isCloudError(error) && codes.includes(error.providerCode)) return undefined;
-    throw error;
-  });
+  unless(request, ({ providerCode }) => codes.includes(providerCode));
 
 /** A value that the provider's API always returns, although its SDK types it as optional. */
 export function present<T>(value: T | null | undefined, what: string): T {

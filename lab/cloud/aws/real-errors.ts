@@ -1,12 +1,10 @@
 /** Errors that AWS has given to its users, or that its documents describe. Long texts are cut. */
-import type { RealError } from '../test-cloud.ts';
+import { errorTable, github } from '../error-table.ts';
+import type { Row } from '../error-table.ts';
 
-const github = (path: string): string => `https://github.com/${path}`;
 const ebsRetries = 'https://docs.amazonaws.cn/en_us/AWSEC2/latest/UserGuide/error-retries.html';
 const model = (service: string): string =>
   github(`boto/botocore/blob/develop/botocore/data/${service}/service-2.json`);
-
-type Row = Omit<RealError, 'passes' | 'status'> & { readonly status?: number };
 
 const passing: Row[] = [
   { code: 'ValidationException', text: 'Failed to read block data', seenAt: ['PutSnapshotBlock'],
@@ -91,7 +89,4 @@ const lasting: Row[] = [
     source: github('hashicorp/terraform-provider-aws/issues/13075') },
 ];
 
-export const realErrors: readonly RealError[] = [
-  ...passing.map((row) => ({ status: 400, passes: true, ...row })),
-  ...lasting.map((row) => ({ status: 400, passes: false, ...row })),
-];
+export const realErrors = errorTable({ passing, lasting });

@@ -2,13 +2,13 @@
  * Answers that Azure's users have reported, with ids and long texts shortened. Where a report lacks
  * the status, it is the usual one of the code. `seenAt` has our nearest calls.
  */
-import type { RealError } from '../test-cloud.ts';
+import { errorTable, github } from '../error-table.ts';
+import type { Row } from '../error-table.ts';
 
-const github = (path: string): string => `https://github.com/${path}`;
 const launch = ['virtualMachines.createOrUpdate'];
 const createNic = ['networkInterfaces.createOrUpdate'];
 
-const passing: readonly Omit<RealError, 'passes'>[] = [
+const passing: Row[] = [
   {
     status: 404, code: 'ResourceNotFound', seenAt: ['disks.get'],
     text: "The Resource 'Microsoft.Compute/disks/DISK' under resource group 'GROUP' was not found.",
@@ -85,7 +85,7 @@ const passing: readonly Omit<RealError, 'passes'>[] = [
   },
 ];
 
-const lasting: typeof passing = [
+const lasting: Row[] = [
   {
     status: 409, code: 'AllocationFailed', seenAt: launch, endsOperation: true,
     text: 'Allocation failed. Please try reducing the VM size or number of VMs, retry later, or '
@@ -115,7 +115,4 @@ const lasting: typeof passing = [
   },
 ];
 
-export const realErrors: readonly RealError[] = [
-  ...passing.map((error) => ({ ...error, passes: true })),
-  ...lasting.map((error) => ({ ...error, passes: false })),
-];
+export const realErrors = errorTable({ passing, lasting });
