@@ -7,6 +7,7 @@ import { basename, join } from 'node:path';
 import { promisify } from 'node:util';
 import { CodedError } from '../contracts/failures.ts';
 import { isImagePath } from '../contracts/input/vm-request.ts';
+import { findImageProblem } from '../lib/image/damage.ts';
 import type { OperatorConfig } from './operator-config.ts';
 
 export interface ImportedImage {
@@ -51,6 +52,9 @@ export async function importImage(
   const name = basename(source).replace(/[^\w.-]+/g, '-').slice(-100);
   const copy = join(directory, `${stamp.slice(0, 8)}-${name}`);
   if (!existsSync(copy)) {
+    // The copy reports a file that cannot be read.
+    const problem = await findImageProblem(source, { name }).catch(() => null);
+    if (problem !== null) throw new CodedError('vm/image-refused', `${path}: ${problem}`);
     onCopy(copy);
     await copyImage(source, copy, directory);
   }

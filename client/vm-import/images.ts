@@ -7,7 +7,8 @@ import { pipeline } from 'node:stream/promises';
 import { CodedError } from '../../contracts/failures.ts';
 import { fileKey } from '../../contracts/vm-index/query.ts';
 import { flushDirectory } from '../../lib/atomic-file.ts';
-import { readImageHeader } from '../../lib/image-format.ts';
+import { findImageProblem } from '../../lib/image/damage.ts';
+import { readImageHeader } from '../../lib/image/header.ts';
 import type { ClientContext } from '../context.ts';
 import { refuseUnknownOptions } from '../parse.ts';
 import { copyUnchanged, localImageHost, writeWithinSpace } from './local-files.ts';
@@ -115,8 +116,9 @@ async function add(context: ClientContext, source: string, options: AddImageOpti
     await (url === null ? copyUnchanged(source, partial, signal)
       : download(url, partial, signal, options.onProgress));
     if (checksum !== undefined) await requireChecksum(partial, checksum, name);
-    const { problem, ...image } = await inspect(partial);
-    if (problem !== undefined) throw new CodedError('vm/image-refused', `${name}: ${problem}`);
+    const { problem: ofHeader, ...image } = await inspect(partial);
+    const problem = ofHeader ?? await findImageProblem(partial, { name, signal });
+    if (problem !== null) throw new CodedError('vm/image-refused', `${name}: ${problem}`);
     const file = await open(partial);
     await file.sync().finally(() => file.close());
     await link(partial, path);

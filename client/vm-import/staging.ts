@@ -15,7 +15,8 @@ import { createGunzip } from 'node:zlib';
 import { CodedError } from '../../contracts/failures.ts';
 import { stagedImageName } from '../../contracts/input/vm-defaults.ts';
 import { formatBytes } from '../../contracts/units.ts';
-import { readImageHeader, readQcow2Layer, type ImageHeader } from '../../lib/image-format.ts';
+import { findDamage } from '../../lib/image/damage.ts';
+import { readImageHeader, readQcow2Layer, type ImageHeader } from '../../lib/image/header.ts';
 import type { SourceFile } from './foreign-vm.ts';
 import {
   copyUnchanged, freeBytes, full, refused, requireUnused, run, writeWithinSpace,
@@ -98,6 +99,14 @@ export class Staging {
     }
   }
 
+  async #requireWhole(
+    copy: string, path: string, format: ImageHeader['format'], name?: string,
+  ): Promise<void> {
+    const { signal } = this.#options;
+    const damage = await withFile(copy, (file) => findDamage(file, format, { name, signal }));
+    if (damage !== null) throw refused(path, damage);
+  }
+
   /** Returns the path of a self-contained copy of a disk image. */
   async #image(name: string, path: string, file: SourceFile): Promise<string> {
     const { folder: root, signal } = this.#options;
@@ -114,6 +123,8 @@ export class Staging {
     const layer = await withFile(copy, readQcow2Layer);
     const header = layer?.header ?? await withFile(copy, readImageHeader);
     if (typeof header === 'string') throw refused(path, header);
+    // A declared format counts for more than the file's name.
+    await this.#requireWhole(copy, path, header.format, file.format ? undefined : path);
     // A guest can write any header into a raw disk.
     if (header.format !== (file.format?.replace('vpc', 'vhd') ?? header.format)) {
       throw refused(path, `it is declared as ${file.format} but looks like ${header.format}`);
@@ -181,6 +192,7 @@ export class Staging {
       if (file !== null) {
         const extent = await this.find(file, dirname(path), ` (extent of ${path})`);
         await this.check(extent, { path: extent }, true);
+        if (type === 'SPARSE') await this.#requireWhole(extent, extent, 'vmdk');
         await copyUnchanged(extent, join(folder, `extent-${index}`), this.#options.signal);
       }
       lines.push(`RW ${sectors} ${file === null ? 'ZERO'
@@ -194,6 +206,7 @@ export class Staging {
     const describe = async (index: number, path: string, format?: string): Promise<object> => {
       const copy = join(folder, String(index));
       const layer = format === 'raw' ? null : await withFile(copy, readQcow2Layer);
+      if (index > 0) await this.#requireWhole(copy, path, layer === null ? 'raw' : 'qcow2');
       if (layer === null) {
         const found = format ?? (await withFile(copy, readImageHeader) as ImageHeader).format;
         if (found === 'raw') return layerOptions('raw', String(index));

@@ -12,6 +12,8 @@ const outputBytesMax = 4 * 1024 * 1024;
 /** How a program is run; `uid` drops root before it touches what others wrote. */
 export interface ProgramOptions {
   readonly failure: FailureCode;
+  /** Stands for the command line in that failure. */
+  readonly failureText?: string;
   readonly environment?: Readonly<Record<string, string>>;
   /** 0 means no limit. */
   readonly timeoutMs?: number;
@@ -57,7 +59,7 @@ export function runProgram(argv: readonly string[], options: ProgramOptions): Pr
         if (error?.code === 'ENOENT') {
           return reject(new CodedError('host/program-missing', program));
         }
-        const what = argv.join(' ').slice(0, 200);
+        const what = options.failureText ?? argv.join(' ').slice(0, 200);
         reject(
           new CodedError(
             options.failure,

@@ -138,7 +138,8 @@ describeWith('files of foreign VMs', missingPrograms('qemu-img', 'qemu-io'), () 
   });
 
   it('an OVA may hold a compressed disk', async () => {
-    await expectData(await ova([[{ name: 'disk1.vmdk' }, gzipSync(data)]],
+    qemuImg('convert', '-O', 'vmdk', 'base.raw', 'disk');
+    await expectData(await ova([[{ name: 'disk1.vmdk' }, gzipSync(readFileSync(at('disk')))]],
       ovf.replace('ovf:href', 'ovf:compression="gzip" ovf:href')));
   });
 

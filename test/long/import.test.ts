@@ -63,7 +63,7 @@ describeWith('import and export', [...missingForLab(), ...missingPrograms('swtpm
 
   it('edits that VM, and refuses what would lose data or need a restart', async () => {
     const { vms } = lab.client;
-    writeFileSync(join(imageDirectory(lab.stage.lab), 'cd.iso'), 'a CD');
+    writeFileSync(join(imageDirectory(lab.stage.lab), 'cd.iso'), Buffer.alloc(2048, 'a CD'));
     await vms.start('shop');
     const before = await specOf('shop');
     for (const [changes, why] of [[{ memory: '256M' }, /memoryBytes needs a restart/],

@@ -19,7 +19,7 @@ import fc from 'fast-check';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import type { DiskSpec } from '../../../contracts/runner.ts';
 import { missingForImages } from '../../testing/disk-image-needs.ts';
-import { qcow2Header } from '../../../lib/image-format.ts';
+import { qcow2Header } from '../../../lib/image/header.ts';
 import { makeDisk, measureQcow2, type ImageContext } from './image.ts';
 import { inspectImage } from './source-image.ts';
 

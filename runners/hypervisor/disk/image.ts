@@ -10,9 +10,9 @@ import type { DiskSpec } from '../../../contracts/runner.ts';
 import { formatBytes } from '../../../contracts/units.ts';
 import type { QemuBinary } from '../qemu-binary.ts';
 import { runProgram, type ProgramOptions } from '../run-program.ts';
-import { qcow2Header, readImageHeader, type ImageHeader } from '../../../lib/image-format.ts';
+import { qcow2Header, readImageHeader, type ImageHeader } from '../../../lib/image/header.ts';
 import {
-  copyGuarded, imageRefused, inspectImage, type CopyControl, type SourceImage,
+  copyGuarded, imageRefused, inspectImage, requireWhole, type CopyControl, type SourceImage,
 } from './source-image.ts';
 
 /** Exit code of `qemu-img check` when clusters are only leaked, not corrupt. */
@@ -44,7 +44,8 @@ const runImg = (
 });
 
 const checkQcow2 = (tool: ImageTool, path: string): Promise<string> =>
-  runImg(tool, ['check', '-q', '-f', 'qcow2', path], { answerCodes: [leaksOnly] });
+  runImg(tool, ['check', '-q', '-f', 'qcow2', path],
+    { answerCodes: [leaksOnly], failureText: 'its tables are damaged' });
 
 /** A qemu-img file name that fixes the format and rules out a backing file. */
 const explicitly = (format: ImageHeader['format'], filename: string): string => `json:${
@@ -76,6 +77,7 @@ export async function makeDisk(
 ): Promise<void> {
   const image = await sourceOf(disk, context.imageDirectories);
   if (image === null || disk.sourceImage === null) return makeEmptyDisk({ disk, path }, context);
+  await requireWhole(disk.sourceImage, image, context);
   const asIs = isCopiedAsIs(image, disk);
   const phase = (from: number, to: number): ImageContext =>
     ({ ...context, onProgress: (part) => context.onProgress?.(from + part * (to - from)) });
@@ -84,7 +86,6 @@ export async function makeDisk(
     const copy = join(staging, 'image');
     await stage({ sourcePath: disk.sourceImage, image, copy }, phase(0, asIs ? 1 : 0.5));
     await chown(staging, context.uid, context.gid);
-    // Only the check finds tables that point beyond the file; reading them would give zeros.
     if (image.format === 'qcow2') await checkQcow2(context, copy);
     if (asIs) {
       await rename(copy, path);
@@ -98,7 +99,8 @@ export async function makeDisk(
     await rm(path, { force: true });
     if (!(error instanceof CodedError) || error.detail.startsWith(disk.sourceImage)) throw error;
     const code = /no space left/i.test(error.detail) ? 'disk/full' : error.code;
-    throw new CodedError(code, `${disk.sourceImage}: ${error.detail}`, error);
+    const cause = error.detail.replace(/qemu-img: (Could not open '.*?': )?/g, '');
+    throw new CodedError(code, `${disk.sourceImage}: ${cause}`, error);
   } finally {
     await rm(staging, { recursive: true, force: true });
   }
@@ -155,6 +157,7 @@ async function convert(
 ): Promise<void> {
   await makeEmptyDisk({ disk, path }, tool);
   await runImg(tool, ['convert', '-p', '-n', '--target-is-zero', '-O', disk.format, from, path], {
+    failureText: 'it cannot be converted',
     onOutput: (text) => {
       const percent = [...text.matchAll(/\(([\d.]+)\/100%\)/g)].at(-1)?.[1];
       if (percent !== undefined) tool.onProgress?.(Number(percent) / 100);

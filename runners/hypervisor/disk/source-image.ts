@@ -8,7 +8,8 @@ import { basename, dirname, resolve } from 'node:path';
 import { CodedError } from '../../../contracts/failures.ts';
 import { stagedImageName } from '../../../contracts/input/vm-defaults.ts';
 import { runProgram } from '../run-program.ts';
-import { readImageHeader, type ImageHeader, type VmdkExtent } from '../../../lib/image-format.ts';
+import { findDamage } from '../../../lib/image/damage.ts';
+import { readImageHeader, type ImageHeader, type VmdkExtent } from '../../../lib/image/header.ts';
 
 const progressEveryMs = 500;
 
@@ -138,4 +139,17 @@ export async function inspectImage(
     allocatedBytes += checked.allocatedBytes;
   }
   return { ...header, extents, allocatedBytes };
+}
+
+/** Reads all tables of the image, which takes too long for `inspectImage`. */
+export async function requireWhole(
+  imagePath: string, { format, extents }: SourceImage,
+  { imageDirectories, signal }: CopyControl & { readonly imageDirectories: readonly string[] },
+): Promise<void> {
+  const sparse = extents?.flatMap(({ type, file }) => (type === 'SPARSE' ? file ?? [] : []));
+  for (const name of sparse ?? [imagePath]) {
+    const damage = await withSource({ sourcePath: name, bytesMax: Infinity }, imageDirectories,
+      (file) => findDamage(file, format, { name, signal }));
+    if (damage !== null) throw imageRefused(name, damage);
+  }
 }

@@ -4,6 +4,7 @@
  * a parent, a data file or a key.
  */
 import type { FileHandle } from 'node:fs/promises';
+import { has, read, sectorBytes } from './image-file.ts';
 
 /** The formats that a new disk can be made from. */
 export type ImageFormat = 'raw' | 'qcow2' | 'vmdk' | 'vhdx' | 'vhd' | 'vdi';
@@ -27,15 +28,15 @@ export interface ImageHeader {
 }
 
 /** Covers every header read here, and the longest VMDK descriptor that QEMU accepts. */
-const headBytes = 1 << 20;
-const sectorBytes = 512;
+export const headBytes = 1 << 20;
 const qcow2Magic = 'QFI\xfb';
 /** Incompatible features that only change the layout of the same file: compression, extended L2. */
 const qcow2FeaturesAllowed = 0b11000n;
 
 const flatten = 'flatten it with `qemu-img convert -O qcow2 IMAGE NEW.qcow2`';
 const hasParent = 'it holds only changes to a parent image; merge them in the tool that made it';
-const cutOff = 'its header is cut off';
+const cutOff = 'its header is cut off or damaged; download or copy it again';
+const wrongFile = 'check its address and download it again';
 
 /** Offset, signature, name and remedy of files that are often mistaken for disk images. */
 const notImages: readonly (readonly [number, string, string, string])[] = [
@@ -50,21 +51,18 @@ const notImages: readonly (readonly [number, string, string, string])[] = [
   [0, '7z\xbc\xaf\x27\x1c', 'a 7z archive', 'unpack it with `7z x`'],
   [0, 'Rar!\x1a\x07', 'a RAR archive', 'unpack it with `unrar x`'],
   [0, 'VMA\0', 'a Proxmox backup (VMA)', 'unpack it with `vma extract`'],
-  [0, '<?xml', 'an XML document (OVF)', 'use the disk image that it names'],
+  [0, '<?xml', 'an XML document (OVF, or an error page)', 'for OVF, use `novacron vm import`'],
+  [0, '%PDF-', 'a PDF document', wrongFile],
+  [0, '\x89PNG\r\n', 'a picture', wrongFile],
+  [6, 'JFIF\0', 'a picture', wrongFile],
+  [0, 'd8:announce', 'a torrent file', 'download the image that it describes'],
+  [0, 'MSWIM\0', 'a Windows file archive (WIM)', 'install Windows from its ISO image'],
   [0, 'QED\0', 'a QED image', flatten],
   [0, 'WithoutFreeSpace', 'a Parallels image', flatten],
   [0, 'WithouFreSpacExt', 'a Parallels image', flatten],
   [0, 'COWD', 'an ESXi snapshot (VMDK)', flatten],
   [0, '\xbe\xba\xfe\xca\0\0\0\0', 'an ESXi snapshot (VMDK)', flatten],
 ];
-
-const has = (bytes: Buffer, offset: number, signature: string): boolean =>
-  bytes.toString('latin1', offset, offset + signature.length) === signature;
-
-async function read(file: FileHandle, position: number, length: number): Promise<Buffer> {
-  const { buffer, bytesRead } = await file.read(Buffer.alloc(length), 0, length, position);
-  return buffer.subarray(0, bytesRead);
-}
 
 /** Returns the facts of a qcow2 header, or the reason to refuse the image. Pure. */
 export function qcow2Header(head: Buffer): ImageHeader | string {
@@ -126,6 +124,7 @@ function sparseVmdkHeader(head: Buffer): ImageHeader | string {
   if (sectors === 0) return 'it is a VMDK without data of its own, which refers to other files';
   const start = Number(head.readBigUInt64LE(28)) * sectorBytes;
   const end = start + Number(head.readBigUInt64LE(36)) * sectorBytes;
+  if (head.length < Math.min(end, headBytes)) return cutOff;
   const descriptor = head.toString('latin1', start, end);
   if (namesParent(descriptor)) return hasParent;
   if (!descriptor.includes('createType')) {
@@ -162,19 +161,34 @@ function vhdFooter(footer: Buffer): ImageHeader | string {
 const vhdx = {
   regionTableOffset: 192 << 10,
   metadataRegion: Buffer.from('06a27c8b90479a4bb8fe575f050f886e', 'hex'),
+  tableRegion: Buffer.from('6677c22d23f600429d64115e9bfd4a08', 'hex'),
+  logicalSectorSize: Buffer.from('1dbf41816fa90947ba47f233a8faab5f', 'hex'),
   fileParameters: Buffer.from('3767a1ca36fa434db3b633f0aa44e76b', 'hex'),
   virtualSize: Buffer.from('2442a52f1bcd7648b2115dbed83bf4b8', 'hex'),
 };
 
+/** Throws a RangeError if a part is missing. */
+export async function readVhdxLayout(
+  head: Buffer, readAt: (position: number, length: number) => Promise<Buffer>,
+) {
+  const after = (id: Buffer, table: Buffer): Buffer =>
+    table.subarray(table.includes(id) ? table.indexOf(id) + id.length : table.length);
+  const region = (id: Buffer): number =>
+    Number(after(id, head.subarray(vhdx.regionTableOffset)).readBigUInt64LE());
+  const metadata = await readAt(region(vhdx.metadataRegion), headBytes);
+  const item = (id: Buffer): Buffer => metadata.subarray(after(id, metadata).readUInt32LE());
+  return {
+    tableOffset: region(vhdx.tableRegion), blockBytes: item(vhdx.fileParameters).readUInt32LE(),
+    isDifferencing: (item(vhdx.fileParameters).readUInt32LE(4) & 2) !== 0,
+    virtualBytes: Number(item(vhdx.virtualSize).readBigUInt64LE()),
+    logicalSectorBytes: item(vhdx.logicalSectorSize).readUInt32LE(),
+  };
+}
+
 async function vhdxHeader(file: FileHandle, head: Buffer): Promise<ImageHeader | string> {
-  const region = head.indexOf(vhdx.metadataRegion, vhdx.regionTableOffset);
-  if (region < 0) return cutOff;
-  const metadata = await read(file, Number(head.readBigUInt64LE(region + 16)), headBytes);
-  const [parameters = -1, size = -1] = [vhdx.fileParameters, vhdx.virtualSize].map((id) =>
-    (metadata.includes(id) ? metadata.readUInt32LE(metadata.indexOf(id) + 16) : -1));
-  if (parameters < 0 || size < 0) return cutOff;
-  if ((metadata.readUInt32LE(parameters + 4) & 2) !== 0) return hasParent;
-  return { format: 'vhdx', virtualBytes: Number(metadata.readBigUInt64LE(size)) };
+  const { isDifferencing, virtualBytes } =
+    await readVhdxLayout(head, (position, length) => read(file, position, length));
+  return isDifferencing ? hasParent : { format: 'vhdx', virtualBytes };
 }
 
 async function identify(file: FileHandle): Promise<ImageHeader | string> {
