@@ -1,12 +1,11 @@
 /** The entry point of the cloud adapters. A provider's SDK is loaded on first use. */
 import { setMaxListeners } from 'node:events';
-import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { CloudAdapter, WriteRequest } from '../contracts/cloud/adapter.ts';
 import type { CloudConfig } from '../contracts/cloud/config.ts';
 import { CloudError } from '../contracts/cloud/errors.ts';
 import { cloudTraits } from '../contracts/cloud/traits.ts';
-import { installationRoot, isCheckout } from '../lib/installation.ts';
+import { isCheckout } from '../lib/installation.ts';
 import { roundUp } from './blocks.ts';
 import { Session, findings } from './session.ts';
 import type { Provider } from './session.ts';
@@ -26,9 +25,8 @@ async function loadProvider(config: CloudConfig): Promise<Provider> {
     }
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code !== 'ERR_MODULE_NOT_FOUND') throw error;
-    const folder = join(installationRoot, 'cloud-adapters', config.provider);
-    throw new CloudError('sdk-missing', `for ${config.provider}, run \`${
-      isCheckout ? 'npm run setup' : `npm install --prefix ${folder}`}\` and restart the worker`);
+    throw new CloudError('sdk-missing', `${(error as Error).message}. ${
+      isCheckout ? 'Run `npm run setup`' : 'Install the package again'}, and restart the worker`);
   }
 }
 

@@ -12,6 +12,7 @@ const modules = realpathSync(join(installationRoot, 'node_modules'));
 
 /** Needed only to bundle workflows, to compile a binding, or on the Bare runtime. */
 const leftOut = /^(@swc\/core|(swc|source-map)-loader|prebuild-install|node-addon-api|bare-.*)$/;
+const sdkScopes = '@(aws[^/]*|smithy|azure[^/]*|typespec|google-cloud)';
 
 /** Paths below node_modules that nothing loads. */
 const unused = new RegExp([
@@ -21,6 +22,9 @@ const unused = new RegExp([
   '^(@cedar-policy/cedar-wasm/(esm|web)|@opentelemetry/[^/]+/build/(esm|esnext))$',
   '^webpack/(?!(LICENSE|package\\.json|lib(/index\\.js|/util(/memoize\\.js)?)?)$)',
   '^@temporalio/core-bridge/(sdk-core|bridge-macros|releases/(?!x86_64-unknown-linux-gnu))',
+  `^(${sdkScopes}|google-gax)/.*(\\.d\\.[cm]?ts|/(README|CHANGELOG)\\.md)$`,
+  `^${sdkScopes}/[^/]+/(dist-(es|types)|dist/(browser|react-native|workerd))$`,
+  '^(@azure/(msal-browser|arm-[^/]+/dist/commonjs)|@google-cloud/compute/build/protos/google)$',
   '^zstd-napi/(deps|src|build/(?!Release(/binding\\.node)?$))',
 ].join('|'));
 
@@ -62,14 +66,14 @@ function collect(name: string, from: string, found: Set<string>): void {
 }
 
 /**
- * The cloud SDKs and ONNX Runtime take 300 MB each, so they are optional. The folder that loads one
- * gets a manifest with the tested versions, which `npm install --prefix FOLDER` installs.
+ * ONNX Runtime takes 300 MB, so it is optional: `npm install --prefix FOLDER` installs the tested
+ * version. Scripts for 0.2.0 do that in the providers' folders too, which get an empty manifest.
  */
 export function declareOptionalPackages(tree: string): void {
   const manifest = readFileSync(join(installationRoot, 'package.json'), 'utf8');
   const { devDependencies } = JSON.parse(manifest) as { devDependencies: Record<string, string> };
-  const sdks = globSync('cloud-adapters/*/provider.js', { cwd: tree }).map(dirname)
-    .map((folder) => ({ folder, names: importedModules(join(tree, folder)).map(packageOf) }));
+  const sdks = globSync('cloud-adapters/*/provider.js', { cwd: tree })
+    .map((file) => ({ folder: dirname(file), names: [] }));
   for (const { folder, names } of [...sdks, { folder: 'lib/onnx', names: ['onnxruntime-node'] }]) {
     const dependencies = Object.fromEntries(names.map((name) => [name, devDependencies[name]]));
     writeFileSync(join(tree, folder, 'package.json'),
@@ -80,7 +84,7 @@ export function declareOptionalPackages(tree: string): void {
 /** Copies the packages and Node itself into `tree`/node_modules. */
 export function stageDependencies(tree: string): void {
   const found = new Set<string>();
-  const specifiers = importedModules(tree, ['cloud-adapters/{aws,azure,gcp}', 'examples', 'build']);
+  const specifiers = importedModules(tree, ['examples', 'build']);
   for (const specifier of specifiers) collect(packageOf(specifier), dirname(modules), found);
   const target = (path: string): string => join(tree, 'node_modules', relative(modules, path));
   for (const directory of found) {
