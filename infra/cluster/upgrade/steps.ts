@@ -7,6 +7,7 @@ import { installationRoot, version } from '../../../lib/installation.ts';
 import { homeOf } from '../../../lib/releases.ts';
 import { takeBackup } from '../backup/take.ts';
 import { writeFounderConfigs, writeHostConfigs } from '../config-files.ts';
+import { run } from '../detect.ts';
 import { apiObstacle, awaitServices } from '../readiness.ts';
 import { replaceUnits, servicesOf, staleUnits, type Service } from '../services.ts';
 import { adaptAppArmor } from '../unit-settings.ts';
@@ -68,6 +69,17 @@ const plain = (service: Service, what: string): Planner => async (upgrade) => {
   })];
 };
 
+/** Operators enable these units themselves, so they are not among the machine's services. */
+const cloudSteps: Planner = async ({ machine }) => {
+  if (!machine.host.systemd) return [];
+  const units = 'novacron-cloud@*.service';
+  const active = await run('systemctl', 'list-units', '--no-legend', '--state=active', units);
+  return active.trim() === '' ? [] : [{
+    name: 'cloud', summary: 'restart the cloud workers; their uploads resume',
+    run: async () => void await run('systemctl', 'try-restart', units),
+  }];
+};
+
 const checkSteps: Planner = async ({ machine, supervisor, report }) => [{
   name: 'check', summary: 'start any new service, and wait until all work',
   run: async () => {
@@ -84,6 +96,7 @@ export const planners: readonly Planner[] = [
   databaseSteps,
   temporalSteps,
   ledgerSteps,
+  cloudSteps,
   controlSteps,
   plain('api', 'the API server'),
   plain('authority', 'the authority'),
