@@ -98,3 +98,6 @@ export function describeStep(input: unknown, taskQueue: string): string {
   const subject = subjectsOf(input).find(([, name]) => name !== place)?.[1];
   return subject === undefined ? `on ${place}` : `${subject} on ${place}`;
 }
+
+export const batchSummary = ([first = '', ...others]: readonly string[]): string =>
+  (others.length === 0 ? first : `${first} and ${others.length} more`);

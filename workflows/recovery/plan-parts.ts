@@ -7,6 +7,7 @@ import type { FailureReport } from '../../contracts/failures.ts';
 import { controlTaskQueue, type VmName } from '../../contracts/identity.ts';
 import { timing } from '../../contracts/limits.ts';
 import { planLimits, type RecoveryPlan } from '../../contracts/recovery/plan.ts';
+import { batchSummary } from '../../contracts/run-description.ts';
 import { failureOf } from '../failure-of.ts';
 
 /** So many fit one payload even with the longest cloud-init data. */
@@ -64,7 +65,7 @@ export function partRunner<Steps extends Record<keyof Steps, PartStep>>(type: st
     return startChild<(input: PartInput) => Promise<PartOutcome>>(type, {
       workflowId: `plan-part/${workflowInfo().runId}/${startedCount}`, args: [input],
       taskQueue: controlTaskQueue, workflowTaskTimeout: timing.workflowTaskTimeoutMs,
-      staticSummary: `${input.step}: ${input.items[0]?.row.vm} and ${rows.size - 1} more`,
+      staticSummary: `${input.step}: ${batchSummary(input.items.map(({ row }) => row.vm))}`,
     }).then((child) => ({ end: child.result().then(take, fail) }),
       (error: unknown) => ({ end: Promise.resolve(fail(error)) }));
   };

@@ -8,6 +8,7 @@ import {
 } from '@temporalio/workflow';
 import { controlTaskQueue } from '../../contracts/identity.ts';
 import { timing } from '../../contracts/limits.ts';
+import { batchSummary } from '../../contracts/run-description.ts';
 
 export interface BatchOutcome<Result> {
   readonly results: readonly Result[];
@@ -31,7 +32,7 @@ export async function runBatch<Result>(
     workflowId: batchIdOf(input.vms), args: [input],
     taskQueue: controlTaskQueue, workflowTaskTimeout: timing.workflowTaskTimeoutMs,
     parentClosePolicy: ParentClosePolicy.ABANDON,
-    staticSummary: `${input.vms[0]} and ${input.vms.length - 1} more`,
+    staticSummary: batchSummary(input.vms),
   });
   return await Promise.race([child.result(), early]) as BatchOutcome<Result>;
 }
