@@ -47,7 +47,7 @@ Promise<Upload> {
   const name = `cloud-${provider}-${sizeBytes}`;
   const cloud = await lab.start({
     name, namespace: far.namespace, ready: 'line',
-    command: [process.execPath, scriptPath('lab/bench/cloud/serve.ts'), provider,
+    command: [process.execPath, scriptPath('lab/cloud/serve.ts'), provider,
       join(lab.directories.data, name), far.migrationAddress],
   });
   try {
