@@ -16,6 +16,13 @@ export interface CommandResult {
 export const done = (fields: object, ...lines: string[]): CommandResult =>
   ({ exitCode: exitCodes.ok, fields: { ...fields }, lines });
 
+/** Adds warnings to the text, and to `notices` in JSON. */
+export const withNotices = (result: CommandResult, notices: readonly string[]): CommandResult =>
+  (notices.length === 0 ? result : {
+    ...result, lines: [...result.lines, ...notices.map((notice) => `warning: ${notice}`)],
+    fields: { ...result.fields, notices: [result.fields['notices'] ?? [], notices].flat() },
+  });
+
 /** An output stream. `columns` is null when it is not a terminal. */
 export interface TextSink {
   write(text: string): void;

@@ -5,9 +5,9 @@
 import { Command, CommanderError } from 'commander';
 import type { Backend } from '../client/backend.ts';
 import { failureOfError } from '../client/failure-of-error.ts';
+import { functionRules, optionRules, valueWarnings } from '../client/input/value-warnings.ts';
 import { createClient } from '../client/novacron.ts';
 import { failureReport, type FailureReport } from '../contracts/failures.ts';
-import { rateWarning } from '../contracts/units.ts';
 import { version } from '../lib/installation.ts';
 import { addAuditCommands } from './commands/api/audit.ts';
 import { withAudit } from './commands/api/command-trail.ts';
@@ -67,15 +67,25 @@ function pathOf(command: Command): string {
   return names.join(' ');
 }
 
-/** Warns about a `--bandwidth` that is easily misread. The command refuses an invalid one. */
-function warnAboutRate({ stderr }: World, text: string | undefined): void {
-  try {
-    const warning = text === undefined ? null : rateWarning(text);
-    if (warning !== null) stderr.write(`warning: --bandwidth ${printable(warning)}\n`);
-  } catch (error) {
-    if (!(error instanceof RangeError)) throw error;
-  }
+function warningsOf(command: Command): string[] {
+  const rules = command.parent?.name() === 'function' ? functionRules : optionRules;
+  return [
+    ...valueWarnings(command.opts(), rules).map((text) => text.replace(/^\w+/, flagName)),
+    ...command.registeredArguments.flatMap((argument, at) =>
+      valueWarnings(command.args[at], rules, argument.name())),
+  ];
 }
+
+/** A plan can have the same mistake in each of 1,000 VMs. */
+const warningCountMax = 10;
+
+const warnerOf = (world: World) => (warnings: readonly string[]): void => {
+  const more = warnings.length - warningCountMax;
+  for (const text of warnings.slice(0, warningCountMax)) {
+    world.stderr.write(`warning: ${printable(text)}\n`);
+  }
+  if (more > 0) world.stderr.write(`warning: and ${more} more\n`);
+};
 
 interface Run {
   result: CommandResult | null;
@@ -94,10 +104,10 @@ function buildTree({ world, run, backend }: { world: World; run: Run; backend: B
       + '~/.config/novacron/config.json, /etc/novacron/operator.json, then the demo\'s')
     .enablePositionalOptions(false)
     .showSuggestionAfterError();
-  const client = createClient({ world, backend, optionName: flagName });
+  const client = createClient({ world, backend, optionName: flagName, warn: warnerOf(world) });
   const act: Context['act'] = (command, action) => command.action(async (...args: unknown[]) => {
     run.command = pathOf(command);
-    warnAboutRate(world, command.opts<{ bandwidth?: string }>().bandwidth);
+    client.warn?.(warningsOf(command));
     // Commander's last argument is the command itself, which actions do not take.
     run.result = await withAudit({ backend, world }, run.command, command,
       async () => action(...args.slice(0, -1) as Parameters<typeof action>));

@@ -21,6 +21,8 @@ export interface ClientContext {
   readonly optionName: OptionName;
   /** Aborted when the client is closed. */
   readonly closed: AbortSignal;
+  /** Set by the CLI, which prints how it reads an ambiguous value. */
+  readonly warn?: (warnings: readonly string[]) => void;
   /** Set by the API server, which starts long operations for its callers. */
   readonly origin?: Origin | undefined;
 }

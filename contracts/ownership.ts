@@ -120,7 +120,7 @@ export interface VmEntry extends CloudTenure {
 /** The part of an entry that lists of the whole cluster need. */
 export interface VmSummary extends Pick<VmEntry,
   'vm' | 'phase' | 'epoch' | 'owner' | 'previous' | 'target' | 'migration' | 'lastStarted'
-  | 'desired' | 'pending' | 'ceded' | 'cloud' | 'cloudMove' | 'protection'> {
+  | 'desired' | 'pending' | 'ceded' | 'cloud' | 'cloudMove' | 'protection' | 'createdAtMs'> {
   readonly spec: Pick<VmSpec, 'project'>;
 }
 

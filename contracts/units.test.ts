@@ -20,7 +20,7 @@ describe('rates', () => {
   it.each([['100', /100 bytes per second; for MiB\/s write 100M/], ['100Mb/s', /read as 100Mbit\/s/],
     ['100mb', /read as 100MB\/s/]])('%s gets a warning', (text, warning) =>
     expect(rateWarning(text)).toMatch(warning));
-  it.each(['65536', '0', 'none', '1k', '100MB/s', '1Gbit'])(
+  it.each(['12500000', '0', 'none', '1k', '100MB/s', '1Gbit'])(
     '%s gets none', (text) => expect(rateWarning(text)).toBeNull());
 });
 

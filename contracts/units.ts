@@ -79,9 +79,13 @@ export function parseRate(text: string): BytesPerSecond {
 export function rateWarning(text: string): string | null {
   const rate = parseRate(text);
   const [, count, prefix = '', binary, unit = ''] = ratePattern.exec(text.trim()) ?? [];
-  const isBareAndLow = prefix === '' && unit === '' && rate > 0 && rate < 64 * kib;
-  if (isBareAndLow) return `${text} is read as ${rate} bytes per second; for MiB/s write ${count}M`;
-  if (unit !== 'b' || prefix === '' || binary !== undefined) return null;
+  if (prefix === '' && unit === '' && rate > 0 && rate <= mib) {
+    return `${text} is read as ${rate} bytes per second; for MiB/s write ${count}M, and for KiB/s, `
+      + `as in rsync and Proxmox, ${count}K`;
+  }
+  // tc reads "mbps" as bytes.
+  const isAmbiguous = unit === 'b' || (unit === 'bps' && prefix === prefix.toLowerCase());
+  if (!isAmbiguous || prefix === '' || binary !== undefined) return null;
   const [bits, octets] = ['bit', 'B'].map((name) => `${count}${prefix.toUpperCase()}${name}/s`);
   return isInBits(prefix, unit) ? `${text} is read as ${bits}; for bytes write ${octets}`
     : `${text} is read as ${octets}; for bits write ${bits}`;

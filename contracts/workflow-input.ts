@@ -210,6 +210,7 @@ export const parseRebootVmInput = parser<StopVmInput>(
 
 export const parseEditVmInput = parser<EditVmInput>('editVm', ['request', 'graceMs'], () => ({
   vm, request, changes: specChanges, restart: z.boolean().default(false),
+  discardDisks: z.array(z.string().max(40)).max(limits.diskCountMax).optional(),
   graceMs: duration.default(minuteMs),
 }));
 

@@ -1,4 +1,4 @@
-/** `novacron schedule …`: recurring migrations and evacuations on Temporal Schedules. */
+/** `novacron schedule …`: recurring work on Temporal Schedules. */
 import type { Command } from 'commander';
 import {
   deleteSchedule, getSchedule, listSchedules, pauseSchedule, resumeSchedule, scheduleBackup,
@@ -56,6 +56,7 @@ function show(schedule: Schedule): CommandResult {
         outcomeOf(one), one.runsAs ?? one.workflowId]))),
     ...(failure === null ? []
       : [`the latest firing failed: ${failure.message}`, ...failureLines(failure).slice(1)]),
+    ...(schedule.warnings ?? []).map((warning) => `warning: ${warning}`),
   ]);
 }
 
@@ -90,7 +91,8 @@ async function triggered(
 
 export function addScheduleCommands(program: Command, context: Context): void {
   const { offer } = context;
-  const group = program.command('schedule').description('schedule migrations and evacuations');
+  const group = program.command('schedule')
+    .description('schedule backups, drills, migrations and other recurring work');
   group.command('create')
     .description('create a schedule; it skips a firing while the previous one still runs');
   for (const creation of [

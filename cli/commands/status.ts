@@ -79,6 +79,7 @@ function fieldsOf(status: ClusterStatus, nowMs: number) {
   const { parts, hosts, vms, migrations } = status;
   return {
     parts, migrations, held: status.held ?? [], controlPlane: status.controlPlane ?? null,
+    scheduleProblems: status.scheduleProblems ?? null,
     backup: status.backup ? backupOf(status.backup, nowMs) : null,
     problems: (hosts ?? []).flatMap(({ facts, problems = [] }) =>
       problems.map((one) => ({ host: facts.name, ...one }))),
@@ -113,6 +114,7 @@ export function statusResult(status: ClusterStatus, nowMs: number): CommandResul
   const isDown = parts.some(({ problem }) => problem !== null)
     || hosts?.some(({ state }) => state === 'silent') === true;
   const missed = replication.filter((one) => one.missed !== null);
+  const schedules = fields.scheduleProblems ?? [];
   const [first] = certificates;
   const lines = [
     ...table(['PART', 'STATE', 'DETAIL'], parts.map(({ name, address, problem }) =>
@@ -136,6 +138,8 @@ export function statusResult(status: ClusterStatus, nowMs: number): CommandResul
     'status --json'),
     ...missed[0] === undefined ? [] : [`${missed.length === 1 ? `${missed[0].vm} misses its`
       : `${missed.length} VMs miss their`} RPO: see \`novacron why ${missed[0].vm}\``],
+    ...section(['SCHEDULE', 'PROBLEM'],
+      schedules.map(({ name, problem }) => [name, problem]), 'status --json'),
     ...section(['CERTIFICATE', 'WARNING'],
       overdue.map((one) => [one.identity, expiryText(one, nowMs)]), 'cert list'),
     ...overdue.length === 0 ? [] : ['Check the renewal service of its machine, or revoke it if it '
@@ -146,6 +150,7 @@ export function statusResult(status: ClusterStatus, nowMs: number): CommandResul
       migrations?.length}`,
     ...first === undefined ? [] : [`certificates: ${certificates.length}; the first (${
       first.identity}) ${expiryText(first, nowMs)}`],
+    ...status.scheduleProblems === null && !isDown ? ['The schedules could not be read.'] : [],
     ...fields.controlPlane === null ? [] : controlLines(fields.controlPlane),
     ...backup === null ? [] : backupLines(backup),
   ];
@@ -153,6 +158,8 @@ export function statusResult(status: ClusterStatus, nowMs: number): CommandResul
     : overdue.length > 0 ? exitCodes.notAllowed
       : missed.length + problems.length + fields.held.length > 0 || backup?.state === 'overdue'
         || replication.some(({ recoveryRisk }) => recoveryRisk !== undefined)
+        // Maintenance counts as a recovery risk, once it has failed for a day.
+        || schedules.some(({ action }) => action !== 'maintain')
         || lacksReserve(fields.controlPlane) ? exitCodes.degraded : exitCodes.ok;
   return { exitCode, fields, lines };
 }

@@ -3,6 +3,7 @@ import { dirname, resolve } from 'node:path';
 import { Option, type Command } from 'commander';
 import type { InputOf } from '../../client/definition.ts';
 import { importImage } from '../../client/image-import.ts';
+import { specRules, valueWarnings } from '../../client/input/value-warnings.ts';
 import { createVm } from '../../client/operations/vms.ts';
 import { repeated } from '../../client/parse.ts';
 import { CodedError } from '../../contracts/failures.ts';
@@ -82,20 +83,21 @@ function specOfOptions(name: string | undefined, options: SpecOptions, folder: s
 }
 
 /** Relative image paths in a spec file start from its folder. `name` replaces the file's. */
-function specOfFile(name: string | undefined, file: string): unknown {
+function specOfFile(name: string | undefined, file: string, warn: Context['warn']): unknown {
   const content = withAbsolutePaths(readInputFile(file), dirname(file));
+  warn?.(valueWarnings(content, specRules));
   const isNamed = name !== undefined && typeof content === 'object' && !Array.isArray(content);
   return parseVmRequest(isNamed ? { ...content, name } : content, file);
 }
 
 /** Adds the spec, and the host that has its image. Failures: input/invalid, host/files. */
 export async function creationOf(
-  { world, backend }: Context, input: InputOf<typeof createVm>, options: CreateOptions,
+  { world, backend, warn }: Context, input: InputOf<typeof createVm>, options: CreateOptions,
 ): Promise<InputOf<typeof createVm>> {
   const { name, spec: file, image } = options;
   const folder = world.workingDirectory;
   if (file !== undefined) {
-    return { ...input, spec: specOfFile(name, resolve(folder, file)) as VmSpecInput };
+    return { ...input, spec: specOfFile(name, resolve(folder, file), warn) as VmSpecInput };
   }
   // Checked first, with a stand-in for the image, so that a mistake costs no copy.
   specOfOptions(name, { ...options, image: image && '/image' }, folder);

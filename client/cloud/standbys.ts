@@ -9,6 +9,7 @@ import { CodedError } from '../../contracts/failures.ts';
 import { controlTaskQueue } from '../../contracts/identity.ts';
 import type { RecoveryPlan } from '../../contracts/recovery/plan.ts';
 import { describeRun } from '../../contracts/run-description.ts';
+import type { ClientContext } from '../context.ts';
 import { readRecoveryPlan, type PlanSource } from '../recovery/plan-file.ts';
 import { nullIfUnknown } from '../temporal/errors.ts';
 
@@ -20,8 +21,8 @@ export interface Standby {
 
 export type CloudPlan = RecoveryPlan & { readonly clouds: readonly CloudName[] };
 
-export function readCloudPlan(source: PlanSource): CloudPlan {
-  const { clouds = [], ...plan } = readRecoveryPlan(source);
+export function readCloudPlan(source: PlanSource, _: string, { warn }: ClientContext): CloudPlan {
+  const { clouds = [], ...plan } = readRecoveryPlan(source, warn);
   if (clouds.length > 0) return { ...plan, clouds };
   const name = typeof source === 'string' ? source : 'the plan';
   throw new CodedError('input/invalid', `${name} names no cloud: add clouds: [aws:eu-west-1]`);

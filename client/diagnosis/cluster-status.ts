@@ -34,6 +34,7 @@ import { connectTemporal, hasOtherFronts, pingTemporal } from '../temporal/conne
 import { describeDeployment } from '../temporal/deployment.ts';
 import { viewMigration } from '../temporal/migration.ts';
 import { runProbe } from '../temporal/runs.ts';
+import { scheduleProblems, type ScheduleProblem } from './schedule-problems.ts';
 
 const connectMsMax = 3_000;
 /** A control worker responds in milliseconds unless it is starting. */
@@ -66,6 +67,8 @@ export interface ClusterStatus {
   readonly replication?: readonly ReplicationStatus[];
   /** Null if no host that was asked knows of a cluster backup. */
   readonly backup?: BackupNote | null;
+  /** Null if the schedules could not be read. */
+  readonly scheduleProblems?: readonly ScheduleProblem[] | null;
   /** VMs that a restored ledger holds. */
   readonly held?: readonly HeldVm[];
   /** Null unless the ledger answers and lists control machines. */
@@ -142,8 +145,10 @@ async function readControlPlane(
   return list && controlPlaneStatus(list, await ledger.readGroup(), await ledger.listHosts());
 }
 
-type Inventory = Pick<ClusterStatus, 'hosts' | 'vms' | 'migrations' | 'replication'>;
-const unknownInventory: Inventory = { hosts: null, vms: null, migrations: null, replication: [] };
+type Inventory =
+  Pick<ClusterStatus, 'hosts' | 'vms' | 'migrations' | 'replication' | 'scheduleProblems'>;
+const unknownInventory: Inventory =
+  { hosts: null, vms: null, migrations: null, replication: [], scheduleProblems: null };
 
 /** `working` gives Temporal's client if workflows can run. */
 async function readInventory(ledger: Ledger, working: Promise<Client | null>): Promise<Inventory> {
@@ -151,10 +156,13 @@ async function readInventory(ledger: Ledger, working: Promise<Client | null>): P
     await Promise.all([ledger.listHosts(), ledger.listVms({ form: 'summary' })]);
   const vms = entries.filter(({ phase }) => phase !== 'absent');
   const client = await working;
-  const migrations = await runningMigrations(vms, client);
+  const [migrations, problems = null] = await Promise.all([runningMigrations(vms, client),
+    client?.withDeadline(Date.now() + workerMsMax, () => scheduleProblems(client, vms))
+      .catch(() => null)]);
   // Last, so that the reports do not age during the waits for Temporal.
   const sources = { ledger: async () => ledger, temporal: async () => client };
-  return { hosts, vms, migrations, replication: await readReplication(sources, vms) };
+  const replication = await readReplication(sources, vms);
+  return { hosts, vms, migrations, replication, scheduleProblems: problems };
 }
 
 /**

@@ -9,7 +9,7 @@ import {
   durationText, listOf, readBandwidth, readChoice, readCloudName, readCount, readDurationMs,
   readHostName, readPoint, readRequestId, readSiteName, readVmName, type Duration, type Rate,
 } from '../parse.ts';
-import { readRecoveryPlan } from '../recovery/plan-file.ts';
+import { readRecoveryPlan, type PlanSource } from '../recovery/plan-file.ts';
 import { field, notNull, required, withDefault, withPublishedDefault } from './field.ts';
 import type { Field, Flag, Optional } from './field.ts';
 
@@ -85,7 +85,8 @@ export const grace = withDefault(
   duration('time for a guest to shut down; 0 powers it off'), '60s');
 
 /** The API takes a plan's content; the client takes that or the path of its file. */
-export const plan = required(field(recoveryPlan, readRecoveryPlan,
+export const plan = required(field(recoveryPlan,
+  (source: PlanSource, _, { warn }) => readRecoveryPlan(source, warn),
   { argument: 'plan', help: 'a recovery plan (docs/reference/recovery-plan.md)', isPath: true }));
 
 export const point = (help: string): Field<string, string, 'default'> => withPublishedDefault(

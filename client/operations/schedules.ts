@@ -25,6 +25,7 @@ import { delayUnknownRetention } from '../recovery/retention-changes.ts';
 import type { ScheduledAction, ShortInput } from '../scheduled-actions.ts';
 import { ScheduleRecords } from '../temporal/schedule-records.ts';
 import { TemporalSchedules, type Schedule } from '../temporal/schedules.ts';
+import { readEntry } from '../vms.ts';
 
 const schedulesIn = async ({ backend }: ClientContext): Promise<TemporalSchedules> =>
   new TemporalSchedules(await backend.temporal(), (await backend.config()).temporal.uiUrl);
@@ -57,15 +58,31 @@ interface Work extends Names {
   /** Follows the action in the schedule's default name. */
   readonly subject: string;
   readonly input: ShortInput;
+  /** The one VM that it acts on. */
+  readonly vm?: string;
 }
 
 async function create(
   context: ClientContext, timing: Values<typeof scheduleFields>,
-  { action, subject, input, ...names }: Work,
+  { action, subject, input, vm, ...names }: Work,
 ): Promise<Schedule> {
   const schedule = scheduleOf(context, timing, `${action}-${subject.replace(/[=+]/g, '-')}`);
+  const entry = vm === undefined ? undefined : await readEntry(context, vm);
   await requireKnown(context, names);
-  return change(context, (all) => all.create({ ...schedule, action, input }));
+  const madeFor = entry && { vm: entry.vm, createdAtMs: entry.createdAtMs ?? 0 };
+  const made = await change(context, (all) => all.create({ ...schedule, action, input, madeFor }));
+  const warnings = [...made.warnings ?? []];
+  // No refusal, because a script may protect the VM next.
+  if (action === 'backup' && entry?.protection === undefined) {
+    warnings.push(`${vm} is not protected, so every firing will fail; run \`novacron protect ${
+      vm} --to REPOSITORY --rpo none\``);
+  }
+  const isLocalUtc = made.nextAtMs.every((ms) => new Date(ms).getTimezoneOffset() === 0);
+  if (timing.cron !== undefined && timing.timeZone === undefined && !isLocalUtc) {
+    warnings.push(`it fires by UTC; for local time, as in cron, give ${
+      context.optionName('timeZone')}`);
+  }
+  return { ...made, warnings };
 }
 
 const changing = { access: 'administer', resource: 'cluster', output: resources.schedule } as const;
@@ -80,7 +97,7 @@ export const scheduleMigration = operation({
     return create(context, given, {
       action: 'migrate', subject: vm,
       input: { vm, ...move, ...changes('policy', policy, defaultPolicy) },
-      vms: [vm], hosts: move.far === undefined && isHostName(move.target) ? [move.target] : [],
+      vm, hosts: move.far === undefined && isHostName(move.target) ? [move.target] : [],
     });
   },
 });
@@ -117,7 +134,7 @@ export const scheduleBackup = operation({
   summary: 'Schedule a recovery point of a protected VM', ...changing, resource: 'named-vm',
   input: { vm: required(kinds.vmName()), ...scheduleFields },
   perform: (context, { vm, ...timing }) =>
-    create(context, timing, { action: 'backup', subject: vm, input: { vm }, vms: [vm] }),
+    create(context, timing, { action: 'backup', subject: vm, input: { vm }, vm }),
 });
 
 export const scheduleBackups = operation({

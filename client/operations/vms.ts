@@ -95,6 +95,7 @@ export const editVm = longOperation({
     changes: required(field(json.anyObject.describe('Such as `{"memory": "4G"}`'),
       (value: SpecChanges) => checkInput({ schema: specChanges, value, source: 'the changes' }))),
     restart: withDefault(kinds.toggle('restart a running VM if the change needs it'), false),
+    discardDisks: kinds.names(String, 'disks', 'confirm that these removed disks are deleted'),
     grace, request,
   },
   workflow: lifecycleWorkflow('edit'), result,

@@ -47,7 +47,7 @@ export function readRetention(text: string, option: string): Tiers {
 
 /** Other backup tools read a bare `m` as months. Null if the text has none. */
 export function bareMinutesAdvice(text: string): string | null {
-  const count = /(?:^|[:,])\s*([\d.]+)\s*m\s*(?:$|[:,])/.exec(text)?.[1];
+  const count = /(?:^|[:,])\s*([\d.]+)\s*m\s*(?:$|[:,]|\d+[dh])/.exec(text)?.[1];
   return count === undefined ? null : `write ${count}min for minutes or ${count}mo for months`;
 }
 

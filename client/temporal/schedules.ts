@@ -8,6 +8,7 @@ import { pollUntil } from '../../lib/poll.ts';
 import { failureOfError } from '../failure-of-error.ts';
 import { intervalText } from '../parse.ts';
 import { actionOfWorkflow, scheduledActions, type ScheduledAction } from '../scheduled-actions.ts';
+import { cronWarnings } from './cron-warnings.ts';
 import { isTemporalError, nullIfUnknown } from './errors.ts';
 import { canonicalIdOf } from './runs.ts';
 import { requireSearchAttributes } from './search-attributes.ts';
@@ -34,6 +35,8 @@ export interface Schedule {
   readonly firings: readonly Firing[];
   /** Its page in Temporal's UI, if the configuration names one. */
   readonly url: string | null;
+  /** From its creation only: why it may not do what was meant. */
+  readonly warnings?: readonly string[];
 }
 
 /** One run that a schedule started. */
@@ -55,6 +58,8 @@ export interface NewSchedule {
   readonly when: { readonly cron: string; readonly timeZone: string }
     | { readonly everyMs: number };
   readonly catchUpMs: number;
+  /** Firings find their VM by its name; this tells when another VM has taken it. */
+  readonly madeFor?: { readonly vm: string; readonly createdAtMs: number } | undefined;
   readonly paused: boolean;
 }
 
@@ -145,11 +150,12 @@ export class TemporalSchedules {
     return schedules.filter((schedule) => schedule !== null);
   }
 
-  async create({ name, action, input, when, catchUpMs, paused }: NewSchedule): Promise<Schedule> {
+  async create(wanted: NewSchedule): Promise<Schedule> {
+    const { name, action, input, when, catchUpMs, paused, madeFor } = wanted;
     await requireSearchAttributes(this.#client);
     const { workflowType, summary } = scheduledActions[action];
     const handle = await this.#client.schedule.create({
-      scheduleId: name, spec: specOf(when), state: { paused },
+      scheduleId: name, spec: specOf(when), state: { paused }, ...madeFor && { memo: { madeFor } },
       policies: { overlap: 'SKIP', catchupWindow: catchUpMs },
       action: {
         type: 'startWorkflow', workflowType, workflowId: name, args: [input],
@@ -166,9 +172,15 @@ export class TemporalSchedules {
         `${Object.values(when).join(' in ')}: ${error.message}`);
     });
     const schedule = await this.get(name);
-    if (schedule.nextAtMs.length > 0) return schedule;
-    await handle.delete();
-    throw new CodedError('input/invalid', `${schedule.when} matches no date and would never fire`);
+    if (schedule.nextAtMs.length === 0) {
+      await handle.delete();
+      throw new CodedError('input/invalid',
+        `${schedule.when} matches no date and would never fire`);
+    }
+    if (!('cron' in when)) return schedule;
+    const { calendars = [] } = (await handle.describe()).spec;
+    const warnings = calendars.flatMap((calendar) => cronWarnings(when, calendar, Date.now()));
+    return { ...schedule, warnings };
   }
 
   async trigger(name: string): Promise<Firing> {

@@ -143,6 +143,7 @@ export const schedule = z.object({
   name: text, action: text, summary: text, when: text, paused: z.boolean(), nextAtMs: z.array(ms),
   firedCount: z.int(), skippedCount: z.int(), missedCount: z.int(), firings: z.array(firing),
   url: textOrNull,
+  warnings: z.array(text).optional().describe('Why a new schedule may not do what was meant'),
 }).meta({ id: 'Schedule' });
 
 export const cloud = z.object({

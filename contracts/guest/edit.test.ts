@@ -24,6 +24,7 @@ test.each<[SpecChanges, object]>([
   [{ 'cpuTopology.cores': '2' }, { vcpuCount: 4, cpuTopology: { sockets: 2, cores: 2, threads: 1 } }],
   [{ 'disks.root.size': '2G', 'disks.root.limits.iops': '9' },
     { disks: [{ ...spec.disks[0], sizeBytes: 2 * gib, limits: { iops: 9 } }, spec.disks[1]] }],
+  [{ 'disks.root.size': '+2G' }, { disks: [{ ...spec.disks[0], sizeBytes: 3 * gib }, spec.disks[1]] }],
   [{ 'disks.cd': null }, { disks: [spec.disks[0]], boot: { ...spec.boot, order: ['root'] } }],
   [{ 'nics.eth1.model': 'e1000' },
     { nics: [spec.nics[0], { name: 'eth1', model: 'e1000', segment: 'lab', macAddress: '52:54:00:00:00:02' }] }],
@@ -35,6 +36,7 @@ test.each<[SpecChanges, object]>([
 test.each<[SpecChanges, RegExp]>([
   [{ name: 'other' }, /name: not a field/], [{ 'boot.firmware': 'uefi' }, /not a field/],
   [{ 'disks.__proto__.x': 1 }, /not a field/], [{ 'disks.nope': null }, /no such device/],
+  [{ 'disks.nope.size': '+1G' }, /no such device/], [{ 'disks.root.size': '+20' }, /expected a size/],
   [{ memory: 'lots' }, /expected a size/], [{ 'disks.root.colour': 'red' }, /unknown field colour/],
 ])('%j is refused', (changes, why) => {
   expect(() => edited(changes)).toThrow(why);
@@ -84,4 +86,10 @@ test('a host is judged by its runner, its programs and its CPU', () => {
   expect(lack(['guest-hardware'])).toMatch(/lacks swtpm/);
   expect(lack(['guest-hardware', 'swtpm'])).toBe('lacks the CPU flags md-clear');
   expect(lack(['guest-hardware', 'swtpm'], ['md-clear'])).toBeNull();
+});
+
+test('only a disk that is named for it is discarded', () => {
+  const after = edited({ 'disks.root': null });
+  expect(editObstacle(spec, after, ['cd'])).toContain('--discard-disks root');
+  expect(editObstacle(spec, after, ['root'])).toBeNull();
 });

@@ -2,10 +2,11 @@
 import { z } from 'zod';
 import { CodedError } from '../failures.ts';
 import type { HostName, VmName } from '../identity.ts';
+import { fromText } from '../input/fields.ts';
 import type { HostDefaults } from '../input/vm-defaults.ts';
 import { parseVmRequest, type VmRequest } from '../input/vm-request.ts';
 import type { VmSpec } from '../runner.ts';
-import { formatBytes } from '../units.ts';
+import { formatBytes, parseBytes } from '../units.ts';
 import type { LifecycleCompleted, StopVmInput, VmStep } from '../vm-lifecycle.ts';
 import { diskHardware, machineHardware } from './hardware.ts';
 import type { SpecWithImages } from './images.ts';
@@ -24,6 +25,8 @@ export interface EditVmInput extends StopVmInput {
   readonly changes: SpecChanges;
   /** Allows a running VM to be shut down and started again, if the changes need that. */
   readonly restart: boolean;
+  /** The disks that the changes may remove, with their data. */
+  readonly discardDisks?: readonly string[] | undefined;
 }
 
 export interface EditPlan {
@@ -39,8 +42,11 @@ export interface EditPlan {
   readonly imageHosts?: readonly HostName[];
 }
 
-/** `live`: the VM keeps running. `restore`: its disks become those of a recovery point. */
-export const editModes = ['live', 'restore'] as const;
+/**
+ * `live`: the VM keeps running. `restore`: its disks become those of a recovery point. `discard`:
+ * the requester has confirmed the removal of disks.
+ */
+export const editModes = ['live', 'restore', 'discard'] as const;
 export type EditMode = typeof editModes[number];
 
 export interface EditControlActivities {
@@ -58,7 +64,7 @@ export interface EditHostActivities {
   /** Checks the spec and writes its new disks aside. Failures: preflight/*, vm/image-refused. */
   prepareEdit(input: VmStep & SpecWithImages): Promise<void>;
   /** Makes the VM's files and VMM match the ledger, and drops what was written aside. */
-  applyEdit(input: VmStep): Promise<void>;
+  applyEdit(input: VmStep & Pick<EditVmInput, 'discardDisks'>): Promise<void>;
   readVmLogs(input: VmStep): Promise<HostState & Required<Pick<LifecycleCompleted, 'logs'>>>;
 }
 
@@ -82,6 +88,12 @@ function setAt(root: Group, [key = '', ...rest]: readonly string[], value: unkno
   else root[key] = value;
 }
 
+/** Reads "+10G". Other tools disagree on a bare number, so the spec's schema refuses that. */
+const grownSize = (spec: VmSpec, disk: string, growth: unknown): unknown => fromText((text) => {
+  const { sizeBytes = 0 } = spec.disks.find(({ name }) => name === disk) ?? {};
+  return String(sizeBytes + parseBytes(text.slice(1)));
+})(growth);
+
 /** Applies the changes. Disks and cards are addressed by name; an unknown name adds one. */
 export function editedRequest(spec: VmSpec, changes: SpecChanges): VmRequest {
   const draft: Group = { ...addressable(spec) };
@@ -94,10 +106,11 @@ export function editedRequest(spec: VmSpec, changes: SpecChanges): VmRequest {
     const keys = path.replace(/^memory$|\.size$/, '$&Bytes').split('.');
     const [list = '', name = ''] = keys;
     const isUnknown = /^(disks|nics)$/.test(list) && !Object.hasOwn(draft[list] as Group, name);
-    if (value === null && isUnknown) {
+    const isGrowth = keys[2] === 'sizeBytes' && typeof value === 'string' && /^\+.*\D$/.test(value);
+    if ((value === null || isGrowth) && isUnknown) {
       throw invalid(given, `${spec.name} has no such device`);
     }
-    setAt(draft, keys, value);
+    setAt(draft, keys, isGrowth ? grownSize(spec, name, value) : value);
   }
   if (touches('cpuTopology') && !touches('vcpuCount') && draft['cpuTopology']) {
     delete draft['vcpuCount'];
@@ -116,7 +129,9 @@ export function editedRequest(spec: VmSpec, changes: SpecChanges): VmRequest {
 }
 
 /** Returns why the change would lose data, or null. The ledger checks this too. */
-export function editObstacle(before: VmSpec, after: VmSpec): string | null {
+export function editObstacle(
+  before: VmSpec, after: VmSpec, discardDisks: readonly string[] = [],
+): string | null {
   const storage = (disk: object): string => JSON.stringify(Object.entries(disk)
     .filter(([key]) => key !== 'sizeBytes' && !Object.hasOwn(diskHardware, key)).sort(
       ([a], [b]) => a.localeCompare(b)));
@@ -124,8 +139,10 @@ export function editObstacle(before: VmSpec, after: VmSpec): string | null {
   for (const disk of before.disks) {
     const next = after.disks.find(({ name }) => name === disk.name);
     if (next === undefined) {
-      if (disk.cdrom && disk.volume === 'local') continue;
-      return `removing disk ${disk.name} would lose its data`;
+      if (disk.volume !== 'local') return `the shared volume ${disk.name} cannot be removed`;
+      if (disk.cdrom || discardDisks.includes(disk.name)) continue;
+      return `removing disk ${disk.name} would lose its data; confirm with --discard-disks ${
+        disk.name}`;
     }
     if (next.sizeBytes < disk.sizeBytes) {
       return `disk ${disk.name} would shrink from ${formatBytes(disk.sizeBytes)}`;

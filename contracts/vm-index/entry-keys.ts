@@ -21,10 +21,11 @@ export function keysOf(entry: VmEntry): VmKey[] {
 
 export const vmSummaryOf = ({
   vm, phase, epoch, owner, previous, target, migration, lastStarted, desired, pending, ceded,
-  cloud, cloudMove, protection, spec: { project },
+  cloud, cloudMove, protection, createdAtMs, spec: { project },
 }: VmEntry): VmSummary => ({
   vm, phase, epoch, owner, previous, target, migration, lastStarted, desired,
   ...(pending && { pending }), ...(ceded !== undefined && { ceded }), ...(cloud && { cloud }),
   ...(cloudMove && { cloudMove }), ...(protection && { protection }),
+  ...(createdAtMs !== undefined && { createdAtMs }),
   spec: project === undefined ? {} : { project },
 });

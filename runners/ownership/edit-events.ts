@@ -33,9 +33,11 @@ export function decideEditSpec(
   }
   // A restore has saved the present disks in the repository.
   const isSaved = event.mode === 'restore' && protection !== undefined;
+  const discarded = event.mode === 'discard' ? before.disks.map(({ name }) => name) : [];
   const obstacle = site !== undefined ? 'its recovery sites have its spec, too'
     : ownershipFacts(spec) !== ownershipFacts(before) ? 'the edit would change its failover'
-      : (isSaved ? null : editObstacle(before, spec)) ?? exclusionObstacle(spec, protection);
+      : (isSaved ? null : editObstacle(before, spec, discarded))
+        ?? exclusionObstacle(spec, protection);
   if (obstacle !== null) return refused(record, 'input/invalid', `${vm}: ${obstacle}`);
   const version = specVersion + 1;
   const specVersions = [...record.entry.specVersions ?? [],

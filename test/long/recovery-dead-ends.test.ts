@@ -12,6 +12,7 @@ import { decryptSecrets, encryptSecrets, findRepository } from '../../lib/reposi
 import { recoveryActivities } from '../../runners/control/recovery-activities.ts';
 import { renewBranch } from '../../runners/host/recovery/replication/branch-renewal.ts';
 import { restoreRecordPath } from '../../runners/hypervisor/disk/restore-record.ts';
+import { diskPath } from '../../runners/hypervisor/vm-directory.ts';
 import { flipBitOf } from '../repository/damage.ts';
 import { describeInLab } from '../support/lab-needs.ts';
 import { MoveStage, stageMsMax } from '../support/move-stage.ts';
@@ -147,5 +148,43 @@ describeInLab('ways on', () => {
     await site.run('vm', 'snapshot', 'create', vm, 'one');
     expect(await site.run('vm', 'snapshot', 'revert', vm, 'one', '--yes', '--earlier-vm', '--grace', '0'))
       .toMatchObject({ point: { branch: good.branch } });
+  });
+
+  const create = (name: string) => {
+    const file = join(stage.lab.directories.data, `${name}.yaml`);
+    writeFileSync(file, `{name: ${name}, memory: 64M, disks: [{size: 8M}], nics: []}`);
+    return site.run('vm', 'create', '--spec', file, '--no-start');
+  };
+
+  it('tells a new VM of what was set for its name, and drills no points of the old one', async () => {
+    const protect = () => site.run('protect', 'web', '--to', 'offsite', '--rpo', 'none');
+    const noticing = (text: string) => ({ notices: expect.arrayContaining([expect.stringContaining(text)]) });
+    await create('web');
+    await site.run('schedule', 'create', 'backup', 'web', '--every', '300d');
+    await site.ask('schedule', 'trigger', 'backup-web', '--watch');
+    await expect.poll(() => site.ask('status'), { timeout: 60_000 })
+      .toMatchObject({ exitCode: 9, scheduleProblems: [{ name: 'backup-web', problem: 'its latest firing failed' }] });
+    await protect();
+    await site.run('retention', 'set', 'offsite', 'all:1h', '--vm', 'web', '--yes');
+    expect(await site.run('vm', 'delete', 'web', '--yes')).toMatchObject(noticing('backup-web'));
+    expect(await create('web')).toMatchObject(noticing('backup-web'));
+    expect(await site.ask('status')).toMatchObject({ scheduleProblems: [{ problem: expect.stringContaining('an earlier web') }] });
+    writeFileSync(plan, '{name: web, repository: offsite, vms: [{name: web}]}');
+    expect(JSON.stringify(await site.ask('drill', 'run', plan))).toContain('are of another web');
+    expect(await protect()).toMatchObject(noticing('all:1h of any VM named web'));
+  });
+
+  it('removes a disk that a wrong name has added', async () => {
+    await create('app');
+    await site.run('protect', 'app', '--to', 'offsite', '--rpo', 'none');
+    await site.run('vm', 'edit', 'app', 'disks.root.size=16M');
+    const file = diskPath(site.paths(stage.lab.host(1), vmName('app')), 'root');
+    expect(await site.ask('vm', 'edit', 'app', 'disks.root=')).toMatchObject(failed('input/invalid', '--discard-disks root'));
+    await site.run('backup', 'app');
+    expect(existsSync(file)).toBe(true);
+    await site.run('vm', 'edit', 'app', 'disks.root=', '--discard-disks', 'root,disk0');
+    expect(existsSync(file)).toBe(false);
+    expect(await site.run('vm', 'resize', 'app', 'disk0', '+64M')).toMatchObject({ changes: [{ to: 72 * mib }] });
+    await site.run('backup', 'app');
   });
 });

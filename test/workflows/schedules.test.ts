@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { connect } from '../../client/index.ts';
 import type { NovaCron } from '../../client/index.ts';
+import { scheduleProblems, schedulesNaming } from '../../client/diagnosis/schedule-problems.ts';
 import { hostName, requestId } from '../../contracts/identity.ts';
 import { parseEvacuateHostInput, parseMigrateVmInput } from '../../contracts/workflow-input.ts';
 import { createSchedules, sweepScheduleId } from '../../infra/temporal/namespace.ts';
@@ -96,6 +97,36 @@ describe.skipIf(bench.env === null)('schedules', () => {
       .toMatchObject({ firings: [{ outcome: 'running' }] });
     await env.client.workflow.getHandle(started.workflowId).terminate();
     expect(await novacron.schedules.wait(started)).toMatchObject({ outcome: 'terminated' });
+  });
+
+  it.each([
+    ['0 2 * * *', 'Europe/Berlin', /skips 02:00 on \d+-03-/], ['30 1 * * SUN', 'America/New_York', /repeats 01:30 on \d+-11-/],
+    ['@daily', 'America/Santiago', /skips 00:00/], ['0 4 1,15 * FRI', 'UTC', /match both/],
+    ['0 3 * * *', 'Europe/Berlin', /^$/], ['0 2 * * SAT', 'Europe/Berlin', /^$/], ['@hourly', 'Europe/Berlin', /^$/],
+    ['0 4 */2 * FRI', 'UTC', /^$/], ['0 1-3 * 2-4 5-7', 'Europe/Berlin', /skips 02:00[^;]*;[^;]*$/],
+  ])('says how %s in %s differs from cron', async (cron, timeZone, expected) => {
+    const { warnings = [], name } = await novacron.schedules.create('evacuate', 'h2', { cron, timeZone, paused: true });
+    await novacron.schedules.delete(name);
+    expect(warnings.join()).toMatch(expected);
+  });
+
+  it('warns of a backup of an unprotected VM, and reports its failed firing', async () => {
+    const { warnings, name } = await novacron.schedules.create('backup', 'db', { every: '300d' });
+    expect(warnings).toEqual([expect.stringContaining('db is not protected')]);
+    const { entry } = await novacron.vms.get('db');
+    const { workflowId } = await novacron.schedules.trigger(name);
+    await env.client.workflow.getHandle(workflowId).terminate();
+    await expect.poll(() => scheduleProblems(env.client, [entry]), { timeout: 20_000 })
+      .toEqual([{ name, action: 'backup', problem: 'its latest firing failed' }]);
+  });
+
+  it('reports the schedule of a deleted VM, also when another takes the name', async () => {
+    const { entry } = await novacron.vms.get('db');
+    expect(await schedulesNaming(env.client, 'db')).toEqual(['backup-db']);
+    expect(await schedulesNaming(env.client, 'web')).toEqual([]);
+    expect(await scheduleProblems(env.client, [])).toMatchObject([{ problem: 'db is deleted' }]);
+    expect(await scheduleProblems(env.client, [{ ...entry, createdAtMs: 1 }]))
+      .toMatchObject([{ problem: expect.stringContaining('an earlier db') as string }]);
   });
 
   it('uses the same client after the ledger has restarted', async () => {

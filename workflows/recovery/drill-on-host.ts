@@ -18,7 +18,7 @@ import {
 } from '../../contracts/recovery/restore.ts';
 import type { PointSource } from '../../contracts/recovery/restore.ts';
 import type { VmSpec } from '../../contracts/runner.ts';
-import { failureOf } from '../failure-of.ts';
+import { codedFailure, failureOf } from '../failure-of.ts';
 import { restoreControlSteps, restoreSteps } from '../step-options.ts';
 import { DrillTimeline } from './drill-timeline.ts';
 import { findPointToCopy, grantKeys, grantsKeys } from './key-grants.ts';
@@ -91,6 +91,10 @@ class HostDrill {
     const { name: plan, repository } = this.#plan;
     const point = await this.timeline.step(vm, 'find point',
       () => findPointToCopy(reader, { repository, vm, point: 'latest', inGroupSet: true }));
+    // A recovery would refuse it, and a passed drill would vouch for a VM without points.
+    if (point.earlierVm) {
+      throw codedFailure('repository/no-point', `those in ${repository} are of another ${vm}`);
+    }
     const { source, takenAtMs } = point;
     const spec = specToDrill(this.#plan, point.spec);
     Object.assign(this.notes, pointNotes(vm, point));

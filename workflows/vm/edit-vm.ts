@@ -63,7 +63,9 @@ async function edit(input: EditVmInput): Promise<LifecycleOutcome> {
     const imageSources = await findImages(addedImages(plan.spec, request), host, plan.imageHosts);
     const images = await inspectImages(request, host, false, imageSources);
     const spec = completeSpec(request, plan.defaults, images);
-    const obstacle = editObstacle(plan.spec, spec);
+    const discardDisks = plan.spec.disks.map(({ name }) => name).filter((name) =>
+      input.discardDisks?.includes(name) && !spec.disks.some((disk) => disk.name === name));
+    const obstacle = editObstacle(plan.spec, spec, discardDisks);
     if (obstacle !== null) throw codedFailure('input/invalid', `${vm}: ${obstacle}`);
     const reasons = plan.isRunning ? restartReasons(plan.spec, spec) : [];
     if (reasons.length > 0 && !input.restart) {
@@ -72,12 +74,13 @@ async function edit(input: EditVmInput): Promise<LifecycleOutcome> {
     }
     const isLive = plan.isRunning && reasons.length === 0;
     const step = { version: 1, vm, epoch } as const;
-    run.undo.push('applyEdit', () => creationSteps(host).applyEdit(step));
+    const mode = isLive ? 'live' : discardDisks.length > 0 && 'discard';
+    run.undo.push('applyEdit', () => creationSteps(host).applyEdit({ ...step, discardDisks }));
     await creationSteps(host).prepareEdit({ ...step, spec, imageSources });
     const commit = async (place: { host: HostName; epoch: number }): Promise<void> => {
       await controlSteps.commitEdit(
-        { ...step, epoch: place.epoch, spec, specVersion, ...(isLive && { mode: 'live' }) });
-      await creationSteps(place.host).applyEdit(step);
+        { ...step, epoch: place.epoch, spec, specVersion, ...(mode && { mode }) });
+      await creationSteps(place.host).applyEdit({ ...step, discardDisks });
     };
     const made = { changes: specDifferences(plan.spec, spec) };
     if (reasons.length === 0) await commit(plan);

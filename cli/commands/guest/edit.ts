@@ -2,6 +2,7 @@
 import { stripVTControlCharacters } from 'node:util';
 import { parse, stringify } from 'yaml';
 import type { InputOf } from '../../../client/definition.ts';
+import { specRules, valueWarnings } from '../../../client/input/value-warnings.ts';
 import { editVm, getVmLogs, listSpecVersions, rebootVm } from '../../../client/operations/vms.ts';
 import { readEntry } from '../../../client/vms.ts';
 import { CodedError } from '../../../contracts/failures.ts';
@@ -46,10 +47,14 @@ export function addEditCommands(context: Context): void {
   const { offer, offerWith } = context;
   const edit = async (input: InputOf<typeof editVm>): Promise<CommandResult> =>
     followStep(context, await editVm.run(context, input));
-  offerWith(editVm, (input, { words }: { words: string[] }) =>
-    edit({ ...input, changes: Object.fromEntries(words.map(changeOf)) }))
-    .description('change its spec, e.g. memory=4G (docs/guides/change-vms.md)');
-  offerWith({ ...editVm, command: 'vm resize <vm> <disk> <size>', summary: 'Grow a local disk' },
+  offerWith(editVm, (input, { words }: { words: string[] }) => {
+    const changes = Object.fromEntries(words.map(changeOf));
+    context.warn?.(valueWarnings(changes, specRules));
+    return edit({ ...input, changes });
+  }).description('change its spec, e.g. memory=4G (docs/guides/change-vms.md)');
+  const resize = { ...withField(editVm, 'discardDisks', { flag: undefined }),
+    command: 'vm resize <vm> <disk> <size>', summary: 'Grow a local disk to a size, or by +SIZE' };
+  offerWith(resize,
     async (input, { disk, size }: { disk: string; size: string }) => {
       const disks = (await readEntry(context, input.vm)).spec.disks.map(({ name }) => name);
       const changes = { [`disks.${disk}.size`]: size };

@@ -2,7 +2,7 @@
 import { maintenanceWarning } from '../../../client/recovery/maintenance-schedule.ts';
 import type { Context } from '../../context.ts';
 import { exitCodes } from '../../exit-codes.ts';
-import type { CommandResult } from '../../output.ts';
+import { withNotices, type CommandResult } from '../../output.ts';
 
 /** It creates no schedule, because maintenance deletes points and may belong to another site. */
 export async function withMaintenanceNotice(
@@ -10,8 +10,5 @@ export async function withMaintenanceNotice(
 ): Promise<CommandResult> {
   const hasChanged = result.exitCode === exitCodes.ok || result.exitCode === exitCodes.moveFailed;
   const notice = repository && hasChanged ? await maintenanceWarning(context, repository) : null;
-  return notice === null ? result : {
-    ...result, fields: { ...result.fields, notices: [notice] },
-    lines: [...result.lines, `warning: ${notice}`],
-  };
+  return withNotices(result, notice === null ? [] : [notice]);
 }

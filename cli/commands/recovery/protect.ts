@@ -8,7 +8,8 @@ import type {
 import { formatBytes } from '../../../contracts/units.ts';
 import type { Context } from '../../context.ts';
 import { exitCodeOfFailure, exitCodes } from '../../exit-codes.ts';
-import { failureLines, printable, type CommandResult } from '../../output.ts';
+import { failureLines, printable, withNotices, type CommandResult } from '../../output.ts';
+import { retentionNotices } from '../guest/name-notices.ts';
 import { withMaintenanceNotice } from './maintenance-notice.ts';
 
 const pointLines = ({ point }: ProtectionOutcome): string[] => (point === null ? []
@@ -46,8 +47,12 @@ async function follow(
 
 export function addProtectCommands(context: Context): void {
   const { offer } = context;
-  offer(protectVm, async (run, { vm, to }) => withMaintenanceNotice(context, to, await follow(
-    context, run, vm, (outcome) => [...policyLines(outcome), ...pointLines(outcome)])));
+  offer(protectVm, async (run, { vm, to }) => {
+    const result = await withMaintenanceNotice(context, to, await follow(
+      context, run, vm, (outcome) => [...policyLines(outcome), ...pointLines(outcome)]));
+    return to === undefined || result.exitCode !== exitCodes.ok ? result
+      : withNotices(result, await retentionNotices(context, to, vm));
+  });
   offer(unprotectVm, (run, { vm }) =>
     follow(context, run, vm, () => [`${vm} is not protected; its points stay in the repository`]));
   offer(backupVm, (run, { vm }) => follow(context, run, vm, pointLines));

@@ -8,7 +8,8 @@ import { pointText, type RestoreOutcome } from '../../../contracts/recovery/rest
 import { readVmName, type Context } from '../../context.ts';
 import { exitCodeOfFailure, exitCodes } from '../../exit-codes.ts';
 import { withField } from '../../offer.ts';
-import { done, failureLines, warningLines, type CommandResult } from '../../output.ts';
+import { done, failureLines, warningLines, withNotices, type CommandResult } from '../../output.ts';
+import { scheduleNotices } from '../guest/name-notices.ts';
 
 type Input = InputOf<typeof restoreVm>;
 
@@ -70,7 +71,8 @@ export async function followRestore(
   const result = resultOf(outcome, input);
   const isNamesake = outcome.kind === 'completed' && input.as === input.vm;
   const lines = [...result.lines, ...isNamesake ? [await addressLine(context, input)] : []];
-  return { ...result, lines, fields: { ...result.fields, workflowId: run.id } };
+  return withNotices({ ...result, lines, fields: { ...result.fields, workflowId: run.id } },
+    outcome.kind === 'completed' && input.as ? await scheduleNotices(context, input.as) : []);
 }
 
 export function addRestoreCommand(context: Context): void {

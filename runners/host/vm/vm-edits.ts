@@ -1,4 +1,5 @@
 /** The host's part of `editVm` and `readVmLogs`. */
+import { rm } from 'node:fs/promises';
 import { isDeepStrictEqual } from 'node:util';
 import type { Steps } from '../../../activities/host-activities.ts';
 import { isQuarantined } from '../../../contracts/cloud/ownership.ts';
@@ -12,6 +13,7 @@ import {
   applySpecEdit, dropDisksAside, writeDisksAside, writeSpec, type SpecEdit,
 } from '../../hypervisor/hardware/spec-edit.ts';
 import type { Hypervisor } from '../../hypervisor/hypervisor.ts';
+import { diskPath } from '../../hypervisor/vm-directory.ts';
 import type { HostContext } from '../host-context.ts';
 import { fetchImages } from '../images/image-transfer.ts';
 import type { VmMutex } from './vm-mutex.ts';
@@ -95,12 +97,18 @@ export function editSteps(
         await writeDisksAside(await editOf(hypervisor, vm, hypervisor.checkedSpec(spec)));
       });
     },
-    applyEdit: ({ vm }) => turns.take(vm, async () => {
+    applyEdit: ({ vm, discardDisks = [] }) => turns.take(vm, async () => {
       const entry = await ownEntry(vm);
       if (await hypervisor.vmmPid(vm) === null) {
         if (entry.phase === 'owned') await followEdits(context, entry);
       } else if (entry.desired === 'running') await followLiveEdits(context, entry);
       await dropDisksAside(hypervisor.paths(vm));
+      // Only on request: the spec of a restored ledger can lack a disk, too.
+      for (const name of discardDisks) {
+        const kept = [...entry.spec.disks, ...(await hypervisor.spec(vm)).disks];
+        if (kept.some((disk) => disk.name === name)) continue;
+        await rm(diskPath(hypervisor.paths(vm), name), { force: true });
+      }
     }),
     readVmLogs: async ({ vm }) => {
       const { runState, incarnation } = await hypervisor.look(vm);

@@ -22,7 +22,7 @@ const values: Input = {
   via: 'offsite', instanceType: 'm5.large', maxCost: 25, prepareGuest: true, healthText: 'login', bootTimeout: '5min',
   concurrency: 3, order: 'name', window: '22:00-06:00', after: [{ vm: 'db', needs: 'db' }], fence: 'power is off',
   offered: true, limit: 5, cooldown: '1h', policy: 'balanced', grace: '5s', start: false, recovery: ['east'], restart: true,
-  changes: { memory: '4G' }, choice: 'cold', open: true, dryRun: true, run: 'r1', instance: 'i-1', segment: 'lab',
+  changes: { memory: '4G' }, discardDisks: ['data'], choice: 'cold', open: true, dryRun: true, run: 'r1', instance: 'i-1', segment: 'lab',
   every: '1h', catchUp: '2min', paused: true, cordon: true, repository: 'offsite', members: [1, 2], wait: true,
   set: { tier: 'db' }, remove: ['old'], placement: { policy: 'balanced' }, rpo: '10s', fencing: 'witness', group: 'shop',
   applicationConsistentEvery: '2h', force: true, from: 'offsite', until: '2h ago', branch: 'e1', point: '2027-01-05T14:30Z',
