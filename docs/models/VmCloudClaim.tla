@@ -1,8 +1,8 @@
 ---------------------------- MODULE VmCloudClaim -----------------------------
 \* One cloud VM and several clusters, which share only its mark at the provider. Any of their ledgers
 \* may name the VM: from before marks existed, from a backup, or after a takeover.
-\* Assumed: an operator takes the mark only from a cluster that is not moving the VM, and adopts no
-\* source that a move has left; a whole move does not fit between two requests of one claim.
+\* Assumed: an operator adopts no source that a move has left, and deletes none while a cluster that
+\* has lost its mark is still moving it; no takeover falls between a check of the mark and its step.
 EXTENDS Naturals, FiniteSets
 CONSTANTS Clusters, Without
 VARIABLES holder,  \* a cluster, or "none"
@@ -18,17 +18,22 @@ NoneHome == \A c \in Clusters: state[c]#"home"
 
 Adopt(c) == /\ NoneHome /\ power#"gone" /\ MayClaim(c) /\ holder'=c
             /\ Step(c, "unaware", "manages") /\ UNCHANGED power
-TakeMark == holder#"none" /\ state[holder]#"moving" /\ holder'="none" /\ UNCHANGED <<power,state>>
+TakeMark == holder#"none" /\ holder'="none" /\ UNCHANGED <<power,state>>
 Release(c) == Step(c, "manages", "unaware") /\ UNCHANGED <<holder,power>>
 Unclaim(c) == holder=c /\ state[c]#"moving" /\ holder'="none" /\ UNCHANGED <<power,state>>
 \* A stopped VM without a mark may be the source that another cluster's move has left.
 Open(c) == /\ power#"gone" /\ (MayClaim(c) \/ Without="move")
-           /\ holder=c \/ power="run" \/ Without="stopped"
+           /\ holder#"none" \/ power="run" \/ Without="stopped"
            /\ holder'=c /\ Step(c, "manages", "moving") /\ UNCHANGED power
-Stop(c) == state[c]="moving" /\ power="run" /\ power'="off" /\ UNCHANGED <<holder,state>>
-Undo(c) == power#"gone" /\ power'="run" /\ Step(c, "moving", "manages") /\ UNCHANGED holder
-Settle(c) == power="off" /\ Step(c, "moving", "home") /\ UNCHANGED <<holder,power>>
+\* No mark is not enough: a cluster that took the VM removes its own after it has moved the VM away.
+StillHolds(c, step) == holder=c \/ (Without=step /\ holder="none")
+Stop(c) == state[c]="moving" /\ holder=c /\ power'="off" /\ UNCHANGED <<holder,state>>
+Undo(c) == /\ power#"gone" /\ power'=(IF StillHolds(c, "undo") THEN "run" ELSE power)
+           /\ Step(c, "moving", "manages") /\ UNCHANGED holder
+Settle(c) == /\ power="off" /\ StillHolds(c, "settle")
+             /\ Step(c, "moving", "home") /\ UNCHANGED <<holder,power>>
 Sweep(c) == /\ state[c] \in {"unaware","home"} /\ (MayClaim(c) \/ Without="sweep")
+            /\ \A d \in Clusters: state[d]="moving" => holder=d
             /\ power'="gone" /\ holder'="none" /\ UNCHANGED state
 
 Next == TakeMark \/ \E c \in Clusters:
