@@ -14,7 +14,7 @@ import { dryRun, rateLimited, retrying } from './wrappers.ts';
 import type { Send } from './wrappers.ts';
 
 export { minimalPolicy } from './policies.ts';
-export { sweep } from './sweep.ts';
+export { removeAll, sweep } from './sweep.ts';
 
 async function loadProvider(config: CloudConfig): Promise<Provider> {
   try {

@@ -19,45 +19,76 @@ function joined(failures: ReadonlyMap<string, CloudError>): CloudError {
   return new CloudError(kind, lines.slice(0, namedCountMax).join('; ') + more, providerCode);
 }
 
+/** It goes on past what cannot be removed, and fails at the end, naming that. */
+class Removal {
+  readonly failures = new Map<string, CloudError>();
+  readonly #removed = new Map<string, CloudResource>();
+  readonly #adapter: CloudAdapter;
+  #kinds: readonly CloudResource['kind'][];
+
+  constructor(adapter: CloudAdapter, kinds: readonly CloudResource['kind'][]) {
+    [this.#adapter, this.#kinds] = [adapter, kinds];
+  }
+
+  isDue(resource: CloudResource): boolean {
+    return this.#kinds.includes(resource.kind) && !this.failures.has(labelOf(resource));
+  }
+
+  /** A resource goes before those that it uses. */
+  async remove(resources: readonly CloudResource[]): Promise<void> {
+    for (const kind of resourceKinds) {
+      // Points can share their data.
+      const width = kind === 'point' ? 1 : removalCountMax;
+      const due = resources.filter((one) => one.kind === kind && this.isDue(one));
+      await Array.fromAsync(mapConcurrently(due, width, (one) => this.#removeOne(one)));
+    }
+  }
+
+  async #removeOne(resource: CloudResource): Promise<void> {
+    try {
+      await this.#adapter.remove(resource);
+      this.#removed.set(labelOf(resource), resource);
+    } catch (error) {
+      if (!isCloudError(error)) throw error;
+      this.failures.set(labelOf(resource), error);
+      // GCP would delete the rules that block a VM that still runs.
+      if (resource.kind === 'vm') this.#kinds = [...uploadKinds, 'vm', 'nic', 'disk'];
+    }
+  }
+
+  end(): CloudResource[] {
+    if (this.failures.size > 0) throw joined(this.failures);
+    return [...this.#removed.values()];
+  }
+}
+
+export async function removeAll(
+  adapter: CloudAdapter, resources: readonly CloudResource[],
+): Promise<void> {
+  const removal = new Removal(adapter, resourceKinds);
+  await removal.remove(resources);
+  removal.end();
+}
+
 /**
  * Removes a run's resources until a listing shows none, and returns them. With `keepVms` only
- * images and points go. It goes on past what cannot be removed, and then fails naming that.
+ * images and points go.
  */
 export async function sweep(
   adapter: CloudAdapter, run: string, { keepVms = false }: { keepVms?: boolean } = {},
 ): Promise<CloudResource[]> {
-  const removed = new Map<string, CloudResource>();
-  const failures = new Map<string, CloudError>();
-  let kinds = keepVms ? uploadKinds : resourceKinds;
-  const remove = async (resource: CloudResource): Promise<void> => {
-    try {
-      await adapter.remove(resource);
-      removed.set(labelOf(resource), resource);
-    } catch (error) {
-      if (!isCloudError(error)) throw error;
-      failures.set(labelOf(resource), error);
-      // GCP would delete the rules that block a VM that still runs.
-      if (resource.kind === 'vm') kinds = [...uploadKinds, 'vm', 'nic', 'disk'];
-    }
-  };
+  const removal = new Removal(adapter, keepVms ? uploadKinds : resourceKinds);
   for (let pass = 1; ; pass += 1) {
-    const left = (await adapter.owned(run))
-      .filter((resource) => kinds.includes(resource.kind) && !failures.has(labelOf(resource)));
+    const left = (await adapter.owned(run)).filter((resource) => removal.isDue(resource));
     // The first listing may miss what was created just before.
     if (left.length === 0 && pass > 1) break;
     if (pass > passCountMax) {
-      for (const one of left) failures.set(labelOf(one), new CloudError('not-yet', 'still listed'));
+      const error = new CloudError('not-yet', 'still listed');
+      for (const one of left) removal.failures.set(labelOf(one), error);
       break;
     }
-    for (const kind of resourceKinds) {
-      if (!kinds.includes(kind)) continue;
-      // Points can share their data.
-      const width = kind === 'point' ? 1 : removalCountMax;
-      const resources = left.filter((resource) => resource.kind === kind);
-      await Array.fromAsync(mapConcurrently(resources, width, remove));
-    }
+    await removal.remove(left);
     await adapter.awaitListings();
   }
-  if (failures.size > 0) throw joined(failures);
-  return [...removed.values()];
+  return removal.end();
 }
