@@ -60,6 +60,8 @@ export const patches = {
   recordsCloudRuns: 'records-cloud-runs',
   /** A cloud VM gets its cluster's mark at the provider. */
   claimsCloudVms: 'claims-cloud-vms',
+  /** A move out of a cloud checks its mark again before it stops the source. */
+  rechecksClaims: 'rechecks-claims',
   /** A refused launch is revoked, and another is recorded. */
   replacesLaunches: 'replaces-launches',
   /** Quotas are checked for a whole plan, and for a move out of a cloud. */
@@ -70,4 +72,6 @@ export const patches = {
   boundsStandbys: 'bounds-standbys',
   /** A host is granted the keys of a VM that it copies or recovers. */
   grantsKeys: 'grants-keys',
+  /** A guest that no agent can inspect is judged on a copy of its disks. */
+  inspectsGuestCopies: 'inspects-guest-copies',
 } as const;

@@ -81,16 +81,22 @@ export const cloudMoveFields = {
   bootTimeout: kinds.duration('cloud: time for that text to appear; default: 10min'),
 };
 
+export function guestModeOf(
+  { prepareGuest, trustGuest }: Values<typeof cloudMoveFields>, name: OptionName,
+): CloudMoveOptions['guest'] | undefined {
+  if (prepareGuest && trustGuest) {
+    throw new CodedError('input/invalid', `give ${name('prepareGuest')} or ${name('trustGuest')}`);
+  }
+  return prepareGuest ? 'prepare' : trustGuest ? 'trust' : undefined;
+}
+
 /** The workflow's form of these fields; undefined if none is given. */
 export function cloudOptionsOf(
   given: Values<typeof cloudMoveFields>, name: OptionName,
 ): CloudMoveOptions | undefined {
   if (!Object.keys(cloudMoveFields).some((key) => key in given)) return undefined;
-  const { via, instanceType, maxCost, prepareGuest, trustGuest, healthText, bootTimeout } = given;
-  if (prepareGuest && trustGuest) {
-    throw new CodedError('input/invalid', `give ${name('prepareGuest')} or ${name('trustGuest')}`);
-  }
-  const guest = prepareGuest ? 'prepare' : trustGuest ? 'trust' : 'check';
+  const { via, instanceType, maxCost, healthText, bootTimeout } = given;
+  const guest = guestModeOf(given, name);
   return checkInput({
     schema: cloudMoveOptions, source: 'options', fieldName: ([key]) => name(String(key)),
     value: { via, instanceType, healthText, guest, maxCost, bootTimeout },

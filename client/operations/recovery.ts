@@ -9,6 +9,7 @@ import {
 import { longOperation } from '../definition.ts';
 import { parseWith, withPublishedDefault } from '../input/field.ts';
 import * as kinds from '../input/kinds.ts';
+import { guestModeOf } from '../input/migration.ts';
 import type { Workflow } from '../temporal/workflow.ts';
 
 const recovery: Workflow<RecoverVmsInput, RecoveryOutcome, readonly RecoveryRow[]> = {
@@ -32,12 +33,16 @@ export const recoverVms = longOperation({
       z.boolean().describe('Confirms the loss of the writes after the points')), false),
     to: kinds.cloud('recover into a cloud of the plan, such as aws:eu-west-1'),
     instanceType: kinds.text('name', 'in a cloud: the type of all VMs, in place of the plan\'s'),
+    prepareGuest: kinds.toggle('in a cloud: start prepared copies of the guests that need it'),
+    trustGuest: kinds.toggle('in a cloud: start the guests as they are, without an inspection'),
     deletedIn: kinds.cloud('you have deleted the VMs of an earlier recovery in this cloud'),
     request: kinds.request,
   },
   workflow: recovery, result: results.recoveryOutcome,
-  prepare: (_, given) => {
-    const input = { fence: null, ...given };
+  prepare: ({ optionName }, { prepareGuest, trustGuest, plan, ...given }) => {
+    const guest = guestModeOf({ prepareGuest, trustGuest }, optionName);
+    const vms = plan.vms.map((vm) => ({ ...vm, ...(guest && { guest }) }));
+    const input = { fence: null, ...given, plan: { ...plan, vms } };
     parseWith(parseRecoverVmsInput, input);
     return input;
   },

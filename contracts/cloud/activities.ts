@@ -51,7 +51,7 @@ export interface InCloud {
 export type OfInstance = InCloud & { readonly instance: string };
 type OfLaunch = InCloud & { readonly prepared: PreparedVm };
 
-type OfCluster = OfInstance & { readonly cluster: string };
+export type OfCluster = OfInstance & { readonly cluster: string };
 type OfRuns = InCloud & { readonly run?: string | undefined };
 
 export interface ClaimRequest extends OfCluster {
@@ -76,6 +76,17 @@ export interface TypeChoice {
 export interface AccountCheck {
   readonly findings: readonly CloudFinding[];
   readonly prices: PriceList | null;
+}
+
+/** A copy of a point's disks in a helper guest. */
+export interface GuestCopy {
+  readonly point: PointSource;
+  readonly run: string;
+  /** `prepare` does so before the inspection. */
+  readonly mode: 'inspect' | 'prepare';
+  /** The MAC address of the VM's first card, if its target is a host. */
+  readonly hostMac?: string | undefined;
+  readonly timeoutMs?: number;
 }
 
 /** Steps on the cloud worker's queue. All are idempotent and send heartbeats. */
@@ -115,7 +126,14 @@ export interface CloudActivities {
     readonly repository: string; readonly spec: VmSpec; readonly disks: readonly DiskPoint[];
     readonly since: readonly DiskPoint[] | null;
   }): Promise<CopyResult>;
-  /** Removes the run's pins on `vm`, and its staging branch. */
+  /** Why this worker cannot run a helper guest, or null. */
+  findHelperObstacle(input: object): Promise<string | null>;
+  /** Keeps nothing of the copy. Failure: cloud/guest. */
+  inspectCopy(input: GuestCopy): Promise<GuestFacts>;
+  /** Stores the prepared copy as a point, until `releasePoints`. Failure: cloud/guest. */
+  prepareCopy(input: Omit<GuestCopy, 'mode'>):
+    Promise<{ readonly guest: GuestFacts; readonly point: PointSource }>;
+  /** Removes the run's pins on `vm`, its prepared copy and its staging branch. */
   releasePoints(input: {
     readonly repository: string; readonly run: string; readonly vm: string;
   }): Promise<void>;
@@ -132,8 +150,10 @@ export interface CloudActivities {
   stopInstance(input: OfInstance): Promise<void>;
   startInstance(input: OfInstance): Promise<void>;
   readHolder(input: OfInstance): Promise<string | null>;
-  /** Failure: cloud/claimed. */
-  claimInstance(input: ClaimRequest): Promise<void>;
+  /** False: the worker is too old to set marks. Failure: cloud/claimed. */
+  claimInstance(input: ClaimRequest): Promise<boolean>;
+  /** Fails with cloud/claimed if the VM exists, and no longer has the cluster's mark. */
+  confirmClaim(input: OfCluster): Promise<void>;
   unclaimInstance(input: OfCluster): Promise<void>;
   listResources(input: OfRuns): Promise<CloudResource[]>;
   /** What only has the tags of such a resource, as a backup does. */
@@ -178,5 +198,7 @@ export interface GuestActivities {
 
 /** A move's captures have a run of their own, which is swept without touching its target. */
 export const captureRunOf = (run: string): string => `${run}-source`;
+/** Holds the run's prepared copy, beside the point that it was made from. */
+export const preparedBranch = (run: string): string => `${run}-guest`;
 /** A drill, a standby or a verification runs under this workflow id, and so keeps its run. */
 export const cloudRunWorkflowId = (run: string): string => `cloud-run/${run}`;

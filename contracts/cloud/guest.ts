@@ -1,8 +1,12 @@
-/** What a guest needs in order to boot in a cloud. Pure; the host runner collects the facts. */
+/** What a guest needs in order to work on other hardware. Pure; guest.sh collects the facts. */
 import { z } from 'zod';
 import type { Firmware } from './adapter.ts';
 import type { CloudProvider } from './config.ts';
 import { cloudTraits } from './traits.ts';
+
+/** `check` refuses a guest that would not work at the target; `prepare` corrects it first. */
+export const guestMode = z.enum(['check', 'prepare', 'trust']);
+export type GuestMode = z.infer<typeof guestMode>;
 
 const words = z.array(z.string().max(200)).max(64);
 
@@ -13,7 +17,7 @@ export const guestFacts = z.strictObject({
   bootDrivers: words,
   /** Drivers that are built in or on the root file system. */
   drivers: words,
-  /** Disks that /etc/fstab or the kernel command line name by a path that will change. */
+  /** Disks that the guest's settings name by a path that will change. */
   devicePaths: words,
   hasSerialConsole: z.boolean(),
   hasFallbackLoader: z.boolean(),
@@ -22,7 +26,15 @@ export const guestFacts = z.strictObject({
   keepsIdentity: z.boolean(),
   hasHealthUnit: z.boolean(),
 });
-export type GuestFacts = z.infer<typeof guestFacts>;
+export interface GuestFacts extends z.infer<typeof guestFacts> {
+  /**
+   * The problems of disks, network and identity by name. Absent if there are none, as for every
+   * guest that the ledger records, and from a runner of release 0.2.0.
+   */
+  readonly settings?: { readonly fixable: readonly string[]; readonly manual: readonly string[] };
+}
+
+export type GuestTarget = CloudProvider | 'host';
 
 /** The line that a prepared guest prints on its console once it has booted. */
 export const healthLine = 'novacron-health: ok';
@@ -31,25 +43,40 @@ export const healthLine = 'novacron-health: ok';
 export const healthTextOf = (guest: GuestFacts | null): string =>
   (guest?.hasHealthUnit === true ? healthLine : 'login:');
 
-/** The reasons why the guest would not work at that provider; empty if there are none. */
-export function guestProblems(
-  guest: GuestFacts, provider: CloudProvider, firmware: Firmware,
-): string[] {
-  const { diskDrivers, networkDrivers } = cloudTraits[provider];
+const hostDrivers = { diskDrivers: ['virtio_pci', 'virtio_blk'], networkDrivers: ['virtio_net'] };
+const driversAt = (target: GuestTarget) => (target === 'host' ? hostDrivers : cloudTraits[target]);
+
+const failing = (...checks: (readonly [isBad: boolean, problem: string])[]): string[] =>
+  checks.filter(([isBad]) => isBad).map(([, problem]) => problem);
+
+/** Those of `guestProblems` that a preparation cannot correct. */
+export function lastingProblems(guest: GuestFacts, target: GuestTarget): string[] {
+  const { diskDrivers, networkDrivers } = driversAt(target);
   const absent = [...diskDrivers, ...networkDrivers]
-    .filter((name) => !guest.drivers.includes(name));
-  const unloaded = diskDrivers
-    .filter((name) => !guest.bootDrivers.includes(name) && !absent.includes(name));
-  const checks: readonly (readonly [isBad: boolean, problem: string])[] = [
-    [absent.length > 0, `kernel ${guest.kernel} has no ${absent.join(', ')}: install one that has`],
-    [unloaded.length > 0, `the initramfs lacks ${unloaded.join(', ')}`],
-    [guest.devicePaths.length > 0, `/etc/fstab or the kernel command line names ${
-      guest.devicePaths.join(', ')}, not a UUID`],
-    [firmware === 'uefi' && !guest.hasFallbackLoader,
-      'there is no EFI/BOOT/BOOTX64.EFI, and UEFI boot entries do not move'],
-    [!guest.hasSerialConsole, 'the kernel command line lacks console=ttyS0'],
-    [!guest.hasDhcp, 'a new network card would not use DHCP'],
-    [!guest.keepsIdentity, 'cloud-init would replace the host name and SSH host keys'],
+    .filter((name) => !guest.drivers.includes(name)).join(', ');
+  return [
+    ...failing([absent !== '', `kernel ${guest.kernel} has no ${absent}: install one that has`]),
+    ...guest.settings?.manual ?? [],
   ];
-  return checks.filter(([isBad]) => isBad).map(([, problem]) => problem);
+}
+
+/** The reasons why the guest would not work at that target; empty if there are none. */
+export function guestProblems(
+  guest: GuestFacts, target: GuestTarget, firmware: Firmware,
+): string[] {
+  const unloaded = driversAt(target).diskDrivers
+    .filter((name) => guest.drivers.includes(name) && !guest.bootDrivers.includes(name));
+  return [
+    ...lastingProblems(guest, target),
+    ...failing(
+      [unloaded.length > 0, `the initramfs lacks ${unloaded.join(', ')}`],
+      [firmware === 'uefi' && !guest.hasFallbackLoader,
+        'there is no EFI/BOOT/BOOTX64.EFI, and UEFI boot entries do not move'],
+      [!guest.hasSerialConsole, 'the kernel command line lacks console=ttyS0']),
+    ...guest.settings?.fixable ?? failing(
+      [guest.devicePaths.length > 0, `/etc/fstab or the kernel command line names ${
+        guest.devicePaths.join(', ')}, not a UUID`],
+      [!guest.hasDhcp, 'a new network card would not use DHCP'],
+      [!guest.keepsIdentity, 'cloud-init would replace the host name and SSH host keys']),
+  ];
 }

@@ -9,7 +9,7 @@ import { durationField, repositoryName, usdField } from '../input/fields.ts';
 import type { CloudVm } from './adapter.ts';
 import type { CostEstimate } from './cost.ts';
 import type { WholeDiskStep } from './downtime.ts';
-import type { GuestFacts } from './guest.ts';
+import { guestMode, type GuestFacts } from './guest.ts';
 import { instanceTypeField, type Place } from './places.ts';
 
 /** Task queue of the cloud worker, the only process that holds cloud credentials. */
@@ -22,8 +22,7 @@ export const cloudMoveOptions = z.strictObject({
   instanceType: instanceTypeField.optional(),
   /** Limit for the first month, in US dollars. */
   maxCost: usdField.optional(),
-  /** `check` refuses a guest that would not work at the target; `prepare` corrects it first. */
-  guest: z.enum(['check', 'prepare', 'trust']).default('check'),
+  guest: guestMode.default('check'),
   /** Console text that shows a healthy VM. Default: a prepared guest's line, else `login:`. */
   healthText: z.string().min(1).max(200).optional(),
   /** Moves a stopped VM, and starts it at the target. */
@@ -46,6 +45,8 @@ export interface CloudMovePlan {
   /** Empty if the downtime is only a shutdown, the last changes and a boot. */
   readonly wholeDiskSteps?: readonly WholeDiskStep[];
   readonly guest: GuestFacts | null;
+  /** Set if a helper guest is going to do this with a copy of the disks. */
+  readonly guestCopy?: 'inspect' | 'prepare';
   /** What `--prepare-guest` is going to correct. */
   readonly guestChanges: readonly string[];
   readonly notes: readonly string[];

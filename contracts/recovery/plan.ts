@@ -4,6 +4,7 @@
  */
 import { z } from 'zod';
 import { cloudProviders } from '../cloud/config.ts';
+import { guestMode } from '../cloud/guest.ts';
 import { cloudNameField, instanceTypeField } from '../cloud/places.ts';
 import { dnsNamesField } from '../dns/names.ts';
 import type { HostName, VmName } from '../identity.ts';
@@ -74,6 +75,8 @@ const planVm = z.strictObject({
   /** By provider. Default: the cheapest general type that fits, then the next choices. */
   instanceTypes: z.partialRecord(z.enum(cloudProviders), instanceTypeField,
     'a type for aws, azure or gcp, e.g. {aws: m6i.large}').optional(),
+  /** For a cloud. Default: `check`. */
+  guest: guestMode.optional(),
   /** These replace the DNS names in the VM's spec. */
   names: dnsNamesField.optional(),
   /** These replace the settings of its first card on a host. A cloud chooses its own. */

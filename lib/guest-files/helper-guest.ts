@@ -7,9 +7,11 @@ import { chmodSync, chownSync, existsSync, globSync, mkdirSync, statSync } from 
 import { join, resolve } from 'node:path';
 import { CodedError } from '../../contracts/failures.ts';
 import type { Point } from '../../contracts/recovery/repository.ts';
+import type { PointWriter } from '../repository/point-writer.ts';
 import type { Repository } from '../repository/repository.ts';
 import { Guestfish, type Launch } from './guestfish.ts';
 import { rawOf } from './names.ts';
+import { createOverlay, saveOverlay, type Overlay } from './overlay.ts';
 import { withScratchFolder } from './scratch-folder.ts';
 
 /** The user and group of the helper when root starts it. They own nothing else. */
@@ -24,6 +26,10 @@ export interface HelperOptions {
   /** `kvm` falls back to emulation where /dev/kvm cannot be opened. */
   readonly accelerator: 'kvm' | 'tcg';
   readonly signal: AbortSignal;
+  /** Default: one of this helper alone. */
+  readonly pinHolder?: string;
+  /** Its draft gets the blocks that the helper has written, once `use` has succeeded. */
+  readonly changesTo?: PointWriter | undefined;
 }
 
 const isRoot = (): boolean => process.getuid?.() === 0;
@@ -68,10 +74,11 @@ function prepareLaunch(folder: string, socketPath: string, options: HelperOption
 }
 
 async function whilePinned<Result>(
-  { repository, point, signal }: HelperOptions, use: () => Promise<Result>,
+  { repository, point, signal, pinHolder = `files-${randomUUID()}` }: HelperOptions,
+  use: () => Promise<Result>,
 ): Promise<Result> {
   const { vm, branch, sequence } = point;
-  const pin = { point: { vm, branch, sequence }, holder: `files-${randomUUID()}`, ttlMs: pinMs };
+  const pin = { point: { vm, branch, sequence }, holder: pinHolder, ttlMs: pinMs };
   const done = new AbortController();
   const pinner = repository.withSignal(AbortSignal.any([signal, done.signal]));
   // Should all renewals fail and the point expire, reading it fails.
@@ -93,10 +100,29 @@ export const disksOf = ({ spec, disks }: Point): string[] =>
   [...new Set([...spec.disks.map(({ name }) => name), ...Object.keys(disks)])]
     .filter((name) => Object.hasOwn(disks, name));
 
+async function addDisk(fish: Guestfish, { disk }: Overlay, socketPath: string): Promise<void> {
+  await fish.call('add-drive', disk, 'readonly:true', 'format:raw', 'protocol:nbd',
+    `server:unix:${rawOf(socketPath)}`);
+}
+
+async function addOverlay(fish: Guestfish, overlay: Overlay, socketPath: string): Promise<void> {
+  await createOverlay(overlay, socketPath);
+  if (isRoot()) chownSync(overlay.path, helperId, helperId);
+  await fish.call('add-drive', rawOf(overlay.path), 'format:qcow2');
+}
+
+async function saveChanges(
+  fish: Guestfish, overlays: readonly Overlay[], writer: PointWriter,
+): Promise<void> {
+  await fish.call('umount-all');
+  await fish.call('shutdown');
+  for (const one of overlays) await saveOverlay(one, writer, isRoot() ? helperId : undefined);
+}
+
 export function withHelperGuest<Result>(
   options: HelperOptions, use: (fish: Guestfish) => Promise<Result>,
 ): Promise<Result> {
-  const { repository, point, signal } = options;
+  const { repository, point, signal, changesTo } = options;
   // Not /tmp, which may be in memory.
   const prefix = resolve(process.env['LIBGUESTFS_TMPDIR'] ?? '/var/tmp', 'novacron-files-');
   return whilePinned(options, () => withScratchFolder(prefix, async (folder) => {
@@ -108,12 +134,14 @@ export function withHelperGuest<Result>(
     const cancel = (): void => fish.abort(new CodedError('files/cancelled', point.spec.name));
     signal.addEventListener('abort', cancel);
     try {
-      for (const disk of disksOf(point)) {
-        await fish.call('add-drive', disk, 'readonly:true', 'format:raw', 'protocol:nbd',
-          `server:unix:${rawOf(socketPath)}`);
-      }
+      // Not in the helper's own folder, where it could replace them with links.
+      const overlays = disksOf(point).map((disk, index) =>
+        ({ disk, sizeBytes: point.disks[disk]!, path: join(folder, `overlay-${index}`) }));
+      for (const one of overlays) await (changesTo ? addOverlay : addDisk)(fish, one, socketPath);
       await fish.call('run');
-      return await use(fish);
+      const result = await use(fish);
+      if (changesTo) await saveChanges(fish, overlays, changesTo);
+      return result;
     } finally {
       signal.removeEventListener('abort', cancel);
       await fish.close();

@@ -37,14 +37,18 @@ async function listSubvolumes(fish: Guestfish, device: Raw): Promise<Raw[]> {
     .map(([, path]) => `btrfsvol:${device}/${path}`);
 }
 
+/** In the order in which they were added. */
+export const listDisks = async (fish: Guestfish): Promise<Raw[]> =>
+  (await fish.lines('list-devices'))
+    .sort((a, b) => a.length - b.length || a.localeCompare(b, 'en'));
+
 /**
  * `disks` are the names of the helper's disks, in their order. `list-filesystems` does not serve:
  * it omits encrypted volumes, and Debian's versions put subvolumes on the wrong disk whenever the
  * kernel has found the disks in another order.
  */
 export async function listVolumes(fish: Guestfish, disks: readonly string[]): Promise<Volume[]> {
-  const whole = (await fish.lines('list-devices'))
-    .sort((a, b) => a.length - b.length || a.localeCompare(b, 'en'));
+  const whole = await listDisks(fish);
   const diskNames = new Map(whole.map((device, at) => [device, disks[at]]));
   const partitions = await fish.lines('list-partitions');
   const partitioned = new Set(partitions.map((one) => one.replace(/\d+$/, '')));

@@ -1,7 +1,7 @@
 /** The activities of the cloud worker: the adapters' methods, with heartbeats and cancellation. */
 import { codedActivities, withHeartbeat } from '../../activities/coded-activity.ts';
 import { runConformance } from '../../cloud-adapters/conformance.ts';
-import { minimalPolicy, sweep } from '../../cloud-adapters/index.ts';
+import { minimalPolicy, removeAll, sweep } from '../../cloud-adapters/index.ts';
 import type { CloudActivities, InCloud } from '../../contracts/cloud/activities.ts';
 import type { CloudAdapter } from '../../contracts/cloud/adapter.ts';
 import type { CloudPrices } from '../../contracts/cloud/cost.ts';
@@ -12,8 +12,9 @@ import { pollUntil } from '../../lib/poll.ts';
 import { findForWorkflow } from '../../lib/repository/find-point.ts';
 import type { Repository } from '../../lib/repository/repository.ts';
 import type { Accounts } from './accounts.ts';
-import { claimInstance } from './claims.ts';
+import { claimInstance, confirmClaim } from './claims.ts';
 import { downloadDisks } from './download.ts';
+import { discardCopy, findHelperObstacle, inspectCopy, prepareCopy } from './guest-copy.ts';
 import { checkAccount, checkSource, describeInstance, surveyCloud } from './survey.ts';
 import { runTransfer } from './transfer.ts';
 import { discardUpload, uploadDisks } from './upload.ts';
@@ -73,8 +74,14 @@ export function createCloudActivities({ accounts, openRepository }: Dependencies
     releasePoints: ({ repository: name, run, vm }) => withHeartbeat(async (signal) => {
       const repository = (await openRepository(name)).withSignal(signal);
       await repository.unpin({ vm, holder: run });
+      await discardCopy(repository, vm, run);
       if (vm === stagingBranch(run).vm) await repository.deleteBranch(stagingBranch(run));
     }),
+    findHelperObstacle,
+    inspectCopy: (input) => withHeartbeat(async (signal) =>
+      inspectCopy(await openRepository(input.point.repository), input, signal)),
+    prepareCopy: (input) => withHeartbeat(async (signal) =>
+      prepareCopy(await openRepository(input.point.repository), input, signal)),
     captureDisks: step((adapter, { instance, key }) => adapter.capture(instance, key)),
     isolateNetwork: step((adapter, { key }) => adapter.isolate(key)),
     prepareInstance: step((adapter, { cloud: _, ...request }) => adapter.prepare(request)),
@@ -87,16 +94,11 @@ export function createCloudActivities({ accounts, openRepository }: Dependencies
     startInstance: step((adapter, { instance }) => adapter.start(instance)),
     readHolder: step((adapter, { instance }) => adapter.holder(instance)),
     claimInstance: step(claimInstance),
+    confirmClaim: step(confirmClaim),
     unclaimInstance: step((adapter, { instance, cluster }) => adapter.unclaim(instance, cluster)),
     listResources: step((adapter, { run }) => adapter.owned(run)),
     listUnproven: step((adapter, { run }) => adapter.unproven(run)),
-    removeResources: step(async (adapter, { resources }) => {
-      const errors: unknown[] = [];
-      for (const resource of resources) {
-        await adapter.remove(resource).catch((error: unknown) => errors.push(error));
-      }
-      if (errors.length > 0) throw errors[0];
-    }),
+    removeResources: step((adapter, { resources }) => removeAll(adapter, resources)),
     sweepRun: step(async (adapter, { run, keepVms = false }) => {
       await sweep(adapter, run, { keepVms });
     }),

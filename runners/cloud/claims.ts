@@ -1,5 +1,5 @@
 /** Which cluster manages a cloud VM (docs/models/VmCloudClaim.tla). */
-import type { ClaimRequest } from '../../contracts/cloud/activities.ts';
+import type { ClaimRequest, OfCluster } from '../../contracts/cloud/activities.ts';
 import type { CloudAdapter } from '../../contracts/cloud/adapter.ts';
 import { isCloudError } from '../../contracts/cloud/errors.ts';
 import { CodedError, failureReport } from '../../contracts/failures.ts';
@@ -22,7 +22,7 @@ export async function claimObstacle(
   };
 }
 
-export async function claimInstance(adapter: CloudAdapter, request: ClaimRequest): Promise<void> {
+export async function claimInstance(adapter: CloudAdapter, request: ClaimRequest): Promise<true> {
   const { instance, cluster, takeFrom } = request;
   const requireFree = async (): Promise<void> => {
     const obstacle = await claimObstacle(adapter, request);
@@ -35,4 +35,19 @@ export async function claimInstance(adapter: CloudAdapter, request: ClaimRequest
     if (isCloudError(error, 'rejected')) await requireFree();
     throw error;
   });
+  return true;
+}
+
+export async function confirmClaim(
+  adapter: CloudAdapter, { cloud, instance, cluster }: OfCluster,
+): Promise<void> {
+  const holder = await adapter.holder(instance)
+    ?? await adapter.awaitListings().then(() => adapter.holder(instance));
+  if (holder === cluster) return;
+  // The mark goes with a deleted VM, and undoing its move would delete the only copy.
+  if (holder === null && await adapter.describe(instance) === null) return;
+  throw new CodedError('cloud/claimed', `${instance} in ${cloud} ${holder === null
+    ? 'lost the mark of this cluster during the move, so another may have moved it away; start it '
+      + 'with the provider\'s tools only if it is still the current copy'
+    : `was taken by the cluster ${holder} during the move`}`);
 }

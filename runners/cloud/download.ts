@@ -35,7 +35,9 @@ export async function* chunksOf(
   }
 }
 
-function accepted<Result>(appended: Appended<Result>): Result & { readonly sequence: number } {
+export function accepted<Result>(
+  appended: Appended<Result>,
+): Result & { readonly sequence: number } {
   if (appended.outcome === 'accepted') return appended;
   throw new CodedError('cloud/not-yet', 'another attempt writes the staging branch');
 }

@@ -12,7 +12,7 @@ import type { Ends, Transfer } from './transfer.ts';
 /** Retention must keep a round's point until the next round has been compared with it. */
 const pinMs = 7 * 86_400_000;
 
-const idOf = ({ vm, branch, sequence }: PointId): PointId => ({ vm, branch, sequence });
+export const idOf = ({ vm, branch, sequence }: PointId): PointId => ({ vm, branch, sequence });
 
 async function extentBytes(reader: PointReader, query: ExtentQuery): Promise<number> {
   let bytes = 0;

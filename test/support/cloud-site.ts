@@ -43,7 +43,7 @@ export function writePlan({ lab }: CloudStage, cloud: string, vms: readonly stri
   const path = join(lab.directories.data, `${vms[0]}.yaml`);
   writeFileSync(path, JSON.stringify({
     name: vms[0], repository, clouds: [cloud],
-    vms: vms.map((name) => ({ name, checks: [{ console: 'login:' }], ...ofEach })),
+    vms: vms.map((name) => ({ name, guest: 'trust', checks: [{ console: 'login:' }], ...ofEach })),
   }));
   return path;
 }

@@ -4,7 +4,7 @@ import type { CloudResults, OperationOf } from '../../contracts/cloud/operations
 import { addressesOf } from '../../contracts/cloud/ownership.ts';
 import { followNames } from '../dns/follow-names.ts';
 import { codedFailure, failureOf } from '../failure-of.ts';
-import { claim, readHolder, unclaim } from './claims.ts';
+import { claim, readHolder, restoreHolder, unclaim } from './claims.ts';
 import { forgetRun } from './runs.ts';
 import { cloudLedger, firstCloudSteps } from './steps.ts';
 
@@ -23,10 +23,15 @@ export async function adopt(
     await cloudLedger.recordCloudEvent({
       kind: 'cloud-adopt', vm, spec,
       cloud: { ...place, instanceType, ...addressesOf(instance), run: null, guest: null },
-    }).catch(async (error: unknown) => {
-      if (holder === null) await unclaim(place);
-      throw error;
     });
+  }).catch(async (error: unknown) => {
+    if (holder !== null && holder !== takeFrom) throw error;
+    await CancellationScope.nonCancellable(() => restoreHolder(place, holder)).catch((cause) => {
+      const { code, detail } = failureOf(error);
+      throw codedFailure(code,
+        `${detail}; ${instance.id} may keep the mark of this cluster: ${failureOf(cause).detail}`);
+    });
+    throw error;
   });
   return { instance, warnings: await followNames(spec) };
 }

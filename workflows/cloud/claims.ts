@@ -1,15 +1,30 @@
 /** This cluster's mark on a cloud VM, which keeps other clusters from moving or deleting it. */
 import { patched } from '@temporalio/workflow';
 import type { ClaimRequest, OfInstance } from '../../contracts/cloud/activities.ts';
+import type { CloudTenure } from '../../contracts/cloud/ownership.ts';
 import { patches } from '../patches.ts';
-import { cloudLedger, firstCloudSteps } from './steps.ts';
+import { cloudLedger, cloudSteps, firstCloudSteps } from './steps.ts';
 
-/** Failure: cloud/claimed. */
+/** Returns whether the VM has the mark. Failure: cloud/claimed. */
 export async function claim(
   request: Omit<ClaimRequest, 'cluster'>, steps = firstCloudSteps,
-): Promise<void> {
-  if (!patched(patches.claimsCloudVms)) return;
-  await steps.claimInstance({ ...request, cluster: await cloudLedger.readClusterId() });
+): Promise<boolean> {
+  if (!patched(patches.claimsCloudVms)) return false;
+  return steps.claimInstance({ ...request, cluster: await cloudLedger.readClusterId() });
+}
+
+/** A cluster that has taken a move's source may run it elsewhere. Failure: cloud/claimed. */
+export async function confirmSource({ cloud: source, cloudMove }: CloudTenure): Promise<void> {
+  if (source === undefined || cloudMove?.isSourceMarked !== true) return;
+  const { cloud, instance } = source;
+  await cloudSteps.confirmClaim({ cloud, instance, cluster: await cloudLedger.readClusterId() });
+}
+
+/** Undoes a claim, whether it has succeeded or not. */
+export async function restoreHolder(vm: OfInstance, holder: string | null): Promise<void> {
+  if (holder === null) return unclaim(vm);
+  const takeFrom = await cloudLedger.readClusterId();
+  await firstCloudSteps.claimInstance({ ...vm, cluster: holder, takeFrom });
 }
 
 export async function unclaim({ cloud, instance }: OfInstance): Promise<void> {

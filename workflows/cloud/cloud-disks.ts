@@ -10,6 +10,7 @@ import { standbyMessages, standbyWorkflowId } from '../../contracts/cloud/standb
 import type { StandbyLoan, StandbyVm } from '../../contracts/cloud/standby.ts';
 import type { VmName } from '../../contracts/identity.ts';
 import type { FoundPoint, PointSource } from '../../contracts/recovery/restore.ts';
+import { requireFit } from './move-guest.ts';
 import { cloudSteps } from './steps.ts';
 
 export const borrow = defineSignal<[StandbyLoan]>(standbyMessages.borrow);
@@ -54,6 +55,17 @@ export class CloudDisks {
     const answer = this.#answers.get(vm);
     if (answer?.failure === null && answer.current !== null) return answer.current.disks;
     return this.upload(vm, source, run);
+  }
+
+  /** Uploads a prepared copy whole, because a standby follows only the VM's own points. */
+  async prepared(
+    vm: VmName, { source, spec }: FoundPoint, run: string,
+  ): Promise<readonly DiskPoint[]> {
+    // `release` then deletes the copy, whatever fails.
+    this.uploaded.set(vm, { point: source, run });
+    const { guest, point } = await cloudSteps.prepareCopy({ point: source, run });
+    requireFit(guest, this.#cloud, spec);
+    return this.upload(vm, point, run);
   }
 
   upload(vm: VmName, point: PointSource, run: string): Promise<readonly DiskPoint[]> {

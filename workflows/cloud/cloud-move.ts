@@ -3,6 +3,7 @@
  * last round and an isolated boot. The point of no return is the ledger's Settle, which follows the
  * health check.
  */
+import { patched } from '@temporalio/workflow';
 import { captureRunOf } from '../../contracts/cloud/activities.ts';
 import type { CloudVm } from '../../contracts/cloud/adapter.ts';
 import { healthTextOf } from '../../contracts/cloud/guest.ts';
@@ -22,13 +23,15 @@ import type { PointSource } from '../../contracts/recovery/restore.ts';
 import { followNames } from '../dns/follow-names.ts';
 import { codedFailure, failureOf, ReportedFailure } from '../failure-of.ts';
 import type { MigrationRun } from '../migration/migration-run.ts';
+import { patches } from '../patches.ts';
 import { alreadyOnTarget, unknownStats } from '../policy/outcome.ts';
 import { restoreSteps, stopSteps } from '../step-options.ts';
-import { claim } from './claims.ts';
+import { claim, confirmSource } from './claims.ts';
 import { DiskRounds } from './copy-rounds.ts';
 import { releaseSource, undoMove } from './end-move.ts';
 import type { MovingVm } from './end-move.ts';
 import { launchAnyType, prepareLaunch, removeAllButPoints, withType } from './launch.ts';
+import { MovingGuest } from './move-guest.ts';
 import { firmwareOf, planCloudMove, total } from './plan-move.ts';
 import { recordRun } from './runs.ts';
 import {
@@ -66,16 +69,19 @@ class CloudMigration {
     const run = this.#run;
     const startedAtMs = Date.now();
     try {
-      const plan = await this.#open();
-      const rounds = new DiskRounds(run, this.#moving!.cloudMove, this.#moving!);
+      const guest = new MovingGuest(await this.#open(), this.#moving!.spec, this.#name);
+      const rounds = new DiskRounds(run, this.#moving!.cloudMove, this.#moving!, guest);
       run.enter('copy-disk', null);
       await rounds.copyLive();
       const stoppedAtMs = Date.now();
       await this.#stopSource();
       const point = await rounds.copyLast();
+      const { plan } = guest;
+      await confirmSource(this.#moving!);
       const { instance, connect } = isCloudName(plan.to)
         ? await this.#launch(plan.to, plan, rounds)
         : await this.#boot(plan.to, plan, rounds, point);
+      await confirmSource(this.#moving!);
       await this.#settle(plan, instance);
       const unconnected = await this.#connect(plan, connect);
       const [downtimeMs, totalMs] = [Date.now() - stoppedAtMs, Date.now() - startedAtMs];
@@ -141,7 +147,7 @@ class CloudMigration {
     run.enter('preflight', 'the checks of account, guest and cost');
     let plan = await check(this.#options);
     const { owner } = found.entry;
-    if (this.#options.guest === 'prepare' && owner !== null) {
+    if (this.#options.guest === 'prepare' && owner !== null && plan.guestCopy === undefined) {
       run.waitFor('the preparation of the guest');
       await run.interruptible(() => sourceHostSteps(owner).prepareGuest({ vm }));
       plan = await check({ ...this.#options, guest: 'check' });
@@ -163,8 +169,13 @@ class CloudMigration {
   async #stopSource(): Promise<void> {
     const run = this.#run;
     await run.interruptible(async () => run.enter('switchover', 'the shutdown of the guest'));
-    await this.#record({ kind: 'cloud-stop', ...this.#ofMove });
-    const { vm, epoch, cloud, owner } = this.#moving!;
+    const { cloud } = this.#moving!;
+    const isSourceMarked = cloud !== undefined && patched(patches.rechecksClaims)
+      && await run.interruptible(
+        () => claim({ cloud: cloud.cloud, instance: cloud.instance, isForMove: true }, cloudSteps));
+    await this.#record(
+      { kind: 'cloud-stop', ...this.#ofMove, ...(isSourceMarked && { isSourceMarked }) });
+    const { vm, epoch, owner } = this.#moving!;
     await (cloud === undefined
       ? stopSteps(owner!, graceMs).stopVm({ version: 1, vm, epoch, graceMs })
       : cloudSteps.stopInstance({ cloud: cloud.cloud, instance: cloud.instance }));

@@ -14,6 +14,7 @@ import type { PointSource } from '../../contracts/recovery/restore.ts';
 import type { VmSpec } from '../../contracts/runner.ts';
 import { codedFailure } from '../failure-of.ts';
 import type { MigrationRun } from '../migration/migration-run.ts';
+import type { MovingGuest } from './move-guest.ts';
 import { cloudSteps, sourceHostSteps } from './steps.ts';
 
 /** The next round would save less than a boot takes. */
@@ -36,8 +37,10 @@ export class DiskRounds {
   readonly #run: MigrationRun;
   readonly #move: CloudMove;
   readonly #source: CloudResidence | undefined;
+  readonly #guest: MovingGuest;
 
-  constructor(run: MigrationRun, move: CloudMove, { spec, cloud }: VmEntry) {
+  constructor(run: MigrationRun, move: CloudMove, { spec, cloud }: VmEntry, guest: MovingGuest) {
+    this.#guest = guest;
     this.#run = run;
     this.#move = move;
     this.#source = cloud;
@@ -69,6 +72,7 @@ export class DiskRounds {
     const parent = this.point && { point: this.point, disks: this.uploaded };
     let copied = this.#source === undefined ? await this.#takePoint()
       : await this.#download(this.#source);
+    if (this.#guest.plan.guestCopy !== undefined) await this.#runHelper(this.point!);
     if (isCloudName(to)) {
       this.#run.waitFor(`the upload to ${to}`);
       copied = await this.#transfer(
@@ -79,6 +83,16 @@ export class DiskRounds {
     this.bytesSent += copied?.bytesSent ?? 0;
     this.changedBytes += copied?.changedBytes ?? 0;
     return copied?.changedBytes ?? 0;
+  }
+
+  async #runHelper(point: PointSource): Promise<void> {
+    if (this.count === 0) {
+      this.#run.waitFor('a helper guest to check a copy of the disks');
+      await this.#attend(() => this.#guest.checkFirst(point));
+    } else if (this.#isLast && this.#guest.plan.guestCopy === 'prepare') {
+      this.#run.waitFor('a helper guest to prepare the last copy');
+      this.point = await this.#attend(() => this.#guest.prepareLast(point));
+    }
   }
 
   async #takePoint(): Promise<null> {

@@ -2,8 +2,10 @@
  * Child workflow `drillInCloud`: boots copies of a plan's VMs in an isolated network of one cloud,
  * checks their consoles, and deletes everything.
  */
-import { CancellationScope } from '@temporalio/workflow';
-import type { CloudVm, DiskPoint, IsolatedNetwork } from '../../contracts/cloud/adapter.ts';
+import { CancellationScope, patched } from '@temporalio/workflow';
+import type {
+  CloudVm, DiskPoint, IsolatedNetwork, PreparedVm,
+} from '../../contracts/cloud/adapter.ts';
 import { estimateCost, formatCost } from '../../contracts/cloud/cost.ts';
 import type { CloudName } from '../../contracts/cloud/places.ts';
 import { failureReport } from '../../contracts/failures.ts';
@@ -16,10 +18,12 @@ import { describeCheck } from '../../contracts/recovery/plan.ts';
 import type { PlanVm, RecoveryPlan } from '../../contracts/recovery/plan.ts';
 import { pointNotes, pointText } from '../../contracts/recovery/restore.ts';
 import { failureOf } from '../failure-of.ts';
+import { patches } from '../patches.ts';
 import { DrillTimeline } from '../recovery/drill-timeline.ts';
 import { walkBootOrder } from '../recovery/plan-steps.ts';
 import { CloudDisks } from './cloud-disks.ts';
 import { launchAnyType, prepareLaunch, withType } from './launch.ts';
+import { judgeGuests, type GuestVerdict } from './plan-guests.ts';
 import { total } from './plan-move.ts';
 import { checkConsole, fitInCloud, plannedType, requireRoom } from './recovery-steps.ts';
 import type { Fitted } from './recovery-steps.ts';
@@ -39,6 +43,7 @@ class CloudDrill {
   readonly #cloud: CloudName;
   readonly #run: string;
   readonly #disks: CloudDisks;
+  #guests = new Map<VmName, GuestVerdict>();
   #mayHaveResources = false;
 
   constructor(plan: RecoveryPlan, cloud: CloudName, run: string) {
@@ -67,6 +72,10 @@ class CloudDrill {
         return { vm, point };
       })));
     await requireRoom(cloud, [...this.#fitted.values()]);
+    if (patched(patches.inspectsGuestCopies)) {
+      this.#guests = await this.timeline.step(null, 'inspect guests',
+        () => judgeGuests(plan, cloud, new Map(found.map(({ vm, point }) => [vm, point]))));
+    }
     this.#mayHaveResources = true;
     await recordRun({ cloud, run: this.#run });
     const network = await this.timeline.step(null, 'isolate network',
@@ -82,8 +91,11 @@ class CloudDrill {
     planned: PlanVm, point: Parameters<CloudDisks['of']>[1], network: IsolatedNetwork,
   ): Promise<FailureReport | null> {
     const [cloud, vm] = [this.#cloud, planned.name];
-    const disks =
-      await this.timeline.step(vm, 'update disks', () => this.#disks.of(vm, point, this.#run));
+    const guest = this.#guests.get(vm);
+    if (guest?.kind === 'refused') return guest.failure;
+    if (guest?.kind === 'unchecked') this.#warnings[`Guest of ${vm}`] = guest.failure.detail;
+    const disks = await this.timeline.step(vm, 'update disks', () => (guest?.kind === 'to-prepare'
+      ? this.#disks.prepared(vm, point, this.#run) : this.#disks.of(vm, point, this.#run)));
     const instance = await this.timeline.step(vm, 'launch', () => this.#launch(vm, disks, network));
     const { checks, failure } = await this.timeline.step(vm, 'health checks',
       () => checkConsole(cloud, instance.id, planned), (health) => health.failure === null);
@@ -99,8 +111,12 @@ class CloudDrill {
     const { instanceType, firmware, nextChoices } = fitted;
     const request = { key: { run: this.#run, name: vm }, instanceType, firmware, disks, network };
     const nextTypes = nextChoices.map((choice) => choice.instanceType);
-    const { instance } = await launchAnyType(await prepareLaunch(cloud, request), nextTypes, {
-      launch: (prepared) => cloudSteps.launchInstance({ cloud, prepared }),
+    const first = await prepareLaunch(cloud, request);
+    const launch = (prepared: PreparedVm) => cloudSteps.launchInstance({ cloud, prepared });
+    // One more `await` would reorder the commands of an older history.
+    if (!patched(patches.replacesLaunches)) return launch(first);
+    const { instance } = await launchAnyType(first, nextTypes, {
+      launch,
       replace: async (prepared, type) => {
         await cloudSteps.revokeInstance({ cloud, prepared });
         this.#fitted.set(vm, { ...fitted, ...nextChoices[nextTypes.indexOf(type)] });

@@ -9,6 +9,7 @@ import type { CloudResults, OperationOf } from '../../contracts/cloud/operations
 import { stagingBranch } from '../../contracts/cloud/ownership.ts';
 import type { CloudMove } from '../../contracts/cloud/ownership.ts';
 import { isCloudName } from '../../contracts/cloud/places.ts';
+import type { CloudRun } from '../../contracts/cloud/runs.ts';
 import type { FailureReport } from '../../contracts/failures.ts';
 import type { VmEntry } from '../../contracts/ownership.ts';
 import { Compensations } from '../compensation.ts';
@@ -16,7 +17,7 @@ import { followNames } from '../dns/follow-names.ts';
 import { codedFailure, failureOf } from '../failure-of.ts';
 import { patches } from '../patches.ts';
 import { hostSteps, restoreSteps } from '../step-options.ts';
-import { claim, unclaim } from './claims.ts';
+import { claim, confirmSource, unclaim } from './claims.ts';
 import { recordRun, removeRun } from './runs.ts';
 import { cloudLedger, cloudSteps, firstCloudSteps, persist, readEntry } from './steps.ts';
 
@@ -70,15 +71,15 @@ async function revokeTarget(
 
 /** Returns warnings. A cloud VM may get another public address when it starts. */
 async function startSource(
-  { cloud, cloudMove: { from } }: MovingVm, { vm, epoch, spec }: VmEntry,
+  moving: MovingVm, { vm, epoch, spec }: VmEntry,
 ): Promise<readonly FailureReport[]> {
+  const { cloud, cloudMove: { from, isSourceMarked } } = moving;
   if (!isCloudName(from)) {
     await restoreSteps(from).startVm({ version: 1, vm, epoch });
     return [];
   }
   const source = { cloud: from, instance: cloud!.instance };
-  // A cluster that has taken the VM meanwhile may run it elsewhere.
-  await claim(source, cloudSteps);
+  await (isSourceMarked ? confirmSource(moving) : claim(source, cloudSteps));
   await cloudSteps.startInstance(source);
   return followNames(spec);
 }
@@ -141,6 +142,12 @@ export async function abandon(
   return { from: move.from, to: move.to, isRunning, warnings: failures };
 }
 
+async function removeSource(moving: MovingVm, run: CloudRun): Promise<void> {
+  if (moving.cloudMove.isSourceMarked) await recordRun({ ...run, isSuperseded: true });
+  await confirmSource(moving);
+  await removeRun(run);
+}
+
 /** Removes the source of a settled move, and returns what could not be removed. */
 export async function releaseSource(
   moving: MovingVm, waitFor: WaitFor,
@@ -160,7 +167,7 @@ export async function releaseSource(
   if (!isCloudName(from)) {
     cleanUp.push(from, () => hostSteps(from).destroyVmFiles({ version: 1, vm, epoch }));
   } else if (sourceRun !== null) {
-    cleanUp.push(from, () => removeRun({ cloud: from, run: sourceRun }));
+    cleanUp.push(from, () => removeSource(moving, { cloud: from, run: sourceRun }));
   } else {
     cleanUp.push(`the mark in ${from}`, () => unclaim(cloud!));
   }

@@ -1,6 +1,5 @@
 /** A launch that goes on to the next instance type when the provider refuses one. */
 import { CancellationScope, patched } from '@temporalio/workflow';
-import { resourceKinds } from '../../contracts/cloud/adapter.ts';
 import type { CloudVm, PreparedVm, PrepareRequest } from '../../contracts/cloud/adapter.ts';
 import type { CloudName } from '../../contracts/cloud/places.ts';
 import type { CloudRun } from '../../contracts/cloud/runs.ts';
@@ -25,8 +24,7 @@ export const withType = (request: PrepareRequest, instanceType: string): Prepare
 /** For a run of one revoked launch. Its disks would be billed and count against the quota. */
 export async function removeAllButPoints({ cloud, run }: CloudRun): Promise<void> {
   const listed = await cloudSteps.listResources({ cloud, run });
-  const resources = resourceKinds.filter((kind) => kind !== 'point')
-    .flatMap((kind) => listed.filter((one) => one.run === run && one.kind === kind));
+  const resources = listed.filter((one) => one.run === run && one.kind !== 'point');
   await cloudSteps.removeResources({ cloud, resources });
 }
 

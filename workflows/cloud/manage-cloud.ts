@@ -76,7 +76,11 @@ export async function verifyCloud(
 async function prepare({ vm }: OperationOf<'prepare'>): Promise<CloudResults['prepare']> {
   const { host } = await controlSteps.locate({ vm });
   const firmware = firmwareOf((await cloudLedger.readCloudVm({ vm })).entry.spec);
-  await sourceHostSteps(host).prepareGuest({ vm });
+  await sourceHostSteps(host).prepareGuest({ vm }).catch((error: unknown) => {
+    const failure = failureOf(error);
+    throw failure.code !== 'vm/agent' ? error : new ReportedFailure({ ...failure, remedy:
+      'Run guest.sh in the guest yourself, or have a copy prepared: see docs/guides/guests.md.' });
+  });
   const guest = await sourceHostSteps(host).inspectGuest({ vm });
   return { problems: Object.fromEntries(
     cloudProviders.map((provider) => [provider, guestProblems(guest, provider, firmware)])) };

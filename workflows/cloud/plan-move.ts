@@ -5,7 +5,6 @@ import type { CloudFinding, Firmware } from '../../contracts/cloud/adapter.ts';
 import { costRefusal, estimateCost, hoursPerMonth } from '../../contracts/cloud/cost.ts';
 import type { Needs } from '../../contracts/cloud/cost.ts';
 import { wholeDiskSteps } from '../../contracts/cloud/downtime.ts';
-import { guestProblems } from '../../contracts/cloud/guest.ts';
 import type { CloudMoveOptions, CloudMovePlan } from '../../contracts/cloud/move.ts';
 import { isCloudName, providerOf } from '../../contracts/cloud/places.ts';
 import type { CloudName, Place } from '../../contracts/cloud/places.ts';
@@ -20,7 +19,8 @@ import type { VmSpec } from '../../contracts/runner.ts';
 import { codedFailure } from '../failure-of.ts';
 import { patches } from '../patches.ts';
 import { restoreControlSteps } from '../step-options.ts';
-import { cloudLedger, firstCloudSteps, sourceHostSteps } from './steps.ts';
+import { planGuest } from './move-guest.ts';
+import { cloudLedger, firstCloudSteps } from './steps.ts';
 
 export const findingFailure = ({ kind, detail }: CloudFinding): FailureReport =>
   failureReport(`cloud/${kind}`, detail);
@@ -80,29 +80,13 @@ function repositoryFor(
   throw codedFailure('input/invalid', `${vm} is protected to ${protection.repository}; omit --via`);
 }
 
-async function planGuest(
-  entry: VmEntry, to: Place, { guest: mode }: CloudMoveOptions,
-): Promise<Pick<CloudMovePlan, 'guest' | 'guestChanges' | 'obstacles'>> {
-  const { vm, spec, owner } = entry;
-  const known = { guest: entry.cloud?.guest ?? null, guestChanges: [], obstacles: [] };
-  if (!isCloudName(to) || mode === 'trust') return known;
-  const refuse = (detail: string) => [failureReport('cloud/guest', detail)];
-  const guest = owner !== null && spec.guestAgent === true
-    ? await sourceHostSteps(owner).inspectGuest({ vm }) : known.guest;
-  if (guest === null) {
-    return { ...known, obstacles: refuse(`${vm} cannot be inspected ${owner === null
-      ? 'in a cloud' : 'without guestAgent in its spec'}; --trust-guest skips this check`) };
-  }
-  const problems = guestProblems(guest, providerOf(to), firmwareOf(spec));
-  return mode === 'prepare' && owner !== null ? { ...known, guest, guestChanges: problems }
-    : { ...known, guest, obstacles: problems.length === 0 ? [] : refuse(problems.join('; ')) };
-}
-
 function notesOf({ vm, spec, cloud, protection }: VmEntry, to: Place): string[] {
   const notes: readonly (readonly [applies: boolean, note: string])[] = [
     [isCloudName(to) && spec.nics.length > 1,
       `${vm} has ${spec.nics.length} network cards here, and one in a cloud`],
     [protection !== undefined, `the protection of ${vm} ends with the move; its points stay`],
+    [cloud !== undefined && providerOf(cloud.cloud) === 'azure',
+      `the move erases the temporary disk of ${vm}, if its size has one`],
     [cloud?.run === null, `${cloud?.instance} was adopted, so it is stopped but not deleted, `
       + 'and its disks are billed until you delete it'],
   ];
@@ -138,13 +122,14 @@ export async function planCloudMove(
     leaving: cloud && source
       ? { prices: source.prices, bytes: total(needsOf(spec, cloud.cloud).diskBytes) } : null,
   });
-  const guest = await planGuest(entry, to, options);
+  const guest = await planGuest(entry, to, options.guest);
   const [cost, maxCost] = [costAt(target?.hourlyUsd ?? null), options.maxCost ?? null];
   const nextChoices = (target?.nextChoices ?? [])
     .map((choice) => ({ instanceType: choice.instanceType, cost: costAt(choice.hourlyUsd) }))
     .filter((choice) => costRefusal(choice.cost, maxCost) === null);
   return {
-    vm, from, to, repository, instanceType, cost, nextChoices, ...guest, notes: notesOf(entry, to),
+    vm, from, to, repository, instanceType, cost, nextChoices, ...guest,
+    notes: [...notesOf(entry, to), ...guest.notes],
     wholeDiskSteps: wholeDiskSteps({ from, to }, spec.disks.map(({ sizeBytes }) => sizeBytes)),
     obstacles: [
       source?.obstacle ?? null,

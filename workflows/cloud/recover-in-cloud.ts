@@ -3,7 +3,7 @@
  * ledger records each launch before it is requested, so a repeated run completes or replaces that
  * launch, and never starts a second one beside it.
  */
-import { CancellationScope } from '@temporalio/workflow';
+import { CancellationScope, patched } from '@temporalio/workflow';
 import type { CloudName } from '../../contracts/cloud/places.ts';
 import { failureReport } from '../../contracts/failures.ts';
 import type { FailureReport } from '../../contracts/failures.ts';
@@ -14,16 +14,18 @@ import type { PlanVm } from '../../contracts/recovery/plan.ts';
 import type { RecoverVmsInput } from '../../contracts/recovery/recovery.ts';
 import { followNames } from '../dns/follow-names.ts';
 import { failureOf } from '../failure-of.ts';
+import { patches } from '../patches.ts';
 import { claimVms, forEachRow, surveyVms, unconfirmedLoss } from '../recovery/claim.ts';
 import type { Candidate } from '../recovery/claim.ts';
 import { recoverInOrder } from '../recovery/plan-hooks.ts';
 import { CloudDisks } from './cloud-disks.ts';
 import { prepareLaunch } from './launch.ts';
+import { judgeGuests } from './plan-guests.ts';
 import { pendingResidence, RecoveryLaunch, recoveryRunPrefix } from './recovery-launch.ts';
 import { checkConsole, fitInCloud, plannedType, requireRoom } from './recovery-steps.ts';
 import type { Fitted } from './recovery-steps.ts';
 import { recordRun, removeRun } from './runs.ts';
-import { asHost, cloudLedger, newRun, readEntry } from './steps.ts';
+import { asHost, cloudLedger, cloudSteps, newRun, readEntry } from './steps.ts';
 
 type Row = Candidate['row'];
 /** Each VM has a run of its own, because a later move of one VM sweeps its whole run. */
@@ -40,6 +42,7 @@ class CloudRecovery {
   readonly #disks: CloudDisks;
   readonly #beganAtMs = Date.now();
   readonly #placed = new Map<VmName, Placed>();
+  readonly #toPrepare = new Set<VmName>();
   readonly #cleanUps = new Map<VmName, () => Promise<void>>();
 
   constructor(input: RecoverVmsInput, rows: readonly Row[], cloud: CloudName) {
@@ -63,9 +66,10 @@ class CloudRecovery {
       candidates.filter(({ row }) => row.fencing !== 'none'), (one) => this.#place(one));
     if (this.#hasFailed) return null;
     await requireRoom(this.#cloud, placed);
-    if (input.mode === 'survey') return null;
-    const unconfirmed = unconfirmedLoss(candidates, input);
+    const unconfirmed = input.mode === 'survey' ? null : unconfirmedLoss(candidates, input);
     if (unconfirmed !== null) return unconfirmed;
+    if (patched(patches.inspectsGuestCopies)) await this.#checkGuests(placed);
+    if (input.mode === 'survey' || this.#hasFailed) return null;
     await this.#claim(placed);
     if (this.#hasFailed && rows.every(({ state }) => state === 'unchanged')) return null;
     return recoverInOrder(input.plan, rows, this.#cloud, (vm, row) => this.#bringUp(vm, row));
@@ -95,16 +99,28 @@ class CloudRecovery {
     };
   }
 
+  async #checkGuests(placed: readonly Placed[]): Promise<void> {
+    const verdicts = await judgeGuests(this.#input.plan, this.#cloud,
+      new Map(placed.map(({ row, survey }) => [row.vm, survey.point])));
+    for (const { row } of placed) {
+      const verdict = verdicts.get(row.vm)!;
+      if (verdict.kind === 'refused') row.failure = verdict.failure;
+      if (verdict.kind === 'unchecked') warn(row, [verdict.failure]);
+      if (verdict.kind === 'to-prepare') this.#toPrepare.add(row.vm);
+    }
+  }
+
   async #claim(placed: readonly Placed[]): Promise<void> {
     const cloud = this.#cloud;
     const ready = await forEachRow(placed, async (item) => {
       const { run, row: { vm }, instanceType, firmware, survey: { point } } = item;
       this.#placed.set(vm, item);
       // After the seal the run may have the VM, which another workflow has launched.
-      this.#cleanUps.set(vm, async () =>
-        (item.row.state === 'unchanged' ? removeRun({ cloud, run }) : undefined));
+      this.#cleanUps.set(vm, () => (item.row.state === 'unchanged' ? removeRun({ cloud, run })
+        : cloudSteps.sweepRun({ cloud, run, keepVms: true })));
       await recordRun({ cloud, run });
-      const disks = await this.#disks.of(vm, point, run);
+      const disks = await (this.#toPrepare.has(vm)
+        ? this.#disks.prepared(vm, point, run) : this.#disks.of(vm, point, run));
       const request = { key: { run, name: vm }, instanceType, firmware, disks };
       return { ...item, prepared: await prepareLaunch(cloud, request) };
     });
@@ -119,28 +135,31 @@ class CloudRecovery {
   }
 
   async #bringUp(planned: PlanVm, row: Row): Promise<FailureReport | null> {
-    const [cloud, vm] = [this.#cloud, planned.name];
-    const entry = row.failure === null ? await this.#recoveredEntry(vm) : null;
+    const entry = row.failure === null ? await this.#recoveredEntry(row.vm) : null;
     if (entry?.cloud === undefined) return null;
-    const instance =
-      entry.cloud.launch === undefined ? entry.cloud.instance : await this.#launch(entry, row);
+    const serve = (instance: string) => this.#serve(planned, row, entry, instance);
+    if (entry.cloud.launch === undefined) return serve(entry.cloud.instance);
+    const launch = new RecoveryLaunch(entry, this.#disks, serve);
+    const placed = this.#placed.get(row.vm);
+    row.state = 'sealed';
+    this.#cleanUps.set(row.vm, () => launch.cleanUp());
+    return (placed === undefined ? launch.resume(this.#namedType(row.vm))
+      : launch.finish(placed.nextChoices.map(({ instanceType }) => instanceType)))
+      .finally(() => warn(row, launch.warnings));
+  }
+
+  /** Leads clients to a running VM, and checks its health. */
+  async #serve(
+    planned: PlanVm, row: Row, { spec }: VmEntry, instance: string,
+  ): Promise<FailureReport | null> {
     row.state = 'running';
-    warn(row, await followNames(entry.spec));
-    const { checks, failure } = await checkConsole(cloud, instance, planned);
+    // Even an empty `await` would reorder the commands of an older history.
+    if (spec.names !== undefined) warn(row, await followNames(spec));
+    const { checks, failure } = await checkConsole(this.#cloud, instance, planned);
     row.checks = checks;
     if (failure !== null) return failure;
     [row.state, row.achievedRtoMs] = ['healthy', Date.now() - this.#beganAtMs];
     return null;
-  }
-
-  async #launch(entry: VmEntry, row: Row): Promise<string> {
-    const [launch, placed] = [new RecoveryLaunch(entry, this.#disks), this.#placed.get(row.vm)];
-    row.state = 'sealed';
-    this.#cleanUps.set(row.vm, () => launch.cleanUp());
-    const instance = await (placed === undefined ? launch.resume(this.#namedType(row.vm))
-      : launch.finish(placed.nextChoices.map(({ instanceType }) => instanceType)));
-    warn(row, launch.warnings);
-    return instance;
   }
 
   /** Deletes what no VM needs. A launch that is still to be repeated needs all its parts. */

@@ -28,16 +28,22 @@ export const pendingResidence = (cloud: CloudName, prepared: PreparedVm): CloudR
   ...(patched(patches.replacesLaunches) && { launchStage: 'requested' }),
 });
 
-export class RecoveryLaunch {
+/**
+ * It calls `onRunning` once the VM has its network, and returns that result. A caller that awaited
+ * the VM instead would reorder the commands of an older history.
+ */
+export class RecoveryLaunch<Result> {
   readonly warnings: FailureReport[] = [];
   readonly #entry: VmEntry;
   readonly #disks: CloudDisks;
+  readonly #onRunning: (instance: string) => Promise<Result>;
   #residence: CloudResidence;
   /** Earlier runs of this recovery, which hold its uploads. */
   readonly #uploadRuns = new Set<string>();
 
-  constructor(entry: VmEntry, disks: CloudDisks) {
+  constructor(entry: VmEntry, disks: CloudDisks, onRunning: (instance: string) => Promise<Result>) {
     [this.#entry, this.#residence, this.#disks] = [entry, entry.cloud!, disks];
+    this.#onRunning = onRunning;
     this.#noteUploads();
   }
 
@@ -55,8 +61,8 @@ export class RecoveryLaunch {
     }
   }
 
-  /** Continues the launch of an earlier workflow, with all choices again. Returns the VM's id. */
-  async resume(namedType: string | undefined): Promise<string> {
+  /** Continues the launch of an earlier workflow, with all choices again. */
+  async resume(namedType: string | undefined): Promise<Result> {
     const { cloud, launchStage, instanceType: recorded } = this.#residence;
     if (launchStage === 'kept' || !patched(patches.replacesLaunches)) return this.finish([]);
     // The launch decides about the other findings: its own parts may be what fills the quota.
@@ -71,22 +77,22 @@ export class RecoveryLaunch {
     return this.finish(nextTypes);
   }
 
-  /** Returns the VM's id once it runs with its network. */
-  async finish(nextTypes: readonly string[]): Promise<string> {
+  async finish(nextTypes: readonly string[]): Promise<Result> {
     const [{ vm }, { cloud }] = [this.#entry, this.#residence];
-    const { prepared, instance } = await launchAnyType(this.#prepared, nextTypes, {
-      launch: (next) => cloudSteps.launchInstance({ cloud, prepared: next }),
-      replace: (_, instanceType) => this.#replace(instanceType),
-    });
+    const launch = (prepared: PreparedVm) => cloudSteps.launchInstance({ cloud, prepared });
+    const { prepared, instance } = patched(patches.replacesLaunches)
+      ? await launchAnyType(this.#prepared, nextTypes,
+        { launch, replace: (_, instanceType) => this.#replace(instanceType) })
+      : { prepared: this.#prepared, instance: await launch(this.#prepared) };
     const { run } = prepared.key;
     if (patched(patches.replacesLaunches)) {
       await cloudLedger.recordCloudEvent({ kind: 'cloud-keep', vm, run });
+      await this.#claim(instance.id);
     }
-    await this.#claim(instance.id);
     await cloudSteps.connectInstance({ cloud, prepared });
     await cloudLedger.recordCloudEvent(
       { kind: 'cloud-launched', vm, run, instance: instance.id, ...addressesOf(instance) });
-    return instance.id;
+    return this.#onRunning(instance.id);
   }
 
   /** Deletes what the running VM does not need. */

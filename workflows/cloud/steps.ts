@@ -32,12 +32,16 @@ const longSteps = {
 } satisfies ActivityOptions;
 
 const unchecked = { findings: [], prices: null, obstacle: null };
+const noHelper = 'the cloud worker is too old to run a helper guest';
 /** A cloud worker of release 0.2.0 lacks these steps, and goes on as it did without them. */
 const withoutStep: {
   readonly [Name in keyof CloudActivities]?: () => Awaited<ReturnType<CloudActivities[Name]>>
 } = {
   checkAccount: () => unchecked, checkSource: () => unchecked, listUnproven: () => [],
-  readHolder: () => null, claimInstance: () => undefined, unclaimInstance: () => undefined,
+  readHolder: () => null, claimInstance: () => false, confirmClaim: () => undefined,
+  unclaimInstance: () => undefined,
+  findHelperObstacle: () => noHelper,
+  inspectCopy: () => { throw codedFailure('cloud/guest', noHelper); },
   discardUpload: () => {
     throw codedFailure('cloud/not-found', 'the cloud worker is too old to continue these disks');
   },

@@ -52,15 +52,17 @@ async function findRuns({ cloud, run: named }: Request): Promise<Found[]> {
 async function reasonToKeep(found: Found, request: Request): Promise<string | null> {
   const [{ run, record, user }, vms] = [found, productionVms(found)];
   if (user !== undefined) return user;
+  let mayBeInUse = false;
   for (const { id: instance } of vms) {
     const holder = await readHolder({ cloud: request.cloud, instance });
+    mayBeInUse ||= holder === null || holder === request.takeFrom || !record?.isSuperseded;
     if (holder === null || holder === request.takeFrom) continue;
     if (holder !== await cloudLedger.readClusterId()) return `the cluster ${holder}`;
   }
   if (request.run !== undefined) return null;
   const isUnrecorded =
     patched(patches.recordsCloudRuns) ? record === undefined : run.startsWith('recover-');
-  const doubt = vms.length > 0 ? 'a VM that the ledger does not know'
+  const doubt = mayBeInUse ? 'a VM that the ledger does not know'
     : isUnrecorded ? 'another cluster, a released VM or an earlier release' : null;
   return doubt && `${doubt}; --run ${run} deletes it`;
 }
@@ -96,7 +98,10 @@ export async function sweep(request: Request): Promise<CloudResults['sweep']> {
   const runs: SweptRun[] = [];
   for (const found of await findRuns(request)) {
     const { run, resources } = found;
-    const keptFor = await reasonToKeep(found, request);
+    const keptFor = await reasonToKeep(found, request).catch((error: unknown) => {
+      note(run)(error);
+      return `a VM whose mark cannot be read (${failureOf(error).detail})`;
+    });
     const surplus = resources.filter(({ kind }) => found.isSettled && uploadKinds.includes(kind));
     if (resources.length > 0) runs.push({ run, resources, keptFor, surplus });
     if (dryRun) continue;
@@ -105,7 +110,7 @@ export async function sweep(request: Request): Promise<CloudResults['sweep']> {
       await cloudSteps.sweepRun({ cloud, run, keepVms: true }).catch(note(run));
     }
   }
-  if (failures[0] !== undefined) {
+  if (failures[0] !== undefined && !dryRun) {
     throw codedFailure(failures[0].code,
       `${failures.map(({ detail }) => detail).join('; ')}; the rest was swept`);
   }

@@ -19,6 +19,11 @@ const stepText = (one: WholeDiskStep): string =>
     one.step} (${formatBytes(one.diskBytes)} at an assumed ${
     formatBytes(one.bytesPerSecondMin)}/s to ${formatBytes(one.bytesPerSecondMax)}/s)`;
 
+const guestCopyTexts = {
+  inspect: 'not checked yet: a helper guest inspects the first copy of its disks',
+  prepare: 'not checked yet: a helper guest prepares a copy, which adds to the downtime',
+};
+
 export function cloudPlanResult(plan: CloudMovePlan): CommandResult {
   const { vm, from, to, repository, instanceType, cost, guestChanges, notes, obstacles } = plan;
   const { nextChoices = [], wholeDiskSteps = [] } = plan;
@@ -33,6 +38,7 @@ export function cloudPlanResult(plan: CloudMovePlan): CommandResult {
         line('or else', `${next.instanceType}, first month ${formatUsd(next.cost.totalUsd)}`)),
       line('downtime', 'a shutdown, the last changes and a boot'),
       ...wholeDiskSteps.map((step) => line('', stepText(step))),
+      ...(plan.guestCopy === undefined ? [] : [line('guest', guestCopyTexts[plan.guestCopy])]),
       ...guestChanges.map((change) => line('to prepare', change)),
       ...notes.map((note) => line('note', note)),
       ...obstacles.flatMap(({ code, detail, remedy }) =>

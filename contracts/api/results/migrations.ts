@@ -29,7 +29,7 @@ export const migrationPlan = named('MigrationPlan', {
     source: text, target: text, offline: truth, obstacles: failures, warnings: failures,
     keptBytes: amount, survey: survey.nullable(), migration: text, progress: progress.nullable(),
     from: text, to: text, repository: text, instanceType: text.nullable(), cost: costEstimate,
-    guestChanges: texts, notes: texts, nextChoices, wholeDiskSteps,
+    guestChanges: texts, guestCopy: text, notes: texts, nextChoices, wholeDiskSteps,
   }),
 });
 

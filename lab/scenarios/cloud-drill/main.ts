@@ -15,7 +15,8 @@ export async function protectAndPlan(stage: CloudStage): Promise<string> {
   const path = join(stage.lab.directories.data, 'plan.yaml');
   writeFileSync(path, JSON.stringify({
     name: 'shop', repository, clouds: [...stage.clouds.keys()],
-    vms: [{ name: vm, checks: [{ console: healthLine }] }],
+    // The small guest runs from its initramfs, so its disk has no system to inspect.
+    vms: [{ name: vm, guest: 'trust', checks: [{ console: healthLine }] }],
   }));
   return path;
 }

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 import { guestProblems } from '../../../contracts/cloud/guest.ts';
-import { parseGuestFacts } from './guest-steps.ts';
+import { parseGuestFacts } from './guest-script.ts';
 
 const ready = ['kernel 6.1', 'driver nvme', 'driver ena', 'bootDriver nvme', 'true has_dhcp',
   'true has_serial_console', 'true keeps_identity'];
@@ -17,6 +17,7 @@ it('names each reason why a guest would not work at a provider', () => {
 });
 
 it('bounds what a guest reports', () => {
-  const facts = parseGuestFacts(`devicePath ${'x'.repeat(9_999)}\n`.repeat(999));
+  const facts = parseGuestFacts(
+    Array.from({ length: 999 }, (_, n) => `devicePath ${n}${'x'.repeat(9_999)}`).join('\n'));
   expect(JSON.stringify(facts).length).toBeLessThan(4_000);
 });

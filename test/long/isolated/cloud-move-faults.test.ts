@@ -63,7 +63,6 @@ describe('a move that does not complete', () => {
       return outcome.kind === 'failed' && outcome.runsOn === 'h1' && outcome.failure.code;
     };
     expect(await codeOf({ to: 'aws:nowhere-1' })).toBe('cloud/unknown');
-    expect(await codeOf({ trustGuest: false })).toBe('cloud/guest');
     expect(await codeOf({ maxCost: 1_000 })).toBe('cloud/cost');
     expect(await codeOf({ instanceType: 'z9.huge' })).toBe('cloud/rejected');
     aws.faults.hasExpiredCredentials = true;

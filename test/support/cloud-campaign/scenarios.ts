@@ -39,7 +39,7 @@ async function inCloud(stage: Stage): Promise<void> {
 }
 
 const planFor = ({ name }: Stage) => recoveryPlan.parse(
-  { name: 'shop', repository, clouds: [name], vms: [{ name: vm, checks: [{ console: banner }] }] });
+  { name: 'shop', repository, clouds: [name], vms: [{ name: vm, guest: 'trust', checks: [{ console: banner }] }] });
 
 async function abandonDrill({ adapter, name, site, cloud: { instanceType } }: Stage): Promise<void> {
   const key = { run: 'drill-abandoned', name: 'vm' };
