@@ -115,7 +115,7 @@ export async function prepareCopy(
   }));
   try {
     // The blocks of two attempts would not fit together.
-    if (newest?.branch === branch) return resultOf(newest);
+    if (newest?.details?.['guest'] !== undefined) return resultOf(newest);
     const { guest, point: { capturedAtMs, spec } } =
       await onCopy(repository, { ...input, mode: 'prepare' }, signal, writer);
     return resultOf(accepted(
