@@ -7,7 +7,7 @@ import { z } from 'zod';
 import { dnsNamesField } from './dns/names.ts';
 import type { SourceConnections } from './placement/connectivity.ts';
 import {
-  bootHardware, diskHardware, machineHardware, nicHardware, type RunningHardware,
+  bootHardware, diskHardware, machineHardware, nicHardware, uuidPattern, type RunningHardware,
 } from './guest/hardware.ts';
 import { limits } from './limits.ts';
 import type { HostName, Incarnation, VmName } from './identity.ts';
@@ -128,9 +128,10 @@ export const vmSpec = z.strictObject({
   /** Gives the guest a channel for the QEMU guest agent. Absent: no such device. */
   guestAgent: z.literal(true).optional(),
   ...machineHardware,
-  /** UEFI variables and TPM state that are copied at `vm create`, like a disk's source image. */
+  /** State that is copied at `vm create`, like a disk's source image. */
   sourceState: z.strictObject({
     variablesPath: imagePath.optional(), tpmPath: imagePath.optional(),
+    generationId: z.string().regex(uuidPattern).optional(),
   }).optional(),
 });
 export type VmSpec = z.infer<typeof vmSpec>;
@@ -231,9 +232,11 @@ export interface RunningVm {
   readonly guestAgent?: true;
   /** Absent: the hardware of release 0.1.0. */
   readonly hardware?: RunningHardware;
+  /** QEMU's device state does not hold it. */
+  readonly generationId?: string;
   /**
    * Enabled CPU feature flags that the target must have. With `hardware` they include
-   * `hardwareFeature`, so that an older target refuses the VM instead of ignoring its devices.
+   * `runnerFeatures`, so that an older target refuses the VM instead of ignoring its devices.
    */
   readonly cpuFlags: readonly string[];
   /** Flags of the CPU model that the guest did not get, and must not gain at the target. */

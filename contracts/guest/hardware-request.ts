@@ -4,8 +4,8 @@ import { countField, fromText, optional, textField } from '../input/fields.ts';
 import { limits } from '../limits.ts';
 import { parseRate } from '../units.ts';
 import {
-  cpuFlagPattern, diskBuses, nicModels, serialPattern, uuidPattern,
-  type DiskHardware, type MachineHardware,
+  cpuFlagPattern, diskBuses, identityFields, identityKeysOf, nicModels, serialPattern,
+  shortSerialLength, smbiosFields, uuidPattern, type DiskHardware, type MachineHardware,
 } from './hardware.ts';
 
 /** `false` is stored as an absent key. */
@@ -21,9 +21,11 @@ const cpuCount = countField(1, limits.vcpuCountMax, 2).default(1);
 const cpuFlag = z.string('a CPU flag after + or -, e.g. "+md-clear"')
   .overwrite((text) => text.toLowerCase().replaceAll('_', '-')).regex(cpuFlagPattern);
 
+export const uuidField = z.string('a UUID, e.g. 0b7e3c1a-52f4-4d0e-9a47-6f1d2c8e5b30')
+  .overwrite((text) => text.toLowerCase()).regex(uuidPattern);
+
 export const machineHardwareRequest = {
-  uuid: optional(z.string('a UUID, e.g. 0b7e3c1a-52f4-4d0e-9a47-6f1d2c8e5b30')
-    .overwrite((text) => text.toLowerCase()).regex(uuidPattern)),
+  uuid: optional(uuidField),
   cpuTopology: optional(z.strictObject({ sockets: cpuCount, cores: cpuCount, threads: cpuCount })),
   cpuFlags: optional(z.array(cpuFlag).max(256)),
   hyperv: toggle,
@@ -33,6 +35,8 @@ export const machineHardwareRequest = {
   balloon: toggle,
   watchdog: toggle,
   tpm: toggle,
+  generationId: toggle,
+  smbios: optional(z.strictObject(smbiosFields)),
 };
 
 const rate = (min: number) => optional(z.preprocess(fromText(parseRate),
@@ -46,7 +50,8 @@ export const macAddressField = z
 export const diskHardwareRequest = {
   bus: choice('virtio', diskBuses),
   cdrom: toggle,
-  serial: optional(textField(serialPattern, "1 to 20 of letters, digits, '_', '.', '+' and '-'")),
+  serial: optional(textField(serialPattern, "1 to 36 of letters, digits, '_', '.', '+' and '-'")),
+  identity: optional(z.strictObject(identityFields)),
   limits: optional(z.strictObject({
     iops: optional(countField(1, 100_000_000, 500)),
     bytesPerSecond: rate(1),
@@ -114,8 +119,14 @@ export function hardwareProblems(spec: Hardware): readonly Problem[] {
         disks.map(({ name }) => name).join(', ')}`],
     [ide.length > (isQ35 ? 0 : ideDriveCountMax), ['disks'],
       `i440fx has ${ideDriveCountMax} IDE drives and q35 has none: use bus: sata`],
-    ...disks.map(({ cdrom, bus }, index): Problem => [cdrom === true && bus === 'nvme',
-      ['disks', index, 'bus'], 'a CD-ROM needs sata, scsi or ide']),
+    ...disks.flatMap(({ cdrom, bus, serial = '', identity = {} }, index): Problem[] => [
+      [cdrom === true && bus === 'nvme', ['disks', index, 'bus'],
+        'a CD-ROM needs sata, scsi or ide'],
+      [bus !== 'scsi' && serial.length > shortSerialLength, ['disks', index, 'serial'],
+        `more than ${shortSerialLength} characters need bus: scsi`],
+      [Object.keys(identity).some((key) => !identityKeysOf(bus).includes(key)),
+        ['disks', index, 'identity'], 'it needs bus: scsi; sata and ide have wwn and product'],
+    ]),
   ];
   return problems.filter(([isWrong]) => isWrong);
 }

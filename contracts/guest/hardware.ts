@@ -10,10 +10,35 @@ const on = z.literal(true).optional();
 const count = z.int().min(1);
 
 export const uuidPattern = /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/;
+export const dashedUuid = (text: string): string =>
+  text.toLowerCase().replace(/^(\w{8})(\w{4})(\w{4})(\w{4})(\w{12})$/, '$1-$2-$3-$4-$5');
 export const cpuFlagPattern = /^[+-][a-z0-9][a-z0-9.-]{0,39}$/;
-export const serialPattern = /^[\w.+-]{1,20}$/;
+export const serialPattern = /^[\w.+-]{1,36}$/;
+/** Only SCSI has longer serial numbers. */
+export const shortSerialLength = 20;
 export const diskBuses = ['scsi', 'sata', 'ide', 'nvme'] as const;
 export const nicModels = ['e1000', 'e1000e', 'rtl8139', 'vmxnet3'] as const;
+
+const asciiText = (lengthMax: number) => z.string(`1 to ${lengthMax} ASCII characters`)
+  .regex(/^[ -~]+$/).max(lengthMax).optional();
+
+/** The SMBIOS system information, under QEMU's names. */
+export const smbiosFields = {
+  manufacturer: asciiText(255), product: asciiText(255), version: asciiText(255),
+  serial: asciiText(255), sku: asciiText(255), family: asciiText(255),
+};
+
+/** With the serial number, these make a disk's names in /dev/disk/by-id. */
+export const identityFields = {
+  wwn: z.string('16 hexadecimal digits in quotes, e.g. "5000c500a1b2c3d4"')
+    .regex(/^[0-9a-f]{16}$/).optional(),
+  /** SCSI's vendor-specific identifier. Absent: the serial number. */
+  deviceId: asciiText(64),
+  vendor: asciiText(8),
+  product: asciiText(40),
+};
+export const identityKeysOf = (bus?: string): readonly string[] => (bus === 'scsi'
+  ? Object.keys(identityFields) : bus === 'sata' || bus === 'ide' ? ['wwn', 'product'] : []);
 
 export const machineHardware = {
   /** The SMBIOS system UUID. */
@@ -31,6 +56,9 @@ export const machineHardware = {
   balloon: on,
   watchdog: on,
   tpm: on,
+  /** The device only; the VM's host keeps the ID. */
+  generationId: on,
+  smbios: z.strictObject(smbiosFields).optional(),
 };
 
 export const diskHardware = {
@@ -40,6 +68,7 @@ export const diskHardware = {
   cdrom: on,
   /** Absent: the disk's name. */
   serial: z.string().regex(serialPattern).optional(),
+  identity: z.strictObject(identityFields).optional(),
   limits: z.strictObject({ iops: count.optional(), bytesPerSecond: count.optional() }).optional(),
 };
 
@@ -95,8 +124,12 @@ export const hardwareOf = (spec: HardwareSpec): RunningHardware => ({
   machine: pick(machineHardware, spec), disks: spec.disks.map((disk) => pick(diskHardware, disk)),
 });
 
-/** Feature of a host whose runner knows the keys of this file. */
+/** Feature of a host whose runner knows the keys of release 0.2.0. */
 export const hardwareFeature = 'guest-hardware';
+/** Feature of one that also knows `generationId`, `smbios`, `identity` and long serial numbers. */
+export const identityFeature = 'guest-identity';
+/** The features that tell only a runner's age. */
+export const runnerFeatures = [hardwareFeature, identityFeature];
 /** Feature of a host that has swtpm. */
 export const tpmFeature = 'swtpm';
 
@@ -110,7 +143,10 @@ export function hardwareNeeds(spec: HardwareSpec): string[] {
     ...(spec.nics ?? []).map((nic) => pick(nicHardware, nic))];
   const forNames = spec.names === undefined ? [] : [namesFeature];
   if (parts.every((part) => Object.keys(part).length === 0)) return forNames;
-  return [hardwareFeature, ...forNames, ...(spec.tpm ? [tpmFeature] : []), ...addedCpuFlags(spec)];
+  const hasIdentity = (spec.generationId ?? spec.smbios) !== undefined || disks.some(
+    ({ identity, serial = '' }) => identity !== undefined || serial.length > shortSerialLength);
+  return [hardwareFeature, ...(hasIdentity ? [identityFeature] : []), ...forNames,
+    ...(spec.tpm ? [tpmFeature] : []), ...addedCpuFlags(spec)];
 }
 
 /** Returns what a host lacks, as a sentence without its subject, or null. */
@@ -121,7 +157,9 @@ export function hardwareObstacle(
   },
 ): string | null {
   const missing = needs.filter((need) => !features.includes(need) && !cpuFlags.includes(need));
-  if (missing.includes(hardwareFeature)) return "has a runner that is too old for the VM's devices";
+  if (missing.some((need) => runnerFeatures.includes(need))) {
+    return "has a runner that is too old for the VM's devices";
+  }
   if (missing.includes(namesFeature)) return 'has a runner that is too old for DNS names';
   if (missing.includes(tpmFeature)) return "lacks swtpm, which the VM's TPM needs";
   return missing.length === 0 ? null : `lacks the CPU flags ${missing.slice(0, 8).join(', ')}`;
@@ -132,6 +170,6 @@ export const hardwareWords = (spec: MachineHardware): string[] => [
   ...(spec.cpuTopology ? [Object.entries(spec.cpuTopology)
     .map(([part, number]) => `${part} ${number}`).join(' x ')] : []),
   ...spec.cpuFlags ?? [],
-  ...(['hyperv', 'screen', 'rng', 'balloon', 'watchdog', 'tpm'] as const)
+  ...(['hyperv', 'screen', 'rng', 'balloon', 'watchdog', 'tpm', 'generationId'] as const)
     .filter((key) => spec[key]),
 ];

@@ -7,7 +7,7 @@ import { z } from 'zod';
 import { dnsNamesField } from '../dns/names.ts';
 import {
   bootHardwareRequest, diskHardwareRequest, hardwareProblems, macAddressField,
-  machineHardwareRequest, nicHardwareRequest, vcpusOf,
+  machineHardwareRequest, nicHardwareRequest, uuidField, vcpusOf,
 } from '../guest/hardware-request.ts';
 import { limits } from '../limits.ts';
 import { labelsField, placementField } from '../placement/rules.ts';
@@ -155,6 +155,7 @@ const fields = z.strictObject({
   ...machineHardwareRequest,
   sourceState: optional(z.strictObject({
     variablesPath: optional(imagePath), tpmPath: optional(imagePath),
+    generationId: optional(uuidField),
   })),
 });
 

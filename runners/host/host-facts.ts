@@ -3,7 +3,7 @@ import { statfs } from 'node:fs/promises';
 import { release } from 'node:os';
 import { namesFeature } from '../../contracts/dns/names.ts';
 import { edgeFeature } from '../../contracts/edge/host.ts';
-import { hardwareFeature, tpmFeature } from '../../contracts/guest/hardware.ts';
+import { runnerFeatures, tpmFeature } from '../../contracts/guest/hardware.ts';
 import { imageFetchFeature } from '../../contracts/guest/images.ts';
 import { gossipFeature } from '../../contracts/host-capacity.ts';
 import { cloudInitNetworkFeature, cpuModelFeatures } from '../../contracts/input/vm-defaults.ts';
@@ -62,7 +62,7 @@ export async function gatherFacts(options: {
       ...(obstacle === null ? ['direct-engine'] : []), ...(config.gossip ? [gossipFeature] : []),
       ...(config.switchedOff.includes('quic') ? [] : [quicFeature]), cloudInitNetworkFeature,
       ...(config.edge ? [edgeFeature] : []), versionFeature(version),
-      excludedDisksFeature, hardwareFeature, ...(await hasSwtpm() ? [tpmFeature] : []),
+      excludedDisksFeature, ...runnerFeatures, ...(await hasSwtpm() ? [tpmFeature] : []),
       offlineFeature, replicationFeature, restoreFeature, settingsFeature, imageFetchFeature,
       statusReportFeature, directReadFeature, backupCopiesFeature, repositoryFormatFeature,
       repositoryCheckFeature, ...cpuModelFeatures(options.offer.cpu.runnable),

@@ -31,6 +31,7 @@ export interface LaunchPlan {
   readonly qemuVersion: string;
   /** Flags of the CPU model that the guest must not get. */
   readonly cpuFlagsOff: readonly string[];
+  readonly generationId?: string | undefined;
   /** The images are overlays on a recovery point. */
   readonly isOverPoint?: boolean;
   /** Settings of the host; neither changes the guest's hardware. */
@@ -145,12 +146,14 @@ const agentChannel = ({ spec, paths }: LaunchPlan): readonly string[] => [
   ...agentChannelDevices(spec).flatMap(device),
 ];
 
-const optionalHardware = ({ spec, paths }: LaunchPlan): readonly string[] => [
+const optionalHardware = ({ spec, paths, generationId }: LaunchPlan): readonly string[] => [
   ...spec.uuid === undefined ? [] : ['-uuid', spec.uuid],
+  ...Object.entries(spec.smbios ?? {})
+    .flatMap(([key, text = '']) => ['-smbios', `type=1,${key}=${escaped(text)}`]),
   ...spec.screen ? ['-vnc', `unix:${escaped(paths.vncSocket)}`] : [],
   ...spec.tpm ? ['-chardev', `socket,id=swtpm-control,path=${escaped(paths.tpmSocket)}`,
     '-tpmdev', 'emulator,id=swtpm,chardev=swtpm-control'] : [],
-  ...optionalDevices(spec).flatMap(device),
+  ...optionalDevices(spec, generationId).flatMap(device),
 ];
 
 function machine({ spec, paths }: LaunchPlan): readonly string[] {

@@ -32,6 +32,7 @@ import {
   awaitReaped, isVmmAlive, killAndReap, readExit, readGuard, type GuardedVmm, type VmmExit,
 } from './guard-process.ts';
 import { applyDiskLimits } from './hardware/disk-backends.ts';
+import { readGenerationId } from './hardware/generation-id.ts';
 import { removeLimiter } from './hardware/nic-limits.ts';
 import type { HypervisorConfig } from './hypervisor-config.ts';
 import { describeRunning, readFacts, specOfRunning } from './inspection.ts';
@@ -202,7 +203,7 @@ export class Hypervisor {
     await this.requireDirectories();
     try {
       await this.#creation.make(spec.data, {
-        origin,
+        origin, generationId: running.generationId,
         placeBootFiles: (home) => receiveBootFiles(this.#config, running, home, fetchBootFile),
       });
     } catch (error) {
@@ -251,6 +252,7 @@ export class Hypervisor {
       const guard = await startVmm(this.#config, {
         spec, paths, identity: next, memoryPath, tapNames, incarnation, epoch, cpuFlagsOff,
         incoming: role === 'incoming', isOverPoint: restore !== null,
+        generationId: await readGenerationId(spec, paths),
       });
       const monitor = await this.#connections.awaitFresh(vm, paths, guard);
       await applyDiskLimits(monitor.qmp, spec);
@@ -334,6 +336,7 @@ export class Hypervisor {
       vmmPid: guard.vmmPid,
       qemuVersion: qmp.greeting.version,
       spec,
+      generationId: await readGenerationId(spec, this.paths(vm)),
     });
   }
 

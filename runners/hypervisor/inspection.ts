@@ -7,7 +7,7 @@ import { statfs } from 'node:fs/promises';
 import { z } from 'zod';
 import { CodedError } from '../../contracts/failures.ts';
 import {
-  addedCpuFlags, hardwareFeature, hardwareNeeds, hardwareOf,
+  addedCpuFlags, hardwareNeeds, hardwareOf, runnerFeatures,
 } from '../../contracts/guest/hardware.ts';
 import type { HostName, Incarnation } from '../../contracts/identity.ts';
 import {
@@ -210,12 +210,13 @@ export interface VmmPlace {
   readonly vmmPid: number;
   readonly qemuVersion: string;
   readonly spec: VmSpec;
+  readonly generationId?: string | undefined;
 }
 
 /** The running VM in the contract's form. Pure. */
 export function describeRunning(facts: VmmFacts, place: VmmPlace): RunningVm {
-  const { spec } = place;
-  const hasHardware = hardwareNeeds(spec).length > 0;
+  const { spec, generationId } = place;
+  const features = hardwareNeeds(spec).filter((need) => runnerFeatures.includes(need));
   const variables = facts.nodes.find((node) => node['node-name'] === 'firmware-vars');
   const backend = facts.backends.find((candidate) => candidate.id === facts.machineBackend);
   return {
@@ -238,8 +239,9 @@ export function describeRunning(facts: VmmFacts, place: VmmPlace): RunningVm {
     ...(spec.autonomy === undefined ? {} : { autonomy: spec.autonomy }),
     ...(spec.pageGroup === undefined ? {} : { pageGroup: spec.pageGroup }),
     ...(facts.devices.some(({ id }) => id === agentDevices.port) ? { guestAgent: true } : {}),
-    ...(hasHardware && { hardware: hardwareOf(spec) }),
-    cpuFlags: hasHardware ? [hardwareFeature, ...facts.cpuFlags] : facts.cpuFlags,
+    ...(features.length > 0 && { hardware: hardwareOf(spec) }),
+    ...(generationId === undefined ? {} : { generationId }),
+    cpuFlags: [...features, ...facts.cpuFlags],
     cpuFlagsOff: facts.cpuFlagsOff,
     cpuVendor: facts.cpuVendor,
     nicOffloads: facts.nicOffloads,

@@ -12,6 +12,7 @@ import { installBootFiles } from './boot-files.ts';
 import { buildSeed } from './cloud-init-seed.ts';
 import { makeDisk } from './disk/image.ts';
 import { flushDirectory, flushTree } from './durable-file.ts';
+import { firstGenerationId, writeGenerationId } from './hardware/generation-id.ts';
 import { createTpmState, readSourceState } from './hardware/state-files.ts';
 import type { HypervisorConfig } from './hypervisor-config.ts';
 import type { SegmentPort } from './tap.ts';
@@ -32,6 +33,8 @@ import { writeOrigin, type VmOrigin } from './disk/vm-origin.ts';
 export interface CreationOptions {
   /** The ledger entry that the files are for. */
   readonly origin?: VmOrigin | undefined;
+  /** That of a VM which migrates here. */
+  readonly generationId?: string | undefined;
   /** Aborts the copy of a source image; the creation then throws the signal's reason. */
   readonly signal?: AbortSignal;
   readonly onProgress?: (progress: CreateProgress) => void;
@@ -143,6 +146,8 @@ export class VmCreation {
       (path === undefined ? undefined : readSourceState(path, imageDirectories))));
     await (placeBootFiles?.(home) ?? installBootFiles(this.#config, spec.boot, home, variables));
     await createTpmState(spec, home, tpmState);
+    await writeGenerationId(spec, paths,
+      options.generationId ?? firstGenerationId(spec, options.origin));
     for (const disk of localDisks(spec)) {
       await makeDisk({ disk, path: diskPath(paths, disk.name) }, {
         qemu, uid, gid: uid, imageDirectories, signal,

@@ -36,6 +36,7 @@ export interface VmPaths {
   readonly firmwareVars: string;
   /** swtpm chooses this name. */
   readonly tpmState: string;
+  readonly generationId: string;
   readonly disksDirectory: string;
   /** Sockets that the VMM makes, and those of ours that it connects to. */
   readonly runDirectory: string;
@@ -70,6 +71,7 @@ export function vmPaths(vmsDirectory: string, vm: VmName): VmPaths {
     disksDirectory: join(directory, 'disks'),
     firmwareVars: join(directory, 'disks', 'firmware-vars.fd'),
     tpmState: join(directory, 'disks', 'tpm2-00.permall'),
+    generationId: join(directory, 'generation-id'),
     runDirectory: run,
     qmpSocket: join(run, 'qmp.sock'),
     observerSocket: join(run, 'observer.sock'),

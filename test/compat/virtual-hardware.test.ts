@@ -1,7 +1,7 @@
 /** A VM of release 0.1.0 keeps its virtual hardware, and a runner of that release refuses a newer one. */
 import { readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
-import { hardwareFeature, hardwareNeeds } from '../../contracts/guest/hardware.ts';
+import { hardwareFeature, hardwareNeeds, hardwareObstacle, identityFeature } from '../../contracts/guest/hardware.ts';
 import { hostName, incarnation } from '../../contracts/identity.ts';
 import { completeSpec } from '../../contracts/input/vm-defaults.ts';
 import { parseVmRequest } from '../../contracts/input/vm-request.ts';
@@ -30,6 +30,12 @@ test.each(released)('a stored spec gives QEMU the same arguments: $spec.boot', (
   expect(completeSpec(parseVmRequest(spec, 'spec'), { ...defaults, machineType: spec.machineType }, [])).toEqual(spec);
 });
 
+test('a spec with every device of 0.2.0 gives QEMU the arguments of that release', () => {
+  const { spec, argv } = JSON.parse(readFileSync(new URL('0.2.0/qemu-arguments.json', import.meta.url), 'utf8')) as typeof released[number];
+  expect(visible(argumentsOf(vmSpec.parse(spec)))).toEqual(visible(argv));
+  expect(hardwareNeeds(spec)).toEqual([hardwareFeature, 'swtpm']);
+});
+
 test('a new VM gets one socket, and Hyper-V enlightenments only under KVM', () => {
   const spec = complete({ name: 'win', memory: '1G', vcpuCount: 4, hyperv: true, disks: [] });
   expect(argumentsOf(spec)).toContain('cpus=4,sockets=1,cores=4,threads=1');
@@ -52,7 +58,17 @@ test.each([
   { disks: [{ size: '1M', bus: 'scsi' }] }, { disks: [{ size: '1M', limits: { iops: 5 } }] }, { boot: { order: ['disk0'] } },
 ])('a migration of %j demands a flag that older hosts lack, and the target gets the same spec', (hardware) => {
   const spec = complete({ name: 'web', memory: '1G', disks: [{ size: '1M' }], ...hardware });
-  expect(running(spec).cpuFlags).toContain(hardwareFeature);
+  expect(running(spec).cpuFlags).toEqual([hardwareFeature, 'aes']);
+  expect(specOfRunning(running(spec))).toEqual(spec);
+});
+
+test.each([
+  { generationId: true }, { smbios: { serial: 'a' } }, { disks: [{ size: '1M', bus: 'scsi', serial: 'a'.repeat(21) }] },
+  { disks: [{ size: '1M', bus: 'sata', identity: { product: 'a' } }] },
+])('a host of 0.2.0 neither gets nor takes a VM with %j', (hardware) => {
+  const spec = complete({ name: 'web', memory: '1G', disks: [{ size: '1M' }], ...hardware });
+  expect(hardwareObstacle(hardwareNeeds(spec), { features: [hardwareFeature], cpuFlags: [] })).toContain('too old');
+  expect(running(spec).cpuFlags).toContain(identityFeature);
   expect(specOfRunning(running(spec))).toEqual(spec);
 });
 

@@ -5,7 +5,7 @@
 import { isIPv4 } from 'node:net';
 import type { FailureCode } from '../../../contracts/failures.ts';
 import {
-  hardwareFeature, hardwareObstacle, tpmFeature,
+  hardwareObstacle, runnerFeatures, tpmFeature,
 } from '../../../contracts/guest/hardware.ts';
 import { limits } from '../../../contracts/limits.ts';
 import { neededDiskBytes, runningLocalDisks } from '../../../contracts/runner.ts';
@@ -72,7 +72,7 @@ function cpuDifference(
   if (cpu.vendor !== null && (vm.cpuVendor ?? cpu.vendor) !== cpu.vendor) {
     return `the guest's CPU is ${vm.cpuVendor}, that of ${target.name} is ${cpu.vendor}`;
   }
-  return lacking(target, vm.cpuFlags, [...target.cpuFlags, hardwareFeature]);
+  return lacking(target, vm.cpuFlags, [...target.cpuFlags, ...runnerFeatures]);
 }
 
 function lacking(

@@ -38,6 +38,7 @@ export function filesOf(paths: VmPaths, spec: VmSpec): readonly VmFile[] {
   const readOnly = [
     ...bootFileNames(spec.boot).map((name) => paths[name]),
     ...buildSeed(spec) === null ? [] : [paths.seed],
+    ...spec.generationId ? [paths.generationId] : [],
   ];
   return [
     ...writable.map((path) => ({ path, isWritable: true })),

@@ -19,6 +19,7 @@ import { pollUntil } from '../../../lib/poll.ts';
 import type { PointReader } from '../../../lib/repository/point-reader.ts';
 import { trySideFiles } from '../../../lib/repository/try-point.ts';
 import { pointSocket, readRestoreRecord } from '../../hypervisor/disk/restore-record.ts';
+import { writeGenerationId } from '../../hypervisor/hardware/generation-id.ts';
 import { restoreStateFiles } from '../../hypervisor/hardware/state-files.ts';
 import { runProgram } from '../../hypervisor/run-program.ts';
 import { diskPath } from '../../hypervisor/vm-directory.ts';
@@ -260,6 +261,7 @@ export class HostRecovery {
   async #adopt({ vm, epoch, protection, createdAtMs }: VmEntry, point: Point): Promise<void> {
     const { hypervisor, replication } = this.#parts.context;
     await writeOrigin(hypervisor.paths(vm), { createdAtMs });
+    await writeGenerationId(await hypervisor.spec(vm), hypervisor.paths(vm));
     // A console check must not match what the old copy printed.
     await rm(hypervisor.paths(vm).serialLog, { force: true });
     await replication.expectDisks(vm, point);

@@ -2,6 +2,7 @@
  * The QEMU devices of a spec. Pure. The command line is built from this list, and inspection
  * compares a running VMM with it, so a migration's target gets the same devices in the same slots.
  */
+import { shortSerialLength } from '../../../contracts/guest/hardware.ts';
 import type { DiskSpec, VmSpec } from '../../../contracts/runner.ts';
 
 /** PCI slots are fixed per index, so that source and target agree without asking. */
@@ -34,13 +35,26 @@ function bootIndex({ boot, disks }: VmSpec, name: string): { readonly bootindex?
   return index < 0 ? {} : { bootindex: index + 1 };
 }
 
+/** QEMU takes a WWN only as a JSON number, and its 64 bits do not fit one of JavaScript. */
+const uint64 = (hex: string): unknown =>
+  (JSON as JSON & { rawJSON(text: string): unknown }).rawJSON(BigInt(`0x${hex}`).toString());
+
+function identityOptions({ name, bus, serial = name, identity = {} }: DiskSpec): object {
+  // QEMU would cut a long serial number in the identifier, or refuse it.
+  const { wwn, vendor, product, deviceId = serial.length > shortSerialLength && serial } = identity;
+  return {
+    serial, ...(wwn && { wwn: uint64(wwn) }), ...(deviceId && { device_id: deviceId }),
+    ...(vendor && { vendor }), ...(product && { [bus === 'scsi' ? 'product' : 'model']: product }),
+  };
+}
+
 /** Each disk has its own controller, so the guest finds the disks in the spec's order. */
 export function diskDevices(spec: VmSpec, disk: DiskSpec, index: number): readonly Device[] {
-  const { name, bus, serial = name } = disk;
+  const { name, bus } = disk;
   const slot = inSlot(spec, firstDiskSlot + index);
   const controller = `hba-${name}`;
   const drive = (driver: string, place: object): Device => (
-    { driver, id: diskDevice(name), drive: diskNode(name), ...place, serial,
+    { driver, id: diskDevice(name), drive: diskNode(name), ...place, ...identityOptions(disk),
       ...bootIndex(spec, name) });
   const medium = disk.cdrom ? 'cd' : 'hd';
   const ideIndex = spec.disks.slice(0, index).filter((one) => one.bus === 'ide').length;
@@ -73,7 +87,7 @@ export const agentChannelDevices = (spec: VmSpec): readonly Device[] => [
 ];
 
 /** The devices besides disks, network cards and the agent's channel. */
-export function optionalDevices(spec: VmSpec): readonly Device[] {
+export function optionalDevices(spec: VmSpec, generationId?: string): readonly Device[] {
   const pci = (driver: string, id: keyof typeof slots): Device =>
     ({ driver, id, ...inSlot(spec, slots[id]) });
   return [
@@ -84,6 +98,7 @@ export function optionalDevices(spec: VmSpec): readonly Device[] {
     ...spec.balloon ? [pci('virtio-balloon-pci', 'balloon')] : [],
     ...spec.watchdog ? [pci('i6300esb', 'watchdog')] : [],
     ...spec.tpm ? [{ driver: 'tpm-tis', id: 'tpm', tpmdev: 'swtpm' }] : [],
+    ...spec.generationId ? [{ driver: 'vmgenid', id: 'vmgenid', guid: generationId }] : [],
   ];
 }
 

@@ -13,6 +13,7 @@ import { requireRestoreComplete, restoreRecordPath } from '../disk/restore-recor
 import { flushDirectory, writeDurably } from '../durable-file.ts';
 import type { HypervisorConfig } from '../hypervisor-config.ts';
 import { diskPath, type VmPaths } from '../vm-directory.ts';
+import { writeGenerationId } from './generation-id.ts';
 import { createTpmState } from './state-files.ts';
 
 export interface SpecEdit {
@@ -91,6 +92,7 @@ export async function applySpecEdit(edit: SpecEdit): Promise<void> {
     await growDisk({ disk, path: diskPath(paths, disk.name) }, { ...config, uid, gid: uid });
   }
   if (!existsSync(paths.tpmState)) await createTpmState(after, { paths, uid });
+  if (!before.generationId) await writeGenerationId(after, paths);
   await writeSpec({ ...edit, after });
   for (const { name } of onlyIn(before, after).filter(({ cdrom }) => cdrom)) {
     await rm(diskPath(paths, name), { force: true });

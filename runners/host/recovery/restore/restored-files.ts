@@ -8,6 +8,7 @@ import { bootFileNames, installBootFiles, usesUefi } from '../../../hypervisor/b
 import { buildSeed } from '../../../hypervisor/cloud-init-seed.ts';
 import { makeDisk } from '../../../hypervisor/disk/image.ts';
 import { flushDirectory, writeDurably } from '../../../hypervisor/durable-file.ts';
+import { writeGenerationId } from '../../../hypervisor/hardware/generation-id.ts';
 import { createTpmState, restoreStateFiles } from '../../../hypervisor/hardware/state-files.ts';
 import type { HypervisorConfig } from '../../../hypervisor/hypervisor-config.ts';
 import { diskPath, type VmPaths } from '../../../hypervisor/vm-directory.ts';
@@ -55,6 +56,7 @@ export async function writeRestoredFiles(
   await writeBootFiles(config, restoration);
   await createTpmState(spec, { paths, uid });
   await restoreStateFiles(reader, { paths, uid });
+  await writeGenerationId(spec, paths);
   // Under its copy's name, cloud-init would treat a drilled guest as a new machine.
   const seed = buildSeed(isDrill ? { ...spec, name: reader.point.spec.name } : spec);
   if (seed !== null) await writeDurably(paths.seed, seed, { mode: 0o400, uid });
