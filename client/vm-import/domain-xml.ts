@@ -10,8 +10,12 @@ type Node = readonly [string, Readonly<Record<string, Value>>?, (Value | readonl
 /** The path of each exported file: `kernel`, `initrd`, `firmware`, `nvram`, `seed`, `disk-NAME`. */
 type Files = ReadonlyMap<string, string>;
 
+/** Whether libvirt 9 takes this key of a disk's `identity`. */
+export const isExportable = ({ bus }: DiskSpec, key: string): boolean =>
+  (bus === 'scsi' ? key !== 'deviceId' : bus === 'ide' && key === 'wwn');
+
 function diskOf(spec: VmSpec, disk: DiskSpec, index: number, files: Files): Node {
-  const { name, format, cdrom, limits, serial = name } = disk;
+  const { name, format, cdrom, limits, serial = name, identity = {} } = disk;
   // Few libvirt versions emulate NVMe.
   const bus = disk.bus === 'nvme' ? 'sata' : disk.bus ?? 'virtio';
   const prefix = bus === 'virtio' ? 'vd' : bus === 'ide' ? 'hd' : 'sd';
@@ -22,6 +26,8 @@ function diskOf(spec: VmSpec, disk: DiskSpec, index: number, files: Files): Node
   return ['disk', { type: 'file', device: cdrom ? 'cdrom' : 'disk' }, [
     ['driver', { name: 'qemu', type: format }], ['source', { file: files.get(`disk-${name}`) }],
     ['target', { dev: prefix + 'abcdefgh'.charAt(place), bus }], ['serial', {}, serial],
+    ...Object.entries(identity).map(([key, text]): Node =>
+      isExportable(disk, key) && [key, {}, text]),
     // By its name alone, the eighth disk would get a second controller.
     bus === 'scsi' && ['address', { type: 'drive', controller: 0, unit: index }],
     order > 0 && ['boot', { order }],
@@ -69,6 +75,10 @@ function domainOf(spec: VmSpec, files: Files): Node {
   return ['domain', { type: 'kvm' }, [
     ['name', {}, spec.name], spec.uuid !== undefined && ['uuid', {}, spec.uuid],
     ['memory', { unit: 'KiB' }, spec.memoryBytes / 1024], ['vcpu', {}, vcpuCount],
+    // An export is a copy, so libvirt is to choose a new ID.
+    spec.generationId && ['genid'],
+    spec.smbios && ['sysinfo', { type: 'smbios' }, [['system', {},
+      Object.entries(spec.smbios).map(([name, text]): Node => ['entry', { name }, text])]]],
     ['os', {}, [
       ['type', { arch: 'x86_64', machine: spec.machineType }, 'hvm'],
       files.has('firmware') && ['loader',
@@ -77,6 +87,7 @@ function domainOf(spec: VmSpec, files: Files): Node {
       ...['nvram', 'kernel', 'initrd']
         .map((name): Node => files.has(name) && [name, {}, files.get(name)]),
       boot.kind === 'kernel' && ['cmdline', {}, boot.commandLine],
+      spec.smbios && ['smbios', { mode: 'sysinfo' }],
     ]],
     ['features', {}, [['acpi'], ['apic'], isSecure && on('smm'), spec.hyperv && ['hyperv', {}, [
       ...['relaxed', 'vapic', 'vpindex', 'runtime', 'synic', 'stimer', 'reset', 'ipi', 'tlbflush']

@@ -9,7 +9,7 @@ import type { ClientContext } from '../context.ts';
 import { askHost } from '../host-socket.ts';
 import { refuseUnknownOptions } from '../parse.ts';
 import { readEntry } from '../vms.ts';
-import { domainXml } from './domain-xml.ts';
+import { domainXml, isExportable } from './domain-xml.ts';
 import { copyUnchanged } from './local-files.ts';
 
 export interface ExportVmOptions {
@@ -90,6 +90,8 @@ export async function exportVm(
     `give libvirt's user access to ${folder}`,
     ...spec.nics.length > 0 ? ['each interface names its segment as the bridge; correct that'] : [],
     ...spec.disks.some(({ bus }) => bus === 'nvme') ? ['NVMe disks are written as SATA'] : [],
+    ...spec.disks.flatMap((disk) => Object.keys(disk.identity ?? {}).flatMap((key) =>
+      (isExportable(disk, key) ? [] : `${disk.name} loses its ${key} in /dev/disk/by-id`))),
     ...copies.has('tpm')
       ? [`copy ${copies.get('tpm')} to /var/lib/libvirt/swtpm/${spec.uuid}/tpm2/`] : [],
   ] };

@@ -1,25 +1,28 @@
 /** Imports a VM of libvirt, Proxmox VE or an OVF or OVA (docs/guides/import.md). */
-import { mkdir, mkdtemp, open, rm } from 'node:fs/promises';
+import { mkdir, mkdtemp, open, readdir, rm } from 'node:fs/promises';
 import { basename, dirname, join, resolve } from 'node:path';
 import { isEdge } from '../../contracts/edge/host.ts';
 import { addressKeys } from '../../contracts/vm-index/query.ts';
 import { CodedError } from '../../contracts/failures.ts';
 import { hardwareNeeds, hardwareObstacle, macAddressesOf } from '../../contracts/guest/hardware.ts';
 import { parseVmRequest, type VmSpecInput } from '../../contracts/input/vm-request.ts';
+import { formatBytes, mib } from '../../contracts/units.ts';
 import type { ClientContext } from '../context.ts';
 import type { VmResult } from '../lifecycle.ts';
 import type { CreateVmOptions, Vms } from '../methods/vms.ts';
 import { OutcomeError } from '../outcome-error.ts';
 import { readVmName, refuseUnknownOptions } from '../parse.ts';
-import { specOf, unreadable, withFiles } from './foreign-vm.ts';
-import type { Choices, Difference, ForeignVm, LeftOut, SourceFile } from './foreign-vm.ts';
-import { readLibvirt } from './libvirt.ts';
 import { localImageHost, refused } from './local-files.ts';
-import { descriptionBytesMax, readOvaDescriptor, unpackOva } from './ova.ts';
-import { readOvf } from './ovf.ts';
-import { readProxmox } from './proxmox.ts';
-import { Staging } from './staging.ts';
-import { nameOf, parseXml } from './xml.ts';
+import { descriptionBytesMax, readOvaDescriptor, unpackAdvice, unpackOva } from './ova.ts';
+import { membersOf } from './ovf-members.ts';
+import { unreadable } from './readers/foreign-vm.ts';
+import type { Choices, Difference, ForeignVm, LeftOut, SourceFile } from './readers/foreign-vm.ts';
+import { readLibvirt } from './readers/libvirt.ts';
+import { readOvf } from './readers/ovf.ts';
+import { readProxmox } from './readers/proxmox.ts';
+import { specOf, withFiles } from './readers/spec-of.ts';
+import { parseXml } from './readers/xml.ts';
+import { diskBytesOf, Staging } from './staging.ts';
 
 export interface ImportPlan {
   readonly format: 'libvirt' | 'proxmox' | 'ovf' | 'ova';
@@ -50,7 +53,7 @@ const usualFolders = {
 
 /** Keys that a spec of ours does not have. */
 const proxmoxKey =
-  /^\s*((scsi|virtio|ide|sata|net|smbios)\d+|cores|cpu|ostype|bios|machine|agent|vga)\s*:/m;
+  /^\s*((scsi|virtio|ide|sata|net|smbios)\d+|cores|cpu|ostype|bios|machine|agent|vga|vmgenid)\s*:/m;
 
 /** Windows shells write UTF-16. Other encodings differ only in names and comments. */
 function decode(bytes: Buffer): string {
@@ -72,8 +75,8 @@ async function readStart(path: string): Promise<Buffer> {
 interface Description {
   readonly format: ImportPlan['format'];
   readonly vm: ForeignVm;
-  /** The descriptor's folder within an archive. */
-  readonly inner?: string;
+  /** The descriptor's path within an archive. */
+  readonly descriptor?: string;
 }
 
 async function describe(path: string): Promise<Description> {
@@ -82,14 +85,14 @@ async function describe(path: string): Promise<Description> {
   });
   if (bytes.toString('latin1', 257, 262) === 'ustar') {
     const { name, bytes: descriptor } = await readOvaDescriptor(path);
-    return { format: 'ova', vm: readOvf(parseXml(decode(descriptor))), inner: dirname(name) };
+    return { format: 'ova', vm: readOvf(parseXml(decode(descriptor))), descriptor: name };
   }
   const text = bytes.length > descriptionBytesMax ? '\0' : decode(bytes);
   if (text.trim() === '') throw unreadable('the file is empty');
   if (/^\s*</.test(text)) {
     const root = parseXml(text);
-    if (nameOf(root) === 'domain') return { format: 'libvirt', vm: readLibvirt(root) };
-    if (nameOf(root) === 'Envelope') return { format: 'ovf', vm: readOvf(root) };
+    if (root.name === 'domain') return { format: 'libvirt', vm: readLibvirt(root) };
+    if (root.name === 'Envelope') return { format: 'ovf', vm: readOvf(root) };
   } else if (!text.includes('\0') && proxmoxKey.test(text)) {
     return { format: 'proxmox', vm: readProxmox(text, basename(path)) };
   }
@@ -115,7 +118,7 @@ export const translate = (
     ...drives.flatMap(({ name, file }) => (file === null ? [] : [[name, file] as const]))]);
   const shown = withFiles(spec, (name) => {
     const named = files.get(name)?.path ?? '';
-    return named.includes('://') ? named : resolve(home, found.inner ?? '', named);
+    return named.includes('://') ? named : resolve(home, dirname(found.descriptor ?? ''), named);
   });
   const plan: ImportPlan = { format: found.format, spec: shown, changed, leftOut };
   return { ...found, origin, home, files, plan };
@@ -166,6 +169,8 @@ async function localHost(context: ClientContext, spec: VmSpecInput, wanted?: str
   return local;
 }
 
+const volumeOf = ({ path, written = path }: SourceFile): string => written;
+
 /** The files of a description on their way to the host. */
 export class ImportedFiles {
   readonly staging: Staging;
@@ -173,6 +178,8 @@ export class ImportedFiles {
   readonly copies = new Map<string, string>();
   readonly #translation: Translation;
   readonly #options: ImportVmOptions;
+  /** The files of an OVF package that were used. */
+  readonly #members = new Set<string>();
 
   constructor(staging: Staging, translation: Translation, options: ImportVmOptions) {
     this.staging = staging;
@@ -180,17 +187,48 @@ export class ImportedFiles {
     this.#options = options;
   }
 
+  async #locate(name: string, source: SourceFile): Promise<string> {
+    const { format, home } = this.#translation;
+    if (Object.hasOwn(this.#options.sources ?? {}, name)) return source.path;
+    const remedy = format !== 'ova' ? `; name it with --source ${name}=FILE, or =none`
+      : `; the archive has ${(await readdir(home)).slice(0, 20).join(', ')}. To choose one, ${
+        unpackAdvice} with --source ${name}=FILE`;
+    if (!format.startsWith('ov')) return this.staging.find(source.path, home, remedy);
+    const chunks: string[] = [];
+    for (const member of await membersOf(source, home)) {
+      const real = await this.staging.find(member, home, remedy);
+      await this.staging.check(real, { path: real }, false);
+      // `copy` verifies the whole file.
+      if (/\.\d{9}$/.test(member)) await this.staging.verify(real, member);
+      this.#members.add(basename(real));
+      chunks.push(real);
+    }
+    return chunks.length === 1 ? chunks[0]! : this.staging.join(name, chunks);
+  }
+
+  /** Lists the members of an archive that were neither used nor listed yet. */
+  async listUnusedMembers(archive: string): Promise<void> {
+    const { vm, descriptor = '' } = this.#translation;
+    for (const entry of await readdir(archive, { recursive: true, withFileTypes: true })) {
+      const { name } = entry;
+      const isKnown = name === basename(descriptor) || this.#members.has(name)
+        || /\.mf$/i.test(name) || vm.leftOut.some(({ item }) => item === `file ${name}`);
+      if (entry.isFile() && !isKnown) vm.omit(`file ${name}`, 'no drive names it');
+    }
+  }
+
   /** Returns the real paths of the named files. Those in `written` must not be in use. */
   async find(names: readonly string[], written = names): Promise<Map<string, string>> {
-    const { files, vm, home } = this.#translation;
+    const { files, vm } = this.#translation;
     const found = new Map<string, string>();
     for (const [name, source] of [...files].filter(([one]) => names.includes(one))) {
-      const remedy = `; name it with --source ${name}=FILE, or =none`;
-      const real = Object.hasOwn(this.#options.sources ?? {}, name) ? source.path
-        : await this.staging.find(source.path, home, remedy);
+      const real = await this.#locate(name, source);
       const [twin] = [...found].find(([other, path]) =>
-        path === real && files.get(other)?.path !== source.path) ?? [];
-      if (twin !== undefined) throw refused(real, `it would also be ${twin}${remedy}`);
+        path === real && volumeOf(files.get(other)!) !== volumeOf(source)) ?? [];
+      if (twin !== undefined) {
+        throw refused(real, `as the file of ${name} it would also be ${twin}; name each with `
+          + `--source ${twin}=FILE --source ${name}=FILE`);
+      }
       const isWritable = name === 'nvram'
         || vm.drives.some((one) => one.name === name && !one.isCdrom);
       await this.staging.check(real, source, isWritable && written.includes(name));
@@ -210,7 +248,14 @@ export class ImportedFiles {
       this.#options.onCopy?.(format === 'ova' ? source.path : real);
       if (format.startsWith('ov')) await this.staging.verify(real, source.path);
       const kind = vm.drives.some((one) => one.name === name) ? 'disk' : 'sideFile';
-      this.copies.set(name, await this.staging[kind](name, real, source));
+      const copy = await this.staging[kind](name, real, source);
+      this.copies.set(name, copy);
+      if (source.diskBytes === undefined) continue;
+      const bytes = await diskBytesOf(copy);
+      // Formats and storages round sizes.
+      if (Math.abs(bytes - source.diskBytes) < mib) continue;
+      vm.change(name, `its image holds ${formatBytes(bytes)}, but the description says ${
+        formatBytes(source.diskBytes)}; check that it is the right one`);
     }
   }
 }
@@ -226,7 +271,7 @@ export async function createImported(
   options: ImportVmOptions, copy = (files: ImportedFiles): Promise<void> => files.copy(),
 ): Promise<VmResult & ImportPlan> {
   const { allow = [], sources = {}, signal = context.closed, onCopy, start } = options;
-  const { origin, format, plan, inner = '' } = translation;
+  const { origin, format, plan, descriptor = '' } = translation;
   const lacking = plan.leftOut.filter(({ needsConsent }) => needsConsent);
   if (lacking.length > 0 && options.leaveOut !== true) {
     throw unreadable(`${origin}: the VM would lose ${lacking.map(({ item, reason }) =>
@@ -241,13 +286,14 @@ export async function createImported(
       onCopy?.(origin);
       await about(origin, unpackOva(origin, archive, signal));
     }
-    const home = format === 'ova' ? join(archive, inner) : translation.home;
+    const home = format === 'ova' ? join(archive, dirname(descriptor)) : translation.home;
     const files = new ImportedFiles(new Staging({ folder, home, signal, allowed: [
       home, ...usualFolders[format], ...format.startsWith('ov') ? [] : imageDirectories,
       ...allow.map((one) => resolve(one)),
       ...Object.values(sources).flatMap((one) => (one === 'none' ? [] : dirname(resolve(one)))),
     ] }), { ...translation, home }, options);
     await copy(files);
+    if (format === 'ova') await files.listUnusedMembers(archive);
     await rm(archive, { recursive: true, force: true });
     signal.throwIfAborted();
     const { onWaiting, onProgress } = options;

@@ -4,7 +4,8 @@ import { once } from 'node:events';
 import { text } from 'node:stream/consumers';
 import { promisify } from 'node:util';
 import { CodedError } from '../../contracts/failures.ts';
-import { parseXml, type Element } from './xml.ts';
+import type { Part } from './readers/part.ts';
+import { parseXml } from './readers/xml.ts';
 
 export interface DomainState {
   /** Such as `running`, `paused` or `shut off`. */
@@ -65,7 +66,7 @@ export class LibvirtDomain {
   }
 
   /** As it runs, or as it is defined for its next start. */
-  async xml(which: 'live' | 'inactive'): Promise<Element> {
+  async xml(which: 'live' | 'inactive'): Promise<Part> {
     return parseXml(await this.virsh(['dumpxml', ...which === 'live' ? [] : ['--inactive']]));
   }
 

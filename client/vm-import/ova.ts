@@ -5,12 +5,13 @@ import { dirname, isAbsolute, join, normalize } from 'node:path';
 import { buffer } from 'node:stream/consumers';
 import { extract } from 'tar-stream';
 import { CodedError } from '../../contracts/failures.ts';
-import { unreadable } from './foreign-vm.ts';
+import { unreadable } from './readers/foreign-vm.ts';
 import { writeWithinSpace } from './local-files.ts';
 
 /** Descriptors with licence texts reach 1 MiB. */
 export const descriptionBytesMax = 8 << 20;
 const memberCountMax = 1_000;
+export const unpackAdvice = 'unpack the archive with `tar -xf`, and import its .ovf';
 
 type Visit = (name: string, content: AsyncIterable<Buffer>, size: number) => Promise<boolean>;
 
@@ -30,8 +31,14 @@ async function walk(path: string, visit: Visit): Promise<void> {
       if (seen.add(name).size > memberCountMax) {
         throw unreadable(`it has more than ${memberCountMax} members`);
       }
+      // tar-stream has no name for GNU's sparse type, and would return a map as the content.
+      const { pax } = member.header as { pax?: Record<string, string> | null };
+      if (!type || Object.keys(pax ?? {}).some((key) => key.startsWith('GNU.sparse.'))) {
+        throw unreadable(`its member ${pax?.['GNU.sparse.name'] ?? name} is a sparse or special `
+          + `file; ${unpackAdvice}`);
+      }
       if (type !== 'file' && type !== 'directory') {
-        throw unreadable(`its member ${name} is a ${type ?? 'special file'}, not a plain file`);
+        throw unreadable(`its member ${name} is a ${type}, not a plain file`);
       }
       if (type === 'file' && await visit(name, member as AsyncIterable<Buffer>, size)) return;
       member.resume();

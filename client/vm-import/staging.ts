@@ -10,6 +10,7 @@ import {
   type FileHandle,
 } from 'node:fs/promises';
 import { basename, dirname, join, resolve } from 'node:path';
+import { unescape } from 'node:querystring';
 import { pipeline } from 'node:stream/promises';
 import { createGunzip } from 'node:zlib';
 import { CodedError } from '../../contracts/failures.ts';
@@ -17,7 +18,7 @@ import { stagedImageName } from '../../contracts/input/vm-defaults.ts';
 import { formatBytes } from '../../contracts/units.ts';
 import { findDamage } from '../../lib/image/damage.ts';
 import { readImageHeader, readQcow2Layer, type ImageHeader } from '../../lib/image/header.ts';
-import type { SourceFile } from './foreign-vm.ts';
+import type { SourceFile } from './readers/foreign-vm.ts';
 import {
   copyUnchanged, freeBytes, full, refused, requireUnused, run, writeWithinSpace,
 } from './local-files.ts';
@@ -37,6 +38,10 @@ function tpmStateOf(content: Buffer): Buffer {
   const [offset, length] = [content.readUInt32LE(12), content.readUInt32LE(16)];
   return content.subarray(offset, offset + length);
 }
+
+/** The size of the disk in a staged image. */
+export const diskBytesOf = async (copy: string): Promise<number> =>
+  (await withFile(copy, readImageHeader) as ImageHeader).virtualBytes;
 
 export interface StagingOptions {
   /** Private and empty. */
@@ -77,7 +82,8 @@ export class Staging {
     const facts = await stat(path).catch(() => { throw refused(path, 'there is no such file'); });
     if (!facts.isFile() && !facts.isBlockDevice()) throw refused(path, 'it is not a regular file');
     if (facts.isFile() && facts.size < fileBytes) {
-      throw refused(path, `it is cut off: ${facts.size} of ${fileBytes} bytes`);
+      throw refused(path, `it is cut off: ${facts.size} of ${fileBytes} bytes. If the file is `
+        + 'whole, remove its ovf:size from the descriptor');
     }
     if (isWritten) await requireUnused(path);
   }
@@ -89,14 +95,23 @@ export class Staging {
       if ((await stat(join(home, manifest))).size > 1 << 20) continue;
       const lines = (await readFile(join(home, manifest), 'utf8'))
         .matchAll(/^(SHA(?:1|256|512)) ?\((.+)\) ?= ?(\w+)/gm);
-      for (const [, algorithm = '', name, digest = ''] of lines) {
-        if (name !== named) continue;
+      for (const [, algorithm = '', name = '', digest = ''] of lines) {
+        if (unescape(name) !== unescape(named)) continue;
         const hash = createHash(algorithm);
         await pipeline(createReadStream(path), hash, { signal });
         if (hash.digest('hex') === digest.toLowerCase()) continue;
         throw refused(named, `it does not match its ${algorithm} digest in ${manifest}`);
       }
     }
+  }
+
+  /** Returns the path of a file that holds all the chunks. */
+  async join(name: string, chunks: readonly string[]): Promise<string> {
+    const path = join(this.#options.folder, `${name}.joined`);
+    await writeWithinSpace((async function* () {
+      for (const chunk of chunks) yield* createReadStream(chunk) as AsyncIterable<Buffer>;
+    })(), path, this.#options.signal);
+    return path;
   }
 
   async #requireWhole(
@@ -128,6 +143,14 @@ export class Staging {
     // A guest can write any header into a raw disk.
     if (header.format !== (file.format?.replace('vpc', 'vhd') ?? header.format)) {
       throw refused(path, `it is declared as ${file.format} but looks like ${header.format}`);
+    }
+    if (header.format === 'raw' && header.virtualBytes < (file.rawBytesMin ?? 0)) {
+      throw refused(path, `it is cut off, or another disk: it has ${formatBytes(header.virtualBytes)
+      } of ${formatBytes(file.rawBytesMin ?? 0)}; name the right file with --source ${name}=FILE`);
+    }
+    if (file.isOverlay === true && !layer?.backing) {
+      throw refused(path, 'only its domain names its backing file; record that in the image with '
+        + '`qemu-img rebase -u`');
     }
     if (layer?.backing) await this.#flatten(folder, path);
     if (header.extents !== undefined) await this.#copyExtents(folder, path, header);

@@ -13,13 +13,14 @@ import type { Vms } from '../methods/vms.ts';
 import { OutcomeError } from '../outcome-error.ts';
 import { durationText, readDurationMs, readVmName, refuseUnknownOptions } from '../parse.ts';
 import type { Duration } from '../parse.ts';
-import { unreadable, type Choices } from './foreign-vm.ts';
 import { choiceKeys, createImported, importKeys, translate } from './imports.ts';
 import type { ImportedFiles, ImportPlan, ImportVmOptions, Translation } from './imports.ts';
 import { LibvirtDomain, type DomainState } from './libvirt-domain.ts';
-import { diskSource, readLibvirt } from './libvirt.ts';
 import { whileRoomLasts } from './local-files.ts';
-import { attribute, child, children, textOf, type Element } from './xml.ts';
+import { unreadable, type Choices } from './readers/foreign-vm.ts';
+import { diskSource } from './readers/libvirt-devices.ts';
+import { readLibvirt } from './readers/libvirt.ts';
+import type { Part } from './readers/part.ts';
 
 export interface ImportDomainOptions extends ImportVmOptions {
   /** Time for the guest to shut down. It is never powered off. Default: 5 min. */
@@ -28,27 +29,27 @@ export interface ImportDomainOptions extends ImportVmOptions {
   readonly onStep?: ((step: string) => void) | undefined;
 }
 
-const disksOf = (domain: Element): Map<string, Element> =>
-  new Map(children(child(domain, 'devices'), 'disk')
-    .map((disk) => [attribute(child(disk, 'target'), 'dev') ?? '', disk]));
+const disksOf = (domain: Part): Map<string, Part> =>
+  new Map(domain.at('devices').all('disk').map((disk) => [disk.peek('target/@dev') ?? '', disk]));
 
-const isWritable = (disk: Element): boolean =>
-  attribute(disk, 'device') === 'disk' && child(disk, 'readonly') === undefined;
+const isWritable = (disk: Part): boolean =>
+  disk.peek('@device') === 'disk' && !disk.at('readonly').exists;
+
+const pathOf = (disk: Part): string | undefined => diskSource(disk)?.value;
 
 async function describe(domain: LibvirtDomain) {
   const [defined, live] = await Promise.all([domain.xml('inactive'), domain.xml('live')]);
   for (const [name, disk] of disksOf(live)) {
     const next = disksOf(defined).get(name);
-    if (!isWritable(disk) || (next && diskSource(next) === diskSource(disk))) continue;
+    if (!isWritable(disk) || (next && pathOf(next) === pathOf(disk))) continue;
     throw unreadable(`its disk ${name} is not in its definition; attach it with --config`);
   }
   // libvirt may choose the firmware and its variables only when it starts the domain.
-  const [os, liveOs] = [child(defined, 'os'), child(live, 'os')];
-  if (os && liveOs && attribute(os, 'firmware') === 'efi') {
-    defined.replaceChild(liveOs.cloneNode(true), os);
-  }
+  if (defined.peek('os/@firmware') === 'efi') defined.at('os').parts = live.at('os').parts;
   const vm = readLibvirt(defined);
-  const path = `/var/lib/libvirt/qemu/nvram/${textOf(defined, 'name')}_VARS.fd`;
+  // A generated ID is only in the running domain.
+  if (vm.hardware.generationId) vm.generationId = live.peek('genid');
+  const path = `/var/lib/libvirt/qemu/nvram/${vm.name}_VARS.fd`;
   if (vm.firmware === 'uefi' && existsSync(path)) vm.files.nvram ??= { path, format: 'raw' };
   return { format: 'libvirt', vm } as const;
 }
@@ -110,7 +111,7 @@ class Takeover {
     try {
       for (const disk of disks) await this.#mirror(files, disk);
       const ready = await this.#ownMirrors();
-      const broken = disks.find((disk) => attribute(ready.get(disk), 'ready') !== 'yes');
+      const broken = disks.find((disk) => ready.get(disk)?.peek('@ready') !== 'yes');
       if (broken !== undefined) throw unreadable(`the mirror of ${broken} has ended`);
       await this.#shutDown(graceMs);
     } catch (error) {
@@ -142,10 +143,10 @@ class Takeover {
   }
 
   /** The `mirror` elements of the jobs that this import has started, by disk. */
-  async #ownMirrors(): Promise<Map<string, Element>> {
+  async #ownMirrors(): Promise<Map<string, Part>> {
     return new Map([...disksOf(await this.#domain.xml('live'))].flatMap(([name, disk]) =>
-      children(disk, 'mirror').filter((one) => this.#mirrors.has(name)
-        && diskSource(one) === this.#mirrors.get(name)).map((one) => [name, one] as const)));
+      disk.all('mirror').filter((one) => this.#mirrors.has(name)
+        && pathOf(one) === this.#mirrors.get(name)).map((one) => [name, one] as const)));
   }
 
   async #abortMirrors(): Promise<void> {

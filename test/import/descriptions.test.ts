@@ -30,25 +30,26 @@ test('a libvirt domain keeps its identity and hardware, and the rest is named', 
     boot: { firmware: 'uefi', secureBoot: true, order: ['sdb', 'sda'], cloudInitUserData: null },
     disks: [
       { name: 'sda', bus: 'scsi', serial: 'SYSTEM-1', limits: { iops: 500 }, sourceImage: '/var/lib/libvirt/images/win.qcow2' },
-      { name: 'sdb', bus: 'sata', cdrom: true, sourceImage: '/var/lib/libvirt/images/setup.iso' }],
+      { name: 'sdb', bus: 'sata', cdrom: true, serial: 'QM00003', sourceImage: '/var/lib/libvirt/images/setup.iso' }],
     nics: [{ macAddress: '52:54:00:12:34:56', model: 'e1000e', mtu: 1400, segment: 'br0' },
       { macAddress: '52:54:00:12:34:57', model: 'virtio', segment: 'dmz' }],
     sourceState: { variablesPath: '/var/lib/libvirt/qemu/nvram/win_VARS.fd',
       tpmPath: '/var/lib/libvirt/swtpm/0b7e3c1a-52f4-4d0e-9a47-6f1d2c8e5b30/tpm2/tpm2-00.permall' },
   });
   expect(leftOut.map(({ item, needsConsent }) => [item, needsConsent]))
-    .toEqual([['sound ich9', false], ['hostdev pci', true], ['CPU flag +invtsc', false]]);
+    .toEqual([['sound ich9', false], ['hostdev pci', true], ['backend random of the rng', false], ['CPU flag +invtsc', false]]);
   expect(items(changed)).toEqual(expect.arrayContaining(['name', 'TPM', 'graphics spice', 'machine type']));
 });
 
 test('an exported domain describes the same VM', async () => {
-  const { spec: imported } = await planOf(sample('windows.xml'));
+  const { spec: imported } = await planOf(sample('windows.xml').replace('<serial>', '<wwn>5000c500a1b2c3d5</wwn>$&')
+    .replace('</os>', "<smbios mode='sysinfo'/>$&<genid/><sysinfo type='smbios'><system><entry name='sku'>a</entry></system></sysinfo>"));
   const spec = completeSpec(parseVmRequest(imported, 'spec'), { host: hostName('h1'), machineType: 'pc-q35-7.2',
     cpuModel: '', segments: [], macAddresses: [], cloudInitNetwork: false }, []);
   const files = new Map([['disk-sda', '/var/lib/libvirt/images/win.qcow2'], ['firmware', '/a & <b>.fd'],
     ['disk-sdb', '/var/lib/libvirt/images/setup.iso'], ['nvram', '/var/lib/libvirt/qemu/nvram/win_VARS.fd']]);
   const { spec: again } = await planOf(domainXml(spec, files));
-  expect(again).toEqual({ ...imported, disks: [imported.disks?.[0], { ...imported.disks?.[1], serial: 'sdb' }] });
+  expect(again).toEqual(imported);
 });
 
 test("only those of a domain's lifecycle actions are left out that differ from the defaults", async () => {
@@ -82,8 +83,8 @@ test('a Proxmox configuration gives its current state, not a snapshot', async ()
     disks: [{ name: 'scsi0', bus: 'scsi', sourceImage: join(folder, 'vm-100-disk-0') }],
     nics: [{ macAddress: 'bc:24:11:0a:0b:0c', model: 'virtio' }] });
   expect((await planOf(sample('100.conf').replace('agent: 1', 'agent: "1" # on'))).spec).toEqual(spec);
-  expect(items(leftOut)).toEqual(['section [before]', 'drive ide2', 'iothread=1 of scsi0', 'firewall=1 of net0',
-    'booting from the network', 'parent']);
+  expect(items(leftOut)).toEqual(['section [before]', 'drive ide2', 'notes', 'parent', 'firewall=1 of net0',
+    'iothread=1 of scsi0', 'size=4M of tpmstate0', 'booting from ide2', 'booting from the network']);
 });
 
 test('an OVF keeps its disks in order, and a controller that we lack becomes SATA', async () => {

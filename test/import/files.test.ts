@@ -14,24 +14,20 @@ import { buffer } from 'node:stream/consumers';
 import { gzipSync } from 'node:zlib';
 import { pack, type Header } from 'tar-stream';
 import { afterEach, beforeEach, expect, it } from 'vitest';
-import type { ClientContext } from '../../client/context.ts';
 import type { VmResult } from '../../client/lifecycle.ts';
 import { imagesOf } from '../../client/vm-import/images.ts';
 import { importVm, type ImportVmOptions } from '../../client/vm-import/imports.ts';
 import type { VmSpecInput } from '../../contracts/input/vm-request.ts';
 import { mib } from '../../contracts/units.ts';
 import { describeWith, missingPrograms } from '../support/lab-needs.ts';
+import { contextWithImages } from './local-host.ts';
 
 describeWith('files of foreign VMs', missingPrograms('qemu-img', 'qemu-io'), () => {
   let root: string;
   const data = randomBytes(mib);
   const at = (name: string): string => join(root, 'vm', name);
   const qemuImg = (...args: string[]) => execFileSync('qemu-img', args, { cwd: at('') });
-  const context = { closed: new AbortController().signal, backend: {
-    config: async () => ({ hosts: { h1: { imageDirectories: [join(root, 'images')] } } }),
-    ledger: async () => ({ readVm: async () => null, listVms: async () => [],
-      listHosts: async () => [{ facts: { name: 'h1', segments: ['lab'], features: ['guest-hardware'], cpuFlags: [] } }] }),
-  } } as unknown as ClientContext;
+  const context = contextWithImages(() => join(root, 'images'));
   const ovf = readFileSync(join(import.meta.dirname, 'samples/appliance.ovf'), 'utf8');
 
   /** Returns the content of the first disk, and the UEFI variables, as the host would get them. */
@@ -95,6 +91,12 @@ describeWith('files of foreign VMs', missingPrograms('qemu-img', 'qemu-io'), () 
     ['json:{}', /is a URL/], ['gone.raw', /no such file/]])('the backing file %s is refused', async (backing, why) => {
     qemuImg('create', '-u', '-f', 'qcow2', '-b', backing, '-F', 'raw', 'top', '1M');
     await expect(imported(domain('top', 'qcow2'))).rejects.toThrow(why);
+  });
+
+  it('an overlay is refused if only the domain names its backing file', async () => {
+    qemuImg('create', '-f', 'qcow2', 'top', '1M');
+    await expect(imported(domain('base.raw', 'raw', `<disk><driver type='qcow2'/><source file='top'/><target dev='vdb'/>
+      <backingStore><source file='base.raw'/></backingStore></disk>`))).rejects.toThrow(/only its domain names/);
   });
 
   it('a backing file that is its own is refused', async () => {

@@ -59,20 +59,23 @@ async function importVm(
   const { name, cpuModel, host, start, leaveOut } = flags;
   const choices = { name, cpuModel, sources, segments };
   const { vms } = context.client;
-  const plan = await (domain === undefined ? vms.planImport(absolute(file ?? ''), choices)
+  let plan = await (domain === undefined ? vms.planImport(absolute(file ?? ''), choices)
     : vms.planDomainImport(domain, choices));
   if (flags.dryRun === true) {
     return { exitCode: exitCodes.ok, fields: { ...plan },
       lines: [...stringify(plan.spec).trimEnd().split('\n'), ...differenceLines(plan)] };
   }
   const onStep = (step: string): void => context.world.stderr.write(`${printable(step)}\n`);
-  const result = await lifecycle(context, (more) => {
+  const result = await lifecycle(context, async (more) => {
     const options = {
       ...choices, ...more, ...copyControl(context), host, start, leaveOut,
       allow: flags.allow?.map(absolute), onWaiting: () => onStep('creating the VM from the copies'),
     };
-    return domain === undefined ? vms.import(absolute(file ?? ''), options)
-      : vms.importDomain(domain, { ...options, grace, onStep });
+    const imported = await (domain === undefined ? vms.import(absolute(file ?? ''), options)
+      : vms.importDomain(domain, { ...options, grace, onStep }));
+    // The files may have added to the lists.
+    plan = imported;
+    return imported;
   });
   if (result.exitCode !== exitCodes.ok) return result;
   const differences = differenceLines(plan).map((line) => line.slice(2));

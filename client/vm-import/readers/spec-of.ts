@@ -1,123 +1,18 @@
-/**
- * A VM as another product describes it, and its translation into a spec. Everything that the spec
- * does not keep is named in `changed` or `leftOut`. Pure.
- */
-import { CodedError } from '../../contracts/failures.ts';
-import { ideDriveCountMax, nicRateMin, vcpusOf } from '../../contracts/guest/hardware-request.ts';
+/** Translates a foreign VM into a spec, and lists what a spec cannot hold. Pure. */
+import type { ZodType } from 'zod';
 import {
-  cpuFlagPattern, nicModels, serialPattern, uuidPattern,
-  type DiskHardware, type MachineHardware,
-} from '../../contracts/guest/hardware.ts';
-import { proposedName } from '../../contracts/input/fields.ts';
-import { parseVmRequest, type VmSpecInput } from '../../contracts/input/vm-request.ts';
-import { limits } from '../../contracts/limits.ts';
-import type { NicSpec } from '../../contracts/runner.ts';
-import { mib } from '../../contracts/units.ts';
-
-export interface Difference {
-  readonly item: string;
-  readonly reason: string;
-}
-export interface LeftOut extends Difference {
-  /** The guest may depend on it, so the import needs the operator's consent. */
-  readonly needsConsent: boolean;
-}
-
-/** A file that the description names. */
-export interface SourceFile {
-  /** Where it would be on the machine that wrote the description. */
-  readonly path: string;
-  /** As declared; absent if only the content tells. */
-  readonly format?: string | undefined;
-  /** The least size of an intact file. */
-  readonly fileBytes?: number | undefined;
-  readonly isGzip?: boolean;
-  /** Only this many bytes of its content count. */
-  readonly contentBytes?: number;
-}
-
-export interface Drive extends Pick<DiskHardware, 'bus' | 'serial' | 'limits'> {
-  readonly name: string;
-  readonly isCdrom: boolean;
-  /** Null for a blank disk, which has a size. */
-  readonly file: SourceFile | null;
-  readonly sizeBytes?: number | undefined;
-}
-
-export interface Card {
-  readonly model: string;
-  readonly macAddress?: string | undefined;
-  readonly network: string;
-  readonly mtu?: number | undefined;
-  readonly limits?: NicSpec['limits'];
-}
-
-/** The files besides disks, by their names in `--source`. */
-export const sideFileNames = ['nvram', 'tpm', 'kernel', 'initrd'] as const;
-
-export class ForeignVm {
-  name = '';
-  memoryBytes = 0;
-  vcpuCount = 1;
-  /** In the source's spelling. */
-  machineType = '';
-  /** Null: the cluster's default. */
-  cpuModel: string | null = null;
-  firmware: 'bios' | 'uefi' = 'bios';
-  secureBoot = false;
-  guestAgent = false;
-  commandLine = '';
-  /** Names of drives; empty for disks before CD-ROMs. */
-  bootOrder: string[] = [];
-  readonly hardware: MachineHardware = {};
-  readonly files: { [Name in typeof sideFileNames[number]]?: SourceFile } = {};
-  readonly drives: Drive[] = [];
-  readonly cards: Card[] = [];
-  readonly changed: Difference[] = [];
-  readonly leftOut: LeftOut[] = [];
-
-  get isQ35(): boolean { return this.machineType.includes('q35'); }
-
-  change(item: string, reason: string): void {
-    const isNamed = this.changed.some((one) => one.item === item && one.reason === reason);
-    if (!isNamed) this.changed.push({ item, reason });
-  }
-
-  /** For something that a guest can do without. */
-  omit(item: string, reason = 'not supported'): void {
-    this.leftOut.push({ item, reason, needsConsent: false });
-  }
-
-  /** For something that a guest may depend on. */
-  lack(item: string, reason = 'not supported'): void {
-    this.leftOut.push({ item, reason, needsConsent: true });
-  }
-
-  /** Every common guest has an AHCI driver, which cannot be said of virtio. */
-  replaceBus(drive: string, controller: string): 'sata' {
-    this.change(drive, `its ${controller} controller becomes SATA`);
-    return 'sata';
-  }
-}
-
-export const unreadable = (problem: string): CodedError => new CodedError('input/invalid', problem);
-
-/** Parses a whole number of the description; undefined for absent text. */
-export function wholeNumber(text: string | undefined, what: string): number | undefined {
-  if (text === undefined || text.trim() === '') return undefined;
-  if (/^\s*\+?\d{1,16}\s*$/.test(text)) return Number(text);
-  throw unreadable(`${what} is ${JSON.stringify(text.slice(0, 40))}, expected a whole number`);
-}
-
-/** The operator's choices. */
-export interface Choices {
-  readonly name?: string | undefined;
-  readonly cpuModel?: string | undefined;
-  /** The segment for each network of the source; the key `*` stands for the others. */
-  readonly segments?: Readonly<Record<string, string>> | undefined;
-  /** A file for a disk, `nvram`, `tpm`, `kernel` or `initrd`; `none` leaves it out. */
-  readonly sources?: Readonly<Record<string, string>> | undefined;
-}
+  ideDriveCountMax, nicRateMin, vcpusOf,
+} from '../../../contracts/guest/hardware-request.ts';
+import {
+  cpuFlagPattern, dashedUuid, identityFields, identityKeysOf, nicModels, serialPattern,
+  shortSerialLength, smbiosFields, uuidPattern,
+} from '../../../contracts/guest/hardware.ts';
+import { proposedName } from '../../../contracts/input/fields.ts';
+import { parseVmRequest, type VmSpecInput } from '../../../contracts/input/vm-request.ts';
+import { limits } from '../../../contracts/limits.ts';
+import { formatBytes, mib } from '../../../contracts/units.ts';
+import { networkBoot, sideFileNames, unreadable } from './foreign-vm.ts';
+import type { Choices, Drive, ForeignVm } from './foreign-vm.ts';
 
 /** Applies `sources`, and drops what exceeds the limits of a spec. */
 function chooseDevices(vm: ForeignVm, { sources = {} }: Choices): void {
@@ -129,18 +24,20 @@ function chooseDevices(vm: ForeignVm, { sources = {} }: Choices): void {
     if (path === 'none') vm.omit(name, 'as requested');
     if (side !== undefined) {
       if (path === 'none') delete vm.files[side];
-      else vm.files[side] = { ...vm.files[side], path, format: undefined };
+      else vm.files[side] = { ...vm.files[side], path, written: undefined, format: undefined };
     } else if (drive !== undefined) {
       // A device is no converted copy, and its guest may have written any header into it.
-      const file = { path, format: path.startsWith('/dev/') ? drive.file?.format : undefined };
+      const format = path.startsWith('/dev/') ? drive.file?.format : undefined;
+      const file = { path, format, diskBytes: drive.file?.diskBytes };
       vm.drives.splice(index, 1, ...path === 'none' ? [] : [{ ...drive, file }]);
     } else {
       throw unreadable(`it has no source named ${name}, only ${
         [...vm.drives.map((one) => one.name), ...Object.keys(vm.files)].join(', ')}`);
     }
   }
-  for (const { name } of vm.drives.splice(limits.diskCountMax)) {
-    vm.lack(`disk ${name}`, `a VM has at most ${limits.diskCountMax} disks and CD-ROMs`);
+  for (const { name, file } of vm.drives.splice(limits.diskCountMax)) {
+    vm.lack(`disk ${name}`, `a VM has at most ${limits.diskCountMax} disks and CD-ROMs${
+      file === null ? '' : `, so the ${file.format ?? 'disk'} image ${file.path} is not copied`}`);
   }
   for (const { macAddress = '', network } of vm.cards.splice(limits.nicCountMax)) {
     vm.lack(`network card ${macAddress} on ${network}`, `a VM has at most ${limits.nicCountMax}`);
@@ -152,7 +49,10 @@ function cpuOf(vm: ForeignVm, choices: Choices) {
   const vcpuCount = Math.min(vm.vcpuCount, limits.vcpuCountMax);
   if (vcpuCount < vm.vcpuCount) vm.lack(`${vm.vcpuCount - vcpuCount} vCPUs`, 'above the limit');
   const fits = cpuTopology === undefined || vcpusOf(cpuTopology) === vcpuCount;
-  if (!fits) vm.change('CPU topology', `becomes one socket with ${vcpuCount} cores`);
+  if (!fits) {
+    vm.change('CPU topology',
+      `${Object.values(cpuTopology).join(' x ')} becomes one socket with ${vcpuCount} cores`);
+  }
   const cpuModel = choices.cpuModel ?? vm.cpuModel ?? undefined;
   const flags = new Map<string, string>();
   for (const flag of cpuFlags.map((one) => one.toLowerCase().replaceAll('_', '-'))) {
@@ -167,16 +67,41 @@ function cpuOf(vm: ForeignVm, choices: Choices) {
   };
 }
 
+/** The values that are given and fit their fields; undefined if there are none. */
+function fitting(
+  vm: ForeignVm, values: object, fieldOf: (key: string) => ZodType | undefined, owner: string,
+): object | undefined {
+  const kept = Object.entries(values).filter(([key, value]) => {
+    const fits = value !== undefined && fieldOf(key)?.safeParse(value).success === true;
+    if (value !== undefined && !fits) vm.lack(`${key} of ${owner}`, 'the VM cannot show it');
+    return fits;
+  });
+  return kept.length === 0 ? undefined : Object.fromEntries(kept);
+}
+
+function diskIdentityOf(vm: ForeignVm, { name, bus, serial: whole, identity = {} }: Drive) {
+  // The guest saw no more of it.
+  const serial = bus === 'scsi' ? whole : whole?.slice(0, shortSerialLength);
+  const keepsSerial = serial === undefined || serialPattern.test(serial);
+  if (!keepsSerial) vm.lack(`serial number of ${name}`, 'only 36 plain characters are kept');
+  const wwn = identity.wwn?.toLowerCase().replace(/^0x/, '');
+  const fields: Record<string, ZodType> = identityFields;
+  return { serial: keepsSerial ? serial : undefined, identity: fitting(vm, { ...identity, wwn },
+    (key) => (identityKeysOf(bus).includes(key) ? fields[key] : undefined), name) };
+}
+
 function disksOf(vm: ForeignVm) {
   let ideCount = 0;
-  return vm.drives.map(({ name, isCdrom, file, sizeBytes, bus, serial, limits: rates }) => {
+  return vm.drives.map((drive) => {
+    const { name, isCdrom, file, sizeBytes, bus, limits: rates } = drive;
     const keepsBus = bus !== 'ide' || (!vm.isQ35 && (ideCount += 1) <= ideDriveCountMax);
-    const keepsSerial = serial === undefined || serialPattern.test(serial);
-    if (!keepsSerial) vm.omit(`serial number of ${name}`, 'only 20 plain characters are kept');
+    const twin = vm.drives.find((one) => one !== drive && one.file?.path === file?.path);
+    if (file && twin && !isCdrom) vm.change(name, `its file has the name of that of ${twin.name}`);
     return {
       name, sourceImage: file?.path, bus: keepsBus ? bus : vm.replaceBus(name, 'IDE'),
       sizeBytes: file === null ? Math.max(1, Math.ceil((sizeBytes ?? 0) / mib)) * mib : undefined,
-      cdrom: isCdrom || undefined, serial: keepsSerial ? serial : undefined, limits: rates,
+      cdrom: isCdrom || undefined, ...diskIdentityOf(vm, drive),
+      limits: (rates?.iops ?? rates?.bytesPerSecond) === undefined ? undefined : rates,
     };
   });
 }
@@ -217,6 +142,27 @@ function nicsOf(vm: ForeignVm, { segments = {} }: Choices) {
   });
 }
 
+/** Undefined if it is the order of the disks. */
+function bootOrderOf(vm: ForeignVm): string[] | undefined {
+  const [disks, wanted] = [vm.namesOf('disk'), [...new Set(vm.bootOrder)]];
+  const names = [...disks, ...vm.namesOf('cdrom')];
+  const first = wanted.find((name) => name === networkBoot || disks.includes(name));
+  for (const name of wanted.filter((one) => !names.includes(one))) {
+    if (name !== networkBoot) vm.omit(`booting from ${name}`, 'the VM has no such drive');
+    else vm[name === first ? 'lack' : 'omit'](`booting from ${name}`);
+  }
+  const listed = wanted.filter((name) => names.includes(name));
+  const order = listed.length > 0 ? listed : names;
+  return order.join() === vm.drives.map(({ name }) => name).join() ? undefined : order;
+}
+
+function uuidOf(vm: ForeignVm, text: string | undefined, what: string): string | undefined {
+  const uuid = text && dashedUuid(text);
+  if (uuid === undefined || uuidPattern.test(uuid)) return uuid;
+  vm.omit(`${what} ${text}`, 'it is not a UUID');
+  return undefined;
+}
+
 function bootOf(vm: ForeignVm) {
   const { kernel, initrd } = vm.files;
   if (kernel !== undefined) {
@@ -231,14 +177,9 @@ function bootOf(vm: ForeignVm) {
       + '--source nvram=FILE names its old ones');
   }
   if (vm.secureBoot && !vm.isQ35) vm.lack('Secure Boot', 'it needs the q35 machine type');
-  const names = vm.drives.toSorted((a, b) => Number(a.isCdrom) - Number(b.isCdrom))
-    .map(({ name }) => name);
-  const listed = [...new Set(vm.bootOrder)].filter((name) => names.includes(name));
-  const order = listed.length > 0 ? listed : names;
-  const isUsual = order.join() === vm.drives.map(({ name }) => name).join();
   return {
     firmware: vm.firmware, secureBoot: (vm.secureBoot && vm.isQ35) || undefined,
-    order: isUsual ? undefined : order, cloudInitUserData: null,
+    order: bootOrderOf(vm), cloudInitUserData: null,
   };
 }
 
@@ -254,6 +195,7 @@ export function withFiles(spec: VmSpecInput, pathOf: (name: string) => string): 
     boot: 'kernel' in boot
       ? { ...boot, kernel: pathOf('kernel'), initrd: replaced('initrd', boot.initrd) } : boot,
     sourceState: state && {
+      ...state,
       variablesPath: replaced('nvram', state.variablesPath),
       tpmPath: replaced('tpm', state.tpmPath),
     },
@@ -267,20 +209,28 @@ export function specOf(vm: ForeignVm, choices: Choices): VmSpecInput {
   if (name === null) throw unreadable('it has no usable name; choose one with --name');
   if (choices.name === undefined && name !== vm.name) vm.change('name', `becomes ${name}`);
   const memoryBytes = Math.max(limits.memoryBytesMin, Math.ceil(vm.memoryBytes / mib) * mib);
-  if (memoryBytes !== vm.memoryBytes) vm.change('memory', `is raised to ${memoryBytes / mib} MiB`);
+  if (memoryBytes !== vm.memoryBytes) {
+    vm.change('memory',
+      `is raised from ${formatBytes(vm.memoryBytes)} to ${memoryBytes / mib} MiB`);
+  }
   const machineType = vm.isQ35 ? 'q35' : 'i440fx';
   vm.change('machine type', `${vm.machineType || 'it'} becomes the cluster's newest ${machineType}`
     + "; devices get other PCI addresses, so the guest's interface names may change");
-  const { uuid } = vm.hardware;
-  const keepsUuid = uuid === undefined || uuidPattern.test(uuid);
-  if (!keepsUuid) vm.omit(`UUID ${uuid}`, 'it is not a UUID');
+  const generationId = uuidOf(vm, vm.generationId, 'generation ID');
+  const smbios: Record<string, ZodType> = smbiosFields;
   const boot = bootOf(vm);
   const { nvram, tpm } = vm.files;
+  if (tpm !== undefined) {
+    vm.change('TPM', 'measures other firmware: suspend BitLocker, or have the recovery key of '
+      + 'whatever is sealed to its measurements');
+  }
   const spec = JSON.parse(JSON.stringify({
     name, memoryBytes, machineType, ...vm.hardware, ...cpuOf(vm, choices),
-    uuid: keepsUuid ? uuid : undefined, guestAgent: vm.guestAgent || undefined, boot,
+    uuid: uuidOf(vm, vm.hardware.uuid, 'UUID'), guestAgent: vm.guestAgent || undefined, boot,
+    smbios: fitting(vm, vm.hardware.smbios ?? {}, (key) => smbios[key], 'SMBIOS'),
     disks: disksOf(vm), nics: nicsOf(vm, choices),
-    sourceState: (nvram ?? tpm) && { variablesPath: nvram?.path, tpmPath: tpm?.path },
+    sourceState: (nvram ?? tpm ?? generationId)
+      && { variablesPath: nvram?.path, tpmPath: tpm?.path, generationId },
   })) as VmSpecInput;
   // The files get plain names when they are copied.
   parseVmRequest(withFiles(spec, () => '/file'), 'its spec');
