@@ -65,6 +65,8 @@ export interface CloudMove extends z.infer<typeof cloudMoveRequest> {
   readonly stage: 'copying' | 'stopping' | 'committed' | 'revoking';
   /** The desired state that a failed move restores. */
   readonly desired: 'running' | 'stopped';
+  /** From Stop on: the source cloud had this cluster's mark. Release 0.2.0 sets no marks. */
+  readonly isSourceMarked?: true;
   /** From Commit on, for a target cloud: the PreparedVm as JSON, which a revocation needs. */
   readonly launch?: string | undefined;
 }
@@ -94,7 +96,8 @@ export type CloudEvent =
   | ({ readonly kind: 'cloud-commit'; readonly launch?: string; readonly spec?: VmSpec } & OfRun)
   /** Replaces the launch of a committed move, once the provider has revoked it. */
   | ({ readonly kind: 'cloud-recommit'; readonly revoked: string; readonly launch: string } & OfRun)
-  | ({ readonly kind: 'cloud-stop' | 'cloud-abort' } & OfRun)
+  | ({ readonly kind: 'cloud-stop'; readonly isSourceMarked?: true } & OfRun)
+  | ({ readonly kind: 'cloud-abort' } & OfRun)
   /** Follows an Abort once the target is confirmed gone, or on an operator's word in `fence`. */
   | ({ readonly kind: 'cloud-return'; readonly fence?: string } & OfRun)
   /** The target is healthy. `cloud` is null if it is a host. */

@@ -18,6 +18,8 @@ export interface RunRecord extends CloudRun {
   readonly workflow: string;
   /** The PreparedVm as JSON, if an operator has ended a move without its revocation. */
   readonly abandonedLaunch?: string | undefined;
+  /** Its VM is the source that a finished move has left. */
+  readonly isSuperseded?: true;
 }
 
 /** Steps on the control worker's queue. */

@@ -215,15 +215,17 @@ function ending(
 /** The change that a step makes; null if the move's stage does not allow it. */
 function effectOf(event: StepEvent, entry: VmEntry, move: CloudMove): Partial<VmEntry> | null {
   const { run, from, to, stage, desired } = move;
-  const enter = (next: CloudMove['stage'], launch = move.launch) =>
-    ({ cloudMove: { ...move, stage: next, launch } });
+  const enter = (next: CloudMove['stage'], more?: Partial<CloudMove>) =>
+    ({ cloudMove: { ...move, stage: next, ...more } });
   const returned = ending(entry, run, 'returned');
   switch (event.kind) {
     case 'cloud-stop':
-      return stage === 'copying' ? { ...enter('stopping'), desired: 'stopped' } : null;
+      return stage !== 'copying' ? null : {
+        ...enter('stopping', event.isSourceMarked && { isSourceMarked: true }), desired: 'stopped',
+      };
     case 'cloud-commit':
       if (stage !== 'stopping' || isCloudName(to) !== (event.launch !== undefined)) return null;
-      return isCloudName(to) ? enter('committed', event.launch) : {
+      return isCloudName(to) ? enter('committed', { launch: event.launch }) : {
         ...enter('committed'), ...heldIn(to), desired: 'running', spec: event.spec ?? entry.spec };
     case 'cloud-settle': {
       const cloud = event.cloud ?? undefined;

@@ -114,8 +114,10 @@ const ledgerEvent = z.discriminatedUnion('kind', [
   z.strictObject({ kind: z.literal('renew'), ...ofEpoch }),
   cloudMoveRequest.extend({ kind: z.literal('cloud-open'), ...ofEpoch }),
   z.strictObject({
-    kind: z.enum(['cloud-stop', 'cloud-abort', 'cloud-keep', 'cloud-revoke']), vm,
-    run: cloudRunField,
+    kind: z.enum(['cloud-abort', 'cloud-keep', 'cloud-revoke']), vm, run: cloudRunField }),
+  z.strictObject({
+    kind: z.literal('cloud-stop'), vm, run: cloudRunField,
+    isSourceMarked: z.literal(true).exactOptional(),
   }),
   z.strictObject({
     kind: z.literal('cloud-return'), vm, run: cloudRunField, fence: reason.exactOptional() }),

@@ -48,7 +48,7 @@ export async function dnsSite(
   const backend = Object.assign(api.backend, { temporal: async () => fakeTemporal({}, sentToTemporal) });
   const world = { environment: {}, now: Date.now, randomText: () => 'abc123', sleep: async () => undefined };
   // Its maintenance is not part of these tests.
-  vi.spyOn(TemporalSchedules.prototype, 'create').mockResolvedValue({ name: 'maintain' } as never);
+  vi.spyOn(TemporalSchedules.prototype, 'create').mockResolvedValue({ name: 'maintain', nextAtMs: [] } as never);
   await addRepository(createClient({ backend, world, optionName: String }), 'offsite', join(folder, 'store'),
     { keyFile: join(folder, 'store.key') });
   const ledger = api.ledger.as({ role: 'control', name: 'control' });

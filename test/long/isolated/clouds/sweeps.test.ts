@@ -1,7 +1,7 @@
-/** What `cloud sweep` must keep and report. The workflows run as in the error campaign. */
+/** What sweeps and moves must keep and report beside another cluster. The workflows run as in the error campaign. */
 import { ApplicationFailure } from '@temporalio/common';
 import { MockActivityEnvironment } from '@temporalio/testing';
-import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { failureFields } from '../../../../contracts/failures.ts';
 import { manageCloud } from '../../../../workflows/cloud/manage-cloud.ts';
 import { clock } from '../../../support/cloud-campaign/clock.ts';
@@ -19,6 +19,7 @@ vi.mock('../../../../lab/cloud/disk-files.ts', async (original) =>
   (await import('../../../support/cloud-campaign/small-disks.ts')).smallDisks(await original()));
 performance.now = clock.now;
 
+const otherCluster = 'cfedcba9876543210';
 let stage: Stage;
 const call = (name: string, input: unknown): Promise<unknown> =>
   new MockActivityEnvironment().run(stage.activities[name]!, input);
@@ -64,15 +65,98 @@ it('fails if the source of an undone move does not start', async () => {
   expect(await stage.sweep()).toMatchObject({ detail: expect.stringContaining(`${vm}: start on`) });
 });
 
-it('does not start a source that another cluster has taken during the move', async () => {
-  expect(await scenarios['move in']!.run(stage)).toBeNull();
-  const [{ epoch, cloud }, move] = [stage.site.entry!, { vm, run: 'move-0123456789ab' }];
-  const source = { cloud: stage.name, instance: cloud!.instance };
-  await call('recordCloudEvent', { kind: 'cloud-open', ...move, epoch, migration: 'terminated', to: 'gcp:us-east1', repository });
-  await call('recordCloudEvent', { kind: 'cloud-stop', ...move });
-  await call('stopInstance', source);
-  await call('claimInstance', { ...source, cluster: 'cfedcba9876543210', takeFrom: await call('readHolder', source) });
-  const failure = await stage.sweep();
-  expect(stage.cloud.runningVms()).toEqual([]);
-  expect(failure).toMatchObject({ code: 'cloud/claimed' });
+/** Runs `act` before the first call of a step. */
+function before(name: string, act: () => unknown): void {
+  const step = stage.activities[name]!;
+  stage.activities[name] = async (input) => {
+    stage.activities[name] = step;
+    await act();
+    return step(input);
+  };
+}
+const deny = (): never => { throw ApplicationFailure.create(failureFields('cloud/denied', 'scripted')); };
+
+async function takeOver(instance: string): Promise<void> {
+  const takeFrom = await stage.adapter.holder(instance) ?? undefined;
+  await call('claimInstance', { cloud: stage.name, instance, cluster: otherCluster, takeFrom });
+}
+
+describe('a move out', () => {
+  let instance: string;
+  beforeEach(async () => {
+    expect(await scenarios['move in']!.run(stage)).toBeNull();
+    ({ instance } = stage.site.entry!.cloud!);
+  });
+
+  it.each([
+    ['undone move out', 'kept'], ['undone move out', 'removed'], ['move out', 'kept'], ['move out', 'removed'],
+  ])('%s runs no copy after another cluster has taken the source and %s its mark', async (scenario, mark) => {
+    before('runHealthCheck', async () => {
+      await takeOver(instance);
+      if (mark === 'removed') await stage.adapter.unclaim(instance, otherCluster);
+    });
+    await scenarios[scenario]!.run(stage);
+    expect([stage.runningCount, stage.site.entry!.lastCloudMove?.end]).toEqual([0, 'returned']);
+  });
+
+  it('does not stop a source that was taken during the copy', async () => {
+    before('downloadDisks', () => takeOver(instance));
+    expect(await scenarios['move out']!.run(stage)).toMatchObject({ failure: { code: 'cloud/claimed' } });
+    expect(stage.cloud.runningVms()).toEqual([instance]);
+  });
+
+  it('does not boot the target if the source was taken during the last round', async () => {
+    before('stopInstance', () => takeOver(instance));
+    before('startVm', deny);
+    expect(await scenarios['move out']!.run(stage)).toMatchObject({ failure: { code: 'cloud/claimed' } });
+  });
+
+  it('does not delete a source that was taken after the point of no return', async () => {
+    before('awaitFilled', () => takeOver(instance));
+    await scenarios['move out']!.run(stage);
+    await stage.adapter.unclaim(instance, otherCluster);
+    await stage.sweep();
+    expect(await stage.adapter.describe(instance)).not.toBeNull();
+  });
+
+  it('keeps the only copy if the source was deleted', async () => {
+    before('runHealthCheck', () => stage.adapter.remove({ kind: 'vm', id: instance, run: stage.site.entry!.cloud!.run! }));
+    expect([await scenarios['move out']!.run(stage), stage.cloud.leftovers()]).toEqual([null, []]);
+  });
+
+  it('leaves a source that it could not delete to the next sweep', async () => {
+    before('awaitFilled', () => before('sweepRun', deny));
+    await scenarios['move out']!.run(stage);
+    expect(await stage.adapter.describe(instance)).not.toBeNull();
+    expect([await stage.sweep(), stage.cloud.leftovers()]).toEqual([null, []]);
+  });
+});
+
+it('a refused adoption gives the mark back', async () => {
+  const { instance } = await moveInAndRelease();
+  await takeOver(instance);
+  stage.activities['specifyAdoptedVm'] = async () => spec();
+  before('recordCloudEvent', deny);
+  const { failure } = await manageCloud(
+    { op: 'adopt', cloud: stage.name, instance, vm, takeFrom: otherCluster, throwOnFailure: false });
+  expect([failure?.code, await stage.adapter.holder(instance)]).toEqual(['cloud/denied', otherCluster]);
+});
+
+it('keeps a VM whose mark cannot be read, and sweeps the rest', async () => {
+  const { instance, run } = await moveInAndRelease();
+  await scenarios['sweep']!.setUp!(stage);
+  stage.activities['readHolder'] = deny;
+  expect(await stage.sweep()).toMatchObject({ code: 'cloud/denied', detail: expect.stringContaining(run) });
+  expect(stage.cloud.runningVms()).toEqual([instance]);
+  expect((await manageCloud({ op: 'sweep', cloud: stage.name, dryRun: true })).result)
+    .toMatchObject({ runs: [{ run, keptFor: expect.stringContaining('cannot be read') }] });
+});
+
+it('removes listed resources in the order of their kinds, and names all that remain', async () => {
+  await scenarios['sweep']!.setUp!(stage);
+  stage.cloud.faults.deniedPermissions = ['ec2:DeleteSnapshot'];
+  const resources = (await stage.adapter.owned()).toReversed();
+  await expect(call('removeResources', { cloud: stage.name, resources })).rejects.toThrow(/remains.*remains/);
+  await stage.adapter.awaitListings();
+  expect((await stage.adapter.owned()).filter(({ kind }) => kind !== 'point')).toEqual([]);
 });
