@@ -69,12 +69,17 @@ export function printResult({ result, command, json, stdout }: {
   for (const line of result.lines) stdout.write(`${printable(line)}\n`);
 }
 
-/** A failure as text: message, code, detail and remedy. */
-export const failureLines = ({ code, message, detail, remedy }: FailureReport): string[] => [
-  `novacron: ${message} (${code})`,
-  ...(detail === '' ? [] : [`  where: ${detail}`]),
-  `  what to do: ${remedy}`,
+/** What follows a failure's headline. The detail of an invalid request has its own remedy. */
+export const causeLines = ({ code, detail, remedy }: FailureReport): string[] => [
+  ...detail === '' ? [] : [`  ${detail}`],
+  ...code === 'input/invalid' ? [] : [`  what to do: ${remedy}`],
 ];
+
+export function failureLines(failure: FailureReport): string[] {
+  const { code, message, detail } = failure;
+  return code === 'input/invalid' ? [`novacron: ${detail || message} (${code})`]
+    : [`novacron: ${message} (${code})`, ...causeLines(failure)];
+}
 
 /** One line for each warning of a result that succeeded; `vm` is for a result with several VMs. */
 export const warningLines = (warnings: readonly FailureReport[] = [], vm?: string): string[] =>

@@ -55,6 +55,7 @@ import { addVmCommands } from './commands/vm.ts';
 import { addWhyCommand } from './commands/why.ts';
 import type { Context, World } from './context.ts';
 import { exitCodeOfFailure, exitCodes } from './exit-codes.ts';
+import { groupCommands } from './help-groups.ts';
 import { waitsOf } from './interruption.ts';
 import { flagName, offersOf } from './offer.ts';
 import { failureLines, printable, printResult, withCommandName } from './output.ts';
@@ -97,7 +98,7 @@ interface Run {
 /** Builds the tree. `run` collects the result of the chosen command. */
 function buildTree({ world, run, backend }: { world: World; run: Run; backend: Backend }): Command {
   const program = new Command('novacron')
-    .description('Live migration and failover of virtual machines, as durable workflows.')
+    .description('Runs virtual machines, migrates them live, and recovers them after a disaster.')
     .version(version, '-V, --version', 'print the version')
     .option('--json', 'print the result as one JSON object, the last line of stdout')
     .option('--config <file>', 'configuration file; default: NOVACRON_CONFIG, '
@@ -161,7 +162,7 @@ function buildTree({ world, run, backend }: { world: World; run: Run; backend: B
   addAuditCommands(program, context);
   addCertCommands(program, context);
   addCompletionCommands(program, context);
-  return program;
+  return groupCommands(program);
 }
 
 /** The tree without I/O, for the reference and completion. Its actions must not be run. */

@@ -17,7 +17,7 @@ import { formatBytes, formatMillis } from '../contracts/units.ts';
 import { stateOn, whereItRuns } from '../contracts/migration/vm-location.ts';
 import { cloudStats } from './commands/cloud/move.ts';
 import { exitCodeOfOutcome } from './exit-codes.ts';
-import { warningLines } from './output.ts';
+import { causeLines, warningLines } from './output.ts';
 import type { CommandResult } from './output.ts';
 
 /** Sums of measured floats may differ from their total by this much, ms. */
@@ -87,7 +87,22 @@ function offlineStats(outcome: MigrationCompleted): ReturnType<typeof statsOf> {
   };
 }
 
-function statsOf(outcome: MigrationOutcome): {
+const briefLines = ({ figures, exactness }: MigrationCompleted): string[] => [
+  `  total      ${formatMillis(figures.totalMs)}, ${formatBytes(figures.bytesOnWire)} sent`,
+  `  downtime   ${formatMillis(figures.downtimeMs)}`,
+  ...guestCostLines(figures), ...(exactness === undefined ? [] : [verificationLine(exactness)]),
+];
+
+/** What the guest has lost besides its downtime. */
+const guestCostLines = (figures: TransferStats): string[] => [
+  ...(figures.throttlePercent === undefined ? []
+    : [`  throttle   the guest lost up to ${figures.throttlePercent} % of its CPU time`]),
+  ...(figures.postCopyFaults > 0 ? [`  post-copy  ${formatPostCopy(figures)}`] : []),
+];
+
+export type SummaryForm = 'brief' | 'full';
+
+function statsOf(outcome: MigrationOutcome, form: SummaryForm): {
   fields: Record<string, unknown>; lines: string[];
 } {
   if (outcome.kind !== 'completed' || outcome.wasOnTarget) return { fields: {}, lines: [] };
@@ -117,7 +132,7 @@ function statsOf(outcome: MigrationOutcome): {
       ...(throttlePercent === undefined ? {} : { throttlePercent }),
       ...(figures.predicted === undefined ? {} : { predicted: figures.predicted }),
     },
-    lines: [
+    lines: form === 'brief' ? briefLines(outcome) : [
       `  total      ${formatMillis(figures.totalMs)}, ${figures.rounds} rounds, `
         + `${formatBytes(figures.bytesOnWire)} on the wire (${figures.convergence})`,
       ...(stream === undefined ? [] : [`  engine     ${formatStream(stream)}`]),
@@ -126,15 +141,13 @@ function statsOf(outcome: MigrationOutcome): {
       ...(connections === undefined ? [] : [`  link       ${formatConnections(connections)}`]),
       ...(path === undefined ? [] : [`  path       ${formatPath(path)}`]),
       ...(rdma === undefined ? [] : [`  rdma       ${formatRdma(rdma)}`]),
-      ...(throttlePercent === undefined ? []
-        : [`  throttle   the guest lost up to ${throttlePercent} % of its CPU time`]),
       ...(figures.bytesHeld === undefined || figures.bytesHeld === 0 ? []
         : [`  not sent   ${formatBytes(figures.bytesHeld)}, which ${outcome.target} held already`]),
       `  downtime   ${formatMillis(figures.downtimeMs)}`,
       ...Object.entries(parts).map(([field, value]) =>
         `    ${partName(field).padEnd(widest)}  ${value.toFixed(2).padStart(9)} ms`),
       ...predictionLine(figures),
-      ...(figures.postCopyFaults > 0 ? [`  post-copy  ${formatPostCopy(figures)}`] : []),
+      ...guestCostLines(figures),
       ...(exactness === undefined ? [] : [verificationLine(exactness)]),
       ownerLine(outcome),
     ],
@@ -157,11 +170,10 @@ function headline(outcome: MigrationOutcome): string[] {
         `    novacron vm resolve ${outcome.vm} --cold     boot it from its disk`,
       ];
     case 'failed': {
-      const { code, message, detail, remedy } = outcome.failure;
+      const { code, message } = outcome.failure;
       return [
         `the migration of ${outcome.vm} failed: ${message} (${code})`,
-        `  where: ${detail}`,
-        `  what to do: ${remedy}`,
+        ...causeLines(outcome.failure),
         `  the VM ${whereItRuns(outcome)}`,
       ];
     }
@@ -169,8 +181,10 @@ function headline(outcome: MigrationOutcome): string[] {
 }
 
 /** Result of a finished migration. `downtimePartsMs` sums to `downtimeMs`. */
-export function migrationResult(outcome: MigrationOutcome, links: MigrationLinks): CommandResult {
-  const { fields, lines } = statsOf(outcome);
+export function migrationResult(
+  outcome: MigrationOutcome, links: MigrationLinks, form: SummaryForm = 'full',
+): CommandResult {
+  const { fields, lines } = statsOf(outcome, form);
   const compensation = outcome.kind === 'cancelled' || outcome.kind === 'failed'
     ? outcome.compensationFailures : [];
   const warnings = outcome.kind === 'completed' ? outcome.warnings : [];

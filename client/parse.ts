@@ -126,6 +126,14 @@ export function readPoint(text: string, nowMs: number): string {
   }
 }
 
+/** For the CLI only: an API server does not know its caller's zone. Other text stays as it is. */
+export function inLocalZone(text: string): string {
+  const [, day, hour] = /^\d{4}-\d\d-(\d\d)[T ](\d\d)(?::\d\d){1,2}$/.exec(text) ?? [];
+  const time = new Date(text.replace(' ', 'T'));
+  const exists = time.getDate() === Number(day) && time.getHours() === Number(hour);
+  return exists ? time.toISOString() : text;
+}
+
 /** An age or a time with its zone; null for any other text. */
 export function parseTimeMs(text: string, nowMs: number): number | null {
   const time = readPoint(text, nowMs);

@@ -21,7 +21,7 @@ const row = (
 ): FailureRow => ({ message, retryable, actor, remedy });
 
 export const failures = {
-  'input/invalid': row('The request is not valid', false, 'requester', 'Correct the named field.'),
+  'input/invalid': row('The request is not valid', false, 'requester', 'Correct it and retry.'),
   'vm/unknown': row('No VM of that name', false, 'requester', 'See `novacron vm list`.'),
   'vm/exists': row('A VM of that name exists', false, 'requester', 'Choose another name.'),
   'vm/namesake': row('The host has files of another VM of that name', false, 'operator',

@@ -9,7 +9,7 @@ import type { Firing, Schedule } from '../../client/temporal/schedules.ts';
 import { formatMillis } from '../../contracts/units.ts';
 import type { Context } from '../context.ts';
 import { exitCodeOfFailure, exitCodes } from '../exit-codes.ts';
-import { failureLines, table, type CommandResult } from '../output.ts';
+import { causeLines, failureLines, table, type CommandResult } from '../output.ts';
 
 const time = (ms: number | undefined): string =>
   (ms === undefined ? '-' : new Date(ms).toISOString().replace(/\.\d+Z$/, 'Z'));
@@ -55,7 +55,7 @@ function show(schedule: Schedule): CommandResult {
         one.endedAtMs === null ? '-' : formatMillis(one.endedAtMs - one.startedAtMs),
         outcomeOf(one), one.runsAs ?? one.workflowId]))),
     ...(failure === null ? []
-      : [`the latest firing failed: ${failure.message}`, ...failureLines(failure).slice(1)]),
+      : [`the latest firing failed: ${failure.message}`, ...causeLines(failure)]),
     ...(schedule.warnings ?? []).map((warning) => `warning: ${warning}`),
   ]);
 }

@@ -1,5 +1,6 @@
 /** The options of `novacron vm create`, and the spec that they or a spec file describe. */
-import { dirname, resolve } from 'node:path';
+import { existsSync } from 'node:fs';
+import { dirname, isAbsolute, join, resolve } from 'node:path';
 import { Option, type Command } from 'commander';
 import type { InputOf } from '../../client/definition.ts';
 import { importImage } from '../../client/image-import.ts';
@@ -101,9 +102,15 @@ export async function creationOf(
   }
   // Checked first, with a stand-in for the image, so that a mistake costs no copy.
   specOfOptions(name, { ...options, image: image && '/image' }, folder);
-  const imported = await importImage(
-    { path: absolutePath(image ?? '', folder), host: input.host }, (await backend.config()).hosts,
-    (path) => world.stderr.write(`copying the image to ${path}\n`));
+  const [path, { hosts }] = [absolutePath(image ?? '', folder), await backend.config()];
+  const mayBeElsewhere = isAbsolute(image ?? '/') || Object.values(hosts).some(
+    ({ imageDirectories }) => imageDirectories?.some((root) => path.startsWith(join(root, '/'))));
+  if (!mayBeElsewhere && !existsSync(path)) {
+    throw new CodedError('vm/image-refused',
+      `${path}: there is no such file; for an image on another host, give its full path`);
+  }
+  const imported = await importImage({ path, host: input.host }, hosts,
+    (copy) => world.stderr.write(`copying the image to ${copy}\n`));
   const spec = specOfOptions(name, { ...options, image: imported.path }, folder);
   return { ...input, spec: spec as VmSpecInput, host: imported.host };
 }

@@ -75,7 +75,7 @@ function explainSilence(entry: VmEntry, { host, sinceMs }: Silence): Explanation
   return {
     state: `${vm} belongs to ${host}, epoch ${epochText(epoch)}, which has not been heard from `
       + `since ${heard}`,
-    waitsFor: 'its host to come back', on: host, sinceMs,
+    waitsFor: 'a response', on: host, sinceMs,
     because: [
       `its disks are local to ${diskHolder}: ${entry.protection === undefined
         ? 'no other host can start it, and none will'

@@ -6,8 +6,9 @@ import type { HostName, VmName } from '../../contracts/identity.ts';
 import { checkInput } from '../../contracts/input/problems.ts';
 import { recoveryPlan } from '../../contracts/recovery/plan.ts';
 import {
-  durationText, listOf, readBandwidth, readChoice, readCloudName, readCount, readDurationMs,
-  readHostName, readPoint, readRequestId, readSiteName, readVmName, type Duration, type Rate,
+  durationText, inLocalZone, listOf, readBandwidth, readChoice, readCloudName, readCount,
+  readDurationMs, readHostName, readPoint, readRequestId, readSiteName, readVmName, type Duration,
+  type Rate,
 } from '../parse.ts';
 import { readRecoveryPlan, type PlanSource } from '../recovery/plan-file.ts';
 import { field, notNull, required, withDefault, withPublishedDefault } from './field.ts';
@@ -91,7 +92,8 @@ export const plan = required(field(recoveryPlan,
 
 export const point = (help: string): Field<string, string, 'default'> => withPublishedDefault(
   field(json.text, (input: string, _, { world }) => readPoint(String(input), world.now()),
-    { argument: 'point', help: `${help} up to a time: 2027-01-05T14:30Z or "10min ago"` }),
+    { argument: 'point', parse: inLocalZone,
+      help: `${help} up to a time: 2027-01-05T14:30Z or "10min ago"` }),
   'latest');
 
 export const source = text('repository', 'default: the repository that protects the VM');

@@ -13,7 +13,7 @@ import { listOperation, longOperation, operation } from '../definition.ts';
 import { readReplication } from '../host-status/replication.ts';
 import { field, onlyGiven, required, withDefault } from '../input/field.ts';
 import * as kinds from '../input/kinds.ts';
-import { invalid, listOf, parseTimeMs, type Duration } from '../parse.ts';
+import { inLocalZone, invalid, listOf, parseTimeMs, type Duration } from '../parse.ts';
 import { checkNewestPoints, type CheckedVm } from '../recovery/check-repository.ts';
 import { deleteUnusedBranch, readPoints, type ListedPoint } from '../recovery/points.ts';
 import { readRepositories } from '../recovery/repositories.ts';
@@ -92,7 +92,8 @@ export const listPoints = listOperation({
       if (atMs !== null) return atMs;
       throw invalid(text,
         `${option} takes a time with a zone, e.g. 2026-03-01T14:00Z, or "2h ago"`);
-    }, { argument: 'time', help: 'only points up to this time: 2026-03-01T14:00Z, or "2h ago"' }),
+    }, { argument: 'time', parse: inLocalZone,
+      help: 'only points up to this time: 2026-03-01T14:00Z, or "2h ago"' }),
   },
   perform: (context, { vm, from, limit, until }): Promise<readonly ListedPoint[]> =>
     readPoints(context, vm, { from, countMax: limit, ...onlyGiven({ capturedUntilMs: until }) }),

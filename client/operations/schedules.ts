@@ -77,8 +77,8 @@ async function create(
     warnings.push(`${vm} is not protected, so every firing will fail; run \`novacron protect ${
       vm} --to REPOSITORY --rpo none\``);
   }
-  const isLocalUtc = made.nextAtMs.every((ms) => new Date(ms).getTimezoneOffset() === 0);
-  if (timing.cron !== undefined && timing.timeZone === undefined && !isLocalUtc) {
+  const lacksZone = timing.cron !== undefined && timing.timeZone === undefined;
+  if (lacksZone && made.nextAtMs.some((ms) => new Date(ms).getTimezoneOffset() !== 0)) {
     warnings.push(`it fires by UTC; for local time, as in cron, give ${
       context.optionName('timeZone')}`);
   }

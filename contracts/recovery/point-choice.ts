@@ -3,7 +3,7 @@ import { z } from 'zod';
 import { parseSnapshotPoint } from '../guest/snapshot.ts';
 import { parsePointText } from './restore.ts';
 
-const time = 'a time with its zone, e.g. "2027-01-05T14:30Z"';
+const time = 'a time with its zone, e.g. "2027-01-05T14:30Z" (commands also take "10min ago")';
 
 /** Seconds are optional. */
 const isLatestOrTime = (text: string): boolean => text === 'latest'

@@ -237,7 +237,7 @@ export async function runHostCommand(argv: readonly string[]): Promise<number> {
       process.stdout.write(`${JSON.stringify({ version: 1, ok: false, exitCode, failure })}\n`);
     } else {
       process.stderr.write(`novacron-host: ${failure.message} (${failure.code})\n`
-        + `  where: ${failure.detail}\n  what to do: ${failure.remedy}\n`);
+        + `  ${failure.detail}\n  what to do: ${failure.remedy}\n`);
     }
     return exitCode;
   }

@@ -127,7 +127,7 @@ describe('migrate', () => {
     if (outcome.kind !== 'completed') throw new Error('scene');
     const predicted = { outlook: 'ends', totalMs: 2_000, downtimeMs: 26 } as const;
     const on = () => scene({ outcome: { ...outcome, figures: { ...outcome.figures, predicted } } });
-    const { stdout } = await novacron(on(), 'migrate', 'db', '--to', 'h2', '--watch');
+    const { stdout } = await novacron(on(), 'migrate', 'db', '--to', 'h2', '--watch', '--verbose');
     expect(stdout).toMatch(/forecast +total 2\.0 s \(\+17 %\), downtime 26 ms \(-50 %\)/);
     const { last } = await novacron(on(), 'migrate', 'db', '--to', 'h2', '--watch', '--json');
     expect(last).toMatchObject({ predicted });
@@ -388,13 +388,13 @@ describe('why', () => {
     });
     const { code, stdout } = await novacron(on, 'why', 'db');
     expect(code).toBe(0);
-    expect(stdout).toMatch(/waits for its host to come back from h1, for 1 min 30 s/);
+    expect(stdout).toMatch(/waits for a response from h1, for 1 min 30 s/);
     expect(stdout).toMatch(/since 1970-01-01T00:31:50/);
     expect(stdout).toMatch(/local to h1: no other host can start it/);
     expect(stdout).toMatch(word);
     expect(stdout).toMatch(/next: novacron host show h1/);
     const shown = await novacron(on, 'vm', 'show', 'db');
-    expect(shown.stdout).toMatch(/waits for its host to come back from h1/);
+    expect(shown.stdout).toMatch(/waits for a response from h1/);
     const { last } = await novacron(on, 'vm', 'list', '--json');
     expect(last['vms']).toMatchObject([{ vm: 'db', state: 'host-silent' }]);
     expect((await novacron(on, 'host', 'list')).stdout).toMatch(/h1 +open, silent/);
@@ -413,7 +413,7 @@ describe('why', () => {
     const { stdout } = await novacron(on, 'why', 'db');
     expect(stdout).toMatch(because);
     expect(stdout).toMatch(next);
-    expect((await novacron(on, 'vm', 'show', 'db')).stdout).not.toMatch(/come back/);
+    expect((await novacron(on, 'vm', 'show', 'db')).stdout).not.toMatch(/a response/);
   });
   it('fails over what is on shared volumes, and says what the rest waits for', async () => {
     const local = await novacron(scene({ entries: [entryOf()] }), 'failover', 'db', '--json');

@@ -51,11 +51,11 @@ describe('vm create', () => {
 
   it('copies a local image to the local host, once', async () => {
     const images = join(folder, 'images');
-    const args = ['web', '--image', fileOf('my disk (1).raw', 'data'), '--memory', '2G'];
+    const args = ['web', '--image', fileOf('my disk (1).raw', 'data\0'), '--memory', '2G'];
     const local = { h2: { imageDirectories: [images] } };
     const [first, second] = [await create(args, local), await create(args, local)];
     const [copy = '', ...others] = readdirSync(images);
-    expect([readFileSync(join(images, copy), 'utf8'), others]).toEqual(['data', []]);
+    expect([readFileSync(join(images, copy), 'utf8'), others]).toEqual(['data\0', []]);
     expect(first.input).toMatchObject({ host: 'h2', spec: { disks: [{ sourceImage: join(images, copy) }] } });
     expect(second.input?.spec).toEqual(first.input?.spec);
     expect([first, second].map(({ stderr }) => stderr.includes('copying'))).toEqual([true, false]);

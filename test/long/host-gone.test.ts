@@ -52,13 +52,13 @@ describeInLab('a host that is gone', () => {
 
     const why = await until('the host is missed', async () => {
       const text = await ask('why', wanted.vm);
-      return text.includes('to come back') ? text : null;
+      return text.includes('a response from') ? text : null;
     }, patienceMs);
-    expect(why).toMatch(new RegExp(`waits for its host to come back from ${host.name}, for `));
+    expect(why).toMatch(new RegExp(`waits for a response from ${host.name}, for `));
     expect(why).toMatch(/\(since \d{4}-/);
     expect(why).toMatch(new RegExp(`local to ${host.name}: no other host can start it`));
     expect(why).toMatch(new RegExp(`next: npm run novacron -- host show ${host.name}`));
-    expect(await ask('vm', 'show', wanted.vm)).toMatch(/waits for its host to come back/);
+    expect(await ask('vm', 'show', wanted.vm)).toMatch(/waits for a response/);
     expect(await ask('vm', 'list')).toMatch(/^wanted +host-silent/m);
 
     await stage.lab.start(runner.spec);

@@ -71,7 +71,7 @@ function choices(): void {
   it('is what `novacron migrate --engine stream` takes, and says', async () => {
     const { target, expectMoved } = await nextMove();
     const said = await askOperator(stage, 'migrate', guest.vm, '--to', target.name, '--watch',
-      '--engine', 'stream', '--downtime-budget', '1s');
+      '--engine', 'stream', '--downtime-budget', '1s', '--verbose');
     console.info(said);
     expect(said).toMatch(/engine +stream \(it was asked for\): [\d.]+ MiB of QEMU's in [\d.]+ MiB\n/);
     await expectMoved();

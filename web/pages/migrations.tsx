@@ -20,14 +20,18 @@ const useMigration = (id: string, everyMs: number) =>
 const stateOf = ({ outcome, progress, phase }: MigrationStatus): string =>
   outcome?.kind ?? (progress?.paused ? 'paused' : phase);
 
+/** A request that failed before it had a source, such as for an unknown VM, has moved nothing. */
+const listedState = ({ phase, outcome, source, closedAtMs }: MigrationRow): string =>
+  (outcome === 'failed' && ['', 'unknown'].includes(source) ? 'refused'
+    : (closedAtMs === null ? phase : outcome) || 'queued');
+
 export const MigrationTable = ({ path }: { path: string }) => (
   <Loaded from={useResource<MigrationRow[]>(path)}>
     {(rows) => (
       <Table rows={rows} empty="No migration yet. Start one from a VM's page." columns={{
         Migration: ({ migration, vm, source, target }) =>
           <a href={url`#/migrations/${migration}`}>{vm}: {source || '?'} → {target}</a>,
-        State: ({ phase, outcome, closedAtMs }) =>
-          <Badge state={(closedAtMs === null ? phase : outcome) || 'queued'} />,
+        State: (row) => <Badge state={listedState(row)} />,
         Started: ({ startedAtMs }) => timeText(startedAtMs),
         Duration: ({ startedAtMs, closedAtMs }) => closedAtMs && spanText(closedAtMs - startedAtMs),
       }} />

@@ -105,9 +105,9 @@ function VmActions({ vm: { vm, state, host, spec } }: { vm: Vm }) {
 const Why = ({ vm }: { vm: string }) => (
   <Card title="Why it is not running">
     <Loaded from={useResource<Explanation>(url`vms/${vm}/why`, slowMs)}>
-      {({ waitsFor, because, nextCommand }) => (
+      {({ waitsFor, on, because, nextCommand }) => (
         <>
-          {waitsFor && <p>It waits for {waitsFor}.</p>}
+          {waitsFor && <p>It waits for {waitsFor}{on && ` from ${on}`}.</p>}
           {because.map((line) => <p>{line}</p>)}
           {nextCommand && <p>Next: <code>{nextCommand}</code></p>}
         </>

@@ -9,7 +9,7 @@ import { failureOf } from '../failure-of.ts';
 import { patches } from '../patches.ts';
 import { withInterruption } from '../policy/interrupted-switchover.ts';
 import {
-  alreadyOnTarget, lostWithHost, migratedMeanwhile, runsOnAfter,
+  alreadyOnTarget, lostWithHost, migratedMeanwhile, namingLimit, runsOnAfter,
 } from '../policy/outcome.ts';
 import { briefControlSteps, controlSteps, decidingSteps } from '../step-options.ts';
 import type { MigrationRun } from './migration-run.ts';
@@ -63,7 +63,8 @@ export async function rollBack(
   const isOverdue = run.remainingMs === 0 && failure.code === 'host/unreachable';
   return {
     ...names, kind: 'failed', compensationFailures,
-    failure: isOverdue ? failureReport('migration/deadline', failure.detail) : failure,
+    failure: isOverdue ? failureReport('migration/deadline', failure.detail)
+      : namingLimit(failure, run.status.policy.bandwidthBytesPerSecond),
     runsOn: newHost ?? runsOnAfter(failure, names.source),
   };
 }

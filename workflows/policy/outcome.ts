@@ -6,6 +6,7 @@ import type {
   LateStats, MigrateVmInput, MigrationCompleted, MigrationNames, MigrationStatus, TransferStats,
 } from '../../contracts/migration.ts';
 import type { PostCopyStalls } from '../../contracts/migration/post-copy.ts';
+import { formatBytes } from '../../contracts/units.ts';
 
 export const initialStatus = (
   { vm, target, policy, carried }: MigrateVmInput,
@@ -68,3 +69,10 @@ const runsNowhere: readonly FailureCode[] = ['vm/stopped-itself', 'vmm/gone', 'v
 /** The host that runs the VM after a rollback. */
 export const runsOnAfter = (failure: FailureReport, source: HostName | null): HostName | null =>
   runsNowhere.includes(failure.code) ? null : source;
+
+/** The engine reports a slow transfer, but not that the requester has limited it. */
+export function namingLimit(failure: FailureReport, bytesPerSecond: number): FailureReport {
+  const wasTooSlow = ['migration/deadline', 'migration/not-converging'].includes(failure.code);
+  return !wasTooSlow || bytesPerSecond === 0 ? failure : { ...failure,
+    detail: `--bandwidth limited it to ${formatBytes(bytesPerSecond)}/s; ${failure.detail}` };
+}

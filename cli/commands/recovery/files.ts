@@ -10,7 +10,7 @@ import type { GuestFile } from '../../../lib/guest-files/entries.ts';
 import { safeTime } from '../../../lib/guest-files/output.ts';
 import type { FilesProgress } from '../../../lib/guest-files/point-files.ts';
 import { absolutePath } from '../../../lib/input-file.ts';
-import type { Context } from '../../context.ts';
+import { inLocalZone, type Context } from '../../context.ts';
 import { exitCodeOfFailure, exitCodes } from '../../exit-codes.ts';
 import { interruptSignal } from '../../interruption.ts';
 import { done, failureLines, table, type CommandResult } from '../../output.ts';
@@ -99,7 +99,7 @@ async function get(
 
 const withSource = (command: Command): Command => command
   .option('--point <point>', 'latest, a point\'s id, snapshot:NAME, or the newest point up to a '
-    + 'time: 2027-01-05T14:30Z or "10min ago"', 'latest')
+    + 'time: 2027-01-05T14:30Z or "10min ago"', inLocalZone, 'latest')
   .option('--from <repository>', 'default: the VM\'s, or the only one that has the point')
   .option('--earlier-vm', 'read a deleted VM whose name is in use again')
   .option('--volume <name>', 'read this volume alone; default: all, as the VM mounts them');

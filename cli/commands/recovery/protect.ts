@@ -12,10 +12,13 @@ import { failureLines, printable, withNotices, type CommandResult } from '../../
 import { retentionNotices } from '../guest/name-notices.ts';
 import { withMaintenanceNotice } from './maintenance-notice.ts';
 
+/** A full copy counts no changes, however much it has stored. */
+const changeText = (bytes: number): string => (bytes > 0 ? `, ${formatBytes(bytes)} changed` : '');
+
 const pointLines = ({ point }: ProtectionOutcome): string[] => (point === null ? []
   : [`point ${new Date(point.capturedAtMs).toISOString()}: ${point.consistency === 'stopped'
-    ? 'of the stopped VM' : `${point.consistency}-consistent`}, ${
-    formatBytes(point.changedBytes)} changed${exclusionText(point)}`]);
+    ? 'of the stopped VM' : `${point.consistency}-consistent`}${changeText(point.changedBytes)}${
+    exclusionText(point)}`]);
 
 const policyLines = ({ vm, protection: policy }: ProtectionOutcome): string[] => (policy === null
   ? [] : [`${vm} is protected in ${policy.repository}: RPO ${rpoText(policy.rpoMs)}, ${

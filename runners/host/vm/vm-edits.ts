@@ -104,7 +104,7 @@ export function editSteps(
       } else if (entry.desired === 'running') await followLiveEdits(context, entry);
       await dropDisksAside(hypervisor.paths(vm));
       // Only on request: the spec of a restored ledger can lack a disk, too.
-      for (const name of discardDisks) {
+      for (const name of discardDisks.filter((one) => !one.includes('/'))) {
         const kept = [...entry.spec.disks, ...(await hypervisor.spec(vm)).disks];
         if (kept.some((disk) => disk.name === name)) continue;
         await rm(diskPath(hypervisor.paths(vm), name), { force: true });

@@ -1,0 +1,22 @@
+/** The headings of `novacron --help`, by task. */
+import type { Command } from 'commander';
+
+const groups = {
+  'Set up:': 'init join join-token services upgrade doctor demo completion',
+  'Run VMs:': 'vm image template function schedule',
+  'Move VMs:': 'migrate migration evacuation place rebalance cloud',
+  'Back up and restore:': 'repository retention protect unprotect backup points restore files',
+  'Recover from a failure:': 'drill recover handover failover site dns',
+  'See what is happening:': 'status why owner events report model',
+  'Maintain the cluster:': 'host edge control cluster group rollout flag temporal serverless',
+  'Control access:': 'login logout token session project cert audit',
+};
+
+export function groupCommands(program: Command): Command {
+  for (const [heading, names] of Object.entries(groups)) {
+    for (const command of program.commands) {
+      if (names.split(' ').includes(command.name())) command.helpGroup(heading);
+    }
+  }
+  return program.commandsGroup('Set up:').helpCommand(true);
+}
