@@ -90,7 +90,8 @@ async function checkStoppable(aws: Aws, InstanceId: string): Promise<void> {
     throw refusal('boots from an instance store, which has no snapshots: move it to EBS');
   }
   const [type] = await list.types(aws, where('instance-type', instance.InstanceType ?? ''));
-  if (type?.InstanceStorageSupported && tagsIn(instance)[instanceStoreTag] !== 'discard') {
+  const hasStore = type?.InstanceStorageSupported && instance.State?.Name !== 'stopped';
+  if (hasStore && tagsIn(instance)[instanceStoreTag] !== 'discard') {
     throw refusal('has an instance store, which a move erases: copy what you need to EBS, and '
       + `tag the instance ${instanceStoreTag}=discard`);
   }

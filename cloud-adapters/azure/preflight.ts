@@ -7,6 +7,7 @@ import { findings, ifAllowed, ifFound } from '../session.ts';
 import { checkQuota, checkType } from '../shape.ts';
 import type { Azure } from './account.ts';
 import { fromAzure, isOldVersion, listBlobs } from './blobs.ts';
+import { checkLocalDisks } from './local-disks.ts';
 import { getFirewall } from './network.ts';
 import { getJson, isSame, listAll, located } from './operations.ts';
 import { deleteVersions, requiredActions } from './policy.ts';
@@ -151,9 +152,11 @@ Promise<CloudFinding[]> {
   const account =
     [() => checkRights(azure, azure.groupId, groupActions), () => checkStorage(azure, purpose)];
   if (purpose === 'move-out') {
-    // A round is compared with the one before.
-    return await findings(...account, async () => checkUsages(usages,
-      vms.map(({ diskBytes }) => ['StandardSnapshotCount', 2 * diskBytes.length])));
+    return await findings(...account,
+      ...vms.map((vm) => () => checkLocalDisks(azure, vm)),
+      // A round is compared with the one before.
+      async () => checkUsages(usages,
+        vms.map(({ diskBytes }) => ['StandardSnapshotCount', 2 * diskBytes.length])));
   }
   return await findings(...account,
     () => checkSubnet(azure, vms.length),

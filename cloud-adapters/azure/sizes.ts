@@ -16,6 +16,8 @@ interface Size extends InstanceType {
   /** Those that are switched off count too. */
   readonly quotaVcpus: number;
   readonly takesGuests: boolean;
+  /** `nvme` may come with a temporary disk. */
+  readonly localDisks: 'none' | 'temporary' | 'nvme';
 }
 
 async function allSizes(azure: Azure): Promise<Size[]> {
@@ -34,6 +36,8 @@ async function allSizes(azure: Azure): Promise<Size[]> {
       disksMax: 1 + Number(has['MaxDataDiskCount']),
       firmware: (has['HyperVGenerations'] ?? 'V1').split(',')
         .map((generation): Firmware => (generation.trim() === 'V2' ? 'uefi' : 'bios')),
+      localDisks: Number(has['NvmeDiskSizeInMiB']) > 0 ? 'nvme'
+        : Number(has['MaxResourceVolumeMB']) > 0 ? 'temporary' : 'none',
       takesGuests: (has['DiskControllerTypes'] ?? 'SCSI').includes('SCSI')
         && !/SNP|TDX/.test(has['ConfidentialComputingType'] ?? '')
         && !restrictions.some(({ type }) => type === 'Location'),

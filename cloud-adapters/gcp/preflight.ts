@@ -10,6 +10,7 @@ import { lastPart } from './account.ts';
 import type { Gcp } from './account.ts';
 import { bucketRequest } from './bucket.ts';
 import { getResource } from './compute.ts';
+import { persistentDisks } from './export/capture.ts';
 import { exporterBootGib, smallExporter } from './export/size.ts';
 import { getRegion, projectRights, readQuotas } from './limits.ts';
 import { instanceTypes } from './machine-types.ts';
@@ -78,10 +79,11 @@ async function checkQuotas(gcp: Gcp, needs: readonly Needs[]): Promise<void> {
   }
 }
 
-async function checkStaysStopped(gcp: Gcp, vm: VmShape | CloudVm): Promise<void> {
+async function checkSource(gcp: Gcp, vm: VmShape | CloudVm): Promise<void> {
   if (!('id' in vm)) return;
-  const { metadata } = await getResource(gcp, 'instance', vm.id);
-  const creator = metadata?.items?.find(({ key }) => key === 'created-by')?.value;
+  const instance = await getResource(gcp, 'instance', vm.id);
+  persistentDisks(instance);
+  const creator = instance.metadata?.items?.find(({ key }) => key === 'created-by')?.value;
   if (!creator?.includes('/instanceGroupManagers/')) return;
   throw new CloudError('rejected', `instance ${vm.id} would be recreated by its managed instance `
     + `group ${lastPart(creator)} when it stops: abandon it there, and remove its metadata entry `
@@ -101,6 +103,6 @@ Promise<CloudFinding[]> {
       `project ${project}`, gcpComputePermissions, await projectRights(gcp, gcpComputePermissions)),
     () => checkBucket(gcp, purpose),
     () => (purpose === 'move-out' ? subnetForExports(gcp) : configuredSubnet(gcp)),
-    ...purpose === 'move-out' ? vms.map((vm) => () => checkStaysStopped(gcp, vm)) : [],
+    ...purpose === 'move-out' ? vms.map((vm) => () => checkSource(gcp, vm)) : [],
     async () => vms.length > 0 && checkQuotas(gcp, await needsOf(gcp, purpose, vms)));
 }

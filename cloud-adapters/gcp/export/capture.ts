@@ -9,7 +9,7 @@ import { gib } from '../../../contracts/units.ts';
 import { allFinished } from '../../blocks.ts';
 import { nameOf } from '../../naming.ts';
 import { lastPart } from '../account.ts';
-import type { Disk, Gcp } from '../account.ts';
+import type { Disk, Gcp, Instance } from '../account.ts';
 import { RunFolder } from '../bucket.ts';
 import { deleteResource, ensure, findResource, getResource } from '../compute.ts';
 import { mapRequests } from '../concurrency.ts';
@@ -146,16 +146,19 @@ async function spareQuota(gcp: Gcp, disks: readonly GuestDisk[]) {
   };
 }
 
+/** The instance's disks, if all of them can be copied. */
+export const persistentDisks = ({ name, disks }: Instance): Omit<GuestDisk, 'name'>[] =>
+  (disks ?? []).map(({ source: url, diskSizeGb, licenses }) => {
+    if (url) return { url, sizeGib: Number(diskSizeGb), licenses: licenses ?? [] };
+    throw new CloudError('rejected', `instance ${name} has a local SSD, which cannot be copied: `
+      + 'copy what you need to a persistent disk, and recreate the instance without the SSD');
+  });
+
 export async function capture(gcp: Gcp, vm: string, key: CloudKey): Promise<DiskPoint[]> {
   const { run } = key;
   const instance = await getResource(gcp, 'instance', vm);
-  const disks = (instance.disks ?? []).map(({ source, diskSizeGb, licenses }, index): GuestDisk => {
-    if (!source) {
-      throw new CloudError('rejected', `instance ${vm} has a local SSD, which cannot be copied`);
-    }
-    const name = nameOf(gcp.config.owner, key, `capture-${index}`);
-    return { name, url: source, sizeGib: Number(diskSizeGb), licenses: licenses ?? [] };
-  });
+  const disks = persistentDisks(instance)
+    .map((disk, index) => ({ ...disk, name: nameOf(gcp.config.owner, key, `capture-${index}`) }));
   const isFirst = (await new RunFolder(gcp, run).list('exports/'))
     .every((object) => disks.some(({ name }) => object.startsWith(exportObject(name))));
   const shared: Capture = {

@@ -36,7 +36,7 @@ async function createVm(group: ResourceGroup, diskFiles: readonly string[]): Pro
     await copyFile(file, group.addData(disk, sizeBytes), sizeBytes);
     return disk;
   }));
-  await addVm(group, name, disks)?.();
+  await addVm(group, name, disks, { 'novacron-local-disks': 'discard' })?.();
   return name;
 }
 

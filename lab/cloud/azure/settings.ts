@@ -28,11 +28,16 @@ const size = (name: string, vcpus: number, memoryGib: number, more: Partial<Size
   vcpus, memoryGib, ...more,
 });
 
+const temporary = (gib: number): Partial<Size> =>
+  ({ capabilities: { MaxResourceVolumeMB: 1024 * gib } });
+
 const sizes = [
-  size('B1s', 1, 1), size('B1ms', 1, 2), size('B2s', 2, 4), size('B2ms', 2, 8), size('B4ms', 4, 16),
-  size('D2s_v3', 2, 8), size('D4s_v3', 4, 16), size('D8s_v3', 8, 32), size('D2s_v5', 2, 8),
+  size('B1s', 1, 1, temporary(4)), size('B1ms', 1, 2, temporary(4)),
+  size('B2s', 2, 4, temporary(8)), size('B2ms', 2, 8, temporary(16)),
+  size('B4ms', 4, 16, temporary(32)), size('D2s_v3', 2, 8, temporary(16)),
+  size('D4s_v3', 4, 16, temporary(32)), size('D8s_v3', 8, 32, temporary(64)), size('D2s_v5', 2, 8),
   size('D4s_v5', 4, 16), size('D8s_v5', 8, 32), size('D16s_v5', 16, 64), size('E2s_v5', 2, 16),
-  size('E4s_v5', 4, 32), size('F2s_v2', 2, 4), size('F4s_v2', 4, 8),
+  size('E4s_v5', 4, 32), size('F2s_v2', 2, 4, temporary(16)), size('F4s_v2', 4, 8, temporary(32)),
   size('D2as_v5', 2, 8, { isRestricted: true }),
   size('D2as_v6', 2, 8, { capabilities: { DiskControllerTypes: 'NVMe', HyperVGenerations: 'V2' } }),
   size('D2ps_v5', 2, 8, { capabilities: { CpuArchitectureType: 'Arm64' } }),

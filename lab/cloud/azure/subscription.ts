@@ -11,7 +11,7 @@ export const skusOf = ({ sizes }: AzureSettings): object[] => sizes.map((size) =
   capabilities: Object.entries({
     vCPUs: size.vcpus, vCPUsAvailable: size.vcpus, MemoryGB: size.memoryGib,
     MaxDataDiskCount: 2 * size.vcpus, CpuArchitectureType: 'x64', HyperVGenerations: 'V1,V2',
-    ...size.capabilities,
+    MaxResourceVolumeMB: 0, ...size.capabilities,
   }).map(([name, value]) => ({ name, value: String(value) })),
 }));
 

@@ -19,7 +19,7 @@ const gib = 2 ** 30;
 const [outsideAddress, restrictedApiAddress] = ['203.0.113.1', '199.36.153.4'];
 
 export interface Attachment {
-  source?: string; autoDelete?: boolean; deviceName?: string; mode?: string;
+  source?: string; autoDelete?: boolean; deviceName?: string; mode?: string; type?: string;
   initializeParams?: { sourceImage?: string };
 }
 
@@ -216,7 +216,8 @@ export class Project {
   }
 
   #boot(instance: Resource): () => Promise<void> {
-    const disks = (instance.body.disks ?? []).map((attached) => this.attach(instance, attached));
+    const disks = (instance.body.disks ?? []).filter(({ type }) => type !== 'SCRATCH')
+      .map((attached) => this.attach(instance, attached));
     return async () => {
       if (!this.resources.has(instance)) return;
       const machine = this.world.addMachine(instance.body.name, {

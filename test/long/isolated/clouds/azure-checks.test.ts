@@ -38,6 +38,27 @@ it('names a missing account or group, a full or delegated subnet, and too large 
   }
 });
 
+it.each([
+  ['an adopted', {}, /^$/],
+  ['an adopted', { MaxResourceVolumeMB: 4096 }, /^rejected: .*temporary disk.*novacron-local-disks=discard/],
+  ['an adopted', { NvmeDiskSizeInMiB: 112_640 }, /^rejected: .*local NVMe/],
+  ['an adopted', null, /^rejected: .*may have local disks/],
+  ['its own', { MaxResourceVolumeMB: 4096 }, /^$/],
+  ['its own', { MaxResourceVolumeMB: 4096, NvmeDiskSizeInMiB: 112_640 }, /^rejected: .*local NVMe/],
+] as const)('checks what the stop erases of %s VM whose size has %j', async (origin, capabilities, expected) => {
+  const { cloud: { faults: { azure } }, adapter, prepare, user: { compute: { virtualMachines }, group } } = await azureStage();
+  const source = { ...await adapter.launch(await prepare()), ...!capabilities && { instanceType: 'Standard_A0' } };
+  azure.sizes = azure.sizes.map((size) => ({ ...size, capabilities: capabilities ?? {} }));
+  const setTags = (tags: Record<string, string>) => virtualMachines.update(group, source.id, { tags }).submitted();
+  if (origin === 'an adopted') await setTags({ team: 'shop' });
+  expect(text(await adapter.preflight(source, 'move-out'))).toMatch(expected);
+  await setTags({ 'novacron-local-disks': 'discard' });
+  expect(await adapter.preflight(source, 'move-out')).toEqual([]);
+  await setTags({ team: 'shop' });
+  await adapter.stop(source.id, true);
+  expect(await adapter.preflight(source, 'move-out')).toEqual([]);
+});
+
 it('offers only sizes that can boot the guest, and describes the others for adoption', async () => {
   const { adapter } = await azureStage();
   const offered = Object.fromEntries((await adapter.instanceTypes()).map((type) => [type.name.slice(9), type]));

@@ -177,6 +177,16 @@ describe('checks', () => {
     expect(await found(adapter, (await adapter.describe('member'))!, 'move-out')).toMatch(/^rejected: .*instance group web/);
   });
 
+  it('refuses to move out a VM with a local SSD, already in the plan', async () => {
+    const { adapter, api, prepare } = await gcpStage();
+    await api('POST', `${inZone}/instances`, {
+      name: 'fast', machineType: 'n2-standard-2', networkInterfaces: [{ subnetwork: 'vms' }],
+      disks: [{ source: (await prepare()).parts['disks'], boot: true }, { type: 'SCRATCH', diskSizeGb: '375' }],
+    });
+    await expect(adapter.capture('fast', key)).rejects.toThrow('local SSD');
+    expect(await found(adapter, (await adapter.describe('fast'))!, 'move-out')).toMatch(/^rejected: .*local SSD/);
+  });
+
   it('marks special types, and describes those that only an adopted VM can have', async () => {
     const { adapter } = await gcpStage();
     const special = (await adapter.instanceTypes()).filter(({ isGeneral }) => !isGeneral);
