@@ -37,10 +37,22 @@ class Removal {
   /** A resource goes before those that it uses. */
   async remove(resources: readonly CloudResource[]): Promise<void> {
     for (const kind of resourceKinds) {
-      // Points can share their data.
-      const width = kind === 'point' ? 1 : removalCountMax;
       const due = resources.filter((one) => one.kind === kind && this.isDue(one));
-      await Array.fromAsync(mapConcurrently(due, width, (one) => this.#removeOne(one)));
+      await (kind === 'point' ? this.#removePoints(due)
+        : Array.fromAsync(mapConcurrently(due, removalCountMax, (one) => this.#removeOne(one))));
+    }
+  }
+
+  /** Points can share their data, so no two removals run at once. */
+  async #removePoints(points: readonly CloudResource[]): Promise<void> {
+    const gone = new Set(await this.#adapter.removeTogether?.(points).catch((error: unknown) => {
+      // Single removals tell which of them remain.
+      if (isCloudError(error)) return [];
+      throw error;
+    }));
+    for (const point of points) {
+      if (gone.has(point)) this.#removed.set(labelOf(point), point);
+      else await this.#removeOne(point);
     }
   }
 

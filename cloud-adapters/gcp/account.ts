@@ -16,9 +16,10 @@ export type Firewall = protos.google.cloud.compute.v1.IFirewall;
 export type Disk = protos.google.cloud.compute.v1.IDisk;
 
 function fileClient(path: string): OAuth2Client {
-  const client = new OAuth2Client({ eagerRefreshThresholdMillis: 0 });
+  // The library takes 0 for its default, under which every request would read the file.
+  const client = new OAuth2Client({ eagerRefreshThresholdMillis: 1 });
   client.refreshHandler = async () =>
-    ({ access_token: await readCredentials(path), expiry_date: Date.now() + 60_000 });
+    ({ access_token: await readCredentials(path), expiry_date: Date.now() + 1_000 });
   return client;
 }
 

@@ -16,6 +16,9 @@ export type Page = string | readonly string[];
 /** By page number. A page without pieces is absent. */
 export type Manifest = ReadonlyMap<number, Page>;
 
+/** The prefix of all writes that may share pieces with this one. */
+export const chainOf = (write: string): string => write.slice(0, write.lastIndexOf('-') + 1);
+
 export const pageNumberOf = ({ offset }: { offset: number }): number =>
   Math.floor(offset / pageBytes);
 

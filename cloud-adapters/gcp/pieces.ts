@@ -4,14 +4,23 @@
  */
 import type { ByteRange } from '../../contracts/cloud/adapter.ts';
 import { cloudTraits } from '../../contracts/cloud/traits.ts';
+import { kib, mib } from '../../contracts/units.ts';
 
 const { blockBytes } = cloudTraits.gcp;
-const splitCount = 8;
+/** A week of this much storage costs about as much as the request that stores it. */
+const pieceBytesMax = mib;
 /** Storing less would save far less than the requests for it cost. */
-const pieceBytesMin = blockBytes / splitCount ** 2;
+const pieceBytesMin = 64 * kib;
 
-/** Every piece has one of these lengths, and starts at a multiple of it. */
-export const pieceLengths = [blockBytes, blockBytes / splitCount, pieceBytesMin];
+/** A piece starts at a multiple of its length. Only release 0.2.0 stored whole blocks. */
+export const pieceLengths = [blockBytes, pieceBytesMax, pieceBytesMin];
+
+/** Cuts a block or a piece into pieces of the next length. */
+export function split(range: ByteRange): ByteRange[] {
+  const length = range.length > pieceBytesMax ? pieceBytesMax : pieceBytesMin;
+  return Array.from({ length: range.length / length },
+    (_, index) => ({ offset: range.offset + index * length, length }));
+}
 
 export interface Piece extends ByteRange {
   readonly name: string;
@@ -19,10 +28,9 @@ export interface Piece extends ByteRange {
   readonly crc: number;
 }
 
-/** `pieces/WRITE/BLOCK.CRC`, and for a part of a block also `.START.LENGTH`. */
+/** `pieces/WRITE/BLOCK.CRC.START.LENGTH`. A whole block's name ends with its CRC. */
 export const pieceName = (write: string, { offset, length }: ByteRange, crc: number): string =>
-  `pieces/${write}/${Math.floor(offset / blockBytes)}.${crc}`
-  + (length === blockBytes ? '' : `.${offset % blockBytes}.${length}`);
+  `pieces/${write}/${Math.floor(offset / blockBytes)}.${crc}.${offset % blockBytes}.${length}`;
 
 export function parsePiece(name: string): Piece {
   const [block = 0, crc = 0, start = 0, length = blockBytes] =
@@ -54,12 +62,10 @@ export class Changes {
   /** The ranges to store again, so that each of the stored pieces is kept or replaced whole. */
   replacements(range: ByteRange, stored: readonly ByteRange[]): ByteRange[] {
     const changedBytes = this.#within(range).reduce((sum, bit) => sum + bit, 0) * pieceBytesMin;
-    if (changedBytes >= range.length / 2) return [range];
+    if (range.length <= pieceBytesMax && changedBytes >= range.length / 2) return [range];
     const here = stored.filter((piece) => overlap(piece, range));
     if (changedBytes === 0) return here.some(({ length }) => length > range.length) ? [range] : [];
-    const length = range.length / splitCount;
-    return Array.from({ length: splitCount }, (_, index) =>
-      this.replacements({ offset: range.offset + index * length, length }, here)).flat();
+    return split(range).flatMap((part) => this.replacements(part, here));
   }
 
   #within = ({ offset, length }: ByteRange): Uint8Array => this.#isChanged

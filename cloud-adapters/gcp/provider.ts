@@ -14,7 +14,7 @@ import { describeType, instanceTypes } from './machine-types.ts';
 import { isolate } from './network.ts';
 import { preflight } from './preflight.ts';
 import { probes } from './probes.ts';
-import { owned, remove, unproven } from './resources.ts';
+import { owned, remove, removeTogether, unproven } from './resources.ts';
 import { discardWrite, write } from './upload.ts';
 
 /** A bucket's initial write rate, and Compute Engine's smallest usual quota of 1,500 a minute. */
@@ -52,6 +52,7 @@ export function gcpProvider(config: GcpConfig): Provider {
         owned: (run) => owned(gcp, run),
         unproven: (run) => unproven(gcp, run),
         remove: (resource) => remove(gcp, resource),
+        removeTogether: (points) => removeTogether(gcp, points),
       };
     },
   };

@@ -10,7 +10,8 @@ import { mapRequests } from './concurrency.ts';
 import { exportObject } from './export/reader.ts';
 import { hasLabels, isOriginal, tagsIn } from './marks.ts';
 import type { Markable } from './marks.ts';
-import { removeWritten, writtenPoints } from './upload.ts';
+import { removeWritten } from './prune.ts';
+import { writtenPoints } from './upload.ts';
 
 const types = new Map<ResourceKind, ResourceType>([
   ['vm', 'instance'], ['disk', 'disk'], ['point', 'snapshot'], ['firewall', 'firewall'],
@@ -69,9 +70,20 @@ export async function owned(gcp: Gcp, run?: string): Promise<CloudResource[]> {
 export const unproven = (gcp: Gcp, run?: string): Promise<CloudResource[]> =>
   tagged(gcp, run, 'unproven');
 
+const isWritten = ({ id }: CloudResource): boolean => id.startsWith('points/');
+
+export async function removeTogether(gcp: Gcp, resources: readonly CloudResource[]):
+Promise<CloudResource[]> {
+  const written = resources.filter(isWritten);
+  for (const [run, points] of Map.groupBy(written, (point) => point.run)) {
+    await removeWritten(gcp, run, points.map(({ id }) => lastPart(id)));
+  }
+  return written;
+}
+
 export async function remove(gcp: Gcp, resource: CloudResource): Promise<void> {
   const { kind, id, run } = resource;
-  if (id.startsWith('points/')) return await removeWritten(gcp, run, id);
+  if (isWritten(resource)) return await removeWritten(gcp, run, [lastPart(id)]);
   if (/^(archives|exports)\/./.test(id)) return await new RunFolder(gcp, run).deleteAll(id);
   const type = types.get(kind);
   const found = type && await findResource(gcp, type, id);

@@ -8,23 +8,19 @@ import type { CloudKey, DiskPoint, WriteRequest } from '../../contracts/cloud/ad
 import { cloudTraits } from '../../contracts/cloud/traits.ts';
 import { roundUp, uploadBlocks } from '../blocks.ts';
 import { nameOf } from '../naming.ts';
-import { ifFound } from '../session.ts';
 import { lastPart } from './account.ts';
 import type { Gcp } from './account.ts';
 import { deflatePiece } from './archive.ts';
 import { RunFolder } from './bucket.ts';
 import { mapRequests } from './concurrency.ts';
-import {
-  listSent, pageNumberOf, parseManifest, readManifest, readPage, writeManifest,
-} from './manifest.ts';
+import { chainOf, pageNumberOf, readManifest, readPage, writeManifest } from './manifest.ts';
 import type { Manifest } from './manifest.ts';
-import { Changes, pieceName } from './pieces.ts';
+import { Changes, overlap, pieceName, split } from './pieces.ts';
 import type { Piece } from './pieces.ts';
+import { removeWritten } from './prune.ts';
 
 const { blockBytes, diskUnitBytes } = cloudTraits.gcp;
-const manifestsMsMax = 60_000;
-
-const chainOf = (name: string): string => name.slice(0, name.lastIndexOf('-') + 1);
+const zeros = Buffer.alloc(blockBytes);
 
 function writeName({ config }: Gcp, key: CloudKey, parent?: DiskPoint): string {
   const digest = nameOf(config.owner, key, 'write').slice(-16);
@@ -47,9 +43,12 @@ async function sendPieces(
     blockBytes,
     async put(index, blockData) {
       const block = { offset: index * blockBytes, length: blockBytes };
-      const ranges = changes?.replacements(block, await storedIn(pageNumberOf(block))) ?? [block];
+      const stored = await storedIn(pageNumberOf(block));
+      const ranges = changes?.replacements(block, stored) ?? split(block);
       const lengths = await mapRequests(ranges, async (range) => {
         const data = blockData.subarray(range.offset - block.offset).subarray(0, range.length);
+        const isZero = data.equals(zeros.subarray(0, range.length));
+        if (isZero && !stored.some((old) => overlap(old, range))) return 0;
         const piece = await deflatePiece(data);
         await folder.put(pieceName(name, range, crc32(data)), piece);
         return piece.length;
@@ -75,50 +74,10 @@ export async function write(gcp: Gcp, request: WriteRequest): Promise<DiskPoint>
   return { kind: 'point', id, run: key.run, sizeBytes: roundUp(source.sizeBytes, diskUnitBytes) };
 }
 
-/** Deletes the manifest's pages and pieces that no sealed point of the chain has. */
-async function deleteUnshared(folder: RunFolder, chain: string, manifest: Manifest): Promise<true> {
-  const others = await mapRequests(await folder.list(`manifests/${chain}`),
-    (object) => readManifest(folder, object));
-  await mapRequests(manifest, async ([number, page]) => {
-    const otherPages = new Set(others.map((other) => other.get(number)));
-    if (otherPages.has(page)) return;
-    // A page is deleted after its pieces, so a missing one has been dealt with.
-    const unused = new Set((await ifFound(readPage(folder, page)))?.map(({ name }) => name));
-    for (const other of otherPages) {
-      for (const { name } of await readPage(folder, other)) unused.delete(name);
-    }
-    await mapRequests(unused, folder.delete);
-    if (typeof page === 'string') await folder.delete(page);
-  });
-  return true;
-}
-
-/** Deletes a point, sealed or not. A crash at any step leaves what a repeat needs. */
-export async function removeWritten(gcp: Gcp, run: string, id: string): Promise<void> {
-  const folder = new RunFolder(gcp, run);
-  const name = lastPart(id);
-  const [sealed, retired, chain] = [`manifests/${name}`, `retired/${name}`, chainOf(name)];
-  const data = await ifFound(folder.read(sealed)) ?? await ifFound(folder.read(retired));
-  if (data !== undefined) {
-    // Under its new name, the manifest keeps nothing alive for concurrent removals.
-    await folder.put(retired, data);
-    await folder.delete(sealed);
-  }
-  const parts = data ? [parseManifest(data)] : Object.values(await listSent(folder, name));
-  for (const part of parts.filter(({ size }) => size > 0)) {
-    // A manifest that vanishes may have passed its pieces to one that the listing missed.
-    await gcp.session.until(`the manifests of ${chain}*`,
-      () => ifFound(deleteUnshared(folder, chain, part)), manifestsMsMax);
-  }
-  await folder.delete(retired);
-  await folder.delete(id);
-}
-
 export async function discardWrite(gcp: Gcp, key: CloudKey, parent?: DiskPoint): Promise<void> {
   // The write may have been a full copy after all.
-  for (const name of new Set([writeName(gcp, key, parent), writeName(gcp, key)])) {
-    await removeWritten(gcp, key.run, `points/${name}`);
-  }
+  const names = new Set([writeName(gcp, key, parent), writeName(gcp, key)]);
+  await removeWritten(gcp, key.run, [...names]);
 }
 
 /**

@@ -256,6 +256,8 @@ export interface CloudAdapter {
   unproven(run?: string): Promise<CloudResource[]>;
   /** Deletes it if it exists. Refuses a resource that `owned` would not list. */
   remove(resource: CloudResource): Promise<void>;
+  /** Removes those of the points that are cheaper to remove at once, and returns them. */
+  removeTogether?(points: readonly CloudResource[]): Promise<CloudResource[]>;
 }
 
 /** An AbortSignal, which this folder's libraries do not declare. */

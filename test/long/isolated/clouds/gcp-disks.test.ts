@@ -51,6 +51,29 @@ describe('uploads', () => {
     expect(await copies()).toBeCloseTo(2, 0);
   });
 
+  it('bills less than 1.5 copies for a small change in every block', async () => {
+    const { cloud, adapter, write } = await uploadStage();
+    const rounds = [[patch(0, 8 * mib)], [patch(0, 9), patch(4 * mib, 9)]];
+    const parent = await write('full', rounds.slice(0, 1));
+    await write('round', rounds, parent);
+    await adapter.remove(parent);
+    expect(await cloud.billedBytes() / (8 * mib)).toBeLessThan(1.5);
+  });
+
+  it('removes a backlog with a few requests for each point', async () => {
+    const { cloud, adapter, write } = await uploadStage();
+    const rounds: Patch[][] = [];
+    let point: DiskPoint | undefined;
+    for (let round = 0; round < 30; round += 1) {
+      rounds.push([patch((round % 8) * 128 * mib + round * 64 * kib, 9)]);
+      point = await write(round, rounds, point);
+    }
+    const before = cloud.requests.length;
+    await sweep(adapter, key.run);
+    expect((cloud.requests.length - before) / rounds.length).toBeLessThan(12);
+    expect(cloud.leftovers()).toEqual([]);
+  });
+
   it('keeps the content of any rounds while others are removed at once', () => {
     const change = fc.tuple(fc.nat(6 * mib), fc.constantFrom(1, 70 * kib, 600 * kib, 3 * mib));
     return fc.assert(fc.asyncProperty(fc.array(change, { minLength: 6, maxLength: 6 }), fc.nat(5), async (changes, kept) => {
