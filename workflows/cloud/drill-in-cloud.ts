@@ -25,7 +25,7 @@ import { CloudDisks } from './cloud-disks.ts';
 import { launchAnyType, prepareLaunch, withType } from './launch.ts';
 import { judgeGuests, type GuestVerdict } from './plan-guests.ts';
 import { total } from './plan-move.ts';
-import { checkConsole, fitInCloud, plannedType, requireRoom } from './recovery-steps.ts';
+import { checkConsole, fitInCloud, fitTogether, plannedType } from './recovery-steps.ts';
 import type { Fitted } from './recovery-steps.ts';
 import { recordRun, removeRun } from './runs.ts';
 import { cloudSteps, firstCloudSteps } from './steps.ts';
@@ -71,7 +71,7 @@ class CloudDrill {
         this.#fitted.set(vm, await fitInCloud(cloud, point.spec, plannedType(planned, cloud)));
         return { vm, point };
       })));
-    await requireRoom(cloud, [...this.#fitted.values()]);
+    await fitTogether(cloud, [...this.#fitted.values()]);
     if (patched(patches.inspectsGuestCopies)) {
       this.#guests = await this.timeline.step(null, 'inspect guests',
         () => judgeGuests(plan, cloud, new Map(found.map(({ vm, point }) => [vm, point]))));

@@ -22,7 +22,7 @@ import { CloudDisks } from './cloud-disks.ts';
 import { prepareLaunch } from './launch.ts';
 import { judgeGuests } from './plan-guests.ts';
 import { pendingResidence, RecoveryLaunch, recoveryRunPrefix } from './recovery-launch.ts';
-import { checkConsole, fitInCloud, plannedType, requireRoom } from './recovery-steps.ts';
+import { checkConsole, fitInCloud, fitTogether, plannedType } from './recovery-steps.ts';
 import type { Fitted } from './recovery-steps.ts';
 import { recordRun, removeRun } from './runs.ts';
 import { asHost, cloudLedger, cloudSteps, newRun, readEntry } from './steps.ts';
@@ -65,7 +65,7 @@ class CloudRecovery {
     const placed = await forEachRow(
       candidates.filter(({ row }) => row.fencing !== 'none'), (one) => this.#place(one));
     if (this.#hasFailed) return null;
-    await requireRoom(this.#cloud, placed);
+    await fitTogether(this.#cloud, placed);
     const unconfirmed = input.mode === 'survey' ? null : unconfirmedLoss(candidates, input);
     if (unconfirmed !== null) return unconfirmed;
     if (patched(patches.inspectsGuestCopies)) await this.#checkGuests(placed);

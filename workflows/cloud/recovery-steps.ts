@@ -45,15 +45,43 @@ export async function fitInCloud(
   return { instanceType: instanceType!, firmware, diskBytes, nextChoices, ...cost };
 }
 
-/** Each VM may fit a quota that all of them together exceed. */
-export async function requireRoom(cloud: CloudName, fitted: readonly Fitted[]): Promise<void> {
-  if (fitted.length < 2 || !patched(patches.checksCloudQuotas)) return;
-  const vms = fitted.map(({ instanceType, firmware, diskBytes }) =>
+async function findingFor(cloud: CloudName, shapes: readonly VmShape[]) {
+  const vms = shapes.map(({ instanceType, firmware, diskBytes }) =>
     ({ instanceType, firmware, diskBytes }));
-  const { findings: [finding] } =
-    await firstCloudSteps.checkAccount({ cloud, purpose: 'move-in', vms });
+  return (await firstCloudSteps.checkAccount({ cloud, purpose: 'move-in', vms })).findings[0];
+}
+
+/** How many of the first VMs have room, given that not all do. A finding names no VM. */
+async function countWithRoom(cloud: CloudName, vms: readonly VmShape[]): Promise<number> {
+  let [fitting, tooMany] = [0, vms.length];
+  while (tooMany - fitting > 1) {
+    const count = Math.floor((fitting + tooMany) / 2);
+    if (await findingFor(cloud, vms.slice(0, count)) === undefined) fitting = count;
+    else tooMany = count;
+  }
+  return fitting;
+}
+
+/**
+ * Each VM may fit a quota that all of them together exceed. This changes the types of those without
+ * room to their next choices, and throws if one has none left.
+ */
+export async function fitTogether(cloud: CloudName, fitted: readonly Fitted[]): Promise<void> {
+  if (fitted.length < 2 || !patched(patches.checksCloudQuotas)) return;
+  const finding = await findingFor(cloud, fitted);
   if (finding === undefined) return;
-  throw codedFailure(`cloud/${finding.kind}`, `for ${vms.length} VMs together: ${finding.detail}`);
+  const refusal =
+    codedFailure(`cloud/${finding.kind}`, `for ${fitted.length} VMs together: ${finding.detail}`);
+  if (finding.kind !== 'quota') throw refusal;
+  const vms = fitted.toSorted((a, b) => a.nextChoices.length - b.nextChoices.length);
+  do {
+    const rest = vms.slice(await countWithRoom(cloud, vms));
+    for (const vm of rest.filter(({ instanceType }) => instanceType === rest[0]!.instanceType)) {
+      const [next, ...nextChoices] = vm.nextChoices;
+      if (next === undefined) throw refusal;
+      Object.assign(vm, next, { nextChoices });
+    }
+  } while (await findingFor(cloud, vms) !== undefined);
 }
 
 /** Runs a VM's console checks, the only kind that reaches into an isolated cloud network. */

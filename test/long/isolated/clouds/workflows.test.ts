@@ -1,7 +1,7 @@
 /** Recoveries, moves, standbys and sweeps in a real cluster, when providers refuse and clusters share an account. */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, afterEach, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import { openCloud, sweep } from '../../../../cloud-adapters/index.ts';
 import { cloudProviders, type CloudProvider } from '../../../../contracts/cloud/config.ts';
 import { sharedStandbyRun } from '../../../../contracts/cloud/standby.ts';
@@ -75,6 +75,19 @@ describe('a recovery', () => {
     expect([residence.instanceType, cloud.runningVms()]).toEqual(['t3.medium', [residence.instance]]);
     expect(readAt(cloud.diskFiles(residence.instance)[0]!, 0, data.length)).toEqual(data);
     await remove('stuck');
+    expect(added()).toEqual([]);
+  });
+
+  it('spreads its VMs over families whose quotas each have room for one', async () => {
+    const { name, cloud: { faults: { azure } }, added } = at('azure');
+    const vms = ['left', 'right'];
+    for (const vm of vms) await addPoint(stage, vm);
+    azure.quotas = Object.fromEntries(azure.sizes.map(({ family }) => [family, 2]));
+    onTestFinished(() => { azure.quotas = {}; });
+    const outcome = await recover(writePlan(stage, name, vms), name);
+    expect(outcome, JSON.stringify(outcome)).toMatchObject({ ok: true });
+    expect((await residenceOf('left')).instanceType).not.toBe((await residenceOf('right')).instanceType);
+    for (const vm of vms) await remove(vm);
     expect(added()).toEqual([]);
   });
 
