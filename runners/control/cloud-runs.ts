@@ -1,9 +1,9 @@
-/** Keeps the cluster's id and its cloud runs as records of the ledger. */
-import { randomBytes } from 'node:crypto';
+/** Keeps the cluster's cloud runs as records of the ledger. */
 import { codedActivities } from '../../activities/coded-activity.ts';
 import { readRecord, readRecords, writeRecord } from '../../client/ledger/records.ts';
 import type { RecordLedger } from '../../client/ledger/records.ts';
 import type { CloudRun, CloudRunActivities, RunRecord } from '../../contracts/cloud/runs.ts';
+import { readClusterId } from './cluster-id.ts';
 
 export function cloudRunActivities(
   ledger: RecordLedger, isWorkflowRunning: (workflowId: string) => Promise<boolean>,
@@ -17,14 +17,7 @@ export function cloudRunActivities(
     }
   };
   return codedActivities<CloudRunActivities>({
-    readClusterId: async () => {
-      for (;;) {
-        const stored = await readRecord<string>(ledger, 'cluster-id', 'id');
-        if (stored !== undefined) return stored.value;
-        const value = `c${randomBytes(8).toString('hex')}`;
-        await writeRecord(ledger, { of: 'cluster-id', name: 'id', value, ifVersion: 0 });
-      }
-    },
+    readClusterId: () => readClusterId(ledger),
     recordRun: (record) => store(record, record),
     forgetRun: (run) => store(run, null),
     listRuns: async ({ cloud }) => {

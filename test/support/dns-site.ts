@@ -37,7 +37,7 @@ export type DnsSite = Awaited<ReturnType<typeof dnsSite>>;
 
 /** Sites with the same `folder` share a repository. */
 export async function dnsSite(
-  folder: string, dnsHooks: DnsParts['dnsHooks'] = {}, site: OwnSite | null = null, tls?: DnsParts['tls'],
+  folder: string, dnsHooks: DnsParts['dnsHooks'] = {}, site: OwnSite | null = null,
 ) {
   const api = await localApi({}, async (dir) => {
     const path = join(dir, 'payload-keys.json');
@@ -53,12 +53,12 @@ export async function dnsSite(
     { keyFile: join(folder, 'store.key') });
   const ledger = api.ledger.as({ role: 'control', name: 'control' });
   const parts = { ...await backend.config(), ledger, dnsHooks, planHooks: {}, log: pino({ level: 'silent' }) };
-  const steps = dnsActivities({ ...parts, tls: tls ?? parts.tls }, site);
+  const steps = dnsActivities(parts, site);
   const step = (name: keyof DnsActivities, input: object = {}): Promise<any> =>
     new MockActivityEnvironment({}, { logger: new DefaultLogger('ERROR') }).run(steps[name], input as never);
   const propose = async (event: object) => expect((await ledger.propose([event as never])).filter(({ accepted }) => !accepted)).toEqual([]);
   return {
-    api, ledger, step, propose, sentToTemporal, tls: parts.tls,
+    api, ledger, step, propose, sentToTemporal,
     addZone: (server: NameServer, key: Parameters<NameServer['keyPath']>[0], more = {}) => api.admin(`PUT /v1/dns/zones/${labZone}`,
       { server: server.address, secretKey: readFileSync(server.keyPath(key), 'utf8'), ...more }),
     /** Updates a VM's names, and returns the first as `dns list` has it. */

@@ -1,6 +1,4 @@
 /** The control worker's steps that read and write DNS. */
-import { hash, X509Certificate } from 'node:crypto';
-import { readFile } from 'node:fs/promises';
 import { codedActivities, withHeartbeat } from '../../../activities/coded-activity.ts';
 import { readZones } from '../../../client/dns/zones.ts';
 import { failureOfError } from '../../../client/failure-of-error.ts';
@@ -13,6 +11,7 @@ import type { Ledger } from '../../../contracts/ownership.ts';
 import type { OwnSite } from '../../../contracts/sites/ownership.ts';
 import { nameKey } from '../../../contracts/vm-index/query.ts';
 import { eachVm } from '../../../lib/repository/each-vm.ts';
+import { readClusterId } from '../cluster-id.ts';
 import { updateVmNames, type UpdateParts } from './name-update.ts';
 import { isSameVm, nameNotFree, nameTaken, parseOwner, type OwningVm } from './owner-record.ts';
 import { hasLost, isSettledHere } from './tenure.ts';
@@ -20,13 +19,6 @@ import { Zones, type ZoneSettings } from './zones.ts';
 
 export interface DnsParts extends ZoneSettings {
   readonly ledger: Ledger & RecordLedger;
-  readonly tls: { readonly caPath: string };
-}
-
-/** The authority's key outlives the cluster's machines, and a restore of its backup. */
-async function clusterIdOf(caPath: string): Promise<string> {
-  const { publicKey } = new X509Certificate(await readFile(caPath));
-  return hash('sha256', publicKey.export({ type: 'spki', format: 'der' })).slice(0, 16);
 }
 
 async function updateNames(
@@ -72,12 +64,12 @@ async function tryZones(zones: Zones): Promise<FailureReport[]> {
 }
 
 export function dnsActivities(parts: DnsParts, site: OwnSite | null): DnsActivities {
-  const { ledger, tls } = parts;
+  const { ledger } = parts;
   const withZones = <T>(use: (zones: Zones, signal: AbortSignal) => Promise<T>): Promise<T> =>
     withHeartbeat(async (signal) => use(new Zones(await readZones(ledger), parts, signal), signal));
   return codedActivities<DnsActivities>({
     updateNames: (input) => withZones(async (zones, signal) => updateNames({
-      ledger, zones, cluster: await clusterIdOf(tls.caPath),
+      ledger, zones, cluster: await readClusterId(ledger),
       hasLost: (entry) => hasLost({ ...parts, site }, entry, signal),
     }, input, signal)),
     tryZones: () => withZones(tryZones),

@@ -2,6 +2,7 @@
  * Brings the names of one VM in line with the ledger. The order makes this safe: read the owner
  * record, then confirm that the VM is ours, then write on the condition that the record is
  * unchanged. A later owner of the VM also changes the record later, so a delayed write fails.
+ * See docs/models/VmDns.tla.
  */
 import { isDeepStrictEqual } from 'node:util';
 import { failureOfError } from '../../../client/failure-of-error.ts';
@@ -43,7 +44,7 @@ async function publish(
   const own = { vm, project: entry.spec.project ?? null, cluster };
   const isForeign = owner !== null && owner.cluster !== null && owner.cluster !== cluster;
   if (owner !== null && !isSameVm(owner, own)) throw nameTaken(name, own, 'is another VM\'s');
-  // Clusters with one authority have one id, so only the serial shows who wrote the record.
+  // A cluster and its restored backup have one id, so only the serial shows who wrote the record.
   const isOwnWrite = owner?.cluster === cluster && owner.serial === held?.serial;
   if (!isSettledHere(entry) || (!isOwnWrite && await update.hasLost(entry))) {
     return { ...row, state: isForeign ? 'elsewhere' : 'waiting' };

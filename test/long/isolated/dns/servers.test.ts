@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
 import type { SiteVm } from '../../../../contracts/identity.ts';
 import { labZone, startNameServer, type NameServer } from '../../../../lab/dns/name-server.ts';
+import { readClusterId } from '../../../../runners/control/cluster-id.ts';
 import { DynamicUpdate } from '../../../../runners/control/dns/dynamic-update.ts';
 import { entryOf } from '../../../cli/fake-world.ts';
 import { dnsSite, namedSpec, nameOf, type DnsSite } from '../../../support/dns-site.ts';
@@ -109,15 +110,17 @@ describe.each(['bind', 'knot'] as const)('%s', (product) => {
     expect(await west.step('tryNames', { vm: 'db', project: null, names: [labZone] })).toEqual({ ttlMs: 30_000 });
   });
 
-  it('keeps a name from a lost site that shares its authority with the new one', async () => {
-    const twin = await dnsSite(directory, {}, null, east.tls);
+  it('keeps a name from a lost site that shares its id with its restored backup', async () => {
+    const twin = await dnsSite(directory);
     onTestFinished(twin.api.close);
+    const value = await readClusterId(east.ledger);
+    await twin.propose({ kind: 'set-record', of: 'cluster-id', name: 'id', value, ifVersion: 0 });
     await twin.addZone(server, 'west');
     await east.createProtected(namedSpec('shared', '192.0.2.1'));
     await east.update('shared');
     await twin.recover(namedSpec('shared', '192.0.2.2'), 2);
     await twin.update('shared');
-    await east.update('shared');
+    expect(await east.update('shared')).toMatchObject({ state: 'waiting' });
     expect(await lookUp('shared')).toEqual(['192.0.2.2']);
   });
 
