@@ -1,6 +1,6 @@
 /** The cluster's DNS zones in the ledger, and the schedule that repairs their names. */
 import { isIPv6 } from 'node:net';
-import { repairNamesType } from '../../contracts/dns/activities.ts';
+import { repairEveryMs, repairNamesType } from '../../contracts/dns/activities.ts';
 import type {
   DnsServer, DnsZone, NameStatus, TsigKey, VmNames,
 } from '../../contracts/dns/names.ts';
@@ -15,7 +15,6 @@ import { readRecord, readRecords, writeRecord, type RecordLedger } from '../ledg
 import { isTemporalError } from '../temporal/errors.ts';
 
 export const repairScheduleId = 'novacron-repair-names';
-const repairEveryMs = 60_000;
 
 export function readDnsServer(text: string, option: string): DnsServer {
   const [, bracketed, plain, port = '53'] = /^(?:\[(.+)\]|([^:]+))(?::(\d+))?$/.exec(text) ?? [];

@@ -5,6 +5,7 @@ import type { FailureReport } from '../failures.ts';
 import type { VmName } from '../identity.ts';
 
 export const repairNamesType = 'repairNames';
+export const repairEveryMs = 60_000;
 export const checkNamesType = 'checkNames';
 
 export interface NamedInstance {

@@ -7,12 +7,13 @@ import type { Client } from '@temporalio/client';
 import { msToTs, optionalTsToMs } from '@temporalio/common/lib/time.js';
 import proto from '@temporalio/proto';
 import { grpcErrorOf, grpcStatus } from '../../../client/failure-of-error.ts';
+import { repairNamesType } from '../../../contracts/dns/activities.ts';
 import { CodedError } from '../../../contracts/failures.ts';
 import { endlessTypes } from '../backup/definitions.ts';
 import type { Report } from './members.ts';
 
-/** It runs every minute, and keeps nothing. */
-const sweepType = 'sweepMigrations';
+/** They keep nothing, and their schedules start them again. */
+const sweepTypes = ['sweepMigrations', repairNamesType];
 const reportEveryCount = 500;
 
 export async function requireOneNamespace({ workflowService, options }: Client): Promise<void> {
@@ -28,7 +29,7 @@ export async function requireOneNamespace({ workflowService, options }: Client):
 export async function openWorkflows(client: Client, beforeMs = Infinity): Promise<string[]> {
   const open: string[] = [];
   for await (const run of client.workflow.list({ query: "ExecutionStatus = 'Running'" })) {
-    const isRestarted = run.type === sweepType || endlessTypes.includes(run.type);
+    const isRestarted = sweepTypes.includes(run.type) || endlessTypes.includes(run.type);
     if (!isRestarted && run.startTime.getTime() < beforeMs) open.push(run.workflowId);
   }
   return open;
@@ -46,7 +47,8 @@ export function historyText(history: object): string {
 /** Writes each history that the folder lacks. Payloads stay encrypted. */
 export async function saveHistories(client: Client, dir: string, report: Report): Promise<void> {
   await mkdir(dir, { recursive: true, mode: 0o700 });
-  const query = `ExecutionStatus != 'Running' AND WorkflowType != '${sweepType}'`;
+  const query = `ExecutionStatus != 'Running'${
+    sweepTypes.map((type) => ` AND WorkflowType != '${type}'`).join('')}`;
   let count = 0;
   for await (const { workflowId, runId } of client.workflow.list({ query })) {
     const path = join(dir, `${workflowId.replace(/[^\w-]/g, '_').slice(0, 150)}.${runId}.json`);
