@@ -16,7 +16,7 @@ import { readLogsDirectly } from '../host-status/direct-reads.ts';
 import { field, required, withDefault } from '../input/field.ts';
 import * as kinds from '../input/kinds.ts';
 import { completedStep, endOfStep } from '../lifecycle.ts';
-import { readRequestId, readSiteName } from '../parse.ts';
+import { listOf, readRequestId, readSiteName } from '../parse.ts';
 import { lifecycleWorkflow } from '../temporal/lifecycle.ts';
 import { readEntry, vmOf, type Vm } from '../vms.ts';
 
@@ -95,7 +95,8 @@ export const editVm = longOperation({
     changes: required(field(json.anyObject.describe('Such as `{"memory": "4G"}`'),
       (value: SpecChanges) => checkInput({ schema: specChanges, value, source: 'the changes' }))),
     restart: withDefault(kinds.toggle('restart a running VM if the change needs it'), false),
-    discardDisks: kinds.names(String, 'disks', 'confirm that these removed disks are deleted'),
+    discardDisks: kinds.checked(json.names,
+      { argument: 'disks', help: 'confirm that these removed disks are deleted', parse: listOf }),
     grace, request,
   },
   workflow: lifecycleWorkflow('edit'), result,
