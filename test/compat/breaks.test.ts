@@ -73,6 +73,12 @@ describe('the API', () => {
     expect(breaksAfter(edit)).toEqual([expect.stringContaining(what)]);
   });
 
+  it.each([[19, 1], [36, 0]])('a pattern for 20 characters that now allows %i has %i breaks', (length, count) => {
+    expect(breaksAfter((api) => {
+      api.schemas = JSON.parse(JSON.stringify(api.schemas).replace('.+-]{1,20}', `.+-]{1,${length}}`)) as Api['schemas'];
+    })).toHaveLength(count);
+  });
+
   it('may accept more and return more', () => {
     expect(breaksAfter((api) => {
       input(api)['added'] = { type: 'string' };

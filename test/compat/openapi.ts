@@ -84,11 +84,17 @@ function typeOf(schema: Schema): string {
     variantsOf(schema).length > 0 && 'union', schema.nullable && 'or null'].filter(Boolean).join(' ');
 }
 
+/** Whether a pattern such as `^[a-z]{1,20}$` differs only by a greater length. */
+function allowsLonger(old: unknown, now: unknown): boolean {
+  const [before, after] = [old, now].map((pattern) => /^(\^\[[^\]]+\]\{\d+),(\d+)\}\$$/.exec(String(pattern)));
+  return before?.[1] === after?.[1] && Number(after?.[2]) > Number(before?.[2]);
+}
+
 function* narrowings(old: Schema, now: Schema, path: string): Generator<string> {
   const keywords: (keyof Schema)[] = [
     ...lowerLimits.filter((key) => (now[key] ?? -Infinity) > (old[key] ?? -Infinity)),
     ...upperLimits.filter((key) => (now[key] ?? Infinity) < (old[key] ?? Infinity)),
-    ...restrictions.filter((key) => now[key] !== undefined),
+    ...restrictions.filter((key) => now[key] !== undefined && !allowsLonger(old[key], now[key])),
   ];
   if (old.default !== undefined) keywords.push('default');
   if (old.enum === undefined) keywords.push('enum');
