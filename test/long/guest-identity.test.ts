@@ -1,7 +1,7 @@
 /** What tells a guest which machine it is, and that it was taken back in time. */
 import { readFileSync } from 'node:fs';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { vmName } from '../../contracts/identity.ts';
+import { vmName, type MigrationId } from '../../contracts/identity.ts';
 import { imageDirectory } from '../../lab/compose.ts';
 import { readIdentity } from '../../runners/hypervisor/vm-directory.ts';
 import { buildDeviceGuest, inGuest } from '../support/device-guest.ts';
@@ -56,7 +56,7 @@ describeWith("a guest's identity", missingForLab(), () => {
     await expectNew('dc', 'recover', plan, '--yes');
   }, 2 * stageMsMax);
 
-  it('Linux sees the device, the SMBIOS strings and the names of its disks, also after a migration', async () => {
+  it('Linux sees the device, the SMBIOS strings and the names of its disks, also after post-copy', async () => {
     const boot = await buildDeviceGuest(imageDirectory(lab.stage.lab));
     await lab.client.vms.create({
       name: 'linux', memory: '192M', generationId: true, smbios: { serial: 'A,1', product: 'Box' },
@@ -72,7 +72,11 @@ describeWith("a guest's identity", missingForLab(), () => {
     for (const part of ['QEMUVGID', 'Box\nA,1', 'drive-scsi0', 'VBOX HARDDISK', first, 'ACME', 'naa.5000c500a1b2c3d5']) {
       expect.soft(seen).toContain(part);
     }
-    await lab.client.migrate('linux', { to: 'h2', downtimeBudget: '2s' });
+    // QEMU writes the ID as it loads the devices, into a page that may not have arrived.
+    const migration = await lab.client.migrations.start('linux', { to: 'h2', postCopy: 'when-needed', bandwidth: '4MB/s' });
+    await lab.stage.untilSent(migration.id as MigrationId);
+    await migration.postCopy();
+    expect(await migration.wait()).toMatchObject({ kind: 'completed', stats: { mode: 'post-copy' } });
     expect([await survey(), await idOf('linux')]).toEqual([seen, id]);
   }, 2 * stageMsMax);
 });
