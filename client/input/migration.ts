@@ -82,7 +82,8 @@ export const cloudMoveFields = {
 };
 
 export function guestModeOf(
-  { prepareGuest, trustGuest }: Values<typeof cloudMoveFields>, name: OptionName,
+  { prepareGuest, trustGuest }: Partial<Record<'prepareGuest' | 'trustGuest', boolean | undefined>>,
+  name: OptionName,
 ): CloudMoveOptions['guest'] | undefined {
   if (prepareGuest && trustGuest) {
     throw new CodedError('input/invalid', `give ${name('prepareGuest')} or ${name('trustGuest')}`);
