@@ -51,10 +51,10 @@ it.each(['2027-01-05T14:30Z', '2027-01-05T15:30+01:00', '2027-01-05T14:30:00.000
     expect((await pointsOf(point)).map(Date.parse)).toEqual(Array(4).fill(Date.UTC(2027, 0, 5, 14, 30)));
   });
 
-it('takes an age everywhere, and a time without a zone nowhere', async () => {
+it('takes an age everywhere, and a time without a zone only in the CLI', async () => {
   const days = (await pointsOf('48h ago')).map((point) => Math.round((Date.now() - Date.parse(point)) / 86_400_000));
   expect(days).toEqual([2, 2, 2, 2]);
-  expect(await pointsOf('2027-01-05T14:30')).toEqual([]);
+  expect(await pointsOf('2027-01-05T14:30')).toEqual(Array(2).fill(new Date(2027, 0, 5, 14, 30).toISOString()));
 });
 
 it.each(['snapshot:before', 'e1/7'])('takes %s everywhere', async (point) => {
