@@ -42,7 +42,9 @@ async function mountGuest(fish: Guestfish, point: Point): Promise<void> {
   }
   const gap = systemPlaces.find((place) => tree.gaps.has(place));
   if (gap !== undefined) throw new CommandError(`${gap}: ${tree.gaps.get(gap)}`);
-  for (const place of (await fish.pairs('mountpoints')).values()) {
+  // Not as pairs, because Btrfs has several mount points on one device.
+  for (const line of await fish.lines('mountpoints')) {
+    const place = line.replace(/^.*?: /, '');
     if (![...systemPlaces, ...otherPlaces].includes(place)) continue;
     await fish.call('remount', place, 'rw:true');
   }
