@@ -76,7 +76,7 @@ describeWith("a guest's identity", missingForLab(), () => {
     const migration = await lab.client.migrations.start('linux', { to: 'h2', postCopy: 'when-needed', bandwidth: '4MB/s' });
     await lab.stage.untilSent(migration.id as MigrationId);
     await migration.postCopy();
-    expect(await migration.wait()).toMatchObject({ kind: 'completed', stats: { mode: 'post-copy' } });
+    expect(await migration.wait()).toMatchObject({ kind: 'completed', figures: { mode: 'post-copy' } });
     expect([await survey(), await idOf('linux')]).toEqual([seen, id]);
   }, 2 * stageMsMax);
 });
