@@ -131,12 +131,15 @@ async function bootIsolated(suite: Suite, disks: DiskPoint[], content: Patch[][]
   await step('revoke the launch', async () => {
     await twice(() => cloud.revoke(prepared));
     deepStrictEqual(await cloud.describe(id), null);
-    const started = await cloud.launch(prepared).catch((error: unknown) => {
-      // An outage or a full account would have refused any launch.
-      if (isCloudError(error, 'rejected', 'not-found', 'denied')) return null;
-      throw error;
-    });
-    ok(started === null, 'a revoked launch started a VM');
+    // Under the old key, an adapter may find the ended VM and never ask the provider.
+    for (const request of [prepared, { ...prepared, key: key('late') }]) {
+      const started = await cloud.launch(request).catch((error: unknown) => {
+        // An outage or a full account would have refused any launch.
+        if (isCloudError(error, 'rejected', 'not-found', 'denied')) return null;
+        throw error;
+      });
+      ok(started === null, 'a revoked launch started a VM');
+    }
   }, 'revoke');
 }
 

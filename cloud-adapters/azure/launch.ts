@@ -63,19 +63,24 @@ VirtualMachine {
   };
 }
 
-export async function launch(azure: Azure, prepared: PreparedVm): Promise<CloudVm> {
+/** The bare request, without the checks of `launch`. */
+export function putVm(azure: Azure, prepared: PreparedVm, condition?: { ifNoneMatch?: string }) {
   const { config, compute, group } = azure;
   const name = nameOf(config.owner, prepared.key, 'vm');
   const vm = definitionOf(azure, name, prepared);
+  return tryOperation(azure, 'virtualMachines.createOrUpdate', (options) =>
+    compute.virtualMachines.createOrUpdate(group, name, vm, { ...options, ...condition }));
+}
+
+export async function launch(azure: Azure, prepared: PreparedVm): Promise<CloudVm> {
+  const name = nameOf(azure.config.owner, prepared.key, 'vm');
   await outlast(azure, async () => {
     const state = (await ifFound(getVm(azure, name)))?.provisioningState;
     // A VM that found no capacity still exists, and only another PUT makes Azure try again.
     if (state !== undefined && state !== 'Failed') return await awaitRunning(azure, name);
     await requireBlock(azure, prepared);
     const condition = state === 'Failed' ? {} : { ifNoneMatch: '*' };
-    const ended = await ignoring(tryOperation(azure, 'virtualMachines.createOrUpdate', (options) =>
-      compute.virtualMachines.createOrUpdate(group, name, vm, { ...options, ...condition })),
-    'PreconditionFailed');
+    const ended = await ignoring(putVm(azure, prepared, condition), 'PreconditionFailed');
     return isCloudError(ended) ? ended : await awaitRunning(azure, name);
   });
   return present(await describe(azure, name), `VM ${name}`);

@@ -65,7 +65,7 @@ export async function outlast<T extends object | true>(
 
 type Submit = (options: CallOptions) => { submitted(): Promise<void> };
 
-interface Finished {
+export interface Finished {
   readonly resultUrl: string | undefined;
 }
 

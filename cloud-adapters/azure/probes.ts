@@ -7,6 +7,7 @@ import { ignoring } from '../session.ts';
 import type { Azure } from './account.ts';
 import { entriesOf, isOldVersion, parsePoint } from './blobs.ts';
 import { retag } from './claims.ts';
+import { putVm } from './launch.ts';
 import { located, tryOperation } from './operations.ts';
 import { followDisks } from './policy.ts';
 import { missingRights } from './rights.ts';
@@ -54,6 +55,18 @@ const deleteHeldNic: Experiment = async (azure, { prepared: { parts } }) =>
   refusal(isCloudError(await tryOperation(azure, 'networkInterfaces.delete', (options) =>
     azure.network.networkInterfaces.delete(...located(parts['nic']), options))));
 
+/** `launch` would miss the NIC by itself, but a delayed request has passed that check. */
+const launchWithoutNic: Experiment = async (azure, { cloud, key, prepared }) => {
+  const late =
+    await cloud.prepare({ ...prepared, key: key('late'), disks: prepared.disks.slice(0, 1) });
+  await cloud.revoke(late);
+  const ended = await putVm(azure, late).catch((error: unknown) => error);
+  if (!(ended instanceof Error)) return refusal(false);
+  // A refusal for another reason, such as a quota, settles nothing.
+  if (!ended.message.includes(located(late.parts['nic'])[1])) throw ended;
+  return refusal(true);
+};
+
 /** The suite has followed such operations by now. */
 const reportDiskRight: Experiment = async (azure) => {
   const lacksIt = (await missingRights(azure, azure.groupId, [followDisks])).length > 0;
@@ -75,6 +88,8 @@ export const probes = (azure: Azure): CloudProbe[] => [
     assumption: 'Of two changes of a VM\'s tags under one ETag, the second fails.' },
   { id: 'held-nic', settledBy: (scene) => deleteHeldNic(azure, scene),
     assumption: 'A NIC cannot be deleted while a VM has it.' },
+  { id: 'deleted-nic', settledBy: (scene) => launchWithoutNic(azure, scene),
+    assumption: 'No VM can be created with a deleted NIC.' },
   { id: 'disk-operations', settledBy: (scene) => reportDiskRight(azure, scene),
     assumption: 'The identity can follow the operations of disks and snapshots.' },
 ];
