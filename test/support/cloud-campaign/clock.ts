@@ -4,6 +4,7 @@ let skippedMs = 0;
 
 export const clock = {
   now: (): number => realNow() + skippedMs,
+  pauseMsMin: 0,
   onSkip: (_byMs: number): void => undefined,
 };
 
@@ -12,7 +13,7 @@ const hasChildProcess = (): boolean => process.getActiveResourcesInfo().includes
 const childWaitMsMax = 2_000;
 
 async function skip<T>(ms = 0, value?: T, { signal }: { signal?: AbortSignal } = {}): Promise<T> {
-  const [untilMs, giveUpMs] = [clock.now() + ms, realNow() + childWaitMsMax];
+  const [untilMs, giveUpMs] = [clock.now() + Math.max(ms, clock.pauseMsMin), realNow() + childWaitMsMax];
   await new Promise(setImmediate);
   // A test cloud copies disks in real time, which must not use up an adapter's deadline.
   while (hasChildProcess() && realNow() < giveUpMs) {

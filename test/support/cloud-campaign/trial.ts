@@ -38,7 +38,12 @@ const requestCountMax = 10_000;
 const attemptCountMax = 300;
 /** Just below the adapters' default `listingLagMs`. */
 const lagging = { lagMs: 8_000, pageSize: 2 };
+/** Shorter pauses would only repeat the same question and get the same answer. */
+const [promptPauseMsMin, laggingPauseMsMin] = [5_000, 1_000];
 const cleanUpSteps = /^(revokeInstance|sweepRun|listResources)$/;
+/** They only read the account's settings, which are the same in every run. */
+const surveySteps = /^(surveyCloud|checkAccount)$/;
+const surveys = new Map<string, unknown>();
 const never = (): Promise<never> => new Promise(() => undefined);
 
 const isRead = (operation: string, { method, url, body }: WireRequest): boolean =>
@@ -92,20 +97,21 @@ export class Trial {
 
   async #play(): Promise<void> {
     const [stage, scenario] = [this.#stage, this.#scenario];
+    clock.pauseMsMin = promptPauseMsMin;
     await scenario.setUp?.(stage);
-    if (this.#disturbance?.answer.lists === 'lagging') Object.assign(stage.cloud.faults, lagging);
-    const sourceRun = stage.site.entry?.cloud?.run ?? null;
+    if (this.#disturbance?.answer.lists === 'lagging') {
+      Object.assign(stage.cloud.faults, lagging);
+      clock.pauseMsMin = laggingPauseMsMin;
+    }
     this.#phase = 'lead-in';
     let surprise = await scenario.run(stage);
     this.#phase = 'calm';
     stage.cloud.faults.lagMs = 0;
     if (this.#failedStep !== null) surprise = scenario.isRepeated ? await scenario.run(stage) : null;
-    // Only a clean-up that has failed may leave work for the operator.
-    if (this.#failedStep === 'sweepRun') {
-      surprise ??= await stage.sweep();
-      // A sweep deletes a former production VM only if its run is named.
-      if (sourceRun !== null) surprise ??= await stage.sweep(sourceRun);
-    }
+    // Only a clean-up that has failed may leave work for the operator. A source's begins with its mark.
+    const isSourceKept = this.#failedStep === 'confirmClaim'
+      && [...stage.site.runs.values()].some(({ isSuperseded }) => isSuperseded);
+    if (this.#failedStep === 'sweepRun' || isSourceKept) surprise ??= await stage.sweep();
     if (surprise !== null) this.#breach(`wrong outcome: ${JSON.stringify(surprise)}`);
     if (stage.site.entry !== null && stage.runningCount === 0 && this.#failedStep !== 'startInstance') {
       this.#breach('the VM runs nowhere');
@@ -149,11 +155,19 @@ export class Trial {
     return answer;
   }
 
+  /** Whether this step's requests are still to be listed or disturbed. After a failure they are all sent. */
+  #needsRequests(): boolean {
+    if (this.#phase !== 'disturbed') return this.#phase === 'calm';
+    return this.#disturbance === null
+      || [...this.#disturbance.untried].some((id) => id.startsWith(`${this.#step.label}:`));
+  }
+
   schedule(name: string, input: unknown): () => Promise<unknown> {
     if (this.#end.signal.aborted) return never;
     if (this.#phase === 'lead-in' && name === (this.#scenario.from ?? name)) this.#phase = 'disturbed';
     if (this.#phase !== 'set-up') this.#scheduled.push(name);
     this.#step = { label: `${name} ${this.#scheduled.filter((one) => one === name).length}`, lastChange: 'start' };
+    this.#attempt = { startedAtMs: clock.now(), hits: [] };
     const info = { heartbeatDetails: undefined as unknown };
     const context = {
       info, cancellationSignal: this.#end.signal, cancelled: never(),
@@ -161,6 +175,13 @@ export class Trial {
     } as unknown as Context;
     const activity = this.#stage.activities[name];
     if (activity === undefined) this.#breach(`the campaign's site lacks the activity ${name}`);
+    if (surveySteps.test(name) && !this.#needsRequests()) {
+      const question = JSON.stringify([name, input]);
+      return async () => {
+        if (!surveys.has(question)) surveys.set(question, await asyncLocalStorage.run(context, activity!, input));
+        return surveys.get(question);
+      };
+    }
     return async () => {
       if (this.#phase !== 'set-up' && cleanUpSteps.test(name)) await this.#stage.backUp();
       for (;;) {

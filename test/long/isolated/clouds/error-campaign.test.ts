@@ -2,6 +2,7 @@
  * Gives every wrong answer at every call of the cloud workflows; see docs/testing/clouds.md.
  * NOVACRON_CAMPAIGN is a regular expression that narrows it by `PROVIDER/SCENARIO/ANSWER`.
  */
+import { setFlagsFromString } from 'node:v8';
 import { afterAll, describe, expect, it, vi } from 'vitest';
 import { cloudProviders } from '../../../../contracts/cloud/config.ts';
 import type { CloudProvider } from '../../../../contracts/cloud/config.ts';
@@ -24,6 +25,9 @@ vi.mock('../../../../lab/cloud/disk-files.ts', async (original) =>
   (await import('../../../support/cloud-campaign/small-disks.ts')).smallDisks(await original()));
 performance.now = clock.now;
 cacheGcpModels();
+// Otherwise every few blocks of a disk cause a full collection of the SDKs' large heap.
+setFlagsFromString('--external-memory-accounted-in-global-limit');
+setFlagsFromString('--heap-growing-percent=300');
 
 const wanted = new RegExp(process.env['NOVACRON_CAMPAIGN'] ?? '');
 const scenarioMsMax = 3_600_000;
