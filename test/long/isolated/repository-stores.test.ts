@@ -62,7 +62,7 @@ describe.each([['S3', startS3Store], ['Azure Blob', startAzureStore]])('on %s', 
 
   it('every point of a random history restores byte for byte (seed 2)', async () => {
     const repository = new Repository(store.access);
-    expect(await repository.check({ create: true })).toEqual({ created: true });
+    expect(await repository.check({ create: true })).toEqual({ created: true, format: 2 });
     const { verified } = await runRandomHistory(repository, { seed: 2, stepCount: 80 });
     expect(verified).toBeGreaterThan(2);
   });
