@@ -198,6 +198,7 @@ export interface GuestActivities {
 
 /** A move's captures have a run of their own, which is swept without touching its target. */
 export const captureRunOf = (run: string): string => `${run}-source`;
+export const isCaptureRun = (run: string): boolean => run.endsWith(captureRunOf(''));
 /** Holds the run's prepared copy, beside the point that it was made from. */
 export const preparedBranch = (run: string): string => `${run}-guest`;
 /** A drill, a standby or a verification runs under this workflow id, and so keeps its run. */

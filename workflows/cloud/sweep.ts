@@ -1,5 +1,6 @@
 /** `cloud sweep`: deletes the runs that this cluster has recorded and nothing uses any more. */
 import { isCancellation, patched } from '@temporalio/workflow';
+import { isCaptureRun } from '../../contracts/cloud/activities.ts';
 import { uploadKinds } from '../../contracts/cloud/adapter.ts';
 import type { CloudResource, PreparedVm } from '../../contracts/cloud/adapter.ts';
 import type { CloudResults, OperationOf, SweptRun } from '../../contracts/cloud/operations.ts';
@@ -25,7 +26,8 @@ interface Found extends Omit<SweptRun, 'keptFor'> {
 /** A released VM, or one that a restored ledger has forgotten, may be in production. */
 function productionVms({ run, resources, record }: Found): CloudResource[] {
   const hasOnlyCopies = /^(drill|verify)-/.test(run) || record?.abandonedLaunch !== undefined;
-  return hasOnlyCopies ? [] : resources.filter(({ kind }) => kind === 'vm');
+  const hasOnlyExporters = record !== undefined && isCaptureRun(run);
+  return hasOnlyCopies || hasOnlyExporters ? [] : resources.filter(({ kind }) => kind === 'vm');
 }
 
 /** Read in this order, a run that starts or settles meanwhile is never taken for unused. */
