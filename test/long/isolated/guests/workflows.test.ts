@@ -129,6 +129,11 @@ describe('a plan', () => {
     expect(await recover('trust')).toMatchObject({ state: 'healthy' });
   });
 
+  it('recovers a guest that lacks only the serial console', async () => {
+    stage.activities['inspectCopy'] = async () => ({ ...ready, hasSerialConsole: false });
+    expect(await recover()).toMatchObject({ state: 'healthy' });
+  });
+
   it('recovers a prepared copy', async () => {
     expect(await recover('prepare')).toMatchObject({ state: 'healthy' });
     expect(bootedDisk()).toBe('point 99');
