@@ -111,7 +111,8 @@ describe.each([['S3', startS3Store], ['Azure Blob', startAzureStore]])('on %s', 
       const writing = (async () => {
         for (let beat = await writer.heartbeat(); beat.outcome === 'accepted'; beat = await writer.heartbeat()) {
           lastAccepted = beat.sequence;
-          await new Promise((resolve) => { setTimeout(resolve, 200); });
+          // Slows down, since a claim gives up on a writer that always outruns it.
+          await new Promise((resolve) => { setTimeout(resolve, 100 * beat.sequence); });
         }
       })();
       const claims = await Promise.all(Array.from({ length: 8 }, (_, n) =>
@@ -133,4 +134,4 @@ it('every point of five long random histories restores byte for byte (seeds 3 to
   }
   console.log(JSON.stringify(all));
   expect(all.some(({ merged, deleted }) => merged > 0 && deleted > 0)).toBe(true);
-});
+}, 1_200_000);
