@@ -7,6 +7,7 @@ import { hasBody, parametersOf } from '../contracts/api/operation.ts';
 import type {
   Frozen, KindOf, OperationHead, ParameterOf, ResourceKind, Route,
 } from '../contracts/api/operation.ts';
+import type { OperationView } from '../contracts/api/resources.ts';
 import { apiOf } from './api/api-of.ts';
 import type { ClientContext } from './context.ts';
 import { codedOf, rethrowCoded } from './failure-of-error.ts';
@@ -35,13 +36,14 @@ export type Answer =
     }
   | { readonly kind: 'run'; readonly workflowType: string };
 
-export interface Definition<Input = never, Result = unknown> extends Head<Route> {
+export interface Definition<Input = never, Result = unknown, Sent = unknown> extends Head<Route> {
   readonly resource: ResourceKind;
   readonly fields: Fields;
   readonly changes: boolean;
   /** `api` if the API server keeps the state, so that the client must call it. */
   readonly runsIn: 'client' | 'api';
-  readonly answer: Answer;
+  /** `sent` is never set. It gives the web page the type of the answer. */
+  readonly answer: Answer & { readonly sent?: Sent };
   readonly present?: (result: never, context: ClientContext) => unknown;
   /** The schema of a result that the API passes on whole. */
   readonly result?: z.ZodType;
@@ -51,6 +53,12 @@ export interface Definition<Input = never, Result = unknown> extends Head<Route>
 
 export type InputOf<One extends Definition> = Parameters<One['run']>[1];
 export type ResultOf<One extends Definition> = Awaited<ReturnType<One['run']>>;
+export type AnswerOf<One extends Definition> = Exclude<One['answer']['sent'], undefined>;
+
+/** The API drops the fields that its schema does not list, unless it lists none. */
+type Listed<Value, Names> = [Names] extends [never] ? Value
+  : { [Key in keyof Value as Key & Names]: Value[Key] };
+type ItemOf<List> = List extends readonly (infer One)[] ? One : unknown;
 
 /** Such as `vm stop` for `vm stop <vm>`. */
 export const commandPathOf = (command: string): string => command.replace(/ [<[].*/, '');
@@ -73,7 +81,7 @@ type Accepting<Schema extends z.ZodType, Value> = Schema & NoInfer<
 function define<Input, Result>(
   { input, ...head }: Head<Route> & Pick<Definition, 'resource'> & { readonly input?: Fields },
   answer: Answer, perform: (context: ClientContext, values: never) => Result | Promise<Result>,
-): Definition<Input, Result> {
+): Definition<Input, Result, never> {
   const inPath = parametersOf(head.route);
   const fields: Fields = {
     ...Object.fromEntries(Object.entries(pathFields).filter(([key]) => inPath.includes(key))),
@@ -101,7 +109,7 @@ export const operation = <
   readonly present?: (result: Result, context: ClientContext) => Shown | Promise<Shown>;
   readonly output: Accepting<Output, Shown>;
   readonly result?: Accepting<Whole, Shown>;
-}): Definition<Taken<R, Shape>, Result> =>
+}): Definition<Taken<R, Shape>, Result, Listed<Shown, keyof z.output<Output>>> =>
   define(parts, { kind: 'value', output: parts.output }, parts.perform);
 
 interface Listing<Item extends z.ZodType> {
@@ -119,8 +127,8 @@ export const listOperation = <
 >(parts: Scoped<R, Shape> & Listing<Item> & {
   readonly perform: Step<R, Shape, Result>;
   readonly present?: (result: Result, context: ClientContext) => Shown | Promise<Shown>;
-  readonly item: Accepting<Item, Shown extends readonly (infer One)[] ? One : unknown>;
-}): Definition<Taken<R, Shape>, Result> =>
+  readonly item: Accepting<Item, ItemOf<Shown>>;
+}): Definition<Taken<R, Shape>, Result, readonly Listed<ItemOf<Shown>, keyof z.output<Item>>[]> =>
   define(parts, listAnswer<Item>(parts.item, parts), parts.perform);
 
 /** Starts a workflow for a client, which may act for a caller of the API. */
@@ -138,7 +146,7 @@ export const startRunFor = async <Input extends object, Outcome, Progress>(
 ): Promise<Run<Outcome, Progress>> =>
   runOf(context, workflow, await startFor(context, workflow, input));
 
-export interface Long<Input, Prepared, Handle> extends Definition<Input, Handle> {
+export interface Long<Input, Prepared, Handle> extends Definition<Input, Handle, OperationView> {
   /** Reads the input without starting anything. */
   readonly workflowInput: (context: ClientContext, input: Input) => Promise<Prepared>;
 }
@@ -185,7 +193,7 @@ async function sendToApi(
   return answer.kind === 'list' ? api.list(path, query) : api.call(`${method} ${path}?${query}`);
 }
 
-export interface Served<Input, Read, Result> extends Definition<Input, Result> {
+export interface Served<Input, Read, Result> extends Definition<Input, Result, Result> {
   readonly read: (context: ClientContext, input: Input) => Read;
 }
 

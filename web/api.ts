@@ -48,23 +48,32 @@ export const change = <T = Operation>(method: string, path: string, body?: objec
 
 export const post = (path: string, body = {}): Promise<Operation> => change('POST', path, body);
 
-/** Starts a long operation and waits for its end. Throws its failure. */
-export async function complete(path: string, body = {}, method = 'POST'): Promise<void> {
-  let operation = await change(method, path, body);
+export const complete = async (path: string, body = {}, method = 'POST'): Promise<Operation> =>
+  follow(await change(method, path, body));
+
+/** Waits for the end of a long operation. Throws its failure. */
+export async function follow(
+  started: Operation, onProgress?: (operation: Operation) => void,
+): Promise<Operation> {
+  let operation = started;
   while (operation.state === 'running') {
+    onProgress?.(operation);
     await new Promise((resolve) => setTimeout(resolve, 700));
     operation = await request('GET', `operations/${operation.id}`);
   }
   events.dispatchEvent(new Event('changed'));
   if (operation.failure) throw new ApiError(operation.failure);
   if (operation.state === 'cancelled') throw new Error('The operation was cancelled');
+  return operation;
 }
 
 /** A list comes whole, unless its path has a `limit`. */
-async function read(path: string): Promise<unknown> {
+async function read(path: string, body?: object): Promise<unknown> {
+  if (body !== undefined) return request('POST', path, body);
   type Page = { items?: unknown[]; nextCursor?: string | null };
   const first = await request<Page>('GET', path);
-  if (first.items === undefined || path.includes('limit=')) return first.items ?? first;
+  if (first.items === undefined || first.nextCursor === undefined) return first;
+  if (path.includes('limit=')) return first.items;
   for (let page = first; page.nextCursor;) {
     page = await request('GET', `${path}${path.includes('?') ? '&' : '?'}limit=1000&cursor=${
       page.nextCursor}`);
@@ -81,9 +90,10 @@ export interface Resource<T> {
 
 /** Polls while the tab is visible, and after each change. A null path reads nothing. */
 export function useResource<T>(
-  path: string | null, everyMs: number | ((data: T | undefined) => number) = 3_000,
+  path: string | null, everyMs: number | ((data: T | undefined) => number) = 3_000, body?: object,
 ): Resource<T> {
-  const [state, setState] = useState<{ path?: string; failure?: Failure }>({});
+  const key = JSON.stringify([path, body]);
+  const [state, setState] = useState<{ key?: string; failure?: Failure }>({});
   useEffect(() => {
     if (path === null) return undefined;
     let [timer, turn] = [0, 0];
@@ -91,12 +101,12 @@ export function useResource<T>(
       clearTimeout(timer);
       if (document.hidden) return;
       const [ownTurn, startedAtMs] = [turn += 1, Date.now()];
-      const result = await inSlot(path, async () => (ownTurn === turn ? read(path) : undefined))
+      const result = await inSlot(path, async () => ownTurn === turn && read(path, body))
         .then((data) => ({ data }), (error: unknown) => ({ failure: failureOf(error) }));
       if (ownTurn !== turn) return;
-      if ('data' in result) latest.set(path, result.data);
-      setState({ path, ...result });
-      const waitMs = typeof everyMs === 'number' ? everyMs : everyMs(latest.get(path) as T);
+      if ('data' in result) latest.set(key, result.data);
+      setState({ key, ...result });
+      const waitMs = typeof everyMs === 'number' ? everyMs : everyMs(latest.get(key) as T);
       // A large or overloaded cluster is asked less often.
       const restMs = Math.min(30_000, 3 * (Date.now() - startedAtMs));
       timer = window.setTimeout(wake, Math.max(waitMs, restMs));
@@ -111,10 +121,10 @@ export function useResource<T>(
       clearTimeout(timer);
       left.abort();
     };
-  }, [path]);
+  }, [key]);
   return {
-    data: latest.get(path ?? '') as T | undefined,
-    failure: state.path === path ? state.failure : undefined,
+    data: latest.get(key) as T | undefined,
+    failure: state.key === key ? state.failure : undefined,
   };
 }
 

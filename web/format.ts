@@ -10,6 +10,9 @@ export const timeText = (ms: number): string =>
 export const countText = (count: number, noun: string): string =>
   `${count.toLocaleString()} ${noun}${count === 1 ? '' : 's'}`;
 
+export const sentenceText = (text: string): string =>
+  text.replace(/^./, (first) => first.toUpperCase());
+
 /** `copy-memory` and `lastPassMs` become "Copy memory" and "Last pass". */
-export const labelText = (name: string): string => name.replace(/Ms$/, '')
-  .replaceAll(/-|(?=[A-Z])/g, ' ').toLowerCase().replace(/^./, (first) => first.toUpperCase());
+export const labelText = (name: string): string =>
+  sentenceText(name.replace(/Ms$/, '').replaceAll(/-|(?=[A-Z])/g, ' ').toLowerCase());

@@ -25,3 +25,9 @@ export type RolloutRow = Of<typeof api.rolloutRow>;
 export type Rollout = Of<typeof api.rollout, Pick<RolloutStatus, 'waves' | 'hosts'>>;
 export type Operation = api.OperationView;
 export type Failure = Of<typeof api.failure>;
+
+/** The routes that the page uses and that have no definition in client/operations. */
+export interface HttpOperations {
+  getOperation: { input: { operation: string }; answer: Operation };
+  openConsole: { input: { vm: string }; answer: { ticket: string } };
+}

@@ -3,6 +3,10 @@
 /** The Cedar action group. `self` needs only an identity, and `public` not even that. */
 export type Access = 'public' | 'self' | 'read' | 'operate' | 'administer';
 
+export const rolesOfAccess = {
+  read: ['viewer', 'operator', 'admin'], operate: ['operator', 'admin'], administer: ['admin'],
+};
+
 export type Method = 'GET' | 'POST' | 'PUT' | 'PATCH' | 'DELETE';
 export type Route = `${Method} /${string}`;
 

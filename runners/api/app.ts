@@ -26,6 +26,7 @@ import { refuseCrossSite } from './browser-origin.ts';
 import { withWhyNoRole } from './identity/claims.ts';
 import { openApiDocument } from './openapi.ts';
 import type { Call, Operation, Trail } from './operation.ts';
+import { catalogOf } from './operations/catalog.ts';
 import { problemResponse } from './problem.ts';
 import { rawInput } from './request-input.ts';
 import { resolve, subjectOfRun, type Fields } from './resource.ts';
@@ -156,6 +157,8 @@ export function createApp(services: Services, table: readonly Operation[]): Hono
   });
   let document: object | undefined;
   app.get('/openapi.json', (http) => http.json(document ??= openApiDocument(table)));
+  let catalog: object | undefined;
+  app.get('/catalog.json', (http) => http.json(catalog ??= catalogOf(table)));
   if (existsSync(webRoot)) app.get('*', serveStatic({ root: webRoot }));
   app.notFound(({ req }) => problemResponse(failureReport(
     'api/unknown', `no route ${req.method} ${req.path.slice(0, 200)}; see /openapi.json`)));

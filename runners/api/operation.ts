@@ -3,6 +3,7 @@ import type { Context } from 'hono';
 import { z } from 'zod';
 import type { ClientContext } from '../../client/context.ts';
 import type { Answer } from '../../client/definition.ts';
+import type { Fields } from '../../client/input/field.ts';
 import type { Principal } from '../../contracts/api/access.ts';
 import { auditedChanges, type NewRecord } from '../../contracts/api/audit.ts';
 import { hasBody, parametersOf } from '../../contracts/api/operation.ts';
@@ -69,6 +70,8 @@ export interface Operation extends Omit<Head<Route, never>, 'input'> {
   readonly path: string;
   readonly parameters: z.ZodObject;
   readonly input: z.ZodObject;
+  /** Those of its definition, if it has one. */
+  readonly fields?: Fields;
   readonly hasBody: boolean;
   /** A schema, or the media type of a `Response` that `run` builds itself. */
   readonly output: z.ZodType | string;

@@ -1,4 +1,4 @@
-/** Alertmanager's webhook. test/long/isolated/web.test.ts has the real sender and a drain. */
+/** Alertmanager's webhook. The long test console/moves has the real sender and a drain. */
 import { expect, it, onTestFinished } from 'vitest';
 import { localApi } from './local-api.ts';
 

@@ -5,7 +5,7 @@ import { AcceptLoss, Action, Field, FormAction, withAcceptLoss } from '../parts/
 import { Meter } from '../parts/charts.tsx';
 import { HostProblems } from '../parts/host-problems.tsx';
 import {
-  Badge, Card, Facts, Heading, Loaded, Problem, Table, TemporalLink, VmLink,
+  Badge, Card, Facts, Heading, Loaded, Problem, Table, Tabs, TemporalLink, VmLink,
 } from '../parts/layout.tsx';
 import type { Evacuation, Host, Vm } from '../resources.ts';
 import { VmTable } from './vms.tsx';
@@ -51,7 +51,8 @@ function EvacuationCard({ path }: { path: string }) {
   );
 }
 
-export function HostPage({ id }: { id: string }) {
+export function HostPage({ id: place }: { id: string }) {
+  const [id = '', tab = ''] = place.split('/');
   const path = url`hosts/${id}`;
   const [host, vms] = [useResource<Host>(path, slowMs), useResource<Vm[]>(url`vms?host=${id}`)];
   const { operates } = useRights();
@@ -87,9 +88,9 @@ export function HostPage({ id }: { id: string }) {
               }} />
             </Card>
             <EvacuationCard path={`${path}/evacuation`} />
-            <Card title="VMs">
-              <Loaded from={vms}>{(all) => <VmTable vms={all} empty="No VM is here." />}</Loaded>
-            </Card>
+            <Tabs base={url`#/hosts/${id}`} chosen={tab} of={{
+              Guests: <Card><VmTable vms={vms.data ?? []} empty="No VM is here." /></Card>,
+            }} />
           </>
         )}
       </Loaded>

@@ -8,7 +8,10 @@ import {
   AcceptLoss, Action, Field, FormAction, goTo, GraceField, withAcceptLoss,
 } from '../parts/actions.tsx';
 import { HostProblems } from '../parts/host-problems.tsx';
-import { Badge, Card, Facts, Heading, Loaded, Problem, Table, VmLink } from '../parts/layout.tsx';
+import {
+  Badge, Card, Facts, Heading, Loaded, Problem, Table, Tabs, VmLink,
+} from '../parts/layout.tsx';
+import { Project } from '../parts/operation-form.tsx';
 import type { Host, Vm } from '../resources.ts';
 import { MigrationProgress, MigrationTable } from './migrations.tsx';
 import { Hardware } from './vm-hardware.tsx';
@@ -116,13 +119,14 @@ const Why = ({ vm }: { vm: string }) => (
   </Card>
 );
 
-export function VmPage({ id }: { id: string }) {
+export function VmPage({ id: path }: { id: string }) {
+  const [id = '', tab = ''] = path.split('/');
   const vm = useResource<Vm>(url`vms/${id}`);
   const { operates, seesCluster } = useRights(vm.data?.project);
   const hosts = useResource<Host[]>(seesCluster ? 'hosts' : null, slowMs).data ?? [];
   const protection = useProtection(vm.data);
   return (
-    <>
+    <Project.Provider value={vm.data?.project}>
       <Heading title={id} state={vm.data?.state}>
         {operates && vm.data && <VmActions vm={vm.data} />}
       </Heading>
@@ -141,14 +145,18 @@ export function VmPage({ id }: { id: string }) {
               {state === 'migrating' && migration && <MigrationProgress id={migration} />}
             </Card>
             {!/^(running|stopped|migrating|in-cloud)$/.test(state) && <Why vm={id} />}
-            {spec && <Hardware spec={spec} />}
-            {vm.data && <Snapshots vm={vm.data} />}
-            <Card title="Migrations">
-              <MigrationTable path={url`migrations?vm=${id}&limit=20`} />
-            </Card>
+            <Tabs base={url`#/vms/${id}`} chosen={tab} of={{
+              Hardware: spec && <Hardware spec={spec} />,
+              Backups: vm.data && <Snapshots vm={vm.data} />,
+              History: (
+                <Card title="Migrations">
+                  <MigrationTable path={url`migrations?vm=${id}&limit=20`} />
+                </Card>
+              ),
+            }} />
           </>
         )}
       </Loaded>
-    </>
+    </Project.Provider>
   );
 }

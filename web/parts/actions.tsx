@@ -1,4 +1,5 @@
 /** Buttons that change the cluster, with their pending and error states. */
+import type { ComponentChildren } from 'preact';
 import { useEffect, useId, useRef, useState } from 'preact/hooks';
 import { failureOf } from '../api.ts';
 import type { Failure } from '../resources.ts';
@@ -6,6 +7,10 @@ import { Problem, type Parent } from './layout.tsx';
 
 /** The fields of a form that are not empty. */
 export type Fields = Record<string, string>;
+
+export const fieldsOf = (form: HTMLFormElement): Fields => Object.fromEntries(
+  [...new FormData(form)].map(([name, value]) => [name, String(value).trim()])
+    .filter(([, value]) => value !== ''));
 
 export function useSubmit(run: (fields: Fields) => Promise<unknown>) {
   const [{ isBusy = false, failure }, setState] =
@@ -17,13 +22,14 @@ export function useSubmit(run: (fields: Fields) => Promise<unknown>) {
   };
   const onSubmit = (event: SubmitEvent): void => {
     event.preventDefault();
-    submit(Object.fromEntries([...new FormData(event.currentTarget as HTMLFormElement)]
-      .map(([name, value]) => [name, String(value).trim()]).filter(([, value]) => value !== '')));
+    submit(fieldsOf(event.currentTarget as HTMLFormElement));
   };
   return { isBusy, failure, submit, onSubmit, dismiss: () => setState({}) };
 }
 
-function Dialog({ title, onClose, children }: Parent & { title: string; onClose: () => void }) {
+export function Dialog(
+  { title, onClose, children }: Parent & { title: string; onClose: () => void },
+) {
   const [dialog, id] = [useRef<HTMLDialogElement>(null), useId()];
   useEffect(() => dialog.current?.showModal(), []);
   return (
@@ -34,18 +40,18 @@ function Dialog({ title, onClose, children }: Parent & { title: string; onClose:
   );
 }
 
-const Close = ({ children }: Parent) => (
+export const Close = ({ children }: Parent) => (
   <button type="button" onClick={({ currentTarget }) => currentTarget.closest('dialog')?.close()}>
     {children}
   </button>
 );
 
-interface ActionProps extends Parent {
+interface ActionProps<Result = unknown> extends Parent {
   readonly label: string;
   readonly kind?: 'primary' | 'danger';
   /** Hides only the button: an action may change what is offered, and must still show its end. */
   readonly isOffered?: boolean;
-  readonly run: (fields: Fields) => Promise<unknown>;
+  readonly run: (fields: Fields) => Promise<Result>;
 }
 
 /** Acts at once. */
@@ -65,16 +71,28 @@ export function Action({ label, kind, run, isOffered = true }: ActionProps) {
   );
 }
 
+interface FormProps<Result> extends ActionProps<Result> {
+  readonly title: string;
+  /** Keeps the dialog open, with this in place of the form. */
+  readonly result?: ((result: Result) => ComponentChildren) | undefined;
+}
+
 /** Asks first, in a dialog whose form holds the children. A refusal keeps what was entered. */
-export function FormAction(
-  { label, kind, title, run, children, isOffered = true }: ActionProps & { title: string },
+export function FormAction<Result>(
+  { label, kind, title, run, result, children, isOffered = true }: FormProps<Result>,
 ) {
   const [isOpen, setOpen] = useState(false);
+  const [shown, setShown] = useState<ComponentChildren>();
   const form = useRef<HTMLFormElement>(null);
-  const { isBusy, failure, onSubmit, dismiss } =
-    useSubmit((fields) => run(fields).then(() => form.current?.closest('dialog')?.close()));
+  const { isBusy, failure, onSubmit, dismiss } = useSubmit(async (fields) => {
+    const dialog = form.current?.closest('dialog');
+    const answer = await run(fields);
+    if (result === undefined) dialog?.close();
+    else setShown(result(answer));
+  });
   const onClose = (): void => {
     setOpen(false);
+    setShown(undefined);
     dismiss();
   };
   return (
@@ -82,16 +100,15 @@ export function FormAction(
       {isOffered && (
         <button class={kind} aria-haspopup="dialog" onClick={() => setOpen(true)}>{label}…</button>
       )}
-      {(isOpen || failure) && (
+      {(isOpen || failure || shown) && (
         <Dialog title={title} onClose={onClose}>
           <form ref={form} onSubmit={onSubmit}>
-            {children}
+            {shown ? <div class="fields" role="status">{shown}</div> : children}
             <Problem failure={failure} />
             <div class="actions">
               <Close>Close</Close>
-              <button class={kind === 'danger' ? 'primary danger' : 'primary'} aria-busy={isBusy}>
-                {label}
-              </button>
+              {!shown
+                && <button class={`primary ${kind ?? ''}`} aria-busy={isBusy}>{label}</button>}
             </div>
           </form>
         </Dialog>
@@ -103,31 +120,43 @@ export function FormAction(
 interface Labelled {
   readonly label: string;
   readonly name: string;
+  /** What it holds at first. */
+  readonly value?: string | undefined;
 }
 
-export const Field = (
-  { label, name, hint, isRequired }: Labelled & { hint: string; isRequired?: true },
-) => (
-  <label>
-    {label}<input name={name} placeholder={hint} required={isRequired} autocomplete="off" />
-  </label>
-);
+export function Field({ label, name, value, hint, help, isRequired, type }: Labelled & {
+  hint?: string; help?: string | undefined; isRequired?: boolean; type?: 'password';
+}) {
+  const id = useId();
+  return (
+    <div class="field">
+      <label for={id}>{label}</label>
+      <input {...{ id, name }} {...(type && { type })} defaultValue={value} placeholder={hint}
+        required={isRequired} autocomplete="off" aria-describedby={help && `${id}-help`} />
+      {help && <small id={`${id}-help`}>{help}</small>}
+    </div>
+  );
+}
 
 export const GraceField = () =>
   <Field label="Time to shut down, before it is powered off" name="grace" hint="60s" />;
 
 /** `blank` names the choice that leaves the field out. */
-export const Choice = (
-  { label, name, of, blank }: Labelled & { of: readonly string[]; blank?: string },
-) => (
-  <label>
-    {label}
-    <select name={name} required={blank === undefined}>
-      {blank && <option value="">{blank}</option>}
-      {of.map((value) => <option key={value}>{value}</option>)}
-    </select>
-  </label>
-);
+export function Choice({ label, name, value, of, blank, onChoose }: Labelled & {
+  of: readonly string[]; blank?: string | undefined; onChoose?: (value: string) => void;
+}) {
+  const id = useId();
+  return (
+    <div class="field">
+      <label for={id}>{label}</label>
+      <select {...{ id, name }} required={blank === undefined}
+        onChange={({ currentTarget }) => onChoose?.(currentTarget.value)}>
+        {blank && <option value="">{blank}</option>}
+        {of.map((one) => <option key={one} selected={one === value}>{one}</option>)}
+      </select>
+    </div>
+  );
+}
 
 export const Check = ({ label, name, isOn = false }: Labelled & { isOn?: boolean }) =>
   <label class="check"><input type="checkbox" name={name} defaultChecked={isOn} />{label}</label>;

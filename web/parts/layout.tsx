@@ -98,7 +98,12 @@ export function Table<Row>({ rows, columns, empty }: {
   return (
     <>
       <table>
-        <thead><tr>{Object.keys(columns).map((name) => <th key={name}>{name}</th>)}</tr></thead>
+        <thead>
+          <tr>
+            {Object.keys(columns).map((name) =>
+              <th key={name}>{name || <span class="unseen">Actions</span>}</th>)}
+          </tr>
+        </thead>
         <tbody>
           {rows.slice(0, countMax).map((row) => (
             <tr>
@@ -113,6 +118,25 @@ export function Table<Row>({ rows, columns, empty }: {
           Show more ({rows.length - countMax} left)
         </button>
       )}
+    </>
+  );
+}
+
+/** The views of one VM or host. The first is at `base`, and the others at `base/NAME`. */
+export function Tabs(
+  { base, chosen, of }: { base: string; chosen: string; of: Record<string, ComponentChildren> },
+) {
+  const names = Object.keys(of).filter((name) => of[name]);
+  const shown = names.find((name) => name.toLowerCase() === chosen) ?? names[0] ?? '';
+  return (
+    <>
+      <nav class="tabs" aria-label="Views">
+        {names.map((name, index) => (
+          <a href={index === 0 ? base : `${base}/${name.toLowerCase()}`}
+            aria-current={name === shown && 'page'}>{name}</a>
+        ))}
+      </nav>
+      {of[shown]}
     </>
   );
 }

@@ -2,6 +2,7 @@
 import { randomUUID } from 'node:crypto';
 import { preparsePolicySet, statefulIsAuthorized, validate } from '@cedar-policy/cedar-wasm/nodejs';
 import type { Principal } from '../../../contracts/api/access.ts';
+import { rolesOfAccess } from '../../../contracts/api/operation.ts';
 import { CodedError } from '../../../contracts/failures.ts';
 
 interface Action {
@@ -11,12 +12,8 @@ interface Action {
   readonly bypassesPolicies?: true;
 }
 
-const rolesOfGroups = {
-  read: ['viewer', 'operator', 'admin'], operate: ['operator', 'admin'], administer: ['admin'],
-};
-
 /** Gives the roles every action of their groups, but for the `withheld` ones. */
-const builtIn = (withheld: readonly string[]): string => Object.entries(rolesOfGroups)
+const builtIn = (withheld: readonly string[]): string => Object.entries(rolesOfAccess)
   .map(([group, roles]) => `permit (principal, action in Action::"${group}", resource)
 when { context.roles.containsAny(${JSON.stringify(roles)}) }
 ${withheld.map((id) => `unless { action == Action::"${id}" }`).join(' ')};`).join('\n');

@@ -1,16 +1,16 @@
 /** The web page in Chromium, a real Alertmanager and traces, against a real lab. */
 import { readFileSync, renameSync } from 'node:fs';
 import { afterAll, afterEach, beforeAll, expect, it, vi } from 'vitest';
-import { startApi, type LabApi } from '../../../lab/api.ts';
-import { runCommand } from '../../../lab/command.ts';
-import { controlAddress } from '../../../lab/network/plan.ts';
-import { retryOnError } from '../../../lib/poll.ts';
-import { freePort } from '../../../runners/free-port.ts';
-import { sender } from '../../api/requests.ts';
-import { openBrowser, type Browser } from '../../support/browser.ts';
-import { describeWith, missingForLab, missingPrograms } from '../../support/lab-needs.ts';
-import { stageMsMax } from '../../support/move-stage.ts';
-import { RestoreStage } from '../../support/restore-stage.ts';
+import { startApi, type LabApi } from '../../../../lab/api.ts';
+import { runCommand } from '../../../../lab/command.ts';
+import { controlAddress } from '../../../../lab/network/plan.ts';
+import { retryOnError } from '../../../../lib/poll.ts';
+import { freePort } from '../../../../runners/free-port.ts';
+import { sender } from '../../../api/requests.ts';
+import { openBrowser, type Browser } from '../../../support/browser.ts';
+import { describeWith, missingForLab, missingPrograms } from '../../../support/lab-needs.ts';
+import { stageMsMax } from '../../../support/move-stage.ts';
+import { RestoreStage } from '../../../support/restore-stage.ts';
 
 /** Stands in for a collector: appends each OTLP request to a file. */
 const collector = `const [, file, host, port] = process.argv;
