@@ -3,7 +3,7 @@
  * nothing and exits with 1 when a page is out of date. It also exits with 1 when a configuration
  * key has no description or a metric is missing from the reference.
  */
-import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { globSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { describeProgram } from '../../cli/program.ts';
@@ -17,6 +17,7 @@ import { fuzzPage } from '../../lab/fuzz/results.ts';
 import { hostProgram } from '../../runners/host/local-cli.ts';
 import { dashboardFiles } from '../monitoring/dashboards.ts';
 import { configurationPage } from './configuration-page.ts';
+import { limitPages } from './limit-pages.ts';
 import { metricsPage } from './metrics-page.ts';
 import { operationsPage } from './operations-page.ts';
 
@@ -27,7 +28,11 @@ const coverage = (name, title) => coveragePage(resultsOf(name), { name, title })
 process.removeAllListeners('warning');
 const configuration = await configurationPage();
 const metrics = await metricsPage();
+const manual = new Map(globSync('**/*.md', { cwd: new URL('../../docs', import.meta.url) })
+  .map((name) => [name, read(name)]));
 const pages = {
+  ...Object.fromEntries(limitPages(manual).map(({ path, text }) =>
+    [`docs/${path}`, `${notice('the last sections of the other pages')}\n\n${text}`])),
   'docs/reference/configuration.md':
     `${notice('the configuration schemas')}\n\n${configuration.text}`,
   'docs/reference/metrics.md': `${notice('the metric definitions')}\n\n${metrics.text}`,
