@@ -71,7 +71,8 @@ class CloudDrill {
         this.#fitted.set(vm, await fitInCloud(cloud, point.spec, plannedType(planned, cloud)));
         return { vm, point };
       })));
-    await fitTogether(cloud, [...this.#fitted.values()]);
+    const alone = [...this.#fitted].map(([vm, fitted]) => ({ ...fitted, vm }));
+    for (const { vm, ...fitted } of await fitTogether(cloud, alone)) this.#fitted.set(vm, fitted);
     if (patched(patches.inspectsGuestCopies)) {
       this.#guests = await this.timeline.step(null, 'inspect guests',
         () => judgeGuests(plan, cloud, new Map(found.map(({ vm, point }) => [vm, point]))));

@@ -62,10 +62,10 @@ class CloudRecovery {
     }));
     const candidates = await surveyVms(rows.filter(({ fencing }) => fencing === null), input);
     if (this.#hasFailed) return null;
-    const placed = await forEachRow(
+    const alone = await forEachRow(
       candidates.filter(({ row }) => row.fencing !== 'none'), (one) => this.#place(one));
     if (this.#hasFailed) return null;
-    await fitTogether(this.#cloud, placed);
+    const placed = await fitTogether(this.#cloud, alone);
     const unconfirmed = input.mode === 'survey' ? null : unconfirmedLoss(candidates, input);
     if (unconfirmed !== null) return unconfirmed;
     if (patched(patches.inspectsGuestCopies)) await this.#checkGuests(placed);

@@ -63,17 +63,20 @@ async function countWithRoom(cloud: CloudName, vms: readonly VmShape[]): Promise
 }
 
 /**
- * Each VM may fit a quota that all of them together exceed. This changes the types of those without
- * room to their next choices, and throws if one has none left.
+ * Each VM may fit a quota that all of them together exceed. Returns them in the same order, those
+ * without room with their next choice of type, and throws if one has none left.
  */
-export async function fitTogether(cloud: CloudName, fitted: readonly Fitted[]): Promise<void> {
-  if (fitted.length < 2 || !patched(patches.checksCloudQuotas)) return;
+export async function fitTogether<Vm extends Fitted>(
+  cloud: CloudName, fitted: readonly Vm[],
+): Promise<readonly Vm[]> {
+  if (fitted.length < 2 || !patched(patches.checksCloudQuotas)) return fitted;
   const finding = await findingFor(cloud, fitted);
-  if (finding === undefined) return;
+  if (finding === undefined) return fitted;
   const refusal =
     codedFailure(`cloud/${finding.kind}`, `for ${fitted.length} VMs together: ${finding.detail}`);
   if (finding.kind !== 'quota') throw refusal;
-  const vms = fitted.toSorted((a, b) => a.nextChoices.length - b.nextChoices.length);
+  const refitted = fitted.map((vm) => ({ ...vm }));
+  const vms = refitted.toSorted((a, b) => a.nextChoices.length - b.nextChoices.length);
   do {
     const rest = vms.slice(await countWithRoom(cloud, vms));
     for (const vm of rest.filter(({ instanceType }) => instanceType === rest[0]!.instanceType)) {
@@ -82,6 +85,7 @@ export async function fitTogether(cloud: CloudName, fitted: readonly Fitted[]): 
       Object.assign(vm, next, { nextChoices });
     }
   } while (await findingFor(cloud, vms) !== undefined);
+  return refitted;
 }
 
 /** Runs a VM's console checks, the only kind that reaches into an isolated cloud network. */
