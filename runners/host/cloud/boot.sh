@@ -6,6 +6,10 @@ network_drivers='ena hv_netvsc virtio_net'
 
 # Boot loaders start the newest kernel, which need not be the running one.
 kernel=$(files /boot/vmlinuz-* | grep -v rescue | sort -V | tail -n 1)
+# RHEL's first kernel of a release sorts after its updates.
+if has grubby; then
+  kernel=$(files "/boot/$(grubby --default-kernel | sed 's%.*/%%')" "$kernel" | head -n 1)
+fi
 [ -n "$kernel" ] || fail '/boot has no kernel named vmlinuz-*'
 release=${kernel#/boot/vmlinuz-}
 modules=/lib/modules/$release
@@ -17,11 +21,12 @@ grub=$(first /boot/grub/grub.cfg /boot/grub2/grub.cfg)
 # Appears when a setting that the initramfs holds has changed, so that a repeated run rebuilds it.
 stale_initramfs=/boot/novacron-initramfs-is-stale
 
+# SUSE's images have the command in the variable $linux.
+linux_command='^[[:space:]]*[$]\?linux[efi16]*[[:space:]]\+'
 command_line=$(
   if has grubby; then grubby --info=DEFAULT | sed -n 's/^args="\(.*\)"/\1/p; s/^root=/&/p' | xargs
   elif [ -n "$grub" ]; then
-    sed -n 's/^[[:space:]]*linux[efi16]*[[:space:]]\+[^[:space:]]*[[:space:]]*//p' "$grub" |
-      head -n 1
+    sed -n "s/${linux_command}[^[:space:]]*[[:space:]]*//p" "$grub" | head -n 1
   elif is_copy; then sed -n 's/^options *//p' /boot/loader/entries/*.conf | tail -n 1
   else cat /proc/cmdline; fi
 )
@@ -57,6 +62,11 @@ keep_old_boot_entry() {
   grep -q custom.cfg "$grub" || echo 'source $prefix/custom.cfg' >>"$grub"
 }
 
+# dracut assembles only the arrays that are named, and the names may be in its image alone.
+packed_volumes() {
+  lsinitrd "$initrd" 'etc/cmdline.d/*.conf' | grep -oE 'rd\.(md|lvm)\.[^[:space:]]+' | xargs
+}
+
 # With the generator that made the present one, and so that kernel updates keep the drivers.
 update_initramfs() {
   [ -e "$stale_initramfs" ] || driver_states $disk_drivers | grep -q unpacked || return 0
@@ -71,7 +81,8 @@ update_initramfs() {
   else
     echo "add_drivers+=\"$wanted \"" >/etc/dracut.conf.d/novacron.conf
     # It would otherwise fit the image to the helper guest.
-    dracut --force ${COPY_UUIDS+--no-hostonly} "$initrd.new" "$release"
+    if is_copy; then set -- --no-hostonly --kernel-cmdline "$(packed_volumes)"; fi
+    dracut --force "$@" "$initrd.new" "$release"
   fi
   sync "$initrd.new"
   mv "$initrd.new" "$initrd"
@@ -82,7 +93,7 @@ add_serial_console() {
   console='console=tty0 console=ttyS0,115200'
   if has grubby; then grubby --update-kernel=ALL --args="$console"; return; fi
   add_line /etc/default/grub "GRUB_CMDLINE_LINUX=\"\$GRUB_CMDLINE_LINUX $console\""
-  sed -i --follow-symlinks "s/^[[:space:]]*linux[efi16]*[[:space:]].*/& $console/" "$grub"
+  sed -i --follow-symlinks "s/$linux_command.*/& $console/" "$grub"
 }
 
 # The whole folder, because shim and GRUB look for their other parts beside themselves.

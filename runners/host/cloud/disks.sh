@@ -24,8 +24,9 @@ scan_text() {
       while (match(text, /\/dev\/(x?vd|sd|hd|nvme|disk\/(by-id|by-path|azure)\/)[^ \t,"\047|]*/)) {
         path = substr(text, RSTART, RLENGTH)
         text = substr(text, RSTART + RLENGTH)
-        # These names come from the content of a disk.
-        if (path !~ /by-id\/(dm|md|lvm-pv)-/) print form, path, ENVIRON["place"]
+        # These names come from the content of a disk, as does /dev/GROUP/VOLUME.
+        if (path ~ /by-id\/(dm|md|lvm-pv)-|^\/dev\/[a-zA-Z0-9_.-]+\/[a-zA-Z0-9_.-]+$/) continue
+        print form, path, ENVIRON["place"]
       }
     }
     /^[ \t]*[#;]/ { next }
@@ -37,6 +38,9 @@ scan_text() {
 disk_references() {
   scan '{ found($4 ~ /noauto/ && $4 !~ /automount/ ? "optional" : "tag", $1); found("none", $4) }' \
     /etc/fstab
+  # Without its CD, the boot would end in the emergency shell.
+  scan '$1 ~ /^\/dev\/(sr[0-9]+|cdrom|dvd)$/ && $4 !~ /noauto|nofail|automount/ {
+    print "none", $1, ENVIRON["place"] }' /etc/fstab
   # These options format the device at each boot.
   scan '{ found($4 ~ /(^|,)(swap|tmp|plain)/ ? "none" : "tag", $2); found("none", $3 " " $4) }' \
     /etc/crypttab

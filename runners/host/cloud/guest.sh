@@ -53,18 +53,24 @@ runs_cloud_init() {
 has_provider_datasource() {
   grep -qsE 'DataSource(Ec2|Azure|GCE)' /var/lib/cloud/instance/datasource
 }
+# It has none if it has never found a data source, and would find one in a cloud.
+has_instance_cache() { [ -e /var/lib/cloud/instance/obj.pkl ]; }
 identity_problems() {
   if ! runs_cloud_init; then return; fi
   if has_provider_datasource; then
     echo "fixable cloud-init expects its old provider, and may replace the SSH host keys without it"
-  elif ! grep -qs '^manual_cache_clean: *[Tt]rue' /etc/cloud/cloud.cfg /etc/cloud/cloud.cfg.d/*.cfg
+  elif ! has_instance_cache ||
+    ! grep -qs '^manual_cache_clean: *[Tt]rue' /etc/cloud/cloud.cfg /etc/cloud/cloud.cfg.d/*.cfg
   then echo 'fixable cloud-init would replace the host name and SSH host keys'
   fi
 }
 keep_identity() {
-  if has_provider_datasource; then touch /etc/cloud/cloud-init.disabled; return; fi
+  if has_provider_datasource || ! has_instance_cache; then
+    touch /etc/cloud/cloud-init.disabled
+    return
+  fi
   echo 'manual_cache_clean: true' >/etc/cloud/cloud.cfg.d/99-novacron.cfg
-  [ ! -d /var/lib/cloud/instance ] || touch /var/lib/cloud/instance/manual-clean
+  touch /var/lib/cloud/instance/manual-clean
 }
 
 add_health_unit() {

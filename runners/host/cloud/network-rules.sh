@@ -45,12 +45,15 @@ networkd_rules() {
 
 ifcfg_files() { files "$1"/ifcfg-* | grep -vE '(-lo|~|\.(bak|old|orig|rpm[a-z]*))$' || true; }
 
+# With the argument nm, as NetworkManager reads them.
 ifcfg_rules() {
   ifcfg_files /etc/sysconfig/network-scripts | while read -r file; do
     with_settings "$file" '
       if (tolower(last[".TYPE"]) !~ /^$|ethernet/ || tolower(last[".ONBOOT"]) ~ /^[nf0]/) exit
       if (last[".TYPE"] last[".DEVICE"] last[".HWADDR"] == "") exit
-      rule(last[".BOOTPROTO"] ~ /dhcp/ ? "dhcp" : "static", last[".DEVICE"], "", last[".HWADDR"])
+      method = last[".BOOTPROTO"] ~ /dhcp/ ? "dhcp" : "static"
+      if ("'"${1:-}"'" == "nm" && tolower(last[".NM_CONTROLLED"]) ~ /^[nf0]/) method = "unmanaged"
+      rule(method, last[".DEVICE"], "", last[".HWADDR"])
     ' <"$file"
   done
 }
@@ -85,7 +88,7 @@ nm_profiles() {
           all["connection.interface-name"] all["match.interface-name"], all["match.driver"],
           all["ethernet.mac-address"] all["802-3-ethernet.mac-address"])' <"$file"
     done
-    ifcfg_rules | sed 's/^/0|/'
+    ifcfg_rules nm | sed 's/^/0|/'
   } | sort -t '|' -k 1,1nr -k 2,2r | cut -d '|' -f 2-
 }
 
@@ -104,8 +107,9 @@ nm_rules() {
 
 ifupdown_rules() (
   cd /etc/network
-  included=$(awk '$1 == "source" { print $2 } $1 == "source-directory" { print $2 "/*" }' \
-    interfaces)
+  included=$(awk '$1 == "source" { print $2 }' interfaces
+    files $(awk '$1 == "source-directory" { print $2 "/*" }' interfaces) |
+      sed -n '\%/[[:alnum:]_-]*$%p')
   awk '
     $1 ~ /^(auto|allow-(auto|hotplug))$/ { for (n = 2; n <= NF; n++) started[++count] = $n }
     $1 == "iface" && $3 == "inet" && method[$2] != "static" {
@@ -120,5 +124,7 @@ ifupdown_rules() (
         print method[stanza] "|" (card[1] == "mac" ? "||" tolower(card[2]) : card[2] "||") "|" \
           file[stanza]
       }
+      # A bridge or bond starts its ports, and an added rule for DHCP would start these stanzas too.
+      for (stanza in file) if (method[stanza] == "static") print "static|" stanza "|||" file[stanza]
     }' /etc/network/interfaces $(files $included)
 )

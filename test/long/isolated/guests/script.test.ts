@@ -1,5 +1,5 @@
 /** guest.sh on the settings of stock guests. The programs that read those settings do not run. */
-import { statSync } from 'node:fs';
+import { rmSync, statSync } from 'node:fs';
 import { expect, it } from 'vitest';
 import { cloudProviders } from '../../../../contracts/cloud/config.ts';
 import { guestProblems, lastingProblems } from '../../../../contracts/cloud/guest.ts';
@@ -22,6 +22,7 @@ const wicked = (method: string) =>
   ({ ...enabled('wicked'), '/etc/sysconfig/network/ifcfg-eth0': `BOOTPROTO='${method}'\nSTARTMODE='auto'` });
 const file = (path: string, text: string) => ({ ...nm, [path]: `${text}\n` });
 const [mac, noDhcp] = ['52:54:00:00:00:0a', 'would not use DHCP'];
+const cloudInit = { ...nm, ...program('cloud-init'), '/var/lib/cloud/instance/obj.pkl': '' };
 const lvmDevices = '/etc/lvm/devices/system.devices';
 
 const ready: Record<string, Files> = {
@@ -35,6 +36,10 @@ const ready: Record<string, Files> = {
     ifupdown(`auto mac/${mac}=home /e*=any\niface home inet static\niface any inet dhcp`),
   'paths that stay, or are not used': file('/etc/fstab',
     '# /dev/vda1\n/dev/disk/by-id/dm-uuid-LVM-a / ext4 rw\n/dev/vdz /media/usb auto noauto'),
+  'volume groups that are named like disks': file('/etc/fstab', '/dev/vdata/db /a xfs rw\n/dev/hdd/b /b xfs rw'),
+  'a CD drive that may be absent':
+    file('/etc/fstab', '/dev/sr0 /a udf,iso9660 user,noauto\n/dev/cdrom /b iso9660 nofail'),
+  'the menu of a SUSE image': file('/boot/grub/grub.cfg', '\t$linux /boot/vmlinuz-6.1 console=ttyS0'),
   'LVM devices by name': file(lvmDevices, 'IDTYPE=devname IDNAME=/dev/vda2 DEVNAME=/dev/vda2'),
 };
 
@@ -55,6 +60,10 @@ const fixable: Record<string, [files: Files, problem: string, path: string, afte
     noDhcp, '/etc/NetworkManager/system-connections/novacron-dhcp.nmconnection', 'method=auto'],
   'the Debian installer\'s ifupdown': [ifupdown('allow-hotplug enp1s0\niface enp1s0 inet dhcp'),
     noDhcp, '/etc/network/interfaces', 'allow-hotplug ens5\niface ens5 inet dhcp'],
+  'a file that source-directory skips': [
+    { ...ifupdown('source-directory interfaces.d'), ...bootsWith('net.ifnames=0'),
+      '/etc/network/interfaces.d/eth0.cfg': 'auto eth0\niface eth0 inet dhcp' },
+    noDhcp, '/etc/network/interfaces', 'iface eth0 inet dhcp'],
   'network-scripts with a MAC address': [
     { ...enabled('network'), ...program('dhclient'), '/etc/sysconfig/network-scripts/ifup-eth': '',
       ...ifcfg(`HWADDR=${mac}\nBOOTPROTO=dhcp`) },
@@ -66,10 +75,12 @@ const fixable: Record<string, [files: Files, problem: string, path: string, afte
   'a udev name for any card': [
     { ...networkd('Name=e*', 'DHCP=yes'), '/etc/udev/rules.d/70-a.rules': 'SUBSYSTEM=="net", NAME="lan"' },
     noDhcp, '/etc/systemd/network/zz-novacron-dhcp.network', 'eth* lan'],
-  'cloud-init': [{ ...nm, ...program('cloud-init') },
-    'SSH host keys', '/etc/cloud/cloud.cfg.d/99-novacron.cfg', 'manual_cache_clean'],
+  'cloud-init that has never run': [
+    { ...file('/etc/cloud/cloud.cfg', 'manual_cache_clean: true'), ...program('cloud-init') },
+    'SSH host keys', '/etc/cloud/cloud-init.disabled', ''],
+  'cloud-init': [cloudInit, 'SSH host keys', '/etc/cloud/cloud.cfg.d/99-novacron.cfg', 'manual_cache_clean'],
   'cloud-init from Azure': [
-    { ...file('/var/lib/cloud/instance/datasource', 'DataSourceAzure: a'), ...program('cloud-init'),
+    { ...file('/var/lib/cloud/instance/datasource', 'DataSourceAzure: a'), ...cloudInit,
       '/etc/cloud/cloud.cfg': 'manual_cache_clean: true' }, 'old provider', '/etc/cloud/cloud-init.disabled', ''],
 };
 
@@ -78,6 +89,7 @@ const refused: Record<string, [files: Files, problem: string]> = {
   'a cloned disk': [file('/etc/fstab', '/dev/vdy /db ext4 nofail'), '/dev/vdy'],
   'an external journal': [file('/etc/fstab', 'UUID=a /db xfs logdev=/dev/vdc,rw'), '/dev/vdc:'],
   'swap with a random key': [file('/etc/crypttab', 'a /dev/sdb /dev/urandom swap'), 'crypttab'],
+  'a CD that the boot waits for': [file('/etc/fstab', '/dev/sr0 /repo iso9660 defaults'), '/dev/sr0'],
   'a swap unit': [file('/etc/systemd/system/dev-vdb.swap', 'What=/dev/vdb'), 'dev-vdb.swap'],
   'RAID members': [file('/etc/mdadm/mdadm.conf', 'DEVICE /dev/vd*'), 'mdadm.conf'],
   'an LVM filter': [file('/etc/lvm/lvm.conf', ' filter = [\n "a|/dev/vdb|", "r|.*|" ]'), 'lvm.conf'],
@@ -87,6 +99,10 @@ const refused: Record<string, [files: Files, problem: string]> = {
   'static wicked': [wicked('static'), 'ifcfg-eth0'],
   'static ifupdown beside NetworkManager':
     [{ ...nm, ...ifupdown('auto eth0\niface eth0 inet static') }, '/etc/network/interfaces'],
+  'a port of an ifupdown bridge': [
+    ifupdown('iface eth0 inet manual\nauto br0\niface br0 inet static\n bridge_ports eth0'), '/etc/network/interfaces'],
+  'an ifcfg file that no service reads': [
+    { ...nm, ...ifcfg('BOOTPROTO=dhcp\nNM_CONTROLLED=no') }, 'no known network manager'],
   'unmanaged cards': [file('/etc/NetworkManager/conf.d/a.conf', '[keyfile]\nunmanaged-devices=*,except:type:wifi'),
     'no known network manager'],
   'ip=': [{ ...nm, ...bootsWith('ip=192.0.2.1::192.0.2.9') }, 'remove ip='],
@@ -129,6 +145,30 @@ describeWith('guest.sh', missingRoot(), () => {
     expect(problems(networkd('MACAddress=0a:00:00:00:00:01', 'DHCP=yes'))).toContain(noDhcp);
     expect(problems(networkd('Driver=ena', 'DHCP=yes'))).toContain(noDhcp);
     expect(problems(networkd(`MACAddress=${mac.toUpperCase()}\nName=eth0`))).toBe('');
+  });
+
+  it('judges the kernel that RHEL boots, whose name sorts before that of its first one', () => {
+    const [first, update] = ['4.18.0-553.el8_10.x86_64', '4.18.0-553.16.1.el8_10.x86_64'];
+    const guest = guestOf({
+      ...program('grubby', `[ "$1" != --default-kernel ] || echo /boot/vmlinuz-${update}`),
+      ...Object.fromEntries([first, update].flatMap((release) => [`/boot/vmlinuz-${release}`,
+        `/usr/lib/modules/${release}/modules.dep`, `/usr/lib/modules/${release}/modules.builtin`,
+      ]).map((path) => [path, ''])),
+    });
+    rmSync(`${guest.root}/boot/vmlinuz-6.1`);
+    expect(guest.facts().kernel).toBe(update);
+  });
+
+  it('keeps the volumes that only the old dracut image of a copy names', () => {
+    const guest = guestOf({
+      ...file(lvmDevices, 'IDTYPE=sys_serial'), '/etc/dracut.conf.d/a.conf': '',
+      ...program('lsinitrd', 'echo " rd.lvm.lv=system/root"; echo "resume=/dev/vda2 rd.md.uuid=a:b"'),
+      ...program('dracut', 'printf "%s|" "$@" >/boot/initrd.img-6.1.new'),
+    }, { COPY_UUIDS: '' });
+    rmSync(`${guest.root}/stubs/mkinitramfs`);
+    guest.run('prepare');
+    expect(guest.read('/boot/initrd.img-6.1'))
+      .toContain('--no-hostonly|--kernel-cmdline|rd.lvm.lv=system/root rd.md.uuid=a:b|');
   });
 
   it('lets netplan write its files in a copy', () => {
