@@ -23,6 +23,8 @@ import { addClusterCommands } from './commands/cluster.ts';
 import { addControlCommands } from './commands/control/control.ts';
 import { addCompletionCommands } from './commands/completion.ts';
 import { addDnsCommands } from './commands/dns/dns.ts';
+import { addEmailCommands } from './commands/monitoring/email.ts';
+import { addUsageCommands } from './commands/monitoring/usage.ts';
 import { addEdgeCommands } from './commands/edge/edge.ts';
 import { addEvacuationCommands } from './commands/evacuation.ts';
 import { addFailoverCommand } from './commands/failover.ts';
@@ -148,6 +150,8 @@ function buildTree({ world, run, backend }: { world: World; run: Run; backend: B
   addRebalanceCommand(context);
   addReportCommands(program, context);
   addModelCommands(program, context);
+  addUsageCommands(context);
+  addEmailCommands(program, context);
   addFunctionCommands(program, context);
   addServerlessCommands(program, context);
   addGroupCommands(program, context);

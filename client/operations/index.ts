@@ -10,6 +10,7 @@ export * from './failovers.ts';
 export * from './functions.ts';
 export * from './hosts.ts';
 export * from './migrations.ts';
+export * from './monitoring.ts';
 export * from './placement.ts';
 export * from './projects.ts';
 export * from './protection.ts';

@@ -14,6 +14,7 @@ export const recordKinds = {
   token: ofApi(20_000),
   template: ofApi(10_000),
   alert: ofApi(20_000),
+  email: ofApi(1),
   login: ofApi(20_000),
   'sign-out': ofApi(20_000),
   'idempotency-key': ofApi(50_000),

@@ -1,6 +1,7 @@
 /** What a host remembers of its paths and its load, and the workflows that reach it. */
 import { z } from 'zod';
 import type { HostName, VmName } from '../identity.ts';
+import type { SeriesQuery, StoredStep } from '../monitoring/usage.ts';
 import type { ForecastRecord, RateForecast, TimeRange } from './forecast.ts';
 
 export const historyLimits = {
@@ -53,6 +54,7 @@ export const vmUsage = z.object({
 export type VmUsage = z.infer<typeof vmUsage>;
 
 export type HistoryQuery =
+  | SeriesQuery
   | { readonly kind: 'paths' | 'models' | 'records' | 'anomalies' }
   | { readonly kind: 'samples'; readonly path: string }
   /** Whole UTC days, today included. */
@@ -70,6 +72,7 @@ export interface HistoryAnswers {
     readonly diskBytes: number; readonly diskUsedBytes: number;
   };
   readonly vms: readonly VmUsage[];
+  readonly series: readonly StoredStep[];
 }
 
 /** A cluster's own model; null removes it. */

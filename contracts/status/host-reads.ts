@@ -3,6 +3,7 @@ import { z } from 'zod';
 import { historyLimits, type HistoryAnswers } from '../forecast/history.ts';
 import type { DeployedFunction } from '../functions/function.ts';
 import { isVmName } from '../identity.ts';
+import { seriesQuery } from '../monitoring/usage.ts';
 import { mib } from '../units.ts';
 import type { VmLogs } from '../vm-lifecycle.ts';
 
@@ -20,6 +21,7 @@ export const hostRead = z.discriminatedUnion('kind', [
   z.strictObject({
     kind: z.enum(['hours', 'vms']), days: z.int().min(1).max(historyLimits.usageDays),
   }),
+  seriesQuery,
 ]);
 export type HostRead = z.infer<typeof hostRead>;
 

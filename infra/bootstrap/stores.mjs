@@ -34,6 +34,7 @@ const fromCondaForge = (spec) => (folder, options) => {
 const installers = {
   ceph: unpackDebs('ceph-base', 'ceph-common', 'ceph-mon', 'ceph-osd', 'qemu-block-extra'),
   seaweedfs: fromCondaForge('seaweedfs=4.18'),
+  mailpit: fromCondaForge('mailpit=1.29.5'),
   restic: fromCondaForge('restic=0.18.1'),
   // Kept apart from the project's packages, which it would outnumber.
   azurite: (folder, options) => {

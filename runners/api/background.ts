@@ -3,6 +3,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { followRevocations } from '../../client/ledger/revocation-feed.ts';
 import { webhookSenders } from './audit/webhooks.ts';
 import { workflowEndCollector } from './audit/workflow-ends.ts';
+import { recordMissedRpos } from './email/missed-rpos.ts';
+import { mailFailures } from './email/sender.ts';
 import type { Services } from './services.ts';
 import { sharedTiming } from './shared/shared-state.ts';
 
@@ -22,6 +24,8 @@ export async function startBackground(services: Services): Promise<() => void> {
   };
   for (const send of await webhookSenders(services)) void repeat('a webhook', 500, send);
   void repeat('recording workflows', 2_000, workflowEndCollector(services));
+  void repeat('recording missed RPOs', 60_000, () => recordMissedRpos(services));
+  void repeat('sending e-mail', 5_000, () => mailFailures(services));
   void state.sync().catch(() => undefined);
   void repeat('reading the ledger', sharedTiming.syncEveryMs, () => state.sync());
   void repeat('revoking ended logins', 1_000, () => services.logins.revokeEnded());

@@ -46,13 +46,15 @@ async function readBlockStats({ hypervisor, isMoving }: Guests, vm: VmName) {
   return Promise.race([query, sleep(monitorWaitMs, [], { ref: false })]);
 }
 
-async function readGuest(guests: Guests, vm: VmName, taps: ReturnType<typeof tapBytesOf>) {
+export const readTaps = async () => tapBytesOf(await readFile('/proc/net/dev', 'utf8'));
+
+export async function readGuest(guests: Guests, vm: VmName, taps: ReturnType<typeof tapBytesOf>) {
   const { hypervisor } = guests;
   const [spec, { memoryPath }, pid, blocks] = await Promise.all([
     hypervisor.spec(vm), hypervisor.identity(vm), hypervisor.vmmPid(vm), readBlockStats(guests, vm),
   ]);
   return {
-    vm, spec, cpuSeconds: cpuSecondsOf(await readFile(`/proc/${pid}/stat`, 'utf8')),
+    vm, pid, spec, cpuSeconds: cpuSecondsOf(await readFile(`/proc/${pid}/stat`, 'utf8')),
     residentBytes: (await stat(memoryPath ?? '')).blocks * 512,
     disks: spec.disks.flatMap(({ name }) => blocks
       .filter(({ qdev }) => qdev.split('/').includes(diskDevice(name)))
@@ -63,11 +65,11 @@ async function readGuest(guests: Guests, vm: VmName, taps: ReturnType<typeof tap
     }),
   };
 }
-type Guest = Awaited<ReturnType<typeof readGuest>>;
+export type Guest = Awaited<ReturnType<typeof readGuest>>;
 
 export function registerGuestMetrics(registry: Registry, guests: Guests): void {
   const read = async (): Promise<Guest[]> => {
-    const taps = tapBytesOf(await readFile('/proc/net/dev', 'utf8'));
+    const taps = await readTaps();
     const all = await Promise.allSettled(
       (await guests.hypervisor.living()).map((vm) => readGuest(guests, vm, taps)));
     // A VM may end while it is read.

@@ -15,7 +15,9 @@ export interface Audit
 }
 
 /** Each is a JSON file in the state directory. */
-export type PositionKind = 'webhooks' | 'recorded-runs';
+export const positionKinds =
+  ['webhooks', 'recorded-runs', 'email-next', 'email-due', 'missed-rpos'] as const;
+export type PositionKind = (typeof positionKinds)[number];
 
 export interface Positions {
   of(kind: PositionKind): ReadonlyMap<string, number>;
@@ -32,10 +34,9 @@ export interface AuditStore {
   readonly positions: Positions;
 }
 
-export const positionFiles = (stateDir: string): Record<PositionKind, StateFile<number>> => ({
-  'webhooks': new StateFile(join(stateDir, 'webhooks.json')),
-  'recorded-runs': new StateFile(join(stateDir, 'recorded-runs.json')),
-});
+export const positionFiles = (stateDir: string) => Object.fromEntries(
+  positionKinds.map((kind) => [kind, new StateFile<number>(join(stateDir, `${kind}.json`))]),
+) as Record<PositionKind, StateFile<number>>;
 
 export async function openFileStore(stateDir: string, now: () => number): Promise<AuditStore> {
   const log = await AuditLog.open(join(stateDir, 'audit'), now);

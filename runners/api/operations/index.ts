@@ -7,6 +7,7 @@ import { accessHandlers, accessOperations } from './access.ts';
 import { auditHandlers, auditOperations } from './audit.ts';
 import { clusterHandlers, receiveAlerts } from './cluster.ts';
 import { consoleOperations } from './consoles.ts';
+import { emailHandlers } from './email.ts';
 import { createProjectVm, projectHandlers } from './projects.ts';
 import { providerOperations } from './provider.ts';
 import { recoveryHandlers } from './recovery.ts';
@@ -15,7 +16,7 @@ import { vmHandlers } from './vms.ts';
 
 const handlers = handlersByDefinition([
   ...accessHandlers, ...auditHandlers, ...clusterHandlers, ...projectHandlers, ...recoveryHandlers,
-  ...vmHandlers,
+  ...vmHandlers, ...emailHandlers,
 ]);
 
 export const operations: readonly Operation[] = [

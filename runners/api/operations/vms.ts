@@ -1,5 +1,6 @@
 /** What members of a project see of VMs and migrations, and what they may ask for. */
 import { listMigrations, migrateVm } from '../../../client/operations/migrations.ts';
+import { getVmUsage } from '../../../client/operations/monitoring.ts';
 import { labelVm } from '../../../client/operations/placement.ts';
 import { editVm, listVms } from '../../../client/operations/vms.ts';
 import { readEntry } from '../../../client/vms.ts';
@@ -29,6 +30,12 @@ export const vmHandlers: readonly Handler[] = [
     const rows = await listMigrations
       .run(call, seesAll ? filter : { ...filter, limit: apiLimits.pageSizeMax });
     return rows.filter(({ vm, closedAtMs }) => may(projectAt(entries.get(vm), closedAtMs)));
+  }),
+  guard(getVmUsage, async (call, input) => {
+    const series = await getVmUsage.run(call, input);
+    // The notes name hosts and paths of the whole cluster.
+    return isMember(call) && series.notes.length > 0
+      ? { ...series, notes: ['a host could not be read'] } : series;
   }),
   tracked(labelVm, async (call, { vm }) => {
     const { labels, placement } = (await readEntry(call, vm)).spec;

@@ -6,6 +6,7 @@ import type { RecordLedger } from '../../../client/ledger/records.ts';
 import type { ApiToken } from '../../../contracts/api/access.ts';
 import { CodedError } from '../../../contracts/failures.ts';
 import type { VmRequest } from '../../../contracts/input/vm-request.ts';
+import type { StoredEmail } from '../../../contracts/monitoring/email.ts';
 import type { Login } from '../identity/login-record.ts';
 import { StateFile } from '../state-file.ts';
 import { SharedFile } from './shared-file.ts';
@@ -43,6 +44,7 @@ export class SharedState {
   readonly templates: SharedFile<VmRequest>;
   /** When each alert was acted on, by request id. */
   readonly handledAlerts: SharedFile<number>;
+  readonly email: SharedFile<StoredEmail>;
   readonly #parts: Parts;
   readonly #file: StateFile<Notes>;
   #notes: Notes;
@@ -60,6 +62,7 @@ export class SharedState {
       { ...common, of: 'sign-out', stem: 'signed-out', merge: Math.max, keepsForced: true });
     this.templates = new SharedFile({ ...common, of: 'template', stem: 'templates' });
     this.handledAlerts = new SharedFile({ ...common, of: 'alert', stem: 'alerts' });
+    this.email = new SharedFile({ ...common, of: 'email', stem: 'email' });
   }
 
   /** Needs no ledger. */
@@ -109,7 +112,8 @@ export class SharedState {
   }
 
   #files() {
-    return [this.logins, this.tokens, this.signOuts, this.templates, this.handledAlerts];
+    return [
+      this.logins, this.tokens, this.signOuts, this.templates, this.handledAlerts, this.email];
   }
 
   #confirmedAtMs(): number {

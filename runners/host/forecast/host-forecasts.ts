@@ -18,6 +18,7 @@ import type { SessionOutcome } from '../../../contracts/migration.ts';
 import { neededDiskBytes } from '../../../contracts/runner.ts';
 import { readChecked, writeDurably } from '../../hypervisor/durable-file.ts';
 import type { Hypervisor } from '../../hypervisor/hypervisor.ts';
+import { SeriesStore } from '../usage/series-store.ts';
 import { MigrationForecast, type FollowedMigration } from './migration-forecast.ts';
 import { PathHistory, storedPath } from './path-history.ts';
 import { RpoForecast, type StoredPoint } from './rpo-forecast.ts';
@@ -35,6 +36,7 @@ export interface ForecastOptions {
 }
 
 export class HostForecasts {
+  readonly series: SeriesStore;
   readonly #options: ForecastOptions;
   readonly #directory: string;
   readonly #models: ShadowModels;
@@ -54,6 +56,7 @@ export class HostForecasts {
     this.#directory = join(options.stateDir, 'history');
     this.#models = new ShadowModels({ ...options, path: join(this.#directory, 'model.json') });
     this.#usage = new UsageHistory(join(this.#directory, 'usage'), this.#warn);
+    this.series = new SeriesStore(join(this.#directory, 'graphs.sqlite'));
   }
 
   async start(): Promise<void> {
@@ -63,7 +66,7 @@ export class HostForecasts {
 
   async close(): Promise<void> {
     clearInterval(this.#timer);
-    await this.#save();
+    await Promise.all([this.#save(), this.series.close()]);
   }
 
   async #load(): Promise<void> {
@@ -199,6 +202,7 @@ export class HostForecasts {
       case 'records': return this.#records;
       case 'anomalies': return this.anomalies();
       case 'samples': return this.#paths.get(query.path)?.samples ?? [];
+      case 'series': return this.series.read(query, Date.now());
       default: {
         const disk = await this.#sample();
         const { hours, vms } = await this.#usage.since(query.days, Date.now());

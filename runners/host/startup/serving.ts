@@ -32,6 +32,7 @@ import { guestSteps } from '../cloud/guest-steps.ts';
 import { registerReplicationMetrics } from '../recovery/replication/replication-metrics.ts';
 import { startRolloutActivities } from '../rollout/activities.ts';
 import { restoreSteps } from '../recovery/restore/restore-activities.ts';
+import { UsageSampler } from '../usage/usage-sampler.ts';
 import { vmSteps } from '../vm-steps.ts';
 import { editSteps } from '../vm/vm-edits.ts';
 import { registerVolumeMetrics } from '../fencing/volume-access.ts';
@@ -147,8 +148,11 @@ export async function serveLocally({ context, runner, edge, functions, registry,
   await functions.start();
   // Asking Temporal would cost an edge host traffic.
   health.start(edge === null ? { worker: checks.worker, temporal: checks.temporal } : {});
+  const usage = new UsageSampler({ ...context, isMoving: (vm) => runner.isMoving(vm) });
+  usage.start();
   return () => {
     health.close();
+    usage.close();
     return Promise.all([telemetry?.close(), local.close()]);
   };
 }

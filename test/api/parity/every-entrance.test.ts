@@ -15,7 +15,7 @@ afterAll(() => api.close());
 /** The recording cluster lacks what these need, so all entrances refuse their samples alike. */
 const refusals: Record<string, string> = {
   deleteBranch: 'repository/no-point', deleteSnapshot: 'repository/no-point', forgetVm: 'ownership/refused',
-  getEdgeHost: 'host/unknown', undoRetention: 'input/invalid', upgradeRepository: 'input/invalid',
+  getEdgeHost: 'host/unknown', undoRetention: 'input/invalid', upgradeRepository: 'input/invalid', testEmail: 'email/unknown',
 };
 
 /** The API refuses these if they are malformed. The others look them up, since other tools may have chosen them. */
@@ -23,6 +23,7 @@ const lookedUp = (route: string, key: string): boolean => route.includes(`{${key
 
 /** The server keeps these, so they are put back before each entrance. */
 const resets: Record<string, () => Promise<unknown>> = {
+  testEmail: () => api.admin('DELETE /v1/email'),
   createToken: () => api.admin('DELETE /v1/tokens/one'), revokeToken: () => api.token({ name: 'one', role: 'viewer' }),
 };
 
@@ -121,7 +122,7 @@ describe.each(Object.entries<Definition>(definitions))('%s', (id, definition) =>
     if (Object.keys(full).length === Object.keys(least).length) return;
     expect(await expectParity(id, definition, full)).toBe(refusals[id]);
     for (const [key, more] of Object.entries(alternatives)) {
-      if (key in full) await expectParity(id, definition, { ...least, ...more });
+      if (key in full && full[key] === undefined) await expectParity(id, definition, { ...least, ...more });
     }
   });
 

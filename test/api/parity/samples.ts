@@ -34,7 +34,7 @@ const values: Input = {
   label: 'tier=db', tiers: 'all:1h,1min:1d,1h:7d,1d:30d', yes: true, points: true, storagePrice: 1, writePrice: 2, downloadPrice: 3,
   zone: 'example.net', hook: 'hosted', ttl: '1min', cloudAddress: 'public', server: undefined, secretKey: undefined,
   writeOnce: true, fullCopy: true, excludeDisk: ['swap'], earlierVm: true,
-  takeFrom: 'c0123456789abcdef',
+  takeFrom: 'c0123456789abcdef', range: 'week',
   at: undefined, rdma: undefined, trustGuest: undefined, cron: undefined, timeZone: undefined, replace: undefined, id: undefined,
 };
 
@@ -94,6 +94,9 @@ const samples: Record<string, Sample> = {
   },
   planStandby: { words: () => 'cloud standby start plan.json --plan' },
   addDnsZone: { needs: ['hook'], words: ({ zone, secretKey }) => `dns add ${zone} ${secretKey ? '--key-file dns.key' : ''}` },
+  setEmail: { values: {
+    server: '127.0.0.1:2525', from: 'vms@example.net', to: ['ops@example.net'], tls: 'implicit', user: undefined, password: undefined, ca: undefined,
+  } },
   removeDnsZone: { values: { zone: 'example.org' } },
   setFlag: flag, resetFlag: flag, reportPaths: ofNow, reportAnomalies: ofNow,
   deployFunction: { values: { host: hosts }, words: ({ name }) => `function deploy ${name} f.wat` },

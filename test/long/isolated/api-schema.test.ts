@@ -23,6 +23,8 @@ describeInLab('the API under schemathesis', () => {
     const words = [
       'run', `${url}/openapi.json`, '--header', `Authorization: Bearer ${token}`, '--seed', '1',
       '--phases', 'fuzzing', '--max-examples', '8', '--request-timeout', '30', '--no-shrink',
+      // The server would send mail to an invented address.
+      '--exclude-operation-id', 'setEmail',
       '--suppress-health-check', 'all', '--exclude-operation-id', 'revokeToken', '--checks',
       'not_a_server_error,status_code_conformance,content_type_conformance,response_schema_conformance',
     ];

@@ -3,7 +3,7 @@ import { hash, randomUUID } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import type { Database, Query } from '../../../../lib/database/database.ts';
 import { retryOnError } from '../../../../lib/poll.ts';
-import { positionFiles } from '../store.ts';
+import { positionFiles, positionKinds } from '../store.ts';
 import type { PositionKind, Positions } from '../store.ts';
 import { readHead } from './tables.ts';
 
@@ -61,10 +61,11 @@ export class SharedPositions implements Positions {
 
   /** Part of the transaction that imports a log of `size` records. */
   async import(query: Query, size: number): Promise<void> {
-    // A backup reads the positions later than the log.
-    await put(query, 'webhooks',
-      [...this.of('webhooks')].map(([url, next]) => [url, Math.min(next, size)] as const));
-    await put(query, 'recorded-runs', this.of('recorded-runs'));
+    for (const kind of positionKinds) {
+      // A backup reads the positions later than the log.
+      const max = kind === 'webhooks' || kind === 'email-next' ? size : Infinity;
+      await put(query, kind, [...this.of(kind)].map(([name, at]) => [name, Math.min(at, max)]));
+    }
   }
 
   async follow(): Promise<void> {
