@@ -13,6 +13,7 @@ await build({
 });
 const licenses = [
   'preact/LICENSE', '@xterm/xterm/LICENSE', '@xterm/addon-fit/LICENSE', 'yaml/LICENSE',
+  'uplot/LICENSE',
   ...['LICENSE.txt', 'docs/LICENSE.MPL-2.0', 'docs/LICENSE.BSD-2-Clause', 'vendor/pako/LICENSE']
     .map((file) => `@novnc/novnc/${file}`),
 ];

@@ -3,6 +3,7 @@ import type { ComponentType } from 'preact';
 import type { Id } from './operations.ts';
 import { ConsolePage, LogsPage, ScreenPage } from './pages/console.tsx';
 import { DrillPage, DrillsPage } from './pages/drills.tsx';
+import { EmailPage } from './pages/email.tsx';
 import { HostPage } from './pages/host.tsx';
 import { MigrationPage, MigrationsPage } from './pages/migrations.tsx';
 import { OverviewPage } from './pages/overview.tsx';
@@ -38,5 +39,6 @@ export const groups: Readonly<Record<string, readonly Section[]>> = {
   Administration: [
     { label: 'Rollouts', link: 'rollouts', List: RolloutsPage, needs: 'listRollouts',
       paths: { rollouts: RolloutPage } },
+    { label: 'E-mail', link: 'email', List: EmailPage, needs: 'getEmail' },
   ],
 };

@@ -7,6 +7,7 @@ import { HostProblems } from '../parts/host-problems.tsx';
 import {
   Badge, Card, Facts, Heading, Loaded, Problem, Table, Tabs, TemporalLink, VmLink,
 } from '../parts/layout.tsx';
+import { UsageGraphs } from '../parts/usage-graphs.tsx';
 import type { Evacuation, Host, Vm } from '../resources.ts';
 import { VmTable } from './vms.tsx';
 
@@ -90,6 +91,7 @@ export function HostPage({ id: place }: { id: string }) {
             <EvacuationCard path={`${path}/evacuation`} />
             <Tabs base={url`#/hosts/${id}`} chosen={tab} of={{
               Guests: <Card><VmTable vms={vms.data ?? []} empty="No VM is here." /></Card>,
+              Graphs: <UsageGraphs of={{ host: id }} />,
             }} />
           </>
         )}

@@ -11,6 +11,7 @@ import { HostProblems } from '../parts/host-problems.tsx';
 import {
   Badge, Card, Facts, Heading, Loaded, Problem, Table, Tabs, VmLink,
 } from '../parts/layout.tsx';
+import { UsageGraphs } from '../parts/usage-graphs.tsx';
 import { Project } from '../parts/operation-form.tsx';
 import type { Host, Vm } from '../resources.ts';
 import { MigrationProgress, MigrationTable } from './migrations.tsx';
@@ -147,6 +148,7 @@ export function VmPage({ id: path }: { id: string }) {
             {!/^(running|stopped|migrating|in-cloud)$/.test(state) && <Why vm={id} />}
             <Tabs base={url`#/vms/${id}`} chosen={tab} of={{
               Hardware: spec && <Hardware spec={spec} />,
+              Graphs: <UsageGraphs of={{ vm: id }} />,
               Backups: vm.data && <Snapshots vm={vm.data} />,
               History: (
                 <Card title="Migrations">
